@@ -18,7 +18,7 @@ CREATE SEQUENCE queen.channel_secret AS bigint MINVALUE 0;
 SELECT pg_catalog.setval('queen.channel_secret', ('x' || pg_catalog.left(pg_catalog.replace(pg_catalog.gen_random_uuid()::text, '-', ''), 12))::bit(48)::bigint);
 
 -- One row a queue. Its partitions, or messages, belong to log_id, which a purge replaces. Options that are null have their default
--- (src/log/queues.h), -1 is off; durations are microseconds.
+-- (src/log/names/queues.h), -1 is off; durations are microseconds.
 CREATE TABLE queen.queues (
 	queue_id        bigint      NOT NULL PRIMARY KEY,
 	log_id          bigint      NOT NULL,

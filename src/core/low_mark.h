@@ -9,7 +9,7 @@
 #ifndef QUEEN_CORE_LOW_MARK_H
 #define QUEEN_CORE_LOW_MARK_H
 
-#include "core/schedule.h"
+#include "core/task_schedule.h"
 
 namespace queen::core
 {

@@ -8,7 +8,7 @@
 
 #include "core/gate.h"
 #include "hotlist/gates.h"
-#include "hotlist/notify.h"
+#include "hotlist/notify_queue.h"
 #include "server/settings.h"
 
 namespace queen

@@ -5,7 +5,7 @@
  */
 #include "hotlist/waiting.h"
 
-#include "hotlist/upkeep.h"
+#include "hotlist/sweep.h"
 #include "server/relations.h"
 #include "server/settings.h"
 

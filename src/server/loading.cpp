@@ -12,7 +12,7 @@ namespace queen
 namespace
 {
 
-/* Its class (field 4), see log/partition_lock.cpp. Loads do not conflict with each other, nor do workers. */
+/* Its class (field 4), see log/segments/partition_lock.cpp. Loads do not conflict with each other, nor do workers. */
 constexpr uint16 load_lock_class = 0x5160;
 constexpr LOCKMODE to_load = ShareLock;
 constexpr LOCKMODE to_work = RowExclusiveLock;

@@ -6,7 +6,7 @@
  */
 #include "state/drifted.h"
 
-#include "log/queues.h"
+#include "log/names/queues.h"
 #include "server/attended.h"
 #include "server/relations.h"
 #include "server/shared_memory.h"

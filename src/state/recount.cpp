@@ -9,8 +9,8 @@
  */
 #include "state/recount.h"
 
-#include "log/log_lock.h"
-#include "log/queues.h"
+#include "log/names/log_lock.h"
+#include "log/names/queues.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/settings.h"
@@ -24,7 +24,7 @@ namespace queen
 namespace
 {
 
-/* Of advisory locks (field 4), see log/partition_lock.cpp: who mends. Keyed by database and log id; that of all_logs is shared by who mends one. */
+/* Of advisory locks (field 4), see log/segments/partition_lock.cpp: who mends. Keyed by database and log id; that of all_logs is shared by who mends one. */
 constexpr uint16 mend_lock_class = 0x515A;
 
 struct CellKey

@@ -5,8 +5,8 @@
  */
 #include "state/shard_rows.h"
 
-#include "log/aborted.h"
-#include "log/queues.h"
+#include "log/names/queues.h"
+#include "log/pop/failed_deliveries.h"
 #include "server/errors.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"

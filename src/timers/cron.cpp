@@ -4,10 +4,10 @@
  * Raises. Locks: the rules' rows, then their occurrences', to the end of the transaction; see README.md for who waits. Runs in backends,
  * list_crons also on a standby.
  */
-#include "log/headers.h"
-#include "log/limits.h"
-#include "log/push_message.h"
-#include "log/timer_rules.h"
+#include "log/names/limits.h"
+#include "log/pending/timer_rules.h"
+#include "log/push/headers.h"
+#include "log/push/push_message.h"
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"

@@ -5,8 +5,8 @@
  */
 #include "timers/failures.h"
 
-#include "log/dead_letters.h"
-#include "log/queues.h"
+#include "log/letters/dead_letters.h"
+#include "log/names/queues.h"
 #include "server/uuids.h"
 #include "timers/occurrences.h"
 

@@ -8,10 +8,10 @@
 
 #include "hotlist/gates.h"
 #include "hotlist/pool.h"
-#include "log/flush.h"
-#include "log/push_buffer.h"
-#include "log/queues.h"
-#include "log/timer_news.h"
+#include "log/names/queues.h"
+#include "log/pending/timer_wakeup.h"
+#include "log/push/flush.h"
+#include "log/push/push_buffer.h"
 #include "server/guards.h"
 #include "server/loading.h"
 #include "server/settings.h"
@@ -211,7 +211,7 @@ fire_occurrence(Firing *firing, const DueTimer *timer, Size *bytes, FireStep *do
 	return end;
 }
 
-/* Take timers and push their messages. What somebody else is at is left: he tells when he is done with it (log/timer_news). */
+/* Take timers and push their messages. What somebody else is at is left: he tells when he is done with it (log/pending/timer_wakeup). */
 void
 fire(Firing *firing, int first, int count)
 {

@@ -7,7 +7,7 @@
 #ifndef QUEEN_TIMERS_HOLDS_H
 #define QUEEN_TIMERS_HOLDS_H
 
-#include "core/schedule.h"
+#include "core/task_schedule.h"
 #include "server/errors.h"
 #include "server/pg.h"
 

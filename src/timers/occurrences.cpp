@@ -6,7 +6,7 @@
  */
 #include "timers/occurrences.h"
 
-#include "log/push_message.h"
+#include "log/push/push_message.h"
 #include "server/settings.h"
 #include "server/uuids.h"
 

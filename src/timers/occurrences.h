@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMERS_OCCURRENCES_H
 #define QUEEN_TIMERS_OCCURRENCES_H
 
-#include "log/timer_rules.h"
+#include "log/pending/timer_rules.h"
 #include "server/pg.h"
 #include "timers/due.h"
 #include "timers/recurrence.h"

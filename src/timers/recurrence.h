@@ -5,7 +5,7 @@
 #define QUEEN_TIMERS_RECURRENCE_H
 
 #include "core/cron.h"
-#include "log/timer_rules.h"
+#include "log/pending/timer_rules.h"
 #include "server/pg.h"
 
 namespace queen

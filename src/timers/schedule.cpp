@@ -3,11 +3,11 @@
  *
  * Raises. Locks: the timers' rows, to the end of the transaction; see README.md for who waits. Runs in backends.
  */
-#include "log/headers.h"
-#include "log/limits.h"
-#include "log/push_later.h"
-#include "log/push_message.h"
-#include "log/timer_rows.h"
+#include "log/names/limits.h"
+#include "log/pending/timer_rows.h"
+#include "log/push/headers.h"
+#include "log/push/push_later.h"
+#include "log/push/push_message.h"
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"

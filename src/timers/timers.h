@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMERS_TIMERS_H
 #define QUEEN_TIMERS_TIMERS_H
 
-#include "log/timer_rows.h"
+#include "log/pending/timer_rows.h"
 #include "server/errors.h"
 #include "server/pg.h"
 #include "server/rights.h"

@@ -15,7 +15,7 @@ namespace queen
 namespace
 {
 
-/* Classes of our advisory locks: see log/partition_lock.cpp. Of no database, because databases are what it is about. */
+/* Classes of our advisory locks: see log/segments/partition_lock.cpp. Of no database, because databases are what it is about. */
 constexpr uint16 launch_lock_class = 0x5157;
 
 /* workers are told; then signalled; then left to the server, which says who is still there */

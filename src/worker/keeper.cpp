@@ -3,14 +3,14 @@
  *
  * Raises, in tasks. Locks: see the tasks' own files. Runs in keepers.
  */
-#include "hotlist/upkeep.h"
-#include "log/maintain.h"
-#include "log/retention_watch.h"
-#include "log/ring_floor.h"
-#include "log/work_calls.h"
+#include "hotlist/sweep.h"
+#include "log/names/work_calls.h"
+#include "log/pop/ring_floor.h"
+#include "monitor/collector.h"
 #include "server/settings.h"
-#include "state/collector.h"
 #include "state/drifted.h"
+#include "upkeep/maintain.h"
+#include "upkeep/retention_watch.h"
 #include "worker/process.h"
 
 namespace queen

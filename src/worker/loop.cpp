@@ -1,5 +1,5 @@
 /*
- * loop.cpp: one task at a time, its errors, sleep to the next deadline. See loop.h; when what runs is core/schedule's matter.
+ * loop.cpp: one task at a time, its errors, sleep to the next deadline. See loop.h; when what runs is core/task_schedule's matter.
  *
  * Raises nothing: errors of tasks are caught here. Locks: the registry's; the extension's first object, for a task that needs tables.
  * Runs in the launcher and in workers.
@@ -7,11 +7,11 @@
 #include "worker/loop.h"
 
 #include "hotlist/pool.h"
+#include "monitor/snapshot.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/settings.h"
 #include "state/drifted.h"
-#include "state/snapshot.h"
 
 namespace queen
 {

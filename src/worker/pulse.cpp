@@ -4,9 +4,9 @@
  * Raises, in tasks. Runs in pulses.
  */
 #include "hotlist/gates.h"
-#include "hotlist/notify.h"
-#include "log/notify.h"
-#include "log/timer_news.h"
+#include "hotlist/notify_queue.h"
+#include "log/names/notify.h"
+#include "log/pending/timer_wakeup.h"
 #include "server/settings.h"
 #include "timers/fire.h"
 #include "worker/process.h"

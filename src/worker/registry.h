@@ -7,7 +7,7 @@
 #ifndef QUEEN_WORKER_REGISTRY_H
 #define QUEEN_WORKER_REGISTRY_H
 
-#include "core/schedule.h"
+#include "core/task_schedule.h"
 #include "server/pg.h"
 
 namespace queen

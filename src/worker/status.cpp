@@ -4,11 +4,11 @@
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
 #include "hotlist/pool.h"
-#include "log/limits.h"
+#include "log/names/limits.h"
+#include "monitor/snapshot.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/settings.h"
-#include "state/snapshot.h"
 #include "worker/registry.h"
 
 namespace queen

@@ -4,7 +4,7 @@
  * Raises. Locks: the messages' rows, to the end of the transaction, waiting for whoever is at one; those of a batch in the order of their ids.
  * Runs in backends, in every isolation level.
  */
-#include "log/event_counts.h"
+#include "log/names/event_counts.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "workqueue/bury.h"

@@ -5,8 +5,8 @@
  */
 #include "workqueue/bury.h"
 
-#include "log/dead_letters.h"
-#include "log/event_counts.h"
+#include "log/letters/dead_letters.h"
+#include "log/names/event_counts.h"
 
 namespace queen
 {

@@ -5,8 +5,8 @@
  */
 #include "workqueue/cleaner.h"
 
-#include "log/event_counts.h"
-#include "log/queues.h"
+#include "log/names/event_counts.h"
+#include "log/names/queues.h"
 #include "state/shard_rows.h"
 #include "workqueue/message_rows.h"
 

@@ -3,10 +3,10 @@
  *
  * Raises. Locks: what put.h says. Runs in backends, in every isolation level.
  */
-#include "log/headers.h"
-#include "log/limits.h"
-#include "log/push_later.h"
-#include "log/push_message.h"
+#include "log/names/limits.h"
+#include "log/push/headers.h"
+#include "log/push/push_later.h"
+#include "log/push/push_message.h"
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"

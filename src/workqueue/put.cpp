@@ -6,8 +6,8 @@
  */
 #include "workqueue/put.h"
 
-#include "log/event_counts.h"
-#include "log/log_lock.h"
+#include "log/names/event_counts.h"
+#include "log/names/log_lock.h"
 #include "server/kept_array.h"
 #include "server/settings.h"
 #include "server/uuids.h"

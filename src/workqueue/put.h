@@ -4,8 +4,8 @@
 #ifndef QUEEN_WORKQUEUE_PUT_H
 #define QUEEN_WORKQUEUE_PUT_H
 
-#include "log/queues.h"
-#include "log/work_calls.h"
+#include "log/names/queues.h"
+#include "log/names/work_calls.h"
 #include "server/xact.h"
 #include "workqueue/message_rows.h"
 

@@ -5,8 +5,8 @@
  */
 #include "workqueue/take.h"
 
-#include "log/aborted.h"
-#include "log/event_counts.h"
+#include "log/names/event_counts.h"
+#include "log/pop/failed_deliveries.h"
 #include "state/spread.h"
 #include "workqueue/bury.h"
 #include "workqueue/receipts.h"

@@ -4,7 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_TAKE_H
 #define QUEEN_WORKQUEUE_TAKE_H
 
-#include "log/queues.h"
+#include "log/names/queues.h"
 #include "workqueue/deliveries.h"
 
 namespace queen

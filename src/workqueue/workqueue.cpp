@@ -5,10 +5,10 @@
  */
 #include "workqueue/workqueue.h"
 
+#include "monitor/work_states.h"
 #include "workqueue/claim_marks.h"
 #include "workqueue/cleaner.h"
 #include "workqueue/put.h"
-#include "workqueue/state.h"
 #include "workqueue/take.h"
 
 namespace queen

@@ -1,11 +1,11 @@
 /*
- * workqueue.h: what this folder offers to src/log (log/work_calls.h).
+ * workqueue.h: what this folder offers to src/log (log/names/work_calls.h).
  */
 #ifndef QUEEN_WORKQUEUE_WORKQUEUE_H
 #define QUEEN_WORKQUEUE_WORKQUEUE_H
 
 #include "core/types.h"
-#include "log/queues.h"
+#include "log/names/queues.h"
 #include "server/pg.h"
 
 namespace queen

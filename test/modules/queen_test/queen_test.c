@@ -118,7 +118,7 @@ queen_test_fail_at_commit(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* The tags are those of src/log/partition_lock.cpp. */
+/* The tags are those of src/log/segments/partition_lock.cpp. */
 static void
 lock_partition(int64 id, uint16 lock_class)
 {

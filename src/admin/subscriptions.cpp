@@ -1,0 +1,240 @@
+/*
+ * subscriptions.cpp: queen.subscribe and unsubscribe.
+ *
+ * Raises. Locks: the group's unique key (subscribe) or row (unsubscribe), the keys of new cursors, to the transaction's end;
+ * waits for running births of the queue and the group, and for whoever changes the group's row. Runs in backends.
+ */
+#include "hotlist/journal.h"
+#include "log/names/groups.h"
+#include "log/names/partition_walk.h"
+#include "log/names/queues.h"
+#include "log/segments/positions.h"
+#include "server/errors.h"
+#include "server/guards.h"
+#include "server/rights.h"
+#include "server/settings.h"
+#include "upkeep/retired_groups.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Where a subscription starts. */
+struct Start
+{
+	bool latest;
+	bool has_time;
+	TimestampTz at;
+};
+
+void
+add_start_hint(void *arg)
+{
+	(void) arg;
+	errhint("Valid values are earliest, latest, and a timestamp.");
+}
+
+Start
+start_argument(FunctionCallInfo fcinfo, int argno)
+{
+	Start start = {};
+	ErrorContextCallback context;
+	char *given;
+
+	if (PG_ARGISNULL(argno))
+		raise_null_argument("start");
+	given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
+	start.latest = strcmp(given, "latest") == 0;
+	if (start.latest || strcmp(given, "earliest") == 0)
+		return start;
+
+	context.callback = add_start_hint;
+	context.arg = nullptr;
+	context.previous = error_context_stack;
+	error_context_stack = &context;
+	start.at = DatumGetTimestampTz(
+		DirectFunctionCall3(timestamptz_in, CStringGetDatum(given), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
+	error_context_stack = context.previous;
+	start.has_time = true;
+	if (start.at > GetCurrentTimestamp())
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("start \"%s\" is in the future", given),
+						errhint("Use latest to get what is committed from now on.")));
+	return start;
+}
+
+/*
+ * Give a new group a cursor at the end of each partition, as one snapshot sees it: what that could not see, be it running
+ * or prepared, is delivered later. A partition without a visible message needs none, nor do those that are born later:
+ * their beginning is behind the snapshot.
+ */
+void
+seed_at_end(const QueueRow *queue, const GroupRow *group)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	SegmentTable segments;
+	EraHandle cursors;
+	LogPositions positions;
+	PartitionWalk walk;
+
+	segment_table_open(&segments);
+	era_open(&cursors, &cursor_table);
+	log_positions_open(&positions, &segments, &cursors);
+	partition_walk_open(&walk, queue->log_id, 0, snapshot);
+	while (const PartitionRow *partition = partition_walk_next(&walk))
+	{
+		Cursor cursor;
+		PartitionEnds ends;
+
+		log_ends(&positions, partition->partition_id, snapshot, &ends);
+		cursor.committed = log_settled(&positions, partition->partition_id, &ends, ends.last, snapshot);
+		if (cursor.committed < ends.first)
+			continue;
+		/* nobody else knows the group */
+		if (era_seek(&cursors, {partition->partition_id, group->group_id}, snapshot) != EraSeek::absent ||
+			!era_birth(&cursors))
+			ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR),
+							errmsg("new consumer group \"%s\" has a cursor in partition \"%s\"", group->name,
+								   partition->name)));
+		cursor_store(&cursors, &cursor);
+		era_insert_state(&cursors);
+	}
+	partition_walk_close(&walk);
+	log_positions_close(&positions);
+	era_close(&cursors);
+	segment_table_close(&segments);
+	UnregisterSnapshot(snapshot);
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_subscribe)
+QUEEN_FUNCTION(queen_unsubscribe)
+
+/* queen.subscribe(queue, consumer_group, start text, expires interval) returns void; version 1.0 has no last argument */
+Datum
+queen_subscribe(PG_FUNCTION_ARGS)
+{
+	Name queue_name;
+	Name group_name;
+	Start start;
+	QueueTable queues;
+	QueueRow queue;
+	GroupRow group;
+	int64 expires = 0;
+
+	guard_write("queen.subscribe()");
+	group_name = name_argument(fcinfo, 1, "consumer_group");
+	queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
+	start = start_argument(fcinfo, 2);
+	if (PG_NARGS() > 3 && !PG_ARGISNULL(3))
+		expires = interval_in_range(PG_GETARG_INTERVAL_P(3), "expires", USECS_PER_MINUTE, retention_most);
+	queue_table_open(&queues, RowExclusiveLock);
+	do
+	{
+		queue_ensure(&queues, setting_tenant(), queue_name, setting_auto_create, &queue);
+		queue_check_kind(&queue, QueueKind::log, hint_for_groups);
+	}
+	/* whoever drops the queue meanwhile would not see the new group, and it would go along */
+	while (!queue_hold(&queues, setting_tenant(), queue_name, &queue));
+	queue_table_close(&queues);
+	journal_changes();
+	/* a group that is there stays where it is: only a seek moves it */
+	if (!group_subscribe(setting_tenant(), queue.queue_id, group_name, start.has_time ? &start.at : nullptr, expires,
+						 &group))
+		/* it does not expire before its worker comes to the first pop */
+		group_touch(&group);
+	else if (start.latest)
+		seed_at_end(&queue, &group);
+	PG_RETURN_VOID();
+}
+
+namespace
+{
+
+/* The ids of the queues in which the tenant has a group of a name. */
+struct QueuesOfGroup
+{
+	Name name;
+	int64 *ids;
+	int count;
+	int room;
+};
+
+void
+note_queue(const GroupRow *group, void *arg)
+{
+	QueuesOfGroup *queues = (QueuesOfGroup *) arg;
+
+	if (memcmp(&group->tenant, setting_tenant(), sizeof(pg_uuid_t)) != 0 ||
+		strlen(group->name) != (size_t) queues->name.size ||
+		memcmp(group->name, queues->name.data, (size_t) queues->name.size) != 0)
+		return;
+	if (queues->count == queues->room)
+	{
+		queues->room *= 2;
+		queues->ids = (int64 *) repalloc_huge(queues->ids, sizeof(int64) * (Size) queues->room);
+	}
+	queues->ids[queues->count++] = group->queue_id;
+}
+
+int
+compare_ids(const void *left, const void *right)
+{
+	const int64 a = *(const int64 *) left;
+	const int64 b = *(const int64 *) right;
+
+	return (a > b) - (a < b);
+}
+
+bool
+unsubscribe(int64 queue_id, Name name)
+{
+	GroupRow group;
+	const bool found = group_delete(queue_id, name, &group);
+
+	if (found)
+		group_retire(&group);
+	return found;
+}
+
+bool
+unsubscribe_everywhere(Name name)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	QueuesOfGroup queues = {name, (int64 *) palloc(sizeof(int64) * 64), 0, 64};
+	bool found = false;
+
+	groups_each(snapshot, note_queue, &queues);
+	UnregisterSnapshot(snapshot);
+	/* two calls wait for each other's rows in one order */
+	qsort(queues.ids, (size_t) queues.count, sizeof(int64), compare_ids);
+	for (int i = 0; i < queues.count; i++)
+		found |= unsubscribe(queues.ids[i], name);
+	return found;
+}
+
+} // namespace
+
+/* queen.unsubscribe(queue, consumer_group) returns boolean */
+Datum
+queen_unsubscribe(PG_FUNCTION_ARGS)
+{
+	Name queue_name;
+	Name group_name;
+	QueueRow queue;
+
+	guard_write("queen.unsubscribe()");
+	group_name = name_argument(fcinfo, 1, "consumer_group");
+	if (PG_ARGISNULL(0))
+	{
+		check_all_queues(fcinfo, Right::consumer, &group_name);
+		return BoolGetDatum(unsubscribe_everywhere(group_name));
+	}
+	queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
+	queue_get_log(setting_tenant(), queue_name, hint_for_groups, &queue);
+	return BoolGetDatum(unsubscribe(queue.queue_id, group_name));
+}
+
+} // namespace queen

@@ -1,0 +1,163 @@
+/*
+ * group_creator.cpp: groups that are created by a background worker. See group_creator.h.
+ *
+ * Raises when the session is cancelled. Locks: one of the group's name, while the worker runs; the worker what a subscription locks, for a second at
+ * most. Runs in backends, and in the worker.
+ */
+#include "log/names/group_creator.h"
+
+#include "log/names/groups.h"
+
+/* The function that the postmaster starts the worker with. */
+extern "C"
+{
+extern PGDLLEXPORT void queen_group_main(Datum arg);
+}
+
+namespace queen
+{
+
+namespace
+{
+
+/* Its class (field 4), see partition_lock.cpp. Keyed by database, and a hash of queue and name. */
+constexpr uint16 create_lock_class = 0x515B;
+
+/* What the worker is told (bgw_extra). A longer name has to do without it. */
+struct Request
+{
+	int64 queue_id;
+	Oid database;
+	uint8 size;
+	char name[BGW_EXTRALEN - sizeof(int64) - sizeof(Oid) - sizeof(uint8)];
+};
+static_assert(sizeof(Request) == BGW_EXTRALEN);
+
+/* As loop_pin_settings() of src/worker: nothing that the database or the role says. */
+void
+pin_settings()
+{
+	constexpr struct
+	{
+		const char *name;
+		const char *value;
+	} pinned[] = {
+		{"search_path", "pg_catalog, pg_temp"},
+		{"default_transaction_isolation", "read committed"},
+		{"default_transaction_read_only", "off"},
+		/* who asked commits after this */
+		{"synchronous_commit", "off"},
+		/* who asked may have locked the table, and waits for the end of this process */
+		{"lock_timeout", "1s"},
+	};
+
+	for (auto [name, value] : pinned)
+		SetConfigOption(name, value, PGC_SUSET, PGC_S_OVERRIDE);
+}
+
+void
+create(const Request *request)
+{
+	QueueTable queues;
+	QueueRow queue;
+	GroupRow group;
+
+	/* neither the extension nor the queue need be committed */
+	if (!OidIsValid(get_extension_oid("queen", true)))
+		return;
+	queue_table_open(&queues, AccessShareLock);
+	if (queue_find_by_id(&queues, request->queue_id, &queue))
+		(void) group_find_or_subscribe(&queue.tenant, request->queue_id, {request->name, request->size}, &group);
+	queue_table_close(&queues);
+}
+
+/* Until it has ended. Without a slot for it the caller's transaction creates the group. */
+void
+run_worker(const Request *request)
+{
+	BackgroundWorkerHandle *handle;
+	BackgroundWorker worker = {};
+
+	strlcpy(worker.bgw_name, "queen: new consumer group", sizeof(worker.bgw_name));
+	strlcpy(worker.bgw_type, "queen group", sizeof(worker.bgw_type));
+	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
+	strlcpy(worker.bgw_function_name, "queen_group_main", sizeof(worker.bgw_function_name));
+	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
+	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
+	worker.bgw_restart_time = BGW_NEVER_RESTART;
+	worker.bgw_notify_pid = MyProcPid;
+	memcpy(worker.bgw_extra, request, sizeof(*request));
+	if (RegisterDynamicBackgroundWorker(&worker, &handle))
+		(void) WaitForBackgroundWorkerShutdown(handle);
+	else
+		ereport(
+			WARNING,
+			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+			 errmsg("no background worker is free to create consumer group \"%.*s\"", (int) request->size,
+					request->name),
+			 errdetail("This transaction creates it: other consumers of the group wait for its end, and if it rolls "
+					   "back, the group does not exist and the failure is not counted."),
+			 errhint("Increase \"max_worker_processes\", or call queen.subscribe() before the first queen.pop().")));
+}
+
+LOCKTAG
+create_lock(const QueueRow *queue, Name name)
+{
+	const uint32 hash = hash_bytes((const unsigned char *) name.data, name.size);
+	LOCKTAG tag;
+
+	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, (uint32) queue->queue_id, hash, create_lock_class);
+	return tag;
+}
+
+} // namespace
+
+void
+group_create_apart(const QueueRow *queue, Name name)
+{
+	const LOCKTAG tag = create_lock(queue, name);
+	Request request = {};
+	GroupRow group;
+
+	if (name.size > (int) sizeof(request.name))
+		return;
+	request.queue_id = queue->queue_id;
+	request.database = MyDatabaseId;
+	request.size = (uint8) name.size;
+	memcpy(request.name, name.data, (Size) name.size);
+	/* a hundred that come at once need one worker */
+	(void) LockAcquire(&tag, ExclusiveLock, false, false);
+	if (!group_find(queue->queue_id, name, &group))
+		run_worker(&request);
+	(void) LockRelease(&tag, ExclusiveLock, false);
+}
+
+void
+group_await_creation(const QueueRow *queue, Name name)
+{
+	const LOCKTAG tag = create_lock(queue, name);
+
+	(void) LockAcquire(&tag, ShareLock, false, false);
+	(void) LockRelease(&tag, ShareLock, false);
+}
+
+} // namespace queen
+
+void
+queen_group_main(Datum arg)
+{
+	using namespace queen;
+	Request request;
+
+	(void) arg;
+	memcpy(&request, MyBgworkerEntry->bgw_extra, sizeof(request));
+	pqsignal(SIGTERM, die);
+	BackgroundWorkerUnblockSignals();
+	BackgroundWorkerInitializeConnectionByOid(request.database, InvalidOid, 0);
+	pin_settings();
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+	create(&request);
+	CommitTransactionCommand();
+	proc_exit(0);
+}

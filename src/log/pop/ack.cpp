@@ -1,0 +1,274 @@
+/*
+ * ack.cpp: queen.ack, extend, release, and the same for several leases.
+ *
+ * Raises. Locks: the cursor rows of the leases, in (partition, group) order. Runs in backends, in every isolation level.
+ */
+#include "log/names/event_counts.h"
+#include "log/names/queues.h"
+#include "log/pop/leases.h"
+#include "log/segments/log_reader.h"
+#include "server/errors.h"
+#include "server/guards.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* How many messages under the lease lie behind an offset: none of those that retention has deleted. */
+int64
+count_left(const HeldLease *held, int64 up_to)
+{
+	SegmentTable segments;
+	int64 count;
+
+	segment_table_open(&segments);
+	count = log_count_messages(&segments, held->partition_id, up_to + 1, held->cursor.batch_end);
+	segment_table_close(&segments);
+	return count;
+}
+
+/* Complete a lease's messages up to an offset, or all; returns how many. */
+int64
+complete(const pg_uuid_t *lease, bool all, int64 up_to)
+{
+	HeldLease held;
+	Cursor *cursor = &held.cursor;
+	int64 count = 0;
+
+	if (lease_open(&held, lease) == LeaseState::held)
+	{
+		if (all)
+			up_to = cursor->batch_end;
+		if (up_to > cursor->batch_end)
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+							errmsg("up_to %lld is after the messages of the lease", (long long) up_to),
+							errdetail("The last of them has offset %lld.", (long long) cursor->batch_end),
+							errhint("Pass the msg_offset of a message that the lease came with.")));
+		if (up_to > cursor->committed)
+		{
+			const int64 left = up_to < cursor->batch_end ? count_left(&held, up_to) : 0;
+
+			/* what was deleted counts as completed with the first ack, so that it is counted once */
+			count = cursor->batch_count - left;
+			cursor->batch_count = (int32) left;
+			cursor_advance(cursor, left > 0 ? up_to : cursor->batch_end);
+			if (left == 0)
+				cursor_complete_lease(cursor);
+			lease_store(&held);
+			lease_tell(&held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
+			event_note_group(own_tables(), held.group.queue_id, held.group.group_id, Event::completed, (uint64) count);
+		}
+		/* else these were completed before: 0 */
+	}
+	lease_close(&held);
+	return count;
+}
+
+/* One of several leases. */
+struct ListedLease
+{
+	const pg_uuid_t *lease;
+	core::LeaseToken token;
+	int at; /* in the argument */
+};
+
+int
+compare_leases(const void *left, const void *right)
+{
+	const ListedLease *a = (const ListedLease *) left;
+	const ListedLease *b = (const ListedLease *) right;
+
+	if (a->token.partition_id != b->token.partition_id)
+		return a->token.partition_id < b->token.partition_id ? -1 : 1;
+	if (a->token.group_id != b->token.group_id)
+		return a->token.group_id < b->token.group_id ? -1 : 1;
+	return a->at - b->at;
+}
+
+/* The argument leases, in the one order in which they are locked: two batches that share partitions cannot deadlock. */
+ListedLease *
+leases_argument(FunctionCallInfo fcinfo, int argno, int *count)
+{
+	ListedLease *listed;
+	Datum *leases;
+	bool *nulls;
+
+	if (PG_ARGISNULL(argno))
+		raise_null_argument("leases");
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &leases, &nulls, count);
+	listed = (ListedLease *) palloc(sizeof(ListedLease) * (Size) Max(*count, 1));
+	for (int i = 0; i < *count; i++)
+	{
+		if (nulls[i])
+			raise_null_argument("an element of leases");
+		listed[i] = {DatumGetUUIDP(leases[i]), lease_unpack(DatumGetUUIDP(leases[i])), i};
+	}
+	qsort(listed, (size_t) *count, sizeof(ListedLease), compare_leases);
+	return listed;
+}
+
+/* The lease_time argument, or the queue's. */
+int64
+lease_time_argument(FunctionCallInfo fcinfo, int argno, const HeldLease *held)
+{
+	QueueTable queues;
+	QueueRow queue;
+	QueueOptions options;
+
+	if (!PG_ARGISNULL(argno))
+		return interval_in_range(PG_GETARG_INTERVAL_P(argno), "lease_time", lease_time_least, lease_time_most);
+	queue_table_open(&queues, AccessShareLock);
+	if (queue_find_by_id(&queues, held->group.queue_id, &queue))
+		options = queue.options;
+	queue_table_close(&queues);
+	return options.lease_time;
+}
+
+/* Make a lease that is held end later; returns when. */
+TimestampTz
+extend(FunctionCallInfo fcinfo, HeldLease *held)
+{
+	const TimestampTz until = GetCurrentTimestamp() + lease_time_argument(fcinfo, 1, held);
+
+	held->cursor.lease_until = Max(held->cursor.lease_until, until);
+	lease_store(held);
+	lease_tell(held, LeaseNews::changed);
+	return held->cursor.lease_until;
+}
+
+void
+release(HeldLease *held)
+{
+	cursor_uncount_delivery(&held->cursor);
+	held->cursor.leased = false;
+	lease_store(held);
+	lease_tell(held, LeaseNews::pending);
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_ack)
+QUEEN_FUNCTION(queen_ack_all)
+QUEEN_FUNCTION(queen_extend)
+QUEEN_FUNCTION(queen_extend_all)
+QUEEN_FUNCTION(queen_release)
+QUEEN_FUNCTION(queen_release_all)
+
+/* queen.ack(lease uuid, up_to bigint) returns bigint */
+Datum
+queen_ack(PG_FUNCTION_ARGS)
+{
+	const bool all = PG_ARGISNULL(1);
+	const int64 up_to = all ? 0 : PG_GETARG_INT64(1);
+
+	guard_write("queen.ack()");
+	if (up_to < 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("up_to %lld is out of range", (long long) up_to), errhint("Offsets begin at 0.")));
+	return Int64GetDatum(complete(lease_argument(fcinfo, 0), all, up_to));
+}
+
+/* queen.ack_all(leases uuid[]) returns bigint */
+Datum
+queen_ack_all(PG_FUNCTION_ARGS)
+{
+	const ListedLease *leases;
+	int count;
+	int64 total = 0;
+
+	guard_write("queen.ack_all()");
+	leases = leases_argument(fcinfo, 0, &count);
+	for (int i = 0; i < count; i++)
+		total += complete(leases[i].lease, true, 0);
+	return Int64GetDatum(total);
+}
+
+/* queen.extend(lease uuid, lease_time interval) returns timestamptz */
+Datum
+queen_extend(PG_FUNCTION_ARGS)
+{
+	const pg_uuid_t *lease;
+	HeldLease held;
+	TimestampTz until;
+
+	guard_write("queen.extend()");
+	lease = lease_argument(fcinfo, 0);
+	if (lease_open(&held, lease) == LeaseState::completed)
+		raise_completed(lease);
+	until = extend(fcinfo, &held);
+	lease_close(&held);
+	return TimestampTzGetDatum(until);
+}
+
+/* queen.extend_all(leases uuid[], lease_time interval) returns uuid[] */
+Datum
+queen_extend_all(PG_FUNCTION_ARGS)
+{
+	const ListedLease *leases;
+	Datum *in_order;
+	bool *is_held;
+	int count;
+	int left = 0;
+
+	guard_write("queen.extend_all()");
+	leases = leases_argument(fcinfo, 0, &count);
+	in_order = (Datum *) palloc(sizeof(Datum) * (Size) Max(count, 1));
+	is_held = (bool *) palloc0(sizeof(bool) * (Size) Max(count, 1));
+	for (int i = 0; i < count; i++)
+	{
+		HeldLease held;
+
+		in_order[leases[i].at] = UUIDPGetDatum(leases[i].lease);
+		is_held[leases[i].at] = lease_try(&held, leases[i].lease) == LeaseState::held;
+		if (is_held[leases[i].at])
+			(void) extend(fcinfo, &held);
+		lease_close(&held);
+	}
+	for (int i = 0; i < count; i++)
+		if (is_held[i])
+			in_order[left++] = in_order[i];
+	return PointerGetDatum(construct_array(in_order, left, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
+}
+
+/* queen.release(lease uuid) returns boolean */
+Datum
+queen_release(PG_FUNCTION_ARGS)
+{
+	HeldLease held;
+	bool released;
+
+	guard_write("queen.release()");
+	released = lease_open(&held, lease_argument(fcinfo, 0)) == LeaseState::held;
+	if (released)
+		release(&held);
+	lease_close(&held);
+	return BoolGetDatum(released);
+}
+
+/* queen.release_all(leases uuid[]) returns integer */
+Datum
+queen_release_all(PG_FUNCTION_ARGS)
+{
+	const ListedLease *leases;
+	int count;
+	int released = 0;
+
+	guard_write("queen.release_all()");
+	leases = leases_argument(fcinfo, 0, &count);
+	for (int i = 0; i < count; i++)
+	{
+		HeldLease held;
+
+		if (lease_try(&held, leases[i].lease) == LeaseState::held)
+		{
+			release(&held);
+			released++;
+		}
+		lease_close(&held);
+	}
+	return Int32GetDatum(released);
+}
+
+} // namespace queen

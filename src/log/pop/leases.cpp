@@ -1,0 +1,221 @@
+/*
+ * leases.cpp: finding and locking the cursor row that a lease token names. See leases.h.
+ *
+ * Raises. Locks: the cursor's row, waiting at most until the lease ends. Runs in backends.
+ */
+#include "log/pop/leases.h"
+
+#include "hotlist/journal.h"
+#include "server/errors.h"
+#include "server/settings.h"
+#include "server/timed_wait.h"
+#include "server/uuids.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A well-formed token that nobody has given, or that belongs to another tenant. */
+[[noreturn]] void
+raise_unknown(const pg_uuid_t *lease)
+{
+	ereport(
+		ERROR,
+		(errcode(errcode_lease_lost), errmsg("lease %s is lost", uuid_text(lease)),
+		 errdetail("No consumer group of this tenant has this lease. Its group may have been unsubscribed."),
+		 errhint("Pass the lease column of the messages that queen.pop() returned, to the same database and tenant.")));
+	pg_unreachable();
+}
+
+constexpr const char *taken_over = "The lease has expired, and another open transaction has locked its messages.";
+
+struct LockAttempt
+{
+	EraHandle *cursors;
+	EraLock result;
+};
+
+void
+lock_waiting(void *arg)
+{
+	LockAttempt *attempt = (LockAttempt *) arg;
+
+	attempt->result = era_lock(attempt->cursors, true);
+}
+
+/*
+ * Lock the row that was sought, waiting while the lease runs; locked: its time is over. Whoever holds the row now may extend, complete or, when the
+ * time is over, take over the lease.
+ */
+EraLock
+lock_in_lease_time(HeldLease *held, const pg_uuid_t *lease, bool raise)
+{
+	LockAttempt attempt = {&held->cursors, era_lock(&held->cursors, false)};
+
+	if (attempt.result == EraLock::locked && raise)
+	{
+		const int64 left = (held->cursor.lease_until - GetCurrentTimestamp()) / 1000;
+
+		/* a wait that was cut short leaves nothing that a statement could go on with */
+		if (left > 0 && !run_with_timeout((int) Min(left, INT_MAX), true, lock_waiting, &attempt))
+			raise_lost(lease, taken_over);
+	}
+	while (attempt.result == EraLock::locked && !raise && held->cursor.lease_until > GetCurrentTimestamp())
+	{
+		constexpr long nap = 5000;
+
+		CHECK_FOR_INTERRUPTS();
+		pg_usleep(nap);
+		attempt.result = era_lock(&held->cursors, false);
+	}
+	return attempt.result;
+}
+
+} // namespace
+
+const pg_uuid_t *
+lease_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (PG_ARGISNULL(argno))
+		raise_null_argument("lease");
+	return PG_GETARG_UUID_P(argno);
+}
+
+void
+raise_lost(const pg_uuid_t *lease, const char *detail)
+{
+	ereport(
+		ERROR,
+		(errcode(errcode_lease_lost), errmsg("lease %s is lost", uuid_text(lease)), errdetail("%s", detail),
+		 errhint(
+			 "Roll back the work on its messages; they are redelivered. For longer work, use a longer lease_time, or call queen.extend() in time.")));
+	pg_unreachable();
+}
+
+void
+raise_completed(const pg_uuid_t *lease)
+{
+	ereport(ERROR, (errcode(errcode_lease_lost), errmsg("lease %s has been completed", uuid_text(lease)),
+					errhint("Its messages were acknowledged, became dead letters, or were deleted.")));
+	pg_unreachable();
+}
+
+core::LeaseToken
+lease_unpack(const pg_uuid_t *lease)
+{
+	core::LeaseToken token;
+
+	if (!core::lease_token_unpack(uuid_from_datum(UUIDPGetDatum(lease)), token))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a lease", uuid_text(lease)),
+						errhint("Pass the lease column of the messages that queen.pop() returned.")));
+	return token;
+}
+
+static LeaseState
+find_lease(HeldLease *held, const pg_uuid_t *lease, bool raise)
+{
+	const core::Uuid uuid = uuid_from_datum(UUIDPGetDatum(lease));
+	const core::LeaseToken token = lease_unpack(lease);
+	Cursor *cursor = &held->cursor;
+
+	held->partition_id = (int64) token.partition_id;
+	held->number = token.nonce;
+	held->snapshot = nullptr;
+	held->lost = nullptr;
+	era_open(&held->cursors, &cursor_table);
+	if (!group_find_by_id((int64) token.group_id, &held->group) ||
+		memcmp(&held->group.tenant, setting_tenant(), sizeof(pg_uuid_t)) != 0)
+		return LeaseState::lost;
+
+	for (int tries = 0;; tries++)
+	{
+		EraSeek found;
+
+		CHECK_FOR_INTERRUPTS();
+		held->snapshot = register_latest_snapshot();
+		found = era_seek(&held->cursors, {held->partition_id, held->group.group_id}, held->snapshot);
+		if (found == EraSeek::found)
+		{
+			cursor_read(&held->cursors, cursor);
+			if (!cursor->leased || !(cursor->lease == uuid))
+			{
+				if (cursor->has_last_lease && cursor->last_lease == uuid)
+					return LeaseState::completed;
+				held->lost = "Its messages were given back, or taken by another consumer after its time was over, "
+							 "or a seek moved the group.";
+				return LeaseState::lost;
+			}
+			switch (lock_in_lease_time(held, lease, raise))
+			{
+				case EraLock::ok:
+					return LeaseState::held;
+				case EraLock::locked:
+					held->lost = taken_over;
+					return LeaseState::lost;
+				case EraLock::changed:
+					break;
+			}
+		}
+		else if (found != EraSeek::stale || tries > 10)
+			return LeaseState::lost;
+		/* the row changed, or was born, since the snapshot: look again */
+		era_release_snapshot(&held->cursors);
+		UnregisterSnapshot(held->snapshot);
+	}
+}
+
+LeaseState
+lease_open(HeldLease *held, const pg_uuid_t *lease)
+{
+	const LeaseState state = find_lease(held, lease, true);
+
+	if (state == LeaseState::lost && held->lost != nullptr)
+		raise_lost(lease, held->lost);
+	if (state == LeaseState::lost)
+		raise_unknown(lease);
+	return state;
+}
+
+LeaseState
+lease_try(HeldLease *held, const pg_uuid_t *lease)
+{
+	return find_lease(held, lease, false);
+}
+
+void
+lease_store(HeldLease *held)
+{
+	cursor_store(&held->cursors, &held->cursor);
+	era_update(&held->cursors);
+}
+
+void
+lease_tell(const HeldLease *held, LeaseNews news)
+{
+	const int64 queue_id = held->group.queue_id;
+	const int64 group_id = held->group.group_id;
+
+	switch (news)
+	{
+		case LeaseNews::acknowledged:
+			journal_acknowledged(own_tables(), queue_id, group_id, held->partition_id, held->number);
+			break;
+		case LeaseNews::pending:
+			journal_pending(own_tables(), queue_id, group_id, held->partition_id);
+			break;
+		case LeaseNews::changed:
+			journal_touched(own_tables(), queue_id, group_id, held->partition_id);
+			break;
+	}
+}
+
+void
+lease_close(HeldLease *held)
+{
+	era_close(&held->cursors);
+	UnregisterSnapshot(held->snapshot);
+}
+
+} // namespace queen

@@ -1,0 +1,20 @@
+/*
+ * headers.h: the headers of a message that is about to be stored.
+ */
+#ifndef QUEEN_LOG_PUSH_HEADERS_H
+#define QUEEN_LOG_PUSH_HEADERS_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* The headers argument: an object, or null when it is absent. 22023. */
+Jsonb *headers_argument(FunctionCallInfo fcinfo, int argno);
+
+/* The headers, which may be null, with the header traceparent of the setting queen.traceparent, unless they have their own. */
+Jsonb *headers_traced(Jsonb *headers);
+
+} // namespace queen
+
+#endif

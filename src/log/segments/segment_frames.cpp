@@ -1,0 +1,161 @@
+/*
+ * segment_frames.cpp: the frames of one segment's blob. See log_reader.h.
+ *
+ * Raises XX001 (data corrupted) for anything that is not what the writer wrote, in segment_frames_check only. No locks.
+ * Runs in backends.
+ */
+#include "log/segments/log_reader.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* zstd's state, the same for every segment, kept for the backend's life */
+constinit core::Decompressor *decompressor = nullptr;
+
+void
+use_decompressor(core::SegmentReader *reader, core::ByteBuffer scratch)
+{
+	if (decompressor == nullptr)
+		decompressor = core::decompressor_make();
+	if (decompressor == nullptr)
+		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory"),
+						errdetail("Failed to create a decompression context of zstd.")));
+	reader->set_memory(scratch, decompressor);
+}
+
+/* Take note of what the reader says; true when all is well. */
+bool
+note(SegmentFrames *frames, core::Status status)
+{
+	if (status != core::Status::ok)
+		frames->trouble = core::status_name(status);
+	return status == core::Status::ok;
+}
+
+/* Detoast, check, and step to the first frame that is wanted. */
+void
+begin(SegmentFrames *frames, const LogReader *reader, int64 from)
+{
+	struct varlena *blob = pg_detoast_datum_packed((struct varlena *) DatumGetPointer(reader->blob));
+	const int64 expected = reader->end - reader->base + 1;
+	core::SegmentInfo info;
+	void *scratch;
+
+	if (!note(frames, frames->reader.open({(const uint8 *) VARDATA_ANY(blob), VARSIZE_ANY_EXHDR(blob)}, info)))
+		return;
+	if (info.frame_count != expected)
+	{
+		frames->trouble = psprintf("it holds %u messages, its row says %lld", info.frame_count, (long long) expected);
+		return;
+	}
+	frames->ids_ascend = info.ids_ascend;
+	scratch = palloc_extended(Max(info.scratch_size, 1), MCXT_ALLOC_HUGE);
+	use_decompressor(&frames->reader, {(uint8 *) scratch, info.scratch_size});
+	if (from > reader->base)
+		note(frames, frames->reader.skip((uint32) (from - reader->base)));
+}
+
+} // namespace
+
+void
+segment_frames_open(SegmentFrames *frames, const LogReader *reader, int64 from, const char *queue,
+					const char *partition)
+{
+	MemoryContext caller;
+
+	*frames = {};
+	frames->context = AllocSetContextCreate(CurrentMemoryContext, "queen segment", ALLOCSET_DEFAULT_SIZES);
+	frames->queue = queue;
+	frames->partition = partition;
+	frames->base = reader->base;
+	frames->next_offset = Max(from, reader->base);
+	caller = MemoryContextSwitchTo(frames->context);
+	begin(frames, reader, from);
+	MemoryContextSwitchTo(caller);
+}
+
+bool
+segment_frames_next(SegmentFrames *frames, core::Frame *frame, int64 *offset)
+{
+	core::Status status;
+
+	if (frames->trouble != nullptr)
+		return false;
+	status = frames->reader.next(*frame);
+	if (status == core::Status::end || !note(frames, status))
+		return false;
+	*offset = frames->next_offset++;
+	return true;
+}
+
+void
+segment_frames_check(const SegmentFrames *frames)
+{
+	if (frames->trouble != nullptr)
+		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED),
+						errmsg("segment of queue \"%s\" partition \"%s\" at offset %lld is corrupt", frames->queue,
+							   frames->partition, (long long) frames->base),
+						errdetail("Reading the message at offset %lld: %s.", (long long) frames->next_offset,
+								  frames->trouble)));
+}
+
+void
+segment_frames_close(SegmentFrames *frames)
+{
+	MemoryContextDelete(frames->context);
+}
+
+/* Is a group in headers -> "queen_redriven" -> "consumer_groups"? */
+static bool
+headers_name(core::ByteView headers, const char *consumer_group)
+{
+	Jsonb *copy = (Jsonb *) palloc(VARHDRSZ + headers.size());
+	JsonbValue redriven;
+	JsonbValue groups;
+	JsonbValue group;
+
+	SET_VARSIZE(copy, VARHDRSZ + headers.size());
+	memcpy(VARDATA(copy), headers.data(), headers.size());
+	group.type = jbvString;
+	group.val.string.val = const_cast<char *>(consumer_group);
+	group.val.string.len = (int) strlen(consumer_group);
+	return getKeyJsonValueFromContainer(&copy->root, "queen_redriven", 14, &redriven) != nullptr &&
+		   redriven.type == jbvBinary &&
+		   getKeyJsonValueFromContainer(redriven.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&
+		   groups.type == jbvBinary &&
+		   findJsonbValueFromContainer(groups.val.binary.data, JB_FARRAY, &group) != nullptr;
+}
+
+bool
+segment_is_for(const LogReader *reader, const char *consumer_group)
+{
+	struct varlena *head;
+	SegmentFrames frames;
+	core::Frame frame;
+	int64 offset;
+	bool is_for = true;
+
+	/* an addressed message is alone in its segment: batches are not looked at */
+	if (reader->base != reader->end)
+		return true;
+	head = (struct varlena *) DatumGetPointer(reader->blob);
+	if (VARATT_IS_EXTERNAL(head) || VARATT_IS_COMPRESSED(head))
+		head = pg_detoast_datum_slice(head, 0, core::segment_header_size);
+	if (!core::segment_is_addressed({(const uint8 *) VARDATA_ANY(head), VARSIZE_ANY_EXHDR(head)}))
+		return true;
+	segment_frames_open(&frames, reader, reader->base, "", "");
+	if (segment_frames_next(&frames, &frame, &offset) && frame.has_headers)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(frames.context);
+
+		is_for = headers_name(frame.headers, consumer_group);
+		MemoryContextSwitchTo(caller);
+	}
+	segment_frames_close(&frames);
+	return is_for;
+}
+
+} // namespace queen

@@ -1,0 +1,133 @@
+/*
+ * wait.cpp: CALL queen.wait().
+ *
+ * Raises. Commits after each look and sleeps in between without a snapshot, a transaction id or a lock. Runs in backends.
+ */
+#include "log/pop/look.h"
+#include "server/client.h"
+#include "server/errors.h"
+#include "server/guards.h"
+#include "server/rights.h"
+
+namespace queen
+{
+
+namespace hot = core::hotlist;
+
+namespace
+{
+
+/* A wait under way. */
+struct Wait
+{
+	Consumer consumer;
+	uint64 no_group; /* what the last look found is for this group, which does not exist; 0: it does */
+};
+
+WaitLook
+look(void *arg)
+{
+	Wait *wait = (Wait *) arg;
+	WaitLook found = {false, hot::never, {}};
+	ConsumerPlace place;
+
+	transaction_clock_start();
+	guard_take("queen.wait()");
+	consumer_enter(&wait->consumer, &place);
+	if (place.find == ConsumerFind::there)
+		group_touch(&place.group);
+	if (place.find == ConsumerFind::work_queue && wait->consumer.partition != nullptr)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("work queue \"%s\" has no partitions", place.queue.name),
+						errhint("Leave out the argument partition.")));
+	if (consumer_may_take(&place))
+		found = consumer_look(&wait->consumer, &place);
+	if (place.find == ConsumerFind::there)
+		found.until = Min(found.until, consumer_look_due(&place));
+	wait->no_group = 0;
+	if (place.find == ConsumerFind::no_group)
+		wait->no_group =
+			gate_key_of_name(own_tables(), &place.queue.tenant, place.group.name, (int) strlen(place.group.name)) ^
+			(uint64) place.queue.queue_id;
+	SPI_commit();
+	/* it has begun another one, which does nothing while this sleeps */
+	transaction_clock_stop();
+	return found;
+}
+
+/*
+ * There are messages for a group that does not exist. Who goes on to pop as this group creates it. Who pops as another one finds nothing and comes
+ * back at once: he is told so, and rests.
+ */
+void
+rest_without_group(const Wait *wait, hot::Micros deadline)
+{
+	constexpr hot::Micros rest = USECS_PER_SEC;
+	static constinit struct
+	{
+		uint64 group;
+		hot::Micros at;
+		bool warned;
+	} last = {};
+	static constinit uint32 sleep_event = 0;
+
+	if (last.group != wait->no_group)
+		last = {wait->no_group, 0, false};
+	else if (!last.warned)
+	{
+		last.warned = true;
+		ereport(WARNING, (errcode(ERRCODE_UNDEFINED_OBJECT),
+						  errmsg("queue \"%s\" has no consumer group \"%s\"", name_to_cstring(wait->consumer.queue),
+								 name_to_cstring(wait->consumer.group)),
+						  errhint("Pass the consumer_group that queen.pop() is called with.")));
+	}
+	for (hot::Micros now = hotlist_now(); last.at != 0 && now < Min(last.at + rest, deadline); now = hotlist_now())
+		client_sleep((long) ((Min(last.at + rest, deadline) - now + 999) / 1000),
+					 named_wait_event("QueenWait", &sleep_event));
+	last.at = hotlist_now();
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_wait)
+
+/* CALL queen.wait(queue, consumer_group, timeout, partition, INOUT ready) */
+Datum
+queen_wait(PG_FUNCTION_ARGS)
+{
+	const hot::Micros began = hotlist_now();
+	Wait wait = {};
+	WaitCalls calls = {look, &wait, true, {}};
+	Name partition;
+	int64 timeout;
+	TupleDesc desc;
+	Datum ready;
+	bool null = false;
+
+	guard_procedure(fcinfo, "queen.wait()", "It commits before it sleeps: CALL it on its own.");
+	guard_take("queen.wait()");
+	wait.consumer.group = name_argument(fcinfo, 1, "consumer_group");
+	wait.consumer.queue = calls.queue = queue_argument(fcinfo, Right::consumer, &wait.consumer.group);
+	if (PG_ARGISNULL(2))
+		raise_null_argument("timeout");
+	timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, wait_most);
+	if (!PG_ARGISNULL(3))
+	{
+		partition = name_argument(fcinfo, 3, "partition");
+		wait.consumer.partition = &partition;
+	}
+	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
+	desc = BlessTupleDesc(desc);
+	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	/* SPI's memory context outlives the commits */
+	ready = BoolGetDatum(wait_for_work(&calls, timeout));
+	if (DatumGetBool(ready) && wait.no_group != 0)
+		rest_without_group(&wait, began + timeout);
+	transaction_clock_start();
+	SPI_finish();
+	return HeapTupleGetDatum(heap_form_tuple(desc, &ready, &null));
+}
+
+} // namespace queen
