@@ -172,11 +172,18 @@ build/obj/core/%.o: $(here)/src/core/%.cpp build/flags
 	@mkdir -p $(@D)
 	$(compile_core) -MMD -MP -c -o $@ $<
 
-build/obj/%.o: $(here)/src/%.cpp build/flags
+# Parsing the server's headers is most of the work for each file, so they are precompiled.
+pch = build/obj/precompiled.h
+$(pch).gch: build/flags
 	@mkdir -p $(@D)
-	$(compile_server) -MMD -MP -c -o $@ $<
+	@echo '#include "server/pg.h"' >$(pch)
+	$(compile_server) -MD -MP -x c++-header -c -o $@ $(pch)
 
--include $(OBJS:.o=.d)
+build/obj/%.o: $(here)/src/%.cpp $(pch).gch
+	@mkdir -p $(@D)
+	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
+
+-include $(OBJS:.o=.d) $(pch).d
 
 # for tools/lint.sh and tools/tidy.sh
 print-install-script: $(install_script) ; @echo '$<'
