@@ -26,7 +26,6 @@
 #include "worker/registry.h"
 #include "workqueue/claim_marks.h"
 #include "workqueue/put.h"
-#include "workqueue/workqueue.h"
 
 extern "C"
 {
@@ -48,7 +47,7 @@ _PG_init(void)
 	queen::spread_init();
 	queen::drifted_init();
 	queen::snapshot_init();
-	queen::workqueue_init();
+	queen::claim_marks_init();
 	queen::timer_news_init();
 	queen::timer_counts_init();
 	queen::attended_init();

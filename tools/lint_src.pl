@@ -16,8 +16,11 @@ my @rules = (
 );
 sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(': ', @where); }
 
-# A folder may include what is of a lower rank. Those of one rank may use each other, but not in a circle.
-my %rank = (core => 0, server => 1, hotlist => 2, log => 3, workqueue => 3, timers => 3, state => 3, worker => 4, '' => 5);
+# A file may include those of its own folder, and of the folders before it. The last one is src itself.
+my @order = (qw(core server hotlist log/names log/segments log/pending log/push log/letters log/pop
+	state workqueue timers upkeep admin monitor worker), '');
+my %rank = map { $order[$_] => $_ } 0 .. $#order;
+sub folder_of { return $_[0] =~ m{^(log/[^/]+|[^/]+)/} ? $1 : ''; }
 
 # comments become blanks; strings too, unless they are to be kept
 sub strip
@@ -44,12 +47,12 @@ my @banned = (
 my $standard = qr/^(?:[a-z_0-9]+|zstd\.h|zstd_errors\.h|xxhash\.h)$/;
 
 my $wall = qr{^src/server/(?:pg|compat)\.h$}; # compat.h is a part of pg.h
-my (%edges, @callback_files);
+my @callback_files;
 foreach my $file (@ARGV)
 {
 	open my $in, '<', $file or die "$file: $!";
 	my $text = do { local $/; <$in> };
-	my ($folder) = $file =~ m{^src/([^/]+)/} ? $1 : '';
+	my $folder = folder_of($file =~ s{^src/}{}r);
 	found(0, $file, 'only module.cpp lies in src/ itself') if $folder eq '' && $file ne 'src/module.cpp';
 	found(0, $file, "folder $folder has no place in the order, see tools/lint_src.pl") if !exists $rank{$folder};
 
@@ -72,12 +75,10 @@ foreach my $file (@ARGV)
 			elsif ($file !~ $wall)  { found(2, "$file:$n", "\"$name\" (ours are named from src/ on: \"folder/file.h\")"); }
 			next;
 		}
-		my ($to) = $name =~ m{^([^/]+)/} ? $1 : '';
+		my $to = folder_of($name);
 		next if $to eq $folder;
 		if ($folder eq 'core') { found(1, "$file:$n", "\"$name\""); next; }
-		my ($from_rank, $to_rank) = ($rank{$folder} // 9, $rank{$to} // 9);
-		if    ($to_rank > $from_rank)  { found(0, "$file:$n", "$folder must not know $to (\"$name\")"); }
-		elsif ($to_rank == $from_rank) { $edges{$folder}{$to} = "$file:$n"; }
+		found(0, "$file:$n", "$folder must not know $to (\"$name\")") if ($rank{$to} // @order) > ($rank{$folder} // @order);
 	}
 
 	$n = 0;
@@ -96,18 +97,6 @@ foreach my $file (@ARGV)
 	push @callback_files, $file if $registers;
 }
 
-foreach my $from (sort keys %edges)
-{
-	# is there a way back from one of its siblings?
-	my @todo = keys %{ $edges{$from} };
-	my %seen;
-	while (defined(my $at = shift @todo))
-	{
-		next if $seen{$at}++;
-		push @todo, keys %{ $edges{$at} // {} };
-	}
-	found(0, "$from and its siblings include each other in a circle", join(', ', sort values %{ $edges{$from} })) if $seen{$from};
-}
 found(4, 'it is in ' . (join(', ', @callback_files) || 'no file'))
 	if @callback_files > 1 || (!@callback_files && grep { $_ eq 'src/module.cpp' } @ARGV);
 

@@ -6,8 +6,8 @@
  */
 #include "log/letters/dead_letters.h"
 #include "log/names/groups.h"
+#include "log/names/priorities.h"
 #include "log/names/queues.h"
-#include "log/names/work_calls.h"
 #include "log/pending/timer_rows.h"
 #include "log/push/push_message.h"
 #include "server/errors.h"
@@ -15,6 +15,7 @@
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "workqueue/put.h"
 
 namespace queen
 {
@@ -325,7 +326,7 @@ push_again(DeadScan *scan, PutTarget *work, const Corpse *corpses, int count, bo
 		const WorkMessage message = {push_mint_id(push_ms()), corpses[0].priority, 0, raw, content, headers};
 
 		push_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(content)), headers);
-		work_calls->put(work, &message);
+		put_message(work, &message);
 	}
 	else
 		push_message(push_target(scan->choice->queue, {corpses[0].partition, (int) strlen(corpses[0].partition)}),
@@ -357,10 +358,12 @@ void
 push_all(DeadScan *scan, const QueueRow *queue, Corpse *corpses, int count, bool to_group_only)
 {
 	MemoryContext per_message = AllocSetContextCreate(CurrentMemoryContext, "queen redrive", ALLOCSET_DEFAULT_SIZES);
-	PutTarget *work =
-		queue->kind == QueueKind::work ? work_calls->put_open(&queue->tenant, scan->choice->queue) : nullptr;
+	PutTarget target;
+	PutTarget *work = queue->kind == QueueKind::work ? &target : nullptr;
 	int next;
 
+	if (work != nullptr)
+		put_open(work, &queue->tenant, scan->choice->queue, false);
 	if (count > 1)
 		qsort(corpses, (Size) count, sizeof(Corpse), compare_corpses);
 	for (int i = 0; i < count; i = next)
@@ -375,7 +378,7 @@ push_all(DeadScan *scan, const QueueRow *queue, Corpse *corpses, int count, bool
 		MemoryContextReset(per_message);
 	}
 	if (work != nullptr)
-		work_calls->put_close(work);
+		put_close(work);
 	MemoryContextDelete(per_message);
 }
 
@@ -423,8 +426,7 @@ queen_list_dead(PG_FUNCTION_ARGS)
 		for (int i = 0; i < (int) lengthof(shown); i++)
 			values[i] = slot_getattr(scan.slot, shown[i] + 1, &nulls[i]);
 		if (!nulls[priority_shown])
-			values[priority_shown] =
-				CStringGetTextDatum(work_calls->priority_text(DatumGetInt16(values[priority_shown])));
+			values[priority_shown] = CStringGetTextDatum(priority_text(DatumGetInt16(values[priority_shown])));
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
 		found = true;
 	}

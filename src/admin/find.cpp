@@ -7,7 +7,6 @@
 #include "log/letters/dead_letters.h"
 #include "log/names/partition_walk.h"
 #include "log/names/queues.h"
-#include "log/names/work_calls.h"
 #include "log/pending/timer_rows.h"
 #include "log/push/append.h"
 #include "log/segments/positions.h"
@@ -15,6 +14,7 @@
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "workqueue/inspect.h"
 
 namespace queen
 {
@@ -246,7 +246,7 @@ find_in_messages(const Search *search)
 	bool nulls[find_cols];
 	TimestampTz enqueued_at;
 
-	if (search->one_partition || !work_calls->find(&search->queue, search->id, search->snapshot, &enqueued_at))
+	if (search->one_partition || !message_is_there(&search->queue, search->id, search->snapshot, &enqueued_at))
 		return;
 	memset(nulls, true, sizeof(nulls));
 	values[col_place] = CStringGetTextDatum("work");

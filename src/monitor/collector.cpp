@@ -5,11 +5,12 @@
  */
 #include "monitor/collector.h"
 
+#include "log/names/priorities.h"
 #include "log/names/queues.h"
-#include "log/names/work_calls.h"
 #include "monitor/log_states.h"
 #include "monitor/side_counts.h"
 #include "monitor/snapshot.h"
+#include "monitor/work_states.h"
 #include "server/errors.h"
 #include "server/relations.h"
 #include "server/settings.h"
@@ -183,9 +184,8 @@ check_count(const WorkQueueState *work, const Asked *asked, int priority, bool o
 			(errcode(errcode_state_drifted),
 			 errmsg("could not collect the state of queue \"%s\": its count of %s messages is wrong", asked->name,
 					of_ready ? "ready" : "in-flight"),
-			 errdetail("The count for priority %s is %lld, but %s%lld exist.",
-					   work_calls->priority_text((int16) (priority + 1)), (long long) counted, all ? "" : "at least ",
-					   (long long) met),
+			 errdetail("The count for priority %s is %lld, but %s%lld exist.", priority_text((int16) (priority + 1)),
+					   (long long) counted, all ? "" : "at least ", (long long) met),
 			 errhint("A background worker repairs the counts. If none is running, call queen.rollup_rebuild().")));
 }
 
@@ -196,7 +196,7 @@ collect_work_queues(Collection *c)
 	if (c->work_count == 0)
 		return;
 	shard_rows_each(c->snapshot, add_shard, c);
-	work_calls->states(c->snapshot, c->now, c->work, c->work_count);
+	messages_states(c->snapshot, c->now, c->work, c->work_count);
 	for (int i = 0; i < c->work_count; i++)
 	{
 		const WorkQueueState *work = &c->work[i];

@@ -8,8 +8,8 @@
 #include "log/names/partition_walk.h"
 #include "log/names/push_feed.h"
 #include "log/names/queues.h"
-#include "log/push/append.h"
 #include "log/segments/log_reader.h"
+#include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 
 namespace queen

@@ -4,8 +4,8 @@
  * Raises. Locks: those of the counts, for a bounded number of steps each. Runs in backends, also on a standby.
  */
 #include "log/names/event_counts.h"
+#include "log/names/priorities.h"
 #include "log/names/queues.h"
-#include "log/names/work_calls.h"
 #include "server/errors.h"
 #include "server/relations.h"
 #include "server/settings.h"
@@ -54,7 +54,7 @@ queen_stat_events(PG_FUNCTION_ARGS)
 		values[event_col_group_id] = Int64GetDatum(object->id);
 		nulls[event_col_priority] = object->scope != EventScope::work;
 		if (!nulls[event_col_priority])
-			values[event_col_priority] = CStringGetTextDatum(work_calls->priority_text((int16) object->id));
+			values[event_col_priority] = CStringGetTextDatum(priority_text((int16) object->id));
 		for (int kind = 0; kind < (int) core::event_kinds; kind++)
 			values[event_col_first_count + kind] = event_count_datum(all[i].amounts.of[kind]);
 		values[event_col_since] = TimestampTzGetDatum(all[i].since);

@@ -8,7 +8,8 @@
 #ifndef QUEEN_MONITOR_FLOORS_H
 #define QUEEN_MONITOR_FLOORS_H
 
-#include "log/names/work_calls.h"
+#include "log/names/priorities.h"
+#include "monitor/work_states.h"
 #include "workqueue/message_rows.h"
 
 namespace queen

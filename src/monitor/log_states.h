@@ -5,7 +5,7 @@
 #define QUEEN_MONITOR_LOG_STATES_H
 
 #include "log/names/groups.h"
-#include "log/names/state_gauges.h"
+#include "monitor/state_gauges.h"
 #include "server/pg.h"
 
 namespace queen

@@ -6,6 +6,7 @@
 #include "monitor/side_counts.h"
 
 #include "log/letters/dead_letters.h"
+#include "log/names/priorities.h"
 #include "log/pending/timer_rows.h"
 #include "server/relations.h"
 

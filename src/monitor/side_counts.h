@@ -5,7 +5,6 @@
 #define QUEEN_MONITOR_SIDE_COUNTS_H
 
 #include "log/names/queues.h"
-#include "log/names/work_calls.h"
 #include "server/pg.h"
 
 namespace queen

@@ -7,9 +7,9 @@
 #define QUEEN_MONITOR_SNAPSHOT_H
 
 #include "hotlist/pool.h"
+#include "log/names/priorities.h"
 #include "log/names/queues.h"
-#include "log/names/state_gauges.h"
-#include "log/names/work_calls.h"
+#include "monitor/state_gauges.h"
 #include "server/errors.h"
 #include "server/pg.h"
 

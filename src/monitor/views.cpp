@@ -4,7 +4,7 @@
  * Raises. Locks: those of snapshot.cpp and log/names/event_counts, for copies. Runs in backends, also on a standby.
  */
 #include "log/names/event_counts.h"
-#include "log/names/work_calls.h"
+#include "log/names/priorities.h"
 #include "monitor/snapshot.h"
 #include "server/relations.h"
 #include "server/uuids.h"
@@ -159,7 +159,7 @@ put_queue(ReturnSetInfo *set, const Counting *counting, const QueueState *queue,
 	values[queue_state_paused] = BoolGetDatum(queue->paused);
 	nulls[queue_state_priority] = !is_work;
 	if (is_work)
-		values[queue_state_priority] = CStringGetTextDatum(work_calls->priority_text((int16) (i + 1)));
+		values[queue_state_priority] = CStringGetTextDatum(priority_text((int16) (i + 1)));
 	values[queue_state_ready] = Int64GetDatum(gauges->ready);
 	values[queue_state_in_flight] = Int64GetDatum(gauges->in_flight);
 	values[queue_state_blocked] = Int64GetDatum(gauges->blocked);

@@ -6,12 +6,12 @@
  */
 #include "upkeep/dropped.h"
 
-#include "log/names/work_calls.h"
 #include "log/push/append.h"
 #include "log/segments/partition_lock.h"
 #include "server/guards.h"
 #include "server/relations.h"
 #include "server/table_versions.h"
+#include "workqueue/cleaner.h"
 
 namespace queen
 {
@@ -172,8 +172,7 @@ clean_log(int64 log_id, int64 *next, Budget *budget)
 	if (!delete_rows(Table::log_starts, {1}, log_start_of_new(log_id), budget))
 		return false;
 	/* a commit that began before the drop may still be bringing one to life */
-	return work_calls->delete_log(log_id, budget->end, &budget->rows) &&
-		   !is_there(Table::log_partitions, {2, 1}, log_id);
+	return messages_delete_log(log_id, budget->end, &budget->rows) && !is_there(Table::log_partitions, {2, 1}, log_id);
 }
 
 /* What belongs to a dropped queue itself. */

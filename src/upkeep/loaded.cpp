@@ -9,11 +9,11 @@
  */
 #include "hotlist/journal.h"
 #include "log/names/push_feed.h"
-#include "log/names/work_calls.h"
 #include "log/pending/timer_wakeup.h"
 #include "log/segments/tail_cache.h"
 #include "server/loading.h"
 #include "server/relations.h"
+#include "workqueue/claim_marks.h"
 
 namespace queen
 {
@@ -79,7 +79,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 	}
 	if (strcmp(RelationGetRelationName(trigger->tg_relation), "messages") == 0)
 	{
-		work_calls->loaded(own_tables());
+		claim_note_all(own_tables());
 		return (Datum) 0;
 	}
 	journal_owe_all(own_tables());

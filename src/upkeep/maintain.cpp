@@ -8,13 +8,13 @@
 #include "log/letters/dead_letters.h"
 #include "log/names/partition_walk.h"
 #include "log/names/queues.h"
-#include "log/names/work_calls.h"
 #include "log/push/dedup.h"
 #include "server/guards.h"
 #include "server/loading.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
+#include "workqueue/cleaner.h"
 
 namespace queen
 {
@@ -118,7 +118,7 @@ messages_step(MaintainPass *pass)
 	TimestampTz next;
 
 	pass->id = 1;
-	return work_calls->expire_step(first, &next);
+	return messages_expire_step(first, &next);
 }
 
 } // namespace

@@ -7,9 +7,9 @@
 #include "upkeep/retention.h"
 
 #include "log/names/groups.h"
-#include "log/push/append.h"
 #include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
+#include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "server/errors.h"
 #include "server/relations.h"

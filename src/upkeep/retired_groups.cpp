@@ -159,26 +159,6 @@ retired_group_file(int64 log_id, int64 group_id)
 	return filed;
 }
 
-bool
-retired_group_is_filed(int64 group_id)
-{
-	Relation table = open_table(Table::log_retired_groups, AccessShareLock);
-	Relation index = open_index(table, {col_group_id + 1}, AccessShareLock);
-	Snapshot snapshot = register_latest_snapshot();
-	IndexScan scan;
-	bool found;
-
-	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, group_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
-	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
-	return found;
-}
-
 void
 group_retire(const GroupRow *group)
 {

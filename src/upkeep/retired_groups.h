@@ -13,9 +13,6 @@ namespace queen
 /* File a group for the deletion of its cursors. False when it is filed already. */
 bool retired_group_file(int64 log_id, int64 group_id);
 
-/* Does a group that is gone still have cursors? */
-bool retired_group_is_filed(int64 group_id);
-
 /* This transaction has deleted the group's row: all that is known of it goes along, and its cursors later. */
 void group_retire(const GroupRow *group);
 

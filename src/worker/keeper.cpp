@@ -4,7 +4,6 @@
  * Raises, in tasks. Locks: see the tasks' own files. Runs in keepers.
  */
 #include "hotlist/sweep.h"
-#include "log/names/work_calls.h"
 #include "log/pop/ring_floor.h"
 #include "monitor/collector.h"
 #include "server/settings.h"
@@ -12,6 +11,7 @@
 #include "upkeep/maintain.h"
 #include "upkeep/retention_watch.h"
 #include "worker/process.h"
+#include "workqueue/cleaner.h"
 
 namespace queen
 {
@@ -129,7 +129,7 @@ expire_messages(const TaskRun *run)
 	under_way = false;
 	if (interval == 0)
 		return core::never;
-	under_way = work_calls->expire_step(first, &next);
+	under_way = messages_expire_step(first, &next);
 	if (under_way)
 		return 0;
 	return run->now + Min(Max(next - GetCurrentTimestamp(), (int64) USECS_PER_SEC), interval);

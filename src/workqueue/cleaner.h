@@ -1,5 +1,5 @@
 /*
- * cleaner.h: deleting messages that nobody gets any more. WorkCalls says what each does; all raise, none waits.
+ * cleaner.h: deleting messages that can no longer be delivered. Both functions raise; neither waits.
  */
 #ifndef QUEEN_WORKQUEUE_CLEANER_H
 #define QUEEN_WORKQUEUE_CLEANER_H
@@ -9,7 +9,13 @@
 namespace queen
 {
 
+/*
+ * Delete expired messages of all tenants: one bounded step of a pass, of which a process runs one at a time. Returns
+ * false at the end of the pass, and sets *next to when more messages expire (DT_NOEND if none are known to).
+ */
 bool messages_expire_step(bool first, TimestampTz *next);
+
+/* Delete up to *most messages of a dropped log, until the time end, and lower *most. Returns true if none are left. */
 bool messages_delete_log(int64 log_id, TimestampTz end, int *most);
 
 } // namespace queen

@@ -8,8 +8,8 @@
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "workqueue/inspect.h"
 #include "workqueue/put.h"
-#include "workqueue/workqueue.h"
 
 namespace queen
 {

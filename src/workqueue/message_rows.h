@@ -7,6 +7,7 @@
 #define QUEEN_WORKQUEUE_MESSAGE_ROWS_H
 
 #include "core/types.h"
+#include "log/names/priorities.h"
 #include "server/pg.h"
 #include "server/relations.h"
 #include "server/table_access.h"
@@ -36,10 +37,6 @@ enum MessageColumn : int
 	message_col_last_error,
 	message_cols,
 };
-
-inline constexpr int16 priority_low = 1;
-inline constexpr int16 priority_medium = 2;
-inline constexpr int16 priority_high = 3;
 
 /* Values that a call gives from one of the sequence's. */
 inline constexpr int64 orders_of_draw = 65536;

@@ -142,15 +142,6 @@ put_close(PutTarget *target)
 	message_table_close(&target->messages);
 }
 
-PutTarget *
-put_open_existing(const pg_uuid_t *tenant, Name queue)
-{
-	PutTarget *target = (PutTarget *) palloc(sizeof(PutTarget));
-
-	put_open(target, tenant, queue, false);
-	return target;
-}
-
 int16
 priority_argument(FunctionCallInfo fcinfo, int argno)
 {
@@ -165,12 +156,6 @@ priority_argument(FunctionCallInfo fcinfo, int argno)
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid priority \"%s\"", given),
 					errhint("Valid priorities are high, medium, and low.")));
 	pg_unreachable();
-}
-
-const char *
-priority_text(int16 priority)
-{
-	return priority == priority_high ? "high" : priority == priority_medium ? "medium" : "low";
 }
 
 int64

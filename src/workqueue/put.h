@@ -5,7 +5,6 @@
 #define QUEEN_WORKQUEUE_PUT_H
 
 #include "log/names/queues.h"
-#include "log/names/work_calls.h"
 #include "server/xact.h"
 #include "workqueue/message_rows.h"
 
@@ -13,6 +12,17 @@ namespace queen
 {
 
 extern const TransactionParticipant put_participant;
+
+/* A message that is put into a work queue. */
+struct WorkMessage
+{
+	core::Uuid id;
+	int16 priority; /* 0: medium */
+	int64 ttl;		/* 0: as the queue says */
+	bool raw;
+	Datum content;	/* jsonb, raw: bytea */
+	Jsonb *headers; /* may be null */
+};
 
 /* A queue that messages are put into. */
 struct PutTarget
@@ -33,12 +43,8 @@ void put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_c
 void put_message(PutTarget *target, const WorkMessage *message);
 void put_close(PutTarget *target);
 
-/* WorkCalls' put_open. */
-PutTarget *put_open_existing(const pg_uuid_t *tenant, Name queue);
-
 /* A priority as text: high, medium or low (22004, 22023). */
 int16 priority_argument(FunctionCallInfo fcinfo, int argno);
-const char *priority_text(int16 priority);
 
 /* A time to live in microseconds; 0 when it is null. 22023. */
 int64 ttl_argument(FunctionCallInfo fcinfo, int argno);

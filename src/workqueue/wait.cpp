@@ -1,5 +1,5 @@
 /*
- * wait.cpp: CALL queen.wait().
+ * wait.cpp: CALL queen.wait(), for both kinds of queues.
  *
  * Raises. Commits after each look and sleeps in between without a snapshot, a transaction id or a lock. Runs in backends.
  */
@@ -8,6 +8,7 @@
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"
+#include "workqueue/take.h"
 
 namespace queen
 {
@@ -23,6 +24,15 @@ struct Wait
 	Consumer consumer;
 	uint64 no_group; /* what the last look found is for this group, which does not exist; 0: it does */
 };
+
+WaitLook
+look_at_work_queue(const QueueRow *queue)
+{
+	TimestampTz until;
+	const bool ready = take_has_work(queue, &until);
+
+	return {ready, hotlist_time(until), {}};
+}
 
 WaitLook
 look(void *arg)
@@ -41,7 +51,8 @@ look(void *arg)
 						errmsg("work queue \"%s\" has no partitions", place.queue.name),
 						errhint("Leave out the argument partition.")));
 	if (consumer_may_take(&place))
-		found = consumer_look(&wait->consumer, &place);
+		found = place.find == ConsumerFind::work_queue ? look_at_work_queue(&place.queue)
+													   : consumer_look(&wait->consumer, &place);
 	if (place.find == ConsumerFind::there)
 		found.until = Min(found.until, consumer_look_due(&place));
 	wait->no_group = 0;

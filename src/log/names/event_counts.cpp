@@ -8,7 +8,7 @@
 
 #include <atomic>
 
-#include "log/names/work_calls.h"
+#include "log/names/priorities.h"
 #include "server/kept_array.h"
 #include "server/settings.h"
 #include "server/shared_memory.h"

@@ -11,7 +11,6 @@
 #include "log/names/limits.h"
 #include "log/names/queues.h"
 #include "server/table_versions.h"
-#include "upkeep/retired_groups.h"
 
 namespace queen
 {
@@ -112,6 +111,27 @@ find_by_name(GroupTable *groups, int64 queue_id, Name name, GroupRow *row)
 		row_from_slot(scan.slot, row);
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
+	return found;
+}
+
+/* Does a deleted group with this id still have cursors? */
+bool
+retired_group_is_filed(int64 group_id)
+{
+	Relation table = open_table(Table::log_retired_groups, AccessShareLock);
+	Relation index = open_index(table, {1}, AccessShareLock);
+	Snapshot snapshot = register_latest_snapshot();
+	IndexScan scan;
+	bool found;
+
+	index_scan_open(&scan, table, index, snapshot);
+	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, group_id);
+	index_scan_start(&scan);
+	found = index_scan_next(&scan, ForwardScanDirection);
+	index_scan_close(&scan);
+	UnregisterSnapshot(snapshot);
+	index_close(index, NoLock);
+	table_close(table, NoLock);
 	return found;
 }
 

@@ -7,7 +7,6 @@
 
 #include "log/names/group_creator.h"
 #include "log/names/limits.h"
-#include "log/names/work_calls.h"
 #include "log/pop/candidates.h"
 #include "log/pop/dispatch.h"
 #include "log/pop/ring_walk.h"
@@ -185,14 +184,6 @@ consumer_look(const Consumer *consumer, const ConsumerPlace *place)
 {
 	WaitLook found = {false, hot::never, {}};
 
-	if (place->find == ConsumerFind::work_queue)
-	{
-		TimestampTz until;
-
-		found.ready = work_calls->has_work(&place->queue, &until);
-		found.until = hotlist_time(until);
-		return found;
-	}
 	if (!place->has_ring)
 		return look_by_tables(consumer, place);
 	for (int walks = 0;; walks++)

@@ -11,9 +11,9 @@
 
 #include "hotlist/sweep.h"
 #include "log/names/partitions.h"
-#include "log/push/append.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
+#include "log/segments/segment_rows.h"
 
 namespace queen
 {

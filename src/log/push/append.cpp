@@ -8,6 +8,7 @@
 
 #include "log/push/pushed_partitions.h"
 #include "log/segments/partition_lock.h"
+#include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "log/segments/tail_cache.h"
 #include "server/errors.h"

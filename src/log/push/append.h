@@ -13,26 +13,6 @@
 namespace queen
 {
 
-/* Columns of queen.log_segments, from 0. */
-enum SegmentColumn : int
-{
-	segment_col_partition_id,
-	segment_col_base_offset,
-	segment_col_end_offset,
-	segment_col_created_at,
-	segment_col_blob,
-	segment_cols,
-};
-
-/* A bigint column of a segment's row. */
-inline int64
-segment_int8(TupleTableSlot *slot, SegmentColumn column)
-{
-	bool isnull;
-
-	return DatumGetInt64(slot_getattr(slot, column + 1, &isnull));
-}
-
 /* Open tables for one or many appends. */
 struct Appender
 {

@@ -5,7 +5,7 @@
  */
 #include "log/segments/log_reader.h"
 
-#include "log/push/append.h"
+#include "log/segments/segment_rows.h"
 #include "server/relations.h"
 
 namespace queen

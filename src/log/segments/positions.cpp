@@ -5,7 +5,7 @@
  */
 #include "log/segments/positions.h"
 
-#include "log/push/append.h"
+#include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "server/relations.h"
 

@@ -1,8 +1,8 @@
 /*
  * state_gauges.h: what the state of a queue, a priority of it or a consumer group is told in. src/state/README.md says what each of them means.
  */
-#ifndef QUEEN_LOG_NAMES_STATE_GAUGES_H
-#define QUEEN_LOG_NAMES_STATE_GAUGES_H
+#ifndef QUEEN_MONITOR_STATE_GAUGES_H
+#define QUEEN_MONITOR_STATE_GAUGES_H
 
 #include "server/pg.h"
 
