@@ -82,7 +82,7 @@ enum CollectorColumn : int
 };
 
 Datum
-name_datum(const char *name, int size)
+shown_name(const char *name, int size)
 {
 	return PointerGetDatum(cstring_to_text_with_len(name, size));
 }
@@ -153,7 +153,7 @@ put_queue(ReturnSetInfo *set, const Counting *counting, const QueueState *queue,
 	bool nulls[queue_state_cols] = {};
 
 	values[queue_state_tenant] = UUIDPGetDatum(&queue->tenant);
-	values[queue_state_queue] = name_datum(queue->name, queue->name_size);
+	values[queue_state_queue] = shown_name(queue->name, queue->name_size);
 	values[queue_state_queue_id] = Int64GetDatum(queue->queue_id);
 	values[queue_state_kind] = CStringGetTextDatum(is_work ? "work" : "log");
 	values[queue_state_paused] = BoolGetDatum(queue->paused);
@@ -226,8 +226,8 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 
 		CHECK_FOR_INTERRUPTS();
 		values[group_state_tenant] = UUIDPGetDatum(&queue->tenant);
-		values[group_state_queue] = name_datum(queue->name, queue->name_size);
-		values[group_state_consumer_group] = name_datum(group->name, group->name_size);
+		values[group_state_queue] = shown_name(queue->name, queue->name_size);
+		values[group_state_consumer_group] = shown_name(group->name, group->name_size);
 		values[group_state_queue_id] = Int64GetDatum(queue->queue_id);
 		values[group_state_group_id] = Int64GetDatum(group->group_id);
 		values[group_state_paused] = BoolGetDatum(queue->paused || group->paused);

@@ -26,6 +26,19 @@ struct Name
 	int size;
 };
 
+inline Name
+name_from_cstring(const char *name)
+{
+	return {name, (int) strlen(name)};
+}
+
+/* As text, in the current memory context. */
+inline Datum
+name_datum(Name name)
+{
+	return PointerGetDatum(cstring_to_text_with_len(name.data, name.size));
+}
+
 /* Raise 22004: what ("queue", "lease", …) must not be null. */
 [[noreturn]] void raise_null_argument(const char *what);
 

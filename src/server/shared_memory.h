@@ -4,6 +4,8 @@
 #ifndef QUEEN_SERVER_SHARED_MEMORY_H
 #define QUEEN_SERVER_SHARED_MEMORY_H
 
+#include <type_traits>
+
 #include "server/pg.h"
 
 namespace queen
@@ -27,6 +29,14 @@ struct SharedPart
 	void (*forget_database)(Oid database);
 	Size (*measure)();
 };
+
+/* For SharedPart's attach: set a pointer to the memory. */
+template <auto &pointer>
+void
+attach_to(void *memory)
+{
+	pointer = static_cast<std::remove_reference_t<decltype(pointer)>>(memory);
+}
 
 /* Called by _PG_init for each part, which stays where it is; without preload it does nothing, and attach is never called. */
 void shared_memory_join(const SharedPart *part);

@@ -8,80 +8,11 @@
 #define QUEEN_SERVER_TABLE_ACCESS_H
 
 #include "server/added.h"
+#include "server/index_scan.h"
 #include "server/pg.h"
 
 namespace queen
 {
-
-inline constexpr int max_scan_keys = 4;
-
-/* An index scan that fetches whole rows. */
-struct IndexScan
-{
-	Relation table;
-	Relation index;
-	IndexScanDesc desc;
-	TupleTableSlot *slot;
-	ScanKeyData keys[max_scan_keys];
-	int nkeys;
-	Snapshot snapshot;
-	MemoryContext context; /* where the access method keeps its state: the one in which the scan was opened */
-	bool entries;		   /* index_scan_next_entry will be used */
-};
-
-/* Open a scan with a snapshot that stays registered, or a dirty one that stays in place, until it is closed. */
-void index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapshot);
-
-/* Set the keys (key_int8 and the others, on index columns 1, 2, …) and start over. */
-void index_scan_start(IndexScan *scan);
-
-/* Go on with another registered snapshot; index_scan_start must follow. */
-void index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot);
-
-/* The next row into scan->slot; false at the end. */
-bool index_scan_next(IndexScan *scan, ScanDirection direction);
-
-/*
- * The next entry of the index, whether its row is there or not, without a look at the table; scan->entries was set before
- * index_scan_start. index_scan_entry: its column (of the index, from 1), not null, good until the next call.
- */
-bool index_scan_next_entry(IndexScan *scan, ScanDirection direction);
-Datum index_scan_entry(const IndexScan *scan, AttrNumber column);
-
-void index_scan_close(IndexScan *scan);
-
-/* Append a key: column (of the index, from 1) compared with a value. */
-void index_scan_key_int8(IndexScan *scan, AttrNumber column, StrategyNumber strategy, int64 value);
-void index_scan_key_int2(IndexScan *scan, AttrNumber column, int16 value);
-void index_scan_key_text(IndexScan *scan, AttrNumber column, Datum value,
-						 StrategyNumber strategy = BTEqualStrategyNumber);
-void index_scan_key_uuid(IndexScan *scan, AttrNumber column, Datum value,
-						 StrategyNumber strategy = BTEqualStrategyNumber);
-void index_scan_key_time(IndexScan *scan, AttrNumber column, StrategyNumber strategy, TimestampTz value);
-void index_scan_reset_keys(IndexScan *scan);
-
-/*
- * A backend's memory of where the newest entry under a key was last seen. A btree scan reads all matching entries of a
- * leaf page before it gives the first one, so a search for the newest that starts at a hint spares hundreds of dead or
- * old ones. A hint is never trusted: whoever finds nothing at or behind it searches again without.
- */
-struct HintCache
-{
-	static constexpr int size = 8192; /* pages that nobody touches cost nothing */
-	struct Entry
-	{
-		int64 key[2];
-		int64 newest;
-	} entries[size];
-};
-
-/*
- * The newest row under a key into scan->slot: the keys that the scan carries are an index's leading columns, and the bigint
- * column behind them (index_column of the index, table_column of the table) says what is newest. key1 and key2 name the
- * key in the cache.
- */
-bool index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber index_column,
-					   AttrNumber table_column);
 
 /* Who else is at a row that a dirty snapshot returned. */
 enum class RowOwner
@@ -190,9 +121,6 @@ bool delete_row_unless_changed(Relation table, ItemPointer tid, Snapshot snapsho
 /* Lock the row version at tid, found with snapshot, FOR UPDATE unless said otherwise. Waits only when asked to. */
 TM_Result lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait,
 				   LockTupleMode mode = LockTupleExclusive);
-
-/* The latest snapshot, registered; release with UnregisterSnapshot. */
-Snapshot register_latest_snapshot();
 
 } // namespace queen
 

@@ -1,0 +1,274 @@
+/*
+ * index_scan.cpp: reading rows by direct index access. See index_scan.h.
+ *
+ * Raises. Locks: only tables and indexes that it opens. Runs in backends and workers.
+ */
+#include "server/index_scan.h"
+
+namespace queen
+{
+
+void
+index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapshot)
+{
+	scan->table = table;
+	scan->index = index;
+	scan->own_snapshot = snapshot == nullptr ? register_latest_snapshot() : nullptr;
+	scan->snapshot = snapshot == nullptr ? scan->own_snapshot : snapshot;
+	scan->own_relations = false;
+	scan->nkeys = 0;
+	scan->slot = table_slot_create(table, nullptr);
+	scan->desc = nullptr;
+	scan->context = CurrentMemoryContext;
+	scan->entries = false;
+}
+
+void
+index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode, Snapshot snapshot)
+{
+	Relation rel = open_table(table, mode);
+
+	index_scan_open(scan, rel, open_index(rel, key, mode), snapshot);
+	scan->own_relations = true;
+}
+
+void
+index_scan_add_key(IndexScan *scan, IndexKey key)
+{
+	static constexpr struct
+	{
+		Oid type;
+		RegProcedure by_strategy[BTMaxStrategyNumber];
+	} comparisons[] = {
+		{INT8OID, {F_INT8LT, F_INT8LE, F_INT8EQ, F_INT8GE, F_INT8GT}},
+		{INT2OID, {F_INT2LT, F_INT2LE, F_INT2EQ, F_INT2GE, F_INT2GT}},
+		{TIMESTAMPTZOID, {F_TIMESTAMPTZ_LT, F_TIMESTAMPTZ_LE, F_TIMESTAMPTZ_EQ, F_TIMESTAMPTZ_GE, F_TIMESTAMPTZ_GT}},
+		{UUIDOID, {F_UUID_LT, F_UUID_LE, F_UUID_EQ, F_UUID_GE, F_UUID_GT}},
+		{TEXTOID, {F_TEXT_LT, F_TEXT_LE, F_TEXTEQ, F_TEXT_GE, F_TEXT_GT}},
+	};
+	const ScanKeyData *last = scan->nkeys > 0 ? &scan->keys[scan->nkeys - 1] : nullptr;
+	const int column = last == nullptr ? 1 : last->sk_attno + (last->sk_strategy == BTEqualStrategyNumber);
+	const Oid type = scan->index->rd_opcintype[column - 1];
+	const bool by_reference = type == TEXTOID || type == UUIDOID;
+	const Datum value = by_reference	  ? key.datum
+						: type == INT2OID ? Int16GetDatum((int16) key.integer)
+										  : Int64GetDatum(key.integer);
+
+	Assert(scan->nkeys < max_scan_keys);
+	for (const auto &comparison : comparisons)
+		if (comparison.type == type && by_reference == (key.datum != 0))
+		{
+			ScanKeyEntryInitialize(&scan->keys[scan->nkeys++], 0, (AttrNumber) column, key.strategy, InvalidOid,
+								   type == TEXTOID ? C_COLLATION_OID : InvalidOid,
+								   comparison.by_strategy[key.strategy - 1], value);
+			return;
+		}
+	ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("column %d of index \"%s\" has an unexpected type", column,
+															RelationGetRelationName(scan->index))));
+}
+
+void
+index_scan_set_keys(IndexScan *scan, IndexKeys keys)
+{
+	scan->nkeys = 0;
+	for (const IndexKey &key : keys)
+		index_scan_add_key(scan, key);
+}
+
+void
+index_scan_reset_keys(IndexScan *scan)
+{
+	scan->nkeys = 0;
+}
+
+static void
+add_key(IndexScan *scan, AttrNumber column, StrategyNumber strategy, RegProcedure procedure, Oid collation, Datum value)
+{
+	Assert(scan->nkeys < max_scan_keys);
+	ScanKeyEntryInitialize(&scan->keys[scan->nkeys++], 0, column, strategy, InvalidOid, collation, procedure, value);
+}
+
+void
+index_scan_key_int8(IndexScan *scan, AttrNumber column, StrategyNumber strategy, int64 value)
+{
+	RegProcedure procedure = F_INT8EQ;
+
+	switch (strategy)
+	{
+		case BTLessStrategyNumber:
+			procedure = F_INT8LT;
+			break;
+		case BTLessEqualStrategyNumber:
+			procedure = F_INT8LE;
+			break;
+		case BTGreaterEqualStrategyNumber:
+			procedure = F_INT8GE;
+			break;
+		case BTGreaterStrategyNumber:
+			procedure = F_INT8GT;
+			break;
+		default:
+			break;
+	}
+	add_key(scan, column, strategy, procedure, InvalidOid, Int64GetDatum(value));
+}
+
+void
+index_scan_key_int2(IndexScan *scan, AttrNumber column, int16 value)
+{
+	add_key(scan, column, BTEqualStrategyNumber, F_INT2EQ, InvalidOid, Int16GetDatum(value));
+}
+
+void
+index_scan_key_text(IndexScan *scan, AttrNumber column, Datum value, StrategyNumber strategy)
+{
+	constexpr RegProcedure compare[] = {F_TEXT_LT, F_TEXT_LE, F_TEXTEQ, F_TEXT_GE, F_TEXT_GT};
+
+	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], C_COLLATION_OID, value);
+}
+
+void
+index_scan_key_uuid(IndexScan *scan, AttrNumber column, Datum value, StrategyNumber strategy)
+{
+	constexpr RegProcedure compare[] = {F_UUID_LT, F_UUID_LE, F_UUID_EQ, F_UUID_GE, F_UUID_GT};
+
+	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], InvalidOid, value);
+}
+
+void
+index_scan_key_time(IndexScan *scan, AttrNumber column, StrategyNumber strategy, TimestampTz value)
+{
+	constexpr RegProcedure compare[] = {F_TIMESTAMPTZ_LT, F_TIMESTAMPTZ_LE, F_TIMESTAMPTZ_EQ, F_TIMESTAMPTZ_GE,
+										F_TIMESTAMPTZ_GT};
+
+	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], InvalidOid, TimestampTzGetDatum(value));
+}
+
+void
+index_scan_start(IndexScan *scan)
+{
+	MemoryContext caller = MemoryContextSwitchTo(scan->context);
+
+	if (scan->desc == nullptr)
+		scan->desc = index_beginscan(scan->table, scan->index, scan->snapshot, nullptr, scan->nkeys, 0, SO_NONE);
+	else if (scan->desc->numberOfKeys != scan->nkeys)
+	{
+		index_endscan(scan->desc);
+		scan->desc = index_beginscan(scan->table, scan->index, scan->snapshot, nullptr, scan->nkeys, 0, SO_NONE);
+	}
+	/* the access method makes room for entries when it starts */
+	scan->desc->xs_want_itup = scan->entries;
+	/* one that is known to be dead is as good as any, and behind it may be pages full of them */
+	scan->desc->ignore_killed_tuples &= !scan->entries;
+	index_rescan(scan->desc, scan->keys, scan->nkeys, nullptr, 0);
+	MemoryContextSwitchTo(caller);
+}
+
+void
+index_scan_start(IndexScan *scan, IndexKeys keys)
+{
+	index_scan_set_keys(scan, keys);
+	index_scan_start(scan);
+}
+
+bool
+index_scan_first(IndexScan *scan, IndexKeys keys, ScanDirection direction)
+{
+	index_scan_start(scan, keys);
+	return index_scan_next(scan, direction);
+}
+
+void
+index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot)
+{
+	scan->snapshot = snapshot;
+	if (scan->desc != nullptr)
+		scan->desc->xs_snapshot = snapshot;
+}
+
+bool
+index_scan_next(IndexScan *scan, ScanDirection direction)
+{
+	MemoryContext caller;
+	bool found;
+
+	CHECK_FOR_INTERRUPTS();
+	caller = MemoryContextSwitchTo(scan->context);
+	found = index_getnext_slot(scan->desc, direction, scan->slot);
+	MemoryContextSwitchTo(caller);
+	return found;
+}
+
+bool
+index_scan_next_entry(IndexScan *scan, ScanDirection direction)
+{
+	MemoryContext caller = MemoryContextSwitchTo(scan->context);
+	const bool found = index_getnext_tid(scan->desc, direction) != nullptr;
+
+	MemoryContextSwitchTo(caller);
+	return found;
+}
+
+Datum
+index_scan_entry(const IndexScan *scan, AttrNumber column)
+{
+	bool isnull;
+
+	return index_getattr(scan->desc->xs_itup, column, scan->desc->xs_itupdesc, &isnull);
+}
+
+void
+index_scan_close(IndexScan *scan)
+{
+	if (scan->desc != nullptr)
+		index_endscan(scan->desc);
+	scan->desc = nullptr;
+	ExecDropSingleTupleTableSlot(scan->slot);
+	if (scan->own_snapshot != nullptr)
+		UnregisterSnapshot(scan->own_snapshot);
+	if (scan->own_relations)
+	{
+		index_close(scan->index, NoLock);
+		table_close(scan->table, NoLock);
+	}
+}
+
+bool
+index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber index_column,
+				  AttrNumber table_column)
+{
+	/* Fibonacci hashing: ids are dense, the product's high bits are spread */
+	const uint64 mixed = ((uint64) key1 * UINT64CONST(31) + (uint64) key2) * UINT64CONST(0x9e3779b97f4a7c15);
+	HintCache::Entry *hint = &cache->entries[(mixed >> 32) % HintCache::size];
+	const int prefix = scan->nkeys;
+	bool found = false;
+
+	if (hint->key[0] == key1 && hint->key[1] == key2 && hint->newest > 0)
+	{
+		index_scan_key_int8(scan, index_column, BTGreaterEqualStrategyNumber, hint->newest);
+		index_scan_start(scan);
+		found = index_scan_next(scan, BackwardScanDirection);
+		scan->nkeys = prefix;
+	}
+	/* what the hint was of may have been rolled back or deleted */
+	if (!found)
+	{
+		index_scan_start(scan);
+		found = index_scan_next(scan, BackwardScanDirection);
+	}
+	if (found)
+	{
+		bool isnull;
+
+		*hint = {{key1, key2}, DatumGetInt64(slot_getattr(scan->slot, table_column, &isnull))};
+	}
+	return found;
+}
+
+Snapshot
+register_latest_snapshot()
+{
+	return RegisterSnapshot(GetLatestSnapshot());
+}
+
+} // namespace queen

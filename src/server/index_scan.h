@@ -1,0 +1,176 @@
+/*
+ * index_scan.h: reading rows by direct index access, without planner, SPI or permission checks.
+ *
+ * No plan can change for the worse, and search_path has no effect. The caller checks what SQL would: see guards.h.
+ * All of these raise. Scans are plain structs, which an abort cleans up (resource owner, memory context).
+ */
+#ifndef QUEEN_SERVER_INDEX_SCAN_H
+#define QUEEN_SERVER_INDEX_SCAN_H
+
+#include "server/errors.h"
+#include "server/pg.h"
+#include "server/relations.h"
+
+namespace queen
+{
+
+inline constexpr int max_scan_keys = 4;
+
+/* An index scan that fetches whole rows. */
+struct IndexScan
+{
+	Relation table;
+	Relation index;
+	IndexScanDesc desc;
+	TupleTableSlot *slot;
+	ScanKeyData keys[max_scan_keys];
+	int nkeys;
+	Snapshot snapshot;
+	MemoryContext context; /* where the access method keeps its state: the one in which the scan was opened */
+	bool entries;		   /* index_scan_next_entry will be used */
+	Snapshot own_snapshot; /* to unregister when the scan is closed, or null */
+	bool own_relations;
+};
+
+/* A condition on a column of the index. Integers serve for smallint, bigint and timestamptz. */
+struct IndexKey
+{
+	int64 integer = 0;
+	Datum datum = 0; /* of text and uuid */
+	StrategyNumber strategy = BTEqualStrategyNumber;
+
+	IndexKey(int64 value) : integer(value)
+	{
+	}
+	IndexKey(const pg_uuid_t *value) : datum(PointerGetDatum(value))
+	{
+	}
+	IndexKey(const text *value) : datum(PointerGetDatum(value))
+	{
+	}
+	IndexKey(Name value) : datum(name_datum(value))
+	{
+	}
+	IndexKey(StrategyNumber how, IndexKey key) : integer(key.integer), datum(key.datum), strategy(how)
+	{
+	}
+};
+
+inline constexpr StrategyNumber key_below = BTLessStrategyNumber;
+inline constexpr StrategyNumber key_up_to = BTLessEqualStrategyNumber;
+inline constexpr StrategyNumber key_from = BTGreaterEqualStrategyNumber;
+inline constexpr StrategyNumber key_above = BTGreaterStrategyNumber;
+
+/* Values of the leading columns, then bounds of the next one: {log_id, {key_from, first}, {key_below, end}}. */
+using IndexKeys = std::initializer_list<IndexKey>;
+
+/*
+ * Open a scan with a snapshot that stays registered, or a dirty one that stays in place, until the scan is closed.
+ * Without one, the scan takes the latest snapshot.
+ */
+void index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapshot = nullptr);
+
+/* The same, and open the table and its unique index on these columns (from 1), too. */
+void index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode,
+					 Snapshot snapshot = nullptr);
+
+/* Set the keys for the next start; add one to them. */
+void index_scan_set_keys(IndexScan *scan, IndexKeys keys);
+void index_scan_add_key(IndexScan *scan, IndexKey key);
+
+/* Start over, with the keys that are set or with these. */
+void index_scan_start(IndexScan *scan);
+void index_scan_start(IndexScan *scan, IndexKeys keys);
+
+/* Start over and fetch the first row. */
+bool index_scan_first(IndexScan *scan, IndexKeys keys, ScanDirection direction = ForwardScanDirection);
+
+/* Go on with another registered snapshot; index_scan_start must follow. */
+void index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot);
+
+/* The next row into scan->slot; false at the end. */
+bool index_scan_next(IndexScan *scan, ScanDirection direction = ForwardScanDirection);
+
+/*
+ * The next entry of the index, whether its row is there or not, without a look at the table; scan->entries was set before
+ * index_scan_start. index_scan_entry: its column (of the index, from 1), not null, good until the next call.
+ */
+bool index_scan_next_entry(IndexScan *scan, ScanDirection direction);
+Datum index_scan_entry(const IndexScan *scan, AttrNumber column);
+
+void index_scan_close(IndexScan *scan);
+
+/* Superseded by IndexKeys. Append a key: column (of the index, from 1) compared with a value. */
+void index_scan_key_int8(IndexScan *scan, AttrNumber column, StrategyNumber strategy, int64 value);
+void index_scan_key_int2(IndexScan *scan, AttrNumber column, int16 value);
+void index_scan_key_text(IndexScan *scan, AttrNumber column, Datum value,
+						 StrategyNumber strategy = BTEqualStrategyNumber);
+void index_scan_key_uuid(IndexScan *scan, AttrNumber column, Datum value,
+						 StrategyNumber strategy = BTEqualStrategyNumber);
+void index_scan_key_time(IndexScan *scan, AttrNumber column, StrategyNumber strategy, TimestampTz value);
+void index_scan_reset_keys(IndexScan *scan);
+
+/*
+ * A backend's memory of where the newest entry under a key was last seen. A btree scan reads all matching entries of a
+ * leaf page before it gives the first one, so a search for the newest that starts at a hint spares hundreds of dead or
+ * old ones. A hint is never trusted: whoever finds nothing at or behind it searches again without.
+ */
+struct HintCache
+{
+	static constexpr int size = 8192; /* pages that nobody touches cost nothing */
+	struct Entry
+	{
+		int64 key[2];
+		int64 newest;
+	} entries[size];
+};
+
+/*
+ * The newest row under a key into scan->slot: the keys that the scan carries are an index's leading columns, and the bigint
+ * column behind them (index_column of the index, table_column of the table) says what is newest. key1 and key2 name the
+ * key in the cache.
+ */
+bool index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber index_column,
+					   AttrNumber table_column);
+
+/* The latest snapshot, registered; release with UnregisterSnapshot. */
+Snapshot register_latest_snapshot();
+
+/* A column (from 0) that is not null. */
+inline Datum
+slot_datum(TupleTableSlot *slot, int column)
+{
+	bool isnull;
+
+	return slot_getattr(slot, column + 1, &isnull);
+}
+
+/* The same of type bigint or timestamptz. */
+inline int64
+slot_int8(TupleTableSlot *slot, int column)
+{
+	return DatumGetInt64(slot_datum(slot, column));
+}
+
+/* Call visit(slot) for each row of a table that the snapshot sees, in no order. */
+template <typename Visit>
+void
+table_each(Table which, Snapshot snapshot, Visit visit)
+{
+	Relation table = open_table(which, AccessShareLock);
+	TupleTableSlot *slot = table_slot_create(table, nullptr);
+	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
+
+	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
+	{
+		CHECK_FOR_INTERRUPTS();
+		visit(slot);
+	}
+	table_endscan(scan);
+	ExecDropSingleTupleTableSlot(slot);
+	table_close(table, NoLock);
+}
+
+} // namespace queen
+
+#endif
