@@ -17,34 +17,34 @@ namespace
 using Counter = std::atomic<std::uint64_t>;
 static_assert(Counter::is_always_lock_free);
 
-/* A place's number and 1; 0: none. */
+/* A slot's index plus 1; 0 means none. */
 using Link = std::uint32_t;
 
-struct alignas(64) Place
+struct alignas(64) Slot
 {
 	EventObject object;
 	std::int64_t since;
-	std::atomic<std::int64_t> used; /* when it was added to last */
-	Link next;						/* in its bucket, or among those that are free */
+	std::atomic<std::int64_t> used; /* the time of the last addition */
+	Link next;						/* in its bucket, or in the free list */
 	Counter counts[event_kinds];
 };
 
-/* So many are looked at for the one to be given up. */
-constexpr std::uint32_t looked_at = 16;
+/* An eviction chooses among this many slots. */
+constexpr std::uint32_t eviction_candidates = 16;
 
 } // namespace
 
 struct alignas(64) EventTable
 {
-	std::uint32_t place_count;
+	std::uint32_t slot_count;
 	std::uint32_t bucket_mask;
-	std::uint32_t touched; /* places from there on were never used */
-	Link free;			   /* of those before it */
+	std::uint32_t touched; /* slots from here on were never used */
+	Link free;			   /* the list of free slots below `touched` */
 	std::uint32_t used;
-	std::uint32_t hand; /* where the next one is looked for that is given up */
+	std::uint32_t hand; /* the next candidate for eviction */
 	std::uint64_t evicted;
 	std::int64_t last_evicted;
-	Place *places; /* processes that share it are forked from one, which has it where they have it */
+	Slot *slots; /* all processes map the memory at the same address */
 	Link *buckets;
 };
 
@@ -57,129 +57,123 @@ bucket_of(const EventTable &table, const EventObject &object) noexcept
 	return &table.buckets[(event_hash(object) >> 8) & table.bucket_mask];
 }
 
-/* Null when it has none. */
-Place *
+/* Null if the object has no slot. */
+Slot *
 find(const EventTable &table, const EventObject &object) noexcept
 {
-	for (Link at = *bucket_of(table, object); at != 0; at = table.places[at - 1].next)
-		if (table.places[at - 1].object == object)
-			return &table.places[at - 1];
+	for (Link at = *bucket_of(table, object); at != 0; at = table.slots[at - 1].next)
+		if (table.slots[at - 1].object == object)
+			return &table.slots[at - 1];
 	return nullptr;
 }
 
 void
-add(Place *place, const EventAmounts &amounts, std::int64_t now) noexcept
+add(Slot *slot, const EventAmounts &amounts, std::int64_t now) noexcept
 {
 	for (std::uint32_t i = 0; i < event_kinds; i++)
 		if (amounts.of[i] != 0)
-			place->counts[i].fetch_add(amounts.of[i], std::memory_order_relaxed);
-	place->used.store(now, std::memory_order_relaxed);
+			slot->counts[i].fetch_add(amounts.of[i], std::memory_order_relaxed);
+	slot->used.store(now, std::memory_order_relaxed);
 }
 
 EventCounts
-counts_of(const Place &place) noexcept
+counts_of(const Slot &slot) noexcept
 {
-	EventCounts counts = {place.object, place.since, {}};
+	EventCounts counts = {slot.object, slot.since, {}};
 
 	for (std::uint32_t i = 0; i < event_kinds; i++)
-		counts.amounts.of[i] = place.counts[i].load(std::memory_order_relaxed);
+		counts.amounts.of[i] = slot.counts[i].load(std::memory_order_relaxed);
 	return counts;
 }
 
 void
-clear(Place *place) noexcept
+clear(Slot *slot) noexcept
 {
-	for (Counter &count : place->counts)
+	for (Counter &count : slot->counts)
 		count.store(0, std::memory_order_relaxed);
 }
 
-/* Take a place out of its bucket and make it free. */
+/* Move a slot from its bucket to the free list. */
 void
-give_up(EventTable &table, Place *place) noexcept
+release(EventTable &table, Slot *slot) noexcept
 {
-	const Link self = static_cast<Link>(place - table.places) + 1;
-	Link *link = bucket_of(table, place->object);
+	const Link self = static_cast<Link>(slot - table.slots) + 1;
+	Link *link = bucket_of(table, slot->object);
 
 	while (*link != self)
-		link = &table.places[*link - 1].next;
-	*link = place->next;
-	place->object = {};
-	place->next = table.free;
+		link = &table.slots[*link - 1].next;
+	*link = slot->next;
+	slot->object = {};
+	slot->next = table.free;
 	table.free = self;
 	table.used--;
 }
 
-/* Every place is used. */
+/* Called when all slots are in use. */
 void
 evict(EventTable &table, std::int64_t now) noexcept
 {
-	Place *victim = nullptr;
+	Slot *victim = nullptr;
 
-	for (std::uint32_t i = 0; i < looked_at && i < table.place_count; i++)
+	for (std::uint32_t i = 0; i < eviction_candidates && i < table.slot_count; i++)
 	{
-		Place *place = &table.places[table.hand];
+		Slot *slot = &table.slots[table.hand];
 
 		if (victim == nullptr ||
-			place->used.load(std::memory_order_relaxed) < victim->used.load(std::memory_order_relaxed))
-			victim = place;
-		table.hand = (table.hand + 1) % table.place_count;
+			slot->used.load(std::memory_order_relaxed) < victim->used.load(std::memory_order_relaxed))
+			victim = slot;
+		table.hand = (table.hand + 1) % table.slot_count;
 	}
-	give_up(table, victim);
+	release(table, victim);
 	table.evicted++;
 	table.last_evicted = now;
 }
 
-Place *
-get_place(EventTable &table, const EventObject &object, std::int64_t now) noexcept
+Slot *
+allocate(EventTable &table, const EventObject &object, std::int64_t now) noexcept
 {
 	Link *bucket = bucket_of(table, object);
-	Place *place;
+	Slot *slot;
 	Link self;
 
-	if (table.free == 0 && table.touched == table.place_count)
+	if (table.free == 0 && table.touched == table.slot_count)
 		evict(table, now);
 	if (table.free != 0)
 	{
 		self = table.free;
-		table.free = table.places[self - 1].next;
+		table.free = table.slots[self - 1].next;
 	}
 	else
 		self = ++table.touched;
-	place = &table.places[self - 1];
-	clear(place);
-	place->object = object;
-	place->next = *bucket;
+	slot = &table.slots[self - 1];
+	clear(slot);
+	slot->object = object;
+	slot->next = *bucket;
 	*bucket = self;
 	table.used++;
-	return place;
-}
-
-std::uint32_t
-bucket_count(std::uint32_t places) noexcept
-{
-	return std::bit_ceil(places);
+	return slot;
 }
 
 } // namespace
 
 std::size_t
-event_table_size(std::uint32_t places) noexcept
+event_table_size(std::uint32_t slots) noexcept
 {
-	const std::size_t size = sizeof(EventTable) + sizeof(Place) * places + sizeof(Link) * bucket_count(places);
+	const std::size_t size = sizeof(EventTable) + sizeof(Slot) * slots + sizeof(Link) * std::bit_ceil(slots);
 
 	return (size + alignof(EventTable) - 1) / alignof(EventTable) * alignof(EventTable);
 }
 
 EventTable *
-event_table_lay_out(void *memory, std::uint32_t places) noexcept
+event_table_lay_out(void *memory, std::uint32_t slots) noexcept
 {
 	EventTable *table = static_cast<EventTable *>(memory);
 
-	std::memset(memory, 0, event_table_size(places));
-	table->place_count = places;
-	table->bucket_mask = bucket_count(places) - 1;
-	table->places = reinterpret_cast<Place *>(table + 1);
-	table->buckets = reinterpret_cast<Link *>(table->places + places);
+	std::memset(memory, 0, event_table_size(slots));
+	table->slot_count = slots;
+	table->bucket_mask = std::bit_ceil(slots) - 1;
+	table->slots = reinterpret_cast<Slot *>(table + 1);
+	table->buckets = reinterpret_cast<Link *>(table->slots + slots);
 	return table;
 }
 
@@ -198,13 +192,13 @@ event_hash(const EventObject &object) noexcept
 }
 
 bool
-event_add_there(EventTable &table, const EventObject &object, const EventAmounts &amounts, std::int64_t now) noexcept
+event_add_existing(EventTable &table, const EventObject &object, const EventAmounts &amounts, std::int64_t now) noexcept
 {
-	Place *place = find(table, object);
+	Slot *slot = find(table, object);
 
-	if (place == nullptr)
+	if (slot == nullptr)
 		return false;
-	add(place, amounts, now);
+	add(slot, amounts, now);
 	return true;
 }
 
@@ -212,26 +206,26 @@ void
 event_add(EventTable &table, const EventObject &object, const EventAmounts &amounts, std::int64_t now,
 		  std::int64_t since) noexcept
 {
-	Place *place = find(table, object);
+	Slot *slot = find(table, object);
 
-	if (place == nullptr)
+	if (slot == nullptr)
 	{
-		place = get_place(table, object, now);
-		place->since = since;
+		slot = allocate(table, object, now);
+		slot->since = since;
 	}
-	add(place, amounts, now);
+	add(slot, amounts, now);
 }
 
 bool
 event_take(EventTable &table, const EventObject &object, EventCounts *taken) noexcept
 {
-	Place *place = find(table, object);
+	Slot *slot = find(table, object);
 
-	if (place == nullptr)
+	if (slot == nullptr)
 		return false;
 	if (taken != nullptr)
-		*taken = counts_of(*place);
-	give_up(table, place);
+		*taken = counts_of(*slot);
+	release(table, slot);
 	return true;
 }
 
@@ -241,13 +235,13 @@ event_reset(EventTable &table, std::uint32_t database, std::uint32_t tables, std
 {
 	for (std::uint32_t i = 0; i < table.touched; i++)
 	{
-		Place *place = &table.places[i];
+		Slot *slot = &table.slots[i];
 
-		if (place->object.database != database || place->object.tables != tables ||
-			(queue_id != 0 && place->object.queue_id != queue_id))
+		if (slot->object.database != database || slot->object.tables != tables ||
+			(queue_id != 0 && slot->object.queue_id != queue_id))
 			continue;
-		clear(place);
-		place->since = now;
+		clear(slot);
+		slot->since = now;
 	}
 }
 
@@ -255,8 +249,8 @@ void
 event_forget_database(EventTable &table, std::uint32_t database) noexcept
 {
 	for (std::uint32_t i = 0; i < table.touched; i++)
-		if (table.places[i].object.database == database)
-			give_up(table, &table.places[i]);
+		if (table.slots[i].object.database == database)
+			release(table, &table.slots[i]);
 }
 
 bool
@@ -265,11 +259,11 @@ event_read(const EventTable &table, std::uint32_t database, std::uint32_t tables
 {
 	while (*at < table.touched)
 	{
-		const Place *place = &table.places[(*at)++];
+		const Slot *slot = &table.slots[(*at)++];
 
-		if (place->object.database != database || place->object.tables != tables)
+		if (slot->object.database != database || slot->object.tables != tables)
 			continue;
-		*found = counts_of(*place);
+		*found = counts_of(*slot);
 		return true;
 	}
 	return false;
@@ -278,18 +272,18 @@ event_read(const EventTable &table, std::uint32_t database, std::uint32_t tables
 bool
 event_find(const EventTable &table, const EventObject &object, EventCounts *found) noexcept
 {
-	const Place *place = find(table, object);
+	const Slot *slot = find(table, object);
 
-	if (place == nullptr)
+	if (slot == nullptr)
 		return false;
-	*found = counts_of(*place);
+	*found = counts_of(*slot);
 	return true;
 }
 
 EventTableState
 event_table_state(const EventTable &table) noexcept
 {
-	return {table.place_count, table.used, table.evicted, table.last_evicted};
+	return {table.slot_count, table.used, table.evicted, table.last_evicted};
 }
 
 } // namespace queen::core

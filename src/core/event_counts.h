@@ -1,12 +1,13 @@
 /*
- * event_counts.h: how often what has happened to queues and consumer groups: counts by object, in a table of fixed size.
+ * event_counts.h: event counters of queues and consumer groups, in a hash table of fixed size.
  *
- * The caller hands in the memory, which processes may share, and has a lock for each table: shared where that is said, exclusive otherwise.
- * Counting what has a place is the only thing that many do at a time.
+ * The caller provides the memory, which processes may share, and holds a lock on the table: shared where a comment says
+ * so, exclusive otherwise. Adding to an object that has a slot is the only concurrent write.
  */
 #ifndef QUEEN_CORE_EVENT_COUNTS_H
 #define QUEEN_CORE_EVENT_COUNTS_H
 
+#include <compare>
 #include <cstddef>
 #include <cstdint>
 
@@ -16,29 +17,29 @@ namespace queen::core
 enum class EventScope : std::uint32_t
 {
 	log,   /* a log queue; id 0 */
-	group, /* a consumer group of one; id: the group's */
-	work,  /* a work queue's messages of a priority; id: that */
+	group, /* a consumer group; id is its group_id */
+	work,  /* one priority of a work queue; id is the priority */
 };
 
-/* Whose counts they are. */
+/* What a set of counters belongs to. */
 struct EventObject
 {
-	std::uint32_t database; /* 0: nobody's */
+	std::uint32_t database; /* 0: a free slot */
 	std::uint32_t tables;
 	EventScope scope;
 	std::int64_t queue_id;
 	std::int64_t id;
 
-	bool operator==(const EventObject &) const = default;
+	auto operator<=>(const EventObject &) const = default;
 };
 
-/* What is counted, of messages. */
+/* What can happen to a message. */
 enum class Event : std::uint32_t
 {
 	added, /* pushed, enqueued */
-	bytes, /* of those */
+	bytes, /* of the added messages */
 	delivered,
-	redelivered, /* of the delivered: not for the first time */
+	redelivered, /* delivered, but not for the first time */
 	completed,	 /* acknowledged */
 	rejected,	 /* nacked */
 	dead,
@@ -56,58 +57,58 @@ struct EventAmounts
 struct EventCounts
 {
 	EventObject object;
-	std::int64_t since; /* of the caller's clock */
+	std::int64_t since; /* by the caller's clock */
 	EventAmounts amounts;
 };
 
-/* Places, and how to find them. */
+/* Slots and their hash buckets. */
 struct EventTable;
 
-std::size_t event_table_size(std::uint32_t places) noexcept;
+std::size_t event_table_size(std::uint32_t slots) noexcept;
 
-/* Make a table in memory of event_table_size, aligned to 64. Nobody else may use it yet. */
-EventTable *event_table_lay_out(void *memory, std::uint32_t places) noexcept;
+/* Create a table in event_table_size bytes, aligned to 64, that no other process uses yet. */
+EventTable *event_table_lay_out(void *memory, std::uint32_t slots) noexcept;
 
-/* For the choice among several tables. */
+/* For choosing among several tables. */
 std::uint32_t event_hash(const EventObject &object) noexcept;
 
-/* Add to the counts of an object that has a place; false, and nothing done, when it has none. Shared lock. */
-bool event_add_there(EventTable &table, const EventObject &object, const EventAmounts &amounts,
-					 std::int64_t now) noexcept;
+/* Add to an object's counts. Returns false, and does nothing, if it has no slot. Shared lock. */
+bool event_add_existing(EventTable &table, const EventObject &object, const EventAmounts &amounts,
+						std::int64_t now) noexcept;
 
 /*
- * The same for any object. One without a place takes one that nobody has, or else, of the next few, that of the object that was added to
- * longest ago: those counts are given up. since: when the counting began, if it gets a place.
+ * The same for any object. A new one takes a free slot, or else evicts the least recently updated of the next few
+ * objects. `since` is when a new object's counting began.
  */
 void event_add(EventTable &table, const EventObject &object, const EventAmounts &amounts, std::int64_t now,
 			   std::int64_t since) noexcept;
 
-/* Free an object's place; false when it has none. taken, if not null, is what was counted there. */
+/* Free an object's slot, and copy its counts to `taken` unless that is null. Returns false if it has no slot. */
 bool event_take(EventTable &table, const EventObject &object, EventCounts *taken) noexcept;
 
-/* Set the counts of a queue and its groups to 0, or for 0 those of all queues of a database's tables. */
+/* Zero the counts of a queue and its groups, or for queue_id 0 those of all queues of a database's tables. */
 void event_reset(EventTable &table, std::uint32_t database, std::uint32_t tables, std::int64_t queue_id,
 				 std::int64_t now) noexcept;
 
-/* Free all places of a database. */
+/* Free all slots of a database. */
 void event_forget_database(EventTable &table, std::uint32_t database) noexcept;
 
 /*
- * The next object of a database's tables from position *at, 0 at first, which moves on behind it; false when there is no more. Shared lock:
- * over several calls, none is met twice, and what comes or goes between them may be missed.
+ * Read the next object of a database's tables and advance *at, which starts at 0. Returns false at the end. Shared
+ * lock. No object is returned twice; one that is added or removed between calls may be missed.
  */
 bool event_read(const EventTable &table, std::uint32_t database, std::uint32_t tables, std::uint32_t *at,
 				EventCounts *found) noexcept;
 
-/* What was counted of an object; false when it has no place. Shared lock. */
+/* Read an object's counts. Returns false if it has no slot. Shared lock. */
 bool event_find(const EventTable &table, const EventObject &object, EventCounts *found) noexcept;
 
 struct EventTableState
 {
-	std::uint32_t places;
+	std::uint32_t slots;
 	std::uint32_t used;
-	std::uint64_t evicted;	   /* objects whose counts were given up for others' */
-	std::int64_t last_evicted; /* when; 0: never */
+	std::uint64_t evicted;	   /* objects that lost their slot to another */
+	std::int64_t last_evicted; /* 0: never */
 };
 
 /* Shared lock. */

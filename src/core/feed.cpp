@@ -6,29 +6,13 @@
 namespace queen::core
 {
 
-namespace
-{
-
-constexpr std::size_t head_size = (sizeof(Feed) + alignof(Change) - 1) / alignof(Change) * alignof(Change);
-
-const Change *
-ring_of(const Feed &feed) noexcept
-{
-	return reinterpret_cast<const Change *>(reinterpret_cast<const std::uint8_t *>(&feed) + head_size);
-}
-
-Change *
-ring_of(Feed &feed) noexcept
-{
-	return reinterpret_cast<Change *>(reinterpret_cast<std::uint8_t *>(&feed) + head_size);
-}
-
-} // namespace
+/* The ring follows the Feed in memory. */
+static_assert(sizeof(Feed) % alignof(Change) == 0);
 
 std::size_t
 feed_size(std::uint32_t capacity) noexcept
 {
-	return head_size + sizeof(Change) * capacity;
+	return sizeof(Feed) + sizeof(Change) * capacity;
 }
 
 Feed *
@@ -44,7 +28,7 @@ feed_lay_out(void *memory, std::uint32_t capacity) noexcept
 void
 feed_append(Feed &feed, std::span<const Change> changes) noexcept
 {
-	Change *ring = ring_of(feed);
+	Change *ring = reinterpret_cast<Change *>(&feed + 1);
 	std::uint64_t end = feed.end.load(std::memory_order_relaxed);
 
 	for (const Change &change : changes)
@@ -56,19 +40,18 @@ FeedRead
 feed_read(const Feed &feed, std::uint32_t database, std::uint32_t tables, std::uint64_t &position,
 		  std::span<Change> out) noexcept
 {
-	const Change *ring = ring_of(feed);
+	const Change *ring = reinterpret_cast<const Change *>(&feed + 1);
 	const std::uint64_t end = feed_end(feed);
 	FeedRead read = {0, false};
 
-	/* beyond the end: it is of a feed that was there before */
+	/* a position beyond the end belongs to an earlier feed */
 	if (position > end || end - position > feed.capacity)
 	{
 		position = end;
 		read.overrun = true;
 		return read;
 	}
-	for (std::uint32_t looked_at = 0; position < end && looked_at < feed_most_looked_at && read.count < out.size();
-		 looked_at++)
+	for (std::uint32_t scanned = 0; position < end && scanned < feed_max_scanned && read.count < out.size(); scanned++)
 	{
 		const Change &change = ring[position++ & (feed.capacity - 1)];
 

@@ -1,5 +1,5 @@
 /*
- * timer_counts.cpp: what became of timers, by queue. See timer_counts.h.
+ * timer_counts.cpp: outcomes of timers, by queue. See timer_counts.h.
  */
 #include "core/timer_counts.h"
 
@@ -19,7 +19,7 @@ hash_of(const TimerQueue &queue) noexcept
 	std::uint64_t hash = 0xcbf29ce484222325U;
 
 	std::memcpy(bytes, &queue, sizeof(bytes));
-	for (std::uint32_t i = 0; i < sizeof(bytes) - most_queue_name + queue.size; i++)
+	for (std::uint32_t i = 0; i < sizeof(bytes) - max_queue_name + queue.size; i++)
 		hash = (hash ^ bytes[i]) * 0x100000001b3U;
 	return hash ^ (hash >> 32);
 }
@@ -64,7 +64,7 @@ time_histogram_add(TimeHistogram *histogram, std::uint64_t microseconds) noexcep
 }
 
 std::uint64_t
-time_histogram_quantile(const TimeHistogram &histogram, double part) noexcept
+time_histogram_quantile(const TimeHistogram &histogram, double fraction) noexcept
 {
 	std::uint64_t all = 0;
 	std::uint64_t seen = 0;
@@ -76,7 +76,7 @@ time_histogram_quantile(const TimeHistogram &histogram, double part) noexcept
 	for (std::uint32_t i = 0; i < time_buckets; i++)
 	{
 		seen += histogram.counts[i];
-		if (seen > 0 && static_cast<double>(seen) >= part * static_cast<double>(all))
+		if (seen > 0 && static_cast<double>(seen) >= fraction * static_cast<double>(all))
 			return time_bucket_end(i);
 	}
 	return time_bucket_end(time_buckets - 1);
@@ -85,19 +85,19 @@ time_histogram_quantile(const TimeHistogram &histogram, double part) noexcept
 TimerCounts *
 timer_counts_of(const TimerCountsTable &table, const TimerQueue &queue) noexcept
 {
-	const std::uint64_t set = hash_of(queue) % (table.places.size() / timer_ways);
-	const std::span<TimerCounts> places = table.places.subspan(set * timer_ways, timer_ways);
-	TimerCounts *chosen = &places[0];
+	const std::uint64_t set = hash_of(queue) % (table.slots.size() / timer_ways);
+	const std::span<TimerCounts> slots = table.slots.subspan(set * timer_ways, timer_ways);
+	TimerCounts *chosen = &slots[0];
 
-	for (TimerCounts &place : places)
+	for (TimerCounts &slot : slots)
 	{
-		if (place.queue.database != 0 && is_same(place.queue, queue))
+		if (slot.queue.database != 0 && is_same(slot.queue, queue))
 		{
-			place.used = ++*table.clock;
-			return &place;
+			slot.used = ++*table.clock;
+			return &slot;
 		}
-		if (chosen->queue.database != 0 && (place.queue.database == 0 || place.used < chosen->used))
-			chosen = &place;
+		if (chosen->queue.database != 0 && (slot.queue.database == 0 || slot.used < chosen->used))
+			chosen = &slot;
 	}
 	if (chosen->queue.database != 0)
 		++*table.evicted;
@@ -110,9 +110,9 @@ timer_counts_of(const TimerCountsTable &table, const TimerQueue &queue) noexcept
 void
 timer_counts_forget(const TimerCountsTable &table, std::uint32_t database) noexcept
 {
-	for (TimerCounts &place : table.places)
-		if (database == 0 || place.queue.database == database)
-			place.queue.database = 0;
+	for (TimerCounts &slot : table.slots)
+		if (database == 0 || slot.queue.database == database)
+			slot.queue.database = 0;
 }
 
 } // namespace queen::core

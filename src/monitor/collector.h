@@ -1,5 +1,5 @@
 /*
- * collector.h: finding out the state of all queues, and putting it where the views read it.
+ * collector.h: collecting the state of all queues for the views. These are the keeper's calls.
  */
 #ifndef QUEEN_MONITOR_COLLECTOR_H
 #define QUEEN_MONITOR_COLLECTOR_H
@@ -9,16 +9,16 @@
 namespace queen
 {
 
-/*
- * Collect, in a transaction that has changed nothing. Raises, for one QN004: counts are found wrong; whatever it raises is counted first. Locks: the tables',
- * and what snapshot.cpp says.
- */
+/* Collect, in a transaction that has written nothing. Raises (QN004 for wrong counts), after recording the failure. */
 void collect();
 
-/* One bounded step of what need not wait for a collection; in how many microseconds to come again, 0: at once, before one. Raises. */
+/*
+ * One bounded step of the work that can be done between collections. Returns the microseconds until the next step; 0
+ * means that it should come before a collection. Raises.
+ */
 int64 collect_ahead();
 
-/* In how many microseconds the keeper is to collect next; -1: never. Raises where there is no extension. */
+/* The microseconds until the next collection, or -1 for never. Raises if the extension does not exist. */
 int64 collect_due();
 
 } // namespace queen

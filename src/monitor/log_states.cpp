@@ -1,13 +1,15 @@
 /*
  * log_states.cpp: the state of log queues and their groups. See log_states.h.
  *
- * Raises. No locks but the tables'. Runs in the keeper, which remembers what it found, and in backends, also on a standby. Work: a pass over all
- * cursors; over all partitions in memory; a seek for each cursor that lags somewhere in the middle of its partition, and only when it has moved.
+ * It costs a pass over all cursors, a pass over all partitions in memory, and a seek for each cursor that has moved
+ * and is in the middle of its partition.
+ *
+ * Raises. Locks: AccessShareLock on tables. Runs in the keeper and in backends, also on a standby.
  */
 #include "monitor/log_states.h"
 
+#include "log/names/groups.h"
 #include "log/names/push_feed.h"
-#include "log/names/queues.h"
 #include "log/segments/cursors.h"
 #include "log/segments/positions.h"
 #include "monitor/ends_watch.h"
@@ -18,460 +20,345 @@ namespace queen
 namespace
 {
 
-/* Groups of a queue whose cursors are remembered, in WatchedEnds::groups, until the end of the pass; those of others are sought. */
-constexpr int most_bits = 64;
-
 struct PairKey
 {
 	int64 partition_id;
 	int64 group_id;
 };
 
-/* What is remembered of a group in a partition. */
+/* Cached seeks of a group in a partition. */
 struct Pair
 {
 	PairKey key;
-	int64 behind;	/* an offset … */
-	TimestampTz at; /* … and when what comes behind it was pushed */
+	int64 offset;
+	TimestampTz next_at; /* when the message after that offset was pushed; 0: unknown */
 	bool has_start;
-	int64 start; /* where the group begins, without a cursor */
-	uint32 pass; /* that has asked for it last */
+	int64 start; /* where the group begins if it has no cursor */
+	uint32 pass; /* the last one that used this */
 };
 
-struct Memory
+/* With the same inputs, a pass has the same results until a lease or a retry delay ends. */
+struct Inputs
+{
+	uint64 cursors; /* cursor_changes() */
+	uint64 ends;	/* the version of the partitions' ends */
+	uint64 names;	/* a hash of all queues and groups, and of where the groups start */
+
+	bool operator==(const Inputs &) const = default;
+};
+
+/* What a pass has computed for a log or a group. */
+struct Result
+{
+	int64 id;
+	QueueGauges gauges;
+	double bytes;
+	bool unused;
+};
+
+/* Kept from one collection to the next. */
+struct Cache
 {
 	MemoryContext context;
-	HTAB *pairs;
+	LocalHash<Pair, PairKey> pairs;
+	uint64 cursor_changes; /* before the snapshot */
+	/* of the last pass */
 	uint32 pass;
-	uint64 cursor_changes; /* when what had changed was read last */
-	/* the last pass: it holds as long as none of these is another, and until its time */
-	bool known;
-	uint64 known_cursors;
-	uint64 known_ends;
-	uint64 known_names;
-	TimestampTz known_until;
-	MemoryContext known_context;
-	LogQueueState *known_queues;
-	LogGroupState *known_groups;
+	Inputs inputs;
+	TimestampTz valid_until;
+	LocalArray<Result> logs;
+	LocalArray<Result> groups;
 };
 
-constinit Memory memory = {};
+constinit Cache cache = {};
 
 struct Group
 {
-	GroupRow row;
-	LogGroupState *state;
+	int64 group_id;
 	int64 log_id;
-	int bit;
+	const GroupRow *row;
+	GroupState *state;
+	uint64 bit;		   /* in WatchedEnds.groups; 0 after a queue's first 64 groups, which then cost a seek each */
+	const Group *next; /* of the same queue */
 };
 
-/* By an id, which of an array it is. */
-struct Place
+struct Log
 {
-	int64 id; /* key */
-	int place;
+	int64 log_id;
+	QueueState *state;
+	const Group *groups;
 };
 
-struct States
+struct Pass
 {
 	Snapshot snapshot;
 	TimestampTz now;
-	TimestampTz until; /* when time changes something: a lease ends, or a head's wait */
-	LogQueueState *queues;
-	int queue_count;
-	HTAB *queue_of_log;
-	Group *groups; /* by queue_id */
-	int group_count;
-	int group_room;
-	int *first_group; /* of each queue, one more than there are queues */
-	HTAB *group_of_id;
-	SegmentTable segments;
+	TimestampTz valid_until;
+	const LocalHash<WatchedEnds> *partitions;
+	LocalHash<Log> logs;
+	LocalHash<Group> groups;
 	EraHandle cursors;
 	LogPositions positions;
 };
 
-HTAB *
-make_table(const char *name, Size key_size, Size entry_size, MemoryContext context)
-{
-	HASHCTL control = {};
-
-	control.keysize = key_size;
-	control.entrysize = entry_size;
-	control.hcxt = context;
-	return hash_create(name, 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-}
-
-void
-put_place(HTAB *table, int64 id, int place)
-{
-	bool found;
-
-	((Place *) hash_search(table, &id, HASH_ENTER, &found))->place = place;
-}
-
-/* -1: there is none */
-int
-place_of(HTAB *table, int64 id)
-{
-	const auto *entry = (const Place *) hash_search(table, &id, HASH_FIND, nullptr);
-
-	return entry == nullptr ? -1 : entry->place;
-}
+/* ---- a group in a partition ---- */
 
 Pair *
-pair_of(int64 partition_id, int64 group_id)
+pair_of(const Group *group, const WatchedEnds *ends)
 {
-	const PairKey key = {partition_id, group_id};
-	bool found;
-	auto *pair = (Pair *) hash_search(memory.pairs, &key, HASH_ENTER, &found);
+	Pair *pair = cache.pairs.enter({ends->partition_id, group->group_id});
 
-	if (!found)
-	{
-		pair->at = 0;
-		pair->has_start = false;
-	}
-	pair->pass = memory.pass;
+	pair->pass = cache.pass;
 	return pair;
 }
 
-/* ---- a group in a partition ---- */
-
-/* When the first message behind an offset was pushed; false when there is none. */
-bool
-time_behind(States *s, const Group *group, const WatchedEnds *ends, int64 offset, TimestampTz *at)
+/* When the first message after an offset was pushed; DT_NOEND if there is none. */
+TimestampTz
+time_after(Pass *pass, const Group *group, const WatchedEnds *ends, int64 offset)
 {
 	Pair *pair;
 
 	if (offset >= ends->last)
-		return false;
+		return DT_NOEND;
 	if (offset + 1 >= ends->last_base)
-	{
-		*at = ends->last_at;
-		return true;
-	}
+		return ends->last_at;
 	if (offset + 1 == ends->first && ends->first_at != 0)
+		return ends->first_at;
+	pair = pair_of(group, ends);
+	if (pair->next_at == 0 || pair->offset != offset)
 	{
-		*at = ends->first_at;
-		return true;
+		pair->offset = offset;
+		if (!log_time_behind(&pass->positions, ends->partition_id, offset, pass->snapshot, &pair->next_at))
+			pair->next_at = 0;
 	}
-	pair = pair_of(ends->partition_id, group->row.group_id);
-	if (pair->at == 0 || pair->behind != offset)
-	{
-		pair->behind = offset;
-		if (!log_time_behind(&s->positions, ends->partition_id, offset, s->snapshot, &pair->at))
-			pair->at = 0;
-	}
-	*at = pair->at;
-	return pair->at != 0;
+	return pair->next_at != 0 ? pair->next_at : DT_NOEND;
 }
 
 void
-add(States *s, Group *group, const WatchedEnds *ends, const Cursor *cursor)
+add_lag(Pass *pass, const Group *group, const WatchedEnds *ends, const Cursor *cursor)
 {
-	StateGauges *gauges = &group->state->gauges;
-	/* what retention deleted before the group came to it is no lag */
+	Gauges *gauges = &group->state->gauges;
+	/* messages that retention deleted before the group reached them do not count */
 	const int64 committed = Max(cursor->committed, ends->first - 1);
 	const int64 lag = Max(ends->last - committed, 0);
-	TimestampTz at;
+	const bool leased = cursor->leased && cursor->lease_until > pass->now;
+	TimestampTz oldest;
 
-	if (cursor->leased && cursor->lease_until > s->now)
+	if (!leased && cursor->blocked && cursor->blocked_until > pass->now)
 	{
-		s->until = Min(s->until, cursor->lease_until);
-		gauges->in_flight += cursor->batch_count;
-		if (time_behind(s, group, ends, committed, &at))
-			gauges->oldest_in_flight = Min(gauges->oldest_in_flight, at);
-		if (!time_behind(s, group, ends, Max(cursor->batch_end, committed), &at))
-			return;
-		gauges->ready += Max(lag - cursor->batch_count, 0);
-		gauges->oldest_ready = Min(gauges->oldest_ready, at);
-	}
-	else if (cursor->blocked && cursor->blocked_until > s->now)
-	{
-		s->until = Min(s->until, cursor->blocked_until);
+		pass->valid_until = Min(pass->valid_until, cursor->blocked_until);
 		gauges->blocked += lag;
+		return;
 	}
-	else if (time_behind(s, group, ends, committed, &at))
+	oldest = time_after(pass, group, ends, committed);
+	if (leased)
 	{
-		gauges->ready += lag;
-		gauges->lapsed += cursor->leased ? Min((int64) cursor->batch_count, lag) : (int64) cursor->blocked;
-		gauges->oldest_ready = Min(gauges->oldest_ready, at);
+		pass->valid_until = Min(pass->valid_until, cursor->lease_until);
+		gauges->in_flight += cursor->batch_count;
+		gauges->oldest_in_flight = Min(gauges->oldest_in_flight, oldest);
+		oldest = time_after(pass, group, ends, Max(cursor->batch_end, committed));
 	}
+	if (oldest == DT_NOEND)
+		return;
+	gauges->ready += leased ? Max(lag - cursor->batch_count, 0) : lag;
+	gauges->oldest_ready = Min(gauges->oldest_ready, oldest);
+	if (!leased)
+		gauges->lapsed += cursor->leased ? Min((int64) cursor->batch_count, lag) : (int64) cursor->blocked;
 }
 
-/* Where it begins, in a partition that has something. */
+/* The offset after which a group without a cursor begins. The partition is not empty. */
 int64
-start_in(States *s, const Group *group, const WatchedEnds *ends)
+start_in(Pass *pass, const Group *group, const WatchedEnds *ends)
 {
 	const PartitionEnds known = {ends->first, ends->last, true, ends->last_at};
 	Pair *pair;
 
-	if (!group->row.has_start || (ends->first_at != 0 && ends->first_at >= group->row.start_at))
+	if (!group->row->has_start || (ends->first_at != 0 && ends->first_at >= group->row->start_at))
 		return ends->first - 1;
-	if (ends->last_at < group->row.start_at)
+	if (ends->last_at < group->row->start_at)
 		return ends->last;
-	/* no push will ever change it: times do not step back */
-	pair = pair_of(ends->partition_id, group->row.group_id);
+	/* no later push can change it, because the times in a partition never decrease */
+	pair = pair_of(group, ends);
 	if (!pair->has_start)
-		pair->start = group_start_in(&s->positions, ends->partition_id, &group->row, &known, s->snapshot, false);
+		pair->start = group_start_in(&pass->positions, ends->partition_id, group->row, &known, pass->snapshot, false);
 	pair->has_start = true;
 	return pair->start;
 }
 
-/* ---- the passes ---- */
-
-void
-list_group(const GroupRow *row, void *arg)
-{
-	States *s = (States *) arg;
-
-	if (s->group_count == s->group_room)
-	{
-		s->group_room *= 2;
-		s->groups = (Group *) repalloc_huge(s->groups, sizeof(Group) * (Size) s->group_room);
-	}
-	s->groups[s->group_count++].row = *row;
-}
-
-int
-compare_groups(const void *left, const void *right)
-{
-	const GroupRow *a = &((const Group *) left)->row;
-	const GroupRow *b = &((const Group *) right)->row;
-
-	if (a->queue_id != b->queue_id)
-		return a->queue_id < b->queue_id ? -1 : 1;
-	return (a->group_id > b->group_id) - (a->group_id < b->group_id);
-}
-
-/* Groups of the queues that are asked for, each queue's together. */
-LogGroupState *
-list_groups(States *s)
-{
-	LogGroupState *states;
-	int kept = 0;
-	int g = 0;
-
-	s->group_room = 64;
-	s->groups = (Group *) palloc(sizeof(Group) * (Size) s->group_room);
-	groups_each(s->snapshot, list_group, s);
-	qsort(s->groups, (size_t) s->group_count, sizeof(Group), compare_groups);
-	states = (LogGroupState *) palloc_extended(sizeof(LogGroupState) * (Size) Max(s->group_count, 1), MCXT_ALLOC_HUGE);
-	for (int q = 0; q < s->queue_count; q++)
-	{
-		s->first_group[q] = kept;
-		while (g < s->group_count && s->groups[g].row.queue_id < s->queues[q].queue_id)
-			g++;
-		for (; g < s->group_count && s->groups[g].row.queue_id == s->queues[q].queue_id; g++)
-		{
-			Group *group = &s->groups[kept];
-
-			group->row = s->groups[g].row;
-			group->log_id = s->queues[q].log_id;
-			group->bit = kept - s->first_group[q];
-			group->state = &states[kept];
-			*group->state = {};
-			group->state->queue_id = group->row.queue_id;
-			group->state->group_id = group->row.group_id;
-			group->state->paused = group->row.paused;
-			group->state->name = group->row.name;
-			group->state->unused = true;
-			put_place(s->group_of_id, group->row.group_id, kept);
-			kept++;
-		}
-	}
-	s->first_group[s->queue_count] = kept;
-	s->group_count = kept;
-	return states;
-}
+/* ---- the pass ---- */
 
 void
 add_cursor(const Datum *values, const bool *nulls, void *arg)
 {
-	States *s = (States *) arg;
+	Pass *pass = (Pass *) arg;
 	int64 keys[2];
 	Cursor cursor;
 	WatchedEnds *ends;
-	Group *group;
-	int place;
+	const Group *group;
 
 	cursor_read_columns(values, nulls, keys, &cursor);
-	ends = ends_watch_find(keys[0]);
-	place = place_of(s->group_of_id, keys[1]);
-	/* of what is gone, and waits to be cleaned up; or not told of yet */
-	if (ends == nullptr || place < 0 || s->groups[place].log_id != ends->log_id)
+	ends = pass->partitions->find(keys[0]);
+	group = pass->groups.find(keys[1]);
+	/* it awaits cleanup, or the feed has not named its partition yet */
+	if (ends == nullptr || group == nullptr || group->log_id != ends->log_id)
 		return;
-	group = &s->groups[place];
-	if (ends->pass != memory.pass)
-	{
-		ends->pass = memory.pass;
+	if (ends->pass != cache.pass)
 		ends->groups = 0;
-	}
-	if (group->bit < most_bits)
-		ends->groups |= UINT64CONST(1) << group->bit;
+	ends->pass = cache.pass;
+	ends->groups |= group->bit;
 	group->state->unused &= !cursor.has_last_lease;
-	add(s, group, ends, &cursor);
+	add_lag(pass, group, ends, &cursor);
 }
 
 bool
-has_cursor(States *s, const Group *group, const WatchedEnds *ends)
+has_cursor(Pass *pass, const Group *group, const WatchedEnds *ends)
 {
 	bool found;
 
-	if (group->bit < most_bits)
-		return ends->pass == memory.pass && (ends->groups & UINT64CONST(1) << group->bit) != 0;
-	found = era_seek(&s->cursors, {ends->partition_id, group->row.group_id}, s->snapshot) == EraSeek::found;
-	era_release_snapshot(&s->cursors);
+	if (group->bit != 0)
+		return ends->pass == cache.pass && (ends->groups & group->bit) != 0;
+	found = era_seek(&pass->cursors, {ends->partition_id, group->group_id}, pass->snapshot) == EraSeek::found;
+	era_release_snapshot(&pass->cursors);
 	return found;
 }
 
-/* What a partition holds, for its queue and for the groups that have no cursor there. */
+/* Count a partition's messages for its queue, and for the groups that have no cursor in it. */
 void
-add_partition(WatchedEnds *ends, void *arg)
+add_partition(Pass *pass, const WatchedEnds *ends)
 {
-	States *s = (States *) arg;
-	const int q = place_of(s->queue_of_log, ends->log_id);
+	const Log *log = pass->logs.find(ends->log_id);
 	const int64 messages = ends->last - ends->first + 1;
-	LogQueueState *queue;
+	QueueGauges *gauges;
 
-	/* groups beyond most_bits cost a seek each */
 	CHECK_FOR_INTERRUPTS();
-	if (q < 0 || messages <= 0)
+	if (log == nullptr || messages <= 0)
 		return;
-	queue = &s->queues[q];
-	queue->messages += messages;
-	queue->bytes += ends->bytes_of_message * (double) messages;
-	if (s->first_group[q] == s->first_group[q + 1])
+	gauges = &log->state->gauges[0];
+	gauges->messages += messages;
+	log->state->bytes += ends->bytes_per_message * (double) messages;
+	if (log->groups == nullptr)
 	{
-		queue->gauges.ready += messages;
+		gauges->ready += messages;
 		if (ends->first_at != 0)
-			queue->gauges.oldest_ready = Min(queue->gauges.oldest_ready, ends->first_at);
+			gauges->oldest_ready = Min(gauges->oldest_ready, ends->first_at);
 	}
-	for (int g = s->first_group[q]; g < s->first_group[q + 1]; g++)
+	for (const Group *group = log->groups; group != nullptr; group = group->next)
 	{
-		Group *group = &s->groups[g];
 		Cursor cursor;
 
-		if (has_cursor(s, group, ends))
+		if (has_cursor(pass, group, ends))
 			continue;
-		cursor.committed = start_in(s, group, ends);
-		add(s, group, ends, &cursor);
+		cursor.committed = start_in(pass, group, ends);
+		add_lag(pass, group, ends, &cursor);
 	}
 }
 
-/* A queue's, of its groups. */
 void
-sum_up(States *s)
+add_to_queue(Gauges *queue, const Gauges &group)
 {
-	for (int q = 0; q < s->queue_count; q++)
-	{
-		StateGauges *sums = &s->queues[q].gauges;
-
-		for (int g = s->first_group[q]; g < s->first_group[q + 1]; g++)
-		{
-			const StateGauges *gauges = &s->groups[g].state->gauges;
-
-			sums->ready = Max(sums->ready, gauges->ready);
-			sums->in_flight += gauges->in_flight;
-			sums->blocked += gauges->blocked;
-			sums->lapsed += gauges->lapsed;
-			sums->oldest_ready = Min(sums->oldest_ready, gauges->oldest_ready);
-			sums->oldest_in_flight = Min(sums->oldest_in_flight, gauges->oldest_in_flight);
-		}
-	}
+	queue->ready = Max(queue->ready, group.ready);
+	queue->in_flight += group.in_flight;
+	queue->blocked += group.blocked;
+	queue->lapsed += group.lapsed;
+	queue->oldest_ready = Min(queue->oldest_ready, group.oldest_ready);
+	queue->oldest_in_flight = Min(queue->oldest_in_flight, group.oldest_in_flight);
 }
 
-/* What nobody has asked for in this pass. */
 void
-forget_pairs()
+run_pass(Pass *pass, Collection *collection)
 {
-	HASH_SEQ_STATUS each;
-	Pair *pair;
+	SegmentTable segments;
 
-	hash_seq_init(&each, memory.pairs);
-	while ((pair = (Pair *) hash_seq_search(&each)) != nullptr)
-		if (pair->pass != memory.pass)
-			(void) hash_search(memory.pairs, &pair->key, HASH_REMOVE, nullptr);
+	cache.pass++;
+	segment_table_open(&segments);
+	era_open_to_read(&pass->cursors, &cursor_table);
+	log_positions_open(&pass->positions, &segments, &pass->cursors);
+	era_each(&pass->cursors, pass->snapshot, add_cursor, pass);
+	pass->partitions->each([&](const WatchedEnds *ends) { add_partition(pass, ends); });
+	log_positions_close(&pass->positions);
+	era_close(&pass->cursors);
+	segment_table_close(&segments);
+	for (const GroupState &group : collection->groups)
+		add_to_queue(&collection->queues.items[group.queue].gauges[0], group.gauges);
+	cache.pairs.each([](const Pair *pair) {
+		if (pair->pass != cache.pass)
+			cache.pairs.remove(pair->key);
+	});
 }
 
-/* Of queues and groups, whichever there are and where they begin. */
 uint64
-names_of(const States *s)
+add_to_hash(uint64 hash, std::initializer_list<int64> ids)
 {
+	return hash_bytes_extended((const unsigned char *) ids.begin(), (int) (sizeof(int64) * ids.size()), hash);
+}
+
+/* Add the groups to the collection, and index them and the log queues. Returns Inputs.names. */
+uint64
+list_groups(Pass *pass, Collection *collection)
+{
+	const auto append = [](const GroupRow *row, void *array) { ((LocalArray<GroupRow> *) array)->append(*row); };
+	LocalArray<GroupRow> rows = {};
 	uint64 hash = 0;
 
-	for (int q = 0; q < s->queue_count; q++)
+	groups_each(pass->snapshot, append, &rows);
+	rows.sort_by(&GroupRow::group_id);
+	rows.sort_by(&GroupRow::queue_id);
+	collection->groups.reserve(rows.count); /* so that they do not move */
+	for (int q = 0, g = 0; q < collection->queues.count; q++)
 	{
-		const int64 ids[] = {s->queues[q].queue_id, s->queues[q].log_id};
+		QueueState *queue = &collection->queues.items[q];
+		Log *log;
 
-		hash = hash_bytes_extended((const unsigned char *) ids, sizeof(ids), hash);
-	}
-	for (int g = 0; g < s->group_count; g++)
-	{
-		const int64 ids[] = {s->groups[g].row.group_id, s->groups[g].row.queue_id, s->groups[g].row.start_at};
+		if (queue->kind != QueueKind::log)
+			continue;
+		log = pass->logs.enter(queue->log_id);
+		log->state = queue;
+		hash = add_to_hash(hash, {queue->queue_id, queue->log_id});
+		while (g < rows.count && rows.items[g].queue_id < queue->queue_id)
+			g++;
+		for (uint64 bit = 1; g < rows.count && rows.items[g].queue_id == queue->queue_id; g++, bit <<= 1)
+		{
+			const GroupRow *row = &rows.items[g];
+			GroupState *state = collection->groups.append({row->group_id, q, row->paused, true});
+			Group *group = pass->groups.enter(row->group_id);
 
-		hash = hash_bytes_extended((const unsigned char *) ids, sizeof(ids), hash);
+			strlcpy(state->name, row->name, sizeof(state->name));
+			*group = {row->group_id, queue->log_id, row, state, bit, log->groups};
+			log->groups = group;
+			hash = add_to_hash(hash, {row->group_id, row->queue_id, row->start_at});
+		}
 	}
 	return hash;
 }
 
 void
-pass(States *s)
+save_results(const Pass *pass, const Collection *collection, Inputs inputs)
 {
-	memory.pass++;
-	s->until = DT_NOEND;
-	segment_table_open(&s->segments);
-	era_open_to_read(&s->cursors, &cursor_table);
-	log_positions_open(&s->positions, &s->segments, &s->cursors);
-	era_each(&s->cursors, s->snapshot, add_cursor, s);
-	ends_watch_each(add_partition, s);
-	log_positions_close(&s->positions);
-	era_close(&s->cursors);
-	segment_table_close(&s->segments);
-	sum_up(s);
-	forget_pairs();
-}
-
-void *
-keep(const void *array, Size size, int count)
-{
-	void *copy = MemoryContextAllocExtended(memory.known_context, size * (Size) Max(count, 1), MCXT_ALLOC_HUGE);
-
-	memcpy(copy, array, size * (Size) count);
-	return copy;
-}
-
-/* Nothing has happened to logs since the last pass: it would find the same. */
-bool
-is_known(const States *s, uint64 names)
-{
-	return memory.known && changes_are_shared() && memory.known_cursors == memory.cursor_changes &&
-		   memory.known_ends == ends_watch_changes() && memory.known_names == names && s->now < memory.known_until;
+	/* in case of an error on the way */
+	cache.valid_until = DT_NOBEGIN;
+	cache.logs.count = cache.groups.count = 0;
+	pass->logs.each([](const Log *log) { cache.logs.append({log->log_id, log->state->gauges[0], log->state->bytes}); });
+	for (const GroupState &group : collection->groups)
+		cache.groups.append({group.group_id, {group.gauges}, 0, group.unused});
+	cache.inputs = inputs;
+	cache.valid_until = pass->valid_until;
 }
 
 void
-recall(States *s, LogGroupState *groups)
+restore_results(Pass *pass)
 {
-	memcpy(s->queues, memory.known_queues, sizeof(LogQueueState) * (Size) s->queue_count);
-	for (int g = 0; g < s->group_count; g++)
-	{
-		groups[g].gauges = memory.known_groups[g].gauges;
-		groups[g].unused = memory.known_groups[g].unused;
-	}
-}
-
-void
-remember(const States *s, const LogGroupState *groups, uint64 names)
-{
-	/* an error on the way leaves nothing known */
-	memory.known = false;
-	MemoryContextReset(memory.known_context);
-	memory.known_queues = (LogQueueState *) keep(s->queues, sizeof(LogQueueState), s->queue_count);
-	memory.known_groups = (LogGroupState *) keep(groups, sizeof(LogGroupState), s->group_count);
-	memory.known_cursors = memory.cursor_changes;
-	memory.known_ends = ends_watch_changes();
-	memory.known_names = names;
-	memory.known_until = s->until;
-	memory.known = true;
+	for (const Result &saved : cache.logs)
+		if (const Log *log = pass->logs.find(saved.id))
+		{
+			log->state->gauges[0] = saved.gauges;
+			log->state->bytes = saved.bytes;
+		}
+	for (const Result &saved : cache.groups)
+		if (const Group *group = pass->groups.find(saved.id))
+		{
+			group->state->gauges = static_cast<const Gauges &>(saved.gauges);
+			group->state->unused = saved.unused;
+		}
 }
 
 } // namespace
@@ -480,60 +367,44 @@ int64
 log_states_read()
 {
 	if (changes_are_shared())
-		memory.cursor_changes = cursor_changes();
+		cache.cursor_changes = cursor_changes();
 	return ends_watch_read();
 }
 
-bool
-log_states_step()
+void
+log_states_collect(Collection *collection, Snapshot snapshot)
 {
-	return ends_watch_walk();
-}
+	Pass pass = {snapshot, collection->now, DT_NOEND};
+	Inputs inputs = {cache.cursor_changes};
 
-LogGroupState *
-log_states(Snapshot snapshot, TimestampTz now, LogQueueState *queues, int count, int *group_count)
-{
-	States s = {};
-	LogGroupState *states;
-	uint64 names;
-
-	if (memory.context == nullptr)
+	if (cache.pairs.table == nullptr)
 	{
-		memory.context = AllocSetContextCreate(TopMemoryContext, "queen log states", ALLOCSET_DEFAULT_SIZES);
-		memory.known_context = AllocSetContextCreate(memory.context, "queen known states", ALLOCSET_DEFAULT_SIZES);
-		memory.pairs = make_table("queen groups in partitions", sizeof(PairKey), sizeof(Pair), memory.context);
+		cache.context = AllocSetContextCreate(TopMemoryContext, "queen log states", ALLOCSET_DEFAULT_SIZES);
+		cache.logs.reserve(1, cache.context);
+		cache.groups.reserve(1, cache.context);
+		cache.pairs.create("queen groups in partitions", cache.context);
 	}
-	s.snapshot = snapshot;
-	s.now = now;
-	s.queues = queues;
-	s.queue_count = count;
-	s.first_group = (int *) palloc(sizeof(int) * (Size) (count + 1));
-	s.queue_of_log = make_table("queen logs", sizeof(int64), sizeof(Place), CurrentMemoryContext);
-	s.group_of_id = make_table("queen groups", sizeof(int64), sizeof(Place), CurrentMemoryContext);
-	for (int q = 0; q < count; q++)
-		put_place(s.queue_of_log, queues[q].log_id, q);
-	states = list_groups(&s);
-	ends_watch_refresh(snapshot);
-	names = names_of(&s);
-	if (is_known(&s, names))
-		recall(&s, states);
+	pass.logs.create("queen logs");
+	pass.groups.create("queen groups");
+	inputs.names = list_groups(&pass, collection);
+	pass.partitions = ends_watch_refresh(snapshot, &inputs.ends);
+	if (changes_are_shared() && inputs == cache.inputs && pass.now < cache.valid_until)
+		restore_results(&pass);
 	else
 	{
-		pass(&s);
-		remember(&s, states, names);
+		run_pass(&pass, collection);
+		save_results(&pass, collection, inputs);
 	}
-	hash_destroy(s.group_of_id);
-	hash_destroy(s.queue_of_log);
-	*group_count = s.group_count;
-	return states;
+	pass.groups.destroy();
+	pass.logs.destroy();
 }
 
 void
 log_states_forget()
 {
-	if (memory.context != nullptr)
-		MemoryContextDelete(memory.context);
-	memory = {};
+	if (cache.context != nullptr)
+		MemoryContextDelete(cache.context);
+	cache = {};
 	ends_watch_forget();
 }
 

@@ -1,8 +1,9 @@
 /*
  * snapshot.cpp: the state of queues in shared memory. See snapshot.h; README.md says how databases share it.
  *
- * Raises for memory only, and only where not preloaded. Locks: two LWLocks. `filling` is held by who collects while he writes where nobody reads;
- * `looking` for the swap, some instructions, and shared by who copies. Laid out in the postmaster; written by keepers and by queen.collect().
+ * Raises for memory only. Locks: two LWLocks. A collector holds `filling` while it writes chunks that are not shown
+ * yet, and also `showing` for the swap. Readers share `showing` while they copy. Laid out in the postmaster; written
+ * by keepers and by queen.collect().
  */
 #include "monitor/snapshot.h"
 
@@ -15,314 +16,225 @@ namespace queen
 namespace
 {
 
-constexpr int rows_of_chunk = 64;
-constexpr int32 no_chunk = -1;
+constexpr int chunk_rows = 64;
 
-/* Rows of one kind, in chunks that databases take and give back: twice as many as may be shown, because the next ones are written beside the last. */
-struct Pool
+int
+chunks_for(int rows)
 {
-	int32 chunks;
-	int32 most; /* that may be promised */
-	int32 promised;
-	int32 free; /* the first, others by next */
-	Size row_size;
-	Size next_at; /* in the memory */
-	Size rows_at;
-};
+	return (rows + chunk_rows - 1) / chunk_rows;
+}
 
-enum PoolKind : int
-{
-	of_queues,
-	of_groups,
-	pool_kinds,
-};
-
+/* Rows in a list of chunks. */
 struct Chain
 {
-	int32 first;
-	int32 chunks;
-	int32 rows;
+	int first;
+	int rows;
 };
 
-constexpr Chain no_chain = {no_chunk, 0, 0};
-
-struct Database
+/* Twice as many chunks as may be shown, because a snapshot is written while the last one is still in use. */
+template <typename Row>
+struct Pool
 {
-	Oid database; /* InvalidOid: free */
+	int quota; /* chunks that may be shown, less those in use */
+	int first_free;
+	int *next; /* of each chunk; all processes map the memory at the same address */
+	Row *rows;
+
+	static Size
+	size_for(int max_rows)
+	{
+		return MAXALIGN((sizeof(Row) * chunk_rows + sizeof(int)) * 2 * (Size) chunks_for(max_rows));
+	}
+
+	/* Does not touch the rows, so unused ones take no physical memory. */
+	void
+	lay_out(char *at, int max_rows)
+	{
+		quota = chunks_for(max_rows);
+		rows = (Row *) at;
+		next = (int *) (rows + 2 * quota * chunk_rows);
+		for (int i = 0; i < 2 * quota; i++)
+			next[i] = i + 1;
+	}
+
+	/* Store as many rows as will be within the quota once `replaced` is released. */
+	Chain
+	store(const Row *from, int count, Chain replaced)
+	{
+		const Chain chain = {first_free, Min(count, (quota + chunks_for(replaced.rows)) * chunk_rows)};
+
+		for (int done = 0; done < chain.rows; done += chunk_rows)
+		{
+			memcpy(rows + first_free * chunk_rows, from + done, sizeof(Row) * Min(chain.rows - done, chunk_rows));
+			first_free = next[first_free];
+			quota--;
+		}
+		return chain;
+	}
+
+	void
+	load(Chain chain, LocalArray<Row> *to) const
+	{
+		to->reserve(chain.rows);
+		to->count = chain.rows;
+		for (int done = 0, chunk = chain.first; done < chain.rows; done += chunk_rows, chunk = next[chunk])
+			memcpy(to->items + done, rows + chunk * chunk_rows, sizeof(Row) * Min(chain.rows - done, chunk_rows));
+	}
+
+	void
+	release(Chain chain)
+	{
+		for (int i = 0; i < chunks_for(chain.rows); i++)
+		{
+			const int chunk = chain.first;
+
+			chain.first = next[chunk];
+			next[chunk] = first_free;
+			first_free = chunk;
+			quota++;
+		}
+	}
+};
+
+/* A free slot is all zero. */
+struct Slot
+{
+	Oid database;
 	Oid tables;
-	Chain chains[pool_kinds];
+	Chain queues;
+	Chain groups;
 	CollectorRecord record;
 };
 
+/* The pools' chunks follow it. */
 struct Memory
 {
-	LWLockPadded looking;
+	LWLockPadded showing;
 	LWLockPadded filling;
-	int tranche;
-	Pool pools[pool_kinds];
-	Database databases[snapshot_most_databases];
+	Pool<QueueState> queues;
+	Pool<GroupState> groups;
+	Slot slots[snapshot_most_databases];
 };
 
-constinit Memory *shared = nullptr;
-constinit Memory *own = nullptr; /* of a session that has no other */
-
-Memory *
-memory()
-{
-	return shared != nullptr ? shared : own;
-}
-
-/* ---- layout ---- */
-
-int32
-chunks_of(int rows)
-{
-	return (rows + rows_of_chunk - 1) / rows_of_chunk;
-}
-
-/* Where everything lies, and how much that is. */
-Size
-plan(Pool *pools)
-{
-	const int rows[] = {setting_state_queues, setting_state_groups};
-	const Size sizes[] = {sizeof(QueueState), sizeof(GroupState)};
-	Size at = MAXALIGN(sizeof(Memory));
-
-	for (int kind = 0; kind < pool_kinds; kind++)
-	{
-		Pool *pool = &pools[kind];
-
-		*pool = {};
-		pool->most = chunks_of(rows[kind]);
-		pool->chunks = pool->most * 2;
-		pool->row_size = sizes[kind];
-		pool->next_at = at;
-		at += MAXALIGN(sizeof(int32) * (Size) pool->chunks);
-		pool->rows_at = at;
-		at += MAXALIGN(pool->row_size * (Size) rows_of_chunk * (Size) pool->chunks);
-	}
-	return at;
-}
-
-int32 *
-next_of(Memory *m, const Pool *pool)
-{
-	return (int32 *) ((char *) m + pool->next_at);
-}
-
-/* Rows are not touched: what nobody uses takes no memory. */
-void
-prepare(Memory *m)
-{
-	memset(m, 0, sizeof(Memory));
-	(void) plan(m->pools);
-	for (Pool &pool : m->pools)
-	{
-		int32 *next = next_of(m, &pool);
-
-		for (int32 i = 0; i < pool.chunks; i++)
-			next[i] = i + 1 < pool.chunks ? i + 1 : no_chunk;
-		pool.free = pool.chunks > 0 ? 0 : no_chunk;
-	}
-	for (Database &database : m->databases)
-		database.chains[of_queues] = database.chains[of_groups] = no_chain;
-}
+constinit Memory *memory = nullptr;
+constinit bool is_private = false; /* it is this session's own, and needs no locks */
 
 Size
 measure()
 {
-	Pool pools[pool_kinds];
-
-	return plan(pools);
+	return MAXALIGN(sizeof(Memory)) + Pool<QueueState>::size_for(setting_state_queues) +
+		   Pool<GroupState>::size_for(setting_state_groups);
 }
 
 void
 lay_out(void *at)
 {
-	Memory *m = (Memory *) at;
+	char *chunks = (char *) at + MAXALIGN(sizeof(Memory));
 
-	prepare(m);
-	m->tranche = LWLockNewTrancheId("queen_state");
-	LWLockInitialize(&m->looking.lock, m->tranche);
-	LWLockInitialize(&m->filling.lock, m->tranche);
+	memory = (Memory *) memset(at, 0, sizeof(Memory));
+	memory->queues.lay_out(chunks, setting_state_queues);
+	memory->groups.lay_out(chunks + Pool<QueueState>::size_for(setting_state_queues), setting_state_groups);
+	if (!is_private)
+	{
+		const int tranche = LWLockNewTrancheId("queen_state");
+
+		LWLockInitialize(&memory->showing.lock, tranche);
+		LWLockInitialize(&memory->filling.lock, tranche);
+	}
 }
 
-void
-attach(void *at)
-{
-	shared = (Memory *) at;
-}
-
-void
-make_own()
-{
-	Memory *m;
-
-	if (memory() != nullptr)
-		return;
-	m = (Memory *) MemoryContextAllocExtended(TopMemoryContext, measure(), MCXT_ALLOC_HUGE);
-	prepare(m);
-	own = m;
-}
-
-/* Nobody else is in a session's own memory. */
 void
 lock(LWLockPadded *padded, LWLockMode mode)
 {
-	if (shared != nullptr)
+	if (!is_private)
 		(void) LWLockAcquire(&padded->lock, mode);
 }
 
 void
 unlock(LWLockPadded *padded)
 {
-	if (shared != nullptr)
+	if (!is_private)
 		LWLockRelease(&padded->lock);
 }
 
-/* ---- chunks ---- */
+void
+lock_both()
+{
+	lock(&memory->filling, LW_EXCLUSIVE);
+	lock(&memory->showing, LW_EXCLUSIVE);
+}
 
 void
-give_back(Memory *m, PoolKind kind, Chain *chain)
+unlock_both()
 {
-	Pool *pool = &m->pools[kind];
-	int32 *next = next_of(m, pool);
-
-	while (chain->first != no_chunk)
-	{
-		const int32 chunk = chain->first;
-
-		chain->first = next[chunk];
-		next[chunk] = pool->free;
-		pool->free = chunk;
-	}
-	*chain = no_chain;
+	unlock(&memory->showing);
+	unlock(&memory->filling);
 }
 
-/* So many as are left of what may be promised, beside what the database has itself. */
-Chain
-take(Memory *m, PoolKind kind, const Chain *before, int rows)
+Slot *
+find(Oid database)
 {
-	Pool *pool = &m->pools[kind];
-	int32 *next = next_of(m, pool);
-	Chain chain = no_chain;
-
-	chain.chunks = Min(chunks_of(rows), pool->most - pool->promised + before->chunks);
-	chain.rows = Min(rows, chain.chunks * rows_of_chunk);
-	for (int32 i = 0; i < chain.chunks; i++)
-	{
-		const int32 chunk = pool->free;
-
-		pool->free = next[chunk];
-		next[chunk] = chain.first;
-		chain.first = chunk;
-	}
-	return chain;
-}
-
-/* A chain's rows from an array, or into one. */
-void
-copy_rows(Memory *m, PoolKind kind, const Chain *chain, char *array, bool into_chain)
-{
-	const Pool *pool = &m->pools[kind];
-	const int32 *next = next_of(m, pool);
-	int32 left = chain->rows;
-
-	for (int32 chunk = chain->first; left > 0; chunk = next[chunk])
-	{
-		char *rows = (char *) m + pool->rows_at + pool->row_size * (Size) rows_of_chunk * (Size) chunk;
-		const int32 count = Min(left, rows_of_chunk);
-		const Size size = pool->row_size * (Size) count;
-
-		memcpy(into_chain ? rows : array, into_chain ? array : rows, size);
-		array += size;
-		left -= count;
-	}
-}
-
-/* ---- databases ---- */
-
-Database *
-find(Memory *m, Oid database)
-{
-	for (Database &known : m->databases)
-		if (known.database == database)
-			return &known;
+	for (Slot &slot : memory->slots)
+		if (slot.database == database)
+			return &slot;
 	return nullptr;
 }
 
+/* Call use(slot) under `showing`, if this database has a slot. */
+template <typename Use>
 void
-clear(Memory *m, Database *database)
+with_own_slot(LWLockMode mode, Use use)
 {
-	for (int kind = 0; kind < pool_kinds; kind++)
+	if (memory == nullptr)
+		return;
+	lock(&memory->showing, mode);
+	if (Slot *slot = find(MyDatabaseId))
+		use(slot);
+	unlock(&memory->showing);
+}
+
+void
+release_rows(const Slot *slot)
+{
+	memory->queues.release(slot->queues);
+	memory->groups.release(slot->groups);
+}
+
+/* Take both locks, and return this database's slot; null if none is free. */
+Slot *
+lock_and_enter(Oid tables)
+{
+	Slot *slot;
+
+	if (memory == nullptr)
 	{
-		m->pools[kind].promised -= database->chains[kind].chunks;
-		give_back(m, (PoolKind) kind, &database->chains[kind]);
+		is_private = true;
+		lay_out(MemoryContextAllocHuge(TopMemoryContext, measure()));
 	}
-	database->record = {};
-	database->database = InvalidOid;
-}
-
-/* This database's place, for these tables; null when there is none. Both locks are held. */
-Database *
-enter(Memory *m, Oid tables)
-{
-	Database *place = find(m, MyDatabaseId);
-
-	/* another extension's: it was dropped, and made anew */
-	if (place != nullptr && place->tables != tables)
-		clear(m, place);
-	if (place == nullptr || place->database == InvalidOid)
-		place = find(m, InvalidOid);
-	if (place != nullptr && place->database == InvalidOid)
+	lock_both();
+	slot = find(MyDatabaseId);
+	if (slot == nullptr)
+		slot = find(InvalidOid);
+	/* it is free, or the extension was recreated */
+	if (slot != nullptr && slot->tables != tables)
 	{
-		place->database = MyDatabaseId;
-		place->tables = tables;
+		release_rows(slot);
+		*slot = {MyDatabaseId, tables};
 	}
-	return place;
+	return slot;
 }
 
 void
-lock_both(Memory *m)
+count_attempt(CollectorRecord *record, const CollectorAttempt &attempt, bool failed)
 {
-	lock(&m->filling, LW_EXCLUSIVE);
-	lock(&m->looking, LW_EXCLUSIVE);
-}
-
-void
-unlock_both(Memory *m)
-{
-	unlock(&m->looking);
-	unlock(&m->filling);
-}
-
-void
-forget_database(Oid database)
-{
-	Memory *m = memory();
-	Database *place;
-
-	lock_both(m);
-	place = find(m, database);
-	if (place != nullptr)
-		clear(m, place);
-	unlock_both(m);
-}
-
-void
-count_attempt(CollectorRecord *record, core::hotlist::Micros began, int64 rest, bool failed)
-{
-	const core::hotlist::Micros now = hotlist_now();
-	const int64 took = now - began;
-
 	record->attempts++;
-	record->attempted = now;
+	record->attempted = hotlist_now();
 	record->failing = failed;
 	record->last_attempt = GetCurrentTimestamp();
-	record->rest = rest;
-	record->last_took = took;
-	record->longest = Max(record->longest, took);
-	record->total += took;
+	record->rest = attempt.rest;
+	record->last_took = record->attempted - attempt.began;
+	record->longest = Max(record->longest, record->last_took);
+	record->total += record->last_took;
 }
 
 } // namespace
@@ -330,187 +242,124 @@ count_attempt(CollectorRecord *record, core::hotlist::Micros began, int64 rest, 
 void
 snapshot_init()
 {
-	static constinit SharedPart part = {"queen state", 0, lay_out, attach, forget_database, measure};
+	static constinit SharedPart part = {"queen state", 0, lay_out, attach_to<memory>, snapshot_forget, measure};
 
 	shared_memory_join(&part);
 }
 
 void
-snapshot_publish(Oid tables, const StateSnapshot *found, core::hotlist::Micros began, int64 rest)
+snapshot_publish(const CollectorAttempt &attempt, const Collection *collection, int64 collected)
 {
-	const char *arrays[] = {(const char *) found->queues, (const char *) found->groups};
-	int rows[] = {found->queue_count, found->group_count};
-	Chain before[pool_kinds];
-	Chain after[pool_kinds];
-	Database *place;
-	Memory *m;
+	Slot *slot = lock_and_enter(attempt.tables);
 
-	make_own();
-	m = memory();
-	lock_both(m);
-	place = enter(m, tables);
-	if (place == nullptr || place->record.collected > found->record.collected)
+	if (slot != nullptr && slot->record.collected <= collected)
 	{
-		if (place != nullptr)
-			count_attempt(&place->record, began, rest, false);
-		unlock_both(m);
-		return;
+		int group_count = collection->groups.count;
+		Chain queues;
+		Chain groups;
+
+		unlock(&memory->showing);
+		queues = memory->queues.store(collection->queues.items, collection->queues.count, slot->queues);
+		/* the groups of queues that were left out come last */
+		while (group_count > 0 && collection->groups.items[group_count - 1].queue >= queues.rows)
+			group_count--;
+		groups = memory->groups.store(collection->groups.items, group_count, slot->groups);
+
+		lock(&memory->showing, LW_EXCLUSIVE);
+		release_rows(slot);
+		slot->queues = queues;
+		slot->groups = groups;
+		slot->record.collected = collected;
+		slot->record.collected_at = collection->now;
+		slot->record.queues = queues.rows;
+		slot->record.left_out_queues = collection->queues.count - queues.rows;
+		slot->record.left_out_groups = collection->groups.count - groups.rows;
 	}
-	for (int kind = 0; kind < pool_kinds; kind++)
-	{
-		before[kind] = place->chains[kind];
-		after[kind] = take(m, (PoolKind) kind, &before[kind], rows[kind]);
-		if (kind == of_queues)
-			/* groups of queues that are left out: they come last */
-			while (rows[of_groups] > 0 && found->groups[rows[of_groups] - 1].queue >= after[of_queues].rows)
-				rows[of_groups]--;
-	}
-	unlock(&m->looking);
-	/* nobody looks there yet, and nobody else fills */
-	for (int kind = 0; kind < pool_kinds; kind++)
-		copy_rows(m, (PoolKind) kind, &after[kind], (char *) arrays[kind], true);
-	lock(&m->looking, LW_EXCLUSIVE);
-	for (int kind = 0; kind < pool_kinds; kind++)
-	{
-		place->chains[kind] = after[kind];
-		m->pools[kind].promised += after[kind].chunks - before[kind].chunks;
-		give_back(m, (PoolKind) kind, &before[kind]);
-	}
-	count_attempt(&place->record, began, rest, false);
-	place->record.collected = found->record.collected;
-	place->record.collected_at = found->record.collected_at;
-	place->record.queues = after[of_queues].rows;
-	place->record.left_out_queues = found->queue_count - after[of_queues].rows;
-	place->record.left_out_groups = found->group_count - after[of_groups].rows;
-	unlock_both(m);
+	if (slot != nullptr)
+		count_attempt(&slot->record, attempt, false);
+	unlock_both();
 }
 
 void
-snapshot_failed(Oid tables, core::hotlist::Micros began, int64 rest, int sqlstate, const char *message)
+snapshot_failed(const CollectorAttempt &attempt, const ErrorData *error)
 {
-	Database *place;
-	Memory *m;
-
-	make_own();
-	m = memory();
-	lock_both(m);
-	place = enter(m, tables);
-	if (place != nullptr)
+	if (Slot *slot = lock_and_enter(attempt.tables))
 	{
-		CollectorRecord *record = &place->record;
+		CollectorRecord *record = &slot->record;
+		const char *message = error->message != nullptr ? error->message : "";
+		const int size = pg_mbcliplen(message, (int) strlen(message), (int) sizeof(record->last_message) - 2);
 
-		count_attempt(record, began, rest, true);
+		count_attempt(record, attempt, true);
 		record->failures++;
 		record->last_failure = record->last_attempt;
-		record->last_sqlstate = sqlstate;
-		strlcpy(record->last_message, message, sizeof(record->last_message));
-		record->last_message[pg_mbcliplen(record->last_message, (int) strlen(record->last_message),
-										  (int) sizeof(record->last_message) - 2)] = '\0';
+		record->last_sqlstate = error->sqlerrcode;
+		strlcpy(record->last_message, message, (Size) size + 1);
 	}
-	unlock_both(m);
+	unlock_both();
 }
 
-void
-snapshot_read(Oid tables, StateSnapshot *copy)
+Collection
+snapshot_read(Oid tables)
 {
-	Memory *m = memory();
-	char *arrays[pool_kinds] = {};
-	int32 room[pool_kinds] = {};
-	bool copied = m == nullptr;
+	Collection copy = {};
 
-	*copy = {};
-	while (!copied)
-	{
-		int32 rows[pool_kinds] = {};
-		const Database *place;
-
-		copy->record = {};
-		lock(&m->looking, LW_SHARED);
-		place = find(m, MyDatabaseId);
-		if (place != nullptr && place->tables == tables)
-		{
-			rows[of_queues] = place->chains[of_queues].rows;
-			rows[of_groups] = place->chains[of_groups].rows;
-			copy->record = place->record;
-		}
-		copied = rows[of_queues] <= room[of_queues] && rows[of_groups] <= room[of_groups];
-		for (int kind = 0; copied && kind < pool_kinds; kind++)
-			if (rows[kind] > 0)
-				copy_rows(m, (PoolKind) kind, &place->chains[kind], arrays[kind], false);
-		unlock(&m->looking);
-		copy->queue_count = rows[of_queues];
-		copy->group_count = rows[of_groups];
-		/* memory for as many, but not under the lock, where nothing may raise; there may be more by then */
-		for (int kind = 0; !copied && kind < pool_kinds; kind++)
-		{
-			room[kind] = rows[kind];
-			arrays[kind] =
-				(char *) palloc_extended(Max(m->pools[kind].row_size * (Size) rows[kind], 1), MCXT_ALLOC_HUGE);
-		}
-	}
-	copy->queues = (const QueueState *) arrays[of_queues];
-	copy->groups = (const GroupState *) arrays[of_groups];
+	/* allocates under the lock: if that fails, nothing has changed and the abort releases the lock */
+	with_own_slot(LW_SHARED, [&](const Slot *slot) {
+		if (slot->tables != tables)
+			return;
+		copy.now = slot->record.collected_at;
+		memory->queues.load(slot->queues, &copy.queues);
+		memory->groups.load(slot->groups, &copy.groups);
+	});
+	return copy;
 }
 
 bool
 snapshot_record(Oid tables, CollectorRecord *record)
 {
-	Memory *m = memory();
-	const Database *place;
-	bool found;
-
 	*record = {};
-	if (m == nullptr)
-		return false;
-	lock(&m->looking, LW_SHARED);
-	place = find(m, MyDatabaseId);
-	found = place != nullptr && place->tables == tables;
-	if (found)
-		*record = place->record;
-	unlock(&m->looking);
-	return found;
+	with_own_slot(LW_SHARED, [&](const Slot *slot) {
+		if (slot->tables == tables)
+			*record = slot->record;
+	});
+	return record->attempted != 0;
 }
 
 bool
 snapshot_has_place()
 {
-	Memory *m = memory();
 	bool found;
 
-	if (m == nullptr)
+	if (memory == nullptr)
 		return true;
-	lock(&m->looking, LW_SHARED);
-	found = find(m, MyDatabaseId) != nullptr || find(m, InvalidOid) != nullptr;
-	unlock(&m->looking);
+	lock(&memory->showing, LW_SHARED);
+	found = find(MyDatabaseId) != nullptr || find(InvalidOid) != nullptr;
+	unlock(&memory->showing);
 	return found;
 }
 
 void
 snapshot_reset_counts()
 {
-	Memory *m = memory();
-	Database *place;
-
-	if (m == nullptr)
-		return;
-	lock(&m->looking, LW_EXCLUSIVE);
-	place = find(m, MyDatabaseId);
-	if (place != nullptr)
-	{
-		CollectorRecord *record = &place->record;
-
-		record->attempts = record->failures = 0;
-		record->longest = record->total = 0;
-		record->stats_reset = GetCurrentTimestamp();
-	}
-	unlock(&m->looking);
+	with_own_slot(LW_EXCLUSIVE, [](Slot *slot) {
+		slot->record.attempts = slot->record.failures = 0;
+		slot->record.longest = slot->record.total = 0;
+		slot->record.stats_reset = GetCurrentTimestamp();
+	});
 }
 
 void
 snapshot_forget(Oid database)
 {
-	if (memory() != nullptr)
-		forget_database(database);
+	if (memory == nullptr)
+		return;
+	lock_both();
+	if (Slot *slot = find(database))
+	{
+		release_rows(slot);
+		*slot = {};
+	}
+	unlock_both();
 }
 
 } // namespace queen

@@ -1,67 +1,35 @@
 /*
- * snapshot.h: the state of all queues as the last collection of each database has found it, in shared memory of a fixed size.
+ * snapshot.h: the last collection of each database, in shared memory of a fixed size.
  *
- * Only who collects writes, and whoever reads copies. Without preload it is the session's own, and knows what queen.collect() has found there.
+ * Only collectors write, and readers copy. Without preload the memory is the session's own, and holds the result of its
+ * last queen.collect(). tables is own_tables().
  */
 #ifndef QUEEN_MONITOR_SNAPSHOT_H
 #define QUEEN_MONITOR_SNAPSHOT_H
 
 #include "hotlist/pool.h"
-#include "log/names/priorities.h"
-#include "log/names/queues.h"
-#include "monitor/state_gauges.h"
-#include "server/errors.h"
-#include "server/pg.h"
+#include "monitor/collection.h"
 
 namespace queen
 {
 
-/* Whose state is kept at a time. */
 inline constexpr int snapshot_most_databases = 64;
 
-/* A queue's. Of a log only what lies at 0 of the arrays. */
-struct QueueState
-{
-	int64 queue_id;
-	pg_uuid_t tenant;
-	QueueKind kind;
-	bool paused;
-	uint8 name_size;
-	char name[max_name_bytes];
-	StateGauges gauges[priority_count]; /* the lowest first */
-	int64 dead[priority_count];
-	int64 timers[priority_count];
-	int64 messages[priority_count]; /* that are stored */
-	int64 bytes;					/* of a log */
-};
-
-/* A consumer group's. */
-struct GroupState
-{
-	int64 group_id;
-	int32 queue; /* its place among the queues */
-	bool paused; /* itself: its queue may be, too */
-	bool unused; /* it has completed nothing */
-	uint8 name_size;
-	char name[max_name_bytes];
-	StateGauges gauges;
-};
-
 /*
- * What has become of a database's collections. Times of the wall clock, 0 for none; microseconds. It may be set back: what is waited for, compared, or
- * shown as an age goes by hotlist_now().
+ * The history of a database's collections. Durations are microseconds, and a time of 0 means never. The wall clock may
+ * be set back, so waits, comparisons and ages use hotlist_now().
  */
 struct CollectorRecord
 {
-	core::hotlist::Micros attempted; /* when the last attempt ended */
-	core::hotlist::Micros collected; /* of when the snapshot is */
-	bool failing;					 /* the last attempt has failed */
-	uint64 attempts;
-	uint64 failures;
-	TimestampTz last_attempt;
-	TimestampTz collected_at; /* what the snapshot shows */
+	int64 attempted; /* last_attempt by hotlist_now() */
+	int64 collected; /* collected_at by hotlist_now() */
+	bool failing;	 /* the last attempt failed */
+	int64 attempts;
+	int64 failures;
+	TimestampTz last_attempt; /* its end */
+	TimestampTz collected_at;
 	TimestampTz last_failure;
-	int64 rest; /* that the keeper's next one lets go by behind the last attempt, at least */
+	int64 rest; /* the keeper's minimum pause after the last attempt */
 	int64 last_took;
 	int64 longest;
 	int64 total;
@@ -73,42 +41,38 @@ struct CollectorRecord
 	TimestampTz stats_reset;
 };
 
-/* A copy. */
-struct StateSnapshot
+struct CollectorAttempt
 {
-	const QueueState *queues; /* by queue_id */
-	int queue_count;
-	const GroupState *groups;
-	int group_count;
-	CollectorRecord record;
+	Oid tables;
+	int64 began; /* by hotlist_now() */
+	int64 rest;
 };
 
 /* Called once by _PG_init. */
 void snapshot_init();
 
 /*
- * A collection has come to its end: what it found, when its record says, takes the place of what was there, unless that is newer. What finds no room
- * is left out, the youngest queues first. began: of hotlist_now(); rest: see CollectorRecord. Raises for memory only, before it changes anything, where not
- * preloaded.
+ * Replace this database's snapshot, unless that is newer than `collected`. Queues that do not fit are left out, the
+ * newest first. Raises only without preload, for memory, before it changes anything.
  */
-void snapshot_publish(Oid tables, const StateSnapshot *found, core::hotlist::Micros began, int64 rest);
+void snapshot_publish(const CollectorAttempt &attempt, const Collection *collection, int64 collected);
 
-/* It has failed: the last one stays. The same. */
-void snapshot_failed(Oid tables, core::hotlist::Micros began, int64 rest, int sqlstate, const char *message);
+/* Record a failure; the last snapshot stays. Raises like snapshot_publish. */
+void snapshot_failed(const CollectorAttempt &attempt, const ErrorData *error);
 
-/* What is there of this database's tables, palloc'ed; nothing but zeros where none was collected. Raises for memory only. */
-void snapshot_read(Oid tables, StateSnapshot *copy);
+/* A palloc'ed copy of this database's snapshot; empty if there is none. Raises for memory only. */
+Collection snapshot_read(Oid tables);
 
-/* The record alone; false where nothing was tried. Never raises. */
+/* Returns false, and zeros, if no collection was attempted. Never raises. */
 bool snapshot_record(Oid tables, CollectorRecord *record);
 
-/* Is there a place for this database: its own, or a free one? Never raises. */
+/* Does this database have a slot, or is one free? Never raises. */
 bool snapshot_has_place();
 
-/* Counts of this database's collections begin anew. Never raises. */
+/* Reset the counters in this database's record. Never raises. */
 void snapshot_reset_counts();
 
-/* There is nobody any more who would collect in a database. Never raises. */
+/* Free the slot of a database that no longer has a collector. Never raises. */
 void snapshot_forget(Oid database);
 
 } // namespace queen

@@ -1,11 +1,10 @@
 /*
- * storage.cpp: what a table of the extension takes up: queen.stat_storage, for the view pg_stat_queen_storage.
+ * storage.cpp: the size of a table of the extension, from its files and the catalog, for pg_stat_queen_storage.
  *
- * Raises. Locks: AccessShareLock on the table, its indexes and what is stored out of line, each while it is looked at, and only if that needs no wait:
- * who monitors must not stand in line behind a VACUUM FULL. Runs in backends, also on a standby. Looks at the sizes of files and at the catalog.
+ * Raises. Locks: AccessShareLock on the table, its indexes and its TOAST table while each is measured, and only if that
+ * needs no wait: monitoring must not queue up behind a VACUUM FULL. Runs in backends, also on a standby.
  */
-#include "server/errors.h"
-#include "server/pg.h"
+#include "server/result_rows.h"
 
 namespace queen
 {
@@ -13,18 +12,9 @@ namespace queen
 namespace
 {
 
-enum StorageColumn : int
-{
-	storage_heap_bytes,
-	storage_toast_bytes,
-	storage_index_bytes,
-	storage_row_bytes,
-	storage_cols,
-};
-
-/* Null when that would take a wait, or it is gone. To be closed with the same lock. */
+/* Null if the relation is locked or gone. Close it with AccessShareLock. */
 Relation
-open_at_once(Oid id)
+try_open(Oid id)
 {
 	Relation relation;
 
@@ -54,29 +44,25 @@ all_bytes(Relation relation)
 	return bytes;
 }
 
-/* Adds up all indexes of a table; false when one of them cannot be looked at. */
+/* Add the size of a table's indexes. Returns false if one of them is locked. */
 bool
 add_indexes(Relation table, int64 *bytes)
 {
-	List *indexes = RelationGetIndexList(table);
 	ListCell *cell;
-	bool known = true;
 
-	foreach (cell, indexes)
+	foreach (cell, RelationGetIndexList(table))
 	{
-		Relation index = open_at_once(lfirst_oid(cell));
+		Relation index = try_open(lfirst_oid(cell));
 
-		known = index != nullptr;
-		if (!known)
-			break;
+		if (index == nullptr)
+			return false;
 		*bytes += all_bytes(index);
 		relation_close(index, AccessShareLock);
 	}
-	list_free(indexes);
-	return known;
+	return true;
 }
 
-/* Adds what is stored out of line, with its index; false as above. */
+/* Add the size of the TOAST table and its index. Returns false if one of them is locked. */
 bool
 add_toast(Relation table, int64 *bytes)
 {
@@ -85,7 +71,7 @@ add_toast(Relation table, int64 *bytes)
 
 	if (!OidIsValid(table->rd_rel->reltoastrelid))
 		return true;
-	toast = open_at_once(table->rd_rel->reltoastrelid);
+	toast = try_open(table->rd_rel->reltoastrelid);
 	if (toast == nullptr)
 		return false;
 	*bytes += all_bytes(toast);
@@ -94,7 +80,7 @@ add_toast(Relation table, int64 *bytes)
 	return known;
 }
 
-/* What a row takes in its page, by the widths that ANALYZE found, as the planner reckons with it. */
+/* The size of a row in its page, estimated from ANALYZE's column widths as the planner does. */
 int64
 row_bytes(Relation table)
 {
@@ -110,37 +96,32 @@ QUEEN_FUNCTION(queen_stat_storage)
 Datum
 queen_stat_storage(PG_FUNCTION_ARGS)
 {
-	Datum values[storage_cols] = {};
-	bool nulls[storage_cols] = {true, true, true, true};
 	Relation table = nullptr;
-	TupleDesc desc;
+	Datum row;
 	Oid id;
 
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
 	if (PG_ARGISNULL(0))
 		raise_null_argument("relation");
 	id = PG_GETARG_OID(0);
-	/* widths of other tables are for those who may read them */
+	/* do not reveal the column widths of other tables */
 	if (getExtensionOfObject(RelationRelationId, id) == get_extension_oid("queen", false))
-		table = open_at_once(id);
+		table = try_open(id);
 	if (table != nullptr && table->rd_rel->relkind == RELKIND_RELATION)
 	{
 		const int64 heap = fork_bytes(table, MAIN_FORKNUM);
 		int64 toast = all_bytes(table) - heap;
 		int64 indexes = 0;
+		const bool toast_known = add_toast(table, &toast);
+		const bool indexes_known = add_indexes(table, &indexes);
 
-		nulls[storage_heap_bytes] = nulls[storage_row_bytes] = false;
-		values[storage_heap_bytes] = Int64GetDatum(heap);
-		values[storage_row_bytes] = Int64GetDatum(row_bytes(table));
-		nulls[storage_toast_bytes] = !add_toast(table, &toast);
-		values[storage_toast_bytes] = Int64GetDatum(toast);
-		nulls[storage_index_bytes] = !add_indexes(table, &indexes);
-		values[storage_index_bytes] = Int64GetDatum(indexes);
+		row =
+			make_row(fcinfo, {heap, null_if(!toast_known, toast), null_if(!indexes_known, indexes), row_bytes(table)});
 	}
+	else
+		row = make_row(fcinfo, {});
 	if (table != nullptr)
 		relation_close(table, AccessShareLock);
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls));
+	return row;
 }
 
 } // namespace queen

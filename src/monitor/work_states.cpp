@@ -1,11 +1,14 @@
 /*
- * work_states.cpp: the state of work queues, for the collector (src/state): what time has made of what is counted, and what is the oldest.
+ * work_states.cpp: the stored counts of work queues, corrected for what time has changed, and their oldest messages.
  *
- * Raises. No locks but the tables'. Runs in the keeper and in backends, also on a standby.
+ * Visits the overdue messages and one or two more of each priority, or all messages if that is less work.
+ *
+ * Raises. Locks: AccessShareLock on tables. Runs in the keeper and in backends, also on a standby.
  */
 #include "monitor/work_states.h"
 
-#include "monitor/floors.h"
+#include "state/drifted.h"
+#include "state/shard_rows.h"
 #include "workqueue/message_rows.h"
 
 namespace queen
@@ -14,376 +17,435 @@ namespace queen
 namespace
 {
 
-/* Reading the whole table, so many messages take as long as a seek; a page does, too. */
-constexpr int64 messages_of_seek = 7;
+/* In a sequential scan, a page or so many messages take as long as an index seek. */
+constexpr int64 messages_per_seek = 7;
 
-/* A collection that takes longer than that is slow: microseconds, and for each message and seek. */
-constexpr int64 explained_time = 10 * 1000;
-constexpr int64 explained_of_one = 5;
+/* A collection is slow if it takes more microseconds than this, plus some for each message and seek. */
+constexpr int64 expected_time = 10 * 1000;
+constexpr int64 expected_time_per_visit = 5;
 
-/* Calls that run at the same time enqueue in another order than by time. */
+/* Concurrent calls may enqueue in another order than that of their times. */
 constexpr int64 age_slack = USECS_PER_SEC;
 
-/* Queues of a collection of which is looked at what is not counted. */
-constexpr int most_probed = 32;
+/* Queues in which one collection looks for messages that are not counted. */
+constexpr int max_probed = 32;
 constinit int64 next_probed = 0; /* a log_id */
 
-/* One collection. */
-struct States
+/* The messages whose rows are in one state. */
+struct Tally
+{
+	int64 stored; /* according to the rollup */
+	int64 seen;
+	bool seen_all;
+};
+
+/* Where the index scans of a priority begin: at the bottom, unless a snapshot is held (see README.md). */
+struct Floors
+{
+	int64 ready = core::mark_bottom;		   /* an enqueue_order */
+	TimestampTz in_flight = core::mark_bottom; /* a visible_at */
+	TimestampTz age = DT_NOBEGIN;			   /* an enqueued_at of messages in flight */
+};
+
+/* One priority of a queue. */
+struct Lane
+{
+	const QueueState *queue;
+	int16 priority;
+	QueueGauges *gauges;
+	Tally ready;
+	Tally in_flight;
+	Floors floors;
+};
+
+struct WorkQueue
+{
+	int64 log_id;
+	Lane lanes[priority_count];
+};
+
+struct Pass
 {
 	Snapshot snapshot;
 	TimestampTz now;
-	WorkQueueState *queues;
-	int count;
+	LocalArray<WorkQueue> queues; /* by log_id */
 	MessageTable messages;
-	Relation by_age; /* of those in flight */
 	IndexScan ready;
 	IndexScan in_flight;
 	IndexScan age;
-	Floors floors;
-	int64 looks; /* messages met, and seeks */
+	bool from_floors;
+	TimestampTz expiry_floor; /* an expires_at, of all queues */
+	int64 visits;			  /* messages and seeks */
 };
 
-int64
-int8_of(TupleTableSlot *slot, MessageColumn column)
-{
-	bool isnull;
-
-	return DatumGetInt64(slot_getattr(slot, column + 1, &isnull));
-}
-
-int32
-attempts_of(TupleTableSlot *slot)
-{
-	bool isnull;
-
-	return DatumGetInt16(slot_getattr(slot, message_col_attempts + 1, &isnull));
-}
-
-/* By log_id; null: it is no queue's. */
-WorkQueueState *
-queue_of(const States *states, int64 log_id)
+/* The index of the first queue with at least this log_id. */
+int
+first_from(const LocalArray<WorkQueue> &queues, int64 log_id)
 {
 	int first = 0;
-	int last = states->count;
 
-	while (first < last)
+	for (int last = queues.count; first < last;)
 	{
 		const int middle = first + (last - first) / 2;
 
-		if (states->queues[middle].log_id < log_id)
+		if (queues.items[middle].log_id < log_id)
 			first = middle + 1;
 		else
 			last = middle;
 	}
-	return first < states->count && states->queues[first].log_id == log_id ? &states->queues[first] : nullptr;
+	return first;
 }
 
-/* A message that nobody has in hand, or whose visibility is over. */
-void
-count_free(StateGauges *gauges, TupleTableSlot *slot, int32 limit, TimestampTz now, bool delivered)
+/* Null for a dropped or purged log, whose rows are deleted later, and for an invalid priority written by SQL. */
+Lane *
+lane_of(const LocalArray<WorkQueue> &queues, int64 log_id, int16 priority)
 {
-	if (int8_of(slot, message_col_expires_at) <= now)
+	const int i = first_from(queues, log_id);
+
+	if (i == queues.count || queues.items[i].log_id != log_id || priority < priority_low || priority > priority_high)
+		return nullptr;
+	return &queues.items[i].lanes[priority - priority_low];
+}
+
+template <typename Visit>
+void
+each_lane(const Pass *pass, Visit visit)
+{
+	for (WorkQueue &queue : pass->queues)
+	{
+		CHECK_FOR_INTERRUPTS();
+		for (Lane &lane : queue.lanes)
+			visit(&lane);
+	}
+}
+
+void
+count_message(Lane *lane, TupleTableSlot *slot, TimestampTz now)
+{
+	const bool delivered = !slot_attisnull(slot, message_col_visible_at + 1);
+	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
+	Gauges *gauges = lane->gauges;
+
+	(delivered ? lane->in_flight : lane->ready).seen++;
+	if (delivered && slot_int8(slot, message_col_visible_at) > now)
+	{
+		gauges->in_flight++;
+		gauges->oldest_in_flight = Min(gauges->oldest_in_flight, enqueued_at);
+	}
+	else if (slot_int8(slot, message_col_expires_at) <= now)
 		gauges->expired++;
-	else if (attempts_of(slot) >= limit)
+	else if (DatumGetInt16(slot_datum(slot, message_col_attempts)) >= lane->queue->max_attempts)
 		gauges->exhausted++;
 	else
 	{
 		gauges->ready++;
 		gauges->lapsed += delivered;
-		gauges->oldest_ready = Min(gauges->oldest_ready, int8_of(slot, message_col_enqueued_at));
+		gauges->oldest_ready = Min(gauges->oldest_ready, enqueued_at);
 	}
+}
+
+/* ---- floors ---- */
+
+/* What a slow collection, and each one after it, leaves for the next. */
+struct SavedFloors
+{
+	Oid tables;			 /* InvalidOid: there are none */
+	TransactionId until; /* once the horizon is here, a scan from the bottom can remove the dead index entries */
+	TimestampTz expiry;
+	LocalArray<WorkQueue> queues; /* only log_id and floors stay valid */
+};
+
+constinit SavedFloors saved = {};
+
+void
+load_floors(Pass *pass)
+{
+	pass->from_floors = saved.tables == pass->messages.tables &&
+						TransactionIdPrecedes(GetOldestNonRemovableTransactionId(pass->messages.table), saved.until);
+	pass->expiry_floor = pass->from_floors ? saved.expiry : DT_NOBEGIN;
+	if (!pass->from_floors)
+	{
+		if (saved.queues.items != nullptr)
+			pfree(saved.queues.items);
+		saved = {};
+		return;
+	}
+	each_lane(pass, [](Lane *lane) {
+		const MarkKey key = {saved.tables, lane->queue->log_id, lane->priority, MarkedIndex::in_flight};
+
+		if (const Lane *before = lane_of(saved.queues, lane->queue->log_id, lane->priority))
+			lane->floors = before->floors;
+		lane->floors.in_flight = claim_mark(&key);
+	});
+}
+
+void
+save_floors(const Pass *pass)
+{
+	saved.queues.reserve(pass->queues.count, TopMemoryContext);
+	saved.queues.count = 0;
+	for (const WorkQueue &queue : pass->queues)
+		saved.queues.append(queue);
+	saved.tables = pass->messages.tables;
+	saved.expiry = pass->expiry_floor;
+	if (!pass->from_floors)
+		saved.until = XidFromFullTransactionId(ReadNextFullTransactionId());
 }
 
 /* ---- by the indexes ---- */
 
-QueueFloors *
-floors_of(const States *states, const WorkQueueState *queue)
-{
-	return &states->floors.queues[queue - states->queues];
-}
-
-/*
- * Messages that have expired and are not deleted yet, of all queues, because the index is: never delivered, or below where the scan of their queue's
- * elapsed ones begins.
- */
+/* Count the expired messages that scan_lapsed will not see. One index serves all queues. */
 void
-find_expired(States *states)
+scan_expired(Pass *pass)
 {
-	TimestampTz floor = states->now;
 	IndexScan scan;
 
-	message_scan_open(&scan, &states->messages, MarkedIndex::expiry, states->snapshot);
-	message_scan_start_until(&scan, MarkedIndex::expiry, 0, 0, states->floors.expiry, states->now);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	message_scan_open(&scan, &pass->messages, MarkedIndex::expiry, pass->snapshot);
+	message_scan_start_until(&scan, MarkedIndex::expiry, 0, 0, pass->expiry_floor, pass->now);
+	pass->expiry_floor = pass->now;
+	while (index_scan_next(&scan))
 	{
-		WorkQueueState *queue;
 		MessageRow row;
-		int i;
+		Lane *lane;
 
 		message_row_read(scan.slot, &row);
-		floor = Min(floor, row.expires_at);
-		states->looks++;
-		i = row.priority - priority_low;
-		queue = queue_of(states, row.log_id);
-		if (queue == nullptr || (row.in_flight && (row.visible_at > states->now ||
-												   row.visible_at >= floors_of(states, queue)->in_flight[i])))
-			continue;
-		queue->met_ready[i] += !row.in_flight;
-		queue->met_in_flight[i] += row.in_flight;
-		queue->gauges[i].expired++;
+		pass->expiry_floor = Min(pass->expiry_floor, row.expires_at);
+		pass->visits++;
+		lane = lane_of(pass->queues, row.log_id, row.priority);
+		if (lane != nullptr &&
+			(!row.in_flight || (row.visible_at <= pass->now && row.visible_at < lane->floors.in_flight)))
+			count_message(lane, scan.slot, pass->now);
 	}
 	index_scan_close(&scan);
-	states->floors.expiry = floor;
 }
 
-/* Those whose visibility is over: delivered once at least, and in nobody's hands. oldest: of all that were met. */
+/* Count the messages whose visibility timeout has ended. Lowers *oldest to the enqueue time of each. */
 void
-find_elapsed(States *states, WorkQueueState *queue, int16 priority, TimestampTz *oldest)
+scan_lapsed(Pass *pass, Lane *lane, TimestampTz *oldest)
 {
-	const int i = priority - priority_low;
-	IndexScan *scan = &states->in_flight;
+	IndexScan *scan = &pass->in_flight;
 
-	message_scan_start_until(scan, MarkedIndex::in_flight, queue->log_id, priority,
-							 floors_of(states, queue)->in_flight[i], states->now);
-	while (index_scan_next(scan, ForwardScanDirection))
+	message_scan_start_until(scan, MarkedIndex::in_flight, lane->queue->log_id, lane->priority, lane->floors.in_flight,
+							 pass->now);
+	while (index_scan_next(scan))
 	{
-		states->looks++;
-		queue->met_in_flight[i]++;
-		*oldest = Min(*oldest, int8_of(scan->slot, message_col_enqueued_at));
-		count_free(&queue->gauges[i], scan->slot, queue->limit, states->now, true);
+		pass->visits++;
+		*oldest = Min(*oldest, slot_int8(scan->slot, message_col_enqueued_at));
+		count_message(lane, scan->slot, pass->now);
 	}
 }
 
-/* The first that was never delivered and has not expired, also when somebody is taking it; false when there is none. */
+/* The first message that was never delivered and has not expired, even if it is being dequeued. Lowers *oldest. */
 bool
-find_oldest_ready(States *states, const WorkQueueState *queue, int16 priority, TimestampTz *oldest)
+find_oldest_ready(Pass *pass, Lane *lane, TimestampTz *oldest)
 {
-	int64 *floor = &floors_of(states, queue)->ready[priority - priority_low];
-	IndexScan *scan = &states->ready;
+	IndexScan *scan = &pass->ready;
 
-	message_scan_start(scan, MarkedIndex::ready, queue->log_id, priority, *floor);
-	while (index_scan_next(scan, ForwardScanDirection))
+	message_scan_start(scan, MarkedIndex::ready, lane->queue->log_id, lane->priority, lane->floors.ready);
+	while (index_scan_next(scan))
 	{
-		states->looks++;
-		if (int8_of(scan->slot, message_col_expires_at) <= states->now)
+		const TimestampTz enqueued_at = slot_int8(scan->slot, message_col_enqueued_at);
+
+		pass->visits++;
+		if (slot_int8(scan->slot, message_col_expires_at) <= pass->now)
 			continue;
-		*floor = int8_of(scan->slot, message_col_order);
-		*oldest = int8_of(scan->slot, message_col_enqueued_at);
+		lane->floors.ready = slot_int8(scan->slot, message_col_order);
+		lane->gauges->oldest_ready = Min(lane->gauges->oldest_ready, enqueued_at);
+		*oldest = Min(*oldest, enqueued_at);
 		return true;
 	}
 	return false;
 }
 
-/* Beginning where the last collection has met the first one; false when there is none. oldest: of those that are not in flight any more, too. */
+/* The oldest message in flight. Lowers *oldest, also for the lapsed messages before it. */
 bool
-find_oldest_in_flight(States *states, const WorkQueueState *queue, int16 priority, StateGauges *gauges,
-					  TimestampTz *oldest)
+find_oldest_in_flight(Pass *pass, Lane *lane, TimestampTz *oldest)
 {
-	IndexScan *scan = &states->age;
+	IndexScan *scan = &pass->age;
 
-	index_scan_reset_keys(scan);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, queue->log_id);
-	index_scan_key_int2(scan, 2, priority);
-	index_scan_key_time(scan, 3, BTGreaterEqualStrategyNumber, floors_of(states, queue)->age[priority - priority_low]);
-	index_scan_start(scan);
-	while (index_scan_next(scan, ForwardScanDirection))
+	index_scan_start(scan, {lane->queue->log_id, lane->priority, {key_from, lane->floors.age}});
+	while (index_scan_next(scan))
 	{
-		const TimestampTz enqueued_at = int8_of(scan->slot, message_col_enqueued_at);
+		const TimestampTz enqueued_at = slot_int8(scan->slot, message_col_enqueued_at);
 
-		states->looks++;
+		pass->visits++;
 		*oldest = Min(*oldest, enqueued_at);
-		if (int8_of(scan->slot, message_col_visible_at) > states->now)
-		{
-			gauges->oldest_in_flight = enqueued_at;
-			return true;
-		}
+		if (slot_int8(scan->slot, message_col_visible_at) <= pass->now)
+			continue;
+		lane->gauges->oldest_in_flight = enqueued_at;
+		return true;
 	}
 	return false;
 }
 
-/* Where nothing is counted nothing is looked for: ten thousand empty queues cost nothing but their rows of counts. */
+/* Seeks only where something is counted, so ten thousand empty queues cost no more than their rows of counts. */
 void
-find_of_priority(States *states, WorkQueueState *queue, int16 priority)
+scan_lane(Pass *pass, Lane *lane)
 {
-	const int i = priority - priority_low;
-	const int64 unexpired = queue->stored_ready[i] - queue->met_ready[i];
-	StateGauges *gauges = &queue->gauges[i];
-	/* of what is in flight, or may be one day: enqueued before now, and not expired when it was not delivered yet */
-	TimestampTz oldest = states->now;
-	TimestampTz oldest_ready = DT_NOEND;
-	bool known = true;
+	const int64 unexpired = lane->ready.stored - lane->ready.seen;
+	Gauges *gauges = lane->gauges;
+	TimestampTz oldest = pass->now; /* of the messages that are in flight, or may be later */
 
-	if (queue->stored_in_flight[i] != 0)
-		find_elapsed(states, queue, priority, &oldest);
-	gauges->in_flight = queue->stored_in_flight[i] - queue->met_in_flight[i];
-	/* from the bottom on, it is met when there is one: counts that say so otherwise are wrong */
-	if (gauges->in_flight > 0 && !find_oldest_in_flight(states, queue, priority, gauges, &oldest))
-		queue->met_all_in_flight[i] = !states->floors.held;
-	if (unexpired > 0)
-	{
-		known = find_oldest_ready(states, queue, priority, &oldest_ready);
-		queue->met_all_ready[i] = !known && !states->floors.held;
-	}
-	gauges->oldest_ready = Min(gauges->oldest_ready, oldest_ready);
+	if (lane->in_flight.stored != 0)
+		scan_lapsed(pass, lane, &oldest);
+	gauges->in_flight = lane->in_flight.stored - lane->in_flight.seen;
 	gauges->ready += unexpired;
-	if (known)
-		floors_of(states, queue)->age[i] = Min(oldest, oldest_ready) - age_slack;
-	states->looks += (queue->stored_in_flight[i] != 0) + (gauges->in_flight > 0) + (unexpired > 0);
+	/* if a scan from the bottom finds no message, there is none and the count is wrong */
+	if (gauges->in_flight > 0 && !find_oldest_in_flight(pass, lane, &oldest))
+		lane->in_flight.seen_all = !pass->from_floors;
+	if (unexpired > 0 && !find_oldest_ready(pass, lane, &oldest))
+		lane->ready.seen_all = !pass->from_floors;
+	else
+		lane->floors.age = oldest - age_slack;
+	pass->visits += (lane->in_flight.stored != 0) + (gauges->in_flight > 0) + (unexpired > 0);
 }
 
-bool
-is_there(IndexScan *scan, MarkedIndex index, const WorkQueueState *queue, int16 priority)
-{
-	message_scan_start(scan, index, queue->log_id, priority, core::mark_bottom);
-	return index_scan_next(scan, ForwardScanDirection);
-}
-
-/*
- * Where nothing is counted there may be something nevertheless, when somebody has written it with triggers off: some queues are looked at in each
- * collection, in turn.
- */
 void
-probe(States *states)
+probe_tally(IndexScan *scan, MarkedIndex index, const Lane &lane, Tally *tally)
 {
-	int at = 0;
+	if (tally->stored != 0 || tally->seen != 0)
+		return;
+	message_scan_start(scan, index, lane.queue->log_id, lane.priority, core::mark_bottom);
+	tally->seen = index_scan_next(scan);
+}
 
-	while (at < states->count && states->queues[at].log_id < next_probed)
-		at++;
-	at = at < states->count ? at : 0;
-	for (int n = Min(states->count, most_probed); n > 0; n--)
+/* Messages written with triggers disabled may exist where none are counted. Check a few queues, in rotation. */
+void
+probe(Pass *pass)
+{
+	const int count = pass->queues.count;
+	int at = first_from(pass->queues, next_probed);
+
+	for (int n = Min(count, max_probed); n > 0; n--)
 	{
-		WorkQueueState *queue = &states->queues[at];
-
-		for (int i = 0; i < priority_count; i++)
+		for (Lane &lane : pass->queues.items[at++ % count].lanes)
 		{
-			const int16 priority = (int16) (i + priority_low);
-
-			if (queue->stored_ready[i] == 0 && queue->met_ready[i] == 0)
-				queue->met_ready[i] = is_there(&states->ready, MarkedIndex::ready, queue, priority);
-			if (queue->stored_in_flight[i] == 0 && queue->met_in_flight[i] == 0)
-				queue->met_in_flight[i] = is_there(&states->in_flight, MarkedIndex::in_flight, queue, priority);
+			probe_tally(&pass->ready, MarkedIndex::ready, lane, &lane.ready);
+			probe_tally(&pass->in_flight, MarkedIndex::in_flight, lane, &lane.in_flight);
+			pass->visits += 2;
 		}
-		states->looks += 2 * priority_count;
-		at = (at + 1) % states->count;
+		next_probed = pass->queues.items[at % count].log_id;
 	}
-	next_probed = states->count > 0 ? states->queues[at].log_id : 0;
 }
 
 void
-find_by_indexes(States *states)
+scan_indexes(Pass *pass)
 {
 	const TimestampTz began = GetCurrentTimestamp();
-	Relation table = states->messages.table;
-
-	states->by_age =
+	Relation table = pass->messages.table;
+	Relation by_age =
 		open_partial_index(table, {message_col_log_id + 1, message_col_priority + 1, message_col_enqueued_at + 1},
 						   message_col_state + 1, "IN_FLIGHT", AccessShareLock);
-	message_scan_open(&states->ready, &states->messages, MarkedIndex::ready, states->snapshot);
-	message_scan_open(&states->in_flight, &states->messages, MarkedIndex::in_flight, states->snapshot);
-	index_scan_open(&states->age, table, states->by_age, states->snapshot);
-	floors_begin(&states->floors, &states->messages, states->queues, states->count);
-	find_expired(states);
-	for (int i = 0; i < states->count; i++)
-	{
-		CHECK_FOR_INTERRUPTS();
-		for (int16 priority = priority_low; priority <= priority_high; priority++)
-			find_of_priority(states, &states->queues[i], priority);
-	}
-	if (!states->floors.held)
-		probe(states);
-	index_scan_close(&states->age);
-	index_scan_close(&states->in_flight);
-	index_scan_close(&states->ready);
-	index_close(states->by_age, NoLock);
-	floors_end(&states->floors, states->messages.tables,
-			   GetCurrentTimestamp() - began > explained_time + explained_of_one * states->looks);
+
+	message_scan_open(&pass->ready, &pass->messages, MarkedIndex::ready, pass->snapshot);
+	message_scan_open(&pass->in_flight, &pass->messages, MarkedIndex::in_flight, pass->snapshot);
+	index_scan_open(&pass->age, table, by_age, pass->snapshot);
+	load_floors(pass);
+	scan_expired(pass);
+	each_lane(pass, [&](Lane *lane) { scan_lane(pass, lane); });
+	if (!pass->from_floors)
+		probe(pass);
+	index_scan_close(&pass->age);
+	index_scan_close(&pass->in_flight);
+	index_scan_close(&pass->ready);
+	index_close(by_age, NoLock);
+	if (pass->from_floors || GetCurrentTimestamp() - began > expected_time + expected_time_per_visit * pass->visits)
+		save_floors(pass);
 }
 
 /* ---- by the table ---- */
 
-void
-meet(WorkQueueState *queue, TupleTableSlot *slot, TimestampTz now)
-{
-	const int i = DatumGetInt16(slot->tts_values[message_col_priority]) - priority_low;
-	const bool in_flight = !slot->tts_isnull[message_col_visible_at];
-	StateGauges *gauges = &queue->gauges[i];
-
-	queue->met_ready[i] += !in_flight;
-	queue->met_in_flight[i] += in_flight;
-	if (!in_flight || DatumGetTimestampTz(slot->tts_values[message_col_visible_at]) <= now)
-	{
-		count_free(gauges, slot, queue->limit, now, in_flight);
-		return;
-	}
-	gauges->in_flight++;
-	gauges->oldest_in_flight =
-		Min(gauges->oldest_in_flight, DatumGetTimestampTz(slot->tts_values[message_col_enqueued_at]));
-}
-
-void
-find_by_table(States *states)
-{
-	TupleTableSlot *slot = table_slot_create(states->messages.table, nullptr);
-	TableScanDesc scan = table_beginscan(states->messages.table, states->snapshot, 0, nullptr, SO_NONE);
-	WorkQueueState *queue = nullptr;
-
-	for (int i = 0; i < states->count; i++)
-		for (int p = 0; p < priority_count; p++)
-			states->queues[i].met_all_ready[p] = states->queues[i].met_all_in_flight[p] = true;
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
-		int64 log_id;
-
-		CHECK_FOR_INTERRUPTS();
-		slot_getsomeattrs(slot, message_col_attempts + 1);
-		log_id = DatumGetInt64(slot->tts_values[message_col_log_id]);
-		if (queue == nullptr || queue->log_id != log_id)
-			queue = queue_of(states, log_id);
-		if (queue != nullptr)
-			meet(queue, slot, states->now);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-}
-
-/* Of shallow queues there would be as many seeks as there are messages. */
+/* With many shallow queues there would be about as many seeks as messages. */
 bool
-is_shallow(const States *states)
+table_is_cheaper(const Pass *pass)
 {
 	int64 messages = 0;
 	int64 seeks = 0;
 
-	for (int i = 0; i < states->count; i++)
-	{
-		const WorkQueueState *queue = &states->queues[i];
+	each_lane(pass, [&](const Lane *lane) {
+		messages += lane->gauges->messages;
+		seeks += (lane->ready.stored != 0) + 2 * (lane->in_flight.stored != 0);
+	});
+	return (int64) RelationGetNumberOfBlocks(pass->messages.table) + messages / messages_per_seek < seeks;
+}
 
-		for (int p = 0; p < priority_count; p++)
-		{
-			messages += queue->stored_ready[p] + queue->stored_in_flight[p];
-			seeks += (queue->stored_ready[p] != 0) + 2 * (queue->stored_in_flight[p] != 0);
-		}
+void
+scan_table(const Pass *pass)
+{
+	Lane *last = nullptr;
+
+	each_lane(pass, [](Lane *lane) { lane->ready.seen_all = lane->in_flight.seen_all = true; });
+	table_each(Table::messages, pass->snapshot, [&](TupleTableSlot *slot) {
+		slot_getsomeattrs(slot, message_col_attempts + 1);
+
+		const int64 log_id = slot_int8(slot, message_col_log_id);
+		const int16 priority = DatumGetInt16(slot_datum(slot, message_col_priority));
+
+		if (last == nullptr || last->queue->log_id != log_id || last->priority != priority)
+			last = lane_of(pass->queues, log_id, priority);
+		if (last != nullptr)
+			count_message(last, slot, pass->now);
+	});
+}
+
+/* ---- the stored counts ---- */
+
+void
+add_shard(const ShardCounts *counts, void *pass)
+{
+	if (Lane *lane = lane_of(((const Pass *) pass)->queues, counts->log_id, counts->priority))
+	{
+		lane->ready.stored += counts->ready;
+		lane->in_flight.stored += counts->in_flight;
+		lane->gauges->messages += counts->ready + counts->in_flight;
 	}
-	return (int64) RelationGetNumberOfBlocks(states->messages.table) + messages / messages_of_seek < seeks;
+}
+
+/* A wrong count is never clamped: the views would be wrong, and nobody would know. */
+void
+check_tally(const Lane *lane, const Tally &tally, const char *state)
+{
+	if (tally.seen_all ? tally.stored == tally.seen : tally.stored >= tally.seen)
+		return;
+	drifted_report(own_tables(), lane->queue->log_id, DriftFinder::collection);
+	ereport(ERROR,
+			(errcode(errcode_state_drifted),
+			 errmsg("could not collect the state of queue \"%s\": its count of %s messages is wrong", lane->queue->name,
+					state),
+			 errdetail("The count for priority %s is %lld, but %s%lld exist.", priority_text(lane->priority),
+					   (long long) tally.stored, tally.seen_all ? "" : "at least ", (long long) tally.seen),
+			 errhint("A background worker repairs the counts. If none is running, call queen.rollup_rebuild().")));
 }
 
 } // namespace
 
 void
-messages_states(Snapshot snapshot, TimestampTz now, WorkQueueState *queues, int count)
+work_states_collect(Collection *collection, Snapshot snapshot)
 {
-	States states = {};
+	Pass pass = {snapshot, collection->now};
 
-	states.snapshot = snapshot;
-	states.now = now;
-	states.queues = queues;
-	states.count = count;
-	message_table_open(&states.messages, AccessShareLock);
-	if (is_shallow(&states))
-		find_by_table(&states);
+	for (QueueState &state : collection->queues)
+		if (state.kind == QueueKind::work)
+		{
+			WorkQueue *queue = pass.queues.append({state.log_id});
+
+			for (int i = 0; i < priority_count; i++)
+				queue->lanes[i] = {&state, (int16) (i + priority_low), &state.gauges[i]};
+		}
+	if (pass.queues.count == 0)
+		return;
+	pass.queues.sort_by(&WorkQueue::log_id);
+	shard_rows_each(snapshot, add_shard, &pass);
+	message_table_open(&pass.messages, AccessShareLock);
+	if (table_is_cheaper(&pass))
+		scan_table(&pass);
 	else
-		find_by_indexes(&states);
-	message_table_close(&states.messages);
+		scan_indexes(&pass);
+	message_table_close(&pass.messages);
+	each_lane(&pass, [](const Lane *lane) {
+		check_tally(lane, lane->ready, "ready");
+		check_tally(lane, lane->in_flight, "in-flight");
+	});
 }
 
 } // namespace queen

@@ -1,16 +1,16 @@
 /*
- * drifted.cpp: queues whose counts are wrong. See drifted.h.
+ * drifted.cpp: queues whose counts are wrong, and queen.stat_rollup(). See drifted.h.
  *
- * Raises in the keeper's task and in calls, nothing else. Locks: one LWLock, for some instructions. Laid out in the postmaster; reported by
- * backends, mended by keepers.
+ * Only the keeper's task and the SQL function raise. Locks: one LWLock, briefly. Laid out in the postmaster; backends
+ * report, and keepers repair.
  */
 #include "state/drifted.h"
 
-#include "log/names/queues.h"
 #include "server/attended.h"
-#include "server/relations.h"
+#include "server/result_rows.h"
 #include "server/shared_memory.h"
 #include "state/recount.h"
+#include "state/shard_rows.h"
 
 namespace queen
 {
@@ -19,35 +19,39 @@ namespace
 {
 
 /*
- * Reports that wait, of all databases. One that finds no room takes the place of that which was told longest ago: nobody may mend there (a database
- * without a keeper), and where somebody does the next transaction that fails tells again.
+ * Of all databases. When there is no room, the oldest report is replaced: its database may have no keeper, and
+ * otherwise the next failure reports it again.
  */
-constexpr int most_reports = 64;
+constexpr int max_reports = 64;
 
-/* Keeps its place until the keeper has seen that nothing is wrong (any more). A free place is all zero. */
+/* Stays until the keeper has seen that the counts are right. A free slot is all zero. */
 struct Report
 {
 	Oid database;
 	Oid tables;
 	int64 log_id;
-	uint64 told; /* when, for the last time; both by Memory.clock */
-	uint64 turn; /* since when it waits for the keeper, who mends them in turn */
-	int64 tried; /* how many counts his last try has mended: that they are is known when another one finds none */
+	uint64 reported;   /* the last time, by Memory.clock */
+	uint64 turn;	   /* its position in the keeper's line, by the same clock */
+	int64 unconfirmed; /* counts that the last attempt repaired, if it committed */
 	DriftFinder finder;
+};
+
+/* Of all databases, since the server started. */
+struct Totals
+{
+	int64 failures; /* of transactions: QN003 */
+	int64 rebuilds;
+	int64 repaired; /* shards */
+	TimestampTz last_failure;
+	TimestampTz last_rebuild;
 };
 
 struct Memory
 {
 	LWLockPadded lock;
-	int tranche;
 	uint64 clock;
-	Report reports[most_reports];
-	/* since the server started, of all databases */
-	uint64 failures; /* of transactions: QN003 */
-	uint64 rebuilds;
-	uint64 mended; /* shards */
-	TimestampTz last_failure;
-	TimestampTz last_rebuild;
+	Report reports[max_reports];
+	Totals totals;
 };
 
 constinit Memory *shared = nullptr;
@@ -55,44 +59,27 @@ constinit Memory *shared = nullptr;
 void
 lay_out(void *memory)
 {
-	Memory *m = (Memory *) memory;
-
 	memset(memory, 0, sizeof(Memory));
-	m->tranche = LWLockNewTrancheId("queen_drifted");
-	LWLockInitialize(&m->lock.lock, m->tranche);
-}
-
-void
-attach(void *memory)
-{
-	shared = (Memory *) memory;
-}
-
-void
-forget_database(Oid database)
-{
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	for (Report &report : shared->reports)
-		if (report.database == database)
-			report = {};
-	LWLockRelease(&shared->lock.lock);
+	LWLockInitialize(&((Memory *) memory)->lock.lock, LWLockNewTrancheId("queen_drifted"));
 }
 
 bool
-is_of(const Report *report, Oid database, Oid tables, int64 log_id)
+is_for(const Report *report, Oid database, Oid tables, int64 log_id)
 {
 	return report->database == database && report->tables == tables && report->log_id == log_id;
 }
 
-/* Whose turn it is of this database's, which waits since before that; it goes behind the others. False when there is none. */
+/* Move this database's first report to the end of the line. Returns false once each has had its turn in this round. */
 bool
-take(Report *taken, uint64 before)
+take_next(Report *taken, uint64 *round_began)
 {
 	Report *next = nullptr;
 
 	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
+	*round_began = Min(*round_began, shared->clock);
 	for (Report &report : shared->reports)
-		if (report.database == MyDatabaseId && report.turn <= before && (next == nullptr || report.turn < next->turn))
+		if (report.database == MyDatabaseId && report.turn <= *round_began &&
+			(next == nullptr || report.turn < next->turn))
 			next = &report;
 	if (next != nullptr)
 	{
@@ -103,63 +90,48 @@ take(Report *taken, uint64 before)
 	return next != nullptr;
 }
 
-uint64
-clock_now()
-{
-	uint64 now;
-
-	LWLockAcquire(&shared->lock.lock, LW_SHARED);
-	now = shared->clock;
-	LWLockRelease(&shared->lock.lock);
-	return now;
-}
-
-/* The keeper has mended so many counts, or (0) found none to mend; then it gives the place back, unless somebody has failed meanwhile. */
+/* Record an attempt. If it found nothing to repair, free the slot, unless the queue was reported again meanwhile. */
 void
-settle(const Report *taken, int64 mended)
+settle(const Report *taken, int64 repaired)
 {
 	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
 	for (Report &report : shared->reports)
-		if (is_of(&report, taken->database, taken->tables, taken->log_id))
+		if (is_for(&report, taken->database, taken->tables, taken->log_id))
 		{
-			report.tried = mended;
-			if (mended == 0 && report.told == taken->told)
+			report.unconfirmed = repaired;
+			if (repaired == 0 && report.reported == taken->reported)
 				report = {};
 		}
-	if (mended == 0 && taken->tried > 0)
+	if (repaired == 0 && taken->unconfirmed > 0)
 	{
-		shared->rebuilds++;
-		shared->mended += (uint64) taken->tried;
-		shared->last_rebuild = GetCurrentTimestamp();
+		shared->totals.rebuilds++;
+		shared->totals.repaired += taken->unconfirmed;
+		shared->totals.last_rebuild = GetCurrentTimestamp();
 	}
 	LWLockRelease(&shared->lock.lock);
 }
 
-/* False: somebody else is at it. */
+/* Returns false if another session is repairing, dropping or purging the queue. */
 bool
-mend(Report *report)
+repair(Report *report)
 {
-	QueueTable queues;
 	QueueRow queue;
-	bool found;
-	int64 mended = 0;
+	const bool found = report->tables == own_tables() && find_queue_of_log(report->log_id, &queue);
+	int64 repaired = 0;
 
-	queue_table_open(&queues, AccessShareLock);
-	found = report->tables == own_tables() && queue_find_by_log(&queues, report->log_id, &queue);
-	queue_table_close(&queues);
-	if (found && !recount_try_mend(report->log_id, &mended))
+	if (found && !recount_repair(report->log_id, false, &repaired))
 		return false;
 	if (!found)
-		report->tried = 0;
-	/* what is mended is written by the commit, which may fail: the next look tells */
-	settle(report, mended);
-	if (mended == 0 && report->tried > 0)
-		ereport(LOG,
-				(errmsg("queen: corrected %lld message counts of queue \"%s\"", (long long) report->tried, queue.name),
-				 report->finder == DriftFinder::commit
-					 ? errdetail("A transaction has failed on them (QN003).")
-					 : errdetail("A collection of the state has failed on them (QN004)."),
-				 errhint("This happens only if somebody changes queen's tables or disables their triggers.")));
+		report->unconfirmed = 0;
+	/* the commit writes the repair and may fail, so only the next attempt can confirm it */
+	settle(report, repaired);
+	if (repaired == 0 && report->unconfirmed > 0)
+		ereport(LOG, (errmsg("queen: corrected %lld message counts of queue \"%s\"", (long long) report->unconfirmed,
+							 queue.name),
+					  report->finder == DriftFinder::commit
+						  ? errdetail("A transaction has failed on them (QN003).")
+						  : errdetail("A collection of the state has failed on them (QN004)."),
+					  errhint("This happens only if somebody changes queen's tables or disables their triggers.")));
 	return true;
 }
 
@@ -168,7 +140,7 @@ mend(Report *report)
 void
 drifted_init()
 {
-	static constinit SharedPart part = {"queen drifted", sizeof(Memory), lay_out, attach, forget_database, nullptr};
+	static constinit SharedPart part = {"queen drifted", sizeof(Memory), lay_out, attach_to<shared>, drifted_forget};
 
 	shared_memory_join(&part);
 }
@@ -177,30 +149,30 @@ void
 drifted_report(Oid tables, int64 log_id, DriftFinder finder)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	Report *place = nullptr;
+	Report *slot = nullptr;
 
 	if (shared == nullptr)
 		return;
 	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
 	if (finder == DriftFinder::commit)
 	{
-		shared->failures++;
-		shared->last_failure = now;
+		shared->totals.failures++;
+		shared->totals.last_failure = now;
 	}
 	for (Report &report : shared->reports)
 	{
-		if (is_of(&report, MyDatabaseId, tables, log_id))
+		if (is_for(&report, MyDatabaseId, tables, log_id))
 		{
-			place = &report;
+			slot = &report;
 			break;
 		}
-		if (place == nullptr || report.told < place->told)
-			place = &report;
+		if (slot == nullptr || report.reported < slot->reported)
+			slot = &report;
 	}
-	if (!is_of(place, MyDatabaseId, tables, log_id))
-		*place = {MyDatabaseId, tables, log_id, 0, ++shared->clock, 0, finder};
-	place->finder = finder;
-	place->told = ++shared->clock;
+	if (!is_for(slot, MyDatabaseId, tables, log_id))
+		*slot = {MyDatabaseId, tables, log_id, 0, ++shared->clock, 0, finder};
+	slot->finder = finder;
+	slot->reported = ++shared->clock;
 	LWLockRelease(&shared->lock.lock);
 	keeper_ring();
 }
@@ -213,7 +185,7 @@ drifted_waits()
 	if (shared == nullptr)
 		return false;
 	LWLockAcquire(&shared->lock.lock, LW_SHARED);
-	for (int i = 0; i < most_reports && !found; i++)
+	for (int i = 0; i < max_reports && !found; i++)
 		found = shared->reports[i].database == MyDatabaseId;
 	LWLockRelease(&shared->lock.lock);
 	return found;
@@ -222,18 +194,23 @@ drifted_waits()
 void
 drifted_forget(Oid database)
 {
-	if (shared != nullptr)
-		forget_database(database);
+	if (shared == nullptr)
+		return;
+	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
+	for (Report &report : shared->reports)
+		if (report.database == database)
+			report = {};
+	LWLockRelease(&shared->lock.lock);
 }
 
 bool
 drifted_mend_step()
 {
-	const uint64 now = shared != nullptr ? clock_now() : 0;
+	uint64 round_began = PG_UINT64_MAX;
 	Report report;
 
-	while (shared != nullptr && take(&report, now))
-		if (mend(&report))
+	while (shared != nullptr && take_next(&report, &round_began))
+		if (repair(&report))
 			return true;
 	return false;
 }
@@ -244,27 +221,16 @@ QUEEN_FUNCTION(queen_stat_rollup)
 Datum
 queen_stat_rollup(PG_FUNCTION_ARGS)
 {
-	TupleDesc desc;
-	Datum values[5];
-	bool nulls[lengthof(values)] = {};
+	Totals totals;
 
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("queen.stat_rollup() returns a record")));
 	if (shared == nullptr)
-		memset(nulls, true, sizeof(nulls));
-	else
-	{
-		LWLockAcquire(&shared->lock.lock, LW_SHARED);
-		values[0] = Int64GetDatum((int64) shared->failures);
-		values[1] = Int64GetDatum((int64) shared->rebuilds);
-		values[2] = Int64GetDatum((int64) shared->mended);
-		values[3] = TimestampTzGetDatum(shared->last_failure);
-		values[4] = TimestampTzGetDatum(shared->last_rebuild);
-		nulls[3] = shared->last_failure == 0;
-		nulls[4] = shared->last_rebuild == 0;
-		LWLockRelease(&shared->lock.lock);
-	}
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls)));
+		return make_row(fcinfo, {});
+	LWLockAcquire(&shared->lock.lock, LW_SHARED);
+	totals = shared->totals;
+	LWLockRelease(&shared->lock.lock);
+	return make_row(fcinfo, {totals.failures, totals.rebuilds, totals.repaired,
+							 null_if(totals.last_failure == 0, totals.last_failure),
+							 null_if(totals.last_rebuild == 0, totals.last_rebuild)});
 }
 
 } // namespace queen

@@ -1,7 +1,7 @@
 /*
- * drifted.h: queues whose counts a commit has found to be wrong: told by who failed on them, mended by the keeper.
+ * drifted.h: queues whose counts were found to be wrong, and wait for the keeper to repair them.
  *
- * In shared memory of fixed size, so only when preloaded; without, nobody is told.
+ * In shared memory of a fixed size. Without preload nothing is reported.
  */
 #ifndef QUEEN_STATE_DRIFTED_H
 #define QUEEN_STATE_DRIFTED_H
@@ -14,26 +14,26 @@ namespace queen
 /* Called once by _PG_init. */
 void drifted_init();
 
-/* Who has found a log's counts to be wrong. */
+/* What has failed on the counts. */
 enum class DriftFinder : uint8
 {
-	commit,		/* a transaction that fails: QN003 */
-	collection, /* of the state, that fails: QN004 */
+	commit,		/* QN003 */
+	collection, /* QN004 */
 };
 
-/* A log's counts are wrong. Wakes the keeper. Never raises. */
+/* Report a log's counts as wrong, and wake the keeper. Never raises. */
 void drifted_report(Oid tables, int64 log_id, DriftFinder finder);
 
-/* Is there something for drifted_mend_step in this database? Never raises. */
+/* Does this database have a report? Never raises. */
 bool drifted_waits();
 
 /*
- * A task of the keeper: mend the counts of a queue that was reported. Commit after it. Raises; it is tried again then, behind the others. False when
- * there is none that others are not mending, dropping or purging: it waits for nobody.
+ * The keeper's task: repair the counts of one reported queue. Commit after it. Skips queues that are being repaired,
+ * dropped or purged, and returns false if there is no other. Raises; that queue is then retried after the others.
  */
 bool drifted_mend_step();
 
-/* There is nobody any more who would mend in a database. Never raises. */
+/* Drop the reports of a database that no longer has a keeper. Never raises. */
 void drifted_forget(Oid database);
 
 } // namespace queen

@@ -1,21 +1,21 @@
 /*
- * recount.cpp: do the counts agree with the messages, and what mends them. queen.rollup_drift(), rollup_rebuild(), rollup_mend().
+ * recount.cpp: comparing the counts with the messages, and repairing them.
  *
- * A message and its count are changed by one commit. So what the two differ by in one snapshot is what is wrong, whatever is going on beside: it is
- * counted beside whoever writes either, and added like any other change.
+ * One commit changes both a message and its count. Their difference in one snapshot is therefore exactly the error,
+ * whatever else is running. It is measured without blocking writers, and added like any other change.
  *
- * Raises. Locks: who mends holds off others who mend the same queue, or all, and drop and purge of what it mends, to the end of the transaction. Runs in backends
- * and workers; without mending also on a standby.
+ * Raises. Locks: until its transaction ends, a repair blocks other repairs of the same queue or of all queues, and a
+ * drop or purge of the queues that it corrects. Runs in backends and workers; comparing also works on a standby.
  */
 #include "state/recount.h"
 
 #include "log/names/log_lock.h"
-#include "log/names/queues.h"
-#include "server/errors.h"
+#include "log/names/priorities.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
-#include "state/rollup.h"
+#include "state/containers.h"
 #include "state/shard_rows.h"
 
 namespace queen
@@ -24,143 +24,91 @@ namespace queen
 namespace
 {
 
-/* Of advisory locks (field 4), see log/segments/partition_lock.cpp: who mends. Keyed by database and log id; that of all_logs is shared by who mends one. */
-constexpr uint16 mend_lock_class = 0x515A;
+/* Field 4 of the advisory lock, whose key is the database and log id. A repair of one log shares all_logs' lock. */
+constexpr uint16 repair_lock_class = 0x515A;
 
-struct CellKey
+struct DriftKey
 {
 	int64 log_id;
-	int64 place; /* priority and shard */
+	int32 priority;
+	int32 shard;
 };
 
-/* What the messages of a shard come to, without what is counted. */
-struct Cell
+/* A shard's messages less its counts. */
+struct Drift
 {
-	CellKey key;
-	ShardCounts drift;
+	DriftKey key;
+	int64 ready;
+	int64 in_flight;
 };
 
 struct Recount
 {
 	int64 log_id;
-	Oid tables;
-	HTAB *cells;
+	LocalHash<Drift, DriftKey> drifts;
 };
 
-ShardCounts *
-cell_of(const Recount *recount, const ShardCounts *counts, int16 shard)
-{
-	const CellKey key = {counts->log_id, (int64) counts->priority << 16 | (uint16) shard};
-	bool found;
-	Cell *cell = (Cell *) hash_search(recount->cells, &key, HASH_ENTER, &found);
-
-	if (!found)
-		cell->drift = {counts->log_id, counts->priority, shard, 0, 0};
-	return &cell->drift;
-}
-
 void
-add(const Recount *recount, const ShardCounts *counts, int sign)
+add(Recount *recount, const ShardCounts &counts, int sign)
 {
-	if (recount->log_id != all_logs && recount->log_id != counts->log_id)
+	if (recount->log_id != all_logs && recount->log_id != counts.log_id)
 		return;
-	/* what is ready is right or wrong as a sum: it is mended in the first shard */
-	if (counts->ready != 0)
-		cell_of(recount, counts, 0)->ready += sign * counts->ready;
-	if (counts->in_flight != 0)
-		cell_of(recount, counts, counts->shard)->in_flight += sign * counts->in_flight;
+	/* only the sum of the ready counts has a meaning, so it is repaired in the first shard */
+	if (counts.ready != 0)
+		recount->drifts.enter({counts.log_id, counts.priority, 0})->ready += sign * counts.ready;
+	if (counts.in_flight != 0)
+		recount->drifts.enter({counts.log_id, counts.priority, counts.shard})->in_flight += sign * counts.in_flight;
 }
 
+/* Add one log's messages in one state, using that state's partial index. */
 void
-subtract(const ShardCounts *counts, void *arg)
-{
-	add((const Recount *) arg, counts, -1);
-}
-
-void
-add_message(const Recount *recount, TupleTableSlot *slot)
-{
-	ShardCounts one;
-
-	slot_getsomeattrs(slot, counted_col_shard + 1);
-	one = {DatumGetInt64(slot->tts_values[counted_col_log_id]), DatumGetInt16(slot->tts_values[counted_col_priority]),
-		   DatumGetInt16(slot->tts_values[counted_col_shard]), slot->tts_isnull[counted_col_visible_at],
-		   !slot->tts_isnull[counted_col_visible_at]};
-	add(recount, &one, 1);
-}
-
-void
-add_all_messages(const Recount *recount, Relation messages, Snapshot snapshot)
-{
-	TupleTableSlot *slot = table_slot_create(messages, nullptr);
-	TableScanDesc scan = table_beginscan(messages, snapshot, 0, nullptr, SO_NONE);
-
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
-		CHECK_FOR_INTERRUPTS();
-		add_message(recount, slot);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-}
-
-/* Of one log, and one state: a part of the table. */
-void
-add_messages(const Recount *recount, Relation messages, AttrNumber order, const char *state, Snapshot snapshot)
+add_messages(Recount *recount, Relation messages, AttrNumber order, const char *state, Snapshot snapshot)
 {
 	Relation index = open_partial_index(messages, {counted_col_log_id + 1, counted_col_priority + 1, order},
 										counted_col_state + 1, state, AccessShareLock);
 	IndexScan scan;
 
 	index_scan_open(&scan, messages, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, recount->log_id);
-	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
-		add_message(recount, scan.slot);
+	index_scan_start(&scan, {recount->log_id});
+	while (index_scan_next(&scan))
+		add(recount, counts_of_message(scan.slot), 1);
 	index_scan_close(&scan);
 	index_close(index, NoLock);
 }
 
-/* What is wrong, in the order in which shards are locked; palloc'ed. */
-ShardCounts *
-measure(int64 log_id, Relation messages, Snapshot snapshot, int *count)
+/* The corrections that the counts need, in the order in which shards are locked. */
+LocalArray<ShardCounts>
+measure(int64 log_id)
 {
-	HASHCTL control = {};
-	Recount recount = {log_id, own_tables(), nullptr};
-	HASH_SEQ_STATUS each;
-	ShardCounts *drifts;
-	const Cell *cell;
+	/* lock before the snapshot: TRUNCATE removes messages even for older snapshots, which still see their counts */
+	Relation messages = open_table(Table::messages, AccessShareLock);
+	Snapshot snapshot = register_latest_snapshot();
+	const auto subtract = [](const ShardCounts *counts, void *arg) { add((Recount *) arg, *counts, -1); };
+	Recount recount = {log_id};
+	LocalArray<ShardCounts> wrong = {};
 
-	control.keysize = sizeof(CellKey);
-	control.entrysize = sizeof(Cell);
-	control.hcxt = CurrentMemoryContext;
-	recount.cells = hash_create("queen recount", 1024, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	recount.drifts.create("queen recount");
 	if (log_id == all_logs)
-		add_all_messages(&recount, messages, snapshot);
+		table_each(Table::messages, snapshot, [&](TupleTableSlot *slot) { add(&recount, counts_of_message(slot), 1); });
 	else
 	{
 		add_messages(&recount, messages, counted_col_order + 1, "READY", snapshot);
 		add_messages(&recount, messages, counted_col_visible_at + 1, "IN_FLIGHT", snapshot);
 	}
-	shard_rows_each(snapshot, subtract, &recount);
-	/* the snapshot sees what this transaction has done, and its counts are still to be written */
-	drifts = rollup_pending(recount.tables, count);
-	for (int i = 0; i < *count; i++)
-		add(&recount, &drifts[i], -1);
-	pfree(drifts);
+	rollup_each(own_tables(), snapshot, subtract, &recount);
+	UnregisterSnapshot(snapshot);
+	table_close(messages, NoLock);
 
-	drifts = (ShardCounts *) palloc_extended(sizeof(ShardCounts) * (Size) Max(hash_get_num_entries(recount.cells), 1),
-											 MCXT_ALLOC_HUGE);
-	*count = 0;
-	hash_seq_init(&each, recount.cells);
-	while ((cell = (const Cell *) hash_seq_search(&each)) != nullptr)
-		if (cell->drift.ready != 0 || cell->drift.in_flight != 0)
-			drifts[(*count)++] = cell->drift;
-	hash_destroy(recount.cells);
-	qsort(drifts, (size_t) *count, sizeof(ShardCounts), [](const void *left, const void *right) {
-		return shard_order((const ShardCounts *) left, (const ShardCounts *) right);
+	recount.drifts.each([&](const Drift *drift) {
+		const DriftKey &key = drift->key;
+
+		if (drift->ready != 0 || drift->in_flight != 0)
+			wrong.append({key.log_id, (int16) key.priority, (int16) key.shard, drift->ready, drift->in_flight});
 	});
-	return drifts;
+	recount.drifts.destroy();
+	if (wrong.count > 1)
+		qsort(wrong.items, (size_t) wrong.count, sizeof(ShardCounts), shard_order);
+	return wrong;
 }
 
 struct Acquire
@@ -178,11 +126,11 @@ acquire(void *arg)
 }
 
 bool
-lock_mending(int64 log_id, LOCKMODE mode, bool wait)
+lock_for_repair(int64 log_id, LOCKMODE mode, bool wait)
 {
 	Acquire a = {{}, mode};
 
-	SET_LOCKTAG_ADVISORY(a.tag, MyDatabaseId, (uint32) (log_id >> 32), (uint32) log_id, mend_lock_class);
+	SET_LOCKTAG_ADVISORY(a.tag, MyDatabaseId, (uint32) (log_id >> 32), (uint32) log_id, repair_lock_class);
 	if (LockAcquire(&a.tag, mode, false, true) != LOCKACQUIRE_NOT_AVAIL)
 		return true;
 	if (!wait)
@@ -194,94 +142,56 @@ lock_mending(int64 log_id, LOCKMODE mode, bool wait)
 	return true;
 }
 
-/* What two measure in turn, both would add. False: somebody mends, and was not to be waited for. */
-bool
-hold_off_others(int64 log_id, bool wait)
-{
-	if (log_id == all_logs)
-		return lock_mending(all_logs, ExclusiveLock, wait);
-	return lock_mending(all_logs, ShareLock, wait) && lock_mending(log_id, ExclusiveLock, wait);
-}
-
 enum class Hold
 {
 	held,
-	gone, /* it is nobody's any more */
-	busy, /* somebody drops or purges it, and was not to be waited for */
+	gone, /* it no longer belongs to a queue */
+	busy, /* it is being dropped or purged, and the caller does not wait */
 };
 
-/* Keep a log from being dropped. */
+/* Keep a log from being dropped or purged. */
 Hold
 hold_log(int64 log_id, bool wait)
 {
-	QueueTable queues;
 	QueueRow queue;
-	Hold hold = Hold::gone;
 
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find_by_log(&queues, log_id, &queue))
-	{
-		if (wait)
-			log_lock_to_put(log_id, queue.name);
-		else if (!log_lock_try_to_put(log_id))
-			hold = Hold::busy;
-		/* who dropped it may have been waited for */
-		if (hold != Hold::busy && queue_find_by_log(&queues, log_id, &queue))
-			hold = Hold::held;
-	}
-	queue_table_close(&queues);
-	return hold;
-}
-
-bool
-mend(int64 log_id, bool wait, int64 *mended)
-{
-	Relation messages;
-	Snapshot snapshot;
-	ShardCounts *drifts;
-	int64 last = 0;
-	Hold hold = Hold::gone;
-	int count;
-
-	*mended = 0;
-	if (!hold_off_others(log_id, wait))
-		return false;
-	/* before the snapshot, and to the end: a TRUNCATE takes away what is counted, and no snapshot sees what it has emptied */
-	messages = open_table(Table::messages, AccessShareLock);
-	snapshot = register_latest_snapshot();
-	drifts = measure(log_id, messages, snapshot, &count);
-	UnregisterSnapshot(snapshot);
-	table_close(messages, NoLock);
-	for (int i = 0; i < count && hold != Hold::busy; i++)
-	{
-		if (drifts[i].log_id != last)
-			hold = hold_log(drifts[i].log_id, wait);
-		last = drifts[i].log_id;
-		if (hold != Hold::held)
-			continue;
-		rollup_note(own_tables(), drifts[i]);
-		(*mended)++;
-	}
-	pfree(drifts);
-	rollup_settle();
-	return hold != Hold::busy;
+	if (!find_queue_of_log(log_id, &queue))
+		return Hold::gone;
+	if (wait)
+		log_lock_to_put(log_id, queue.name);
+	else if (!log_lock_try_to_put(log_id))
+		return Hold::busy;
+	/* the lock's previous holder may have dropped it */
+	return find_queue_of_log(log_id, &queue) ? Hold::held : Hold::gone;
 }
 
 } // namespace
 
-int64
-recount_mend(int64 log_id)
-{
-	int64 mended;
-
-	(void) mend(log_id, true, &mended);
-	return mended;
-}
-
 bool
-recount_try_mend(int64 log_id, int64 *mended)
+recount_repair(int64 log_id, bool wait, int64 *repaired)
 {
-	return mend(log_id, false, mended);
+	int64 last = 0;
+	Hold hold = Hold::gone;
+
+	*repaired = 0;
+	/* two sessions that measured the same drift would both add it */
+	if ((log_id != all_logs && !lock_for_repair(all_logs, ShareLock, wait)) ||
+		!lock_for_repair(log_id, ExclusiveLock, wait))
+		return false;
+	for (const ShardCounts &drift : measure(log_id))
+	{
+		if (drift.log_id != last)
+			hold = hold_log(drift.log_id, wait);
+		last = drift.log_id;
+		if (hold == Hold::busy)
+			break;
+		if (hold == Hold::gone)
+			continue;
+		rollup_note(own_tables(), drift);
+		++*repaired;
+	}
+	rollup_settle();
+	return hold != Hold::busy;
 }
 
 QUEEN_FUNCTION(queen_rollup_drift)
@@ -289,32 +199,13 @@ QUEEN_FUNCTION(queen_rollup_rebuild)
 QUEEN_FUNCTION(queen_rollup_mend)
 QUEEN_FUNCTION(queen_rollup_mend_row)
 
-/* queen.rollup_drift() returns setof (log_id, priority, shard, ready, in_flight): in a snapshot of its own, behind the lock, as recount_mend */
+/* queen.rollup_drift() returns setof (log_id, priority, shard, ready, in_flight) */
 Datum
 queen_rollup_drift(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
-	Relation messages;
-	Snapshot snapshot;
-	ShardCounts *drifts;
-	int count;
-
 	InitMaterializedSRF(fcinfo, 0);
-	messages = open_table(Table::messages, AccessShareLock);
-	snapshot = register_latest_snapshot();
-	drifts = measure(all_logs, messages, snapshot, &count);
-	UnregisterSnapshot(snapshot);
-	table_close(messages, NoLock);
-	for (int i = 0; i < count; i++)
-	{
-		Datum values[] = {Int64GetDatum(drifts[i].log_id), Int16GetDatum(drifts[i].priority),
-						  Int16GetDatum(drifts[i].shard), Int64GetDatum(drifts[i].ready),
-						  Int64GetDatum(drifts[i].in_flight)};
-		bool nulls[lengthof(values)] = {};
-
-		tuplestore_putvalues(set->setResult, set->setDesc, values, nulls);
-	}
-	pfree(drifts);
+	for (const ShardCounts &drift : measure(all_logs))
+		put_row(fcinfo, {drift.log_id, drift.priority, drift.shard, drift.ready, drift.in_flight});
 	return (Datum) 0;
 }
 
@@ -323,6 +214,7 @@ Datum
 queen_rollup_rebuild(PG_FUNCTION_ARGS)
 {
 	int64 log_id = all_logs;
+	int64 repaired;
 
 	guard_write("queen.rollup_rebuild()");
 	if (!PG_ARGISNULL(0))
@@ -334,36 +226,39 @@ queen_rollup_rebuild(PG_FUNCTION_ARGS)
 		queue_check_kind(&queue, QueueKind::work, "Only the messages of work queues are counted when they change.");
 		log_id = queue.log_id;
 	}
-	PG_RETURN_INT64(recount_mend(log_id));
+	(void) recount_repair(log_id, true, &repaired);
+	PG_RETURN_INT64(repaired);
 }
 
-/* queen.rollup_mend(log_id bigint) returns boolean: part of queen.verify(); false when the log is nobody's */
+/* queen.rollup_mend(log_id bigint) returns boolean: part of queen.verify(); false if no queue has this log */
 Datum
 queen_rollup_mend(PG_FUNCTION_ARGS)
 {
 	/*
-	 * All is mended by the first call of a query: one for each row would count each queue as often as it has rows, and all rows of counts beside. What
-	 * remembers it ends with the query's execution; PL/pgSQL keeps that of an expression for a transaction, in which more may be damaged, and a
-	 * savepoint may take the notes with it.
+	 * A query's first call repairs everything; otherwise each of its rows would count a queue, and all rows of counts,
+	 * again. fn_extra alone cannot say which call is the first: PL/pgSQL keeps it for a whole transaction, during which
+	 * more may be damaged, or a rollback to a savepoint may discard the repair.
 	 */
-	struct Mended
+	struct LastRepair
 	{
 		SubTransactionId sub;
 		CommandId command;
 	};
 	FmgrInfo *call = fcinfo->flinfo;
-	const Mended now = {GetCurrentSubTransactionId(), GetActiveSnapshot()->curcid};
-	Mended *mended = (Mended *) call->fn_extra;
+	const LastRepair now = {GetCurrentSubTransactionId(), GetActiveSnapshot()->curcid};
+	LastRepair *last = (LastRepair *) call->fn_extra;
 
 	guard_write("queen.verify(repair => true)");
 	if (PG_ARGISNULL(0))
 		raise_null_argument("log_id");
-	if (mended == nullptr || mended->sub != now.sub || mended->command != now.command)
+	if (last == nullptr || last->sub != now.sub || last->command != now.command)
 	{
-		(void) recount_mend(all_logs);
-		if (mended == nullptr)
-			call->fn_extra = mended = (Mended *) MemoryContextAlloc(call->fn_mcxt, sizeof(Mended));
-		*mended = now;
+		int64 repaired;
+
+		(void) recount_repair(all_logs, true, &repaired);
+		if (last == nullptr)
+			call->fn_extra = last = (LastRepair *) MemoryContextAlloc(call->fn_mcxt, sizeof(LastRepair));
+		*last = now;
 	}
 	PG_RETURN_BOOL(hold_log(PG_GETARG_INT64(0), true) == Hold::held);
 }
@@ -379,11 +274,12 @@ queen_rollup_mend_row(PG_FUNCTION_ARGS)
 	for (int i = 0; i < 3; i++)
 		if (PG_ARGISNULL(i))
 			raise_null_argument(names[i]);
-	if (PG_GETARG_INT64(1) < 1 || PG_GETARG_INT64(1) > 3 || PG_GETARG_INT64(2) < 0 || PG_GETARG_INT64(2) >= most_shards)
+	if (PG_GETARG_INT64(1) < priority_low || PG_GETARG_INT64(1) > priority_high || PG_GETARG_INT64(2) < 0 ||
+		PG_GETARG_INT64(2) >= most_shards)
 		PG_RETURN_BOOL(false);
 	log_id = PG_GETARG_INT64(0);
-	PG_RETURN_BOOL(shard_row_mend(log_id, (int16) PG_GETARG_INT64(1), (int16) PG_GETARG_INT64(2),
-								  hold_log(log_id, true) == Hold::held));
+	PG_RETURN_BOOL(shard_row_repair(log_id, (int16) PG_GETARG_INT64(1), (int16) PG_GETARG_INT64(2),
+									hold_log(log_id, true) == Hold::held));
 }
 
 } // namespace queen

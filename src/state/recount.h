@@ -1,5 +1,5 @@
 /*
- * recount.h: mending counts that do not agree with the messages.
+ * recount.h: repairing counts that do not agree with the messages.
  */
 #ifndef QUEEN_STATE_RECOUNT_H
 #define QUEEN_STATE_RECOUNT_H
@@ -12,13 +12,11 @@ namespace queen
 inline constexpr int64 all_logs = 0;
 
 /*
- * Correct the counts of a log that is a queue's, or of all, when this transaction commits. Returns how many shards were wrong. Raises: QN002, when
- * another one mends for too long.
+ * Correct the counts of a queue's log, or of all logs, when this transaction commits. *repaired is the number of wrong
+ * shards. If another session is repairing, dropping or purging the log, wait for it (QN002 after too long), or without
+ * `wait` return false and change nothing in that log. Raises.
  */
-int64 recount_mend(int64 log_id);
-
-/* The same of one log, without a wait for who mends, drops or purges it: false, and nothing is noted, when somebody does. */
-bool recount_try_mend(int64 log_id, int64 *mended);
+bool recount_repair(int64 log_id, bool wait, int64 *repaired);
 
 } // namespace queen
 

@@ -1,13 +1,14 @@
 /*
- * rollup.cpp: changes of counts, noted by a transaction and written at its commit. See rollup.h.
+ * rollup.cpp: changes to counts, noted by a transaction and written at its commit. See rollup.h.
  *
- * Notes raise for memory only, the end never. The flush raises; it locks rows of counts in one order, to the end of the
- * transaction. Runs in backends and workers.
+ * Noting raises for memory only, and the end of a transaction never. The flush raises; it locks rows of counts in key
+ * order, until the transaction ends. Runs in backends and workers.
  */
 #include "state/rollup.h"
 
 #include "server/kept_array.h"
 #include "server/relations.h"
+#include "state/containers.h"
 #include "state/shard_rows.h"
 
 namespace queen
@@ -26,11 +27,11 @@ struct Note
 constexpr uint32 kept_notes = 64;
 constinit KeptArray<Note, kept_notes> notes = {};
 
-/* The flush of this transaction is over: nothing will write what is noted now. */
+/* This transaction has flushed, so only rollup_settle can write further notes. */
 constinit bool flushed = false;
 
-/* So many of the last notes are looked at for one of the same shard: those of a queue or two. */
-constexpr uint32 looked_at = 3 * most_shards;
+/* How many recent notes are searched for one of the same shard: enough for a queue or two. */
+constexpr uint32 search_depth = 3 * most_shards;
 
 int
 compare_notes(const void *left, const void *right)
@@ -43,32 +44,29 @@ compare_notes(const void *left, const void *right)
 	return shard_order(&a->change, &b->change);
 }
 
-/* Sort notes, and make one of those of a shard; returns how many are left. Never raises. */
+/* Sort notes, sum those of each shard, and drop sums of zero. Returns how many are left. Never raises. */
 uint32
 merge(Note *first, uint32 count)
 {
 	uint32 kept = 0;
 
 	qsort(first, count, sizeof(Note), compare_notes);
-	for (uint32 i = 0; i < count; i++)
+	for (uint32 i = 0; i < count;)
 	{
-		if (kept > 0 && compare_notes(&first[kept - 1], &first[i]) == 0)
+		Note sum = first[i];
+
+		while (++i < count && compare_notes(&sum, &first[i]) == 0)
 		{
-			first[kept - 1].change.ready += first[i].change.ready;
-			first[kept - 1].change.in_flight += first[i].change.in_flight;
-			continue;
+			sum.change.ready += first[i].change.ready;
+			sum.change.in_flight += first[i].change.in_flight;
 		}
-		/* what has come to nothing is written over */
-		if (kept > 0 && first[kept - 1].change.ready == 0 && first[kept - 1].change.in_flight == 0)
-			kept--;
-		first[kept++] = first[i];
+		if (sum.change.ready != 0 || sum.change.in_flight != 0)
+			first[kept++] = sum;
 	}
-	if (kept > 0 && first[kept - 1].change.ready == 0 && first[kept - 1].change.in_flight == 0)
-		kept--;
 	return kept;
 }
 
-/* Room for one more: of the notes of a sub-transaction, the last ones, those of a shard become one before there are more. */
+/* Make room for one more note. Before growing, merge the notes of this subtransaction, which are the last ones. */
 void
 make_room(SubTransactionId sub)
 {
@@ -80,13 +78,13 @@ make_room(SubTransactionId sub)
 		first--;
 	if (first < notes.count)
 		notes.count = first + merge(&notes.items[first], notes.count - first);
-	/* at least a quarter is free now, or sorting would be all that is done */
+	/* keep a quarter free, or nearly every note would cause a sort */
 	kept_array_reserve(&notes, Max(notes.room / 4, (uint32) 1));
 }
 
-/* What the notes behind one change of the same messages that are ready. */
+/* What the notes after this one add to the ready count of the same queue and priority. */
 int64
-ready_behind(const Note *note, uint32 count)
+ready_in_later_shards(const Note *note, uint32 count)
 {
 	int64 ready = 0;
 
@@ -114,7 +112,7 @@ write_notes()
 			shard_writer_open(&writer, tables);
 		for (; count > 0 && note->tables == tables; note++, count--)
 			if (!dropped)
-				shard_writer_apply(&writer, &note->change, ready_behind(note, count));
+				shard_writer_apply(&writer, &note->change, ready_in_later_shards(note, count));
 		if (!dropped)
 			shard_writer_close(&writer);
 	}
@@ -125,32 +123,41 @@ void
 flush()
 {
 	flushed = true;
-	if (notes.count > 0)
-		write_notes();
+	rollup_settle();
 }
 
 void
 ended(bool committed)
 {
-	(void) committed;
 	flushed = false;
 	kept_array_clear(&notes);
 }
 
 } // namespace
 
-/* no prepare: who has noted anything is refused */
+/* There is no prepare callback, because a transaction with notes cannot be prepared. */
 const TransactionParticipant rollup_participant = {
 	flush, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
 
 int
-shard_order(const ShardCounts *left, const ShardCounts *right)
+shard_order(const void *left, const void *right)
 {
-	if (left->log_id != right->log_id)
-		return left->log_id < right->log_id ? -1 : 1;
-	if (left->priority != right->priority)
-		return left->priority < right->priority ? -1 : 1;
-	return left->shard < right->shard ? -1 : left->shard > right->shard;
+	const auto *a = (const ShardCounts *) left;
+	const auto *b = (const ShardCounts *) right;
+
+	if (a->log_id != b->log_id)
+		return a->log_id < b->log_id ? -1 : 1;
+	return a->priority != b->priority ? a->priority - b->priority : a->shard - b->shard;
+}
+
+ShardCounts
+counts_of_message(TupleTableSlot *slot)
+{
+	const int16 shard = DatumGetInt16(slot_datum(slot, counted_col_shard));
+	const bool ready = slot_attisnull(slot, counted_col_visible_at + 1);
+
+	return {slot_int8(slot, counted_col_log_id), DatumGetInt16(slot_datum(slot, counted_col_priority)), shard, ready,
+			!ready};
 }
 
 void
@@ -160,7 +167,7 @@ rollup_note(Oid tables, const ShardCounts &change)
 
 	if (change.ready == 0 && change.in_flight == 0)
 		return;
-	for (uint32 i = notes.count; i > 0 && notes.count - i < looked_at; i--)
+	for (uint32 i = notes.count; i > 0 && notes.count - i < search_depth; i--)
 	{
 		Note *note = &notes.items[i - 1];
 
@@ -185,22 +192,18 @@ rollup_settle()
 		write_notes();
 }
 
-ShardCounts *
-rollup_pending(Oid tables, int *count)
+void
+rollup_each(Oid tables, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
 {
-	Note *copy = (Note *) palloc(sizeof(Note) * Max(notes.count, (uint32) 1));
-	ShardCounts *pending = (ShardCounts *) palloc(sizeof(ShardCounts) * Max(notes.count, (uint32) 1));
-	uint32 merged;
+	LocalArray<ShardCounts> pending = {};
 
-	if (notes.count > 0)
-		memcpy(copy, notes.items, sizeof(Note) * notes.count);
-	merged = merge(copy, notes.count);
-	*count = 0;
-	for (uint32 i = 0; i < merged; i++)
-		if (copy[i].tables == tables)
-			pending[(*count)++] = copy[i].change;
-	pfree(copy);
-	return pending;
+	/* a copy, because fn may change the notes */
+	for (const Note &note : std::span(notes.items, notes.count))
+		if (note.tables == tables)
+			pending.append(note.change);
+	for (const ShardCounts &change : pending)
+		fn(&change, arg);
+	shard_rows_each(snapshot, fn, arg);
 }
 
 } // namespace queen

@@ -1,7 +1,7 @@
 /*
- * rollup.h: the counts of work queues' messages, as a transaction changes them. README.md has the protocol.
+ * rollup.h: a transaction's changes to the message counts of work queues. README.md has the protocol.
  *
- * Whoever changes a row of queen.messages notes it; what the notes sum up to is written when the transaction commits.
+ * Code that changes a row of queen.messages notes the change here. The sums are written when the transaction commits.
  */
 #ifndef QUEEN_STATE_ROLLUP_H
 #define QUEEN_STATE_ROLLUP_H
@@ -14,7 +14,7 @@ namespace queen
 
 extern const TransactionParticipant rollup_participant;
 
-/* Columns of queen.messages, from 0, that say where a message is counted; it is in flight when it has a visible_at. src/workqueue has them all. */
+/* The columns of queen.messages, from 0, that counting needs. A message is in flight if it has a visible_at. */
 inline constexpr int counted_col_log_id = 1;
 inline constexpr int counted_col_order = 2;
 inline constexpr int counted_col_visible_at = 5;
@@ -22,7 +22,7 @@ inline constexpr int counted_col_priority = 8;
 inline constexpr int counted_col_shard = 9;
 inline constexpr int counted_col_state = 11;
 
-/* Counts of a shard, or a change of them. */
+/* The counts of a shard, or a change to them. */
 struct ShardCounts
 {
 	int64 log_id;
@@ -32,17 +32,23 @@ struct ShardCounts
 	int64 in_flight;
 };
 
-/* This transaction has changed counts. tables: own_tables. Raises for memory only. */
+/* Note a change. tables is own_tables(). Raises for memory only. */
 void rollup_note(Oid tables, const ShardCounts &change);
 
-/* Behind notes: writes them at once where the transaction's flush is over. Raises as a commit does. */
+/* Call after noting: writes the notes at once if this transaction has already flushed. Raises as a commit does. */
 void rollup_settle();
 
-/* What this transaction has noted and not written, one for each shard, in their order; palloc'ed. Raises for memory only. */
-ShardCounts *rollup_pending(Oid tables, int *count);
+/*
+ * Call fn for this transaction's unwritten notes and for the stored counts. Together they describe the messages that
+ * the snapshot sees. fn may add notes. Raises.
+ */
+void rollup_each(Oid tables, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg);
 
-/* The order in which shards are locked. Never raises. */
-int shard_order(const ShardCounts *left, const ShardCounts *right);
+/* What a row of queen.messages contributes to the counts. */
+ShardCounts counts_of_message(TupleTableSlot *slot);
+
+/* Compares two ShardCounts, for qsort, in the order in which shards are locked. Never raises. */
+int shard_order(const void *left, const void *right);
 
 } // namespace queen
 

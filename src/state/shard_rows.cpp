@@ -1,11 +1,11 @@
 /*
  * shard_rows.cpp: rows of counts. See shard_rows.h.
  *
- * Raises. Locks: the rows that are changed, to the end of the transaction; waits are bounded. Runs in backends and workers.
+ * Raises. Locks: the changed rows, until the transaction ends; waits are bounded. Runs in backends and workers.
  */
 #include "state/shard_rows.h"
 
-#include "log/names/queues.h"
+#include "log/names/priorities.h"
 #include "log/pop/failed_deliveries.h"
 #include "server/errors.h"
 #include "server/settings.h"
@@ -18,6 +18,19 @@ namespace queen
 namespace
 {
 
+/* Columns of queen.queue_priority_state_shard, from 0. */
+enum ShardColumn : int
+{
+	shard_col_log_id,
+	shard_col_priority,
+	shard_col_shard,
+	shard_col_era,
+	shard_col_changes,
+	shard_col_ready,
+	shard_col_in_flight,
+	shard_cols,
+};
+
 const EraTable shard_table = {Table::queue_priority_shards, Table::queue_priority_state_shard, 3, shard_cols};
 
 struct Wait
@@ -27,7 +40,7 @@ struct Wait
 };
 
 void
-lock_waiting(void *arg)
+wait_for_lock(void *arg)
 {
 	Wait *wait = (Wait *) arg;
 
@@ -35,76 +48,61 @@ lock_waiting(void *arg)
 }
 
 void
-wait_for_birth(void *arg)
+wait_for_creation(void *arg)
 {
 	era_wait_for_birth(((Wait *) arg)->rows);
 }
 
-/* The queue of a log, for a message; palloc'ed. */
+/* For error messages; palloc'ed. */
 const char *
-queue_of(int64 log_id)
+describe_log(int64 log_id)
 {
-	QueueTable queues;
 	QueueRow queue;
-	bool found;
 
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find_by_log(&queues, log_id, &queue);
-	queue_table_close(&queues);
-	return found ? psprintf("queue \"%s\"", queue.name) : psprintf("log %lld", (long long) log_id);
+	return find_queue_of_log(log_id, &queue) ? psprintf("queue \"%s\"", queue.name)
+											 : psprintf("log %lld", (long long) log_id);
 }
 
-/* So many are counted, and the transaction takes more. */
+/* The transaction removes more messages than are counted. */
 [[noreturn]] void
-raise_drifted(Oid tables, const ShardCounts *change, bool of_ready, int64 counted, int64 taken)
+raise_drifted(Oid tables, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
 {
 	drifted_report(tables, change->log_id, DriftFinder::commit);
 	aborted_excuse();
-	ereport(
-		ERROR,
-		(errcode(errcode_counts_drifted),
-		 errmsg("the count of %s messages of %s would fall below zero", of_ready ? "ready" : "in-flight",
-				queue_of(change->log_id)),
-		 of_ready ? errdetail("The count for priority %d is %lld, and the transaction removes %lld.", change->priority,
-							  (long long) counted, (long long) taken)
-				  : errdetail("The count in shard %d of priority %d is %lld, and the transaction removes %lld.",
-							  change->shard, change->priority, (long long) counted, (long long) taken),
-		 errhint(
-			 "A background worker repairs the counts. If none is running, call queen.rollup_rebuild(). Then try again.")));
+	ereport(ERROR,
+			(errcode(errcode_counts_drifted),
+			 errmsg("the count of %s messages of %s would fall below zero", is_ready ? "ready" : "in-flight",
+					describe_log(change->log_id)),
+			 is_ready ? errdetail("The count for priority %d is %lld, and the transaction removes %lld.",
+								  change->priority, (long long) counted, (long long) taken)
+					  : errdetail("The count in shard %d of priority %d is %lld, and the transaction removes %lld.",
+								  change->shard, change->priority, (long long) counted, (long long) taken),
+			 errhint("A background worker repairs the counts. If none is running, call queen.rollup_rebuild(). "
+					 "Then try again.")));
 	pg_unreachable();
 }
 
-/* What all shards of a log's priority count as ready: of each the newest row, as seen now. */
+/* The sum of a priority's ready counts: the newest row of each shard, in the latest snapshot. */
 int64
-ready_of_all(const EraHandle *rows, int64 log_id, int16 priority)
+sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
 {
-	Snapshot snapshot = register_latest_snapshot();
-	int64 shard = most_shards - 1;
+	int64 shard = most_shards;
 	int64 sum = 0;
 	IndexScan scan;
 
-	index_scan_open(&scan, rows->state, rows->state_index, snapshot);
-	while (shard >= 0)
+	index_scan_open(&scan, rows->state, rows->state_index);
+	while (shard > 0 && index_scan_first(&scan, {log_id, priority, {key_below, shard}}, BackwardScanDirection))
 	{
-		index_scan_reset_keys(&scan);
-		index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, log_id);
-		index_scan_key_int8(&scan, 2, BTEqualStrategyNumber, priority);
-		index_scan_key_int8(&scan, 3, BTLessEqualStrategyNumber, shard);
-		index_scan_start(&scan);
-		if (!index_scan_next(&scan, BackwardScanDirection))
-			break;
-		slot_getallattrs(scan.slot);
-		sum += DatumGetInt64(scan.slot->tts_values[shard_col_ready]);
-		shard = DatumGetInt64(scan.slot->tts_values[shard_col_shard]) - 1;
+		sum += slot_int8(scan.slot, shard_col_ready);
+		shard = slot_int8(scan.slot, shard_col_shard);
 	}
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	return sum;
 }
 
 /*
- * So many more of a priority may this process take, for a second, before it looks at the sum again. A part of what there was: others take too, and the
- * less there is the more often is looked.
+ * How many messages of a priority this process may remove, within a second, before it checks the sum again. It is a
+ * fraction of the last sum, because other processes remove messages too: the fewer are left, the more checks.
  */
 struct Credit
 {
@@ -120,11 +118,12 @@ constexpr int64 credit_share = 2 * most_shards;
 constinit Credit credits[credit_count] = {};
 
 /*
- * Messages that are ready are taken in another shard than they came in, so that a transaction locks one row: a shard's count may be below zero, the
- * sum never. A row above zero is no reason to look. ready: of the shard, whose row is locked, or not there.
+ * A ready message is subtracted in the consumer's shard, so that a transaction locks only one row. One shard's count
+ * may therefore be negative, but the sum may not. It is checked only if this shard's count goes below zero. `ready` is
+ * that count before the change; its row is locked or does not exist.
  */
 void
-check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, int64 behind)
+check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, int64 ready_later)
 {
 	Credit *credit = &credits[(uint64) (change->log_id * 4 + change->priority) % credit_count];
 	TimestampTz now;
@@ -137,7 +136,7 @@ check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, i
 		*credit = {writer->tables, change->priority, change->log_id, 0, 0};
 	if (credit->left < -change->ready || now >= credit->until || now < credit->until - USECS_PER_SEC)
 	{
-		sum = ready_of_all(&writer->rows, change->log_id, change->priority) + behind;
+		sum = sum_ready(&writer->rows, change->log_id, change->priority) + ready_later;
 		if (sum + change->ready < 0)
 			raise_drifted(writer->tables, change, true, sum, -change->ready);
 		credit->left = (sum + change->ready) / credit_share;
@@ -147,7 +146,7 @@ check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, i
 	credit->left += change->ready;
 }
 
-/* Wait for what was found locked, or being born, and take note of it. */
+/* Wait for a row that is locked or being created, and widen the queue's spread. */
 void
 wait_bounded(ShardWriter *writer, Wait *wait, void (*fn)(void *))
 {
@@ -156,101 +155,81 @@ wait_bounded(ShardWriter *writer, Wait *wait, void (*fn)(void *))
 	spread_widen(writer->tables, log_id, writer->spread);
 	if (!run_with_timeout(setting_flush_timeout, false, fn, wait))
 		ereport(ERROR,
-				(errcode(errcode_flush_timeout), errmsg("could not lock the counts of %s", queue_of(log_id)),
+				(errcode(errcode_flush_timeout), errmsg("could not lock the counts of %s", describe_log(log_id)),
 				 errdetail("Waited %d ms for a transaction that commits (queen.flush_timeout).", setting_flush_timeout),
 				 errhint("Try again.")));
 }
 
-/* The row was sought and found. False: it has changed meanwhile. */
+/* Check a change, and add it to the locked row or create the row. Returns false if another session is creating it. */
 bool
-change_row(ShardWriter *writer, const ShardCounts *change, int64 behind)
+write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, bool exists)
 {
 	EraHandle *rows = &writer->rows;
-	const int64 ready = DatumGetInt64(rows->values[shard_col_ready]);
-	const int64 in_flight = DatumGetInt64(rows->values[shard_col_in_flight]);
-	Wait wait = {rows, era_lock(rows, false)};
+	const int64 ready = exists ? DatumGetInt64(rows->values[shard_col_ready]) : 0;
+	const int64 in_flight = exists ? DatumGetInt64(rows->values[shard_col_in_flight]) : 0;
 
-	if (wait.result == EraLock::locked)
-		wait_bounded(writer, &wait, lock_waiting);
-	if (wait.result != EraLock::ok)
-		return false;
 	if (in_flight + change->in_flight < 0)
 		raise_drifted(writer->tables, change, false, in_flight, -change->in_flight);
-	check_ready(writer, change, ready, behind);
+	check_ready(writer, change, ready, ready_later);
+	if (!exists && !era_birth(rows))
+		return false;
 	rows->values[shard_col_ready] = Int64GetDatum(ready + change->ready);
 	rows->values[shard_col_in_flight] = Int64GetDatum(in_flight + change->in_flight);
-	era_update(rows);
-	return true;
-}
-
-/* It was sought and is not there. False: somebody else has begun to make it. */
-bool
-make_row(ShardWriter *writer, const ShardCounts *change, int64 behind)
-{
-	EraHandle *rows = &writer->rows;
-
-	if (change->in_flight < 0)
-		raise_drifted(writer->tables, change, false, 0, -change->in_flight);
-	check_ready(writer, change, 0, behind);
-	if (!era_birth(rows))
-		return false;
-	rows->values[shard_col_ready] = Int64GetDatum(change->ready);
-	rows->values[shard_col_in_flight] = Int64GetDatum(change->in_flight);
 	rows->nulls[shard_col_ready] = rows->nulls[shard_col_in_flight] = false;
-	era_insert_state(rows);
+	if (exists)
+		era_update(rows);
+	else
+		era_insert_state(rows);
 	return true;
 }
 
-/* False when it has to be sought again. */
+/* Returns false if it must be retried with a newer snapshot. */
 bool
-apply(ShardWriter *writer, const ShardCounts *change, int64 behind, Snapshot snapshot, int *stale)
+apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapshot snapshot, int *stale)
 {
 	Wait wait = {&writer->rows, EraLock::changed};
 
 	switch (era_seek(&writer->rows, {change->log_id, change->priority, change->shard}, snapshot))
 	{
 		case EraSeek::found:
-			return change_row(writer, change, behind);
+			wait.result = era_lock(&writer->rows, false);
+			if (wait.result == EraLock::locked)
+				wait_bounded(writer, &wait, wait_for_lock);
+			return wait.result == EraLock::ok && write_row(writer, change, ready_later, true);
 		case EraSeek::running:
-			wait_bounded(writer, &wait, wait_for_birth);
+			wait_bounded(writer, &wait, wait_for_creation);
 			return false;
 		case EraSeek::stale:
-			/* seen again by a newer snapshot: somebody has deleted what is counted. It begins at nothing, and is mended as any count that is wrong */
+			/* stale twice means that the counts were deleted: start from zero, and let a recount correct them */
 			if (++*stale > 1 && !era_forget_identity(&writer->rows))
-				wait_bounded(writer, &wait, wait_for_birth);
+				wait_bounded(writer, &wait, wait_for_creation);
 			return false;
 		case EraSeek::absent:
-			return make_row(writer, change, behind);
+			return write_row(writer, change, ready_later, false);
 	}
 	pg_unreachable();
 }
 
-ShardCounts
-counts_of(const Datum *values)
-{
-	return {DatumGetInt64(values[shard_col_log_id]), (int16) DatumGetInt64(values[shard_col_priority]),
-			(int16) DatumGetInt64(values[shard_col_shard]), DatumGetInt64(values[shard_col_ready]),
-			DatumGetInt64(values[shard_col_in_flight])};
-}
-
-struct Show
+struct Visitor
 {
 	void (*fn)(const ShardCounts *counts, void *arg);
 	void *arg;
 };
 
 void
-show(const Datum *values, const bool *nulls, void *arg)
+visit_row(const Datum *values, const bool *, void *arg)
 {
-	const Show *to = (const Show *) arg;
-	const ShardCounts counts = counts_of(values);
+	const Visitor *visitor = (const Visitor *) arg;
+	const ShardCounts counts = {DatumGetInt64(values[shard_col_log_id]),
+								(int16) DatumGetInt64(values[shard_col_priority]),
+								(int16) DatumGetInt64(values[shard_col_shard]), DatumGetInt64(values[shard_col_ready]),
+								DatumGetInt64(values[shard_col_in_flight])};
 
-	(void) nulls;
-	to->fn(&counts, to->arg);
+	visitor->fn(&counts, visitor->arg);
 }
 
 EraSeek
-look(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
+seek_latest(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	const EraSeek found = era_seek(rows, {log_id, priority, shard}, snapshot);
@@ -260,7 +239,7 @@ look(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
 	return found;
 }
 
-/* Without a wait; false when somebody is at it. */
+/* Does not wait: returns false if another transaction is writing the row. */
 bool
 delete_shard(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
 {
@@ -295,12 +274,12 @@ shard_writer_close(ShardWriter *writer)
 }
 
 void
-shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 behind)
+shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later)
 {
 	bool done = false;
 	int stale = 0;
 
-	/* before the first wait: who waited beside us has widened the same one */
+	/* read it before the first wait, so that processes that wait together double it only once */
 	if (writer->spread == 0 || writer->spread_log != change->log_id)
 	{
 		writer->spread = spread_of(writer->tables, change->log_id);
@@ -312,7 +291,7 @@ shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 behind)
 
 		CHECK_FOR_INTERRUPTS();
 		snapshot = register_latest_snapshot();
-		done = apply(writer, change, behind, snapshot, &stale);
+		done = apply(writer, change, ready_later, snapshot, &stale);
 		era_release_snapshot(&writer->rows);
 		UnregisterSnapshot(snapshot);
 	}
@@ -321,33 +300,33 @@ shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 behind)
 void
 shard_rows_each(Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
 {
-	Show to = {fn, arg};
+	Visitor visitor = {fn, arg};
 	EraHandle rows;
 
 	era_open_to_read(&rows, &shard_table);
-	era_each(&rows, snapshot, show, &to);
+	era_each(&rows, snapshot, visit_row, &visitor);
 	era_close(&rows);
 }
 
 bool
-shard_row_mend(int64 log_id, int16 priority, int16 shard, bool is_queues)
+shard_row_repair(int64 log_id, int16 priority, int16 shard, bool has_queue)
 {
 	EraHandle rows;
 	EraSeek found;
-	bool mended = false;
+	bool repaired = false;
 
 	era_open(&rows, &shard_table);
-	found = look(&rows, log_id, priority, shard);
-	/* of one that was born meanwhile a newer snapshot sees the counts */
+	found = seek_latest(&rows, log_id, priority, shard);
+	/* if it was created just now, a newer snapshot sees its counts */
 	if (found == EraSeek::stale)
-		found = look(&rows, log_id, priority, shard);
+		found = seek_latest(&rows, log_id, priority, shard);
 	if (found == EraSeek::stale)
-		mended = era_forget_identity(&rows);
+		repaired = era_forget_identity(&rows);
 	else if (found == EraSeek::found)
-		mended = is_queues ? era_birth(&rows) : delete_shard(&rows, log_id, priority, shard);
+		repaired = has_queue ? era_birth(&rows) : delete_shard(&rows, log_id, priority, shard);
 	era_close(&rows);
 	CommandCounterIncrement();
-	return mended;
+	return repaired;
 }
 
 bool
@@ -357,11 +336,23 @@ shard_rows_delete(int64 log_id)
 	bool done = true;
 
 	era_open(&rows, &shard_table);
-	for (int16 priority = 1; done && priority <= 3; priority++)
+	for (int16 priority = priority_low; done && priority <= priority_high; priority++)
 		for (int16 shard = 0; done && shard < most_shards; shard++)
 			done = delete_shard(&rows, log_id, priority, shard);
 	era_close(&rows);
 	return done;
+}
+
+bool
+find_queue_of_log(int64 log_id, QueueRow *queue)
+{
+	QueueTable queues;
+	bool found;
+
+	queue_table_open(&queues, AccessShareLock);
+	found = queue_find_by_log(&queues, log_id, queue);
+	queue_table_close(&queues);
+	return found;
 }
 
 } // namespace queen

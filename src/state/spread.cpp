@@ -1,7 +1,7 @@
 /*
- * spread.cpp: over how many shards counts are spread. See spread.h.
+ * spread.cpp: how many shards counts are spread over. See spread.h.
  *
- * Never raises. No locks: a place is one atomic word. Laid out in the postmaster; runs in every process.
+ * Never raises. No locks: a slot is one atomic word. Laid out in the postmaster; runs in every process.
  */
 #include "state/spread.h"
 
@@ -14,16 +14,16 @@ namespace queen
 namespace
 {
 
-/* Queues of wider spread than one shard that are remembered: a cache line for each bucket, 32 kB. */
-constexpr int places_of_bucket = 8;
+/* Only queues with more than one shard need a slot. A bucket is a cache line; 32 kB in all. */
+constexpr int slots_per_bucket = 8;
 constexpr int bucket_count = 512;
 
-/* A place: the hash of a log, and in its low bits the spread's logarithm. 0: free. */
+/* A slot holds the hash of a log, and in these low bits the logarithm of its spread. 0 means free. */
 constexpr uint64 exponent_bits = 7;
 
 struct Bucket
 {
-	pg_atomic_uint64 places[places_of_bucket];
+	pg_atomic_uint64 slots[slots_per_bucket];
 };
 
 constinit Bucket own = {};
@@ -35,14 +35,8 @@ lay_out(void *memory)
 	Bucket *buckets = (Bucket *) memory;
 
 	for (int i = 0; i < bucket_count; i++)
-		for (pg_atomic_uint64 &place : buckets[i].places)
-			pg_atomic_init_u64(&place, 0);
-}
-
-void
-attach(void *memory)
-{
-	shared = (Bucket *) memory;
+		for (pg_atomic_uint64 &slot : buckets[i].slots)
+			pg_atomic_init_u64(&slot, 0);
 }
 
 uint64
@@ -60,15 +54,15 @@ bucket_of(uint64 hash)
 }
 
 bool
-is_of(uint64 place, uint64 hash)
+matches(uint64 slot, uint64 hash)
 {
-	return (place & ~exponent_bits) == (hash & ~exponent_bits);
+	return (slot & ~exponent_bits) == (hash & ~exponent_bits);
 }
 
 int16
-spread_in(uint64 place)
+spread_in(uint64 slot)
 {
-	return (int16) (1 << (place & exponent_bits));
+	return (int16) (1 << (slot & exponent_bits));
 }
 
 } // namespace
@@ -76,8 +70,8 @@ spread_in(uint64 place)
 void
 spread_init()
 {
-	static constinit SharedPart part = {
-		"queen spread of counts", sizeof(Bucket) * bucket_count, lay_out, attach, nullptr, nullptr};
+	static constinit SharedPart part = {"queen spread of counts", sizeof(Bucket) * bucket_count, lay_out,
+										attach_to<shared>};
 
 	static_assert(most_shards == 1 << 5 && exponent_bits >= 5);
 	shared_memory_join(&part);
@@ -88,11 +82,11 @@ spread_of(Oid tables, int64 log_id)
 {
 	const uint64 hash = hash_of(tables, log_id);
 
-	for (pg_atomic_uint64 &place : bucket_of(hash)->places)
+	for (pg_atomic_uint64 &slot : bucket_of(hash)->slots)
 	{
-		const uint64 found = pg_atomic_read_u64(&place);
+		const uint64 found = pg_atomic_read_u64(&slot);
 
-		if (is_of(found, hash))
+		if (matches(found, hash))
 			return Min(spread_in(found), most_shards);
 	}
 	return 1;
@@ -101,7 +95,7 @@ spread_of(Oid tables, int64 log_id)
 int16
 spread_draw(Oid tables, int64 log_id)
 {
-	/* the process's own: drawn at random, two of eight would meet at every other commit */
+	/* not at random: two of eight processes would then collide at every other commit */
 	return (int16) (my_proc_number() % spread_of(tables, log_id));
 }
 
@@ -110,35 +104,35 @@ spread_widen(Oid tables, int64 log_id, int16 found)
 {
 	const uint64 hash = hash_of(tables, log_id);
 	Bucket *bucket = bucket_of(hash);
-	pg_atomic_uint64 *place = &bucket->places[0];
-	uint64 seen = pg_atomic_read_u64(place);
+	pg_atomic_uint64 *slot = &bucket->slots[0];
+	uint64 seen = pg_atomic_read_u64(slot);
 	uint64 exponent = 1;
 
 	if (found == most_shards)
 		return;
 	while (1 << exponent <= found)
 		exponent++;
-	/* its own place, or the one of the least spread: that queue begins anew */
-	for (pg_atomic_uint64 &other : bucket->places)
+	/* use the log's slot, or else evict the smallest spread, whose queue starts again at 1 */
+	for (pg_atomic_uint64 &other : bucket->slots)
 	{
 		const uint64 value = pg_atomic_read_u64(&other);
 
-		if (is_of(value, hash))
+		if (matches(value, hash))
 		{
 			if (spread_in(value) > found)
 				return;
-			place = &other;
+			slot = &other;
 			seen = value;
 			break;
 		}
 		if (value == 0 || (seen != 0 && (value & exponent_bits) < (seen & exponent_bits)))
 		{
-			place = &other;
+			slot = &other;
 			seen = value;
 		}
 	}
-	/* who is faster has widened it, or took the place: then the next wait tries again */
-	(void) pg_atomic_compare_exchange_u64(place, &seen, (hash & ~exponent_bits) | exponent);
+	/* if this fails, another process has widened it or taken the slot; the next wait tries again */
+	(void) pg_atomic_compare_exchange_u64(slot, &seen, (hash & ~exponent_bits) | exponent);
 }
 
 } // namespace queen

@@ -1,12 +1,11 @@
 /*
- * triggers.cpp: what SQL does to queen.messages is counted. Only the triggers of sql/15_triggers.sql call it; the code writes the table without SQL,
- * fires none of these, and notes what it does itself.
+ * triggers.cpp: counts what SQL does to queen.messages. Only the triggers of sql/15_triggers.sql call it. The library
+ * itself writes the table without SQL, fires none of them, and notes its own changes.
  *
- * Raises. Locks: none beyond the statement's. Runs in backends, and where logical replication applies changes.
+ * Raises. Locks: none beyond the statement's. Runs in backends and in logical replication workers.
  */
-#include "server/relations.h"
+#include "server/index_scan.h"
 #include "state/rollup.h"
-#include "state/shard_rows.h"
 
 namespace queen
 {
@@ -14,18 +13,11 @@ namespace queen
 namespace
 {
 
-/* A message is there, or is not any more. sign: 1 or -1. */
+/* sign is 1 to add the counts, and -1 to remove them. */
 void
-note_message(Oid tables, TupleTableSlot *slot, int sign)
+note(Oid tables, const ShardCounts &counts, int sign)
 {
-	bool in_flight;
-
-	slot_getallattrs(slot);
-	in_flight = !slot->tts_isnull[counted_col_visible_at];
-	rollup_note(tables,
-				{DatumGetInt64(slot->tts_values[counted_col_log_id]),
-				 DatumGetInt16(slot->tts_values[counted_col_priority]),
-				 DatumGetInt16(slot->tts_values[counted_col_shard]), in_flight ? 0 : sign, in_flight ? sign : 0});
+	rollup_note(tables, {counts.log_id, counts.priority, counts.shard, sign * counts.ready, sign * counts.in_flight});
 }
 
 /* All rows of a transition table. */
@@ -43,34 +35,19 @@ note_messages(Oid tables, Relation table, Tuplestorestate *rows, int sign)
 	while (tuplestore_gettupleslot(rows, true, false, slot))
 	{
 		CHECK_FOR_INTERRUPTS();
-		note_message(tables, slot, sign);
+		note(tables, counts_of_message(slot), sign);
 	}
 	ExecDropSingleTupleTableSlot(slot);
 }
 
-void
-take_away(const ShardCounts *counts, void *arg)
-{
-	const Oid *tables = (const Oid *) arg;
-
-	rollup_note(*tables, {counts->log_id, counts->priority, counts->shard, -counts->ready, -counts->in_flight});
-}
-
-/*
- * Nothing is left: what is counted, and what this transaction has noted before, is taken away. The statement's lock lets nobody else have changes that
- * are not committed.
- */
+/* Remove all counts. Because of TRUNCATE's lock, no other transaction can have uncommitted changes. */
 void
 note_truncate(Oid tables)
 {
 	Snapshot snapshot = register_latest_snapshot();
-	int count;
-	ShardCounts *pending = rollup_pending(tables, &count);
+	const auto subtract = [](const ShardCounts *counts, void *arg) { note(*(Oid *) arg, *counts, -1); };
 
-	for (int i = 0; i < count; i++)
-		take_away(&pending[i], &tables);
-	pfree(pending);
-	shard_rows_each(snapshot, take_away, &tables);
+	rollup_each(tables, snapshot, subtract, &tables);
 	UnregisterSnapshot(snapshot);
 }
 
@@ -96,10 +73,7 @@ check_caller(FunctionCallInfo fcinfo)
 
 QUEEN_FUNCTION(queen_counted)
 
-/*
- * queen.counted(): behind a statement that changes queen.messages, or behind each row where a replica's changes are applied: those fire no trigger for
- * the statement
- */
+/* queen.counted(): after each statement; on a replica after each row, as apply workers fire no statement triggers */
 Datum
 queen_counted(PG_FUNCTION_ARGS)
 {
@@ -117,9 +91,9 @@ queen_counted(PG_FUNCTION_ARGS)
 	}
 	else
 	{
-		note_message(tables, trigger->tg_trigslot, TRIGGER_FIRED_BY_INSERT(trigger->tg_event) ? 1 : -1);
+		note(tables, counts_of_message(trigger->tg_trigslot), TRIGGER_FIRED_BY_INSERT(trigger->tg_event) ? 1 : -1);
 		if (TRIGGER_FIRED_BY_UPDATE(trigger->tg_event))
-			note_message(tables, trigger->tg_newslot, 1);
+			note(tables, counts_of_message(trigger->tg_newslot), 1);
 	}
 	rollup_settle();
 	return (Datum) 0;

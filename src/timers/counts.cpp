@@ -1,14 +1,14 @@
 /*
- * counts.cpp: what became of timers. See counts.h; queen.stat_timers(), reset_timer_stats().
+ * counts.cpp: the outcomes of timers, queen.stat_timers() and queen.reset_timer_stats(). See counts.h.
  *
- * Raises in calls, not at the transaction's end. Locks: one LWLock, for as many steps as a batch has timers. Laid out in the postmaster; written by
- * the pulse and where fire_timers() is called, read by backends.
+ * Raises, but never at the end of a transaction. Locks: one LWLock, for one step per timer of a batch. Laid out in the
+ * postmaster; written by the pulse and by queen.fire_timers(), read by backends.
  */
 #include "timers/counts.h"
 
 #include "core/timer_counts.h"
-#include "server/guards.h"
 #include "server/relations.h"
+#include "server/result_rows.h"
 #include "server/shared_memory.h"
 #include "server/uuids.h"
 
@@ -18,25 +18,24 @@ namespace queen
 namespace
 {
 
-/* Some 500 kB. */
-constexpr int place_count = 512;
+/* About 500 kB. */
+constexpr int slot_count = 512;
 
 struct Memory
 {
 	LWLockPadded lock;
-	int tranche;
 	uint64 clock;
 	uint64 evicted;
-	core::TimerCounts places[place_count];
+	core::TimerCounts slots[slot_count];
 };
 
 constinit Memory *shared = nullptr;
 
-/* What became of timers of one queue. In the transaction's memory, the newest first. */
+/* The outcome of some timers of one queue. A list in the transaction's memory, newest first. */
 struct Note
 {
 	Note *next;
-	SubTransactionId sub; /* that it was noted in, or that of a savepoint inside of it which was released */
+	SubTransactionId sub; /* in which it was noted; not updated when a savepoint is released */
 	core::TimerQueue queue;
 	TimerEnd end;
 	int count;
@@ -48,23 +47,14 @@ constinit Note *notes = nullptr;
 core::TimerCountsTable
 table()
 {
-	return {shared->places, &shared->clock, &shared->evicted};
+	return {shared->slots, &shared->clock, &shared->evicted};
 }
 
 void
 lay_out(void *memory)
 {
-	Memory *m = (Memory *) memory;
-
 	memset(memory, 0, sizeof(Memory));
-	m->tranche = LWLockNewTrancheId("queen_timer_counts");
-	LWLockInitialize(&m->lock.lock, m->tranche);
-}
-
-void
-attach(void *memory)
-{
-	shared = (Memory *) memory;
+	LWLockInitialize(&((Memory *) memory)->lock.lock, LWLockNewTrancheId("queen_timer_counts"));
 }
 
 void
@@ -123,7 +113,7 @@ ended(bool committed)
 	LWLockRelease(&shared->lock.lock);
 }
 
-/* Ids ascend: whatever has noted since it began is inside of it. */
+/* Subtransaction ids ascend, so every note with this id or a higher one was made inside it. */
 void
 sub_aborted(SubTransactionId self)
 {
@@ -131,10 +121,18 @@ sub_aborted(SubTransactionId self)
 		notes = notes->next;
 }
 
-Datum
-milliseconds(uint64 microseconds)
+/* In milliseconds; null if no timer has fired. Capped, because a bucket's end may exceed the longest time. */
+Cell
+lateness(const core::TimerCounts &counts, uint64 microseconds)
 {
-	return Float8GetDatum((double) microseconds / 1000.0);
+	return null_if(counts.fired == 0, (double) Min(microseconds, counts.longest) / 1000.0);
+}
+
+bool
+same_queue(const DueTimer &a, const DueTimer &b)
+{
+	return memcmp(&a.tenant, &b.tenant, UUID_LEN) == 0 && a.queue.size == b.queue.size &&
+		   memcmp(a.queue.data, b.queue.data, (Size) a.queue.size) == 0;
 }
 
 } // namespace
@@ -144,8 +142,8 @@ const TransactionParticipant timer_counts_participant = {.ended = ended, .sub_ab
 void
 timer_counts_init()
 {
-	static constinit SharedPart part = {"queen timer counts", sizeof(Memory), lay_out, attach,
-										forget_database,	  nullptr};
+	static constinit SharedPart part = {"queen timer counts", sizeof(Memory), lay_out, attach_to<shared>,
+										forget_database};
 
 	shared_memory_join(&part);
 }
@@ -161,18 +159,14 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 	{
 		Note *note;
 
-		for (last = first + 1;
-			 last < count && memcmp(&timers[last].tenant, &timers[first].tenant, UUID_LEN) == 0 &&
-			 timers[last].queue.size == timers[first].queue.size &&
-			 memcmp(timers[last].queue.data, timers[first].queue.data, (Size) timers[first].queue.size) == 0;)
+		last = first + 1;
+		while (last < count && same_queue(timers[first], timers[last]))
 			last++;
-		if (timers[first].queue.size > (int) core::most_queue_name)
+		if (timers[first].queue.size > (int) core::max_queue_name)
 			continue;
 		note = (Note *) MemoryContextAlloc(TopTransactionContext,
 										   offsetof(Note, due) + sizeof(TimestampTz) * (Size) (last - first));
-		note->queue = {};
-		note->queue.database = MyDatabaseId;
-		note->queue.tables = own_tables();
+		note->queue = {MyDatabaseId, own_tables()};
 		note->queue.tenant = uuid_from_datum(UUIDPGetDatum(&timers[first].tenant));
 		note->queue.size = (uint8) timers[first].queue.size;
 		memcpy(note->queue.name, timers[first].queue.data, (Size) timers[first].queue.size);
@@ -193,7 +187,6 @@ QUEEN_FUNCTION(queen_reset_timer_stats)
 Datum
 queen_stat_timers(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
 	core::TimerCounts *copy;
 	int64 evicted;
 	Oid tables;
@@ -202,34 +195,19 @@ queen_stat_timers(PG_FUNCTION_ARGS)
 	if (shared == nullptr)
 		return (Datum) 0;
 	tables = own_tables();
-	copy = (core::TimerCounts *) palloc(sizeof(shared->places));
+	copy = (core::TimerCounts *) palloc(sizeof(shared->slots));
 	LWLockAcquire(&shared->lock.lock, LW_SHARED);
-	memcpy(copy, shared->places, sizeof(shared->places));
+	memcpy(copy, shared->slots, sizeof(shared->slots));
 	evicted = (int64) shared->evicted;
 	LWLockRelease(&shared->lock.lock);
-	for (int i = 0; i < place_count; i++)
-	{
-		const core::TimerCounts *counts = &copy[i];
-		Datum values[11];
-		bool nulls[11] = {};
-
-		if (counts->queue.database != MyDatabaseId || counts->queue.tables != tables)
-			continue;
-		values[0] = uuid_to_datum(counts->queue.tenant);
-		values[1] = PointerGetDatum(cstring_to_text_with_len(counts->queue.name, counts->queue.size));
-		values[2] = Int64GetDatum((int64) counts->fired);
-		values[3] = Int64GetDatum((int64) counts->failed);
-		values[4] = Int64GetDatum((int64) counts->dead);
-		values[5] = Int64GetDatum((int64) counts->dropped);
-		nulls[6] = nulls[7] = nulls[8] = counts->fired == 0;
-		/* a bucket's end may lie behind the longest */
-		values[6] = milliseconds(Min(core::time_histogram_quantile(counts->lateness, 0.5), counts->longest));
-		values[7] = milliseconds(Min(core::time_histogram_quantile(counts->lateness, 0.99), counts->longest));
-		values[8] = milliseconds(counts->longest);
-		values[9] = TimestampTzGetDatum(counts->since);
-		values[10] = Int64GetDatum(evicted);
-		tuplestore_putvalues(set->setResult, set->setDesc, values, nulls);
-	}
+	for (const core::TimerCounts &counts : std::span(copy, slot_count))
+		if (counts.queue.database == MyDatabaseId && counts.queue.tables == tables)
+			put_row(fcinfo,
+					{datum_cell(uuid_to_datum(counts.queue.tenant)), Name{counts.queue.name, counts.queue.size},
+					 count_cell(counts.fired), count_cell(counts.failed), count_cell(counts.dead),
+					 count_cell(counts.dropped), lateness(counts, core::time_histogram_quantile(counts.lateness, 0.5)),
+					 lateness(counts, core::time_histogram_quantile(counts.lateness, 0.99)),
+					 lateness(counts, counts.longest), counts.since, evicted});
 	pfree(copy);
 	return (Datum) 0;
 }
@@ -238,12 +216,8 @@ queen_stat_timers(PG_FUNCTION_ARGS)
 Datum
 queen_reset_timer_stats(PG_FUNCTION_ARGS)
 {
-	(void) fcinfo;
-	if (shared == nullptr)
-		PG_RETURN_VOID();
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	core::timer_counts_forget(table(), MyDatabaseId);
-	LWLockRelease(&shared->lock.lock);
+	if (shared != nullptr)
+		forget_database(MyDatabaseId);
 	PG_RETURN_VOID();
 }
 

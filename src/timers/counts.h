@@ -1,6 +1,6 @@
 /*
- * counts.h: what became of timers, by queue, in shared memory (core/timer_counts); preloaded only. Counts are noted by who fires, and
- * written when that is committed.
+ * counts.h: the outcomes of each queue's timers, in shared memory (core/timer_counts), so it needs preload. The
+ * transaction that fires timers notes them, and they are counted when it commits.
  */
 #ifndef QUEEN_TIMERS_COUNTS_H
 #define QUEEN_TIMERS_COUNTS_H
@@ -25,7 +25,7 @@ enum class TimerEnd
 	dropped,
 };
 
-/* That became of some timers, which are next to each other in a batch, if this transaction commits. Raises for memory only. */
+/* Note the outcome of adjacent timers of a batch. Raises for memory only. */
 void timer_counts_note(const DueTimer *timers, int count, TimerEnd end);
 
 } // namespace queen

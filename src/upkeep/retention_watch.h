@@ -1,7 +1,7 @@
 /*
- * retention_watch.h: when each partition is to be looked at by retention, kept in the memory of the one process that cleans up.
+ * retention_watch.h: when retention is due in each partition, kept in the memory of the process that cleans up.
  *
- * README.md ("The watch") has the states. Only with preload: without the change feed nobody would tell what was pushed.
+ * Works only if queen is preloaded, because it needs the push feed.
  */
 #ifndef QUEEN_UPKEEP_RETENTION_WATCH_H
 #define QUEEN_UPKEEP_RETENTION_WATCH_H
@@ -12,18 +12,17 @@ namespace queen
 {
 
 /*
- * One bounded step: read what has changed, go on with a walk that is under way, or do what retention has to do in one partition. Commit
- * after it: it may hold a partition's locks. Raises; what was due is then looked at again later. Returns in how many microseconds to come
- * again, 0: at once.
+ * One bounded step: read the feed, then continue a walk or apply retention to one partition. Commit after it, because
+ * it may hold that partition's locks. Returns the microseconds until the next step. Raises; the partition is then
+ * retried later.
  */
 int64 retention_watch_step();
 
-/* What the watch knows, for the views. */
 struct RetentionWatchState
 {
-	int64 partitions; /* that it knows */
-	int64 queued;	  /* of these: to be looked at some time */
-	int64 walks;	  /* over all partitions, begun since the process started */
+	int64 partitions; /* that are known */
+	int64 queued;	  /* those of them that will be due */
+	int64 walks;	  /* begun since the watch was started */
 	bool walking;
 };
 void retention_watch_state(RetentionWatchState *state);

@@ -41,12 +41,12 @@ amount(Event event, std::uint64_t n)
 class Table
 {
   public:
-	explicit Table(std::uint32_t places) : memory_(event_table_size(places) / sizeof(Line)), table_(nullptr)
+	explicit Table(std::uint32_t slots) : memory_(event_table_size(slots) / sizeof(Line)), table_(nullptr)
 	{
 		for (Line &line : memory_)
 			for (std::uint8_t &byte : line.bytes)
 				byte = 0xa5;
-		table_ = event_table_lay_out(memory_.data(), places);
+		table_ = event_table_lay_out(memory_.data(), slots);
 	}
 
 	EventTable &
@@ -113,9 +113,9 @@ TEST(EventCounts, AnObjectIsItsDatabaseTablesScopeQueueAndId)
 
 	for (std::size_t i = 0; i < objects.size(); i++)
 	{
-		EXPECT_FALSE(event_add_there(*t, objects[i], amount(Event::added, 1), 1));
+		EXPECT_FALSE(event_add_existing(*t, objects[i], amount(Event::added, 1), 1));
 		t.add(objects[i], i + 1);
-		EXPECT_TRUE(event_add_there(*t, objects[i], amount(Event::added, 100), 1));
+		EXPECT_TRUE(event_add_existing(*t, objects[i], amount(Event::added, 100), 1));
 	}
 	for (std::size_t i = 0; i < objects.size(); i++)
 		EXPECT_EQ(t.of(objects[i]), static_cast<std::int64_t>(i + 101)) << i;
@@ -142,7 +142,7 @@ TEST(EventCounts, WithoutRoomTheOneThatWasUsedLongestAgoGoes)
 
 	for (std::int64_t i = 1; i <= 8; i++)
 		t.add(object(i), 1, i);
-	EXPECT_TRUE(event_add_there(*t, object(1), amount(Event::added, 1), 9));
+	EXPECT_TRUE(event_add_existing(*t, object(1), amount(Event::added, 1), 9));
 	t.add(object(9), 7, 10);
 	EXPECT_EQ(t.of(object(2)), -1) << "it had not changed for longest";
 	EXPECT_EQ(t.of(object(9)), 7);
@@ -238,9 +238,9 @@ TEST(EventCounts, ADatabaseIsForgotten)
 /* Against a model: whatever has a place has what was added since it got it, and only what is evicted goes. */
 TEST(EventCounts, AgreesWithAModel)
 {
-	constexpr std::uint32_t places = 40;
+	constexpr std::uint32_t slots = 40;
 	std::mt19937 random(1);
-	const Table t(places);
+	const Table t(slots);
 	std::map<std::int64_t, std::int64_t> model;
 	std::uint64_t evictions = 0;
 
@@ -254,7 +254,7 @@ TEST(EventCounts, AgreesWithAModel)
 				ASSERT_EQ(event_take(*t, object(id), nullptr), model.erase(id) == 1);
 				break;
 			case 1:
-				ASSERT_EQ(event_add_there(*t, object(id), amount(Event::added, 1), now), model.contains(id));
+				ASSERT_EQ(event_add_existing(*t, object(id), amount(Event::added, 1), now), model.contains(id));
 				if (model.contains(id))
 					model[id]++;
 				break;
@@ -270,7 +270,7 @@ TEST(EventCounts, AgreesWithAModel)
 		}
 		ASSERT_EQ(event_table_state(*t).evicted, evictions);
 		ASSERT_EQ(t.used(), model.size());
-		ASSERT_LE(t.used(), places);
+		ASSERT_LE(t.used(), slots);
 		if (now % 100 == 0)
 		{
 			for (const auto &[key, n] : model)
@@ -292,7 +292,7 @@ TEST(EventCounts, AdditionsToOneObjectMeetAndNoneIsLost)
 	for (std::uint64_t i = 0; i < threads; i++)
 		all.emplace_back([&t] {
 			for (std::uint64_t round = 0; round < rounds; round++)
-				(void) event_add_there(*t, object(1), amount(Event::added, 1), 2);
+				(void) event_add_existing(*t, object(1), amount(Event::added, 1), 2);
 		});
 	for (std::thread &thread : all)
 		thread.join();
@@ -318,7 +318,7 @@ TEST(EventCounts, ManyCountAtOnceAndNothingIsLost)
 				{
 					const std::shared_lock shared(lock);
 
-					done = event_add_there(*t, of, amount(Event::added, 1), round);
+					done = event_add_existing(*t, of, amount(Event::added, 1), round);
 				}
 				if (!done)
 				{

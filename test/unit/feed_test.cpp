@@ -127,10 +127,10 @@ TEST(Feed, ManyOfOthersArePassedInSteps)
 	TestFeed feed(4096);
 	Reader reader;
 
-	feed.append(1, 2 * core::feed_most_looked_at, database + 1);
+	feed.append(1, 2 * core::feed_max_scanned, database + 1);
 	feed.append(7, 7);
 	EXPECT_EQ(reader.read(*feed), Partitions{});
-	EXPECT_EQ(reader.position, core::feed_most_looked_at);
+	EXPECT_EQ(reader.position, core::feed_max_scanned);
 	EXPECT_EQ(reader.read(*feed), Partitions{});
 	EXPECT_EQ(reader.read(*feed), (Partitions{7}));
 }

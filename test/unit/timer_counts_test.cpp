@@ -67,7 +67,7 @@ TEST(TimerCounts, QuantilesAreOfTheTimesThatWereAdded)
 
 struct Table
 {
-	explicit Table(std::size_t count) : places(count)
+	explicit Table(std::size_t count) : slots(count)
 	{
 	}
 
@@ -87,10 +87,10 @@ struct Table
 	TimerCountsTable
 	table()
 	{
-		return {places, &clock, &evicted};
+		return {slots, &clock, &evicted};
 	}
 
-	std::vector<TimerCounts> places;
+	std::vector<TimerCounts> slots;
 	std::uint64_t clock = 0;
 	std::uint64_t evicted = 0;
 };

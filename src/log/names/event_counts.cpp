@@ -1,8 +1,8 @@
 /*
- * event_counts.cpp: how often what has happened to queues and groups. See event_counts.h.
+ * event_counts.cpp: event counters of queues and groups. See event_counts.h.
  *
- * Raises for memory in calls, never at the transaction's end. Locks: LWLocks of its own tranche, for a bounded number of steps: shared to
- * count, exclusive where an object is counted for the first time, or goes. Laid out in the postmaster; runs in every process.
+ * Raises for memory, but never at the end of a transaction. Locks: one LWLock for each table, briefly: shared to add to
+ * an object, exclusive to create or remove one. Laid out in the postmaster; runs in every process.
  */
 #include "log/names/event_counts.h"
 
@@ -19,18 +19,18 @@ namespace queen
 namespace
 {
 
-/* By an object's hash: so that one that takes or gives up a place seldom holds off another one. A power of two. */
+/* Objects are spread over tables by hash, so that creating or removing one rarely blocks others. A power of two. */
 constexpr uint32 table_count = 16;
 
 struct Head
 {
 	LWLockPadded locks[table_count];
 	int tranche;
-	uint32 places; /* of each table */
+	uint32 slots; /* of each table */
 	TimestampTz since;
 	std::atomic<uint64> lost;
 };
-constexpr Size head_size = MAXALIGN(sizeof(Head)) + PG_CACHE_LINE_SIZE - MAXALIGN(sizeof(Head)) % PG_CACHE_LINE_SIZE;
+constexpr Size head_size = CACHELINEALIGN(sizeof(Head));
 
 constinit Head *head = nullptr;
 
@@ -42,8 +42,8 @@ struct Note
 	core::EventAmounts amounts;
 };
 
-/* What has gone, or has another id now. */
-struct End
+/* An object that was dropped, or has a new id. */
+struct Removal
 {
 	core::EventObject object;
 	int64 new_id; /* 0: it is gone */
@@ -51,18 +51,18 @@ struct End
 };
 
 /*
- * Notes of a transaction, for a commit must not go on for ever: those of an object become one when there is no room, and what is of too many
- * objects is lost, and counted as that.
+ * The notes are bounded so that a commit is. When the array is full, the notes of each object are merged. If there are
+ * still too many, further ones are dropped and counted as lost.
  */
 constexpr uint32 kept_notes = 16;
-constexpr uint32 most_notes = kept_notes * 1024;
-constexpr uint32 kept_ends = 4;
+constexpr uint32 max_notes = kept_notes * 1024;
+constexpr uint32 kept_removals = 4;
 constinit KeptArray<Note, kept_notes> notes = {};
-constinit KeptArray<End, kept_ends> ends = {};
+constinit KeptArray<Removal, kept_removals> removals = {};
 constinit bool full = false;
 constinit uint64 lost = 0;
 
-/* The number of an object's note, by its hash. A hint. */
+/* The index of an object's note, by its hash. Only a hint. */
 constinit uint32 hints[256] = {};
 
 uint32
@@ -72,26 +72,24 @@ number_of(const core::EventObject &object)
 }
 
 core::EventTable *
-table(uint32 number)
+table_at(uint32 number)
 {
-	return (core::EventTable *) ((char *) head + head_size + core::event_table_size(head->places) * number);
+	return (core::EventTable *) ((char *) head + head_size + core::event_table_size(head->slots) * number);
 }
 
+/* Call use(table) under the table's lock. It must not raise. */
+template <typename Use>
 void
-lock(uint32 number, LWLockMode mode)
+with_table(uint32 number, LWLockMode mode, Use use)
 {
 	LWLockAcquire(&head->locks[number].lock, mode);
-}
-
-void
-unlock(uint32 number)
-{
+	use(*table_at(number));
 	LWLockRelease(&head->locks[number].lock);
 }
 
-/* As many as the views can show, and an eighth more: the tables are not filled evenly. */
+/* As many as the views can show, plus an eighth because the tables fill unevenly. */
 uint32
-places_of_table()
+slots_per_table()
 {
 	const int64 objects = (int64) setting_state_queues * priority_count + setting_state_groups;
 
@@ -101,7 +99,7 @@ places_of_table()
 Size
 measure()
 {
-	return head_size + core::event_table_size(places_of_table()) * table_count;
+	return head_size + core::event_table_size(slots_per_table()) * table_count;
 }
 
 void
@@ -111,29 +109,19 @@ lay_out(void *memory)
 	head = (Head *) memory;
 	head->tranche = LWLockNewTrancheId("queen_event_counts");
 	head->since = GetCurrentTimestamp();
-	head->places = places_of_table();
+	head->slots = slots_per_table();
 	for (uint32 i = 0; i < table_count; i++)
 	{
 		LWLockInitialize(&head->locks[i].lock, head->tranche);
-		(void) core::event_table_lay_out(table(i), head->places);
+		(void) core::event_table_lay_out(table_at(i), head->slots);
 	}
-}
-
-void
-attach(void *memory)
-{
-	head = (Head *) memory;
 }
 
 void
 forget_database(Oid database)
 {
 	for (uint32 i = 0; i < table_count; i++)
-	{
-		lock(i, LW_EXCLUSIVE);
-		core::event_forget_database(*table(i), database);
-		unlock(i);
-	}
+		with_table(i, LW_EXCLUSIVE, [&](auto &table) { core::event_forget_database(table, database); });
 }
 
 void
@@ -142,57 +130,50 @@ count(const core::EventObject &object, const core::EventAmounts &amounts, Timest
 	const uint32 number = number_of(object);
 	bool done;
 
-	lock(number, LW_SHARED);
-	done = core::event_add_there(*table(number), object, amounts, now);
-	unlock(number);
-	if (done)
-		return;
-	lock(number, LW_EXCLUSIVE);
-	core::event_add(*table(number), object, amounts, now, since);
-	unlock(number);
+	with_table(number, LW_SHARED, [&](auto &table) { done = core::event_add_existing(table, object, amounts, now); });
+	if (!done)
+		with_table(number, LW_EXCLUSIVE, [&](auto &table) { core::event_add(table, object, amounts, now, since); });
 }
 
 void
-end(const End *what, TimestampTz now)
+apply_removal(const Removal *removal, TimestampTz now)
 {
-	const uint32 number = number_of(what->object);
+	const uint32 number = number_of(removal->object);
 	core::EventCounts counts;
 	bool found;
 
-	lock(number, LW_EXCLUSIVE);
-	found = core::event_take(*table(number), what->object, &counts);
-	unlock(number);
-	if (!found || what->new_id == 0)
+	with_table(number, LW_EXCLUSIVE, [&](auto &table) { found = core::event_take(table, removal->object, &counts); });
+	if (!found || removal->new_id == 0)
 		return;
-	counts.object.id = what->new_id;
+	counts.object.id = removal->new_id;
 	count(counts.object, counts.amounts, now, counts.since);
 }
 
 void
 ended(bool committed)
 {
-	if (committed && head != nullptr && (notes.count > 0 || ends.count > 0))
+	if (committed && head != nullptr && (notes.count > 0 || removals.count > 0))
 	{
 		const TimestampTz now = GetCurrentTransactionStopTimestamp();
 
 		for (uint32 i = 0; i < notes.count; i++)
 			count(notes.items[i].object, notes.items[i].amounts, now, now);
-		for (uint32 i = 0; i < ends.count; i++)
-			end(&ends.items[i], now);
+		for (uint32 i = 0; i < removals.count; i++)
+			apply_removal(&removals.items[i], now);
 		if (lost > 0)
 			head->lost.fetch_add(lost, std::memory_order_relaxed);
 	}
 	full = false;
 	lost = 0;
 	kept_array_clear(&notes);
-	kept_array_clear(&ends);
+	kept_array_clear(&removals);
 }
 
 void
 sub_committed(SubTransactionId self, SubTransactionId parent)
 {
 	kept_array_reparent(&notes, self, parent);
-	kept_array_reparent(&ends, self, parent);
+	kept_array_reparent(&removals, self, parent);
 }
 
 void
@@ -200,20 +181,7 @@ sub_aborted(SubTransactionId self)
 {
 	while (kept_array_take(&notes, self) != nullptr)
 		full = false;
-	kept_array_sub_aborted<ends>(self);
-}
-
-void
-add(core::EventAmounts *to, const core::EventAmounts &amounts)
-{
-	for (uint32 i = 0; i < core::event_kinds; i++)
-		to->of[i] += amounts.of[i];
-}
-
-int
-compare_numbers(int64 left, int64 right)
-{
-	return left < right ? -1 : left > right;
+	kept_array_sub_aborted<removals>(self);
 }
 
 int
@@ -221,18 +189,12 @@ compare_notes(const void *left, const void *right)
 {
 	const Note *a = (const Note *) left;
 	const Note *b = (const Note *) right;
-	int order = compare_numbers(a->sub, b->sub);
+	const auto order = a->sub != b->sub ? a->sub <=> b->sub : a->object <=> b->object;
 
-	if (order == 0)
-		order = compare_numbers(a->object.queue_id, b->object.queue_id);
-	if (order == 0)
-		order = compare_numbers(a->object.id, b->object.id);
-	if (order == 0)
-		order = compare_numbers((int64) a->object.scope, (int64) b->object.scope);
-	return order != 0 ? order : compare_numbers(a->object.tables, b->object.tables);
+	return std::is_gt(order) - std::is_lt(order);
 }
 
-/* Make one of those of an object in a sub-transaction. Ids of those ascend from note to note, and still do afterwards. */
+/* Merge the notes of each object within a subtransaction. Subtransaction ids stay in ascending order. */
 void
 merge()
 {
@@ -242,14 +204,15 @@ merge()
 	for (uint32 i = 0; i < notes.count; i++)
 	{
 		if (kept > 0 && compare_notes(&notes.items[kept - 1], &notes.items[i]) == 0)
-			add(&notes.items[kept - 1].amounts, notes.items[i].amounts);
+			for (uint32 kind = 0; kind < core::event_kinds; kind++)
+				notes.items[kept - 1].amounts.of[kind] += notes.items[i].amounts.of[kind];
 		else
 			notes.items[kept++] = notes.items[i];
 	}
 	notes.count = kept;
 }
 
-/* Room for one more; false when there are too many. At least a quarter is free after a merge, or sorting would be all that is done. */
+/* Returns false if there are too many notes. Keeps a quarter free, or nearly every note would cause a sort. */
 bool
 make_room()
 {
@@ -259,9 +222,9 @@ make_room()
 		return true;
 	if (notes.count > 0)
 		merge();
-	if (notes.room < most_notes)
+	if (notes.room < max_notes)
 		kept_array_reserve(&notes, Max(notes.room / 4, (uint32) 1));
-	full = notes.count > most_notes / 4 * 3;
+	full = notes.count > max_notes / 4 * 3;
 	return !full;
 }
 
@@ -286,19 +249,13 @@ note(const core::EventObject &object, Event event, uint64 amount)
 	notes.items[*hint].amounts.of[(int) event] += amount;
 }
 
-core::EventObject
-object_of(Oid tables, EventScope scope, int64 queue_id, int64 id)
-{
-	return {MyDatabaseId, tables, scope, queue_id, id};
-}
-
 void
-note_end(const core::EventObject &object, int64 new_id)
+note_removal(const core::EventObject &object, int64 new_id)
 {
 	if (head == nullptr)
 		return;
-	kept_array_reserve(&ends, 1);
-	ends.items[ends.count++] = {object, new_id, GetCurrentSubTransactionId()};
+	kept_array_reserve(&removals, 1);
+	removals.items[removals.count++] = {object, new_id, GetCurrentSubTransactionId()};
 }
 
 } // namespace
@@ -308,7 +265,7 @@ const TransactionParticipant event_counts_participant = {nullptr, nullptr, ended
 void
 event_counts_init()
 {
-	static constinit SharedPart part = {"queen event counts", 0, lay_out, attach, forget_database, measure};
+	static constinit SharedPart part = {"queen event counts", 0, lay_out, attach_to<head>, forget_database, measure};
 
 	shared_memory_join(&part);
 }
@@ -316,40 +273,40 @@ event_counts_init()
 void
 event_note_log(Oid tables, int64 queue_id, Event event, uint64 amount)
 {
-	note(object_of(tables, EventScope::log, queue_id, 0), event, amount);
+	note({MyDatabaseId, tables, EventScope::log, queue_id, 0}, event, amount);
 }
 
 void
 event_note_group(Oid tables, int64 queue_id, int64 group_id, Event event, uint64 amount)
 {
 	event_note_log(tables, queue_id, event, amount);
-	note(object_of(tables, EventScope::group, queue_id, group_id), event, amount);
+	note({MyDatabaseId, tables, EventScope::group, queue_id, group_id}, event, amount);
 }
 
 void
 event_note_work(Oid tables, int64 queue_id, int16 priority, Event event, uint64 amount)
 {
-	note(object_of(tables, EventScope::work, queue_id, priority), event, amount);
+	note({MyDatabaseId, tables, EventScope::work, queue_id, priority}, event, amount);
 }
 
 void
 event_note_queue_gone(Oid tables, int64 queue_id)
 {
-	note_end(object_of(tables, EventScope::log, queue_id, 0), 0);
+	note_removal({MyDatabaseId, tables, EventScope::log, queue_id, 0}, 0);
 	for (int64 priority = 1; priority <= priority_count; priority++)
-		note_end(object_of(tables, EventScope::work, queue_id, priority), 0);
+		note_removal({MyDatabaseId, tables, EventScope::work, queue_id, priority}, 0);
 }
 
 void
 event_note_group_gone(Oid tables, int64 queue_id, int64 group_id)
 {
-	note_end(object_of(tables, EventScope::group, queue_id, group_id), 0);
+	note_removal({MyDatabaseId, tables, EventScope::group, queue_id, group_id}, 0);
 }
 
 void
 event_note_group_renewed(Oid tables, int64 queue_id, int64 group_id, int64 new_id)
 {
-	note_end(object_of(tables, EventScope::group, queue_id, group_id), new_id);
+	note_removal({MyDatabaseId, tables, EventScope::group, queue_id, group_id}, new_id);
 }
 
 bool
@@ -358,77 +315,58 @@ event_counts_reset(Oid tables, int64 queue_id, TimestampTz now)
 	if (head == nullptr)
 		return false;
 	for (uint32 i = 0; i < table_count; i++)
-	{
-		lock(i, LW_EXCLUSIVE);
-		core::event_reset(*table(i), MyDatabaseId, tables, queue_id, now);
-		unlock(i);
-	}
+		with_table(i, LW_EXCLUSIVE,
+				   [&](auto &table) { core::event_reset(table, MyDatabaseId, tables, queue_id, now); });
 	return true;
 }
 
-core::EventCounts *
-event_counts_read(Oid tables, uint32 *count)
+std::span<core::EventCounts>
+event_counts_read(Oid tables)
 {
-	core::EventCounts *all = nullptr;
-	uint32 room = 0;
+	/* allocate outside the locks, with some room for objects that appear meanwhile */
+	const Size room = head != nullptr ? (Size) event_counts_state().used + 256 : 0;
+	auto *all = (core::EventCounts *) palloc_extended(sizeof(core::EventCounts) * room, MCXT_ALLOC_HUGE);
+	Size count = 0;
 
-	*count = 0;
-	for (uint32 i = 0; head != nullptr && i < table_count; i++)
-	{
-		uint32 at = 0;
+	for (uint32 i = 0; count < room && i < table_count; i++)
+		with_table(i, LW_SHARED, [&](auto &table) {
+			uint32 at = 0;
 
-		/* what comes between the two locks, into a full array, is for the next who reads */
-		lock(i, LW_SHARED);
-		room = *count + core::event_table_state(*table(i)).used;
-		unlock(i);
-		if (room == 0)
-			continue;
-		all = all == nullptr ? (core::EventCounts *) palloc(sizeof(core::EventCounts) * (Size) room)
-							 : (core::EventCounts *) repalloc(all, sizeof(core::EventCounts) * (Size) room);
-		lock(i, LW_SHARED);
-		while (*count < room && core::event_read(*table(i), MyDatabaseId, tables, &at, &all[*count]))
-			++*count;
-		unlock(i);
-	}
-	return all;
+			while (count < room && core::event_read(table, MyDatabaseId, tables, &at, &all[count]))
+				count++;
+		});
+	return {all, count};
 }
 
 bool
-event_counts_find(Oid tables, EventScope scope, int64 queue_id, int64 id, core::EventCounts *found)
+event_counts_find(const core::EventObject &object, core::EventCounts *found)
 {
-	const core::EventObject object = object_of(tables, scope, queue_id, id);
-	const uint32 number = number_of(object);
-	bool there;
+	bool exists = false;
 
-	if (head == nullptr)
-		return false;
-	lock(number, LW_SHARED);
-	there = core::event_find(*table(number), object, found);
-	unlock(number);
-	return there;
+	if (head != nullptr)
+		with_table(number_of(object), LW_SHARED, [&](auto &table) { exists = core::event_find(table, object, found); });
+	return exists;
 }
 
-bool
-event_counts_state(EventCountsState *state)
+EventCountsState
+event_counts_state()
 {
-	*state = {};
+	EventCountsState state = {};
+
 	if (head == nullptr)
-		return false;
-	state->since = head->since;
-	state->lost = (int64) head->lost.load(std::memory_order_relaxed);
+		return state;
+	state.since = head->since;
+	state.lost = (int64) head->lost.load(std::memory_order_relaxed);
 	for (uint32 i = 0; i < table_count; i++)
-	{
-		core::EventTableState one;
+		with_table(i, LW_SHARED, [&](auto &table) {
+			const core::EventTableState one = core::event_table_state(table);
 
-		lock(i, LW_SHARED);
-		one = core::event_table_state(*table(i));
-		unlock(i);
-		state->places += one.places;
-		state->used += one.used;
-		state->evicted += (int64) one.evicted;
-		state->last_evicted = Max(state->last_evicted, one.last_evicted);
-	}
-	return true;
+			state.slots += one.slots;
+			state.used += one.used;
+			state.evicted += (int64) one.evicted;
+			state.last_evicted = Max(state.last_evicted, one.last_evicted);
+		});
+	return state;
 }
 
 } // namespace queen

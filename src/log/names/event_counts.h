@@ -1,9 +1,9 @@
 /*
- * event_counts.h: how often what has happened to queues and groups since the server started, in shared memory (core/event_counts);
- * preloaded only. src/state/README.md says what is counted where, and shows it.
+ * event_counts.h: what has happened to the messages of each queue and group since the server started. In shared memory
+ * (core/event_counts), so it needs preload. src/monitor/README.md says what is counted.
  *
- * Whoever does something notes it; what is rolled back, to a savepoint too, counts for nothing, the rest is counted when it is committed.
- * Noting raises for memory only. tables: own_tables().
+ * Events are noted as they happen and counted at commit; a rollback, even to a savepoint, discards them. Noting raises
+ * for memory only. tables is own_tables().
  */
 #ifndef QUEEN_LOG_NAMES_EVENT_COUNTS_H
 #define QUEEN_LOG_NAMES_EVENT_COUNTS_H
@@ -23,46 +23,39 @@ extern const TransactionParticipant event_counts_participant;
 /* Called once by _PG_init. */
 void event_counts_init();
 
-/* Of a log queue, or of a group of one, which counts for its queue as well; of messages of a work queue of some priority. */
+/* Note an event of a log queue, of a group (which counts for its queue too), or of one priority of a work queue. */
 void event_note_log(Oid tables, int64 queue_id, Event event, uint64 amount);
 void event_note_group(Oid tables, int64 queue_id, int64 group_id, Event event, uint64 amount);
 void event_note_work(Oid tables, int64 queue_id, int16 priority, Event event, uint64 amount);
 
-/* A queue, but for its groups, or a group is gone: so are its counts, when this transaction commits. */
+/* Remove the counts of a queue (not of its groups), or of a group, when this transaction commits. */
 void event_note_queue_gone(Oid tables, int64 queue_id);
 void event_note_group_gone(Oid tables, int64 queue_id, int64 group_id);
 
-/* The group has another id: its counts go on under that. */
+/* The group has a new id, and keeps its counts. */
 void event_note_group_renewed(Oid tables, int64 queue_id, int64 group_id, int64 new_id);
 
-/* Set counts of a queue and its groups to 0, or for 0 of all queues, at once. False without shared memory. Never raises. */
+/* Zero the counts of a queue and its groups (0: all queues) at once. False without shared memory. Never raises. */
 bool event_counts_reset(Oid tables, int64 queue_id, TimestampTz now);
 
-/* As a column shows it. */
-inline Datum
-event_count_datum(uint64 count)
-{
-	return Int64GetDatum((int64) Min(count, (uint64) PG_INT64_MAX));
-}
+/* All counts of this database's tables, palloc'ed; none without shared memory. Raises for memory only. */
+std::span<core::EventCounts> event_counts_read(Oid tables);
 
-/* All there is of this database's tables, palloc'ed; count 0 without shared memory. */
-core::EventCounts *event_counts_read(Oid tables, uint32 *count);
-
-/* Of one object, a work queue's with the priority as id; false when it has no counts. Never raises. */
-bool event_counts_find(Oid tables, EventScope scope, int64 queue_id, int64 id, core::EventCounts *found);
+/* Returns false if the object has no counts. Never raises. */
+bool event_counts_find(const core::EventObject &object, core::EventCounts *found);
 
 struct EventCountsState
 {
-	int64 places;
+	int64 slots;
 	int64 used;
-	int64 evicted;			  /* objects whose counts were given up for others' */
+	int64 evicted;			  /* objects that lost their slot to another */
 	TimestampTz last_evicted; /* 0: never */
-	int64 lost;				  /* changes that were not counted, at most: of transactions with too many objects */
-	TimestampTz since;		  /* of the memory */
+	int64 lost;				  /* at most so many notes were dropped by transactions with too many objects */
+	TimestampTz since;		  /* when the memory was created */
 };
 
-/* False without shared memory. Never raises. */
-bool event_counts_state(EventCountsState *state);
+/* All zero without shared memory. Never raises. */
+EventCountsState event_counts_state();
 
 } // namespace queen
 

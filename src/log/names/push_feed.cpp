@@ -1,13 +1,13 @@
 /*
  * push_feed.cpp: which partitions have been pushed to. See push_feed.h.
  *
- * Raises at the server's start only, but for the function of the tests. Locks: one LWLock, for as many steps as most_held and
- * feed_most_looked_at say. Laid out in the postmaster; runs in backends.
+ * Raises only at server start and in the test function. Locks: one LWLock, held for at most max_per_lock appends or
+ * feed_max_scanned reads. Laid out in the postmaster; runs in backends.
  */
 #include "log/names/push_feed.h"
 
-#include "server/errors.h"
 #include "server/relations.h"
+#include "server/result_rows.h"
 #include "server/shared_memory.h"
 
 namespace queen
@@ -16,26 +16,23 @@ namespace queen
 namespace
 {
 
-/* What lies before the feed. */
+/* The feed follows it in memory. */
 struct Head
 {
 	LWLockPadded lock;
-	/* of all commits that have written a cursor, so in a line that nobody else writes */
+	/* in its own cache line, because every commit that writes a cursor increments it */
 	union
 	{
 		pg_atomic_uint64 cursor_changes;
 		char line[PG_CACHE_LINE_SIZE];
 	};
-	int tranche;
 };
 
-/* 1.6 MB: who reads once a second keeps up with 65,536 changes a second */
+/* 1.6 MB. Reading once a second keeps up with 65,536 changes a second. */
 constexpr uint32 capacity = 65536;
-constexpr uint32 most_held = 256;
-/* Who follows comes at least each changes_interval, and so often that a quarter of the feed comes in between. */
-constexpr int64 interval_least = 50 * 1000;
-constexpr uint64 changes_between_reads = capacity / 4;
-constexpr int most_reads = 64; /* of 1,000 changes at most */
+constexpr uint32 max_per_lock = 256;
+constexpr int64 min_read_interval = 50 * 1000;
+constexpr int64 max_read_interval = 10 * USECS_PER_SEC;
 
 constinit Head *head = nullptr;
 constinit bool cursor_written = false; /* by this transaction */
@@ -51,8 +48,7 @@ lay_out(void *memory)
 {
 	Head *h = (Head *) CACHELINEALIGN(memory);
 
-	h->tranche = LWLockNewTrancheId("queen_changes");
-	LWLockInitialize(&h->lock.lock, h->tranche);
+	LWLockInitialize(&h->lock.lock, LWLockNewTrancheId("queen_changes"));
 	pg_atomic_init_u64(&h->cursor_changes, 0);
 	(void) core::feed_lay_out(feed_of(h), capacity);
 }
@@ -95,13 +91,13 @@ changes_append(const core::Change *changes, uint32 count)
 {
 	while (count > 0)
 	{
-		const uint32 some = Min(count, most_held);
+		const uint32 batch = Min(count, max_per_lock);
 
 		LWLockAcquire(&head->lock.lock, LW_EXCLUSIVE);
-		core::feed_append(*feed_of(head), {changes, some});
+		core::feed_append(*feed_of(head), {changes, batch});
 		LWLockRelease(&head->lock.lock);
-		changes += some;
-		count -= some;
+		changes += batch;
+		count -= batch;
 	}
 }
 
@@ -127,24 +123,12 @@ changes_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint3
 }
 
 int64
-changes_follow(Oid tables, uint64 *position, bool *lost, void (*fn)(const core::Change *change, void *arg), void *arg)
+changes_read_interval(uint64 advanced)
 {
-	const uint64 from = *position;
-	core::Change changes[1000];
-	uint64 read;
+	/* aim at a quarter of the feed between two reads */
+	const int64 interval = (int64) ((uint64) max_read_interval * (capacity / 4) / Max(advanced, 1));
 
-	for (int i = 0; i < most_reads && *position != changes_end(); i++)
-	{
-		uint32 count;
-
-		if (!changes_read(tables, position, changes, lengthof(changes), &count))
-			*lost = true;
-		for (uint32 c = 0; c < count; c++)
-			fn(&changes[c], arg);
-	}
-	read = Max(*position - from, 1);
-	return Max(Min((int64) ((uint64) changes_interval * changes_between_reads / read), changes_interval),
-			   interval_least);
+	return Max(Min(interval, max_read_interval), min_read_interval);
 }
 
 uint64
@@ -162,13 +146,12 @@ cursor_change_note()
 QUEEN_FUNCTION(queen_changes)
 
 /*
- * queen_test_changes("position", "most") returns setof record: what comes behind a position, in a step; null: where a reader begins. One
- * row says at least how far it came.
+ * queen_test_changes("position", "most") returns setof record: one read from a position, or for null a reader's first
+ * position. There is always a row, to show the new position.
  */
 Datum
 queen_changes(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
 	core::Change out[1000];
 	uint64 position;
 	uint32 count = 0;
@@ -184,18 +167,10 @@ queen_changes(PG_FUNCTION_ARGS)
 		whole = changes_read(own_tables(), &position, out, lengthof(out), &count);
 	}
 	InitMaterializedSRF(fcinfo, 0);
-	for (uint32 i = 0; i < Max(count, 1); i++)
-	{
-		Datum values[] = {Int64GetDatum((int64) position), BoolGetDatum(!whole), 0, 0};
-		bool nulls[] = {false, false, count == 0, count == 0};
-
-		if (count > 0)
-		{
-			values[2] = Int64GetDatum(out[i].queue_id);
-			values[3] = Int64GetDatum(out[i].partition_id);
-		}
-		tuplestore_putvalues(set->setResult, set->setDesc, values, nulls);
-	}
+	for (uint32 i = 0; i < count; i++)
+		put_row(fcinfo, {(int64) position, !whole, out[i].queue_id, out[i].partition_id});
+	if (count == 0)
+		put_row(fcinfo, {(int64) position, !whole});
 	return (Datum) 0;
 }
 

@@ -1,9 +1,10 @@
 /*
- * push_feed.h: which partitions have been pushed to, in shared memory: for who keeps state of them and refreshes what has changed.
+ * push_feed.h: which partitions have been pushed to, for processes that cache something about each partition.
  *
- * Of fixed size, preloaded only, empty after a crash of the server. A reader keeps its position, and takes a snapshot after it has read:
- * what was committed before is then in sight. What a prepared transaction has pushed is named when it is prepared and in sight later,
- * of which nobody tells: who finds something running in a partition has to look again.
+ * In shared memory of a fixed size: it needs preload, and is empty after a crash. A reader keeps its own position, and
+ * takes its snapshot after reading, so that it sees the pushes. The exception is a prepared transaction: its pushes are
+ * listed when it is prepared, and nothing reports its commit. A reader that finds a running transaction in a partition
+ * must check again later.
  */
 #ifndef QUEEN_LOG_NAMES_PUSH_FEED_H
 #define QUEEN_LOG_NAMES_PUSH_FEED_H
@@ -18,34 +19,28 @@ namespace queen
 /* Called once by _PG_init. */
 void changes_init();
 
-/* Is there such memory? Nothing below is called without. */
+/* Does the feed exist? If not, do not call the functions that read or write it. */
 bool changes_are_shared();
 
-/* Called when a transaction has ended: never raises or allocates, and holds a lock for a bounded number of steps at a time. */
+/* Called after a transaction has ended. Never raises or allocates, and holds the lock for a bounded time. */
 void changes_append(const core::Change *changes, uint32 count);
 
-/* Where a reader begins, before it looks at everything. */
+/* A reader's first position. Take it before reading all partitions. */
 uint64 changes_end();
 
 /*
- * Up to room changes of this database's tables (see own_tables) from position on, which moves on. False: some are lost, position is at the
- * end, and everything is to be looked at. Fewer than room are not all that there are: it has read all when position is at the end.
+ * Read up to `room` changes of this database's tables (own_tables()), and advance the position. More may follow until
+ * it equals changes_end(). Returns false if changes were lost: the position is then at the end, and the caller must
+ * read all partitions.
  */
 bool changes_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count);
 
-/* Without memory: in how many microseconds to look at everything again. */
-inline constexpr int64 changes_interval = 10 * USECS_PER_SEC;
+/* The microseconds within which to read again, after a read that advanced the position by this much. */
+int64 changes_read_interval(uint64 advanced);
 
 /*
- * Show fn what comes behind a position, which moves on, some 64,000 changes at most; *lost becomes true when everything is to be looked at. Returns in how
- * many microseconds to do so again, lest something is lost. Raises what fn does.
- */
-int64 changes_follow(Oid tables, uint64 *position, bool *lost, void (*fn)(const core::Change *change, void *arg),
-					 void *arg);
-
-/*
- * Whether any cursor was moved, leased or blocked since: goes up, in all databases, when a transaction that has written one is visible. Take it before a
- * snapshot: what that does not see makes it go up later.
+ * A counter for all databases, which increases after each commit that has written a cursor. Read it before taking a
+ * snapshot: any change that the snapshot misses will increase it later.
  */
 uint64 cursor_changes();
 
