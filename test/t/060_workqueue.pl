@@ -1,5 +1,5 @@
 # Work queues where shared memory is there: deliveries that roll back, marks, waiting, the cleaner, a crash.
-# queen.wait_poll_interval is stretched so far that nobody looks by himself: who is not told waits until the test gives up.
+# queen.wait_poll_interval is so long that nobody polls: a consumer that is not woken waits until the test gives up.
 use strict;
 use warnings;
 
@@ -32,7 +32,7 @@ is(join(', ', map { $taken->('poison', 10) } 1 .. 4), '2/2, 3/2, 4/2, ', 'what w
 is($dead->('poison'), '1/5', 'and nothing else is dead');
 is($sql->($used), '0|0|0', 'nothing is counted any more');
 
-# what rolls back comes again after the retry delay; nobody waits for it
+# a rolled-back message is redelivered after the retry delay, and blocks nobody meanwhile
 $sql->("SELECT queen.create_queue('delay', 'work', '{\"retry_delay\": 2}')");
 $fill->('delay', 3);
 my $began = time;
@@ -42,7 +42,7 @@ cmp_ok(time - $began, '>=', 2, '… when the delay is over');
 cmp_ok(time - $began, '<', 10, '… and not much later');
 is($taken->('delay', 10, ", wait => '1 min'"), '2/2', '… and then the other one');
 
-# a burial that is rolled back is one again, and what its transaction would take behind it is not taken along
+# a rolled-back move to the dead letters is repeated, without the messages that its transaction dequeues after it
 $fill->('burial', 2);
 $rolled_back->('burial', 1) for 1 .. 5;
 is($sql->('BEGIN; ' . $take->('burial', 10) . '; ' . $take->('burial', 10) . '; ROLLBACK') . $dead->('burial'), "\n", 'a call that buries gives nothing, and nor does its transaction');
@@ -54,7 +54,7 @@ is($sql->('BEGIN; SAVEPOINT a; ' . $take->('points', 1) . '; ROLLBACK TO a; ' . 
 is($taken->('points', 1), '1/3', '… and beyond');
 is($sql->('SELECT delivery_attempts FROM queen.messages m JOIN queen.queues q USING (log_id) WHERE name = \'points\''), '3', '… and then in the row');
 
-# a batch takes no place as long as nothing fails, and if it does only for its first messages: what is counted for others stays
+# a batch needs no slots unless it fails, and then only for its first messages: the counts of others stay
 $sql->("SELECT queen.create_queue('a log', 'log', '{\"retry_delay\": 0}'); SELECT queen.push('a log', to_jsonb(n)) FROM generate_series(1, 3) n; SELECT queen.subscribe('a log', 'default')");
 my $popped = sub { return $sql->("BEGIN; SELECT coalesce(string_agg(msg_offset || '/' || attempt, ' '), '') FROM queen.pop('a log', auto_ack => true, max_messages => 1); ROLLBACK") };
 is(join(' ', map { $popped->() } 1 .. 2), '0/1 0/2', "a log's head fails");
@@ -70,14 +70,14 @@ $sql->("DO \$\$ BEGIN FOR i IN 1 .. 998 LOOP PERFORM count(*) FROM queen.dequeue
 is($sql->($used), '1|0|9000', '… and they come alone, each in its turn');
 is($taken->('batch', 10000) =~ tr/ //, 8999, '… and the others in a batch');
 
-# one that has to come alone is passed by, and hides nobody
+# a message that must be delivered alone is skipped, and hides no others
 $fill->('alone', 3);
 $rolled_back->('alone', 1);
 $sql->("SELECT queen.enqueue('alone', '\"high\"', 'high')");
 is($taken->('alone', 10), '"high"/1 2/1 3/1', 'a call that has taken something passes it by');
 is($taken->('alone', 10), '1/2', '… and the next one takes it');
 
-# … but not for ever, though each call takes something else before
+# … but not forever, even if each call dequeues something else first
 $sql->("SELECT queen.create_queue('passed', 'work', '{\"retry_delay\": 0, \"max_delivery_attempts\": 100}')");
 my $round = sub {
 	return $sql->("SELECT string_agg(message::text, ' ') FROM (SELECT CASE WHEN message = '0' THEN queen.reject(message_id, receipt) ELSE queen.acknowledge(message_id, receipt) END, message
@@ -89,7 +89,7 @@ $fill->('passed', 2);
 $rolled_back->('passed', 10);
 my @rounds = map { $round->() } 1 .. 24;
 is(join(' ', grep { $rounds[$_ - 1] ne '0' } 1 .. 24) . ": @rounds[11, 22]", '12 23: 1 2', 'ten calls pass it by, of whatever session');
-# … the one that was enqueued first before others, also those that more calls have passed by
+# … and the oldest comes first, even before those that were skipped more often
 $sql->("SELECT queen.purge_queue('passed'); SELECT queen.enqueue('passed', '\"old\"', 'low'); SELECT queen.enqueue('passed', '\"young\"')");
 $rolled_back->('passed', 10);
 $sql->("SELECT queen.enqueue('passed', '0', 'high')");
@@ -135,7 +135,8 @@ $late->query_safe("BEGIN; " . $take->('late', 1) . "; SAVEPOINT s; SELECT count(
 $late->query_safe('COMMIT');
 is($taken->('late', 100), '"sub"/1', 'nor is a savepoint that was released');
 
-# … and what many savepoints have done to one queue is not many things: marks of others stay, so that who finds nothing does not even look
+# … and many savepoints on one queue count as one change: other queues keep their marks, so an empty dequeue scans
+# nothing
 my $looks = sub { $sql->('SELECT pg_stat_clear_snapshot()'); sleep(0.1); return $sql->("SELECT sum(idx_scan) FROM pg_stat_user_indexes WHERE indexrelname IN ('messages_ready_idx', 'messages_in_flight_idx')") };
 my $looked;
 foreach (1 .. 5)
@@ -211,7 +212,7 @@ $sql->("SELECT queen.create_queue('wait', 'work', '{\"max_delivery_attempts\": 5
 wakes('it knows when a visibility ends', waiter('wait'), 'SELECT 1', '8/2');
 is($sql->($take->('wait', 1, ", wait => '0.2 s'")), '', 'its time may be over');
 
-# ---- rows that somebody has kept from others, and then done nothing to ----
+# ---- rows that a transaction has locked and then left unchanged ----
 
 # a receipt that is late when its wait for the row is over: until its transaction ends it hides the message
 foreach my $end ('COMMIT', 'ROLLBACK')
@@ -253,7 +254,7 @@ like($failing->{stderr}, qr/division_by_zero|division by zero/, '… and has fai
 $failing->quit;
 $sql->('DROP FUNCTION fails CASCADE');
 
-# ---- a crash: nothing is lost, nothing comes twice, what was counted in memory only is forgotten ----
+# ---- a crash: nothing is lost or delivered twice, and counts in memory are forgotten ----
 
 $fill->('crash', 100);
 my $held = background($node);

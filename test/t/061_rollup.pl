@@ -1,5 +1,5 @@
-# Counts of work queues agree with the messages: after load with rollbacks, savepoints, direct writes, expiry and a kill; where logical replication
-# applies changes; on a standby and after a restore. And the keeper mends what a commit has failed on.
+# The counts of work queues agree with the messages: after load with rollbacks, savepoints, direct writes, expiry and a
+# kill; under logical replication; on a standby; and after a restore. The keeper repairs counts that failed a commit.
 use strict;
 use warnings;
 
@@ -41,7 +41,7 @@ my %scripts = (
 	'two@2' => "BEGIN;\nSELECT put(3);\nSELECT work(5);\nSELECT put(2);\nCOMMIT;\n",
 	'back@2' => "BEGIN;\nSELECT put(3);\nSELECT work(5);\nROLLBACK;\n",
 	'points@2' => "BEGIN;\nSELECT put(2);\nSAVEPOINT a;\nSELECT work(3);\nSAVEPOINT b;\nSELECT put(2);\nRELEASE b;\nROLLBACK TO a;\nSELECT work(3);\nCOMMIT;\n",
-	# an owner's
+	# direct writes by the tables' owner
 	'moved@1' => "UPDATE queen.messages SET priority = 1 + floor(random() * 3)::int, shard = floor(random() * 32)::int WHERE message_id IN (SELECT message_id FROM queen.messages WHERE state = 'READY' ORDER BY random() LIMIT 5 FOR UPDATE SKIP LOCKED);\n",
 	'deleted@1' => "DELETE FROM queen.messages WHERE message_id IN (SELECT message_id FROM queen.messages ORDER BY random() LIMIT 5 FOR UPDATE SKIP LOCKED);\n",
 );
@@ -55,12 +55,12 @@ is($sql->($drift), '0', 'and at its end');
 is($sql->(q{SELECT count(*) FROM queen.verify() WHERE item = 'counts'}), '0', 'verify finds no fault in them');
 cmp_ok($sql->(q{SELECT count(DISTINCT shard) FROM queen.queue_priority_shards JOIN queen.queues USING (log_id) WHERE name = 'hot'}), '>', 1, 'a hot queue is spread');
 
-# ---- sixteen consumers whose every call buries a hundred, of all shards and priorities: no deadlock ----
+# ---- no deadlock among sixteen consumers that each dead-letter a hundred messages of all shards and priorities ----
 
 $sql->(q{SELECT queen.create_queue('grave', 'work', '{"max_delivery_attempts": 1}')});
 $sql->(q{SELECT count(queen.enqueue('grave', '1', (ARRAY['high', 'medium', 'low'])[1 + i % 3])) FROM generate_series(1, 24000) i});
 $sql->(q{SELECT count(*) FROM queen.dequeue('grave', 10000, '1 s')}) for 1 .. 3;
-# as if as many processes had had them
+# as if that many processes had dequeued them
 $sql->(q{UPDATE queen.messages m SET shard = floor(random() * 32)::int FROM queen.queues q WHERE q.log_id = m.log_id AND q.name = 'grave'});
 sleep 1.1;
 finish_load(load($node, '-c 16 -j 2 -t 30', bury => q{
@@ -90,7 +90,7 @@ cmp_ok($sql->(q{SELECT sum(ready_count) FROM queen.queue_priority_state_shard JO
 $open->query('COMMIT');
 is($sql->($drift), '0', 'and are counted, with it');
 
-# ---- drift: a commit fails on it, the keeper mends it ----
+# ---- drift: a commit fails on it, and the keeper repairs it ----
 
 $sql->(q{SELECT queen.create_queue('drift', 'work'); SELECT queen.enqueue_batch('drift', '[1, 2, 3]')});
 $sql->(q{UPDATE queen.queue_priority_state_shard s SET ready_count = 1 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name = 'drift'});
@@ -98,20 +98,20 @@ my (undef, undef, $err) = $node->psql('postgres', q{SELECT count(*) FROM queen.d
 like($err, qr/the count of ready messages of queue "drift" would fall below zero/, 'a commit fails on wrong counts');
 wait_for_sql($node, "SELECT rebuilds = 1 FROM queen.pg_stat_queen_rollup", 'the keeper to mend them');
 is($sql->($drift), '0', 'the keeper mends them');
-# else each would come alone, because it had a delivery that rolled back, and after some of them be buried
+# otherwise each would be redelivered alone after the rollback, and eventually become a dead letter
 is($sql->(q{SELECT string_agg(concat(message, ':', attempt), ' ') FROM queen.dequeue('drift', 3)}), '1:1 2:1 3:1', 'and it can be tried again: no message has failed');
 is($sql->($counted . "'drift'"), '0/3', 'and is counted');
 is($sql->('SELECT failures, rebuilds, mended, last_failure < last_rebuild FROM queen.pg_stat_queen_rollup'), '1|1|1|t', 'all of that is counted, too');
 ok($node->log_contains(qr/LOG: .*corrected 1 message counts of queue "drift"/), 'and said in the log');
 
-# ---- a database without a keeper tells of more queues than there is room for: nobody elsewhere waits for it ----
+# ---- a database without a keeper fills all slots for reports: other databases are still repaired ----
 
 sub set
 {
 	$sql->("ALTER SYSTEM SET $_[0]");
 	$sql->('SELECT pg_reload_conf()');
 }
-# whoever counts only failures: how often a keeper has mended since
+# the number of repairs by keepers, as opposed to failures
 my $mended = $sql->('SELECT rebuilds FROM queen.pg_stat_queen_rollup');
 my $wait_mended = sub { my ($n, $what) = @_; $mended += $n; wait_for_sql($node, "SELECT rebuilds = $mended FROM queen.pg_stat_queen_rollup", $what) };
 my $damage = sub { return "UPDATE queen.queue_priority_state_shard s SET ready_count = 0 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name ~ '$_[0]';" };
@@ -133,7 +133,7 @@ $node->psql('postgres', q{SELECT queen.dequeue('near')});
 $wait_mended->(1, 'one to be mended here');
 is($sql->(q{SELECT message FROM queen.dequeue('near')}), '1', 'here one is mended all the same');
 $fail->();
-# less is counted in flight than is over
+# fewer messages are counted in flight than have lapsed
 $sql->(q{SELECT queen.enqueue_batch('near', '[2, 3]')});
 $sql->(q{SELECT queen.dequeue('near', 2, '1 s')});
 $sql->(q{UPDATE queen.queue_priority_state_shard s SET in_flight_count = 1 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name = 'near' AND in_flight_count > 0});
@@ -143,7 +143,7 @@ $wait_mended->(1, 'what a collection has met to be mended');
 is($sql->($drift), '0', 'so is what the keeper itself has failed on');
 set('queen.collect_interval = 0');
 
-# ---- the keeper waits for nobody who mends, or drops ----
+# ---- the keeper does not wait for a session that repairs or drops ----
 
 $sql->(q{SELECT queen.create_queue(n, 'work') FROM unnest(ARRAY['held', 'dropped', 'free']) n});
 $sql->(q{SELECT queen.enqueue(n, '1') FROM unnest(ARRAY['held', 'dropped', 'free']) n});
@@ -162,7 +162,7 @@ $_->quit foreach $mender, $dropper;
 is($sql->($drift), '0', 'they are mended when nobody holds them any more');
 ok(!$node->log_contains(qr/another session is repairing|could not lock/), 'and no task has failed on it');
 
-# ---- reports go with their keeper ----
+# ---- reports are dropped with their keeper ----
 
 $node->safe_psql('left', 'SELECT queen.rollup_rebuild()');
 set(q{queen.databases = 'postgres, left'});
@@ -180,7 +180,7 @@ $node->psql('left', $damage->('^z2$') . "SELECT queen.dequeue('z2')", on_error_s
 $wait_mended->(1, 'what is told of now to be mended');
 is($node->safe_psql('left', q{SELECT string_agg(q.name, ' ') FROM queen.rollup_drift() d JOIN queen.queues q USING (log_id)}), 'z1', 'what was told of before its keeper left is not known any more');
 
-# ---- a standby reads them, and looks whether they agree ----
+# ---- a standby can read and compare the counts ----
 
 $node->backup('base');
 my $standby = PostgreSQL::Test::Cluster->new('rollup_standby');
@@ -193,7 +193,7 @@ is($standby->safe_psql('postgres', $counted . "'drift'"), '0/3', 'and say the sa
 like($err, qr/read-only|recovery/, 'and are not mended');
 $standby->stop;
 
-# ---- logical replication: who applies changes of messages counts them ----
+# ---- logical replication: the subscriber counts the changes that it applies ----
 
 my $copy = new_node('rollup_copy', settings => "wal_level = logical\n");
 $copy->safe_psql('postgres', q{SELECT queen.create_queue('drift', 'work')});
@@ -213,7 +213,7 @@ $node->wait_for_catchup('s');
 is($copy->safe_psql('postgres', 'SELECT count(*) FROM queen.messages') . $copy->safe_psql('postgres', $drift), '00', 'so is a TRUNCATE');
 $copy->safe_psql('postgres', 'DROP SUBSCRIPTION s');
 
-# ---- a restore: counts are not in the dump, and are there ----
+# ---- a restore rebuilds the counts, which are not in the dump ----
 
 $sql->(q{SELECT queen.enqueue_batch('drift', '[1, 2]'); SELECT message FROM queen.dequeue('drift', 1)});
 command_ok([ 'pg_dump', '-Fc', '-f', $node->basedir . '/dump', '-d', $node->connstr('postgres') ], 'a dump');
@@ -221,7 +221,7 @@ $sql->('CREATE DATABASE restored');
 command_ok([ 'pg_restore', '-d', $node->connstr('restored'), $node->basedir . '/dump' ], 'and its restore');
 is($node->safe_psql('restored', $counted . "'drift'") . $node->safe_psql('restored', $drift), '1/10', 'has the counts that its messages make');
 
-# ---- another library's PRE_COMMIT, behind ours, enqueues: nothing would write its counts later ----
+# ---- another library's PRE_COMMIT callback enqueues after our flush ----
 
 my $late = new_node('rollup_late', preload => 'queen_test, queen');
 $late->safe_psql('postgres', q{BEGIN; SELECT queen.enqueue('late', '1'); SELECT queen_test_run_at_commit($$SELECT queen.enqueue('late', '2', 'high'), queen.enqueue('late', '3')$$); COMMIT});

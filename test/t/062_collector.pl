@@ -1,5 +1,5 @@
-# The keeper collects the state of queues: at its interval, for each database, after a crash; what happens when it fails; what there is no room for; what a
-# standby shows; that its memory, which the change feed keeps up to date, says the same as a collection that remembers nothing.
+# The keeper collects the state of queues: at its interval, for each database, and after a crash. Also failures, lack of
+# room, a standby, and that the keeper's caches give the same results as a collection without them.
 use strict;
 use warnings;
 
@@ -16,7 +16,7 @@ my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres',
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf()') };
 my $keeper = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'queen keeper' AND datname = current_database()";
 my $wait = sub { my ($what, $why, $db) = @_; $node->poll_query_until($db // 'postgres', $what) or die "timed out: $why" };
-# until a collection that began from now on is over
+# wait for the end of a collection that begins after this call
 my $collected = sub { my ($db) = @_; $wait->("SELECT collected_at > '" . $sql->('SELECT clock_timestamp()', $db) . "' FROM queen.pg_stat_queen_collector", 'a collection', $db) };
 
 # ---- at its interval, from the keeper's start ----
@@ -47,7 +47,7 @@ sleep 4;
 my $rate = ($sql->('SELECT attempts FROM queen.pg_stat_queen_collector') - $runs) / (time - $began);
 ok($rate > 0.4 && $rate < 1.3, 'once in a second') or diag($rate);
 
-# ---- it remembers: what it says after any changes is what a collection says that remembers nothing ----
+# ---- after any changes, the keeper's caches give the same results as a collection without them ----
 
 my $all = q{WITH q AS (SELECT *, extract(epoch FROM collected_at) - oldest_ready_age::numeric AS ready_at, extract(epoch FROM collected_at) - oldest_in_flight_age::numeric AS in_flight_at FROM queen.pg_stat_queen_queues),
 	g AS (SELECT *, extract(epoch FROM collected_at) - oldest_ready_age::numeric AS ready_at, extract(epoch FROM collected_at) - oldest_in_flight_age::numeric AS in_flight_at FROM queen.pg_stat_queen_groups)
@@ -91,7 +91,7 @@ is($sql->(q{SELECT ready FROM queen.pg_stat_queen_queues WHERE queue = 'l'}), '2
 $sql->(q{UPDATE queen.log_cursors SET committed = committed - 1 WHERE committed >= 0});
 $agrees->('cursors that SQL writes');
 
-# more partitions than are looked at beside what the feed tells of
+# more partitions than one collection reads besides those in the feed
 $sql->(q{SELECT count(queen.push('wide', to_jsonb(i), partition => 'p' || i)) FROM generate_series(1, 5000) i});
 $collected->();
 $sql->(q{SELECT count(queen.push('wide', to_jsonb(i), partition => 'p' || i * 600)) FROM generate_series(1, 8) i});
@@ -111,7 +111,7 @@ is($sql->(q{SELECT attempts, (SELECT timers FROM queen.pg_stat_queen_queues WHER
 $set->("queen.collect_interval = '1 s'");
 $sql->(q{SELECT queen.cancel_prefix('l', 'k')});
 
-# ---- a failure is seen, the last state stays, a fresh keeper mends the counts and collects again ----
+# ---- a failure is shown and the last state stays; the next keeper repairs the counts and collects again ----
 
 my $pid = $sql->($keeper);
 $sql->(q{BEGIN; SELECT queen.create_queue('drift', 'work'); SELECT count(queen.enqueue('drift', '1')) FROM generate_series(1, 5); COMMIT});
@@ -136,7 +136,7 @@ ok($node->log_contains(qr/ERROR: .*could not collect the state of queue "drift"/
 ok($node->log_contains(qr/LOG: .*queen keeper ends after an error of its task "state"/), 'and the end of the keeper');
 is($sql->(q{SELECT count(*) FROM queen.verify() WHERE item = 'counts'}), '0', 'counts agree');
 
-# ---- several databases share the memory; who comes late finds what is left ----
+# ---- several databases share the memory; a later one gets what is left ----
 
 $set->("queen.collect_interval = '1 s'");
 $sql->('CREATE DATABASE other');
@@ -146,7 +146,7 @@ $collected->('other');
 is($sql->(q{SELECT string_agg(concat_ws(' ', queue, priority, ready), ', ') FROM queen.pg_stat_queen_queues}, 'other'), 'w high 1, w medium 0, w low 0', 'each database sees its own queues');
 $sql->(q{SELECT count(queen.create_queue('q' || i)), count(queen.subscribe('q' || i, 'g')) FROM generate_series(1, 150) i}, 'other');
 $collected->('other');
-# 3 chunks of 64: one has the first database
+# 3 chunks of 64, of which the first database has one
 is($sql->('SELECT queues, left_out_queues, left_out_groups FROM queen.pg_stat_queen_collector', 'other'), '128|23|150', 'what has no room is left out, and counted');
 is($sql->(q{SELECT string_agg(DISTINCT queue, ' ') FROM queen.pg_stat_queen_queues WHERE queue IN ('w', 'q126', 'q127', 'q128', 'q150')}, 'other'), 'q126 q127 w', 'the youngest are');
 is($sql->('SELECT left_out_queues FROM queen.pg_stat_queen_collector'), '0', 'the other one keeps what it has');
@@ -206,7 +206,7 @@ my $load = load($node, '-c 8 -j 2 -T 5',
 finish_load($load, "collections in the middle of load, by several at once, do not fail");
 is($sql->('SELECT failures FROM queen.pg_stat_queen_collector'), '0', 'none of them');
 
-# ---- waiting for a lock is no work, which a rest would follow; what a session's call comes to is the session's ----
+# ---- a lock wait does not lengthen the keeper's rest, nor does a session's call ----
 
 $set->("queen.collect_interval = '1 s'");
 my $locker = background($node);
@@ -221,12 +221,12 @@ sleep 5;
 cmp_ok($sql->('SELECT attempts FROM queen.pg_stat_queen_collector'), '>=', $attempts + 3, 'a collection that has waited for a lock puts off no other');
 is($sql->('SELECT failures FROM queen.pg_stat_queen_collector'), '0', 'and has not failed, nor has the one that was cancelled');
 
-# ---- a held snapshot keeps what was taken in the indexes: collections begin behind it then, and say the same ----
+# ---- a held snapshot keeps dead index entries: collections skip them, with the same results ----
 
 $set->('queen.collect_interval = 0');
 # the keeper's clean-up would be counted, too
 $set->('queen.maintain_interval = 0');
-# a message that is older would end what looks beyond those that have expired
+# an older message would stop the scan that passes the expired ones
 $sql->('DELETE FROM queen.messages');
 my $holder = background($node);
 $holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
@@ -236,7 +236,7 @@ for (1 .. 40)
 	$sql->(q{SELECT count(*) FROM generate_series(1, 100) i, LATERAL queen.enqueue_batch('kept', (SELECT jsonb_agg(j) FROM generate_series(1, 100) j WHERE i > 0))});
 	$sql->(q{SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('kept', 10000, '1 s')});
 }
-# what follows is looked for from a second before it on
+# the scan for the following messages starts a second before them
 sleep 1.1;
 # one of each kind: ready again, exhausted, expired in flight, in flight, never delivered, expired
 $sql->(q{SELECT count(*) FROM queen.enqueue_batch('kept', '[1, 2, 3, 4, 5, 6, 7, 8]') a, queen.enqueue_batch('kept', '[1, 2, 3, 4]', 'high', '2 s') b});
@@ -245,17 +245,17 @@ $sql->(q{SELECT count(*) FROM queen.enqueue_batch('kept', '[1, 2, 3]', 'high', '
 $sql->(q{SELECT count(queen.change_visibility(message_id, receipt, '1 h')) FROM queen.dequeue('kept', 1)});
 $sql->(q{SELECT count(*) FROM queen.dequeue('kept', 7, '1 s')});
 sleep 2.1;
-# what expires is passed by, and the mark rises above it
+# dequeues skip the expired message, and the mark rises above it
 $sql->(q{SELECT count(*) FROM queen.dequeue('kept', 3, '1 h')});
 my $kept = q{SELECT string_agg(concat_ws(' ', v.priority, v.ready, v.in_flight, v.exhausted, v.expired, v.oldest_in_flight_age > 0, abs(v.oldest_ready_age - coalesce(extract(epoch FROM v.collected_at - c.oldest_at), 0)) < 0.001), ', '),
 	bool_and((v.ready, v.in_flight, v.exhausted, v.expired) = (c.ready, c.in_flight, c.exhausted, c.expired)), round(min(extract(epoch FROM v.collected_at) - v.oldest_in_flight_age::numeric) FILTER (WHERE v.in_flight > 0), 3)
 	FROM queen.pg_stat_queen_queues v JOIN queen.count_messages('kept') c USING (priority) WHERE v.queue = 'kept'};
-# one session, which remembers
+# one session, which keeps its floors
 my $collector = background($node);
 my $met = q{SELECT pg_stat_force_next_flush(); SELECT sum(idx_tup_read) FROM pg_stat_all_indexes WHERE relid = 'queen.messages'::regclass;};
 my $answers = sub { return grep { /\S/ } split /\n/, $collector->query_safe("$_[0]") };
 $answers->('SET jit = off');
-# a collection: how many entries of indexes it meets, and what it comes to
+# collect; returns the number of index entries read, and the result
 sub met
 {
 	my ($from, $to, $is) = $answers->("$met DO 'BEGIN PERFORM queen.collect(); END'; $met $kept;");
@@ -263,13 +263,13 @@ sub met
 }
 my ($at_first, $by_bottom) = met();
 my ($then, $by_floors) = met();
-# a collection that takes long leaves something to the next
+# a slow collection saves floors for the next
 ($then, $by_floors) = met() if $then >= 5000;
 like($by_bottom, qr/\|t\|/, 'with a held snapshot what is collected is what is counted') or diag($by_bottom);
 is($by_floors, $by_bottom, 'behind what was dead it is the same');
 cmp_ok($at_first, '>', 400000, 'what is dead is met');
 cmp_ok($then, '<', 5000, 'once');
-# what dies from one collection to the next is met once, and what lives among it is found
+# entries that die between two collections are read once, and live ones among them are found
 for my $round (1 .. 3)
 {
 	$sql->(q{SELECT count(*) FROM generate_series(1, 50) i, LATERAL queen.enqueue_batch('kept', (SELECT jsonb_agg(j) FROM generate_series(1, 100) j WHERE i > 0))});
@@ -279,7 +279,7 @@ for my $round (1 .. 3)
 	like($is, qr/\|t\|/, "round $round: what is collected is what is counted") or diag($is);
 	cmp_ok($entries, '<', 25000, "round $round: of 400,000 dead entries of each index only the new ones are met");
 }
-# what somebody is taking while a collection looks is not passed by when it is taken
+# a message that is being dequeued during a collection is not skipped afterwards
 $sql->(q{SELECT queen.create_queue('taken', 'work'); SELECT queen.enqueue('taken', '1')});
 sleep 2.2;
 $sql->(q{SELECT queen.enqueue('taken', '2')});
@@ -290,11 +290,11 @@ is(join(' ', $answers->("DO 'BEGIN PERFORM queen.collect(); END'; $taken")), '2|
 $taker->query_safe('COMMIT');
 $taker->quit;
 is(join(' ', $answers->("DO 'BEGIN PERFORM queen.collect(); END'; $taken")), '1|1|t', 'and then it is the oldest in flight');
-# the last one that was taken had its whole time to live before it
+# the last dequeued message had its whole time to live left
 my $walked = q{SELECT pg_stat_force_next_flush(); SELECT sum(idx_tup_read) FROM pg_stat_all_indexes WHERE indexrelid = 'queen.messages_expires_at_idx'::regclass};
 my ($before, $behind) = grep { /\d/ } split /\n/, $sql->("$walked; SELECT FROM queen.collect(); $walked");
 cmp_ok($behind - $before, '<', 1000, 'what is consumed is not met again by its time to live');
-# until it is let go what SQL writes below is passed by, and then it is found
+# a message that SQL writes below the floors is skipped until the snapshot is released
 $sql->(q{UPDATE queen.messages SET enqueued_at = enqueued_at - interval '1 day' WHERE message_id = (SELECT message_id FROM queen.messages WHERE state = 'IN_FLIGHT' AND visible_at > now() LIMIT 1)});
 my $oldest = "DO 'BEGIN PERFORM queen.collect(); END'; SELECT max(oldest_in_flight_age) > 80000 FROM queen.pg_stat_queen_queues;";
 is(join(' ', $answers->($oldest)), 'f', 'behind the held snapshot an older one is not looked for');
@@ -302,7 +302,7 @@ $holder->query('COMMIT');
 is(join(' ', $answers->($oldest)), 't', 'when that has gone it is found');
 $collector->quit;
 
-# ---- ten thousand queues, of which each has what it has ----
+# ---- ten thousand queues, each with its own counts ----
 
 $node->append_conf('postgresql.conf', "queen.state_queues = 20000\n");
 $set->('queen.collect_interval = 0');

@@ -1,5 +1,5 @@
-# Event counts are exact under load with rollbacks and savepoints, belong to a database and its tables, are gone after a crash, and a standby counts
-# nothing. And who keeps dead rows is named.
+# Event counts are exact under load with rollbacks and savepoints, belong to a database and its tables, and are reset by
+# a crash. A standby counts nothing. The storage view names what keeps dead rows.
 use strict;
 use warnings;
 
@@ -14,7 +14,7 @@ use Time::HiRes qw(time sleep);
 my $node = new_node('events', streaming => 1, settings => "max_prepared_transactions = 5\nstatement_timeout = '60s'\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
-# ---- load: what each transaction does it writes down, in the same transaction ----
+# ---- load: each transaction also records what it does ----
 
 $sql->(q{SELECT queen.create_queue(q, 'log', '{"retry_delay": 0, "max_deliveries": 3}') FROM unnest(ARRAY['log1', 'log2']) q;
 	SELECT queen.create_queue(q, 'work', '{"retry_delay": 0, "max_delivery_attempts": 3}') FROM unnest(ARRAY['work1', 'work2']) q});
@@ -88,7 +88,7 @@ my $kinds = join(', ', map { "('$_', e.$_)" } qw(added delivered redelivered com
 my $counted = qq{SELECT q.name AS queue, coalesce(g.name, e.priority, 'log') AS who, k.event, k.n
 	FROM queen.stat_events() e JOIN queen.queues q USING (queue_id) LEFT JOIN queen.log_groups g USING (group_id),
 	LATERAL (VALUES $kinds) k(event, n) WHERE k.n <> 0};
-# what its groups have done counts for a log as well
+# a group's events count for its queue, too
 my $wanted = q{SELECT queue, who, event, sum(n)::bigint FROM (SELECT * FROM done UNION ALL SELECT queue, 'log', event, n FROM done WHERE who IN ('g1', 'g2')) d
 	WHERE event <> 'dead' GROUP BY 1, 2, 3 HAVING sum(n) <> 0};
 is($sql->("($counted EXCEPT ALL $wanted) UNION ALL ($wanted EXCEPT ALL $counted)"), '', 'each count is what was written down');
@@ -101,7 +101,7 @@ is($sql->(q{SELECT bool_and(n = (SELECT count(*) FROM queen.dead_letters l WHERE
 	WHERE group_id IS NOT NULL OR priority IS NOT NULL GROUP BY 1, 2) d}), 't', 'as many died as there are dead letters');
 is($sql->(q{SELECT evicted, lost FROM queen.pg_stat_queen_events}), '0|0', 'nothing was given up');
 
-# ---- a commit that is counted is counted when it answers; what is prepared is not ----
+# ---- a commit is counted before it returns; a prepared transaction is not counted ----
 
 $sql->(q{SELECT queen.create_queue('one')});
 is($sql->(q{SELECT queen.push('one', '1')}) ne '' && $sql->(q{SELECT added FROM queen.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}), '1', 'the next statement sees it');
@@ -123,7 +123,7 @@ finish_load($load, 'load beside resets');
 cmp_ok($resets, '>', 5, 'several resets');
 is($sql->(q{SELECT added > 0 AND added < (SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments) FROM queen.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}), 't', 'counts go on from the last one');
 
-# ---- who may look, and who may not reset ----
+# ---- privileges to read and to reset ----
 
 $sql->('CREATE ROLE watcher IN ROLE pg_monitor');
 is($sql->(q{SET ROLE watcher; SELECT count(*) > 0 FROM queen.stat_events()}), 't', 'pg_monitor reads them');
@@ -131,11 +131,11 @@ is($sql->(q{SET ROLE watcher; SELECT count(*) FROM queen.pg_stat_queen_events}),
 my (undef, undef, $err) = $node->psql('postgres', 'SET ROLE watcher; SELECT queen.reset_state_stats()');
 like($err, qr/permission denied for function reset_state_stats/, 'but does not reset them');
 
-# ---- another database has its own; one that gets the oid of a dropped one begins at nothing ----
+# ---- each database has its own counts; one that reuses a dropped database's oid starts at zero ----
 
 $sql->('CREATE DATABASE model');
 $node->safe_psql('model', q{CREATE EXTENSION queen; SELECT queen.create_queue('one')});
-# who works there leaves when it is copied
+# its workers leave when it is copied
 $sql->('CREATE DATABASE other TEMPLATE model OID 90000');
 is($node->safe_psql('other', 'SELECT count(*) FROM queen.stat_events()'), '0', 'a new database has counted nothing');
 $node->safe_psql('other', q{SELECT queen.push('one', '1')});
@@ -146,7 +146,7 @@ is($node->safe_psql('other', 'SELECT count(*) FROM queen.stat_events()'), '0', '
 $node->safe_psql('other', q{SELECT queen.push('one', '1'); DROP EXTENSION queen CASCADE; CREATE EXTENSION queen; SELECT queen.create_queue('one')});
 is($node->safe_psql('other', 'SELECT count(*) FROM queen.stat_events()'), '0', 'nor do tables that are made again');
 
-# ---- a transaction of too many objects: what it could not note is said to be lost ----
+# ---- a transaction with too many objects: the dropped notes are counted as lost ----
 
 $sql->('SELECT queen.reset_state_stats()');
 my $lost = $sql->(q{DO $$ BEGIN FOR i IN 1 .. 5600 LOOP
@@ -159,7 +159,7 @@ is($sql->("SELECT sum(added) + $lost / 2 FROM queen.stat_events() JOIN queen.que
 $sql->(q{BEGIN; SELECT queen.enqueue('many 1', '1', 'low'); SELECT queen.enqueue('many 5600', '1', 'high'); COMMIT});
 is($sql->(q{SELECT string_agg(added::text, ' ') FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'many 5600'}), '1', 'the next transaction counts as ever');
 
-# ---- what the tables take up, and who keeps it ----
+# ---- the sizes of tables, and what keeps their dead rows ----
 
 my $holder = "SELECT DISTINCT horizon_kind, horizon_name, horizon_age > 0, horizon_since IS NOT NULL FROM queen.pg_stat_queen_storage";
 is($sql->('SELECT count(*) = (SELECT count(*) FROM pg_class WHERE relnamespace = \'queen\'::regnamespace AND relkind = \'r\') FROM queen.pg_stat_queen_storage'), 't', 'each table has a row');
@@ -178,10 +178,10 @@ $open->quit;
 $sql->(q{VACUUM queen.dead_letters});
 wait_for_sql($node, q{SELECT dead_rows = 0 AND dead_bytes = 0 FROM queen.pg_stat_queen_storage WHERE table_name = 'dead_letters'}, 'none is left');
 
-# a file that is free space for the most part: what few dead rows take is not a part of that
+# a file that is mostly free space, which must not be attributed to its few dead rows
 $sql->(q{TRUNCATE queen.messages; ALTER TABLE queen.messages SET (autovacuum_enabled = off); SELECT queen.create_queue('peak', 'work');
 	SELECT count(*) FROM generate_series(1, 20) i, LATERAL queen.enqueue_batch('peak', (SELECT jsonb_agg((SELECT string_agg(md5(i::text || j || k), '') FROM generate_series(1, 30) k)) FROM generate_series(1, 500) j))});
-# told at once: a vacuum counts anew, and what is told behind it is counted on top
+# report at once: VACUUM recounts, and anything reported after it would be added on top
 $sql->(q{DELETE FROM queen.messages WHERE enqueue_order % 20 <> 0; SELECT pg_stat_force_next_flush()});
 $sql->('VACUUM (ANALYZE) queen.messages');
 my ($mean, $live) = split /\|/, $sql->('SELECT avg(pg_column_size(m.*))::int, count(*) FROM queen.messages m');
@@ -233,7 +233,7 @@ is($sql->(q{SELECT added FROM queen.stat_events()}), '1', 'and go on');
 check_log($node);
 $node->stop;
 
-# ---- memory for few: what has not changed for longest is given up, and said to be ----
+# ---- little memory: the least recently updated objects are evicted, and that is reported ----
 
 my $small = new_node('events_small', settings => "queen.state_queues = 64\nqueen.state_groups = 64\nqueen.collect_interval = 0\n");
 $sql = sub { return $small->safe_psql('postgres', $_[0]) };
@@ -250,7 +250,7 @@ is($sql->(q{SELECT bool_and(v.added = 1 AND v.stats_reset = e.stats_reset) AND c
 $sql->(q{SELECT queen.push('q320', '1')}) for 1 .. 20;
 $sql->(q{SELECT queen.push('p' || i, '1') FROM generate_series(1, 100) i});
 is($sql->(q{SELECT added >= 20 FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'q320'}), 't', 'one that is used stays');
-# many who take places from each other
+# many clients that evict each other's objects
 $sql->(q{SELECT queen.create_queue('w' || i, 'work') FROM generate_series(1, 600) i});
 finish_load(load($small, '-c 8 -j 2 -T 4', churn => "SELECT count(queen.enqueue('w' || (1 + floor(random() * 600))::int, '1', 'low')) FROM generate_series(1, 40);\n"), 'commits to more objects than there are places');
 is($sql->('SELECT used = (SELECT count(*) FROM queen.stat_events()), used <= places, evicted > 1000 FROM queen.pg_stat_queen_events'), 't|t|t', 'give and take places, one by one');

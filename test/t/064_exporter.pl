@@ -1,5 +1,5 @@
-# monitoring/queen_exporter.yaml in Debian's prometheus-postgres-exporter: each metric comes, under a name that Prometheus' conventions ask for, with
-# its type, its labels and no others, and the value that is so. The exporter is a process of this test's own.
+# monitoring/queen_exporter.yaml in Debian's prometheus-postgres-exporter: each metric appears with a conventional name,
+# its type, exactly its labels, and the right value. The test starts its own exporter.
 use strict;
 use warnings;
 
@@ -55,14 +55,14 @@ $sql->('SELECT queen.collect()');
 
 my ($port, $out, $exporter);
 
-# newer ones ask for the sizes of all tables themselves, and wait for whoever has locked one: docs/monitoring.md
+# newer ones query the sizes of all tables themselves, and wait if one is locked: docs/monitoring.md
 my ($help, $also) = run_command([ $program, '--help' ]);
 my @no_sizes = "$help$also" =~ /collector\.stat_user_tables/ ? '--no-collector.stat_user_tables' : ();
 
 sub start_exporter
 {
 	my ($database) = @_;
-	# only itself is to know these
+	# only the exporter gets these
 	local $ENV{DATA_SOURCE_NAME} = 'host=' . $node->host . ' port=' . $node->port . " user=watcher dbname=$database sslmode=disable";
 	local $ENV{PGHOST};
 	delete local $ENV{PGPORT};
@@ -75,7 +75,8 @@ sub start_exporter
 END { $exporter->kill_kill if defined $exporter; }
 start_exporter('postgres');
 
-# The text of a scrape; families: name to type and help; series: name to labels (sorted, none that is empty or says which server) to value.
+# A scrape: its text; families, from name to type and help; series, from name to labels to value. Labels are sorted,
+# without empty ones and the server's.
 sub scrape
 {
 	my (%type, %help, %series, $answer);
@@ -167,7 +168,7 @@ foreach my $what (sort keys %want)
 
 	is_deeply(\%got, $want{$what}, "values of $what") or diag(join("\n", grep { /^queen_${family}_/ } split /\n/, $s->{text}));
 }
-# nobody, or who looks just now, such as another connection of the exporter
+# none, or a session that is reading right now, such as another connection of the exporter
 like(join('|', keys %{ $s->{series}{queen_horizon_age_transactions} }), qr/^datname=postgres( holder=backend)?$/, 'who holds dead rows is one, or nobody');
 cmp_ok($s->{series}{queen_queue_oldest_ready_age_seconds}{'datname=postgres queue=clicks'}, '>', 1, 'ages are in seconds');
 cmp_ok($s->{series}{queen_queue_oldest_ready_age_seconds}{'datname=postgres queue=clicks'}, '<', 60, 'and no more than they can be');
@@ -197,7 +198,7 @@ $sql->('SELECT queen.collect()');
 $s = scrape();
 is($s->{series}{queen_queue_stored_messages}{'datname=postgres queue=clicks'}, 10, 'and then as of a new one');
 
-# ---- paused, and tables that somebody has locked: nothing waits for him ----
+# ---- paused queues, and locked tables: a scrape does not wait for the lock ----
 
 $sql->(q{SELECT queen.pause('orders')});
 $sql->('SELECT queen.collect()');
@@ -214,7 +215,7 @@ is(scalar keys %{ $s->{series}{queen_table_bytes} // {} }, 0, 'but no sizes');
 cmp_ok(scalar keys %{ $s->{series}{queen_horizon_age_transactions} }, '==', 1, 'and who holds dead rows');
 my $sizes = q{SELECT heap_bytes IS NULL, dead_bytes IS NULL, toast_bytes IS NULL, index_bytes IS NULL, total_bytes IS NULL, live_rows IS NULL FROM queen.pg_stat_queen_storage WHERE table_name = 'messages'};
 is($sql->("SET statement_timeout = '5 s'; $sizes"), 't|t|t|t|t|f', 'what is locked has no sizes');
-# who waits in line for the table is as good as who has it
+# a session that waits for the lock has the same effect as one that holds it
 $locker->query_safe('ROLLBACK; BEGIN; LOCK TABLE queen.messages IN ROW EXCLUSIVE MODE');
 my $waiter = background($node);
 $waiter->query_until(qr/waits/, "\\echo waits\nBEGIN; LOCK TABLE queen.messages IN ACCESS EXCLUSIVE MODE;\n");
@@ -231,7 +232,7 @@ $s = scrape();
 is(scalar keys %{ $s->{series}{queen_table_bytes} }, $sql->('SELECT count(*) FROM queen.pg_stat_queen_storage'), 'a scrape has them again');
 $locker->quit;
 
-# ---- the server starts anew: counters begin at nothing, the exporter goes on ----
+# ---- after a restart of the server, counters start at zero and the exporter continues ----
 
 $node->restart;
 $sql->('SELECT queen.collect()');
@@ -247,7 +248,7 @@ is($s->{series}{queen_queue_stored_messages}{'datname=postgres queue=clicks'}, 1
 $exporter->kill_kill;
 undef $exporter;
 
-# ---- a database that does not know in what its names are ----
+# ---- a database that does not know the encoding of its names ----
 
 $sql->("CREATE DATABASE bytes ENCODING 'SQL_ASCII' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0");
 $node->safe_psql('bytes', q{CREATE EXTENSION queen});

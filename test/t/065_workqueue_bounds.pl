@@ -1,5 +1,5 @@
-# What work queues' calls cost where much has piled up, counted in index entries read: exhausted messages, a long lease on what has expired, a purged queue
-# under a held snapshot; and what a long wait costs in memory.
+# The cost of work queue calls with a large backlog, in index entries read: exhausted messages, expired messages under a
+# long lease, and a purged queue under a held snapshot. Also the memory that a long wait uses.
 use strict;
 use warnings;
 

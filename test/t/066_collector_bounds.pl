@@ -1,4 +1,4 @@
-# What bounds the collection of queues' state: more databases than there are places for; a wall clock that is set back.
+# Limits of the collector: more databases than slots, and a wall clock that is set back.
 use strict;
 use warnings;
 
@@ -10,7 +10,7 @@ use Queen;
 use Test::More;
 use Time::HiRes qw(sleep);
 
-# The servers' clock: gettimeofday and so many seconds, as a file says that all of its processes share.
+# The server's clock: gettimeofday plus an offset in seconds, from a file that all its processes share.
 my $dir = PostgreSQL::Test::Utils::tempdir;
 append_to_file("$dir/clock.c", <<'C');
 #include <fcntl.h>
@@ -51,7 +51,7 @@ my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres',
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf()') };
 my $record = 'queen.pg_stat_queen_collector';
 
-# ---- more databases than there are places for ----
+# ---- more databases than slots ----
 
 $sql->('CREATE DATABASE base');
 $sql->('CREATE EXTENSION queen', 'base');
