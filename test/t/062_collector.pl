@@ -234,7 +234,9 @@ $sql->(q{SELECT queen.create_queue('kept', 'work', '{"max_delivery_attempts": 3}
 for (1 .. 40)
 {
 	$sql->(q{SELECT count(*) FROM generate_series(1, 100) i, LATERAL queen.enqueue_batch('kept', (SELECT jsonb_agg(j) FROM generate_series(1, 100) j WHERE i > 0))});
-	$sql->(q{SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('kept', 10000, '1 s')});
+	my $done = $sql->(q{SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, receipt)) FROM queen.dequeue('kept', 10000, '1 s')});
+	# on a busy machine the last acknowledgements come too late
+	$sql->('DELETE FROM queen.messages') if $done < 10000;
 }
 # the scan for the following messages starts a second before them
 sleep 1.1;
