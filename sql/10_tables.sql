@@ -1,7 +1,7 @@
 -- Tables. They are written and read by the C++ code alone, by direct index access; nobody is granted anything on them.
 -- The tenant is part of every name's key; what is keyed by the id of a queue, partition or group belongs to its tenant.
 --
--- Column numbers and types are mirrored in src/log/*.cpp (enums beside each reader): change both.
+-- Column numbers and types are mirrored in src/ (enums beside each reader): change both.
 
 -- Ids fit the bits that a lease token gives them (src/core/lease_token.h): exhaustion is an error, not a wrong token. Those of groups are used again:
 -- a subscription that is rolled back uses one up.
@@ -18,7 +18,7 @@ CREATE SEQUENCE queen.channel_secret AS bigint MINVALUE 0;
 SELECT pg_catalog.setval('queen.channel_secret', ('x' || pg_catalog.left(pg_catalog.replace(pg_catalog.gen_random_uuid()::text, '-', ''), 12))::bit(48)::bigint);
 
 -- One row a queue. Its partitions, or messages, belong to log_id, which a purge replaces. Options that are null have their default
--- (src/log/names/queues.h), -1 is off; durations are microseconds.
+-- (src/log/names/queue_options.inc), -1 is off; durations are microseconds.
 CREATE TABLE queen.queues (
 	queue_id        bigint      NOT NULL PRIMARY KEY,
 	log_id          bigint      NOT NULL,
@@ -43,6 +43,7 @@ CREATE TABLE queen.queues (
 	max_delivery_attempts integer,
 	message_ttl     bigint,
 	paused          boolean     NOT NULL,
+	more_options    jsonb,
 	CONSTRAINT queues_tenant_name_key UNIQUE (tenant, name),
 	CONSTRAINT queues_log_id_key UNIQUE (log_id)
 );

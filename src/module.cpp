@@ -38,7 +38,7 @@ _PG_init(void)
 	queen::settings_init();
 	queen::relations_init();
 	queen::rights_init();
-	queen::tails_init();
+	queen::TailCache::init("queen tails");
 	queen::pool_init();
 	queen::gates_init();
 	queen::aborted_init();

@@ -1,6 +1,41 @@
 -- queen--1.0--1.1.sql: what ALTER EXTENSION queen UPDATE runs on version 1.0. It must end in what a fresh install of 1.1 makes.
 \echo Use "ALTER EXTENSION queen UPDATE TO '1.1'" to load this file. \quit
 
+-- ---- the tables that get a column ----
+
+DO $$
+DECLARE
+	tables pg_catalog.text[] := '{queues, log_groups}';
+	altered pg_catalog.regclass;
+BEGIN
+	-- Calls lock these two in either order. Waiting for the second while holding the first could deadlock with them.
+	LOOP
+		DECLARE
+			has_first boolean := false;
+		BEGIN
+			EXECUTE pg_catalog.format('LOCK TABLE queen.%I', tables[1]);
+			has_first := true;
+			PERFORM pg_catalog.pg_sleep(0.02); -- for short transactions to end
+			EXECUTE pg_catalog.format('LOCK TABLE queen.%I NOWAIT', tables[2]);
+			EXIT;
+		EXCEPTION WHEN lock_not_available THEN
+			IF NOT has_first THEN
+				RAISE; -- the caller's lock_timeout
+			END IF;
+			tables := ARRAY[tables[2], tables[1]];
+		END;
+	END LOOP;
+	-- The library knows columns by their numbers.
+	SELECT a.attrelid INTO altered FROM pg_catalog.pg_attribute a, (VALUES ('queen.queues', 23), ('queen.log_groups', 8)) t (name, known)
+	WHERE a.attrelid OPERATOR(pg_catalog.=) t.name::pg_catalog.regclass AND a.attnum OPERATOR(pg_catalog.>) t.known;
+	IF FOUND THEN
+		RAISE EXCEPTION 'table % has, or had, columns that are not the extension''s', altered
+			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Drop them, then dump and restore the database: that creates the table anew.';
+	END IF;
+END
+$$;
+ALTER TABLE queen.queues ADD COLUMN more_options jsonb;
+
 -- ---- several leases at once ----
 
 CREATE FUNCTION queen.extend_all(leases uuid[], lease_time interval DEFAULT NULL)
@@ -50,15 +85,6 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_su
 
 -- ---- groups that expire, and that are unsubscribed from all queues ----
 
--- The library knows columns by their numbers.
-DO $$
-BEGIN
-	IF EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid OPERATOR(pg_catalog.=) 'queen.log_groups'::pg_catalog.regclass AND a.attnum OPERATOR(pg_catalog.>) 8) THEN
-		RAISE EXCEPTION 'table queen.log_groups has, or had, columns that are not the extension''s'
-			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Drop them, then dump and restore the database: that creates the table anew.';
-	END IF;
-END
-$$;
 ALTER TABLE queen.log_groups ADD COLUMN expires bigint;
 ALTER SEQUENCE queen.group_ids CYCLE;
 

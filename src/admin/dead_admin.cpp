@@ -12,6 +12,8 @@
 #include "log/push/push_message.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/json.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -97,25 +99,8 @@ hold_queue(DeadChoice *choice, QueueRow *queue)
 	return wanted;
 }
 
-Datum
-column(TupleTableSlot *slot, DeadColumn which)
-{
-	bool isnull;
-
-	return slot_getattr(slot, which + 1, &isnull);
-}
-
-/* What queen.list_dead shows, in the order of its columns. */
-constexpr DeadColumn shown[] = {
-	dead_col_dead_id,	  dead_col_partition, dead_col_consumer_group, dead_col_msg_offset, dead_col_message_id,
-	dead_col_message,	  dead_col_payload,	  dead_col_headers,		   dead_col_attempts,	dead_col_error,
-	dead_col_enqueued_at, dead_col_dead_at,	  dead_col_timer_key,	   dead_col_priority,
-};
-
-constexpr int priority_shown = lengthof(shown) - 1;
-
 /* What has to be known of a dead letter before its message is read. */
-struct Corpse
+struct Letter
 {
 	ItemPointerData tid;
 	int64 dead_id;
@@ -129,10 +114,10 @@ struct Corpse
 
 /* Messages go back in the order in which they were pushed; letters of one message come together. */
 int
-compare_corpses(const void *a, const void *b)
+compare_letters(const void *a, const void *b)
 {
-	const Corpse *left = (const Corpse *) a;
-	const Corpse *right = (const Corpse *) b;
+	const Letter *left = (const Letter *) a;
+	const Letter *right = (const Letter *) b;
 	int order = strcmp(left->partition, right->partition);
 
 	if (order == 0)
@@ -143,7 +128,7 @@ compare_corpses(const void *a, const void *b)
 }
 
 bool
-is_same_message(const Corpse *a, const Corpse *b)
+is_same_message(const Letter *a, const Letter *b)
 {
 	return strcmp(a->partition, b->partition) == 0 &&
 		   memcmp(a->message_id.bytes, b->message_id.bytes, sizeof(a->message_id.bytes)) == 0;
@@ -155,207 +140,155 @@ text_of(TupleTableSlot *slot, DeadColumn which)
 	return slot->tts_isnull[which] ? nullptr : TextDatumGetCString(slot->tts_values[which]);
 }
 
-Corpse
-corpse_of(TupleTableSlot *slot)
+Letter
+letter_of(TupleTableSlot *slot)
 {
-	Corpse corpse = {};
+	Letter letter = {};
 	const char *kind;
 
 	slot_getallattrs(slot);
-	kind = TextDatumGetCString(column(slot, dead_col_kind));
-	corpse.dead_id = DatumGetInt64(column(slot, dead_col_dead_id));
-	corpse.tid = slot->tts_tid;
-	corpse.partition = text_of(slot, dead_col_partition);
-	corpse.group = text_of(slot, dead_col_consumer_group);
-	corpse.timer_key = text_of(slot, dead_col_timer_key);
-	corpse.message_id = uuid_from_datum(column(slot, dead_col_message_id));
+	kind = TextDatumGetCString(slot_datum(slot, dead_col_kind));
+	letter.dead_id = slot_int8(slot, dead_col_dead_id);
+	letter.tid = slot->tts_tid;
+	letter.partition = text_of(slot, dead_col_partition);
+	letter.group = text_of(slot, dead_col_consumer_group);
+	letter.timer_key = text_of(slot, dead_col_timer_key);
+	letter.message_id = uuid_from_datum(slot_datum(slot, dead_col_message_id));
 	if (!slot->tts_isnull[dead_col_msg_offset])
-		corpse.msg_offset = DatumGetInt64(column(slot, dead_col_msg_offset));
+		letter.msg_offset = slot_int8(slot, dead_col_msg_offset);
 	if (!slot->tts_isnull[dead_col_priority])
-		corpse.priority = DatumGetInt16(column(slot, dead_col_priority));
+		letter.priority = DatumGetInt16(slot_datum(slot, dead_col_priority));
 	if ((slot->tts_isnull[dead_col_message] && slot->tts_isnull[dead_col_payload]) ||
-		(corpse.group == nullptr) != slot->tts_isnull[dead_col_msg_offset] ||
+		(letter.group == nullptr) != slot->tts_isnull[dead_col_msg_offset] ||
 		(strcmp(kind, "work") == 0
-			 ? corpse.group != nullptr
-			 : corpse.partition == nullptr || (corpse.group == nullptr) != (corpse.timer_key != nullptr)))
+			 ? letter.group != nullptr
+			 : letter.partition == nullptr || (letter.group == nullptr) != (letter.timer_key != nullptr)))
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED),
-						errmsg("dead letter %lld has no message of a %s queue", (long long) corpse.dead_id, kind),
+						errmsg("dead letter %lld has no message of a %s queue", (long long) letter.dead_id, kind),
 						errhint("queen.purge_dead() removes it.")));
 	/* a timer's may be in a queue of another kind than it was meant for */
-	if (corpse.partition == nullptr)
-		corpse.partition = name_to_cstring(default_partition);
-	return corpse;
+	if (letter.partition == nullptr)
+		letter.partition = name_to_cstring(default_partition);
+	return letter;
 }
 
 /*
  * Delete up to most of the chosen letters. Whoever else redrives or purges one is waited for, and then it is gone, or ours.
  * Messages are not read yet: they may be large.
  */
-Corpse *
-take_corpses(DeadScan *scan, int64 most, int *count)
+Letter *
+take_letters(DeadScan *scan, int64 most, int *count)
 {
-	Corpse *corpses = nullptr;
+	Letter *letters = nullptr;
 	int room = 0;
 
 	*count = 0;
 	PushActiveSnapshot(scan->snapshot);
 	while (*count < most && dead_scan_next(scan))
 	{
-		Corpse corpse = corpse_of(scan->slot);
+		Letter letter = letter_of(scan->slot);
 
-		if (!delete_row_unless_changed(scan->table, &corpse.tid, scan->snapshot))
+		if (!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
 			continue;
 		if (*count == room)
 		{
 			room = Max(room * 2, 64);
-			corpses = corpses == nullptr ? (Corpse *) palloc(sizeof(Corpse) * (Size) room)
-										 : (Corpse *) repalloc(corpses, sizeof(Corpse) * (Size) room);
+			letters = letters == nullptr ? (Letter *) palloc(sizeof(Letter) * (Size) room)
+										 : (Letter *) repalloc(letters, sizeof(Letter) * (Size) room);
 		}
-		corpses[(*count)++] = corpse;
+		letters[(*count)++] = letter;
 	}
 	PopActiveSnapshot();
-	return corpses;
-}
-
-void
-push_key(JsonbInState *state, const char *key)
-{
-	JsonbValue name;
-
-	name.type = jbvString;
-	name.val.string.val = const_cast<char *>(key);
-	name.val.string.len = (int) strlen(key);
-	pushJsonbValue(state, WJB_KEY, &name);
-}
-
-void
-push_string(JsonbInState *state, JsonbIteratorToken token, const char *text)
-{
-	JsonbValue value;
-
-	value.type = jbvString;
-	value.val.string.val = const_cast<char *>(text);
-	value.val.string.len = (int) strlen(text);
-	pushJsonbValue(state, token, &value);
+	return letters;
 }
 
 /* Has an earlier letter of the message the same group? It was given up, sought back, and given up again. */
 bool
-names_group(const Corpse *corpses, int count, const char *group)
+names_group(const Letter *letters, int count, const char *group)
 {
 	for (int i = 0; i < count; i++)
-		if (strcmp(corpses[i].group, group) == 0)
+		if (strcmp(letters[i].group, group) == 0)
 			return true;
 	return false;
 }
 
-/* Where in the log it was, and who gave it up: the groups that an addressed message is for. */
-void
-push_place(JsonbInState *state, const Corpse *corpses, int count, bool addressed)
-{
-	JsonbValue number;
-
-	push_key(state, "msg_offset");
-	number.type = jbvNumeric;
-	number.val.numeric = int64_to_numeric(corpses[0].msg_offset);
-	pushJsonbValue(state, WJB_VALUE, &number);
-	push_key(state, "consumer_groups");
-	pushJsonbValue(state, WJB_BEGIN_ARRAY, nullptr);
-	for (int i = 0; i < count; i++)
-		if (!names_group(corpses, i, corpses[i].group))
-			push_string(state, WJB_ELEM, corpses[i].group);
-	pushJsonbValue(state, WJB_END_ARRAY, nullptr);
-	if (addressed)
-	{
-		JsonbValue value;
-
-		push_key(state, "to_group_only");
-		value.type = jbvBool;
-		value.val.boolean = true;
-		pushJsonbValue(state, WJB_VALUE, &value);
-	}
-}
-
 /* The headers of a message that goes back: its own, and "queen_redriven", which says what it was. */
 Jsonb *
-redriven_headers(Datum headers, bool no_headers, const Corpse *corpses, int count, bool addressed)
+redriven_headers(Datum headers, bool no_headers, const Letter *letters, int count, bool addressed)
 {
-	JsonbInState state = {};
-	Datum added;
+	StringInfoData origin;
 
-	pushJsonbValue(&state, WJB_BEGIN_OBJECT, nullptr);
-	push_key(&state, "queen_redriven");
-	pushJsonbValue(&state, WJB_BEGIN_OBJECT, nullptr);
-	push_key(&state, "message_id");
-	push_string(&state, WJB_VALUE, uuid_text(corpses[0].message_id));
-	if (corpses[0].timer_key != nullptr)
+	initStringInfo(&origin);
+	appendStringInfo(&origin, "{\"message_id\": \"%s\"", uuid_text(letters[0].message_id));
+	if (letters[0].timer_key != nullptr)
+		appendStringInfo(&origin, ", \"timer_key\": %s", json_string(letters[0].timer_key));
+	else if (letters[0].group != nullptr)
 	{
-		push_key(&state, "timer_key");
-		push_string(&state, WJB_VALUE, corpses[0].timer_key);
+		appendStringInfo(&origin, ", \"msg_offset\": %lld, \"consumer_groups\": [", (long long) letters[0].msg_offset);
+		for (int i = 0; i < count; i++)
+			if (!names_group(letters, i, letters[i].group))
+				appendStringInfo(&origin, "%s%s", i > 0 ? ", " : "", json_string(letters[i].group));
+		appendStringInfoString(&origin, addressed ? "], \"to_group_only\": true" : "]");
 	}
-	else if (corpses[0].group != nullptr)
-		push_place(&state, corpses, count, addressed);
-	pushJsonbValue(&state, WJB_END_OBJECT, nullptr);
-	pushJsonbValue(&state, WJB_END_OBJECT, nullptr);
-	added = JsonbPGetDatum(JsonbValueToJsonb(state.result));
-	return DatumGetJsonbP(no_headers ? added : DirectFunctionCall2(jsonb_concat, headers, added));
+	appendStringInfoChar(&origin, '}');
+	return jsonb_with(no_headers ? nullptr : DatumGetJsonbP(headers), "queen_redriven", origin.data);
 }
 
 /* Push the message that count letters are of, into a work queue unless that is null. Their rows are deleted, but the snapshot of the scan still sees them. */
 void
-push_again(DeadScan *scan, PutTarget *work, const Corpse *corpses, int count, bool to_group_only)
+push_again(DeadScan *scan, PutTarget *work, const Letter *letters, int count, bool to_group_only)
 {
 	/* a timer's letter is no group's */
-	const bool addressed = to_group_only && corpses[0].group != nullptr;
+	const bool addressed = to_group_only && letters[0].group != nullptr;
 	TupleTableSlot *slot = scan->slot;
-	ItemPointerData tid = corpses[0].tid;
+	ItemPointerData tid = letters[0].tid;
 	Jsonb *headers;
 	Datum content;
 	bool raw;
 
 	if (!table_tuple_fetch_row_version(scan->table, &tid, scan->snapshot, slot))
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR),
-						errmsg("dead letter %lld no longer exists", (long long) corpses[0].dead_id)));
+						errmsg("dead letter %lld no longer exists", (long long) letters[0].dead_id)));
 	slot_getallattrs(slot);
 	raw = slot->tts_isnull[dead_col_message];
 	content = PointerGetDatum(PG_DETOAST_DATUM_PACKED(slot->tts_values[raw ? dead_col_payload : dead_col_message]));
-	headers = redriven_headers(slot->tts_values[dead_col_headers], slot->tts_isnull[dead_col_headers], corpses, count,
+	headers = redriven_headers(slot->tts_values[dead_col_headers], slot->tts_isnull[dead_col_headers], letters, count,
 							   addressed);
 	if (work != nullptr)
 	{
-		const WorkMessage message = {push_mint_id(push_ms()), corpses[0].priority, 0, raw, content, headers};
+		const WorkMessage message = {push_mint_id(push_ms()), letters[0].priority, 0, raw, content, headers};
 
 		push_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(content)), headers);
 		put_message(work, &message);
 	}
 	else
-		push_message(push_target(scan->choice->queue, {corpses[0].partition, (int) strlen(corpses[0].partition)}),
-					 push_ms(), raw, headers, VARDATA_ANY(DatumGetPointer(content)),
-					 VARSIZE_ANY_EXHDR(DatumGetPointer(content)), nullptr, addressed);
+		push_message(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), push_ms(), raw, headers,
+					 VARDATA_ANY(DatumGetPointer(content)), VARSIZE_ANY_EXHDR(DatumGetPointer(content)), nullptr,
+					 addressed);
 	ExecClearTuple(slot);
 }
 
 /* What is for a group that does not exist would be for nobody. */
 void
-check_groups(const QueueRow *queue, const Corpse *corpses, int count)
+check_groups(const QueueRow *queue, const Letter *letters, int count)
 {
 	const char *known = "";
 
 	for (int i = 0; i < count; i++)
 	{
-		const char *name = corpses[i].group;
+		const char *name = letters[i].group;
 		GroupRow group;
 
 		if (name == nullptr || strcmp(name, known) == 0)
 			continue;
-		if (!group_find(queue->queue_id, {name, (int) strlen(name)}, &group))
-			raise_unknown_group(queue->name, {name, (int) strlen(name)});
+		if (!group_find(queue->queue_id, name_from_cstring(name), &group))
+			raise_unknown_group(queue->name, name_from_cstring(name));
 		known = name;
 	}
 }
 
 void
-push_all(DeadScan *scan, const QueueRow *queue, Corpse *corpses, int count, bool to_group_only)
+push_all(DeadScan *scan, const QueueRow *queue, Letter *letters, int count, bool to_group_only)
 {
 	MemoryContext per_message = AllocSetContextCreate(CurrentMemoryContext, "queen redrive", ALLOCSET_DEFAULT_SIZES);
 	PutTarget target;
@@ -365,15 +298,15 @@ push_all(DeadScan *scan, const QueueRow *queue, Corpse *corpses, int count, bool
 	if (work != nullptr)
 		put_open(work, &queue->tenant, scan->choice->queue, false);
 	if (count > 1)
-		qsort(corpses, (Size) count, sizeof(Corpse), compare_corpses);
+		qsort(letters, (Size) count, sizeof(Letter), compare_letters);
 	for (int i = 0; i < count; i = next)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
 
 		CHECK_FOR_INTERRUPTS();
-		for (next = i + 1; next < count && is_same_message(&corpses[i], &corpses[next]); next++)
+		for (next = i + 1; next < count && is_same_message(&letters[i], &letters[next]); next++)
 			;
-		push_again(scan, work, &corpses[i], next - i, to_group_only);
+		push_again(scan, work, &letters[i], next - i, to_group_only);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_message);
 	}
@@ -401,11 +334,10 @@ QUEEN_FUNCTION(queen_list_dead)
 QUEEN_FUNCTION(queen_purge_dead)
 QUEEN_FUNCTION(queen_redrive)
 
-/* queen.list_dead(queue, consumer_group, after_id, max_rows) returns setof (the columns above) */
+/* queen.list_dead(queue, consumer_group, after_id, max_rows) returns setof record */
 Datum
 queen_list_dead(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	DeadChoice choice = choice_arguments(fcinfo, 1, -1);
 	int64 left = count_argument(fcinfo, 3, "max_rows", 1, most_rows);
 	bool found = !PG_ARGISNULL(2);
@@ -420,14 +352,14 @@ queen_list_dead(PG_FUNCTION_ARGS)
 	dead_scan_open(&scan, &choice, AccessShareLock);
 	for (; left > 0 && dead_scan_next(&scan); left--)
 	{
-		Datum values[lengthof(shown)];
-		bool nulls[lengthof(shown)];
+		const auto cell = [&](DeadColumn column) { return slot_cell(scan.slot, column); };
+		const Cell priority = cell(dead_col_priority);
 
-		for (int i = 0; i < (int) lengthof(shown); i++)
-			values[i] = slot_getattr(scan.slot, shown[i] + 1, &nulls[i]);
-		if (!nulls[priority_shown])
-			values[priority_shown] = CStringGetTextDatum(priority_text(DatumGetInt16(values[priority_shown])));
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		put_row(fcinfo, {cell(dead_col_dead_id), cell(dead_col_partition), cell(dead_col_consumer_group),
+						 cell(dead_col_msg_offset), cell(dead_col_message_id), cell(dead_col_message),
+						 cell(dead_col_payload), cell(dead_col_headers), cell(dead_col_attempts), cell(dead_col_error),
+						 cell(dead_col_enqueued_at), cell(dead_col_dead_at), cell(dead_col_timer_key),
+						 priority.null ? nullptr : priority_text(DatumGetInt16(priority.datum))});
 		found = true;
 	}
 	dead_scan_close(&scan);
@@ -458,7 +390,7 @@ queen_purge_dead(PG_FUNCTION_ARGS)
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
-		if (DatumGetTimestampTz(column(scan.slot, dead_col_dead_at)) < before &&
+		if (slot_int8(scan.slot, dead_col_dead_at) < before &&
 			delete_row_unless_changed(scan.table, &tid, scan.snapshot))
 			count++;
 	}
@@ -475,7 +407,7 @@ queen_redrive(PG_FUNCTION_ARGS)
 	DeadChoice choice;
 	QueueRow queue;
 	DeadScan scan;
-	Corpse *corpses;
+	Letter *letters;
 	int64 most;
 	bool to_group_only;
 	int count;
@@ -490,10 +422,10 @@ queen_redrive(PG_FUNCTION_ARGS)
 	if (!hold_queue(&choice, &queue))
 		return Int64GetDatum(0);
 	dead_scan_open(&scan, &choice, RowExclusiveLock);
-	corpses = take_corpses(&scan, most, &count);
+	letters = take_letters(&scan, most, &count);
 	if (to_group_only)
-		check_groups(&queue, corpses, count);
-	push_all(&scan, &queue, corpses, count, to_group_only);
+		check_groups(&queue, letters, count);
+	push_all(&scan, &queue, letters, count, to_group_only);
 	dead_scan_close(&scan);
 	if (count == 0)
 		notice_unknown_group(&choice);

@@ -92,21 +92,18 @@ find_writers(const SegmentTable *segments, const EraHandle *cursors, int64 parti
 	constexpr int rows_between = 100; /* looks at the suspects */
 	Snapshot snapshot = register_latest_snapshot();
 	CursorWalk passed;
-	SnapshotData dirty;
 	IndexScan scan;
 	int rows = 0;
 
 	cursor_walk_open(&passed, cursors, partition_id, snapshot);
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, segments->table, segments->index, &dirty);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_start(&scan);
+	index_scan_open_dirty(&scan, segments->table, segments->index);
+	index_scan_start(&scan, {partition_id});
 	while (index_scan_next(&scan, BackwardScanDirection) &&
-		   !cursor_walk_passed(&passed, segment_int8(scan.slot, segment_col_end_offset)))
+		   !cursor_walk_passed(&passed, slot_int8(scan.slot, segment_col_end_offset)))
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (TransactionIdIsValid(dirty.xmin))
-			add_writer(writers, dirty.xmin);
+		if (TransactionIdIsValid(scan.dirty.xmin))
+			add_writer(writers, scan.dirty.xmin);
 		if (++rows % rows_between == 0 && !any_is_left(suspects))
 			break;
 	}

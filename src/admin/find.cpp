@@ -8,9 +8,9 @@
 #include "log/names/partition_walk.h"
 #include "log/names/queues.h"
 #include "log/pending/timer_rows.h"
-#include "log/push/append.h"
 #include "log/segments/positions.h"
 #include "server/errors.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -28,22 +28,10 @@ namespace
  */
 constexpr int64 clock_slack = 10 * USECS_PER_MINUTE;
 
-/* Columns of the answer, from 0. */
-enum FindColumn : int
-{
-	col_place,
-	col_partition,
-	col_msg_offset,
-	col_consumer_group,
-	col_dead_id,
-	col_enqueued_at,
-	find_cols,
-};
-
 /* What is sought, and what it is read from. */
 struct Search
 {
-	ReturnSetInfo *rsinfo;
+	FunctionCallInfo fcinfo;
 	Name name; /* the queue's */
 	QueueRow queue;
 	core::Uuid id;
@@ -80,20 +68,6 @@ find_in_segment(const LogReader *segment, const Search *search, const char *part
 	return found;
 }
 
-void
-put_log_row(const Search *search, const char *partition, int64 offset, TimestampTz enqueued_at)
-{
-	Datum values[find_cols] = {};
-	bool nulls[find_cols] = {};
-
-	values[col_place] = CStringGetTextDatum("log");
-	values[col_partition] = CStringGetTextDatum(partition);
-	values[col_msg_offset] = Int64GetDatum(offset);
-	nulls[col_consumer_group] = nulls[col_dead_id] = true;
-	values[col_enqueued_at] = TimestampTzGetDatum(enqueued_at);
-	tuplestore_putvalues(search->rsinfo->setResult, search->rsinfo->setDesc, values, nulls);
-}
-
 /* Read a partition from the id's time on; nothing tells how long after its push a message was committed. */
 bool
 find_in_partition(const LogPositions *positions, const Search *search, const PartitionRow *partition)
@@ -108,10 +82,8 @@ find_in_partition(const LogPositions *positions, const Search *search, const Par
 	before =
 		log_before_time(positions, partition->partition_id, &ends, time_of(search->id) - clock_slack, search->snapshot);
 	index_scan_open(&scan, segments->table, segments->index, search->snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition->partition_id);
-	index_scan_key_int8(&scan, 2, BTGreaterStrategyNumber, before);
-	index_scan_start(&scan);
-	while (!found && index_scan_next(&scan, ForwardScanDirection))
+	index_scan_start(&scan, {partition->partition_id, {key_above, before}});
+	while (!found && index_scan_next(&scan))
 	{
 		LogReader segment;
 		int64 offset;
@@ -119,7 +91,7 @@ find_in_partition(const LogPositions *positions, const Search *search, const Par
 		log_reader_take(&segment, scan.slot);
 		found = find_in_segment(&segment, search, partition->name, &offset);
 		if (found)
-			put_log_row(search, partition->name, offset, segment.created_at);
+			put_row(search->fcinfo, {"log", partition->name, offset, nullptr, nullptr, segment.created_at});
 	}
 	index_scan_close(&scan);
 	return found;
@@ -158,50 +130,32 @@ find_in_log(const Search *search)
 }
 
 bool
-is_wanted(const Search *search, TupleTableSlot *slot)
+is_wanted(const Search *search, Cell partition)
 {
-	const text *name;
-
-	slot_getallattrs(slot);
-	if (!dead_is_of(slot, search->queue.queue_id, setting_tenant(), search->name))
-		return false;
-	if (!search->one_partition)
-		return true;
-	if (slot->tts_isnull[dead_col_partition])
-		return false;
-	name = DatumGetTextPP(slot->tts_values[dead_col_partition]);
-	return (int) VARSIZE_ANY_EXHDR(name) == search->partition.size &&
-		   memcmp(VARDATA_ANY(name), search->partition.data, (Size) search->partition.size) == 0;
+	return !search->one_partition ||
+		   (!partition.null && strcmp(TextDatumGetCString(partition.datum), name_to_cstring(search->partition)) == 0);
 }
 
 /* A letter for each group that gave the message up. */
 void
 find_in_dead_letters(const Search *search)
 {
-	constexpr DeadColumn shown[] = {dead_col_partition, dead_col_msg_offset, dead_col_consumer_group, dead_col_dead_id,
-									dead_col_enqueued_at};
 	Relation table = open_table(Table::dead_letters, AccessShareLock);
 	Relation index = open_index(table, {dead_col_message_id + 1}, AccessShareLock, false);
 	IndexScan scan;
 
-	static_assert(lengthof(shown) == find_cols - 1);
 	index_scan_open(&scan, table, index, search->snapshot);
-	index_scan_key_uuid(&scan, 1, uuid_to_datum(search->id));
-	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_start(&scan, {&search->id});
+	while (index_scan_next(&scan))
 	{
-		Datum values[find_cols] = {};
-		bool nulls[find_cols] = {};
+		const auto cell = [&](DeadColumn column) { return slot_cell(scan.slot, column); };
 
-		if (!is_wanted(search, scan.slot))
-			continue;
-		values[col_place] = CStringGetTextDatum("dead");
-		for (int i = 1; i < find_cols; i++)
-		{
-			values[i] = scan.slot->tts_values[shown[i - 1]];
-			nulls[i] = scan.slot->tts_isnull[shown[i - 1]];
-		}
-		tuplestore_putvalues(search->rsinfo->setResult, search->rsinfo->setDesc, values, nulls);
+		slot_getallattrs(scan.slot);
+		if (dead_is_of(scan.slot, search->queue.queue_id, setting_tenant(), search->name) &&
+			is_wanted(search, cell(dead_col_partition)))
+			put_row(search->fcinfo,
+					{"dead", cell(dead_col_partition), cell(dead_col_msg_offset), cell(dead_col_consumer_group),
+					 cell(dead_col_dead_id), cell(dead_col_enqueued_at)});
 	}
 	index_scan_close(&scan);
 	index_close(index, NoLock);
@@ -212,8 +166,6 @@ find_in_dead_letters(const Search *search)
 bool
 find_in_timers(const Search *search)
 {
-	Datum values[find_cols] = {};
-	bool nulls[find_cols];
 	TimerTable timers;
 	TimerRow row;
 	bool found;
@@ -221,20 +173,9 @@ find_in_timers(const Search *search)
 	timer_table_open(&timers, AccessShareLock);
 	found = timer_find_message(&timers, setting_tenant(), search->name, search->id, &row);
 	timer_table_close(&timers);
-	if (found && search->one_partition)
-	{
-		const text *partition = DatumGetTextPP(row.values[timer_col_partition]);
-
-		found = (int) VARSIZE_ANY_EXHDR(partition) == search->partition.size &&
-				memcmp(VARDATA_ANY(partition), search->partition.data, (Size) search->partition.size) == 0;
-	}
-	if (!found)
+	if (!found || !is_wanted(search, datum_cell(row.values[timer_col_partition])))
 		return false;
-	memset(nulls, true, sizeof(nulls));
-	values[col_place] = CStringGetTextDatum("timer");
-	values[col_partition] = row.values[timer_col_partition];
-	nulls[col_place] = nulls[col_partition] = false;
-	tuplestore_putvalues(search->rsinfo->setResult, search->rsinfo->setDesc, values, nulls);
+	put_row(search->fcinfo, {"timer", datum_cell(row.values[timer_col_partition])});
 	return true;
 }
 
@@ -242,17 +183,10 @@ find_in_timers(const Search *search)
 void
 find_in_messages(const Search *search)
 {
-	Datum values[find_cols] = {};
-	bool nulls[find_cols];
 	TimestampTz enqueued_at;
 
-	if (search->one_partition || !message_is_there(&search->queue, search->id, search->snapshot, &enqueued_at))
-		return;
-	memset(nulls, true, sizeof(nulls));
-	values[col_place] = CStringGetTextDatum("work");
-	values[col_enqueued_at] = TimestampTzGetDatum(enqueued_at);
-	nulls[col_place] = nulls[col_enqueued_at] = false;
-	tuplestore_putvalues(search->rsinfo->setResult, search->rsinfo->setDesc, values, nulls);
+	if (!search->one_partition && message_is_there(&search->queue, search->id, search->snapshot, &enqueued_at))
+		put_row(search->fcinfo, {"work", nullptr, nullptr, nullptr, nullptr, enqueued_at});
 }
 
 core::Uuid
@@ -290,7 +224,7 @@ queen_find(PG_FUNCTION_ARGS)
 	if (search.one_partition)
 		search.partition = name_argument(fcinfo, 2, "partition");
 	InitMaterializedSRF(fcinfo, 0);
-	search.rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
+	search.fcinfo = fcinfo;
 	/* before the log: what is fired in between is then there */
 	if (find_in_timers(&search))
 		return (Datum) 0;

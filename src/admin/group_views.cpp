@@ -10,6 +10,7 @@
 #include "log/pop/failed_deliveries.h"
 #include "log/segments/positions.h"
 #include "server/errors.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 
@@ -26,6 +27,8 @@ enum class State
 	leased,
 	blocked,
 };
+
+constexpr const char *state_names[] = {"idle", "ready", "leased", "blocked"};
 
 /* How a group stands in a partition. */
 struct Standing
@@ -102,23 +105,6 @@ stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow 
 	return standing;
 }
 
-const char *
-state_name(State state)
-{
-	switch (state)
-	{
-		case State::idle:
-			return "idle";
-		case State::ready:
-			return "ready";
-		case State::leased:
-			return "leased";
-		case State::blocked:
-			return "blocked";
-	}
-	return "unknown";
-}
-
 /* A group's sums over the partitions. */
 struct GroupSums
 {
@@ -142,32 +128,6 @@ add_standing(GroupSums *sums, const Standing *standing)
 	sums->lagging = sums->lagging || standing->lagging;
 }
 
-enum ListColumn : int
-{
-	list_consumer_group,
-	list_start_at,
-	list_paused,
-	list_created_at,
-	list_active_at,
-	list_partitions,
-	list_lag,
-	list_leased,
-	list_blocked,
-	list_oldest_at,
-	list_cols,
-};
-
-enum LagColumn : int
-{
-	lag_partition,
-	lag_committed,
-	lag_end_offset,
-	lag_lag,
-	lag_oldest_at,
-	lag_state,
-	lag_cols,
-};
-
 } // namespace
 
 QUEEN_FUNCTION(queen_list_groups)
@@ -180,7 +140,6 @@ QUEEN_FUNCTION(queen_lag)
 Datum
 queen_list_groups(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	Name queue_name = queue_argument(fcinfo, Right::admin);
 	View view;
 	GroupRow *groups;
@@ -205,25 +164,9 @@ queen_list_groups(PG_FUNCTION_ARGS)
 	}
 	view_close(&view);
 	for (int i = 0; i < count; i++)
-	{
-		const GroupRow *group = &groups[i];
-		Datum values[list_cols] = {};
-		bool nulls[list_cols] = {};
-
-		values[list_consumer_group] = CStringGetTextDatum(group->name);
-		values[list_start_at] = TimestampTzGetDatum(group->start_at);
-		nulls[list_start_at] = !group->has_start;
-		values[list_paused] = BoolGetDatum(group->paused);
-		values[list_created_at] = TimestampTzGetDatum(group->created_at);
-		values[list_active_at] = TimestampTzGetDatum(group->active_at);
-		values[list_partitions] = Int64GetDatum(sums[i].partitions);
-		values[list_lag] = Int64GetDatum(sums[i].lag);
-		values[list_leased] = Int64GetDatum(sums[i].leased);
-		values[list_blocked] = Int64GetDatum(sums[i].blocked);
-		values[list_oldest_at] = TimestampTzGetDatum(sums[i].oldest_at);
-		nulls[list_oldest_at] = !sums[i].lagging;
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
-	}
+		put_row(fcinfo, {groups[i].name, null_if(!groups[i].has_start, groups[i].start_at), groups[i].paused,
+						 groups[i].created_at, groups[i].active_at, sums[i].partitions, sums[i].lag, sums[i].leased,
+						 sums[i].blocked, null_if(!sums[i].lagging, sums[i].oldest_at)});
 	return (Datum) 0;
 }
 
@@ -231,7 +174,6 @@ queen_list_groups(PG_FUNCTION_ARGS)
 Datum
 queen_lag(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	Name group_name = name_argument(fcinfo, 1, "consumer_group");
 	Name queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
 	MemoryContext per_row;
@@ -248,20 +190,12 @@ queen_lag(PG_FUNCTION_ARGS)
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		PartitionEnds ends;
 		Standing standing;
-		Datum values[lag_cols] = {};
-		bool nulls[lag_cols] = {};
 
 		MemoryContextReset(per_row);
 		log_ends(&view.positions, partition->partition_id, view.snapshot, &ends);
 		standing = stand(&view, partition->partition_id, &ends, &group);
-		values[lag_partition] = CStringGetTextDatum(partition->name);
-		values[lag_committed] = Int64GetDatum(standing.committed);
-		values[lag_end_offset] = Int64GetDatum(ends.last);
-		values[lag_lag] = Int64GetDatum(standing.lag);
-		values[lag_oldest_at] = TimestampTzGetDatum(standing.oldest_at);
-		nulls[lag_oldest_at] = !standing.lagging;
-		values[lag_state] = CStringGetTextDatum(state_name(standing.state));
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		put_row(fcinfo, {partition->name, standing.committed, ends.last, standing.lag,
+						 null_if(!standing.lagging, standing.oldest_at), state_names[(int) standing.state]});
 		MemoryContextSwitchTo(caller);
 	}
 	view_close(&view);

@@ -8,6 +8,7 @@
 #include "log/names/queues.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 
@@ -92,7 +93,6 @@ queen_configure(PG_FUNCTION_ARGS)
 Datum
 queen_list_queues(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	Snapshot snapshot;
 	QueueTable queues;
 	PartitionTable partitions;
@@ -105,28 +105,17 @@ queen_list_queues(PG_FUNCTION_ARGS)
 	queue_table_open(&queues, AccessShareLock);
 	partition_table_open(&partitions, AccessShareLock);
 	index_scan_open(&scan, queues.table, queues.by_name, snapshot);
-	index_scan_key_uuid(&scan, 1, UUIDPGetDatum(setting_tenant()));
-	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_start(&scan, {setting_tenant()});
+	while (index_scan_next(&scan))
 	{
 		QueueRow row;
-		Datum values[5];
-		bool nulls[5] = {};
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 
 		MemoryContextReset(per_row);
 		queue_row_from_slot(scan.slot, &row);
-		if (!may_use_queue(fcinfo, Right::admin, {row.name, (int) strlen(row.name)}))
-		{
-			MemoryContextSwitchTo(caller);
-			continue;
-		}
-		values[0] = row.values[queue_col_name];
-		values[1] = row.values[queue_col_kind];
-		values[2] = Int64GetDatum(partition_count(&partitions, row.log_id));
-		values[3] = queue_options_jsonb(&row);
-		values[4] = TimestampTzGetDatum(row.created_at);
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		if (may_use_queue(fcinfo, Right::admin, name_from_cstring(row.name)))
+			put_row(fcinfo, {row.name, datum_cell(row.values[queue_col_kind]), partition_count(&partitions, row.log_id),
+							 datum_cell(queue_options_jsonb(&row)), row.created_at});
 		MemoryContextSwitchTo(caller);
 	}
 	index_scan_close(&scan);

@@ -12,6 +12,7 @@
 #include "log/segments/segment_rows.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retired_groups.h"
 
@@ -20,15 +21,6 @@ namespace queen
 
 namespace
 {
-
-/* Columns of what queen_verify_segments answers, from 0. */
-enum BadSegmentColumn : int
-{
-	bad_partition_id,
-	bad_base_offset,
-	bad_problem,
-	bad_cols,
-};
 
 /* What is wrong with a segment, palloc'ed, or null. */
 const char *
@@ -53,13 +45,6 @@ trouble_of(const LogReader *segment)
 						   frames.trouble);
 	segment_frames_close(&frames);
 	return trouble;
-}
-
-/* The group's cursors are for nobody: as if it had been unsubscribed now. */
-bool
-mend_cursors(int64 group_id, int64 log_id)
-{
-	return retired_group_file(log_id, group_id);
 }
 
 /* A cursor without an identity, or the reverse. */
@@ -117,11 +102,7 @@ QUEEN_FUNCTION(queen_verify_mend)
 Datum
 queen_verify_segments(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	MemoryContext per_segment;
-	Relation segments;
-	TableScanDesc scan;
-	TupleTableSlot *slot;
 
 	if (PG_ARGISNULL(0))
 		raise_null_argument("repair");
@@ -129,34 +110,16 @@ queen_verify_segments(PG_FUNCTION_ARGS)
 		guard_write("queen.verify(repair => true)");
 	InitMaterializedSRF(fcinfo, 0);
 	per_segment = AllocSetContextCreate(CurrentMemoryContext, "queen verify", ALLOCSET_DEFAULT_SIZES);
-	segments = open_table(Table::log_segments, AccessShareLock);
-	slot = table_slot_create(segments, nullptr);
-	scan = table_beginscan(segments, GetActiveSnapshot(), 0, nullptr, SO_NONE);
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
+	table_each(Table::log_segments, GetActiveSnapshot(), [&](TupleTableSlot *slot) {
 		MemoryContext caller = MemoryContextSwitchTo(per_segment);
 		LogReader segment;
-		const char *trouble;
 
-		CHECK_FOR_INTERRUPTS();
 		log_reader_take(&segment, slot);
-		trouble = trouble_of(&segment);
-		if (trouble != nullptr)
-		{
-			Datum values[bad_cols];
-			bool nulls[bad_cols] = {};
-
-			values[bad_partition_id] = Int64GetDatum(segment_int8(slot, segment_col_partition_id));
-			values[bad_base_offset] = Int64GetDatum(segment.base);
-			values[bad_problem] = CStringGetTextDatum(trouble);
-			tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
-		}
+		if (const char *trouble = trouble_of(&segment))
+			put_row(fcinfo, {slot_int8(slot, segment_col_partition_id), segment.base, trouble});
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_segment);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-	table_close(segments, NoLock);
+	});
 	return (Datum) 0;
 }
 
@@ -180,7 +143,7 @@ queen_verify_mend(PG_FUNCTION_ARGS)
 	else if (strcmp(what, "groups") == 0)
 		mended = mend_groups(first);
 	else if (strcmp(what, "cursors") == 0)
-		mended = mend_cursors(first, second);
+		mended = retired_group_file(second, first); /* as if the group had been unsubscribed now */
 	else if (strcmp(what, "cursor") == 0)
 		mended = mend_cursor(first, second);
 	return BoolGetDatum(mended);

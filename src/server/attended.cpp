@@ -38,12 +38,6 @@ lay_out(void *memory)
 		b->databases[i].store(InvalidOid, std::memory_order_relaxed);
 }
 
-void
-attach(void *memory)
-{
-	board = (Board *) memory;
-}
-
 Size
 measure()
 {
@@ -94,7 +88,7 @@ attended_set_ring(void (*ring)(Oid database))
 void
 attended_init()
 {
-	static constinit const SharedPart part = {"queen attended", 0, lay_out, attach, nullptr, measure};
+	static constinit const SharedPart part = {"queen attended", 0, lay_out, attach_to<board>, nullptr, measure};
 
 	shared_memory_join(&part);
 }

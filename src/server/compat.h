@@ -149,19 +149,6 @@ inline void
 TupleDescFinalize(TupleDesc)
 {
 }
-
-/* the state of a jsonb that is being built, with its result */
-struct JsonbInState
-{
-	JsonbValue *result;
-	JsonbParseState *parseState;
-};
-
-inline void
-pushJsonbValue(JsonbInState *state, JsonbIteratorToken token, JsonbValue *value)
-{
-	state->result = ::pushJsonbValue(&state->parseState, token, value);
-}
 #endif
 
 /*

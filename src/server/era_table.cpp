@@ -71,7 +71,7 @@ open_identity_scan(EraHandle *handle, IndexScan *scan, Snapshot snapshot)
 {
 	index_scan_open(scan, handle->identity, handle->identity_index, snapshot);
 	for (int i = 0; i < handle->def->nkeys; i++)
-		index_scan_key_int8(scan, (AttrNumber) (i + 1), BTEqualStrategyNumber, handle->keys[i]);
+		index_scan_add_key(scan, handle->keys[i]);
 	index_scan_start(scan);
 }
 
@@ -85,7 +85,7 @@ look_for_identity(EraHandle *handle)
 
 	InitDirtySnapshot(dirty);
 	open_identity_scan(handle, &scan, &dirty);
-	if (index_scan_next(&scan, ForwardScanDirection))
+	if (index_scan_next(&scan))
 		result = TransactionIdIsValid(dirty.xmin) ? EraSeek::running : EraSeek::stale;
 	index_scan_close(&scan);
 	return result;
@@ -96,23 +96,12 @@ era_wait_for_birth(EraHandle *handle)
 {
 	SnapshotData dirty;
 	IndexScan scan;
-	TransactionId xid = InvalidTransactionId;
-	uint32 token = 0;
-	ItemPointerData tid = {};
 
 	InitDirtySnapshot(dirty);
 	open_identity_scan(handle, &scan, &dirty);
-	if (index_scan_next(&scan, ForwardScanDirection))
-	{
-		xid = TransactionIdIsValid(dirty.xmin) ? dirty.xmin : dirty.xmax;
-		token = dirty.speculativeToken;
-		tid = scan.slot->tts_tid;
-	}
+	if (index_scan_next(&scan))
+		wait_for_row_owner(&scan);
 	index_scan_close(&scan);
-	if (token != 0)
-		SpeculativeInsertionWait(xid, token);
-	else if (TransactionIdIsValid(xid))
-		XactLockTableWait(xid, handle->identity, &tid, XLTW_InsertIndex);
 }
 
 void
@@ -131,9 +120,9 @@ find_newest(EraHandle *handle)
 	const int nkeys = handle->def->nkeys;
 	const auto era = (AttrNumber) (era_column(handle->def) + 1);
 
-	index_scan_reset_keys(&handle->scan);
+	index_scan_set_keys(&handle->scan, {});
 	for (int i = 0; i < nkeys; i++)
-		index_scan_key_int8(&handle->scan, (AttrNumber) (i + 1), BTEqualStrategyNumber, handle->keys[i]);
+		index_scan_add_key(&handle->scan, handle->keys[i]);
 	return index_scan_newest(&handle->scan, &cache, handle->keys[0],
 							 nkeys > 2 ? handle->keys[1] << 32 | handle->keys[2] : handle->keys[1], era, era);
 }
@@ -211,17 +200,15 @@ era_each_version(EraHandle *handle, std::initializer_list<int64> keys, void (*fn
 	if (found)
 	{
 		const int nkeys = handle->def->nkeys;
-		SnapshotData dirty;
 		IndexScan scan;
 
 		/* from that era on: older ones are dead, and may be many */
-		InitDirtySnapshot(dirty);
-		index_scan_open(&scan, handle->state, handle->state_index, &dirty);
+		index_scan_open_dirty(&scan, handle->state, handle->state_index);
 		for (int i = 0; i < nkeys; i++)
-			index_scan_key_int8(&scan, (AttrNumber) (i + 1), BTEqualStrategyNumber, handle->keys[i]);
-		index_scan_key_int8(&scan, (AttrNumber) (nkeys + 1), BTGreaterEqualStrategyNumber, era);
+			index_scan_add_key(&scan, handle->keys[i]);
+		index_scan_add_key(&scan, {key_from, era});
 		index_scan_start(&scan);
-		while (index_scan_next(&scan, ForwardScanDirection))
+		while (index_scan_next(&scan))
 			fn(scan.slot, arg);
 		index_scan_close(&scan);
 	}
@@ -302,7 +289,7 @@ era_delete(EraHandle *handle)
 	delete_row(handle->state, &handle->tid);
 	open_identity_scan(handle, &scan, snapshot);
 	/* somebody may have deleted it by SQL: what is left goes all the same, or it would stop all who clean up */
-	if (index_scan_next(&scan, ForwardScanDirection))
+	if (index_scan_next(&scan))
 		delete_row(handle->identity, &scan.slot->tts_tid);
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
@@ -316,8 +303,7 @@ era_forget_identity(EraHandle *handle)
 	bool gone;
 
 	open_identity_scan(handle, &scan, snapshot);
-	gone = index_scan_next(&scan, ForwardScanDirection) &&
-		   delete_row_unless_locked(handle->identity, &scan.slot->tts_tid, snapshot);
+	gone = index_scan_next(&scan) && delete_row_unless_locked(handle->identity, &scan.slot->tts_tid, snapshot);
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
 	CommandCounterIncrement();

@@ -33,6 +33,13 @@ index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> 
 }
 
 void
+index_scan_open_dirty(IndexScan *scan, Relation table, Relation index)
+{
+	InitDirtySnapshot(scan->dirty);
+	index_scan_open(scan, table, index, &scan->dirty);
+}
+
+void
 index_scan_add_key(IndexScan *scan, IndexKey key)
 {
 	static constexpr struct
@@ -245,7 +252,7 @@ index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, Att
 
 	if (hint->key[0] == key1 && hint->key[1] == key2 && hint->newest > 0)
 	{
-		index_scan_key_int8(scan, index_column, BTGreaterEqualStrategyNumber, hint->newest);
+		index_scan_add_key(scan, {key_from, hint->newest});
 		index_scan_start(scan);
 		found = index_scan_next(scan, BackwardScanDirection);
 		scan->nkeys = prefix;

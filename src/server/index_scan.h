@@ -7,6 +7,7 @@
 #ifndef QUEEN_SERVER_INDEX_SCAN_H
 #define QUEEN_SERVER_INDEX_SCAN_H
 
+#include "core/types.h"
 #include "server/errors.h"
 #include "server/pg.h"
 #include "server/relations.h"
@@ -30,6 +31,8 @@ struct IndexScan
 	bool entries;		   /* index_scan_next_entry will be used */
 	Snapshot own_snapshot; /* to unregister when the scan is closed, or null */
 	bool own_relations;
+	SnapshotData
+		dirty; /* of index_scan_open_dirty: which transactions insert (xmin) or change (xmax) the current row */
 };
 
 /* A condition on a column of the index. Integers serve for smallint, bigint and timestamptz. */
@@ -43,6 +46,9 @@ struct IndexKey
 	{
 	}
 	IndexKey(const pg_uuid_t *value) : datum(PointerGetDatum(value))
+	{
+	}
+	IndexKey(const core::Uuid *value) : datum(PointerGetDatum(value))
 	{
 	}
 	IndexKey(const text *value) : datum(PointerGetDatum(value))
@@ -73,6 +79,9 @@ void index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot s
 /* The same, and open the table and its unique index on these columns (from 1), too. */
 void index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode,
 					 Snapshot snapshot = nullptr);
+
+/* Open a scan that also sees what running transactions have written. */
+void index_scan_open_dirty(IndexScan *scan, Relation table, Relation index);
 
 /* Set the keys for the next start; add one to them. */
 void index_scan_set_keys(IndexScan *scan, IndexKeys keys);
@@ -150,6 +159,22 @@ inline int64
 slot_int8(TupleTableSlot *slot, int column)
 {
 	return DatumGetInt64(slot_datum(slot, column));
+}
+
+/* Call read(slot) for the first row with these keys in the latest snapshot. Returns false if there is none. */
+template <typename Read>
+bool
+find_row(Relation table, Relation index, IndexKeys keys, Read read)
+{
+	IndexScan scan;
+	bool found;
+
+	index_scan_open(&scan, table, index);
+	found = index_scan_first(&scan, keys);
+	if (found)
+		read(scan.slot);
+	index_scan_close(&scan);
+	return found;
 }
 
 /* Call visit(slot) for each row of a table that the snapshot sees, in no order. */

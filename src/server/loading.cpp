@@ -6,32 +6,24 @@
  */
 #include "server/loading.h"
 
+#include "server/locks.h"
+
 namespace queen
 {
 
 namespace
 {
 
-/* Its class (field 4), see log/segments/partition_lock.cpp. Loads do not conflict with each other, nor do workers. */
-constexpr uint16 load_lock_class = 0x5160;
+/* Loads do not conflict with each other, nor do workers. */
 constexpr LOCKMODE to_load = ShareLock;
 constexpr LOCKMODE to_work = RowExclusiveLock;
-
-LOCKTAG
-own_tag()
-{
-	LOCKTAG tag;
-
-	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, 0, 0, load_lock_class);
-	return tag;
-}
 
 } // namespace
 
 void
 loading_begin()
 {
-	const LOCKTAG tag = own_tag();
+	const LOCKTAG tag = lock_tag(LockClass::load, 0);
 
 	(void) LockAcquire(&tag, to_load, true, false);
 }
@@ -39,19 +31,19 @@ loading_begin()
 bool
 loading_hold_off()
 {
-	const LOCKTAG tag = own_tag();
+	const LOCKTAG tag = lock_tag(LockClass::load, 0);
 
-	return LockAcquire(&tag, to_work, false, true) != LOCKACQUIRE_NOT_AVAIL;
+	return lock_try(tag, to_work);
 }
 
 bool
 loading_now()
 {
-	const LOCKTAG tag = own_tag();
+	const LOCKTAG tag = lock_tag(LockClass::load, 0);
 
 	if (!loading_hold_off())
 		return true;
-	(void) LockRelease(&tag, to_work, false);
+	lock_release(tag, to_work);
 	return false;
 }
 

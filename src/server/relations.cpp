@@ -6,7 +6,6 @@
 #include "server/relations.h"
 
 #include "server/sequences.h"
-#include "server/table_versions.h"
 
 namespace queen
 {
@@ -45,7 +44,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {23, 4, 3, 5, 5, 4, 9, 4, 3, 15, 19, 17, 14, 16, 4, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 5, 5, 4, 9, 4, 3, 15, 19, 17, 14, 16, 4, 7};
 
 /* constraints of the install script but primary keys */
 constexpr const char *const own_constraints[] = {
@@ -67,7 +66,7 @@ enum class Altered : int8
 };
 constinit Altered altered[table_count] = {};
 constinit bool oids_valid = false;
-constinit bool groups_expire = false;
+constinit bool version_1_0 = false;
 constinit uint64 loads = 0; /* of the oids */
 constinit uint64 invalidations = 0;
 constinit uint64 names_changed = 1;
@@ -96,8 +95,7 @@ load_oids()
 			if (!OidIsValid(oids[i]))
 				return false;
 		}
-		/* the column that version 1.1 has added: the library serves tables of 1.0 as well */
-		groups_expire = get_attnum(oids[(int) Table::log_groups], "expires") == known_columns[(int) Table::log_groups];
+		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
 		/* what was invalidated while we looked was perhaps looked up before */
 	} while (seen != invalidations);
 	memset(altered, 0, sizeof(altered));
@@ -109,7 +107,8 @@ load_oids()
 int
 columns_of(int table)
 {
-	return known_columns[table] - (table == (int) Table::log_groups && !groups_expire ? 1 : 0);
+	/* version 1.1 added a column to each of these */
+	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups));
 }
 
 /*
@@ -270,6 +269,9 @@ open_table(Table table, LOCKMODE mode)
 		rel = try_table_open(oids[(int) table], mode);
 		if (rel != nullptr)
 		{
+			/* the lock may have waited for ALTER EXTENSION queen UPDATE */
+			if (!load_oids())
+				raise_missing();
 			check_columns(table, rel);
 			return rel;
 		}
@@ -286,11 +288,17 @@ is_table(Relation rel, Table table)
 }
 
 bool
-log_groups_expire()
+tables_are_of_1_0()
 {
 	if (!load_oids())
 		raise_missing();
-	return groups_expire;
+	return version_1_0;
+}
+
+int
+known_column_count(Table table)
+{
+	return columns_of((int) table);
 }
 
 char *

@@ -51,6 +51,12 @@ void relations_init();
 /* Open and lock an own table; 42P01 with a hint when the extension is gone. Close with table_close(rel, NoLock). */
 Relation open_table(Table table, LOCKMODE mode);
 
+/* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. 42P01 without tables. */
+bool tables_are_of_1_0();
+
+/* How many of an open table's columns are the extension's. Never raises. */
+int known_column_count(Table table);
+
 /* Is it that table? */
 bool is_table(Relation rel, Table table);
 

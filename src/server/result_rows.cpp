@@ -59,4 +59,14 @@ make_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells)
 	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), row.values, row.nulls));
 }
 
+void
+check_result_type(FunctionCallInfo fcinfo, const char *type, int attributes)
+{
+	const int found = ((ReturnSetInfo *) fcinfo->resultinfo)->setDesc->natts;
+
+	if (found != attributes)
+		ereport(ERROR, (errcode(ERRCODE_DATATYPE_MISMATCH),
+						errmsg("type %s has %d attributes, the library expects %d", type, found, attributes)));
+}
+
 } // namespace queen

@@ -60,6 +60,14 @@ datum_cell(Datum datum, bool null = false)
 	return cell;
 }
 
+/* A column (from 0) of a stored row. */
+inline Cell
+slot_cell(TupleTableSlot *slot, int column)
+{
+	slot_getsomeattrs(slot, column + 1);
+	return datum_cell(slot->tts_values[column], slot->tts_isnull[column]);
+}
+
 inline Cell
 count_cell(uint64 count)
 {
@@ -77,6 +85,9 @@ void put_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells);
 
 /* The result of a function that returns one record. */
 Datum make_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells);
+
+/* After InitMaterializedSRF: raise 42804 unless the composite type that is returned has so many attributes. */
+void check_result_type(FunctionCallInfo fcinfo, const char *type, int attributes);
 
 } // namespace queen
 

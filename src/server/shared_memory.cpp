@@ -50,8 +50,10 @@ queen_shmem_startup()
 		bool found;
 		void *memory = ShmemInitStruct(parts[i]->name, size_of(parts[i]), &found);
 
-		if (!found)
+		if (!found && parts[i]->lay_out != nullptr)
 			parts[i]->lay_out(memory);
+		else if (!found)
+			memset(memory, 0, size_of(parts[i]));
 		parts[i]->attach(memory);
 	}
 	LWLockRelease(AddinShmemInitLock);

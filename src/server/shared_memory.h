@@ -13,7 +13,7 @@ namespace queen
 
 /*
  * A folder's part.
- *   lay_out   fills fresh memory, in the postmaster, also after a crash; must not raise
+ *   lay_out   fills fresh memory, in the postmaster, also after a crash; must not raise; null fills it with zeros
  *   attach    takes note of where it is, in every process
  *   measure   returns the size where it depends on a setting of the server: libraries that are preloaded after this one may change those in
  *             their _PG_init; may be null

@@ -13,14 +13,8 @@ namespace queen
 bool
 row_is_own(TupleTableSlot *slot)
 {
-	bool should_free;
-	HeapTuple tuple = ExecFetchSlotHeapTuple(slot, false, &should_free);
 	/* not the raw xmin: a frozen row's may be ours by coincidence, four billion transactions later */
-	bool own = TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data));
-
-	if (should_free)
-		heap_freetuple(tuple);
-	return own;
+	return TransactionIdIsCurrentTransactionId(row_inserter(slot));
 }
 
 TransactionId
@@ -77,14 +71,8 @@ row_is_locked(TupleTableSlot *slot)
 bool
 row_is_known_to_all(Relation table, TupleTableSlot *slot)
 {
-	bool should_free;
-	HeapTuple tuple = ExecFetchSlotHeapTuple(slot, false, &should_free);
-	TransactionId xmin = HeapTupleHeaderGetXmin(tuple->t_data);
-
-	if (should_free)
-		heap_freetuple(tuple);
 	/* a statement that began before the commit holds a snapshot in which this transaction runs */
-	return TransactionIdPrecedes(xmin, GetOldestNonRemovableTransactionId(table));
+	return TransactionIdPrecedes(row_inserter(slot), GetOldestNonRemovableTransactionId(table));
 }
 
 bool
@@ -300,7 +288,7 @@ update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes whic
 
 /* Of a row that this transaction has locked. */
 static void
-update_row(TableWriter *writer, ItemPointer tid)
+update_locked(TableWriter *writer, ItemPointer tid)
 {
 	TU_UpdateIndexes which = TU_None;
 
@@ -314,7 +302,7 @@ void
 table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls)
 {
 	fill_slot(writer, writer->slot, values, nulls);
-	update_row(writer, tid);
+	update_locked(writer, tid);
 	ResetPerTupleExprContext(writer->estate);
 	CommandCounterIncrement();
 }
@@ -357,7 +345,7 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 		/* triggers are for a row that is ours */
 		result = lock_row(writer->table, tid, SnapshotAny, false);
 		if (result == TM_Ok)
-			update_row(writer, tid);
+			update_locked(writer, tid);
 	}
 	else
 	{
@@ -367,6 +355,40 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 	}
 	ResetPerTupleExprContext(writer->estate);
 	return result == TM_Ok;
+}
+
+void
+insert_row(Relation table, int columns, const Datum *values, const bool *nulls)
+{
+	TableWriter writer;
+
+	table_writer_open(&writer, table, columns, false);
+	table_writer_insert(&writer, values, nulls);
+	table_writer_close(&writer);
+	CommandCounterIncrement();
+}
+
+bool
+insert_row_unless_exists(Relation table, int columns, const Datum *values, const bool *nulls)
+{
+	TableWriter writer;
+	bool inserted;
+
+	table_writer_open(&writer, table, columns, true);
+	inserted = table_writer_insert_unless_exists(&writer, values, nulls);
+	table_writer_close(&writer);
+	CommandCounterIncrement();
+	return inserted;
+}
+
+void
+update_row(Relation table, ItemPointerData tid, int columns, const Datum *values, const bool *nulls)
+{
+	TableWriter writer;
+
+	table_writer_open(&writer, table, columns, false);
+	table_writer_update(&writer, &tid, values, nulls);
+	table_writer_close(&writer);
 }
 
 /* Of a table that others have added to. False when somebody has changed or, unless it is to wait, locked the row, or a trigger keeps it. */
@@ -482,6 +504,34 @@ lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait, LockTupl
 							  wait ? LockWaitBlock : LockWaitSkip, 0, &failure);
 	ExecDropSingleTupleTableSlot(slot);
 	return result;
+}
+
+void
+wait_for_row_owner(IndexScan *scan)
+{
+	const SnapshotData *dirty = scan->snapshot;
+	const bool inserted = TransactionIdIsValid(dirty->xmin);
+	const TransactionId owner = inserted ? dirty->xmin : dirty->xmax;
+	ItemPointerData tid = scan->slot->tts_tid;
+
+	ExecClearTuple(scan->slot);
+	if (inserted && dirty->speculativeToken != 0)
+		SpeculativeInsertionWait(owner, dirty->speculativeToken);
+	else if (TransactionIdIsValid(owner))
+		XactLockTableWait(owner, scan->table, &tid, XLTW_InsertIndex);
+}
+
+void
+copy_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls)
+{
+	slot_getallattrs(slot);
+	for (int i = 0; i < columns; i++)
+	{
+		const FormData_pg_attribute *attribute = TupleDescAttr(slot->tts_tupleDescriptor, i);
+
+		nulls[i] = slot->tts_isnull[i];
+		values[i] = nulls[i] ? (Datum) 0 : datumCopy(slot->tts_values[i], attribute->attbyval, attribute->attlen);
+	}
 }
 
 } // namespace queen

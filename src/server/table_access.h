@@ -1,8 +1,8 @@
 /*
- * table_access.h: rows by direct index access, without planner, SPI or permission checks.
+ * table_access.h: inspecting, locking and writing rows without SQL. index_scan.h reads them.
  *
- * No plan can flip, no search_path matters. What SQL would check has to be checked by the caller: see guards.h. All of
- * these raise; objects here are plain structs that an abort cleans up (resource owner, memory context).
+ * The caller checks what SQL would: see guards.h. All of these raise. Writers are plain structs, which an abort cleans
+ * up (resource owner, memory context).
  */
 #ifndef QUEEN_SERVER_TABLE_ACCESS_H
 #define QUEEN_SERVER_TABLE_ACCESS_H
@@ -100,6 +100,11 @@ void table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *valu
  */
 bool table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls);
 
+/* Write a single row, as a writer would. All end with CommandCounterIncrement. */
+void insert_row(Relation table, int columns, const Datum *values, const bool *nulls);
+bool insert_row_unless_exists(Relation table, int columns, const Datum *values, const bool *nulls);
+void update_row(Relation table, ItemPointerData tid, int columns, const Datum *values, const bool *nulls);
+
 /* Delete the row at tid, which this transaction has locked. Ends with CommandCounterIncrement. */
 void delete_row(Relation table, ItemPointer tid);
 
@@ -121,6 +126,36 @@ bool delete_row_unless_changed(Relation table, ItemPointer tid, Snapshot snapsho
 /* Lock the row version at tid, found with snapshot, FOR UPDATE unless said otherwise. Waits only when asked to. */
 TM_Result lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait,
 				   LockTupleMode mode = LockTupleExclusive);
+
+/* As find_row, and lock the row, waiting for transactions that change it. The last call of read is for the locked version. */
+template <typename Read>
+bool
+find_and_lock_row(Relation table, Relation index, IndexKeys keys, LockTupleMode mode, Read read)
+{
+	for (;;)
+	{
+		IndexScan scan;
+		bool found;
+		bool locked = false;
+
+		index_scan_open(&scan, table, index);
+		found = index_scan_first(&scan, keys);
+		if (found)
+		{
+			read(scan.slot);
+			locked = lock_row(table, &scan.slot->tts_tid, scan.snapshot, true, mode) == TM_Ok;
+		}
+		index_scan_close(&scan);
+		if (locked || !found)
+			return found;
+	}
+}
+
+/* Wait for the transaction that inserts or changes the current row of a dirty scan, if there is one. Clears the slot. */
+void wait_for_row_owner(IndexScan *scan);
+
+/* Copy the first columns of a row into the current memory context. */
+void copy_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls);
 
 } // namespace queen
 

@@ -5,6 +5,7 @@
 #define QUEEN_SERVER_TIMED_WAIT_H
 
 #include "server/pg.h"
+#include "server/settings.h"
 
 namespace queen
 {
@@ -16,6 +17,15 @@ namespace queen
  * detection work as always.
  */
 bool run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), void *arg);
+
+/* Run fn() within queen.flush_timeout. */
+template <typename Fn>
+bool
+within_flush_timeout(Fn fn)
+{
+	return run_with_timeout(
+		setting_flush_timeout, false, [](void *arg) { (*(Fn *) arg)(); }, &fn);
+}
 
 } // namespace queen
 

@@ -32,7 +32,7 @@ struct TransactionParticipant
 	void (*sub_aborted)(SubTransactionId self);
 };
 
-/* The participants, in the order in which they flush (design.md section 3). */
+/* The participants, in the order in which they flush: one order for all keeps their locks from deadlocking. */
 enum class TransactionStage : int
 {
 	log_push,

@@ -100,7 +100,7 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	named_row_put(row, rule_col_cron, PG_GETARG_DATUM(2));
 	/* as the server's data spells it */
 	named_row_put(row, rule_col_timezone, CStringGetTextDatum(pg_get_timezone_name(recurrence->zone)));
-	named_row_put(row, rule_col_partition, PointerGetDatum(cstring_to_text_with_len(partition.data, partition.size)));
+	named_row_put(row, rule_col_partition, name_datum(partition));
 	named_row_put(row, rule_col_message, JsonbPGetDatum(PG_GETARG_JSONB_P(3)));
 	if (headers != nullptr)
 		named_row_put(row, rule_col_headers, JsonbPGetDatum(headers));
@@ -310,7 +310,7 @@ queen_list_crons(PG_FUNCTION_ARGS)
 	rule_table_open(&rules, AccessShareLock);
 	snapshot = register_latest_snapshot();
 	named_scan_start(&scan, &rules, snapshot, setting_tenant(), queue, after);
-	while (left > 0 && index_scan_next(&scan, ForwardScanDirection))
+	while (left > 0 && index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		const TimerName name = {setting_tenant(), queue, named_row_key(scan.slot)};

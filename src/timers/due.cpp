@@ -60,10 +60,9 @@ TimerMark
 mark_of(TupleTableSlot *slot)
 {
 	TimerMark mark;
-	bool isnull;
 
-	mark.at = DatumGetTimestampTz(slot_getattr(slot, timer_col_visible_at + 1, &isnull));
-	mark.id = *DatumGetUUIDP(slot_getattr(slot, timer_col_message_id + 1, &isnull));
+	mark.at = slot_int8(slot, timer_col_visible_at);
+	mark.id = *DatumGetUUIDP(slot_datum(slot, timer_col_message_id));
 	return mark;
 }
 
@@ -79,12 +78,10 @@ struct MarkedScan
 void
 start_later(MarkedScan *marked)
 {
-	const AttrNumber column = (AttrNumber) (marked->prefix + 1);
-
 	marked->in_instant = false;
 	marked->scan.nkeys = marked->prefix;
 	if (marked->mark.at != DT_NOBEGIN)
-		index_scan_key_time(&marked->scan, column, BTGreaterStrategyNumber, marked->mark.at);
+		index_scan_add_key(&marked->scan, {key_above, marked->mark.at});
 	index_scan_start(&marked->scan);
 }
 
@@ -92,8 +89,6 @@ start_later(MarkedScan *marked)
 void
 marked_scan_start(MarkedScan *marked, const TimerMark *mark)
 {
-	const AttrNumber column = (AttrNumber) (marked->scan.nkeys + 1);
-
 	marked->prefix = marked->scan.nkeys;
 	marked->mark = *mark;
 	if (mark->at == DT_NOBEGIN)
@@ -102,28 +97,26 @@ marked_scan_start(MarkedScan *marked, const TimerMark *mark)
 		return;
 	}
 	marked->in_instant = true;
-	index_scan_key_time(&marked->scan, column, BTEqualStrategyNumber, mark->at);
-	index_scan_key_uuid(&marked->scan, (AttrNumber) (column + 1), UUIDPGetDatum(&marked->mark.id),
-						BTGreaterStrategyNumber);
+	index_scan_add_key(&marked->scan, mark->at);
+	index_scan_add_key(&marked->scan, {key_above, &marked->mark.id});
 	index_scan_start(&marked->scan);
 }
 
 bool
 marked_scan_next(MarkedScan *marked)
 {
-	if (index_scan_next(&marked->scan, ForwardScanDirection))
+	if (index_scan_next(&marked->scan))
 		return true;
 	if (!marked->in_instant)
 		return false;
 	start_later(marked);
-	return index_scan_next(&marked->scan, ForwardScanDirection);
+	return index_scan_next(&marked->scan);
 }
 
 Name
 copy_name(TupleTableSlot *slot, TimerColumn column)
 {
-	bool isnull;
-	const text *value = DatumGetTextPP(slot_getattr(slot, column + 1, &isnull));
+	const text *value = DatumGetTextPP(slot_datum(slot, column));
 	const int size = (int) VARSIZE_ANY_EXHDR(value);
 	char *copy = (char *) palloc((Size) size + 1);
 
@@ -329,14 +322,11 @@ next_queue(IndexScan *scan, const QueueKey *behind, QueueKey *found)
 	{
 		const text *queue;
 
-		index_scan_reset_keys(scan);
+		index_scan_set_keys(scan, {});
 		if (name != nullptr)
-		{
-			index_scan_key_uuid(scan, 1, UUIDPGetDatum(&tenant));
-			index_scan_key_text(scan, 2, PointerGetDatum(name), BTGreaterStrategyNumber);
-		}
+			index_scan_set_keys(scan, {&tenant, {key_above, name}});
 		else if (!any)
-			index_scan_key_uuid(scan, 1, UUIDPGetDatum(&tenant), BTGreaterStrategyNumber);
+			index_scan_set_keys(scan, {{key_above, &tenant}});
 		index_scan_start(scan);
 		if (!index_scan_next_entry(scan, ForwardScanDirection))
 		{
@@ -378,8 +368,7 @@ collect_of_queue(Collector *collector, TimerTable *timers, Snapshot snapshot, co
 	int count = 0;
 
 	index_scan_open(&marked.scan, timers->table, timers->by_queue, snapshot);
-	index_scan_key_uuid(&marked.scan, 1, UUIDPGetDatum(&key->tenant));
-	index_scan_key_text(&marked.scan, 2, CStringGetTextDatum(key->name));
+	index_scan_set_keys(&marked.scan, {&key->tenant, name_from_cstring(key->name)});
 	marked_scan_start(&marked, &entry->mark);
 	while (count < quota && !is_full(collector) && marked_scan_next(&marked))
 	{

@@ -60,7 +60,7 @@ queen_peek_timer(PG_FUNCTION_ARGS)
 	snapshot = register_latest_snapshot();
 	timer_table_open(&timers, AccessShareLock);
 	named_scan_start(&scan, &timers, snapshot, name.tenant, name.queue, name.key);
-	if (index_scan_next(&scan, ForwardScanDirection))
+	if (index_scan_next(&scan))
 	{
 		const Name key = named_row_key(scan.slot);
 
@@ -90,7 +90,7 @@ queen_list_timers(PG_FUNCTION_ARGS)
 	snapshot = register_latest_snapshot();
 	timer_table_open(&timers, AccessShareLock);
 	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, after);
-	while (left > 0 && index_scan_next(&scan, ForwardScanDirection))
+	while (left > 0 && index_scan_next(&scan))
 	{
 		const Name key = named_row_key(scan.slot);
 
@@ -119,7 +119,7 @@ queen_count_timers(PG_FUNCTION_ARGS)
 
 	timer_table_open(&timers, AccessShareLock);
 	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, prefix);
-	while (index_scan_next(&scan, ForwardScanDirection) && (any || starts_with(named_row_key(scan.slot), prefix)))
+	while (index_scan_next(&scan) && (any || starts_with(named_row_key(scan.slot), prefix)))
 		count++;
 	index_scan_close(&scan);
 	timer_table_close(&timers);
@@ -132,25 +132,18 @@ Datum
 queen_next_timer(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
-	Snapshot snapshot = register_latest_snapshot();
 	TimestampTz at = DT_NOEND;
 	TimerTable timers;
 	IndexScan scan;
 
 	timer_table_open(&timers, AccessShareLock);
-	index_scan_open(&scan, timers.table, timers.by_queue, snapshot);
-	index_scan_key_uuid(&scan, 1, UUIDPGetDatum(setting_tenant()));
-	index_scan_key_text(&scan, 2, PointerGetDatum(cstring_to_text_with_len(queue.data, queue.size)));
-	index_scan_start(&scan);
-	if (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_open(&scan, timers.table, timers.by_queue);
+	if (index_scan_first(&scan, {setting_tenant(), queue}))
 	{
-		bool isnull;
-
-		at = DatumGetTimestampTz(slot_getattr(scan.slot, timer_col_visible_at + 1, &isnull));
+		at = slot_int8(scan.slot, timer_col_visible_at);
 	}
 	index_scan_close(&scan);
 	timer_table_close(&timers);
-	UnregisterSnapshot(snapshot);
 	if (at == DT_NOEND)
 		PG_RETURN_NULL();
 	return TimestampTzGetDatum(at);

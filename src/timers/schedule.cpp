@@ -9,6 +9,7 @@
 #include "log/push/push_later.h"
 #include "log/push/push_message.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -134,13 +135,7 @@ verdict_text(TimerVerdict verdict)
 Datum
 timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value)
 {
-	bool nulls[2] = {false, verdict == TimerVerdict::too_late};
-	Datum values[2] = {CStringGetTextDatum(verdict_text(verdict)), nulls[1] ? (Datum) 0 : value};
-	TupleDesc desc;
-
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls));
+	return make_row(fcinfo, {verdict_text(verdict), datum_cell(value, verdict == TimerVerdict::too_late)});
 }
 
 TimerName
@@ -232,7 +227,7 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 	timer_table_open(&timers, RowExclusiveLock);
 	snapshot = register_latest_snapshot();
 	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, prefix);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		const TimerName found = {setting_tenant(), queue, named_row_key(scan.slot)};

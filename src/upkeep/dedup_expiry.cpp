@@ -54,16 +54,15 @@ put(HTAB *table, int64 id, int64 window)
 void
 windows_open(Windows *windows)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	QueueTable queues;
 	IndexScan scan;
 
 	windows->of_log = make_table("queen windows of logs");
 	windows->of_partition = make_table("queen windows of partitions");
 	queue_table_open(&queues, AccessShareLock);
-	index_scan_open(&scan, queues.table, queues.by_id, snapshot);
+	index_scan_open(&scan, queues.table, queues.by_id);
 	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		QueueRow row;
 
@@ -72,7 +71,6 @@ windows_open(Windows *windows)
 	}
 	index_scan_close(&scan);
 	queue_table_close(&queues);
-	UnregisterSnapshot(snapshot);
 	partition_table_open(&windows->partitions, AccessShareLock);
 }
 

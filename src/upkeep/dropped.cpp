@@ -10,7 +10,6 @@
 #include "log/segments/partition_lock.h"
 #include "server/guards.h"
 #include "server/relations.h"
-#include "server/table_versions.h"
 #include "workqueue/cleaner.h"
 
 namespace queen
@@ -77,15 +76,11 @@ is_there(Table which, std::initializer_list<AttrNumber> columns, int64 key)
 {
 	Relation table = open_table(which, AccessShareLock);
 	Relation index = open_index(table, columns, AccessShareLock, false);
-	SnapshotData dirty;
 	IndexScan scan;
 	bool found;
 
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, table, index, &dirty);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, key);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	index_scan_open_dirty(&scan, table, index);
+	found = index_scan_first(&scan, {key});
 	index_scan_close(&scan);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
@@ -107,10 +102,9 @@ delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, B
 	int kept = 0;
 
 	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, key);
-	index_scan_start(&scan);
+	index_scan_start(&scan, {key});
 	PushActiveSnapshot(snapshot);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
@@ -229,7 +223,7 @@ log_start_raise(int64 log_id, int64 offset)
 	LogStart start;
 
 	/* queen.verify() of version 1.0 takes the row for that of a lost partition */
-	if (!log_groups_expire())
+	if (tables_are_of_1_0())
 		return true;
 	log_start_read(id, &start);
 	if (start.offset >= offset)
@@ -297,18 +291,15 @@ dropped_step(int64 *dropped_id, int64 *next_partition)
 {
 	Relation table = open_table(Table::log_dropped, RowExclusiveLock);
 	Relation index = open_index(table, {col_dropped_id + 1}, RowExclusiveLock);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	int looks = 0;
 	bool done = false;
 
-	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTGreaterEqualStrategyNumber, *dropped_id);
-	index_scan_start(&scan);
-	while (!done && index_scan_next(&scan, ForwardScanDirection))
+	index_scan_open(&scan, table, index);
+	index_scan_start(&scan, {{key_from, *dropped_id}});
+	while (!done && index_scan_next(&scan))
 	{
-		bool isnull;
-		int64 id = DatumGetInt64(slot_getattr(scan.slot, col_dropped_id + 1, &isnull));
+		int64 id = slot_int8(scan.slot, col_dropped_id);
 
 		if (id != *dropped_id)
 			*next_partition = 0;
@@ -323,7 +314,6 @@ dropped_step(int64 *dropped_id, int64 *next_partition)
 		}
 	}
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	return done;

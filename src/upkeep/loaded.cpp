@@ -93,7 +93,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 		/* from here to the end nobody appends, and so nobody notes a tail that does not know of these rows */
 		LockRelationOid(own_tables(), ShareRowExclusiveLock);
 	}
-	tails_forget_all(own_tables());
+	TailCache::forget(MyDatabaseId, own_tables());
 	queues = open_table(Table::queues, AccessShareLock);
 	invalidate_names(queues);
 	table_close(queues, NoLock);

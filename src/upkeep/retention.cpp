@@ -105,9 +105,7 @@ is_due(const RetentionRules *rules, const Hold *hold, TimestampTz created_at, in
 TimestampTz
 created_at_of(TupleTableSlot *slot)
 {
-	bool isnull;
-
-	return DatumGetTimestampTz(slot_getattr(slot, segment_col_created_at + 1, &isnull));
+	return slot_int8(slot, segment_col_created_at);
 }
 
 /* A scan over the partition's segments from its beginning. */
@@ -115,9 +113,7 @@ void
 scan_from(IndexScan *scan, Relation segments, Relation index, Snapshot snapshot, int64 partition_id, int64 offset)
 {
 	index_scan_open(scan, segments, index, snapshot);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_key_int8(scan, 2, BTGreaterEqualStrategyNumber, offset);
-	index_scan_start(scan);
+	index_scan_start(scan, {partition_id, {key_from, offset}});
 }
 
 /* The partition's first segment. */
@@ -137,11 +133,11 @@ look_at_first(Relation segments, Relation index, int64 partition_id, const LogSt
 	First first = {};
 
 	scan_from(&scan, segments, index, snapshot, partition_id, start->offset);
-	first.any = index_scan_next(&scan, ForwardScanDirection);
+	first.any = index_scan_next(&scan);
 	if (first.any)
 	{
 		first.created_at = created_at_of(scan.slot);
-		first.end = segment_int8(scan.slot, segment_col_end_offset);
+		first.end = slot_int8(scan.slot, segment_col_end_offset);
 	}
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
@@ -173,9 +169,9 @@ find_due(Relation segments, Relation index, int64 partition_id, const RetentionR
 	due->more = false;
 	InitDirtySnapshot(dirty);
 	scan_from(&scan, segments, index, &dirty, partition_id, due->start.offset);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
-		int64 end = segment_int8(scan.slot, segment_col_end_offset);
+		int64 end = slot_int8(scan.slot, segment_col_end_offset);
 
 		if (dirty_row_owner(&dirty, scan.slot) == RowOwner::running ||
 			!is_due(rules, hold, created_at_of(scan.slot), end))

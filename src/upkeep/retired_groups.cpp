@@ -125,13 +125,9 @@ step(Relation table, IndexScan *scan)
 		delete_row(table, &tid);
 	else if (piece == Piece::some)
 	{
-		TableWriter writer;
-
 		values[col_next_partition] = Int64GetDatum(next);
 		nulls[col_next_partition] = false;
-		table_writer_open(&writer, table, retired_cols, false);
-		table_writer_update(&writer, &tid, values, nulls);
-		table_writer_close(&writer);
+		update_row(table, tid, retired_cols, values, nulls);
 	}
 	return piece != Piece::none;
 }
@@ -220,16 +216,14 @@ retired_groups_step()
 {
 	Relation table = open_table(Table::log_retired_groups, RowExclusiveLock);
 	Relation index = open_index(table, {col_group_id + 1}, RowExclusiveLock);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool done = false;
 
-	index_scan_open(&scan, table, index, snapshot);
+	index_scan_open(&scan, table, index);
 	index_scan_start(&scan);
-	while (!done && index_scan_next(&scan, ForwardScanDirection))
+	while (!done && index_scan_next(&scan))
 		done = step(table, &scan);
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	return done;

@@ -7,6 +7,7 @@
 #include "worker/evict.h"
 
 #include "hotlist/pool.h"
+#include "server/locks.h"
 #include "worker/registry.h"
 
 namespace queen
@@ -14,9 +15,6 @@ namespace queen
 
 namespace
 {
-
-/* Classes of our advisory locks: see log/segments/partition_lock.cpp. Of no database, because databases are what it is about. */
-constexpr uint16 launch_lock_class = 0x5157;
 
 /* workers are told; then signalled; then left to the server, which says who is still there */
 constexpr core::Micros told_for = USECS_PER_SEC;
@@ -26,10 +24,7 @@ constexpr long look_again = 100; /* ms */
 LOCKTAG
 tag_of(Oid database)
 {
-	LOCKTAG tag;
-
-	SET_LOCKTAG_ADVISORY(tag, InvalidOid, database, 0, launch_lock_class);
-	return tag;
+	return lock_tag(LockClass::launch, (uint64) database << 32, InvalidOid);
 }
 
 } // namespace
@@ -43,7 +38,7 @@ evict_workers(Oid database)
 	core::Micros waited = 0;
 
 	/* several may copy one database */
-	(void) LockAcquire(&tag, ShareLock, false, false);
+	lock_wait(tag, ShareLock);
 	ConditionVariablePrepareToSleep(registry_gone());
 	while (registry_evict(database) > 0 && waited < at_most)
 	{
@@ -61,7 +56,7 @@ may_launch(Oid database)
 {
 	const LOCKTAG tag = tag_of(database);
 
-	return LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL;
+	return lock_try(tag, ExclusiveLock);
 }
 
 void
@@ -69,7 +64,7 @@ end_launching(Oid database)
 {
 	const LOCKTAG tag = tag_of(database);
 
-	(void) LockRelease(&tag, ExclusiveLock, false);
+	lock_release(tag, ExclusiveLock);
 }
 
 } // namespace queen

@@ -7,6 +7,7 @@
 #include "log/names/event_counts.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "workqueue/bury.h"
 #include "workqueue/receipts.h"
 
@@ -111,7 +112,6 @@ queen_acknowledge(PG_FUNCTION_ARGS)
 Datum
 queen_acknowledge_batch(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	const pg_uuid_t *gone = nullptr;
 	ReceiptReader reader;
 	Datum *message_ids;
@@ -145,12 +145,7 @@ queen_acknowledge_batch(PG_FUNCTION_ARGS)
 	}
 	receipt_reader_close(&reader);
 	for (int i = 0; i < count; i++)
-	{
-		Datum values[1] = {BoolGetDatum(done[i])};
-		bool nulls[1] = {};
-
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
-	}
+		put_row(fcinfo, {done[i]});
 	return (Datum) 0;
 }
 

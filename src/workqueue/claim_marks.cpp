@@ -6,11 +6,9 @@
  */
 #include "workqueue/claim_marks.h"
 
-#include <atomic>
-
 #include "hotlist/gates.h"
 #include "server/kept_array.h"
-#include "server/shared_memory.h"
+#include "server/shared_cache.h"
 
 namespace queen
 {
@@ -30,30 +28,13 @@ constexpr Passed nothing_passed = {passed_none, 0};
 
 struct Place
 {
-	Oid database; /* 0: free */
-	MarkKey key;  /* index none: of a queue, which has no mark */
 	core::LowMark mark;
 	Passed passed; /* of a queue */
 };
 
-constexpr uint32 ways = 8;
-struct Set
-{
-	slock_t lock;
-	uint8 victim;
-	Place places[ways];
-};
-
 /* 8,192 marks in some 1.5 MB: of 1,365 queues with messages of all priorities in both states */
-constexpr uint32 set_count = 1024;
+using Marks = SharedCache<Place, 1024, 8>;
 
-struct Memory
-{
-	std::atomic<uint64> births;
-	Set sets[set_count];
-};
-
-constinit Memory *table = nullptr;
 constinit Passed passed_here = nothing_passed; /* where there is no such memory */
 
 /* What a sub-transaction has done to an index. */
@@ -75,101 +56,46 @@ constinit KeptArray<Note, kept_notes> notes = {};
 constinit uint32 merge_at = kept_notes; /* notes */
 constinit Oid overrun = InvalidOid;		/* the tables of which not all is noted */
 
-void
-lay_out(void *memory)
-{
-	Memory *t = (Memory *) memory;
-
-	memset(memory, 0, sizeof(Memory));
-	for (Set &set : t->sets)
-		SpinLockInit(&set.lock);
-}
-
-void
-attach(void *memory)
-{
-	table = (Memory *) memory;
-}
-
 bool
 is_same(const MarkKey *a, const MarkKey *b)
 {
 	return a->log_id == b->log_id && a->priority == b->priority && a->index == b->index && a->tables == b->tables;
 }
 
-Set *
-set_of(const MarkKey *key)
+CacheKey
+cache_key(const MarkKey *key)
 {
-	const uint32 id = hash_combine(murmurhash32((uint32) key->log_id), (uint32) (key->log_id >> 32));
-	const uint32 hash = murmurhash32(id + (uint32) key->priority * 4 + (uint32) key->index);
-
-	return &table->sets[hash_combine(hash, hash_combine(key->tables, MyDatabaseId)) % set_count];
+	return {key->tables, key->log_id, key->priority * 4 + (int) key->index};
 }
 
-/* Under the set's lock. */
-Place *
-place_of(Set *set, const MarkKey *key)
+/* Call visit(place) under its lock, if the key has a place. */
+template <typename Visit>
+void
+find_place(const MarkKey *key, Visit visit)
 {
-	for (Place &place : set->places)
-		if (place.database == MyDatabaseId && is_same(&place.key, key))
-			return &place;
-	return nullptr;
+	Marks::find(cache_key(key), [&](Marks::Entry &entry) { visit(entry.value); });
 }
 
-/* The key's place, be it another's so far. Under the set's lock. */
-Place *
-get_place(Set *set, const MarkKey *key)
+/* The same, creating the place if necessary. */
+template <typename Visit>
+void
+get_place(const MarkKey *key, Visit visit)
 {
-	Place *place = place_of(set, key);
-
-	if (place != nullptr)
-		return place;
-	for (Place &free : set->places)
-		if (free.database == InvalidOid)
-			place = &free;
-	if (place == nullptr)
-		place = &set->places[set->victim++ % ways];
-	place->database = MyDatabaseId;
-	place->key = *key;
-	place->passed = nothing_passed;
-	core::mark_begin(place->mark, table->births.fetch_add(1, std::memory_order_relaxed) + 1);
-	return place;
+	Marks::insert(cache_key(key), [&](Marks::Entry &entry, uint64 serial) {
+		if (serial != 0)
+		{
+			entry.value.passed = nothing_passed;
+			core::mark_begin(entry.value.mark, serial);
+		}
+		visit(entry.value);
+	});
 }
 
 void
 tell(const MarkKey *key, int64 at)
 {
-	Set *set;
-	Place *place;
-
-	if (table == nullptr || at == core::mark_nothing)
-		return;
-	set = set_of(key);
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, key);
-	if (place != nullptr)
-		core::mark_tell(place->mark, at);
-	SpinLockRelease(&set->lock);
-}
-
-/* Marks of a database, or of one incarnation of its tables, are forgotten. */
-void
-forget(Oid database, Oid tables)
-{
-	for (uint32 i = 0; table != nullptr && i < set_count; i++)
-	{
-		SpinLockAcquire(&table->sets[i].lock);
-		for (Place &place : table->sets[i].places)
-			if (place.database == database && (tables == InvalidOid || place.key.tables == tables))
-				place = {};
-		SpinLockRelease(&table->sets[i].lock);
-	}
-}
-
-void
-forget_database(Oid database)
-{
-	forget(database, InvalidOid);
+	if (at != core::mark_nothing)
+		find_place(key, [&](Place &place) { core::mark_tell(place.mark, at); });
 }
 
 /* Marks before waiters: who is woken begins at them. */
@@ -194,7 +120,7 @@ tell_of_overrun()
 {
 	if (overrun == InvalidOid)
 		return;
-	forget(MyDatabaseId, overrun);
+	Marks::forget(MyDatabaseId, overrun);
 	gates_tell_everybody();
 }
 
@@ -237,6 +163,16 @@ note_passed(Passed *passed, const PassedBy *by)
 	if (by->enqueued_at < passed->by.enqueued_at)
 		passed->by = *by;
 	passed->times++;
+}
+
+bool
+take_if_due(Passed *passed, PassedBy *due)
+{
+	if (passed->times < most_passes)
+		return false;
+	*due = passed->by;
+	*passed = nothing_passed;
+	return true;
 }
 
 /* The least key that this transaction has inserted. */
@@ -338,9 +274,7 @@ const TransactionParticipant claim_marks_participant = {
 void
 claim_marks_init()
 {
-	static constinit const SharedPart part = {"queen claim marks", sizeof(Memory), lay_out, attach, forget_database};
-
-	shared_memory_join(&part);
+	Marks::init("queen claim marks");
 }
 
 void
@@ -350,15 +284,10 @@ marked_scan_begin(MarkedScan *scan, const MarkKey *key)
 	scan->key = *key;
 	scan->began = GetCurrentTimestamp();
 	scan->from = core::mark_bottom;
-	scan->marked = table != nullptr && overrun == InvalidOid;
+	scan->marked = Marks::exists() && overrun == InvalidOid;
 	if (!scan->marked)
 		return;
-
-	Set *set = set_of(key);
-
-	SpinLockAcquire(&set->lock);
-	scan->ticket = core::mark_ticket(get_place(set, key)->mark, scan->began);
-	SpinLockRelease(&set->lock);
+	get_place(key, [&](Place &place) { scan->ticket = core::mark_ticket(place.mark, scan->began); });
 	scan->from = Min(scan->ticket.from, least_own(key));
 }
 
@@ -367,17 +296,10 @@ marked_scan_peek(const MarkKey *key)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	int64 from = core::mark_bottom;
-	const Place *place;
-	Set *set;
 
-	if (table == nullptr || overrun != InvalidOid)
+	if (!Marks::exists() || overrun != InvalidOid)
 		return from;
-	set = set_of(key);
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, key);
-	if (place != nullptr)
-		from = core::mark_peek(place->mark, now);
-	SpinLockRelease(&set->lock);
+	find_place(key, [&](const Place &place) { from = core::mark_peek(place.mark, now); });
 	return Min(from, least_own(key));
 }
 
@@ -385,63 +307,28 @@ int64
 claim_mark(const MarkKey *key)
 {
 	int64 mark = core::mark_bottom;
-	const Place *place;
-	Set *set;
 
-	if (table == nullptr)
-		return mark;
-	set = set_of(key);
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, key);
-	if (place != nullptr)
-		mark = place->mark.mark;
-	SpinLockRelease(&set->lock);
+	find_place(key, [&](const Place &place) { mark = place.mark.mark; });
 	return mark;
 }
 
 void
 marked_scan_end(const MarkedScan *scan, int64 left)
 {
-	TimestampTz now;
-	Place *place;
-	Set *set;
+	const TimestampTz now = GetCurrentTimestamp();
+	const int64 to_first = (scan->reached != 0 ? scan->reached : now) - scan->began;
 
-	if (!scan->marked)
-		return;
-	now = GetCurrentTimestamp();
-	set = set_of(&scan->key);
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, &scan->key);
-	if (place != nullptr)
-		core::mark_raise(place->mark, scan->ticket, left, now,
-						 (scan->reached != 0 ? scan->reached : now) - scan->began);
-	SpinLockRelease(&set->lock);
+	if (scan->marked)
+		find_place(&scan->key, [&](Place &place) { core::mark_raise(place.mark, scan->ticket, left, now, to_first); });
 }
 
 bool
 passed_by_due(Oid tables, int64 log_id, PassedBy *due)
 {
 	const MarkKey key = queue_key(tables, log_id);
-	Passed *passed = table == nullptr && is_of_queue(&passed_here.by, &key) ? &passed_here : nullptr;
-	Set *set = table != nullptr ? set_of(&key) : nullptr;
-	bool is_due;
+	bool is_due = is_of_queue(&passed_here.by, &key) && take_if_due(&passed_here, due);
 
-	if (set != nullptr)
-	{
-		Place *place;
-
-		SpinLockAcquire(&set->lock);
-		place = place_of(set, &key);
-		passed = place != nullptr ? &place->passed : nullptr;
-	}
-	is_due = passed != nullptr && passed->times >= most_passes;
-	if (is_due)
-	{
-		*due = passed->by;
-		*passed = nothing_passed;
-	}
-	if (set != nullptr)
-		SpinLockRelease(&set->lock);
+	find_place(&key, [&](Place &place) { is_due = take_if_due(&place.passed, due); });
 	return is_due;
 }
 
@@ -450,20 +337,14 @@ passed_by_note(const PassedBy *by)
 {
 	const MarkKey key = queue_key(by->key.tables, by->key.log_id);
 
-	if (table == nullptr)
+	if (!Marks::exists())
 	{
 		if (!is_of_queue(&passed_here.by, &key))
 			passed_here = nothing_passed;
 		note_passed(&passed_here, by);
 	}
 	else
-	{
-		Set *set = set_of(&key);
-
-		SpinLockAcquire(&set->lock);
-		note_passed(&get_place(set, &key)->passed, by);
-		SpinLockRelease(&set->lock);
-	}
+		get_place(&key, [&](Place &place) { note_passed(&place.passed, by); });
 }
 
 void

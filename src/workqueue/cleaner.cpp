@@ -112,7 +112,7 @@ messages_expire_step(bool first, TimestampTz *next)
 	PushActiveSnapshot(snapshot);
 	message_scan_open(&scan, &messages, MarkedIndex::expiry, snapshot);
 	message_scan_start(&scan, MarkedIndex::expiry, 0, 0, pass.from);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		TimestampTz until;
 		MessageRow row;
@@ -181,7 +181,7 @@ is_none_left(MessageTable *messages, MarkedIndex index, int64 log_id)
 	InitDirtySnapshot(dirty);
 	message_scan_open(&scan, messages, index, &dirty);
 	message_scan_start(&scan, index, log_id, 0, 0);
-	none = !index_scan_next(&scan, ForwardScanDirection);
+	none = !index_scan_next(&scan);
 	index_scan_close(&scan);
 	return none;
 }
@@ -197,7 +197,7 @@ delete_from_place(MessageTable *messages, TimestampTz end, int *most)
 	message_scan_open(&scan, messages, deletion.index, snapshot);
 	message_scan_start(&scan, deletion.index, deletion.log_id, deletion.priority, deletion.from);
 	PushActiveSnapshot(snapshot);
-	while (done && index_scan_next(&scan, ForwardScanDirection))
+	while (done && index_scan_next(&scan))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 		MessageRow row;

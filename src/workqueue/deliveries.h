@@ -12,7 +12,7 @@ namespace queen
 /* Collects the rows of a set-returning function, in the order in which they come. */
 struct DeliverySink
 {
-	ReturnSetInfo *rsinfo;
+	FunctionCallInfo fcinfo;
 	MemoryContext per_row;
 };
 

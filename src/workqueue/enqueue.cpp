@@ -8,6 +8,7 @@
 #include "log/push/push_later.h"
 #include "log/push/push_message.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -84,7 +85,6 @@ queen_enqueue(PG_FUNCTION_ARGS)
 Datum
 queen_enqueue_batch(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	const uint64 ms = push_ms(); /* the clock is asked once for all of them */
 	MemoryContext per_message;
 	JsonbIterator *elements;
@@ -109,16 +109,12 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 		JsonbValue value = next_element(&elements);
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
 		Jsonb *content = JsonbValueToJsonb(&value);
-		pg_uuid_t id;
-		Datum values[1] = {UUIDPGetDatum(&id)};
-		bool nulls[1] = {};
 
 		push_check_size(VARSIZE_ANY_EXHDR(content), nullptr);
 		message.content = JsonbPGetDatum(content);
 		message.id = push_mint_id(ms);
 		put_message(&target, &message);
-		memcpy(id.data, message.id.bytes, UUID_LEN);
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		put_row(fcinfo, {(const pg_uuid_t *) message.id.bytes});
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_message);
 		CHECK_FOR_INTERRUPTS();

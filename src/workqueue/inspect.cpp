@@ -5,6 +5,7 @@
  */
 #include "log/names/queues.h"
 #include "server/errors.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -16,18 +17,6 @@ namespace queen
 
 namespace
 {
-
-/* Columns of queen.count_messages, from 0. */
-enum CountColumn : int
-{
-	count_priority,
-	count_ready,
-	count_in_flight,
-	count_exhausted,
-	count_expired,
-	count_oldest_at,
-	count_cols,
-};
 
 struct Counts
 {
@@ -66,7 +55,7 @@ count_priority_of(const MessageTable *messages, const QueueRow *queue, int16 pri
 
 		message_scan_open(&scan, messages, index, snapshot);
 		message_scan_start(&scan, index, queue->log_id, priority, core::mark_bottom);
-		while (index_scan_next(&scan, ForwardScanDirection))
+		while (index_scan_next(&scan))
 		{
 			MessageRow row;
 
@@ -91,7 +80,7 @@ message_is_there(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot,
 	message_table_open(&messages, AccessShareLock);
 	message_scan_open(&scan, &messages, MarkedIndex::none, snapshot);
 	message_scan_start_one(&scan, DatumGetUUIDP(uuid_to_datum(id)));
-	found = index_scan_next(&scan, ForwardScanDirection);
+	found = index_scan_next(&scan);
 	if (found)
 	{
 		message_row_read(scan.slot, &row);
@@ -109,7 +98,6 @@ QUEEN_FUNCTION(queen_count_messages)
 Datum
 queen_count_messages(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	const Name name = queue_argument(fcinfo, Right::consumer);
 	const TimestampTz now = GetCurrentTimestamp();
 	MessageTable messages;
@@ -125,17 +113,9 @@ queen_count_messages(PG_FUNCTION_ARGS)
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
 	{
 		const Counts counts = count_priority_of(&messages, &queue, priority, snapshot, now);
-		Datum values[count_cols];
-		bool nulls[count_cols] = {};
 
-		values[count_priority] = CStringGetTextDatum(priority_text(priority));
-		values[count_ready] = Int64GetDatum(counts.ready);
-		values[count_in_flight] = Int64GetDatum(counts.in_flight);
-		values[count_exhausted] = Int64GetDatum(counts.exhausted);
-		values[count_expired] = Int64GetDatum(counts.expired);
-		values[count_oldest_at] = TimestampTzGetDatum(counts.oldest_at);
-		nulls[count_oldest_at] = counts.oldest_at == DT_NOEND;
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		put_row(fcinfo, {priority_text(priority), counts.ready, counts.in_flight, counts.exhausted, counts.expired,
+						 null_if(counts.oldest_at == DT_NOEND, counts.oldest_at)});
 	}
 	UnregisterSnapshot(snapshot);
 	message_table_close(&messages);

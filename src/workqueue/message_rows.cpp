@@ -92,18 +92,14 @@ fill_state(MessageRow *row)
 	row->values[message_col_attempts] = Int16GetDatum((int16) Min(row->attempts, PG_INT16_MAX));
 }
 
-/* Whose messages: the first keys of a scan. Returns the column of the next one. */
-AttrNumber
+void
 key_messages(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority)
 {
-	AttrNumber column = 1;
-
-	index_scan_reset_keys(scan);
+	index_scan_set_keys(scan, {});
 	if (index != MarkedIndex::expiry)
-		index_scan_key_int8(scan, column++, BTEqualStrategyNumber, log_id);
+		index_scan_add_key(scan, log_id);
 	if (index != MarkedIndex::expiry && priority != 0)
-		index_scan_key_int2(scan, column++, priority);
-	return column;
+		index_scan_add_key(scan, priority);
 }
 
 } // namespace
@@ -274,12 +270,9 @@ message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex ind
 void
 message_scan_start(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, int64 from)
 {
-	const AttrNumber column = key_messages(scan, index, log_id, priority);
-
-	if (index == MarkedIndex::ready && priority != 0)
-		index_scan_key_int8(scan, column, BTGreaterEqualStrategyNumber, from);
-	else if (index == MarkedIndex::expiry || priority != 0)
-		index_scan_key_time(scan, column, BTGreaterEqualStrategyNumber, from);
+	key_messages(scan, index, log_id, priority);
+	if (index == MarkedIndex::expiry || priority != 0)
+		index_scan_add_key(scan, {key_from, from});
 	index_scan_start(scan);
 }
 
@@ -287,19 +280,16 @@ void
 message_scan_start_until(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, TimestampTz from,
 						 TimestampTz until)
 {
-	const AttrNumber column = key_messages(scan, index, log_id, priority);
-
-	index_scan_key_time(scan, column, BTGreaterEqualStrategyNumber, from);
-	index_scan_key_time(scan, column, BTLessEqualStrategyNumber, until);
+	key_messages(scan, index, log_id, priority);
+	index_scan_add_key(scan, {key_from, from});
+	index_scan_add_key(scan, {key_up_to, until});
 	index_scan_start(scan);
 }
 
 void
 message_scan_start_one(IndexScan *scan, const pg_uuid_t *message_id)
 {
-	index_scan_reset_keys(scan);
-	index_scan_key_uuid(scan, 1, UUIDPGetDatum(message_id));
-	index_scan_start(scan);
+	index_scan_start(scan, {message_id});
 }
 
 } // namespace queen

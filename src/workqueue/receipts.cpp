@@ -77,7 +77,7 @@ bool
 receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
 {
 	message_scan_start_one(&reader->scan, message_id);
-	if (!index_scan_next(&reader->scan, ForwardScanDirection))
+	if (!index_scan_next(&reader->scan))
 		return false;
 	message_row_read(reader->scan.slot, &reader->row);
 	return is_under(&reader->row, receipt) && find_queue(reader);

@@ -162,7 +162,7 @@ scan(Take *take, MarkedScan *marked, int64 last, Snapshot snapshot)
 
 	message_scan_open(&rows, &take->messages, marked->key.index, snapshot);
 	message_scan_start(&rows, marked->key.index, marked->key.log_id, marked->key.priority, marked->from);
-	while (!is_over(take) && index_scan_next(&rows, ForwardScanDirection))
+	while (!is_over(take) && index_scan_next(&rows))
 	{
 		bool isnull;
 		const int64 key = DatumGetInt64(

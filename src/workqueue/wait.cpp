@@ -7,6 +7,7 @@
 #include "server/client.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "workqueue/take.h"
 
@@ -111,9 +112,7 @@ queen_wait(PG_FUNCTION_ARGS)
 	WaitCalls calls = {look, &wait, true, {}};
 	Name partition;
 	int64 timeout;
-	TupleDesc desc;
-	Datum ready;
-	bool null = false;
+	bool ready;
 
 	guard_procedure(fcinfo, "queen.wait()", "It commits before it sleeps: CALL it on its own.");
 	guard_take("queen.wait()");
@@ -127,18 +126,15 @@ queen_wait(PG_FUNCTION_ARGS)
 		partition = name_argument(fcinfo, 3, "partition");
 		wait.consumer.partition = &partition;
 	}
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	desc = BlessTupleDesc(desc);
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 	/* SPI's memory context outlives the commits */
-	ready = BoolGetDatum(wait_for_work(&calls, timeout));
-	if (DatumGetBool(ready) && wait.no_group != 0)
+	ready = wait_for_work(&calls, timeout);
+	if (ready && wait.no_group != 0)
 		rest_without_group(&wait, began + timeout);
 	transaction_clock_start();
 	SPI_finish();
-	return HeapTupleGetDatum(heap_form_tuple(desc, &ready, &null));
+	return make_row(fcinfo, {ready});
 }
 
 } // namespace queen

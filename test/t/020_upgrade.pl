@@ -154,11 +154,10 @@ is($node->safe_psql('rights', q{SELECT count(*) FROM pg_init_privs, unnest(initp
 $node->safe_psql('rights', 'DROP EXTENSION queen; DROP SCHEMA queen');
 $node->safe_psql('postgres', 'DROP DATABASE rights');
 
-# ---- the same with an older version made of today's script: less a function, and less the last column of a table ----
+# ---- the same with an older version made of today's script: less a function, and less the last columns of a table ----
 
 my $script = slurp_file("$scripts/queen--$newest.sql");
-my $column = $node->safe_psql('fresh', q{
-	SELECT attname FROM pg_attribute WHERE attrelid = 'queen.queues'::regclass AND attnum > 0 ORDER BY attnum DESC LIMIT 1});
+my $column = 'paused';
 my ($function) = $script =~ /^(CREATE FUNCTION queen\.release\(.*?;\n)/ms or die 'no function release';
 my ($comment) = $script =~ /^(COMMENT ON FUNCTION queen\.release\(.*?;\n)/ms or die 'no comment on function release';
 my $rights = "REVOKE ALL ON FUNCTION queen.release FROM PUBLIC;\n";
@@ -166,7 +165,8 @@ my $old = $script;
 
 $old =~ s/\Q$function\E// and $old =~ s/\Q$comment\E// and $old =~ s/(CREATE TABLE queen\.queues \(.*?)^\t($column\s[^\n]*?),[ \t]*(--[^\n]*)?\n/$1/ms
 	or die 'no older version can be made';
-my $definition = $2; # without rows the column may be not null
+my $definition = "$2, ADD COLUMN more_options jsonb"; # without rows the column may be not null
+$old =~ s/^\tmore_options .*\n//m;
 my %made = (
 	"queen--$older.sql" => $old,
 	"queen--$older--$newest.sql" => "ALTER TABLE queen.queues ADD COLUMN $definition;\n$function$comment$rights",

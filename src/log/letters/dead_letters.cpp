@@ -94,13 +94,12 @@ text_is(TupleTableSlot *slot, DeadColumn column, Name name)
 bool
 dead_is_of(TupleTableSlot *slot, int64 queue_id, const pg_uuid_t *tenant, Name queue)
 {
-	bool isnull;
-	const int64 found = DatumGetInt64(slot_getattr(slot, dead_col_queue_id + 1, &isnull));
+	const int64 found = slot_int8(slot, dead_col_queue_id);
 
 	if (found != dead_of_no_queue)
 		return found == queue_id;
 	return text_is(slot, dead_col_queue, queue) &&
-		   memcmp(DatumGetUUIDP(slot_getattr(slot, dead_col_tenant + 1, &isnull)), tenant, UUID_LEN) == 0;
+		   memcmp(DatumGetUUIDP(slot_datum(slot, dead_col_tenant)), tenant, UUID_LEN) == 0;
 }
 
 static bool
@@ -114,23 +113,18 @@ is_chosen(const DeadChoice *choice, TupleTableSlot *slot)
 static void
 stream_next(DeadScan *scan, DeadStream *stream)
 {
-	bool isnull;
-
 	do
-		stream->there = index_scan_next(&stream->scan, ForwardScanDirection);
+		stream->there = index_scan_next(&stream->scan);
 	while (stream->there && !is_chosen(scan->choice, stream->scan.slot));
 	if (stream->there)
-		stream->dead_id = DatumGetInt64(slot_getattr(stream->scan.slot, dead_col_dead_id + 1, &isnull));
+		stream->dead_id = slot_int8(stream->scan.slot, dead_col_dead_id);
 }
 
 /* Begin with letters behind a dead_id, or with that one alone. */
 static void
 stream_start(DeadScan *scan, DeadStream *stream, StrategyNumber how, int64 dead_id)
 {
-	index_scan_reset_keys(&stream->scan);
-	index_scan_key_int8(&stream->scan, 1, BTEqualStrategyNumber, stream->queue_id);
-	index_scan_key_int8(&stream->scan, 2, how, dead_id);
-	index_scan_start(&stream->scan);
+	index_scan_start(&stream->scan, {stream->queue_id, {how, dead_id}});
 	stream_next(scan, stream);
 }
 
@@ -181,7 +175,7 @@ dead_scan_next(DeadScan *scan)
 		DeadStream *stream = &scan->streams[i];
 
 		if (!scan->begun)
-			stream_start(scan, stream, BTGreaterStrategyNumber, scan->choice->after);
+			stream_start(scan, stream, key_above, scan->choice->after);
 		else if (scan->slot == stream->scan.slot)
 			stream_next(scan, stream);
 		if (stream->there && (next == nullptr || stream->dead_id < next->dead_id))
@@ -287,22 +281,16 @@ dead_letters_next_queue(int64 from, int64 *queue_id)
 {
 	Relation table = open_table(Table::dead_letters, AccessShareLock);
 	Relation index = open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, AccessShareLock, false);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool found;
 
-	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTGreaterEqualStrategyNumber, from);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	index_scan_open(&scan, table, index);
+	found = index_scan_first(&scan, {{key_from, from}});
 	if (found)
 	{
-		bool isnull;
-
-		*queue_id = DatumGetInt64(slot_getattr(scan.slot, dead_col_queue_id + 1, &isnull));
+		*queue_id = slot_int8(scan.slot, dead_col_queue_id);
 	}
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	return found;
@@ -320,16 +308,14 @@ dead_letters_expire_step(int64 queue_id, TimestampTz before)
 	int kept = 0;
 
 	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, queue_id);
-	index_scan_start(&scan);
+	index_scan_start(&scan, {queue_id});
 	PushActiveSnapshot(snapshot);
 	/* ids ascend with the time, but for what transactions that ran side by side have mixed: the next pass gets those */
-	while (count < most && index_scan_next(&scan, ForwardScanDirection))
+	while (count < most && index_scan_next(&scan))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
-		bool isnull;
 
-		if (DatumGetTimestampTz(slot_getattr(scan.slot, dead_col_dead_at + 1, &isnull)) >= before)
+		if (slot_int8(scan.slot, dead_col_dead_at) >= before)
 			break;
 		if (delete_row_unless_kept(table, &tid, snapshot, &kept))
 			count++;
@@ -347,10 +333,9 @@ dead_letters_expire_step(int64 queue_id, TimestampTz before)
 static bool
 is_expired(QueueTable *queues, TupleTableSlot *slot, TimestampTz now)
 {
-	bool isnull;
-	const text *name = DatumGetTextPP(slot_getattr(slot, dead_col_queue + 1, &isnull));
-	const pg_uuid_t *tenant = DatumGetUUIDP(slot_getattr(slot, dead_col_tenant + 1, &isnull));
-	const TimestampTz dead_at = DatumGetTimestampTz(slot_getattr(slot, dead_col_dead_at + 1, &isnull));
+	const text *name = DatumGetTextPP(slot_datum(slot, dead_col_queue));
+	const pg_uuid_t *tenant = DatumGetUUIDP(slot_datum(slot, dead_col_tenant));
+	const TimestampTz dead_at = slot_int8(slot, dead_col_dead_at);
 	QueueRow queue;
 
 	if (!queue_find(queues, tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)}, &queue))
@@ -373,17 +358,14 @@ dead_letters_expire_of_no_queue(int64 *after, TimestampTz now)
 
 	queue_table_open(&queues, AccessShareLock);
 	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, dead_of_no_queue);
-	index_scan_key_int8(&scan, 2, BTGreaterStrategyNumber, *after);
-	index_scan_start(&scan);
+	index_scan_start(&scan, {dead_of_no_queue, {key_above, *after}});
 	PushActiveSnapshot(snapshot);
-	for (; count < most && index_scan_next(&scan, ForwardScanDirection); count++)
+	for (; count < most && index_scan_next(&scan); count++)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		ItemPointerData tid = scan.slot->tts_tid;
-		bool isnull;
 
-		*after = DatumGetInt64(slot_getattr(scan.slot, dead_col_dead_id + 1, &isnull));
+		*after = slot_int8(scan.slot, dead_col_dead_id);
 		if (is_expired(&queues, scan.slot, now))
 			(void) delete_row_unless_kept(table, &tid, snapshot, &kept);
 		MemoryContextSwitchTo(caller);

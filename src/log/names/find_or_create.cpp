@@ -13,60 +13,24 @@
 namespace queen
 {
 
-namespace
+Creation
+look_for_creation(Relation table, Relation index, IndexKey parent, Name name, bool wait, const char *what)
 {
+	IndexScan scan;
+	bool found;
 
-struct WaitTarget
-{
-	TransactionId xid;
-	uint32 token; /* of its speculative insertion, or 0 */
-	Relation table;
-	ItemPointerData tid;
-};
-
-void
-wait_for_end(void *arg)
-{
-	WaitTarget *target = (WaitTarget *) arg;
-
-	if (target->token != 0)
-		SpeculativeInsertionWait(target->xid, target->token);
-	else
-		XactLockTableWait(target->xid, target->table, &target->tid, XLTW_InsertIndex);
-}
-
-} // namespace
-
-bool
-wait_for_owner(IndexScan *scan, const SnapshotData *dirty)
-{
-	const bool inserted = TransactionIdIsValid(dirty->xmin);
-	WaitTarget target = {inserted ? dirty->xmin : dirty->xmax, inserted ? dirty->speculativeToken : 0, scan->table,
-						 scan->slot->tts_tid};
-
-	ExecClearTuple(scan->slot);
-	return run_with_timeout(setting_flush_timeout, false, wait_for_end, &target);
-}
-
-Birth
-look_for_birth(IndexScan *scan, SnapshotData *dirty, bool wait, const char *what, const char *name)
-{
-	for (;;)
-	{
-		index_scan_start(scan);
-		if (!index_scan_next(scan, ForwardScanDirection))
-			return Birth::absent;
-		if (!TransactionIdIsValid(dirty->xmin))
-			return Birth::committed;
-		if (!wait)
-			return Birth::running;
-
-		if (!wait_for_owner(scan, dirty))
+	index_scan_open_dirty(&scan, table, index);
+	while ((found = index_scan_first(&scan, {parent, name})) && TransactionIdIsValid(scan.dirty.xmin) && wait)
+		if (!within_flush_timeout([&] { wait_for_row_owner(&scan); }))
 			ereport(ERROR, (errcode(errcode_flush_timeout),
-							errmsg("%s \"%s\" is being created by a transaction that is still running", what, name),
+							errmsg("%s \"%s\" is being created by a transaction that is still running", what,
+								   name_to_cstring(name)),
 							errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
 							errhint("Try again, or commit the transaction that creates it sooner.")));
-	}
+	index_scan_close(&scan);
+	if (!found)
+		return Creation::absent;
+	return TransactionIdIsValid(scan.dirty.xmin) ? Creation::running : Creation::committed;
 }
 
 } // namespace queen

@@ -1,34 +1,28 @@
 /*
- * find_or_create.h: waiting for another transaction's row under the same unique key.
+ * find_or_create.h: before creating a queue, partition or group, find out whether another transaction is doing so.
+ *
+ * Callers loop: find the row; if there is none, look here; if it is absent, insert it unless it exists; find it again.
  */
 #ifndef QUEEN_LOG_NAMES_FIND_OR_CREATE_H
 #define QUEEN_LOG_NAMES_FIND_OR_CREATE_H
 
-#include "server/pg.h"
 #include "server/table_access.h"
 
 namespace queen
 {
 
-/*
- * A dirty look has met a row in scan that a running transaction inserts or changes: wait for its end, at most
- * queen.flush_timeout; false when that is over. Clears the scan's slot.
- */
-bool wait_for_owner(IndexScan *scan, const SnapshotData *dirty);
-
-enum class Birth
+enum class Creation
 {
-	absent,	   /* nobody has inserted the key */
-	running,   /* a transaction that has not ended has */
-	committed, /* it is there; a newer snapshot shows it */
+	absent,	   /* no transaction has inserted the name */
+	running,   /* one that is still running has */
+	committed, /* a newer snapshot shows the row */
 };
 
 /*
- * Look dirty at the key that scan carries (on a unique index, its snapshot being dirty). A running birth is waited for
- * when wait is set, at most queen.flush_timeout (QN002; what names the thing, as: queue "orders"), and then says
- * committed or absent by looking again.
+ * Look for (parent, name) in a unique index. With wait, never returns running, but waits up to queen.flush_timeout
+ * (QN002). what is the kind of object, for that error.
  */
-Birth look_for_birth(IndexScan *scan, SnapshotData *dirty, bool wait, const char *what, const char *name);
+Creation look_for_creation(Relation table, Relation index, IndexKey parent, Name name, bool wait, const char *what);
 
 } // namespace queen
 

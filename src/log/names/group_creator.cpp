@@ -7,6 +7,7 @@
 #include "log/names/group_creator.h"
 
 #include "log/names/groups.h"
+#include "server/locks.h"
 
 /* The function that the postmaster starts the worker with. */
 extern "C"
@@ -19,9 +20,6 @@ namespace queen
 
 namespace
 {
-
-/* Its class (field 4), see partition_lock.cpp. Keyed by database, and a hash of queue and name. */
-constexpr uint16 create_lock_class = 0x515B;
 
 /* What the worker is told (bgw_extra). A longer name has to do without it. */
 struct Request
@@ -104,10 +102,8 @@ LOCKTAG
 create_lock(const QueueRow *queue, Name name)
 {
 	const uint32 hash = hash_bytes((const unsigned char *) name.data, name.size);
-	LOCKTAG tag;
 
-	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, (uint32) queue->queue_id, hash, create_lock_class);
-	return tag;
+	return lock_tag(LockClass::create_group, (uint64) queue->queue_id << 32 | hash);
 }
 
 } // namespace
@@ -126,10 +122,10 @@ group_create_apart(const QueueRow *queue, Name name)
 	request.size = (uint8) name.size;
 	memcpy(request.name, name.data, (Size) name.size);
 	/* a hundred that come at once need one worker */
-	(void) LockAcquire(&tag, ExclusiveLock, false, false);
+	lock_wait(tag, ExclusiveLock);
 	if (!group_find(queue->queue_id, name, &group))
 		run_worker(&request);
-	(void) LockRelease(&tag, ExclusiveLock, false);
+	lock_release(tag, ExclusiveLock);
 }
 
 void
@@ -137,8 +133,8 @@ group_await_creation(const QueueRow *queue, Name name)
 {
 	const LOCKTAG tag = create_lock(queue, name);
 
-	(void) LockAcquire(&tag, ShareLock, false, false);
-	(void) LockRelease(&tag, ShareLock, false);
+	lock_wait(tag, ShareLock);
+	lock_release(tag, ShareLock);
 }
 
 } // namespace queen

@@ -10,7 +10,6 @@
 #include "log/names/find_or_create.h"
 #include "log/names/limits.h"
 #include "log/names/queues.h"
-#include "server/table_versions.h"
 
 namespace queen
 {
@@ -35,12 +34,6 @@ enum GroupColumn : int
 
 /* active_at is not written more often than that: a row that is updated at every pop would rot. */
 constexpr int64 touch_interval = USECS_PER_MINUTE;
-
-int
-columns_there()
-{
-	return log_groups_expire() ? group_cols : col_expires;
-}
 
 /* The table with the index that is asked for. */
 struct GroupTable
@@ -83,55 +76,29 @@ row_from_slot(TupleTableSlot *slot, GroupRow *row)
 	row->start_at = row->has_start ? DatumGetTimestampTz(slot->tts_values[col_start_at]) : DT_NOBEGIN;
 	row->paused = DatumGetBool(slot->tts_values[col_paused]);
 	row->active_at = DatumGetTimestampTz(slot->tts_values[col_active_at]);
-	row->expires = columns_there() > col_expires && !slot->tts_isnull[col_expires]
+	row->expires = known_column_count(Table::log_groups) > col_expires && !slot->tts_isnull[col_expires]
 					   ? DatumGetInt64(slot->tts_values[col_expires])
 					   : 0;
 	row->own = row_is_own(slot);
 }
 
-void
-key_by_name(IndexScan *scan, int64 queue_id, Name name)
-{
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, queue_id);
-	index_scan_key_text(scan, 2, PointerGetDatum(cstring_to_text_with_len(name.data, name.size)));
-}
-
 bool
 find_by_name(GroupTable *groups, int64 queue_id, Name name, GroupRow *row)
 {
-	Snapshot snapshot = register_latest_snapshot();
-	IndexScan scan;
-	bool found;
-
-	index_scan_open(&scan, groups->table, groups->index, snapshot);
-	key_by_name(&scan, queue_id, name);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
-	if (found)
-		row_from_slot(scan.slot, row);
-	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
-	return found;
+	return find_row(groups->table, groups->index, {queue_id, name},
+					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
 }
 
 /* Does a deleted group with this id still have cursors? */
 bool
 retired_group_is_filed(int64 group_id)
 {
-	Relation table = open_table(Table::log_retired_groups, AccessShareLock);
-	Relation index = open_index(table, {1}, AccessShareLock);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool found;
 
-	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, group_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	index_scan_open(&scan, Table::log_retired_groups, {1}, AccessShareLock);
+	found = index_scan_first(&scan, {group_id});
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 	return found;
 }
 
@@ -155,16 +122,15 @@ insert_group(GroupTable *groups, const pg_uuid_t *tenant, int64 queue_id, Name n
 			 int64 expires)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	TableWriter writer;
 	Datum values[group_cols] = {};
 	bool nulls[group_cols] = {};
-	bool born;
+	bool created;
 
 	check_group_limit(queue_id);
 	values[col_group_id] = Int64GetDatum(unused_group_id());
 	values[col_tenant] = UUIDPGetDatum(tenant);
 	values[col_queue_id] = Int64GetDatum(queue_id);
-	values[col_name] = PointerGetDatum(cstring_to_text_with_len(name.data, name.size));
+	values[col_name] = name_datum(name);
 	values[col_created_at] = values[col_active_at] = TimestampTzGetDatum(now);
 	nulls[col_start_at] = start_at == nullptr;
 	if (start_at != nullptr)
@@ -172,28 +138,16 @@ insert_group(GroupTable *groups, const pg_uuid_t *tenant, int64 queue_id, Name n
 	values[col_paused] = BoolGetDatum(false);
 	values[col_expires] = Int64GetDatum(expires);
 	nulls[col_expires] = expires == 0;
-	table_writer_open(&writer, groups->table, columns_there(), true);
-	born = table_writer_insert_unless_exists(&writer, values, nulls);
-	table_writer_close(&writer);
-	CommandCounterIncrement();
+	created = insert_row_unless_exists(groups->table, known_column_count(Table::log_groups), values, nulls);
 	queue_tell(queue_id);
-	return born;
+	return created;
 }
 
 /* Is nobody known to insert this name? An insertion that would only meet another's is not even tried. */
-Birth
+Creation
 look_dirty(GroupTable *groups, int64 queue_id, Name name, bool wait)
 {
-	SnapshotData dirty;
-	IndexScan scan;
-	Birth birth;
-
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, groups->table, groups->index, &dirty);
-	key_by_name(&scan, queue_id, name);
-	birth = look_for_birth(&scan, &dirty, wait, "consumer group", name_to_cstring(name));
-	index_scan_close(&scan);
-	return birth;
+	return look_for_creation(groups->table, groups->index, queue_id, name, wait, "consumer group");
 }
 
 /* A row that this transaction has locked. */
@@ -209,42 +163,17 @@ struct LockedGroup
 void
 copy_row(TupleTableSlot *slot, LockedGroup *locked)
 {
-	const int columns = columns_there();
-
 	row_from_slot(slot, &locked->row);
 	locked->tid = slot->tts_tid;
-	memcpy(locked->values, slot->tts_values, sizeof(Datum) * (size_t) columns);
-	memcpy(locked->nulls, slot->tts_isnull, sizeof(bool) * (size_t) columns);
-	locked->values[col_tenant] = datumCopy(locked->values[col_tenant], false, UUID_LEN);
-	locked->values[col_name] = datumCopy(locked->values[col_name], false, -1);
+	copy_columns(slot, known_column_count(Table::log_groups), locked->values, locked->nulls);
 }
 
 /* Find a group and lock its row, waiting for whoever changes it; false when it is not there. */
 bool
 lock_by_name(GroupTable *groups, int64 queue_id, Name name, LockedGroup *locked)
 {
-	for (;;)
-	{
-		Snapshot snapshot = register_latest_snapshot();
-		TM_Result result = TM_Ok;
-		IndexScan scan;
-		bool found;
-
-		CHECK_FOR_INTERRUPTS();
-		index_scan_open(&scan, groups->table, groups->index, snapshot);
-		key_by_name(&scan, queue_id, name);
-		index_scan_start(&scan);
-		found = index_scan_next(&scan, ForwardScanDirection);
-		if (found)
-		{
-			copy_row(scan.slot, locked);
-			result = lock_row(groups->table, &locked->tid, snapshot, true);
-		}
-		index_scan_close(&scan);
-		UnregisterSnapshot(snapshot);
-		if (!found || result == TM_Ok)
-			return found;
-	}
+	return find_and_lock_row(groups->table, groups->index, {queue_id, name}, LockTupleExclusive,
+							 [&](TupleTableSlot *slot) { copy_row(slot, locked); });
 }
 
 void
@@ -264,9 +193,7 @@ lock_if_idle(GroupTable *groups, int64 group_id, TimestampTz since, LockedGroup 
 	bool found;
 
 	index_scan_open(&scan, groups->table, groups->index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, group_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	found = index_scan_first(&scan, {group_id});
 	if (found)
 	{
 		copy_row(scan.slot, locked);
@@ -289,12 +216,12 @@ group_look(int64 queue_id, Name name, GroupRow *row)
 	open_by_name(&groups, AccessShareLock);
 	while (!find_by_name(&groups, queue_id, name, row))
 	{
-		const Birth birth = look_dirty(&groups, queue_id, name, false);
+		const Creation creation = look_dirty(&groups, queue_id, name, false);
 
 		CHECK_FOR_INTERRUPTS();
-		if (birth == Birth::committed)
+		if (creation == Creation::committed)
 			continue; /* since our snapshot */
-		result = birth == Birth::running ? GroupFind::running : GroupFind::absent;
+		result = creation == Creation::running ? GroupFind::running : GroupFind::absent;
 		break;
 	}
 	close_groups(&groups);
@@ -310,12 +237,12 @@ group_find_or_subscribe(const pg_uuid_t *tenant, int64 queue_id, Name name, Grou
 	open_by_name(&groups, RowExclusiveLock);
 	while (!find_by_name(&groups, queue_id, name, row))
 	{
-		Birth birth = look_dirty(&groups, queue_id, name, false);
+		Creation creation = look_dirty(&groups, queue_id, name, false);
 
 		CHECK_FOR_INTERRUPTS();
-		if (birth == Birth::committed)
+		if (creation == Creation::committed)
 			continue; /* since our snapshot */
-		if (birth == Birth::running || !insert_group(&groups, tenant, queue_id, name, nullptr, 0))
+		if (creation == Creation::running || !insert_group(&groups, tenant, queue_id, name, nullptr, 0))
 		{
 			result = GroupFind::running;
 			break;
@@ -330,17 +257,17 @@ group_subscribe(const pg_uuid_t *tenant, int64 queue_id, Name name, const Timest
 				GroupRow *row)
 {
 	GroupTable groups;
-	bool born = false;
+	bool created = false;
 
 	open_by_name(&groups, RowExclusiveLock);
 	while (!find_by_name(&groups, queue_id, name, row))
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (look_dirty(&groups, queue_id, name, true) == Birth::absent)
-			born = insert_group(&groups, tenant, queue_id, name, start_at, expires);
+		if (look_dirty(&groups, queue_id, name, true) == Creation::absent)
+			created = insert_group(&groups, tenant, queue_id, name, start_at, expires);
 	}
 	close_groups(&groups);
-	return born;
+	return created;
 }
 
 bool
@@ -359,20 +286,10 @@ bool
 group_find_by_id(int64 group_id, GroupRow *row)
 {
 	GroupTable groups;
-	Snapshot snapshot;
-	IndexScan scan;
 	bool found;
 
 	open_by_id(&groups, AccessShareLock);
-	snapshot = register_latest_snapshot();
-	index_scan_open(&scan, groups.table, groups.index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, group_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
-	if (found)
-		row_from_slot(scan.slot, row);
-	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
+	found = find_row(groups.table, groups.index, {group_id}, [&](TupleTableSlot *slot) { row_from_slot(slot, row); });
 	close_groups(&groups);
 	return found;
 }
@@ -388,9 +305,8 @@ group_list(int64 queue_id, Snapshot snapshot, int *count)
 	*count = 0;
 	open_by_name(&groups, AccessShareLock);
 	index_scan_open(&scan, groups.table, groups.index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, queue_id);
-	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_start(&scan, {queue_id});
+	while (index_scan_next(&scan))
 	{
 		if (*count == room)
 		{
@@ -407,21 +323,12 @@ group_list(int64 queue_id, Snapshot snapshot, int *count)
 void
 groups_each(Snapshot snapshot, void (*fn)(const GroupRow *row, void *arg), void *arg)
 {
-	Relation table = open_table(Table::log_groups, AccessShareLock);
-	TupleTableSlot *slot = table_slot_create(table, nullptr);
-	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
-
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
+	table_each(Table::log_groups, snapshot, [&](TupleTableSlot *slot) {
 		GroupRow row;
 
-		CHECK_FOR_INTERRUPTS();
 		row_from_slot(slot, &row);
 		fn(&row, arg);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-	table_close(table, NoLock);
+	});
 }
 
 void
@@ -436,12 +343,8 @@ group_touch(const GroupRow *group)
 	open_by_id(&groups, RowExclusiveLock);
 	if (lock_if_idle(&groups, group->group_id, now - touch_interval, &locked))
 	{
-		TableWriter writer;
-
 		locked.values[col_active_at] = TimestampTzGetDatum(now);
-		table_writer_open(&writer, groups.table, columns_there(), false);
-		table_writer_update(&writer, &locked.tid, locked.values, locked.nulls);
-		table_writer_close(&writer);
+		update_row(groups.table, locked.tid, known_column_count(Table::log_groups), locked.values, locked.nulls);
 	}
 	close_groups(&groups);
 }
@@ -480,13 +383,9 @@ group_set_paused(const char *queue, int64 queue_id, Name name, bool paused)
 	changed = locked.row.paused != paused;
 	if (changed)
 	{
-		TableWriter writer;
-
 		queue_tell(queue_id);
 		locked.values[col_paused] = BoolGetDatum(paused);
-		table_writer_open(&writer, groups.table, columns_there(), false);
-		table_writer_update(&writer, &locked.tid, locked.values, locked.nulls);
-		table_writer_close(&writer);
+		update_row(groups.table, locked.tid, known_column_count(Table::log_groups), locked.values, locked.nulls);
 	}
 	close_groups(&groups);
 	return changed;
@@ -524,7 +423,7 @@ change_all(int64 queue_id, bool renew)
 	int count;
 
 	open_by_name(&groups, RowExclusiveLock);
-	table_writer_open(&writer, groups.table, columns_there(), false);
+	table_writer_open(&writer, groups.table, known_column_count(Table::log_groups), false);
 	rows = group_list(queue_id, snapshot, &count);
 	for (int i = 0; i < count; i++)
 	{
@@ -532,7 +431,7 @@ change_all(int64 queue_id, bool renew)
 		int64 new_id;
 
 		/* by name and not by what was read: whoever changed it meanwhile has been waited for */
-		if (!lock_by_name(&groups, queue_id, {rows[i].name, (int) strlen(rows[i].name)}, &locked))
+		if (!lock_by_name(&groups, queue_id, name_from_cstring(rows[i].name), &locked))
 			continue;
 		if (!renew)
 		{

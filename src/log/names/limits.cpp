@@ -23,20 +23,17 @@ check_limit(int64 count, int limit, const char *reached, const char *setting)
 int64
 count_queues(const pg_uuid_t *tenant)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	QueueTable queues;
 	IndexScan scan;
 	int64 count = 0;
 
 	queue_table_open(&queues, AccessShareLock);
-	index_scan_open(&scan, queues.table, queues.by_name, snapshot);
-	index_scan_key_uuid(&scan, 1, UUIDPGetDatum(tenant));
-	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_open(&scan, queues.table, queues.by_name);
+	index_scan_start(&scan, {tenant});
+	while (index_scan_next(&scan))
 		count++;
 	index_scan_close(&scan);
 	queue_table_close(&queues);
-	UnregisterSnapshot(snapshot);
 	return count;
 }
 

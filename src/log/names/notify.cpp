@@ -63,7 +63,7 @@ notify_all()
 	queue_table_open(&queues, AccessShareLock);
 	index_scan_open(&scan, queues.table, queues.by_id, snapshot);
 	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		queue_row_from_slot(scan.slot, &queue);
 		if (queue.options.notify)

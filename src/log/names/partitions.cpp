@@ -50,66 +50,33 @@ row_from_slot(TupleTableSlot *slot, PartitionRow *row)
 	row->own = row_is_own(slot);
 }
 
-static void
-key_by_name(IndexScan *scan, int64 log_id, Name name)
-{
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, log_id);
-	index_scan_key_text(scan, 2, PointerGetDatum(cstring_to_text_with_len(name.data, name.size)));
-}
-
 bool
 partition_find(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row)
 {
-	Snapshot snapshot = register_latest_snapshot();
-	IndexScan scan;
-	bool found;
-
-	index_scan_open(&scan, partitions->table, partitions->by_name, snapshot);
-	key_by_name(&scan, log_id, name);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
-	if (found)
-		row_from_slot(scan.slot, row);
-	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
-	return found;
+	return find_row(partitions->table, partitions->by_name, {log_id, name},
+					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
 }
 
 bool
 partition_find_by_id(PartitionTable *partitions, int64 partition_id, PartitionRow *row)
 {
-	Snapshot snapshot = register_latest_snapshot();
-	IndexScan scan;
-	bool found;
-
-	index_scan_open(&scan, partitions->table, partitions->by_id, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
-	if (found)
-		row_from_slot(scan.slot, row);
-	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
-	return found;
+	return find_row(partitions->table, partitions->by_id, {partition_id},
+					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
 }
 
 static bool
 insert_partition(PartitionTable *partitions, int64 log_id, Name name)
 {
-	TableWriter writer;
 	Datum values[partition_cols] = {};
 	bool nulls[partition_cols] = {};
 	bool inserted;
 
 	values[col_partition_id] = Int64GetDatum(next_id(Sequence::partition_ids));
 	values[col_log_id] = Int64GetDatum(log_id);
-	values[col_name] = PointerGetDatum(cstring_to_text_with_len(name.data, name.size));
+	values[col_name] = name_datum(name);
 	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
-	table_writer_open(&writer, partitions->table, partition_cols, true);
 	/* false, somebody was quicker: the caller looks again */
-	inserted = table_writer_insert_unless_exists(&writer, values, nulls);
-	table_writer_close(&writer);
-	CommandCounterIncrement();
+	inserted = insert_row_unless_exists(partitions->table, partition_cols, values, nulls);
 	journal_tell_all(gate_key(News::births, own_tables(), log_id));
 	return inserted;
 }
@@ -120,20 +87,9 @@ partition_ensure(PartitionTable *partitions, int64 log_id, Name name, PartitionR
 	bool inserted = false;
 
 	while (!partition_find(partitions, log_id, name, row))
-	{
-		SnapshotData dirty;
-		IndexScan scan;
-		Birth birth;
-
-		CHECK_FOR_INTERRUPTS();
-		InitDirtySnapshot(dirty);
-		index_scan_open(&scan, partitions->table, partitions->by_name, &dirty);
-		key_by_name(&scan, log_id, name);
-		birth = look_for_birth(&scan, &dirty, true, "partition", name_to_cstring(name));
-		index_scan_close(&scan);
-		if (birth == Birth::absent)
+		if (look_for_creation(partitions->table, partitions->by_name, log_id, name, true, "partition") ==
+			Creation::absent)
 			inserted = insert_partition(partitions, log_id, name);
-	}
 	return inserted;
 }
 
@@ -145,11 +101,8 @@ partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last
 	int found = 0;
 
 	index_scan_open(&scan, partitions->table, partitions->by_log, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, log_id);
-	index_scan_key_int8(&scan, 2, BTGreaterEqualStrategyNumber, first);
-	index_scan_key_int8(&scan, 2, BTLessEqualStrategyNumber, last);
-	index_scan_start(&scan);
-	while (found < count && index_scan_next(&scan, ForwardScanDirection))
+	index_scan_start(&scan, {log_id, {key_from, first}, {key_up_to, last}});
+	while (found < count && index_scan_next(&scan))
 		row_from_slot(scan.slot, &rows[found++]);
 	index_scan_close(&scan);
 	return found;
@@ -158,17 +111,14 @@ partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last
 int64
 partition_count(PartitionTable *partitions, int64 log_id)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	int64 count = 0;
 
-	index_scan_open(&scan, partitions->table, partitions->by_log, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, log_id);
-	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_open(&scan, partitions->table, partitions->by_log);
+	index_scan_start(&scan, {log_id});
+	while (index_scan_next(&scan))
 		count++;
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	return count;
 }
 
@@ -176,19 +126,16 @@ bool
 partition_id_range(PartitionTable *partitions, int64 log_id, Snapshot snapshot, int64 *least, int64 *greatest)
 {
 	IndexScan scan;
-	bool isnull;
 	bool found;
 
 	index_scan_open(&scan, partitions->table, partitions->by_log, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, log_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	found = index_scan_first(&scan, {log_id});
 	if (found)
 	{
-		*least = *greatest = DatumGetInt64(slot_getattr(scan.slot, col_partition_id + 1, &isnull));
+		*least = *greatest = slot_int8(scan.slot, col_partition_id);
 		index_scan_start(&scan);
 		if (index_scan_next(&scan, BackwardScanDirection))
-			*greatest = DatumGetInt64(slot_getattr(scan.slot, col_partition_id + 1, &isnull));
+			*greatest = slot_int8(scan.slot, col_partition_id);
 	}
 	index_scan_close(&scan);
 	return found;
@@ -197,15 +144,12 @@ partition_id_range(PartitionTable *partitions, int64 log_id, Snapshot snapshot, 
 void
 partition_delete(int64 partition_id)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	PartitionTable partitions;
 	IndexScan scan;
 
 	partition_table_open(&partitions, RowExclusiveLock);
-	index_scan_open(&scan, partitions.table, partitions.by_id, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_start(&scan);
-	if (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_open(&scan, partitions.table, partitions.by_id);
+	if (index_scan_first(&scan, {partition_id}))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
@@ -217,7 +161,6 @@ partition_delete(int64 partition_id)
 	}
 	index_scan_close(&scan);
 	partition_table_close(&partitions);
-	UnregisterSnapshot(snapshot);
 }
 
 } // namespace queen

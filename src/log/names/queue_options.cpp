@@ -3,13 +3,76 @@
  *
  * Raises. No locks. Runs in backends.
  */
+#include "log/names/queue_options.h"
+
 #include "log/names/queues.h"
+#include "server/json.h"
 
 namespace queen
 {
 
 namespace
 {
+
+enum class Kinds
+{
+	log,
+	work,
+	both,
+};
+
+enum class Type
+{
+	duration,
+	age,
+	backoff, /* the last of those that are stored as bigint */
+	integer,
+	codec,
+	boolean,
+	on_duplicate,
+};
+
+constexpr int in_jsonb = -1;
+
+/* Values of all types are handled as integers here. */
+struct Option
+{
+	const char *name;
+	Kinds kinds;
+	Type type;
+	int64 least;
+	int64 most;
+	int storage;
+	int64 (*get)(const QueueOptions *options);
+	void (*set)(QueueOptions *options, int64 value);
+};
+
+constexpr Option all_options[] = {
+#define OPTION(name, kinds, type, initial, least, most, storage, meaning) \
+	{#name,                                                               \
+	 Kinds::kinds,                                                        \
+	 Type::type,                                                          \
+	 least,                                                               \
+	 most,                                                                \
+	 storage,                                                             \
+	 [](const QueueOptions *options) { return (int64) options->name; },   \
+	 [](QueueOptions *options, int64 value) { options->name = (option_type::type) value; }},
+#include "log/names/queue_options.inc"
+#undef OPTION
+};
+
+bool
+applies(const Option &option, QueueKind kind)
+{
+	return option.kinds != (kind == QueueKind::work ? Kinds::log : Kinds::work);
+}
+
+/* Not all options, while the tables are those of version 1.0. */
+bool
+can_store(const Option &option)
+{
+	return option.storage != in_jsonb || known_column_count(Table::queues) > queue_col_more_options;
+}
 
 const char *
 value_kind(const JsonbValue *value)
@@ -147,288 +210,174 @@ dedup_option(const JsonbValue *value)
 	return text[0] == 'e';
 }
 
-bool
-boolean_option(const char *option, const JsonbValue *value)
+/* What a duration of -1 is called, if the option allows it. */
+const char *
+special_word(const Option &option)
 {
-	if (value->type != jbvBool)
-		raise_option_type(option, value, "true or false");
-	return value->val.boolean;
+	static_assert(option_off == -1 && retry_exponential == -1);
+	return option.type == Type::age ? "off" : option.type == Type::backoff ? "exponential" : nullptr;
 }
 
-/* A duration, or off. */
 int64
-retention_option(const char *option, const JsonbValue *value)
+parse(const Option &option, const JsonbValue *value)
 {
-	if (value->type == jbvString && strcmp(string_of(value), "off") == 0)
-		return option_off;
-	return duration_option(option, value, 0, retention_most);
-}
+	const char *word = special_word(option);
 
-struct RetentionOption
-{
-	const char *name;
-	QueueColumn column;
-};
-
-constexpr RetentionOption retention_options[] = {
-	{"retention", queue_col_retention},
-	{"completed_retention", queue_col_completed_retention},
-	{"group_expiry", queue_col_group_expiry},
-};
-
-const RetentionOption *
-find_retention_option(const char *option)
-{
-	for (const RetentionOption &candidate : retention_options)
-		if (strcmp(candidate.name, option) == 0)
-			return &candidate;
-	return nullptr;
-}
-
-/* An option of both kinds; false when it is none. */
-bool
-set_shared_option(const char *option, const JsonbValue *value, Datum *values, bool *nulls)
-{
-	QueueColumn column;
-	Datum datum = (Datum) 0;
-	bool is_default = value->type == jbvNull;
-
-	if (strcmp(option, "retry_delay") == 0)
+	switch (option.type)
 	{
-		column = queue_col_retry_delay;
-		if (value->type == jbvString && strcmp(string_of(value), "exponential") == 0)
-			is_default = true;
-		if (!is_default)
-			datum = Int64GetDatum(duration_option(option, value, 0, 12 * USECS_PER_HOUR));
+		case Type::integer:
+			return integer_option(option.name, value, (int32) option.least, (int32) option.most);
+		case Type::codec:
+			return compression_option(value);
+		case Type::on_duplicate:
+			return dedup_option(value);
+		case Type::boolean:
+			if (value->type != jbvBool)
+				raise_option_type(option.name, value, "true or false");
+			return value->val.boolean;
+		default:
+			if (word != nullptr && value->type == jbvString && strcmp(string_of(value), word) == 0)
+				return -1;
+			return duration_option(option.name, value, option.least, option.most);
 	}
-	else if (strcmp(option, "dead_retention") == 0)
-	{
-		column = queue_col_dead_retention;
-		if (!is_default)
-			datum = Int64GetDatum(retention_option(option, value));
-	}
-	else
-		return false;
-	values[column] = datum;
-	nulls[column] = is_default;
-	return true;
 }
 
+const char *
+to_json(const Option &option, int64 value)
+{
+	const char *word = special_word(option);
+
+	switch (option.type)
+	{
+		case Type::integer:
+			return psprintf("%d", (int) value);
+		case Type::codec:
+			return json_string(value == 0 ? "none" : psprintf("zstd:%d", (int) value));
+		case Type::on_duplicate:
+			return json_string(value != 0 ? "error" : "drop");
+		case Type::boolean:
+			return value != 0 ? "true" : "false";
+		default:
+			return json_string(word != nullptr && value == -1 ? word : interval_text(value));
+	}
+}
+
+/* Booleans are stored as integers are, in a Datum. */
+Datum
+to_column(const Option &option, int64 value)
+{
+	if (option.type == Type::on_duplicate)
+		return CStringGetTextDatum(value != 0 ? "error" : "drop");
+	return option.type <= Type::backoff ? Int64GetDatum(value) : Int32GetDatum((int32) value);
+}
+
+int64
+from_column(const Option &option, Datum datum)
+{
+	if (option.type == Type::on_duplicate)
+		return strcmp(TextDatumGetCString(datum), "error") == 0;
+	return option.type <= Type::backoff ? DatumGetInt64(datum) : DatumGetInt32(datum);
+}
+
+Jsonb *
+more_options(const QueueRow *row)
+{
+	return row->nulls[queue_col_more_options] ? nullptr : DatumGetJsonbP(row->values[queue_col_more_options]);
+}
+
+const Option &
+find_option(const char *name, QueueKind kind)
+{
+	StringInfoData valid;
+
+	initStringInfo(&valid);
+	for (const Option &option : all_options)
+		if (applies(option, kind))
+		{
+			if (strcmp(option.name, name) == 0)
+				return option;
+			appendStringInfo(&valid, "%s%s", valid.len > 0 ? ", " : "", option.name);
+		}
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("unrecognized option \"%s\" of a %s queue", name, kind == QueueKind::work ? "work" : "log"),
+					errhint("Valid options are: %s.", valid.data)));
+	pg_unreachable();
+}
+
+/* A null restores the default. */
 void
-set_work_option(const char *option, const JsonbValue *value, Datum *values, bool *nulls)
+store(QueueRow *row, const Option &option, const JsonbValue *given)
 {
-	QueueColumn column;
-	Datum datum = (Datum) 0;
-	const bool is_default = value->type == jbvNull;
+	const bool null = given->type == jbvNull;
+	const int64 value = null ? 0 : parse(option, given);
 
-	if (strcmp(option, "visibility_timeout") == 0)
+	if (option.storage != in_jsonb)
 	{
-		column = queue_col_visibility_timeout;
-		if (!is_default)
-			datum = Int64GetDatum(duration_option(option, value, visibility_least, visibility_most));
+		row->values[queue_col_first_option + option.storage] = to_column(option, value);
+		row->nulls[queue_col_first_option + option.storage] = null;
+		return;
 	}
-	else if (strcmp(option, "max_delivery_attempts") == 0)
-	{
-		column = queue_col_max_delivery_attempts;
-		if (!is_default)
-			datum = Int32GetDatum(integer_option(option, value, 1, delivery_attempts_most));
-	}
-	else if (strcmp(option, "message_ttl") == 0)
-	{
-		column = queue_col_message_ttl;
-		if (!is_default)
-			datum = Int64GetDatum(duration_option(option, value, ttl_least, ttl_most));
-	}
-	else
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized option \"%s\" of a work queue", option),
-			 errhint(
-				 "Valid options are: visibility_timeout, max_delivery_attempts, message_ttl, retry_delay, dead_retention.")));
-	values[column] = datum;
-	nulls[column] = is_default;
-}
-
-void
-set_log_option(const char *option, const JsonbValue *value, Datum *values, bool *nulls)
-{
-	QueueColumn column;
-	Datum datum = (Datum) 0;
-	bool is_default = value->type == jbvNull;
-	const RetentionOption *retention = find_retention_option(option);
-
-	if (strcmp(option, "lease_time") == 0)
-	{
-		column = queue_col_lease_time;
-		if (!is_default)
-			datum = Int64GetDatum(duration_option(option, value, lease_time_least, lease_time_most));
-	}
-	else if (strcmp(option, "max_deliveries") == 0)
-	{
-		column = queue_col_max_deliveries;
-		if (!is_default)
-			datum = Int32GetDatum(integer_option(option, value, 1, 1000));
-	}
-	else if (strcmp(option, "compression") == 0)
-	{
-		column = queue_col_compression;
-		if (!is_default)
-			datum = Int32GetDatum(compression_option(value));
-	}
-	else if (strcmp(option, "delayed_processing") == 0 || strcmp(option, "window_buffer") == 0)
-	{
-		column = option[0] == 'd' ? queue_col_delayed_processing : queue_col_window_buffer;
-		if (!is_default)
-			datum = Int64GetDatum(duration_option(option, value, 0, deferral_most));
-	}
-	else if (strcmp(option, "dedup_window") == 0)
-	{
-		column = queue_col_dedup_window;
-		if (!is_default)
-			datum = Int64GetDatum(duration_option(option, value, 0, dedup_window_most));
-	}
-	else if (strcmp(option, "dedup") == 0)
-	{
-		column = queue_col_dedup;
-		is_default = is_default || !dedup_option(value);
-		if (!is_default)
-			datum = CStringGetTextDatum("error");
-	}
-	else if (strcmp(option, "notify") == 0)
-	{
-		column = queue_col_notify;
-		is_default = is_default || !boolean_option(option, value);
-		datum = BoolGetDatum(true);
-	}
-	else if (retention != nullptr)
-	{
-		column = retention->column;
-		if (!is_default)
-			datum = Int64GetDatum(retention_option(option, value));
-	}
-	else
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized option \"%s\" of a log queue", option),
-			 errhint(
-				 "Valid options are: lease_time, max_deliveries, retry_delay, compression, delayed_processing, window_buffer, dedup_window, dedup, retention, completed_retention, group_expiry, dead_retention, notify.")));
-	values[column] = datum;
-	nulls[column] = is_default;
-}
-
-char *
-retention_text(int64 duration)
-{
-	return duration == option_off ? pstrdup("off") : interval_text(duration);
-}
-
-void
-push_pair(JsonbInState *state, const char *key, JsonbValue *value)
-{
-	JsonbValue name;
-
-	name.type = jbvString;
-	name.val.string.val = const_cast<char *>(key);
-	name.val.string.len = (int) strlen(key);
-	pushJsonbValue(state, WJB_KEY, &name);
-	pushJsonbValue(state, WJB_VALUE, value);
-}
-
-void
-push_string(JsonbInState *state, const char *key, char *text)
-{
-	JsonbValue value;
-
-	value.type = jbvString;
-	value.val.string.val = text;
-	value.val.string.len = (int) strlen(text);
-	push_pair(state, key, &value);
+	if (!can_store(option))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("option \"%s\" needs version 1.1 of the extension", option.name),
+						errhint("Run ALTER EXTENSION queen UPDATE.")));
+	row->values[queue_col_more_options] =
+		JsonbPGetDatum(jsonb_with(more_options(row), option.name, null ? "null" : psprintf("%lld", (long long) value)));
+	row->nulls[queue_col_more_options] = false;
 }
 
 } // namespace
 
 void
-queue_options_merge(Jsonb *options, Datum *values, bool *nulls)
+queue_options_read(QueueRow *row)
 {
-	JsonbIterator *iterator;
-	JsonbIteratorToken token;
-	JsonbValue value;
-	char *option = pstrdup("");
-	const bool is_work = strcmp(TextDatumGetCString(values[queue_col_kind]), "work") == 0;
+	Jsonb *more = more_options(row);
 
-	if (!JB_ROOT_IS_OBJECT(options))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
-						errhint("For example: '{\"lease_time\": \"1 minute\"}'.")));
-	iterator = JsonbIteratorInit(&options->root);
-	while ((token = JsonbIteratorNext(&iterator, &value, true)) != WJB_DONE)
+	row->options = {};
+	for (const Option &option : all_options)
 	{
-		if (token == WJB_KEY)
-			option = string_of(&value);
-		else if (token == WJB_VALUE && !set_shared_option(option, &value, values, nulls))
-			(is_work ? set_work_option : set_log_option)(option, &value, values, nulls);
+		const int column = queue_col_first_option + option.storage;
+		const JsonbValue *member = option.storage == in_jsonb ? jsonb_member(more, option.name) : nullptr;
+
+		if (option.storage != in_jsonb && !row->nulls[column])
+			option.set(&row->options, from_column(option, row->values[column]));
+		else if (member != nullptr && member->type == jbvNumeric)
+			option.set(&row->options,
+					   DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(member->val.numeric))));
 	}
 }
 
-static void
-push_integer(JsonbInState *state, const char *key, int64 number)
+void
+queue_options_merge(QueueRow *row, Jsonb *changes)
 {
+	JsonbIterator *iterator = JsonbIteratorInit(&changes->root);
+	JsonbIteratorToken token;
 	JsonbValue value;
+	const char *name = "";
 
-	value.type = jbvNumeric;
-	value.val.numeric = int64_to_numeric(number);
-	push_pair(state, key, &value);
-}
-
-static void
-push_retry_delay(JsonbInState *state, const QueueOptions *options)
-{
-	push_string(state, "retry_delay",
-				options->retry_delay == retry_exponential ? pstrdup("exponential")
-														  : interval_text(options->retry_delay));
-}
-
-static void
-push_log_options(JsonbInState *state, const QueueOptions *options)
-{
-	JsonbValue notify;
-
-	push_string(state, "lease_time", interval_text(options->lease_time));
-	push_integer(state, "max_deliveries", options->max_deliveries);
-	push_retry_delay(state, options);
-	push_string(state, "compression",
-				options->compression == 0 ? pstrdup("none") : psprintf("zstd:%d", options->compression));
-	push_string(state, "delayed_processing", interval_text(options->delayed_processing));
-	push_string(state, "window_buffer", interval_text(options->window_buffer));
-	push_string(state, "dedup_window", interval_text(options->dedup_window));
-	push_string(state, "dedup", pstrdup(options->dedup_error ? "error" : "drop"));
-	push_string(state, "retention", retention_text(options->retention));
-	push_string(state, "completed_retention", retention_text(options->completed_retention));
-	push_string(state, "group_expiry", retention_text(options->group_expiry));
-	push_string(state, "dead_retention", retention_text(options->dead_retention));
-	notify.type = jbvBool;
-	notify.val.boolean = options->notify;
-	push_pair(state, "notify", &notify);
-}
-
-static void
-push_work_options(JsonbInState *state, const QueueOptions *options)
-{
-	push_string(state, "visibility_timeout", interval_text(options->visibility_timeout));
-	push_integer(state, "max_delivery_attempts", options->max_delivery_attempts);
-	push_string(state, "message_ttl", interval_text(options->message_ttl));
-	push_retry_delay(state, options);
-	push_string(state, "dead_retention", retention_text(options->dead_retention));
+	if (!JB_ROOT_IS_OBJECT(changes))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
+						errhint("For example: '{\"lease_time\": \"1 minute\"}'.")));
+	while ((token = JsonbIteratorNext(&iterator, &value, true)) != WJB_DONE)
+	{
+		if (token == WJB_KEY)
+			name = string_of(&value);
+		else if (token == WJB_VALUE)
+			store(row, find_option(name, row->kind), &value);
+	}
 }
 
 Datum
 queue_options_jsonb(const QueueRow *row)
 {
-	JsonbInState state = {};
+	StringInfoData members;
 
-	pushJsonbValue(&state, WJB_BEGIN_OBJECT, nullptr);
-	(row->kind == QueueKind::work ? push_work_options : push_log_options)(&state, &row->options);
-	pushJsonbValue(&state, WJB_END_OBJECT, nullptr);
-	return JsonbPGetDatum(JsonbValueToJsonb(state.result));
+	initStringInfo(&members);
+	for (const Option &option : all_options)
+		if (applies(option, row->kind) && can_store(option))
+			appendStringInfo(&members, "%s\"%s\": %s", members.len > 0 ? ", " : "", option.name,
+							 to_json(option, option.get(&row->options)));
+	return jsonb_parse(psprintf("{%s}", members.data));
 }
 
 int64

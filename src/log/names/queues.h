@@ -4,7 +4,7 @@
 #ifndef QUEEN_LOG_NAMES_QUEUES_H
 #define QUEEN_LOG_NAMES_QUEUES_H
 
-#include "core/segment.h"
+#include "log/names/queue_options.h"
 #include "server/errors.h"
 #include "server/pg.h"
 #include "server/relations.h"
@@ -12,50 +12,6 @@
 
 namespace queen
 {
-
-inline constexpr int64 retry_exponential = -1;
-inline constexpr int64 option_off = -1;
-
-/* What a queue is: its functions are the kind's. */
-enum class QueueKind
-{
-	log,
-	work,
-};
-
-/* Options in force: a null column is its default. Durations in microseconds. */
-struct QueueOptions
-{
-	int64 lease_time = 30 * USECS_PER_SEC;
-	int32 max_deliveries = 5;
-	int64 retry_delay = retry_exponential;		  /* or a fixed delay */
-	int32 compression = core::zstd_level_default; /* zstd level, 0 stores */
-	int64 delayed_processing = 0;				  /* a message is delivered no sooner after its push */
-	int64 window_buffer = 0;					  /* a partition delivers when its first message is that old */
-	int64 dedup_window = 5 * USECS_PER_MINUTE;	  /* how long a dedup_key keeps others away; 0: for ever none */
-	bool dedup_error = false;					  /* a duplicate is an error, not dropped */
-	int64 retention = option_off;				  /* messages older than this go, consumed or not */
-	int64 completed_retention = USECS_PER_DAY;	  /* older ones go when every group has passed them */
-	int64 group_expiry = option_off;			  /* a group that was idle that long keeps nothing */
-	int64 dead_retention = 14 * USECS_PER_DAY;	  /* dead letters older than this go */
-	bool notify = false;						  /* who LISTENs is told, see notify.h */
-	/* of work queues */
-	int64 visibility_timeout = 30 * USECS_PER_SEC;
-	int32 max_delivery_attempts = 5;
-	int64 message_ttl = 7 * USECS_PER_DAY;
-};
-
-inline constexpr int64 lease_time_least = USECS_PER_SEC;
-inline constexpr int64 lease_time_most = 12 * USECS_PER_HOUR;
-inline constexpr int64 deferral_most = 7 * USECS_PER_DAY;
-inline constexpr int64 dedup_window_most = 30 * USECS_PER_DAY;
-inline constexpr int64 retention_most = 3650 * USECS_PER_DAY;
-inline constexpr int64 delay_most = 365 * USECS_PER_DAY;
-inline constexpr int64 visibility_least = USECS_PER_SEC;
-inline constexpr int64 visibility_most = 6 * USECS_PER_HOUR;
-inline constexpr int32 delivery_attempts_most = 100;
-inline constexpr int64 ttl_least = USECS_PER_SEC;
-inline constexpr int64 ttl_most = 30 * USECS_PER_DAY;
 
 /* Columns of queen.queues, from 0. */
 enum QueueColumn : int
@@ -66,23 +22,9 @@ enum QueueColumn : int
 	queue_col_name,
 	queue_col_kind,
 	queue_col_created_at,
-	queue_col_lease_time,
-	queue_col_max_deliveries,
-	queue_col_retry_delay,
-	queue_col_compression,
-	queue_col_delayed_processing,
-	queue_col_window_buffer,
-	queue_col_dedup_window,
-	queue_col_dedup,
-	queue_col_retention,
-	queue_col_completed_retention,
-	queue_col_group_expiry,
-	queue_col_dead_retention,
-	queue_col_notify,
-	queue_col_visibility_timeout,
-	queue_col_max_delivery_attempts,
-	queue_col_message_ttl,
-	queue_col_paused,
+	queue_col_first_option, /* one for each option of version 1.0 */
+	queue_col_paused = queue_col_first_option + 16,
+	queue_col_more_options, /* all later options, as jsonb; since version 1.1 */
 	queue_cols,
 };
 
@@ -194,15 +136,6 @@ void queue_tell(int64 queue_id);
 
 /* 42704: the queue is not there. */
 [[noreturn]] void raise_unknown_queue(Name name);
-
-/* Merge a JSON object of options into a row's values; raises on one that its kind does not have, type or range. */
-void queue_options_merge(Jsonb *options, Datum *values, bool *nulls);
-
-/* All options of the queue's kind in force, as a JSON object. */
-Datum queue_options_jsonb(const QueueRow *row);
-
-/* The delay before delivery number attempts + 1. */
-int64 retry_delay_of(const QueueOptions *options, int32 attempts);
 
 } // namespace queen
 

@@ -5,27 +5,15 @@
  */
 #include "log/pending/named_rows.h"
 
+#include "server/locks.h"
+
 namespace queen
 {
 
 namespace
 {
 
-/*
- * A transaction that fires holds this lock on its own transaction id: the class (field 4) is ours, see partition_lock.cpp. Whoever
- * meets a row that it holds asks for the lock, and so needs no shared memory to know.
- */
-constexpr uint16 fire_lock_class = 0x5158;
-
-LOCKTAG
-fire_tag(TransactionId xid)
-{
-	LOCKTAG tag;
-
-	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, 0, xid, fire_lock_class);
-	return tag;
-}
-
+/* A transaction that fires timers locks its own id, so others can tell without shared memory. */
 bool
 is_firing(TransactionId xid)
 {
@@ -34,10 +22,10 @@ is_firing(TransactionId xid)
 	if (!TransactionIdIsNormal(xid))
 		return false;
 	/* a savepoint's transaction is not what it said */
-	tag = fire_tag(SubTransGetTopmostTransaction(xid));
-	if (LockAcquire(&tag, ShareLock, false, true) == LOCKACQUIRE_NOT_AVAIL)
+	tag = lock_tag(LockClass::fire, SubTransGetTopmostTransaction(xid));
+	if (!lock_try(tag, ShareLock))
 		return true;
-	LockRelease(&tag, ShareLock, false);
+	lock_release(tag, ShareLock);
 	return false;
 }
 
@@ -59,35 +47,18 @@ is_held_by_fire(TupleTableSlot *slot)
 	return firing;
 }
 
+/* Wait for a running transaction that has inserted the row's name. */
 void
-key_by_name(IndexScan *scan, const TimerName *name)
+wait_for_inserter(const NamedTable *table, const NamedRow *row)
 {
-	index_scan_reset_keys(scan);
-	index_scan_key_uuid(scan, 1, UUIDPGetDatum(name->tenant));
-	index_scan_key_text(scan, 2, PointerGetDatum(cstring_to_text_with_len(name->queue.data, name->queue.size)));
-	index_scan_key_text(scan, 3, PointerGetDatum(cstring_to_text_with_len(name->key.data, name->key.size)));
-	index_scan_start(scan);
-}
-
-/* Wait for a transaction that has inserted the row's name and not ended. */
-void
-wait_for_birth(const NamedTable *table, const NamedRow *row)
-{
-	TransactionId inserter = InvalidTransactionId;
-	SnapshotData dirty;
 	IndexScan scan;
 
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, table->table, table->by_key, &dirty);
-	index_scan_key_uuid(&scan, 1, row->values[0]);
-	index_scan_key_text(&scan, 2, row->values[1]);
-	index_scan_key_text(&scan, 3, row->values[2]);
-	index_scan_start(&scan);
-	if (index_scan_next(&scan, ForwardScanDirection))
-		inserter = dirty.xmin;
+	index_scan_open_dirty(&scan, table->table, table->by_key);
+	if (index_scan_first(
+			&scan, {DatumGetUUIDP(row->values[0]), DatumGetTextPP(row->values[1]), DatumGetTextPP(row->values[2])}) &&
+		TransactionIdIsValid(scan.dirty.xmin))
+		wait_for_row_owner(&scan);
 	index_scan_close(&scan);
-	if (TransactionIdIsValid(inserter))
-		XactLockTableWait(inserter, nullptr, nullptr, XLTW_InsertIndex);
 }
 
 } // namespace
@@ -98,8 +69,8 @@ named_row_begin(const TimerName *name, NamedRow *row)
 	*row = {};
 	memset(row->nulls, true, sizeof(row->nulls));
 	named_row_put(row, 0, UUIDPGetDatum(name->tenant));
-	named_row_put(row, 1, PointerGetDatum(cstring_to_text_with_len(name->queue.data, name->queue.size)));
-	named_row_put(row, 2, PointerGetDatum(cstring_to_text_with_len(name->key.data, name->key.size)));
+	named_row_put(row, 1, name_datum(name->queue));
+	named_row_put(row, 2, name_datum(name->key));
 }
 
 void
@@ -107,11 +78,9 @@ named_scan_start(IndexScan *scan, const NamedTable *table, Snapshot snapshot, co
 				 Name from)
 {
 	index_scan_open(scan, table->table, table->by_key, snapshot);
-	index_scan_key_uuid(scan, 1, UUIDPGetDatum(tenant));
-	index_scan_key_text(scan, 2, PointerGetDatum(cstring_to_text_with_len(queue.data, queue.size)));
+	index_scan_set_keys(scan, {tenant, queue});
 	if (from.data != nullptr)
-		index_scan_key_text(scan, 3, PointerGetDatum(cstring_to_text_with_len(from.data, from.size)),
-							BTGreaterEqualStrategyNumber);
+		index_scan_add_key(scan, {key_from, from});
 	index_scan_start(scan);
 }
 
@@ -127,18 +96,8 @@ named_row_key(TupleTableSlot *slot)
 void
 named_row_copy(const NamedTable *table, TupleTableSlot *slot, NamedRow *row)
 {
-	TupleDesc desc = slot->tts_tupleDescriptor;
-
-	slot_getallattrs(slot);
 	row->tid = slot->tts_tid;
-	for (int i = 0; i < table->columns; i++)
-	{
-		Form_pg_attribute attribute = TupleDescAttr(desc, i);
-
-		row->nulls[i] = slot->tts_isnull[i];
-		row->values[i] =
-			row->nulls[i] ? (Datum) 0 : datumCopy(slot->tts_values[i], attribute->attbyval, attribute->attlen);
-	}
+	copy_columns(slot, table->columns, row->values, row->nulls);
 }
 
 bool
@@ -148,8 +107,7 @@ named_row_find(const NamedTable *table, const TimerName *name, Snapshot snapshot
 	bool found;
 
 	index_scan_open(&scan, table->table, table->by_key, snapshot);
-	key_by_name(&scan, name);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
 	if (found)
 		named_row_copy(table, scan.slot, row);
 	index_scan_close(&scan);
@@ -169,8 +127,7 @@ named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, Nam
 
 		CHECK_FOR_INTERRUPTS();
 		index_scan_open(&scan, table->table, table->by_key, snapshot);
-		key_by_name(&scan, name);
-		found = index_scan_next(&scan, ForwardScanDirection);
+		found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
 		if (found)
 		{
 			named_row_copy(table, scan.slot, row);
@@ -197,34 +154,24 @@ named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, Nam
 bool
 named_row_insert(const NamedTable *table, const NamedRow *row)
 {
-	TableWriter writer;
 	bool inserted;
 
-	table_writer_open(&writer, table->table, table->columns, true);
-	inserted = table_writer_insert_unless_exists(&writer, row->values, row->nulls);
-	table_writer_close(&writer);
-	CommandCounterIncrement();
+	inserted = insert_row_unless_exists(table->table, table->columns, row->values, row->nulls);
 	if (!inserted)
-		wait_for_birth(table, row);
+		wait_for_inserter(table, row);
 	return inserted;
 }
 
 void
 named_row_update(const NamedTable *table, NamedRow *row)
 {
-	TableWriter writer;
-
-	table_writer_open(&writer, table->table, table->columns, false);
-	table_writer_update(&writer, &row->tid, row->values, row->nulls);
-	table_writer_close(&writer);
+	update_row(table->table, row->tid, table->columns, row->values, row->nulls);
 }
 
 void
 timer_fire_begin()
 {
-	LOCKTAG tag = fire_tag(GetTopTransactionId());
-
-	(void) LockAcquire(&tag, ExclusiveLock, false, false);
+	lock_wait(lock_tag(LockClass::fire, GetTopTransactionId()), ExclusiveLock);
 }
 
 } // namespace queen

@@ -41,8 +41,7 @@ timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row
 	auto put = [row](TimerColumn column, Datum value) { named_row_put(row, column, value); };
 
 	named_row_begin(name, row);
-	put(timer_col_partition,
-		PointerGetDatum(cstring_to_text_with_len(message->partition.data, message->partition.size)));
+	put(timer_col_partition, name_datum(message->partition));
 	put(timer_col_deliver_at, TimestampTzGetDatum(message->deliver_at));
 	put(timer_col_message_id, uuid_to_datum(message->id));
 	if (!is_occurrence(name->key))
@@ -83,7 +82,7 @@ bool
 timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue, const core::Uuid &id, TimerRow *row)
 {
 	const char *text = uuid_text(id);
-	const TimerName by_id = {tenant, queue, {text, (int) strlen(text)}};
+	const TimerName by_id = {tenant, queue, name_from_cstring(text)};
 	Snapshot snapshot = register_latest_snapshot();
 	bool found;
 
@@ -93,11 +92,9 @@ timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue
 		IndexScan scan;
 
 		named_scan_start(&scan, timers, snapshot, tenant, queue, {nullptr, 0});
-		while (!found && index_scan_next(&scan, ForwardScanDirection))
+		while (!found && index_scan_next(&scan))
 		{
-			bool isnull;
-
-			found = uuid_from_datum(slot_getattr(scan.slot, timer_col_message_id + 1, &isnull)) == id;
+			found = uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)) == id;
 		}
 		if (found)
 			named_row_copy(timers, scan.slot, row);
@@ -151,15 +148,14 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 
 	timer_table_open(&timers, RowExclusiveLock);
 	named_scan_start(&scan, &timers, snapshot, tenant, queue, first_timer_key);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		const TimerName name = {tenant, queue, named_row_key(scan.slot)};
 		ItemPointerData tid = scan.slot->tts_tid;
-		bool isnull;
 		TimerRow row;
 
-		timer_news_note(DatumGetTimestampTz(slot_getattr(scan.slot, timer_col_visible_at + 1, &isnull)));
+		timer_news_note(slot_int8(scan.slot, timer_col_visible_at));
 		if (delete_row_unless_changed(timers.table, &tid, snapshot))
 			count++;
 		/* what was fired or cancelled meanwhile is gone; what was moved or put off is there under its name */

@@ -59,7 +59,7 @@ rules_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 	timer_table_open(&timers, RowExclusiveLock);
 	rule_table_open(&rules, RowExclusiveLock);
 	named_scan_start(&scan, &rules, snapshot, tenant, queue, {nullptr, 0});
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		const TimerName name = {tenant, queue, named_row_key(scan.slot)};

@@ -10,7 +10,8 @@
 
 #include "server/errors.h"
 #include "server/kept_array.h"
-#include "server/shared_memory.h"
+#include "server/result_rows.h"
+#include "server/shared_cache.h"
 
 namespace queen
 {
@@ -18,17 +19,11 @@ namespace queen
 namespace
 {
 
-struct Key
-{
-	Oid database;
-	Oid tables;
-	int64 partition_id;
-	int64 group_id;
-};
+/* Of a cursor: partition and group. Of a work queue's message: its order and its negated log id. */
+using Key = CacheKey;
 
 struct Place
 {
-	Key key; /* database 0: free */
 	int64 head;
 	int64 delivered_to;		/* messages behind head, up to here, were delivered once more than the cursor says */
 	TimestampTz not_before; /* the next delivery of head */
@@ -36,25 +31,10 @@ struct Place
 	uint16 reserved;		/* deliveries that a transaction holds: the place is not given to another meanwhile */
 };
 
-constexpr uint32 ways = 8;
-struct Set
-{
-	slock_t lock;
-	uint8 victim;
-	Place places[ways];
-};
-
 /* 8,192 places in some 500 kB */
-constexpr uint32 set_count = 1024;
+using Failures = SharedCache<Place, 1024, 8>;
 
-struct Memory
-{
-	std::atomic<uint64> evicted;
-	std::atomic<uint64> lost;
-	Set sets[set_count];
-};
-
-constinit Memory *table = nullptr;
+constinit std::atomic<uint64> *lost = nullptr; /* failures that found no place */
 
 /* A delivery of this transaction. */
 struct Note
@@ -79,91 +59,27 @@ constinit bool excused = false;	   /* what is rolled back is no message's fault 
 constinit uint32 burials = 0;	   /* among the notes */
 constinit uint32 new_messages = 0; /* the same: of work queues, with nothing counted, and not spare */
 
-void
-lay_out(void *memory)
+/* Entries that are of no use any more, because their message has expired say, are only ever freed by eviction. */
+int64
+worth(const Place &place)
 {
-	Memory *t = (Memory *) memory;
-
-	memset(memory, 0, sizeof(Memory));
-	for (Set &set : t->sets)
-		SpinLockInit(&set.lock);
+	return place.reserved > 0 ? PG_INT64_MAX : place.aborted;
 }
 
 void
-attach(void *memory)
+release(Failures::Entry &entry, bool reserved)
 {
-	table = (Memory *) memory;
-}
-
-bool
-is_same(const Key *a, const Key *b)
-{
-	return a->partition_id == b->partition_id && a->group_id == b->group_id && a->tables == b->tables &&
-		   a->database == b->database;
-}
-
-Set *
-set_of(const Key *key)
-{
-	const uint32 hash = hash_combine(murmurhash32((uint32) key->partition_id), murmurhash32((uint32) key->group_id));
-
-	return &table->sets[hash_combine(hash, hash_combine(key->tables, key->database)) % set_count];
-}
-
-/* Under the set's lock. */
-Place *
-place_of(Set *set, const Key *key)
-{
-	for (Place &place : set->places)
-		if (place.key.database != InvalidOid && is_same(&place.key, key))
-			return &place;
-	return nullptr;
-}
-
-/* A place for a key that has none, for so many deliveries: never that of a key with more. Null when there is none. Under the set's lock. */
-Place *
-take_place(Set *set, const Key *key, int32 aborted)
-{
-	Place *place = nullptr;
-
-	for (Place &free : set->places)
-		if (free.key.database == InvalidOid)
-			place = &free;
-	/* what is of no use any more, its message having expired say, is never taken back by anybody: so it goes in turn */
-	if (place == nullptr)
-	{
-		for (uint32 i = 0; i < ways; i++)
-		{
-			Place *other = &set->places[(set->victim + i) % ways];
-
-			if (other->reserved == 0 && other->aborted <= aborted &&
-				(place == nullptr || other->aborted < place->aborted))
-				place = other;
-		}
-		if (place == nullptr)
-			return nullptr;
-		set->victim = (uint8) (place - set->places + 1);
-		table->evicted.fetch_add(1, std::memory_order_relaxed);
-	}
-	*place = {};
-	place->key = *key;
-	return place;
-}
-
-void
-give_up_place(Place *place, const Note *note)
-{
-	if (note->reserved && place->reserved > 0)
-		place->reserved--;
-	if (place->reserved == 0 && place->aborted == 0)
-		*place = {};
+	if (reserved && entry.value.reserved > 0)
+		entry.value.reserved--;
+	if (entry.value.reserved == 0 && entry.value.aborted == 0)
+		entry = {};
 }
 
 /* Groups have no negative ids. */
 bool
 is_of_message(const Key *key)
 {
-	return key->group_id < 0;
+	return key->sub_id < 0;
 }
 
 bool
@@ -185,56 +101,38 @@ roll_back(const Note *note)
 	const bool delivered = !is_burial(note) && !excused;
 	const int32 aborted = note->counted < PG_INT32_MAX ? note->counted + delivered : PG_INT32_MAX;
 	const TimestampTz not_before = GetCurrentTimestamp() + note->delay;
-	Set *set = set_of(&note->key);
-	Place *place;
+	const auto record = [&](Failures::Entry &entry, uint64 = 0) {
+		Place *place = &entry.value;
 
-	if (note->spare)
-	{
-		table->lost.fetch_add(1, std::memory_order_relaxed);
-		return;
-	}
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, &note->key);
-	if (place == nullptr && aborted > 0)
-		place = take_place(set, &note->key, aborted);
-	if (place != nullptr)
-	{
-		/* a savepoint behind it may have counted another head, a seek forgotten this one */
+		/* a later savepoint may have counted another head, or a seek forgotten this one */
 		if (place->head != note->head || place->aborted < note->counted)
 			place->aborted = note->counted;
 		place->head = note->head;
-		if (delivered && place->aborted < PG_INT32_MAX)
-			place->aborted++;
 		if (delivered)
 		{
+			place->aborted += place->aborted < PG_INT32_MAX;
 			place->delivered_to = Max(place->delivered_to, note->delivered_to);
 			place->not_before = not_before;
 		}
-		give_up_place(place, note);
-	}
-	SpinLockRelease(&set->lock);
-	if (delivered && place == nullptr)
-		table->lost.fetch_add(1, std::memory_order_relaxed);
+		release(entry, note->reserved);
+	};
+
+	if (!note->spare && aborted == 0)
+		Failures::find(note->key, record);
+	else if (note->spare || (!Failures::insert(note->key, worth, aborted, record) && delivered))
+		lost->fetch_add(1, std::memory_order_relaxed);
 }
 
 /* The cursor's row says it now. */
 void
 settle(const Note *note)
 {
-	Set *set = set_of(&note->key);
-	Place *place;
-
-	if (!note->reserved)
-		return;
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, &note->key);
-	if (place != nullptr)
-	{
-		if (place->head == note->head)
-			place->aborted = Max(place->aborted - note->written, 0);
-		give_up_place(place, note);
-	}
-	SpinLockRelease(&set->lock);
+	if (note->reserved)
+		Failures::find(note->key, [&](Failures::Entry &entry) {
+			if (entry.value.head == note->head)
+				entry.value.aborted = Max(entry.value.aborted - note->written, 0);
+			release(entry, true);
+		});
 }
 
 void
@@ -267,33 +165,14 @@ sub_aborted(SubTransactionId self)
 	excused = false;
 }
 
-void
-forget_database(Oid database)
-{
-	for (uint32 i = 0; table != nullptr && i < set_count; i++)
-	{
-		SpinLockAcquire(&table->sets[i].lock);
-		for (Place &place : table->sets[i].places)
-			if (place.key.database == database)
-				place = {};
-		SpinLockRelease(&table->sets[i].lock);
-	}
-}
-
 /* This transaction's last claim of the cursor, or null. */
 const Note *
 last_note(const Key *key)
 {
 	for (uint32 i = notes.count; i > 0; i--)
-		if (is_same(&notes.items[i - 1].key, key))
+		if (notes.items[i - 1].key == *key)
 			return &notes.items[i - 1];
 	return nullptr;
-}
-
-Key
-key_of(Oid tables, int64 partition_id, int64 group_id)
-{
-	return {MyDatabaseId, tables, partition_id, group_id};
 }
 
 } // namespace
@@ -304,10 +183,10 @@ const TransactionParticipant aborted_participant = {
 void
 aborted_init()
 {
-	static constinit const SharedPart part = {"queen aborted deliveries", sizeof(Memory), lay_out, attach,
-											  forget_database};
+	static constinit const SharedPart part = {"queen lost failures", sizeof(*lost), nullptr, attach_to<lost>};
 
 	shared_memory_join(&part);
+	Failures::init("queen aborted deliveries");
 }
 
 /* Deliveries of a head that rolled back, but for those that this transaction's last claim of it (own) has written into the row. */
@@ -315,18 +194,12 @@ static int32
 find_aborted(const Key *key, int64 head, bool own, Place *found)
 {
 	const Note *last;
-	const Place *place;
-	Set *set;
 
 	*found = {};
-	if (table == nullptr)
-		return 0;
-	set = set_of(key);
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, key);
-	if (place != nullptr && place->head == head)
-		*found = *place;
-	SpinLockRelease(&set->lock);
+	Failures::find(*key, [&](const Failures::Entry &entry) {
+		if (entry.value.head == head)
+			*found = entry.value;
+	});
 	last = own && found->aborted > 0 ? last_note(key) : nullptr;
 	return last != nullptr && last->head == head ? Max(found->aborted - last->counted, 0) : found->aborted;
 }
@@ -334,7 +207,7 @@ find_aborted(const Key *key, int64 head, bool own, Place *found)
 int32
 aborted_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor)
 {
-	const Key key = key_of(tables, partition_id, group_id);
+	const Key key = {tables, partition_id, group_id};
 	const int32 deliveries = cursor_deliveries(cursor, head);
 	Place place;
 	const int32 aborted = find_aborted(&key, head, own, &place);
@@ -354,7 +227,7 @@ aborted_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own
 bool
 aborted_buried(Oid tables, int64 partition_id, int64 group_id)
 {
-	const Key key = key_of(tables, partition_id, group_id);
+	const Key key = {tables, partition_id, group_id};
 	const Note *last = burials > 0 ? last_note(&key) : nullptr;
 
 	return last != nullptr && is_burial(last);
@@ -364,21 +237,16 @@ static void
 note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int64 delay)
 {
 	Note note = {key, GetCurrentSubTransactionId(), head, delivered_to, delay, written, written, false, false};
-	Set *set;
-	Place *place;
 
-	if (table == nullptr)
+	if (!Failures::exists())
 		return;
 	kept_array_reserve(&notes, 1);
-	set = set_of(&key);
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, &key);
-	note.reserved = place != nullptr && place->reserved < PG_UINT16_MAX;
-	if (note.reserved)
-		place->reserved++;
-	if (place != nullptr && place->head == head)
-		note.counted = Max(note.counted, place->aborted);
-	SpinLockRelease(&set->lock);
+	Failures::find(key, [&](Failures::Entry &entry) {
+		note.reserved = entry.value.reserved < PG_UINT16_MAX;
+		entry.value.reserved += note.reserved;
+		if (entry.value.head == head)
+			note.counted = Max(note.counted, entry.value.aborted);
+	});
 	note.spare = is_new_message(&note) && new_messages == most_messages;
 	new_messages += is_new_message(&note);
 	burials += is_burial(&note);
@@ -388,13 +256,13 @@ note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int
 void
 aborted_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written, int64 delay)
 {
-	note_delivery(key_of(tables, partition_id, group_id), head, delivered_to, written, delay);
+	note_delivery({tables, partition_id, group_id}, head, delivered_to, written, delay);
 }
 
 static Key
 key_of_message(Oid tables, int64 log_id, int64 order)
 {
-	return key_of(tables, order, -log_id);
+	return {tables, order, -log_id};
 }
 
 int32
@@ -432,22 +300,10 @@ aborted_message_buried()
 void
 aborted_forget(Oid tables, int64 partition_id, int64 group_id)
 {
-	const Key key = key_of(tables, partition_id, group_id);
-	Place *place;
-	Set *set;
-
-	if (table == nullptr)
-		return;
-	set = set_of(&key);
-	SpinLockAcquire(&set->lock);
-	place = place_of(set, &key);
-	if (place != nullptr)
-	{
-		place->aborted = 0;
-		if (place->reserved == 0)
-			*place = {};
-	}
-	SpinLockRelease(&set->lock);
+	Failures::find({tables, partition_id, group_id}, [](Failures::Entry &entry) {
+		entry.value.aborted = 0;
+		release(entry, false);
+	});
 }
 
 QUEEN_FUNCTION(queen_stat_aborted)
@@ -456,24 +312,13 @@ QUEEN_FUNCTION(queen_stat_aborted)
 Datum
 queen_stat_aborted(PG_FUNCTION_ARGS)
 {
-	Datum values[4];
-	bool nulls[4] = {};
-	TupleDesc desc;
 	int64 used = 0;
+	int64 evicted = 0;
 
-	if (table == nullptr)
+	if (!Failures::exists())
 		PG_RETURN_NULL();
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	/* without locks: a glance */
-	for (const Set &set : table->sets)
-		for (const Place &place : set.places)
-			used += place.key.database != InvalidOid;
-	values[0] = Int64GetDatum((int64) set_count * ways);
-	values[1] = Int64GetDatum(used);
-	values[2] = Int64GetDatum((int64) table->evicted.load(std::memory_order_relaxed));
-	values[3] = Int64GetDatum((int64) table->lost.load(std::memory_order_relaxed));
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls));
+	Failures::count(&used, &evicted);
+	return make_row(fcinfo, {count_cell(Failures::capacity), used, evicted, count_cell(lost->load())});
 }
 
 } // namespace queen

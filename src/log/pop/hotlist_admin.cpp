@@ -9,6 +9,7 @@
 #include "log/pop/ring_walk.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 
@@ -59,7 +60,6 @@ QUEEN_FUNCTION(queen_hotlist_reseed)
 Datum
 queen_hotlist_candidates(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	const uint32 k = (uint32) count_argument(fcinfo, 2, "k", 1, most_candidates);
 	Asked asked = {};
 	PartitionTable partitions;
@@ -78,16 +78,10 @@ queen_hotlist_candidates(PG_FUNCTION_ARGS)
 	for (uint32 i = 0; i < count; i++)
 	{
 		PartitionRow partition;
-		Datum values[3] = {};
-		bool nulls[3] = {};
+		const bool found = partition_find_by_id(&partitions, taken[i].partition_id, &partition);
 
-		CHECK_FOR_INTERRUPTS();
-		values[0] = Int64GetDatum(taken[i].partition_id);
-		nulls[1] = !partition_find_by_id(&partitions, taken[i].partition_id, &partition);
-		if (!nulls[1])
-			values[1] = CStringGetTextDatum(partition.name);
-		values[2] = Float8GetDatum((double) Max(hotlist_now() - taken[i].ready_since, 0) / (double) USECS_PER_SEC);
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		put_row(fcinfo, {taken[i].partition_id, found ? partition.name : nullptr,
+						 (double) Max(hotlist_now() - taken[i].ready_since, 0) / (double) USECS_PER_SEC});
 	}
 	partition_table_close(&partitions);
 	return (Datum) 0;

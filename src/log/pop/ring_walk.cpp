@@ -17,12 +17,10 @@
 
 namespace queen
 {
-
 namespace hot = core::hotlist;
 
 namespace
 {
-
 constexpr int page_size = 512;
 /* Rings of one queue that one walk serves. */
 constexpr int most_tickets = 64;
@@ -67,16 +65,12 @@ look_at_tail(Walk *walk, int64 partition_id)
 {
 	TailLook tail = {};
 
-	index_scan_reset_keys(&walk->tails);
-	index_scan_key_int8(&walk->tails, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_start(&walk->tails);
+	index_scan_start(&walk->tails, {partition_id});
 	tail.any = index_scan_next(&walk->tails, BackwardScanDirection);
 	if (tail.any)
 	{
-		bool isnull;
-
-		tail.end = segment_int8(walk->tails.slot, segment_col_end_offset);
-		tail.created_at = DatumGetTimestampTz(slot_getattr(walk->tails.slot, segment_col_created_at + 1, &isnull));
+		tail.end = slot_int8(walk->tails.slot, segment_col_end_offset);
+		tail.created_at = slot_int8(walk->tails.slot, segment_col_created_at);
 		tail.settled = dirty_row_owner(&walk->dirty, walk->tails.slot) == RowOwner::committed;
 	}
 	return tail;

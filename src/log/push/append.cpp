@@ -17,10 +17,8 @@
 
 namespace queen
 {
-
 namespace
 {
-
 /* The newest segment's end and time, by a dirty look: rows of running transactions count. */
 Tail
 search_newest(Appender *appender, int64 partition_id)
@@ -29,14 +27,11 @@ search_newest(Appender *appender, int64 partition_id)
 	Tail floor = {0, DT_NOBEGIN};
 	IndexScan *scan = &appender->tail;
 
-	index_scan_reset_keys(scan);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, partition_id);
+	index_scan_set_keys(scan, {partition_id});
 	if (index_scan_newest(scan, &cache, partition_id, 0, 2, segment_col_base_offset + 1))
 	{
-		bool isnull;
-
-		floor.base = segment_int8(scan->slot, segment_col_end_offset) + 1;
-		floor.created_at = DatumGetTimestampTz(slot_getattr(scan->slot, segment_col_created_at + 1, &isnull));
+		floor.base = slot_int8(scan->slot, segment_col_end_offset) + 1;
+		floor.created_at = slot_int8(scan->slot, segment_col_created_at);
 		ExecClearTuple(scan->slot);
 	}
 	return floor;
@@ -97,7 +92,7 @@ appender_open(Appender *appender)
 	table_writer_open(&appender->writer, appender->segments, segment_cols, false);
 	appender->context = CurrentMemoryContext;
 	appender->can_search = false;
-	if (!tails_are_shared())
+	if (!TailCache::exists())
 		open_search(appender);
 }
 

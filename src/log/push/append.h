@@ -1,6 +1,6 @@
 /*
- * append.h: the log as its own allocator. README.md of this folder states the protocol; design.md section 3 and its five
- * conditions are why.
+ * append.h: appending segments. The next offset follows from the newest segment, so there is no counter; README.md lists
+ * the five conditions under which that is safe.
  */
 #ifndef QUEEN_LOG_PUSH_APPEND_H
 #define QUEEN_LOG_PUSH_APPEND_H

@@ -6,7 +6,6 @@
  */
 #include "log/push/dedup.h"
 
-#include "log/names/find_or_create.h"
 #include "log/names/partitions.h"
 #include "log/names/queues.h"
 #include "server/relations.h"
@@ -30,21 +29,16 @@ open_key(Relation table, LOCKMODE mode)
 bool
 seek(IndexScan *scan, int64 partition_id, const core::Uuid *key_hash)
 {
-	index_scan_reset_keys(scan);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_key_uuid(scan, 2, uuid_to_datum(*key_hash));
-	index_scan_start(scan);
-	return index_scan_next(scan, ForwardScanDirection);
+	return index_scan_first(scan, {partition_id, key_hash});
 }
 
 KeyOwner
 owner_of(TupleTableSlot *slot)
 {
 	KeyOwner owner;
-	bool isnull;
 
-	owner.message_id = uuid_from_datum(slot_getattr(slot, txn_col_message_id + 1, &isnull));
-	owner.pushed_at = DatumGetTimestampTz(slot_getattr(slot, txn_col_pushed_at + 1, &isnull));
+	owner.message_id = uuid_from_datum(slot_datum(slot, txn_col_message_id));
+	owner.pushed_at = slot_int8(slot, txn_col_pushed_at);
 	return owner;
 }
 
@@ -60,22 +54,6 @@ bool
 has_died(IndexScan *scan, int64 partition_id, const KeyOwner *owner)
 {
 	return seek(scan, partition_id, &owner->message_id);
-}
-
-struct RowLock
-{
-	Relation table;
-	ItemPointer tid;
-	Snapshot snapshot;
-	TM_Result result;
-};
-
-void
-wait_for_row(void *arg)
-{
-	RowLock *lock = (RowLock *) arg;
-
-	lock->result = lock_row(lock->table, lock->tid, lock->snapshot, true);
 }
 
 [[noreturn]] void
@@ -105,14 +83,12 @@ take_over(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int
 	{
 		KeyOwner owner = owner_of(scan.slot);
 		ItemPointerData tid = scan.slot->tts_tid;
-		RowLock lock = {dedup->table, &tid, snapshot, TM_Invisible};
 
 		if (!within(&owner, window) || has_died(&scan, partition_id, &owner))
 		{
 			/* the snapshot is registered: pruning cannot take this version away before it is locked */
-			if (!run_with_timeout(setting_flush_timeout, false, wait_for_row, &lock))
+			if (!within_flush_timeout([&] { done = lock_row(dedup->table, &tid, snapshot, true) == TM_Ok; }))
 				raise_key_locked(queue_name, partition_name);
-			done = lock.result == TM_Ok;
 			if (done)
 				table_writer_update(&dedup->writer, &tid, values, nulls);
 		}
@@ -135,18 +111,16 @@ Look
 look(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 window, const char *queue_name,
 	 const char *partition_name, KeyOwner *owner)
 {
-	SnapshotData dirty;
 	IndexScan scan;
 	Look result = Look::free;
 
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, dedup->table, dedup->index, &dirty);
+	index_scan_open_dirty(&scan, dedup->table, dedup->index);
 	if (seek(&scan, partition_id, key_hash))
 	{
 		*owner = owner_of(scan.slot);
-		if (TransactionIdIsValid(dirty.xmin) || TransactionIdIsValid(dirty.xmax))
+		if (TransactionIdIsValid(scan.dirty.xmin) || TransactionIdIsValid(scan.dirty.xmax))
 		{
-			if (!wait_for_owner(&scan, &dirty))
+			if (!within_flush_timeout([&] { wait_for_row_owner(&scan); }))
 				raise_key_locked(queue_name, partition_name);
 			result = Look::running;
 		}
@@ -178,14 +152,12 @@ dedup_close(DedupTable *dedup)
 static bool
 owner_has_died(DedupTable *dedup, int64 partition_id, const KeyOwner *owner)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool died;
 
-	index_scan_open(&scan, dedup->table, dedup->index, snapshot);
+	index_scan_open(&scan, dedup->table, dedup->index);
 	died = has_died(&scan, partition_id, owner);
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	return died;
 }
 
@@ -230,16 +202,12 @@ dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, co
 static bool
 has_keys(DedupTable *dedup, int64 partition_id)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool found;
 
-	index_scan_open(&scan, dedup->table, dedup->index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	index_scan_open(&scan, dedup->table, dedup->index);
+	found = index_scan_first(&scan, {partition_id});
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	return found;
 }
 
@@ -278,7 +246,7 @@ dedup_reader_open(DedupReader *reader, const pg_uuid_t *tenant, Name queue, Name
 	partition_table_close(&partitions);
 	queue_table_close(&queues);
 	reader->window = queue_row.options.dedup_window;
-	reader->is_error = queue_row.options.dedup_error;
+	reader->is_error = queue_row.options.dedup == OnDuplicate::error;
 	if (reader->open)
 	{
 		reader->partition_id = partition_row.partition_id;

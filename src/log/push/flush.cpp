@@ -1,5 +1,5 @@
 /*
- * flush.cpp: writing the push buffer, in PRE_COMMIT. See flush.h; the order is design.md section 3.
+ * flush.cpp: writing the push buffer, in PRE_COMMIT. See flush.h.
  *
  * flush_pushes raises. Locks, in this order (the push has locked the own tables): births' unique keys, queues, then
  * partitions, by name, to the end; dedup_keys, to the end; then one partition at a time, briefly. Runs in backends.

@@ -5,6 +5,7 @@
  */
 #include "log/push/headers.h"
 
+#include "server/json.h"
 #include "server/settings.h"
 
 namespace queen
@@ -28,15 +29,10 @@ Jsonb *
 headers_traced(Jsonb *headers)
 {
 	const char *traceparent = setting_traceparent();
-	Datum added;
 
-	if (*traceparent == '\0')
+	if (*traceparent == '\0' || jsonb_member(headers, "traceparent") != nullptr)
 		return headers;
-	/* digits and hyphens: nothing to escape */
-	added = DirectFunctionCall1(jsonb_in, CStringGetDatum(psprintf("{\"traceparent\": \"%s\"}", traceparent)));
-	/* of two equal keys, the later one stays */
-	return DatumGetJsonbP(headers == nullptr ? added
-											 : DirectFunctionCall2(jsonb_concat, added, JsonbPGetDatum(headers)));
+	return jsonb_with(headers, "traceparent", json_string(traceparent));
 }
 
 } // namespace queen

@@ -48,9 +48,7 @@ join(int64 high, int64 low)
 int64
 int8_of(TupleTableSlot *slot, SortColumn column)
 {
-	bool isnull;
-
-	return DatumGetInt64(slot_getattr(slot, column + 1, &isnull));
+	return slot_int8(slot, column);
 }
 
 } // namespace
@@ -118,9 +116,8 @@ key_phase_run(KeyPhase *phase, FlushTarget *targets)
 		uint64 frame = (uint64) int8_of(slot, sort_frame);
 		core::Uuid message_id;
 		KeyOwner owner;
-		bool isnull;
 
-		message_id = uuid_from_datum(slot_getattr(slot, sort_message_id + 1, &isnull));
+		message_id = uuid_from_datum(slot_datum(slot, sort_message_id));
 		if (window > 0)
 			target->keyed = true;
 		if (window > 0 && !dedup_take(&dedup, target->known.partition_id, &hash, &message_id, window, queue_name,

@@ -11,6 +11,7 @@
 #include "log/push/push_message.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -260,7 +261,6 @@ own_key(JsonbIterator **elements, uint32 i, Name *key)
 Datum
 queen_push_batch(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	BufferedPartition *target;
 	MemoryContext per_message;
 	JsonbIterator *elements;
@@ -294,8 +294,6 @@ queen_push_batch(PG_FUNCTION_ARGS)
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
 		core::ByteView message = jsonb_content(&value);
 		const Jsonb *message_headers = one_each ? own_headers(&headers_elements, i) : headers;
-		Datum values[1];
-		bool nulls[1] = {};
 		core::Uuid key_hash;
 		KeyOwner owner;
 		Name key;
@@ -306,8 +304,7 @@ queen_push_batch(PG_FUNCTION_ARGS)
 		if (!keyed || !is_duplicate(&reader, target, key, &key_hash, &owner))
 			owner.message_id = push_message(target, ms, false, message_headers, message.data(), message.size(),
 											keyed ? &key_hash : nullptr);
-		values[0] = UUIDPGetDatum((const pg_uuid_t *) owner.message_id.bytes);
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		put_row(fcinfo, {(const pg_uuid_t *) owner.message_id.bytes});
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_message);
 		CHECK_FOR_INTERRUPTS();

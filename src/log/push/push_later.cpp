@@ -39,7 +39,7 @@ void
 push_later(Name queue, const TimerMessage *message)
 {
 	const char *key = uuid_text(message->id);
-	const TimerName name = {setting_tenant(), queue, {key, (int) strlen(key)}};
+	const TimerName name = {setting_tenant(), queue, name_from_cstring(key)};
 	TimerTable timers;
 	TimerRow row;
 

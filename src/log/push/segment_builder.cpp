@@ -60,12 +60,6 @@ encode(std::span<const core::Frame> frames, int level)
 }
 
 void
-wait_for_changer(void *arg)
-{
-	XactLockTableWait(*(const TransactionId *) arg, nullptr, nullptr, XLTW_None);
-}
-
-void
 trace_mark(const SegmentBuilder *builder)
 {
 	const BufferedPartition *partition = builder->target->buffered;
@@ -102,7 +96,7 @@ append_somewhere(SegmentBuilder *builder, Datum blob)
 				target_resolve_again(target, builder->preparing);
 				break;
 			case Append::changing:
-				if (!run_with_timeout(setting_flush_timeout, false, wait_for_changer, &changer))
+				if (!within_flush_timeout([&] { XactLockTableWait(changer, nullptr, nullptr, XLTW_None); }))
 					ereport(ERROR,
 							(errcode(errcode_flush_timeout),
 							 errmsg("queue \"%s\" is being dropped or purged by a transaction that is still running",

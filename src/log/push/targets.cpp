@@ -58,7 +58,7 @@ resolve_queue(Resolver *resolver, FlushTarget *target)
 	target->known.log_id = resolver->row.log_id;
 	target->known.compression = options->compression;
 	target->known.dedup_window = options->dedup_window;
-	target->known.dedup_error = options->dedup_error;
+	target->known.dedup_error = options->dedup == OnDuplicate::error;
 	target->known.channel = options->notify ? queue_channel(&queue->tenant, queue->name.data, queue->name.size) : 0;
 	return &resolver->row;
 }

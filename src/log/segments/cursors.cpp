@@ -132,24 +132,19 @@ bool
 cursor_walk_passed(CursorWalk *walk, int64 offset)
 {
 	IndexScan *scan = &walk->scan;
-	bool isnull;
 
 	if (offset <= walk->furthest)
 		return true;
 	if (walk->group_below == 0)
 		return false;
 	/* the newest era of the next lower group: its dead versions are not met */
-	index_scan_reset_keys(scan);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, walk->partition_id);
-	index_scan_key_int8(scan, 2, BTLessStrategyNumber, walk->group_below);
-	index_scan_start(scan);
-	if (!index_scan_next(scan, BackwardScanDirection))
+	if (!index_scan_first(scan, {walk->partition_id, {key_below, walk->group_below}}, BackwardScanDirection))
 	{
 		walk->group_below = 0;
 		return false;
 	}
-	walk->group_below = DatumGetInt64(slot_getattr(scan->slot, col_group_id + 1, &isnull));
-	walk->furthest = Max(walk->furthest, DatumGetInt64(slot_getattr(scan->slot, col_committed + 1, &isnull)));
+	walk->group_below = slot_int8(scan->slot, col_group_id);
+	walk->furthest = Max(walk->furthest, slot_int8(scan->slot, col_committed));
 	return offset <= walk->furthest;
 }
 
@@ -233,9 +228,8 @@ static void
 take_least(TupleTableSlot *slot, void *arg)
 {
 	int64 *least = (int64 *) arg;
-	bool isnull;
 
-	*least = Min(*least, DatumGetInt64(slot_getattr(slot, col_committed + 1, &isnull)));
+	*least = Min(*least, slot_int8(slot, col_committed));
 }
 
 bool

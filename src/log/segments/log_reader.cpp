@@ -57,10 +57,7 @@ start_scan(LogReader *reader, StrategyNumber strategy, int64 offset)
 	if (!reader->scan_open)
 		index_scan_open(scan, reader->segments->table, reader->segments->index, reader->snapshot);
 	reader->scan_open = true;
-	index_scan_reset_keys(scan);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, reader->partition_id);
-	index_scan_key_int8(scan, 2, strategy, offset);
-	index_scan_start(scan);
+	index_scan_start(scan, {reader->partition_id, {strategy, offset}});
 }
 
 enum class Gap
@@ -80,14 +77,12 @@ look_into_gap(LogReader *reader, int64 limit)
 
 	InitDirtySnapshot(dirty);
 	index_scan_open(&scan, reader->segments->table, reader->segments->index, &dirty);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, reader->partition_id);
-	index_scan_key_int8(&scan, 2, BTLessStrategyNumber, limit);
-	index_scan_key_int8(&scan, 2, BTGreaterStrategyNumber, reader->want - core::segment_max_frames);
-	index_scan_start(&scan);
+	index_scan_start(&scan,
+					 {reader->partition_id, {key_below, limit}, {key_above, reader->want - core::segment_max_frames}});
 	/* backwards, so that the last row met is the lowest, which decides */
 	while (index_scan_next(&scan, BackwardScanDirection))
 	{
-		if (segment_int8(scan.slot, segment_col_end_offset) < reader->want)
+		if (slot_int8(scan.slot, segment_col_end_offset) < reader->want)
 			break;
 		gap = dirty_row_owner(&dirty, scan.slot) == RowOwner::running ? Gap::running : Gap::committed_since;
 		reader->running = dirty.xmin;
@@ -104,16 +99,16 @@ find_row(LogReader *reader)
 	{
 		/* mostly want is where a segment begins, and one entry is all that has to be looked at */
 		start_scan(reader, BTEqualStrategyNumber, reader->want);
-		if (index_scan_next(&reader->scan, ForwardScanDirection))
+		if (index_scan_next(&reader->scan))
 			return true;
-		start_scan(reader, BTLessStrategyNumber, reader->want);
+		start_scan(reader, key_below, reader->want);
 		if (index_scan_next(&reader->scan, BackwardScanDirection) &&
-			segment_int8(reader->scan.slot, segment_col_end_offset) >= reader->want)
+			slot_int8(reader->scan.slot, segment_col_end_offset) >= reader->want)
 			return true;
-		start_scan(reader, BTGreaterStrategyNumber, reader->want);
+		start_scan(reader, key_above, reader->want);
 		reader->scanning_forward = true;
 	}
-	return index_scan_next(&reader->scan, ForwardScanDirection);
+	return index_scan_next(&reader->scan);
 }
 
 } // namespace
@@ -137,7 +132,7 @@ log_reader_next(LogReader *reader)
 
 		reader->found = find_row(reader);
 		reader->ended = !reader->found;
-		limit = reader->found ? segment_int8(reader->scan.slot, segment_col_base_offset) : PG_INT64_MAX;
+		limit = reader->found ? slot_int8(reader->scan.slot, segment_col_base_offset) : PG_INT64_MAX;
 
 		if (limit > reader->want)
 		{
@@ -167,12 +162,10 @@ log_reader_next(LogReader *reader)
 void
 log_reader_take(LogReader *reader, TupleTableSlot *slot)
 {
-	bool isnull;
-
-	reader->base = segment_int8(slot, segment_col_base_offset);
-	reader->end = segment_int8(slot, segment_col_end_offset);
-	reader->created_at = DatumGetTimestampTz(slot_getattr(slot, segment_col_created_at + 1, &isnull));
-	reader->blob = slot_getattr(slot, segment_col_blob + 1, &isnull);
+	reader->base = slot_int8(slot, segment_col_base_offset);
+	reader->end = slot_int8(slot, segment_col_end_offset);
+	reader->created_at = slot_int8(slot, segment_col_created_at);
+	reader->blob = slot_datum(slot, segment_col_blob);
 }
 
 bool
@@ -192,26 +185,17 @@ log_reader_close(LogReader *reader)
 bool
 log_surely_empty_after(SegmentTable *segments, int64 partition_id, int64 offset)
 {
-	SnapshotData dirty;
 	IndexScan scan;
 	bool empty;
 
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, segments->table, segments->index, &dirty);
+	index_scan_open_dirty(&scan, segments->table, segments->index);
 	/* a segment that reaches behind offset begins less than a segment's length before it, or behind it */
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_key_int8(&scan, 2, BTGreaterStrategyNumber, offset);
-	index_scan_start(&scan);
-	empty = !index_scan_next(&scan, ForwardScanDirection);
+	empty = !index_scan_first(&scan, {partition_id, {key_above, offset}});
 	if (empty)
 	{
-		index_scan_reset_keys(&scan);
-		index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-		index_scan_key_int8(&scan, 2, BTLessEqualStrategyNumber, offset);
-		index_scan_key_int8(&scan, 2, BTGreaterStrategyNumber, offset - core::segment_max_frames);
-		index_scan_start(&scan);
+		index_scan_start(&scan, {partition_id, {key_up_to, offset}, {key_above, offset - core::segment_max_frames}});
 		empty =
-			!index_scan_next(&scan, BackwardScanDirection) || segment_int8(scan.slot, segment_col_end_offset) <= offset;
+			!index_scan_next(&scan, BackwardScanDirection) || slot_int8(scan.slot, segment_col_end_offset) <= offset;
 	}
 	index_scan_close(&scan);
 	return empty;
@@ -220,23 +204,17 @@ log_surely_empty_after(SegmentTable *segments, int64 partition_id, int64 offset)
 bool
 log_newest(SegmentTable *segments, int64 partition_id, TimestampTz *created_at, int64 *end)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool found;
 
-	index_scan_open(&scan, segments->table, segments->index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, BackwardScanDirection);
+	index_scan_open(&scan, segments->table, segments->index);
+	found = index_scan_first(&scan, {partition_id}, BackwardScanDirection);
 	if (found)
 	{
-		bool isnull;
-
-		*created_at = DatumGetTimestampTz(slot_getattr(scan.slot, segment_col_created_at + 1, &isnull));
-		*end = segment_int8(scan.slot, segment_col_end_offset);
+		*created_at = slot_int8(scan.slot, segment_col_created_at);
+		*end = slot_int8(scan.slot, segment_col_end_offset);
 	}
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	return found;
 }
 
@@ -247,7 +225,7 @@ log_count_messages(SegmentTable *segments, int64 partition_id, int64 from, int64
 	int64 count = 0;
 
 	log_reader_open(&reader, segments, partition_id, from);
-	while (find_row(&reader) && segment_int8(reader.scan.slot, segment_col_base_offset) <= to)
+	while (find_row(&reader) && slot_int8(reader.scan.slot, segment_col_base_offset) <= to)
 	{
 		log_reader_take(&reader, reader.scan.slot);
 		count += Min(reader.end, to) - Max(reader.base, from) + 1;

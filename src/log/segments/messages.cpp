@@ -5,6 +5,7 @@
  */
 #include "log/segments/messages.h"
 
+#include "server/result_rows.h"
 #include "server/uuids.h"
 
 namespace queen
@@ -67,10 +68,7 @@ message_sink_open(MessageSink *sink, FunctionCallInfo fcinfo, bool sorted)
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	*sink = {};
 	sink->rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
-	if (sink->rsinfo->setDesc->natts != message_cols)
-		ereport(ERROR, (errcode(ERRCODE_DATATYPE_MISMATCH),
-						errmsg("type queen.message has %d attributes, the library expects %d",
-							   sink->rsinfo->setDesc->natts, (int) message_cols)));
+	check_result_type(fcinfo, "queen.message", message_cols);
 	sink->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen message", ALLOCSET_DEFAULT_SIZES);
 	if (sorted)
 	{

@@ -7,61 +7,17 @@
 
 #include "log/segments/tail_cache.h"
 #include "server/errors.h"
+#include "server/locks.h"
 #include "server/relations.h"
 #include "server/settings.h"
-#include "server/timed_wait.h"
 
 namespace queen
 {
 
-namespace
-{
-
-/*
- * The classes (field 4) of our advisory locks: the SQL functions use 1 and 2, Citus small numbers. Keyed by database and
- * partition id.
- */
-constexpr uint16 append_lock_class = 0x5153;
-constexpr uint16 seek_lock_class = 0x5154;
-
-LOCKTAG
-tag_of(int64 partition_id, uint16 lock_class)
-{
-	LOCKTAG tag;
-
-	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, (uint32) (partition_id >> 32), (uint32) partition_id, lock_class);
-	return tag;
-}
-
-void
-acquire(void *arg)
-{
-	(void) LockAcquire((const LOCKTAG *) arg, ExclusiveLock, false, false);
-}
-
-bool
-lock(int64 partition_id, uint16 lock_class)
-{
-	LOCKTAG tag = tag_of(partition_id, lock_class);
-
-	return LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL ||
-		   run_with_timeout(setting_flush_timeout, false, acquire, &tag);
-}
-
-void
-unlock(int64 partition_id, uint16 lock_class)
-{
-	LOCKTAG tag = tag_of(partition_id, lock_class);
-
-	LockRelease(&tag, ExclusiveLock, false);
-}
-
-} // namespace
-
 bool
 partition_lock_for_append(int64 partition_id)
 {
-	return lock(partition_id, append_lock_class);
+	return lock_in_time(lock_tag(LockClass::append, partition_id), ExclusiveLock);
 }
 
 bool
@@ -76,19 +32,19 @@ partition_lock(int64 partition_id)
 void
 partition_unlock(int64 partition_id)
 {
-	unlock(partition_id, append_lock_class);
+	lock_release(lock_tag(LockClass::append, partition_id), ExclusiveLock);
 }
 
 bool
 partition_seek_lock(int64 partition_id)
 {
-	return lock(partition_id, seek_lock_class);
+	return lock_in_time(lock_tag(LockClass::seek, partition_id), ExclusiveLock);
 }
 
 void
 partition_seek_unlock(int64 partition_id)
 {
-	unlock(partition_id, seek_lock_class);
+	lock_release(lock_tag(LockClass::seek, partition_id), ExclusiveLock);
 }
 
 void

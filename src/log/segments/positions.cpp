@@ -11,10 +11,8 @@
 
 namespace queen
 {
-
 namespace
 {
-
 struct Span
 {
 	int64 base;
@@ -27,21 +25,17 @@ bool
 find_span(const LogPositions *positions, int64 partition_id, StrategyNumber op, int64 offset, Snapshot snapshot,
 		  Span *span)
 {
-	const bool backward = op == BTLessStrategyNumber || op == BTLessEqualStrategyNumber;
+	const bool backward = op == key_below || op == key_up_to;
 	IndexScan scan;
 	bool found;
 
 	index_scan_open(&scan, positions->segments->table, positions->segments->index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_key_int8(&scan, 2, op, offset);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, backward ? BackwardScanDirection : ForwardScanDirection);
+	found =
+		index_scan_first(&scan, {partition_id, {op, offset}}, backward ? BackwardScanDirection : ForwardScanDirection);
 	if (found)
 	{
-		bool isnull;
-
-		*span = {segment_int8(scan.slot, segment_col_base_offset), segment_int8(scan.slot, segment_col_end_offset),
-				 DatumGetTimestampTz(slot_getattr(scan.slot, segment_col_created_at + 1, &isnull))};
+		*span = {slot_int8(scan.slot, segment_col_base_offset), slot_int8(scan.slot, segment_col_end_offset),
+				 slot_int8(scan.slot, segment_col_created_at)};
 	}
 	index_scan_close(&scan);
 	return found;
@@ -62,22 +56,18 @@ first_unsettled(const LogPositions *positions, int64 partition_id, int64 first, 
 	cursor_walk_open(&cursors, positions->cursors, partition_id, snapshot);
 	if (!cursor_walk_passed(&cursors, to))
 	{
-		SnapshotData dirty;
 		IndexScan scan;
 
-		InitDirtySnapshot(dirty);
-		index_scan_open(&scan, segments->table, segments->index, &dirty);
-		index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, partition_id);
-		index_scan_key_int8(&scan, 2, BTLessEqualStrategyNumber, to);
-		index_scan_start(&scan);
+		index_scan_open_dirty(&scan, segments->table, segments->index);
+		index_scan_start(&scan, {partition_id, {key_up_to, to}});
 		while (index_scan_next(&scan, BackwardScanDirection))
 		{
-			const int64 end = segment_int8(scan.slot, segment_col_end_offset);
+			const int64 end = slot_int8(scan.slot, segment_col_end_offset);
 
 			if (end < first || cursor_walk_passed(&cursors, end))
 				break;
 			if (row_is_own(scan.slot) || !row_is_visible(segments->table, scan.slot, snapshot))
-				result = segment_int8(scan.slot, segment_col_base_offset);
+				result = slot_int8(scan.slot, segment_col_base_offset);
 		}
 		index_scan_close(&scan);
 	}
@@ -116,7 +106,7 @@ log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, P
 	index_scan_close(&scan);
 	ends->first = start.offset;
 	ends->last = ends->first - 1;
-	ends->any = find_span(positions, partition_id, BTLessEqualStrategyNumber, PG_INT64_MAX, snapshot, &newest);
+	ends->any = find_span(positions, partition_id, key_up_to, PG_INT64_MAX, snapshot, &newest);
 	if (ends->any)
 	{
 		ends->last = newest.end;
@@ -129,10 +119,9 @@ log_time_behind(const LogPositions *positions, int64 partition_id, int64 offset,
 				TimestampTz *created_at)
 {
 	Span span;
-	bool found =
-		find_span(positions, partition_id, BTLessEqualStrategyNumber, offset + 1, snapshot, &span) && span.end > offset;
+	bool found = find_span(positions, partition_id, key_up_to, offset + 1, snapshot, &span) && span.end > offset;
 
-	found = found || find_span(positions, partition_id, BTGreaterStrategyNumber, offset + 1, snapshot, &span);
+	found = found || find_span(positions, partition_id, key_above, offset + 1, snapshot, &span);
 	if (found)
 		*created_at = span.created_at;
 	return found;
@@ -147,11 +136,10 @@ log_before_time(const LogPositions *positions, int64 partition_id, const Partiti
 
 	if (!ends->any || ends->newest_at < at)
 		return ends->last;
-	if (!find_span(positions, partition_id, BTGreaterEqualStrategyNumber, ends->first, snapshot, &low) ||
-		low.created_at >= at)
+	if (!find_span(positions, partition_id, key_from, ends->first, snapshot, &low) || low.created_at >= at)
 		return ends->first - 1;
 	high = low;
-	if (!find_span(positions, partition_id, BTLessEqualStrategyNumber, PG_INT64_MAX, snapshot, &high))
+	if (!find_span(positions, partition_id, key_up_to, PG_INT64_MAX, snapshot, &high))
 		return ends->last;
 	/* low was pushed before the time, high since */
 	for (;;)
@@ -159,12 +147,10 @@ log_before_time(const LogPositions *positions, int64 partition_id, const Partiti
 		const int64 middle = low.base + (high.base - low.base) / 2;
 		Span span;
 
-		if (!find_span(positions, partition_id, BTLessEqualStrategyNumber, middle, snapshot, &span) ||
-			span.base <= low.base)
+		if (!find_span(positions, partition_id, key_up_to, middle, snapshot, &span) || span.base <= low.base)
 		{
 			/* none between low and the middle: the next one is behind it */
-			if (!find_span(positions, partition_id, BTGreaterStrategyNumber, middle, snapshot, &span) ||
-				span.base >= high.base)
+			if (!find_span(positions, partition_id, key_above, middle, snapshot, &span) || span.base >= high.base)
 				return high.base - 1;
 		}
 		if (span.created_at >= at)

@@ -9,20 +9,14 @@
 
 namespace queen
 {
-
 void
 log_start_find(IndexScan *scan, int64 partition_id, LogStart *start)
 {
 	*start = {};
-	index_scan_reset_keys(scan);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_start(scan);
-	if (index_scan_next(scan, ForwardScanDirection))
+	if (index_scan_first(scan, {partition_id}))
 	{
-		bool isnull;
-
-		start->offset = DatumGetInt64(slot_getattr(scan->slot, start_col_log_start + 1, &isnull));
-		start->last_created_at = DatumGetTimestampTz(slot_getattr(scan->slot, start_col_last_created_at + 1, &isnull));
+		start->offset = slot_int8(scan->slot, start_col_log_start);
+		start->last_created_at = slot_int8(scan->slot, start_col_last_created_at);
 		start->stored = true;
 		start->tid = scan->slot->tts_tid;
 		ExecClearTuple(scan->slot);
@@ -32,43 +26,27 @@ log_start_find(IndexScan *scan, int64 partition_id, LogStart *start)
 void
 log_start_read(int64 partition_id, LogStart *start)
 {
-	Relation table = open_table(Table::log_starts, AccessShareLock);
-	Relation index = open_index(table, {start_col_partition_id + 1}, AccessShareLock);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 
-	index_scan_open(&scan, table, index, snapshot);
+	index_scan_open(&scan, Table::log_starts, {start_col_partition_id + 1}, AccessShareLock);
 	log_start_find(&scan, partition_id, start);
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 }
 
 void
 log_start_write(int64 partition_id, const LogStart *start)
 {
 	Relation table = open_table(Table::log_starts, RowExclusiveLock);
-	TableWriter writer;
 	Datum values[start_cols];
 	bool nulls[start_cols] = {};
 
 	values[start_col_partition_id] = Int64GetDatum(partition_id);
 	values[start_col_log_start] = Int64GetDatum(start->offset);
 	values[start_col_last_created_at] = TimestampTzGetDatum(start->last_created_at);
-	table_writer_open(&writer, table, start_cols, false);
 	if (start->stored)
-	{
-		ItemPointerData tid = start->tid;
-
-		table_writer_update(&writer, &tid, values, nulls);
-	}
+		update_row(table, start->tid, start_cols, values, nulls);
 	else
-	{
-		table_writer_insert(&writer, values, nulls);
-		CommandCounterIncrement();
-	}
-	table_writer_close(&writer);
+		insert_row(table, start_cols, values, nulls);
 	table_close(table, NoLock);
 }
 

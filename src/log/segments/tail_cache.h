@@ -2,13 +2,13 @@
  * tail_cache.h: where partitions end, in shared memory: what saves an append the search for the newest segment.
  *
  * Of fixed size: a partition takes the place of another, and whoever finds none searches. Without preload there is none.
- * All of it but tails_forget_all is called under the partition's lock only, by which a tail that is there is never below the
+ * All of it but TailCache::forget is called under the partition's lock only, by which a tail that is there is never below the
  * newest segment nor below log_start. Nothing here raises, allocates or waits.
  */
 #ifndef QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
 #define QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
 
-#include "server/pg.h"
+#include "server/shared_cache.h"
 
 namespace queen
 {
@@ -20,19 +20,27 @@ struct Tail
 	TimestampTz created_at; /* of the segment before it, or the newest that was deleted */
 };
 
-/* Called once by _PG_init. */
-void tails_init();
+/* 1.5 MB: the tails of some 30,000 partitions */
+using TailCache = SharedCache<Tail, 8192, 4>;
 
-/* Is there such memory? */
-bool tails_are_shared();
+/* tables is own_tables(). */
+inline bool
+tail_find(Oid tables, int64 partition_id, Tail *tail)
+{
+	return TailCache::find({tables, partition_id, 0}, [&](const auto &entry) { *tail = entry.value; });
+}
 
-/* tables: what names the incarnation of the tables, see own_tables. */
-bool tail_find(Oid tables, int64 partition_id, Tail *tail);
-void tail_put(Oid tables, int64 partition_id, const Tail *tail);
-void tail_forget(Oid tables, int64 partition_id);
+inline void
+tail_put(Oid tables, int64 partition_id, const Tail *tail)
+{
+	TailCache::insert({tables, partition_id, 0}, [&](auto &entry, uint64) { entry.value = *tail; });
+}
 
-/* Forget the tails of all partitions of these tables. */
-void tails_forget_all(Oid tables);
+inline void
+tail_forget(Oid tables, int64 partition_id)
+{
+	TailCache::find({tables, partition_id, 0}, [](auto &entry) { entry = {}; });
+}
 
 } // namespace queen
 

@@ -1,0 +1,41 @@
+/*
+ * queue_options.inc: the options of queues. A row here is all that a new option needs: the member of QueueOptions,
+ * parsing, errors, storage, output and the table in docs/reference.md ("make reference") are made from it.
+ *
+ * OPTION(name, kind of queue, type, default, minimum, maximum, storage, meaning)
+ *
+ * Types are listed in queue_options.h. The options of version 1.0 are stored in columns of queen.queues, numbered from
+ * queue_col_first_option; all later ones are in_jsonb.
+ */
+OPTION(visibility_timeout, work, duration, 30 * USECS_PER_SEC, visibility_least, visibility_most, 13,
+	   "how long a delivered message is hidden, unless dequeue says otherwise")
+OPTION(max_delivery_attempts, work, integer, 5, 1, delivery_attempts_most, 14,
+	   "deliveries of a message before it becomes a dead letter")
+OPTION(message_ttl, work, duration, 7 * USECS_PER_DAY, ttl_least, ttl_most, 15,
+	   "how long a message lives, unless enqueue says otherwise")
+OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, lease_time_least, lease_time_most, 0,
+	   "how long a lease lasts, unless pop says otherwise")
+OPTION(max_deliveries, log, integer, 5, 1, 1000, 1,
+	   "deliveries of a message to a group before it becomes a dead letter")
+OPTION(retry_delay, both, backoff, retry_exponential, 0, 12 * USECS_PER_HOUR, 2,
+	   "the wait after a failed delivery, unless nack or reject says otherwise; exponential is 1, 2, 4 ... 60 s")
+OPTION(compression, log, codec, core::zstd_level_default, core::zstd_level_min, core::zstd_level_max, 3,
+	   "how stored messages are compressed")
+OPTION(delayed_processing, log, duration, 0, 0, 7 * USECS_PER_DAY, 4,
+	   "the minimum age at which a message is delivered")
+OPTION(window_buffer, log, duration, 0, 0, 7 * USECS_PER_DAY, 5,
+	   "holds the messages of a partition until the first one has waited that long")
+OPTION(dedup_window, log, duration, 5 * USECS_PER_MINUTE, 0, dedup_window_most, 6,
+	   "how long a dedup_key rejects duplicates, unless its message dies first; 0 disables deduplication")
+OPTION(dedup, log, on_duplicate, OnDuplicate::drop, 0, 1, 7,
+	   "what happens to a duplicate")
+OPTION(retention, log, age, option_off, 0, retention_most, 8,
+	   "deletes messages of that age, consumed or not")
+OPTION(completed_retention, log, age, USECS_PER_DAY, 0, retention_most, 9,
+	   "deletes messages this long after every group has completed them")
+OPTION(group_expiry, log, age, option_off, 0, retention_most, 10,
+	   "a group that has not popped for that long no longer keeps messages from being deleted")
+OPTION(dead_retention, both, age, 14 * USECS_PER_DAY, 0, retention_most, 11,
+	   "deletes dead letters of that age")
+OPTION(notify, log, boolean, false, 0, 1, 12,
+	   "sends a NOTIFY on queen.notify_channel(queue) when there may be work")

@@ -1,0 +1,49 @@
+/*
+ * json.h: building small jsonb objects, with the server's own escaping and parser. Raises; takes no locks.
+ */
+#ifndef QUEEN_SERVER_JSON_H
+#define QUEEN_SERVER_JSON_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* As a JSON string, with its quotes. */
+inline char *
+json_string(const char *value)
+{
+	StringInfoData out;
+
+	initStringInfo(&out);
+	escape_json(&out, value);
+	return out.data;
+}
+
+inline Datum
+jsonb_parse(const char *json)
+{
+	return DirectFunctionCall1(jsonb_in, CStringGetDatum(json));
+}
+
+/* The object, or an empty one if that is null, with a key set to a value in JSON. */
+inline Jsonb *
+jsonb_with(Jsonb *object, const char *key, const char *value)
+{
+	const Datum pair = jsonb_parse(psprintf("{%s: %s}", json_string(key), value));
+
+	return DatumGetJsonbP(object == nullptr ? pair : DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(object), pair));
+}
+
+/* The value of a key; null if it is missing, or the object is null. */
+inline JsonbValue *
+jsonb_member(Jsonb *object, const char *key)
+{
+	if (object == nullptr || !JB_ROOT_IS_OBJECT(object))
+		return nullptr;
+	return getKeyJsonValueFromContainer(&object->root, key, (int) strlen(key), nullptr);
+}
+
+} // namespace queen
+
+#endif
