@@ -2,7 +2,8 @@
 #
 #   make                       build against the server that PG_CONFIG names
 #   make install               into that server (DESTDIR works)
-#   make installcheck          pg_regress and isolation tests on a running server that has test/regress.conf's settings
+#   make installcheck          pg_regress and isolation tests on a running server that has test/regress.conf's settings,
+#                              after "make install-for-tests" and "make -C test/modules/queen_test install"
 #   make demo check bench soak on a private copy of the server, as root or not; install what is missing with apt first
 #   make check-all             check, and what developers run besides: linters, sanitizers, fuzzing, second passes, the soak
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
@@ -184,6 +185,21 @@ build/obj/%.o: $(here)/src/%.cpp $(pch).gch
 	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
 
 -include $(OBJS:.o=.d) $(pch).d
+
+# ---- the library of the tests: the same objects, and entry points that no release contains ----
+
+test_object = build/obj/test_internals.o
+$(test_object): $(here)/test/modules/queen_test/internals.cpp $(pch).gch
+	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
+
+-include $(test_object:.o=.d)
+
+build/queen_for_tests.so: $(OBJS) $(test_object)
+	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(SHLIB_LINK)
+
+.PHONY: install-for-tests
+install-for-tests: install build/queen_for_tests.so
+	$(INSTALL_SHLIB) build/queen_for_tests.so '$(DESTDIR)$(pkglibdir)/$(shlib)'
 
 # for tools/lint.sh and tools/tidy.sh
 print-install-script: $(install_script) ; @echo '$<'

@@ -7,8 +7,7 @@ Runs inside tools/with_server.sh (make reference). The file is written by hand b
 
     functions NAME...   signature, comment, where each may run, and who may call it; "*" stands for all that no other
                         line names
-    options KIND        options of a queue of a kind, with the defaults that a new queue has; their meaning is
-                        queen.configure's comment
+    options KIND        options of a queue of a kind, with the defaults that a new queue has, from queue_options.inc
     settings            from pg_settings
     objects             views, types, tables with a comment; what is left is named
 
@@ -40,7 +39,7 @@ def rows(query: str) -> list[list[str]]:
 def prepare() -> None:
     for database, statement in (("postgres", "DROP DATABASE IF EXISTS reference"),
                                 ("postgres", "CREATE DATABASE reference"),
-                                ("reference", "CREATE EXTENSION queen")):
+                                ("reference", "CREATE EXTENSION queen; CREATE EXTENSION queen_test")):
         subprocess.run(["psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-d", database, "-c", statement], check=True,
                        env={**os.environ, "PGOPTIONS": "-c client_min_messages=warning"})
 
@@ -93,7 +92,7 @@ class Functions:
             head = f"queen.{name}({', '.join(arguments)})" + (f" → {result}" if kind == "f" else "")
             call = f"CALL queen.{name}({nulls})" if kind == "p" else f"SELECT * FROM queen.{name}({nulls})"
             if name == "configure":
-                comment = comment.split("\n- ")[0].rstrip(":") + ": see [below](#options-of-a-queue)."
+                comment += " The options are listed [below](#options-of-a-queue)."
             out.append(f"#### {name}\n```\n{'CALL ' if kind == 'p' else ''}{wrapped(head)}\n```\n{comment}\n\n"
                        f"*{where(call, kind, language)} Right: {self.right_of[name]}.*\n")
         return "\n".join(out)
@@ -120,18 +119,28 @@ def table(head: list[str], lines: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in [head, ["---"] * len(head), *escaped]) + "\n"
 
 
+def duration(microseconds: int) -> str:
+    for unit, seconds in (("years", 365 * 86400), ("days", 86400), ("h", 3600), ("s", 1)):
+        if microseconds and microseconds % (seconds * 10**6) == 0:
+            return f"{microseconds // (seconds * 10**6)} {unit}"
+    return f"{microseconds / 10**6:g}"
+
+
+def values_of(option_type: str, low: int, high: int) -> str:
+    span = f"{duration(low)} to {duration(high)}"
+    return {"duration": span, "age": f"`off`, or {span}", "backoff": f"`exponential`, or {span}",
+            "integer": f"{low} to {high}", "codec": f"`none`, `zstd`, `zstd:{low}` to `zstd:{high}`",
+            "boolean": "`true`, `false`", "on_duplicate": "`drop`, `error`"}[option_type]
+
+
 def options_text(kind: str) -> str:
-    comment = rows("SELECT obj_description('queen.configure(text, jsonb)'::regprocedure, 'pg_proc')")[0][0]
-    part = re.search(rf"Options of a {kind} queue:\n((?:- .*(?:\n|$))*)", comment)
-    meaning: dict[str, str] = dict(re.findall(r"^- (\w+): (.*)$", part[1], re.M)) if part else {}
-    subprocess.run(["psql", "-Xq", "-d", "reference", "-c", f"SELECT queen.create_queue('{kind}', '{kind}')"],
-                   check=True, stdout=subprocess.DEVNULL)
-    defaults = dict(rows(f"""
-        SELECT key, value FROM queen.list_queues(), jsonb_each_text(options) WHERE queue = '{kind}'"""))
-    differing = sorted(set(defaults) ^ set(meaning))
-    if differing:
-        sys.exit(f"queen.configure's comment does not have the options of a {kind} queue: {differing}")
-    return table(["option", "default", "meaning"], [[f"`{n}`", f"`{defaults[n]}`", meaning[n]] for n in meaning])
+    rows(f"SELECT queen.create_queue('{kind}', '{kind}')")
+    return table(["option", "default", "values", "meaning"], [
+        [f"`{name}`", f"`{default}`", values_of(option_type, int(low), int(high)), meaning]
+        for name, default, option_type, low, high, meaning in rows(f"""
+            SELECT name, options ->> name, type, minimum, maximum, meaning
+            FROM queen_test_option_rows() WITH ORDINALITY, queen.list_queues()
+            WHERE queue = '{kind}' AND options ? name ORDER BY ordinality""")])
 
 
 def settings_text() -> str:

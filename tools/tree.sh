@@ -43,7 +43,7 @@ else
 fi
 
 install_into() { mk -s "$@" install "DESTDIR=$dir" >/dev/null; }
-install_into -C "$TOP"
+install_into -C "$TOP" install-for-tests
 for f in "$TOP"/sql/released/queen--*.sql; do # what updates are tested from
 	[ ! -e "$f" ] || install -m 644 "$f" "$dir$share/extension/"
 done

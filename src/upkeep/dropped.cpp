@@ -8,7 +8,6 @@
 
 #include "log/push/append.h"
 #include "log/segments/partition_lock.h"
-#include "server/guards.h"
 #include "server/relations.h"
 #include "workqueue/cleaner.h"
 
@@ -317,27 +316,6 @@ dropped_step(int64 *dropped_id, int64 *next_partition)
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	return done;
-}
-
-QUEEN_FUNCTION(queen_dropped_step)
-
-/* For the tests (test/modules/queen_test declares it): one step; answers where the pass stands, nulls when it is through. */
-Datum
-queen_dropped_step(PG_FUNCTION_ARGS)
-{
-	int64 dropped_id = PG_GETARG_INT64(0);
-	int64 next_partition = PG_GETARG_INT64(1);
-	TupleDesc desc;
-	Datum values[2];
-	bool nulls[2];
-
-	guard_write("queen_test_dropped_step()");
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	nulls[0] = nulls[1] = !dropped_step(&dropped_id, &next_partition);
-	values[0] = Int64GetDatum(dropped_id);
-	values[1] = Int64GetDatum(next_partition);
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls));
 }
 
 } // namespace queen

@@ -10,7 +10,6 @@
 #include "log/names/partition_walk.h"
 #include "log/names/queues.h"
 #include "log/segments/cursors.h"
-#include "server/guards.h"
 
 namespace queen
 {
@@ -227,17 +226,6 @@ retired_groups_step()
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	return done;
-}
-
-QUEEN_FUNCTION(queen_retired_groups_step)
-
-/* For the tests (test/modules/queen_test declares it): one step; returns whether there was something to do. */
-Datum
-queen_retired_groups_step(PG_FUNCTION_ARGS)
-{
-	(void) fcinfo;
-	guard_write("queen_test_retired_groups_step()");
-	return BoolGetDatum(retired_groups_step());
 }
 
 } // namespace queen

@@ -10,6 +10,14 @@
 
 #include "core/hotlist/hotlist.h"
 
+namespace queen::core::hotlist
+{
+
+/* Returns the first invariant of the pool that does not hold, or null. Takes every lock. */
+const char *inconsistency(const Hotlist &hotlist) noexcept;
+
+} // namespace queen::core::hotlist
+
 namespace queen::test
 {
 

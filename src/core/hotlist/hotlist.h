@@ -354,9 +354,6 @@ void pool_statistics(const Hotlist &hotlist, PoolStatistics *statistics) noexcep
 /* Counters of all rings of a database (0: of all), and of the pool, begin anew. */
 void reset_statistics(const Hotlist &hotlist, std::uint32_t database) noexcept;
 
-/* Does everything in the pool hold together? For tests: takes every lock. Null, or what does not. */
-const char *inconsistency(const Hotlist &hotlist) noexcept;
-
 } // namespace queen::core::hotlist
 
 #endif

@@ -74,7 +74,14 @@ notify_all()
 	UnregisterSnapshot(snapshot);
 }
 
-/* Inside of a transaction. */
+} // namespace
+
+uint64
+queue_channel(const pg_uuid_t *tenant, const char *queue, int size)
+{
+	return notify_channel(channel_secret(), tenant, queue, size);
+}
+
 void
 notify_flagged()
 {
@@ -86,14 +93,6 @@ notify_flagged()
 		Async_Notify(channel_name(channels[i]), nullptr);
 	if (overrun)
 		notify_all();
-}
-
-} // namespace
-
-uint64
-queue_channel(const pg_uuid_t *tenant, const char *queue, int size)
-{
-	return notify_channel(channel_secret(), tenant, queue, size);
 }
 
 hot::Micros
@@ -114,7 +113,6 @@ notify_tick()
 }
 
 QUEEN_FUNCTION(queen_notify_channel)
-QUEEN_FUNCTION(queen_attend)
 
 /* queen.notify_channel(queue) returns text */
 Datum
@@ -123,28 +121,6 @@ queen_notify_channel(PG_FUNCTION_ARGS)
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 
 	return CStringGetTextDatum(channel_name(queue_channel(setting_tenant(), queue.data, queue.size)));
-}
-
-/* For tests: be the pulse for so many milliseconds; what is to be notified is with the caller's commit. Returns how many ticks that took. */
-Datum
-queen_attend(PG_FUNCTION_ARGS)
-{
-	const hot::Micros end = hotlist_now() + (hot::Micros) PG_GETARG_INT32(0) * 1000;
-	int32 ticks = 0;
-
-	gates_attend();
-	for (hot::Micros now = hotlist_now(); now < end; now = hotlist_now(), ticks++)
-	{
-		const hot::Micros next = Min(gates_tick(), end);
-
-		if (notify_pending())
-			notify_flagged();
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 (long) ((Max(next - now, (hot::Micros) 0) + 999) / 1000), PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-	}
-	PG_RETURN_INT32(ticks);
 }
 
 } // namespace queen

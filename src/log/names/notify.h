@@ -19,6 +19,9 @@ uint64 queue_channel(const pg_uuid_t *tenant, const char *queue, int size);
  */
 core::hotlist::Micros notify_tick();
 
+/* What notify_tick does inside its transaction. Raises. */
+void notify_flagged();
+
 } // namespace queen
 
 #endif

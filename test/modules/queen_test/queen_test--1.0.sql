@@ -47,3 +47,7 @@ COMMENT ON FUNCTION queen_test_ring_floor_step() IS
 CREATE FUNCTION queen_test_false_clear(queue_id bigint, group_id bigint, partition_id bigint) RETURNS boolean LANGUAGE C VOLATILE STRICT AS '$libdir/queen', 'queen_false_clear';
 COMMENT ON FUNCTION queen_test_false_clear(bigint, bigint, bigint) IS
 'Make the hot-list forget a ready partition that has work; false when it is not ready.';
+
+CREATE FUNCTION queen_test_option_rows(OUT name text, OUT kind text, OUT type text, OUT minimum bigint, OUT maximum bigint, OUT meaning text) RETURNS SETOF record LANGUAGE C VOLATILE AS '$libdir/queen', 'queen_option_rows';
+COMMENT ON FUNCTION queen_test_option_rows() IS
+'The rows of queue_options.inc.';
