@@ -229,8 +229,7 @@ define_hotlist_settings()
 							   "Logs what the hot-list does for queues whose names begin with this.",
 							   "An empty string disables it.", &hotlist_trace_text, /* bootValue= */ "", PGC_SUSET, 0,
 							   nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.hotlist_window_batch",
-							"Sets the number of messages in a partition that end its window_buffer early.", nullptr,
+	DefineCustomIntVariable("queen.hotlist_window_batch", "Sets the default of the queue option window_batch.", nullptr,
 							&setting_hotlist_window_batch, /* bootValue= */ 100, 1, 1000000,
 							preloaded ? PGC_POSTMASTER : PGC_SIGHUP, 0, nullptr, nullptr, nullptr);
 	DefineCustomBoolVariable("queen.log_hotlist", "Logs the state of the hot-list every 30 seconds.", nullptr,

@@ -68,10 +68,29 @@ SELECT lease AS lease FROM queen.pop('window') \gset
 SELECT queen.nack(:'lease', delay => '0');
 SELECT pop_all('window');
 
+-- window_batch ends a window early, for this queue only
+SELECT queen.create_queue('batch', options => '{"window_buffer": "1 h", "window_batch": 3}');
+SELECT push_it('batch', '1'), push_it('batch', '2'), push_it('window', '5'), push_it('window', '6'), push_it('window', '7');
+SELECT pop_all('batch') AS two_of_three, pop_all('window') AS three_of_a_hundred;
+SELECT push_it('batch', '3');
+SELECT pop_all('batch');
+-- what waits follows a smaller batch
+SELECT push_it('batch', '4'), push_it('batch', '5');
+SELECT pop_all('batch');
+SELECT queen.configure('batch', '{"window_batch": 2}')->'window_batch' AS window_batch;
+SELECT pop_all('batch');
+-- a batch that is larger than the server's, and back to that
+SELECT queen.configure('batch', '{"window_batch": 150}')->'window_batch' AS window_batch;
+SELECT count(push_it('batch', '0')) FROM generate_series(1, 149);
+SELECT pop_all('batch');
+SELECT queen.configure('batch', '{"window_batch": null}')->'window_batch' AS window_batch;
+SELECT count(*) FROM queen.pop('batch', max_messages => 200, auto_ack => true);
+
 -- ranges
 SELECT attempts(
 	$$ SELECT queen.configure('window', '{"window_buffer": -1}') $$,
 	$$ SELECT queen.configure('window', '{"window_buffer": "8 days"}') $$,
+	$$ SELECT queen.configure('window', '{"window_batch": 0}') $$,
 	$$ SELECT queen.configure('window', '{"delayed_processing": "soon"}') $$,
 	$$ SELECT queen.configure('window', '{"delayed_processing": true}') $$);
 SELECT queen.configure('window', '{"delayed_processing": "7 days", "window_buffer": 0.5}');

@@ -131,6 +131,25 @@ foreach my $version (@updates)
 	check_update($version, 'from_' . ($version =~ s/\W/_/gr), 0);
 }
 
+# ---- options that version 1.0 cannot store, and a transaction that meets the update halfway ----
+
+$node->safe_psql('postgres', 'CREATE DATABASE busy');
+$node->safe_psql('busy', q{CREATE EXTENSION queen VERSION '1.0'; SELECT queen.create_queue('q', options => '{"max_deliveries": 9}');
+	SELECT queen.push('q', '1'); CREATE TABLE leased AS SELECT lease FROM queen.pop('q', 'g', lease_time => '1 h')});
+my $configure = q{SELECT o ->> 'window_batch', o ->> 'max_deliveries' FROM queen.configure('q', '{"window_batch": 7}') o};
+like(($node->psql('busy', $configure))[2], qr/option "window_batch" needs version 1.1 of the extension\nHINT:  Run ALTER EXTENSION queen UPDATE/,
+	'a new option is refused before the update');
+my $consumer = $node->background_psql('busy');
+my $updater = $node->background_psql('busy');
+$consumer->query_safe('BEGIN; SELECT queen.ack(lease) FROM leased');
+$updater->query_until(qr/sent/, "\\echo sent\nALTER EXTENSION queen UPDATE;\n");
+$node->poll_query_until('busy', 'SELECT count(*) > 0 FROM pg_locks WHERE NOT granted');
+$consumer->query_safe(q{SELECT queen.push('q', '2'); COMMIT});
+is($updater->query_safe($configure), '7|9', 'the update does not deadlock with an ack and a push, and keeps the options');
+is($consumer->query_safe(q{SELECT options ->> 'window_batch' FROM queen.list_queues()}), '7', 'a session from before sees the new option');
+$_->quit foreach $consumer, $updater;
+$node->safe_psql('postgres', 'DROP DATABASE busy');
+
 # ---- who may call a function that the update replaces, because it has a new argument ----
 
 $node->safe_psql('postgres', 'CREATE DATABASE rights');

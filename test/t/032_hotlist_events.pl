@@ -56,7 +56,7 @@ is($sql->($pop->('ends')), '', 'a lease keeps others away');
 is($until->($pop->('ends'), 'a:0'), 'a:0', '… until it has ended, though nobody says so');
 $sql->("SELECT queen.push('ends', '2', 'a'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.pop('ends', lease_time => '1 h')");
 my $takes = $ring->('ends', 'takes');
-$sql->($pop->('ends')) for 1 .. 30;
+$sql->(join(';', ($pop->('ends')) x 30));
 cmp_ok($ring->('ends', 'takes') - $takes, '<=', 3, 'who is under a long lease is looked at seldom');
 my $began = time;
 $sql->("SELECT queen.nack(lease, delay => '400 ms') FROM held");

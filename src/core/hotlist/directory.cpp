@@ -141,6 +141,7 @@ begin_ring(const Hotlist &hotlist, std::uint32_t index, const RingKey &key, Micr
 	ring.key = key;
 	ring.delay.store(0, memory_order_relaxed);
 	ring.window.store(0, memory_order_relaxed);
+	ring.batch.store(hotlist.pool->window_batch, memory_order_relaxed);
 	/* Debts only rise, so a late walk of the ring that was here pays nothing of this one's. */
 	ring.owed.fetch_add(1, memory_order_release);
 	ring.restored.store(ring.dropped.load(memory_order_relaxed), memory_order_relaxed);
@@ -324,11 +325,15 @@ ring_defer(const Hotlist &hotlist, RingRef reference, const Deferral &deferral) 
 
 	const Micros delay = ring->delay.load(memory_order_relaxed);
 	const Micros window = ring->window.load(memory_order_relaxed);
-	if ((delay == deferral.delay && window == deferral.window) || ring_pin(hotlist, reference) == nullptr)
+	const std::uint32_t batch = ring->batch.load(memory_order_relaxed);
+	const std::uint32_t new_batch = deferral.batch != 0 ? deferral.batch : hotlist.pool->window_batch;
+	if ((delay == deferral.delay && window == deferral.window && batch == new_batch) ||
+		ring_pin(hotlist, reference) == nullptr)
 		return;
 	ring->delay.store(deferral.delay, memory_order_relaxed);
 	ring->window.store(deferral.window, memory_order_relaxed);
-	if (deferral.delay < delay || deferral.window < window)
+	ring->batch.store(new_batch, memory_order_relaxed);
+	if (deferral.delay < delay || deferral.window < window || (window != 0 && new_batch < batch))
 		ring->owed.fetch_add(1, memory_order_release);
 	ring_unpin(hotlist);
 }

@@ -91,6 +91,7 @@ struct Deferral
 {
 	Micros delay = 0;
 	Micros window = 0;
+	std::uint32_t batch = 0; /* marked messages that end a window early; 0: the pool's window_batch */
 };
 
 /* Who holds a check-out: compared by the caller's Alive, else opaque. Alive is asked with a shard's lock held. */

@@ -137,6 +137,7 @@ struct Ring
 	RingKey key;
 	Time delay;
 	Time window;
+	Count batch;
 	std::uint32_t queue_link; /* chains of the directory: index + 1 */
 	std::uint32_t ring_link;
 

@@ -15,12 +15,14 @@ struct Deferring
 {
 	Micros delay;
 	Micros window;
+	std::uint32_t batch;
 };
 
 Deferring
 deferring(const Ring &ring) noexcept
 {
-	return {ring.delay.load(memory_order_relaxed), ring.window.load(memory_order_relaxed)};
+	return {ring.delay.load(memory_order_relaxed), ring.window.load(memory_order_relaxed),
+			ring.batch.load(memory_order_relaxed)};
 }
 
 std::uint32_t
@@ -41,7 +43,7 @@ wake(const Area &area, Lane &lane, std::uint32_t slot, Micros now, News *news) n
 
 /* Does a mark end what a parked candidate waits for? */
 bool
-ends_wait(const Hotlist &hotlist, const Area &area, std::uint32_t slot, const Deferring &defer, Micros now) noexcept
+ends_wait(const Area &area, std::uint32_t slot, const Deferring &defer, Micros now) noexcept
 {
 	const Slot &parked = area.slots[slot];
 
@@ -50,7 +52,7 @@ ends_wait(const Hotlist &hotlist, const Area &area, std::uint32_t slot, const De
 	if (defer.delay != 0)
 		return false;
 	if (defer.window != 0)
-		return parked.messages >= hotlist.pool->window_batch && !parked.under_lease;
+		return parked.messages >= defer.batch && !parked.under_lease;
 	return deadline_of(area, slot) <= later(now, pad);
 }
 
@@ -71,7 +73,7 @@ mark_slot(const Hotlist &hotlist, const Area &area, Ring &ring, std::uint64_t ri
 
 		slot.epoch = ++lane.last_epoch;
 		slot.messages = saturating(slot.messages, messages);
-		if (slot.state == State::parked && ends_wait(hotlist, area, index, deferring(ring), now))
+		if (slot.state == State::parked && ends_wait(area, index, deferring(ring), now))
 			wake(area, lane, index, now, news);
 		return;
 	}
@@ -84,7 +86,7 @@ mark_slot(const Hotlist &hotlist, const Area &area, Ring &ring, std::uint64_t ri
 	area.slots[index].messages = messages;
 	if (defer.delay != 0)
 		to_parked(area, lane, index, later(now, defer.delay));
-	else if (defer.window != 0 && messages < hotlist.pool->window_batch)
+	else if (defer.window != 0 && messages < defer.batch)
 		to_parked(area, lane, index, later(now, defer.window));
 	else
 	{

@@ -129,7 +129,7 @@ give_back_took(const Area &area, const Return &given, const Outcome &outcome) no
 
 /* The table of the README; true: it is ready. */
 bool
-give_back(const Hotlist &hotlist, const Area &area, const Return &given, const Outcome &outcome) noexcept
+give_back(const Area &area, const Return &given, const Outcome &outcome) noexcept
 {
 	Slot &slot = area.slots[given.index];
 
@@ -152,8 +152,8 @@ give_back(const Hotlist &hotlist, const Area &area, const Return &given, const O
 		case Verdict::leased:
 			return slot.again ? ready(area, given) : park_under_lease(area, given, outcome.until, 0);
 		case Verdict::deferred:
-			if (slot.again ||
-				(given.window != 0 && given.delay == 0 && given.moved && slot.messages >= hotlist.pool->window_batch))
+			if (slot.again || (given.window != 0 && given.delay == 0 && given.moved &&
+							   slot.messages >= given.ring.batch.load(memory_order_relaxed)))
 				return ready(area, given);
 			return park(area, given, later(outcome.until, pad));
 		case Verdict::locked:
@@ -279,7 +279,7 @@ check_in(const Hotlist &hotlist, RingRef reference, const Taken &taken, const Ou
 
 		from_checked_out(lane);
 		add(ring.verdicts[static_cast<int>(outcome.verdict)], 1);
-		is_ready = give_back(hotlist, area, given, outcome);
+		is_ready = give_back(area, given, outcome);
 		if (is_ready)
 			news_add(&news, reference.index);
 	}

@@ -1,5 +1,5 @@
 /*
- * statistics.cpp: what rings and pool hold and have done, and whether it all holds together.
+ * statistics.cpp: what rings and pool hold and have done.
  */
 #include "core/hotlist/directory.h"
 #include "core/hotlist/slots.h"

@@ -25,6 +25,8 @@ OPTION(delayed_processing, log, duration, 0, 0, 7 * USECS_PER_DAY, 4,
 	   "the minimum age at which a message is delivered")
 OPTION(window_buffer, log, duration, 0, 0, 7 * USECS_PER_DAY, 5,
 	   "holds the messages of a partition until the first one has waited that long")
+OPTION(window_batch, log, integer, setting_hotlist_window_batch, 1, 1000000, in_jsonb,
+	   "the number of messages that end a window_buffer early; the default is queen.hotlist_window_batch")
 OPTION(dedup_window, log, duration, 5 * USECS_PER_MINUTE, 0, dedup_window_most, 6,
 	   "how long a dedup_key rejects duplicates, unless its message dies first; 0 disables deduplication")
 OPTION(dedup, log, on_duplicate, OnDuplicate::drop, 0, 1, 7,

@@ -135,7 +135,7 @@ head_deferred_until(const Claim *claim)
 
 	if (window == 0 || window_end <= GetCurrentTimestamp() ||
 		(log_newest(&claim->tables->segments, claim->candidate->partition_id, &newest, &end) &&
-		 end - claim->cursor.committed >= setting_hotlist_window_batch))
+		 end - claim->cursor.committed >= claim->request->queue->options.window_batch))
 		return deferred_until(claim);
 	return Max(window_end, deferred_until(claim));
 }

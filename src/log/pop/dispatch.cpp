@@ -368,6 +368,7 @@ group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fal
 	}
 	deferral.delay = queue->options.delayed_processing;
 	deferral.window = queue->options.window_buffer;
+	deferral.batch = (uint32) queue->options.window_batch;
 	if (!queue->own)
 		hot::ring_defer(hotlist(), served->ring, deferral);
 	notify_ring(served->ring.index,
