@@ -8,9 +8,7 @@
 
 #include "log/push/append.h"
 #include "log/segments/partition_lock.h"
-#include "server/guards.h"
 #include "server/relations.h"
-#include "server/table_versions.h"
 #include "workqueue/cleaner.h"
 
 namespace queen
@@ -77,15 +75,11 @@ is_there(Table which, std::initializer_list<AttrNumber> columns, int64 key)
 {
 	Relation table = open_table(which, AccessShareLock);
 	Relation index = open_index(table, columns, AccessShareLock, false);
-	SnapshotData dirty;
 	IndexScan scan;
 	bool found;
 
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, table, index, &dirty);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, key);
-	index_scan_start(&scan);
-	found = index_scan_next(&scan, ForwardScanDirection);
+	index_scan_open_dirty(&scan, table, index);
+	found = index_scan_first(&scan, {key});
 	index_scan_close(&scan);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
@@ -107,10 +101,9 @@ delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, B
 	int kept = 0;
 
 	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTEqualStrategyNumber, key);
-	index_scan_start(&scan);
+	index_scan_start(&scan, {key});
 	PushActiveSnapshot(snapshot);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	while (index_scan_next(&scan))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
@@ -229,7 +222,7 @@ log_start_raise(int64 log_id, int64 offset)
 	LogStart start;
 
 	/* queen.verify() of version 1.0 takes the row for that of a lost partition */
-	if (!log_groups_expire())
+	if (tables_are_of_1_0())
 		return true;
 	log_start_read(id, &start);
 	if (start.offset >= offset)
@@ -297,18 +290,15 @@ dropped_step(int64 *dropped_id, int64 *next_partition)
 {
 	Relation table = open_table(Table::log_dropped, RowExclusiveLock);
 	Relation index = open_index(table, {col_dropped_id + 1}, RowExclusiveLock);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	int looks = 0;
 	bool done = false;
 
-	index_scan_open(&scan, table, index, snapshot);
-	index_scan_key_int8(&scan, 1, BTGreaterEqualStrategyNumber, *dropped_id);
-	index_scan_start(&scan);
-	while (!done && index_scan_next(&scan, ForwardScanDirection))
+	index_scan_open(&scan, table, index);
+	index_scan_start(&scan, {{key_from, *dropped_id}});
+	while (!done && index_scan_next(&scan))
 	{
-		bool isnull;
-		int64 id = DatumGetInt64(slot_getattr(scan.slot, col_dropped_id + 1, &isnull));
+		int64 id = slot_int8(scan.slot, col_dropped_id);
 
 		if (id != *dropped_id)
 			*next_partition = 0;
@@ -323,31 +313,9 @@ dropped_step(int64 *dropped_id, int64 *next_partition)
 		}
 	}
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	return done;
-}
-
-QUEEN_FUNCTION(queen_dropped_step)
-
-/* For the tests (test/modules/queen_test declares it): one step; answers where the pass stands, nulls when it is through. */
-Datum
-queen_dropped_step(PG_FUNCTION_ARGS)
-{
-	int64 dropped_id = PG_GETARG_INT64(0);
-	int64 next_partition = PG_GETARG_INT64(1);
-	TupleDesc desc;
-	Datum values[2];
-	bool nulls[2];
-
-	guard_write("queen_test_dropped_step()");
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	nulls[0] = nulls[1] = !dropped_step(&dropped_id, &next_partition);
-	values[0] = Int64GetDatum(dropped_id);
-	values[1] = Int64GetDatum(next_partition);
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls));
 }
 
 } // namespace queen

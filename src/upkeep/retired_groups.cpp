@@ -10,7 +10,6 @@
 #include "log/names/partition_walk.h"
 #include "log/names/queues.h"
 #include "log/segments/cursors.h"
-#include "server/guards.h"
 
 namespace queen
 {
@@ -125,13 +124,9 @@ step(Relation table, IndexScan *scan)
 		delete_row(table, &tid);
 	else if (piece == Piece::some)
 	{
-		TableWriter writer;
-
 		values[col_next_partition] = Int64GetDatum(next);
 		nulls[col_next_partition] = false;
-		table_writer_open(&writer, table, retired_cols, false);
-		table_writer_update(&writer, &tid, values, nulls);
-		table_writer_close(&writer);
+		update_row(table, tid, retired_cols, values, nulls);
 	}
 	return piece != Piece::none;
 }
@@ -220,30 +215,17 @@ retired_groups_step()
 {
 	Relation table = open_table(Table::log_retired_groups, RowExclusiveLock);
 	Relation index = open_index(table, {col_group_id + 1}, RowExclusiveLock);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool done = false;
 
-	index_scan_open(&scan, table, index, snapshot);
+	index_scan_open(&scan, table, index);
 	index_scan_start(&scan);
-	while (!done && index_scan_next(&scan, ForwardScanDirection))
+	while (!done && index_scan_next(&scan))
 		done = step(table, &scan);
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	return done;
-}
-
-QUEEN_FUNCTION(queen_retired_groups_step)
-
-/* For the tests (test/modules/queen_test declares it): one step; returns whether there was something to do. */
-Datum
-queen_retired_groups_step(PG_FUNCTION_ARGS)
-{
-	(void) fcinfo;
-	guard_write("queen_test_retired_groups_step()");
-	return BoolGetDatum(retired_groups_step());
 }
 
 } // namespace queen
