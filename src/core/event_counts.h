@@ -30,6 +30,7 @@ struct EventObject
 	std::int64_t queue_id;
 	std::int64_t id;
 
+	/* NOLINTNEXTLINE(modernize-use-nullptr): clang-tidy 14 mistakes the generated comparison with 0 */
 	auto operator<=>(const EventObject &) const = default;
 };
 

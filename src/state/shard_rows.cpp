@@ -33,26 +33,6 @@ enum ShardColumn : int
 
 const EraTable shard_table = {Table::queue_priority_shards, Table::queue_priority_state_shard, 3, shard_cols};
 
-struct Wait
-{
-	EraHandle *rows;
-	EraLock result;
-};
-
-void
-wait_for_lock(void *arg)
-{
-	Wait *wait = (Wait *) arg;
-
-	wait->result = era_lock(wait->rows, true);
-}
-
-void
-wait_for_creation(void *arg)
-{
-	era_wait_for_birth(((Wait *) arg)->rows);
-}
-
 /* For error messages; palloc'ed. */
 const char *
 describe_log(int64 log_id)
@@ -147,13 +127,14 @@ check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, i
 }
 
 /* Wait for a row that is locked or being created, and widen the queue's spread. */
+template <typename Wait>
 void
-wait_bounded(ShardWriter *writer, Wait *wait, void (*fn)(void *))
+wait_bounded(ShardWriter *writer, Wait wait)
 {
 	const int64 log_id = writer->rows.keys[0];
 
 	spread_widen(writer->tables, log_id, writer->spread);
-	if (!run_with_timeout(setting_flush_timeout, false, fn, wait))
+	if (!within_flush_timeout(wait))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout), errmsg("could not lock the counts of %s", describe_log(log_id)),
 				 errdetail("Waited %d ms for a transaction that commits (queen.flush_timeout).", setting_flush_timeout),
@@ -187,22 +168,23 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 bool
 apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapshot snapshot, int *stale)
 {
-	Wait wait = {&writer->rows, EraLock::changed};
+	const auto wait_for_creation = [&] { era_wait_for_birth(&writer->rows); };
+	EraLock lock;
 
 	switch (era_seek(&writer->rows, {change->log_id, change->priority, change->shard}, snapshot))
 	{
 		case EraSeek::found:
-			wait.result = era_lock(&writer->rows, false);
-			if (wait.result == EraLock::locked)
-				wait_bounded(writer, &wait, wait_for_lock);
-			return wait.result == EraLock::ok && write_row(writer, change, ready_later, true);
+			lock = era_lock(&writer->rows, false);
+			if (lock == EraLock::locked)
+				wait_bounded(writer, [&] { lock = era_lock(&writer->rows, true); });
+			return lock == EraLock::ok && write_row(writer, change, ready_later, true);
 		case EraSeek::running:
-			wait_bounded(writer, &wait, wait_for_creation);
+			wait_bounded(writer, wait_for_creation);
 			return false;
 		case EraSeek::stale:
 			/* stale twice means that the counts were deleted: start from zero, and let a recount correct them */
 			if (++*stale > 1 && !era_forget_identity(&writer->rows))
-				wait_bounded(writer, &wait, wait_for_creation);
+				wait_bounded(writer, wait_for_creation);
 			return false;
 		case EraSeek::absent:
 			return write_row(writer, change, ready_later, false);
