@@ -28,6 +28,13 @@ struct QueueMark
 	TimerMark mark;
 };
 
+/* Where a tenant's next turn begins. The hash key is the tenant. */
+struct Turn
+{
+	QueueKey behind; /* an empty name: at its first queue */
+	int wraps;		 /* how often its last queue was passed since one of them had something due */
+};
+
 /* What this process knows of one incarnation of the table. */
 struct Known
 {
@@ -37,12 +44,14 @@ struct Known
 	bool backlog;			/* more was due than a batch takes: queues take turns until there is no more than that */
 	bool was_full;			/* … and the last batch was filled by turns */
 	TimestampTz next;		/* … and the first time that was met by turns and had not come */
-	int wraps;				/* how often turns have begun anew since one of the queues had something due */
 	HTAB *queues;
 	TimestampTz furthest; /* no mark of a queue is later */
-	QueueKey turn;		  /* the queue behind which the next batch by turns begins */
-	bool has_turn;
-	bool taking; /* this transaction has taken a batch: if it is rolled back all of it is pending */
+	HTAB *turns;
+	pg_uuid_t tenant; /* who had the last turn, if in_round */
+	bool in_round;
+	int busy;		 /* tenants of this round that had something due, or may have */
+	int busy_before; /* the same of the previous round */
+	bool taking;	 /* this transaction has taken a batch: if it is rolled back all of it is pending */
 	bool in_doubt;
 };
 
@@ -157,6 +166,7 @@ struct Collector
 	TimestampTz now;
 	int rows;
 	Size bytes; /* left */
+	int looks;	/* left */
 };
 
 bool
@@ -310,52 +320,42 @@ collect_oldest(Collector *collector, TimerTable *timers, Snapshot snapshot)
 
 /* ---- by turns ---- */
 
+/* Advance to the next tenant that has an index entry. False at the end of a round. */
+bool
+next_tenant(IndexScan *scan)
+{
+	index_scan_reset_keys(scan);
+	if (known.in_round)
+		index_scan_key_uuid(scan, 1, UUIDPGetDatum(&known.tenant), BTGreaterStrategyNumber);
+	index_scan_start(scan);
+	known.in_round = index_scan_next_entry(scan, ForwardScanDirection);
+	if (known.in_round)
+		known.tenant = *DatumGetUUIDP(index_scan_entry(scan, 1));
+	return known.in_round;
+}
+
 /*
- * The first queue behind one that has an entry, dead or alive: read from the index alone, since a queue that was drained under a held
+ * The tenant's next queue that has an entry, dead or alive: read from the index alone, since a queue that was drained under a held
  * snapshot may begin with a hundred thousand dead ones.
  */
 bool
 next_queue(IndexScan *scan, const QueueKey *behind, QueueKey *found)
 {
-	pg_uuid_t tenant;
-	text *name = nullptr; /* null: all of the tenant's queues are behind us */
+	const text *name = cstring_to_text(behind->name);
 
-	if (behind != nullptr)
+	/* SQL may have written a name that is too long: its timers come when nobody else's are due */
+	do
 	{
-		tenant = behind->tenant;
-		name = cstring_to_text(behind->name);
-	}
-	for (bool any = behind == nullptr;;)
-	{
-		const text *queue;
-
 		index_scan_reset_keys(scan);
-		if (name != nullptr)
-		{
-			index_scan_key_uuid(scan, 1, UUIDPGetDatum(&tenant));
-			index_scan_key_text(scan, 2, PointerGetDatum(name), BTGreaterStrategyNumber);
-		}
-		else if (!any)
-			index_scan_key_uuid(scan, 1, UUIDPGetDatum(&tenant), BTGreaterStrategyNumber);
+		index_scan_key_uuid(scan, 1, UUIDPGetDatum(&behind->tenant));
+		index_scan_key_text(scan, 2, PointerGetDatum(name), BTGreaterStrategyNumber);
 		index_scan_start(scan);
 		if (!index_scan_next_entry(scan, ForwardScanDirection))
-		{
-			if (name == nullptr)
-				return false;
-			name = nullptr;
-			continue;
-		}
-		tenant = *DatumGetUUIDP(index_scan_entry(scan, 1));
-		queue = DatumGetTextPP(index_scan_entry(scan, 2));
-		any = false;
-		if (VARSIZE_ANY_EXHDR(queue) <= max_name_bytes)
-		{
-			*found = queue_key(&tenant, {VARDATA_ANY(queue), (int) VARSIZE_ANY_EXHDR(queue)});
-			return true;
-		}
-		/* SQL has written it: its timers come when nobody else's are due */
-		name = cstring_to_text_with_len(VARDATA_ANY(queue), (int) VARSIZE_ANY_EXHDR(queue));
-	}
+			return false;
+		name = DatumGetTextPCopy(index_scan_entry(scan, 2));
+	} while (VARSIZE_ANY_EXHDR(name) > max_name_bytes);
+	*found = queue_key(&behind->tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)});
+	return true;
 }
 
 QueueMark *
@@ -401,75 +401,74 @@ collect_of_queue(Collector *collector, TimerTable *timers, Snapshot snapshot, co
 	return count;
 }
 
+void
+remove_all(HTAB *table)
+{
+	HASH_SEQ_STATUS scan;
+	const void *entry;
+
+	hash_seq_init(&scan, table);
+	while ((entry = hash_seq_search(&scan)) != nullptr)
+		(void) hash_search(table, entry, HASH_REMOVE, nullptr);
+}
+
 /* The marks of queues rest on the same news as the one of all. */
 void
 forget_queues()
 {
-	HASH_SEQ_STATUS scan;
-	const QueueMark *entry;
-
-	hash_seq_init(&scan, known.queues);
-	while ((entry = (const QueueMark *) hash_seq_search(&scan)) != nullptr)
-		(void) hash_search(known.queues, &entry->key, HASH_REMOVE, nullptr);
+	remove_all(known.queues);
 	known.furthest = DT_NOBEGIN;
 }
 
 /*
- * Queues that have something due, from where the last batch ended, and the oldest of each. True when all queues had their turn and none
- * has more.
+ * The current tenant's queues that have something due, from where its last turn ended, and the oldest of each. True when all of its queues
+ * have been looked at, be it in several turns.
  */
 bool
-collect_first(Collector *collector, TimerTable *timers, Snapshot snapshot, QueueKey *queues, int *count)
+collect_first(Collector *collector, TimerTable *timers, IndexScan *scan, QueueKey *queues, int *count)
 {
+	bool exists;
+	Turn *turn = (Turn *) hash_search(known.turns, &known.tenant, HASH_ENTER, &exists);
 	QueueKey first = {};
-	bool around = false;
-	IndexScan scan;
 
-	*count = 0;
-	index_scan_open(&scan, timers->table, timers->by_queue, snapshot);
-	scan.entries = true;
-	for (int looks = 0; looks < most_looks && !is_full(collector);)
+	if (!exists)
+		*turn = {{known.tenant, {}}, 0};
+	while (collector->looks > 0 && !is_full(collector))
 	{
 		QueueKey found;
 
 		CHECK_FOR_INTERRUPTS();
-		if (!next_queue(&scan, known.has_turn ? &known.turn : nullptr, &found))
+		if (!next_queue(scan, &turn->behind, &found))
 		{
-			/* there is none at all; or the second time, so that all have been looked at, be it in several steps */
-			around = !known.has_turn || ++known.wraps >= 2;
-			known.has_turn = false;
-			if (around)
+			turn->behind.name[0] = '\0';
+			turn->wraps = Min(turn->wraps + 1, 2);
+			if (turn->wraps == 2)
 				break;
 			continue;
 		}
-		around = looks > 0 && memcmp(&found, &first, sizeof(found)) == 0;
-		if (around)
-			break;
-		if (looks++ == 0)
+		if (strcmp(found.name, first.name) == 0)
+			return true;
+		if (first.name[0] == '\0')
 			first = found;
-		known.turn = found;
-		known.has_turn = true;
-		if (collect_of_queue(collector, timers, snapshot, &found, 1) > 0)
+		collector->looks--;
+		turn->behind = found;
+		if (collect_of_queue(collector, timers, scan->snapshot, &found, 1) > 0)
 		{
 			queues[(*count)++] = found;
-			known.wraps = 0;
+			turn->wraps = 0;
 		}
 	}
-	index_scan_close(&scan);
-	return around;
+	return turn->wraps == 2;
 }
 
-/* Each queue's oldest, an equal part of the batch each. True when nothing is left of them. */
+/* The current tenant's turn, of which its queues get equal parts. True when it has nothing due. queues: room for most_looks. */
 bool
-collect_by_turns(Collector *collector, TimerTable *timers, Snapshot snapshot)
+collect_of_tenant(Collector *collector, TimerTable *timers, IndexScan *scan, QueueKey *queues)
 {
-	QueueKey *queues = (QueueKey *) palloc(sizeof(QueueKey) * (Size) most_looks);
-	int count;
-	bool around;
+	int count = 0;
 
-	if (hash_get_num_entries(known.queues) + most_looks > most_marks)
-		forget_queues();
-	around = collect_first(collector, timers, snapshot, queues, &count);
+	if (collect_first(collector, timers, scan, queues, &count) && count == 0)
+		return true;
 	/* what some leave the others take */
 	while (count > 0 && !is_full(collector))
 	{
@@ -477,28 +476,68 @@ collect_by_turns(Collector *collector, TimerTable *timers, Snapshot snapshot)
 		int left = 0;
 
 		for (int i = 0; i < count && !is_full(collector); i++)
-			if (collect_of_queue(collector, timers, snapshot, &queues[i], quota) == quota)
+			if (collect_of_queue(collector, timers, scan->snapshot, &queues[i], quota) == quota)
 				queues[left++] = queues[i];
 		count = left;
 	}
+	return false;
+}
+
+/* Tenants take turns of equal size, however many queues they have. True after a round in which none had anything due. */
+bool
+collect_by_turns(Collector *collector, TimerTable *timers, Snapshot snapshot)
+{
+	QueueKey *queues = (QueueKey *) palloc(sizeof(QueueKey) * (Size) most_looks);
+	const int rows = collector->rows;
+	bool done = false;
+	IndexScan scan;
+
+	if (hash_get_num_entries(known.queues) + most_looks > most_marks)
+		forget_queues();
+	index_scan_open(&scan, timers->table, timers->by_queue, snapshot);
+	scan.entries = true;
+	while (!done && collector->looks > 0 && !is_full(collector))
+	{
+		if (next_tenant(&scan))
+		{
+			const int share = Max(rows / Max(known.busy_before, known.busy + 1), 1);
+
+			collector->rows = Min(collector->batch->count + share, rows);
+			known.busy += !collect_of_tenant(collector, timers, &scan, queues);
+			collector->rows = rows;
+		}
+		else
+		{
+			done = known.busy == 0;
+			known.busy_before = known.busy;
+			known.busy = 0;
+		}
+	}
+	index_scan_close(&scan);
 	pfree(queues);
-	return around && !is_full(collector);
+	return done;
+}
+
+HTAB *
+make_table(const char *name, Size key_size, Size entry_size)
+{
+	HASHCTL control = {};
+
+	control.keysize = key_size;
+	control.entrysize = entry_size;
+	return hash_create(name, 64, &control, HASH_ELEM | HASH_BLOBS);
 }
 
 void
 begin_anew(Oid table)
 {
-	HASHCTL control = {};
-
-	if (known.queues != nullptr)
-		hash_destroy(known.queues);
+	hash_destroy(known.queues);
+	hash_destroy(known.turns);
 	if (known.table != table)
 		holds_forget();
 	known = {};
-	control.keysize = sizeof(QueueKey);
-	control.entrysize = sizeof(QueueMark);
-	control.hcxt = TopMemoryContext;
-	known.queues = hash_create("queen timer queues", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	known.queues = make_table("queen timer queues", sizeof(QueueKey), sizeof(QueueMark));
+	known.turns = make_table("queen timer turns", sizeof(pg_uuid_t), sizeof(Turn));
 	known.low = bottom;
 	known.furthest = DT_NOBEGIN;
 	known.table = table;
@@ -536,6 +575,8 @@ due_lower(TimestampTz at)
 {
 	if (known.table == InvalidOid)
 		return;
+	/* its tenant may have had its turn in the last round already */
+	known.next = Min(known.next, at);
 	/* marks of queues are ahead of the one of all while more is due than a batch takes */
 	if (at <= known.furthest)
 		forget_queues();
@@ -554,7 +595,7 @@ due_from_bottom()
 void
 due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Size bytes, DueBatch *batch)
 {
-	Collector collector = {batch, now, Min(rows, most_due_rows), bytes};
+	Collector collector = {batch, now, Min(rows, most_due_rows), bytes, most_looks};
 	const core::Micros began = hotlist_now();
 	core::Micros hold_until;
 	bool turns;
@@ -582,7 +623,8 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 		else if (!known.backlog)
 		{
 			known.next = DT_NOEND;
-			known.wraps = 0;
+			known.in_round = false;
+			remove_all(known.turns);
 			turns = true;
 		}
 		else

@@ -72,7 +72,7 @@ void due_lower(TimestampTz at);
 void due_from_bottom();
 
 /*
- * Collect what is due at a time: the oldest up to rows and bytes; where more is due, each queue's oldest, by turns. The table is open, the
+ * Collect what is due at a time: the oldest up to rows and bytes; where more is due, tenants and their queues take turns. The table is open, the
  * snapshot registered.
  */
 void due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Size bytes, DueBatch *batch);
