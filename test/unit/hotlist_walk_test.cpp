@@ -435,21 +435,26 @@ TEST_F(HotlistFull, WhatDoesNotFitIsOwed)
 
 TEST_F(HotlistFull, LeavesRoomForOthers)
 {
-	const hot::RingKey other = {key.queue, key.group_id + 1};
-
 	for (std::int64_t i = 0; i < 2 * slots; i++)
 		mark(i);
 	EXPECT_EQ(owed(), Owes::full);
 
-	const hot::RingRef small = make_ring(other);
-	const std::uint64_t before = refused();
-	for (std::int64_t i = 0; i < others; i++)
-		hot::mark_ring(pool, other, i, now, {});
-	EXPECT_EQ(refused(), before);
-	EXPECT_EQ(statistics(small).ready, static_cast<std::uint64_t>(others));
-	EXPECT_EQ(hot::owes(pool, small, now, 0), Owes::nothing);
-	hot::mark_ring(pool, other, others, now, {});
-	EXPECT_EQ(refused(), before + 1);
+	/* each gets an eighth of what those before it have left */
+	for (std::int64_t group = 1; group <= 4; group++)
+	{
+		const hot::RingKey next = {key.queue, key.group_id + group};
+		const hot::RingRef small = make_ring(next);
+		const std::int64_t share = (others + 7) / 8;
+		const std::uint64_t before = refused();
+
+		for (std::int64_t i = 0; i < share; i++)
+			hot::mark_ring(pool, next, i, now, {});
+		EXPECT_EQ(statistics(small).ready, static_cast<std::uint64_t>(share));
+		EXPECT_EQ(hot::owes(pool, small, now, 0), Owes::nothing);
+		hot::mark_ring(pool, next, share, now, {});
+		EXPECT_EQ(refused(), before + 1);
+		others -= share;
+	}
 }
 
 TEST_F(HotlistFull, AWalkGoesOnWhereItStopped)

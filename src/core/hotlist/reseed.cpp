@@ -32,8 +32,10 @@ has_room(const Hotlist &hotlist, std::uint32_t ring_index) noexcept
 	for (std::uint32_t s = 0; s < hotlist.pool->shards; s++)
 	{
 		const Area area = area_of(hotlist, s);
+		const Lane &lane = lane_at(hotlist, ring_index, s);
+		const std::uint32_t left = slots_left(area, lane);
 
-		if (slots_left(area, lane_at(hotlist, ring_index, s)) > area.slot_count / 16)
+		if (left > area.slot_count / 16 || left > slots_held(lane) + area.slot_count / 1024)
 			return true;
 	}
 	return false;

@@ -98,18 +98,26 @@ slot_find(const Area &area, const SlotKey &key) noexcept
 }
 
 std::uint32_t
+slots_held(const Lane &lane) noexcept
+{
+	return lane.ready.load(memory_order_relaxed) + lane.parked.load(memory_order_relaxed) +
+		   lane.checked_out.load(memory_order_relaxed);
+}
+
+std::uint32_t
 slots_left(const Area &area, const Lane &lane) noexcept
 {
 	const std::uint32_t used = area.shard->used.load(memory_order_relaxed);
 	const std::uint32_t garbage = area.shard->garbage.load(memory_order_relaxed);
 	const std::uint32_t taken = used - (garbage < used ? garbage : used);
-	const std::uint32_t share = area.slot_count / 8;
-	const std::uint32_t own = lane.ready.load(memory_order_relaxed) + lane.parked.load(memory_order_relaxed) +
-							  lane.checked_out.load(memory_order_relaxed);
+	const std::uint32_t reserve = area.slot_count / 8;
+	const std::uint32_t own = slots_held(lane);
 	/* slot 0 is none */
-	const std::uint32_t open = area.slot_count - 1 - (own < share ? 0 : share);
+	const std::uint32_t unused = taken < area.slot_count ? area.slot_count - 1 - taken : 0;
+	const std::uint32_t open = unused > reserve ? unused - reserve : 0;
+	const std::uint32_t share = (unused + own + 7) / 8;
 
-	return taken < open ? open - taken : 0;
+	return share > own + open ? share - own : open;
 }
 
 std::uint32_t

@@ -68,9 +68,12 @@ links_with(const Bucket &bucket, std::uint32_t tag) noexcept
 /* The slot of a key; 0: none. */
 std::uint32_t slot_find(const Area &area, const SlotKey &key) noexcept;
 
+/* How many slots a ring has in a shard. */
+std::uint32_t slots_held(const Lane &lane) noexcept;
+
 /*
- * How many more slots a ring may take in a shard. The last eighth is for rings that have less than that: one with a long backlog does not keep the
- * others from the list. Racy without the lock.
+ * How many more slots a ring may take in a shard. The last eighth is for rings that have less than an eighth of what the others leave: a tenant
+ * with long backlogs in several groups does not keep the others from the list.
  */
 std::uint32_t slots_left(const Area &area, const Lane &lane) noexcept;
 
