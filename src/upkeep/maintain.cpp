@@ -86,7 +86,7 @@ segments_step(MaintainPass *pass)
 	return true;
 }
 
-/* A step for the pass's next queue that has dead letters; false when there is none. */
+/* A step for the pass's next queue that has dead letters; false when there is none. Queues take turns, so that a backlog delays no other. */
 bool
 dead_letters_step(MaintainPass *pass)
 {
@@ -100,14 +100,25 @@ dead_letters_step(MaintainPass *pass)
 			return true;
 		pass->id++;
 	}
-	if (!dead_letters_next_queue(pass->id, &pass->id))
-		return false;
+	if (!dead_letters_next_queue(pass->id, &pass->id) || (pass->round_end != 0 && pass->id > pass->round_end))
+	{
+		if (pass->first_unfinished == 0)
+			return false;
+		pass->id = pass->first_unfinished;
+		pass->round_end = pass->last_unfinished;
+		pass->first_unfinished = 0;
+	}
 	queue_table_open(&queues, AccessShareLock);
 	known = queue_find_by_id(&queues, pass->id, &queue);
 	queue_table_close(&queues);
-	if (!known || queue.options.dead_retention == option_off ||
-		!dead_letters_expire_step(pass->id, pass->began - queue.options.dead_retention))
-		pass->id++;
+	if (known && queue.options.dead_retention != option_off &&
+		dead_letters_expire_step(pass->id, pass->began - queue.options.dead_retention))
+	{
+		if (pass->first_unfinished == 0)
+			pass->first_unfinished = pass->id;
+		pass->last_unfinished = pass->id;
+	}
+	pass->id++;
 	return true;
 }
 

@@ -37,6 +37,9 @@ struct MaintainPass
 	int64 id;			/* the next filing or queue to look at … */
 	int64 partition_id; /* of the queue; among letters of no queue the last dead_id */
 	BlockNumber block;
+	int64 round_end;		/* dead letters: the last queue of this round; 0 in the first round, which visits all */
+	int64 first_unfinished; /* the range of queues for the next round; 0: none */
+	int64 last_unfinished;
 };
 
 void maintain_begin(MaintainPass *pass, uint32 phases);

@@ -95,16 +95,34 @@ step(Passes *passes, core::Micros now)
 	return passes->due;
 }
 
-/* What was dropped, purged and unsubscribed, and dead letters. */
+/*
+ * What was dropped, purged and unsubscribed, and dead letters. They take turns, so that a large queue that one tenant drops does not delay the
+ * expiry of another's groups and dead letters.
+ */
 core::Micros
 clean_up(const TaskRun *run)
 {
-	static constinit Passes passes = {maintain_phase(MaintainPhase::dropped) |
-										  maintain_phase(MaintainPhase::retired_groups) |
-										  maintain_phase(MaintainPhase::dead_letters),
-									  0};
+	static constinit Passes all[] = {{maintain_phase(MaintainPhase::dropped)},
+									 {maintain_phase(MaintainPhase::retired_groups)},
+									 {maintain_phase(MaintainPhase::dead_letters)}};
+	static constinit Size turn = 0;
+	core::Micros next = core::never;
 
-	return step(&passes, run->now);
+	if (setting_maintain_interval == 0)
+		return next;
+	for (Size i = 0; i < lengthof(all); i++)
+	{
+		Passes *passes = &all[turn++ % lengthof(all)];
+
+		if (passes->under_way || run->now >= passes->due)
+		{
+			(void) step(passes, run->now);
+			break;
+		}
+	}
+	for (const Passes &passes : all)
+		next = Min(next, passes.under_way ? 0 : passes.due);
+	return next;
 }
 
 /* dedup_keys beyond their window: a scan of all of them, and nobody waits for it. */
