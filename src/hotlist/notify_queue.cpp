@@ -40,15 +40,6 @@ put(uint64 channel)
 
 } // namespace
 
-uint64
-notify_channel(int64 secret, const pg_uuid_t *tenant, const char *queue, int size)
-{
-	const uint64 seed = hash_bytes_extended(tenant->data, UUID_LEN, (uint64) secret);
-	const uint64 hash = hash_bytes_extended((const unsigned char *) queue, size, seed);
-
-	return hash != 0 ? hash : 1;
-}
-
 void
 notify_flag(uint64 channel)
 {

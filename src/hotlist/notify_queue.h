@@ -11,9 +11,6 @@
 namespace queen
 {
 
-/* What stands for a queue's channel; never 0. Its name is made of it. secret: what keeps other tenants from finding it. */
-uint64 notify_channel(int64 secret, const pg_uuid_t *tenant, const char *queue, int size);
-
 /* A channel of this database is to be notified with the pulse's next tick. */
 void notify_flag(uint64 channel);
 

@@ -14,6 +14,7 @@
 #include "server/rights.h"
 #include "server/sequences.h"
 #include "server/settings.h"
+#include "server/uuids.h"
 
 namespace queen
 {
@@ -25,7 +26,7 @@ namespace
 
 constinit hot::Micros last_sent = 0;
 
-/* Drawn when the extension was created. Version 1.0 had none: its channels keep their names. */
+/* Drawn when the extension was created. Version 1.0 had none: its channels keep their names until the DBA draws one (docs/security.md). */
 int64
 channel_secret()
 {
@@ -93,7 +94,20 @@ notify_flagged()
 uint64
 queue_channel(const pg_uuid_t *tenant, const char *queue, int size)
 {
-	return notify_channel(channel_secret(), tenant, queue, size);
+	const int64 secret = channel_secret();
+	uint64 hash;
+
+	if (secret == 0)
+		hash = hash_bytes_extended((const unsigned char *) queue, size, hash_bytes_extended(tenant->data, UUID_LEN, 0));
+	else
+	{
+		/* a one-way hash, or a tenant could work out the secret from the name of its own channel */
+		const char *input = psprintf("%lld %s %.*s", (long long) secret, uuid_text(tenant), size, queue);
+
+		memcpy(&hash, VARDATA(DatumGetByteaP(DirectFunctionCall1(sha256_bytea, CStringGetTextDatum(input)))),
+			   sizeof(hash));
+	}
+	return hash != 0 ? hash : 1;
 }
 
 hot::Micros

@@ -1,0 +1,128 @@
+# Tenant A uses all it can of what tenants share: B is still served, and the DBA sees who it is. Nothing is timed: the order of events is compared.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use PostgreSQL::Test::Cluster;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = new_node('shares',
+	settings => "queen.timers = off\nqueen.timer_batch = 20\nqueen.hotlist_size = 1MB\nqueen.state_queues = 64\nqueen.state_groups = 64\nautovacuum = off\n");
+my %tenant = (ta => 'aaaaaaaa-aaaa-4aaa-aaaa-aaaaaaaaaaaa', tb => 'bbbbbbbb-bbbb-4bbb-bbbb-bbbbbbbbbbbb');
+my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
+my $as = sub { return $node->safe_psql('postgres', $_[1], extra_params => [ '-U', $_[0] ]) };
+my $use_of = sub { return $sql->("SELECT queen.collect() \\gset\nSELECT $_[1] FROM queen.pg_stat_queen_tenants WHERE tenant = '$tenant{$_[0]}'") };
+$sql->("CREATE ROLE $_ LOGIN; ALTER ROLE $_ SET queen.tenant = '$tenant{$_}'; SELECT queen.grant_admin('$_')") foreach keys %tenant;
+
+# ---- places in the statistics ----
+
+my $create_queues = q{
+	DO $$ BEGIN
+		FOR i IN 1 .. 300 LOOP
+			PERFORM queen.push('q' || i, '1');
+			COMMIT;
+		END LOOP;
+	END $$};
+$sql->('ALTER ROLE ta SET queen.max_queues = 10');
+$node->psql('postgres', $create_queues, extra_params => [ '-U', 'ta' ]);
+$as->('tb', "SELECT queen.push('q', '1')");
+is($use_of->('ta', 'queues'), 10, 'A has the queues that it may have');
+is($use_of->('tb', 'queues'), 1, "B's queue is in the statistics");
+is($sql->('SELECT evicted FROM queen.pg_stat_queen_events'), 0, 'no counts were given up');
+$sql->('ALTER ROLE ta RESET queen.max_queues');
+
+# ---- the hot-list ----
+
+my $candidates = $sql->('SELECT candidates FROM queen.pg_stat_queen_hotlist_pool');
+my $backlog = sub {
+	my ($role, $groups, $partitions) = @_;
+	$as->($role, qq{
+		SELECT queen.subscribe('wide', 'g' || g) FROM generate_series(1, $groups) g;
+		SELECT queen.pop('wide', 'g' || g) FROM generate_series(1, $groups) g;
+		SELECT count(queen.push('wide', '1', 'p' || p)) FROM generate_series(1, $partitions) p});
+};
+$backlog->('ta', 12, int($candidates / 8));
+cmp_ok($sql->('SELECT refused_candidates FROM queen.pg_stat_queen_hotlist_pool'), '>', 0, "A's groups want more than the hot-list has");
+cmp_ok($use_of->('ta', 'hotlist_partitions'), '>', $candidates * 0.8, 'and the DBA sees that');
+$backlog->('tb', 1, 20);
+is($use_of->('tb', 'hotlist_partitions'), 20, "all of B's partitions have a place");
+$as->('tb', "SELECT queen.pop('wide', 'g1')");
+cmp_ok($sql->("SELECT takes FROM queen.pg_stat_queen_hotlist WHERE tenant = '$tenant{tb}'"), '>', 0, 'and its pops are served from there');
+
+# ---- waiting: each connection has a place of its own ----
+
+my $wait = sub {
+	my $session = $node->background_psql('postgres', extra_params => [ '-U', $_[0] ]);
+	$session->query_safe("SELECT queen.subscribe('idle', 'default')");
+	$session->query_until(qr/waiting/, "\\echo waiting\nCALL queen.wait('idle', timeout => '1 h');\n");
+	return $session;
+};
+my @waiters = map { $wait->($_) } qw(ta ta tb);
+wait_for_sql($node, "SELECT array_agg(waiting ORDER BY tenant) = '{2,1}' FROM queen.pg_stat_queen_tenants", 'the DBA sees who waits');
+$as->('tb', "SELECT queen.push('idle', '1')");
+(pop @waiters)->quit;
+is($sql->("SELECT array_agg(wakes > 0 ORDER BY tenant) FROM queen.pg_stat_queen_hotlist WHERE queue = 'idle'"), '{f,t}', "B's wake-up goes to B, although A has waited longer");
+$as->('ta', "SELECT queen.push('idle', '1', p) FROM unnest('{p,q}'::text[]) p");
+$_->quit foreach @waiters;
+
+# ---- timers ----
+
+$as->('ta', q{
+	SELECT queen.create_queue('t' || q) FROM generate_series(1, 200) q;
+	SELECT count(*) FROM generate_series(1, 200) q, generate_series(1, 2) k, queen.schedule('t' || q, 'k' || k, '1', now() - interval '1 h')});
+$as->('tb', "SELECT count(*) FROM generate_series(1, 100) k, queen.schedule('q', 'k' || k, '1', now())");
+is($sql->('SELECT queen.fire_timers(160)'), 160, 'eight batches of timers');
+my $fired = $sql->("SELECT 100 - count(*) FROM queen.log_timers WHERE tenant = '$tenant{tb}'");
+cmp_ok(abs($fired - 80), '<=', 20, "half are B's, although A has 200 queues with older ones");
+is($sql->("SELECT count(DISTINCT queue) FROM queen.log_timers WHERE tenant = '$tenant{ta}'"), 200, "A's queues take turns within its share");
+is($sql->('SELECT queen.fire_timers()'), 340, 'none is left behind');
+
+# ---- clean-up ----
+
+$as->($_, q{SELECT queen.create_queue(q, options => '{"dead_retention": "1 h"}') FROM unnest('{dropped,expired}'::text[]) q}) foreach qw(ta tb);
+$sql->(qq{
+	INSERT INTO queen.dead_letters (dead_id, tenant, queue_id, queue, kind, message_id, message, attempts, enqueued_at, dead_at)
+	SELECT nextval('queen.dead_ids'), tenant, queue_id, name, 'log', gen_random_uuid(), '1', 1, 'yesterday', 'yesterday'
+	FROM queen.queues, generate_series(1, CASE tenant WHEN '$tenant{ta}' THEN 5001 ELSE 1 END)
+	WHERE name = 'expired' OR (name = 'dropped' AND tenant = '$tenant{ta}');
+	CREATE TABLE deleted (n serial, tenant uuid, queue text);
+	CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.deleted VALUES (DEFAULT, OLD.tenant, OLD.queue); RETURN NULL; END';
+	CREATE TRIGGER note AFTER DELETE ON queen.dead_letters FOR EACH ROW WHEN (OLD.dead_id % 100 = 0 OR OLD.tenant = '$tenant{tb}') EXECUTE FUNCTION note()});
+$as->('ta', "SELECT queen.drop_queue('dropped')");
+$sql->('ALTER SYSTEM SET queen.maintain_interval = 1; SELECT pg_reload_conf()');
+wait_for_sql($node, 'SELECT count(*) = 0 FROM queen.dead_letters', 'the clean-up');
+foreach my $queue ('dropped', 'expired')
+{
+	is($sql->("SELECT max(n) FILTER (WHERE tenant = '$tenant{tb}') < max(n) FILTER (WHERE tenant = '$tenant{ta}' AND queue = '$queue') FROM deleted"),
+		't', "B's dead letter does not wait for all $queue ones of A");
+}
+
+# ---- channels after an update from 1.0, as docs/security.md describes ----
+
+my $channel = sub { return $node->safe_psql('old', "SELECT queen.notify_channel('q')") };
+$sql->('CREATE DATABASE old');
+$node->safe_psql('old', q{CREATE EXTENSION queen VERSION '1.0'; SELECT queen.create_queue('q', options => '{"notify": true}')});
+my $computed = $sql->(q{SELECT 'queen_' || lpad(to_hex(hashtextextended('q', uuid_hash_extended('00000000-0000-0000-0000-000000000000', 0))), 16, '0')});
+is($channel->(), $computed, 'anybody can compute a channel of version 1.0');
+$node->safe_psql('old', 'ALTER EXTENSION queen UPDATE');
+is($channel->(), $computed, 'the update keeps it');
+$node->safe_psql('old', q{SELECT setval('queen.channel_secret', ('x' || md5(gen_random_uuid()::text))::bit(63)::bigint) IS NOT NULL});
+$node->restart;
+wait_for_sql($node, "SELECT bool_or(runs > 0) FROM queen.pg_stat_queen_workers WHERE database = 'old' AND worker = 'pulse'", 'the pulse');
+my $listener = $node->background_psql('old');
+my $heard = '';
+$listener->query_safe("LISTEN $computed; LISTEN " . $channel->());
+for (my $i = 0; $i < 1800 && $heard !~ /notification/; $i++)
+{
+	$heard = $listener->query_safe("SELECT queen.push('q', '1'); SELECT pg_sleep(0.1)");
+}
+like($heard, qr/notification/, 'with a secret, the new channel is notified');
+unlike($heard, qr/$computed/, 'and the old one is not');
+$listener->quit;
+
+check_log($node);
+$node->stop;
+done_testing;
