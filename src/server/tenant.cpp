@@ -97,7 +97,8 @@ is_default(const pg_uuid_t *tenant)
 
 /*
  * Whoever wrote code that runs with a role's rights in another's session (a SECURITY DEFINER function, a trigger behind a foreign key, a materialized
- * view, an index expression) must not get at the session's tenant by it, unless the role may choose its tenant anyway.
+ * view, an index expression) must not get at the session's tenant by it, unless the role may choose its tenant anyway, or the session
+ * has chosen the role with SET ROLE and the role has no tenant.
  */
 const pg_uuid_t *
 tenant_of_code(const pg_uuid_t *session, Oid role)
@@ -112,7 +113,8 @@ tenant_of_code(const pg_uuid_t *session, Oid role)
 		*copy = own->tenant;
 		return copy;
 	}
-	if (is_default(session) || pg_parameter_aclcheck("queen.tenant", role, ACL_SET) == ACLCHECK_OK)
+	if (is_default(session) || role == GetOuterUserId() ||
+		pg_parameter_aclcheck("queen.tenant", role, ACL_SET) == ACLCHECK_OK)
 		return session;
 	ereport(
 		ERROR,
@@ -132,8 +134,9 @@ setting_tenant(bool required)
 	const pg_uuid_t *tenant = session_tenant();
 	const Oid role = GetUserId();
 
-	/* SET ROLE changes both */
-	if (role != GetOuterUserId())
+	/* SET ROLE alone keeps the session's tenant: any code could undo it with RESET ROLE. Code that runs as its owner cannot. */
+	if (role != GetOuterUserId() ||
+		((InLocalUserIdChange() || InSecurityRestrictedOperation()) && role != GetSessionUserId()))
 		tenant = tenant_of_code(tenant, role);
 	if (required && setting_require_tenant && is_default(tenant))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen.tenant is not set"),

@@ -207,14 +207,16 @@ leave(int64 partition_id, bool locked, bool seek_locked)
 RetentionStep
 warn_locked(const QueueRow *queue, const PartitionRow *partition)
 {
-	/* a tenant's session is not told of another's queues */
+	/* another tenant's names appear neither in a session's messages nor in its lines of the server log */
 	const bool is_ours =
-		MyBackendType == B_BG_WORKER || memcmp(&queue->tenant, session_tenant(), sizeof(pg_uuid_t)) == 0;
+		whereToSendOutput == DestNone || memcmp(&queue->tenant, session_tenant(), sizeof(pg_uuid_t)) == 0;
 
 	ereport(is_ours ? WARNING : LOG_SERVER_ONLY,
 			(errcode(errcode_flush_timeout),
-			 errmsg("could not lock partition \"%s\" of queue \"%s\"; its clean-up is postponed", partition->name,
-					queue->name),
+			 is_ours ? errmsg("could not lock partition \"%s\" of queue \"%s\"; its clean-up is postponed",
+							  partition->name, queue->name)
+					 : errmsg("could not lock partition %lld; its clean-up is postponed",
+							  (long long) partition->partition_id),
 			 errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout)));
 	return RetentionStep::nothing;
 }

@@ -11,6 +11,13 @@
 namespace queen
 {
 
+/* Workers of other extensions, such as pg_cron, run the statements of users. */
+static bool
+in_own_worker()
+{
+	return MyBgworkerEntry != nullptr && strcmp(MyBgworkerEntry->bgw_library_name, "queen") == 0;
+}
+
 static void
 check_limit(int64 count, int limit, const char *reached, const char *setting)
 {
@@ -47,7 +54,7 @@ check_queue_limit(const pg_uuid_t *tenant, Name queue)
 	QueueRow row;
 	bool found;
 
-	if (setting_max_queues == 0 || MyBackendType == B_BG_WORKER)
+	if (setting_max_queues == 0 || in_own_worker())
 		return;
 	queue_table_open(&queues, AccessShareLock);
 	found = queue_find(&queues, tenant, queue, &row);
@@ -76,7 +83,7 @@ check_group_limit(int64 queue_id)
 	Snapshot snapshot;
 	int count;
 
-	if (setting_max_groups == 0 || MyBackendType == B_BG_WORKER)
+	if (setting_max_groups == 0 || in_own_worker())
 		return;
 	snapshot = register_latest_snapshot();
 	(void) group_list(queue_id, snapshot, &count);

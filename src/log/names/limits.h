@@ -15,7 +15,7 @@ int64 count_queues(const pg_uuid_t *tenant);
 
 /*
  * 53400 where the queue, or a group, does not exist and would be one too many. Transactions that run at the same time do not see each other's. Nothing
- * is checked in background workers: they do not know the settings of roles.
+ * is checked in queen's own workers: they do not know the settings of roles.
  */
 void check_queue_limit(const pg_uuid_t *tenant, Name queue);
 void check_group_limit(int64 queue_id);
