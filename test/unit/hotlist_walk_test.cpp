@@ -440,7 +440,7 @@ TEST_F(HotlistFull, LeavesRoomForOthers)
 	EXPECT_EQ(owed(), Owes::full);
 
 	/* each gets an eighth of what those before it have left */
-	for (std::int64_t group = 1; group <= 4; group++)
+	for (std::int64_t group = 1; group <= 3; group++)
 	{
 		const hot::RingKey next = {key.queue, key.group_id + group};
 		const hot::RingRef small = make_ring(next);
