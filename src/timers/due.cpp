@@ -597,12 +597,11 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 {
 	Collector collector = {batch, now, Min(rows, most_due_rows), bytes, most_looks};
 	const core::Micros began = hotlist_now();
-	core::Micros hold_until;
 	bool turns;
 
 	if (known.table != RelationGetRelid(timers->table) || known.in_doubt)
 		begin_anew(RelationGetRelid(timers->table));
-	hold_until = holds_begin(began, due_lower);
+	holds_begin(began, due_lower);
 	known.taking = true;
 	*batch = {};
 	batch->next = DT_NOEND;
@@ -644,8 +643,6 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 		known.was_full = is_full(&collector);
 	}
 	batch->complete &= !known.backlog;
-	if (hold_until != core::never)
-		batch->next = Min(batch->next, now + (hold_until - began));
 	if (began >= known.bottom_at)
 	{
 		const core::Micros ended = hotlist_now();

@@ -55,7 +55,7 @@ struct DueBatch
 	DueTimer *timers; /* by rank, tenant, queue, partition, then by mark */
 	int count;
 	bool more;		  /* not all that is due was looked at, but for what is held */
-	TimestampTz next; /* when the first is that was not due, or that was held is to be tried; DT_NOEND: none was seen */
+	TimestampTz next; /* when the first is that was not due; DT_NOEND: none was seen */
 	bool complete;	  /* the scan began where nothing could be missed: what it says of next is so */
 };
 

@@ -604,6 +604,7 @@ fire_step(int64 most, FireStep *step)
 	const TimestampTz overdue =
 		setting_overdue_limit > 0 ? now - (int64) setting_overdue_limit * USECS_PER_SEC : DT_NOBEGIN;
 	TimestampTz told;
+	core::Micros retry_at;
 	Firing firing = {};
 
 	*step = {};
@@ -633,6 +634,10 @@ fire_step(int64 most, FireStep *step)
 			fire_batch(&firing);
 		}
 	}
+	/* last, because this step may have found a queue locked */
+	retry_at = holds_next();
+	if (retry_at != core::never)
+		step->next = Min(step->next, GetCurrentTimestamp() + (retry_at - hotlist_now()));
 	UnregisterSnapshot(firing.snapshot);
 	timer_table_close(&firing.timers);
 }

@@ -88,13 +88,11 @@ holds_forget()
 	holds = nullptr;
 }
 
-core::Micros
+void
 holds_begin(core::Micros now, void (*due)(TimestampTz earliest))
 {
-	const HeldQueue *next;
-
 	if (holds == nullptr || hash_get_num_entries(holds) == 0)
-		return core::never;
+		return;
 	forget_tried();
 	for (int i = 0; i < most_tries; i++)
 	{
@@ -105,7 +103,13 @@ holds_begin(core::Micros now, void (*due)(TimestampTz earliest))
 		queue->trying = true;
 		due(queue->earliest);
 	}
-	next = next_to_try();
+}
+
+core::Micros
+holds_next()
+{
+	const HeldQueue *next = holds != nullptr ? next_to_try() : nullptr;
+
 	return next == nullptr ? core::never : next->until;
 }
 

@@ -34,9 +34,12 @@ void holds_forget();
 
 /*
  * A step begins: those that were tried and not held again are free, and a few whose time has come are to be tried. For each of these
- * calls due with the earliest time that it has passed by. Answers when the next one is to be tried, core::never if there is none.
+ * calls due with the earliest time that it has passed by.
  */
-core::Micros holds_begin(core::Micros now, void (*due)(TimestampTz earliest));
+void holds_begin(core::Micros now, void (*due)(TimestampTz earliest));
+
+/* When the next queue is to be tried, core::never if there is none. */
+core::Micros holds_next();
 
 /* How it is with a queue. at: when its timer that was met is visible, which is remembered if it is passed by. */
 Hold hold_of(const pg_uuid_t *tenant, Name queue, TimestampTz at);

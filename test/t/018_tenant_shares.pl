@@ -80,6 +80,17 @@ cmp_ok(abs($fired - 80), '<=', 20, "half are B's, although A has 200 queues with
 is($sql->("SELECT count(DISTINCT queue) FROM queen.log_timers WHERE tenant = '$tenant{ta}'"), 200, "A's queues take turns within its share");
 is($sql->('SELECT queen.fire_timers()'), 340, 'none is left behind');
 
+# the step that finds a queue locked plans the next try, also when nothing else is pending
+my $holder = background($node);
+$sql->("SELECT queen.create_queue('locked'), queen.schedule('locked', 'k', '1', now())");
+$holder->query_safe("BEGIN; SELECT queen.drop_queue('locked')");
+$sql->('ALTER SYSTEM SET queen.timers = on; SELECT pg_reload_conf()');
+$node->wait_for_log(qr/timers of queue "locked" wait for a lock/);
+my $task = "FROM queen.pg_stat_queen_workers WHERE task = 'timers'";
+wait_for_sql($node, "SELECT next_run > now() $task", 'the end of the step');
+is($sql->("SELECT count(*) $task AND next_run > now() + interval '30 s'"), 0, 'a locked queue does not wait for the idle interval');
+$holder->quit;
+
 # ---- clean-up ----
 
 $as->($_, q{SELECT queen.create_queue(q, options => '{"dead_retention": "1 h"}') FROM unnest('{dropped,expired}'::text[]) q}) foreach qw(ta tb);
