@@ -82,8 +82,9 @@ is($sql->('SELECT queen.fire_timers()'), 340, 'none is left behind');
 
 # the step that finds a queue locked plans the next try, also when nothing else is pending
 my $holder = background($node);
-$sql->("SELECT queen.create_queue('locked'), queen.schedule('locked', 'k', '1', now())");
+$sql->("SELECT queen.create_queue('locked')");
 $holder->query_safe("BEGIN; SELECT queen.drop_queue('locked')");
+$sql->("SELECT queen.schedule('locked', 'k', '1', now())");
 $sql->('ALTER SYSTEM SET queen.timers = on; SELECT pg_reload_conf()');
 $node->wait_for_log(qr/timers of queue "locked" wait for a lock/);
 my $task = "FROM queen.pg_stat_queen_workers WHERE task = 'timers'";
