@@ -15,7 +15,7 @@ CREATE SEQUENCE queen.message_orders AS bigint INCREMENT BY 65536;
 
 -- In the names of the channels of the option notify, so that other tenants cannot listen there.
 CREATE SEQUENCE queen.channel_secret AS bigint MINVALUE 0;
-SELECT pg_catalog.setval('queen.channel_secret', ('x' || pg_catalog.left(pg_catalog.replace(pg_catalog.gen_random_uuid()::text, '-', ''), 12))::bit(48)::bigint);
+SELECT pg_catalog.setval('queen.channel_secret', ('x' || pg_catalog.md5(pg_catalog.gen_random_uuid()::text))::bit(63)::bigint);
 
 -- One row a queue. Its partitions, or messages, belong to log_id, which a purge replaces. Options that are null have their default
 -- (src/log/names/queue_options.inc), -1 is off; durations are microseconds.
