@@ -217,6 +217,8 @@ tap() {
 	export PG_REGRESS=$pgxs/test/regress/pg_regress PG_TEST_PORT_DIR=$dir/portlock
 	local exporter=build/unpacked/usr/bin/prometheus-postgres-exporter # not there where there is no Debian
 	[ ! -x "$exporter" ] || { cp "$exporter" "$run/" && export QUEEN_EXPORTER=$run/${exporter##*/}; }
+	local pooler=build/unpacked/usr/sbin/pgbouncer
+	[ ! -x "$pooler" ] || { cp "$pooler" "$run/" && export QUEEN_PGBOUNCER=$run/${pooler##*/}; }
 	local dumps=${QUEEN_DUMPS:-}
 	if [ -n "$dumps" ] && [[ $tests =~ _dump|_restore ]]; then
 		mkdir -p "$dumps"

@@ -8,7 +8,7 @@
 
 #include "log/names/priorities.h"
 #include "log/names/queues.h"
-#include "state/containers.h"
+#include "server/containers.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 #ifndef QUEEN_MONITOR_ENDS_WATCH_H
 #define QUEEN_MONITOR_ENDS_WATCH_H
 
-#include "state/containers.h"
+#include "server/containers.h"
 
 namespace queen
 {

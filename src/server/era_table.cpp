@@ -124,7 +124,7 @@ find_newest(EraHandle *handle)
 	for (int i = 0; i < nkeys; i++)
 		index_scan_add_key(&handle->scan, handle->keys[i]);
 	return index_scan_newest(&handle->scan, &cache, handle->keys[0],
-							 nkeys > 2 ? handle->keys[1] << 32 | handle->keys[2] : handle->keys[1], era, era);
+							 nkeys > 2 ? handle->keys[1] << 32 | handle->keys[2] : handle->keys[1], era);
 }
 
 static EraSeek

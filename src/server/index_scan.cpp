@@ -83,75 +83,6 @@ index_scan_set_keys(IndexScan *scan, IndexKeys keys)
 }
 
 void
-index_scan_reset_keys(IndexScan *scan)
-{
-	scan->nkeys = 0;
-}
-
-static void
-add_key(IndexScan *scan, AttrNumber column, StrategyNumber strategy, RegProcedure procedure, Oid collation, Datum value)
-{
-	Assert(scan->nkeys < max_scan_keys);
-	ScanKeyEntryInitialize(&scan->keys[scan->nkeys++], 0, column, strategy, InvalidOid, collation, procedure, value);
-}
-
-void
-index_scan_key_int8(IndexScan *scan, AttrNumber column, StrategyNumber strategy, int64 value)
-{
-	RegProcedure procedure = F_INT8EQ;
-
-	switch (strategy)
-	{
-		case BTLessStrategyNumber:
-			procedure = F_INT8LT;
-			break;
-		case BTLessEqualStrategyNumber:
-			procedure = F_INT8LE;
-			break;
-		case BTGreaterEqualStrategyNumber:
-			procedure = F_INT8GE;
-			break;
-		case BTGreaterStrategyNumber:
-			procedure = F_INT8GT;
-			break;
-		default:
-			break;
-	}
-	add_key(scan, column, strategy, procedure, InvalidOid, Int64GetDatum(value));
-}
-
-void
-index_scan_key_int2(IndexScan *scan, AttrNumber column, int16 value)
-{
-	add_key(scan, column, BTEqualStrategyNumber, F_INT2EQ, InvalidOid, Int16GetDatum(value));
-}
-
-void
-index_scan_key_text(IndexScan *scan, AttrNumber column, Datum value, StrategyNumber strategy)
-{
-	constexpr RegProcedure compare[] = {F_TEXT_LT, F_TEXT_LE, F_TEXTEQ, F_TEXT_GE, F_TEXT_GT};
-
-	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], C_COLLATION_OID, value);
-}
-
-void
-index_scan_key_uuid(IndexScan *scan, AttrNumber column, Datum value, StrategyNumber strategy)
-{
-	constexpr RegProcedure compare[] = {F_UUID_LT, F_UUID_LE, F_UUID_EQ, F_UUID_GE, F_UUID_GT};
-
-	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], InvalidOid, value);
-}
-
-void
-index_scan_key_time(IndexScan *scan, AttrNumber column, StrategyNumber strategy, TimestampTz value)
-{
-	constexpr RegProcedure compare[] = {F_TIMESTAMPTZ_LT, F_TIMESTAMPTZ_LE, F_TIMESTAMPTZ_EQ, F_TIMESTAMPTZ_GE,
-										F_TIMESTAMPTZ_GT};
-
-	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], InvalidOid, TimestampTzGetDatum(value));
-}
-
-void
 index_scan_start(IndexScan *scan)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->context);
@@ -241,8 +172,7 @@ index_scan_close(IndexScan *scan)
 }
 
 bool
-index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber index_column,
-				  AttrNumber table_column)
+index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber table_column)
 {
 	/* Fibonacci hashing: ids are dense, the product's high bits are spread */
 	const uint64 mixed = ((uint64) key1 * UINT64CONST(31) + (uint64) key2) * UINT64CONST(0x9e3779b97f4a7c15);

@@ -109,16 +109,6 @@ Datum index_scan_entry(const IndexScan *scan, AttrNumber column);
 
 void index_scan_close(IndexScan *scan);
 
-/* Superseded by IndexKeys. Append a key: column (of the index, from 1) compared with a value. */
-void index_scan_key_int8(IndexScan *scan, AttrNumber column, StrategyNumber strategy, int64 value);
-void index_scan_key_int2(IndexScan *scan, AttrNumber column, int16 value);
-void index_scan_key_text(IndexScan *scan, AttrNumber column, Datum value,
-						 StrategyNumber strategy = BTEqualStrategyNumber);
-void index_scan_key_uuid(IndexScan *scan, AttrNumber column, Datum value,
-						 StrategyNumber strategy = BTEqualStrategyNumber);
-void index_scan_key_time(IndexScan *scan, AttrNumber column, StrategyNumber strategy, TimestampTz value);
-void index_scan_reset_keys(IndexScan *scan);
-
 /*
  * A backend's memory of where the newest entry under a key was last seen. A btree scan reads all matching entries of a
  * leaf page before it gives the first one, so a search for the newest that starts at a hint spares hundreds of dead or
@@ -136,11 +126,10 @@ struct HintCache
 
 /*
  * The newest row under a key into scan->slot: the keys that the scan carries are an index's leading columns, and the bigint
- * column behind them (index_column of the index, table_column of the table) says what is newest. key1 and key2 name the
+ * column behind them (table_column, from 1) says what is newest. key1 and key2 name the
  * key in the cache.
  */
-bool index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber index_column,
-					   AttrNumber table_column);
+bool index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber table_column);
 
 /* The latest snapshot, registered; release with UnregisterSnapshot. */
 Snapshot register_latest_snapshot();

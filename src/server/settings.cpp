@@ -23,6 +23,7 @@ int setting_log_hotlist_rings = 10;
 int setting_maintain_interval = 60;
 int setting_partition_expiry = 7 * 24 * 60 * 60;
 int setting_max_groups = 0;
+int setting_max_new_partitions = 0;
 int setting_max_queues = 0;
 int setting_overdue_limit = 0;
 int setting_push_buffer_size = 16384;
@@ -272,6 +273,10 @@ settings_init()
 							/* bootValue= */ 60, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S, nullptr, nullptr, nullptr);
 	DefineCustomIntVariable("queen.max_groups", "Sets the maximum number of consumer groups of a queue.",
 							"0 means no limit. Can be set for roles.", &setting_max_groups,
+							/* bootValue= */ 0, 0, INT_MAX, PGC_SUSET, 0, nullptr, nullptr, nullptr);
+	DefineCustomIntVariable("queen.max_new_partitions",
+							"Sets the maximum number of partitions that a tenant creates per hour.",
+							"0 means no limit. Applies only if queen is preloaded.", &setting_max_new_partitions,
 							/* bootValue= */ 0, 0, INT_MAX, PGC_SUSET, 0, nullptr, nullptr, nullptr);
 	DefineCustomIntVariable("queen.max_queues", "Sets the maximum number of queues of a tenant.",
 							"0 means no limit. Can be set for roles.", &setting_max_queues,

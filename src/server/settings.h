@@ -17,6 +17,7 @@ extern int setting_collect_interval; /* s, 0: never */
 /* How many queues a tenant may have, and how many groups a queue; 0: any. */
 extern int setting_max_groups;
 extern int setting_max_queues;
+extern int setting_max_new_partitions;
 
 /* How long a commit's flush waits for a lock, milliseconds; 0 without a bound. */
 extern int setting_flush_timeout;

@@ -11,11 +11,11 @@
 
 #include "log/names/log_lock.h"
 #include "log/names/priorities.h"
+#include "server/containers.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
-#include "state/containers.h"
 #include "state/shard_rows.h"
 
 namespace queen

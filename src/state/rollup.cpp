@@ -6,9 +6,9 @@
  */
 #include "state/rollup.h"
 
+#include "server/containers.h"
 #include "server/kept_array.h"
 #include "server/relations.h"
-#include "state/containers.h"
 #include "state/shard_rows.h"
 
 namespace queen

@@ -14,7 +14,7 @@
 #include "log/names/partition_walk.h"
 #include "log/names/push_feed.h"
 #include "log/names/queues.h"
-#include "state/containers.h"
+#include "server/containers.h"
 
 namespace queen
 {
@@ -69,9 +69,9 @@ struct PartitionWatch
 	}
 
 	/*
- * Call pushed(entry, queue_id) for each push since the last call. Take snapshots after this. Returns the
- * microseconds within which to call it again, so that the feed loses nothing.
- */
+	 * Call pushed(entry, queue_id) for each push since the last call. Take snapshots after this. Returns the
+	 * microseconds within which to call it again, so that the feed loses nothing.
+	 */
 	template <typename Pushed>
 	int64
 	read_feed(Pushed pushed)

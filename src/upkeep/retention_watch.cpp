@@ -5,8 +5,6 @@
  */
 #include "upkeep/retention_watch.h"
 
-#include "server/guards.h"
-#include "server/result_rows.h"
 #include "server/settings.h"
 #include "upkeep/partition_watch.h"
 #include "upkeep/retention.h"
@@ -35,18 +33,29 @@ struct WatchedPartition
 	TimestampTz due = DT_NOEND; /* DT_NOEND: not in the heap */
 	pairingheap_node node;
 	uint32 seen;
+	bool in_line; /* it is in schedule.line instead, and due is the number of its round */
 };
 
 struct WatchedQueue
 {
 	int64 queue_id;
-	int64 age; /* retention_age() */
+	int64 age;	  /* retention_age() */
+	int64 tenant; /* a hash */
+};
+
+struct WatchedTenant
+{
+	int64 tenant;
+	int64 round; /* of its last partition in the line */
 };
 
 struct Schedule
 {
 	LocalHash<WatchedQueue> queues;
+	LocalHash<WatchedTenant> tenants;
 	pairingheap heap;
+	pairingheap line; /* partitions that are due: one of each tenant in a round */
+	int64 round;
 	int64 queued;
 	TimestampTz feed_read_at;
 	int64 feed_interval;
@@ -82,21 +91,23 @@ set_up()
 {
 	schedule = {};
 	schedule.queues.create("queen watched queues", watch.context);
-	schedule.heap.ph_compare = compare_due;
+	schedule.tenants.create("queen watched tenants", watch.context);
+	schedule.heap.ph_compare = schedule.line.ph_compare = compare_due;
 	schedule.next_walk = DT_NOEND;
 	schedule.generation = names_generation();
 	schedule.expiry = setting_partition_expiry;
 }
 
 void
-set_due(WatchedPartition *entry, TimestampTz due)
+set_due(WatchedPartition *entry, TimestampTz due, bool in_line = false)
 {
 	schedule.queued += (due != DT_NOEND) - (entry->due != DT_NOEND);
 	if (entry->due != DT_NOEND)
-		pairingheap_remove(&schedule.heap, &entry->node);
+		pairingheap_remove(entry->in_line ? &schedule.line : &schedule.heap, &entry->node);
 	entry->due = due;
+	entry->in_line = in_line;
 	if (due != DT_NOEND)
-		pairingheap_add(&schedule.heap, &entry->node);
+		pairingheap_add(entry->in_line ? &schedule.line : &schedule.heap, &entry->node);
 }
 
 TimestampTz
@@ -119,21 +130,36 @@ has_elapsed(TimestampTz since, int64 interval, TimestampTz now)
 	return now - since >= interval || now < since;
 }
 
-/* How old a queue's segments may become. No limit for a queue that is gone or not visible yet. */
-int64
-age_of(int64 queue_id)
+/* A queue that is gone, or not visible yet, has no limit of age. */
+const WatchedQueue *
+queue_of(int64 queue_id)
 {
+	WatchedQueue queue = {queue_id, PG_INT64_MAX, 0};
 	QueueTable queues;
 	QueueRow row;
-	int64 age;
 
 	if (const WatchedQueue *known = schedule.queues.find(queue_id))
-		return known->age;
+		return known;
 	queue_table_open(&queues, AccessShareLock);
-	age = queue_find_by_id(&queues, queue_id, &row) ? retention_age(&row.options) : PG_INT64_MAX;
+	if (queue_find_by_id(&queues, queue_id, &row))
+		queue = {queue_id, retention_age(&row.options), (int64) hash_bytes_extended(row.tenant.data, UUID_LEN, 0)};
 	queue_table_close(&queues);
-	schedule.queues.enter(queue_id)->age = age;
-	return age;
+	return &(*schedule.queues.enter(queue_id) = queue);
+}
+
+/* Is any partition due? Those that have become due join the line, each after the others of its tenant. */
+bool
+any_is_due(TimestampTz now)
+{
+	while (first_due() <= now)
+	{
+		WatchedPartition *entry = partition_of(pairingheap_first(&schedule.heap));
+		WatchedTenant *tenant = schedule.tenants.enter(queue_of(entry->queue_id)->tenant);
+
+		tenant->round = Max(tenant->round, schedule.round) + 1;
+		set_due(entry, tenant->round, true);
+	}
+	return !pairingheap_is_empty(&schedule.line);
 }
 
 void
@@ -142,7 +168,7 @@ read_feed(TimestampTz now)
 	if (!has_elapsed(schedule.feed_read_at, schedule.feed_interval, now))
 		return;
 	schedule.feed_interval = watch.read_feed([&](WatchedPartition *entry, int64 queue_id) {
-		const int64 age = age_of(queue_id);
+		const int64 age = queue_of(queue_id)->age;
 		TimestampTz due;
 
 		entry->queue_id = queue_id;
@@ -186,7 +212,8 @@ walk_page()
 	Snapshot snapshot = register_latest_snapshot();
 	const auto visit = [](WatchedPartition *entry, int64 queue_id, const PartitionRow *partition) {
 		entry->queue_id = queue_id;
-		set_due(entry, retention_due(partition, age_of(queue_id)));
+		if (!entry->in_line)
+			set_due(entry, retention_due(partition, queue_of(queue_id)->age));
 	};
 
 	if (!watch.walk_page(snapshot, visit))
@@ -201,7 +228,7 @@ walk_page()
 bool
 check(WatchedPartition *entry, QueueTable *queues, PartitionTable *partitions, TimestampTz now)
 {
-	const int64 age = age_of(entry->queue_id);
+	const int64 age = queue_of(entry->queue_id)->age;
 	PartitionRow partition;
 	QueueRow queue;
 	RetentionRules rules;
@@ -236,10 +263,13 @@ check_due(TimestampTz now)
 
 	queue_table_open(&queues, AccessShareLock);
 	partition_table_open(&partitions, AccessShareLock);
-	for (int i = 0; i < max_checks && first_due() <= now; i++)
+	for (int i = 0; i < max_checks && any_is_due(now); i++)
 	{
+		WatchedPartition *entry = partition_of(pairingheap_first(&schedule.line));
+
+		schedule.round = entry->due;
 		CHECK_FOR_INTERRUPTS();
-		if (check(partition_of(pairingheap_first(&schedule.heap)), &queues, &partitions, now))
+		if (check(entry, &queues, &partitions, now))
 			break;
 	}
 	partition_table_close(&partitions);
@@ -262,7 +292,7 @@ retention_watch_step()
 	read_options(now);
 	watch.walk_needed |= !watch.walking && now >= schedule.next_walk;
 	/* never both in one transaction: a page of the walk takes longer than a partition's lock may be held */
-	walks = watch.walk_if_needed(now) && (schedule.walk_turn || first_due() > now);
+	walks = watch.walk_if_needed(now) && (schedule.walk_turn || !any_is_due(now));
 	schedule.walk_turn = !walks;
 	if (walks)
 		walk_page();
@@ -271,7 +301,7 @@ retention_watch_step()
 
 	next = Min(schedule.feed_read_at + schedule.feed_interval, first_due());
 	next = Min(next, watch.walk_needed ? watch.walk_not_before : schedule.next_walk);
-	return watch.walking || next <= now ? 0 : next - now;
+	return watch.walking || any_is_due(now) || next <= now ? 0 : next - now;
 }
 
 void
@@ -280,21 +310,6 @@ retention_watch_state(RetentionWatchState *state)
 	*state = {};
 	if (watch.tables != InvalidOid)
 		*state = {hash_get_num_entries(watch.partitions.table), schedule.queued, watch.walk, watch.walking};
-}
-
-QUEEN_FUNCTION(queen_retention_watch_step)
-
-/* For the tests (test/modules/queen_test declares it): a step in this session, and the state after it. */
-Datum
-queen_retention_watch_step(PG_FUNCTION_ARGS)
-{
-	RetentionWatchState state;
-	int64 next;
-
-	guard_write("queen_test_retention_watch_step()");
-	next = retention_watch_step();
-	retention_watch_state(&state);
-	return make_row(fcinfo, {next, state.partitions, state.queued, state.walks, state.walking});
 }
 
 } // namespace queen

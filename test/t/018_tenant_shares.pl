@@ -34,6 +34,19 @@ is($use_of->('tb', 'queues'), 1, "B's queue is in the statistics");
 is($sql->('SELECT evicted FROM queen.pg_stat_queen_events'), 0, 'no counts were given up');
 $sql->('ALTER ROLE ta RESET queen.max_queues');
 
+# ---- partition ids ----
+
+my $last_id = 'SELECT last_value FROM queen.partition_ids';
+my $ids_before = $sql->($last_id);
+my $limit = 'SET queen.max_new_partitions = 3';
+$sql->("ALTER ROLE $_ $limit") foreach keys %tenant;
+my (undef, undef, $refusals) = $node->psql('postgres', join('', map { "SELECT queen.push('q1', '1', 'new $_');\n" } 1 .. 10, 1),
+	extra_params => [ '-U', 'ta' ], on_error_stop => 0);
+is(scalar(() = $refusals =~ /The maximum for tenant $tenant{ta} is 3/g), 7, 'A creates three partitions, and can still push to them');
+is($sql->($last_id) - $ids_before, 3, 'a refusal uses no id');
+is($node->psql('postgres', "SELECT queen.push('q', '1', 'new')", extra_params => [ '-U', 'tb' ]), 0, 'B has a count of its own');
+$sql->("ALTER ROLE $_ RESET queen.max_new_partitions") foreach keys %tenant;
+
 # ---- the hot-list ----
 
 my $candidates = $sql->('SELECT candidates FROM queen.pg_stat_queen_hotlist_pool');
@@ -104,6 +117,8 @@ $sql->(qq{
 	CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.deleted VALUES (DEFAULT, OLD.tenant, OLD.queue); RETURN NULL; END';
 	CREATE TRIGGER note AFTER DELETE ON queen.dead_letters FOR EACH ROW WHEN (OLD.dead_id % 100 = 0 OR OLD.tenant = '$tenant{tb}') EXECUTE FUNCTION note()});
 $as->('ta', "SELECT queen.drop_queue('dropped')");
+$as->($_, q{SELECT queen.configure('wide', '{"retention": "1 h"}')}) foreach qw(ta tb);
+$sql->("UPDATE queen.log_segments SET created_at = created_at - interval '2 h'");
 $sql->('ALTER SYSTEM SET queen.maintain_interval = 1; SELECT pg_reload_conf()');
 wait_for_sql($node, 'SELECT count(*) = 0 FROM queen.dead_letters', 'the clean-up');
 foreach my $queue ('dropped', 'expired')
@@ -111,6 +126,12 @@ foreach my $queue ('dropped', 'expired')
 	is($sql->("SELECT max(n) FILTER (WHERE tenant = '$tenant{tb}') < max(n) FILTER (WHERE tenant = '$tenant{ta}' AND queue = '$queue') FROM deleted"),
 		't', "B's dead letter does not wait for all $queue ones of A");
 }
+
+# retention writes a partition's new start in the transaction that deletes
+my $starts = "FROM queen.log_starts s JOIN queen.log_partitions USING (partition_id) JOIN queen.queues q USING (log_id) WHERE q.name = 'wide'";
+wait_for_sql($node, "SELECT count(*) = 20 $starts AND tenant = '$tenant{tb}'", 'retention');
+cmp_ok($sql->("SELECT count(*) $starts AND age(s.xmin) >= (SELECT min(age(s.xmin)) $starts AND tenant = '$tenant{tb}')"),
+	'<', 100, "B's 20 partitions take turns with A's many older ones");
 
 # ---- channels after an update from 1.0, as docs/security.md describes ----
 

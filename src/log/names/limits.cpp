@@ -1,5 +1,5 @@
 /*
- * limits.cpp: queen.max_queues and queen.max_groups. See limits.h.
+ * limits.cpp: queen.max_queues, queen.max_groups and queen.max_new_partitions. See limits.h.
  *
  * Raises. Locks: the tables, for reading. Runs in backends and workers.
  */
@@ -7,6 +7,8 @@
 
 #include "log/names/groups.h"
 #include "server/settings.h"
+#include "server/shared_cache.h"
+#include "server/uuids.h"
 
 namespace queen
 {
@@ -87,6 +89,51 @@ check_group_limit(int64 queue_id)
 	UnregisterSnapshot(snapshot);
 	check_limit(count, setting_max_groups, "the queue has reached its maximum number of consumer groups",
 				"queen.max_groups");
+}
+
+namespace
+{
+
+struct NewPartitions
+{
+	int64 hour;
+	int64 count;
+};
+
+using NewPartitionCounts = SharedCache<NewPartitions, 128, 8>;
+
+} // namespace
+
+void
+limits_init()
+{
+	NewPartitionCounts::init("queen new partitions");
+}
+
+void
+check_partition_limit(const pg_uuid_t *tenant)
+{
+	if (setting_max_new_partitions == 0)
+		return;
+
+	const int64 hour = (GetCurrentTimestamp() - PgStartTime) / USECS_PER_HOUR;
+	const CacheKey key = {own_tables(), (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0), 0};
+	const auto this_hour = [&](const NewPartitions &seen) { return seen.hour == hour ? seen.count : 0; };
+	bool allowed = true;
+
+	/* of too many tenants, those that have created the fewest are forgotten */
+	NewPartitionCounts::insert(key, this_hour, PG_INT64_MAX, [&](auto &entry, uint64) {
+		allowed = this_hour(entry.value) < setting_max_new_partitions;
+		entry.value = {hour, this_hour(entry.value) + allowed};
+	});
+	if (!allowed)
+		ereport(
+			ERROR,
+			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+			 errmsg("the tenant has reached its maximum number of new partitions per hour"),
+			 errdetail("The maximum for tenant %s is %d.", uuid_text(tenant), setting_max_new_partitions),
+			 errhint(
+				 "Push to existing partitions, try again later, or have a superuser increase \"queen.max_new_partitions\".")));
 }
 
 } // namespace queen

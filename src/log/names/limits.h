@@ -23,6 +23,12 @@ void check_group_limit(int64 queue_id);
 /* For a timer, whose queue a worker would create later: where there is a limit, it is created now. */
 void reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind);
 
+/* Count a partition id that is about to be drawn, or raise 53400. Ids are never reused, so a rollback counts, too. */
+void check_partition_limit(const pg_uuid_t *tenant);
+
+/* Called once by _PG_init. */
+void limits_init();
+
 } // namespace queen
 
 #endif

@@ -7,6 +7,7 @@
 
 #include "hotlist/journal.h"
 #include "log/names/find_or_create.h"
+#include "log/names/limits.h"
 
 namespace queen
 {
@@ -82,14 +83,17 @@ insert_partition(PartitionTable *partitions, int64 log_id, Name name)
 }
 
 bool
-partition_ensure(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row)
+partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row)
 {
 	bool inserted = false;
 
 	while (!partition_find(partitions, log_id, name, row))
 		if (look_for_creation(partitions->table, partitions->by_name, log_id, name, true, "partition") ==
 			Creation::absent)
+		{
+			check_partition_limit(tenant);
 			inserted = insert_partition(partitions, log_id, name);
+		}
 	return inserted;
 }
 

@@ -37,7 +37,7 @@ bool partition_find(PartitionTable *partitions, int64 log_id, Name name, Partiti
 bool partition_find_by_id(PartitionTable *partitions, int64 partition_id, PartitionRow *row);
 
 /* Find or create, waiting for another transaction that creates it as queue_ensure does. Has this call created it? */
-bool partition_ensure(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row);
+bool partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row);
 
 /*
  * Walk a log's partitions in id order: up to count rows with first <= partition_id <= last into rows, with the

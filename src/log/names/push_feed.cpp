@@ -7,7 +7,6 @@
 #include "log/names/push_feed.h"
 
 #include "server/relations.h"
-#include "server/result_rows.h"
 #include "server/shared_memory.h"
 
 namespace queen
@@ -141,37 +140,6 @@ void
 cursor_change_note()
 {
 	cursor_written = true;
-}
-
-QUEEN_FUNCTION(queen_changes)
-
-/*
- * queen_test_changes("position", "most") returns setof record: one read from a position, or for null a reader's first
- * position. There is always a row, to show the new position.
- */
-Datum
-queen_changes(PG_FUNCTION_ARGS)
-{
-	core::Change out[1000];
-	uint64 position;
-	uint32 count = 0;
-	bool whole = true;
-
-	if (!changes_are_shared())
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen is not preloaded")));
-	if (PG_ARGISNULL(0))
-		position = changes_end();
-	else
-	{
-		position = (uint64) PG_GETARG_INT64(0);
-		whole = changes_read(own_tables(), &position, out, lengthof(out), &count);
-	}
-	InitMaterializedSRF(fcinfo, 0);
-	for (uint32 i = 0; i < count; i++)
-		put_row(fcinfo, {(int64) position, !whole, out[i].queue_id, out[i].partition_id});
-	if (count == 0)
-		put_row(fcinfo, {(int64) position, !whole});
-	return (Datum) 0;
 }
 
 } // namespace queen

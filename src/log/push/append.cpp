@@ -28,7 +28,7 @@ search_newest(Appender *appender, int64 partition_id)
 	IndexScan *scan = &appender->tail;
 
 	index_scan_set_keys(scan, {partition_id});
-	if (index_scan_newest(scan, &cache, partition_id, 0, 2, segment_col_base_offset + 1))
+	if (index_scan_newest(scan, &cache, partition_id, 0, segment_col_base_offset + 1))
 	{
 		floor.base = slot_int8(scan->slot, segment_col_end_offset) + 1;
 		floor.created_at = slot_int8(scan->slot, segment_col_created_at);

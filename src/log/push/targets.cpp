@@ -68,7 +68,7 @@ resolve_partition(Resolver *resolver, int64 log_id, Name name, PartitionRow *row
 {
 	if (!resolver->preparing)
 	{
-		if (partition_ensure(&resolver->partitions, log_id, name, row))
+		if (partition_ensure(&resolver->partitions, &resolver->queue.tenant, log_id, name, row))
 			log_start_create(log_id, row->partition_id);
 	}
 	else if (!partition_find(&resolver->partitions, log_id, name, row))

@@ -20,15 +20,6 @@ enum SegmentColumn : int
 	segment_cols,
 };
 
-/* A bigint column of a segment's row. */
-inline int64
-segment_int8(TupleTableSlot *slot, SegmentColumn column)
-{
-	bool isnull;
-
-	return DatumGetInt64(slot_getattr(slot, column + 1, &isnull));
-}
-
 } // namespace queen
 
 #endif

@@ -107,8 +107,49 @@ queen_option_rows(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 #define OPTION(name, kind, type, initial, least, most, storage, meaning) \
 	put_row(fcinfo, {#name, #kind, #type, least, most, meaning});
+#include "log/names/push_feed.h"
 #include "log/names/queue_options.inc"
+#include "upkeep/retention_watch.h"
 #undef OPTION
+	return (Datum) 0;
+}
+
+QUEEN_FUNCTION(queen_retention_watch_step)
+Datum
+queen_retention_watch_step(PG_FUNCTION_ARGS)
+{
+	RetentionWatchState state;
+	int64 next;
+
+	guard_write("queen_test_retention_watch_step()");
+	next = retention_watch_step();
+	retention_watch_state(&state);
+	return make_row(fcinfo, {next, state.partitions, state.queued, state.walks, state.walking});
+}
+
+QUEEN_FUNCTION(queen_changes)
+Datum
+queen_changes(PG_FUNCTION_ARGS)
+{
+	core::Change out[1000];
+	uint64 position;
+	uint32 count = 0;
+	bool whole = true;
+
+	if (!changes_are_shared())
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen is not preloaded")));
+	if (PG_ARGISNULL(0))
+		position = changes_end();
+	else
+	{
+		position = (uint64) PG_GETARG_INT64(0);
+		whole = changes_read(own_tables(), &position, out, lengthof(out), &count);
+	}
+	InitMaterializedSRF(fcinfo, 0);
+	for (uint32 i = 0; i < count; i++)
+		put_row(fcinfo, {(int64) position, !whole, out[i].queue_id, out[i].partition_id});
+	if (count == 0)
+		put_row(fcinfo, {(int64) position, !whole});
 	return (Datum) 0;
 }
 

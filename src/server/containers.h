@@ -3,8 +3,8 @@
  *
  * Both are plain structs that are freed with their memory context. Raises for memory only. No locks.
  */
-#ifndef QUEEN_STATE_CONTAINERS_H
-#define QUEEN_STATE_CONTAINERS_H
+#ifndef QUEEN_SERVER_CONTAINERS_H
+#define QUEEN_SERVER_CONTAINERS_H
 
 #include "server/pg.h"
 
