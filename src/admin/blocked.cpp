@@ -90,7 +90,8 @@ find_block(SegmentTable *segments, int64 partition_id, int64 group_id, Transacti
 
 			if (TransactionIdIsValid(holder))
 				block = {"open transaction", head, SubTransGetTopmostTransaction(holder)};
-			else if (aborted_add(RelationGetRelid(segments->table), partition_id, group_id, head, false, cursor) > 0 &&
+			else if (failed_delivery_add(RelationGetRelid(segments->table), partition_id, group_id, head, false,
+										 cursor) > 0 &&
 					 cursor->blocked_until > now)
 				block = {"retry delay", head, InvalidTransactionId};
 			break;

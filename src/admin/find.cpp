@@ -185,7 +185,7 @@ find_in_messages(const Search *search)
 {
 	TimestampTz enqueued_at;
 
-	if (!search->one_partition && message_is_there(&search->queue, search->id, search->snapshot, &enqueued_at))
+	if (!search->one_partition && message_exists(&search->queue, search->id, search->snapshot, &enqueued_at))
 		put_row(search->fcinfo, {"work", nullptr, nullptr, nullptr, nullptr, enqueued_at});
 }
 

@@ -91,11 +91,11 @@ stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow 
 	/* what retention deleted before the group came to it is no lag */
 	standing.committed = Max(cursor.committed, ends->first - 1);
 	standing.lag = Max(ends->last - standing.committed, 0);
-	standing.lagging = standing.lag > 0 && log_time_behind(&view->positions, partition_id, standing.committed,
-														   view->snapshot, &standing.oldest_at);
+	standing.lagging = standing.lag > 0 && log_time_after(&view->positions, partition_id, standing.committed,
+														  view->snapshot, &standing.oldest_at);
 	/* a delivery that rolled back has left nothing in the cursor */
 	if (standing.lagging)
-		(void) aborted_add(own_tables(), partition_id, group->group_id, standing.committed + 1, false, &cursor);
+		(void) failed_delivery_add(own_tables(), partition_id, group->group_id, standing.committed + 1, false, &cursor);
 	if (cursor.leased && cursor.lease_until > view->now)
 		standing.state = State::leased;
 	else if (cursor.blocked && cursor.blocked_until > view->now)

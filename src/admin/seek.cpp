@@ -56,7 +56,7 @@ seize(EraHandle *cursors, int64 partition_id, int64 group_id, Cursor *cursor)
 		CHECK_FOR_INTERRUPTS();
 		*cursor = {};
 		if (found == EraSeek::absent)
-			is_new = era_birth(cursors);
+			is_new = era_create(cursors);
 		else if (found == EraSeek::found)
 		{
 			cursor_read(cursors, cursor);
@@ -69,7 +69,7 @@ seize(EraHandle *cursors, int64 partition_id, int64 group_id, Cursor *cursor)
 		if (is_new || locked)
 			return is_new;
 		if (found == EraSeek::running)
-			era_wait_for_birth(cursors);
+			era_wait_for_creator(cursors);
 	}
 }
 
@@ -105,7 +105,7 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	else
 		era_update(&seek->cursors);
 	partition_seek_unlock(partition_id);
-	aborted_forget(own_tables(), partition_id, seek->group_id);
+	failed_delivery_forget(own_tables(), partition_id, seek->group_id);
 	journal_pending(own_tables(), seek->queue_id, seek->group_id, partition_id);
 }
 

@@ -93,7 +93,7 @@ seed_at_end(const QueueRow *queue, const GroupRow *group)
 			continue;
 		/* nobody else knows the group */
 		if (era_seek(&cursors, {partition->partition_id, group->group_id}, snapshot) != EraSeek::absent ||
-			!era_birth(&cursors))
+			!era_create(&cursors))
 			ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR),
 							errmsg("new consumer group \"%s\" has a cursor in partition \"%s\"", group->name,
 								   partition->name)));

@@ -59,7 +59,7 @@ mend_cursor(int64 partition_id, int64 group_id)
 	switch (era_seek(&cursors, {partition_id, group_id}, snapshot))
 	{
 		case EraSeek::found:
-			mended = era_birth(&cursors);
+			mended = era_create(&cursors);
 			break;
 		case EraSeek::stale:
 			mended = era_forget_identity(&cursors);

@@ -201,7 +201,7 @@ tell(uint32 number, uint64 key, uint32 ready, hot::Micros interval)
 } // namespace
 
 bool
-gates_there()
+gates_exist()
 {
 	return memory.head != nullptr;
 }
@@ -228,13 +228,13 @@ gate_key_of_name(Oid tables, const pg_uuid_t *tenant, const char *name, int size
 	const uint64 hash =
 		hash_bytes_extended((const unsigned char *) name, size, hash_bytes_extended(tenant->data, UUID_LEN, 0));
 
-	return gate_key(News::queue_birth, tables, (int64) hash);
+	return gate_key(News::new_queue, tables, (int64) hash);
 }
 
 bool
 gates_bucket_waiters()
 {
-	if (!gates_there())
+	if (!gates_exist())
 		return false;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	return memory.head->bucket_waiters.load(std::memory_order_relaxed) > 0;
@@ -257,7 +257,7 @@ gates_tell_all(uint64 work)
 void
 gates_tell_event(uint64 event)
 {
-	if (!gates_there())
+	if (!gates_exist())
 		return;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	if (memory.head->event_waiters.load(std::memory_order_relaxed) > 0)
@@ -267,7 +267,7 @@ gates_tell_event(uint64 event)
 void
 gates_tell_everybody()
 {
-	if (!gates_there())
+	if (!gates_exist())
 		return;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	for (uint32 i = memory.head->rings; i < memory.head->rings + 2 * buckets; i++)
@@ -289,7 +289,7 @@ void
 gate_statistics(uint32 ring_index, GateStatistics *statistics)
 {
 	*statistics = {};
-	if (!gates_there() || ring_index >= memory.head->rings)
+	if (!gates_exist() || ring_index >= memory.head->rings)
 		return;
 	statistics->waiting = memory.gates[ring_index].waiting.load(std::memory_order_relaxed);
 	statistics->wakes = memory.gates[ring_index].wakes.load(std::memory_order_relaxed);

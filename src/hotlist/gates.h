@@ -19,7 +19,7 @@ namespace queen
 /* Called once by _PG_init, behind pool_init. */
 void gates_init();
 
-bool gates_there();
+bool gates_exist();
 
 /* Who waits passes its wakes on when an error ends its transaction, or the savepoint that it has waited in. */
 extern const TransactionParticipant waiting_participant;
@@ -29,11 +29,11 @@ extern const TransactionParticipant waiting_participant;
 /* What news in a bucket are about. */
 enum class News : uint32
 {
-	partition,	 /* there may be something in a partition of a queue */
-	queue,		 /* … in any of a queue: for who has no ring */
-	births,		 /* partitions of a log were born */
-	queue_event, /* a queue's row or groups changed */
-	queue_birth, /* a queue of that name was born */
+	partition,	   /* there may be something in a partition of a queue */
+	queue,		   /* … in any of a queue: for who has no ring */
+	new_partition, /* partitions of a log were born */
+	queue_event,   /* a queue's row or groups changed */
+	new_queue,	   /* a queue of that name was born */
 };
 
 /* A key of news of this database; never 0. tables names their incarnation (own_tables). */

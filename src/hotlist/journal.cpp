@@ -131,7 +131,7 @@ note_partition(Kind kind, const hot::RingKey &key, int64 partition_id, uint64 le
 bool
 told()
 {
-	return hotlist_there() || gates_there();
+	return hotlist_exists() || gates_exist();
 }
 
 /* Who waits without a ring for what the note is about. */
@@ -261,9 +261,9 @@ play_aborted(const Note *note, hot::Micros now)
 void
 play(const Note *note, bool committed, hot::Micros now)
 {
-	if (hotlist_there() && committed)
+	if (hotlist_exists() && committed)
 		play_committed(note, now);
-	else if (hotlist_there())
+	else if (hotlist_exists())
 		play_aborted(note, now);
 	tell_gates(note);
 }
@@ -428,14 +428,14 @@ journal_forget_queue(Oid tables, int64 queue_id)
 void
 journal_tell_all(uint64 work)
 {
-	if (gates_there())
+	if (gates_exist())
 		tell(Kind::tell_all, work);
 }
 
 void
 journal_tell_event(uint64 event)
 {
-	if (gates_there())
+	if (gates_exist())
 		tell(Kind::tell_event, event);
 }
 

@@ -43,7 +43,7 @@ put(uint64 channel)
 void
 notify_flag(uint64 channel)
 {
-	DatabasePlace *place = gates_there() ? place_find() : nullptr;
+	DatabasePlace *place = gates_exist() ? place_find() : nullptr;
 	LWLock *lock;
 	int32 pulse;
 
@@ -66,14 +66,14 @@ notify_flag(uint64 channel)
 void
 notify_ring(uint32 ring_index, uint64 channel)
 {
-	if (gates_there() && memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)
+	if (gates_exist() && memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)
 		memory.gates[ring_index].channel.store(channel, std::memory_order_relaxed);
 }
 
 bool
 notify_pending()
 {
-	const DatabasePlace *place = gates_there() ? place_find() : nullptr;
+	const DatabasePlace *place = gates_exist() ? place_find() : nullptr;
 
 	return place != nullptr && place->channels_flagged.load() != 0;
 }

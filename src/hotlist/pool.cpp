@@ -137,7 +137,7 @@ hotlist_listener()
 	static constinit const hot::Listener gates = {gates_ring_ready, nullptr};
 	static constinit const hot::Listener nobody = {};
 
-	return gates_there() ? gates : nobody;
+	return gates_exist() ? gates : nobody;
 }
 
 uint32

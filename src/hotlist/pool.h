@@ -17,7 +17,7 @@ const core::hotlist::Hotlist &hotlist();
 
 /* Is there a pool? */
 inline bool
-hotlist_there()
+hotlist_exists()
 {
 	return hotlist().pool != nullptr;
 }

@@ -96,7 +96,7 @@ queen_stat_hotlist(PG_FUNCTION_ARGS)
 	const Oid tables = own_tables();
 
 	InitMaterializedSRF(fcinfo, 0);
-	for (uint32 i = 0; hotlist_there() && i < hot::ring_places(hotlist()); i++)
+	for (uint32 i = 0; hotlist_exists() && i < hot::ring_places(hotlist()); i++)
 	{
 		hot::RingStatistics ring;
 
@@ -113,7 +113,7 @@ queen_stat_hotlist_pool(PG_FUNCTION_ARGS)
 {
 	hot::PoolStatistics pool;
 
-	if (!hotlist_there())
+	if (!hotlist_exists())
 		PG_RETURN_NULL();
 	hot::pool_statistics(hotlist(), &pool);
 	return make_row(fcinfo, {count_cell(pool.bytes), count_cell(pool.slots), count_cell(pool.slots_used),
@@ -127,7 +127,7 @@ queen_stat_hotlist_pool(PG_FUNCTION_ARGS)
 Datum
 queen_reset_hotlist(PG_FUNCTION_ARGS)
 {
-	if (hotlist_there())
+	if (hotlist_exists())
 		hot::reset_statistics(hotlist(), MyDatabaseId);
 	reset_fallbacks();
 	PG_RETURN_VOID();

@@ -83,7 +83,7 @@ hotlist_upkeep()
 	const hot::Micros sweep_interval = (hot::Micros) setting_hotlist_idle_sweep_interval * USECS_PER_SEC;
 	hot::Micros next = hot::never;
 
-	if (!hotlist_there())
+	if (!hotlist_exists())
 		return next;
 	if (sweep_interval > 0)
 	{

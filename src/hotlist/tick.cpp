@@ -155,7 +155,7 @@ gates_parked()
 	const DatabasePlace *place;
 	int32 pulse;
 
-	if (!gates_there() || !hotlist_there())
+	if (!gates_exist() || !hotlist_exists())
 		return;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	if (memory.head->ring_waiters.load(std::memory_order_relaxed) == 0)
@@ -218,7 +218,7 @@ gates_attend()
 {
 	uint32 place;
 
-	if (!gates_there())
+	if (!gates_exist())
 		return;
 	place = with_place([](DatabasePlace *mine) {
 		mine->sleeps_until.store(hot::never, std::memory_order_relaxed);
@@ -231,7 +231,7 @@ gates_attend()
 bool
 gates_attended()
 {
-	const DatabasePlace *place = gates_there() ? place_find() : nullptr;
+	const DatabasePlace *place = gates_exist() ? place_find() : nullptr;
 
 	return place != nullptr && place->pulse.load(std::memory_order_relaxed) != 0;
 }
@@ -244,7 +244,7 @@ gates_tick()
 	hot::Micros next = hot::never;
 	DatabasePlace *place;
 
-	place = gates_there() ? place_find() : nullptr;
+	place = gates_exist() ? place_find() : nullptr;
 	if (place == nullptr)
 		return hot::never;
 	for (int i = 0; i < tries; i++)
@@ -254,7 +254,7 @@ gates_tick()
 		bool drains = false;
 
 		next = tick_flagged(place, now);
-		drains = hotlist_there() && place->at_rings.load() > 0;
+		drains = hotlist_exists() && place->at_rings.load() > 0;
 		if (drains)
 			next = Min(next, hot::drain(hotlist(), most_drained, now, hotlist_listener()));
 		/* many deadlines that follow each other are met together */
@@ -263,7 +263,7 @@ gates_tick()
 		place->sleeps_until.store(next);
 		std::atomic_thread_fence(std::memory_order_seq_cst);
 		/* who came before the store may not have rung */
-		if (place->flags.load() == flags && drains == (hotlist_there() && place->at_rings.load() > 0) &&
+		if (place->flags.load() == flags && drains == (hotlist_exists() && place->at_rings.load() > 0) &&
 			(!drains || hot::next_deadline(hotlist()) >= next || next <= now + least))
 			break;
 		next = now + least;

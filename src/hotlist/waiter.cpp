@@ -150,7 +150,7 @@ gates_enter(const WaitFor *what)
 {
 	bool moved = false;
 
-	if (!gates_there())
+	if (!gates_exist())
 		return false;
 	if (what->ring.id != 0)
 		moved |= move_to(side_work, what->ring.index + 1, what->ring.id);

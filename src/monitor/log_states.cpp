@@ -128,7 +128,7 @@ time_after(Pass *pass, const Group *group, const WatchedEnds *ends, int64 offset
 	if (pair->next_at == 0 || pair->offset != offset)
 	{
 		pair->offset = offset;
-		if (!log_time_behind(&pass->positions, ends->partition_id, offset, pass->snapshot, &pair->next_at))
+		if (!log_time_after(&pass->positions, ends->partition_id, offset, pass->snapshot, &pair->next_at))
 			pair->next_at = 0;
 	}
 	return pair->next_at != 0 ? pair->next_at : DT_NOEND;
@@ -366,7 +366,7 @@ restore_results(Pass *pass)
 int64
 log_states_read()
 {
-	if (changes_are_shared())
+	if (push_feed_exists())
 		cache.cursor_changes = cursor_changes();
 	return ends_watch_read();
 }
@@ -388,7 +388,7 @@ log_states_collect(Collection *collection, Snapshot snapshot)
 	pass.groups.create("queen groups");
 	inputs.names = list_groups(&pass, collection);
 	pass.partitions = ends_watch_refresh(snapshot, &inputs.ends);
-	if (changes_are_shared() && inputs == cache.inputs && pass.now < cache.valid_until)
+	if (push_feed_exists() && inputs == cache.inputs && pass.now < cache.valid_until)
 		restore_results(&pass);
 	else
 	{

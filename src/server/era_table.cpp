@@ -92,7 +92,7 @@ look_for_identity(EraHandle *handle)
 }
 
 void
-era_wait_for_birth(EraHandle *handle)
+era_wait_for_creator(EraHandle *handle)
 {
 	SnapshotData dirty;
 	IndexScan scan;
@@ -263,7 +263,7 @@ era_update(EraHandle *handle)
 }
 
 bool
-era_birth(EraHandle *handle)
+era_create(EraHandle *handle)
 {
 	const EraTable *def = handle->def;
 	TableWriter identity;

@@ -91,10 +91,10 @@ void era_update(EraHandle *handle);
  * Insert the identity of the thing that the last seek found absent. False, and nothing written, when somebody else does
  * or did. True: the caller must go on to era_insert_state in this transaction.
  */
-bool era_birth(EraHandle *handle);
+bool era_create(EraHandle *handle);
 
 /* Wait until the birth that the last seek found running, or the deletion of an identity that it found stale, has ended. Bounded by the caller's timeouts only. */
-void era_wait_for_birth(EraHandle *handle);
+void era_wait_for_creator(EraHandle *handle);
 
 /*
  * Show fn the state of each thing as a snapshot sees it, all columns. By one pass over the table; where most of that is dead, which a held snapshot
@@ -123,7 +123,7 @@ void era_delete(EraHandle *handle);
  */
 bool era_forget_identity(EraHandle *handle);
 
-/* Insert handle->values and nulls as the first state of what era_birth began (keys, era and changes are filled in). */
+/* Insert handle->values and nulls as the first state of what era_create began (keys, era and changes are filled in). */
 void era_insert_state(EraHandle *handle);
 
 } // namespace queen

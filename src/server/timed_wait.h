@@ -18,13 +18,20 @@ namespace queen
  */
 bool run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), void *arg);
 
-/* Run fn() within queen.flush_timeout. */
+template <typename Fn>
+bool
+run_with_timeout(int timeout_ms, bool respect_lock_timeout, Fn fn)
+{
+	const auto call = [](void *arg) { (*(Fn *) arg)(); };
+
+	return run_with_timeout(timeout_ms, respect_lock_timeout, call, &fn);
+}
+
 template <typename Fn>
 bool
 within_flush_timeout(Fn fn)
 {
-	return run_with_timeout(
-		setting_flush_timeout, false, [](void *arg) { (*(Fn *) arg)(); }, &fn);
+	return run_with_timeout(setting_flush_timeout, false, fn);
 }
 
 } // namespace queen

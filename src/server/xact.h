@@ -37,12 +37,12 @@ enum class TransactionStage : int
 {
 	log_push,
 	log_cursors,
-	aborted, /* before whatever tells others of the end: they find what was counted */
+	failed_deliveries, /* before whatever tells others of the end: they find what was counted */
 	hotlist,
 	waiting,
 	work_put,
 	work_marks,
-	timer_news,
+	timer_wakeup,
 	timers_due,
 	timer_counts,
 	event_counts,

@@ -204,7 +204,7 @@ drifted_forget(Oid database)
 }
 
 bool
-drifted_mend_step()
+drifted_repair_step()
 {
 	uint64 round_began = PG_UINT64_MAX;
 	Report report;

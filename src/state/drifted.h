@@ -31,7 +31,7 @@ bool drifted_waits();
  * The keeper's task: repair the counts of one reported queue. Commit after it. Skips queues that are being repaired,
  * dropped or purged, and returns false if there is no other. Raises; that queue is then retried after the others.
  */
-bool drifted_mend_step();
+bool drifted_repair_step();
 
 /* Drop the reports of a database that no longer has a keeper. Never raises. */
 void drifted_forget(Oid database);

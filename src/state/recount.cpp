@@ -13,9 +13,9 @@
 #include "log/names/priorities.h"
 #include "server/containers.h"
 #include "server/guards.h"
+#include "server/locks.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
-#include "server/timed_wait.h"
 #include "state/shard_rows.h"
 
 namespace queen
@@ -23,9 +23,6 @@ namespace queen
 
 namespace
 {
-
-/* Field 4 of the advisory lock, whose key is the database and log id. A repair of one log shares all_logs' lock. */
-constexpr uint16 repair_lock_class = 0x515A;
 
 struct DriftKey
 {
@@ -111,31 +108,16 @@ measure(int64 log_id)
 	return wrong;
 }
 
-struct Acquire
-{
-	LOCKTAG tag;
-	LOCKMODE mode;
-};
-
-void
-acquire(void *arg)
-{
-	const Acquire *a = (const Acquire *) arg;
-
-	(void) LockAcquire(&a->tag, a->mode, false, false);
-}
-
 bool
 lock_for_repair(int64 log_id, LOCKMODE mode, bool wait)
 {
-	Acquire a = {{}, mode};
+	const LOCKTAG tag = lock_tag(LockClass::recount, log_id);
 
-	SET_LOCKTAG_ADVISORY(a.tag, MyDatabaseId, (uint32) (log_id >> 32), (uint32) log_id, repair_lock_class);
-	if (LockAcquire(&a.tag, mode, false, true) != LOCKACQUIRE_NOT_AVAIL)
+	if (lock_try(tag, mode))
 		return true;
 	if (!wait)
 		return false;
-	if (!run_with_timeout(setting_flush_timeout, true, acquire, &a))
+	if (!run_with_timeout(setting_flush_timeout, true, [&] { lock_wait(tag, mode); }))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout), errmsg("another session is repairing the counts"),
 				 errdetail("Waited %d ms (queen.flush_timeout).", setting_flush_timeout), errhint("Try again.")));

@@ -50,7 +50,7 @@ wait_for_lock(void *arg)
 void
 wait_for_creation(void *arg)
 {
-	era_wait_for_birth(((Wait *) arg)->rows);
+	era_wait_for_creator(((Wait *) arg)->rows);
 }
 
 /* For error messages; palloc'ed. */
@@ -68,7 +68,7 @@ describe_log(int64 log_id)
 raise_drifted(Oid tables, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
 {
 	drifted_report(tables, change->log_id, DriftFinder::commit);
-	aborted_excuse();
+	failed_delivery_excuse();
 	ereport(ERROR,
 			(errcode(errcode_counts_drifted),
 			 errmsg("the count of %s messages of %s would fall below zero", is_ready ? "ready" : "in-flight",
@@ -171,7 +171,7 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 	if (in_flight + change->in_flight < 0)
 		raise_drifted(writer->tables, change, false, in_flight, -change->in_flight);
 	check_ready(writer, change, ready, ready_later);
-	if (!exists && !era_birth(rows))
+	if (!exists && !era_create(rows))
 		return false;
 	rows->values[shard_col_ready] = Int64GetDatum(ready + change->ready);
 	rows->values[shard_col_in_flight] = Int64GetDatum(in_flight + change->in_flight);
@@ -323,7 +323,7 @@ shard_row_repair(int64 log_id, int16 priority, int16 shard, bool has_queue)
 	if (found == EraSeek::stale)
 		repaired = era_forget_identity(&rows);
 	else if (found == EraSeek::found)
-		repaired = has_queue ? era_birth(&rows) : delete_shard(&rows, log_id, priority, shard);
+		repaired = has_queue ? era_create(&rows) : delete_shard(&rows, log_id, priority, shard);
 	era_close(&rows);
 	CommandCounterIncrement();
 	return repaired;

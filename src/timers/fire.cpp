@@ -91,7 +91,7 @@ attempt(Firing *firing, int first, int count, Attempt what)
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
 	/* who waits for a message is not to wait for a lock that the fire has waited for */
-	if (error != nullptr && timer_news_attends())
+	if (error != nullptr && timer_wakeup_attends())
 		(void) gates_tick();
 	/* not a timer's: the caller wants to end */
 	if (error != nullptr && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
@@ -103,8 +103,8 @@ attempt(Firing *firing, int first, int count, Attempt what)
 void
 note_taken(const DueTimer *timer)
 {
-	if (!timer_news_attends())
-		timer_news_note(timer->mark.at);
+	if (!timer_wakeup_attends())
+		timer_wakeup_note(timer->mark.at);
 }
 
 /* The message of a row. */
@@ -613,7 +613,7 @@ fire_step(int64 most, FireStep *step)
 						errmsg("cannot deliver timers after a push in the same transaction"),
 						errhint("Call queen.fire_timers() in a transaction of its own.")));
 	/* before the snapshot */
-	told = timer_news_heard();
+	told = timer_wakeup_heard();
 	if (told != DT_NOEND)
 		due_lower(told);
 	firing.step = step;

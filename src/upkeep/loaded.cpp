@@ -74,7 +74,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 	if (strcmp(RelationGetRelationName(trigger->tg_relation), "log_timers") == 0)
 	{
 		/* any of them may be due, however long ago */
-		timer_news_note(MIN_TIMESTAMP);
+		timer_wakeup_note(MIN_TIMESTAMP);
 		return (Datum) 0;
 	}
 	if (strcmp(RelationGetRelationName(trigger->tg_relation), "messages") == 0)

@@ -61,7 +61,7 @@ struct PartitionWatch
 		context = AllocSetContextCreate(TopMemoryContext, "queen partition watch", ALLOCSET_DEFAULT_SIZES);
 		partitions.create("queen watched partitions", context);
 		/* later pushes are in the feed, and the walk sees earlier ones */
-		feed_position = changes_are_shared() ? changes_end() : 0;
+		feed_position = push_feed_exists() ? push_feed_end() : 0;
 		walk_needed = true;
 		set_up();
 		/* last, so that the next call starts over after an error */
@@ -80,11 +80,11 @@ struct PartitionWatch
 		core::Change changes[1000];
 		uint32 count;
 
-		walk_needed |= !changes_are_shared();
+		walk_needed |= !push_feed_exists();
 		/* bounded, by about as many changes as the feed holds */
-		for (int reads = 0; reads < 64 && changes_are_shared() && feed_position != changes_end(); reads++)
+		for (int reads = 0; reads < 64 && push_feed_exists() && feed_position != push_feed_end(); reads++)
 		{
-			walk_needed |= !changes_read(tables, &feed_position, changes, lengthof(changes), &count);
+			walk_needed |= !push_feed_read(tables, &feed_position, changes, lengthof(changes), &count);
 			for (const core::Change &change : std::span(changes, count))
 			{
 				if (change.partition_id == 0)
@@ -93,7 +93,7 @@ struct PartitionWatch
 					pushed(entry_of(change.partition_id), change.queue_id);
 			}
 		}
-		return changes_read_interval(feed_position - from);
+		return push_feed_read_interval(feed_position - from);
 	}
 
 	Entry *

@@ -285,7 +285,7 @@ retention_watch_step()
 	TimestampTz next;
 	bool walks;
 
-	if (!changes_are_shared())
+	if (!push_feed_exists())
 		return USECS_PER_HOUR;
 	watch.ensure_started(set_up);
 	read_feed(now);

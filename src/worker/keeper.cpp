@@ -157,7 +157,7 @@ expire_messages(const TaskRun *run)
 core::Micros
 mend_counts(const TaskRun *run)
 {
-	const bool mended = drifted_mend_step();
+	const bool mended = drifted_repair_step();
 
 	if (!drifted_waits())
 		return core::never;

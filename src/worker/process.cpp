@@ -45,7 +45,7 @@ worker_main(WorkerKind kind, std::span<const Task> tasks, void (*begin)())
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
 	/* given up as one that never came, or the server has no registry as it was when it was registered */
-	if (!registry_there() || !registry_claim(&launch))
+	if (!registry_exists() || !registry_claim(&launch))
 		proc_exit(0);
 	if (registry_must_leave())
 		leave();

@@ -47,7 +47,7 @@ fire(const TaskRun *run)
 	if (!setting_timers)
 	{
 		/* nobody need tell */
-		(void) timer_news_sleep(DT_NOBEGIN);
+		(void) timer_wakeup_sleep(DT_NOBEGIN);
 		return core::never;
 	}
 	fire_step(PG_INT32_MAX, &step);
@@ -58,7 +58,7 @@ fire(const TaskRun *run)
 	if (step.paused)
 	{
 		/* what is told meanwhile is heard then */
-		(void) timer_news_sleep(DT_NOBEGIN);
+		(void) timer_wakeup_sleep(DT_NOBEGIN);
 		return hotlist_now() + paused_again;
 	}
 	if (step.more)
@@ -68,7 +68,7 @@ fire(const TaskRun *run)
 	else
 		until = Min(step.next, now + (step.next == DT_NOEND ? idle_again : look_again));
 	/* something came since the step began */
-	if (!timer_news_sleep(until))
+	if (!timer_wakeup_sleep(until))
 		until = now;
 	(void) run;
 	return until <= now ? 0 : hotlist_now() + (until - now);
@@ -78,14 +78,14 @@ void
 begin()
 {
 	gates_attend();
-	if (!timer_news_attend())
+	if (!timer_wakeup_attend())
 		ereport(LOG, (errmsg("queen pulse: timers of this database may be up to a minute late"),
 					  errdetail("There is shared memory for a limited number of databases.")));
 }
 
 constexpr Task tasks[] = {
 	{"wake", TaskNeeds::nothing, false, [] { return true; }, tick},
-	{"timers", TaskNeeds::tables, false, timer_news_there, fire},
+	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, fire},
 };
 
 } // namespace

@@ -177,7 +177,7 @@ process_state(const RegistryEntry *entry, const ProcessRecord *process)
 }
 
 bool
-registry_there()
+registry_exists()
 {
 	return registry != nullptr;
 }

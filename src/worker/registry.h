@@ -1,7 +1,7 @@
 /*
  * registry.h: shared memory of the background processes: which there are, what they have done, who is told what.
  *
- * Only when preloaded; without, registry_there() is false and nothing else may be called but what says so. Nothing here raises
+ * Only when preloaded; without, registry_exists() is false and nothing else may be called but what says so. Nothing here raises
  * or waits for more than its lock. See README.md for states and messages.
  */
 #ifndef QUEEN_WORKER_REGISTRY_H
@@ -89,7 +89,7 @@ static_assert(sizeof(Launch) <= BGW_EXTRALEN);
 /* The state in a word. entry is null for the launcher. */
 const char *process_state(const RegistryEntry *entry, const ProcessRecord *process);
 
-bool registry_there();
+bool registry_exists();
 int registry_places();
 
 /* Copies: false for a free place. */

@@ -74,7 +74,7 @@ queen_stat_workers(PG_FUNCTION_ARGS)
 	RegistryEntry entry;
 
 	InitMaterializedSRF(fcinfo, 0);
-	if (!registry_there())
+	if (!registry_exists())
 		return (Datum) 0;
 	registry_launcher(&launcher);
 	put_process(fcinfo, WorkerKind::launcher, nullptr, &launcher);

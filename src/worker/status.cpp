@@ -131,13 +131,13 @@ put_workers(ReturnSetInfo *rsinfo)
 	bool never_started;
 	int waiting;
 
-	if (!registry_there() || RecoveryInProgress())
+	if (!registry_exists() || RecoveryInProgress())
 	{
-		const char *state = registry_there() ? "standby" : "not preloaded";
+		const char *state = registry_exists() ? "standby" : "not preloaded";
 
 		put_row(rsinfo, "workers", state,
 				"Nothing is cleaned up and nothing happens by time, but by queen.maintain() and in pops.",
-				registry_there() ? "They start with a promotion." : preload_hint);
+				registry_exists() ? "They start with a promotion." : preload_hint);
 		return;
 	}
 	registry_launcher(&launcher);
@@ -173,7 +173,7 @@ put_switches(ReturnSetInfo *rsinfo)
 	if (setting_maintain_interval == 0)
 		put_row(rsinfo, "cleaning", "off", "Nothing is deleted, in any database, but by queen.maintain().",
 				"Set queen.maintain_interval above 0 and reload the configuration.");
-	if (!hotlist_there())
+	if (!hotlist_exists())
 		put_row(rsinfo, "hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
 				"Set queen.hotlist_size above 0 and restart the server.");
 	else if (!setting_hotlist)

@@ -70,7 +70,7 @@ count_priority_of(const MessageTable *messages, const QueueRow *queue, int16 pri
 } // namespace
 
 bool
-message_is_there(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot, TimestampTz *enqueued_at)
+message_exists(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot, TimestampTz *enqueued_at)
 {
 	MessageTable messages;
 	IndexScan scan;

@@ -11,7 +11,7 @@ namespace queen
 {
 
 /* Does the snapshot see the message in the queue? If so, sets enqueued_at. Raises. */
-bool message_is_there(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot, TimestampTz *enqueued_at);
+bool message_exists(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot, TimestampTz *enqueued_at);
 
 } // namespace queen
 

@@ -83,7 +83,7 @@ bury(Take *take, const MessageRow *row, int32 deliveries, int32 aborted, Snapsho
 		return pass_by(take, row);
 	if (!message_bury_unless_locked(&take->messages, take->request->queue, row, deliveries, snapshot))
 		return Met::gone;
-	aborted_message_note(take->messages.tables, row->log_id, row->order, false, aborted, 0);
+	failed_delivery_message_note(take->messages.tables, row->log_id, row->order, false, aborted, 0);
 	take->taken->buried = true;
 	take->alone = true;
 	return Met::gone;
@@ -105,7 +105,8 @@ meet(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	message_row_read(slot, &before);
 	if (before.expires_at <= take->now)
 		return Met::gone;
-	aborted = aborted_message(take->messages.tables, before.log_id, before.order, row_is_own(slot), &not_before);
+	aborted =
+		failed_delivery_message(take->messages.tables, before.log_id, before.order, row_is_own(slot), &not_before);
 	if (aborted > 0 && not_before > take->now)
 	{
 		take->taken->until = Min(take->taken->until, not_before);
@@ -139,8 +140,8 @@ meet(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (!message_update_unless_locked(&take->messages, &before, &row, take->request->queue->queue_id))
 		return Met::gone;
 	/* nobody has to wait for a burial */
-	aborted_message_note(take->messages.tables, row.log_id, row.order, true, aborted,
-						 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
+	failed_delivery_message_note(take->messages.tables, row.log_id, row.order, true, aborted,
+								 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
 	event_note_work(take->messages.tables, take->request->queue->queue_id, row.priority, Event::delivered, 1);
 	event_note_work(take->messages.tables, take->request->queue->queue_id, row.priority, Event::redelivered,
 					deliveries > 0 ? 1 : 0);
@@ -303,7 +304,7 @@ take_messages(const TakeRequest *request, DeliverySink *sink, Taken *taken)
 
 	take.shard = spread_draw(own_tables(), request->queue->log_id);
 	/* what comes behind a burial that is not committed would take it along */
-	taken->buried = aborted_message_buried();
+	taken->buried = failed_delivery_message_buried();
 	if (taken->buried || is_empty(&take, own_tables()))
 		return;
 	message_table_open(&take.messages, RowExclusiveLock);

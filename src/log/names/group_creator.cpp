@@ -109,7 +109,7 @@ create_lock(const QueueRow *queue, Name name)
 } // namespace
 
 void
-group_create_apart(const QueueRow *queue, Name name)
+group_create_in_worker(const QueueRow *queue, Name name)
 {
 	const LOCKTAG tag = create_lock(queue, name);
 	Request request = {};

@@ -16,7 +16,7 @@ namespace queen
  * finds no group then creates it in his own transaction: there was no free worker slot, what that transaction has written or locked is in the way, or the
  * name has more than 115 bytes.
  */
-void group_create_apart(const QueueRow *queue, Name name);
+void group_create_in_worker(const QueueRow *queue, Name name);
 
 /* If a background worker is creating the group, wait until it has ended. */
 void group_await_creation(const QueueRow *queue, Name name);

@@ -78,7 +78,7 @@ insert_partition(PartitionTable *partitions, int64 log_id, Name name)
 	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 	/* false, somebody was quicker: the caller looks again */
 	inserted = insert_row_unless_exists(partitions->table, partition_cols, values, nulls);
-	journal_tell_all(gate_key(News::births, own_tables(), log_id));
+	journal_tell_all(gate_key(News::new_partition, own_tables(), log_id));
 	return inserted;
 }
 

@@ -71,7 +71,7 @@ ended(bool committed)
 const TransactionParticipant cursor_changes_participant = {.ended = ended};
 
 void
-changes_init()
+push_feed_init()
 {
 	static constinit SharedPart part = {"queen changes", 0, lay_out, attach, nullptr, nullptr};
 
@@ -80,13 +80,13 @@ changes_init()
 }
 
 bool
-changes_are_shared()
+push_feed_exists()
 {
 	return head != nullptr;
 }
 
 void
-changes_append(const core::Change *changes, uint32 count)
+push_feed_append(const core::Change *changes, uint32 count)
 {
 	while (count > 0)
 	{
@@ -101,17 +101,17 @@ changes_append(const core::Change *changes, uint32 count)
 }
 
 uint64
-changes_end()
+push_feed_end()
 {
 	return core::feed_end(*feed_of(head));
 }
 
 bool
-changes_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count)
+push_feed_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count)
 {
 	core::FeedRead read = {};
 
-	if (*position != changes_end())
+	if (*position != push_feed_end())
 	{
 		LWLockAcquire(&head->lock.lock, LW_SHARED);
 		read = core::feed_read(*feed_of(head), MyDatabaseId, tables, *position, {out, room});
@@ -122,7 +122,7 @@ changes_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint3
 }
 
 int64
-changes_read_interval(uint64 advanced)
+push_feed_read_interval(uint64 advanced)
 {
 	/* aim at a quarter of the feed between two reads */
 	const int64 interval = (int64) ((uint64) max_read_interval * (capacity / 4) / Max(advanced, 1));

@@ -17,26 +17,26 @@ namespace queen
 {
 
 /* Called once by _PG_init. */
-void changes_init();
+void push_feed_init();
 
 /* Does the feed exist? If not, do not call the functions that read or write it. */
-bool changes_are_shared();
+bool push_feed_exists();
 
 /* Called after a transaction has ended. Never raises or allocates, and holds the lock for a bounded time. */
-void changes_append(const core::Change *changes, uint32 count);
+void push_feed_append(const core::Change *changes, uint32 count);
 
 /* A reader's first position. Take it before reading all partitions. */
-uint64 changes_end();
+uint64 push_feed_end();
 
 /*
  * Read up to `room` changes of this database's tables (own_tables()), and advance the position. More may follow until
- * it equals changes_end(). Returns false if changes were lost: the position is then at the end, and the caller must
+ * it equals push_feed_end(). Returns false if changes were lost: the position is then at the end, and the caller must
  * read all partitions.
  */
-bool changes_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count);
+bool push_feed_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count);
 
 /* The microseconds within which to read again, after a read that advanced the position by this much. */
-int64 changes_read_interval(uint64 advanced);
+int64 push_feed_read_interval(uint64 advanced);
 
 /*
  * A counter for all databases, which increases after each commit that has written a cursor. Read it before taking a

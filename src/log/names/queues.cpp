@@ -192,8 +192,8 @@ queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_cr
 
 /* Find the queue and lock its row, waiting for whoever changes it; false when it is not there. */
 static bool
-lock_if_there(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row,
-			  LockTupleMode mode = LockTupleExclusive)
+lock_if_exists(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row,
+			   LockTupleMode mode = LockTupleExclusive)
 {
 	return find_and_lock_row(queues->table, queues->by_name, {tenant, name}, mode,
 							 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
@@ -202,7 +202,7 @@ lock_if_there(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *
 static void
 lock_by_name(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	if (!lock_if_there(queues, tenant, name, row))
+	if (!lock_if_exists(queues, tenant, name, row))
 		raise_unknown_queue(name);
 }
 
@@ -247,13 +247,13 @@ queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool pa
 bool
 queue_hold(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	return lock_if_there(queues, tenant, name, row, LockTupleKeyShare);
+	return lock_if_exists(queues, tenant, name, row, LockTupleKeyShare);
 }
 
 bool
 queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	if (!lock_if_there(queues, tenant, name, row))
+	if (!lock_if_exists(queues, tenant, name, row))
 		return false;
 	invalidate_names(queues->table);
 	queue_tell(row->queue_id);
@@ -264,7 +264,7 @@ queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *r
 bool
 queue_renew_log(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	if (!lock_if_there(queues, tenant, name, row))
+	if (!lock_if_exists(queues, tenant, name, row))
 		return false;
 	row->values[queue_col_log_id] = Int64GetDatum(next_id(Sequence::queue_ids));
 	write_locked(queues, row);

@@ -111,7 +111,7 @@ timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wai
 
 	/* whatever becomes of this transaction, the fire may have passed it by meanwhile; who does not wait is the fire */
 	if (lock == TimerLock::locked && wait != RowWait::nobody)
-		timer_news_note(visible_at(row));
+		timer_wakeup_note(visible_at(row));
 	return lock;
 }
 
@@ -119,7 +119,7 @@ bool
 timer_insert(TimerTable *timers, TimerRow *row)
 {
 	generate(row);
-	timer_news_note(visible_at(row));
+	timer_wakeup_note(visible_at(row));
 	return named_row_insert(timers, row);
 }
 
@@ -127,7 +127,7 @@ void
 timer_update(TimerTable *timers, TimerRow *row)
 {
 	generate(row);
-	timer_news_note(visible_at(row));
+	timer_wakeup_note(visible_at(row));
 	named_row_update(timers, row);
 }
 
@@ -155,7 +155,7 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 		ItemPointerData tid = scan.slot->tts_tid;
 		TimerRow row;
 
-		timer_news_note(slot_int8(scan.slot, timer_col_visible_at));
+		timer_wakeup_note(slot_int8(scan.slot, timer_col_visible_at));
 		if (delete_row_unless_changed(timers.table, &tid, snapshot))
 			count++;
 		/* what was fired or cancelled meanwhile is gone; what was moved or put off is there under its name */

@@ -42,7 +42,7 @@ rule_lock(RuleTable *rules, const TimerName *name, RuleRow *row, RowWait wait)
 
 	/* as of a timer: the fire passes the occurrence by; it is due then, or later where it could not be pushed */
 	if (lock == TimerLock::locked && wait != RowWait::nobody && !row->nulls[rule_col_next_at])
-		timer_news_note(DatumGetTimestampTz(row->values[rule_col_next_at]));
+		timer_wakeup_note(DatumGetTimestampTz(row->values[rule_col_next_at]));
 	return lock;
 }
 

@@ -156,10 +156,10 @@ leave(int code, Datum arg)
 
 } // namespace
 
-const TransactionParticipant timer_news_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
+const TransactionParticipant timer_wakeup_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
 
 void
-timer_news_init()
+timer_wakeup_init()
 {
 	static constinit SharedPart part = {"queen timers", 0, lay_out, attach, nullptr};
 
@@ -168,7 +168,7 @@ timer_news_init()
 }
 
 void
-timer_news_note(TimestampTz at)
+timer_wakeup_note(TimestampTz at)
 {
 	const SubTransactionId self = GetCurrentSubTransactionId();
 
@@ -180,7 +180,7 @@ timer_news_note(TimestampTz at)
 }
 
 bool
-timer_news_attend()
+timer_wakeup_attend()
 {
 	if (board == nullptr || attending || place_of_database() != nullptr)
 		return attending;
@@ -200,26 +200,26 @@ timer_news_attend()
 }
 
 bool
-timer_news_attends()
+timer_wakeup_attends()
 {
 	return attending;
 }
 
 TimestampTz
-timer_news_heard()
+timer_wakeup_heard()
 {
 	return attending ? board[own_place].told.exchange(DT_NOEND, std::memory_order_seq_cst) : (TimestampTz) DT_NOEND;
 }
 
 bool
-timer_news_there()
+timer_wakeup_exists()
 {
 	return attending && board[own_place].told.load(std::memory_order_acquire) <
 							board[own_place].sleeps_to.load(std::memory_order_relaxed);
 }
 
 bool
-timer_news_sleep(TimestampTz until)
+timer_wakeup_sleep(TimestampTz until)
 {
 	if (!attending)
 		return true;

@@ -14,13 +14,13 @@
 namespace queen
 {
 
-extern const TransactionParticipant timer_news_participant;
+extern const TransactionParticipant timer_wakeup_participant;
 
 /* Called once by _PG_init. */
-void timer_news_init();
+void timer_wakeup_init();
 
 /* This transaction touches a timer that is, or was, or will be due then. Never raises. */
-void timer_news_note(TimestampTz at);
+void timer_wakeup_note(TimestampTz at);
 
 /*
  * For the process that fires. attend: take this database's place, which is left when the process exits (or not taken, where there is no
@@ -28,11 +28,11 @@ void timer_news_note(TimestampTz at);
  * none; to be asked before a snapshot is taken. sleep: until when it means to sleep; false when something earlier was told since heard,
  * so that it must not.
  */
-bool timer_news_attend();
-bool timer_news_there();   /* was something told that is sooner than it means to wake? */
-bool timer_news_attends(); /* is this process the one that is told? */
-TimestampTz timer_news_heard();
-bool timer_news_sleep(TimestampTz until);
+bool timer_wakeup_attend();
+bool timer_wakeup_exists();	 /* was something told that is sooner than it means to wake? */
+bool timer_wakeup_attends(); /* is this process the one that is told? */
+TimestampTz timer_wakeup_heard();
+bool timer_wakeup_sleep(TimestampTz until);
 
 } // namespace queen
 

@@ -100,8 +100,9 @@ look_at_cursor(Claim *claim, Snapshot snapshot)
 	}
 	cursor_read(&claim->tables->cursors, &claim->cursor);
 	claim->candidate->own = row_is_own(claim->tables->cursors.scan.slot);
-	if (claim->candidate->own && aborted_buried(RelationGetRelid(claim->tables->segments.table),
-												claim->candidate->partition_id, claim->request->group->group_id))
+	if (claim->candidate->own &&
+		failed_delivery_buried(RelationGetRelid(claim->tables->segments.table), claim->candidate->partition_id,
+							   claim->request->group->group_id))
 		return give_up(claim, Verdict::none);
 	now = GetCurrentTimestamp();
 	if (claim->cursor.leased && claim->cursor.lease_until > now)
@@ -179,8 +180,9 @@ look_at_log(Claim *claim)
 				break;
 			}
 			claim->head = Max(claim->reader.base, claim->cursor.committed + 1);
-			claim->aborted = aborted_add(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
-										 claim->request->group->group_id, claim->head, candidate->own, &claim->cursor);
+			claim->aborted =
+				failed_delivery_add(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
+									claim->request->group->group_id, claim->head, candidate->own, &claim->cursor);
 			claim->deliveries = cursor_deliveries(&claim->cursor, claim->head);
 			if (claim->aborted > 0 && claim->cursor.blocked_until > GetCurrentTimestamp())
 			{
@@ -242,7 +244,7 @@ Look
 seize(Claim *claim)
 {
 	if (claim->is_new)
-		return era_birth(&claim->tables->cursors) ? Look::take : give_up(claim, Verdict::locked);
+		return era_create(&claim->tables->cursors) ? Look::take : give_up(claim, Verdict::locked);
 	switch (era_lock(&claim->tables->cursors, false))
 	{
 		case EraLock::ok:
@@ -290,8 +292,8 @@ note_delivery(const Claim *claim, int64 delivered_to)
 	const int64 delay = deliveries < options->max_deliveries ? retry_delay_of(options, deliveries) : 0;
 
 	if (claim->candidate->messages > 0 || claim->aborted > 0)
-		aborted_note(RelationGetRelid(claim->tables->segments.table), claim->candidate->partition_id,
-					 claim->request->group->group_id, claim->head, delivered_to, claim->aborted, delay);
+		failed_delivery_note(RelationGetRelid(claim->tables->segments.table), claim->candidate->partition_id,
+							 claim->request->group->group_id, claim->head, delivered_to, claim->aborted, delay);
 }
 
 void

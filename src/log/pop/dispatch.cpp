@@ -345,7 +345,7 @@ group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fal
 	hot::Deferral deferral;
 
 	*why = Fallback::count;
-	if (!hotlist_there())
+	if (!hotlist_exists())
 		return false;
 	if (!setting_hotlist)
 	{

@@ -177,11 +177,11 @@ last_note(const Key *key)
 
 } // namespace
 
-const TransactionParticipant aborted_participant = {
+const TransactionParticipant failed_delivery_participant = {
 	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
 
 void
-aborted_init()
+failed_delivery_init()
 {
 	static constinit const SharedPart part = {"queen lost failures", sizeof(*lost), nullptr, attach_to<lost>};
 
@@ -205,7 +205,7 @@ find_aborted(const Key *key, int64 head, bool own, Place *found)
 }
 
 int32
-aborted_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor)
+failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor)
 {
 	const Key key = {tables, partition_id, group_id};
 	const int32 deliveries = cursor_deliveries(cursor, head);
@@ -225,7 +225,7 @@ aborted_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own
 }
 
 bool
-aborted_buried(Oid tables, int64 partition_id, int64 group_id)
+failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id)
 {
 	const Key key = {tables, partition_id, group_id};
 	const Note *last = burials > 0 ? last_note(&key) : nullptr;
@@ -254,7 +254,8 @@ note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int
 }
 
 void
-aborted_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written, int64 delay)
+failed_delivery_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
+					 int64 delay)
 {
 	note_delivery({tables, partition_id, group_id}, head, delivered_to, written, delay);
 }
@@ -266,7 +267,7 @@ key_of_message(Oid tables, int64 log_id, int64 order)
 }
 
 int32
-aborted_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before)
+failed_delivery_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before)
 {
 	const Key key = key_of_message(tables, log_id, order);
 	Place place;
@@ -277,19 +278,19 @@ aborted_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *no
 }
 
 void
-aborted_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay)
+failed_delivery_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay)
 {
 	note_delivery(key_of_message(tables, log_id, order), 0, delivered ? 0 : -1, written, delay);
 }
 
 void
-aborted_excuse()
+failed_delivery_excuse()
 {
 	excused = true;
 }
 
 bool
-aborted_message_buried()
+failed_delivery_message_buried()
 {
 	for (uint32 i = burials > 0 ? notes.count : 0; i > 0; i--)
 		if (is_of_message(&notes.items[i - 1].key) && is_burial(&notes.items[i - 1]))
@@ -298,7 +299,7 @@ aborted_message_buried()
 }
 
 void
-aborted_forget(Oid tables, int64 partition_id, int64 group_id)
+failed_delivery_forget(Oid tables, int64 partition_id, int64 group_id)
 {
 	Failures::find({tables, partition_id, group_id}, [](Failures::Entry &entry) {
 		entry.value.aborted = 0;

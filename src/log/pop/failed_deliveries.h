@@ -17,45 +17,45 @@
 namespace queen
 {
 
-extern const TransactionParticipant aborted_participant;
+extern const TransactionParticipant failed_delivery_participant;
 
-void aborted_init();
+void failed_delivery_init();
 
 /*
  * Add what aborted to a cursor that was read, for its head, the first message that is not completed. Returns how many deliveries of
  * the head that were; the cursor is blocked then until the retry delay is over. own: this transaction wrote the cursor, and what it has added
  * before is not added again. The caller holds no lock yet: what is counted after this look is for the next claim.
  */
-int32 aborted_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
+int32 failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
 
 /*
  * Has this transaction's last claim of the cursor buried a message by what is counted here? What it delivered behind that would take the
  * burial along if it fails, time and again, and nothing would end.
  */
-bool aborted_buried(Oid tables, int64 partition_id, int64 group_id);
+bool failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id);
 
 /*
- * This transaction has written into the cursor what aborted_add returned. delivered_to: the last message that it delivered from head
+ * This transaction has written into the cursor what failed_delivery_add returned. delivered_to: the last message that it delivered from head
  * on, which counts as delivered if it rolls back, or below head when it delivered nothing. delay: from the rollback to the next delivery of head.
  * Raises for memory only.
  */
-void aborted_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
-				  int64 delay);
+void failed_delivery_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
+						  int64 delay);
 
 /*
- * The same of a work queue's message, whose row has no head and no batch. aborted_message: deliveries that rolled back and that its row does not
- * say; if there are any, not_before is the end of the retry delay. aborted_message_note: this transaction has written them there, and has delivered the message once more, or has buried it.
- * aborted_message_buried: has this transaction buried one for what is counted here only?
+ * The same of a work queue's message, whose row has no head and no batch. failed_delivery_message: deliveries that rolled back and that its row does not
+ * say; if there are any, not_before is the end of the retry delay. failed_delivery_message_note: this transaction has written them there, and has delivered the message once more, or has buried it.
+ * failed_delivery_message_buried: has this transaction buried one for what is counted here only?
  */
-int32 aborted_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before);
-void aborted_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay);
-bool aborted_message_buried();
+int32 failed_delivery_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before);
+void failed_delivery_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay);
+bool failed_delivery_message_buried();
 
 /* What fails now is queen's fault, and no message's: what this transaction, or its savepoint, has delivered is not counted as that. */
-void aborted_excuse();
+void failed_delivery_excuse();
 
 /* Forget what is counted: the cursor was moved, and begins anew. */
-void aborted_forget(Oid tables, int64 partition_id, int64 group_id);
+void failed_delivery_forget(Oid tables, int64 partition_id, int64 group_id);
 
 } // namespace queen
 

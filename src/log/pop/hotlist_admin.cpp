@@ -41,7 +41,7 @@ ask(FunctionCallInfo fcinfo, Right right, Asked *asked)
 	queue_get_log(setting_tenant(), queue_name, hint_for_groups, &asked->queue);
 	if (!group_find(asked->queue.queue_id, group_name, &asked->group))
 		raise_unknown_group(asked->queue.name, group_name);
-	if (!hotlist_there())
+	if (!hotlist_exists())
 		ereport(
 			ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("the hot-list is not available"),

@@ -34,7 +34,7 @@ find_group(const Consumer *consumer, const QueueRow *queue, GroupRow *group)
 	{
 		check_group_limit(queue->queue_id);
 		if (!queue->own)
-			group_create_apart(queue, consumer->group);
+			group_create_in_worker(queue, consumer->group);
 		found = group_find_or_subscribe(tenant, queue->queue_id, consumer->group, group);
 	}
 	switch (found)
@@ -109,7 +109,7 @@ partition_news(const QueueRow *queue, Name name)
 	partition_table_close(&partitions);
 	if (found)
 		return gate_key(News::partition, own_tables(), queue->queue_id, row.partition_id);
-	return gate_key(News::births, own_tables(), queue->log_id);
+	return gate_key(News::new_partition, own_tables(), queue->log_id);
 }
 
 void

@@ -76,12 +76,12 @@ int64
 ring_floor_step()
 {
 	const hot::Micros interval = hotlist_floor();
-	const hot::Micros began = hotlist_there() ? hotlist_now() : 0;
+	const hot::Micros began = hotlist_exists() ? hotlist_now() : 0;
 	ServedRing first = {};
 	hot::Micros due;
 	bool any;
 
-	if (!hotlist_there() || !setting_hotlist || interval == 0)
+	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;
 	any = first_due(own_tables(), interval, &first, &due);
 	/* a ring that is made from now on is due later than that */

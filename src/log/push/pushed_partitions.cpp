@@ -41,7 +41,7 @@ constinit KeptArray<Run, kept> runs = {};
 bool
 told()
 {
-	return hotlist_there() || changes_are_shared();
+	return hotlist_exists() || push_feed_exists();
 }
 
 void
@@ -81,13 +81,13 @@ tell_feed(const Run *run)
 		changes[count++] = {MyDatabaseId, run->tables, run->queue_id, marks.items[run->first + i].partition_id};
 		if (count == at_once)
 		{
-			changes_append(changes, count);
+			push_feed_append(changes, count);
 			count = 0;
 		}
 	}
 	if (run->more)
 		changes[count++] = {MyDatabaseId, run->tables, run->queue_id, 0};
-	changes_append(changes, count);
+	push_feed_append(changes, count);
 }
 
 } // namespace
@@ -132,12 +132,12 @@ pushed_partitions_tell(bool stays)
 
 	for (uint32 i = 0; i < runs.count; i++)
 	{
-		if (hotlist_there())
+		if (hotlist_exists())
 			tell_hotlist(&runs.items[i], now);
 		tell_gates(&runs.items[i]);
 		if (stays && runs.items[i].channel != 0)
 			notify_flag(runs.items[i].channel);
-		if (stays && changes_are_shared())
+		if (stays && push_feed_exists())
 			tell_feed(&runs.items[i]);
 	}
 	/* where the queue defers */

@@ -19,7 +19,7 @@ namespace
 {
 
 [[noreturn]] void
-refuse_birth(const char *what, Name name)
+refuse_creation(const char *what, Name name)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
@@ -50,7 +50,7 @@ resolve_queue(Resolver *resolver, FlushTarget *target)
 		if (!resolver->preparing)
 			queue_ensure(&resolver->queues, &queue->tenant, queue->name, queue->may_create, &resolver->row);
 		else if (!queue_find(&resolver->queues, &queue->tenant, queue->name, &resolver->row))
-			refuse_birth("queue", queue->name);
+			refuse_creation("queue", queue->name);
 		queue_check_kind(&resolver->row, QueueKind::log, hint_for_push);
 	}
 	resolver->last = queue;
@@ -64,15 +64,15 @@ resolve_queue(Resolver *resolver, FlushTarget *target)
 }
 
 void
-resolve_partition(Resolver *resolver, int64 log_id, Name name, PartitionRow *row)
+resolve_partition(Resolver *resolver, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row)
 {
 	if (!resolver->preparing)
 	{
-		if (partition_ensure(&resolver->partitions, &resolver->queue.tenant, log_id, name, row))
+		if (partition_ensure(&resolver->partitions, tenant, log_id, name, row))
 			log_start_create(log_id, row->partition_id);
 	}
 	else if (!partition_find(&resolver->partitions, log_id, name, row))
-		refuse_birth("partition", name);
+		refuse_creation("partition", name);
 }
 
 /* Ask the tables for the targets whose partition is not known: all the queues before the first partition. */
@@ -95,7 +95,8 @@ resolve_by_tables(FlushTarget *targets, const uint64 *counts, int count, bool pr
 			FlushTarget *target = &targets[i];
 			PartitionRow row;
 
-			resolve_partition(&resolver, target->known.log_id, target->buffered->name, &row);
+			resolve_partition(&resolver, &target->buffered->queue->tenant, target->known.log_id, target->buffered->name,
+							  &row);
 			target->known.partition_id = row.partition_id;
 			/* what this transaction has written itself may be rolled back, and nobody would be told */
 			if (!own_queue[i] && !row.own)

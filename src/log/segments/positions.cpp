@@ -115,8 +115,8 @@ log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, P
 }
 
 bool
-log_time_behind(const LogPositions *positions, int64 partition_id, int64 offset, Snapshot snapshot,
-				TimestampTz *created_at)
+log_time_after(const LogPositions *positions, int64 partition_id, int64 offset, Snapshot snapshot,
+			   TimestampTz *created_at)
 {
 	Span span;
 	bool found = find_span(positions, partition_id, key_up_to, offset + 1, snapshot, &span) && span.end > offset;

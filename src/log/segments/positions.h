@@ -38,8 +38,8 @@ struct PartitionEnds
 void log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, PartitionEnds *ends);
 
 /* When the first message behind an offset was pushed; false when the snapshot sees none. */
-bool log_time_behind(const LogPositions *positions, int64 partition_id, int64 offset, Snapshot snapshot,
-					 TimestampTz *created_at);
+bool log_time_after(const LogPositions *positions, int64 partition_id, int64 offset, Snapshot snapshot,
+					TimestampTz *created_at);
 
 /*
  * The offset before the first segment that was pushed at a time or since; ends->last when there is none. created_at never

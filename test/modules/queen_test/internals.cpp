@@ -38,7 +38,7 @@ queen_false_clear(PG_FUNCTION_ARGS)
 	bool cleared = false;
 
 	served.key = hotlist_ring_key(own_tables(), PG_GETARG_INT64(0), PG_GETARG_INT64(1));
-	if (!hotlist_there() || !hot::ring_find(hotlist(), served.key, &served.ring))
+	if (!hotlist_exists() || !hot::ring_find(hotlist(), served.key, &served.ring))
 		return BoolGetDatum(false);
 	count = hot::take(hotlist(), served.ring, hotlist_most_taken, PG_UINT32_MAX, hotlist_now(), hotlist_owner(), taken,
 					  hotlist_listener());
@@ -136,14 +136,14 @@ queen_changes(PG_FUNCTION_ARGS)
 	uint32 count = 0;
 	bool whole = true;
 
-	if (!changes_are_shared())
+	if (!push_feed_exists())
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen is not preloaded")));
 	if (PG_ARGISNULL(0))
-		position = changes_end();
+		position = push_feed_end();
 	else
 	{
 		position = (uint64) PG_GETARG_INT64(0);
-		whole = changes_read(own_tables(), &position, out, lengthof(out), &count);
+		whole = push_feed_read(own_tables(), &position, out, lengthof(out), &count);
 	}
 	InitMaterializedSRF(fcinfo, 0);
 	for (uint32 i = 0; i < count; i++)
