@@ -5,6 +5,7 @@
 #include "hotlist/journal.h"
 #include "hotlist/pool.h"
 #include "log/names/event_counts.h"
+#include "log/names/limits.h"
 #include "log/names/push_feed.h"
 #include "log/pending/timer_wakeup.h"
 #include "log/pop/failed_deliveries.h"
@@ -39,28 +40,29 @@ _PG_init(void)
 	queen::relations_init();
 	queen::rights_init();
 	queen::TailCache::init("queen tails");
+	queen::limits_init();
 	queen::pool_init();
 	queen::gates_init();
-	queen::aborted_init();
-	queen::changes_init();
+	queen::failed_delivery_init();
+	queen::push_feed_init();
 	queen::event_counts_init();
 	queen::spread_init();
 	queen::drifted_init();
 	queen::snapshot_init();
 	queen::claim_marks_init();
-	queen::timer_news_init();
+	queen::timer_wakeup_init();
 	queen::timer_counts_init();
 	queen::attended_init();
 	queen::registry_init();
 	queen::transaction_init();
 	queen::transaction_join(queen::TransactionStage::log_push, &queen::push_participant);
 	queen::transaction_join(queen::TransactionStage::log_cursors, &queen::cursor_changes_participant);
-	queen::transaction_join(queen::TransactionStage::aborted, &queen::aborted_participant);
+	queen::transaction_join(queen::TransactionStage::failed_deliveries, &queen::failed_delivery_participant);
 	queen::transaction_join(queen::TransactionStage::hotlist, &queen::journal_participant);
 	queen::transaction_join(queen::TransactionStage::waiting, &queen::waiting_participant);
 	queen::transaction_join(queen::TransactionStage::work_put, &queen::put_participant);
 	queen::transaction_join(queen::TransactionStage::work_marks, &queen::claim_marks_participant);
-	queen::transaction_join(queen::TransactionStage::timer_news, &queen::timer_news_participant);
+	queen::transaction_join(queen::TransactionStage::timer_wakeup, &queen::timer_wakeup_participant);
 	queen::transaction_join(queen::TransactionStage::timers_due, &queen::due_participant);
 	queen::transaction_join(queen::TransactionStage::timer_counts, &queen::timer_counts_participant);
 	queen::transaction_join(queen::TransactionStage::event_counts, &queen::event_counts_participant);

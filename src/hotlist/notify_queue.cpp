@@ -40,19 +40,10 @@ put(uint64 channel)
 
 } // namespace
 
-uint64
-notify_channel(int64 secret, const pg_uuid_t *tenant, const char *queue, int size)
-{
-	const uint64 seed = hash_bytes_extended(tenant->data, UUID_LEN, (uint64) secret);
-	const uint64 hash = hash_bytes_extended((const unsigned char *) queue, size, seed);
-
-	return hash != 0 ? hash : 1;
-}
-
 void
 notify_flag(uint64 channel)
 {
-	DatabasePlace *place = gates_there() ? place_find() : nullptr;
+	DatabasePlace *place = gates_exist() ? place_find() : nullptr;
 	LWLock *lock;
 	int32 pulse;
 
@@ -75,14 +66,14 @@ notify_flag(uint64 channel)
 void
 notify_ring(uint32 ring_index, uint64 channel)
 {
-	if (gates_there() && memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)
+	if (gates_exist() && memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)
 		memory.gates[ring_index].channel.store(channel, std::memory_order_relaxed);
 }
 
 bool
 notify_pending()
 {
-	const DatabasePlace *place = gates_there() ? place_find() : nullptr;
+	const DatabasePlace *place = gates_exist() ? place_find() : nullptr;
 
 	return place != nullptr && place->channels_flagged.load() != 0;
 }

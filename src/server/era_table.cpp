@@ -92,7 +92,7 @@ look_for_identity(EraHandle *handle)
 }
 
 void
-era_wait_for_birth(EraHandle *handle)
+era_wait_for_creator(EraHandle *handle)
 {
 	SnapshotData dirty;
 	IndexScan scan;
@@ -124,7 +124,7 @@ find_newest(EraHandle *handle)
 	for (int i = 0; i < nkeys; i++)
 		index_scan_add_key(&handle->scan, handle->keys[i]);
 	return index_scan_newest(&handle->scan, &cache, handle->keys[0],
-							 nkeys > 2 ? handle->keys[1] << 32 | handle->keys[2] : handle->keys[1], era, era);
+							 nkeys > 2 ? handle->keys[1] << 32 | handle->keys[2] : handle->keys[1], era);
 }
 
 static EraSeek
@@ -263,7 +263,7 @@ era_update(EraHandle *handle)
 }
 
 bool
-era_birth(EraHandle *handle)
+era_create(EraHandle *handle)
 {
 	const EraTable *def = handle->def;
 	TableWriter identity;

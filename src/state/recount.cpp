@@ -11,11 +11,11 @@
 
 #include "log/names/log_lock.h"
 #include "log/names/priorities.h"
+#include "server/containers.h"
 #include "server/guards.h"
 #include "server/locks.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
-#include "state/containers.h"
 #include "state/shard_rows.h"
 
 namespace queen
@@ -108,19 +108,16 @@ measure(int64 log_id)
 	return wrong;
 }
 
-/* Unlike lock_in_time, this respects a shorter lock_timeout. */
 bool
 lock_for_repair(int64 log_id, LOCKMODE mode, bool wait)
 {
-	const LOCKTAG tag = lock_tag(LockClass::recount, (uint64) log_id);
-	auto acquire = [&] { lock_wait(tag, mode); };
-	const auto call = [](void *fn) { (*(decltype(acquire) *) fn)(); };
+	const LOCKTAG tag = lock_tag(LockClass::recount, log_id);
 
 	if (lock_try(tag, mode))
 		return true;
 	if (!wait)
 		return false;
-	if (!run_with_timeout(setting_flush_timeout, true, call, &acquire))
+	if (!run_with_timeout(setting_flush_timeout, true, [&] { lock_wait(tag, mode); }))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout), errmsg("another session is repairing the counts"),
 				 errdetail("Waited %d ms (queen.flush_timeout).", setting_flush_timeout), errhint("Try again.")));

@@ -48,7 +48,7 @@ describe_log(int64 log_id)
 raise_drifted(Oid tables, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
 {
 	drifted_report(tables, change->log_id, DriftFinder::commit);
-	aborted_excuse();
+	failed_delivery_excuse();
 	ereport(ERROR,
 			(errcode(errcode_counts_drifted),
 			 errmsg("the count of %s messages of %s would fall below zero", is_ready ? "ready" : "in-flight",
@@ -152,7 +152,7 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 	if (in_flight + change->in_flight < 0)
 		raise_drifted(writer->tables, change, false, in_flight, -change->in_flight);
 	check_ready(writer, change, ready, ready_later);
-	if (!exists && !era_birth(rows))
+	if (!exists && !era_create(rows))
 		return false;
 	rows->values[shard_col_ready] = Int64GetDatum(ready + change->ready);
 	rows->values[shard_col_in_flight] = Int64GetDatum(in_flight + change->in_flight);
@@ -168,7 +168,7 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 bool
 apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapshot snapshot, int *stale)
 {
-	const auto wait_for_creation = [&] { era_wait_for_birth(&writer->rows); };
+	const auto wait_for_creation = [&] { era_wait_for_creator(&writer->rows); };
 	EraLock lock;
 
 	switch (era_seek(&writer->rows, {change->log_id, change->priority, change->shard}, snapshot))
@@ -305,7 +305,7 @@ shard_row_repair(int64 log_id, int16 priority, int16 shard, bool has_queue)
 	if (found == EraSeek::stale)
 		repaired = era_forget_identity(&rows);
 	else if (found == EraSeek::found)
-		repaired = has_queue ? era_birth(&rows) : delete_shard(&rows, log_id, priority, shard);
+		repaired = has_queue ? era_create(&rows) : delete_shard(&rows, log_id, priority, shard);
 	era_close(&rows);
 	CommandCounterIncrement();
 	return repaired;

@@ -55,7 +55,7 @@ struct DueBatch
 	DueTimer *timers; /* by rank, tenant, queue, partition, then by mark */
 	int count;
 	bool more;		  /* not all that is due was looked at, but for what is held */
-	TimestampTz next; /* when the first is that was not due, or that was held is to be tried; DT_NOEND: none was seen */
+	TimestampTz next; /* when the first is that was not due; DT_NOEND: none was seen */
 	bool complete;	  /* the scan began where nothing could be missed: what it says of next is so */
 };
 
@@ -72,7 +72,7 @@ void due_lower(TimestampTz at);
 void due_from_bottom();
 
 /*
- * Collect what is due at a time: the oldest up to rows and bytes; where more is due, each queue's oldest, by turns. The table is open, the
+ * Collect what is due at a time: the oldest up to rows and bytes; where more is due, tenants and their queues take turns. The table is open, the
  * snapshot registered.
  */
 void due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Size bytes, DueBatch *batch);

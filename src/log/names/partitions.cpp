@@ -7,6 +7,7 @@
 
 #include "hotlist/journal.h"
 #include "log/names/find_or_create.h"
+#include "log/names/limits.h"
 
 namespace queen
 {
@@ -77,19 +78,22 @@ insert_partition(PartitionTable *partitions, int64 log_id, Name name)
 	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 	/* false, somebody was quicker: the caller looks again */
 	inserted = insert_row_unless_exists(partitions->table, partition_cols, values, nulls);
-	journal_tell_all(gate_key(News::births, own_tables(), log_id));
+	journal_tell_all(gate_key(News::new_partition, own_tables(), log_id));
 	return inserted;
 }
 
 bool
-partition_ensure(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row)
+partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row)
 {
 	bool inserted = false;
 
 	while (!partition_find(partitions, log_id, name, row))
 		if (look_for_creation(partitions->table, partitions->by_name, log_id, name, true, "partition") ==
 			Creation::absent)
+		{
+			check_partition_limit(tenant);
 			inserted = insert_partition(partitions, log_id, name);
+		}
 	return inserted;
 }
 

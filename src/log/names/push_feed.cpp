@@ -7,7 +7,6 @@
 #include "log/names/push_feed.h"
 
 #include "server/relations.h"
-#include "server/result_rows.h"
 #include "server/shared_memory.h"
 
 namespace queen
@@ -72,7 +71,7 @@ ended(bool committed)
 const TransactionParticipant cursor_changes_participant = {.ended = ended};
 
 void
-changes_init()
+push_feed_init()
 {
 	static constinit SharedPart part = {"queen changes", 0, lay_out, attach, nullptr, nullptr};
 
@@ -81,13 +80,13 @@ changes_init()
 }
 
 bool
-changes_are_shared()
+push_feed_exists()
 {
 	return head != nullptr;
 }
 
 void
-changes_append(const core::Change *changes, uint32 count)
+push_feed_append(const core::Change *changes, uint32 count)
 {
 	while (count > 0)
 	{
@@ -102,17 +101,17 @@ changes_append(const core::Change *changes, uint32 count)
 }
 
 uint64
-changes_end()
+push_feed_end()
 {
 	return core::feed_end(*feed_of(head));
 }
 
 bool
-changes_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count)
+push_feed_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count)
 {
 	core::FeedRead read = {};
 
-	if (*position != changes_end())
+	if (*position != push_feed_end())
 	{
 		LWLockAcquire(&head->lock.lock, LW_SHARED);
 		read = core::feed_read(*feed_of(head), MyDatabaseId, tables, *position, {out, room});
@@ -123,7 +122,7 @@ changes_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint3
 }
 
 int64
-changes_read_interval(uint64 advanced)
+push_feed_read_interval(uint64 advanced)
 {
 	/* aim at a quarter of the feed between two reads */
 	const int64 interval = (int64) ((uint64) max_read_interval * (capacity / 4) / Max(advanced, 1));
@@ -141,37 +140,6 @@ void
 cursor_change_note()
 {
 	cursor_written = true;
-}
-
-QUEEN_FUNCTION(queen_changes)
-
-/*
- * queen_test_changes("position", "most") returns setof record: one read from a position, or for null a reader's first
- * position. There is always a row, to show the new position.
- */
-Datum
-queen_changes(PG_FUNCTION_ARGS)
-{
-	core::Change out[1000];
-	uint64 position;
-	uint32 count = 0;
-	bool whole = true;
-
-	if (!changes_are_shared())
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen is not preloaded")));
-	if (PG_ARGISNULL(0))
-		position = changes_end();
-	else
-	{
-		position = (uint64) PG_GETARG_INT64(0);
-		whole = changes_read(own_tables(), &position, out, lengthof(out), &count);
-	}
-	InitMaterializedSRF(fcinfo, 0);
-	for (uint32 i = 0; i < count; i++)
-		put_row(fcinfo, {(int64) position, !whole, out[i].queue_id, out[i].partition_id});
-	if (count == 0)
-		put_row(fcinfo, {(int64) position, !whole});
-	return (Datum) 0;
 }
 
 } // namespace queen
