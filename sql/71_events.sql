@@ -1,4 +1,4 @@
--- What has happened to queues and groups, counted when it was committed. src/state/README.md.
+-- What has happened to queues and groups, counted when it was committed. src/monitor/README.md.
 
 CREATE FUNCTION queen.stat_events(OUT queue_id bigint, OUT group_id bigint, OUT priority text, OUT added bigint, OUT added_bytes bigint,
 	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead bigint, OUT expired bigint,

@@ -7,11 +7,13 @@
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
 #include "log/names/notify.h"
+#include "log/names/push_feed.h"
 #include "log/pop/ring_floor.h"
 #include "log/pop/ring_walk.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "upkeep/dropped.h"
+#include "upkeep/retention_watch.h"
 #include "upkeep/retired_groups.h"
 
 namespace queen
@@ -107,9 +109,7 @@ queen_option_rows(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 #define OPTION(name, kind, type, initial, least, most, storage, meaning) \
 	put_row(fcinfo, {#name, #kind, #type, least, most, meaning});
-#include "log/names/push_feed.h"
 #include "log/names/queue_options.inc"
-#include "upkeep/retention_watch.h"
 #undef OPTION
 	return (Datum) 0;
 }
