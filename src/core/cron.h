@@ -1,8 +1,8 @@
 /*
- * cron.h: when a recurring timer is due: a rule's text, and the next occurrence after an instant in a time zone.
+ * cron.h: parses the rules of recurring timers, and finds their next occurrence in a time zone.
  *
- * A rule is five fields, a nickname such as @daily, or "@every 1h30m"; README.md has the grammar and what happens to hours that a
- * zone skips or repeats. The zone is a function that is handed in, and asked for offsets only. Any text and any zone give an answer.
+ * A rule is five fields, a nickname such as @daily, or "@every 1h30m". README.md has the grammar and the treatment of
+ * skipped and repeated hours. The caller supplies the zone as a function. Any text and any zone are safe.
  */
 #ifndef QUEEN_CORE_CRON_H
 #define QUEEN_CORE_CRON_H
@@ -14,24 +14,24 @@
 namespace queen::core
 {
 
-/* What a rule's text says. Bit n of a set stands for n, so bit 0 of the days and of the months is never set. */
+/* A parsed rule. Bit n of a set represents the value n, so days and months never have bit 0 set. */
 struct CronSpec
 {
-	std::int64_t every; /* seconds of @every; 0: the sets count */
+	std::int64_t every; /* the seconds of @every; 0: use the sets */
 	std::uint64_t minutes;
 	std::uint32_t hours;
 	std::uint32_t days;
 	std::uint16_t months;
 	std::uint8_t weekdays; /* bit 0: Sunday */
-	bool either_day;	   /* a day matches by days or by weekdays; else by both */
-	bool elapsed;		   /* hours that a zone repeats count twice, those that it skips not at all */
+	bool either_day;	   /* days or weekdays must match; if false, both must */
+	bool elapsed;		   /* fires twice in a repeated hour, and not for a skipped one */
 
 	bool operator==(const CronSpec &) const = default;
 };
 
 enum class CronField : std::uint8_t
 {
-	whole, /* the text as such */
+	whole, /* no particular field */
 	minute,
 	hour,
 	day,
@@ -60,37 +60,37 @@ struct CronError
 {
 	CronReason reason;
 	CronField field;
-	std::size_t position; /* of the byte that does not fit; the text's length: its end */
+	std::size_t position; /* offset of the offending byte, or the text's length */
 };
 
-/* Sentences and words for an error's message. */
+/* Text for error messages. */
 const char *cron_reason_text(CronReason reason) noexcept;
 const char *cron_field_name(CronField field) noexcept;
 
 inline constexpr std::int64_t cron_longest_interval = std::int64_t{366} * 86400;
 
-/* Read a rule. False, and spec untouched, when it is none; error is written only then. */
+/* Parse a rule. On success only spec is written, on failure only error. */
 bool cron_parse(std::string_view text, CronSpec &spec, CronError &error) noexcept;
 
 /*
- * What a zone's clocks show at a UTC second minus that second. Must not raise. Taken to be at most cron_largest_offset either way, and
- * to change at most once within twice that, 48 hours: no zone of tzdata 2025b is over 16 hours, or has had less than 95 from one
- * change to the next.
+ * Returns a zone's UTC offset in seconds at an instant. Must not raise. We assume that offsets are within
+ * cron_largest_offset and change at most once in 48 hours. In tzdata 2025b no offset exceeds 16 hours, and changes are
+ * at least 95 hours apart.
  */
 using CronOffsetAt = std::int32_t (*)(void *zone, std::int64_t utc) noexcept;
 inline constexpr std::int64_t cron_largest_offset = 86400;
 
-/* UTC seconds since 1970 that there are: those of the server's timestamps, 4714 BC to the year 294276. */
+/* The range of PostgreSQL's timestamps, 4714 BC to AD 294276, in Unix seconds. */
 inline constexpr std::int64_t cron_first_second = -210866803200;
 inline constexpr std::int64_t cron_last_second = 9224318015999;
 
-/* How far the next occurrence is looked for. The rarest that can be written is 36 years away: 29 February, if a Friday or Sunday. */
+/* How far ahead to search. The longest possible gap is 36 years: 29 February on a Friday or Sunday. */
 inline constexpr std::int64_t cron_horizon = std::int64_t{50} * 366 * 86400;
 
 /*
- * The first occurrence that is later than after. False when there is none within the horizon and cron_last_second, or when
- * after or anchor is not a second that there is. @every counts from the anchor and asks no zone; nothing else uses it.
- * A zone that changes more often than said costs occurrences, never the order: next > after.
+ * Find the first occurrence later than `after`. Returns false if there is none within the horizon, or if an argument or
+ * the result is out of range. Only @every uses the anchor, and it ignores the zone. A zone that changes too often may
+ * lose occurrences, but next > after always holds.
  */
 bool cron_next(const CronSpec &spec, std::int64_t after, std::int64_t anchor, CronOffsetAt offset_at, void *zone,
 			   std::int64_t &next) noexcept;

@@ -1,8 +1,8 @@
 /*
- * cron_next.cpp: the next occurrence of a recurring timer's rule. See cron.h; README.md has the rule for skipped and repeated hours.
+ * cron_next.cpp: finds a rule's next occurrence. README.md explains skipped and repeated hours.
  *
- * A label is what the clocks of a zone show, in seconds since 1970 as they show them. Which labels match is the calendar's business
- * alone and is found by months, days and hours, never by stepping over minutes. When a label is shown is the zone's.
+ * A label is a local wall-clock time, in seconds since 1970. The calendar alone decides which labels match; they are
+ * searched by month, day and hour, never minute by minute. The zone decides when its clocks show a label.
  */
 #include "core/cron.h"
 
@@ -17,16 +17,16 @@ namespace
 constexpr std::int64_t day_seconds = 86400;
 constexpr std::int64_t day_minutes = 1440;
 
-/* In this time a zone changes at most once, and what is shown twice is shown within it. */
+/* A zone changes at most once in this time, and both occurrences of a repeated label fall within it. */
 constexpr std::int64_t window = 2 * cron_largest_offset;
 
-/* How many parts of constant offset are looked at in search of a label that is shown; more are tried only in zones that are none. */
+/* Limits the periods of constant offset that one search examines. No real zone reaches it. */
 constexpr int most_parts = 100;
 
 /* ---- the calendar ---- */
 
 constexpr std::int64_t
-divide_down(std::int64_t a, std::int64_t b) noexcept
+floor_div(std::int64_t a, std::int64_t b) noexcept
 {
 	return a / b - (a % b < 0 ? 1 : 0);
 }
@@ -45,18 +45,18 @@ days_of_month(std::int64_t year, int month) noexcept
 	return month == 2 && is_leap(year) ? 29 : days[month];
 }
 
-/* The number of 1 January, where 1 January 1970 is 0. */
+/* The day number of a year's 1 January, counted from 1970. */
 constexpr std::int64_t
-day_of_year(std::int64_t year) noexcept
+year_start(std::int64_t year) noexcept
 {
 	const std::int64_t before = year - 1;
 
-	return 365 * (year - 1970) + divide_down(before, 4) - divide_down(before, 100) + divide_down(before, 400) - 477;
+	return 365 * (year - 1970) + floor_div(before, 4) - floor_div(before, 100) + floor_div(before, 400) - 477;
 }
-static_assert(day_of_year(1970) == 0 && day_of_year(1973) == 1096 && day_of_year(2000) == 10957);
-static_assert(day_of_year(-4713) == cron_first_second / day_seconds - 327);
+static_assert(year_start(1970) == 0 && year_start(1973) == 1096 && year_start(2000) == 10957);
+static_assert(year_start(-4713) == cron_first_second / day_seconds - 327);
 
-/* A month: which it is, and the number of its first day. */
+/* A calendar month, with the day number of its first day. */
 struct Month
 {
 	std::int64_t year;
@@ -64,13 +64,13 @@ struct Month
 	std::int64_t first;
 
 	/* The month that a day is in. */
-	explicit Month(std::int64_t day) noexcept : year(1970 + divide_down(day * 400, 146097)), month(1)
+	explicit Month(std::int64_t day) noexcept : year(1970 + floor_div(day * 400, 146097)), month(1)
 	{
-		if (day_of_year(year) > day)
+		if (year_start(year) > day)
 			year--;
-		else if (day_of_year(year + 1) <= day)
+		else if (year_start(year + 1) <= day)
 			year++;
-		first = day_of_year(year);
+		first = year_start(year);
 		while (first + length() <= day)
 			step();
 	}
@@ -100,16 +100,16 @@ days_that_match(const CronSpec &spec, const Month &month) noexcept
 	if ((spec.months >> month.month & 1) == 0)
 		return 0;
 
-	/* the weekdays from that of day 1 on, over and over; 1 January 1970 was a Thursday */
-	const std::int64_t weekday = month.first + 4 - divide_down(month.first + 4, 7) * 7;
+	/* rotate the weekdays to start at day 1, then repeat them; 1 January 1970 was a Thursday */
+	const std::int64_t weekday = month.first + 4 - floor_div(month.first + 4, 7) * 7;
 	const std::uint64_t week = (spec.weekdays >> weekday | spec.weekdays << (7 - weekday)) & 0x7f;
 	const auto by_weekday = static_cast<std::uint32_t>(week * 0x10204081 << 1);
-	const std::uint32_t there_are = static_cast<std::uint32_t>((std::uint64_t{2} << month.length()) - 2);
+	const std::uint32_t valid_days = static_cast<std::uint32_t>((std::uint64_t{2} << month.length()) - 2);
 
-	return (spec.either_day ? spec.days | by_weekday : spec.days & by_weekday) & there_are;
+	return (spec.either_day ? spec.days | by_weekday : spec.days & by_weekday) & valid_days;
 }
 
-/* The first day from a day on that matches; false if it is later than last. */
+/* Find the first matching day in [day, last]. */
 bool
 first_day(const CronSpec &spec, std::int64_t day, std::int64_t last, std::int64_t &found) noexcept
 {
@@ -128,7 +128,7 @@ first_day(const CronSpec &spec, std::int64_t day, std::int64_t last, std::int64_
 	return false;
 }
 
-/* The first minute of a day that matches, from a minute on; -1: none is left. */
+/* The first matching minute of the day at or after `minute`, or -1. */
 std::int64_t
 first_minute(const CronSpec &spec, std::int64_t minute) noexcept
 {
@@ -142,13 +142,13 @@ first_minute(const CronSpec &spec, std::int64_t minute) noexcept
 	return hours == 0 ? -1 : std::countr_zero(hours) * 60 + std::countr_zero(spec.minutes);
 }
 
-/* The first label from a label on that matches; false if it is later than last. */
+/* Find the first matching label in [label, last]. */
 bool
 first_label(const CronSpec &spec, std::int64_t label, std::int64_t last, std::int64_t &found) noexcept
 {
-	const std::int64_t minute = divide_down(label + 59, 60);
-	const std::int64_t today = divide_down(minute, day_minutes);
-	const std::int64_t last_day = divide_down(last, day_seconds);
+	const std::int64_t minute = floor_div(label + 59, 60);
+	const std::int64_t today = floor_div(minute, day_minutes);
+	const std::int64_t last_day = floor_div(last, day_seconds);
 	std::int64_t day;
 
 	if (!first_day(spec, today, last_day, day))
@@ -181,24 +181,24 @@ struct Zone
 											  : offset;
 	}
 
-	/* The first second of the later offset, between a second that has offset and a later one that has not. */
+	/* Binary search for the first second in (before, after] that has a different offset. */
 	std::int64_t
-	change(std::int64_t before, std::int64_t behind, std::int64_t offset_before) const noexcept
+	change(std::int64_t before, std::int64_t after, std::int64_t offset_before) const noexcept
 	{
-		while (behind - before > 1)
+		while (after - before > 1)
 		{
-			const std::int64_t middle = before + (behind - before) / 2;
+			const std::int64_t middle = before + (after - before) / 2;
 
 			if (offset(middle) == offset_before)
 				before = middle;
 			else
-				behind = middle;
+				after = middle;
 		}
-		return behind;
+		return after;
 	}
 };
 
-/* The latest label that was shown or skipped up to a second. Later than what is shown then, if an hour is being repeated. */
+/* The latest label shown or skipped so far. During a repeated hour, this is ahead of the clocks. */
 std::int64_t
 latest_label(const Zone &zone, std::int64_t utc) noexcept
 {
@@ -218,20 +218,20 @@ first_reached(const Zone &zone, std::int64_t label) noexcept
 	const std::int64_t from = label - cron_largest_offset;
 	const std::int64_t to = label + cron_largest_offset;
 	const std::int64_t before = zone.offset(from);
-	const std::int64_t behind = zone.offset(to);
+	const std::int64_t after = zone.offset(to);
 
-	if (before == behind)
+	if (before == after)
 		return label - before;
 	const std::int64_t change = zone.change(from, to, before);
 	if (label - before < change)
 		return label - before;
-	/* skipped: at the change */
-	return label - behind > change ? label - behind : change;
+	/* a skipped label is reached at the change */
+	return label - after > change ? label - after : change;
 }
 
 /* ---- the two kinds of rules ---- */
 
-/* A matching label counts when the clocks come to it or past it for the first time. */
+/* A matching label fires when the clocks first reach or pass it. */
 bool
 next_by_clock(const CronSpec &spec, std::int64_t after, std::int64_t last, const Zone &zone,
 			  std::int64_t &found) noexcept
@@ -243,14 +243,14 @@ next_by_clock(const CronSpec &spec, std::int64_t after, std::int64_t last, const
 	found = first_reached(zone, label);
 	if (found > after)
 		return true;
-	/* only in a zone that changes too often; from there on, a label is behind after whatever its offset */
+	/* the zone changes too often: skip to labels that are later than `after` at any offset */
 	if (!first_label(spec, after + cron_largest_offset + 1, last, label))
 		return false;
 	found = first_reached(zone, label);
 	return true;
 }
 
-/* A matching label counts whenever it is shown. */
+/* A matching label fires whenever the clocks show it. */
 bool
 next_by_elapsed_time(const CronSpec &spec, std::int64_t after, std::int64_t last, const Zone &zone,
 					 std::int64_t &found) noexcept
@@ -273,7 +273,7 @@ next_by_elapsed_time(const CronSpec &spec, std::int64_t after, std::int64_t last
 			return true;
 		else
 		{
-			/* up to a day before the label, only labels are shown that lie between two that follow each other */
+			/* no matching label can be shown until a day before this one */
 			const std::int64_t near = label - cron_largest_offset;
 			from = near > to ? near : to;
 		}
@@ -282,7 +282,7 @@ next_by_elapsed_time(const CronSpec &spec, std::int64_t after, std::int64_t last
 }
 
 constexpr bool
-there_is(std::int64_t second) noexcept
+in_range(std::int64_t second) noexcept
 {
 	return second >= cron_first_second && second <= cron_last_second;
 }
@@ -295,10 +295,10 @@ cron_next(const CronSpec &spec, std::int64_t after, std::int64_t anchor, CronOff
 {
 	std::int64_t found = 0;
 
-	if (!there_is(after) || !there_is(anchor))
+	if (!in_range(after) || !in_range(anchor))
 		return false;
 	if (spec.every > 0)
-		found = anchor + (divide_down(after - anchor, spec.every) + 1) * spec.every;
+		found = anchor + (floor_div(after - anchor, spec.every) + 1) * spec.every;
 	else
 	{
 		const std::int64_t last = after + cron_horizon;
@@ -308,7 +308,7 @@ cron_next(const CronSpec &spec, std::int64_t after, std::int64_t anchor, CronOff
 						 : !next_by_clock(spec, after, last, asked, found))
 			return false;
 	}
-	if (!there_is(found))
+	if (!in_range(found))
 		return false;
 	next = found;
 	return true;

@@ -1,5 +1,5 @@
 /*
- * cron_parse.cpp: the text of a recurring timer's rule. See cron.h; README.md has the grammar.
+ * cron_parse.cpp: parses a recurring timer's rule. README.md has the grammar.
  */
 #include "core/cron.h"
 
@@ -13,9 +13,9 @@ struct FieldRule
 {
 	CronField field;
 	std::uint8_t low;
-	std::uint8_t high;	  /* what "*" ends with, and the largest step's bound */
-	std::uint8_t highest; /* that may be written: 7 is Sunday, too */
-	const char *names;	  /* three letters each, from low on */
+	std::uint8_t high;	  /* the end of "*"; also limits the step */
+	std::uint8_t highest; /* the largest valid value: 7 also means Sunday */
+	const char *names;	  /* three letters each, starting at low */
 };
 
 constexpr int fields = 5;
@@ -30,7 +30,7 @@ constexpr FieldRule field_rules[fields] = {
 struct FieldSet
 {
 	std::uint64_t bits;
-	bool star; /* somewhere in it */
+	bool star; /* the field contains a "*" */
 };
 
 constexpr bool
@@ -54,7 +54,7 @@ letter(char c) noexcept
 	return c >= 'a' && c <= 'z' ? c : '\0';
 }
 
-/* A text that is read from left to right. The first failure is kept. */
+/* Reads a text from left to right, and records where parsing failed. */
 class Scanner
 {
   public:
@@ -62,7 +62,7 @@ class Scanner
 	{
 	}
 
-	/* The byte at the position; 0 at the end, which no rule has inside either. */
+	/* The current byte, or 0 at the end. No valid rule contains a 0. */
 	char
 	peek() const noexcept
 	{
@@ -97,7 +97,7 @@ class Scanner
 			at_++;
 	}
 
-	/* Digits, of which there is one at least. What is over most counts as most + 1. */
+	/* Consume digits. The result saturates at most + 1. */
 	std::int64_t
 	number(std::int64_t most) noexcept
 	{
@@ -112,7 +112,7 @@ class Scanner
 		return value;
 	}
 
-	/* Which of the names, of length letters each, the letters here are; -1: none. The letters are passed. */
+	/* Consume a word, and return its index among names of `length` letters each, or -1. */
 	int
 	name(const char *names, std::size_t length) noexcept
 	{
@@ -147,7 +147,7 @@ class Scanner
 	std::size_t at_ = 0;
 };
 
-/* A number or a name of the field. A range's last value is told its first: Sunday behind another day is 7. */
+/* Parse a number or name. `first` is the start of the range that it ends, if any: "sun" after another day is 7. */
 bool
 parse_value(Scanner &in, const FieldRule &rule, int first, int &value) noexcept
 {
@@ -171,7 +171,7 @@ parse_value(Scanner &in, const FieldRule &rule, int first, int &value) noexcept
 	return true;
 }
 
-/* "*", "a", "a-b", each but the second with "/step" or without. */
+/* Parse "a", "*[/step]" or "a-b[/step]". */
 bool
 parse_item(Scanner &in, const FieldRule &rule, FieldSet &set) noexcept
 {
@@ -200,7 +200,7 @@ parse_item(Scanner &in, const FieldRule &rule, FieldSet &set) noexcept
 	{
 		if (!range)
 			return in.fail(CronReason::step_without_range, rule.field, slash);
-		/* a longer step takes the first value only, so whoever wrote it meant something else */
+		/* a longer step would match only the first value, which is surely a mistake */
 		step = static_cast<int>(in.number(rule.high - rule.low));
 		if (step < 1 || step > rule.high - rule.low)
 			return in.fail(CronReason::bad_step, rule.field, slash + 1);
@@ -230,7 +230,7 @@ all_of(const FieldRule &rule) noexcept
 	return (std::uint64_t{2} << rule.high) - (std::uint64_t{1} << rule.low);
 }
 
-/* Is there such a day in a year or another? Every weekday falls on every date of the calendar, 29 February too. */
+/* Does any year have a matching day? Every date, even 29 February, falls on every weekday eventually. */
 bool
 matches_ever(const CronSpec &spec) noexcept
 {
@@ -244,7 +244,6 @@ matches_ever(const CronSpec &spec) noexcept
 	return false;
 }
 
-/* From the sets of the fields to a spec. */
 CronSpec
 spec_of(const FieldSet (&set)[fields]) noexcept
 {
@@ -328,7 +327,7 @@ constexpr Nickname nicknames[] = {
 	{"monthly", "0 0 1 * *"}, {"yearly", "0 0 1 1 *"}, {"annually", "0 0 1 1 *"},
 };
 
-/* What stands behind an "@". */
+/* Parse what follows an "@". */
 bool
 parse_nickname(Scanner &in, CronSpec &spec, CronError &error) noexcept
 {

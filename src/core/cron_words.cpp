@@ -1,5 +1,5 @@
 /*
- * cron_words.cpp: words for what is wrong with a recurring timer's rule, as they appear in the details of errors.
+ * cron_words.cpp: error details for invalid rules.
  */
 #include "core/cron.h"
 
@@ -9,7 +9,7 @@ namespace queen::core
 const char *
 cron_field_name(CronField field) noexcept
 {
-	/* no default: the compiler names one that was forgotten here */
+	/* no default, so that the compiler warns of a missing case */
 	switch (field)
 	{
 		case CronField::whole:

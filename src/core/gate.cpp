@@ -1,5 +1,5 @@
 /*
- * gate.cpp: how many of those who wait are woken, and when. See gate.h.
+ * gate.cpp: decides how many waiters to wake, and when. See gate.h.
  */
 #include "core/gate.h"
 
@@ -23,19 +23,13 @@ wake_due(Gate &gate, std::int64_t now) noexcept
 	return wake;
 }
 
-bool
-may_wake(const Gate &gate, std::int64_t now, std::int64_t interval) noexcept
-{
-	return gate.woken == 0 || now - gate.last_wake >= interval;
-}
-
 } // namespace
 
 std::uint32_t
 gate_promise(Gate &gate, std::uint32_t more, std::int64_t now, std::int64_t interval) noexcept
 {
 	gate.due += more;
-	return may_wake(gate, now, interval) ? wake_due(gate, now) : 0;
+	return gate_tick(gate, now, interval);
 }
 
 std::uint32_t
@@ -48,7 +42,7 @@ gate_answer(Gate &gate, std::int64_t now) noexcept
 std::uint32_t
 gate_tick(Gate &gate, std::int64_t now, std::int64_t interval) noexcept
 {
-	return may_wake(gate, now, interval) ? wake_due(gate, now) : 0;
+	return gate.woken == 0 || now - gate.last_wake >= interval ? wake_due(gate, now) : 0;
 }
 
 std::int64_t

@@ -1,8 +1,8 @@
 /*
- * gate.h: how many of those who wait are woken, and when. Counts alone: who they are is kept by whoever has the list.
+ * gate.h: decides how many waiters to wake, and when. It only counts; the caller owns the wait list and its lock.
  *
- * Candidates that become ready promise a wake to as many waiters: they are due. Those who are due wake at once while no wake is unanswered,
- * else with the last answer, or when the interval since the last wake is over. Nothing here waits; the gate's lock is the caller's.
+ * Each candidate that becomes ready makes one waiter due. Due waiters are woken as soon as all those woken earlier have
+ * answered (looked for work), or when the interval since the last wakeup has passed. Nothing here waits.
  */
 #ifndef QUEEN_CORE_GATE_H
 #define QUEEN_CORE_GATE_H
@@ -15,19 +15,19 @@ namespace queen::core
 struct Gate
 {
 	std::uint32_t waiting; /* in the list */
-	std::uint32_t due;	   /* of these: they are to be woken with the next wake */
-	std::uint32_t woken;   /* out of the list, without an answer yet */
+	std::uint32_t due;	   /* how many of those the next wakeup includes */
+	std::uint32_t woken;   /* off the list, but have not answered yet */
 	std::int64_t last_wake;
 };
 
-/* One more waits, not due. */
+/* Add a waiter that is not due. */
 inline void
 gate_enter(Gate &gate) noexcept
 {
 	gate.waiting++;
 }
 
-/* One who waited goes unwoken. due: it was. */
+/* Remove a waiter that was not woken. */
 inline void
 gate_leave(Gate &gate, bool due) noexcept
 {
@@ -35,7 +35,7 @@ gate_leave(Gate &gate, bool due) noexcept
 	gate.due -= due ? 1 : 0;
 }
 
-/* How many more may be due when so many candidates became ready. */
+/* How many more waiters can become due for `ready` new candidates. */
 inline std::uint32_t
 gate_room(const Gate &gate, std::uint32_t ready) noexcept
 {
@@ -43,16 +43,16 @@ gate_room(const Gate &gate, std::uint32_t ready) noexcept
 }
 
 /*
- * These return how many to wake now: all who are due, or none; they are out of the list then.
- *   gate_promise  so many more are due, of those whom gate_room counts
- *   gate_answer   one who was woken has looked
- *   gate_tick     it is time to see after the gate
+ * These return how many waiters to wake and remove from the list now: all that are due, or none.
+ *   gate_promise  `more` waiters have become due, at most gate_room()
+ *   gate_answer   a woken waiter has looked for work
+ *   gate_tick     the interval may have passed
  */
 std::uint32_t gate_promise(Gate &gate, std::uint32_t more, std::int64_t now, std::int64_t interval) noexcept;
 std::uint32_t gate_answer(Gate &gate, std::int64_t now) noexcept;
 std::uint32_t gate_tick(Gate &gate, std::int64_t now, std::int64_t interval) noexcept;
 
-/* When the next tick is wanted; INT64_MAX: not at all. */
+/* When to call gate_tick next; INT64_MAX if there is no need. */
 std::int64_t gate_tick_at(const Gate &gate, std::int64_t interval) noexcept;
 
 } // namespace queen::core

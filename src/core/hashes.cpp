@@ -24,8 +24,7 @@ key_hash(ByteView key) noexcept
 
 	static_assert(sizeof(canonical.digest) == sizeof(hash.bytes));
 	XXH128_canonicalFromHash(&canonical, XXH3_128bits(key.data(), key.size()));
-	for (std::size_t i = 0; i < sizeof(hash.bytes); i++)
-		hash.bytes[i] = canonical.digest[i];
+	std::memcpy(hash.bytes, canonical.digest, sizeof(hash.bytes));
 	return hash;
 }
 

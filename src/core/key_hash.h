@@ -1,5 +1,5 @@
 /*
- * key_hash.h: what stands for a dedup_key in tables and memory.
+ * key_hash.h: the hash that represents a dedup_key in tables and memory.
  */
 #ifndef QUEEN_CORE_KEY_HASH_H
 #define QUEEN_CORE_KEY_HASH_H
@@ -10,8 +10,8 @@ namespace queen::core
 {
 
 /*
- * 128 bits of XXH3 over a key's bytes, in canonical (big-endian) order: the same on every machine, since it is stored. Who
- * looks for collisions finds them, but only among keys of one partition, whose pushers trust each other.
+ * 128-bit XXH3, in big-endian order because it is stored. Collisions can be constructed, but they matter only within
+ * one partition, whose producers trust each other.
  */
 Uuid key_hash(ByteView key) noexcept;
 

@@ -1,5 +1,5 @@
 /*
- * low_mark.cpp: below which key of an index nothing is to be found. See low_mark.h.
+ * low_mark.cpp: a low-water mark for index scans. See low_mark.h.
  */
 #include "core/low_mark.h"
 
@@ -11,14 +11,14 @@ namespace queen::core
 namespace
 {
 
-/* Is it time for a scan from the bottom? A clock that went back by more than the longest interval is not waited for. */
+/* Is a scan from the bottom due? Also true if the clock has stepped back by more than the longest interval. */
 bool
 is_bottom_due(const LowMark &mark, Micros now) noexcept
 {
 	return now >= mark.bottom_at || mark.bottom_at - now > bottom_interval * bottom_share;
 }
 
-/* Is the newest window wide enough, by a clock that may go back? */
+/* Is the newest window old enough to close? Also true if the clock has stepped back. */
 bool
 is_wide(const LowMark &mark, Micros now) noexcept
 {
@@ -32,7 +32,6 @@ mark_begin(LowMark &mark, std::uint64_t birth) noexcept
 {
 	mark = {};
 	mark.mark = mark_bottom;
-	mark.bottom_at = 0;
 	mark.birth = birth;
 	mark.told[0] = mark_nothing;
 }
@@ -42,7 +41,7 @@ mark_ticket(LowMark &mark, Micros now) noexcept
 {
 	MarkTicket ticket = {mark.mark, false, mark.birth, 0, now};
 
-	/* what is told from now on is told apart from what was told before */
+	/* separate later reports from earlier ones */
 	if (mark.told[mark.window % mark_windows] != mark_nothing && is_wide(mark, now))
 	{
 		mark.window++;
@@ -54,7 +53,7 @@ mark_ticket(LowMark &mark, Micros now) noexcept
 	{
 		ticket.from = mark_bottom;
 		ticket.bottom = true;
-		/* the others go on from the mark meanwhile */
+		/* other scans keep starting at the mark meanwhile */
 		mark.bottom_at = now + bottom_interval;
 	}
 	return ticket;

@@ -1,10 +1,10 @@
 /*
- * low_mark.h: below which key of an index nothing is to be found, so that scans need not begin at the bottom: what was deleted there stays in the
- * index as long as some snapshot is held.
+ * low_mark.h: a low-water mark, the key below which an index has no live entries. Scans start there to skip the dead
+ * entries that an old snapshot keeps.
  *
- * A hint with a rule. Whoever makes a key appear (again) tells it when others can see it; a scan takes a ticket before its snapshot, and may
- * raise the mark to what it has left, but not above what was told since its ticket. From time to time a scan begins at the bottom. Memory
- * and time are handed in; whoever calls holds a lock on the mark. Nothing here waits.
+ * Writers report a key with mark_tell once it is visible. A scan takes a ticket before its snapshot. It may then raise
+ * the mark to the lowest key that it left, but not above a key reported since the ticket. The mark is only a hint, so a
+ * scan occasionally starts at the bottom. The caller supplies the time and locks the mark. Nothing here waits.
  */
 #ifndef QUEEN_CORE_LOW_MARK_H
 #define QUEEN_CORE_LOW_MARK_H
@@ -15,15 +15,15 @@ namespace queen::core
 {
 
 inline constexpr std::int64_t mark_bottom = INT64_MIN;
-inline constexpr std::int64_t mark_nothing = INT64_MAX; /* there is nothing at all */
+inline constexpr std::int64_t mark_nothing = INT64_MAX; /* there are no live entries */
 
-/* A scan from the bottom comes that often, but takes no more than one part in bottom_share of the time. */
+/* The interval between scans from the bottom; stretched so that they take at most 1 / bottom_share of the time. */
 inline constexpr Micros bottom_interval = 5'000'000;
 inline constexpr Micros bottom_share = 50;
 
 /*
- * What was told is kept by windows of time. They are as wide as it takes for a ticket to come back before its window is given to another: a part in
- * window_share of what recent scans took. A ticket that is older raises nothing.
+ * The lowest reported key is kept per time window. A window lasts 1 / window_share of a recent scan's duration, so that
+ * a scan normally ends before its window is recycled. A scan that ends later does not raise the mark.
  */
 inline constexpr std::uint32_t mark_windows = 8;
 inline constexpr Micros window_share = 4;
@@ -32,10 +32,10 @@ struct LowMark
 {
 	std::int64_t mark;
 	Micros bottom_at;	  /* when the next scan is to begin at the bottom */
-	std::uint64_t birth;  /* of this mark: another number than that of any mark that was in its memory before */
-	std::uint64_t window; /* its number; the newest */
-	Micros window_at;	  /* it began */
-	Micros took;		  /* recent scans, from their tickets on: the longest, which is forgotten bit by bit */
+	std::uint64_t birth;  /* distinguishes this mark from earlier ones in the same memory */
+	std::uint64_t window; /* number of the newest window */
+	Micros window_at;	  /* when that window began */
+	Micros took;		  /* a decaying maximum of scan durations */
 	std::int64_t told[mark_windows];
 };
 
@@ -49,21 +49,21 @@ struct MarkTicket
 	Micros at;
 };
 
-/* Nothing is known yet. */
+/* Initialize a mark at the bottom. */
 void mark_begin(LowMark &mark, std::uint64_t birth) noexcept;
 
-/* Before the snapshot of the scan. */
+/* Start a scan. Call this before taking its snapshot. */
 MarkTicket mark_ticket(LowMark &mark, Micros now) noexcept;
 
-/* A key can be found now, be it for the first time or again. */
+/* Report that a key has become visible, or visible again. */
 void mark_tell(LowMark &mark, std::int64_t key) noexcept;
 
-/* Where a scan would begin, were it to take a ticket now. */
+/* Where a scan would start now. */
 std::int64_t mark_peek(const LowMark &mark, Micros now) noexcept;
 
 /*
- * The scan has ended: below `left` it has left nothing, since what it met there will not be found any more unless somebody tells. It took so
- * long to reach the first that it could see.
+ * End a scan that left no live entry below `left`; any that reappears there will be reported. `reached` is how long the
+ * scan took to find its first visible entry.
  */
 void mark_raise(LowMark &mark, const MarkTicket &ticket, std::int64_t left, Micros now, Micros reached) noexcept;
 

@@ -6,8 +6,8 @@
  * so many small frames compress together while a reader that wants the last frame decompresses one block, not all.
  * README.md has the layout byte by byte.
  *
- * Memory is handed in: the encoder and the reader never allocate. Only zstd does, for the state that the caller has made for it.
- * Offsets, the partition and the time are not in the blob: they stand in the row.
+ * The caller supplies all buffers; only zstd allocates, inside a Compressor or Decompressor. The offsets, partition and
+ * time are columns of the row, not part of the blob.
  */
 #ifndef QUEEN_CORE_SEGMENT_H
 #define QUEEN_CORE_SEGMENT_H
@@ -21,7 +21,7 @@ namespace queen::core
 inline constexpr std::uint32_t segment_max_frames = 1000;
 inline constexpr std::size_t segment_target_raw = std::size_t{1} << 20;	 /* the writer cuts a segment here */
 inline constexpr std::size_t block_target_raw = std::size_t{64} << 10;	 /* and a block here */
-inline constexpr std::size_t block_max_raw = std::size_t{1} << 20;		 /* no reader takes more in several frames */
+inline constexpr std::size_t block_max_raw = std::size_t{1} << 20;		 /* for a block of several frames */
 inline constexpr std::size_t segment_max_raw = std::size_t{512} << 20;	 /* all frames, so a blob stays under 1 GB */
 inline constexpr std::size_t frame_max_payload = std::size_t{256} << 20; /* payload and headers together, bytes */
 inline constexpr std::size_t frame_overhead_max = 32;					 /* flags, id, lengths */
@@ -31,7 +31,7 @@ inline constexpr int zstd_level_max = 19;
 /* On blocks of 64 KB of JSON, level 3 takes 20 to 40 % more time and gains nothing (between 2 % less and 1 % more). */
 inline constexpr int zstd_level_default = 1;
 
-/* The bytes in which segment_is_addressed looks. */
+/* How many bytes segment_is_addressed needs. */
 inline constexpr std::size_t segment_header_size = 10;
 
 struct Frame
@@ -41,21 +41,21 @@ struct Frame
 	bool has_headers; /* an absent headers value is not an empty one */
 	ByteView headers;
 	ByteView payload;
-	bool addressed = false; /* for some readers only: then it is its segment's only frame. The reader does not set it */
+	bool addressed = false; /* for some readers only, and alone in its segment; not set by SegmentReader */
 };
 
-/* Bytes that frame takes before compression, at most. */
+/* An upper bound on a frame's uncompressed size. */
 std::size_t frame_raw_bound(const Frame &frame) noexcept;
 
 /*
- * zstd's state, opaque. Making one costs microseconds (zstd asks the processor what it can do, and that question traps in a
- * virtual machine), so whoever handles many segments makes it once. Used by one call or reader at a time. Its memory is zstd's
- * own, from malloc: what the largest block so far has needed, up to 0.3 MB at the levels 1 to 4, 1.8 MB at 19.
+ * Opaque zstd state, for one call or reader at a time. Reuse it: creating one costs microseconds, because zstd probes
+ * the CPU's features, which traps in a virtual machine. zstd mallocs what the largest block so far has needed: up to
+ * 0.3 MB at levels 1 to 4, and 1.8 MB at 19.
  */
 struct Compressor;
 struct Decompressor;
 
-/* Null when there is no memory. */
+/* These return null if out of memory. */
 Compressor *compressor_make() noexcept;
 Decompressor *decompressor_make() noexcept;
 void compressor_free(Compressor *compressor) noexcept;
@@ -75,8 +75,8 @@ std::size_t segment_encode_bound(std::span<const Frame> frames) noexcept; /* of 
 /*
  * Encode frames (1 … segment_max_frames) into out.
  *   level: 0 stores, zstd_level_min … zstd_level_max compresses each block and keeps the result only where that pays
- *   out:   at least segment_encode_bound(frames), also where less would do
- *   size:  the bytes used of out
+ *   out:   at least segment_encode_bound(frames), even if the result is smaller
+ *   size:  receives the length of the result
  * Returns ok, too_large (a frame, the count or segment_max_raw exceeded; no frame at all is bad_format) or no_space.
  */
 Status segment_encode(std::span<const Frame> frames, int level, EncodeMemory memory, ByteBuffer out,
@@ -87,15 +87,15 @@ struct SegmentInfo
 	std::uint32_t frame_count;
 	std::uint32_t block_count;
 	std::size_t scratch_size; /* what SegmentReader::set_memory needs for this segment; 0 when nothing is compressed */
-	bool ids_ascend;		  /* as the writer says: each message id is above the one before */
+	bool ids_ascend;		  /* the writer found the message ids strictly increasing */
 };
 
-/* Was the segment's frame addressed? Looks at the header, the first segment_header_size bytes of a blob, and checks nothing. */
+/* Read the `addressed` flag from the first segment_header_size bytes of a blob, without validating them. */
 bool segment_is_addressed(ByteView header) noexcept;
 
 /*
- * Reads the frames of one blob in order. The views in a frame point into the blob or the scratch buffer and hold until
- * the next call on the reader. Whatever the bytes are, no call reads outside the blob: hostile input is a status.
+ * Reads a blob's frames in order. A frame points into the blob or the scratch buffer, and is valid until the next call.
+ * Corrupt or hostile input yields an error status, never a read outside the blob.
  */
 class SegmentReader
 {
@@ -103,21 +103,19 @@ class SegmentReader
 	/* Check header, directory, their sum and the length. Any error makes every later call return the same status. */
 	Status open(ByteView blob, SegmentInfo &info) noexcept;
 
-	/*
-	 * Hand in memory for decompression, after open(); needed before next() and skip() unless scratch_size is 0.
-	 */
+	/* Supply memory for decompression. Required after open(), unless scratch_size is 0. */
 	void set_memory(ByteBuffer scratch, Decompressor *decompressor) noexcept;
 
 	/*
-	 * Step over count frames; blocks that lie wholly before the target are neither checked nor decompressed. End when
-	 * fewer are left; the position is then the end.
+	 * Skip frames. Blocks that are skipped entirely are neither checked nor decompressed. If fewer than `count` frames
+	 * are left, moves to the end and returns Status::end.
 	 */
 	Status skip(std::uint32_t count) noexcept;
 
-	/* The next frame, end after the last, or what is wrong. */
+	/* Read the next frame. Returns Status::end after the last. */
 	Status next(Frame &frame) noexcept;
 
-	/* Index in the segment of the frame that next() would give. */
+	/* The index of the frame that next() would return. */
 	std::uint32_t
 	position() const noexcept
 	{

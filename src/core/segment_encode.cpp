@@ -13,8 +13,8 @@ namespace
 {
 
 /*
- * Below these, a block is not worth the attempt: measured, a single message of 200 bytes of JSON shrinks by 2 %, for 3.6 µs
- * of the writer, a quarter of all that its commit costs. Several messages repeat each other's keys and shrink much sooner.
+ * Smaller blocks are not worth compressing. A single 200-byte JSON message shrinks by 2 % and takes 3.6 µs, a quarter
+ * of its commit's cost. Several messages share their keys, so compression pays much sooner.
  */
 constexpr std::size_t compress_min_single = 1024;
 constexpr std::size_t compress_min_several = 256;
@@ -28,23 +28,15 @@ compress_min(std::size_t frames) noexcept
 /* A compressed block must save raw length / compress_min_gain bytes, or reading it costs more than it saves. */
 constexpr std::size_t compress_min_gain = 16;
 
-/* Level of zstd for a level that a caller gives. */
-int
-clamp_level(int level) noexcept
-{
-	return level < 0 ? 0 : level > zstd_level_max ? zstd_level_max : level;
-}
-
 /*
- * Logarithms of the entries that the tables of the fast strategies have, 48 KB together. zstd's own are eight times as large,
- * find nothing more in a block of JSON (measured: between half a percent more and less), and are touched all over: a hundred
- * backends with tables of their own compress out of the memory instead of the cache, at half the speed.
+ * Table sizes for zstd's fast strategies, 48 KB in all. The defaults are eight times larger and compress a block of
+ * JSON no better (within 0.5 %). With a hundred backends they overflow the CPU cache, which halves the speed.
  */
 constexpr int fast_level_max = 4;
 constexpr int fast_hash_log = 13;
 constexpr int fast_chain_log = 12;
 
-/* Of the window: an ordinary block. A huge one is compressed with no more memory. */
+/* The window covers an ordinary block, so that a huge block needs no extra memory. */
 constexpr int window_log = 16;
 static_assert(std::size_t{1} << window_log == block_target_raw);
 
@@ -71,7 +63,7 @@ store_varint(std::uint8_t *to, std::size_t value) noexcept
 std::uint8_t *
 store_bytes(std::uint8_t *to, ByteView bytes) noexcept
 {
-	/* an empty view may have a null pointer, which memcpy does not take */
+	/* an empty view may have a null pointer, which memcpy does not allow */
 	if (!bytes.empty())
 		std::memcpy(to, bytes.data(), bytes.size());
 	return to + bytes.size();
@@ -102,7 +94,7 @@ store_frame(std::uint8_t *to, const Frame &frame, const Frame *previous) noexcep
 	return store_bytes(to, frame.payload);
 }
 
-/* The frames of one block, and the most that they take. */
+/* A block's frame count and maximum raw size. */
 struct Cut
 {
 	std::size_t frames;
@@ -130,7 +122,7 @@ cut_block(const Frame *frames, std::size_t count) noexcept
 	return cut;
 }
 
-/* What the sizes of all blocks together come to. */
+/* The sizes of a segment's blocks. */
 struct Plan
 {
 	std::size_t blocks = 0;
@@ -202,7 +194,7 @@ set_up_compressor(Compressor *compressor, int level) noexcept
 		{ZSTD_c_compressionLevel, level},
 		{ZSTD_c_windowLog, window_log},
 		{ZSTD_c_contentSizeFlag, 0}, /* the directory has it */
-		/* 0: as the level has it */
+		/* 0: the level's default */
 		{ZSTD_c_chainLog, level <= fast_level_max ? fast_chain_log : 0},
 		{ZSTD_c_hashLog, level <= fast_level_max ? fast_hash_log : 0},
 	};
@@ -216,8 +208,8 @@ set_up_compressor(Compressor *compressor, int level) noexcept
 }
 
 /*
- * Compress a block; 0 when that does not pay, which zstd says by not fitting into what would. Any other refusal by zstd
- * ends in the same place on purpose: a block that is stored as it is loses nothing. There is room for the raw block.
+ * Compress a block into `to`, which has room for the raw bytes. Returns 0 if that saves too little, in which case zstd
+ * runs out of space. Other zstd errors also return 0, since storing the block uncompressed is always safe.
  */
 std::size_t
 compress_block(ZSTD_CCtx *zstd, ByteView raw, std::uint8_t *to) noexcept
@@ -276,16 +268,15 @@ segment_encode(std::span<const Frame> frames, int level, EncodeMemory memory, By
 
 	const Plan plan = plan_blocks(frames);
 	std::size_t used = blocks_offset(plan.blocks);
-	/* out in full, also where less would do: whether a call succeeds does not depend on what the bytes compress to */
+	/* require the worst case, so that success does not depend on how well the data compresses */
 	if (memory.raw.size() < plan.raw_largest || out.size() < used + plan.raw_total)
 		return Status::no_space;
 
-	/* no block can reach the minimum, then zstd is not even woken */
+	/* skip setting up zstd if no block is large enough */
 	ZSTD_CCtx *zstd = nullptr;
-	level = clamp_level(level);
-	if (level != 0 && plan.raw_largest >= compress_min(frames.size()))
+	if (level > 0 && plan.raw_largest >= compress_min(frames.size()))
 	{
-		zstd = set_up_compressor(memory.compressor, level);
+		zstd = set_up_compressor(memory.compressor, level < zstd_level_max ? level : zstd_level_max);
 		if (zstd == nullptr)
 			return Status::no_space;
 	}

@@ -30,11 +30,11 @@ inline constexpr std::size_t header_flags = 5;
 inline constexpr std::size_t header_frames = 6;
 inline constexpr std::size_t header_blocks = 8;
 
-/* Directory, and the sum behind it */
+/* Directory, and the checksum after it */
 inline constexpr std::size_t entry_size = 19;
 inline constexpr std::size_t sum_size = 8;
 
-/* What zstd can reach at most: 128 KB from a run-length block of 4 bytes */
+/* zstd's best possible ratio: 128 KB from a run-length block of 4 bytes */
 inline constexpr std::uint64_t zstd_max_ratio = (std::uint64_t{128} << 10) / 4;
 
 enum class Codec : std::uint8_t
@@ -52,7 +52,7 @@ inline constexpr std::uint8_t frame_flags_known = frame_flag_raw | frame_flag_he
 inline constexpr std::size_t varint_max_size = 5;
 static_assert(1 + sizeof(Uuid) + 2 * varint_max_size <= frame_overhead_max);
 
-/* One block's line in the directory */
+/* A block's directory entry */
 struct BlockEntry
 {
 	std::uint32_t stored_length;
@@ -79,7 +79,7 @@ store_entry(std::uint8_t *to, const BlockEntry &entry) noexcept
 	store_le(to + 11, entry.sum);
 }
 
-/* Where a block's entry begins; for index == blocks, where the directory's sum stands. */
+/* The offset of a block's entry or, for index == blocks, of the directory's checksum. */
 constexpr std::size_t
 entry_offset(std::size_t index) noexcept
 {

@@ -31,15 +31,14 @@ entry_valid(const BlockEntry &entry) noexcept
 }
 
 /*
- * Takes bytes off the front of a block. Once something was not there or not valid, ok is false and everything taken
- * after it is empty or zero, so the caller asks once at the end.
+ * Consumes bytes from a block. After missing or invalid data, ok is false and all further results are empty or zero, so
+ * the caller needs to check only once.
  */
 struct Cursor
 {
 	ByteView left;
 	bool ok = true;
 
-	/* The next bytes, as a view. */
 	ByteView
 	take(std::size_t length) noexcept
 	{
@@ -54,7 +53,6 @@ struct Cursor
 		return taken;
 	}
 
-	/* One byte. */
 	std::uint8_t
 	take_byte() noexcept
 	{
@@ -128,7 +126,7 @@ SegmentReader::open(ByteView blob, SegmentInfo &info) noexcept
 	if (load_le<std::uint64_t>(base + entry_offset(blocks)) != segment_checksum(base, entry_offset(blocks)))
 		return fail(Status::bad_checksum);
 
-	/* From here on, these are the bytes that somebody wrote; whether that was the encoder is still open. */
+	/* the checksum rules out damage, but not a forged segment */
 	if ((base[header_flags] & ~segment_flags_known) != 0 ||
 		(frames != 1 && (base[header_flags] & segment_flag_addressed) != 0))
 		return fail(Status::bad_format);
@@ -192,7 +190,7 @@ SegmentReader::skip(std::uint32_t count) noexcept
 
 		if (passed == 0)
 		{
-			/* between two blocks: pass the next one whole, or load it */
+			/* between blocks: skip the next one entirely, or load it */
 			const BlockEntry entry = load_entry(blob_.data() + entry_offset(next_block_));
 
 			if (entry.frames > count)
@@ -267,7 +265,7 @@ SegmentReader::next(Frame &frame) noexcept
 	return Status::ok;
 }
 
-/* Check the next block's bytes and make its frames readable; it exists. */
+/* Verify and decompress the next block, which must exist. */
 Status
 SegmentReader::load_block() noexcept
 {

@@ -1,5 +1,5 @@
 /*
- * status_text.cpp: words for the core's statuses, as they appear in the details of errors.
+ * status_text.cpp: names of statuses, for error details.
  */
 #include "core/types.h"
 
@@ -9,7 +9,7 @@ namespace queen::core
 const char *
 status_name(Status status) noexcept
 {
-	/* no default: the compiler names a status that was forgotten here */
+	/* no default, so that the compiler warns of a missing case */
 	switch (status)
 	{
 		case Status::ok:

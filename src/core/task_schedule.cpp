@@ -36,7 +36,7 @@ schedule_begin(Schedule *schedule, std::span<ScheduledTask> tasks, Micros now) n
 {
 	*schedule = {};
 	schedule->tasks = tasks;
-	/* so that the first turn is the first task's */
+	/* so that task 0 runs first */
 	schedule->last = static_cast<std::uint32_t>(tasks.size()) - 1;
 	for (ScheduledTask &task : tasks)
 		task = {now, 0};

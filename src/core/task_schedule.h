@@ -1,7 +1,7 @@
 /*
- * task_schedule.h: when the tasks of a background process run: which one now, until when to sleep, what follows an error.
+ * task_schedule.h: schedules the tasks of a background process, with back-off after errors.
  *
- * Time is handed in. One process owns a schedule; nothing here is shared.
+ * The caller supplies the time. A schedule belongs to one process and needs no lock.
  */
 #ifndef QUEEN_CORE_TASK_SCHEDULE_H
 #define QUEEN_CORE_TASK_SCHEDULE_H
@@ -12,19 +12,19 @@
 namespace queen::core
 {
 
-/* Microseconds of a clock that never steps back. */
+/* Microseconds on a monotonic clock. */
 using Micros = std::int64_t;
 
 inline constexpr Micros never = INT64_MAX;
 
-/* What follows failures in a row: a second, twice as long after each, at most a minute. */
+/* The back-off starts at a second and doubles with each consecutive failure, up to a minute. */
 inline constexpr Micros least_back_off = 1'000'000;
 inline constexpr Micros most_back_off = 60'000'000;
 
-/* A process that has met that many errors in a row, of whichever tasks, is of no use: a fresh one may be. */
+/* After this many consecutive errors in any of its tasks, a process should be replaced. */
 inline constexpr std::uint32_t most_errors_in_row = 8;
 
-/* How long to wait after so many failures in a row; 0 after none. */
+/* The delay after this many consecutive failures; 0 for none. */
 Micros back_off(std::uint32_t failures) noexcept;
 
 struct ScheduledTask
@@ -40,25 +40,25 @@ struct Schedule
 	std::uint32_t errors_in_row; /* of all tasks */
 };
 
-/* All tasks are due. The tasks stay where they are. */
+/* Make all tasks due. The array must outlive the schedule. */
 void schedule_begin(Schedule *schedule, std::span<ScheduledTask> tasks, Micros now) noexcept;
 
-/* The task to run now, tasks.size() for none. Who is due always has its turn before another has its second. */
+/* The next due task in round-robin order, or tasks.size() if none is due. */
 std::uint32_t schedule_next(const Schedule &schedule, Micros now) noexcept;
 
-/* Until when nothing is due; never without a bound. */
+/* When the next task is due, or `never`. */
 Micros schedule_sleep_until(const Schedule &schedule) noexcept;
 
-/* A task has run and wants to run again at next: never, or at once for what is not in the future. */
+/* A task succeeded. It is due again at `next`, which may be `never` or in the past. */
 void schedule_ran(Schedule *schedule, std::uint32_t task, Micros next, Micros now) noexcept;
 
-/* A task has failed: it rests. */
+/* A task failed, and backs off. */
 void schedule_failed(Schedule *schedule, std::uint32_t task, Micros now) noexcept;
 
-/* A task could not run, which is nobody's fault: it is tried again at next. */
+/* A task could not run. Retry it at `next` without counting an error. */
 void schedule_deferred(Schedule *schedule, std::uint32_t task, Micros next) noexcept;
 
-/* Something happened that the task may have to see to: it is due, unless it rests after an error. */
+/* Make a task due now, unless it is backing off. */
 void schedule_ring(Schedule *schedule, std::uint32_t task, Micros now) noexcept;
 
 /* Have there been too many errors in a row? */

@@ -10,7 +10,7 @@ namespace
 {
 
 constexpr bool
-is_digit(char c)
+is_hex_digit(char c)
 {
 	return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f');
 }
@@ -28,7 +28,7 @@ is_traceparent(std::string_view value) noexcept
 		return false;
 	for (std::size_t i = 0; i < form.size(); i++)
 	{
-		if (form[i] == '-' ? value[i] != '-' : !is_digit(value[i]))
+		if (form[i] == '-' ? value[i] != '-' : !is_hex_digit(value[i]))
 			return false;
 		trace |= form[i] == 't' && value[i] != '0';
 		parent |= form[i] == 'p' && value[i] != '0';

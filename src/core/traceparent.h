@@ -1,5 +1,5 @@
 /*
- * traceparent.h: the form in which W3C Trace Context names the operation that caused a message.
+ * traceparent.h: validates a W3C Trace Context traceparent value.
  */
 #ifndef QUEEN_CORE_TRACEPARENT_H
 #define QUEEN_CORE_TRACEPARENT_H
@@ -9,7 +9,7 @@
 namespace queen::core
 {
 
-/* version-trace-parent-flags in lower-case hexadecimal: neither version ff, nor a trace or parent of zeros. */
+/* Accepts version-trace-parent-flags in lowercase hex, except version ff and an all-zero trace or parent. */
 bool is_traceparent(std::string_view value) noexcept;
 
 } // namespace queen::core

@@ -19,14 +19,7 @@ struct Uuid
 {
 	std::uint8_t bytes[16];
 
-	friend constexpr bool
-	operator==(const Uuid &a, const Uuid &b) noexcept
-	{
-		for (int i = 0; i < 16; i++)
-			if (a.bytes[i] != b.bytes[i])
-				return false;
-		return true;
-	}
+	friend constexpr bool operator==(const Uuid &, const Uuid &) noexcept = default;
 };
 
 using ByteView = std::span<const std::uint8_t>;
@@ -39,10 +32,10 @@ enum class Status : std::uint8_t
 	truncated,	  /* fewer bytes than the format says */
 	bad_magic,	  /* not a segment */
 	bad_version,  /* a segment of a format that this code does not read */
-	bad_checksum, /* the bytes are not those that were written */
-	bad_format,	  /* the checksum holds, but a field is out of its range */
+	bad_checksum, /* the bytes changed after they were written */
+	bad_format,	  /* the checksum matches, but a field is out of range */
 	too_large,	  /* the input is over a limit of the format */
-	no_space,	  /* the buffer handed in is too small */
+	no_space,	  /* the caller's buffer is too small */
 };
 
 /* A short English word for a status, for an error's detail. */

@@ -17,7 +17,7 @@ constexpr std::uint64_t low_mask = (std::uint64_t{1} << 62) - 1;
 constexpr std::uint64_t version = 7;
 constexpr std::uint64_t variant = 2;
 
-/* What an id says, without version and variant. The counter is high * 2^62 + low. */
+/* An id's fields, except version and variant. The counter is high * 2^62 + low. */
 struct Parts
 {
 	std::uint64_t millis;
@@ -25,7 +25,6 @@ struct Parts
 	std::uint64_t low;
 };
 
-/* Take an id apart. */
 Parts
 split(const Uuid &id) noexcept
 {
@@ -35,7 +34,7 @@ split(const Uuid &id) noexcept
 	return Parts{first >> 16, first & high_mask, second & low_mask};
 }
 
-/* Put an id together; bits over a field's width are dropped. */
+/* Bits beyond a field's width are dropped. */
 Uuid
 join(const Parts &parts) noexcept
 {

@@ -35,10 +35,10 @@ class Uuid7Source
 	Uuid last_{};
 };
 
-/* Has the id the version and the variant that Uuid7Source writes? */
+/* Does the id have the version and variant that Uuid7Source writes? */
 bool uuid7_is_one(const Uuid &id) noexcept;
 
-/* Was a minted before b, by one source? Of any two, the order of PostgreSQL's uuid. */
+/* Compares like PostgreSQL's uuid type. For ids from one source, this is the order of creation. */
 bool uuid7_less(const Uuid &a, const Uuid &b) noexcept;
 
 /* Is b == a + 1, counting in the random bits as Uuid7Source does, in the same millisecond? */

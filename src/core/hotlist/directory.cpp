@@ -1,5 +1,5 @@
 /*
- * directory.cpp: rings by their key: looking up, making, giving up one for another. A directory's lock comes before a shard's.
+ * directory.cpp: finds, creates, evicts and forgets rings. Takes a directory lock, then shard locks.
  */
 #include "core/hotlist/directory.h"
 
@@ -11,12 +11,12 @@ namespace queen::core::hotlist
 namespace
 {
 
-/* ---- places that no ring is at: a stack, without a lock because every directory draws from it ---- */
+/* ---- the stack of free ring places; lock-free because all directories share it ---- */
 
 constexpr std::uint64_t place_mask = UINT32_MAX;
 constexpr std::uint64_t one_change = place_mask + 1;
 
-/* A place; false when all are taken. */
+/* Allocate a place; false if none is free. */
 bool
 place_get(const Hotlist &hotlist, std::uint32_t *index) noexcept
 {
@@ -85,7 +85,7 @@ ring_key(const Hotlist &hotlist, std::uint32_t index, RingKey *key, RingRef *rin
 	const Area area = area_of(hotlist, 0);
 	bool there = false;
 
-	/* A place that was never used has rubbish, so the id is looked at where the high-water mark covers it only. */
+	/* places above the high-water mark have never held a ring */
 	if (index >= hotlist.pool->rings_high.load(memory_order_acquire))
 		return false;
 	lock_shard_shared(hotlist, area);
@@ -99,7 +99,7 @@ ring_key(const Hotlist &hotlist, std::uint32_t index, RingKey *key, RingRef *rin
 	return there;
 }
 
-/* A ring is forgotten lane by lane, the first one first, and its place is nobody's until all of them are gone. */
+/* ring_forget must close the first lane before it frees the place, so that lane's lock pins the ring. */
 Ring *
 ring_pin(const Hotlist &hotlist, RingRef ring) noexcept
 {
@@ -132,7 +132,7 @@ unlink(const Hotlist &hotlist, std::uint32_t *head, std::uint32_t link, std::uin
 	*head = ring_at(hotlist, link - 1).*next;
 }
 
-/* Begin a ring at a place that is nobody's. Not yet in a chain, and without lanes. */
+/* Initialize a ring in a free place. The caller links it and opens its lanes. */
 void
 begin_ring(const Hotlist &hotlist, std::uint32_t index, const RingKey &key, Micros now) noexcept
 {
@@ -142,7 +142,7 @@ begin_ring(const Hotlist &hotlist, std::uint32_t index, const RingKey &key, Micr
 	ring.delay.store(0, memory_order_relaxed);
 	ring.window.store(0, memory_order_relaxed);
 	ring.batch.store(hotlist.pool->window_batch, memory_order_relaxed);
-	/* Debts only rise, so a late walk of the ring that was here pays nothing of this one's. */
+	/* not reset, so that a late walk of the previous ring cannot pay this one's debt */
 	ring.owed.fetch_add(1, memory_order_release);
 	ring.restored.store(ring.dropped.load(memory_order_relaxed), memory_order_relaxed);
 	ring.dropped_before.store(ring.dropped.load(memory_order_relaxed), memory_order_relaxed);
@@ -154,13 +154,10 @@ begin_ring(const Hotlist &hotlist, std::uint32_t index, const RingKey &key, Micr
 	ring.floor_from.store(now, memory_order_relaxed);
 	ring.last_reseed.store(0, memory_order_relaxed);
 	ring.last_reseed_took.store(0, memory_order_relaxed);
-	for (Counter *counter : {&ring.reseeds, &ring.reseed_rows, &ring.requeues, &ring.conflicts, &ring.reseed_repairs})
-		counter->store(0, memory_order_relaxed);
-	for (Counter &counter : ring.verdicts)
-		counter.store(0, memory_order_relaxed);
+	ring_reset_counters(ring);
 }
 
-/* Give the ring its lanes, shard by shard. Whoever marks holds the directory, so sees all of them or none. */
+/* mark() holds the directory lock, so it sees either all lanes open or none. */
 void
 open_lanes(const Hotlist &hotlist, std::uint32_t index, std::uint64_t id) noexcept
 {
@@ -180,7 +177,7 @@ open_lanes(const Hotlist &hotlist, std::uint32_t index, std::uint64_t id) noexce
 	}
 }
 
-/* Forget a ring that a reference means, if it is still there. */
+/* Forget a ring, if it still exists. */
 bool
 forget(const Hotlist &hotlist, const RingKey &key, RingRef ring) noexcept
 {
@@ -198,7 +195,7 @@ forget(const Hotlist &hotlist, const RingKey &key, RingRef ring) noexcept
 	return gone;
 }
 
-/* Give up the ring that was served longest ago among some places. No lock is held. False: none of them can go. */
+/* Evict the least recently served ring of a sample; false if none qualifies. The caller holds no lock. */
 bool
 evict(const Hotlist &hotlist) noexcept
 {
@@ -246,9 +243,8 @@ ring_forget(const Hotlist &hotlist, const QueuePlace &place, RingRef ring) noexc
 		lock_shard(hotlist, area);
 		lane.ring_id = 0;
 		lane.head = lane.tail = 0;
-		/* nobody finds these slots any more; whoever needs one takes it back */
-		bump(area.shard->garbage, lane.ready.load(memory_order_relaxed) + lane.parked.load(memory_order_relaxed) +
-									  lane.checked_out.load(memory_order_relaxed));
+		/* the slots are unreachable now, and are reclaimed lazily */
+		bump(area.shard->garbage, slots_held(lane));
 		for (Count *count : {&lane.ready, &lane.parked, &lane.checked_out})
 			count->store(0, memory_order_relaxed);
 		unlock_shard(hotlist, area);
@@ -266,12 +262,10 @@ ring_register(const Hotlist &hotlist, const RingKey &key, Micros now, RingRef *r
 	for (int i = 0; i < tries; i++)
 	{
 		std::uint32_t index = 0;
-		bool found = false;
-		bool made = false;
 
 		hotlist.locks->exclusive(directory_lock(hotlist, place.directory));
-		found = ring_look_up(hotlist, place, key, ring);
-		made = !found && place_get(hotlist, &index);
+		const bool found = ring_look_up(hotlist, place, key, ring);
+		const bool made = !found && place_get(hotlist, &index);
 		if (made)
 		{
 			const std::uint64_t number = hotlist.pool->last_ring.fetch_add(1, memory_order_relaxed) + 1;
@@ -301,10 +295,9 @@ bool
 ring_find(const Hotlist &hotlist, const RingKey &key, RingRef *ring) noexcept
 {
 	const QueuePlace place = queue_place(key.queue);
-	bool found = false;
 
 	hotlist.locks->shared(directory_lock(hotlist, place.directory));
-	found = ring_look_up(hotlist, place, key, ring);
+	const bool found = ring_look_up(hotlist, place, key, ring);
 	hotlist.locks->release(directory_lock(hotlist, place.directory));
 	return found;
 }
@@ -371,63 +364,40 @@ forget_queue(const Hotlist &hotlist, const QueueKey &key) noexcept
 std::uint32_t
 forget_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables) noexcept
 {
-	const std::uint32_t places = hotlist.pool->rings_high.load(memory_order_acquire);
 	std::uint32_t count = 0;
 
-	for (std::uint32_t i = 0; i < places; i++)
-	{
-		RingKey key{};
-		RingRef ring;
-
-		if (ring_key(hotlist, i, &key, &ring) && is_of(key, database, tables) && forget(hotlist, key, ring))
+	for_each_ring(hotlist, [&](const RingKey &key, RingRef ring) {
+		if (is_of(key, database, tables) && forget(hotlist, key, ring))
 			count++;
-	}
+	});
 	return count;
 }
-
-namespace
-{
-
-/* Less than half of the memory is taken. */
-bool
-has_room(const Hotlist &hotlist) noexcept
-{
-	PoolStatistics pool;
-
-	pool_statistics(hotlist, &pool);
-	return 2 * pool.slots_used < pool.slots && 2 * pool.rings_used < pool.rings;
-}
-
-} // namespace
 
 std::uint32_t
 sweep(const Hotlist &hotlist, Micros now) noexcept
 {
-	const bool roomy = has_room(hotlist);
+	PoolStatistics pool;
+
+	pool_statistics(hotlist, &pool);
+	const bool roomy = 2 * pool.slots_used < pool.slots && 2 * pool.rings_used < pool.rings;
 	const Micros last = hotlist.pool->last_sweep.exchange(now, memory_order_acq_rel);
-	const std::uint32_t places = hotlist.pool->rings_high.load(memory_order_acquire);
 	std::uint32_t count = 0;
 
-	for (std::uint32_t i = 0; i < places; i++)
-	{
-		RingKey key{};
-		RingRef ring;
-
-		if (!ring_key(hotlist, i, &key, &ring))
-			continue;
+	for_each_ring(hotlist, [&](const RingKey &key, RingRef ring) {
+		const std::uint32_t i = ring.index;
 		const bool holds = ring_total(hotlist, i, &Lane::ready) + ring_total(hotlist, i, &Lane::parked) > 0;
-		/* a ring that nobody serves from costs every mark, but without it the next pop walks */
+		/* an unused ring slows every mark, but forgetting it costs the next pop a walk */
 		if (ring_at(hotlist, i).asked.exchange(0, memory_order_relaxed) == 0 &&
 			ring_at(hotlist, i).last_served.load(memory_order_relaxed) < last && !(holds && roomy) &&
 			ring_total(hotlist, i, &Lane::checked_out) == 0 && forget(hotlist, key, ring))
 			count++;
-	}
+	});
 	for (std::uint32_t s = 0; s < hotlist.pool->shards; s++)
 	{
 		const Area area = area_of(hotlist, s);
 		bool more = area.shard->garbage.load(memory_order_relaxed) > 0;
 
-		/* once around */
+		/* at most one pass over the shard */
 		for (std::uint32_t looked = 0; more && looked < area.slot_count; looked += steps_to_reclaim)
 		{
 			int steps = 0;

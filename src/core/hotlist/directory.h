@@ -1,5 +1,5 @@
 /*
- * directory.h: what the other files need of the directory. Included by this folder's files only.
+ * directory.h: access to rings. Private to this folder.
  */
 #ifndef QUEEN_CORE_HOTLIST_DIRECTORY_H
 #define QUEEN_CORE_HOTLIST_DIRECTORY_H
@@ -9,14 +9,14 @@
 namespace queen::core::hotlist
 {
 
-/* Is the key of that database and of those tables (0: of any)? */
+/* Does the key belong to this database and these tables (0: any)? */
 inline bool
 is_of(const RingKey &key, std::uint32_t database, std::uint32_t tables) noexcept
 {
 	return key.queue.database == database && (tables == 0 || key.queue.tables == tables);
 }
 
-/* The ring that a reference means; null when it is another by now. Whatever is done with it must bear that it goes meanwhile. */
+/* Resolve a reference; null if the ring is gone. Takes no lock, so the ring may be forgotten at any time. */
 inline Ring *
 ring_of(const Hotlist &hotlist, RingRef ring) noexcept
 {
@@ -28,37 +28,48 @@ ring_of(const Hotlist &hotlist, RingRef ring) noexcept
 }
 
 /*
- * The same, and it stays as long as it is pinned: whoever forgets it waits. What is written to a ring's atomics that another ring at its place
- * must not find is written so. Null, and nothing is pinned, when it is gone. Takes the lock of a shard, shared.
+ * Like ring_of, but the ring cannot be forgotten until ring_unpin. Needed for writes that the next ring in the same
+ * place must not inherit. Holds the first shard's lock, shared, unless it returns null.
  */
 Ring *ring_pin(const Hotlist &hotlist, RingRef ring) noexcept;
 void ring_unpin(const Hotlist &hotlist) noexcept;
 
-/* Candidates of a ring in a state, over all shards, without a lock. */
-inline std::uint32_t
-ring_total(const Hotlist &hotlist, std::uint32_t index, Count Lane::*count) noexcept
+/* Sum a counter over a ring's lanes, without a lock. */
+template <typename T>
+inline T
+ring_total(const Hotlist &hotlist, std::uint32_t index, std::atomic<T> Lane::*count) noexcept
 {
-	std::uint32_t total = 0;
+	T total = 0;
 
 	for (std::uint32_t s = 0; s < hotlist.pool->shards; s++)
 		total += (lane_at(hotlist, index, s).*count).load(memory_order_relaxed);
 	return total;
 }
 
-/* Somebody who has a clock serves the ring. */
+/* Call visit(key, reference) for every ring, with no lock held. */
+template <typename Visit>
 inline void
-served(Ring &ring, Micros now) noexcept
+for_each_ring(const Hotlist &hotlist, Visit visit) noexcept
 {
-	ring.last_served.store(now, memory_order_relaxed);
+	const std::uint32_t places = ring_places(hotlist);
+	RingKey key{};
+	RingRef ring;
+
+	for (std::uint32_t i = 0; i < places; i++)
+		if (ring_key(hotlist, i, &key, &ring))
+			visit(key, ring);
 }
 
-/* The chain of a ring, under the lock of its queue's directory. */
+/* Zero the statistics that are kept in the ring itself, not in its lanes. */
+void ring_reset_counters(Ring &ring) noexcept;
+
+/* The head of a ring's hash chain. The caller holds the directory lock. */
 std::uint32_t &ring_head(const Hotlist &hotlist, const QueuePlace &place, std::int64_t group_id) noexcept;
 
-/* The ring of a key, under the lock of its directory, at least shared. */
+/* Find a ring by key. The caller holds the directory lock. */
 bool ring_look_up(const Hotlist &hotlist, const QueuePlace &place, const RingKey &key, RingRef *ring) noexcept;
 
-/* Forget a ring that is there, under its directory's exclusive lock. */
+/* Forget an existing ring. The caller holds the directory lock exclusively. */
 void ring_forget(const Hotlist &hotlist, const QueuePlace &place, RingRef ring) noexcept;
 
 } // namespace queen::core::hotlist

@@ -1,12 +1,13 @@
 /*
- * hotlist.h: which partitions may have work for a consumer group, answered from memory.
+ * hotlist.h: tracks in memory which partitions may have work for a consumer group.
  *
- * The pool is one piece of memory of fixed size that several processes share; what is in it is found by offsets, so each
- * process may map it elsewhere. Locks and time are handed in. No call allocates, waits for anything but a lock that is held for a bounded
- * number of steps, or fails: what does not fit makes a ring owe a walk. README.md has states, invariants and the order of locks.
+ * The pool is a fixed-size piece of shared memory. It contains no pointers, so processes may map it at different
+ * addresses. The caller supplies locks and time. No call allocates or fails, and calls wait only for locks that are
+ * held for a bounded number of steps. If a candidate does not fit, its ring owes a walk. README.md defines these terms,
+ * the states, the invariants and the lock order.
  *
- * The tables alone say what is pending. The list may name a partition that has nothing (stale in excess); that it lacks one that has
- * something, while its ring owes no walk, is a defect.
+ * The tables are authoritative. Listing a partition that has no work is harmless. Missing one that has work, while the
+ * ring owes no walk, is a bug.
  */
 #ifndef QUEEN_CORE_HOTLIST_H
 #define QUEEN_CORE_HOTLIST_H
@@ -20,26 +21,26 @@
 namespace queen::core::hotlist
 {
 
-/* Microseconds of a clock that never steps back and is the same for all processes. */
+/* Microseconds on a monotonic clock that all processes share. */
 using Micros = std::int64_t;
 
 inline constexpr Micros never = INT64_MAX;
 
-/* No lease is trusted for longer: the acknowledgement that would end the wait may have come first. */
+/* The longest wait for a lease, since the acknowledgement that would end the wait may have arrived before it. */
 inline constexpr Micros lease_park_cap = 1'000'000;
-/* A locked cursor, or a push that has not ended: look again then, if nothing tells before. */
+/* When to retry after finding a locked cursor or an unfinished push, unless notified earlier. */
 inline constexpr Micros locked_park = 250'000;
 inline constexpr Micros behind_push_park = 250'000;
-/* Clocks are one host's, so only rounding is padded. */
+/* Added to deadlines. All clocks are on one host, so it only has to cover rounding. */
 inline constexpr Micros pad = 10'000;
 
-/* Steps that one hold of a shard's lock may take: marks applied, deadlines drained, slots looked at. */
+/* Limits the work per acquisition of a shard lock: marks applied, deadlines drained or slots examined. */
 inline constexpr int steps_per_hold = 64;
 
-/* How the pool's locks are taken. shared may be exclusive. They never fail. */
+/* The lock implementation. None of these may fail; `shared` may lock exclusively. */
 struct LockCalls
 {
-	std::size_t size; /* of one lock, with whatever keeps it apart from its neighbour; a multiple of 8 */
+	std::size_t size; /* of one lock, including padding; a multiple of 8 */
 	void (*init)(void *lock) noexcept;
 	void (*exclusive)(void *lock) noexcept;
 	void (*shared)(void *lock) noexcept;
@@ -48,7 +49,7 @@ struct LockCalls
 
 struct Pool;
 
-/* What a process knows of the pool. */
+/* A process's handle on the pool. */
 struct Hotlist
 {
 	Pool *pool = nullptr;
@@ -61,7 +62,7 @@ struct PoolOptions
 	std::uint32_t window_batch = 100; /* marked messages that end a window early, at least 1 */
 };
 
-/* The databases' oids, the partitions table's oid: what is made again has other keys. */
+/* Includes the OIDs of the database and the partitions table, so that recreating either yields new keys. */
 struct QueueKey
 {
 	std::uint32_t database;
@@ -79,14 +80,14 @@ struct RingKey
 	friend bool operator==(const RingKey &, const RingKey &) noexcept = default;
 };
 
-/* A ring: its place, and an id that is never given again, so that a reference that outlives its ring does no harm. */
+/* Refers to a ring. Ids are never reused, so a reference that outlives its ring is harmless. */
 struct RingRef
 {
 	std::uint32_t index = 0;
 	std::uint64_t id = 0; /* 0: none */
 };
 
-/* How the queue defers. */
+/* The queue options that postpone delivery. */
 struct Deferral
 {
 	Micros delay = 0;
@@ -94,7 +95,7 @@ struct Deferral
 	std::uint32_t batch = 0; /* marked messages that end a window early; 0: the pool's window_batch */
 };
 
-/* Who holds a check-out: compared by the caller's Alive, else opaque. Alive is asked with a shard's lock held. */
+/* The holder of a check-out or walk. Only Alive interprets it, and Alive is called under a shard lock. */
 struct Owner
 {
 	std::uint32_t process;
@@ -102,7 +103,7 @@ struct Owner
 };
 using Alive = bool (*)(Owner owner) noexcept;
 
-/* Called once for each ring that has `ready` candidates more than before, without a lock held but perhaps the directory's, shared. */
+/* Called for each ring that has gained `ready` candidates. At most a directory lock is held, shared. */
 struct Listener
 {
 	void (*became_ready)(void *arg, std::uint32_t ring_index, std::uint32_t ready) noexcept = nullptr;
@@ -122,34 +123,34 @@ struct Taken
 	std::uint64_t epoch; /* of the slot, when it was taken */
 	std::uint64_t token; /* of this check-out */
 	Micros ready_since;
-	std::uint32_t slot; /* of take: where check_in looks for it */
+	std::uint32_t slot; /* set by take, to save check_in a lookup */
 };
 
-/* What is to become of a checked-out candidate. */
+/* What a claim found. Each comment starts with the verdicts that its field applies to. */
 struct Outcome
 {
 	Verdict verdict = Verdict::none;
-	bool reached = false; /* none: the claim was tried and rolled back, so others go first; else it keeps its turn */
-	bool may_clear =
-		false; /* empty, took: the snapshot is newer than the take, and the transaction changed nothing of queue and group */
+	bool reached = false; /* none: tried and rolled back, so it loses its turn */
+	/* empty, took: the snapshot is newer than the take, and the transaction has not changed the queue or group */
+	bool may_clear = false;
 	bool lease = false;				/* took: the messages are under a lease; otherwise they are completed */
-	bool drained = false;			/* took: nothing lay behind the batch */
+	bool drained = false;			/* took: no message follows the batch */
 	Micros until = 0;				/* took with lease, leased, deferred */
-	std::uint64_t lease_number = 0; /* took with lease: which one, as promote will name it */
+	std::uint64_t lease_number = 0; /* took with lease: identifies the lease to promote */
 };
 
 /* ---- the pool ---- */
 
-/* The least bytes that lay_out takes. */
+/* The minimum size that lay_out accepts. */
 std::size_t least_size(const LockCalls *locks, const PoolOptions *options) noexcept;
 
-/* Lay a pool out in memory of `size` bytes, aligned to 64. False when it is too small. Nobody else may use it yet. */
+/* Initialize a pool in 64-byte aligned memory that is not in use yet. Returns false if it is too small. */
 bool lay_out(void *memory, std::size_t size, const LockCalls *locks, const PoolOptions *options) noexcept;
 
-/* How many places for rings lay_out makes of so many bytes; 0 when they are too few. */
+/* How many rings a pool of this size can hold; 0 if it is too small. */
 std::uint32_t ring_places_of(std::size_t size, const LockCalls *locks, const PoolOptions *options) noexcept;
 
-/* False when what is there was laid out by another version of this code, or for other locks. */
+/* Returns false if the pool was initialized by another version of this code, or for another lock size. */
 bool attach(void *memory, const LockCalls *locks, Hotlist *hotlist) noexcept;
 
 /* ---- rings ---- */
@@ -158,117 +159,116 @@ enum class Registered : std::uint8_t
 {
 	found,
 	created, /* cold: it owes a walk */
-	full,	 /* no place, and no ring that could be given up: counted as a fallback */
+	full,	 /* no free place and nothing to evict; counted as a fallback */
 };
 
 /*
- * The ring of a group, made if there is none. For a committed group only. A full table gives up the ring that was not served for
- * longest, among some that it looks at, unless it has candidates checked out.
+ * Find or create the ring of a group, which must be committed. If the pool is full, evicts the least recently served
+ * ring of a sample, but never one with check-outs.
  */
 Registered ring_register(const Hotlist &hotlist, const RingKey &key, Micros now, RingRef *ring) noexcept;
 
 bool ring_find(const Hotlist &hotlist, const RingKey &key, RingRef *ring) noexcept;
 
-/* Is it still that ring? */
+/* Does the ring still exist? */
 bool ring_is(const Hotlist &hotlist, RingRef ring) noexcept;
 
-/* How the queue defers now. When it defers less than before the ring owes a walk, and rows of a walk that is owed end waits. */
+/* Update the deferral. If it shrinks, the ring owes a walk, which will wake the parked candidates. */
 void ring_defer(const Hotlist &hotlist, RingRef ring, const Deferral &deferral) noexcept;
 
-/* Forget rings; whoever holds a reference notices. Their slots are taken back by those who need one. */
+/* Forget rings. References to them become invalid, and their slots are reclaimed lazily. */
 void forget_ring(const Hotlist &hotlist, const RingKey &key) noexcept;
 void forget_queue(const Hotlist &hotlist, const QueueKey &key) noexcept;
-/* Of a database's tables; tables 0: of the whole database. Returns how many. */
+/* If tables is 0, forgets all rings of the database. Returns the number forgotten. */
 std::uint32_t forget_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables) noexcept;
 
 /*
- * Forget the rings that no pop has asked since the last sweep. Those that hold candidates stay while less than half of the pool is taken, and those
- * with check-outs in any case. Takes slots of forgotten rings back. Returns how many rings went.
+ * Forget the rings unused since the last sweep, and reclaim their slots. Rings with candidates are kept while the pool
+ * is less than half full, and rings with check-outs always. Returns the number forgotten.
  */
 std::uint32_t sweep(const Hotlist &hotlist, Micros now) noexcept;
 
 /* ---- marks: a push has committed, work is pending again ---- */
 
 /*
- * These partitions of the queue just received messages, for every ring of the queue. Returns how many rings there are; with 0
- * the listener is not called, and whoever waits for a partition of the queue is to be woken all the same.
+ * Tell every ring of the queue that these partitions have new messages. Returns the number of rings. If that is 0 the
+ * listener is not called, but the caller must still wake the consumers that wait for a partition of the queue.
  */
 std::uint32_t mark(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> marks, Micros now,
 				   const Listener &listener) noexcept;
 
-/* A partition is pending again for one group: a nack, a release, a seek. Also wakes what was parked. False without a ring. */
+/* Make a partition ready for one group after a nack, release or seek. Returns false if there is no ring. */
 bool mark_ring(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, Micros now,
 			   const Listener &listener) noexcept;
 
 /*
- * A lease's messages were all acknowledged: what is parked behind it is idle when nothing is left, otherwise ready at once. Behind another
- * lease it is ready, too: that one's claim knew what it left, this one's end does not.
+ * Report that a lease was fully acknowledged. A candidate parked under it becomes idle if nothing is left, and
+ * otherwise ready. One parked under another lease becomes ready, since this lease says nothing about what that one
+ * left.
  */
 void promote(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, std::uint64_t lease_number,
 			 Micros now, const Listener &listener) noexcept;
 
 /*
- * A row that others may have met locked is free: what is parked is ready, what is checked out keeps whoever has it from clearing it. Makes
- * no slot.
+ * Report that a row lock was released. A parked candidate becomes ready, and a checked-out one will be ready after its
+ * check-in. Creates no slot.
  */
 void unpark(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, Micros now,
 			const Listener &listener) noexcept;
 
-/* Work may be pending that nobody can name: the rings owe a walk. */
+/* Unknown partitions may have work: make the rings owe a walk. */
 void owe_ring(const Hotlist &hotlist, const RingKey &key, const Listener &listener) noexcept;
 void owe_queue(const Hotlist &hotlist, const QueueKey &key, const Listener &listener) noexcept;
-/* tables 0: all of the database's */
+/* If tables is 0, applies to the whole database. */
 void owe_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables,
 				const Listener &listener) noexcept;
 
 /* ---- serving ---- */
 
 /*
- * Check out up to most candidates, the ones that are ready for longest first in each shard, shards in turn; deadlines that have passed
- * are drained first. out has room for most. want: stop when as many messages were marked (at least one candidate is given).
+ * Drain expired deadlines, then check out up to `most` candidates into `out`: shards in turn, oldest first in each.
+ * Stops early, but not before the first candidate, once their marked messages add up to `want`.
  */
 std::uint32_t take(const Hotlist &hotlist, RingRef ring, std::uint32_t most, std::uint64_t want, Micros now,
 				   Owner owner, Taken *out, const Listener &listener) noexcept;
 
-/* What take would name, without taking it; deadlines that have passed are not drained first. */
+/* List ready candidates without checking them out or draining deadlines. */
 std::uint32_t candidates(const Hotlist &hotlist, RingRef ring, std::uint32_t most, Taken *out) noexcept;
 
-/* Give a candidate back. Does nothing when the check-out is no longer that one. True: it is ready (again). */
+/* End a check-out, unless it has been reclaimed. Returns true if the candidate is ready again. */
 bool check_in(const Hotlist &hotlist, RingRef ring, const Taken &taken, const Outcome &outcome, Micros now,
 			  const Listener &listener) noexcept;
 
-/* Somebody waits at the ring: it is in use, though nobody takes anything. */
+/* Keep a ring from being swept while consumers wait on it without taking anything. */
 void ring_in_use(const Hotlist &hotlist, RingRef ring, Micros now) noexcept;
 
-/* Candidates ready in the ring now, without a lock; a full fence comes before the read. */
+/* The number of ready candidates. Takes no lock; a full fence precedes the read. */
 std::uint32_t ready_count(const Hotlist &hotlist, RingRef ring) noexcept;
 
-/*
- * Make ready what is due, of all rings; at most `most` of each shard. Returns the next deadline, `never` when nothing waits.
- */
+/* Make due candidates of all rings ready, up to `most` per shard. Returns next_deadline(). */
 Micros drain(const Hotlist &hotlist, std::uint32_t most, Micros now, const Listener &listener) noexcept;
 
-/* When something is due next, of all rings, `never` when nothing waits. Without a lock. */
+/* The earliest deadline in any ring, or `never`. Takes no lock. */
 Micros next_deadline(const Hotlist &hotlist) noexcept;
 
-/* ---- the reseed floor: a walk over the tables ---- */
+/* ---- reseeding: a walk over the tables ---- */
 
 enum class Owes : std::uint8_t
 {
 	nothing,
 	floor,		/* the last walk is older than the interval */
-	walk,		/* cold, or something happened that only a walk can find; what is ready may be served meanwhile */
-	incomplete, /* candidates did not fit: a walk is worth while when the ring runs low */
-	full,		/* a walk, or candidates did not fit; but there is no room, so ask the tables */
+	walk,		/* the ring is cold, or may have missed work; it can be served meanwhile */
+	incomplete, /* candidates did not fit: walk when the ring runs low */
+	full,		/* a walk is needed but there is no room, so query the tables */
 };
 
-/* Does the ring owe a walk? interval 0: no floor. */
+/* Does the ring owe a walk? An interval of 0 disables the floor (the periodic walk). */
 Owes owes(const Hotlist &hotlist, RingRef ring, Micros now, Micros interval) noexcept;
 
-/* When the ring will owe the floor's walk, whatever else it owes; never without a floor, or when the ring is gone. */
+/* When the periodic walk is due; `never` if it is disabled or the ring is gone. */
 Micros floor_due(const Hotlist &hotlist, RingRef ring, Micros interval) noexcept;
 
-/* Is a walk so late that even a ring with ready candidates should be walked for? After twice the interval. */
+/* True after twice the interval: the ring should then be walked even if it has ready candidates. */
 bool overdue(const Hotlist &hotlist, RingRef ring, Micros now, Micros interval) noexcept;
 
 /* A walk of one ring. */
@@ -277,18 +277,18 @@ struct Ticket
 	RingRef ring;
 	Owner owner;
 	Micros began;
-	std::uint64_t owed;	   /* by the ring when the walk began: what is owed since is owed still */
-	std::uint64_t dropped; /* the same of candidates that did not fit */
-	std::int64_t
-		resume_at; /* the partition id at which the round begins: where the walk before stopped, 0: at the beginning */
-	std::int64_t reached; /* the id from which the rest of the round is to be walked; 0: all of it */
-	bool settled;		  /* the ring owed nothing: what is found unheld was lost */
-	bool ease;			  /* something happened to the tables: rows end waits, whatever for */
+	std::uint64_t owed;		/* Ring::owed at the start; later debts stay unpaid */
+	std::uint64_t dropped;	/* Ring::dropped at the start */
+	std::int64_t resume_at; /* the partition id where the round starts; 0: the first */
+	std::int64_t reached;	/* the id where an interrupted round continues; 0: walk all of it */
+	bool settled;			/* the ring owed nothing, so a missing candidate was lost */
+	bool ease;				/* the walk pays a debt, so its rows end every kind of wait */
 	std::uint64_t rows;
 };
 
 /*
- * Begin a walk; its snapshot must be taken afterwards. False: another one walks (one whose owner is gone is taken over), or the ring is gone.
+ * Begin a walk; take its snapshot afterwards. Returns false if the ring is gone or another walk is running. A walk
+ * whose owner is gone is taken over.
  */
 bool reseed_begin(const Hotlist &hotlist, RingRef ring, Micros now, Owner owner, Alive alive, Ticket *ticket) noexcept;
 
@@ -297,11 +297,11 @@ bool holds(const Hotlist &hotlist, RingRef ring, std::int64_t partition_id) noex
 
 enum class Reseeded : std::uint8_t
 {
-	held,	   /* it was there; what was parked is ready now, but where the queue defers */
-	added,	   /* it was not */
-	reclaimed, /* checked out by somebody who is gone: ready */
+	held,	   /* already present; woken if parked, unless the queue defers */
+	added,	   /* was missing */
+	reclaimed, /* was checked out by an owner that is gone; now ready */
 	full,	   /* no slot: the ring is incomplete */
-	gone,	   /* the ring */
+	gone,	   /* the ring no longer exists */
 };
 
 /* The walk found the partition pending. */
@@ -309,26 +309,27 @@ Reseeded reseed_row(const Hotlist &hotlist, Ticket *ticket, std::int64_t partiti
 					Alive alive) noexcept;
 
 /*
- * The walk has named all that is pending up to the partition id next. If it ends without reseed_end, for an error, the next one goes on there:
- * with what is left of the round, or, when the ring has come to owe more since, with a round that begins there.
+ * Record that all pending partitions up to the id `next` have been reported. If an error ends this walk, the next one
+ * finishes the round from there, or starts a new round there if the ring has new debts.
  */
 void reseed_reached(const Hotlist &hotlist, const Ticket &ticket, std::int64_t next) noexcept;
 
 /*
- * End a walk. whole: every pending partition was named to reseed_row, in a walk that began at resume_at and came around to it; otherwise stopped_at says where to go on.
- * repairs: partitions that were pending and unheld at two looks though the ring owed nothing.
+ * End a walk.
+ *   whole:   the walk came full circle to resume_at; otherwise the next one starts at stopped_at
+ *   repairs: partitions twice found pending but missing, although the ring owed nothing
  */
 void reseed_end(const Hotlist &hotlist, const Ticket &ticket, bool whole, std::int64_t stopped_at,
 				std::uint64_t repairs, Micros now, const Listener &listener) noexcept;
 
-/* ---- looking ---- */
+/* ---- statistics ---- */
 
 struct RingStatistics
 {
 	RingKey key;
 	RingRef ring;
 	std::uint64_t ready, parked, checked_out; /* candidates in each state, now */
-	Micros oldest_ready;					  /* since when the ring's longest ready candidate is, 0 without one */
+	Micros oldest_ready;					  /* the earliest ready_since; 0 if nothing is ready */
 	std::uint64_t marks, takes, clears, requeues, conflicts, dropped;
 	std::uint64_t verdicts[verdict_count];
 	std::uint64_t reseeds, reseed_rows, reseed_repairs;
@@ -346,13 +347,13 @@ struct PoolStatistics
 
 std::uint32_t ring_places(const Hotlist &hotlist) noexcept;
 
-/* Which ring is at a place; false when there is none. Takes the lock of a shard, shared. */
+/* Identify the ring at an index; false if there is none. Takes a shard lock, shared. */
 bool ring_key(const Hotlist &hotlist, std::uint32_t index, RingKey *key, RingRef *ring) noexcept;
 
-/* The same with what is known of it. oldest_ready costs a lock of each shard. */
+/* Like ring_key, with statistics. Locks each shard in turn to compute oldest_ready. */
 bool ring_statistics(const Hotlist &hotlist, std::uint32_t index, RingStatistics *statistics) noexcept;
 void pool_statistics(const Hotlist &hotlist, PoolStatistics *statistics) noexcept;
-/* Counters of all rings of a database (0: of all), and of the pool, begin anew. */
+/* Reset the counters of the pool and of a database's rings (0: all databases). */
 void reset_statistics(const Hotlist &hotlist, std::uint32_t database) noexcept;
 
 } // namespace queen::core::hotlist

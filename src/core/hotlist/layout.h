@@ -1,12 +1,12 @@
 /*
- * layout.h: what lies where in the pool, and the ways to it. Included by this folder's files only.
+ * layout.h: the pool's data structures and their accessors. Private to this folder.
  *
- * Everything is found by index from the pool's first byte. Index 0 of slots and of heap nodes is never used: it says "none". Links to
- * rings are index + 1, because a ring's place is the caller's to number its waiters by.
+ * Everything is addressed relative to the start of the pool. For slots and heap nodes, index 0 means "none". Rings are
+ * numbered from 0, because callers index their waiters by ring, so links to rings store index + 1.
  *
- * What is not atomic is under a lock: Slot, SlotLinks, HeapNode, the second half of Shard, and a Lane's ends under the
- * shard's; a Ring's key and links under its directory's. A ring's key may also be read under any shard's lock while that
- * shard's lane bears the ring's id: whoever forgets the ring takes the lanes away first.
+ * The shard lock protects the non-atomic fields of Slot, SlotLinks, HeapNode, Shard and Lane. The directory lock
+ * protects a Ring's key and links. The key may also be read under a shard lock while that shard's lane has the ring's
+ * id, because the lanes are closed before a ring's place is reused.
  */
 #ifndef QUEEN_CORE_HOTLIST_LAYOUT_H
 #define QUEEN_CORE_HOTLIST_LAYOUT_H
@@ -33,11 +33,11 @@ inline constexpr std::size_t line = 64;
 inline constexpr std::uint32_t max_shards = 64;
 inline constexpr std::uint32_t directories = 16;
 
-/* A ring's id is a counter above the bits of its place. */
+/* A ring's id has its index in the low bits, and a serial number above them. */
 inline constexpr int ring_index_bits = 20;
 inline constexpr std::uint32_t max_rings = 1U << ring_index_bits;
 
-/* A link to a slot: the low bits are the slot, the high ones of its hash, so that most strangers are passed unseen. */
+/* A link has a slot number in the low bits and a hash tag above, which rules out most slots without reading them. */
 inline constexpr int tag_shift = 24;
 inline constexpr std::uint32_t max_slots = 1U << tag_shift;
 inline constexpr std::uint32_t slot_bits = max_slots - 1;
@@ -58,20 +58,20 @@ struct alignas(line) Slot
 	std::uint64_t epoch;
 	std::uint32_t messages; /* marked, and not known to be consumed */
 	State state;
-	bool drained;		 /* the claim that leased it saw nothing behind its batch */
-	bool under_lease;	 /* parked: because of one */
-	bool behind_push;	 /* parked: because of one */
-	bool again;			 /* checked out: since then a row was freed that the claim may have met locked or leased */
-	std::uint32_t next;	 /* ready: the one behind it; free: the next free one */
-	Micros ready_since;	 /* ready, and checked out: since when it is, or was */
-	std::uint64_t token; /* checked out, as is the owner; under a lease: its number, 0: another's */
+	bool drained;		 /* the claim that leased it saw nothing after its batch */
+	bool under_lease;	 /* parked: waiting for a lease to end */
+	bool behind_push;	 /* parked: waiting for a push to end */
+	bool again;			 /* checked out: a lock or lease that the claim may have hit was released */
+	std::uint32_t next;	 /* in the ready list or the free list */
+	Micros ready_since;	 /* ready, checked out: when it became ready */
+	std::uint64_t token; /* checked out: its token; under a lease: the lease number, 0 if unknown */
 	Owner owner;
 };
 static_assert(sizeof(Slot) == line);
 
 /*
- * A place of the hash: one line, so that one look says which slot it is, or that there is none. There are so many that a full shard has
- * slots_of_bucket in each, on average; what does not fit, a thirtieth then, is in a chain that begins at the last link.
+ * A hash bucket fills one cache line, so that a lookup usually reads no other. In a full shard, buckets average
+ * slots_of_bucket entries, and a thirtieth of the slots overflow into chains that start at the last link.
  */
 struct alignas(line) Bucket
 {
@@ -82,11 +82,11 @@ struct alignas(line) Bucket
 static_assert(sizeof(Bucket) == line);
 inline constexpr std::uint32_t slots_of_bucket = 12;
 
-/* Apart from the slots, because the heap touches many of them for one slot that it wants. */
+/* Separate from Slot, because one heap operation updates many of these. */
 struct SlotLinks
 {
-	std::uint32_t chain; /* of those that their bucket has no room for: tag and slot */
-	std::uint32_t node;	 /* parked: of the heap */
+	std::uint32_t chain; /* next link in the bucket's overflow chain */
+	std::uint32_t node;	 /* parked: its heap node */
 };
 
 struct HeapNode
@@ -99,9 +99,9 @@ static_assert(sizeof(HeapNode) == 16);
 
 struct Shard
 {
-	alignas(line) Time earliest; /* the wheel's first deadline, read by those who pass */
+	alignas(line) Time earliest; /* the wheel's first deadline; read without the lock */
 
-	alignas(line) std::uint32_t free_slots; /* list */
+	alignas(line) std::uint32_t free_slots; /* head of the free list */
 	std::uint32_t high;						/* slots below were handed out at least once */
 	std::uint32_t hand;						/* where the last search for garbage ended */
 	std::uint32_t heap_size;
@@ -109,12 +109,12 @@ struct Shard
 	Count used;	   /* slots that are not free, garbage too */
 };
 
-/* What a ring has in a shard. Counts are written under the shard's lock and read without. */
+/* A ring's part of a shard. Its counters are written under the shard lock and read without it. */
 struct alignas(line) Lane
 {
 	std::uint64_t ring_id;	  /* 0: none */
-	std::uint64_t last_epoch; /* or token; goes on when the place has another ring */
-	std::uint32_t head;		  /* of the ready ones */
+	std::uint64_t last_epoch; /* source of epochs and tokens; not reset for a new ring */
+	std::uint32_t head;		  /* of the ready list */
 	std::uint32_t tail;
 	Count ready;
 	Count parked;
@@ -127,8 +127,8 @@ struct alignas(line) Lane
 static_assert(sizeof(Lane) == line);
 
 /*
- * Debts are counters that only rise, over all rings that the place ever had: `owed` counts what came, `paid` is what it
- * stood at when the last whole walk began. So a walk that ends late, even of a ring that is gone, pays nothing that it did not see.
+ * A ring owes a walk while owed > paid, where `paid` is the value of `owed` when the last complete walk began. Both
+ * only increase, even when the place is reused. So a walk that ends late cannot pay a debt that it did not see.
  */
 struct Ring
 {
@@ -143,17 +143,17 @@ struct Ring
 
 	alignas(line) Counter owed;
 	Counter paid;
-	Counter walker; /* its owner, 0: nobody walks */
+	Counter walker; /* owner of the running walk; 0: none */
 	Time last_served;
-	Count asked; /* served since the last sweep, by somebody who had no clock */
+	Count asked; /* ready_count, which has no clock, was called since the last sweep */
 	Count cursor;
 	Counter gate; /* see ready_count */
-	/* a walk that has not ended: the partition id that it has come to (0: none), and owed + dropped when it began */
+	/* an unfinished walk's position (a partition id; 0: none), and owed + dropped when it began */
 	Time reached;
 	Counter reached_for;
 
 	alignas(line) Counter dropped; /* candidates that did not fit */
-	Counter restored;			   /* what it stood at when the last whole walk began */
+	Counter restored;			   /* `dropped` when the last complete walk began */
 	Time resume_at;
 	Time floor_from; /* the reseed interval runs from here */
 	Time last_reseed;
@@ -165,7 +165,7 @@ struct Ring
 	Counter requeues;
 	Counter conflicts;
 	Counter reseed_repairs;
-	Counter dropped_before; /* the statistics began */
+	Counter dropped_before; /* `dropped` when the statistics were reset */
 	Count next_free;		/* place, index + 1 */
 };
 
@@ -178,14 +178,14 @@ struct Pool
 	std::uint32_t window_batch;
 	std::uint32_t rings;
 	std::uint32_t directory_buckets; /* of each directory; a power of two */
-	std::uint32_t slots;			 /* of each shard, with the one that is never used */
+	std::uint32_t slots;			 /* per shard, including the unused slot 0 */
 	/* offsets from the pool */
 	std::uint64_t locks, queue_heads, ring_heads, ring_places, lanes, first_shard;
-	/* from a shard */
+	/* offsets from a shard */
 	std::uint64_t shard_size, buckets, links, heap, slot_places; /* buckets end where links begin */
 
-	alignas(line) Counter last_ring; /* number given */
-	Counter free_rings;				 /* a stack: a count that makes each change different, above index + 1 */
+	alignas(line) Counter last_ring; /* the last serial number assigned */
+	Counter free_rings;				 /* stack top: index + 1, with a change count above it against ABA */
 	Count rings_high;				 /* places below were used at least once */
 	Count rings_used;
 	Count eviction_hand;
@@ -222,7 +222,7 @@ ring_index(std::uint64_t ring_id) noexcept
 	return static_cast<std::uint32_t>(ring_id) & (max_rings - 1);
 }
 
-/* Does the pool have such a place? A reference may be rubbish. */
+/* Is the reference well-formed and in range? */
 inline bool
 names_a_place(const Hotlist &hotlist, RingRef ring) noexcept
 {
@@ -258,7 +258,7 @@ area_of(const Hotlist &hotlist, std::uint32_t shard) noexcept
 			shard};
 }
 
-/* ---- locks: the directories' come first, then the shards' ---- */
+/* ---- locks: directories first, then shards ---- */
 
 inline void *
 directory_lock(const Hotlist &hotlist, std::uint32_t directory) noexcept
@@ -290,7 +290,7 @@ unlock_shard(const Hotlist &hotlist, const Area &area) noexcept
 	hotlist.locks->release(shard_lock(hotlist, area.number));
 }
 
-/* ---- small things ---- */
+/* ---- utilities ---- */
 
 inline std::uint64_t
 mix(std::uint64_t value) noexcept
@@ -302,14 +302,14 @@ mix(std::uint64_t value) noexcept
 	return value ^ value >> 32;
 }
 
-/* 0 to range - 1, by the high half of a hash */
+/* Map the high half of a hash to [0, range). */
 inline std::uint32_t
 scale(std::uint64_t hash, std::uint32_t range) noexcept
 {
 	return static_cast<std::uint32_t>((hash >> 32) * range >> 32);
 }
 
-/* A partition's hash: it says the shard, and with a ring's id the place in it. */
+/* Selects the shard and, combined with a ring's id, the bucket. */
 inline std::uint64_t
 partition_hash(std::int64_t partition_id) noexcept
 {
@@ -330,7 +330,7 @@ later(Micros now, Micros by) noexcept
 	return __builtin_add_overflow(now, by, &sum) ? (by > 0 ? never - 1 : INT64_MIN) : sum == never ? never - 1 : sum;
 }
 
-/* Add to what only the holder of a lock writes. */
+/* Add to a counter that is written only under a lock. */
 template <typename T>
 inline void
 bump(std::atomic<T> &counter, T by) noexcept
@@ -338,7 +338,7 @@ bump(std::atomic<T> &counter, T by) noexcept
 	counter.store(static_cast<T>(counter.load(memory_order_relaxed) + by), memory_order_relaxed);
 }
 
-/* Add to a statistic that anybody writes. */
+/* Add to a counter that has concurrent writers. */
 inline void
 add(Counter &counter, std::uint64_t by) noexcept
 {
@@ -371,7 +371,7 @@ queue_place(const QueueKey &key) noexcept
 	return {static_cast<std::uint32_t>(hash) % directories, hash};
 }
 
-/* The first link of a queue's chain, and of a ring's; under the directory's lock. */
+/* The head of the hash chain that contains a queue's rings. The caller holds the directory lock. */
 inline std::uint32_t &
 queue_head(const Hotlist &hotlist, const QueuePlace &place) noexcept
 {

@@ -1,6 +1,6 @@
 /*
- * marks.cpp: a push has committed, work is pending again, a lease was acknowledged, work may be pending that nobody can name. Called at the
- * end of transactions: nothing waits but for locks of bounded holds.
+ * marks.cpp: records new work, finished leases and owed walks. Runs at transaction end, so it waits only for directory
+ * and shard locks, which are held briefly.
  */
 #include "core/hotlist/directory.h"
 #include "core/hotlist/slots.h"
@@ -11,22 +11,15 @@ namespace queen::core::hotlist
 namespace
 {
 
-struct Deferring
-{
-	Micros delay;
-	Micros window;
-	std::uint32_t batch;
-};
-
-Deferring
-deferring(const Ring &ring) noexcept
+Deferral
+deferral_of(const Ring &ring) noexcept
 {
 	return {ring.delay.load(memory_order_relaxed), ring.window.load(memory_order_relaxed),
 			ring.batch.load(memory_order_relaxed)};
 }
 
 std::uint32_t
-saturating(std::uint32_t a, std::uint32_t b) noexcept
+saturating_add(std::uint32_t a, std::uint32_t b) noexcept
 {
 	std::uint32_t sum = 0;
 
@@ -41,9 +34,9 @@ wake(const Area &area, Lane &lane, std::uint32_t slot, Micros now, News *news) n
 	news_add(news, ring_index(lane.ring_id));
 }
 
-/* Does a mark end what a parked candidate waits for? */
+/* Should a mark wake this parked candidate? */
 bool
-ends_wait(const Area &area, std::uint32_t slot, const Deferring &defer, Micros now) noexcept
+ends_wait(const Area &area, std::uint32_t slot, const Deferral &defer, Micros now) noexcept
 {
 	const Slot &parked = area.slots[slot];
 
@@ -56,7 +49,7 @@ ends_wait(const Area &area, std::uint32_t slot, const Deferring &defer, Micros n
 	return deadline_of(area, slot) <= later(now, pad);
 }
 
-/* One mark of one ring, under the shard's lock. */
+/* Apply one mark to one ring. The caller holds the shard lock. */
 void
 mark_slot(const Hotlist &hotlist, const Area &area, Ring &ring, std::uint64_t ring_id, const Mark &mark,
 		  std::uint64_t hash, Micros now, News *news, int *steps) noexcept
@@ -72,8 +65,8 @@ mark_slot(const Hotlist &hotlist, const Area &area, Ring &ring, std::uint64_t ri
 		Slot &slot = area.slots[index];
 
 		slot.epoch = ++lane.last_epoch;
-		slot.messages = saturating(slot.messages, messages);
-		if (slot.state == State::parked && ends_wait(area, index, deferring(ring), now))
+		slot.messages = saturating_add(slot.messages, messages);
+		if (slot.state == State::parked && ends_wait(area, index, deferral_of(ring), now))
 			wake(area, lane, index, now, news);
 		return;
 	}
@@ -82,7 +75,7 @@ mark_slot(const Hotlist &hotlist, const Area &area, Ring &ring, std::uint64_t ri
 	if (index == 0)
 		return;
 
-	const Deferring defer = deferring(ring);
+	const Deferral defer = deferral_of(ring);
 	area.slots[index].messages = messages;
 	if (defer.delay != 0)
 		to_parked(area, lane, index, later(now, defer.delay));
@@ -101,7 +94,7 @@ struct Chunk
 	std::span<const Mark> marks; /* steps_per_hold at most */
 	std::uint64_t hash[steps_per_hold];
 	std::uint8_t order[steps_per_hold];
-	std::uint8_t shard[steps_per_hold]; /* of the mark that is at this place in the order */
+	std::uint8_t shard[steps_per_hold]; /* shard[i] belongs to marks[order[i]] */
 };
 
 void
@@ -135,7 +128,7 @@ sort_by_shard(const Hotlist &hotlist, Chunk *chunk) noexcept
 	}
 }
 
-/* Another hold, when this one has no room for a mark that must look for a slot to take back. */
+/* Release and retake the lock if the next mark, with a search for garbage, could exceed steps_per_hold. */
 void
 next_hold(const Hotlist &hotlist, const Area &area, int *steps, News *news) noexcept
 {
@@ -147,7 +140,7 @@ next_hold(const Hotlist &hotlist, const Area &area, int *steps, News *news) noex
 	*steps = 0;
 }
 
-/* Apply the marks from..to of the order, all of one shard, to every ring of the queue. Returns how many rings. */
+/* Apply order[from..to), all in one shard, to every ring of the queue. Returns the number of rings. */
 std::uint32_t
 mark_shard(const Hotlist &hotlist, const QueueKey &queue, std::uint32_t first_link, const Chunk &chunk,
 		   std::size_t from, std::size_t to, Micros now, News *news) noexcept
@@ -162,7 +155,7 @@ mark_shard(const Hotlist &hotlist, const QueueKey &queue, std::uint32_t first_li
 	{
 		Ring &ring = ring_at(hotlist, link - 1);
 
-		/* another queue's: its chain may be long */
+		/* other queues' rings count as steps too, since the chain may be long */
 		next_hold(hotlist, area, &steps, news);
 		steps++;
 		if (!(ring.key.queue == queue))
@@ -191,7 +184,7 @@ first_ring(const Hotlist &hotlist, const QueueKey &queue, std::uint32_t link) no
 	return link;
 }
 
-/* Have the lines on their way while locks are taken. */
+/* Overlap the buckets' cache misses with acquiring the locks. */
 void
 prefetch_chunk(const Hotlist &hotlist, std::uint32_t link, const Chunk &chunk) noexcept
 {
@@ -206,7 +199,7 @@ prefetch_chunk(const Hotlist &hotlist, std::uint32_t link, const Chunk &chunk) n
 	}
 }
 
-/* The directory's lock is held for the marks of one chunk, and as many steps for each ring. */
+/* Holds the directory lock for one chunk, which is at most steps_per_hold marks per ring. */
 std::uint32_t
 mark_chunk(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> marks, Micros now, News *news) noexcept
 {
@@ -232,18 +225,18 @@ mark_chunk(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> 
 	return rings;
 }
 
-std::uint32_t
-count_rings(const Hotlist &hotlist, const QueueKey &queue) noexcept
+/* Call visit(index) for each ring of a queue, under the shared directory lock. */
+template <typename Visit>
+void
+for_each_ring_of(const Hotlist &hotlist, const QueueKey &queue, Visit visit) noexcept
 {
 	const QueuePlace place = queue_place(queue);
-	std::uint32_t rings = 0;
 
 	hotlist.locks->shared(directory_lock(hotlist, place.directory));
 	for (std::uint32_t link = queue_head(hotlist, place); link != 0; link = ring_at(hotlist, link - 1).queue_link)
 		if (ring_at(hotlist, link - 1).key.queue == queue)
-			rings++;
+			visit(link - 1);
 	hotlist.locks->release(directory_lock(hotlist, place.directory));
-	return rings;
 }
 
 } // namespace
@@ -256,7 +249,7 @@ mark(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> marks,
 	std::uint32_t rings = 0;
 
 	if (marks.empty())
-		return count_rings(hotlist, queue);
+		for_each_ring_of(hotlist, queue, [&](std::uint32_t) { rings++; });
 	while (!marks.empty())
 	{
 		const std::size_t some = marks.size() < steps_per_hold ? marks.size() : std::size_t{steps_per_hold};
@@ -271,7 +264,7 @@ mark(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> marks,
 namespace
 {
 
-/* A partition of one ring, under its shard's lock as long as it is open. */
+/* One partition in one ring. Its shard is locked from open_slot to close_slot. */
 struct OneSlot
 {
 	Area area;
@@ -280,7 +273,7 @@ struct OneSlot
 	std::uint32_t index; /* of the slot, 0: none */
 };
 
-/* False, and not locked, when there is no such ring. */
+/* Returns false, with no lock held, if the ring does not exist. */
 bool
 open_slot(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, OneSlot *one) noexcept
 {
@@ -310,7 +303,7 @@ close_slot(const Hotlist &hotlist, const OneSlot &one, News *news) noexcept
 	news_tell(hotlist, news);
 }
 
-/* Whoever meets it from now on looks again: what is parked is ready, what is checked out comes back ready. */
+/* Force another claim: a parked candidate becomes ready now, a checked-out one at its check-in. */
 void
 look_again(const OneSlot &one, Micros now, News *news) noexcept
 {
@@ -394,10 +387,11 @@ promote(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, s
 namespace
 {
 
-/* One who waits is told, so that somebody walks; what the walk finds is told at its end. */
+/* Add a debt, and wake one waiter to do the walk. reseed_end wakes others for what the walk finds. */
 void
 owe(const Hotlist &hotlist, std::uint32_t index, News *news) noexcept
 {
+	news_make_room(hotlist, news);
 	ring_at(hotlist, index).owed.fetch_add(1, memory_order_release);
 	news_add(news, index);
 }
@@ -411,46 +405,28 @@ owe_ring(const Hotlist &hotlist, const RingKey &key, const Listener &listener) n
 	RingRef ring;
 
 	if (ring_find(hotlist, key, &ring))
-	{
 		owe(hotlist, ring.index, &news);
-		news_tell(hotlist, &news);
-	}
+	news_tell(hotlist, &news);
 }
 
 void
 owe_queue(const Hotlist &hotlist, const QueueKey &key, const Listener &listener) noexcept
 {
-	const QueuePlace place = queue_place(key);
 	News news(listener);
 
-	hotlist.locks->shared(directory_lock(hotlist, place.directory));
-	for (std::uint32_t link = queue_head(hotlist, place); link != 0; link = ring_at(hotlist, link - 1).queue_link)
-	{
-		if (!(ring_at(hotlist, link - 1).key.queue == key))
-			continue;
-		news_make_room(hotlist, &news);
-		owe(hotlist, link - 1, &news);
-	}
-	hotlist.locks->release(directory_lock(hotlist, place.directory));
+	for_each_ring_of(hotlist, key, [&](std::uint32_t index) { owe(hotlist, index, &news); });
 	news_tell(hotlist, &news);
 }
 
 void
 owe_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables, const Listener &listener) noexcept
 {
-	const std::uint32_t places = hotlist.pool->rings_high.load(memory_order_acquire);
 	News news(listener);
 
-	for (std::uint32_t i = 0; i < places; i++)
-	{
-		RingKey key{};
-		RingRef ring;
-
-		if (!ring_key(hotlist, i, &key, &ring) || !is_of(key, database, tables))
-			continue;
-		news_make_room(hotlist, &news);
-		owe(hotlist, i, &news);
-	}
+	for_each_ring(hotlist, [&](const RingKey &key, RingRef ring) {
+		if (is_of(key, database, tables))
+			owe(hotlist, ring.index, &news);
+	});
 	news_tell(hotlist, &news);
 }
 

@@ -1,5 +1,5 @@
 /*
- * pool.cpp: divides the memory, and attaches to what was laid out. lay_out takes no lock: nobody else is there yet.
+ * pool.cpp: initializes the pool and attaches to it. Takes no locks.
  */
 #include <bit>
 #include <cstring>
@@ -12,14 +12,14 @@ namespace queen::core::hotlist
 namespace
 {
 
-/* Another one whenever the layout or its meaning changes. */
+/* Change this whenever the layout or its meaning changes. */
 constexpr std::uint64_t magic = 0x71686f746c697302;
 
-/* Fewer would be no pool, only trouble. */
+/* A smaller pool would be useless. */
 constexpr std::uint32_t least_slots = 16;
 constexpr std::uint32_t least_rings = 4;
 
-/* Of the bytes, one in so many is for rings. */
+/* Rings get 1 / ring_part of the memory. */
 constexpr std::uint64_t ring_part = 8;
 
 constexpr std::uint64_t
@@ -29,13 +29,13 @@ up_to_line(std::uint64_t size) noexcept
 }
 
 bool
-sensible(const LockCalls *locks, const PoolOptions *options) noexcept
+options_valid(const LockCalls *locks, const PoolOptions *options) noexcept
 {
 	return options->shards >= 1 && options->shards <= max_shards && options->window_batch >= 1 &&
 		   locks->size % 8 == 0 && locks->size > 0 && locks->size <= 4096;
 }
 
-/* Give `next` bytes a place. */
+/* Reserve `next` bytes, and return their offset. */
 std::uint64_t
 place(std::uint64_t *end, std::uint64_t next) noexcept
 {
@@ -45,11 +45,11 @@ place(std::uint64_t *end, std::uint64_t next) noexcept
 	return offset;
 }
 
-/* Say where everything lies. False: the memory is too small. */
+/* Compute the layout. Returns false if the memory is too small. */
 bool
 divide(std::uint64_t size, const LockCalls *locks, const PoolOptions *options, Pool *pool) noexcept
 {
-	constexpr std::uint64_t heads_of_ring = 4 * sizeof(std::uint32_t); /* at most: two chains, up to twice as many */
+	constexpr std::uint64_t heads_of_ring = 4 * sizeof(std::uint32_t); /* two tables, rounded up by at most 2x */
 	const std::uint64_t bytes_of_ring = sizeof(Ring) + options->shards * sizeof(Lane) + heads_of_ring;
 	const std::uint64_t rings = size / ring_part / bytes_of_ring;
 	std::uint64_t end = up_to_line(sizeof(Pool));
@@ -74,7 +74,7 @@ divide(std::uint64_t size, const LockCalls *locks, const PoolOptions *options, P
 	constexpr std::uint64_t bytes_of_slots =
 		slots_of_bucket * (sizeof(SlotLinks) + sizeof(HeapNode) + sizeof(Slot)) + sizeof(Bucket);
 	const std::uint64_t shard = (size - end) / options->shards / line * line;
-	const std::uint64_t fixed = sizeof(Shard) + 5 * line; /* and what rounding up may take */
+	const std::uint64_t fixed = sizeof(Shard) + 5 * line; /* allows for alignment */
 	if (shard < fixed + least_slots * bytes_of_slots / slots_of_bucket)
 		return false;
 	const std::uint64_t slots = (shard - fixed) * slots_of_bucket / bytes_of_slots;
@@ -84,7 +84,7 @@ divide(std::uint64_t size, const LockCalls *locks, const PoolOptions *options, P
 	std::uint64_t inside = sizeof(Shard);
 	pool->buckets = place(&inside, (pool->slots + slots_of_bucket - 1) / slots_of_bucket * sizeof(Bucket));
 	pool->links = place(&inside, pool->slots * sizeof(SlotLinks));
-	/* The children of node i are 4i - 2 to 4i + 1: two nodes further on, they are one line. */
+	/* The children of node i are 4i - 2 to 4i + 1. An offset of two nodes puts them in one cache line. */
 	pool->heap = place(&inside, (pool->slots + std::uint64_t{2}) * sizeof(HeapNode)) + 2 * sizeof(HeapNode);
 	pool->slot_places = place(&inside, std::uint64_t{pool->slots} * sizeof(Slot));
 	return inside <= shard;
@@ -98,7 +98,7 @@ least_size(const LockCalls *locks, const PoolOptions *options) noexcept
 	std::size_t size = 4096;
 	Pool pool{};
 
-	if (!sensible(locks, options))
+	if (!options_valid(locks, options))
 		return SIZE_MAX;
 	while (!divide(size, locks, options, &pool))
 		size += line;
@@ -110,7 +110,7 @@ ring_places_of(std::size_t size, const LockCalls *locks, const PoolOptions *opti
 {
 	Pool pool{};
 
-	return sensible(locks, options) && divide(size, locks, options, &pool) ? pool.rings : 0;
+	return options_valid(locks, options) && divide(size, locks, options, &pool) ? pool.rings : 0;
 }
 
 bool
@@ -120,18 +120,14 @@ lay_out(void *memory, std::size_t size, const LockCalls *locks, const PoolOption
 	const Hotlist hotlist{pool, locks};
 	Pool parts{};
 
-	if (!sensible(locks, options) || !divide(size, locks, options, &parts))
+	if (!options_valid(locks, options) || !divide(size, locks, options, &parts))
 		return false;
 	std::memset(memory, 0, sizeof(Pool));
 	std::memcpy(memory, &parts, offsetof(Pool, last_ring));
 	pool->last_sweep.store(INT64_MIN, memory_order_relaxed);
 
-	std::memset(at<void>(pool, pool->ring_places), 0, pool->rings * sizeof(Ring));
-	std::memset(at<void>(pool, pool->lanes), 0, std::size_t{pool->rings} * pool->shards * sizeof(Lane));
-
-	const std::size_t heads = sizeof(std::uint32_t) * directories * pool->directory_buckets;
-	std::memset(at<void>(pool, pool->queue_heads), 0, heads);
-	std::memset(at<void>(pool, pool->ring_heads), 0, heads);
+	/* chain heads, rings and lanes */
+	std::memset(at<void>(pool, pool->queue_heads), 0, pool->first_shard - pool->queue_heads);
 	for (std::uint32_t i = 0; i < directories + pool->shards; i++)
 		locks->init(directory_lock(hotlist, i));
 	for (std::uint32_t s = 0; s < pool->shards; s++)

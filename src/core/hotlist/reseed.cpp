@@ -1,5 +1,5 @@
 /*
- * reseed.cpp: what rings owe, and walks that pay it. One who walks is the ring's walker until the end, or until it is gone.
+ * reseed.cpp: decides when a ring owes a walk, and records what the walk finds. Takes shard locks.
  */
 #include "core/hotlist/directory.h"
 #include "core/hotlist/slots.h"
@@ -10,7 +10,7 @@ namespace queen::core::hotlist
 namespace
 {
 
-/* A walk may take one part in so many of the time. */
+/* Periodic walks may take 1 / walk_share of the time. */
 constexpr Micros walk_share = 100;
 
 std::uint64_t
@@ -25,7 +25,7 @@ unpack(std::uint64_t walker) noexcept
 	return {static_cast<std::uint32_t>(walker >> 32), static_cast<std::uint32_t>(walker)};
 }
 
-/* Has some shard room for the ring that a walk would be worth while for? Racy, as is all that looks without a lock. */
+/* Does any shard have enough room to make a walk worthwhile? Takes no lock, so this is an estimate. */
 bool
 has_room(const Hotlist &hotlist, std::uint32_t ring_index) noexcept
 {
@@ -41,7 +41,7 @@ has_room(const Hotlist &hotlist, std::uint32_t ring_index) noexcept
 	return false;
 }
 
-/* How long the ring's walks lie apart, each ring's a bit otherwise, so that those that began together do not stay so. */
+/* The time between periodic walks, with jitter so that rings created together drift apart. */
 Micros
 interval_of(const Ring &ring, RingRef reference, Micros interval) noexcept
 {
@@ -52,13 +52,13 @@ interval_of(const Ring &ring, RingRef reference, Micros interval) noexcept
 	return later(base, static_cast<Micros>(mix(reference.id) % static_cast<std::uint64_t>(base / 5 + 1)));
 }
 
-/* Is nobody else the ring's walker, but one who is gone? Then the owner is. */
+/* Make the owner the ring's walker, unless it has another that is still alive. */
 bool
 become_walker(Ring &ring, Owner owner, Alive alive) noexcept
 {
 	std::uint64_t walker = ring.walker.load(memory_order_acquire);
 
-	/* one's own walk that an error ended is one's own to begin again */
+	/* an owner may restart its own walk after an error */
 	if (walker != 0 && walker != pack(owner) && alive(unpack(walker)))
 		return false;
 	return ring.walker.compare_exchange_strong(walker, pack(owner), memory_order_acq_rel);
@@ -113,7 +113,7 @@ reseed_begin(const Hotlist &hotlist, RingRef reference, Micros now, Owner owner,
 	if (ring == nullptr)
 		return false;
 
-	/* a ring that came to the place of one that went would have a walker who does not walk it */
+	/* without the pin, a new ring in this place could inherit the walker */
 	const bool begun = become_walker(*ring, owner, alive);
 	if (begun)
 	{
@@ -158,10 +158,10 @@ holds(const Hotlist &hotlist, RingRef ring, std::int64_t partition_id) noexcept
 namespace
 {
 
-/* A slot that is there: under its shard's lock. */
+/* Apply a walk's row to an existing slot. The caller holds the shard lock. */
 Reseeded
-meet(const Area &area, const Ring &ring, Lane &lane, std::uint32_t index, const Ticket &ticket, Micros now,
-	 Alive alive) noexcept
+reseed_slot(const Area &area, const Ring &ring, Lane &lane, std::uint32_t index, const Ticket &ticket, Micros now,
+			Alive alive) noexcept
 {
 	Slot &slot = area.slots[index];
 	const bool defers = ring.delay.load(memory_order_relaxed) != 0 || ring.window.load(memory_order_relaxed) != 0;
@@ -172,7 +172,7 @@ meet(const Area &area, const Ring &ring, Lane &lane, std::uint32_t index, const 
 		to_ready(area, lane, index, now);
 		return Reseeded::reclaimed;
 	}
-	/* pending in a snapshot that may be younger than the claim's, of a push that owed a walk instead of its mark */
+	/* the walk's snapshot may be newer than the claim's, and show a push that added a debt instead of a mark */
 	if (slot.state == State::checked_out)
 		slot.epoch = ++lane.last_epoch;
 	if (slot.state == State::parked && (!defers || slot.behind_push || ticket.ease))
@@ -205,7 +205,7 @@ reseed_row(const Hotlist &hotlist, Ticket *ticket, std::int64_t partition_id, Mi
 
 		ticket->rows++;
 		if (index != 0)
-			result = meet(area, ring_at(hotlist, ticket->ring.index), lane, index, *ticket, now, alive);
+			result = reseed_slot(area, ring_at(hotlist, ticket->ring.index), lane, index, *ticket, now, alive);
 		else if ((index = slot_make(hotlist, area, lane, key, &steps)) != 0)
 		{
 			to_ready(area, lane, index, now);
@@ -245,13 +245,13 @@ reseed_end(const Hotlist &hotlist, const Ticket &ticket, bool whole, std::int64_
 		return;
 	if (whole)
 	{
-		/* candidates that did not fit before the walk are in it; those that did not fit since are still missing */
+		/* the walk restored the candidates dropped before it began, but not those dropped since */
 		raise_to(ring->restored, ticket.dropped);
 		raise_to(ring->paid, ticket.owed);
 	}
 	ring->resume_at.store(whole ? 0 : stopped_at, memory_order_relaxed);
 	ring->reached.store(0, memory_order_relaxed);
-	/* also when it was cut short: no walk follows the other at once */
+	/* even after a partial walk, so that periodic walks do not run back to back */
 	ring->floor_from.store(now, memory_order_relaxed);
 	ring->last_reseed.store(now, memory_order_relaxed);
 	ring->last_reseed_took.store(now > ticket.began ? now - ticket.began : 0, memory_order_relaxed);

@@ -1,5 +1,5 @@
 /*
- * serve.cpp: checking candidates out and giving them back. Called by pops, and at the end of their transactions.
+ * serve.cpp: checks candidates out and in, during pops and at transaction end. Takes shard locks.
  */
 #include "core/hotlist/directory.h"
 #include "core/hotlist/slots.h"
@@ -10,7 +10,7 @@ namespace queen::core::hotlist
 namespace
 {
 
-/* Check out what is ready in a lane, `most` at most, until `want` messages. Under the shard's lock. */
+/* Check out up to `most` candidates of a lane, or until *want is used up. The caller holds the shard lock. */
 std::uint32_t
 take_from(const Area &area, Lane &lane, std::uint32_t most, std::uint64_t *want, Owner owner, Taken *out) noexcept
 {
@@ -25,13 +25,13 @@ take_from(const Area &area, Lane &lane, std::uint32_t most, std::uint64_t *want,
 		slot.state = State::checked_out;
 		slot.token = ++lane.last_epoch;
 		slot.owner = owner;
-		/* only this check-out can say so */
+		/* an earlier check-out's finding no longer counts */
 		slot.drained = false;
 		slot.again = false;
 		out[got++] = {slot.partition_id, slot.epoch, slot.token, slot.ready_since, index};
 		*want -= messages < *want ? messages : *want;
 	}
-	/* whoever comes next, in this shard's turn, finds it in the cache */
+	/* for the next take in this shard */
 	prefetch_slot(area, lane.head);
 	bump(lane.checked_out, got);
 	bump(lane.takes, std::uint64_t{got});
@@ -39,8 +39,8 @@ take_from(const Area &area, Lane &lane, std::uint32_t most, std::uint64_t *want,
 }
 
 /*
- * Is what was taken still checked out so? The slot may be another's by now, and another check-out of it may be under way with the same
- * epoch: the token tells, which is never given again in a lane.
+ * Is this check-out still current? The slot may have been reused, or checked out again with the same epoch. Only the
+ * token tells, since a lane never repeats one.
  */
 bool
 is_out(const Area &area, const Lane &lane, RingRef ring, const Taken &taken) noexcept
@@ -60,13 +60,13 @@ is_ready(const Slot &slot, RingRef ring, const Taken &seen) noexcept
 		   slot.ready_since == seen.ready_since;
 }
 
-/* A candidate that is given back, with what its ring says. */
+/* A candidate being checked in, with its ring's settings. */
 struct Return
 {
 	Ring &ring;
 	Lane &lane;
 	std::uint32_t index;
-	bool moved; /* its epoch is not the one that was taken */
+	bool moved; /* its epoch has changed since the take */
 	Micros now;
 	Micros delay;
 	Micros window;
@@ -127,7 +127,7 @@ give_back_took(const Area &area, const Return &given, const Outcome &outcome) no
 	return ready(area, given);
 }
 
-/* The table of the README; true: it is ready. */
+/* Implements the table of verdicts in README.md. Returns true if the candidate is ready. */
 bool
 give_back(const Area &area, const Return &given, const Outcome &outcome) noexcept
 {
@@ -181,7 +181,7 @@ take(const Hotlist &hotlist, RingRef reference, std::uint32_t most, std::uint64_
 
 	if (ring == nullptr || shards == 0)
 		return 0;
-	served(*ring, now);
+	ring->last_served.store(now, memory_order_relaxed);
 	for (std::uint32_t s = 0; s < shards; s++)
 	{
 		const Area area = area_of(hotlist, s);
@@ -190,7 +190,7 @@ take(const Hotlist &hotlist, RingRef reference, std::uint32_t most, std::uint64_
 			(void) drain_shard(hotlist, area, steps_per_hold, now, &news);
 	}
 
-	/* so many of a shard at a time that one turn may do, if that is one hold */
+	/* per shard: enough to finish in one round, but no more than one lock hold allows */
 	const std::uint32_t share = most / shards < steps_per_hold ? (most + shards - 1) / shards : steps_per_hold;
 	const std::uint32_t from = ring->cursor.fetch_add(1, memory_order_relaxed);
 	std::uint32_t passed = 0;
@@ -235,7 +235,7 @@ candidates(const Hotlist &hotlist, RingRef ring, std::uint32_t most, Taken *out)
 			std::uint32_t i = 0;
 
 			lock_shard_shared(hotlist, area);
-			/* another hold goes on after the last slot, unless a pop has taken it meanwhile */
+			/* after retaking the lock, resume at the last slot unless a pop has taken it */
 			if (lane.ring_id == ring.id && last == 0)
 				i = lane.head;
 			else if (lane.ring_id == ring.id && is_ready(area.slots[last], ring, out[got - 1]))
@@ -292,7 +292,7 @@ void
 ring_in_use(const Hotlist &hotlist, RingRef reference, Micros now) noexcept
 {
 	if (Ring *ring = ring_of(hotlist, reference); ring != nullptr)
-		served(*ring, now);
+		ring->last_served.store(now, memory_order_relaxed);
 }
 
 std::uint32_t
@@ -303,7 +303,7 @@ ready_count(const Hotlist &hotlist, RingRef reference) noexcept
 	if (ring == nullptr)
 		return 0;
 	ring->asked.store(1, memory_order_relaxed);
-	/* the partner of news_tell's */
+	/* pairs with news_tell */
 	(void) ring->gate.fetch_add(1, memory_order_acq_rel);
 	return ring_total(hotlist, reference.index, &Lane::ready);
 }

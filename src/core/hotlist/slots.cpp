@@ -1,5 +1,5 @@
 /*
- * slots.cpp: candidates of a shard: their hash, those that are free, and their states. All under the shard's lock.
+ * slots.cpp: a shard's hash table, free list and slot states. The caller holds the shard lock.
  */
 #include "core/hotlist/slots.h"
 
@@ -18,7 +18,7 @@ is_garbage(const Hotlist &hotlist, const Area &area, const Slot &slot) noexcept
 	return slot.state != State::free && lane_at(hotlist, ring_index(slot.ring_id), area.number).ring_id != slot.ring_id;
 }
 
-/* Take back a slot of a forgotten ring; the lists of that ring are gone already. */
+/* Free a slot of a forgotten ring, whose ready list no longer exists. */
 void
 free_garbage(const Area &area, std::uint32_t slot) noexcept
 {
@@ -28,7 +28,7 @@ free_garbage(const Area &area, std::uint32_t slot) noexcept
 	bump(area.shard->garbage, static_cast<std::uint32_t>(-1));
 }
 
-/* A slot that may be used: one that is free, or was never used, or is garbage. */
+/* Allocate a free, unused or garbage slot; 0 if there is none. */
 std::uint32_t
 slot_get(const Hotlist &hotlist, const Area &area, int *steps) noexcept
 {
@@ -69,7 +69,7 @@ hash_remove(const Area &area, const SlotKey &key, std::uint32_t slot) noexcept
 	Bucket &bucket = area.buckets[key.bucket];
 	std::uint32_t *link = bucket.links;
 
-	/* once past the bucket's own, along the chain */
+	/* search the bucket, then its overflow chain */
 	while (link < bucket.links + Bucket::size && (*link & slot_bits) != slot)
 		link++;
 	while ((*link & slot_bits) != slot)
@@ -112,7 +112,7 @@ slots_left(const Area &area, const Lane &lane) noexcept
 	const std::uint32_t taken = used - (garbage < used ? garbage : used);
 	const std::uint32_t reserve = area.slot_count / 8;
 	const std::uint32_t own = slots_held(lane);
-	/* slot 0 is none */
+	/* slot 0 is never used */
 	const std::uint32_t unused = taken < area.slot_count ? area.slot_count - 1 - taken : 0;
 	const std::uint32_t open = unused > reserve ? unused - reserve : 0;
 	const std::uint32_t share = (unused + own + 7) / 8;
@@ -127,7 +127,7 @@ slot_make(const Hotlist &hotlist, const Area &area, Lane &lane, const SlotKey &k
 
 	if (index == 0)
 	{
-		/* Release: whoever sees that the ring lacks something sees what came before. */
+		/* release: a process that sees the ring incomplete also sees our earlier writes */
 		ring_at(hotlist, ring_index(key.ring_id)).dropped.fetch_add(1, memory_order_release);
 		add(hotlist.pool->refused_slots, 1);
 		return 0;
@@ -202,7 +202,7 @@ to_ready_in_front(const Area &area, Lane &lane, std::uint32_t slot, Micros since
 	std::uint32_t before = 0;
 	std::uint32_t after = lane.head;
 
-	/* Those that were taken with it, were ready before and came back first; so a few. */
+	/* skip the few older candidates that were taken with this one and checked in first */
 	for (int i = 1; i < steps_per_hold && after != 0 && area.slots[after].ready_since < since; i++)
 	{
 		before = after;

@@ -1,6 +1,6 @@
 /*
- * slots.h: candidates in a shard: finding, making, freeing, and moving them from state to state; the wheel; and telling the
- * listener. Included by this folder's files only. Everything here is under the shard's lock, but for what says otherwise.
+ * slots.h: a shard's slots, their state changes, the wheel, and notifications for the listener. Private to this folder.
+ * The caller holds the shard lock unless noted otherwise.
  */
 #ifndef QUEEN_CORE_HOTLIST_SLOTS_H
 #define QUEEN_CORE_HOTLIST_SLOTS_H
@@ -10,16 +10,16 @@
 namespace queen::core::hotlist
 {
 
-/* Slots looked at for one to take back: half of a hold, so that the other half is left for what needs it. */
+/* A search for garbage may use half of a lock hold's steps, which leaves the other half to its caller. */
 inline constexpr int steps_to_reclaim = steps_per_hold / 2;
 
-/* A key of a slot, with its place in the hash. */
+/* A slot's key, with its hash position. */
 struct SlotKey
 {
 	std::uint64_t ring_id;
 	std::int64_t partition_id;
 	std::uint32_t bucket;
-	std::uint32_t tag; /* in its place in a link; never 0, so that a link to nothing has none */
+	std::uint32_t tag; /* shifted as in a link; never 0, so that it cannot match an empty link */
 };
 
 inline SlotKey
@@ -32,7 +32,7 @@ slot_key(const Area &area, std::uint64_t ring_id, std::int64_t partition_id, std
 	return {ring_id, partition_id, scale(both, area.bucket_count), tag != 0 ? tag : max_slots};
 }
 
-/* Have lines on their way: a key's bucket, which may be done without the lock, and a slot. */
+/* Prefetching a bucket needs no lock. */
 inline void
 prefetch_bucket(const Area &area, const SlotKey &key) noexcept
 {
@@ -46,8 +46,8 @@ prefetch_slot(const Area &area, std::uint32_t slot) noexcept
 }
 
 /*
- * A bit for each link of a bucket, but the chain's, that has the tag; 0: is none. Four at a time and without a branch: a guess would be made
- * while the line is under way, and a wrong one throws away what was fetched ahead.
+ * A bitmap of the bucket's links that have this tag (0: that are empty), excluding the overflow link. Branch-free,
+ * because a misprediction while the cache line is loading would discard the speculative loads after it.
  */
 inline std::uint32_t
 links_with(const Bucket &bucket, std::uint32_t tag) noexcept
@@ -72,29 +72,26 @@ std::uint32_t slot_find(const Area &area, const SlotKey &key) noexcept;
 std::uint32_t slots_held(const Lane &lane) noexcept;
 
 /*
- * How many more slots a ring may take in a shard. The last eighth is for rings that have less than an eighth of what the others leave: a tenant
- * with long backlogs in several groups does not keep the others from the list.
+ * How many more slots a ring may take in a shard. The last eighth is reserved for rings that hold less than an eighth
+ * of what the others leave, so that one tenant's backlogs cannot crowd out everyone else.
  */
 std::uint32_t slots_left(const Area &area, const Lane &lane) noexcept;
 
-/*
- * A new slot in its bucket, in no state yet, with the lane's next epoch; 0: the shard is full. Looks at no more than
- * steps_to_reclaim slots for one to take back, and adds what it looked at to steps.
- */
+/* Create a slot with a new epoch and no state yet. Returns 0 if there is no room. May call slots_reclaim once. */
 std::uint32_t slot_make(const Hotlist &hotlist, const Area &area, Lane &lane, const SlotKey &key, int *steps) noexcept;
 
-/* Out of its bucket, and free. It is in no list and no heap. */
+/* Free a slot, which must not be in a ready list or the heap. */
 void slot_free(const Area &area, std::uint32_t slot) noexcept;
 
-/* Take back what belongs to forgotten rings: looks at steps_to_reclaim slots at most. False: there is nothing left. */
+/* Search up to steps_to_reclaim slots for garbage, counting them in *steps. Returns true if garbage remains. */
 bool slots_reclaim(const Hotlist &hotlist, const Area &area, int *steps) noexcept;
 
-/* Into a state, from none. In front: before all that are ready for less long. */
+/* Enter a state. to_ready_in_front inserts the slot ahead of those that became ready later. */
 void to_ready(const Area &area, Lane &lane, std::uint32_t slot, Micros since) noexcept;
 void to_ready_in_front(const Area &area, Lane &lane, std::uint32_t slot, Micros since) noexcept;
 void to_parked(const Area &area, Lane &lane, std::uint32_t slot, Micros deadline) noexcept;
 
-/* Out of one, into none. The first of the ready ones: there is one. */
+/* Leave a state. from_ready removes the head of the list, which must not be empty. */
 std::uint32_t from_ready(const Area &area, Lane &lane) noexcept;
 void from_parked(const Area &area, Lane &lane, std::uint32_t slot) noexcept;
 void from_checked_out(Lane &lane) noexcept;
@@ -110,7 +107,7 @@ deadline_of(const Area &area, std::uint32_t slot) noexcept
 void wheel_put(const Area &area, std::uint32_t slot, Micros deadline) noexcept;
 void wheel_remove(const Area &area, std::uint32_t slot) noexcept;
 
-/* ---- what the listener will be told, gathered with locks held, told without ---- */
+/* ---- notifications for the listener: collected under a shard lock, delivered after its release ---- */
 
 struct News
 {
@@ -122,18 +119,18 @@ struct News
 
 	Listener listener;
 	std::uint32_t count = 0;
-	std::uint32_t ring[room]; /* the first `count` of both */
+	std::uint32_t ring[room]; /* both arrays have `count` entries */
 	std::uint32_t ready[room];
 };
 
-/* One more is ready. */
+/* Count one more ready candidate. */
 void news_add(News *news, std::uint32_t ring_index) noexcept;
 
-/* Before a hold: makes sure that there is room for it. After the last: tells all. With no shard's lock held. */
+/* Call news_make_room before each hold of a shard lock, and news_tell after the last. Both may call the listener. */
 void news_make_room(const Hotlist &hotlist, News *news) noexcept;
 void news_tell(const Hotlist &hotlist, News *news) noexcept;
 
-/* Make ready what is due in a shard, `most` and steps_per_hold at most. Returns how many steps it was. Takes the lock itself. */
+/* Make up to min(most, steps_per_hold) due slots ready, and return the steps used. Takes the shard lock itself. */
 std::uint32_t drain_shard(const Hotlist &hotlist, const Area &area, std::uint32_t most, Micros now,
 						  News *news) noexcept;
 

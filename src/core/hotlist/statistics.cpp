@@ -1,8 +1,7 @@
 /*
- * statistics.cpp: what rings and pool hold and have done.
+ * statistics.cpp: reads and resets the counters of rings and of the pool. Takes shard locks.
  */
 #include "core/hotlist/directory.h"
-#include "core/hotlist/slots.h"
 
 namespace queen::core::hotlist
 {
@@ -10,17 +9,7 @@ namespace queen::core::hotlist
 namespace
 {
 
-std::uint64_t
-sum(const Hotlist &hotlist, std::uint32_t index, Counter Lane::*counter) noexcept
-{
-	std::uint64_t total = 0;
-
-	for (std::uint32_t s = 0; s < hotlist.pool->shards; s++)
-		total += (lane_at(hotlist, index, s).*counter).load(memory_order_relaxed);
-	return total;
-}
-
-/* Since when the ring's longest waiting candidate is ready. The first of each list is its longest but for those that came back in front, which are longer. */
+/* The earliest ready_since in a ring. The oldest candidate of each list is at its head. */
 Micros
 oldest_ready(const Hotlist &hotlist, RingRef ring) noexcept
 {
@@ -64,9 +53,9 @@ ring_statistics(const Hotlist &hotlist, std::uint32_t index, RingStatistics *sta
 	statistics->parked = ring_total(hotlist, index, &Lane::parked);
 	statistics->checked_out = ring_total(hotlist, index, &Lane::checked_out);
 	statistics->oldest_ready = oldest_ready(hotlist, statistics->ring);
-	statistics->marks = sum(hotlist, index, &Lane::marks);
-	statistics->takes = sum(hotlist, index, &Lane::takes);
-	statistics->clears = sum(hotlist, index, &Lane::clears);
+	statistics->marks = ring_total(hotlist, index, &Lane::marks);
+	statistics->takes = ring_total(hotlist, index, &Lane::takes);
+	statistics->clears = ring_total(hotlist, index, &Lane::clears);
 	statistics->requeues = ring.requeues.load(memory_order_relaxed);
 	statistics->conflicts = ring.conflicts.load(memory_order_relaxed);
 	statistics->dropped = ring.dropped.load(memory_order_relaxed) - before;
@@ -101,36 +90,35 @@ pool_statistics(const Hotlist &hotlist, PoolStatistics *statistics) noexcept
 }
 
 void
+ring_reset_counters(Ring &ring) noexcept
+{
+	for (Counter *counter : {&ring.reseeds, &ring.reseed_rows, &ring.requeues, &ring.conflicts, &ring.reseed_repairs})
+		counter->store(0, memory_order_relaxed);
+	for (Counter &counter : ring.verdicts)
+		counter.store(0, memory_order_relaxed);
+}
+
+void
 reset_statistics(const Hotlist &hotlist, std::uint32_t database) noexcept
 {
-	const std::uint32_t places = ring_places(hotlist);
+	for_each_ring(hotlist, [&](const RingKey &key, RingRef reference) {
+		if (database != 0 && key.queue.database != database)
+			return;
 
-	for (std::uint32_t i = 0; i < places; i++)
-	{
-		RingKey key{};
-		RingRef reference;
-
-		if (!ring_key(hotlist, i, &key, &reference) || (database != 0 && key.queue.database != database))
-			continue;
-
-		Ring &ring = ring_at(hotlist, i);
-		for (Counter *counter :
-			 {&ring.reseeds, &ring.reseed_rows, &ring.requeues, &ring.conflicts, &ring.reseed_repairs})
-			counter->store(0, memory_order_relaxed);
-		for (Counter &counter : ring.verdicts)
-			counter.store(0, memory_order_relaxed);
+		Ring &ring = ring_at(hotlist, reference.index);
+		ring_reset_counters(ring);
 		ring.dropped_before.store(ring.dropped.load(memory_order_relaxed), memory_order_relaxed);
 		for (std::uint32_t s = 0; s < hotlist.pool->shards; s++)
 		{
 			const Area area = area_of(hotlist, s);
-			Lane &lane = lane_at(hotlist, i, s);
+			Lane &lane = lane_at(hotlist, reference.index, s);
 
 			lock_shard(hotlist, area);
 			for (Counter *counter : {&lane.marks, &lane.takes, &lane.clears})
 				counter->store(0, memory_order_relaxed);
 			unlock_shard(hotlist, area);
 		}
-	}
+	});
 	for (Counter *counter : {&hotlist.pool->evicted_rings, &hotlist.pool->refused_rings, &hotlist.pool->refused_slots})
 		counter->store(0, memory_order_relaxed);
 }

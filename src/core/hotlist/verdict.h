@@ -1,5 +1,5 @@
 /*
- * verdict.h: what a claim found out about a candidate; the word that the claim core and the hot-list share.
+ * verdict.h: what a claim reports to the hot-list about a candidate.
  */
 #ifndef QUEEN_CORE_HOTLIST_VERDICT_H
 #define QUEEN_CORE_HOTLIST_VERDICT_H
@@ -11,12 +11,12 @@ namespace queen::core
 
 enum class Verdict : std::uint8_t
 {
-	none,		 /* not looked at: the call's budget ran out before it, or its transaction rolled back */
-	took,		 /* messages, or a dead letter: the cursor's row is the caller's until its transaction ends */
-	empty,		 /* surely nothing */
-	leased,		 /* under a lease until a time, or until it is given back */
-	deferred,	 /* a nacked head, or the queue's options, until a time that nothing but a cursor's move shortens */
-	locked,		 /* another transaction is at the cursor, or its birth runs */
+	none,		 /* the call's budget ran out first, or its transaction rolled back */
+	took,		 /* got messages or a dead letter; the cursor stays locked until the transaction ends */
+	empty,		 /* certainly has no messages */
+	leased,		 /* unavailable until a lease expires or is released */
+	deferred,	 /* a nack or a queue option imposes a wait that only moving the cursor can shorten */
+	locked,		 /* another transaction has locked the cursor, or is creating it */
 	behind_push, /* the next message belongs to a push that has not ended */
 };
 

@@ -1,6 +1,8 @@
 /*
- * wheel.cpp: what is parked, by its deadline: a heap of four children a node, whose keys lie beside each other in a line of the
- * cache. A slot knows its node, so it leaves when it likes and no node outlives its slot. And what the drain tells.
+ * wheel.cpp: orders parked slots by deadline, and notifies the listener. drain_shard takes the shard lock.
+ *
+ * The wheel is a 4-ary heap in which siblings share a cache line. Each slot records its node, so it can be removed at
+ * any time and leaves no stale node.
  */
 #include "core/hotlist/slots.h"
 
@@ -29,7 +31,7 @@ set(const Area &area, std::uint32_t node, const HeapNode &value) noexcept
 	area.links[value.slot].node = node;
 }
 
-/* Put a value where there is a hole at a node, or above. */
+/* Fill the hole at `node` with a value that belongs there or above. */
 void
 sift_up(const Area &area, std::uint32_t node, const HeapNode &value) noexcept
 {
@@ -48,13 +50,13 @@ sooner(const Area &area, std::uint32_t a, std::uint32_t b) noexcept
 	return a + (b - a) * static_cast<std::uint32_t>(area.heap[b].deadline < area.heap[a].deadline);
 }
 
-/* The child that is due first of a node that has some. */
+/* The earliest of the siblings that start at `first`. */
 inline std::uint32_t
 soonest_child(const Area &area, std::uint32_t first, std::uint32_t size) noexcept
 {
 	std::uint32_t least = first;
 
-	/* most nodes have four, and which is least cannot be guessed: no branch */
+	/* the usual case, four children, avoids unpredictable branches */
 	if (first + 3 <= size)
 		return sooner(area, sooner(area, first, first + 1), sooner(area, first + 2, first + 3));
 	for (std::uint32_t child = first + 1; child <= size; child++)
@@ -62,7 +64,7 @@ soonest_child(const Area &area, std::uint32_t first, std::uint32_t size) noexcep
 	return least;
 }
 
-/* Or below. */
+/* Fill the hole at `node` with a value that belongs there or below. */
 void
 sift_down(const Area &area, std::uint32_t node, const HeapNode &value) noexcept
 {
@@ -70,7 +72,7 @@ sift_down(const Area &area, std::uint32_t node, const HeapNode &value) noexcept
 
 	for (std::uint32_t first = first_child_of(node); first <= size; first = first_child_of(node))
 	{
-		/* whichever child it is, its own are needed next; behind the end are the slots, so that does no harm */
+		/* prefetch the grandchildren; overshooting the heap is harmless, since the slots follow it */
 		for (std::uint32_t child = first; child < first + 4; child++)
 			__builtin_prefetch(area.heap + first_child_of(child), 1);
 
@@ -83,7 +85,7 @@ sift_down(const Area &area, std::uint32_t node, const HeapNode &value) noexcept
 	set(area, node, value);
 }
 
-/* The top may be another: tell those who look without the lock. */
+/* Publish the first deadline for readers that take no lock. */
 void
 tell_earliest(const Area &area) noexcept
 {
@@ -192,7 +194,7 @@ drain(const Hotlist &hotlist, std::uint32_t most, Micros now, const Listener &li
 void
 news_add(News *news, std::uint32_t ring_index) noexcept
 {
-	/* The last one first: most often it is the same ring again. */
+	/* search backwards, since it is usually the same ring again */
 	for (std::uint32_t i = news->count; i > 0; i--)
 		if (news->ring[i - 1] == ring_index)
 		{
@@ -209,7 +211,7 @@ news_tell(const Hotlist &hotlist, News *news) noexcept
 {
 	for (std::uint32_t i = 0; i < news->count && news->listener.became_ready != nullptr; i++)
 	{
-		/* The partner of ready_count's: of the two, the later one sees what the earlier wrote before it. */
+		/* pairs with ready_count: whichever runs second sees the other's earlier writes */
 		ring_at(hotlist, news->ring[i]).gate.fetch_add(1, memory_order_acq_rel);
 		news->listener.became_ready(news->listener.arg, news->ring[i], news->ready[i]);
 	}
