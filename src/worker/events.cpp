@@ -1,8 +1,8 @@
 /*
- * events.cpp: hooks on what happens to extensions and databases. See events.h.
+ * events.cpp: hooks on changes to extensions and databases. See events.h.
  *
- * Statements and PRE_COMMIT may raise; what the end of a transaction does here does not. Locks: evict.h's; the registry's, at the end of
- * a transaction that had such an event. Runs in every process that runs statements.
+ * May raise in statements and at PRE_COMMIT, never at the end of a transaction. Locks: that of evict.h; the registry's,
+ * at the end of a transaction that had such an event. Runs in every process that runs statements.
  */
 #include "worker/events.h"
 
@@ -15,13 +15,13 @@ namespace queen
 namespace
 {
 
-/* What this transaction has done. What a savepoint took back leads to a look for nothing. */
+/* Events of this transaction. One that a savepoint rolled back only causes a needless check. */
 struct Events
 {
 	Oid created_extension; /* ours or another */
 	bool extension;		   /* ours was created or dropped */
-	bool databases;		   /* some may be to be looked at: which are more than one … */
-	Oid database;		   /* … or this one */
+	bool databases;		   /* more than one database changed */
+	Oid database;		   /* the last one that changed */
 };
 
 constinit Events events = {};
@@ -36,7 +36,7 @@ note_database(Oid database)
 	events.database = database;
 }
 
-/* The row of an extension that was just inserted has no name yet for a scan: asked before the commit. */
+/* Was the new extension queen? Its row is not yet visible in the hook, so this is checked later. */
 void
 resolve()
 {
@@ -74,17 +74,16 @@ released()
 		registry_poke(done.database);
 }
 
-/* An extension that was created and is not ours. */
+/* After an abort, a new extension may still be unresolved. */
 void
-ended(bool committed)
+ended(bool)
 {
-	(void) committed;
 	events.created_extension = InvalidOid;
 }
 
 /* ---- statements about databases ---- */
 
-/* The option of a statement as text; null when it has none. */
+/* Returns a statement's option as text, or null. */
 const char *
 option(const List *options, const char *name)
 {
@@ -115,14 +114,14 @@ may_create_databases()
 	return may;
 }
 
-/* May the caller do that to the database? The server asks the same, with more words, when it does it. */
+/* Anticipate the server's permission check, so that an unprivileged user cannot evict workers. */
 bool
 may_empty(Oid database, bool to_copy)
 {
 	HeapTuple tuple;
 	bool is_template;
 
-	/* one's own can be copied, and nothing else */
+	/* the current database can only be copied */
 	if (!to_copy)
 		return database != MyDatabaseId && owns_database(database);
 	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(database));
@@ -132,57 +131,44 @@ may_empty(Oid database, bool to_copy)
 	return may_create_databases() && (is_template || owns_database(database));
 }
 
-/*
- * Is this a statement that fails when anybody is connected to a database? Which. changes: something else about a database is
- * changed, by which the launcher may go.
- */
-const char *
-database_to_empty(Node *statement, bool *to_copy, bool *in_block, const char **changes)
+/* The database that a statement names; invalid if there is none, and on a standby, which has no workers. */
+Oid
+named_database(const char *name)
 {
-	*to_copy = false;
-	*in_block = false;
-	*changes = nullptr;
-	switch (nodeTag(statement))
-	{
-		case T_DropdbStmt:
-			return ((DropdbStmt *) statement)->dbname;
-		case T_CreatedbStmt:
-		{
-			const char *copied = option(((CreatedbStmt *) statement)->options, "template");
-
-			*to_copy = true;
-			return copied != nullptr ? copied : "template1";
-		}
-		case T_RenameStmt:
-			*in_block = true;
-			return ((RenameStmt *) statement)->renameType == OBJECT_DATABASE ? ((RenameStmt *) statement)->subname
-																			 : nullptr;
-		case T_AlterDatabaseStmt:
-			*changes = ((AlterDatabaseStmt *) statement)->dbname;
-			return option(((AlterDatabaseStmt *) statement)->options, "tablespace") != nullptr ? *changes : nullptr;
-		default:
-			return nullptr;
-	}
+	return name == nullptr || RecoveryInProgress() ? InvalidOid : get_database_oid(name, true);
 }
 
+/* Evict the workers before a statement that fails while any process is connected to its database. */
 void
 before_statement(Node *statement, bool top_level)
 {
-	const char *changes;
-	bool to_copy;
-	bool in_block;
-	const char *name = database_to_empty(statement, &to_copy, &in_block, &changes);
-	Oid database;
+	Oid database = InvalidOid;
 
-	if ((name == nullptr && changes == nullptr) || RecoveryInProgress())
-		return;
-	database = get_database_oid(name != nullptr ? name : changes, true);
-	if (!OidIsValid(database))
-		return;
-	if (name == nullptr)
-		note_database(database);
-	/* where it is refused inside a transaction block nobody has to leave for it */
-	else if ((in_block || !IsInTransactionBlock(top_level)) && may_empty(database, to_copy))
+	if (IsA(statement, DropdbStmt))
+		database = named_database(((DropdbStmt *) statement)->dbname);
+	else if (IsA(statement, RenameStmt) && ((RenameStmt *) statement)->renameType == OBJECT_DATABASE)
+		database = named_database(((RenameStmt *) statement)->subname);
+	else if (IsA(statement, CreatedbStmt))
+	{
+		const char *copied = option(((CreatedbStmt *) statement)->options, "template");
+
+		database = named_database(copied != nullptr ? copied : "template1");
+	}
+	else if (IsA(statement, AlterDatabaseStmt))
+	{
+		const bool moves = option(((AlterDatabaseStmt *) statement)->options, "tablespace") != nullptr;
+
+		database = named_database(((AlterDatabaseStmt *) statement)->dbname);
+		/* other options evict nothing, but may change whether the database should have workers */
+		if (!moves && OidIsValid(database))
+		{
+			note_database(database);
+			return;
+		}
+	}
+	/* of these, the server allows only a rename in a transaction block */
+	if (OidIsValid(database) && (IsA(statement, RenameStmt) || !IsInTransactionBlock(top_level)) &&
+		may_empty(database, IsA(statement, CreatedbStmt)))
 	{
 		note_database(database);
 		evict_workers(database);
@@ -202,7 +188,7 @@ queen_events_access(ObjectAccessType access, Oid class_id, Oid object_id, int su
 		note_database(object_id);
 	else if (class_id == ExtensionRelationId && access == OAT_POST_CREATE)
 	{
-		resolve(); /* one before it */
+		resolve(); /* an earlier one of this transaction */
 		events.created_extension = object_id;
 	}
 	else if (class_id == ExtensionRelationId && access == OAT_DROP)
@@ -226,9 +212,7 @@ queen_utility(PlannedStmt *planned, const char *query, bool read_only_tree, Proc
 }
 }
 
-const TransactionParticipant events_participant = {
-	resolve, prepare, ended, released, nullptr, nullptr,
-};
+const TransactionParticipant events_participant = {resolve, prepare, ended, released};
 
 void
 events_init()

@@ -1,5 +1,5 @@
 /*
- * events.h: what happens to extensions and databases, and who has to know.
+ * events.h: hooks that tell the background processes about changes to extensions and databases.
  */
 #ifndef QUEEN_WORKER_EVENTS_H
 #define QUEEN_WORKER_EVENTS_H
@@ -9,10 +9,9 @@
 namespace queen
 {
 
-/* Of server/xact. */
 extern const TransactionParticipant events_participant;
 
-/* Called once by _PG_init: the hooks, when preloaded. */
+/* Called once by _PG_init. Installs the hooks if queen is preloaded. */
 void events_init();
 
 } // namespace queen

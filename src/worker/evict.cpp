@@ -1,8 +1,8 @@
 /*
  * evict.cpp: keeps workers out of a database that has to be empty. See evict.h.
  *
- * Raises when it is cancelled. Locks: a heavyweight lock of its own class, to the end of the transaction; the registry's. Runs in
- * backends and the launcher.
+ * Raises when cancelled. Locks: LockClass::launch, to the end of the transaction; the registry's. Runs in backends and
+ * the launcher.
  */
 #include "worker/evict.h"
 
@@ -16,10 +16,10 @@ namespace queen
 namespace
 {
 
-/* workers are told; then signalled; then left to the server, which says who is still there */
-constexpr core::Micros told_for = USECS_PER_SEC;
-constexpr core::Micros at_most = 10 * USECS_PER_SEC;
-constexpr long look_again = 100; /* ms */
+/* Workers are asked to exit, then signalled. After that, the server reports that the database is in use. */
+constexpr core::Micros terminate_after = USECS_PER_SEC;
+constexpr core::Micros give_up_after = 10 * USECS_PER_SEC;
+constexpr long recheck_interval = 100; /* ms */
 
 LOCKTAG
 tag_of(Oid database)
@@ -33,18 +33,17 @@ void
 evict_workers(Oid database)
 {
 	static constinit uint32 known_wait_event = 0;
-	const LOCKTAG tag = tag_of(database);
 	const core::Micros began = hotlist_now();
 	core::Micros waited = 0;
 
-	/* several may copy one database */
-	lock_wait(tag, ShareLock);
+	/* shared, because several sessions may copy one template */
+	lock_wait(tag_of(database), ShareLock);
 	ConditionVariablePrepareToSleep(registry_gone());
-	while (registry_evict(database) > 0 && waited < at_most)
+	while (registry_evict(database) > 0 && waited < give_up_after)
 	{
-		if (waited >= told_for)
+		if (waited >= terminate_after)
 			registry_terminate(database);
-		(void) ConditionVariableTimedSleep(registry_gone(), look_again,
+		(void) ConditionVariableTimedSleep(registry_gone(), recheck_interval,
 										   named_wait_event("QueenWorkersLeave", &known_wait_event));
 		waited = hotlist_now() - began;
 	}
@@ -54,17 +53,13 @@ evict_workers(Oid database)
 bool
 may_launch(Oid database)
 {
-	const LOCKTAG tag = tag_of(database);
-
-	return lock_try(tag, ExclusiveLock);
+	return lock_try(tag_of(database), ExclusiveLock);
 }
 
 void
 end_launching(Oid database)
 {
-	const LOCKTAG tag = tag_of(database);
-
-	lock_release(tag, ExclusiveLock);
+	lock_release(tag_of(database), ExclusiveLock);
 }
 
 } // namespace queen

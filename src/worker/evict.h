@@ -10,12 +10,12 @@ namespace queen
 {
 
 /*
- * Let no worker start in that database until this transaction ends, and wait until those that are there have left, or for some
- * seconds. Raises when it is cancelled.
+ * Keep workers from starting in a database until this transaction ends, and wait up to ten seconds for the running ones
+ * to exit. Raises when cancelled.
  */
 void evict_workers(Oid database);
 
-/* For the launcher: may workers start there now? If so, end_launching must follow before anything can raise for long. */
+/* For the launcher: try to lock a database against eviction. On success, call end_launching promptly. */
 bool may_launch(Oid database);
 void end_launching(Oid database);
 

@@ -1,7 +1,7 @@
 /*
- * keeper.cpp: what a database's keeper does: slow work on tables, in bounded steps.
+ * keeper.cpp: the tasks of a database's keeper: slow work on tables, in bounded steps.
  *
- * Raises, in tasks. Locks: see the tasks' own files. Runs in keepers.
+ * Raises in tasks. Locks: see the files that the tasks call. Runs in keepers.
  */
 #include "hotlist/sweep.h"
 #include "log/pop/ring_floor.h"
@@ -25,42 +25,25 @@ seconds(int count)
 	return (core::Micros) count * USECS_PER_SEC;
 }
 
-/* What nobody has used for long is forgotten, the busiest rings are logged. */
+/* Convert a delay in microseconds to a task's return value. */
 core::Micros
-upkeep(const TaskRun *run)
-{
-	(void) run;
-	return hotlist_upkeep();
-}
-
-/* In how many microseconds, as an answer to the loop. */
-core::Micros
-in(int64 delay)
+after(int64 delay)
 {
 	return delay == 0 ? 0 : hotlist_now() + delay;
 }
 
-/* A walk for the ring that has waited longest for one. */
+/* Apply retention to partitions as they become due. */
 core::Micros
-floor(const TaskRun *run)
+retention(core::Micros)
 {
-	(void) run;
-	return in(ring_floor_step());
+	return setting_maintain_interval == 0 ? core::never : after(retention_watch_step());
 }
 
-/* What retention has to do in partitions, as it falls due. */
-core::Micros
-retention(const TaskRun *run)
-{
-	(void) run;
-	return setting_maintain_interval == 0 ? core::never : in(retention_watch_step());
-}
-
-/* A pass over some phases of CALL queen.maintain(), a step a run. */
+/* Repeated passes over some phases of CALL queen.maintain(), one step per run. */
 struct Passes
 {
 	uint32 phases;
-	int share; /* a pass takes at most one part in so many of the time */
+	int share; /* passes take at most 1/share of the time; 0: no limit */
 	MaintainPass pass;
 	bool under_way;
 	core::Micros took; /* the pass so far */
@@ -96,11 +79,11 @@ step(Passes *passes, core::Micros now)
 }
 
 /*
- * What was dropped, purged and unsubscribed, and dead letters. They take turns, so that a large queue that one tenant drops does not delay the
- * expiry of another's groups and dead letters.
+ * Delete dropped and purged queues, unsubscribed groups and dead letters. The phases take turns, so that one tenant's
+ * large drop does not delay the expiry of another's groups and dead letters.
  */
 core::Micros
-clean_up(const TaskRun *run)
+clean_up(core::Micros now)
 {
 	static constinit Passes all[] = {{maintain_phase(MaintainPhase::dropped)},
 									 {maintain_phase(MaintainPhase::retired_groups)},
@@ -114,9 +97,9 @@ clean_up(const TaskRun *run)
 	{
 		Passes *passes = &all[turn++ % lengthof(all)];
 
-		if (passes->under_way || run->now >= passes->due)
+		if (passes->under_way || now >= passes->due)
 		{
-			(void) step(passes, run->now);
+			(void) step(passes, now);
 			break;
 		}
 	}
@@ -125,18 +108,18 @@ clean_up(const TaskRun *run)
 	return next;
 }
 
-/* dedup_keys beyond their window: a scan of all of them, and nobody waits for it. */
+/* Delete expired dedup_keys. This scans all keys and is not urgent. */
 core::Micros
-expire_keys(const TaskRun *run)
+expire_keys(core::Micros now)
 {
 	static constinit Passes passes = {maintain_phase(MaintainPhase::keys), 50};
 
-	return step(&passes, run->now);
+	return step(&passes, now);
 }
 
-/* Messages of work queues that have expired: when the next one is due, as far as the last pass has seen, but not all the time. */
+/* Expire messages of work queues. Runs again at the next expiry that the pass saw, at most once a second. */
 core::Micros
-expire_messages(const TaskRun *run)
+expire_messages(core::Micros now)
 {
 	static constinit bool under_way = false;
 	const core::Micros interval = seconds(setting_maintain_interval);
@@ -150,28 +133,27 @@ expire_messages(const TaskRun *run)
 	under_way = messages_expire_step(first, &next);
 	if (under_way)
 		return 0;
-	return run->now + Min(Max(next - GetCurrentTimestamp(), (int64) USECS_PER_SEC), interval);
+	return now + Min(Max(next - GetCurrentTimestamp(), (int64) USECS_PER_SEC), interval);
 }
 
-/* Counts of queues that a transaction has failed on. */
+/* Repair the counts of queues that a transaction found wrong. */
 core::Micros
-mend_counts(const TaskRun *run)
+repair_counts(core::Micros now)
 {
-	const bool mended = drifted_repair_step();
+	const bool repaired = drifted_repair_step();
 
 	if (!drifted_waits())
 		return core::never;
-	/* what others are at: until they end */
-	return mended ? 0 : run->now + seconds(1);
+	/* counts that other transactions are using must wait for them */
+	return repaired ? 0 : now + seconds(1);
 }
 
-/* The state of queues. */
+/* Collect the state of queues for the views. */
 core::Micros
-collect_state(const TaskRun *run)
+collect_state(core::Micros)
 {
 	int64 ahead;
 
-	(void) run;
 	if (collect_due() < 0)
 		return core::never;
 	ahead = collect_ahead();
@@ -179,18 +161,18 @@ collect_state(const TaskRun *run)
 		return 0;
 	if (collect_due() == 0)
 		collect();
-	return in(Min(ahead, collect_due()));
+	return after(Min(ahead, collect_due()));
 }
 
 constexpr Task tasks[] = {
-	{"upkeep", TaskNeeds::nothing, false, nullptr, upkeep},
-	{"floor", TaskNeeds::tables, false, nullptr, floor},
+	{"upkeep", TaskNeeds::nothing, false, nullptr, [](core::Micros) { return hotlist_upkeep(); }},
+	{"floor", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(ring_floor_step()); }},
 	{"retention", TaskNeeds::tables, false, nullptr, retention},
 	{"clean-up", TaskNeeds::tables, false, nullptr, clean_up},
 	{"keys", TaskNeeds::tables, false, nullptr, expire_keys},
 	{"messages", TaskNeeds::tables, false, nullptr, expire_messages},
 	/* before the state, which fails on wrong counts */
-	{"counts", TaskNeeds::tables, false, drifted_waits, mend_counts},
+	{"counts", TaskNeeds::tables, false, drifted_waits, repair_counts},
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
 };
 
@@ -199,8 +181,7 @@ constexpr Task tasks[] = {
 } // namespace queen
 
 void
-queen_keeper_main(Datum arg)
+queen_keeper_main(Datum)
 {
-	(void) arg;
 	queen::worker_main(queen::WorkerKind::keeper, queen::tasks, nullptr);
 }

@@ -1,12 +1,12 @@
 /*
- * launcher.cpp: finds the databases, starts what is missing there, and has leave what is not wanted. See README.md.
+ * launcher.cpp: scans the databases, starts missing workers and dismisses unwanted ones. See README.md.
  *
- * Raises, in its task. Locks: pg_database, AccessShareLock; evict.h's, conditionally; the registry's. Runs in the launcher, which is
- * connected to no database.
+ * Raises in its task. Locks: pg_database, AccessShareLock; that of evict.h, conditionally; the registry's. Runs in the
+ * launcher, which is connected to no database.
  */
 #include "worker/launcher.h"
 
-#include "hotlist/pool.h"
+#include "server/containers.h"
 #include "server/settings.h"
 #include "worker/evict.h"
 #include "worker/process.h"
@@ -17,13 +17,13 @@ namespace queen
 namespace
 {
 
-/* what nobody tells of: rows of pg_database that were changed by hand */
-constexpr core::Micros look_at_least = 60 * USECS_PER_SEC;
-/* how long a launch of which the handle was lost may take */
-constexpr core::Micros launch_takes = 10 * USECS_PER_SEC;
-/* how often a launch is asked for, when the postmaster has not got to it */
-constexpr core::Micros launch_look = USECS_PER_SEC;
-/* keepers that look whether their database has the extension at all, at a time */
+/* catches direct updates of pg_database, which no hook reports */
+constexpr core::Micros rescan_interval = 60 * USECS_PER_SEC;
+/* for a launch whose handle was lost */
+constexpr core::Micros launch_timeout = 10 * USECS_PER_SEC;
+/* for a launch that the postmaster has not started yet */
+constexpr core::Micros launch_poll_interval = USECS_PER_SEC;
+/* limits the keepers that check for the extension at the same time */
 constexpr int most_starting = 4;
 
 struct Wanted
@@ -32,21 +32,13 @@ struct Wanted
 	NameData name;
 };
 
-/* A list of databases that lives as long as the process. */
-struct Databases
-{
-	Oid *items;
-	int count;
-	int room;
-};
+/* databases where a keeper found no extension, and that were not poked since */
+constinit List *without_extension = NIL;
 
-/* where a keeper found no extension, and nobody has said since that it may be there */
-constinit Databases without_extension = {};
-
-/* of launches of this launcher, for each place and kind */
+/* the handles of this launcher's launches, by place and kind */
 constinit BackgroundWorkerHandle **handles = nullptr;
 
-constinit bool told_of_no_slot = false;
+constinit bool logged_no_slot = false;
 
 BackgroundWorkerHandle **
 handle_of(int place, WorkerKind kind)
@@ -54,39 +46,13 @@ handle_of(int place, WorkerKind kind)
 	return &handles[place * kinds_of_database + (int) kind];
 }
 
-int
-position(const Databases *databases, Oid database)
-{
-	for (int i = 0; i < databases->count; i++)
-		if (databases->items[i] == database)
-			return i;
-	return -1;
-}
-
 void
-add(Databases *databases, Oid database)
+remember_no_extension(Oid database)
 {
-	if (position(databases, database) >= 0)
-		return;
-	if (databases->count == databases->room)
-	{
-		const int room = Max(databases->room * 2, 64);
-		const Size size = sizeof(Oid) * (Size) room;
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 
-		databases->items = databases->items == nullptr ? (Oid *) MemoryContextAlloc(TopMemoryContext, size)
-													   : (Oid *) repalloc(databases->items, size);
-		databases->room = room;
-	}
-	databases->items[databases->count++] = database;
-}
-
-void
-remove(Databases *databases, Oid database)
-{
-	const int at = position(databases, database);
-
-	if (at >= 0)
-		databases->items[at] = databases->items[--databases->count];
+	without_extension = list_append_unique_oid(without_extension, database);
+	MemoryContextSwitchTo(caller);
 }
 
 /* ---- which databases are to have workers ---- */
@@ -115,18 +81,15 @@ is_named(const List *names, const char *name)
 	return false;
 }
 
-/* An array of Wanted, palloc'ed; its length. */
-int
-wanted_databases(Wanted **wanted)
+LocalArray<Wanted>
+wanted_databases()
 {
 	List *names = named_databases();
 	Relation rel = table_open(DatabaseRelationId, AccessShareLock);
 	TableScanDesc scan = table_beginscan_catalog(rel, 0, nullptr);
-	int count = 0;
-	int room = 64;
+	LocalArray<Wanted> wanted = {};
 	HeapTuple tuple;
 
-	*wanted = (Wanted *) palloc(sizeof(Wanted) * (Size) room);
 	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != nullptr)
 	{
 		const FormData_pg_database *row = (const FormData_pg_database *) GETSTRUCT(tuple);
@@ -134,26 +97,20 @@ wanted_databases(Wanted **wanted)
 		if (row->datistemplate || !row->datallowconn || is_invalid_database(row) ||
 			!is_named(names, NameStr(row->datname)))
 			continue;
-		if (count == room)
-		{
-			room *= 2;
-			*wanted = (Wanted *) repalloc(*wanted, sizeof(Wanted) * (Size) room);
-		}
-		(*wanted)[count].database = row->oid;
-		(*wanted)[count++].name = row->datname;
+		wanted.append({row->oid, row->datname});
 	}
 	table_endscan(scan);
 	table_close(rel, AccessShareLock);
-	return count;
+	return wanted;
 }
 
-const Wanted *
-find(const Wanted *wanted, int count, Oid database)
+bool
+contains(const LocalArray<Wanted> &wanted, Oid database)
 {
-	for (int i = 0; i < count; i++)
-		if (wanted[i].database == database)
-			return &wanted[i];
-	return nullptr;
+	for (const Wanted &item : wanted)
+		if (item.database == database)
+			return true;
+	return false;
 }
 
 /* ---- launches ---- */
@@ -167,25 +124,34 @@ all_absent(const RegistryEntry *entry)
 	return true;
 }
 
-/* Have the postmaster start a worker; false when it has no room. The handle is kept. */
+/* The fields that all three kinds of process share. */
+BackgroundWorker
+describe_worker(WorkerKind kind)
+{
+	BackgroundWorker worker = {};
+
+	(void) snprintf(worker.bgw_type, sizeof(worker.bgw_type), "queen %s", worker_name(kind));
+	(void) snprintf(worker.bgw_function_name, sizeof(worker.bgw_function_name), "queen_%s_main", worker_name(kind));
+	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
+	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
+	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
+	return worker;
+}
+
+/* Ask the postmaster for a worker and keep the handle. Returns false if there is no free slot. */
 bool
 register_worker(int place, WorkerKind kind, const Wanted *database, uint64 number)
 {
 	const Launch launch = {database->database, place, kind, number};
 	BackgroundWorkerHandle **handle = handle_of(place, kind);
 	BackgroundWorkerHandle *fresh = nullptr;
-	BackgroundWorker worker = {};
+	BackgroundWorker worker = describe_worker(kind);
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 	bool registered;
 
 	(void) snprintf(worker.bgw_name, sizeof(worker.bgw_name), "queen %s: %s", worker_name(kind),
 					NameStr(database->name));
-	(void) snprintf(worker.bgw_type, sizeof(worker.bgw_type), "queen %s", worker_name(kind));
-	(void) snprintf(worker.bgw_function_name, sizeof(worker.bgw_function_name), "queen_%s_main", worker_name(kind));
-	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	/* the launcher starts it anew, where it is still wanted */
+	/* the launcher restarts it if it is still wanted */
 	worker.bgw_restart_time = BGW_NEVER_RESTART;
 	worker.bgw_notify_pid = MyProcPid;
 	memcpy(worker.bgw_extra, &launch, sizeof(launch));
@@ -197,41 +163,35 @@ register_worker(int place, WorkerKind kind, const Wanted *database, uint64 numbe
 	return registered;
 }
 
-/* Start a worker where nobody is about to drop, copy, rename or move the database. */
+/* Start a worker, unless a session is about to drop, copy, rename or move the database. */
 void
 launch(int place, WorkerKind kind, const Wanted *database)
 {
-	uint64 number;
-
 	if (!may_launch(database->database))
-		return; /* the end of it pokes */
+		return; /* that transaction pokes us when it ends */
 	/* it may have been dropped since the scan */
 	AcceptInvalidationMessages();
 	if (SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(database->database)))
 	{
-		registry_readmit(place);
-		number = registry_launch(place, kind);
-		if (register_worker(place, kind, database, number))
-			told_of_no_slot = false;
-		else
-		{
+		const uint64 number = registry_launch(place, kind);
+		const bool no_slot = !register_worker(place, kind, database, number);
+
+		if (no_slot)
 			registry_launch_failed(place, kind, number, true);
-			if (!told_of_no_slot)
-				ereport(
-					LOG,
-					(errmsg("queen: no slot for a background worker in database \"%s\"", NameStr(database->name)),
-					 errdetail("It will be tried again. pg_stat_queen_workers shows which workers wait."),
-					 errhint(
-						 "Increase max_worker_processes: queen needs one, and two for each database that has it.")));
-			told_of_no_slot = true;
-		}
+		if (no_slot && !logged_no_slot)
+			ereport(
+				LOG,
+				(errmsg("queen: no slot for a background worker in database \"%s\"", NameStr(database->name)),
+				 errdetail("It will be tried again. pg_stat_queen_workers shows which workers wait."),
+				 errhint("Increase max_worker_processes: queen needs one, and two for each database that has it.")));
+		logged_no_slot = no_slot;
 	}
 	end_launching(database->database);
 }
 
-/* A worker that was launched and has not come. When to look again. */
+/* Check on a worker that was launched but has not started. Returns when to check again. */
 core::Micros
-see_to_launch(int place, WorkerKind kind, const ProcessRecord *process, core::Micros now)
+check_launch(int place, WorkerKind kind, const ProcessRecord *process, core::Micros now)
 {
 	BackgroundWorkerHandle *handle = *handle_of(place, kind);
 	pid_t pid;
@@ -240,21 +200,21 @@ see_to_launch(int place, WorkerKind kind, const ProcessRecord *process, core::Mi
 	{
 		if (GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
 			registry_launch_failed(place, kind, process->launch, false);
-		return now + launch_look;
+		return now + launch_poll_interval;
 	}
-	if (now >= process->changed + launch_takes)
+	if (now >= process->changed + launch_timeout)
 		registry_launch_failed(place, kind, process->launch, false);
-	return process->changed + launch_takes;
+	return process->changed + launch_timeout;
 }
 
-/* One kind of worker of a database that is to have it. When to look again. */
+/* Launch a worker if it is absent and its back-off is over. Returns when to check again. */
 core::Micros
-see_to(int place, WorkerKind kind, const Wanted *database, const RegistryEntry *entry, core::Micros now)
+ensure_worker(int place, WorkerKind kind, const Wanted *database, const RegistryEntry *entry, core::Micros now)
 {
 	const ProcessRecord *process = &entry->processes[(int) kind];
 
 	if (process->state == WorkerState::starting && process->pid == 0)
-		return see_to_launch(place, kind, process, now);
+		return check_launch(place, kind, process, now);
 	if (process->state != WorkerState::absent)
 		return core::never;
 	if (now < process->rest_until)
@@ -265,7 +225,7 @@ see_to(int place, WorkerKind kind, const Wanted *database, const RegistryEntry *
 
 /* ---- the task ---- */
 
-/* What the launcher was told since it last looked. */
+/* A database that was poked may have the extension now. */
 void
 take_pokes()
 {
@@ -274,34 +234,38 @@ take_pokes()
 	const int count = registry_take_pokes(databases, &all);
 
 	for (int i = 0; i < count; i++)
-		remove(&without_extension, databases[i]);
+		without_extension = list_delete_oid(without_extension, databases[i]);
 	if (all)
-		without_extension.count = 0;
+	{
+		list_free(without_extension);
+		without_extension = NIL;
+	}
 }
 
-/* Places of databases that are not wanted, or have no extension: free when nobody is there any more. */
+/* Dismiss unwanted workers. Once they have exited, free the entries that are unwanted or lack the extension. */
 void
-give_up(const Wanted *wanted, int count)
+dismiss_unwanted(const LocalArray<Wanted> &wanted)
 {
+	ListCell *cell;
 	RegistryEntry entry;
 
 	for (int place = 0; place < registry_places(); place++)
 	{
 		if (!registry_entry(place, &entry))
 			continue;
-		const bool is_wanted = find(wanted, count, entry.database) != nullptr;
+		const bool is_wanted = contains(wanted, entry.database);
 
 		if (entry.no_extension)
-			add(&without_extension, entry.database);
+			remember_no_extension(entry.database);
 		if (all_absent(&entry) && (!is_wanted || entry.no_extension))
 			registry_free(place);
 		else if (entry.dismissed == is_wanted)
 			registry_dismiss(place, !is_wanted);
 	}
-	/* an oid may come to another database */
-	for (int i = without_extension.count; i-- > 0;)
-		if (find(wanted, count, without_extension.items[i]) == nullptr)
-			remove(&without_extension, without_extension.items[i]);
+	/* the oid may be reused */
+	foreach (cell, without_extension)
+		if (!contains(wanted, lfirst_oid(cell)))
+			without_extension = foreach_delete_current (without_extension, cell);
 }
 
 int
@@ -316,29 +280,27 @@ starting_keepers()
 	return starting;
 }
 
-/* Compare what there is with what is wanted. */
+/* Bring the running workers in line with the databases that should have them. */
 core::Micros
-see_to_databases(const TaskRun *run)
+reconcile(core::Micros now)
 {
-	core::Micros next = run->now + look_at_least;
-	Wanted *wanted;
-	int count;
+	core::Micros next = now + rescan_interval;
+	LocalArray<Wanted> wanted;
 	int starting;
 
 	take_pokes();
-	count = wanted_databases(&wanted);
-	give_up(wanted, count);
+	wanted = wanted_databases();
+	dismiss_unwanted(wanted);
 	starting = starting_keepers();
-	for (int i = 0; i < count; i++)
+	for (const Wanted *database = wanted.begin(); database != wanted.end(); database++)
 	{
-		const Wanted *database = &wanted[i];
 		RegistryEntry entry;
 		int place;
 
 		CHECK_FOR_INTERRUPTS();
-		if (position(&without_extension, database->database) >= 0)
+		if (list_member_oid(without_extension, database->database))
 			continue;
-		/* those that start tell when they are through */
+		/* each starting keeper wakes us when it is done */
 		if (!registry_entry_of(database->database, &entry) && starting >= most_starting)
 			continue;
 		place = registry_admit(database->database);
@@ -346,19 +308,19 @@ see_to_databases(const TaskRun *run)
 			continue;
 		if (entry.processes[(int) WorkerKind::keeper].state == WorkerState::absent)
 			starting++;
-		next = Min(next, see_to(place, WorkerKind::keeper, database, &entry, run->now));
+		next = Min(next, ensure_worker(place, WorkerKind::keeper, database, &entry, now));
 		if (entry.processes[(int) WorkerKind::keeper].state == WorkerState::running)
-			next = Min(next, see_to(place, WorkerKind::pulse, database, &entry, run->now));
+			next = Min(next, ensure_worker(place, WorkerKind::pulse, database, &entry, now));
 		if (registry_entry(place, &entry))
 			for (const ProcessRecord &process : entry.processes)
-				if (process.state == WorkerState::absent && process.rest_until > run->now)
+				if (process.state == WorkerState::absent && process.rest_until > now)
 					next = Min(next, process.rest_until);
 	}
 	return next;
 }
 
 constexpr Task tasks[] = {
-	{"databases", TaskNeeds::transaction, false, [] { return true; }, see_to_databases},
+	{"databases", TaskNeeds::transaction, false, [] { return true; }, reconcile},
 };
 
 } // namespace
@@ -366,16 +328,11 @@ constexpr Task tasks[] = {
 void
 launcher_init()
 {
-	BackgroundWorker worker = {};
+	BackgroundWorker worker = describe_worker(WorkerKind::launcher);
 
 	if (!process_shared_preload_libraries_in_progress || IsBinaryUpgrade)
 		return;
 	strlcpy(worker.bgw_name, "queen launcher", sizeof(worker.bgw_name));
-	strlcpy(worker.bgw_type, "queen launcher", sizeof(worker.bgw_type));
-	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
-	strlcpy(worker.bgw_function_name, "queen_launcher_main", sizeof(worker.bgw_function_name));
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
 	worker.bgw_restart_time = 1;
 	RegisterBackgroundWorker(&worker);
 }
@@ -383,11 +340,10 @@ launcher_init()
 } // namespace queen
 
 void
-queen_launcher_main(Datum arg)
+queen_launcher_main(Datum)
 {
 	using namespace queen;
 
-	(void) arg;
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
 	registry_claim_launcher();

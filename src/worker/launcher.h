@@ -7,7 +7,7 @@
 namespace queen
 {
 
-/* Called once by _PG_init: ask the postmaster for the launcher, when preloaded and not in a binary upgrade. */
+/* Called once by _PG_init. Registers the launcher if queen is preloaded, except in a binary upgrade. */
 void launcher_init();
 
 } // namespace queen

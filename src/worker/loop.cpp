@@ -1,8 +1,8 @@
 /*
- * loop.cpp: one task at a time, its errors, sleep to the next deadline. See loop.h; when what runs is core/task_schedule's matter.
+ * loop.cpp: runs tasks, catches their errors and sleeps. See loop.h; core/task_schedule decides what runs when.
  *
- * Raises nothing: errors of tasks are caught here. Locks: the registry's; the extension's first object, for a task that needs tables.
- * Runs in the launcher and in workers.
+ * Never raises. Locks: the registry's; the extension's first object, for a task that needs the tables. Runs in the
+ * launcher and in workers.
  */
 #include "worker/loop.h"
 
@@ -19,7 +19,7 @@ namespace queen
 namespace
 {
 
-/* for how long to leave alone what somebody may be dropping; the end of it wakes */
+/* delay of a deferred task; a dropping transaction also wakes us when it ends */
 constexpr core::Micros busy_retry = USECS_PER_SEC;
 
 struct Loop
@@ -40,15 +40,22 @@ constinit Loop loop = {};
 enum class Outcome
 {
 	done,
-	deferred, /* somebody may be dropping the extension, or loads its tables */
+	deferred, /* a session may be dropping the extension, or is loading its tables */
 	gone,	  /* there is no extension */
 	failed,
+};
+
+struct TaskResult
+{
+	core::Micros next; /* if done: when to run again */
+	int sqlstate;	   /* if failed, as is message */
+	char message[sizeof(TaskRecord::last_message)];
 };
 
 [[noreturn]] void
 leave()
 {
-	/* what nobody will collect again is not shown; that, and what nobody will mend, makes room */
+	/* stop showing state that will not be refreshed, and free its memory and that of pending repairs */
 	if (loop.kind == WorkerKind::keeper)
 	{
 		snapshot_forget(MyDatabaseId);
@@ -73,51 +80,46 @@ until(core::Micros at, core::Micros now)
 
 /* ---- a task ---- */
 
-/* The transaction that a task asked for; false when it cannot be called now. */
-bool
-begin(TaskNeeds needs, Outcome *outcome)
+/* Call a task in the transaction that it needs. May raise. */
+Outcome
+run_step(const Task *task, core::Micros *next)
 {
-	ExtensionLock locked;
+	const core::Micros now = hotlist_now();
 
-	*outcome = Outcome::done;
-	if (needs == TaskNeeds::nothing)
-		return true;
-	SetCurrentStatementStartTimestamp();
-	StartTransactionCommand();
-	if (needs == TaskNeeds::transaction)
-		return true;
-	locked = try_lock_extension();
-	if (locked == ExtensionLock::locked && loading_hold_off())
-		return true;
-	CommitTransactionCommand();
-	*outcome = locked == ExtensionLock::missing ? Outcome::gone : Outcome::deferred;
-	return false;
-}
-
-void
-report(const char *what)
-{
-	char text[NAMEDATALEN * 2];
-
-	if (what == nullptr)
+	if (task->needs != TaskNeeds::nothing)
 	{
-		pgstat_report_activity(STATE_IDLE, nullptr);
-		return;
+		SetCurrentStatementStartTimestamp();
+		StartTransactionCommand();
 	}
-	(void) snprintf(text, sizeof(text), "queen %s: %s", worker_name(loop.kind), what);
-	pgstat_report_activity(STATE_RUNNING, text);
+	if (task->needs == TaskNeeds::tables)
+	{
+		const ExtensionLock locked = try_lock_extension();
+
+		if (locked != ExtensionLock::locked || !loading_hold_off())
+		{
+			CommitTransactionCommand();
+			return locked == ExtensionLock::missing ? Outcome::gone : Outcome::deferred;
+		}
+	}
+	MemoryContextSwitchTo(loop.per_run);
+	*next = task->run(now);
+	if (task->needs != TaskNeeds::nothing)
+		CommitTransactionCommand();
+	return Outcome::done;
 }
 
-/* Behind an error: log it, and leave nothing of the task behind. */
+/* Log and record a task's error, and release everything that the task held. */
 void
-clean_up(char *message, Size size, int *sqlstate)
+recover(TaskResult *result)
 {
+	constexpr Size size = sizeof(TaskResult::message);
+	char *message = result->message;
 	ErrorData *error;
 
 	HOLD_INTERRUPTS();
 	MemoryContextSwitchTo(loop.own);
 	error = CopyErrorData();
-	*sqlstate = error->sqlerrcode;
+	result->sqlstate = error->sqlerrcode;
 	strlcpy(message, error->message != nullptr ? error->message : "", size);
 	message[pg_mbcliplen(message, (int) strlen(message), (int) size - 2)] = '\0';
 	FreeErrorData(error);
@@ -138,39 +140,32 @@ add_context(void *arg)
 	errcontext("queen %s: %s", worker_name(loop.kind), (const char *) arg);
 }
 
-/* Run a task; next is when it wants to run again. */
+/* Run a task, catching its errors. */
 Outcome
-attempt(const Task *task, core::Micros *next, char *message, Size size, int *sqlstate)
+attempt(const Task *task, TaskResult *result)
 {
 	volatile Outcome outcome = Outcome::done;
+	char activity[NAMEDATALEN * 2];
 
-	report(task->name);
+	(void) snprintf(activity, sizeof(activity), "queen %s: %s", worker_name(loop.kind), task->name);
+	pgstat_report_activity(STATE_RUNNING, activity);
 	PG_TRY();
 	{
-		TaskRun run = {hotlist_now()};
 		ErrorContextCallback context = {error_context_stack, add_context, const_cast<char *>(task->name)};
-		Outcome begun;
 
 		error_context_stack = &context;
-		if (begin(task->needs, &begun))
-		{
-			MemoryContextSwitchTo(loop.per_run);
-			*next = task->run(&run);
-			if (task->needs != TaskNeeds::nothing)
-				CommitTransactionCommand();
-		}
-		outcome = begun;
+		outcome = run_step(task, &result->next);
 		error_context_stack = context.previous;
 	}
 	PG_CATCH();
 	{
-		clean_up(message, size, sqlstate);
+		recover(result);
 		outcome = Outcome::failed;
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(loop.own);
 	MemoryContextReset(loop.per_run);
-	report(nullptr);
+	pgstat_report_activity(STATE_IDLE, nullptr);
 	return outcome;
 }
 
@@ -180,17 +175,14 @@ run_task(uint32 number)
 	const TimestampTz began = GetCurrentTimestamp();
 	const core::Micros began_at = hotlist_now();
 	const uint64 looks = registry_looks();
-	core::Micros next = core::never;
-	core::Micros now;
-	char message[sizeof(TaskRecord::last_message)];
-	int sqlstate = 0;
-	const Outcome outcome = attempt(&loop.tasks[number], &next, message, sizeof(message), &sqlstate);
+	TaskResult result = {};
+	const Outcome outcome = attempt(&loop.tasks[number], &result);
+	const core::Micros now = hotlist_now();
 
-	now = hotlist_now();
 	switch (outcome)
 	{
 		case Outcome::done:
-			core::schedule_ran(&loop.schedule, number, next, now);
+			core::schedule_ran(&loop.schedule, number, result.next, now);
 			registry_task_ran((int) number, began, now - began_at, until(loop.scheduled[number].due, now));
 			break;
 		case Outcome::deferred:
@@ -201,8 +193,8 @@ run_task(uint32 number)
 			leave_without_extension(looks);
 		case Outcome::failed:
 			core::schedule_failed(&loop.schedule, number, now);
-			registry_task_failed((int) number, began, now - began_at, until(loop.scheduled[number].due, now), sqlstate,
-								 message);
+			registry_task_failed((int) number, began, now - began_at, until(loop.scheduled[number].due, now),
+								 result.sqlstate, result.message);
 			break;
 	}
 	pgstat_report_stat(false);
@@ -224,24 +216,18 @@ run_task(uint32 number)
 
 /* ---- between tasks ---- */
 
-/* Somebody said that the extension may be gone. */
+/* If asked to, check that the extension still exists. */
 void
 look_for_extension()
 {
-	Outcome outcome = Outcome::done;
 	const uint64 looks = registry_looks();
-	char message[sizeof(TaskRecord::last_message)];
-	int sqlstate;
 	const Task look = {"looking for the extension", TaskNeeds::tables, false, nullptr,
-					   [](const TaskRun *) -> core::Micros { return core::never; }};
-	core::Micros next;
+					   [](core::Micros) { return core::never; }};
+	TaskResult result;
 
-	if (looks == loop.looks)
-		return;
-	outcome = attempt(&look, &next, message, sizeof(message), &sqlstate);
-	if (outcome == Outcome::gone)
+	if (looks != loop.looks && attempt(&look, &result) == Outcome::gone)
 		leave_without_extension(looks);
-	/* busy: whoever drops it now says so again */
+	/* if the check was deferred, the dropping transaction asks again when it ends */
 	loop.looks = looks;
 }
 
@@ -256,7 +242,7 @@ ring_tasks(bool all)
 }
 
 void
-see_to_messages()
+handle_messages()
 {
 	loop.rung = registry_rung();
 	if (registry_must_leave())
@@ -265,15 +251,15 @@ see_to_messages()
 	ring_tasks(false);
 }
 
-/* Sleep until something is due or happens, and see what has happened. */
+/* Sleep until a task is due or the latch is set, then handle signals and messages. */
 void
-sleep_and_look()
+sleep_until_due()
 {
-	/* what was said during a task may have set a latch that a wait for a lock has reset */
+	/* a lock wait in a task may have reset the latch that a message set */
 	const bool told = registry_rung() != loop.rung || ConfigReloadPending;
 	const core::Micros in = told ? 0 : until(core::schedule_sleep_until(loop.schedule), hotlist_now());
 	const int flags = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | (in == core::never ? 0 : WL_TIMEOUT);
-	/* rounded up: a timeout that is early by a fraction of a millisecond would be a turn for nothing */
+	/* round up, because waking a fraction of a millisecond early would waste an iteration */
 	const long timeout = in == core::never ? -1L : (long) Min((in + 999) / 1000, (core::Micros) INT_MAX);
 	int events;
 
@@ -282,7 +268,7 @@ sleep_and_look()
 	events = WaitLatch(MyLatch, flags, timeout, loop.wait_event);
 	if ((events & WL_LATCH_SET) != 0)
 		ResetLatch(MyLatch);
-	/* nothing is under way that could be cancelled; and who is told to end needs no line in the log */
+	/* there is nothing to cancel, and a requested exit needs no log message */
 	QueryCancelPending = false;
 	if (ProcDiePending)
 		proc_exit(1);
@@ -294,7 +280,7 @@ sleep_and_look()
 		ring_tasks(true);
 	}
 	if ((events & WL_LATCH_SET) != 0 || told)
-		see_to_messages();
+		handle_messages();
 }
 
 } // namespace
@@ -316,15 +302,15 @@ loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks)
 	core::schedule_begin(&loop.schedule, {loop.scheduled, tasks.size()}, hotlist_now());
 	for (size_t i = 0; i < tasks.size(); i++)
 		registry_name_task((int) i, tasks[i].name);
-	report(nullptr);
-	see_to_messages();
+	pgstat_report_activity(STATE_IDLE, nullptr);
+	handle_messages();
 	for (;;)
 	{
 		const uint32 task = core::schedule_next(loop.schedule, hotlist_now());
 
 		if (task < tasks.size())
 			run_task(task);
-		sleep_and_look();
+		sleep_until_due();
 	}
 }
 
@@ -336,11 +322,12 @@ loop_pin_settings()
 		SetConfigOption(timeout, "0", PGC_SUSET, PGC_S_OVERRIDE);
 	SetConfigOption("default_transaction_isolation", "read committed", PGC_SUSET, PGC_S_OVERRIDE);
 	SetConfigOption("default_transaction_read_only", "off", PGC_SUSET, PGC_S_OVERRIDE);
-	/* what a user was allowed to schedule is pushed */
+	/* whatever a user was allowed to schedule must be pushed */
 	SetConfigOption("temp_file_limit", "-1", PGC_SUSET, PGC_S_OVERRIDE);
 	/*
-	 * What is cleaned up and forgotten in a crash is cleaned up again. A timer that was fired is there again, and its message is not; who has
-	 * acknowledged that, or has committed anything else since, has made the fire's commit durable with his own.
+	 * Clean-up that is lost in a crash is repeated. A lost firing restores the timer and removes its message. A session
+	 * that has acknowledged that message, or committed anything else since, has flushed the firing's commit with its
+	 * own.
 	 */
 	SetConfigOption("synchronous_commit", "off", PGC_SUSET, PGC_S_OVERRIDE);
 }

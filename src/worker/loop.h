@@ -1,7 +1,8 @@
 /*
- * loop.h: what a background process does all its life: one task at a time, and sleep until the next is due.
+ * loop.h: the main loop of a background process: run one task at a time, and sleep until the next is due.
  *
- * A task that raises is logged, counted, and rests; the others go on. Runs in the launcher and in workers.
+ * A task's error is logged and counted, and the task backs off while the others go on. Runs in the launcher and in
+ * workers.
  */
 #ifndef QUEEN_WORKER_LOOP_H
 #define QUEEN_WORKER_LOOP_H
@@ -11,39 +12,34 @@
 namespace queen
 {
 
-/* What a task finds when it is called. */
+/* What the loop sets up before it calls a task. */
 enum class TaskNeeds
 {
-	nothing,	 /* no transaction; it may make one */
-	transaction, /* a transaction, committed behind it */
-	tables,		 /* and the extension's tables: they are there and stay until the commit. Otherwise it is not called */
-};
-
-struct TaskRun
-{
-	core::Micros now; /* of the loop's clock, hotlist_now() */
+	nothing,	 /* no transaction; the task may start one */
+	transaction, /* a transaction, committed afterwards */
+	tables,		 /* also the extension's tables, safe until the commit; without them the task is not called */
 };
 
 /*
- * run does one bounded step, with at most one transaction, in a memory context that is reset behind it, and answers when it
- * wants to run next: a time of the loop's clock, core::never, or 0 for at once (after the others that are due).
+ * run does one bounded step, with at most one transaction, in a memory context that is reset afterwards. It returns
+ * when to run next: a time of hotlist_now(), core::never, or 0 for right after the other tasks that are due.
  */
 struct Task
 {
 	const char *name; /* in the views, and in pg_stat_activity while it runs */
 	TaskNeeds needs;
-	bool ends;		   /* an error of it ends the process: a fresh one takes its place */
-	bool (*on_wake)(); /* the process was woken: is it due, though its own time has not come? null: no */
-	core::Micros (*run)(const TaskRun *run);
+	bool ends;		   /* an error ends the process, and the launcher starts a new one */
+	bool (*on_wake)(); /* called when the process is woken: should the task run early? May be null */
+	core::Micros (*run)(core::Micros now);
 };
 
 /*
- * Never returns: ends the process, with status 0 when it was told to leave or has nothing to work for.
- *   looks   registry_looks() from before the extension was found
+ * Run the tasks. Exits with status 0 when asked to, or when the extension is gone. looks is registry_looks(), read
+ * before the extension was found.
  */
 [[noreturn]] void loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks);
 
-/* The settings that a background process must not take from the database or the role. */
+/* Override the settings that a background process must not inherit from the database or the role. */
 void loop_pin_settings();
 
 } // namespace queen

@@ -1,7 +1,7 @@
 /*
- * process.cpp: the life of a worker: claim, connect, look, run, leave. See process.h.
+ * process.cpp: starting a worker. See process.h.
  *
- * Raises until the loop runs, which ends the process. Locks: the registry's. Runs in workers.
+ * An error before the loop starts ends the process. Locks: the registry's. Runs in workers.
  */
 #include "worker/process.h"
 
@@ -20,7 +20,6 @@ leave()
 	proc_exit(0);
 }
 
-/* Is the extension there, committed? */
 bool
 has_extension()
 {
@@ -44,7 +43,7 @@ worker_main(WorkerKind kind, std::span<const Task> tasks, void (*begin)())
 	memcpy(&launch, MyBgworkerEntry->bgw_extra, sizeof(launch));
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
-	/* given up as one that never came, or the server has no registry as it was when it was registered */
+	/* the launch was abandoned, or the registry that recorded it no longer exists */
 	if (!registry_exists() || !registry_claim(&launch))
 		proc_exit(0);
 	if (registry_must_leave())

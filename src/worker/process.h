@@ -10,14 +10,14 @@ namespace queen
 {
 
 /*
- * Main of a worker: take its place in the registry, connect to its database, look whether the extension is there, run the tasks.
- *   begin   called once before the first task, may be null; may raise, which ends the process
+ * A worker's main function: claim its record, connect, check for the extension, run the tasks. begin, unless null, is
+ * called once before the first task; an error in it ends the process.
  */
 [[noreturn]] void worker_main(WorkerKind kind, std::span<const Task> tasks, void (*begin)());
 
 } // namespace queen
 
-/* The functions that the postmaster starts processes with. */
+/* Entry points for the postmaster. */
 extern "C"
 {
 extern PGDLLEXPORT void queen_launcher_main(Datum arg);

@@ -1,7 +1,7 @@
 /*
- * pulse.cpp: what a database's pulse does: short work at exact times, never behind slow work.
+ * pulse.cpp: the tasks of a database's pulse: short work at exact times, which slow work must not delay.
  *
- * Raises, in tasks. Runs in pulses.
+ * Raises in tasks. Locks: see the files that the tasks call. Runs in pulses.
  */
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
@@ -18,24 +18,23 @@ namespace
 {
 
 /*
- * Notifications, wakes that are owed, deadlines of the hot-list. In this order: a wait for a lock in the transaction of the first resets the latch,
- * and what was told meanwhile is looked at behind it.
+ * Send notifications, then handle pending wakes and hot-list deadlines. The order matters: a lock wait in the notifying
+ * transaction resets the latch, so the gates must be checked after it.
  */
 core::Micros
-tick(const TaskRun *run)
+tick(core::Micros)
 {
 	const core::Micros notify_at = notify_tick();
 	const core::Micros wake_at = gates_tick();
 
-	(void) run;
 	return notify_at == core::never && notify_pending() ? 0 : Min(notify_at, wake_at);
 }
 
-/* A batch of timers that are due. */
+/* Fire a batch of due timers. */
 core::Micros
-fire(const TaskRun *run)
+fire(core::Micros)
 {
-	/* what failed for everybody is looked at again; also when a clock was set, and for rows that nobody told of */
+	/* Sleeps are bounded, to retry failed steps and to notice clock changes and rows that were not announced. */
 	constexpr int64 unsure_again = 5 * USECS_PER_SEC;
 	constexpr int64 paused_again = USECS_PER_SEC;
 	constexpr int64 look_again = 10 * USECS_PER_SEC;
@@ -46,7 +45,7 @@ fire(const TaskRun *run)
 
 	if (!setting_timers)
 	{
-		/* nobody need tell */
+		/* ask not to be woken */
 		(void) timer_wakeup_sleep(DT_NOBEGIN);
 		return core::never;
 	}
@@ -57,7 +56,7 @@ fire(const TaskRun *run)
 		SetLatch(MyLatch);
 	if (step.paused)
 	{
-		/* what is told meanwhile is heard then */
+		/* timers announced meanwhile are seen after the pause */
 		(void) timer_wakeup_sleep(DT_NOBEGIN);
 		return hotlist_now() + paused_again;
 	}
@@ -67,10 +66,9 @@ fire(const TaskRun *run)
 		until = Min(step.next, now + unsure_again);
 	else
 		until = Min(step.next, now + (step.next == DT_NOEND ? idle_again : look_again));
-	/* something came since the step began */
+	/* a timer was announced since the step began */
 	if (!timer_wakeup_sleep(until))
 		until = now;
-	(void) run;
 	return until <= now ? 0 : hotlist_now() + (until - now);
 }
 
@@ -93,8 +91,7 @@ constexpr Task tasks[] = {
 } // namespace queen
 
 void
-queen_pulse_main(Datum arg)
+queen_pulse_main(Datum)
 {
-	(void) arg;
 	queen::worker_main(queen::WorkerKind::pulse, queen::tasks, queen::begin);
 }

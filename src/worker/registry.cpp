@@ -1,8 +1,8 @@
 /*
- * registry.cpp: shared memory of the background processes. See registry.h.
+ * registry.cpp: the background processes in shared memory. See registry.h.
  *
- * Raises at the server's start only. Locks: its own LWLock, for some instructions; latches are set and signals sent under it, because
- * it is what keeps a process from giving its number to another. Laid out in the postmaster; runs in every process.
+ * Raises only at server start. Locks: its own LWLock, briefly. Latches are set and signals sent under that lock,
+ * because it keeps the target's process number and pid from being reused. Runs in every process.
  */
 #include "worker/registry.h"
 
@@ -18,12 +18,11 @@ namespace queen
 namespace
 {
 
-/* a process that has run that long is well: earlier failures are forgotten */
+/* earlier failures are forgotten once a process has run this long */
 constexpr core::Micros healthy_after = 60 * USECS_PER_SEC;
 
 struct Registry
 {
-	int tranche;
 	int places;
 	LWLockPadded lock;
 	ConditionVariable gone;
@@ -37,8 +36,8 @@ struct Registry
 
 constinit Registry *registry = nullptr;
 
-/* this process's place, when it has one */
-constinit ProcessRecord *mine = nullptr;
+/* null until claimed; the launcher has no entry */
+constinit ProcessRecord *my_record = nullptr;
 constinit RegistryEntry *my_entry = nullptr;
 
 void
@@ -51,6 +50,16 @@ void
 unlock()
 {
 	LWLockRelease(&registry->lock.lock);
+}
+
+template <typename T>
+T
+read_locked(const T &field)
+{
+	lock(LW_SHARED);
+	const T copy = field;
+	unlock();
+	return copy;
 }
 
 /* ---- under the lock ---- */
@@ -80,7 +89,7 @@ ring_workers(RegistryEntry *entry)
 }
 
 void
-enter(ProcessRecord *process, WorkerState state)
+set_state(ProcessRecord *process, WorkerState state)
 {
 	process->state = state;
 	process->since = GetCurrentTimestamp();
@@ -88,22 +97,35 @@ enter(ProcessRecord *process, WorkerState state)
 }
 
 void
-come(ProcessRecord *process)
+claim(ProcessRecord *process)
 {
 	process->pid = MyProcPid;
 	process->procno = my_proc_number();
 	process->task_count = 0;
-	mine = process;
+	my_record = process;
+}
+
+/* Change this process's state. A database is attended while its keeper is running. */
+void
+set_own_state(WorkerState state)
+{
+	set_state(my_record, state);
+	if (my_entry == nullptr)
+		return;
+	if (my_record == &my_entry->processes[(int) WorkerKind::keeper])
+		attended_set((int) (my_entry - registry->entries),
+					 state == WorkerState::running ? my_entry->database : InvalidOid);
+	ring(&registry->launcher);
 }
 
 void
-rest(ProcessRecord *process)
+count_failure(ProcessRecord *process)
 {
 	process->failures++;
 	process->rest_until = hotlist_now() + core::back_off(process->failures);
 }
 
-/* The wall clock's time of something that is to happen so far from now. */
+/* Convert a delay to a timestamp. */
 TimestampTz
 time_in(core::Micros next_in)
 {
@@ -113,6 +135,27 @@ time_in(core::Micros next_in)
 }
 
 /* ---- shared memory ---- */
+
+/* Call visit(entry) under the lock; returns false if the database has no entry. visit must not raise. */
+template <typename Visit>
+bool
+with_entry(Oid database, LWLockMode mode, Visit visit)
+{
+	lock(mode);
+	RegistryEntry *entry = find(database);
+
+	if (entry != nullptr)
+		visit(entry);
+	unlock();
+	return entry != nullptr;
+}
+
+/* Make a keeper ask its tasks whether they have work. */
+void
+ring_keeper(Oid database)
+{
+	with_entry(database, LW_EXCLUSIVE, [](RegistryEntry *entry) { ring(&entry->processes[(int) WorkerKind::keeper]); });
+}
 
 Size
 measure()
@@ -125,10 +168,9 @@ lay_out(void *memory)
 {
 	Registry *r = (Registry *) CACHELINEALIGN(memory);
 
-	memset((void *) r, 0, offsetof(Registry, entries) + sizeof(RegistryEntry) * (Size) max_worker_processes);
-	r->tranche = LWLockNewTrancheId("queen_workers");
+	memset((void *) r, 0, measure() - PG_CACHE_LINE_SIZE);
 	r->places = max_worker_processes;
-	LWLockInitialize(&r->lock.lock, r->tranche);
+	LWLockInitialize(&r->lock.lock, LWLockNewTrancheId("queen_workers"));
 	ConditionVariableInit(&r->gone);
 }
 
@@ -143,32 +185,18 @@ attach(void *memory)
 const char *
 worker_name(WorkerKind kind)
 {
-	switch (kind)
-	{
-		case WorkerKind::keeper:
-			return "keeper";
-		case WorkerKind::pulse:
-			return "pulse";
-		case WorkerKind::launcher:
-			return "launcher";
-	}
-	return "unknown";
+	static constexpr const char *names[] = {"keeper", "pulse", "launcher"};
+
+	return names[(int) kind];
 }
 
 const char *
 process_state(const RegistryEntry *entry, const ProcessRecord *process)
 {
-	switch (process->state)
-	{
-		case WorkerState::starting:
-			return "starting";
-		case WorkerState::running:
-			return "running";
-		case WorkerState::leaving:
-			return "leaving";
-		case WorkerState::absent:
-			break;
-	}
+	static constexpr const char *names[] = {"absent", "starting", "running", "leaving"};
+
+	if (process->state != WorkerState::absent)
+		return names[(int) process->state];
 	if (entry != nullptr && entry->evicted)
 		return "evicted";
 	if (process->no_slot)
@@ -191,31 +219,20 @@ registry_places()
 bool
 registry_entry(int place, RegistryEntry *entry)
 {
-	lock(LW_SHARED);
-	*entry = registry->entries[place];
-	unlock();
+	*entry = read_locked(registry->entries[place]);
 	return OidIsValid(entry->database);
 }
 
 bool
 registry_entry_of(Oid database, RegistryEntry *entry)
 {
-	const RegistryEntry *found;
-
-	lock(LW_SHARED);
-	found = find(database);
-	if (found != nullptr)
-		*entry = *found;
-	unlock();
-	return found != nullptr;
+	return with_entry(database, LW_SHARED, [&](const RegistryEntry *found) { *entry = *found; });
 }
 
 void
 registry_launcher(ProcessRecord *process)
 {
-	lock(LW_SHARED);
-	*process = registry->launcher;
-	unlock();
+	*process = read_locked(registry->launcher);
 }
 
 /* ---- the launcher ---- */
@@ -231,10 +248,7 @@ registry_admit(Oid database)
 	{
 		entry = find(InvalidOid);
 		if (entry != nullptr)
-		{
-			*entry = {};
-			entry->database = database;
-		}
+			*entry = {database};
 	}
 	unlock();
 	return entry == nullptr ? -1 : (int) (entry - registry->entries);
@@ -259,14 +273,6 @@ registry_dismiss(int place, bool dismissed)
 	unlock();
 }
 
-void
-registry_readmit(int place)
-{
-	lock(LW_EXCLUSIVE);
-	registry->entries[place].evicted = false;
-	unlock();
-}
-
 uint64
 registry_launch(int place, WorkerKind kind)
 {
@@ -275,6 +281,7 @@ registry_launch(int place, WorkerKind kind)
 	uint64 number;
 
 	lock(LW_EXCLUSIVE);
+	entry->evicted = false;
 	number = ++registry->launches;
 	if (kind == WorkerKind::keeper)
 		entry->no_extension = false;
@@ -282,7 +289,7 @@ registry_launch(int place, WorkerKind kind)
 	process->pid = 0;
 	process->no_slot = false;
 	process->task_count = 0;
-	enter(process, WorkerState::starting);
+	set_state(process, WorkerState::starting);
 	unlock();
 	return number;
 }
@@ -295,10 +302,10 @@ registry_launch_failed(int place, WorkerKind kind, uint64 launch, bool no_slot)
 	lock(LW_EXCLUSIVE);
 	if (process->launch == launch && process->state == WorkerState::starting && process->pid == 0)
 	{
-		process->launch = ++registry->launches; /* should it come yet, it finds itself late */
+		process->launch = ++registry->launches; /* so that a late worker's claim fails */
 		process->no_slot = no_slot;
-		enter(process, WorkerState::absent);
-		rest(process);
+		set_state(process, WorkerState::absent);
+		count_failure(process);
 	}
 	unlock();
 }
@@ -319,48 +326,26 @@ registry_take_pokes(Oid *databases, bool *all)
 	return count;
 }
 
-/* ---- whoever runs a loop ---- */
-
-namespace
-{
-
-/* The process goes. failed: it did not mean to. */
-void
-leave(bool failed)
-{
-	ProcessRecord *process = mine;
-
-	if (process == nullptr || process->pid != MyProcPid)
-		return;
-	mine = nullptr;
-	lock(LW_EXCLUSIVE);
-	if (process->state == WorkerState::running && hotlist_now() - process->changed >= healthy_after)
-		process->failures = 0;
-	process->pid = 0;
-	enter(process, WorkerState::absent);
-	if (failed)
-		rest(process);
-	else
-		process->failures = 0;
-	if (my_entry != nullptr)
-	{
-		if (process == &my_entry->processes[(int) WorkerKind::keeper])
-			attended_set((int) (my_entry - registry->entries), InvalidOid);
-		ring(&registry->launcher);
-	}
-	unlock();
-	ConditionVariableBroadcast(&registry->gone);
-}
-
-} // namespace
+/* ---- the launcher and workers, about themselves ---- */
 
 extern "C"
 {
+/* Release this process's record. A nonzero exit code counts as a failure. */
 static void
-queen_process_exit(int code, Datum arg)
+queen_process_exit(int code, Datum)
 {
-	(void) arg;
-	leave(code != 0);
+	if (my_record == nullptr || my_record->pid != MyProcPid)
+		return;
+	lock(LW_EXCLUSIVE);
+	if (code == 0 || (my_record->state == WorkerState::running && hotlist_now() - my_record->changed >= healthy_after))
+		my_record->failures = 0;
+	my_record->pid = 0;
+	if (code != 0)
+		count_failure(my_record);
+	set_own_state(WorkerState::absent);
+	my_record = nullptr;
+	unlock();
+	ConditionVariableBroadcast(&registry->gone);
 }
 }
 
@@ -377,7 +362,7 @@ registry_claim(const Launch *launch)
 			  process->state == WorkerState::starting && process->pid == 0;
 	if (claimed)
 	{
-		come(process);
+		claim(process);
 		my_entry = entry;
 	}
 	unlock();
@@ -391,9 +376,9 @@ registry_claim_launcher()
 
 	on_shmem_exit(queen_process_exit, (Datum) 0);
 	lock(LW_EXCLUSIVE);
-	come(process);
+	claim(process);
 	process->launch = ++registry->launches;
-	enter(process, WorkerState::running);
+	set_state(process, WorkerState::running);
 	unlock();
 }
 
@@ -401,11 +386,7 @@ void
 registry_set_state(WorkerState state)
 {
 	lock(LW_EXCLUSIVE);
-	enter(mine, state);
-	if (my_entry != nullptr && mine == &my_entry->processes[(int) WorkerKind::keeper])
-		attended_set((int) (my_entry - registry->entries),
-					 state == WorkerState::running ? my_entry->database : InvalidOid);
-	ring(&registry->launcher);
+	set_own_state(state);
 	unlock();
 }
 
@@ -433,41 +414,29 @@ registry_must_leave()
 uint64
 registry_looks()
 {
-	uint64 looks;
-
-	if (my_entry == nullptr)
-		return 0;
-	lock(LW_SHARED);
-	looks = my_entry->looks;
-	unlock();
-	return looks;
+	return my_entry == nullptr ? 0 : read_locked(my_entry->looks);
 }
 
 uint64
 registry_rung()
 {
-	uint64 rung;
-
-	lock(LW_SHARED);
-	rung = mine->rung;
-	unlock();
-	return rung;
+	return read_locked(my_record->rung);
 }
 
 void
 registry_name_task(int task, const char *name)
 {
 	lock(LW_EXCLUSIVE);
-	mine->tasks[task] = {};
-	strlcpy(mine->tasks[task].name, name, sizeof(mine->tasks[task].name));
-	mine->task_count = Max(mine->task_count, task + 1);
+	my_record->tasks[task] = {};
+	strlcpy(my_record->tasks[task].name, name, sizeof(my_record->tasks[task].name));
+	my_record->task_count = Max(my_record->task_count, task + 1);
 	unlock();
 }
 
 void
 registry_task_ran(int task, TimestampTz began, int64 took, core::Micros next_in)
 {
-	TaskRecord *record = &mine->tasks[task];
+	TaskRecord *record = &my_record->tasks[task];
 
 	lock(LW_EXCLUSIVE);
 	record->runs++;
@@ -482,7 +451,7 @@ registry_task_ran(int task, TimestampTz began, int64 took, core::Micros next_in)
 void
 registry_task_failed(int task, TimestampTz began, int64 took, core::Micros next_in, int sqlstate, const char *message)
 {
-	TaskRecord *record = &mine->tasks[task];
+	TaskRecord *record = &my_record->tasks[task];
 
 	registry_task_ran(task, began, took, next_in);
 	lock(LW_EXCLUSIVE);
@@ -497,7 +466,7 @@ void
 registry_task_next(int task, core::Micros next_in)
 {
 	lock(LW_EXCLUSIVE);
-	mine->tasks[task].next_run = time_in(next_in);
+	my_record->tasks[task].next_run = time_in(next_in);
 	unlock();
 }
 
@@ -529,71 +498,37 @@ registry_poke_all()
 }
 
 void
-registry_poke_launcher()
-{
-	lock(LW_EXCLUSIVE);
-	ring(&registry->launcher);
-	unlock();
-}
-
-void
 registry_look(Oid database)
 {
-	RegistryEntry *entry;
-
-	lock(LW_EXCLUSIVE);
-	entry = find(database);
-	if (entry != nullptr)
-	{
+	with_entry(database, LW_EXCLUSIVE, [](RegistryEntry *entry) {
 		entry->looks++;
 		entry->no_extension = false;
 		ring_workers(entry);
-	}
-	unlock();
-}
-
-void
-registry_ring_keeper(Oid database)
-{
-	RegistryEntry *entry;
-
-	lock(LW_EXCLUSIVE);
-	entry = find(database);
-	if (entry != nullptr)
-		ring(&entry->processes[(int) WorkerKind::keeper]);
-	unlock();
+	});
 }
 
 int
 registry_evict(Oid database)
 {
-	RegistryEntry *entry;
 	int left = 0;
 
-	lock(LW_EXCLUSIVE);
-	entry = find(database);
-	if (entry != nullptr)
-	{
+	with_entry(database, LW_EXCLUSIVE, [&](RegistryEntry *entry) {
 		entry->evicted = true;
 		ring_workers(entry);
 		for (const ProcessRecord &process : entry->processes)
 			left += process.state != WorkerState::absent;
-	}
-	unlock();
+	});
 	return left;
 }
 
 void
 registry_terminate(Oid database)
 {
-	const RegistryEntry *entry;
-
-	lock(LW_EXCLUSIVE);
-	entry = find(database);
-	for (int i = 0; entry != nullptr && i < kinds_of_database; i++)
-		if (entry->processes[i].pid != 0)
-			(void) kill(entry->processes[i].pid, SIGTERM);
-	unlock();
+	with_entry(database, LW_EXCLUSIVE, [](RegistryEntry *entry) {
+		for (const ProcessRecord &process : entry->processes)
+			if (process.pid != 0)
+				(void) kill(process.pid, SIGTERM);
+	});
 }
 
 ConditionVariable *
@@ -608,7 +543,7 @@ registry_init()
 	static constinit const SharedPart part = {"queen workers", 0, lay_out, attach, nullptr, measure};
 
 	shared_memory_join(&part);
-	attended_set_ring(registry_ring_keeper);
+	attended_set_ring(ring_keeper);
 }
 
 } // namespace queen

@@ -1,8 +1,8 @@
 /*
- * registry.h: shared memory of the background processes: which there are, what they have done, who is told what.
+ * registry.h: the background processes in shared memory: their states, statistics and messages. See README.md.
  *
- * Only when preloaded; without, registry_exists() is false and nothing else may be called but what says so. Nothing here raises
- * or waits for more than its lock. See README.md for states and messages.
+ * Unless queen is preloaded, registry_exists() is false and the registry must not be used. Nothing here raises, or
+ * waits for anything but the registry's lock.
  */
 #ifndef QUEEN_WORKER_REGISTRY_H
 #define QUEEN_WORKER_REGISTRY_H
@@ -33,17 +33,17 @@ enum class WorkerState : int
 
 inline constexpr int most_tasks = 8;
 
-/* What a task has done since its process started. Times of the wall clock; 0 for none. */
+/* Statistics of a task since its process started. Timestamps are 0 if there is none. */
 struct TaskRecord
 {
 	char name[32];
 	uint64 runs;
 	uint64 errors;
 	TimestampTz last_run;
-	int64 last_took; /* microseconds, as the next */
+	int64 last_took; /* durations are in microseconds */
 	int64 longest;
 	int64 total;
-	TimestampTz next_run; /* DT_NOEND: not before something happens */
+	TimestampTz next_run; /* DT_NOEND: only when woken */
 	TimestampTz last_error;
 	int last_sqlstate;
 	char last_message[160];
@@ -52,31 +52,31 @@ struct TaskRecord
 struct ProcessRecord
 {
 	WorkerState state;
-	bool no_slot;  /* the last launch found the postmaster without room */
+	bool no_slot;  /* the last launch found no free worker slot */
 	uint64 launch; /* the number of the last launch */
-	int pid;	   /* 0: has not come, or has gone */
+	int pid;	   /* 0: not started yet, or exited */
 	int procno;
-	uint64 rung;			 /* times that it was told something */
-	TimestampTz since;		 /* of the state */
-	core::Micros changed;	 /* the same by the loop's clock */
+	uint64 rung;			 /* number of messages sent to it */
+	TimestampTz since;		 /* when the state last changed */
+	core::Micros changed;	 /* the same, as hotlist_now() */
 	uint32 failures;		 /* in a row */
 	core::Micros rest_until; /* no launch before */
 	int task_count;
 	TaskRecord tasks[most_tasks];
 };
 
-/* A database with a process, or with one to come. */
+/* A database that has a worker or is waiting for one. */
 struct RegistryEntry
 {
 	Oid database; /* InvalidOid: the place is free */
 	bool evicted;
 	bool dismissed;
-	bool no_extension; /* says the keeper */
-	uint64 looks;	   /* times that the workers were told to look for the extension */
+	bool no_extension; /* reported by a worker */
+	uint64 looks;	   /* number of requests to check for the extension */
 	ProcessRecord processes[kinds_of_database];
 };
 
-/* What the launcher gives a worker along (bgw_extra). */
+/* Passed from the launcher to a worker in bgw_extra. */
 struct Launch
 {
 	Oid database;
@@ -86,71 +86,66 @@ struct Launch
 };
 static_assert(sizeof(Launch) <= BGW_EXTRALEN);
 
-/* The state in a word. entry is null for the launcher. */
+/* The state as the views show it. entry is null for the launcher. */
 const char *process_state(const RegistryEntry *entry, const ProcessRecord *process);
 
 bool registry_exists();
 int registry_places();
 
-/* Copies: false for a free place. */
+/* Copy a record. Return false if there is no such entry. */
 bool registry_entry(int place, RegistryEntry *entry);
 bool registry_entry_of(Oid database, RegistryEntry *entry);
 void registry_launcher(ProcessRecord *process);
 
 /* ---- the launcher ---- */
 
-/* The place of a database, a new one if there is room; -1 if not. */
+/* Find or add a database's entry. Returns its place, or -1 if the registry is full. */
 int registry_admit(Oid database);
 void registry_free(int place);
 void registry_dismiss(int place, bool dismissed);
-/* Nobody evicts any more. Call with the lock of evict.h. */
-void registry_readmit(int place);
-/* A launch begins; its number. */
+/* Begin a launch, which ends an eviction, and return its number. The caller holds the lock of evict.h. */
 uint64 registry_launch(int place, WorkerKind kind);
-/* It has failed, unless the worker has come after all. */
+/* Record a failed launch, unless the worker has started after all. */
 void registry_launch_failed(int place, WorkerKind kind, uint64 launch, bool no_slot);
-/* What there was to be told since the last call: of which databases, or of all. The number of databases. */
+/* Take the databases poked since the last call and return their number. *all: every database was poked. */
 inline constexpr int most_pokes = 32;
 int registry_take_pokes(Oid *databases, bool *all);
 
-/* ---- whoever runs a loop ---- */
+/* ---- the launcher and workers, about themselves ---- */
 
 /*
- * Take the place that the launcher made; false when it is not this process's (any more). Undone when the process exits, whatever for; call it
- * before the process connects, so that it is gone from the ProcArray by then.
+ * Claim the record that the launcher prepared; returns false if the launch was abandoned. Any exit releases it. Call
+ * this before connecting, so that the release comes after the process has left the ProcArray.
  */
 bool registry_claim(const Launch *launch);
 void registry_claim_launcher();
 void registry_set_state(WorkerState state);
-/* Looked for behind that many calls to look, it was not there. Nothing when there was another since. */
+/* Report that the extension is missing. Ignored if registry_looks() has changed from looks, read before the check. */
 void registry_say_no_extension(uint64 looks);
 bool registry_must_leave();
 uint64 registry_looks();
-/* Goes up with all that this process is told: a latch alone may have been reset by a wait for a lock. */
+/* Counts the messages to this process. The latch is not enough, because a lock wait may reset it. */
 uint64 registry_rung();
 
 void registry_name_task(int task, const char *name);
 void registry_task_ran(int task, TimestampTz began, int64 took, core::Micros next_in);
 void registry_task_failed(int task, TimestampTz began, int64 took, core::Micros next_in, int sqlstate,
 						  const char *message);
-/* It will run later than it said; that is all. */
+/* Record that a task was postponed without running. */
 void registry_task_next(int task, core::Micros next_in);
 
 /* ---- backends; also in COMMIT and ABORT ---- */
 
+/* Make the launcher forget what it knows of a database, or of all, and check again. */
 void registry_poke(Oid database);
 void registry_poke_all();
-/* The launcher is to look at what it knows. */
-void registry_poke_launcher();
-/* The workers of a database are to look whether the extension is there. */
+/* Ask the workers of a database to check that the extension still exists. */
 void registry_look(Oid database);
-/* The keeper of a database is to ask its tasks whether there is something for them. */
-void registry_ring_keeper(Oid database);
-/* Tell the workers of a database to leave; how many there are still. */
+/* Ask the workers of a database to exit. Returns how many remain. */
 int registry_evict(Oid database);
-/* SIGTERM for those. */
+/* Send them SIGTERM. */
 void registry_terminate(Oid database);
-/* Broadcast when a worker has gone. */
+/* Broadcast when a worker exits. */
 ConditionVariable *registry_gone();
 
 /* Called once by _PG_init. */

@@ -25,7 +25,7 @@ milliseconds(int64 microseconds)
 	return (double) microseconds / 1000.0;
 }
 
-/* A message of a process whose database may be of another encoding. */
+/* The message may come from a database with another encoding. */
 const char *
 valid_message(const char *message)
 {
@@ -39,7 +39,7 @@ valid_message(const char *message)
 	return copy;
 }
 
-/* A process, with a row for each of its tasks or one without. */
+/* Add a row for each task of a process, or a single row if it has none. */
 void
 put_process(FunctionCallInfo fcinfo, WorkerKind kind, const RegistryEntry *entry, const ProcessRecord *process)
 {
