@@ -1,12 +1,11 @@
 /*
- * gates.cpp: how the gates lie in memory, their lists, and telling. See gates.h.
+ * gates.cpp: the gates' shared memory, their lists, and waking. See gates.h.
  *
- * Raises at the server's start only. Locks: one LWLock of a gate at a time, for as many steps as processes wait
- * there. Laid out in the postmaster; runs in every process.
+ * Raises only at server start. Locks: one gate's LWLock at a time, for one pass over its waiters. Runs in every
+ * process.
  */
 #include "hotlist/gates_memory.h"
 
-#include "server/settings.h"
 #include "server/shared_memory.h"
 
 namespace queen
@@ -24,7 +23,7 @@ constexpr uint32 everybody = PG_UINT32_MAX;
 
 constinit GatesMemory &memory = gates_memory;
 
-/* So many of those who wait for a key become due, the longest waiting ones first. Returns how many. */
+/* Mark up to ready waiters for a key as due, oldest first. Returns how many. */
 uint32
 choose(SharedGate *gate, uint64 key, uint32 ready)
 {
@@ -43,6 +42,26 @@ choose(SharedGate *gate, uint64 key, uint32 ready)
 	return chosen;
 }
 
+void
+wake_all(ToWake *to_wake)
+{
+	for (uint32 i = 0; i < to_wake->count; i++)
+		wake_process(to_wake->numbers[i]);
+	to_wake->count = 0;
+}
+
+void
+tell(uint32 number, uint64 key, uint32 ready, hot::Micros interval)
+{
+	ToWake to_wake = {};
+
+	if (memory.gates[number].waiting.load(std::memory_order_relaxed) == 0)
+		return;
+	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
+	const int32 pulse = tell_locked(number, key, ready, interval, &to_wake);
+	unlock_and_wake(number, &to_wake, pulse);
+}
+
 Size
 measure()
 {
@@ -53,7 +72,7 @@ measure()
 }
 
 void
-point_to(void *start)
+attach(void *start)
 {
 	char *at = (char *) CACHELINEALIGN(start);
 
@@ -70,8 +89,7 @@ lay_out(void *start)
 	const int tranche = LWLockNewTrancheId("queen_gates");
 
 	memset(start, 0, measure());
-	point_to(start);
-	memory.head->tranche = tranche;
+	attach(start);
 	memory.head->rings = hotlist_rings();
 	LWLockInitialize(&memory.head->databases_lock.lock, tranche);
 	LWLockInitialize(&memory.head->channels_lock.lock, tranche);
@@ -79,21 +97,16 @@ lay_out(void *start)
 		LWLockInitialize(&lock.lock, tranche);
 }
 
-void
-attach(void *start)
-{
-	point_to(start);
-}
-
 } // namespace
 
 /* ---- lists, under the gate's lock ---- */
 
 void
-list_add(SharedGate *gate, uint32 link)
+list_add(SharedGate *gate, Waiter *waiter)
 {
-	Waiter *waiter = &memory.waiters[link - 1];
+	const uint32 link = (uint32) (waiter - memory.waiters) + 1;
 
+	core::gate_enter(gate->counts);
 	waiter->next = 0;
 	waiter->previous = gate->last;
 	if (gate->last != 0)
@@ -103,10 +116,11 @@ list_add(SharedGate *gate, uint32 link)
 	gate->last = link;
 	waiter->listed = true;
 	waiter->due = false;
+	publish(gate);
 }
 
 void
-list_remove(SharedGate *gate, const Waiter *waiter)
+list_remove(SharedGate *gate, Waiter *waiter)
 {
 	if (waiter->previous != 0)
 		memory.waiters[waiter->previous - 1].next = waiter->next;
@@ -116,6 +130,7 @@ list_remove(SharedGate *gate, const Waiter *waiter)
 		memory.waiters[waiter->next - 1].previous = waiter->previous;
 	else
 		gate->last = waiter->previous;
+	waiter->listed = false;
 }
 
 void
@@ -135,7 +150,6 @@ take_due(SharedGate *gate, uint32 count, ToWake *to_wake)
 		if (waiter->due)
 		{
 			list_remove(gate, waiter);
-			waiter->listed = false;
 			waiter->due = false;
 			waiter->told.store(1, std::memory_order_release);
 			gate->wakes.fetch_add(1, std::memory_order_relaxed);
@@ -166,11 +180,12 @@ wake_process(int number)
 }
 
 void
-wake_all(ToWake *to_wake)
+unlock_and_wake(uint32 gate, ToWake *to_wake, int32 pulse)
 {
-	for (uint32 i = 0; i < to_wake->count; i++)
-		wake_process(to_wake->numbers[i]);
-	to_wake->count = 0;
+	LWLockRelease(gate_lock(gate));
+	wake_all(to_wake);
+	if (pulse != 0)
+		wake_process(pulse - 1);
 }
 
 uint32
@@ -178,27 +193,6 @@ bucket_of(int side, uint64 key)
 {
 	return memory.head->rings + (uint32) side * buckets + (uint32) (key % buckets);
 }
-
-namespace
-{
-
-void
-tell(uint32 number, uint64 key, uint32 ready, hot::Micros interval)
-{
-	ToWake to_wake = {};
-	int32 pulse;
-
-	if (memory.gates[number].waiting.load(std::memory_order_relaxed) == 0)
-		return;
-	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
-	pulse = tell_locked(number, key, ready, interval, &to_wake);
-	LWLockRelease(gate_lock(number));
-	wake_all(&to_wake);
-	if (pulse != 0)
-		wake_process(pulse - 1);
-}
-
-} // namespace
 
 bool
 gates_exist()
@@ -275,11 +269,10 @@ gates_tell_everybody()
 }
 
 void
-gates_ring_ready(void *arg, uint32 ring_index, uint32 ready) noexcept
+gates_ring_ready(void *, uint32 ring_index, uint32 ready) noexcept
 {
 	const uint64 channel = memory.gates[ring_index].channel.load(std::memory_order_relaxed);
 
-	(void) arg;
 	tell(ring_index, any_key, ready, wake_interval());
 	if (channel != 0)
 		notify_flag(channel);

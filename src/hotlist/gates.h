@@ -1,10 +1,10 @@
 /*
- * gates.h: who waits for what, in shared memory, so that whoever has news for them wakes as many as there is work. README.md has the
- * protocol.
+ * gates.h: lists of waiting processes in shared memory, so that new work wakes only as many as it needs. README.md
+ * describes the protocol.
  *
- * There are gates when the library is preloaded; without, entering does nothing, nobody is told, and who sleeps looks when its time is over.
- * gates_sleep raises when the session is cancelled, or its client has disconnected. All else never raises, allocates or waits, but for an LWLock of bounded holds; what tells
- * may be called where a transaction has ended.
+ * Unless queen is preloaded there are no gates: entering does nothing, and every sleep runs to its timeout. gates_sleep
+ * raises when the session is cancelled or its client disconnects. Nothing else raises, allocates, or waits for more
+ * than a briefly held LWLock, so waking is safe at the end of a transaction.
  */
 #ifndef QUEEN_HOTLIST_GATES_H
 #define QUEEN_HOTLIST_GATES_H
@@ -16,31 +16,31 @@
 namespace queen
 {
 
-/* Called once by _PG_init, behind pool_init. */
+/* Called once by _PG_init, after pool_init. */
 void gates_init();
 
 bool gates_exist();
 
-/* Who waits passes its wakes on when an error ends its transaction, or the savepoint that it has waited in. */
+/* Passes a waiter's wakes on when its transaction or savepoint aborts. */
 extern const TransactionParticipant waiting_participant;
 
 /* ---- what is waited for ---- */
 
-/* What news in a bucket are about. */
+/* The kinds of key in a bucket. */
 enum class News : uint32
 {
-	partition,	   /* there may be something in a partition of a queue */
-	queue,		   /* … in any of a queue: for who has no ring */
-	new_partition, /* partitions of a log were born */
+	partition,	   /* a partition may have work */
+	queue,		   /* any partition of a queue may; for waiters without a ring */
+	new_partition, /* partitions of a log were created */
 	queue_event,   /* a queue's row or groups changed */
-	new_queue,	   /* a queue of that name was born */
+	new_queue,	   /* a queue of that name was created */
 };
 
-/* A key of news of this database; never 0. tables names their incarnation (own_tables). */
+/* Returns a key in this database, never 0. tables identifies the installation (own_tables). */
 uint64 gate_key(News news, Oid tables, int64 id, int64 partition_id = 0);
 uint64 gate_key_of_name(Oid tables, const pg_uuid_t *tenant, const char *name, int size);
 
-/* Where work is waited for: at a ring's place, or, without one (id 0), for news of a key; 0: nowhere. */
+/* Work is awaited at a ring or, if ring.id is 0, under a key. A key of 0 means none. */
 struct WaitFor
 {
 	core::hotlist::RingRef ring;
@@ -50,69 +50,70 @@ struct WaitFor
 
 /* ---- waiting ---- */
 
-/*
- * Wait for these from now on, in place of what was waited for before. True: it was something else, so what was looked at before may be old.
- */
+/* Replace what this process waits for. Returns true if that changed; anything read before may then be stale. */
 bool gates_enter(const WaitFor *what);
 
-/* Has somebody told? Of work, of events. */
+/* Has this process been woken for work, or for an event? */
 bool gates_told_work();
 bool gates_told_event();
 
-/* Stand in line again after having been told. The wakes stay in hand until gates_answer or gates_leave. */
+/* Rejoin the lists after a wake. The process holds its wakes until gates_answer or gates_leave. */
 void gates_again();
 
-/* The look that the wakes in hand have led to has found nothing. */
+/* Answer the held wakes: the look that they caused found nothing. */
 void gates_answer();
 
-/* Why somebody goes. */
+/* Why a process stops waiting. */
 enum class Leave
 {
-	served,	 /* there is work, and that is one wake */
+	served,	 /* it found work, which uses up one wake */
 	nothing, /* its last look found none */
-	broken,	 /* it does not look any more: its wakes go to others */
+	broken,	 /* it will not look again, so its wakes go to others */
 };
 void gates_leave(Leave why);
 
-/* Sleep until told, but not shorter than until rest, or until a time of the pool's clock; true when told. Its client is there when it returns. */
+/*
+ * Sleep until the time until, or until woken but at least until rest; both are times of hotlist_now(). Returns true if
+ * woken. The client is still connected on return.
+ */
 bool gates_sleep(core::hotlist::Micros until, core::hotlist::Micros rest);
 
-/* ---- telling: at once nothing when nobody waits ---- */
+/* ---- waking; returns at once if no process waits ---- */
 
-/* Somebody waits in buckets, for work of any key; a full fence comes before the look. */
+/* Does any process wait for work in a bucket? Issues a full fence first. */
 bool gates_bucket_waiters();
 
-/* Of a key: as many as there are candidates, or everybody. */
+/* Wake the waiters for a key: as many as there are candidates, or all. */
 void gates_tell(uint64 work, uint32 ready);
 void gates_tell_all(uint64 work);
 void gates_tell_event(uint64 event);
 
-/* Something happened to the tables: everybody who waits in buckets, of all databases. */
+/* Wake every waiter in every bucket, of all databases. */
 void gates_tell_everybody();
 
-/* What the core is given: candidates of a ring became ready. */
+/* The core's listener: candidates of a ring became ready. */
 void gates_ring_ready(void *arg, uint32 ring_index, uint32 ready) noexcept;
 
-/* Something may have been parked: the pulse must not sleep beyond it while somebody waits at a ring. */
+/* Call after parking a candidate: while a process waits at a ring, the pulse must not sleep past its deadline. */
 void gates_parked();
 
 /* ---- the pulse ---- */
 
-/* This process is the pulse of its database, until it exits. */
+/* Make this process the pulse of its database until it exits. */
 void gates_attend();
 
 /* Does the database have a pulse? */
 bool gates_attended();
 
-/* Wake who is due, drain what is; returns when to come again: `never` is until rung. To be called whenever the latch was set. */
+/* Wake due waiters and make due candidates ready. Call whenever the latch was set. Returns when to call again. */
 core::hotlist::Micros gates_tick();
 
-/* ---- looking ---- */
+/* ---- statistics ---- */
 
 struct GateStatistics
 {
 	uint32 waiting;
-	uint64 wakes; /* given */
+	uint64 wakes; /* sent */
 };
 void gate_statistics(uint32 ring_index, GateStatistics *statistics);
 

@@ -1,5 +1,5 @@
 /*
- * gates_memory.h: how the gates lie in memory, for gates.cpp, waiter.cpp, tick.cpp and notify.cpp; included by these only.
+ * gates_memory.h: the layout of the gates. Private to gates.cpp, waiter.cpp, tick.cpp and notify_queue.cpp.
  */
 #ifndef QUEEN_HOTLIST_GATES_MEMORY_H
 #define QUEEN_HOTLIST_GATES_MEMORY_H
@@ -14,7 +14,7 @@
 namespace queen
 {
 
-/* At how many gates a process may wait. */
+/* A process waits at one gate of each side at most. */
 constexpr int wait_sides = 2;
 constexpr int side_work = 0;
 constexpr int side_event = 1;
@@ -22,7 +22,7 @@ constexpr int side_event = 1;
 constexpr uint32 buckets = 1024; /* of each side */
 constexpr uint32 gate_locks = 64;
 
-/* A process at a gate. Links are index + 1. All but told under the gate's lock; told is cleared by its owner. */
+/* A process at a gate. Links are index + 1. The gate's lock protects all but told, which its owner clears. */
 struct Waiter
 {
 	uint64 key;
@@ -30,7 +30,7 @@ struct Waiter
 	uint32 previous;
 	bool listed;
 	bool due;
-	std::atomic<uint32> told; /* a wake that its owner has not taken note of */
+	std::atomic<uint32> told; /* a wake that the owner has not seen yet */
 };
 
 struct SharedGate
@@ -38,18 +38,18 @@ struct SharedGate
 	core::Gate counts;
 	uint32 first; /* links */
 	uint32 last;
-	std::atomic<uint32> waiting; /* as counts says, to be read without the lock */
-	uint32 place;				 /* of the database that is waited in, index + 1; 0: it has none */
+	std::atomic<uint32> waiting; /* copy of counts.waiting, read without the lock */
+	uint32 place;				 /* the waiters' database, index + 1; 0: none */
 	uint32 next_flagged;		 /* link; the holder of the list writes it */
 	bool flagged;
 	std::atomic<uint64> wakes;
 	std::atomic<uint64> channel; /* to be notified when candidates become ready at the ring; 0: none */
 };
 
-/* A database that is waited in, or has a pulse. */
+/* A database that has waiters or a pulse. */
 struct DatabasePlace
 {
-	std::atomic<uint32> database; /* 0: nobody's. Changed under the databases' lock */
+	std::atomic<uint32> database; /* 0: unused. Changed under databases_lock */
 	std::atomic<uint32> waiting;  /* at gates of work */
 	std::atomic<uint32> at_rings; /* of these */
 	std::atomic<int32> pulse;	  /* process number + 1 */
@@ -71,9 +71,7 @@ constexpr uint32 places = 128;
 
 struct GatesHead
 {
-	int tranche;
 	uint32 rings;
-	uint32 processes;
 	std::atomic<uint32> bucket_waiters; /* for work */
 	std::atomic<uint32> event_waiters;
 	std::atomic<uint32> ring_waiters;
@@ -114,33 +112,35 @@ struct ToWake
 };
 
 void wake_process(int number);
-void wake_all(ToWake *to_wake);
 
-/* Lists, under the gate's lock. publish: its count, for those who look without. */
-void list_add(SharedGate *gate, uint32 link);
-void list_remove(SharedGate *gate, const Waiter *waiter);
+/* Release a gate's lock, then wake the collected waiters and the pulse (its number + 1, or 0). */
+void unlock_and_wake(uint32 gate, ToWake *to_wake, int32 pulse = 0);
+
+/* Under the gate's lock. list_add also counts the waiter. publish copies the count for readers without the lock. */
+void list_add(SharedGate *gate, Waiter *waiter);
+void list_remove(SharedGate *gate, Waiter *waiter);
 void publish(SharedGate *gate);
 
 /* The gate of a key on one side. */
 uint32 bucket_of(int side, uint64 key);
 
 /*
- * Tell those who wait for a key (0: any) that so many candidates are ready, with the gate's lock held. Returns the pulse to be woken when it is
- * released, 0 or its number + 1.
+ * Under the gate's lock, promise ready candidates to the waiters for a key (0: any). Returns the pulse for
+ * unlock_and_wake.
  */
 int32 tell_locked(uint32 number, uint64 key, uint32 ready, core::hotlist::Micros interval, ToWake *to_wake);
 
-/* Take those who are due out of a gate's list, under its lock: gate_promise and its like have counted them. */
+/* Under the gate's lock, move count due waiters to to_wake. core/gate.h has already accounted for them. */
 void take_due(SharedGate *gate, uint32 count, ToWake *to_wake);
 
-/* This database's place, made if there is none; 0: all are taken. It is kept as long as somebody is counted in it. */
+/* Count a waiter in this database's place, which pins it. Creates the place if needed; returns 0 if none is free. */
 uint32 place_enter(bool at_ring);
 void place_leave(uint32 place, bool at_ring);
 
-/* This database's place, where there is one; null without. Racy: it may become another's, which then is rung in vain. */
+/* This database's place, or null. It is not pinned: if it is reassigned, another pulse is woken needlessly. */
 DatabasePlace *place_find();
 
-/* A gate has due waiters, under its lock: its pulse has to know. Returns the process to be woken, 0 or its number + 1. */
+/* Under the gate's lock, hand the gate to its pulse if it has due waiters. Returns the pulse for unlock_and_wake. */
 int32 flag_gate(uint32 gate);
 
 } // namespace queen

@@ -1,8 +1,8 @@
 /*
- * journal.cpp: check-outs and news of this transaction. See journal.h and README.md.
+ * journal.cpp: this transaction's check-outs and pending updates of the hot-list. See journal.h and README.md.
  *
- * Adding a note raises when memory is short. The participant's functions never raise, allocate or read a catalog; they take LWLocks of
- * the pool, for a bounded number of steps each. Runs in every process that runs transactions.
+ * Adding a note raises for memory. The participant's functions never raise, allocate or read a catalog; they take
+ * LWLocks of the pool and the gates, each for a bounded number of steps. Runs in every process that runs transactions.
  */
 #include "hotlist/journal.h"
 
@@ -40,12 +40,12 @@ struct Note
 	SubTransactionId sub;
 	hot::RingKey key;
 	hot::RingRef ring;
-	hot::Taken taken; /* of all but what concerns whole rings: at least the partition */
-	uint64 gate;	  /* of what is told */
+	hot::Taken taken; /* has the partition, unless the note is about whole rings */
+	uint64 gate;	  /* the key to wake */
 	hot::Outcome outcome;
 };
 
-/* From here on little is noted (README.md); some more are rings that owe. */
+/* Past many_notes, partitions are no longer noted one by one; past most_notes, neither are rings (README.md). */
 constexpr uint32 many_notes = 10000;
 constexpr uint32 most_notes = many_notes + 1000;
 constexpr uint32 kept_notes = 256; /* room that stays between transactions */
@@ -54,7 +54,7 @@ constinit KeptArray<Note, kept_notes> notes = {};
 constinit uint32 compact_at = kept_notes;
 constinit bool changed = false;
 
-/* Drop what is settled; no number of a note may be held. */
+/* Remove settled notes. This renumbers the rest, so no NoteNumber may be in use. */
 void
 compact()
 {
@@ -70,18 +70,12 @@ compact()
 Note *
 add(Kind kind, const hot::RingKey &key)
 {
-	Note *note;
-
 	kept_array_reserve(&notes, 1);
-	note = &notes.items[notes.count++];
-	*note = {};
-	note->kind = kind;
-	note->sub = GetCurrentSubTransactionId();
-	note->key = key;
-	return note;
+	notes.items[notes.count] = {kind, GetCurrentSubTransactionId(), key};
+	return &notes.items[notes.count++];
 }
 
-/* What cannot be noted one by one: rings that owe, and beyond some of them all of the tables'. */
+/* Note that a walk is owed, unless a recent note says so. In a full journal, all rings of the tables owe one. */
 void
 owe(Kind kind, const hot::RingKey &key)
 {
@@ -100,7 +94,7 @@ owe(Kind kind, const hot::RingKey &key)
 	(void) add(kind, key);
 }
 
-/* A tell of the same key by the same sub-transaction is one. */
+/* Note a wake. Consecutive wakes for one key in one sub-transaction are merged. */
 void
 tell(Kind kind, uint64 gate)
 {
@@ -127,14 +121,13 @@ note_partition(Kind kind, const hot::RingKey &key, int64 partition_id, uint64 le
 	}
 }
 
-/* Is there anybody to tell? */
 bool
-told()
+enabled()
 {
 	return hotlist_exists() || gates_exist();
 }
 
-/* Who waits without a ring for what the note is about. */
+/* Wake the processes that wait, without a ring, for the note's subject. */
 void
 tell_gates(const Note *note)
 {
@@ -173,7 +166,7 @@ tell_gates(const Note *note)
 			break;
 		case Kind::forget_group:
 		case Kind::forget_queue:
-			/* who was told of the event before may have made a ring that went with the others */
+			/* a waiter woken by the earlier event may have created a ring that was just forgotten */
 			gates_tell_event(gate_key(News::queue_event, tables, queue_id));
 			break;
 		default:
@@ -184,10 +177,7 @@ tell_gates(const Note *note)
 void
 give_back(const Note *note)
 {
-	hot::Outcome rolled_back;
-
-	rolled_back.reached = true;
-	(void) hot::check_in(hotlist(), note->ring, note->taken, rolled_back, hotlist_now(), hotlist_listener());
+	(void) hot::check_in(hotlist(), note->ring, note->taken, {.reached = true}, hotlist_now(), hotlist_listener());
 }
 
 void
@@ -199,8 +189,6 @@ play_committed(const Note *note, hot::Micros now)
 
 	switch (note->kind)
 	{
-		case Kind::nothing:
-			break;
 		case Kind::held:
 			give_back(note);
 			break;
@@ -231,6 +219,7 @@ play_committed(const Note *note, hot::Micros now)
 		case Kind::forget_queue:
 			hot::forget_queue(list, note->key.queue);
 			break;
+		case Kind::nothing:
 		case Kind::tell_all:
 		case Kind::tell_event:
 		case Kind::tell_everybody:
@@ -257,7 +246,7 @@ play_aborted(const Note *note, hot::Micros now)
 	}
 }
 
-/* Also what a transaction did in vain is told: who looked meanwhile may have met it. */
+/* An abort wakes waiters too, because they may have skipped rows that this transaction had locked. */
 void
 play(const Note *note, bool committed, hot::Micros now)
 {
@@ -304,18 +293,11 @@ journal_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *num
 	uint32 got;
 
 	kept_array_reserve(&notes, most);
-	/* from here to the notes nothing raises */
+	/* nothing may raise until the candidates are noted */
 	got = hot::take(hotlist(), served->ring, most, want, hotlist_now(), hotlist_owner(), taken, hotlist_listener());
 	for (uint32 i = 0; i < got; i++)
 	{
-		Note *note = &notes.items[notes.count];
-
-		*note = {};
-		note->kind = Kind::held;
-		note->sub = sub;
-		note->key = served->key;
-		note->ring = served->ring;
-		note->taken = taken[i];
+		notes.items[notes.count] = {Kind::held, sub, served->key, served->ring, taken[i]};
 		numbers[i] = notes.count++;
 	}
 	return got;
@@ -353,13 +335,10 @@ journal_settle_at_end(NoteNumber number, const hot::Outcome &outcome)
 
 	if (notes.count >= many_notes)
 	{
-		hot::Outcome locked;
-
-		locked.verdict = core::Verdict::locked;
-		journal_settle(number, locked);
+		journal_settle(number, {.verdict = core::Verdict::locked});
 		return;
 	}
-	/* the last place, behind the acknowledgements that came before it */
+	/* append, so that it is played after earlier acknowledgements */
 	note = add(Kind::at_end, held.key);
 	note->ring = held.ring;
 	note->taken = held.taken;
@@ -379,49 +358,49 @@ journal_next_own(const ServedRing *served, NoteNumber *number)
 void
 journal_acknowledged(Oid tables, int64 queue_id, int64 group_id, int64 partition_id, uint64 number)
 {
-	if (told())
+	if (enabled())
 		note_partition(Kind::acknowledged, hotlist_ring_key(tables, queue_id, group_id), partition_id, number);
 }
 
 void
 journal_pending(Oid tables, int64 queue_id, int64 group_id, int64 partition_id)
 {
-	if (told())
+	if (enabled())
 		note_partition(Kind::pending, hotlist_ring_key(tables, queue_id, group_id), partition_id);
 }
 
 void
 journal_touched(Oid tables, int64 queue_id, int64 group_id, int64 partition_id)
 {
-	if (told())
+	if (enabled())
 		note_partition(Kind::touched, hotlist_ring_key(tables, queue_id, group_id), partition_id);
 }
 
 void
 journal_owe_queue(Oid tables, int64 queue_id)
 {
-	if (told())
+	if (enabled())
 		owe(Kind::owe_queue, hotlist_ring_key(tables, queue_id, 0));
 }
 
 void
 journal_owe_all(Oid tables)
 {
-	if (told())
+	if (enabled())
 		owe(Kind::owe_all, hotlist_ring_key(tables, 0, 0));
 }
 
 void
 journal_forget_group(Oid tables, int64 queue_id, int64 group_id)
 {
-	if (told())
+	if (enabled())
 		(void) add(Kind::forget_group, hotlist_ring_key(tables, queue_id, group_id));
 }
 
 void
 journal_forget_queue(Oid tables, int64 queue_id)
 {
-	if (told())
+	if (enabled())
 		(void) add(Kind::forget_queue, hotlist_ring_key(tables, queue_id, 0));
 }
 

@@ -1,8 +1,8 @@
 /*
- * journal.h: what this transaction has checked out of the hot-list, and what it has to tell the pool when it ends. README.md has
- * the table of what is told when.
+ * journal.h: what this transaction has checked out of the hot-list, and the updates to apply when it ends. README.md
+ * has a table of them.
  *
- * All of it does nothing without a pool. What adds a note may raise for memory, before anything happened.
+ * Nothing is noted unless queen is preloaded. Adding a note may raise for memory, before anything has changed.
  */
 #ifndef QUEEN_HOTLIST_JOURNAL_H
 #define QUEEN_HOTLIST_JOURNAL_H
@@ -24,16 +24,16 @@ struct ServedRing
 	core::hotlist::RingRef ring;
 };
 
-/* A note's number, good until the transaction's or its savepoint's end. */
+/* Valid until the next journal_begin_call, or the end of the transaction or savepoint. */
 using NoteNumber = uint32;
 
 /*
- * Check candidates out of a ring, at most `most`, for want messages, and note them as held: numbers receives the notes. Held ones must be
- * settled before the call ends; an error gives them back.
+ * Check out up to most candidates, for want messages, and store their notes in numbers. Returns how many. They must be
+ * settled before the SQL call ends; an error gives them back.
  */
 uint32 journal_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers);
 
-/* A call begins that will take candidates; no number of a note is held. Returns the number of the first note to come. */
+/* Begin a call that will take candidates. May renumber the notes. Returns the number of the next note. */
 NoteNumber journal_begin_call();
 
 /* The partition of a note. */
@@ -46,18 +46,18 @@ void journal_settle(NoteNumber number, const core::hotlist::Outcome &outcome);
 void journal_settle_at_end(NoteNumber number, const core::hotlist::Outcome &outcome);
 
 /*
- * The next candidate of the ring that this transaction will give back at its end, from *number on; false when there is none. What
- * has come of it since is told by journal_settle_at_end again.
+ * Find, from *number on, the next candidate of the ring that this transaction holds until its end. Returns false if
+ * there is none. Call journal_settle_at_end again to change its outcome.
  */
 bool journal_next_own(const ServedRing *served, NoteNumber *number);
 
-/* At the commit: a lease was acknowledged whole, number says which. Otherwise whoever met its row looks again. */
+/* The lease with this number was fully acknowledged. An abort acts as journal_touched. */
 void journal_acknowledged(Oid tables, int64 queue_id, int64 group_id, int64 partition_id, uint64 number);
 
-/* At the commit: a partition is pending again for the group. Otherwise as above. */
+/* A partition is pending again for the group. An abort acts as journal_touched. */
 void journal_pending(Oid tables, int64 queue_id, int64 group_id, int64 partition_id);
 
-/* This transaction has held a cursor's row: at its end whoever met it looks again. */
+/* This transaction has locked a cursor's row. When it ends, pops that skipped the row try again. */
 void journal_touched(Oid tables, int64 queue_id, int64 group_id, int64 partition_id);
 
 /* At the commit: these rings owe a walk, or are forgotten. */
@@ -66,14 +66,11 @@ void journal_owe_all(Oid tables);
 void journal_forget_group(Oid tables, int64 queue_id, int64 group_id);
 void journal_forget_queue(Oid tables, int64 queue_id);
 
-/*
- * At its end, however that is, those are told who wait for news of a key (gates.h): of work, or of events. What runs into the limits of the journal
- * tells everybody.
- */
+/* At commit or abort, wake all waiters for a key (gates.h). A full journal wakes the waiters of all buckets. */
 void journal_tell_all(uint64 work);
 void journal_tell_event(uint64 event);
 
-/* This transaction changes queues or groups: no claim of it proves that a partition is idle. */
+/* This transaction changes queues or groups, so its claims cannot prove that a partition is idle. */
 void journal_changes();
 bool journal_has_changed();
 

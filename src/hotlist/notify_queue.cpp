@@ -1,7 +1,8 @@
 /*
  * notify_queue.cpp: channels that the pulse is to notify. See notify_queue.h.
  *
- * Never raises. Locks: the set's, for some steps to flag, for one look at all of it to take. Runs in every process; notify_take in pulses.
+ * Never raises. Locks: channels_lock, for a few probes to flag and for one pass to take. Runs in every process;
+ * notify_take runs in pulses.
  */
 #include "hotlist/notify_queue.h"
 
@@ -15,10 +16,10 @@ namespace
 
 constinit GatesMemory &memory = gates_memory;
 
-/* Places that a channel may have. */
+/* The number of slots in which a channel may be stored. */
 constexpr uint32 probes = 32;
 
-/* Under the lock; false when it has no place. */
+/* Add a channel, under the lock. Returns false if it does not fit. */
 bool
 put(uint64 channel)
 {
@@ -43,22 +44,17 @@ put(uint64 channel)
 void
 notify_flag(uint64 channel)
 {
-	DatabasePlace *place = gates_exist() ? place_find() : nullptr;
-	LWLock *lock;
-	int32 pulse;
+	DatabasePlace *place = place_find();
+	const int32 pulse = place == nullptr ? 0 : place->pulse.load(std::memory_order_relaxed);
 
-	if (place == nullptr)
-		return;
-	pulse = place->pulse.load(std::memory_order_relaxed);
-	/* nobody would take it, and a pulse that comes later has nobody to tell of what was before */
+	/* no pulse would take it, and one that starts later does not notify for earlier work */
 	if (pulse == 0)
 		return;
-	lock = &memory.head->channels_lock.lock;
-	LWLockAcquire(lock, LW_EXCLUSIVE);
+	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
 	if (!put(channel))
 		place->channels_overrun.store(1, std::memory_order_relaxed);
-	LWLockRelease(lock);
-	/* the first since the last taking */
+	LWLockRelease(&memory.head->channels_lock.lock);
+	/* only the first flag since notify_take wakes the pulse */
 	if (place->channels_flagged.exchange(1) == 0)
 		wake_process(pulse - 1);
 }
@@ -73,7 +69,7 @@ notify_ring(uint32 ring_index, uint64 channel)
 bool
 notify_pending()
 {
-	const DatabasePlace *place = gates_exist() ? place_find() : nullptr;
+	const DatabasePlace *place = place_find();
 
 	return place != nullptr && place->channels_flagged.load() != 0;
 }
@@ -88,7 +84,7 @@ notify_take(uint64 *channels, bool *overrun)
 	*overrun = false;
 	if (place == nullptr)
 		return 0;
-	/* whoever flags from now on rings again */
+	/* from here on, a new flag wakes the pulse again */
 	place->channels_flagged.store(0);
 	LWLockAcquire(lock, LW_EXCLUSIVE);
 	for (FlaggedChannel &flagged : memory.head->channels)

@@ -1,7 +1,8 @@
 /*
- * notify_queue.h: channels that the pulse is to notify, in shared memory: a set of fixed size. Empty where no pulse would come.
+ * notify_queue.h: a fixed-size set in shared memory of the channels that pulses are to notify.
  *
- * Never raises, allocates or waits, but for an LWLock of bounded holds; notify_flag may be called where a transaction has ended.
+ * Never raises, allocates, or waits for more than a briefly held LWLock, so notify_flag is safe at the end of a
+ * transaction.
  */
 #ifndef QUEEN_HOTLIST_NOTIFY_QUEUE_H
 #define QUEEN_HOTLIST_NOTIFY_QUEUE_H
@@ -11,10 +12,10 @@
 namespace queen
 {
 
-/* A channel of this database is to be notified with the pulse's next tick. */
+/* Have this database's pulse notify a channel at its next tick. Does nothing without a pulse. */
 void notify_flag(uint64 channel);
 
-/* Candidates that become ready at a ring's place are told on a channel; 0: on none. */
+/* Set the channel to notify when candidates of a ring become ready; 0 for none. */
 void notify_ring(uint32 ring_index, uint64 channel);
 
 /* Is any channel of this database flagged? */
@@ -22,7 +23,7 @@ bool notify_pending();
 
 inline constexpr uint32 notify_room = 1024;
 
-/* Take all of this database's, notify_room at most. overrun: others did not fit, and nobody knows which. */
+/* Take this database's channels, notify_room at most. *overrun: others did not fit and were lost. */
 uint32 notify_take(uint64 *channels, bool *overrun);
 
 } // namespace queen

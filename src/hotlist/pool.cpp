@@ -1,12 +1,10 @@
 /*
  * pool.cpp: the hot-list's pool in shared memory. See pool.h.
  *
- * Raises in pool_init and at the server's start only. Locks: LWLocks of its own tranche, taken by the core. Laid out in the postmaster;
- * runs in every process.
+ * Raises only in pool_init and at server start. Locks: LWLocks of its own tranche, taken by the core. Runs in every
+ * process.
  */
 #include "hotlist/pool.h"
-
-#include <atomic>
 
 #include "hotlist/gates.h"
 #include "server/settings.h"
@@ -20,14 +18,11 @@ namespace hot = core::hotlist;
 namespace
 {
 
-/* What lies before the pool. */
+/* Precedes the pool in memory. */
 struct Head
 {
-	int tranche;
 	std::atomic<uint64> fallbacks[(int) Fallback::count];
-	std::atomic<int64> logged_at;
-	std::atomic<uint64> logged_walks;
-	std::atomic<int64> swept_at;
+	HotlistUpkeep upkeep;
 };
 static_assert(std::atomic<uint64>::is_always_lock_free);
 
@@ -38,31 +33,13 @@ constinit Head *head = nullptr;
 constinit hot::Hotlist the_hotlist = {};
 constinit int tranche_being_laid_out = 0;
 
-void
-lock_init(void *lock) noexcept
-{
-	LWLockInitialize((LWLock *) lock, tranche_being_laid_out);
-}
-
-void
-lock_exclusive(void *lock) noexcept
-{
-	LWLockAcquire((LWLock *) lock, LW_EXCLUSIVE);
-}
-
-void
-lock_shared(void *lock) noexcept
-{
-	LWLockAcquire((LWLock *) lock, LW_SHARED);
-}
-
-void
-lock_release(void *lock) noexcept
-{
-	LWLockRelease((LWLock *) lock);
-}
-
-constexpr hot::LockCalls lock_calls = {LWLOCK_PADDED_SIZE, lock_init, lock_exclusive, lock_shared, lock_release};
+constexpr hot::LockCalls lock_calls = {
+	LWLOCK_PADDED_SIZE,
+	[](void *lock) noexcept { LWLockInitialize((LWLock *) lock, tranche_being_laid_out); },
+	[](void *lock) noexcept { LWLockAcquire((LWLock *) lock, LW_EXCLUSIVE); },
+	[](void *lock) noexcept { LWLockAcquire((LWLock *) lock, LW_SHARED); },
+	[](void *lock) noexcept { LWLockRelease((LWLock *) lock); },
+};
 
 Size
 pool_size()
@@ -73,10 +50,7 @@ pool_size()
 hot::PoolOptions
 pool_options()
 {
-	hot::PoolOptions options;
-
-	options.window_batch = (uint32) setting_hotlist_window_batch;
-	return options;
+	return {.window_batch = (uint32) setting_hotlist_window_batch};
 }
 
 void *
@@ -89,12 +63,10 @@ void
 lay_out(void *memory)
 {
 	const hot::PoolOptions options = pool_options();
-	Head *h = (Head *) CACHELINEALIGN(memory);
 
-	memset((void *) h, 0, head_size);
-	h->tranche = LWLockNewTrancheId("queen_hotlist");
-	tranche_being_laid_out = h->tranche;
-	/* queen.hotlist_size has a least value with which it succeeds; without a pool pops ask the tables */
+	memset((void *) CACHELINEALIGN(memory), 0, head_size);
+	tranche_being_laid_out = LWLockNewTrancheId("queen_hotlist");
+	/* the setting's minimum is enough for this to succeed; without a pool, pops read the tables */
 	if (!hot::lay_out(pool_of(memory), pool_size(), &lock_calls, &options))
 		ereport(LOG, (errmsg("queen.hotlist_size of %d kB is too small for the hot-list", setting_hotlist_size)));
 }
@@ -112,15 +84,6 @@ forget_database(Oid database)
 {
 	if (the_hotlist.pool != nullptr)
 		(void) hot::forget_tables(the_hotlist, database, 0);
-}
-
-bool
-turn(std::atomic<int64> *last, hot::Micros interval)
-{
-	const hot::Micros now = hotlist_now();
-	int64 before = last->load(std::memory_order_relaxed);
-
-	return now - before >= interval && last->compare_exchange_strong(before, now, std::memory_order_relaxed);
 }
 
 } // namespace
@@ -212,37 +175,10 @@ reset_fallbacks()
 		head->fallbacks[i].store(0, std::memory_order_relaxed);
 }
 
-bool
-hotlist_turn_to_log(hot::Micros interval)
+HotlistUpkeep *
+hotlist_upkeep_state()
 {
-	return head != nullptr && turn(&head->logged_at, interval);
-}
-
-uint64
-hotlist_walks_to_log(uint64 walks)
-{
-	const uint64 before = head->logged_walks.exchange(walks, std::memory_order_relaxed);
-
-	/* fewer: the counters were reset */
-	return walks < before ? walks : walks - before;
-}
-
-bool
-hotlist_turn_to_sweep(hot::Micros interval)
-{
-	return head != nullptr && turn(&head->swept_at, interval);
-}
-
-hot::Micros
-hotlist_next_log(hot::Micros interval)
-{
-	return head == nullptr ? hot::never : head->logged_at.load(std::memory_order_relaxed) + interval;
-}
-
-hot::Micros
-hotlist_next_sweep(hot::Micros interval)
-{
-	return head == nullptr ? hot::never : head->swept_at.load(std::memory_order_relaxed) + interval;
+	return &head->upkeep;
 }
 
 void

@@ -4,7 +4,6 @@
  * Raises. Locks: the pool's, in the core, for a ring's oldest candidate. Runs in backends, also on a standby.
  */
 #include "hotlist/gates.h"
-#include "server/pg.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
 

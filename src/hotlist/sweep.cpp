@@ -1,7 +1,8 @@
 /*
- * sweep.cpp: what is to be done for the hot-list now and then. See sweep.h.
+ * sweep.cpp: periodic upkeep of the hot-list. See sweep.h.
  *
- * Raises only what logging raises. Locks: the pool's, in the core. Runs in keepers, and where there is none in whatever process serves pops.
+ * Raises only what logging raises. Locks: the pool's, in the core. Runs in keepers or, without one, in backends that
+ * pop.
  */
 #include "hotlist/sweep.h"
 
@@ -17,6 +18,27 @@ namespace
 {
 
 constexpr hot::Micros log_interval = 30 * USECS_PER_SEC;
+
+/* Run a job once per interval across all processes. Returns when it is next due. */
+hot::Micros
+run_if_due(std::atomic<int64> *last, hot::Micros interval, void (*job)())
+{
+	const hot::Micros now = hotlist_now();
+	int64 before = last->load(std::memory_order_relaxed);
+
+	if (now - before >= interval && last->compare_exchange_strong(before, now, std::memory_order_relaxed))
+		job();
+	return last->load(std::memory_order_relaxed) + interval;
+}
+
+uint64
+walks_since_last_log(uint64 walks)
+{
+	const uint64 before = hotlist_upkeep_state()->logged_walks.exchange(walks, std::memory_order_relaxed);
+
+	/* a smaller total means that the counters were reset */
+	return walks < before ? walks : walks - before;
+}
 
 uint64
 load_of(const hot::RingStatistics *ring)
@@ -64,7 +86,7 @@ log_busiest()
 				(unsigned long long) pool.slots_used, (unsigned long long) pool.slots,
 				(unsigned long long) pool.rings_used, (unsigned long long) pool.rings, (unsigned long long) sums.ready,
 				(unsigned long long) sums.parked, (unsigned long long) sums.checked_out,
-				(unsigned long long) sums.marks, (unsigned long long) hotlist_walks_to_log(sums.reseeds),
+				(unsigned long long) sums.marks, (unsigned long long) walks_since_last_log(sums.reseeds),
 				(unsigned long long) sums.reseed_repairs)));
 	for (int i = 0; i < count; i++)
 		ereport(LOG, (errmsg("queen: hot-list: database %u, queue %lld, group %lld: %llu ready, %llu parked, %llu "
@@ -81,23 +103,17 @@ hot::Micros
 hotlist_upkeep()
 {
 	const hot::Micros sweep_interval = (hot::Micros) setting_hotlist_idle_sweep_interval * USECS_PER_SEC;
-	hot::Micros next = hot::never;
+	hot::Micros next_sweep = hot::never;
+	hot::Micros next_log = hot::never;
 
 	if (!hotlist_exists())
-		return next;
+		return hot::never;
 	if (sweep_interval > 0)
-	{
-		if (hotlist_turn_to_sweep(sweep_interval))
-			(void) hot::sweep(hotlist(), hotlist_now());
-		next = hotlist_next_sweep(sweep_interval);
-	}
+		next_sweep = run_if_due(&hotlist_upkeep_state()->swept_at, sweep_interval,
+								[] { (void) hot::sweep(hotlist(), hotlist_now()); });
 	if (setting_log_hotlist)
-	{
-		if (hotlist_turn_to_log(log_interval))
-			log_busiest();
-		next = Min(next, hotlist_next_log(log_interval));
-	}
-	return next;
+		next_log = run_if_due(&hotlist_upkeep_state()->logged_at, log_interval, log_busiest);
+	return Min(next_sweep, next_log);
 }
 
 hot::Micros

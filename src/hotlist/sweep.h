@@ -1,5 +1,5 @@
 /*
- * sweep.h: what is to be done for the hot-list now and then, by whoever comes by.
+ * sweep.h: periodic upkeep of the hot-list, which any process may run. Raises only what logging raises.
  */
 #ifndef QUEEN_HOTLIST_SWEEP_H
 #define QUEEN_HOTLIST_SWEEP_H
@@ -9,19 +9,13 @@
 namespace queen
 {
 
-/*
- * Sweep what nobody uses, and log the busiest rings, each when it is time (settings); when it will be time again. Raises only what
- * logging raises.
- */
+/* Forget unused rings and log the busiest ones, each if it is due. Returns when to call again. */
 core::hotlist::Micros hotlist_upkeep();
 
-/* queen.hotlist_reseed_interval; 0: there is no floor. */
+/* The interval of periodic walks (queen.hotlist_reseed_interval); 0 if they are off. */
 core::hotlist::Micros hotlist_floor();
 
-/*
- * After how long without a walk whoever serves, or waits, has to walk for a ring: hotlist_floor(); 0, never, where a keeper
- * does that.
- */
+/* The same for backends that pop or wait: 0 if a keeper does the periodic walks. */
 core::hotlist::Micros hotlist_serving_floor();
 
 } // namespace queen

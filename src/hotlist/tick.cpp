@@ -1,8 +1,8 @@
 /*
- * tick.cpp: the databases that are waited in, and their pulse. See gates.h, and README.md for who rings whom.
+ * tick.cpp: the databases that have waiters, and their pulses. See gates.h; README.md says when a pulse is woken.
  *
- * Never raises. Locks: the databases', to enter one and to leave; one of a gate at a time; the pool's, in the core. gates_attend and gates_tick run
- * in pulses, all else in every process.
+ * Never raises. Locks: databases_lock, to enter a place; one gate's at a time; the pool's, in the core. gates_attend
+ * and gates_tick run in pulses, the rest in every process.
  */
 #include "hotlist/gates_memory.h"
 
@@ -15,9 +15,9 @@ namespace
 {
 
 constinit GatesMemory &memory = gates_memory;
-constinit uint32 my_place = 0; /* where this database was last, index + 1 */
+constinit uint32 my_place = 0; /* this database's last known place, index + 1 */
 
-/* Candidates of each shard that a tick makes ready. */
+/* The most candidates of each shard that one tick makes ready. */
 constexpr uint32 most_drained = 1024;
 
 DatabasePlace *
@@ -32,9 +32,9 @@ is_mine(uint32 place)
 	return place != 0 && place_of(place)->database.load(std::memory_order_relaxed) == MyDatabaseId;
 }
 
-/* Under the databases' lock, exclusive: find the place, or take one that nobody needs. 0: there is none. */
+/* The caller holds databases_lock exclusively. Returns 0 if every place is in use. */
 uint32
-place_make()
+place_find_or_create()
 {
 	uint32 unused = 0;
 
@@ -56,7 +56,7 @@ place_make()
 	return unused;
 }
 
-/* Find or make this database's place and count somebody in it before it can go. */
+/* Find or create this database's place, and call count(place) to pin it before it can be reassigned. */
 template <typename Count>
 uint32
 with_place(Count count)
@@ -68,7 +68,7 @@ with_place(Count count)
 	{
 		LWLockRelease(lock);
 		LWLockAcquire(lock, LW_EXCLUSIVE);
-		my_place = place_make();
+		my_place = place_find_or_create();
 	}
 	if (my_place != 0)
 		count(place_of(my_place));
@@ -76,11 +76,52 @@ with_place(Count count)
 	return my_place;
 }
 
+/* Push a gate on its database's stack, under the gate's lock. */
+void
+push_flagged(DatabasePlace *place, uint32 number)
+{
+	SharedGate *gate = &memory.gates[number];
+
+	gate->flagged = true;
+	gate->next_flagged = place->flagged.load(std::memory_order_relaxed);
+	while (!place->flagged.compare_exchange_weak(gate->next_flagged, number + 1))
+	{
+	}
+}
+
+/* Wake the due waiters of flagged gates. Returns the earliest deadline of the gates that stay flagged. */
+hot::Micros
+tick_flagged(DatabasePlace *place, hot::Micros now)
+{
+	hot::Micros next = hot::never;
+
+	for (uint32 link = place->flagged.exchange(0); link != 0;)
+	{
+		const uint32 number = link - 1;
+		SharedGate *gate = &memory.gates[number];
+		ToWake to_wake = {};
+
+		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
+		link = gate->next_flagged;
+		gate->flagged = false;
+		take_due(gate, core::gate_tick(gate->counts, now, wake_interval()), &to_wake);
+		if (gate->counts.due > 0)
+		{
+			push_flagged(place, number);
+			next = Min(next, core::gate_tick_at(gate->counts, wake_interval()));
+		}
+		unlock_and_wake(number, &to_wake);
+	}
+	return next;
+}
+
 } // namespace
 
 DatabasePlace *
 place_find()
 {
+	if (!gates_exist())
+		return nullptr;
 	for (uint32 i = 1; i <= places && !is_mine(my_place); i++)
 		if (is_mine(i))
 			my_place = i;
@@ -111,24 +152,6 @@ place_leave(uint32 place, bool at_ring)
 	place_of(place)->waiting.fetch_sub(1);
 }
 
-namespace
-{
-
-/* Under the gate's lock: its place's list has it. */
-void
-push_flagged(DatabasePlace *place, uint32 number)
-{
-	SharedGate *gate = &memory.gates[number];
-
-	gate->flagged = true;
-	gate->next_flagged = place->flagged.load(std::memory_order_relaxed);
-	while (!place->flagged.compare_exchange_weak(gate->next_flagged, number + 1))
-	{
-	}
-}
-
-} // namespace
-
 int32
 flag_gate(uint32 number)
 {
@@ -138,7 +161,7 @@ flag_gate(uint32 number)
 	if (gate->counts.due == 0 || gate->place == 0 || gate->flagged)
 		return 0;
 	place = place_of(gate->place);
-	/* nobody would take it from the list */
+	/* without a pulse the gate would stay on the stack */
 	if (place->pulse.load(std::memory_order_relaxed) == 0)
 		return 0;
 	push_flagged(place, number);
@@ -168,46 +191,13 @@ gates_parked()
 		wake_process(pulse - 1);
 }
 
-namespace
-{
-
-/* Look at the gates that are flagged. Returns when the first of those that stay so wants to be looked at again. */
-hot::Micros
-tick_flagged(DatabasePlace *place, hot::Micros now)
-{
-	hot::Micros next = hot::never;
-
-	for (uint32 link = place->flagged.exchange(0); link != 0;)
-	{
-		const uint32 number = link - 1;
-		SharedGate *gate = &memory.gates[number];
-		ToWake to_wake = {};
-
-		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
-		link = gate->next_flagged;
-		gate->flagged = false;
-		take_due(gate, core::gate_tick(gate->counts, now, wake_interval()), &to_wake);
-		if (gate->counts.due > 0)
-		{
-			push_flagged(place, number);
-			next = Min(next, core::gate_tick_at(gate->counts, wake_interval()));
-		}
-		LWLockRelease(gate_lock(number));
-		wake_all(&to_wake);
-	}
-	return next;
-}
-
-} // namespace
-
 extern "C"
 {
 static void
-stop_attending(int code, Datum place)
+stop_attending(int, Datum place)
 {
 	int32 me = my_proc_number() + 1;
 
-	(void) code;
 	/* only if it is still this process */
 	(void) place_of(DatumGetUInt32(place))->pulse.compare_exchange_strong(me, 0);
 }
@@ -231,7 +221,7 @@ gates_attend()
 bool
 gates_attended()
 {
-	const DatabasePlace *place = gates_exist() ? place_find() : nullptr;
+	const DatabasePlace *place = place_find();
 
 	return place != nullptr && place->pulse.load(std::memory_order_relaxed) != 0;
 }
@@ -242,9 +232,8 @@ gates_tick()
 	constexpr int tries = 4;
 	const hot::Micros least = Max(wake_interval(), (hot::Micros) 1000);
 	hot::Micros next = hot::never;
-	DatabasePlace *place;
+	DatabasePlace *place = place_find();
 
-	place = gates_exist() ? place_find() : nullptr;
 	if (place == nullptr)
 		return hot::never;
 	for (int i = 0; i < tries; i++)
@@ -257,12 +246,12 @@ gates_tick()
 		drains = hotlist_exists() && place->at_rings.load() > 0;
 		if (drains)
 			next = Min(next, hot::drain(hotlist(), most_drained, now, hotlist_listener()));
-		/* many deadlines that follow each other are met together */
+		/* handle deadlines that are close together in one tick */
 		if (next != hot::never)
 			next = Max(next, now + least);
 		place->sleeps_until.store(next);
 		std::atomic_thread_fence(std::memory_order_seq_cst);
-		/* who came before the store may not have rung */
+		/* a process that read sleeps_until before the store may not have woken us */
 		if (place->flags.load() == flags && drains == (hotlist_exists() && place->at_rings.load() > 0) &&
 			(!drains || hot::next_deadline(hotlist()) >= next || next <= now + least))
 			break;

@@ -1,7 +1,8 @@
 /*
- * waiter.cpp: what this process waits for: entering gates, sleeping, leaving them. See gates.h.
+ * waiter.cpp: the waiting process's side of the gates: entering, sleeping and leaving. See gates.h.
  *
- * Raises in gates_sleep, by cancellation or when the client has disconnected. Locks: one LWLock of a gate at a time, for as many steps as processes wait there. Runs in backends.
+ * Raises in gates_sleep, when cancelled or when the client has disconnected. Locks: one gate's LWLock at a time, for
+ * one pass over its waiters. Runs in backends.
  */
 #include "hotlist/gates_memory.h"
 #include "server/client.h"
@@ -19,7 +20,7 @@ struct Side
 {
 	uint32 gate; /* index + 1; 0: nothing */
 	uint64 key;
-	uint32 in_hand; /* wakes that it took note of and has not answered */
+	uint32 held_wakes; /* seen, but not answered yet */
 	uint32 place;
 };
 constinit Side sides[wait_sides] = {};
@@ -33,7 +34,7 @@ my_waiter(int side)
 	return &memory.waiters[my_proc_number() * wait_sides + side];
 }
 
-/* The count that those look at who tell in buckets; null for a ring. */
+/* The counter that wakers read before they visit a bucket; null for a ring. */
 std::atomic<uint32> *
 counter_of(int side, uint32 number)
 {
@@ -46,23 +47,20 @@ void
 enter(int side, uint32 number, uint64 key)
 {
 	const bool at_ring = number < memory.head->rings;
-	std::atomic<uint32> *counter = counter_of(side, number);
 	SharedGate *gate = &memory.gates[number];
 	Waiter *waiter = my_waiter(side);
 
 	sides[side] = {number + 1, key, 0, side == side_work ? place_enter(at_ring) : 0};
-	if (counter != nullptr)
+	if (auto *counter = counter_of(side, number))
 		counter->fetch_add(1);
 	waiter->key = key;
 	waiter->told.store(0, std::memory_order_relaxed);
 	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
-	core::gate_enter(gate->counts);
 	if (sides[side].place != 0)
 		gate->place = sides[side].place;
-	list_add(gate, (uint32) (waiter - memory.waiters) + 1);
-	publish(gate);
+	list_add(gate, waiter);
 	LWLockRelease(gate_lock(number));
-	/* the partner of those who look who waits when what they tell is in sight */
+	/* pairs with the waker's fence between publishing work and checking for waiters */
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	if (at_ring)
 		gates_parked();
@@ -75,7 +73,6 @@ leave(int side, Leave why)
 	const uint32 number = mine.gate - 1;
 	SharedGate *gate = &memory.gates[number];
 	Waiter *waiter = my_waiter(side);
-	std::atomic<uint32> *counter;
 	ToWake to_wake = {};
 	int32 pulse = 0;
 	uint32 wakes;
@@ -85,42 +82,37 @@ leave(int side, Leave why)
 		return;
 	sides[side] = {};
 	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
-	wakes = mine.in_hand + waiter->told.load(std::memory_order_relaxed);
+	wakes = mine.held_wakes + waiter->told.load(std::memory_order_relaxed);
 	waiter->told.store(0, std::memory_order_relaxed);
 	if (waiter->listed)
 	{
 		promises = waiter->due ? 1 : 0;
 		list_remove(gate, waiter);
 		core::gate_leave(gate->counts, waiter->due);
-		waiter->listed = false;
 	}
 	promises += wakes;
 	for (; wakes > 0; wakes--)
 		take_due(gate, core::gate_answer(gate->counts, hotlist_now()), &to_wake);
 	if (why == Leave::served && promises > 0)
 		promises--;
-	/* what this one was told of is somebody else's now */
+	/* pass on what was promised to this process */
 	if (why != Leave::nothing && promises > 0)
 		pulse = tell_locked(number, mine.key, promises, wake_interval(), &to_wake);
 	publish(gate);
-	LWLockRelease(gate_lock(number));
-	wake_all(&to_wake);
-	if (pulse != 0)
-		wake_process(pulse - 1);
+	unlock_and_wake(number, &to_wake, pulse);
 	if (side == side_work)
 		place_leave(mine.place, number < memory.head->rings);
-	counter = counter_of(side, number);
-	if (counter != nullptr)
+	if (auto *counter = counter_of(side, number))
 		counter->fetch_sub(1);
 }
 
-/* Wait at a gate on one side, or nowhere (0); true when that is new. */
+/* Move to a gate (index + 1; 0: none) on one side. Returns true if that is a change. */
 bool
 move_to(int side, uint32 gate, uint64 key)
 {
 	if (sides[side].gate == gate && sides[side].key == key)
 		return false;
-	/* whoever waits there still looks for itself what has become of it */
+	/* pass our wakes on, so that the remaining waiters check for themselves */
 	leave(side, Leave::broken);
 	if (gate != 0)
 		enter(side, gate - 1, key);
@@ -135,9 +127,8 @@ ended(bool committed)
 }
 
 void
-sub_aborted(SubTransactionId self)
+sub_aborted(SubTransactionId)
 {
-	(void) self;
 	gates_leave(Leave::broken);
 }
 
@@ -179,17 +170,13 @@ gates_again()
 	{
 		const uint32 number = sides[side].gate - 1;
 		Waiter *waiter = my_waiter(side);
-		SharedGate *gate;
 
 		if (sides[side].gate == 0 || waiter->told.load(std::memory_order_acquire) == 0)
 			continue;
-		gate = &memory.gates[number];
 		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
 		waiter->told.store(0, std::memory_order_relaxed);
-		sides[side].in_hand++;
-		core::gate_enter(gate->counts);
-		list_add(gate, (uint32) (waiter - memory.waiters) + 1);
-		publish(gate);
+		sides[side].held_wakes++;
+		list_add(&memory.gates[number], waiter);
 		LWLockRelease(gate_lock(number));
 	}
 	std::atomic_thread_fence(std::memory_order_seq_cst);
@@ -203,13 +190,12 @@ gates_answer()
 		const uint32 number = sides[side].gate - 1;
 		ToWake to_wake = {};
 
-		if (sides[side].gate == 0 || sides[side].in_hand == 0)
+		if (sides[side].gate == 0 || sides[side].held_wakes == 0)
 			continue;
 		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
-		for (; sides[side].in_hand > 0; sides[side].in_hand--)
+		for (; sides[side].held_wakes > 0; sides[side].held_wakes--)
 			take_due(&memory.gates[number], core::gate_answer(memory.gates[number].counts, hotlist_now()), &to_wake);
-		LWLockRelease(gate_lock(number));
-		wake_all(&to_wake);
+		unlock_and_wake(number, &to_wake);
 	}
 }
 
@@ -217,7 +203,7 @@ void
 gates_leave(Leave why)
 {
 	leave(side_work, why);
-	/* events tell everybody */
+	/* an event wakes every waiter, so there is nothing to pass on */
 	leave(side_event, Leave::nothing);
 }
 
@@ -235,7 +221,7 @@ gates_sleep(hot::Micros until, hot::Micros rest)
 			break;
 		client_sleep((long) ((end - now + 999) / 1000), named_wait_event("QueenWait", &sleep_event));
 	}
-	/* what the next look may take would be nobody's until the end of its lease */
+	/* messages taken for a disconnected client would be stuck until their lease expires */
 	client_check();
 	return gates_told_work() || gates_told_event();
 }

@@ -1,7 +1,8 @@
 /*
- * waiting.cpp: the loop of who waits for work. See waiting.h.
+ * waiting.cpp: the loop that waits for work. See waiting.h.
  *
- * Raises what the look raises, and when the session is cancelled; the gates are left then by waiting_participant. Runs in backends.
+ * Raises what the look raises, and when the session is cancelled; waiting_participant then leaves the gates. Runs in
+ * backends.
  */
 #include "hotlist/waiting.h"
 
@@ -17,28 +18,15 @@ namespace hot = core::hotlist;
 namespace
 {
 
-/* A look by the tables takes at most one part in so many of the time. */
+/* After reading the tables, a waiter rests this many times as long as the read took. */
 constexpr hot::Micros look_share = 10;
-/* Parts of queen.wait_poll_interval with which a waiter begins. */
-constexpr hot::Micros first_part = 10;
+/* Polling starts at queen.wait_poll_interval divided by this. */
+constexpr hot::Micros first_poll_divisor = 10;
 
-/* How long it waits for news before it looks itself. */
-struct Patience
-{
-	hot::Micros first;
-	hot::Micros most;
-	hot::Micros now;
-};
-
-Patience
-patience_begin()
-{
-	const hot::Micros most = (hot::Micros) setting_wait_poll_interval * 1000;
-
-	return {most / first_part, most, most / first_part};
-}
-
-/* Look, and say until when to leave the tables alone afterwards. What the last look left in memory goes: a wait may be a day of looks. */
+/*
+ * Look for work, and set *rest to the earliest time of the next look. Frees the previous look's memory, because a wait
+ * may last a day.
+ */
 WaitLook
 look_and_time(const WaitCalls *calls, MemoryContext per_look, hot::Micros *rest)
 {
@@ -56,25 +44,19 @@ look_and_time(const WaitCalls *calls, MemoryContext per_look, hot::Micros *rest)
 	return found;
 }
 
-/* Nothing is ready in memory, or that is not enough. */
+/* Is a look needed, or does shared memory have the answer? Sets found->ready if the ring alone shows work. */
 bool
 needs_look(const WaitCalls *calls, WaitLook *found, uint64 generation, bool event)
 {
-	/* the news that the extension is gone, or a queue another one, come without being looked for only here */
+	/* only here does a waiter learn that the extension was dropped or the queue replaced */
 	AcceptInvalidationMessages();
 	if (event || found->ring.id == 0 || names_generation() != generation || hotlist_now() >= found->until)
 		return true;
-	switch (ring_news(found->ring))
-	{
-		case RingNews::nothing:
-			return false;
-		case RingNews::ready:
-			found->ready = calls->ready_is_enough;
-			return !calls->ready_is_enough;
-		case RingNews::look:
-			break;
-	}
-	return true;
+
+	const RingNews news = ring_news(found->ring);
+
+	found->ready = news == RingNews::ready && calls->ready_is_enough;
+	return news != RingNews::nothing && !found->ready;
 }
 
 } // namespace
@@ -84,14 +66,14 @@ ring_news(hot::RingRef ring)
 {
 	const hot::Micros interval = hotlist_serving_floor();
 	const hot::Micros now = hotlist_now();
-	constexpr uint32 some = 64;
+	constexpr uint32 most_drained = 64;
 
 	if (!hot::ring_is(hotlist(), ring))
 		return RingNews::look;
-	/* or its place would be the first that is given to another */
+	/* otherwise the ring would be the first to be evicted */
 	hot::ring_in_use(hotlist(), ring, now);
 	if (!gates_attended() && hot::next_deadline(hotlist()) <= now)
-		(void) hot::drain(hotlist(), some, now, hotlist_listener());
+		(void) hot::drain(hotlist(), most_drained, now, hotlist_listener());
 	if (hot::ready_count(hotlist(), ring) > 0)
 		return RingNews::ready;
 	return hot::owes(hotlist(), ring, now, interval) == hot::Owes::nothing ? RingNews::nothing : RingNews::look;
@@ -102,7 +84,9 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 {
 	const hot::Micros deadline = hotlist_now() + timeout;
 	MemoryContext per_look = AllocSetContextCreate(CurrentMemoryContext, "queen wait", ALLOCSET_DEFAULT_SIZES);
-	Patience patience = patience_begin();
+	const hot::Micros max_delay = (hot::Micros) setting_wait_poll_interval * 1000;
+	const hot::Micros min_delay = max_delay / first_poll_divisor;
+	hot::Micros delay = min_delay;
 	hot::Micros rest;
 	WaitLook found = look_and_time(calls, per_look, &rest);
 	uint64 generation = names_generation();
@@ -110,19 +94,19 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 	while (!found.ready && hotlist_now() < deadline)
 	{
 		const hot::Micros now = hotlist_now();
-		const hot::Micros poll = Max(now + patience.now, rest);
+		const hot::Micros poll = Max(now + delay, rest);
 		bool event;
 
 		gates_answer();
-		if (gates_sleep(Min(Min(poll, found.until), deadline), Min(rest, now + patience.most)))
+		if (gates_sleep(Min(Min(poll, found.until), deadline), Min(rest, now + max_delay)))
 		{
-			patience.now = patience.first;
+			delay = min_delay;
 			if (setting_hotlist_traces(calls->queue.data, calls->queue.size))
 				ereport(LOG, (errmsg("queen: hot-list trace: queue \"%s\": woke a waiting consumer",
 									 name_to_cstring(calls->queue))));
 		}
 		else
-			patience.now = Min(2 * patience.now, patience.most);
+			delay = Min(2 * delay, max_delay);
 		event = gates_told_event();
 		gates_again();
 		if (needs_look(calls, &found, generation, event))

@@ -1,7 +1,8 @@
 /*
- * waiting.h: the loop of who waits for work: look, sleep until told or until it is time, look again.
+ * waiting.h: the loop that waits for work: look, sleep until woken or until a timeout, look again.
  *
- * Raises what the look raises, and when the session is cancelled. Takes no lock and no snapshot of its own, starts and ends no transaction.
+ * Raises what the look raises, and when the session is cancelled. Takes no lock or snapshot of its own, and neither
+ * starts nor ends a transaction.
  */
 #ifndef QUEEN_HOTLIST_WAITING_H
 #define QUEEN_HOTLIST_WAITING_H
@@ -17,15 +18,15 @@ namespace queen
 struct WaitLook
 {
 	bool ready;
-	core::hotlist::Micros until; /* nothing, and then there may be something: look again; `never` where nobody knows */
-	core::hotlist::RingRef ring; /* where memory says whether another look is worth while; id 0: only a look does */
+	core::hotlist::Micros until; /* when work may appear without a wake; `never` if unknown */
+	core::hotlist::RingRef ring; /* shows whether another look is worthwhile; id 0: always look */
 };
 
 struct WaitCalls
 {
 	/*
-	 * Enters the gates (gates_enter) and then looks, at what was found after it had entered. May end its transaction. Its memory context lasts to the
-	 * next look.
+	 * Enters the gates (gates_enter), then looks for work, relying only on what it read after entering. May end its
+	 * transaction. Its memory context lasts until the next look.
 	 */
 	WaitLook (*look)(void *arg);
 	void *arg;
@@ -36,10 +37,10 @@ struct WaitCalls
 /* The longest wait. */
 inline constexpr int64 wait_most = USECS_PER_DAY;
 
-/* Wait until a look is ready, for so many microseconds; false when the time is over. */
+/* Wait up to timeout microseconds for a look to find work. Returns false on timeout. */
 bool wait_for_work(const WaitCalls *calls, int64 timeout);
 
-/* What memory says of a ring that somebody waits at. */
+/* What shared memory shows of a ring that a process waits at. */
 enum class RingNews
 {
 	nothing,
