@@ -1,7 +1,7 @@
 /*
  * attended.cpp: which databases have a keeper. See attended.h.
  *
- * Raises at the server's start only. No locks: each place has one writer at a time. Runs in every process.
+ * Raises only at server start. No locks: each slot has one writer at a time. Runs in every process.
  */
 #include "server/attended.h"
 
@@ -17,15 +17,15 @@ namespace
 
 struct Board
 {
-	std::atomic<uint32> changes; /* goes up behind each change of a place */
-	int places;
+	std::atomic<uint32> changes; /* incremented after each change of a slot */
+	int slots;
 	std::atomic<Oid> databases[FLEXIBLE_ARRAY_MEMBER];
 };
 static_assert(std::atomic<uint32>::is_always_lock_free);
 
 constinit Board *board = nullptr;
-using Ring = void (*)(Oid database);
-constinit Ring ring_keeper = nullptr;
+using Wake = void (*)(Oid database);
+constinit Wake wake_keeper = nullptr;
 
 void
 lay_out(void *memory)
@@ -33,8 +33,8 @@ lay_out(void *memory)
 	Board *b = (Board *) memory;
 
 	b->changes.store(1, std::memory_order_relaxed);
-	b->places = max_worker_processes;
-	for (int i = 0; i < b->places; i++)
+	b->slots = max_worker_processes;
+	for (int i = 0; i < b->slots; i++)
 		b->databases[i].store(InvalidOid, std::memory_order_relaxed);
 }
 
@@ -59,30 +59,30 @@ keeper_attends()
 	if (now == seen)
 		return attended;
 	attended = false;
-	for (int i = 0; i < board->places && !attended; i++)
+	for (int i = 0; i < board->slots && !attended; i++)
 		attended = board->databases[i].load(std::memory_order_relaxed) == MyDatabaseId;
 	seen = now;
 	return attended;
 }
 
 void
-attended_set(int place, Oid database)
+attended_set(int slot, Oid database)
 {
-	board->databases[place].store(database, std::memory_order_relaxed);
+	board->databases[slot].store(database, std::memory_order_relaxed);
 	board->changes.fetch_add(1, std::memory_order_release);
 }
 
 void
 keeper_ring()
 {
-	if (ring_keeper != nullptr && keeper_attends())
-		ring_keeper(MyDatabaseId);
+	if (wake_keeper != nullptr && keeper_attends())
+		wake_keeper(MyDatabaseId);
 }
 
 void
 attended_set_ring(void (*ring)(Oid database))
 {
-	ring_keeper = ring;
+	wake_keeper = ring;
 }
 
 void

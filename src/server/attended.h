@@ -1,7 +1,7 @@
 /*
- * attended.h: does a keeper attend to this database? Whoever serves leaves to it what it does as well, and wakes it for what it alone does.
+ * attended.h: does this database have a keeper? If so, backends leave shared chores to it, and can wake it.
  *
- * In shared memory, so only when preloaded. Nothing here raises but attended_init.
+ * In shared memory, so it needs preload. Only attended_init raises.
  */
 #ifndef QUEEN_SERVER_ATTENDED_H
 #define QUEEN_SERVER_ATTENDED_H
@@ -11,16 +11,16 @@
 namespace queen
 {
 
-/* For the current database; two loads as long as keepers neither come nor go. */
+/* Costs two loads, unless a keeper has started or exited since the last call. */
 bool keeper_attends();
 
-/* A keeper is there, or gone (InvalidOid). place: of the registry of workers, less than max_worker_processes. */
-void attended_set(int place, Oid database);
+/* A keeper has started, or exited (InvalidOid). slot is its index among the workers, below max_worker_processes. */
+void attended_set(int slot, Oid database);
 
 /* Wake the keeper of this database, if there is one. */
 void keeper_ring();
 
-/* How that is done: told by who knows the processes. */
+/* src/worker supplies the function that wakes a keeper. */
 void attended_set_ring(void (*ring)(Oid database));
 
 /* Called once by _PG_init. */

@@ -66,6 +66,8 @@ struct LocalHash
 	{
 		HASH_SEQ_STATUS scan;
 
+		if (table == nullptr)
+			return;
 		hash_seq_init(&scan, table);
 		while (auto *entry = (Entry *) hash_seq_search(&scan))
 			visit(entry);
@@ -104,6 +106,7 @@ struct LocalArray
 		capacity = wanted;
 	}
 
+	/* item must not be in this array, which may move. */
 	T *
 	append(const T &item)
 	{

@@ -1,7 +1,7 @@
 /*
  * guards.cpp: where a call may run. See guards.h.
  *
- * Raises. No locks. Runs in backends.
+ * Raises. Locks: guard_write and guard_take call lock_extension. Runs in backends.
  */
 #include "server/guards.h"
 

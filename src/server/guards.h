@@ -1,5 +1,5 @@
 /*
- * guards.h: where a call may run at all. All of these raise; none takes a lock.
+ * guards.h: where a call may run. All of these raise.
  */
 #ifndef QUEEN_SERVER_GUARDS_H
 #define QUEEN_SERVER_GUARDS_H
@@ -17,21 +17,18 @@ namespace queen
  */
 void guard_push(const char *function);
 
-/*
- * guard_push, for what does more than push: PREPARE TRANSACTION will refuse the transaction, and nobody else can drop the
- * extension until it ends.
- */
+/* guard_push for any other write. The transaction can no longer be prepared, and blocks DROP EXTENSION. */
 void guard_write(const char *function);
 
 /*
- * guard_write, and refuse an isolation level above READ COMMITTED (25000): for what takes messages. enders: the functions that end what it begins, for
- * the hint.
+ * guard_write for calls that take messages: also refuses isolation levels above READ COMMITTED (25000). enders names
+ * the functions that end a delivery, for the hint.
  */
 void guard_take(const char *function, const char *enders = "queen.ack() and queen.nack()");
 
 /*
- * For a procedure that commits: refuse it where it would commit what is not its own, in a transaction block, a function, a savepoint, or a
- * pipeline whose earlier statements wait for their end (2D000).
+ * Refuse a procedure that commits (2D000) where it would commit its caller's work: in a transaction block, a function
+ * or a savepoint, or after other statements of a pipeline.
  */
 void guard_procedure(FunctionCallInfo fcinfo, const char *procedure, const char *hint);
 

@@ -61,7 +61,7 @@ index_scan_add_key(IndexScan *scan, IndexKey key)
 						: type == INT2OID ? Int16GetDatum((int16) key.integer)
 										  : Int64GetDatum(key.integer);
 
-	Assert(scan->nkeys < max_scan_keys);
+	Assert(scan->nkeys < max_scan_keys && column <= IndexRelationGetNumberOfKeyAttributes(scan->index));
 	for (const auto &comparison : comparisons)
 		if (comparison.type == type && by_reference == (key.datum != 0))
 		{
@@ -87,16 +87,15 @@ index_scan_start(IndexScan *scan)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->context);
 
-	if (scan->desc == nullptr)
-		scan->desc = index_beginscan(scan->table, scan->index, scan->snapshot, nullptr, scan->nkeys, 0, SO_NONE);
-	else if (scan->desc->numberOfKeys != scan->nkeys)
+	if (scan->desc == nullptr || scan->desc->numberOfKeys != scan->nkeys)
 	{
-		index_endscan(scan->desc);
+		if (scan->desc != nullptr)
+			index_endscan(scan->desc);
 		scan->desc = index_beginscan(scan->table, scan->index, scan->snapshot, nullptr, scan->nkeys, 0, SO_NONE);
 	}
 	/* the access method makes room for entries when it starts */
 	scan->desc->xs_want_itup = scan->entries;
-	/* one that is known to be dead is as good as any, and behind it may be pages full of them */
+	/* a dead entry serves as well as a live one, and whole pages of them may follow */
 	scan->desc->ignore_killed_tuples &= !scan->entries;
 	index_rescan(scan->desc, scan->keys, scan->nkeys, nullptr, 0);
 	MemoryContextSwitchTo(caller);
@@ -187,19 +186,29 @@ index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, Att
 		found = index_scan_next(scan, BackwardScanDirection);
 		scan->nkeys = prefix;
 	}
-	/* what the hint was of may have been rolled back or deleted */
+	/* the hinted row may have been rolled back or deleted */
 	if (!found)
 	{
 		index_scan_start(scan);
 		found = index_scan_next(scan, BackwardScanDirection);
 	}
 	if (found)
-	{
-		bool isnull;
-
-		*hint = {{key1, key2}, DatumGetInt64(slot_getattr(scan->slot, table_column, &isnull))};
-	}
+		*hint = {{key1, key2}, slot_int8(scan->slot, table_column - 1)};
 	return found;
+}
+
+int64
+index_count_rows(Relation table, Relation index, IndexKeys keys)
+{
+	IndexScan scan;
+	int64 count = 0;
+
+	index_scan_open(&scan, table, index);
+	index_scan_start(&scan, keys);
+	while (index_scan_next(&scan))
+		count++;
+	index_scan_close(&scan);
+	return count;
 }
 
 Snapshot

@@ -31,8 +31,7 @@ struct IndexScan
 	bool entries;		   /* index_scan_next_entry will be used */
 	Snapshot own_snapshot; /* to unregister when the scan is closed, or null */
 	bool own_relations;
-	SnapshotData
-		dirty; /* of index_scan_open_dirty: which transactions insert (xmin) or change (xmax) the current row */
+	SnapshotData dirty; /* in a dirty scan, the transactions inserting (xmin) or changing (xmax) the current row */
 };
 
 /* A condition on a column of the index. Integers serve for smallint, bigint and timestamptz. */
@@ -94,15 +93,15 @@ void index_scan_start(IndexScan *scan, IndexKeys keys);
 /* Start over and fetch the first row. */
 bool index_scan_first(IndexScan *scan, IndexKeys keys, ScanDirection direction = ForwardScanDirection);
 
-/* Go on with another registered snapshot; index_scan_start must follow. */
+/* Switch to another registered snapshot; index_scan_start must follow. */
 void index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot);
 
-/* The next row into scan->slot; false at the end. */
+/* Fetch the next row into scan->slot. Returns false at the end. */
 bool index_scan_next(IndexScan *scan, ScanDirection direction = ForwardScanDirection);
 
 /*
- * The next entry of the index, whether its row is there or not, without a look at the table; scan->entries was set before
- * index_scan_start. index_scan_entry: its column (of the index, from 1), not null, good until the next call.
+ * Fetch the next index entry, live or dead, without reading the table. Set scan->entries before index_scan_start.
+ * index_scan_entry returns a non-null column of it (from 1), valid until the next call.
  */
 bool index_scan_next_entry(IndexScan *scan, ScanDirection direction);
 Datum index_scan_entry(const IndexScan *scan, AttrNumber column);
@@ -110,13 +109,13 @@ Datum index_scan_entry(const IndexScan *scan, AttrNumber column);
 void index_scan_close(IndexScan *scan);
 
 /*
- * A backend's memory of where the newest entry under a key was last seen. A btree scan reads all matching entries of a
- * leaf page before it gives the first one, so a search for the newest that starts at a hint spares hundreds of dead or
- * old ones. A hint is never trusted: whoever finds nothing at or behind it searches again without.
+ * Where this backend last saw the newest entry of each key. A btree scan reads all matches on a leaf page before it
+ * returns the first, so starting at a hint skips hundreds of old entries. If that finds nothing, the search is repeated
+ * without the hint.
  */
 struct HintCache
 {
-	static constexpr int size = 8192; /* pages that nobody touches cost nothing */
+	static constexpr int size = 8192; /* untouched pages cost nothing */
 	struct Entry
 	{
 		int64 key[2];
@@ -125,9 +124,8 @@ struct HintCache
 };
 
 /*
- * The newest row under a key into scan->slot: the keys that the scan carries are an index's leading columns, and the bigint
- * column behind them (table_column, from 1) says what is newest. key1 and key2 name the
- * key in the cache.
+ * Fetch the row with the scan's keys that has the greatest value in the next index column, a bigint (table_column, from
+ * 1). key1 and key2 identify the keys in the cache.
  */
 bool index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber table_column);
 
@@ -165,6 +163,9 @@ find_row(Relation table, Relation index, IndexKeys keys, Read read)
 	index_scan_close(&scan);
 	return found;
 }
+
+/* Count the rows with these keys in the latest snapshot. */
+int64 index_count_rows(Relation table, Relation index, IndexKeys keys);
 
 /* Call visit(slot) for each row of a table that the snapshot sees, in no order. */
 template <typename Visit>

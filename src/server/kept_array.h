@@ -1,8 +1,7 @@
 /*
- * kept_array.h: an array that a backend fills during a transaction and empties at its end, where nothing may raise or allocate. Some of its
- * memory stays between transactions.
+ * kept_array.h: an array that is filled during a transaction and emptied at its end, when nothing may allocate.
  *
- * kept_array_reserve raises for memory, before anything has changed; nothing else raises. No locks.
+ * Only kept_array_reserve raises, for memory, before it changes anything. No locks.
  */
 #ifndef QUEEN_SERVER_KEPT_ARRAY_H
 #define QUEEN_SERVER_KEPT_ARRAY_H
@@ -12,7 +11,7 @@
 namespace queen
 {
 
-/* kept: the room that stays. items holds until the next reserve. */
+/* An array with room for `kept` items survives the transaction. Items may move at each reserve. */
 template <typename T, uint32 kept>
 struct KeptArray
 {
@@ -52,10 +51,7 @@ kept_array_clear(KeptArray<T, kept> *array)
 	}
 }
 
-/*
- * A savepoint was released: what has its sub-transaction belongs to the parent. These are the last items, for while a
- * sub-transaction runs its parent adds none.
- */
+/* A savepoint was released: give its items to the parent. They are the last ones, since the parent was suspended. */
 template <typename T, uint32 kept>
 void
 kept_array_reparent(KeptArray<T, kept> *array, SubTransactionId self, SubTransactionId parent)
@@ -64,7 +60,7 @@ kept_array_reparent(KeptArray<T, kept> *array, SubTransactionId self, SubTransac
 		array->items[i - 1].sub = parent;
 }
 
-/* A savepoint was rolled back: take out the last item that has its sub-transaction; null when there is none left. Holds until the next reserve. */
+/* A savepoint was rolled back: remove and return its last item, valid until the next reserve, or null. */
 template <typename T, uint32 kept>
 T *
 kept_array_take(KeptArray<T, kept> *array, SubTransactionId self)
@@ -74,7 +70,7 @@ kept_array_take(KeptArray<T, kept> *array, SubTransactionId self)
 	return &array->items[--array->count];
 }
 
-/* For a TransactionParticipant that keeps nothing else: a savepoint's items become its parent's; they go. */
+/* Savepoint callbacks for a TransactionParticipant that has no other state. */
 template <auto &array>
 void
 kept_array_sub_committed(SubTransactionId self, SubTransactionId parent)

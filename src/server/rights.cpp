@@ -1,14 +1,16 @@
 /*
- * rights.cpp: rights for single queues. See rights.h.
+ * rights.cpp: rights on individual queues. See rights.h.
  *
- * A role is limited that has USAGE on the type queen.queue_grant, or a row in queen.queue_grants: a dump may be restored without the one or the other, and
- * must not give more than there was. Each change of the rows grants the first again, which invalidates what is remembered here.
+ * A role is limited if it has USAGE on the type queen.queue_grant, or a row in queen.queue_grants. Either is enough,
+ * because a restore may omit one and must not widen any rights. Each change of the rows grants USAGE again, which
+ * invalidates the cache here.
  *
- * Raises (but the callback does not). Locks: AccessShareLock on queen.queue_grants. Runs in backends.
+ * Raises, except in the callback. Locks: AccessShareLock on queen.queue_grants. Runs in backends.
  */
 #include "server/rights.h"
 
-#include "server/table_access.h"
+#include "server/containers.h"
+#include "server/index_scan.h"
 
 namespace queen
 {
@@ -26,14 +28,13 @@ enum GrantColumn : int
 	col_queue,
 	col_is_prefix,
 	col_consumer_group,
-	grant_cols,
 };
 
 struct Grant
 {
 	Oid role;
 	Right right;
-	char *function; /* for it alone, or null */
+	char *function; /* the only function that it covers, or null */
 	bool is_prefix;
 	Name queue;
 	Name group; /* empty: all */
@@ -50,37 +51,28 @@ struct Call
 struct RoleRights
 {
 	static constexpr int most_calls = 16;
-	Oid role;			  /* the key */
-	const Grant **grants; /* which it has, itself or as a member */
-	int grant_count;
-	Call calls[most_calls]; /* by the function's oid, the last one of each place */
+	Oid role;						  /* the key */
+	LocalArray<const Grant *> grants; /* its own and inherited ones */
+	Call calls[most_calls];			  /* a direct-mapped cache */
 };
 
-/* Goes up when a role, a membership or what is granted to a role has changed. */
+/* Incremented when a role, a membership or a privilege changes. */
 constinit uint64 changes = 1;
 
-/* What was read when changes was known_at, in the memory context. */
+/* The cache, allocated in `memory`. It is valid while known_at equals changes. */
 constinit MemoryContext memory = nullptr;
 constinit uint64 known_at = 0;
-constinit Oid *limited = nullptr; /* roles; each may be there more than once */
-constinit int limited_count = 0;
-constinit Grant *grants = nullptr;
-constinit int grant_count = 0;
-constinit HTAB *roles = nullptr;
+constinit LocalArray<Oid> limited = {}; /* roles, sorted, with duplicates */
+constinit LocalArray<Grant> grants = {};
+constinit LocalHash<RoleRights, Oid> roles = {};
 
 Name
-kept_name(Datum value)
+cached_name(Datum value)
 {
-	const text *name = DatumGetTextPP(value);
-	const int size = (int) VARSIZE_ANY_EXHDR(name);
-	char *data = (char *) MemoryContextAlloc(memory, (Size) size + 1);
-
-	memcpy(data, VARDATA_ANY(name), (Size) size);
-	data[size] = '\0';
-	return {data, size};
+	return name_from_cstring(MemoryContextStrdup(memory, TextDatumGetCString(value)));
 }
 
-/* Whose row is it? Nobody's if the role is gone. */
+/* The role of a row; invalid if it was dropped. */
 Oid
 role_of(TupleTableSlot *slot, Oid type)
 {
@@ -94,10 +86,9 @@ role_of(TupleTableSlot *slot, Oid type)
 void
 read_grant(TupleTableSlot *slot, Oid role, Grant *grant)
 {
-	const Name right = kept_name(slot->tts_values[col_right_of]);
+	const Name right = cached_name(slot->tts_values[col_right_of]);
 
 	grant->role = role;
-	grant->function = nullptr;
 	grant->right = Right::admin;
 	if (strcmp(right.data, "producer") == 0)
 		grant->right = Right::producer;
@@ -106,8 +97,8 @@ read_grant(TupleTableSlot *slot, Oid role, Grant *grant)
 	else if (strcmp(right.data, "admin") != 0)
 		grant->function = (char *) right.data;
 	grant->is_prefix = DatumGetBool(slot->tts_values[col_is_prefix]);
-	grant->queue = kept_name(slot->tts_values[col_queue]);
-	grant->group = kept_name(slot->tts_values[col_consumer_group]);
+	grant->queue = cached_name(slot->tts_values[col_queue]);
+	grant->group = cached_name(slot->tts_values[col_consumer_group]);
 }
 
 void
@@ -117,7 +108,6 @@ read_grants(Oid schema, Oid type)
 	TupleTableSlot *slot;
 	TableScanDesc scan;
 	Snapshot snapshot;
-	int room = 0;
 
 	/* the extension was dropped meanwhile: the caller will find out */
 	if (table == nullptr)
@@ -133,13 +123,8 @@ read_grants(Oid schema, Oid type)
 		role = role_of(slot, type);
 		if (!OidIsValid(role))
 			continue;
-		if (grant_count == room)
-		{
-			room = Max(room * 2, 8);
-			grants = (Grant *) (grants == nullptr ? MemoryContextAlloc(memory, sizeof(Grant) * (Size) room)
-												  : repalloc_huge(grants, sizeof(Grant) * (Size) room));
-		}
-		read_grant(slot, role, &grants[grant_count++]);
+		read_grant(slot, role, grants.append({}));
+		limited.append(role);
 	}
 	table_endscan(scan);
 	UnregisterSnapshot(snapshot);
@@ -147,37 +132,21 @@ read_grants(Oid schema, Oid type)
 	table_close(table, AccessShareLock);
 }
 
-/* The roles that have USAGE on the type, but its owner. */
-int
-read_grantees(HeapTuple type, Oid *grantees, int room)
+/* Roles with USAGE on the type are limited, except its owner. */
+void
+read_grantees(HeapTuple type)
 {
-	const Acl *acl;
-	const AclItem *items;
 	bool is_null;
-	int count = 0;
 	Datum value = SysCacheGetAttr(TYPENAMENSP, type, Anum_pg_type_typacl, &is_null);
+	const Acl *acl = is_null ? nullptr : DatumGetAclP(value);
 
-	if (is_null)
-		return 0;
-	acl = DatumGetAclP(value);
-	items = ACL_DAT(acl);
-	for (int i = 0; i < ACL_NUM(acl); i++)
-		if (items[i].ai_grantee != ((Form_pg_type) GETSTRUCT(type))->typowner && items[i].ai_grantee != ACL_ID_PUBLIC)
-		{
-			if (count < room)
-				grantees[count] = items[i].ai_grantee;
-			count++;
-		}
-	return count;
-}
+	for (int i = 0; acl != nullptr && i < ACL_NUM(acl); i++)
+	{
+		const Oid grantee = ACL_DAT(acl)[i].ai_grantee;
 
-int
-compare_roles(const void *left, const void *right)
-{
-	const Oid a = *(const Oid *) left;
-	const Oid b = *(const Oid *) right;
-
-	return (a > b) - (a < b);
+		if (grantee != ((Form_pg_type) GETSTRUCT(type))->typowner && grantee != ACL_ID_PUBLIC)
+			limited.append(grantee);
+	}
 }
 
 void
@@ -187,80 +156,66 @@ read_limited()
 	HeapTuple type = OidIsValid(schema)
 						 ? SearchSysCache2(TYPENAMENSP, CStringGetDatum("queue_grant"), ObjectIdGetDatum(schema))
 						 : nullptr;
-	int grantees;
 
 	if (!HeapTupleIsValid(type))
 		return; /* version 1.0 has none */
+	limited.reserve(8, memory);
+	grants.reserve(8, memory);
 	read_grants(schema, ((Form_pg_type) GETSTRUCT(type))->oid);
-	grantees = read_grantees(type, nullptr, 0);
-	limited = (Oid *) MemoryContextAllocHuge(memory, sizeof(Oid) * (Size) Max(grantees + grant_count, 1));
-	(void) read_grantees(type, limited, grantees);
+	read_grantees(type);
 	ReleaseSysCache(type);
-	for (int i = 0; i < grant_count; i++)
-		limited[grantees + i] = grants[i].role;
-	limited_count = grantees + grant_count;
-	qsort(limited, (size_t) limited_count, sizeof(Oid), compare_roles);
+	qsort(limited.items, (size_t) limited.count, sizeof(Oid), oid_cmp);
 }
 
 bool
 is_limited(Oid role)
 {
-	return bsearch(&role, limited, (size_t) limited_count, sizeof(Oid), compare_roles) != nullptr;
+	return bsearch(&role, limited.items, (size_t) limited.count, sizeof(Oid), oid_cmp) != nullptr;
 }
 
-/* Is there any role with limited rights? */
+/* Also reloads the cache if it is stale. */
 bool
-anybody_is_limited()
+any_role_is_limited()
 {
 	const uint64 now = changes;
 
 	if (known_at == now)
-		return limited_count > 0;
+		return limited.count > 0;
 	known_at = 0;
 	if (memory == nullptr)
 		memory = AllocSetContextCreate(TopMemoryContext, "queen rights", ALLOCSET_SMALL_SIZES);
 	MemoryContextReset(memory);
-	limited = nullptr;
-	grants = nullptr;
-	limited_count = grant_count = 0;
-	roles = nullptr;
+	limited = {};
+	grants = {};
+	roles = {};
 	read_limited();
 	known_at = now;
-	return limited_count > 0;
+	return limited.count > 0;
 }
 
-/* What the current role may do; anybody_is_limited() has been asked. */
+/* The rights of the current role. Call any_role_is_limited() first. */
 RoleRights *
 current_rights()
 {
 	const Oid role = GetUserId();
-	RoleRights read = {};
-	RoleRights *rights;
-	bool found;
+	RoleRights *rights = roles.find(role);
+	LocalArray<const Grant *> held = {};
 
-	if (roles == nullptr)
-	{
-		HASHCTL control = {};
-
-		control.keysize = sizeof(Oid);
-		control.entrysize = sizeof(RoleRights);
-		control.hcxt = memory;
-		roles = hash_create("queen rights", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	}
-	rights = (RoleRights *) hash_search(roles, &role, HASH_FIND, nullptr);
 	if (rights != nullptr)
 		return rights;
-	read.role = role;
-	read.grants = (const Grant **) MemoryContextAllocHuge(memory, sizeof(Grant *) * (Size) Max(grant_count, 1));
-	for (int i = 0; i < grant_count; i++)
-		if (has_privs_of_role(role, grants[i].role))
-			read.grants[read.grant_count++] = &grants[i];
-	rights = (RoleRights *) hash_search(roles, &role, HASH_ENTER, &found);
-	*rights = read;
+	if (roles.table == nullptr)
+		roles.create("queen rights", memory);
+	held.reserve(8, memory);
+	for (const Grant &grant : grants)
+		if (has_privs_of_role(role, grant.role))
+			held.append(&grant);
+	/* enter it last, so that an error leaves no incomplete entry */
+	rights = roles.enter(role);
+	rights->grants = held;
 	return rights;
 }
 
-/* Does anybody who is not limited give the role its right to call the function? */
+/* Does the role have EXECUTE on the function through a role that is not limited? */
 bool
 is_unlimited(Oid role, Oid function)
 {
@@ -319,11 +274,11 @@ may_use(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group)
 {
 	RoleRights *rights;
 
-	if (!anybody_is_limited())
+	if (!any_role_is_limited())
 		return true;
 	rights = current_rights();
-	for (int i = 0; i < rights->grant_count; i++)
-		if (covers(rights->grants[i], fcinfo->flinfo->fn_oid, right, queue, group))
+	for (const Grant *grant : rights->grants)
+		if (covers(grant, fcinfo->flinfo->fn_oid, right, queue, group))
 			return true;
 	return may_call_unlimited(rights, fcinfo);
 }
@@ -336,9 +291,6 @@ extern "C"
 static void
 queen_rights_callback(Datum arg, SysCacheIdentifier cache, uint32 hash)
 {
-	(void) arg;
-	(void) cache;
-	(void) hash;
 	changes++;
 }
 }

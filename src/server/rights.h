@@ -1,6 +1,8 @@
 /*
- * rights.h: which queues a role may use. Whether it may call a function at all is for EXECUTE to say; queen.grant_producer() and the others limit a role
- * to single queues beyond that. Nobody pays for it before there is such a role; then the rights are remembered until they change.
+ * rights.h: which queues a role may use.
+ *
+ * EXECUTE decides whether a role may call a function; queen.grant_producer() and its siblings can further limit it to
+ * certain queues. This costs nothing until such a role exists. Rights are then cached until they change.
  */
 #ifndef QUEEN_SERVER_RIGHTS_H
 #define QUEEN_SERVER_RIGHTS_H
@@ -23,8 +25,8 @@ enum class Right
 void rights_init();
 
 /*
- * The first argument, "queue", checked as name_argument does; 42501 unless the current role may use the queue in that way, and as that consumer
- * group if there is one. Whether they exist makes no difference.
+ * Returns the first argument, checked like name_argument. Raises 42501 unless the current role has the right on that
+ * queue, and on the group if one is given, whether or not they exist.
  */
 Name queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group = nullptr);
 

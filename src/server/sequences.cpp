@@ -1,10 +1,10 @@
 /*
  * sequences.cpp: values of the extension's own sequences. See sequences.h.
  *
- * nextval() will not do: it makes its sequence the one that lastval() speaks of, and nothing sets that back. This changes the same page by the same
- * rules, so both can be used side by side, and writes WAL by the server's interface for extensions.
+ * nextval() would change the session's lastval(), which cannot be restored. This code changes the same page by the same
+ * rules, so both can be used side by side. It writes generic WAL records.
  *
- * Raises. Locks: the sequence, as nextval() does, to the end of the transaction; its page while that is changed. Runs in backends and workers.
+ * Raises. Locks: the sequence to the end of the transaction, and briefly its page. Runs in backends and workers.
  */
 #include "server/sequences.h"
 
@@ -14,7 +14,7 @@ namespace queen
 namespace
 {
 
-/* Recovery skips so many values, and only one call in so many writes WAL: as many as with nextval(). */
+/* As in nextval(), one WAL record covers this many further values, which a crash skips. */
 constexpr int64 logged_ahead = 32;
 
 Form_pg_sequence_data
@@ -29,7 +29,7 @@ void
 write_ahead(Relation sequence, Buffer buffer, int64 last_value)
 {
 	GenericXLogState *wal = GenericXLogStart(sequence);
-	/* the whole page, which is nearly empty: what is on it was not all written to WAL, so a difference would not do */
+	/* a full image, which is nearly empty: not every change was logged, so a delta would be wrong */
 	Form_pg_sequence_data state = state_on(GenericXLogRegisterBuffer(wal, buffer, GENERIC_XLOG_FULL_IMAGE));
 
 	state->last_value = last_value;
@@ -70,7 +70,7 @@ sequence_next(Oid sequence)
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("\"%s\" is not a sequence", RelationGetRelationName(rel))));
 	options = *(Form_pg_sequence) GETSTRUCT(tuple);
 	ReleaseSysCache(tuple);
-	/* as nextval() does: a commit without an id would not wait for the WAL */
+	/* like nextval(): a commit without a transaction id would not wait for the WAL */
 	(void) GetTopTransactionId();
 
 	buffer = ReadBuffer(rel, 0);
@@ -84,7 +84,7 @@ sequence_next(Oid sequence)
 						errmsg("sequence \"%s\" has reached its maximum value (%lld)", RelationGetRelationName(rel),
 							   (long long) options.seqmax)));
 	logged = state->log_cnt - 1;
-	/* recovery starts at the last checkpoint, and finds there only what was written to WAL since */
+	/* recovery starts at the last checkpoint, so the first change after it must be logged */
 	if (logged < 0 || !state->is_called || PageGetLSN(BufferGetPage(buffer)) <= GetRedoRecPtr())
 	{
 		logged = Min(logged_ahead, (options.seqmax - value) / options.seqincrement);

@@ -1,5 +1,5 @@
 /*
- * sequences.h: values of the extension's own sequences, beside the session's lastval().
+ * sequences.h: values of the extension's own sequences, without changing the session's lastval().
  */
 #ifndef QUEEN_SERVER_SEQUENCES_H
 #define QUEEN_SERVER_SEQUENCES_H
@@ -9,13 +9,10 @@
 namespace queen
 {
 
-/*
- * The next value, as nextval() returns it and for all who call that, but neither lastval() nor currval() of the session changes: those are the
- * caller's. CACHE counts for nothing. 2200H at the end of a sequence without CYCLE.
- */
+/* Like nextval(), but leaves lastval() and currval() alone and ignores CACHE. Raises 2200H when exhausted. */
 int64 sequence_next(Oid sequence);
 
-/* The value that was given last. */
+/* The sequence's last_value. */
 int64 sequence_last(Oid sequence);
 
 } // namespace queen

@@ -65,9 +65,9 @@ class SharedCache
 	}
 
 	/*
-	 * Call visit(entry, serial), inserting a zeroed entry if necessary. serial is 0 for an existing entry, and otherwise
-	 * a number that no earlier entry of the key had. In a full set, the entry with the least worth(value) is evicted, equal
-	 * ones in turn. Returns false if all are worth more than most.
+	 * Call visit(entry, serial), inserting a zeroed entry if necessary. serial is 0 for an existing entry, and
+	 * otherwise a number that no earlier entry of the key had. In a full set, the entry with the least worth(value) is
+	 * evicted, equal ones in turn. Returns false if all are worth more than `most`.
 	 */
 	template <typename Worth, typename Visit>
 	static bool
@@ -103,6 +103,8 @@ class SharedCache
 	static void
 	count(int64 *used, int64 *evicted)
 	{
+		if (!exists())
+			return;
 		for (const Set &set : memory->sets)
 		{
 			*evicted += set.evicted;

@@ -1,8 +1,8 @@
 /*
  * shared_memory.cpp: memory that all processes share. See shared_memory.h.
  *
- * Raises at the server's start only, when memory is short. Holds AddinShmemInitLock while it looks. Hooks run in the postmaster
- * (which backends are forked from), at its start and when it starts anew after a crash.
+ * Raises only at server start, for lack of memory. Locks: AddinShmemInitLock. The memory hooks run in the postmaster,
+ * at its start and after a crash; backends inherit the pointers.
  */
 #include "server/shared_memory.h"
 

@@ -12,13 +12,12 @@ namespace queen
 {
 
 /*
- * A folder's part.
- *   lay_out   fills fresh memory, in the postmaster, also after a crash; must not raise; null fills it with zeros
- *   attach    takes note of where it is, in every process
- *   measure   returns the size where it depends on a setting of the server: libraries that are preloaded after this one may change those in
- *             their _PG_init; may be null
- *   forget_database  a database of that oid is being created: what is known of one that had it before is not its own (CREATE DATABASE … OID,
- *             with the same tables if both were copied from one template). Nobody is connected to it yet. Must not raise; may be null.
+ * One area of shared memory. All callbacks but attach may be null.
+ *   lay_out          initializes it in the postmaster, also after a crash; must not raise; null fills it with zeros
+ *   attach           stores its address
+ *   forget_database  a database is being created, and has no sessions yet. It may reuse an oid
+ *                    (CREATE DATABASE ... OID) and, from the same template, the oids of tables. Must not raise.
+ *   measure          returns a size that depends on a setting, which libraries preloaded later may still change
  */
 struct SharedPart
 {
@@ -38,7 +37,7 @@ attach_to(void *memory)
 	pointer = static_cast<std::remove_reference_t<decltype(pointer)>>(memory);
 }
 
-/* Called by _PG_init for each part, which stays where it is; without preload it does nothing, and attach is never called. */
+/* Called by _PG_init with a static part. Without preload it does nothing, and attach is never called. */
 void shared_memory_join(const SharedPart *part);
 
 } // namespace queen

@@ -1,11 +1,9 @@
 /*
- * table_access.cpp: direct index and table access. See table_access.h.
+ * table_access.cpp: inspecting, locking and writing rows. See table_access.h.
  *
- * Raises. Locks: rows as asked; tables and indexes are locked by whoever opened them. Runs in backends and workers.
+ * Raises. Locks: rows as requested; the caller has locked the table. Runs in backends and workers.
  */
 #include "server/table_access.h"
-
-#include "server/relations.h"
 
 namespace queen
 {
@@ -34,7 +32,7 @@ row_holder(TupleTableSlot *slot)
 {
 	bool should_free;
 	HeapTuple tuple = ExecFetchSlotHeapTuple(slot, false, &should_free);
-	/* a copy of its own, which a slot may have been made to take, does not change */
+	/* a materialized slot has a private copy, which needs no lock */
 	const Buffer buffer = TTS_IS_BUFFERTUPLE(slot) ? ((BufferHeapTupleTableSlot *) slot)->buffer : InvalidBuffer;
 	RowHolder holder;
 
@@ -112,7 +110,7 @@ is_own_unique_index(const ResultRelInfo *rri, Relation index)
 	return false;
 }
 
-/* The extension's unique indexes; NIL when there are no others, which may not make a row one that exists. */
+/* Only a conflict in our own unique indexes means that the row exists. NIL (all indexes) if there are no others. */
 static List *
 find_arbiters(const ResultRelInfo *rri)
 {
@@ -140,7 +138,7 @@ table_writer_open(TableWriter *writer, Relation table, int columns, bool specula
 	writer->columns = columns;
 	writer->estate = CreateExecutorState();
 	writer->rri = makeNode(ResultRelInfo);
-	/* range table index 0: there is no range table, and an era's move would look into it */
+	/* range table index 0: there is no range table, and an update of an indexed column would read it */
 	InitResultRelInfo(writer->rri, table, 0, nullptr, 0);
 	ExecOpenIndices(writer->rri, speculative);
 	writer->slot = table_slot_create(table, nullptr);
@@ -206,7 +204,7 @@ table_writer_add(TableWriter *writer, RowBatch *batch, const Datum *values, cons
 		table_writer_flush(writer, batch);
 	if (batch->made == batch->count)
 	{
-		/* it lives as long as the writer's */
+		/* the slot must live as long as the writer */
 		MemoryContext caller = MemoryContextSwitchTo(GetMemoryChunkContext(writer->slot));
 
 		batch->slots[batch->made++] = table_slot_create(writer->table, nullptr);
@@ -269,15 +267,15 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 }
 
 /*
- * After an update. A heap-only tuple is found by the entries of the one before it; only summarizing indexes may need more. An entry of
- * its own in the others would lead to whatever row gets its place later.
+ * A heap-only tuple is found through its predecessor's index entries, so only summarizing indexes may need new ones. In
+ * any other index, its entry would later point to whichever row reuses its line pointer.
  */
 static void
 update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which)
 {
 	List *recheck = NIL;
 
-	/* not as an update: the server would look for dead versions to delete from each full page, and take longer for that than for all else */
+	/* not flagged as an update: bottom-up deletion on each full page would cost more than everything else */
 	if (which != TU_None)
 		recheck =
 			ExecInsertIndexTuples(writer->rri, writer->estate, which == TU_Summarizing ? EIIT_ONLY_SUMMARIZING : 0,
@@ -286,7 +284,7 @@ update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes whic
 		added_after_update(writer->added, tid, writer->slot, recheck);
 }
 
-/* Of a row that this transaction has locked. */
+/* Update a row that this transaction has locked. */
 static void
 update_locked(TableWriter *writer, ItemPointer tid)
 {
@@ -308,9 +306,9 @@ table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *values, c
 }
 
 /*
- * An update that gives up at a row that another transaction is at. Heap tables, from 15 to 19, can be asked not to wait, and return
- * TM_BeingModified before they have done anything, for whoever has locked the row, however weakly. But no caller in the server asks that, and a
- * build with assertions refuses it: there the row is locked first. Everywhere that would cost 56 bytes of WAL a row.
+ * An update that gives up if another transaction holds the row. In versions 15 to 19 the heap can be told not to wait,
+ * and then returns TM_BeingModified for any lock, before changing anything. But the server never does that, and an
+ * assertion rejects it, so builds with assertions lock the row first. Always doing so would cost 56 bytes of WAL a row.
  */
 static TM_Result
 update_nowait(Relation table, ItemPointer tid, TupleTableSlot *slot, TU_UpdateIndexes *which)
@@ -342,7 +340,7 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 	fill_slot(writer, writer->slot, values, nulls);
 	if (writer->added != nullptr)
 	{
-		/* triggers are for a row that is ours */
+		/* lock the row before its triggers run */
 		result = lock_row(writer->table, tid, SnapshotAny, false);
 		if (result == TM_Ok)
 			update_locked(writer, tid);
@@ -391,7 +389,7 @@ update_row(Relation table, ItemPointerData tid, int columns, const Datum *values
 	table_writer_close(&writer);
 }
 
-/* Of a table that others have added to. False when somebody has changed or, unless it is to wait, locked the row, or a trigger keeps it. */
+/* Delete from an altered table. False if the row has changed, is locked (without wait), or a trigger keeps it. */
 static bool
 delete_with_added(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
 {

@@ -14,11 +14,11 @@
 namespace queen
 {
 
-/* Who else is at a row that a dirty snapshot returned. */
+/* The state of the transaction that inserted a row which a dirty scan returned. */
 enum class RowOwner
 {
 	committed,
-	running, /* its inserter's transaction, ours included, has not ended */
+	running, /* including our own */
 };
 RowOwner dirty_row_owner(const SnapshotData *dirty, TupleTableSlot *slot);
 
@@ -29,35 +29,35 @@ bool row_is_own(TupleTableSlot *slot);
 TransactionId row_inserter(TupleTableSlot *slot);
 
 /*
- * Has every statement of this database that may still run begun after the row was committed? Then none goes on that has
- * not seen it. False proves nothing: a held snapshot, or one of a standby, delays it.
+ * Did all running statements of this database begin after the row was committed? False proves nothing: any held
+ * snapshot, even on a standby, delays this.
  */
 bool row_is_known_to_all(Relation table, TupleTableSlot *slot);
 
-/* Has somebody replaced or deleted the row in the slot, be it in vain? Of a running transaction's row: that transaction. */
+/* Has any transaction, even an aborted one, updated or deleted the row? If it is uncommitted, only its inserter can. */
 bool row_is_replaced(TupleTableSlot *slot);
 
-/* Who is or was at a row last, a transaction or several of them, and how. */
+/* The transaction or multixact that last locked or changed a row, and how. */
 struct RowHolder
 {
 	TransactionId xmax; /* raw */
 	uint16 infomask;
 };
 
-/* As the page says now. The slot has it pinned, not locked: the two are read together under its lock. */
+/* Reads both fields under the buffer's lock, since the slot only pins the page. */
 RowHolder row_holder(TupleTableSlot *slot);
 
-/* Is another transaction, which has not ended, at the row in the slot: has it locked, replaced or deleted it? */
+/* Has another running transaction locked, updated or deleted the row? */
 bool row_is_locked(TupleTableSlot *slot);
 
 /* Does a snapshot other than the one of its scan see the row in the slot? */
 bool row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot);
 
-/* Inserts and updates rows of one table, all indexes included, and what others have added to it. */
+/* Inserts and updates rows of one table, maintaining its indexes and what users have added to it (added.h). */
 struct TableWriter
 {
 	Relation table;
-	int columns; /* that the caller's arrays have */
+	int columns; /* the length of the caller's arrays */
 	EState *estate;
 	ResultRelInfo *rri;
 	Added *added;	/* null: nothing */
@@ -72,7 +72,7 @@ void table_writer_close(TableWriter *writer);
 /* Insert; a duplicate key waits for the other inserter and raises, as INSERT does. */
 void table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls);
 
-/* Rows that are inserted some at a time, which costs less of locks on pages and of WAL. */
+/* Rows that are inserted together, which saves page locks and WAL. */
 struct RowBatch
 {
 	static constexpr int size = 64;
@@ -83,20 +83,20 @@ struct RowBatch
 	Size bytes;
 };
 
-/* Copies the row; it is there when the batch is full, or flushed. A duplicate key raises then. */
+/* Copy a row into the batch. It is inserted, and a duplicate key raises, when the batch is full or flushed. */
 void table_writer_add(TableWriter *writer, RowBatch *batch, const Datum *values, const bool *nulls);
 void table_writer_flush(TableWriter *writer, RowBatch *batch);
 void row_batch_close(RowBatch *batch);
 
-/* Insert unless a unique key is taken, by a committed or a running transaction: then false, at once, nothing inserted. */
+/* Insert, or return false at once if a committed or running transaction has taken a unique key. */
 bool table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, const bool *nulls);
 
 /* Replace the row at tid, which this transaction has locked. Ends with CommandCounterIncrement. */
 void table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls);
 
 /*
- * Replace the row version at tid, found with a snapshot of after it. False, at once, when another transaction is or was at it. The caller ends
- * with CommandCounterIncrement.
+ * Update the visible row version at tid. Returns false at once if another transaction has locked or changed it. The
+ * caller must call CommandCounterIncrement.
  */
 bool table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls);
 
@@ -108,26 +108,23 @@ void update_row(Relation table, ItemPointerData tid, int columns, const Datum *v
 /* Delete the row at tid, which this transaction has locked. Ends with CommandCounterIncrement. */
 void delete_row(Relation table, ItemPointer tid);
 
-/* Delete the row version at tid, found with snapshot. False, at once, when another transaction is or was at it. */
+/* Delete the row version at tid. Returns false at once if another transaction has locked or changed it. */
 bool delete_row_unless_locked(Relation table, ItemPointer tid, Snapshot snapshot);
 
-/*
- * The same for who cleans up. False also when something that refers to the row keeps it: the first time there is a WARNING, and
- * kept is counted up.
- */
+/* The same for cleanups. If a constraint keeps the row, returns false and increments *kept; the first time it warns. */
 bool delete_row_unless_kept(Relation table, ItemPointer tid, Snapshot snapshot, int *kept);
 
-/* Delete the row version at tid, found with snapshot, which nobody else can be at. */
+/* Delete the row version at tid, which no other transaction can be changing. */
 void delete_row_seen(Relation table, ItemPointer tid, Snapshot snapshot);
 
-/* As delete_row_unless_locked, but wait for whoever is at the row. False when it was deleted or replaced. */
+/* Like delete_row_unless_locked, but waits for locks. Returns false if the row was deleted or updated. */
 bool delete_row_unless_changed(Relation table, ItemPointer tid, Snapshot snapshot);
 
 /* Lock the row version at tid, found with snapshot, FOR UPDATE unless said otherwise. Waits only when asked to. */
 TM_Result lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait,
 				   LockTupleMode mode = LockTupleExclusive);
 
-/* As find_row, and lock the row, waiting for transactions that change it. The last call of read is for the locked version. */
+/* Like find_row, and lock the row, waiting if necessary. The last call of read is for the locked version. */
 template <typename Read>
 bool
 find_and_lock_row(Relation table, Relation index, IndexKeys keys, LockTupleMode mode, Read read)
@@ -151,7 +148,7 @@ find_and_lock_row(Relation table, Relation index, IndexKeys keys, LockTupleMode 
 	}
 }
 
-/* Wait for the transaction that inserts or changes the current row of a dirty scan, if there is one. Clears the slot. */
+/* Wait for any transaction that is inserting or changing the current row of a dirty scan. Clears the slot. */
 void wait_for_row_owner(IndexScan *scan);
 
 /* Copy the first columns of a row into the current memory context. */

@@ -1,7 +1,7 @@
 /*
- * tenant.cpp: whose queues a call may use. See settings.h.
+ * tenant.cpp: which tenant's queues a call may use. See settings.h.
  *
- * Raises. Locks: AccessShareLock on pg_db_role_setting, where code runs with the rights of another role than the session's. Runs in backends and workers.
+ * Raises. Locks: reads pg_db_role_setting when code runs as its owner. Runs in backends and workers.
  */
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -96,9 +96,9 @@ is_default(const pg_uuid_t *tenant)
 }
 
 /*
- * Whoever wrote code that runs with a role's rights in another's session (a SECURITY DEFINER function, a trigger behind a foreign key, a materialized
- * view, an index expression) must not get at the session's tenant by it, unless the role may choose its tenant anyway, or the session
- * has chosen the role with SET ROLE and the role has no tenant.
+ * Code that runs as its owner (a SECURITY DEFINER function, a trigger fired by a foreign key, a materialized view, an
+ * index expression) must not give that role access to the session's tenant. A role without a tenant of its own gets it
+ * only if it may set queen.tenant anyway, or the session has chosen it with SET ROLE.
  */
 const pg_uuid_t *
 tenant_of_code(const pg_uuid_t *session, Oid role)
@@ -116,13 +116,12 @@ tenant_of_code(const pg_uuid_t *session, Oid role)
 	if (is_default(session) || role == GetOuterUserId() ||
 		pg_parameter_aclcheck("queen.tenant", role, ACL_SET) == ACLCHECK_OK)
 		return session;
-	ereport(
-		ERROR,
-		(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-		 errmsg("role \"%s\" may not use the queues of tenant %s", GetUserNameFromId(role, false), uuid_text(session)),
-		 errdetail("This code runs with the rights of the role, in a session of that tenant."),
-		 errhint(
-			 "Set queen.tenant for the role with ALTER ROLE, or let it serve all tenants with GRANT SET ON PARAMETER queen.tenant.")));
+	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+					errmsg("role \"%s\" may not use the queues of tenant %s", GetUserNameFromId(role, false),
+						   uuid_text(session)),
+					errdetail("This code runs with the rights of the role, in a session of that tenant."),
+					errhint("Set queen.tenant for the role with ALTER ROLE, or let it serve all tenants "
+							"with GRANT SET ON PARAMETER queen.tenant.")));
 	pg_unreachable();
 }
 
@@ -134,7 +133,7 @@ setting_tenant(bool required)
 	const pg_uuid_t *tenant = session_tenant();
 	const Oid role = GetUserId();
 
-	/* SET ROLE alone keeps the session's tenant: any code could undo it with RESET ROLE. Code that runs as its owner cannot. */
+	/* SET ROLE keeps the session's tenant, since RESET ROLE could undo it; code that runs as its owner cannot */
 	if (role != GetOuterUserId() ||
 		((InLocalUserIdChange() || InSecurityRestrictedOperation()) && role != GetSessionUserId()))
 		tenant = tenant_of_code(tenant, role);

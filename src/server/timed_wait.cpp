@@ -1,8 +1,8 @@
 /*
- * timed_wait.cpp: lock waits with a bound of their own. See timed_wait.h.
+ * timed_wait.cpp: lock waits with their own timeout. See timed_wait.h.
  *
- * Raises what fn raises. Uses the server's own lock timeout (LockTimeout, which ProcSleep reads at each wait) and turns
- * its error into an answer. Runs in backends and workers.
+ * Raises what fn raises. Sets the server's LockTimeout, which ProcSleep reads at each wait, and turns its error into a
+ * return value. Runs in backends and workers.
  */
 #include "server/timed_wait.h"
 

@@ -1,5 +1,5 @@
 /*
- * timed_wait.h: lock waits with a bound of their own.
+ * timed_wait.h: lock waits with their own timeout.
  */
 #ifndef QUEEN_SERVER_TIMED_WAIT_H
 #define QUEEN_SERVER_TIMED_WAIT_H
@@ -11,10 +11,9 @@ namespace queen
 {
 
 /*
- * Run fn(arg) with every heavyweight lock wait in it bounded by timeout_ms (0: unbounded), or by lock_timeout where the
- * caller asked for less and respect_lock_timeout is set. False when our bound was hit: nothing was locked, and the caller
- * raises its own error, since the statement cannot go on. Any other error of fn passes through. Cancel and deadlock
- * detection work as always.
+ * Run fn(arg), limiting each heavyweight lock wait to timeout_ms (0: no limit), or to lock_timeout if that is shorter
+ * and respect_lock_timeout is set. Returns false if timeout_ms expired. The caller must then raise its own error,
+ * because nothing has cleaned up after the caught one. Other errors, including cancels and deadlocks, pass through.
  */
 bool run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), void *arg);
 

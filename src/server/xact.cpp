@@ -1,12 +1,12 @@
 /*
  * xact.cpp: the one file that registers transaction callbacks.
  *
- * The server calls them in the reverse order of their registration. postgres_fdw registers its own when a session first uses it, and commits on the
- * other servers in PRE_COMMIT: if ours came later, an error of ours would leave those commits standing. So ours is registered anew at the last moment
- * before PRE_COMMIT: when the commit closes the transaction's portals, of which one is there for that.
+ * The server calls the most recently registered callback first. postgres_fdw registers its own on first use, and
+ * commits on remote servers in PRE_COMMIT; a later error in our flush would leave those commits standing. So we
+ * register ours again just before PRE_COMMIT, in the cleanup of a portal that exists only for this purpose.
  *
- * PRE_COMMIT and PRE_PREPARE may raise. COMMIT, ABORT, PREPARE and the sub-transaction events never raise, allocate, wait or read a
- * catalog: an error in COMMIT takes the cluster down. Runs in every process that runs transactions and loaded the library.
+ * PRE_COMMIT and PRE_PREPARE may raise. All other events never raise, allocate, wait or read a catalog: an error in
+ * COMMIT takes the cluster down. Runs in every process that has loaded the library and runs transactions.
  */
 #include "server/xact.h"
 
@@ -23,8 +23,17 @@ constexpr int stages = (int) TransactionStage::count;
 constinit const TransactionParticipant *participants[stages] = {};
 constinit bool touched = false;
 constinit bool flushing = false;
-/* whose end in a commit puts our callback before all others; null: there is none */
+/* Closing this portal moves our callback to the front. May be null. */
 constinit Portal first_portal = nullptr;
+
+template <typename Callback, typename... Args>
+void
+call_all(Callback TransactionParticipant::*callback, Args... args)
+{
+	for (const TransactionParticipant *p : participants)
+		if (p != nullptr && p->*callback != nullptr)
+			(p->*callback)(args...);
+}
 
 void
 begin_flush()
@@ -39,9 +48,7 @@ void
 flush_all()
 {
 	begin_flush();
-	for (const TransactionParticipant *p : participants)
-		if (p != nullptr && p->flush != nullptr)
-			p->flush();
+	call_all(&TransactionParticipant::flush);
 	added_fire(false);
 }
 
@@ -50,14 +57,12 @@ end_all(bool committed)
 {
 	touched = false;
 	flushing = false;
-	for (const TransactionParticipant *p : participants)
-		if (p != nullptr && p->ended != nullptr)
-			p->ended(committed);
+	call_all(&TransactionParticipant::ended, committed);
 }
 
 /*
- * What was taken, acknowledged or configured has effects at the end of the transaction that another session would have to
- * apply; pushes have none once they are written.
+ * What was taken, acknowledged or configured has effects at the end of the transaction that another session
+ * would have to apply; pushes have none once they are written.
  */
 void
 prepare_all()
@@ -67,9 +72,7 @@ prepare_all()
 						errmsg("cannot PREPARE a transaction that has used queen for anything but pushes"),
 						errhint("Commit it in one phase.")));
 	begin_flush();
-	for (const TransactionParticipant *p : participants)
-		if (p != nullptr && p->prepare != nullptr)
-			p->prepare();
+	call_all(&TransactionParticipant::prepare);
 	added_fire(true);
 }
 
@@ -80,7 +83,6 @@ extern "C"
 static void
 queen_xact_callback(XactEvent event, void *arg)
 {
-	(void) arg;
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
@@ -120,28 +122,17 @@ queen_portal_cleanup(Portal portal)
 static void
 queen_resource_release(ResourceReleasePhase phase, bool committed, bool top_level, void *arg)
 {
-	(void) committed;
-	(void) arg;
-	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !top_level)
-		return;
-	for (const TransactionParticipant *p : participants)
-		if (p != nullptr && p->released != nullptr)
-			p->released();
+	if (phase == RESOURCE_RELEASE_AFTER_LOCKS && top_level)
+		call_all(&TransactionParticipant::released);
 }
 
 static void
 queen_subxact_callback(SubXactEvent event, SubTransactionId self, SubTransactionId parent, void *arg)
 {
-	(void) arg;
-	for (const TransactionParticipant *p : participants)
-	{
-		if (p == nullptr)
-			continue;
-		if (event == SUBXACT_EVENT_COMMIT_SUB && p->sub_committed != nullptr)
-			p->sub_committed(self, parent);
-		else if (event == SUBXACT_EVENT_ABORT_SUB && p->sub_aborted != nullptr)
-			p->sub_aborted(self);
-	}
+	if (event == SUBXACT_EVENT_COMMIT_SUB)
+		call_all(&TransactionParticipant::sub_committed, self, parent);
+	else if (event == SUBXACT_EVENT_ABORT_SUB)
+		call_all(&TransactionParticipant::sub_aborted, self);
 }
 }
 
@@ -164,11 +155,11 @@ transaction_flush_first()
 {
 	if (first_portal != nullptr || flushing)
 		return;
-	/* no name that a cursor of the user's may have */
+	/* a name that no user's cursor would have */
 	first_portal = CreatePortal("queen: flush before other callbacks", true, true);
 	first_portal->visible = false;
 	first_portal->cleanup = queen_portal_cleanup;
-	/* as after its last row: nobody can run it, and COPY FREEZE does not mind it */
+	/* a finished portal cannot be run, and does not prevent COPY FREEZE */
 	first_portal->status = PORTAL_DONE;
 }
 

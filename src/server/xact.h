@@ -16,9 +16,9 @@ namespace queen
  * What a folder does at a transaction's events. A null member is skipped.
  *   flush           PRE_COMMIT: write what is buffered. May raise; the transaction then aborts.
  *   prepare         PRE_PREPARE: the same, or refuse. May raise.
- *   ended           COMMIT, ABORT or PREPARE: forget it. Never raises, allocates, waits or reads a catalog; must cope with
- *                   flush not having run.
- *   released        the same, behind the release of all locks. Never raises, allocates, waits or reads a catalog.
+ *   ended           COMMIT, ABORT or PREPARE: forget it. Never raises, allocates, waits or reads a catalog.
+ *                   flush may not have run.
+ *   released        the same, after the release of all locks. Never raises, allocates, waits or reads a catalog.
  *   sub_committed   a savepoint was released: what it buffered now belongs to parent. Never raises.
  *   sub_aborted     a savepoint was rolled back: drop what was buffered since. Never raises.
  */
@@ -37,7 +37,7 @@ enum class TransactionStage : int
 {
 	log_push,
 	log_cursors,
-	failed_deliveries, /* before whatever tells others of the end: they find what was counted */
+	failed_deliveries, /* before the stages that wake other sessions, so that those see the counts */
 	hotlist,
 	waiting,
 	work_put,
@@ -57,7 +57,7 @@ void transaction_init();
 /* Called by _PG_init for each folder. */
 void transaction_join(TransactionStage stage, const TransactionParticipant *participant);
 
-/* The flush comes before other libraries' PRE_COMMIT callbacks, so that what fails in it fails before they commit elsewhere. */
+/* Flush before other libraries' PRE_COMMIT callbacks, so that a failure precedes their remote commits. */
 void transaction_flush_first();
 
 /* This transaction did something of ours that cannot be prepared. Never raises. */

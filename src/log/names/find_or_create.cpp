@@ -6,8 +6,6 @@
  */
 #include "log/names/find_or_create.h"
 
-#include "server/errors.h"
-#include "server/settings.h"
 #include "server/timed_wait.h"
 
 namespace queen

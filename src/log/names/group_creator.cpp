@@ -1,8 +1,8 @@
 /*
- * group_creator.cpp: groups that are created by a background worker. See group_creator.h.
+ * group_creator.cpp: creating a group in a background worker. See group_creator.h.
  *
- * Raises when the session is cancelled. Locks: one of the group's name, while the worker runs; the worker what a subscription locks, for a second at
- * most. Runs in backends, and in the worker.
+ * Raises when the session is cancelled. Locks: the group's name while the worker runs. The worker locks what a
+ * subscription does, and waits a second at most. Runs in backends and in that worker.
  */
 #include "log/names/group_creator.h"
 
@@ -21,7 +21,7 @@ namespace queen
 namespace
 {
 
-/* What the worker is told (bgw_extra). A longer name has to do without it. */
+/* Passed in bgw_extra. A group with a longer name is created without a worker. */
 struct Request
 {
 	int64 queue_id;
@@ -31,26 +31,21 @@ struct Request
 };
 static_assert(sizeof(Request) == BGW_EXTRALEN);
 
-/* As loop_pin_settings() of src/worker: nothing that the database or the role says. */
+/* Override the settings of the database and the role, like the workers of src/worker. */
 void
 pin_settings()
 {
-	constexpr struct
-	{
-		const char *name;
-		const char *value;
-	} pinned[] = {
-		{"search_path", "pg_catalog, pg_temp"},
-		{"default_transaction_isolation", "read committed"},
-		{"default_transaction_read_only", "off"},
-		/* who asked commits after this */
-		{"synchronous_commit", "off"},
-		/* who asked may have locked the table, and waits for the end of this process */
-		{"lock_timeout", "1s"},
+	const auto pin = [](const char *name, const char *value) {
+		SetConfigOption(name, value, PGC_SUSET, PGC_S_OVERRIDE);
 	};
 
-	for (auto [name, value] : pinned)
-		SetConfigOption(name, value, PGC_SUSET, PGC_S_OVERRIDE);
+	pin("search_path", "pg_catalog, pg_temp");
+	pin("default_transaction_isolation", "read committed");
+	pin("default_transaction_read_only", "off");
+	/* the requester's later commit flushes this one too */
+	pin("synchronous_commit", "off");
+	/* the requester may have locked the table, and is waiting for this process to exit */
+	pin("lock_timeout", "1s");
 }
 
 void
@@ -60,7 +55,7 @@ create(const Request *request)
 	QueueRow queue;
 	GroupRow group;
 
-	/* neither the extension nor the queue need be committed */
+	/* the extension or the queue may not be committed yet */
 	if (!OidIsValid(get_extension_oid("queen", true)))
 		return;
 	queue_table_open(&queues, AccessShareLock);
@@ -69,7 +64,7 @@ create(const Request *request)
 	queue_table_close(&queues);
 }
 
-/* Until it has ended. Without a slot for it the caller's transaction creates the group. */
+/* Start the worker and wait for it to exit. If no slot is free, the caller's transaction creates the group. */
 void
 run_worker(const Request *request)
 {
@@ -121,7 +116,7 @@ group_create_in_worker(const QueueRow *queue, Name name)
 	request.database = MyDatabaseId;
 	request.size = (uint8) name.size;
 	memcpy(request.name, name.data, (Size) name.size);
-	/* a hundred that come at once need one worker */
+	/* concurrent first pops need only one worker */
 	lock_wait(tag, ExclusiveLock);
 	if (!group_find(queue->queue_id, name, &group))
 		run_worker(&request);
@@ -145,7 +140,6 @@ queen_group_main(Datum arg)
 	using namespace queen;
 	Request request;
 
-	(void) arg;
 	memcpy(&request, MyBgworkerEntry->bgw_extra, sizeof(request));
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();

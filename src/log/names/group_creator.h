@@ -1,6 +1,6 @@
 /*
- * group_creator.h: the group that a first pop creates is committed apart from it. Other consumers of the group need not wait for the end of that
- * pop's transaction, and if it rolls back its deliveries are counted for a group that is still there.
+ * group_creator.h: the group of a first pop is committed separately. Its other consumers then need not wait for that
+ * pop's transaction, and if it rolls back, the group still exists and the failed deliveries are counted.
  */
 #ifndef QUEEN_LOG_NAMES_GROUP_CREATOR_H
 #define QUEEN_LOG_NAMES_GROUP_CREATOR_H
@@ -12,9 +12,9 @@ namespace queen
 {
 
 /*
- * Let a background worker subscribe a group of a queue at the earliest message, and wait until it has ended, which takes some milliseconds. Whoever
- * finds no group then creates it in his own transaction: there was no free worker slot, what that transaction has written or locked is in the way, or the
- * name has more than 115 bytes.
+ * Have a background worker subscribe a group at the earliest message, and wait some milliseconds for it. If the group
+ * is still missing, the caller must create it: no worker slot was free, the caller's own changes or locks were in the
+ * way, or the name exceeds 115 bytes.
  */
 void group_create_in_worker(const QueueRow *queue, Name name);
 

@@ -1,8 +1,8 @@
 /*
  * groups.cpp: rows of queen.log_groups. See groups.h.
  *
- * Raises. Locks: a subscription holds its unique key until the transaction ends, a change the row; only group_subscribe,
- * group_set_paused and group_delete wait for them. Runs in backends.
+ * Raises. Locks, to the end of the transaction: the unique key of a new group, and the row of a changed one. groups.h
+ * says which functions wait for them. Runs in backends and workers.
  */
 #include "log/names/groups.h"
 
@@ -10,6 +10,7 @@
 #include "log/names/find_or_create.h"
 #include "log/names/limits.h"
 #include "log/names/queues.h"
+#include "server/containers.h"
 
 namespace queen
 {
@@ -32,35 +33,28 @@ enum GroupColumn : int
 	group_cols,
 };
 
-/* active_at is not written more often than that: a row that is updated at every pop would rot. */
+/* The minimum interval between writes of active_at. Updating the row at every pop would bloat the table. */
 constexpr int64 touch_interval = USECS_PER_MINUTE;
 
-/* The table with the index that is asked for. */
-struct GroupTable
+enum class By
 {
-	Relation table;
-	Relation index;
+	name,
+	id,
 };
 
-void
-open_by_name(GroupTable *groups, LOCKMODE mode)
+/* Open the table and one of its indexes, and return use(table, index). */
+template <typename Use>
+auto
+with_groups(By by, LOCKMODE mode, Use use)
 {
-	groups->table = open_table(Table::log_groups, mode);
-	groups->index = open_index(groups->table, {col_queue_id + 1, col_name + 1}, mode);
-}
+	Relation table = open_table(Table::log_groups, mode);
+	Relation index = by == By::name ? open_index(table, {col_queue_id + 1, col_name + 1}, mode)
+									: open_index(table, {col_group_id + 1}, mode);
+	const auto result = use(table, index);
 
-void
-open_by_id(GroupTable *groups, LOCKMODE mode)
-{
-	groups->table = open_table(Table::log_groups, mode);
-	groups->index = open_index(groups->table, {col_group_id + 1}, mode);
-}
-
-void
-close_groups(GroupTable *groups)
-{
-	index_close(groups->index, NoLock);
-	table_close(groups->table, NoLock);
+	index_close(index, NoLock);
+	table_close(table, NoLock);
+	return result;
 }
 
 void
@@ -83,15 +77,14 @@ row_from_slot(TupleTableSlot *slot, GroupRow *row)
 }
 
 bool
-find_by_name(GroupTable *groups, int64 queue_id, Name name, GroupRow *row)
+find_group(Relation table, Relation index, IndexKeys keys, GroupRow *row)
 {
-	return find_row(groups->table, groups->index, {queue_id, name},
-					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
+	return find_row(table, index, keys, [&](TupleTableSlot *slot) { row_from_slot(slot, row); });
 }
 
 /* Does a deleted group with this id still have cursors? */
 bool
-retired_group_is_filed(int64 group_id)
+is_retired(int64 group_id)
 {
 	IndexScan scan;
 	bool found;
@@ -102,7 +95,7 @@ retired_group_is_filed(int64 group_id)
 	return found;
 }
 
-/* The sequence begins again at its end. */
+/* The sequence cycles. */
 int64
 unused_group_id()
 {
@@ -112,13 +105,13 @@ unused_group_id()
 		GroupRow other;
 
 		CHECK_FOR_INTERRUPTS();
-		if (!group_find_by_id(id, &other) && !retired_group_is_filed(id))
+		if (!group_find_by_id(id, &other) && !is_retired(id))
 			return id;
 	}
 }
 
 bool
-insert_group(GroupTable *groups, const pg_uuid_t *tenant, int64 queue_id, Name name, const TimestampTz *start_at,
+insert_group(Relation table, const pg_uuid_t *tenant, int64 queue_id, Name name, const TimestampTz *start_at,
 			 int64 expires)
 {
 	const TimestampTz now = GetCurrentTimestamp();
@@ -138,16 +131,31 @@ insert_group(GroupTable *groups, const pg_uuid_t *tenant, int64 queue_id, Name n
 	values[col_paused] = BoolGetDatum(false);
 	values[col_expires] = Int64GetDatum(expires);
 	nulls[col_expires] = expires == 0;
-	created = insert_row_unless_exists(groups->table, known_column_count(Table::log_groups), values, nulls);
+	created = insert_row_unless_exists(table, known_column_count(Table::log_groups), values, nulls);
 	queue_tell(queue_id);
 	return created;
 }
 
-/* Is nobody known to insert this name? An insertion that would only meet another's is not even tried. */
-Creation
-look_dirty(GroupTable *groups, int64 queue_id, Name name, bool wait)
+/* Find a group without waiting. If it is absent and a tenant is given, subscribe it. */
+GroupFind
+find_nowait(const pg_uuid_t *tenant, int64 queue_id, Name name, GroupRow *row)
 {
-	return look_for_creation(groups->table, groups->index, queue_id, name, wait, "consumer group");
+	return with_groups(
+		By::name, tenant == nullptr ? AccessShareLock : RowExclusiveLock, [&](Relation table, Relation index) {
+			while (!find_group(table, index, {queue_id, name}, row))
+			{
+				const Creation creation = look_for_creation(table, index, queue_id, name, false, "consumer group");
+
+				CHECK_FOR_INTERRUPTS();
+				if (creation == Creation::committed)
+					continue; /* after our snapshot */
+				if (creation == Creation::absent && tenant == nullptr)
+					return GroupFind::absent;
+				if (creation == Creation::running || !insert_group(table, tenant, queue_id, name, nullptr, 0))
+					return GroupFind::running;
+			}
+			return GroupFind::found;
+		});
 }
 
 /* A row that this transaction has locked. */
@@ -159,7 +167,6 @@ struct LockedGroup
 	bool nulls[group_cols];
 };
 
-/* Take the row in a scan's slot, to be locked. */
 void
 copy_row(TupleTableSlot *slot, LockedGroup *locked)
 {
@@ -168,41 +175,75 @@ copy_row(TupleTableSlot *slot, LockedGroup *locked)
 	copy_columns(slot, known_column_count(Table::log_groups), locked->values, locked->nulls);
 }
 
-/* Find a group and lock its row, waiting for whoever changes it; false when it is not there. */
+/* Find a group and lock its row, waiting if necessary. Returns false if there is none. */
 bool
-lock_by_name(GroupTable *groups, int64 queue_id, Name name, LockedGroup *locked)
+lock_by_name(Relation table, Relation index, int64 queue_id, Name name, LockedGroup *locked)
 {
-	return find_and_lock_row(groups->table, groups->index, {queue_id, name}, LockTupleExclusive,
+	return find_and_lock_row(table, index, {queue_id, name}, LockTupleExclusive,
 							 [&](TupleTableSlot *slot) { copy_row(slot, locked); });
 }
 
 void
-delete_locked(GroupTable *groups, LockedGroup *locked)
+update_locked(Relation table, LockedGroup *locked, GroupColumn column, Datum value)
 {
-	queue_tell(locked->row.queue_id);
-	delete_row(groups->table, &locked->tid);
+	locked->values[column] = value;
+	update_row(table, locked->tid, known_column_count(Table::log_groups), locked->values, locked->nulls);
+}
+
+void
+delete_locked(Relation table, LockedGroup *locked)
+{
+	delete_row(table, &locked->tid);
 	event_note_group_gone(own_tables(), locked->row.queue_id, locked->row.group_id);
 }
 
-/* Find a group by its id and lock its row, if it was not active after a time and nobody else is at it. */
+/* Lock a group and call change(table, locked), unless it was active after `since` or its row is already locked. */
+template <typename Change>
 bool
-lock_if_idle(GroupTable *groups, int64 group_id, TimestampTz since, LockedGroup *locked)
+change_if_idle(int64 group_id, TimestampTz since, Change change)
+{
+	return with_groups(By::id, RowExclusiveLock, [&](Relation table, Relation index) {
+		LockedGroup locked;
+		IndexScan scan;
+		bool idle = false;
+
+		index_scan_open(&scan, table, index);
+		if (index_scan_first(&scan, {group_id}))
+		{
+			copy_row(scan.slot, &locked);
+			/* check before locking: another pop may have updated it already */
+			idle = locked.row.active_at <= since && lock_row(table, &locked.tid, scan.snapshot, false) == TM_Ok;
+		}
+		index_scan_close(&scan);
+		if (idle)
+			change(table, &locked);
+		return idle;
+	});
+}
+
+/* Lock each group of a queue, and call change(writer, locked). */
+template <typename Change>
+void
+change_all(int64 queue_id, Change change)
 {
 	Snapshot snapshot = register_latest_snapshot();
-	IndexScan scan;
-	bool found;
 
-	index_scan_open(&scan, groups->table, groups->index, snapshot);
-	found = index_scan_first(&scan, {group_id});
-	if (found)
-	{
-		copy_row(scan.slot, locked);
-		/* look before the lock: another pop may have noted it since */
-		found = locked->row.active_at <= since && lock_row(groups->table, &locked->tid, snapshot, false) == TM_Ok;
-	}
-	index_scan_close(&scan);
+	(void) with_groups(By::name, RowExclusiveLock, [&](Relation table, Relation index) {
+		TableWriter writer;
+		LockedGroup locked;
+		GroupRow *rows;
+		int count;
+
+		table_writer_open(&writer, table, known_column_count(Table::log_groups), false);
+		rows = group_list(queue_id, snapshot, &count);
+		/* find each again by its name, since a concurrent transaction may have changed its row */
+		for (int i = 0; i < count; i++)
+			if (lock_by_name(table, index, queue_id, name_from_cstring(rows[i].name), &locked))
+				change(&writer, &locked);
+		table_writer_close(&writer);
+		return count;
+	});
 	UnregisterSnapshot(snapshot);
-	return found;
 }
 
 } // namespace
@@ -210,114 +251,61 @@ lock_if_idle(GroupTable *groups, int64 group_id, TimestampTz since, LockedGroup 
 GroupFind
 group_look(int64 queue_id, Name name, GroupRow *row)
 {
-	GroupTable groups;
-	GroupFind result = GroupFind::found;
-
-	open_by_name(&groups, AccessShareLock);
-	while (!find_by_name(&groups, queue_id, name, row))
-	{
-		const Creation creation = look_dirty(&groups, queue_id, name, false);
-
-		CHECK_FOR_INTERRUPTS();
-		if (creation == Creation::committed)
-			continue; /* since our snapshot */
-		result = creation == Creation::running ? GroupFind::running : GroupFind::absent;
-		break;
-	}
-	close_groups(&groups);
-	return result;
+	return find_nowait(nullptr, queue_id, name, row);
 }
 
 GroupFind
 group_find_or_subscribe(const pg_uuid_t *tenant, int64 queue_id, Name name, GroupRow *row)
 {
-	GroupTable groups;
-	GroupFind result = GroupFind::found;
-
-	open_by_name(&groups, RowExclusiveLock);
-	while (!find_by_name(&groups, queue_id, name, row))
-	{
-		Creation creation = look_dirty(&groups, queue_id, name, false);
-
-		CHECK_FOR_INTERRUPTS();
-		if (creation == Creation::committed)
-			continue; /* since our snapshot */
-		if (creation == Creation::running || !insert_group(&groups, tenant, queue_id, name, nullptr, 0))
-		{
-			result = GroupFind::running;
-			break;
-		}
-	}
-	close_groups(&groups);
-	return result;
+	return find_nowait(tenant, queue_id, name, row);
 }
 
 bool
 group_subscribe(const pg_uuid_t *tenant, int64 queue_id, Name name, const TimestampTz *start_at, int64 expires,
 				GroupRow *row)
 {
-	GroupTable groups;
-	bool created = false;
+	return with_groups(By::name, RowExclusiveLock, [&](Relation table, Relation index) {
+		bool created = false;
 
-	open_by_name(&groups, RowExclusiveLock);
-	while (!find_by_name(&groups, queue_id, name, row))
-	{
-		CHECK_FOR_INTERRUPTS();
-		if (look_dirty(&groups, queue_id, name, true) == Creation::absent)
-			created = insert_group(&groups, tenant, queue_id, name, start_at, expires);
-	}
-	close_groups(&groups);
-	return created;
+		while (!find_group(table, index, {queue_id, name}, row))
+		{
+			CHECK_FOR_INTERRUPTS();
+			if (look_for_creation(table, index, queue_id, name, true, "consumer group") == Creation::absent)
+				created = insert_group(table, tenant, queue_id, name, start_at, expires);
+		}
+		return created;
+	});
 }
 
 bool
 group_find(int64 queue_id, Name name, GroupRow *row)
 {
-	GroupTable groups;
-	bool found;
-
-	open_by_name(&groups, AccessShareLock);
-	found = find_by_name(&groups, queue_id, name, row);
-	close_groups(&groups);
-	return found;
+	return with_groups(By::name, AccessShareLock, [&](Relation table, Relation index) {
+		return find_group(table, index, {queue_id, name}, row);
+	});
 }
 
 bool
 group_find_by_id(int64 group_id, GroupRow *row)
 {
-	GroupTable groups;
-	bool found;
-
-	open_by_id(&groups, AccessShareLock);
-	found = find_row(groups.table, groups.index, {group_id}, [&](TupleTableSlot *slot) { row_from_slot(slot, row); });
-	close_groups(&groups);
-	return found;
+	return with_groups(By::id, AccessShareLock,
+					   [&](Relation table, Relation index) { return find_group(table, index, {group_id}, row); });
 }
 
 GroupRow *
 group_list(int64 queue_id, Snapshot snapshot, int *count)
 {
-	GroupTable groups;
+	LocalArray<GroupRow> rows = {};
 	IndexScan scan;
-	int room = 8;
-	auto *rows = (GroupRow *) palloc(sizeof(GroupRow) * (Size) room);
 
-	*count = 0;
-	open_by_name(&groups, AccessShareLock);
-	index_scan_open(&scan, groups.table, groups.index, snapshot);
+	rows.reserve(8);
+	index_scan_open(&scan, Table::log_groups, {col_queue_id + 1, col_name + 1}, AccessShareLock, snapshot);
 	index_scan_start(&scan, {queue_id});
 	while (index_scan_next(&scan))
-	{
-		if (*count == room)
-		{
-			room *= 2;
-			rows = (GroupRow *) repalloc_huge(rows, sizeof(GroupRow) * (Size) room);
-		}
-		row_from_slot(scan.slot, &rows[(*count)++]);
-	}
+		row_from_slot(scan.slot, rows.append({}));
 	index_scan_close(&scan);
-	close_groups(&groups);
-	return rows;
+	*count = rows.count;
+	return rows.items;
 }
 
 void
@@ -335,18 +323,11 @@ void
 group_touch(const GroupRow *group)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	GroupTable groups;
-	LockedGroup locked;
 
-	if (now < group->active_at + touch_interval)
-		return;
-	open_by_id(&groups, RowExclusiveLock);
-	if (lock_if_idle(&groups, group->group_id, now - touch_interval, &locked))
-	{
-		locked.values[col_active_at] = TimestampTzGetDatum(now);
-		update_row(groups.table, locked.tid, known_column_count(Table::log_groups), locked.values, locked.nulls);
-	}
-	close_groups(&groups);
+	if (now >= group->active_at + touch_interval)
+		(void) change_if_idle(group->group_id, now - touch_interval, [&](Relation table, LockedGroup *locked) {
+			update_locked(table, locked, col_active_at, TimestampTzGetDatum(now));
+		});
 }
 
 bool
@@ -358,120 +339,70 @@ group_has_expired(const GroupRow *group, TimestampTz now)
 bool
 group_delete_expired(const GroupRow *group, TimestampTz now)
 {
-	GroupTable groups;
-	LockedGroup locked;
-	bool expired;
+	const TimestampTz since = now - touch_interval - group->expires;
 
-	open_by_id(&groups, RowExclusiveLock);
-	expired = lock_if_idle(&groups, group->group_id, now - touch_interval - group->expires, &locked);
-	if (expired)
-		delete_locked(&groups, &locked);
-	close_groups(&groups);
-	return expired;
+	return change_if_idle(group->group_id, since, [](Relation table, LockedGroup *locked) {
+		queue_tell(locked->row.queue_id);
+		delete_locked(table, locked);
+	});
 }
 
 bool
 group_set_paused(const char *queue, int64 queue_id, Name name, bool paused)
 {
-	GroupTable groups;
-	LockedGroup locked;
-	bool changed;
+	return with_groups(By::name, RowExclusiveLock, [&](Relation table, Relation index) {
+		LockedGroup locked;
 
-	open_by_name(&groups, RowExclusiveLock);
-	if (!lock_by_name(&groups, queue_id, name, &locked))
-		raise_unknown_group(queue, name);
-	changed = locked.row.paused != paused;
-	if (changed)
-	{
+		if (!lock_by_name(table, index, queue_id, name, &locked))
+			raise_unknown_group(queue, name);
+		if (locked.row.paused == paused)
+			return false;
 		queue_tell(queue_id);
-		locked.values[col_paused] = BoolGetDatum(paused);
-		update_row(groups.table, locked.tid, known_column_count(Table::log_groups), locked.values, locked.nulls);
-	}
-	close_groups(&groups);
-	return changed;
+		update_locked(table, &locked, col_paused, BoolGetDatum(paused));
+		return true;
+	});
 }
 
 bool
 group_delete(int64 queue_id, Name name, GroupRow *row)
 {
-	GroupTable groups;
-	LockedGroup locked;
-	bool found;
-
-	open_by_name(&groups, RowExclusiveLock);
-	found = lock_by_name(&groups, queue_id, name, &locked);
-	if (found)
-	{
-		delete_locked(&groups, &locked);
-		*row = locked.row;
-	}
-	close_groups(&groups);
-	return found;
-}
-
-namespace
-{
-
-/* Delete all groups of a queue, or give them new ids. */
-void
-change_all(int64 queue_id, bool renew)
-{
-	Snapshot snapshot = register_latest_snapshot();
-	GroupTable groups;
-	TableWriter writer;
-	GroupRow *rows;
-	int count;
-
-	open_by_name(&groups, RowExclusiveLock);
-	table_writer_open(&writer, groups.table, known_column_count(Table::log_groups), false);
-	rows = group_list(queue_id, snapshot, &count);
-	for (int i = 0; i < count; i++)
-	{
+	return with_groups(By::name, RowExclusiveLock, [&](Relation table, Relation index) {
 		LockedGroup locked;
-		int64 new_id;
 
-		/* by name and not by what was read: whoever changed it meanwhile has been waited for */
-		if (!lock_by_name(&groups, queue_id, name_from_cstring(rows[i].name), &locked))
-			continue;
-		if (!renew)
-		{
-			delete_row(groups.table, &locked.tid);
-			event_note_group_gone(own_tables(), queue_id, locked.row.group_id);
-			continue;
-		}
-		new_id = unused_group_id();
-		locked.values[col_group_id] = Int64GetDatum(new_id);
-		event_note_group_renewed(own_tables(), queue_id, locked.row.group_id, new_id);
-		table_writer_update(&writer, &locked.tid, locked.values, locked.nulls);
-	}
-	table_writer_close(&writer);
-	close_groups(&groups);
-	UnregisterSnapshot(snapshot);
+		if (!lock_by_name(table, index, queue_id, name, &locked))
+			return false;
+		queue_tell(queue_id);
+		delete_locked(table, &locked);
+		*row = locked.row;
+		return true;
+	});
 }
-
-} // namespace
 
 void
 group_delete_all(int64 queue_id)
 {
-	change_all(queue_id, false);
+	change_all(queue_id, [](TableWriter *writer, LockedGroup *locked) { delete_locked(writer->table, locked); });
 }
 
 void
 group_renew_all(int64 queue_id)
 {
-	change_all(queue_id, true);
+	change_all(queue_id, [&](TableWriter *writer, LockedGroup *locked) {
+		const int64 new_id = unused_group_id();
+
+		locked->values[col_group_id] = Int64GetDatum(new_id);
+		event_note_group_renewed(own_tables(), queue_id, locked->row.group_id, new_id);
+		table_writer_update(writer, &locked->tid, locked->values, locked->nulls);
+	});
 }
 
 void
 raise_unknown_group(const char *queue, Name name)
 {
-	ereport(
-		ERROR,
-		(errcode(ERRCODE_UNDEFINED_OBJECT),
-		 errmsg("queue \"%s\" has no consumer group \"%s\"", queue, name_to_cstring(name)),
-		 errhint(
-			 "Create it with queen.subscribe() or a first queen.pop(). queen.list_groups() shows the existing ones.")));
+	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
+					errmsg("queue \"%s\" has no consumer group \"%s\"", queue, name_to_cstring(name)),
+					errhint("Create it with queen.subscribe() or a first queen.pop(). "
+							"queen.list_groups() shows the existing ones.")));
 	pg_unreachable();
 }
 

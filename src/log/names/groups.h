@@ -19,33 +19,30 @@ struct GroupRow
 	pg_uuid_t tenant;
 	char *name; /* palloc'ed */
 	TimestampTz created_at;
-	bool has_start;		  /* false: starts at the beginning … */
-	TimestampTz start_at; /* … else there, in a partition where it has no cursor; see group_start_in */
+	bool has_start;		  /* false: it starts at the earliest message */
+	TimestampTz start_at; /* applies to partitions where it has no cursor; see group_start_in */
 	bool paused;
 	TimestampTz active_at;
-	int64 expires; /* it goes when it has not popped for so many microseconds; 0: never */
+	int64 expires; /* it is deleted after this many idle microseconds; 0: never */
 	bool own;	   /* this transaction wrote it, and may still be rolled back */
 };
 
 enum class GroupFind
 {
 	found,
-	running, /* another transaction subscribes it and has not ended */
+	running, /* a running transaction is creating it */
 	absent,	 /* only from group_look */
 };
 
-/* Find a queue's group by name. */
+/* Find a queue's group by name. Never waits. */
 GroupFind group_look(int64 queue_id, Name name, GroupRow *row);
 
-/*
- * Find a queue's group, or subscribe it at the earliest message. Never waits: whoever meets another's running
- * subscription is told so.
- */
+/* The same, but subscribe a missing group at the earliest message. */
 GroupFind group_find_or_subscribe(const pg_uuid_t *tenant, int64 queue_id, Name name, GroupRow *row);
 
 /*
- * Subscribe a group that starts at a time, or at the beginning (start_at null), and expires or not (0), unless it is there: then false, and
- * it stays as it is. A running subscription is waited for, at most queen.flush_timeout (QN002).
+ * Create a group that starts at start_at (null: the earliest message). Returns false, and changes nothing, if it
+ * exists. Waits for a concurrent subscription up to queen.flush_timeout (QN002).
  */
 bool group_subscribe(const pg_uuid_t *tenant, int64 queue_id, Name name, const TimestampTz *start_at, int64 expires,
 					 GroupRow *row);
@@ -54,32 +51,29 @@ bool group_subscribe(const pg_uuid_t *tenant, int64 queue_id, Name name, const T
 bool group_find(int64 queue_id, Name name, GroupRow *row);
 bool group_find_by_id(int64 group_id, GroupRow *row);
 
-/* All groups of a queue, by name, that the snapshot sees; palloc'ed. */
+/* A queue's groups in name order, palloc'ed. A null snapshot means the latest. */
 GroupRow *group_list(int64 queue_id, Snapshot snapshot, int *count);
 
-/* Show fn all groups of all queues, as a snapshot sees them, in no order. */
+/* Call fn for each group of any queue that the snapshot sees, in no order. */
 void groups_each(Snapshot snapshot, void (*fn)(const GroupRow *row, void *arg), void *arg);
 
-/* A pop of the group: note the time in its row, once a minute and only where nobody else is at the row. */
+/* Record a pop in active_at, at most once a minute. Skips a locked row. */
 void group_touch(const GroupRow *group);
 
 /*
- * Pause or resume a group, or delete its row; both wait for whoever changes it. Whether something changed; row is what was
- * found, queue names it in the error 42704 of the first, the second answers false then.
+ * Pause or resume a group, or delete it. Both wait for the row's lock, and return whether anything changed. For a
+ * missing group the first raises 42704, naming `queue`. The second returns the deleted row.
  */
 bool group_set_paused(const char *queue, int64 queue_id, Name name, bool paused);
 bool group_delete(int64 queue_id, Name name, GroupRow *row);
 
-/* Has the group expired? Its last pop is known to the minute: never too early. */
+/* Has the group expired? Allows an extra minute, since active_at may lag by that much. */
 bool group_has_expired(const GroupRow *group, TimestampTz now);
 
-/* Delete its row if it has, and nobody is at it. */
+/* Delete the group if it is still expired and its row is not locked. */
 bool group_delete_expired(const GroupRow *group, TimestampTz now);
 
-/*
- * Delete all groups of a queue, or give them new ids, so that cursors and leases of the old ones count for nothing; both
- * wait for whoever changes one.
- */
+/* Delete a queue's groups, or give them new ids, which voids their cursors and leases. Both wait for row locks. */
 void group_delete_all(int64 queue_id);
 void group_renew_all(int64 queue_id);
 

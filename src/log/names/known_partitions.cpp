@@ -1,5 +1,5 @@
 /*
- * known_partitions.cpp: a backend's memory of partitions' names by their ids. See known_partitions.h.
+ * known_partitions.cpp: a backend's cache of partition names. See known_partitions.h.
  *
  * Raises for memory only. No locks. Runs in backends.
  */
@@ -20,17 +20,17 @@ struct Entry
 	char *name;
 };
 
-/* Pages that nobody touches cost nothing. */
-constexpr uint32 places = 8192;
+/* Direct-mapped. */
+constexpr uint32 entry_count = 8192;
 
-constinit Entry entries[places] = {};
+constinit Entry entries[entry_count] = {};
 constinit MemoryContext context = nullptr;
 constinit uint64 generation_of_entries = 0;
 
 Entry *
 entry_of(Oid tables, int64 partition_id)
 {
-	return &entries[hash_combine(murmurhash32((uint32) partition_id), tables) % places];
+	return &entries[hash_combine(murmurhash32((uint32) partition_id), tables) % entry_count];
 }
 
 void

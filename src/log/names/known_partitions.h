@@ -1,8 +1,8 @@
 /*
- * known_partitions.h: a backend's memory of partitions' names by their ids, which a pop from a ring gives only.
+ * known_partitions.h: a backend's fixed-size cache of partition names, since the hot-list has only their ids.
  *
- * An id is never given again and a name never changes, so what is remembered is right as long as the partition is there; whoever
- * deletes one sends invalidate_names. Of fixed size: a new one takes the place of another.
+ * Ids are never reused and names never change, so an entry is valid until its partition is deleted, which calls
+ * invalidate_names.
  */
 #ifndef QUEEN_LOG_NAMES_KNOWN_PARTITIONS_H
 #define QUEEN_LOG_NAMES_KNOWN_PARTITIONS_H
@@ -12,10 +12,10 @@
 namespace queen
 {
 
-/* The name, which holds until the next call of these functions; null when it is not known. Raises for memory only. */
+/* Returns the name, valid until the next call of either function, or null. */
 const char *known_partition_find(Oid tables, int64 partition_id);
 
-/* Remember the name of a partition whose row is committed, as of names_generation(). Raises for memory only. */
+/* Cache the name of a committed partition. generation is names_generation() from before its row was read. */
 void known_partition_put(Oid tables, int64 partition_id, const char *name, uint64 generation);
 
 } // namespace queen

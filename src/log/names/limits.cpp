@@ -33,15 +33,10 @@ int64
 count_queues(const pg_uuid_t *tenant)
 {
 	QueueTable queues;
-	IndexScan scan;
-	int64 count = 0;
+	int64 count;
 
 	queue_table_open(&queues, AccessShareLock);
-	index_scan_open(&scan, queues.table, queues.by_name);
-	index_scan_start(&scan, {tenant});
-	while (index_scan_next(&scan))
-		count++;
-	index_scan_close(&scan);
+	count = index_count_rows(queues.table, queues.by_name, {tenant});
 	queue_table_close(&queues);
 	return count;
 }
@@ -79,14 +74,11 @@ reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind)
 void
 check_group_limit(int64 queue_id)
 {
-	Snapshot snapshot;
 	int count;
 
 	if (setting_max_groups == 0 || in_own_worker())
 		return;
-	snapshot = register_latest_snapshot();
-	(void) group_list(queue_id, snapshot, &count);
-	UnregisterSnapshot(snapshot);
+	(void) group_list(queue_id, nullptr, &count);
 	check_limit(count, setting_max_groups, "the queue has reached its maximum number of consumer groups",
 				"queen.max_groups");
 }
@@ -121,19 +113,17 @@ check_partition_limit(const pg_uuid_t *tenant)
 	const auto this_hour = [&](const NewPartitions &seen) { return seen.hour == hour ? seen.count : 0; };
 	bool allowed = true;
 
-	/* of too many tenants, those that have created the fewest are forgotten */
+	/* evicts the tenants that have created the fewest */
 	NewPartitionCounts::insert(key, this_hour, PG_INT64_MAX, [&](auto &entry, uint64) {
 		allowed = this_hour(entry.value) < setting_max_new_partitions;
 		entry.value = {hour, this_hour(entry.value) + allowed};
 	});
 	if (!allowed)
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-			 errmsg("the tenant has reached its maximum number of new partitions per hour"),
-			 errdetail("The maximum for tenant %s is %d.", uuid_text(tenant), setting_max_new_partitions),
-			 errhint(
-				 "Push to existing partitions, try again later, or have a superuser increase \"queen.max_new_partitions\".")));
+		ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+						errmsg("the tenant has reached its maximum number of new partitions per hour"),
+						errdetail("The maximum for tenant %s is %d.", uuid_text(tenant), setting_max_new_partitions),
+						errhint("Push to existing partitions, try again later, "
+								"or have a superuser increase \"queen.max_new_partitions\".")));
 }
 
 } // namespace queen

@@ -1,6 +1,6 @@
 /*
- * limits.h: how many queues a tenant may have, and how many consumer groups a queue. What queues and groups take of memory that tenants share (statistics,
- * the hot-list) is limited by that.
+ * limits.h: limits on queues, groups and new partitions. They bound a tenant's use of what all tenants share: memory
+ * for statistics and the hot-list, and partition ids.
  */
 #ifndef QUEEN_LOG_NAMES_LIMITS_H
 #define QUEEN_LOG_NAMES_LIMITS_H
@@ -14,13 +14,13 @@ namespace queen
 int64 count_queues(const pg_uuid_t *tenant);
 
 /*
- * 53400 where the queue, or a group, does not exist and would be one too many. Transactions that run at the same time do not see each other's. Nothing
- * is checked in queen's own workers: they do not know the settings of roles.
+ * Raise 53400 if a new queue or group would exceed the limit. Concurrent transactions do not count each other's.
+ * queen's own workers check nothing, because they do not have the settings of roles.
  */
 void check_queue_limit(const pg_uuid_t *tenant, Name queue);
 void check_group_limit(int64 queue_id);
 
-/* For a timer, whose queue a worker would create later: where there is a limit, it is created now. */
+/* If there is a limit, create a timer's queue now, since the worker that fires the timer would not check it. */
 void reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind);
 
 /* Count a partition id that is about to be drawn, or raise 53400. Ids are never reused, so a rollback counts, too. */

@@ -1,13 +1,12 @@
 /*
  * log_lock.cpp: a heavyweight lock on the log of a work queue. See log_lock.h.
  *
- * Raises when a wait is over or cancelled. Runs in backends and workers.
+ * Raises when a wait times out or is cancelled. Runs in backends and workers.
  */
 #include "log/names/log_lock.h"
 
 #include "server/errors.h"
 #include "server/locks.h"
-#include "server/settings.h"
 
 namespace queen
 {
@@ -31,7 +30,7 @@ log_lock_to_put(int64 log_id, const char *queue)
 void
 log_lock_to_drop(int64 log_id, const char *queue)
 {
-	/* who wants to enqueue stands behind it: not for as long as somebody keeps his transaction open */
+	/* new enqueues wait for this request, so it must not wait indefinitely for an open transaction */
 	if (!lock_in_time(lock_tag(LockClass::work_log, log_id), ExclusiveLock))
 		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("queue \"%s\" is still in use", queue),
 						errdetail("Waited %d ms for a transaction that has enqueued into it (queen.flush_timeout).",

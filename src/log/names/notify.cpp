@@ -1,16 +1,14 @@
 /*
- * notify.cpp: the option notify. See notify.h.
+ * notify.cpp: the queue option notify. See notify.h.
  *
- * Raises. Locks: what a commit with notifications takes; queues for reading, where more have news than shared memory holds. notify_tick runs in
- * pulses, the rest in backends.
+ * Raises. Locks: those of a commit with notifications; reads queen.queues if the list of flagged queues has overflowed.
+ * notify_tick runs in the pulse, the rest in backends.
  */
 #include "log/names/notify.h"
 
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
 #include "log/names/queues.h"
-#include "server/errors.h"
-#include "server/relations.h"
 #include "server/rights.h"
 #include "server/sequences.h"
 #include "server/settings.h"
@@ -26,7 +24,7 @@ namespace
 
 constinit hot::Micros last_sent = 0;
 
-/* Drawn when the extension was created. Version 1.0 had none: its channels keep their names until the DBA draws one (docs/security.md). */
+/* Chosen by CREATE EXTENSION. After an upgrade from 1.0 it is 0 until the DBA sets one (docs/security.md). */
 int64
 channel_secret()
 {
@@ -50,7 +48,7 @@ channel_name(uint64 channel)
 	return psprintf("queen_%016llx", (unsigned long long) channel);
 }
 
-/* Nobody knows of which queues: of all that have the option. */
+/* The list of flagged queues has overflowed, so notify all that have the option. */
 void
 notify_all()
 {

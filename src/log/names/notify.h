@@ -1,5 +1,5 @@
 /*
- * notify.h: the option notify: who LISTENs is told that a queue may have work, by the pulse and never by the push.
+ * notify.h: the queue option notify. The pulse, never the push itself, tells listeners that a queue may have work.
  */
 #ifndef QUEEN_LOG_NAMES_NOTIFY_H
 #define QUEEN_LOG_NAMES_NOTIFY_H
@@ -10,12 +10,12 @@
 namespace queen
 {
 
-/* What stands for a queue's channel, never 0. */
+/* The number in the name of a queue's channel; never 0. */
 uint64 queue_channel(const pg_uuid_t *tenant, const char *queue, int size);
 
 /*
- * A task of the pulse, called outside of a transaction whenever it was woken: one NOTIFY for each queue that has news, in a transaction of its own, no
- * more often than queen.wake_interval. Returns when to come again. Raises.
+ * Called by the pulse, outside a transaction, whenever it wakes. Commits one NOTIFY for each flagged queue, at most
+ * once per queen.wake_interval. Returns when to call it again. Raises.
  */
 core::hotlist::Micros notify_tick();
 

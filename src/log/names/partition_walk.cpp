@@ -23,14 +23,11 @@ partition_walk_open(PartitionWalk *walk, int64 log_id, int64 first, Snapshot sna
 void
 partition_walk_open_one(PartitionWalk *walk, int64 log_id, Name partition, const char *queue, Snapshot snapshot)
 {
-	PartitionRow row;
-
 	partition_walk_open(walk, log_id, 0, snapshot);
-	if (!partition_find(&walk->partitions, log_id, partition, &row))
+	if (!partition_find(&walk->partitions, log_id, partition, &walk->rows[0]))
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
 						errmsg("queue \"%s\" has no partition \"%s\"", queue, name_to_cstring(partition)),
 						errhint("The first push creates a partition. Without a partition, the call applies to all.")));
-	walk->rows[0] = row;
 	walk->count = 1;
 	walk->next = 1;
 	walk->last = 0;

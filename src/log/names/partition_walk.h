@@ -29,10 +29,10 @@ struct PartitionWalk
 /* Walk the partitions that a snapshot, registered or dirty, sees, from an id on. */
 void partition_walk_open(PartitionWalk *walk, int64 log_id, int64 first, Snapshot snapshot);
 
-/* Walk the one that has this name. 42704 when the latest snapshot sees none; queue is the queue's name. */
+/* Walk only the named partition. Raises 42704, naming `queue`, if the latest snapshot does not see it. */
 void partition_walk_open_one(PartitionWalk *walk, int64 log_id, Name partition, const char *queue, Snapshot snapshot);
 
-/* The next one, which holds until the next call; null at the end. */
+/* Returns the next partition, valid until the next call, or null at the end. */
 const PartitionRow *partition_walk_next(PartitionWalk *walk);
 
 void partition_walk_close(PartitionWalk *walk);

@@ -1,7 +1,7 @@
 /*
  * partitions.cpp: rows of queen.log_partitions. See partitions.h.
  *
- * Raises. Locks: none but the table's; a birth holds its unique key until the transaction ends. Runs in backends.
+ * Raises. Locks, to the end of the transaction: the table, and a new row's unique key. Runs in backends and workers.
  */
 #include "log/names/partitions.h"
 
@@ -76,7 +76,7 @@ insert_partition(PartitionTable *partitions, int64 log_id, Name name)
 	values[col_log_id] = Int64GetDatum(log_id);
 	values[col_name] = name_datum(name);
 	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
-	/* false, somebody was quicker: the caller looks again */
+	/* if another transaction was first, the caller finds its row */
 	inserted = insert_row_unless_exists(partitions->table, partition_cols, values, nulls);
 	journal_tell_all(gate_key(News::new_partition, own_tables(), log_id));
 	return inserted;
@@ -115,15 +115,7 @@ partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last
 int64
 partition_count(PartitionTable *partitions, int64 log_id)
 {
-	IndexScan scan;
-	int64 count = 0;
-
-	index_scan_open(&scan, partitions->table, partitions->by_log);
-	index_scan_start(&scan, {log_id});
-	while (index_scan_next(&scan))
-		count++;
-	index_scan_close(&scan);
-	return count;
+	return index_count_rows(partitions->table, partitions->by_log, {log_id});
 }
 
 bool
@@ -156,7 +148,6 @@ partition_delete(int64 partition_id)
 	if (index_scan_first(&scan, {partition_id}))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
-
 		Relation queues = open_table(Table::queues, AccessShareLock);
 
 		invalidate_names(queues);

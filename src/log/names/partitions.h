@@ -36,7 +36,7 @@ void partition_table_close(PartitionTable *partitions);
 bool partition_find(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row);
 bool partition_find_by_id(PartitionTable *partitions, int64 partition_id, PartitionRow *row);
 
-/* Find or create, waiting for another transaction that creates it as queue_ensure does. Has this call created it? */
+/* Find or create a partition, waiting like queue_ensure. Returns whether this call created it. */
 bool partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row);
 
 /*
@@ -52,7 +52,7 @@ int64 partition_count(PartitionTable *partitions, int64 log_id);
 /* Least and greatest partition id of a log that the snapshot sees; false when it has none. */
 bool partition_id_range(PartitionTable *partitions, int64 log_id, Snapshot snapshot, int64 *least, int64 *greatest);
 
-/* Delete the row of a partition, whose lock is held. What others remember of it is void when this commits. */
+/* Delete a partition's row and invalidate cached names. The caller holds the partition's lock. */
 void partition_delete(int64 partition_id);
 
 } // namespace queen

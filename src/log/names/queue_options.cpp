@@ -135,13 +135,10 @@ duration_option(const char *option, const JsonbValue *value, int64 least, int64 
 	}
 	if (value->type == jbvString)
 	{
-		ErrorContextCallback context;
+		ErrorContextCallback context = {error_context_stack, add_option_context, const_cast<char *>(option)};
 		Interval *interval;
 		int64 result;
 
-		context.callback = add_option_context;
-		context.arg = const_cast<char *>(option);
-		context.previous = error_context_stack;
 		error_context_stack = &context;
 		interval = DatumGetIntervalP(DirectFunctionCall3(interval_in, CStringGetDatum(string_of(value)),
 														 ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
@@ -313,8 +310,13 @@ store(QueueRow *row, const Option &option, const JsonbValue *given)
 
 	if (option.storage != in_jsonb)
 	{
+		/* "exponential", "drop" and false are stored as null, as version 1.0 stores them */
+		const bool implied = option.type == Type::backoff
+								 ? value == retry_exponential
+								 : (option.type == Type::boolean || option.type == Type::on_duplicate) && value == 0;
+
 		row->values[queue_col_first_option + option.storage] = to_column(option, value);
-		row->nulls[queue_col_first_option + option.storage] = null;
+		row->nulls[queue_col_first_option + option.storage] = null || implied;
 		return;
 	}
 	if (!can_store(option))

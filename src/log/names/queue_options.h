@@ -14,7 +14,7 @@ namespace queen
 inline constexpr int64 retry_exponential = -1;
 inline constexpr int64 option_off = -1;
 
-/* What a queue is: its functions are the kind's. */
+/* Each kind has its own SQL functions. */
 enum class QueueKind
 {
 	log,

@@ -1,7 +1,8 @@
 /*
- * queues.cpp: rows of queen.queues. See queues.h; options are in queue_options.cpp.
+ * queues.cpp: rows of queen.queues. See queues.h.
  *
- * Raises. Locks: none but the table's; a birth holds its unique key until the transaction ends. Runs in backends.
+ * Raises. Locks, to the end of the transaction: the table, the unique key of a new queue, and the row of a changed or
+ * held one. Runs in backends and workers.
  */
 #include "log/names/queues.h"
 
@@ -102,7 +103,7 @@ queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId 
 	{
 		if (slot_int8(scan.slot, queue_col_log_id) != log_id)
 			continue;
-		/* a version that somebody replaces counts for nothing: a mere configuration leaves another with the same log */
+		/* keep looking after a replaced version: a change of options leaves a newer one with the same log */
 		if (TransactionIdIsValid(scan.dirty.xmax) ||
 			(TransactionIdIsValid(scan.dirty.xmin) && row_is_replaced(scan.slot)))
 		{
@@ -113,7 +114,7 @@ queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId 
 			state = LogState::alive;
 	}
 	index_scan_close(&scan);
-	/* a dirty look may miss a row that is being moved */
+	/* a dirty scan may miss a row that is being moved */
 	if (state == LogState::gone && queue_find_by_id(queues, queue_id, &row) && row.log_id == log_id)
 		state = LogState::alive;
 	return state;
@@ -170,7 +171,7 @@ insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind k
 	for (int i = queue_col_id; i <= queue_col_created_at; i++)
 		nulls[i] = false;
 	nulls[queue_col_paused] = false;
-	/* false, somebody was quicker: the caller looks again */
+	/* if another transaction was first, the caller finds its row */
 	(void) insert_row_unless_exists(queues->table, known_column_count(Table::queues), values, nulls);
 	journal_tell_event(gate_key_of_name(own_tables(), tenant, name.data, name.size));
 }
@@ -190,7 +191,7 @@ queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_cr
 	}
 }
 
-/* Find the queue and lock its row, waiting for whoever changes it; false when it is not there. */
+/* Find a queue and lock its row, waiting if necessary. Returns false if there is none. */
 static bool
 lock_if_exists(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row,
 			   LockTupleMode mode = LockTupleExclusive)

@@ -1,5 +1,5 @@
 /*
- * queues.h: rows of queen.queues, and a queue's options.
+ * queues.h: rows of queen.queues.
  */
 #ifndef QUEEN_LOG_NAMES_QUEUES_H
 #define QUEEN_LOG_NAMES_QUEUES_H
@@ -31,7 +31,7 @@ enum QueueColumn : int
 struct QueueRow
 {
 	int64 queue_id;
-	int64 log_id; /* its partitions, or messages, belong to */
+	int64 log_id; /* owns its partitions or messages; a purge replaces it */
 	QueueKind kind;
 	pg_uuid_t tenant;
 	char *name; /* palloc'ed */
@@ -61,22 +61,22 @@ bool queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow
 bool queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row);
 bool queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row);
 
-/* The first from an id on, of any tenant, with the latest snapshot. False at the end. */
+/* The same for the first queue of any tenant whose id is at least queue_id. */
 bool queue_find_from(QueueTable *queues, int64 queue_id, QueueRow *row);
 
-/* Show fn all queues, of all tenants, as a snapshot sees them, in no order. */
+/* Call fn for each queue of any tenant that the snapshot sees, in no order. */
 void queues_each(Snapshot snapshot, void (*fn)(const QueueRow *row, void *arg), void *arg);
 
 /* For a call that only reads the row: find it, or raise 42704. */
 void queue_get(const pg_uuid_t *tenant, Name name, QueueRow *row);
 
-/* The same for what is done with log queues; 42809 with a hint when it is another. */
+/* The same, and raise 42809 with the hint unless it is a log queue. */
 void queue_get_log(const pg_uuid_t *tenant, Name name, const char *hint, QueueRow *row);
 
-/* 42809 when the queue is not of a kind. hint: what is there for a queue of the other kind. */
+/* Raise 42809 unless the queue is of this kind. hint says what to use for the other kind. */
 void queue_check_kind(const QueueRow *row, QueueKind kind, const char *hint);
 
-/* What there is for work queues in the place of … */
+/* Hints for functions of log queues that are called on a work queue. */
 inline constexpr const char *hint_for_push =
 	"Put messages into a work queue with queen.enqueue() or queen.enqueue_batch().";
 inline constexpr const char *hint_for_pop =
@@ -93,48 +93,39 @@ enum class LogState
 	gone,
 };
 
-/*
- * Look dirty, as a push does that knows the ids from before.
- *   changer: the transaction to wait for, when it is changing
- */
+/* Check cached ids with a dirty scan. If the log is changing, *changer is the transaction to wait for. */
 LogState queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId *changer);
 
-/* Fill row from a deformed row of queen.queues. */
+/* Copy a row of queen.queues out of a slot. */
 void queue_row_from_slot(TupleTableSlot *slot, QueueRow *row);
 
 /*
- * Find the queue, of whatever kind, or bring one of a kind to life; a birth by another transaction that has not ended is waited for, at most
- * queen.flush_timeout (QN002). Raises 42704 when it is missing and may_create is false.
+ * Find a queue of any kind, or create one of this kind. Waits for a concurrent creation up to queen.flush_timeout
+ * (QN002). Raises 42704 if the queue is missing and may_create is false.
  */
 void queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row,
 				  QueueKind kind = QueueKind::log);
 
-/*
- * Merge options into a queue's, waiting for another transaction that changes them; row is what is in force then. 42704
- * when the queue is not there.
- */
+/* Merge options into a queue's, waiting for its row's lock, and return the new row. Raises 42704 if it is missing. */
 void queue_configure(QueueTable *queues, const pg_uuid_t *tenant, Name name, Jsonb *options, QueueRow *row);
 
-/* Pause or resume a queue, waiting as queue_configure does; was it otherwise before? 42704 when it is not there. */
+/* Pause or resume a queue, like queue_configure. Returns whether that changed anything. */
 bool queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused);
 
-/*
- * Hold off whoever drops or purges the queue, and whoever configures it, until this transaction ends; waits for them, not
- * for others that do the same. False: it is gone.
- */
+/* Lock a queue's row FOR KEY SHARE, which blocks drop, purge and configure. Returns false if it is missing. */
 bool queue_hold(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
 
 /*
- * Delete the queue's row, or give the queue a new and empty log; both wait for whoever changes the row. row is what was
- * there; false when nothing was.
+ * Delete a queue's row, or give the queue a new, empty log. Both wait for the row's lock, and leave the old ids in
+ * *row. They return false if the queue is missing.
  */
 bool queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
 bool queue_renew_log(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
 
-/* Who waits at the queue is told at the end of this transaction that its row or its groups may be others. */
+/* At the end of this transaction, tell the queue's waiters that its row or its groups may have changed. */
 void queue_tell(int64 queue_id);
 
-/* 42704: the queue is not there. */
+/* 42704: the queue does not exist. */
 [[noreturn]] void raise_unknown_queue(Name name);
 
 } // namespace queen
