@@ -40,7 +40,7 @@ cron_reason_text(CronReason reason) noexcept
 		case CronReason::expected_value:
 			return "A number, a name or \"*\" is expected here.";
 		case CronReason::unexpected_character:
-			return "This cannot stand here.";
+			return "This character is not allowed here.";
 		case CronReason::unknown_name:
 			return "Months are jan to dec, days of the week are sun to sat; other fields have no names.";
 		case CronReason::out_of_range:
@@ -48,7 +48,7 @@ cron_reason_text(CronReason reason) noexcept
 		case CronReason::reversed_range:
 			return "A range ends before it begins.";
 		case CronReason::step_without_range:
-			return "A step stands behind \"*\" or a range only.";
+			return "A step must follow \"*\" or a range.";
 		case CronReason::bad_step:
 			return "A step is at least 1 and not longer than the field's range.";
 		case CronReason::never_matches:

@@ -245,7 +245,11 @@ gates_tick()
 		next = tick_flagged(place, now);
 		drains = hotlist_exists() && place->at_rings.load() > 0;
 		if (drains)
-			next = Min(next, hot::drain(hotlist(), most_drained, now, hotlist_listener()));
+		{
+			const hot::Micros parked_until = hot::drain(hotlist(), most_drained, now, hotlist_listener());
+
+			next = Min(next, parked_until);
+		}
 		/* handle deadlines that are close together in one tick */
 		if (next != hot::never)
 			next = Max(next, now + least);
