@@ -1,15 +1,14 @@
 /*
- * cron.cpp: queen.schedule_cron, unschedule_cron and list_crons; what queen.verify mends of rules.
+ * cron.cpp: queen.schedule_cron, unschedule_cron and list_crons, and the repair of rules for queen.verify.
  *
- * Raises. Locks: the rules' rows, then their occurrences', to the end of the transaction; see README.md for who waits. Runs in backends,
- * list_crons also on a standby.
+ * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction; README.md describes the waits.
+ * Runs in backends, list_crons also on a standby.
  */
 #include "log/names/limits.h"
-#include "log/pending/timer_rules.h"
 #include "log/push/headers.h"
 #include "log/push/push_message.h"
 #include "server/guards.h"
-#include "server/rights.h"
+#include "server/result_rows.h"
 #include "server/settings.h"
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
@@ -21,9 +20,9 @@ namespace queen
 namespace
 {
 
-constexpr int64 most_rows = 100000;
+constexpr int64 max_rows = 100000;
 
-/* A rule and its occurrence, as they are, locked, or as they are to be. */
+/* A rule and its occurrence. */
 struct Pair
 {
 	RuleTable rules;
@@ -36,10 +35,10 @@ struct Pair
 };
 
 void
-pair_open(Pair *pair, const TimerName *name, LOCKMODE mode)
+pair_open(Pair *pair, const TimerName *name)
 {
-	timer_table_open(&pair->timers, mode);
-	rule_table_open(&pair->rules, mode);
+	timer_table_open(&pair->timers, RowExclusiveLock);
+	rule_table_open(&pair->rules, RowExclusiveLock);
 	pair->name = *name;
 	pair->occurrence = occurrence_name(name);
 }
@@ -51,7 +50,7 @@ pair_close(Pair *pair)
 	timer_table_close(&pair->timers);
 }
 
-/* Lock both; the answer is the rule's. held: nothing is to be changed. */
+/* Lock both rows. Returns held if a fire has either of them, otherwise the result for the rule. */
 TimerLock
 pair_lock(Pair *pair)
 {
@@ -79,7 +78,7 @@ misfire_argument(FunctionCallInfo fcinfo, int argno)
 	return PG_GETARG_TEXT_PP(argno);
 }
 
-/* A new rule's row, but for its times; what it says of when goes to recurrence, counting from now. */
+/* Build a new rule's row, except for next_at, and its recurrence, counting from now. */
 void
 rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, RuleRow *row, Recurrence *recurrence)
 {
@@ -109,45 +108,44 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	named_row_put(row, rule_col_updated_at, TimestampTzGetDatum(now));
 }
 
-/* A message with the headers that it will have must fit: times of later years are longer by some digits. */
+/* The message must fit with its future headers, whose times may be a few digits longer. */
 void
-check_size(const RuleRow *row, Name key, TimestampTz next)
+check_size(const RuleRow *row, TimestampTz next)
 {
 	constexpr Size digits = 16;
-	Jsonb *headers = row->nulls[rule_col_headers] ? nullptr : DatumGetJsonbP(row->values[rule_col_headers]);
 
 	push_check_size(VARSIZE_ANY_EXHDR(DatumGetJsonbP(row->values[rule_col_message])) + digits,
-					occurrence_headers(headers, key, next, true, next));
+					occurrence_headers(row, next, next));
 }
 
 /*
- * The same rule as the one that is there goes on in its step, and what is due is due: an application that says its rules at each start
- * puts none off. (Not to a later time than now says, though: the clock may have been ahead when that one was told.)
+ * The next time of a rule that replaces another. An unchanged rule keeps its anchor and its pending time, so that an
+ * application that declares its rules at every start does not postpone them. The time is never later than the one
+ * computed from now, because the clock may have been ahead when it was stored.
  */
 TimestampTz
-go_on(const RuleRow *there, RuleRow *row, const Recurrence *recurrence, TimestampTz next)
+keep_phase(const RuleRow *old, RuleRow *row, const Recurrence *recurrence, TimestampTz next)
 {
-	const char *zone = TextDatumGetCString(there->values[rule_col_timezone]);
+	const char *zone = TextDatumGetCString(old->values[rule_col_timezone]);
 	Recurrence before;
 
-	if (!recurrence_of_rule(there, &before) || !(before.spec == recurrence->spec) ||
+	if (!recurrence_of_rule(old, &before) || !(before.spec == recurrence->spec) ||
 		strcmp(zone, pg_get_timezone_name(recurrence->zone)) != 0)
 		return next;
-	row->values[rule_col_anchor_at] = there->values[rule_col_anchor_at];
-	if (recurrence_next(&before, GetCurrentTimestamp(), &next) && !there->nulls[rule_col_next_at])
-		next = Min(next, DatumGetTimestampTz(there->values[rule_col_next_at]));
+	row->values[rule_col_anchor_at] = old->values[rule_col_anchor_at];
+	if (recurrence_next(&before, GetCurrentTimestamp(), &next) && !old->nulls[rule_col_next_at])
+		next = Min(next, DatumGetTimestampTz(old->values[rule_col_next_at]));
 	return next;
 }
 
-/* Write the rule, in the place of the one that is there or not, and its occurrence. False: somebody else has made it meanwhile. */
+/* Insert or update the rule and its occurrence. Returns false after a concurrent insert. */
 bool
-pair_write(Pair *pair, RuleRow *row, bool is_there, TimestampTz next)
+pair_write(Pair *pair, RuleRow *row, bool exists, TimestampTz next)
 {
-	const text *partition = DatumGetTextPP(row->values[rule_col_partition]);
 	TimerRow timer;
 
 	named_row_put(row, rule_col_next_at, TimestampTzGetDatum(next));
-	if (is_there)
+	if (exists)
 	{
 		row->tid = pair->rule.tid;
 		row->values[rule_col_created_at] = pair->rule.values[rule_col_created_at];
@@ -157,7 +155,7 @@ pair_write(Pair *pair, RuleRow *row, bool is_there, TimestampTz next)
 	}
 	else if (!named_row_insert(&pair->rules, row))
 		return false;
-	occurrence_fill(&pair->name, {VARDATA_ANY(partition), (int) VARSIZE_ANY_EXHDR(partition)}, next, &timer);
+	occurrence_fill(row, next, &timer);
 	if (!pair->has_timer)
 		return timer_insert(&pair->timers, &timer);
 	timer.tid = pair->timer.tid;
@@ -177,50 +175,24 @@ schedule(Pair *pair, RuleRow *row, const Recurrence *recurrence, TimestampTz fir
 		if (lock == TimerLock::held)
 			return TimerVerdict::too_late;
 		*row = fresh;
-		*next = lock == TimerLock::locked ? go_on(&pair->rule, row, recurrence, first) : first;
+		*next = lock == TimerLock::locked ? keep_phase(&pair->rule, row, recurrence, first) : first;
 		if (pair_write(pair, row, lock == TimerLock::locked, *next))
 			return lock == TimerLock::locked ? TimerVerdict::rescheduled : TimerVerdict::scheduled;
 	}
 }
 
-/* Columns of list_crons that are not the rule's own come from its occurrence. */
+/* A row of list_crons. */
 void
-put(ReturnSetInfo *set, const RuleRow *rule, const TimerRow *timer)
+put_rule(FunctionCallInfo fcinfo, const RuleRow *rule, const TimerRow *timer)
 {
-	constexpr struct
-	{
-		RuleColumn of_rule;
-		TimerColumn of_timer; /* where of_rule is rule_cols */
-	} shown[] = {
-		{rule_col_key, {}},
-		{rule_col_cron, {}},
-		{rule_col_timezone, {}},
-		{rule_col_misfire, {}},
-		{rule_col_partition, {}},
-		{rule_col_next_at, {}},
-		{rule_col_last_at, {}},
-		{rule_cols, timer_col_message_id},
-		{rule_cols, timer_col_retry_at},
-		{rule_cols, timer_col_attempts},
-		{rule_cols, timer_col_last_error},
-		{rule_col_created_at, {}},
-		{rule_col_updated_at, {}},
-		{rule_col_message, {}},
-		{rule_col_headers, {}},
-	};
-	Datum values[lengthof(shown)];
-	bool nulls[lengthof(shown)];
+	const auto of_rule = [&](RuleColumn column) { return datum_cell(rule->values[column], rule->nulls[column]); };
+	const auto of_timer = [&](TimerColumn column) { return datum_cell(timer->values[column], timer->nulls[column]); };
 
-	for (int i = 0; i < (int) lengthof(shown); i++)
-	{
-		const bool of_rule = shown[i].of_rule != rule_cols;
-		const NamedRow *row = of_rule ? rule : timer;
-		const int column = of_rule ? (int) shown[i].of_rule : (int) shown[i].of_timer;
-
-		values[i] = row->values[column];
-		nulls[i] = row->nulls[column];
-	}
-	tuplestore_putvalues(set->setResult, set->setDesc, values, nulls);
+	put_row(fcinfo, {of_rule(rule_col_key), of_rule(rule_col_cron), of_rule(rule_col_timezone),
+					 of_rule(rule_col_misfire), of_rule(rule_col_partition), of_rule(rule_col_next_at),
+					 of_rule(rule_col_last_at), of_timer(timer_col_message_id), of_timer(timer_col_retry_at),
+					 of_timer(timer_col_attempts), of_timer(timer_col_last_error), of_rule(rule_col_created_at),
+					 of_rule(rule_col_updated_at), of_rule(rule_col_message), of_rule(rule_col_headers)});
 }
 
 } // namespace
@@ -231,7 +203,8 @@ QUEEN_FUNCTION(queen_list_crons)
 QUEEN_FUNCTION(queen_verify_mend_rule)
 
 /*
- * queen.schedule_cron(queue, timer_key, cron, message jsonb, timezone, misfire, partition, headers) returns (verdict, next_at)
+ * queen.schedule_cron(queue, timer_key, cron, message jsonb, timezone, misfire, partition, headers) returns (verdict,
+ * next_at)
  */
 Datum
 queen_schedule_cron(PG_FUNCTION_ARGS)
@@ -254,9 +227,9 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 				 errmsg("cron rule \"%s\" never matches", TextDatumGetCString(row.values[rule_col_cron])),
 				 errdetail("Time zone %s has no such time within 50 years.", pg_get_timezone_name(recurrence.zone)),
 				 errhint("queen.schedule() delivers a message once.")));
-	check_size(&row, name.key, first);
+	check_size(&row, first);
 	reserve_queue(name.tenant, name.queue, QueueKind::log);
-	pair_open(&pair, &name, RowExclusiveLock);
+	pair_open(&pair, &name);
 	verdict = schedule(&pair, &row, &recurrence, first, &next);
 	pair_close(&pair);
 	return timer_verdict_record(fcinfo, verdict, TimestampTzGetDatum(next));
@@ -266,39 +239,31 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 Datum
 queen_unschedule_cron(PG_FUNCTION_ARGS)
 {
-	const char *verdict = "absent";
+	TimerLock lock;
 	TimerName name;
 	Pair pair;
 
 	guard_write("queen.unschedule_cron()");
 	name = timer_name_arguments(fcinfo, Right::producer);
-	pair_open(&pair, &name, RowExclusiveLock);
-	switch (pair_lock(&pair))
+	pair_open(&pair, &name);
+	lock = pair_lock(&pair);
+	if (lock == TimerLock::locked)
 	{
-		case TimerLock::absent:
-			break;
-		case TimerLock::held:
-			verdict = "too_late";
-			break;
-		case TimerLock::locked:
-			if (pair.has_timer)
-				timer_delete(&pair.timers, &pair.timer);
-			delete_row(pair.rules.table, &pair.rule.tid);
-			verdict = "cancelled";
-			break;
+		if (pair.has_timer)
+			timer_delete(&pair.timers, &pair.timer);
+		delete_row(pair.rules.table, &pair.rule.tid);
 	}
 	pair_close(&pair);
-	PG_RETURN_TEXT_P(cstring_to_text(verdict));
+	return timer_cancel_verdict(lock);
 }
 
 /* queen.list_crons(queue, after_key, max_rows) returns setof record */
 Datum
 queen_list_crons(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	const Name after = PG_ARGISNULL(1) ? Name{nullptr, 0} : name_argument(fcinfo, 1, "after_key");
-	int64 left = count_argument(fcinfo, 2, "max_rows", 1, most_rows);
+	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_rows);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen rule", ALLOCSET_DEFAULT_SIZES);
 	TimerTable timers;
 	Snapshot snapshot;
@@ -318,13 +283,12 @@ queen_list_crons(PG_FUNCTION_ARGS)
 		RuleRow rule;
 		TimerRow timer;
 
-		if (after.data == nullptr || name.key.size != after.size ||
-			memcmp(name.key.data, after.data, (Size) after.size) != 0)
+		if (after.data == nullptr || name_order(name.key, after) != 0)
 		{
 			named_row_copy(&rules, scan.slot, &rule);
 			if (!named_row_find(&timers, &occurrence, snapshot, &timer))
 				named_row_begin(&occurrence, &timer);
-			put(set, &rule, &timer);
+			put_rule(fcinfo, &rule, &timer);
 			left--;
 		}
 		MemoryContextSwitchTo(caller);
@@ -339,13 +303,15 @@ queen_list_crons(PG_FUNCTION_ARGS)
 }
 
 /*
- * queen.verify_mend_rule(tenant uuid, queue text, timer_key text) returns boolean: a rule whose occurrence is not there gets it back, an occurrence
- * whose rule is not there goes. False when neither is so, or a fire is at it.
+ * queen.verify_mend_rule(tenant uuid, queue text, timer_key text) returns boolean
+ *
+ * Restores a rule's missing occurrence, or deletes an occurrence without a rule. Returns false if neither applies, or a
+ * fire holds them.
  */
 Datum
 queen_verify_mend_rule(PG_FUNCTION_ARGS)
 {
-	bool mended = false;
+	bool repaired = false;
 	TimerName name;
 	TimerLock lock;
 	Pair pair;
@@ -353,28 +319,24 @@ queen_verify_mend_rule(PG_FUNCTION_ARGS)
 	guard_write("queen.verify(repair => true)");
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1) || PG_ARGISNULL(2))
 		raise_null_argument("a rule");
-	/* as they are in the table: no call may have let them in */
-	name.tenant = PG_GETARG_UUID_P(0);
-	name.queue = {VARDATA_ANY(PG_GETARG_TEXT_PP(1)), (int) VARSIZE_ANY_EXHDR(PG_GETARG_TEXT_PP(1))};
-	name.key = {VARDATA_ANY(PG_GETARG_TEXT_PP(2)), (int) VARSIZE_ANY_EXHDR(PG_GETARG_TEXT_PP(2))};
-	pair_open(&pair, &name, RowExclusiveLock);
+	/* unchecked: SQL may have stored names that our functions reject */
+	name = {PG_GETARG_UUID_P(0), stored_name(PG_GETARG_DATUM(1)), stored_name(PG_GETARG_DATUM(2))};
+	pair_open(&pair, &name);
 	lock = pair_lock(&pair);
 	if (lock == TimerLock::locked && !pair.has_timer && !pair.rule.nulls[rule_col_next_at])
 	{
-		const text *partition = DatumGetTextPP(pair.rule.values[rule_col_partition]);
 		TimerRow timer;
 
-		occurrence_fill(&name, {VARDATA_ANY(partition), (int) VARSIZE_ANY_EXHDR(partition)},
-						DatumGetTimestampTz(pair.rule.values[rule_col_next_at]), &timer);
-		mended = timer_insert(&pair.timers, &timer);
+		occurrence_fill(&pair.rule, DatumGetTimestampTz(pair.rule.values[rule_col_next_at]), &timer);
+		repaired = timer_insert(&pair.timers, &timer);
 	}
 	else if (lock == TimerLock::absent && pair.has_timer)
 	{
 		timer_delete(&pair.timers, &pair.timer);
-		mended = true;
+		repaired = true;
 	}
 	pair_close(&pair);
-	return BoolGetDatum(mended);
+	return BoolGetDatum(repaired);
 }
 
 } // namespace queen

@@ -1,12 +1,14 @@
 /*
- * due.cpp: which timers are due. See due.h; README.md says why scans start at marks.
+ * due.cpp: which timers are due. See due.h; README.md explains marks and turns.
  *
- * Raises. No locks but the table's. What it remembers is this process's own, and a hint. Runs in the pulse, and where fire_timers() is called.
+ * Raises. Takes no locks. Its state is local to the process, and only a hint. Runs in the pulse and in fire_timers().
  */
 #include "timers/due.h"
 
 #include "hotlist/pool.h"
+#include "server/containers.h"
 #include "timers/holds.h"
+#include "timers/timers.h"
 
 namespace queen
 {
@@ -14,48 +16,49 @@ namespace queen
 namespace
 {
 
-/* A scan from the bottom comes that often, but takes no more than one part in walk_share of the time. */
+/* Scans from the bottom run at this interval, but take at most 1/bottom_share of the time. */
 constexpr core::Micros bottom_interval = 5'000'000;
 constexpr core::Micros bottom_share = 50;
-/* Queues whose marks are remembered. */
-constexpr long most_marks = 4 * most_due_rows;
-/* Queues that a batch by turns looks at: what has nothing due costs some descents. */
-constexpr int most_looks = 1000;
+constexpr int max_batch_rows = 10000;
+constexpr long max_marks = 4 * max_batch_rows; /* of queues */
+/* Queues visited for one batch: even one with nothing due costs a few index descents. */
+constexpr int max_looks = 1000;
+
+constexpr TimerMark bottom = {DT_NOBEGIN, {}};
 
 struct QueueMark
 {
 	QueueKey key;
-	TimerMark mark;
+	TimerMark mark = bottom;
 };
 
-/* Where a tenant's next turn begins. The hash key is the tenant. */
+/* Where a tenant's next turn begins. */
 struct Turn
 {
-	QueueKey behind; /* an empty name: at its first queue */
-	int wraps;		 /* how often its last queue was passed since one of them had something due */
+	pg_uuid_t tenant;
+	QueueKey after; /* an empty name: at its first queue */
+	int wraps;		/* how often its last queue was passed since one of them had something due */
 };
 
 /* What this process knows of one incarnation of the table. */
 struct Known
 {
 	Oid table;
-	TimerMark low;			/* nothing pending at or below, but for what was told */
-	core::Micros bottom_at; /* when the next scan is to begin at the bottom, by a clock that nobody sets */
-	bool backlog;			/* more was due than a batch takes: queues take turns until there is no more than that */
-	bool was_full;			/* … and the last batch was filled by turns */
-	TimestampTz next;		/* … and the first time that was met by turns and had not come */
-	HTAB *queues;
-	TimestampTz furthest; /* no mark of a queue is later */
-	HTAB *turns;
-	pg_uuid_t tenant; /* who had the last turn, if in_round */
+	TimerMark low;			/* nothing is pending at or below it, unless a wakeup is on its way */
+	core::Micros bottom_at; /* the next scan from the bottom, on the monotonic clock */
+	bool backlog;			/* more than a batch was due, so queues take turns */
+	bool was_full;			/* in a backlog: the last turns filled their batch */
+	TimestampTz next;		/* in a backlog: the earliest future time that turns have seen */
+	LocalHash<QueueMark, QueueKey> queues;
+	TimestampTz furthest; /* no queue's mark is later */
+	LocalHash<Turn, pg_uuid_t> turns;
+	pg_uuid_t tenant; /* had the last turn, if in_round */
 	bool in_round;
 	int busy;		 /* tenants of this round that had something due, or may have */
-	int busy_before; /* the same of the previous round */
-	bool taking;	 /* this transaction has taken a batch: if it is rolled back all of it is pending */
-	bool in_doubt;
+	int busy_before; /* the same for the previous round */
+	bool taking;	 /* this transaction has collected a batch */
+	bool in_doubt;	 /* such a transaction rolled back, so the marks may be too high */
 };
-
-constexpr TimerMark bottom = {DT_NOBEGIN, {}};
 
 constinit Known known = {};
 
@@ -68,14 +71,10 @@ is_below(const TimerMark *mark, const TimerMark *other)
 TimerMark
 mark_of(TupleTableSlot *slot)
 {
-	TimerMark mark;
-
-	mark.at = slot_int8(slot, timer_col_visible_at);
-	mark.id = *DatumGetUUIDP(slot_datum(slot, timer_col_message_id));
-	return mark;
+	return {slot_int8(slot, timer_col_visible_at), *DatumGetUUIDP(slot_datum(slot, timer_col_message_id))};
 }
 
-/* A scan over (…, visible_at, message_id) behind a mark: first the rest of the mark's instant, then what is later. */
+/* Scans (…, visible_at, message_id) after a mark: first the rest of the mark's instant, then later times. */
 struct MarkedScan
 {
 	IndexScan scan;
@@ -125,30 +124,20 @@ marked_scan_next(MarkedScan *marked)
 Name
 copy_name(TupleTableSlot *slot, TimerColumn column)
 {
-	const text *value = DatumGetTextPP(slot_datum(slot, column));
-	const int size = (int) VARSIZE_ANY_EXHDR(value);
-	char *copy = (char *) palloc((Size) size + 1);
+	const Name name = stored_name(slot_datum(slot, column));
 
-	memcpy(copy, VARDATA_ANY(value), (Size) size);
-	copy[size] = '\0';
-	return {copy, size};
+	return {name_to_cstring(name), name.size};
 }
 
-/* Bytes that the message of a row will have, about. */
+/* The approximate size of a row's message. */
 Size
 size_of(TupleTableSlot *slot)
 {
-	constexpr TimerColumn columns[] = {timer_col_message, timer_col_payload, timer_col_headers};
 	Size size = 0;
 
-	for (TimerColumn column : columns)
-	{
-		bool isnull;
-		const Datum value = slot_getattr(slot, column + 1, &isnull);
-
-		if (!isnull)
-			size += toast_raw_datum_size(value);
-	}
+	for (TimerColumn column : {timer_col_message, timer_col_payload, timer_col_headers})
+		if (!slot_attisnull(slot, column + 1))
+			size += toast_raw_datum_size(slot_datum(slot, column));
 	return size;
 }
 
@@ -156,6 +145,8 @@ size_of(TupleTableSlot *slot)
 struct Collector
 {
 	DueBatch *batch;
+	TimerTable *timers;
+	Snapshot snapshot;
 	TimestampTz now;
 	int rows;
 	Size bytes; /* left */
@@ -168,7 +159,7 @@ is_full(const Collector *collector)
 	return collector->batch->count == collector->rows || collector->bytes == 0;
 }
 
-/* False when the queue is held, and the timer is passed by. */
+/* Add a row to the batch. Returns false if it is skipped because its queue is held. */
 bool
 add(Collector *collector, TupleTableSlot *slot, const TimerMark *mark)
 {
@@ -177,7 +168,7 @@ add(Collector *collector, TupleTableSlot *slot, const TimerMark *mark)
 	bool isnull;
 	Hold held;
 
-	timer->tenant = *DatumGetUUIDP(slot_getattr(slot, timer_col_tenant + 1, &isnull));
+	timer->tenant = *DatumGetUUIDP(slot_datum(slot, timer_col_tenant));
 	timer->queue = copy_name(slot, timer_col_queue);
 	held = hold_of(&timer->tenant, timer->queue, mark->at);
 	if (held == Hold::held)
@@ -186,24 +177,16 @@ add(Collector *collector, TupleTableSlot *slot, const TimerMark *mark)
 	timer->tid = slot->tts_tid;
 	timer->key = copy_name(slot, timer_col_key);
 	timer->partition = copy_name(slot, timer_col_partition);
-	timer->deliver_at = DatumGetTimestampTz(slot_getattr(slot, timer_col_deliver_at + 1, &isnull));
+	timer->deliver_at = slot_int8(slot, timer_col_deliver_at);
 	timer->mark = *mark;
 	(void) slot_getattr(slot, timer_col_retry_at + 1, &isnull);
-	timer->rank = held == Hold::trying ? DueRank::trying : isnull ? DueRank::fresh : DueRank::put_off;
+	timer->rank = held == Hold::trying ? DueRank::trying : isnull ? DueRank::fresh : DueRank::postponed;
 	timer->priority = DatumGetInt16(slot_getattr(slot, timer_col_priority + 1, &isnull));
 	if (isnull)
 		timer->priority = 0;
-	/* one that is larger than the whole bound goes all the same, alone */
+	/* a message that exceeds the limit is still taken, and ends the batch */
 	collector->bytes -= Min(size, collector->bytes);
 	return true;
-}
-
-int
-compare_names(Name left, Name right)
-{
-	const int order = memcmp(left.data, right.data, (Size) Min(left.size, right.size));
-
-	return order != 0 ? order : left.size - right.size;
 }
 
 int
@@ -211,12 +194,10 @@ compare_destinations(const void *a, const void *b)
 {
 	const DueTimer *left = (const DueTimer *) a;
 	const DueTimer *right = (const DueTimer *) b;
-	int order = memcmp(&left->tenant, &right->tenant, UUID_LEN);
+	int order = due_queue_order(left, right);
 
 	if (order == 0)
-		order = compare_names(left->queue, right->queue);
-	if (order == 0)
-		order = compare_names(left->partition, right->partition);
+		order = name_order(left->partition, right->partition);
 	if (order == 0)
 		order = is_below(&left->mark, &right->mark) ? -1 : 1;
 	return order;
@@ -230,32 +211,30 @@ compare_due(const void *a, const void *b)
 	return order != 0 ? order : compare_destinations(a, b);
 }
 
-/* By destination; a destination of which one was put off comes with that one, behind the others. */
+/* All timers of a destination get its highest rank, so that a postponed one keeps its place among them. */
 void
 sort_batch(DueBatch *batch)
 {
-	DueTimer *timers = batch->timers;
-	bool any = false;
-	int end;
+	bool any_postponed = false;
 
-	for (int i = 0; i < batch->count; i++)
-		any |= timers[i].rank == DueRank::put_off;
-	qsort(timers, (size_t) batch->count, sizeof(DueTimer), any ? compare_destinations : compare_due);
-	if (!any)
-		return;
-	for (int i = 0; i < batch->count; i = end)
+	for (const DueTimer &timer : *batch)
+		any_postponed |= timer.rank == DueRank::postponed;
+	if (any_postponed)
 	{
-		DueRank rank = DueRank::fresh;
+		qsort(batch->timers, (size_t) batch->count, sizeof(DueTimer), compare_destinations);
+		batch->each_run(same_destination, [](TimerSpan run) {
+			DueRank rank = DueRank::fresh;
 
-		for (end = i; end < batch->count && same_destination(&timers[i], &timers[end]); end++)
-			rank = Max(rank, timers[end].rank);
-		for (int k = i; k < end; k++)
-			timers[k].rank = rank;
+			for (const DueTimer &timer : run)
+				rank = Max(rank, timer.rank);
+			for (DueTimer &timer : run)
+				timer.rank = rank;
+		});
 	}
-	qsort(timers, (size_t) batch->count, sizeof(DueTimer), compare_due);
+	qsort(batch->timers, (size_t) batch->count, sizeof(DueTimer), compare_due);
 }
 
-/* Behind all of the instant before. */
+/* The highest mark before a time. */
 TimerMark
 below(TimestampTz at)
 {
@@ -266,18 +245,18 @@ below(TimestampTz at)
 }
 
 /*
- * The oldest of all, but for queues that are held. How far nothing is left: behind the last one if that was all, else below the first one that
- * is there: what was deleted before it is passed by from now on.
+ * Collect the oldest timers, except those of held queues. Raises the low mark to just below the first due row, so that
+ * later scans skip the dead entries before it. Returns the new low mark: the last due row, if the scan saw them all.
  */
 TimerMark
-collect_oldest(Collector *collector, TimerTable *timers, Snapshot snapshot)
+collect_oldest(Collector *collector)
 {
 	TimerMark low = known.low;
 	bool any = false;
-	int passed = 0;
+	int skipped = 0;
 	MarkedScan marked = {};
 
-	index_scan_open(&marked.scan, timers->table, timers->by_time, snapshot);
+	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_time, collector->snapshot);
 	marked_scan_start(&marked, &known.low);
 	while (marked_scan_next(&marked))
 	{
@@ -288,8 +267,8 @@ collect_oldest(Collector *collector, TimerTable *timers, Snapshot snapshot)
 			collector->batch->next = mark.at;
 			break;
 		}
-		/* where a queue that is held has thousands due, it is passed by as a whole */
-		if (is_full(collector) || passed == collector->rows)
+		/* a held queue may have thousands due: leave it to turns, which skip it as a whole */
+		if (is_full(collector) || skipped == collector->rows)
 		{
 			collector->batch->more = true;
 			low = known.low;
@@ -304,7 +283,7 @@ collect_oldest(Collector *collector, TimerTable *timers, Snapshot snapshot)
 			any = true;
 		}
 		if (!add(collector, marked.scan.slot, &mark))
-			passed++;
+			skipped++;
 		low = mark;
 	}
 	index_scan_close(&marked.scan);
@@ -328,46 +307,35 @@ next_tenant(IndexScan *scan)
 }
 
 /*
- * The tenant's next queue that has an entry, dead or alive: read from the index alone, since a queue that was drained under a held
- * snapshot may begin with a hundred thousand dead ones.
+ * Find the tenant's next queue that has an index entry, dead or alive. Reads only the index, because a queue that was
+ * drained under an old snapshot may begin with a hundred thousand dead entries.
  */
 bool
-next_queue(IndexScan *scan, const QueueKey *behind, QueueKey *found)
+next_queue(IndexScan *scan, const QueueKey *after, QueueKey *found)
 {
-	const text *name = cstring_to_text(behind->name);
+	const text *name = cstring_to_text(after->name);
 
-	/* SQL may have written a name that is too long: its timers come when nobody else's are due */
+	/* SQL may have written a name that is too long; only collect_oldest finds those timers */
 	do
 	{
-		index_scan_start(scan, {&behind->tenant, {key_above, name}});
+		index_scan_start(scan, {&after->tenant, {key_above, name}});
 		if (!index_scan_next_entry(scan, ForwardScanDirection))
 			return false;
 		name = DatumGetTextPCopy(index_scan_entry(scan, 2));
 	} while (VARSIZE_ANY_EXHDR(name) > max_name_bytes);
-	*found = queue_key(&behind->tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)});
+	*found = queue_key(&after->tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)});
 	return true;
 }
 
-QueueMark *
-mark_of_queue(const QueueKey *key)
-{
-	bool found;
-	QueueMark *entry = (QueueMark *) hash_search(known.queues, key, HASH_ENTER, &found);
-
-	if (!found)
-		entry->mark = bottom;
-	return entry;
-}
-
-/* Up to quota of a queue's due timers; returns how many. */
+/* Collect up to quota due timers of a queue. Returns their number. */
 int
-collect_of_queue(Collector *collector, TimerTable *timers, Snapshot snapshot, const QueueKey *key, int quota)
+collect_of_queue(Collector *collector, const QueueKey *key, int quota)
 {
-	QueueMark *entry = mark_of_queue(key);
+	QueueMark *entry = known.queues.enter(*key);
 	MarkedScan marked = {};
 	int count = 0;
 
-	index_scan_open(&marked.scan, timers->table, timers->by_queue, snapshot);
+	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_queue, collector->snapshot);
 	index_scan_set_keys(&marked.scan, {&key->tenant, name_from_cstring(key->name)});
 	marked_scan_start(&marked, &entry->mark);
 	while (count < quota && !is_full(collector) && marked_scan_next(&marked))
@@ -379,7 +347,7 @@ collect_of_queue(Collector *collector, TimerTable *timers, Snapshot snapshot, co
 			known.next = Min(known.next, mark.at);
 			break;
 		}
-		/* a queue that is held is passed by as long as that lasts, its mark stays */
+		/* a held queue keeps its mark */
 		if (!add(collector, marked.scan.slot, &mark))
 			break;
 		count++;
@@ -391,45 +359,31 @@ collect_of_queue(Collector *collector, TimerTable *timers, Snapshot snapshot, co
 }
 
 void
-remove_all(HTAB *table)
-{
-	HASH_SEQ_STATUS scan;
-	const void *entry;
-
-	hash_seq_init(&scan, table);
-	while ((entry = hash_seq_search(&scan)) != nullptr)
-		(void) hash_search(table, entry, HASH_REMOVE, nullptr);
-}
-
-/* The marks of queues rest on the same news as the one of all. */
-void
 forget_queues()
 {
-	remove_all(known.queues);
+	known.queues.each([](const QueueMark *entry) { known.queues.remove(entry->key); });
 	known.furthest = DT_NOBEGIN;
 }
 
 /*
- * The current tenant's queues that have something due, from where its last turn ended, and the oldest of each. True when all of its queues
- * have been looked at, be it in several turns.
+ * List the current tenant's queues that have something due, from where its last turn ended, and collect the oldest
+ * timer of each. Returns true once all its queues have been visited, possibly over several turns.
  */
 bool
-collect_first(Collector *collector, TimerTable *timers, IndexScan *scan, QueueKey *queues, int *count)
+collect_first(Collector *collector, IndexScan *scan, QueueKey *queues, int *count)
 {
-	bool exists;
-	Turn *turn = (Turn *) hash_search(known.turns, &known.tenant, HASH_ENTER, &exists);
+	Turn *turn = known.turns.enter(known.tenant);
 	QueueKey first = {};
 
-	if (!exists)
-		*turn = {{known.tenant, {}}, 0};
+	turn->after.tenant = known.tenant;
 	while (collector->looks > 0 && !is_full(collector))
 	{
 		QueueKey found;
 
 		CHECK_FOR_INTERRUPTS();
-		if (!next_queue(scan, &turn->behind, &found))
+		if (!next_queue(scan, &turn->after, &found))
 		{
-			turn->behind.name[0] = '\0';
+			turn->after.name[0] = '\0';
 			turn->wraps = Min(turn->wraps + 1, 2);
 			if (turn->wraps == 2)
 				break;
@@ -440,8 +394,8 @@ collect_first(Collector *collector, TimerTable *timers, IndexScan *scan, QueueKe
 		if (first.name[0] == '\0')
 			first = found;
 		collector->looks--;
-		turn->behind = found;
-		if (collect_of_queue(collector, timers, scan->snapshot, &found, 1) > 0)
+		turn->after = found;
+		if (collect_of_queue(collector, &found, 1) > 0)
 		{
 			queues[(*count)++] = found;
 			turn->wraps = 0;
@@ -450,40 +404,43 @@ collect_first(Collector *collector, TimerTable *timers, IndexScan *scan, QueueKe
 	return turn->wraps == 2;
 }
 
-/* The current tenant's turn, of which its queues get equal parts. True when it has nothing due. queues: room for most_looks. */
+/*
+ * Divide the current tenant's turn equally among its queues. Returns true if it has nothing due. queues is scratch
+ * space for max_looks keys.
+ */
 bool
-collect_of_tenant(Collector *collector, TimerTable *timers, IndexScan *scan, QueueKey *queues)
+collect_of_tenant(Collector *collector, IndexScan *scan, QueueKey *queues)
 {
 	int count = 0;
 
-	if (collect_first(collector, timers, scan, queues, &count) && count == 0)
+	if (collect_first(collector, scan, queues, &count) && count == 0)
 		return true;
-	/* what some leave the others take */
+	/* redistribute unused quotas */
 	while (count > 0 && !is_full(collector))
 	{
 		const int quota = Max((collector->rows - collector->batch->count) / count, 1);
 		int left = 0;
 
 		for (int i = 0; i < count && !is_full(collector); i++)
-			if (collect_of_queue(collector, timers, scan->snapshot, &queues[i], quota) == quota)
+			if (collect_of_queue(collector, &queues[i], quota) == quota)
 				queues[left++] = queues[i];
 		count = left;
 	}
 	return false;
 }
 
-/* Tenants take turns of equal size, however many queues they have. True after a round in which none had anything due. */
+/* Tenants get equal turns, however many queues they have. Returns true after a round that found nothing due. */
 bool
-collect_by_turns(Collector *collector, TimerTable *timers, Snapshot snapshot)
+collect_by_turns(Collector *collector)
 {
-	QueueKey *queues = (QueueKey *) palloc(sizeof(QueueKey) * (Size) most_looks);
+	QueueKey *queues = (QueueKey *) palloc(sizeof(QueueKey) * (Size) max_looks);
 	const int rows = collector->rows;
 	bool done = false;
 	IndexScan scan;
 
-	if (hash_get_num_entries(known.queues) + most_looks > most_marks)
+	if (hash_get_num_entries(known.queues.table) + max_looks > max_marks)
 		forget_queues();
-	index_scan_open(&scan, timers->table, timers->by_queue, snapshot);
+	index_scan_open(&scan, collector->timers->table, collector->timers->by_queue, collector->snapshot);
 	scan.entries = true;
 	while (!done && collector->looks > 0 && !is_full(collector))
 	{
@@ -492,7 +449,7 @@ collect_by_turns(Collector *collector, TimerTable *timers, Snapshot snapshot)
 			const int share = Max(rows / Max(known.busy_before, known.busy + 1), 1);
 
 			collector->rows = Min(collector->batch->count + share, rows);
-			known.busy += !collect_of_tenant(collector, timers, &scan, queues);
+			known.busy += !collect_of_tenant(collector, &scan, queues);
 			collector->rows = rows;
 		}
 		else
@@ -507,26 +464,16 @@ collect_by_turns(Collector *collector, TimerTable *timers, Snapshot snapshot)
 	return done;
 }
 
-HTAB *
-make_table(const char *name, Size key_size, Size entry_size)
-{
-	HASHCTL control = {};
-
-	control.keysize = key_size;
-	control.entrysize = entry_size;
-	return hash_create(name, 64, &control, HASH_ELEM | HASH_BLOBS);
-}
-
 void
-begin_anew(Oid table)
+reset_known(Oid table)
 {
-	hash_destroy(known.queues);
-	hash_destroy(known.turns);
+	known.queues.destroy();
+	known.turns.destroy();
 	if (known.table != table)
 		holds_forget();
 	known = {};
-	known.queues = make_table("queen timer queues", sizeof(QueueKey), sizeof(QueueMark));
-	known.turns = make_table("queen timer turns", sizeof(pg_uuid_t), sizeof(Turn));
+	known.queues.create("queen timer queues", TopMemoryContext);
+	known.turns.create("queen timer turns", TopMemoryContext);
 	known.low = bottom;
 	known.furthest = DT_NOBEGIN;
 	known.table = table;
@@ -545,16 +492,24 @@ due_ended(bool committed)
 }
 }
 
+int
+due_queue_order(const DueTimer *left, const DueTimer *right)
+{
+	const int order = memcmp(&left->tenant, &right->tenant, UUID_LEN);
+
+	return order != 0 ? order : name_order(left->queue, right->queue);
+}
+
 bool
 same_queue(const DueTimer *left, const DueTimer *right)
 {
-	return memcmp(&left->tenant, &right->tenant, UUID_LEN) == 0 && compare_names(left->queue, right->queue) == 0;
+	return due_queue_order(left, right) == 0;
 }
 
 bool
 same_destination(const DueTimer *left, const DueTimer *right)
 {
-	return same_queue(left, right) && compare_names(left->partition, right->partition) == 0;
+	return same_queue(left, right) && name_order(left->partition, right->partition) == 0;
 }
 
 const TransactionParticipant due_participant = {nullptr, nullptr, due_ended, nullptr, nullptr, nullptr};
@@ -566,12 +521,11 @@ due_lower(TimestampTz at)
 		return;
 	/* its tenant may have had its turn in the last round already */
 	known.next = Min(known.next, at);
-	/* marks of queues are ahead of the one of all while more is due than a batch takes */
+	/* in a backlog, the queues' marks are ahead of the low mark */
 	if (at <= known.furthest)
 		forget_queues();
-	if (at > known.low.at)
-		return;
-	known.low = below(at);
+	if (at <= known.low.at)
+		known.low = below(at);
 }
 
 void
@@ -584,12 +538,12 @@ due_from_bottom()
 void
 due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Size bytes, DueBatch *batch)
 {
-	Collector collector = {batch, now, Min(rows, most_due_rows), bytes, most_looks};
+	Collector collector = {batch, timers, snapshot, now, Min(rows, max_batch_rows), bytes, max_looks};
 	const core::Micros began = hotlist_now();
 	bool turns;
 
 	if (known.table != RelationGetRelid(timers->table) || known.in_doubt)
-		begin_anew(RelationGetRelid(timers->table));
+		reset_known(RelationGetRelid(timers->table));
 	holds_begin(began, due_lower);
 	known.taking = true;
 	*batch = {};
@@ -604,7 +558,7 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 	turns = known.backlog && known.was_full;
 	if (!turns)
 	{
-		const TimerMark low = collect_oldest(&collector, timers, snapshot);
+		const TimerMark low = collect_oldest(&collector);
 
 		if (!batch->more)
 			known.low = low;
@@ -612,11 +566,11 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 		{
 			known.next = DT_NOEND;
 			known.in_round = false;
-			remove_all(known.turns);
+			known.turns.each([](const Turn *turn) { known.turns.remove(turn->tenant); });
 			turns = true;
 		}
 		else
-			/* turns pass many queues that have nothing: meanwhile the oldest go */
+			/* turns are crossing many idle queues; meanwhile deliver the oldest timers */
 			turns = batch->count == 0;
 		known.backlog = batch->more;
 		known.was_full = true;
@@ -625,7 +579,7 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 	{
 		batch->count = 0;
 		collector.bytes = bytes;
-		batch->more = !collect_by_turns(&collector, timers, snapshot);
+		batch->more = !collect_by_turns(&collector);
 		batch->next = known.next;
 		batch->complete = false;
 		known.backlog = batch->more;

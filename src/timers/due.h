@@ -11,9 +11,6 @@
 namespace queen
 {
 
-/* Rows of a batch, at most. */
-inline constexpr int most_due_rows = 10000;
-
 /* A place in the order of (visible_at, message_id). */
 struct TimerMark
 {
@@ -21,12 +18,12 @@ struct TimerMark
 	pg_uuid_t id;
 };
 
-/* In which order a batch is fired. */
+/* The order in which a batch is fired. */
 enum class DueRank
 {
 	fresh,
-	put_off, /* it failed before, or another one for its destination did */
-	trying,	 /* its queue was held: holds.h */
+	postponed, /* it failed before, or another one for its destination did */
+	trying,	   /* its queue was held: holds.h */
 };
 
 /* A timer that is due. Everything it points to is in the memory context in which it was collected. */
@@ -50,30 +47,63 @@ shown_key(const DueTimer *timer)
 	return timer->key.data + is_occurrence(timer->key);
 }
 
-struct DueBatch
+/* Adjacent timers of a batch. */
+struct TimerSpan
 {
-	DueTimer *timers; /* by rank, tenant, queue, partition, then by mark */
+	DueTimer *timers;
 	int count;
-	bool more;		  /* not all that is due was looked at, but for what is held */
-	TimestampTz next; /* when the first is that was not due; DT_NOEND: none was seen */
-	bool complete;	  /* the scan began where nothing could be missed: what it says of next is so */
+
+	DueTimer *
+	begin() const
+	{
+		return timers;
+	}
+
+	DueTimer *
+	end() const
+	{
+		return timers + count;
+	}
+
+	/* Call visit(span) for each run of timers for which same(first, other) holds. */
+	template <typename Same, typename Visit>
+	void
+	each_run(Same same, Visit visit) const
+	{
+		for (int first = 0, next = 1; first < count; first = next++)
+		{
+			while (next < count && same(&timers[first], &timers[next]))
+				next++;
+			visit(TimerSpan{timers + first, next - first});
+		}
+	}
 };
 
-bool same_destination(const DueTimer *left, const DueTimer *right);
-bool same_queue(const DueTimer *left, const DueTimer *right);
+/* Sorted by rank, tenant, queue, partition and mark. */
+struct DueBatch : TimerSpan
+{
+	bool more;		  /* more may be due, apart from held queues */
+	TimestampTz next; /* of the first timer that was not due; DT_NOEND if none was seen */
+	bool complete;	  /* the scan cannot have missed a timer, so next is reliable */
+};
 
-/* What a transaction has collected and was rolled back is looked at again. */
+/* Compare tenants, then queue names. */
+int due_queue_order(const DueTimer *left, const DueTimer *right);
+bool same_queue(const DueTimer *left, const DueTimer *right);
+bool same_destination(const DueTimer *left, const DueTimer *right);
+
+/* Discards the marks if a transaction that collected a batch rolls back. */
 extern const TransactionParticipant due_participant;
 
-/* Something due at that time was told: nothing is known of what lies behind it any more. */
+/* A timer may be pending at this time: lower the marks, so that scans find it. */
 void due_lower(TimestampTz at);
 
-/* The next batch is looked for from the bottom, and nothing is held: for a process that nobody tells anything. */
+/* Forget all holds and start the next scan at the bottom. For a process that receives no wakeups. */
 void due_from_bottom();
 
 /*
- * Collect what is due at a time: the oldest up to rows and bytes; where more is due, tenants and their queues take turns. The table is open, the
- * snapshot registered.
+ * Collect the oldest due timers, within limits on rows and bytes. If more are due, tenants and their queues take turns.
+ * The snapshot must be registered.
  */
 void due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Size bytes, DueBatch *batch);
 

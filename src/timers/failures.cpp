@@ -6,7 +6,6 @@
 #include "timers/failures.h"
 
 #include "log/letters/dead_letters.h"
-#include "log/names/queues.h"
 #include "server/uuids.h"
 #include "timers/occurrences.h"
 
@@ -16,30 +15,11 @@ namespace queen
 namespace
 {
 
-constexpr int most_attempts = 5;
-constexpr int64 passing_delay = USECS_PER_SEC;
-constexpr int64 most_delay = 60 * USECS_PER_SEC;
+constexpr int max_attempts = 5;
+constexpr int64 first_delay = USECS_PER_SEC;
+constexpr int64 max_delay = 60 * USECS_PER_SEC;
 
-/* The queue's id, 0 when there is none: a dead letter must not need what could not be made. And its kind, or that which it would have. */
-int64
-queue_id_of(const DueTimer *timer, QueueKind *kind)
-{
-	QueueTable queues;
-	QueueRow queue;
-	int64 id = 0;
-
-	*kind = timer->priority != 0 ? QueueKind::work : QueueKind::log;
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find(&queues, &timer->tenant, timer->queue, &queue))
-	{
-		id = queue.queue_id;
-		*kind = queue.kind;
-	}
-	queue_table_close(&queues);
-	return id;
-}
-
-/* What a timer's row has, or an occurrence's rule. */
+/* Write the dead letter. An occurrence takes its message from of_rule. */
 void
 insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of_rule)
 {
@@ -55,7 +35,7 @@ insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of
 		{dead_col_error, timer_col_last_error},	   {dead_col_enqueued_at, timer_col_created_at},
 		{dead_col_timer_key, timer_col_key},	   {dead_col_priority, timer_col_priority},
 	};
-	QueueKind kind;
+	const QueueOfTimer queue = timer_queue(timer);
 	Datum values[dead_cols];
 	bool nulls[dead_cols];
 
@@ -65,9 +45,10 @@ insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of
 		values[to] = row->values[from];
 		nulls[to] = row->nulls[from];
 	}
-	values[dead_col_queue_id] = Int64GetDatum(queue_id_of(timer, &kind));
+	/* may be 0: a dead letter must not depend on a queue that could not be created */
+	values[dead_col_queue_id] = Int64GetDatum(queue.id);
 	nulls[dead_col_queue_id] = false;
-	values[dead_col_kind] = CStringGetTextDatum(kind == QueueKind::work ? "work" : "log");
+	values[dead_col_kind] = CStringGetTextDatum(queue.kind == QueueKind::work ? "work" : "log");
 	nulls[dead_col_kind] = false;
 	if (of_rule != nullptr)
 	{
@@ -84,39 +65,30 @@ insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of
 					  errhint("Call queen.redrive() when the cause has been corrected.")));
 }
 
-/* The rule goes on. False, and nothing done, when somebody is at it, or when nobody can tell when it would go on. */
+/* Move a timer to the dead letters. A rule continues; returns false if it cannot, being locked or unreadable. */
 bool
-bury_occurrence(TimerTable *timers, const DueTimer *timer, TimerRow *row)
+bury(TimerTable *timers, const DueTimer *timer, TimerRow *row)
 {
 	Occurrence occurrence;
 	TimerMessage message;
+	RuleState state;
 
-	switch (occurrence_open(&occurrence, timer))
+	if (!is_occurrence(timer->key))
 	{
-		case RuleState::held:
-		case RuleState::unreadable:
-			return false;
-		case RuleState::gone:
-			timer_delete(timers, row);
-			return true;
-		case RuleState::ready:
-			break;
+		insert_letter(timer, row, nullptr);
+		timer_delete(timers, row);
+		return true;
 	}
+	state = occurrence_open(&occurrence, timer);
+	if (state == RuleState::gone)
+		timer_delete(timers, row);
+	if (state != RuleState::ready)
+		return state == RuleState::gone;
 	occurrence_message(&occurrence, uuid_from_datum(row->values[timer_col_message_id]), &message);
 	insert_letter(timer, row, &message);
 	timer_delete(timers, row);
 	occurrence_renew(timers, &occurrence, false);
 	occurrence_close(&occurrence);
-	return true;
-}
-
-bool
-bury(TimerTable *timers, const DueTimer *timer, TimerRow *row)
-{
-	if (is_occurrence(timer->key))
-		return bury_occurrence(timers, timer, row);
-	insert_letter(timer, row, nullptr);
-	timer_delete(timers, row);
 	return true;
 }
 
@@ -131,43 +103,58 @@ failure_of(int sqlerrcode)
 		case ERRCODE_OPERATOR_INTERVENTION:
 		case ERRCODE_SYSTEM_ERROR:
 		case ERRCODE_CONNECTION_EXCEPTION:
-			return Failure::everybodys;
+			return Failure::system;
 		case ERRCODE_TRANSACTION_ROLLBACK:
-			return Failure::passing;
+			return Failure::conflict;
 		default:
-			return sqlerrcode == errcode_flush_timeout || sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE ? Failure::passing
-																								   : Failure::its_own;
+			return sqlerrcode == errcode_flush_timeout || sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE ? Failure::conflict
+																								   : Failure::permanent;
 	}
 }
 
-bool
-timer_failed(TimerTable *timers, const DueTimer *timer, Failure failure, const ErrorData *error)
+QueueOfTimer
+timer_queue(const DueTimer *timer)
 {
+	QueueOfTimer result = {0, timer->priority != 0 ? QueueKind::work : QueueKind::log};
+	QueueTable queues;
+	QueueRow queue;
+
+	queue_table_open(&queues, AccessShareLock);
+	if (queue_find(&queues, &timer->tenant, timer->queue, &queue))
+		result = {queue.queue_id, queue.kind};
+	queue_table_close(&queues);
+	return result;
+}
+
+bool
+timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
+{
+	const bool permanent = failure_of(error->sqlerrcode) == Failure::permanent;
 	const TimerName name = {&timer->tenant, timer->queue, timer->key};
 	const char *sqlstate = unpack_sql_state(error->sqlerrcode);
 	TimestampTz now = GetCurrentTimestamp();
+	int64 delay = first_delay;
 	TimerRow row;
 	int attempts;
 
 	if (timer_lock(timers, &name, &row, RowWait::nobody) != TimerLock::locked)
 		return false;
-	/* scheduled anew meanwhile: this is not what failed */
+	/* rescheduled meanwhile: this is not the message that failed */
 	if (memcmp(DatumGetUUIDP(row.values[timer_col_message_id]), &timer->mark.id, UUID_LEN) != 0)
 		return false;
-	attempts = DatumGetInt32(row.values[timer_col_attempts]) + (failure == Failure::its_own);
+	attempts = DatumGetInt32(row.values[timer_col_attempts]) + permanent;
 	row.values[timer_col_attempts] = Int32GetDatum(attempts);
-	row.values[timer_col_last_error] = CStringGetTextDatum(psprintf("%s: %s", sqlstate, error->message));
-	row.nulls[timer_col_last_error] = false;
-	if (attempts >= most_attempts && bury(timers, timer, &row))
+	named_row_put(&row, timer_col_last_error, CStringGetTextDatum(psprintf("%s: %s", sqlstate, error->message)));
+	if (attempts >= max_attempts && bury(timers, timer, &row))
 		return true;
-	if (attempts == most_attempts && failure == Failure::its_own)
+	if (attempts == max_attempts && permanent)
 		ereport(WARNING, (errmsg("queen: a message of cron rule \"%s\" of queue \"%s\" could not be delivered",
 								 shown_key(timer), timer->queue.data),
 						  errdetail("%s: %s", sqlstate, error->message),
 						  errhint("It will be tried again. queen.schedule_cron() replaces the rule.")));
-	row.values[timer_col_retry_at] = TimestampTzGetDatum(
-		now + (failure == Failure::its_own ? Min(USECS_PER_SEC << Min(attempts - 1, 6), most_delay) : passing_delay));
-	row.nulls[timer_col_retry_at] = false;
+	if (permanent)
+		delay = Min(first_delay << Min(attempts - 1, 6), max_delay);
+	named_row_put(&row, timer_col_retry_at, TimestampTzGetDatum(now + delay));
 	timer_update(timers, &row);
 	return false;
 }

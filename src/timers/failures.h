@@ -4,8 +4,7 @@
 #ifndef QUEEN_TIMERS_FAILURES_H
 #define QUEEN_TIMERS_FAILURES_H
 
-#include "log/pending/timer_rows.h"
-#include "server/pg.h"
+#include "log/names/queues.h"
 #include "timers/due.h"
 
 namespace queen
@@ -13,18 +12,26 @@ namespace queen
 
 enum class Failure
 {
-	everybodys, /* resources, an operator, a system: the next one would fail as well. Come again in a second */
-	passing,	/* a lock, a conflict: again in a second, no attempt is spent */
-	its_own,	/* an attempt is spent */
+	system,	   /* resources, operator or I/O: other timers may fail too; costs no attempt */
+	conflict,  /* a lock or a serialization failure; costs no attempt */
+	permanent, /* costs an attempt */
 };
 
 Failure failure_of(int sqlerrcode);
 
+/* A timer's queue. If it does not exist, id is 0 and kind is what the timer would create. */
+struct QueueOfTimer
+{
+	int64 id;
+	QueueKind kind;
+};
+QueueOfTimer timer_queue(const DueTimer *timer);
+
 /*
- * Put a timer off, in the caller's transaction, or bury it when its attempts are spent. Does nothing when another transaction is at the
- * row. Raises; what then is still there comes again. True when it was buried.
+ * Postpone a timer, or after its last attempt move it to the dead letters and return true. Does nothing if another
+ * transaction has locked the row. Raises.
  */
-bool timer_failed(TimerTable *timers, const DueTimer *timer, Failure failure, const ErrorData *error);
+bool timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error);
 
 } // namespace queen
 

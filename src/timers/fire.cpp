@@ -1,8 +1,8 @@
 /*
- * fire.cpp: timers that are due enter their queues. See fire.h and README.md.
+ * fire.cpp: delivering due timers to their queues. See fire.h and README.md.
  *
- * Raises. Locks: the timers' rows, by deleting them, without waiting; what a flush locks. Each attempt is a sub-transaction of its own, so
- * that one that fails leaves the others. Runs in the pulse, and where fire_timers() is called.
+ * Raises. Locks: the timers' rows, by deleting them, without waiting; whatever a flush locks. Each attempt is a
+ * subtransaction, so that its failure does not undo the others. Runs in the pulse and in fire_timers().
  */
 #include "timers/fire.h"
 
@@ -12,6 +12,7 @@
 #include "log/pending/timer_wakeup.h"
 #include "log/push/flush.h"
 #include "log/push/push_buffer.h"
+#include "server/containers.h"
 #include "server/guards.h"
 #include "server/loading.h"
 #include "server/settings.h"
@@ -29,42 +30,44 @@ namespace queen
 namespace
 {
 
-constexpr Size most_bytes = 8 * 1024 * 1024;
+constexpr Size max_bytes = 8 * 1024 * 1024;
 
 /*
- * Milliseconds that a part waits for a lock, and one that is cut of a part which has failed: what somebody else holds must not keep the timers
- * of others. And the time that a step loses by that before it cuts no more.
+ * One locked queue must not delay the timers of others. These are the milliseconds that a first attempt and a retry
+ * wait for a lock, and the time that a step may lose in such waits before it stops splitting.
  */
 constexpr int first_wait = 100;
 constexpr int later_wait = 10;
-constexpr core::Micros most_lost = 300'000;
-/* Timers of a step that fail by what is not theirs, before that is taken for everybody's trouble. */
-constexpr int most_troubles = 3;
+constexpr core::Micros max_lost = 300'000;
+/* After so many timers have failed with system errors, the next such error pauses the step. */
+constexpr int max_troubles = 3;
 
+/* The state of a step. */
 struct Firing
 {
 	FireStep *step;
 	DueBatch batch;
 	TimerTable timers;
 	Snapshot snapshot;
-	Oid tables;		 /* as lock_for_push says */
-	Failure failure; /* of what is put off */
-	const ErrorData *error;
-	int wait;		   /* milliseconds, for each lock */
-	core::Micros lost; /* in attempts that came to nothing for a lock */
-	int troubles;
-	const DueTimer *queue_of; /* the last timer whose queue was looked at, in this attempt */
-	QueueKind kind;			  /* of that */
-	MemoryContext of_attempt;
-	PutTarget target; /* if it is a work queue */
+	const ErrorData *error; /* for record_failure */
+	int wait;				/* milliseconds, for each lock */
+	core::Micros lost;		/* in attempts that failed on a lock */
+	int troubles;			/* timers postponed after system errors */
 };
 
-/* What is tried under a sub-transaction. */
-using Attempt = void (*)(Firing *firing, int first, int count);
+/* The state of one attempt to deliver. */
+struct Delivery
+{
+	Oid tables;				  /* from lock_for_push */
+	MemoryContext context;	  /* outlives the attempt */
+	const DueTimer *queue_of; /* a timer of the current queue, or null */
+	QueueKind kind;			  /* of that queue */
+	PutTarget target;		  /* open if it is a work queue */
+};
 
-/* Null when all of it succeeded; otherwise nothing of it happened, and this is why. */
+/* Run an action in a subtransaction. Returns null, or the error for which it was rolled back. */
 ErrorData *
-attempt(Firing *firing, int first, int count, Attempt what)
+attempt(Firing *firing, TimerSpan part, void (*action)(Firing *, TimerSpan))
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
@@ -76,7 +79,7 @@ attempt(Firing *firing, int first, int count, Attempt what)
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
-		what(firing, first, count);
+		action(firing, part);
 		ReleaseCurrentSubTransaction();
 	}
 	PG_CATCH();
@@ -90,16 +93,16 @@ attempt(Firing *firing, int first, int count, Attempt what)
 	setting_flush_timeout = flush_timeout;
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
-	/* who waits for a message is not to wait for a lock that the fire has waited for */
+	/* our lock waits must not delay the wakeups of waiting consumers */
 	if (error != nullptr && timer_wakeup_attends())
 		(void) gates_tick();
-	/* not a timer's: the caller wants to end */
+	/* a cancel is meant for the caller */
 	if (error != nullptr && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		ReThrowError(error);
 	return error;
 }
 
-/* This transaction has the timer: who is not told by his own end tells the others by his. */
+/* Tell the pulse about a timer that it may skip while we hold it. For its own timers it has due_participant. */
 void
 note_taken(const DueTimer *timer)
 {
@@ -112,8 +115,8 @@ void
 row_message(TupleTableSlot *slot, TimerMessage *message)
 {
 	bool isnull;
-	bool bare;
-	const Datum headers = slot_getattr(slot, timer_col_headers + 1, &bare);
+	bool no_headers;
+	const Datum headers = slot_getattr(slot, timer_col_headers + 1, &no_headers);
 
 	message->id = uuid_from_datum(slot_getattr(slot, timer_col_message_id + 1, &isnull));
 	message->content = slot_getattr(slot, timer_col_message + 1, &message->raw);
@@ -127,46 +130,40 @@ row_message(TupleTableSlot *slot, TimerMessage *message)
 	message->ttl = DatumGetInt64(slot_getattr(slot, timer_col_ttl + 1, &isnull));
 	if (isnull)
 		message->ttl = 0;
-	message->headers = bare ? nullptr : DatumGetJsonbP(headers);
+	message->headers = no_headers ? nullptr : DatumGetJsonbP(headers);
 }
 
 void
-leave_queue(Firing *firing)
+leave_queue(Delivery *delivery)
 {
-	if (firing->queue_of != nullptr && firing->kind == QueueKind::work)
-		put_close(&firing->target);
-	firing->queue_of = nullptr;
+	if (delivery->queue_of != nullptr && delivery->kind == QueueKind::work)
+		put_close(&delivery->target);
+	delivery->queue_of = nullptr;
 }
 
-/* The queue of a timer, which may have been dropped since it was looked for. */
+/* Switch to a timer's queue, which may have been dropped since create_queues saw it. */
 void
-enter_queue(Firing *firing, const DueTimer *timer)
+enter_queue(Delivery *delivery, const DueTimer *timer)
 {
-	const MemoryContext caller = MemoryContextSwitchTo(firing->of_attempt);
-	QueueTable queues;
-	QueueRow queue;
+	const MemoryContext caller = MemoryContextSwitchTo(delivery->context);
 
-	leave_queue(firing);
-	queue_table_open(&queues, AccessShareLock);
-	firing->kind = timer->priority != 0 ? QueueKind::work : QueueKind::log;
-	if (queue_find(&queues, &timer->tenant, timer->queue, &queue))
-		firing->kind = queue.kind;
-	queue_table_close(&queues);
-	if (firing->kind == QueueKind::work)
-		put_open(&firing->target, &timer->tenant, timer->queue, setting_auto_create);
-	firing->queue_of = timer;
+	leave_queue(delivery);
+	delivery->kind = timer_queue(timer).kind;
+	if (delivery->kind == QueueKind::work)
+		put_open(&delivery->target, &timer->tenant, timer->queue, setting_auto_create);
+	delivery->queue_of = timer;
 	MemoryContextSwitchTo(caller);
 }
 
-/* Into the push buffer, or the work queue. How large it is. */
+/* Add a message to the push buffer, or to its work queue. Returns its size. */
 Size
-push_timer(Firing *firing, const DueTimer *timer, const TimerMessage *message)
+push_timer(Delivery *delivery, const DueTimer *timer, const TimerMessage *message)
 {
 	const varlena *plain;
 
-	if (firing->queue_of == nullptr || !same_queue(firing->queue_of, timer))
-		enter_queue(firing, timer);
-	if (firing->kind == QueueKind::work)
+	if (delivery->queue_of == nullptr || !same_queue(delivery->queue_of, timer))
+		enter_queue(delivery, timer);
+	if (delivery->kind == QueueKind::work)
 	{
 		const WorkMessage work = {message->id,	message->priority, message->ttl,
 								  message->raw, message->content,  message->headers};
@@ -175,401 +172,339 @@ push_timer(Firing *firing, const DueTimer *timer, const TimerMessage *message)
 			ereport(ERROR,
 					(errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("queue \"%s\" is a work queue", timer->queue.data),
 					 errdetail("The timer has a partition, so it was meant for a log queue.")));
-		put_message(&firing->target, &work);
+		put_message(&delivery->target, &work);
 		return toast_raw_datum_size(message->content);
 	}
 	if (message->priority != 0)
 		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("queue \"%s\" is a log queue", timer->queue.data),
 						errdetail("The timer has a priority, so it was meant for a work queue.")));
 	plain = PG_DETOAST_DATUM_PACKED(message->content);
-	push_buffer_add(push_buffer_partition(firing->tables, &timer->tenant, timer->queue, timer->partition), &message->id,
-					message->raw, message->headers, VARDATA_ANY(plain), VARSIZE_ANY_EXHDR(plain), nullptr);
+	push_buffer_add(push_buffer_partition(delivery->tables, &timer->tenant, timer->queue, timer->partition),
+					&message->id, message->raw, message->headers, VARDATA_ANY(plain), VARSIZE_ANY_EXHDR(plain),
+					nullptr);
 	return VARSIZE_ANY_EXHDR(plain);
 }
 
-/*
- * A rule's occurrence. The batch was collected without a look at the rules, so that the bound on its bytes is kept here: what comes behind it is
- * left for the next step.
- */
-OccurrenceEnd
-fire_occurrence(Firing *firing, const DueTimer *timer, Size *bytes, FireStep *done)
+/* Make a later step find these timers again. */
+void
+give_back(TimerSpan part)
 {
-	TimestampTz next = DT_NOEND;
-	TimerMessage message;
-	OccurrenceEnd end;
-
-	if (*bytes >= most_bytes)
-	{
-		due_lower(timer->mark.at);
-		done->more = true;
-		return OccurrenceEnd::held;
-	}
-	end = occurrence_take(&firing->timers, timer, firing->snapshot, &message, &next);
-	if (end == OccurrenceEnd::push)
-		*bytes += push_timer(firing, timer, &message);
-	done->next = Min(done->next, next);
-	return end;
+	for (const DueTimer &timer : part)
+		due_lower(timer.mark.at);
 }
 
-/* Take timers and push their messages. What somebody else is at is left: he tells when he is done with it (log/pending/timer_wakeup). */
+/* Delete timers and push their messages. Skips locked rows: their holders send a wakeup when they finish. */
 void
-fire(Firing *firing, int first, int count)
+deliver(Firing *firing, TimerSpan part)
 {
 	TupleTableSlot *slot = table_slot_create(firing->timers.table, nullptr);
+	DueTimer *taken = (DueTimer *) palloc(sizeof(DueTimer) * (Size) part.count);
+	int fired = 0;	 /* at the front of taken */
+	int dropped = 0; /* at its end */
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen timer", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(per_row);
-	DueTimer *taken = (DueTimer *) MemoryContextAlloc(caller, sizeof(DueTimer) * (Size) count);
-	int count_taken = 0;
-	int first_dropped = count; /* those are behind the others */
-	FireStep done = {};
-	Size bytes = 0;
+	Delivery delivery = {lock_for_push(), caller};
+	TimestampTz next = DT_NOEND;
+	Size rule_bytes = 0;
+	bool more = false;
 
-	done.next = DT_NOEND;
-	firing->tables = lock_for_push();
-	firing->queue_of = nullptr;
-	firing->of_attempt = caller;
-	for (int i = first; i < first + count; i++)
+	for (DueTimer &timer : part)
 	{
-		DueTimer *timer = &firing->batch.timers[i];
 		TimerMessage message;
 
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(per_row);
-		if (is_occurrence(timer->key))
+		if (is_occurrence(timer.key) && rule_bytes >= max_bytes)
 		{
-			switch (fire_occurrence(firing, timer, &bytes, &done))
-			{
-				case OccurrenceEnd::held:
-					break;
-				case OccurrenceEnd::drop:
-					note_taken(timer);
-					taken[--first_dropped] = *timer;
-					break;
-				case OccurrenceEnd::push:
-					note_taken(timer);
-					taken[count_taken++] = *timer;
-					break;
-			}
+			/* due_collect does not read rules, so the limit on their bytes is enforced here */
+			due_lower(timer.mark.at);
+			more = true;
 		}
-		else if (table_tuple_fetch_row_version(firing->timers.table, &timer->tid, firing->snapshot, slot) &&
-				 delete_row_unless_locked(firing->timers.table, &timer->tid, firing->snapshot))
+		else if (is_occurrence(timer.key))
 		{
-			note_taken(timer);
+			const OccurrenceEnd end = occurrence_take(&firing->timers, &timer, firing->snapshot, &message, &next);
+
+			if (end == OccurrenceEnd::held)
+				continue;
+			if (end == OccurrenceEnd::push)
+			{
+				rule_bytes += push_timer(&delivery, &timer, &message);
+				taken[fired++] = timer;
+			}
+			else
+				taken[part.count - ++dropped] = timer;
+			note_taken(&timer);
+		}
+		else if (table_tuple_fetch_row_version(firing->timers.table, &timer.tid, firing->snapshot, slot) &&
+				 delete_row_unless_locked(firing->timers.table, &timer.tid, firing->snapshot))
+		{
+			note_taken(&timer);
 			row_message(slot, &message);
-			(void) push_timer(firing, timer, &message);
-			taken[count_taken++] = *timer;
+			(void) push_timer(&delivery, &timer, &message);
+			taken[fired++] = timer;
 		}
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(per_row);
 	ExecDropSingleTupleTableSlot(slot);
-	leave_queue(firing);
+	leave_queue(&delivery);
 	flush_pushes();
-	timer_counts_note(taken, count_taken, TimerEnd::fired);
-	timer_counts_note(taken + first_dropped, count - first_dropped, TimerEnd::dropped);
+	timer_counts_note(taken, fired, TimerEnd::fired);
+	timer_counts_note(taken + part.count - dropped, dropped, TimerEnd::dropped);
 	pfree(taken);
-	/* now all of it is done, or none */
-	firing->step->fired += count_taken;
-	firing->step->dropped += count - first_dropped;
-	firing->step->more |= done.more;
-	firing->step->next = Min(firing->step->next, done.next);
+	/* last, so that a failed attempt leaves the step's result unchanged */
+	firing->step->fired += fired;
+	firing->step->dropped += dropped;
+	firing->step->more |= more;
+	firing->step->next = Min(firing->step->next, next);
 }
 
-using Same = bool (*)(const DueTimer *left, const DueTimer *right);
-
-/* Where to cut a part that failed in two: between two queues, or destinations, if it has several. */
+/* Where to split a failed part: near the middle, and if possible between two timers that differ. */
 int
-cut(const Firing *firing, int first, int count, Same same)
+split_point(TimerSpan part, bool (*same)(const DueTimer *, const DueTimer *))
 {
-	const DueTimer *timers = firing->batch.timers;
-	const int middle = first + count / 2;
+	const int middle = part.count / 2;
 
-	for (int away = 0; away < count; away++)
+	for (int away = 0; away < part.count; away++)
 		for (int at : {middle - away, middle + away})
-			if (at > first && at < first + count && !same(&timers[at - 1], &timers[at]))
+			if (at > 0 && at < part.count && !same(&part.timers[at - 1], &part.timers[at]))
 				return at;
 	return middle;
 }
 
 void
-put_off(Firing *firing, int first, int count)
+record_failure(Firing *firing, TimerSpan one)
 {
-	const DueTimer *timer = &firing->batch.timers[first];
-	bool dead;
+	const bool dead = timer_failed(&firing->timers, one.timers, firing->error);
 
-	dead = timer_failed(&firing->timers, timer, firing->failure, firing->error);
-	timer_counts_note(timer, count, TimerEnd::failed);
+	timer_counts_note(one.timers, 1, TimerEnd::failed);
 	if (dead)
-		timer_counts_note(timer, count, TimerEnd::dead);
+		timer_counts_note(one.timers, 1, TimerEnd::dead);
 }
 
-/* Put timers off; what cannot even be put off comes again soon. */
+/* Postpone a failed timer. If even that fails, pause. */
 void
-put_off_all(Firing *firing, int first, int count, Failure failure, const ErrorData *error)
+postpone(Firing *firing, DueTimer *timer, const ErrorData *error)
 {
-	for (int i = first; i < first + count; i++)
-	{
-		const ErrorData *again;
+	const ErrorData *again;
 
-		firing->failure = failure;
-		firing->error = error;
-		again = attempt(firing, i, 1, put_off);
-		firing->step->failed++;
-		if (again != nullptr)
-		{
-			firing->step->paused = true;
-			due_lower(firing->batch.timers[i].mark.at);
-			ereport(WARNING, (errmsg("queen: timer \"%s\" of queue \"%s\" could not be put off",
-									 shown_key(&firing->batch.timers[i]), firing->batch.timers[i].queue.data),
-							  errdetail("%s: %s", unpack_sql_state(again->sqlerrcode), again->message)));
-		}
-	}
+	firing->error = error;
+	again = attempt(firing, {timer, 1}, record_failure);
+	firing->step->failed++;
+	if (again == nullptr)
+		return;
+	firing->step->paused = true;
+	due_lower(timer->mark.at);
+	ereport(WARNING,
+			(errmsg("queen: timer \"%s\" of queue \"%s\" could not be put off", shown_key(timer), timer->queue.data),
+			 errdetail("%s: %s", unpack_sql_state(again->sqlerrcode), again->message)));
 }
 
-/* Everything from there on is left for a later step. */
+/* Leave this part and the rest of the batch to a later step. */
 void
-pause_at(Firing *firing, int first, int count, const ErrorData *error)
+pause_at(Firing *firing, TimerSpan part, const ErrorData *error)
 {
-	for (int i = first; i < first + count; i++)
-		due_lower(firing->batch.timers[i].mark.at);
+	give_back(part);
 	if (!firing->step->paused)
 		ereport(WARNING, (errmsg("queen: could not deliver timers; they will be tried again"),
 						  errdetail("%s: %s", unpack_sql_state(error->sqlerrcode), error->message)));
 	firing->step->paused = true;
 }
 
-/* Somebody keeps the queues of a part locked, as an error says; or one of them, and nobody knows which: error is null then. */
+/* Hold the queues of a part. error is null if it is not known which of them is locked. */
 void
-hold_part(int first, int count, const DueTimer *timers, const ErrorData *error)
+hold_part(TimerSpan part, const ErrorData *error)
 {
-	int end;
+	part.each_run(same_queue, [&](TimerSpan run) {
+		const QueueKey key = queue_key(&run.timers->tenant, run.timers->queue);
+		TimestampTz earliest = DT_NOEND;
 
-	for (int i = first; i < first + count; i = end)
-	{
-		TimestampTz earliest = timers[i].mark.at;
-		QueueKey key = queue_key(&timers[i].tenant, timers[i].queue);
-
-		for (end = i + 1; end < first + count && same_queue(&timers[i], &timers[end]); end++)
-			earliest = Min(earliest, timers[end].mark.at);
+		for (const DueTimer &timer : run)
+			earliest = Min(earliest, timer.mark.at);
 		if (hold(&key, earliest, error != nullptr, hotlist_now()) && error != nullptr)
 			ereport(LOG, (errmsg("queen: timers of queue \"%s\" wait for a lock", key.name),
 						  errdetail("%s: %s", unpack_sql_state(error->sqlerrcode), error->message)));
-	}
+	});
 }
 
+/* Deliver a part. If that fails, bisect it until the queue or timer at fault is alone. */
 void
-fire_part(Firing *firing, int first, int count, int wait)
+fire_part(Firing *firing, TimerSpan part, int wait)
 {
-	const DueTimer *timers = firing->batch.timers;
 	const core::Micros began = hotlist_now();
 	ErrorData *error;
 	Failure failure;
-	Same same = nullptr; /* how to cut it */
+	int split = 0;
 
 	if (firing->step->paused)
 	{
-		for (int i = first; i < first + count; i++)
-			due_lower(timers[i].mark.at);
+		give_back(part);
 		return;
 	}
 	firing->wait = wait;
-	error = attempt(firing, first, count, fire);
+	error = attempt(firing, part, deliver);
 	if (error == nullptr)
 		return;
 	failure = failure_of(error->sqlerrcode);
-	if (failure == Failure::passing)
+	if (failure == Failure::conflict)
 	{
+		const bool one_queue = same_queue(part.begin(), part.end() - 1);
+
 		firing->lost += hotlist_now() - began;
-		if (!same_queue(&timers[first], &timers[first + count - 1]) && firing->lost < most_lost)
-			same = same_queue;
+		if (!one_queue && firing->lost < max_lost)
+			split = split_point(part, same_queue);
+		else
+			hold_part(part, one_queue ? error : nullptr);
 	}
-	else if (count > 1 && (failure == Failure::its_own || firing->troubles < most_troubles))
-		same = same_destination;
-
-	if (same != nullptr)
-	{
-		const int at = cut(firing, first, count, same);
-
-		fire_part(firing, first, at - first, later_wait);
-		fire_part(firing, at, first + count - at, later_wait);
-	}
-	else if (failure == Failure::passing)
-		hold_part(first, count, timers, same_queue(&timers[first], &timers[first + count - 1]) ? error : nullptr);
-	else if (failure == Failure::its_own || (count == 1 && firing->troubles++ < most_troubles))
-		put_off_all(firing, first, count, failure, error);
+	else if (failure == Failure::system && firing->troubles >= max_troubles)
+		pause_at(firing, part, error);
+	else if (part.count > 1)
+		split = split_point(part, same_destination);
 	else
-		pause_at(firing, first, count, error);
+	{
+		firing->troubles += failure == Failure::system;
+		postpone(firing, part.timers, error);
+	}
+	if (split > 0)
+	{
+		fire_part(firing, {part.timers, split}, later_wait);
+		fire_part(firing, {part.timers + split, part.count - split}, later_wait);
+	}
 	FreeErrorData(error);
 }
 
-/* A queue that was held: one timer first, so that it costs little if it still is. */
+/* Retry a held queue with one timer first, which costs little if it is still locked. */
 void
-try_queue(Firing *firing, int first, int count)
+try_queue(Firing *firing, TimerSpan part)
 {
-	const DueTimer *timers = firing->batch.timers;
+	DueTimer *first = part.timers;
+	const TimerSpan rest = {first + 1, part.count - 1};
 
-	fire_part(firing, first, 1, later_wait);
-	if (count > 1 && hold_of(&timers[first].tenant, timers[first].queue, timers[first].mark.at) != Hold::held)
-		fire_part(firing, first + 1, count - 1, later_wait);
-	for (int i = first + 1; i < first + count; i++)
-		(void) hold_of(&timers[i].tenant, timers[i].queue, timers[i].mark.at);
+	fire_part(firing, {first, 1}, later_wait);
+	if (rest.count > 0 && hold_of(&first->tenant, first->queue, first->mark.at) != Hold::held)
+		fire_part(firing, rest, later_wait);
+	/* if it is held again, the hold must remember the earliest of these */
+	for (const DueTimer &timer : rest)
+		(void) hold_of(&timer.tenant, timer.queue, timer.mark.at);
 }
 
-/* All of a batch, by rank. */
 void
 fire_batch(Firing *firing)
 {
-	const DueTimer *timers = firing->batch.timers;
-	int end;
+	const auto same_part = [](const DueTimer *left, const DueTimer *right) {
+		return left->rank == right->rank && (left->rank != DueRank::trying || same_queue(left, right));
+	};
 
-	for (int i = 0; i < firing->batch.count; i = end)
-	{
-		const DueRank rank = timers[i].rank;
-
-		for (end = i + 1; end < firing->batch.count && timers[end].rank == rank &&
-						  (rank != DueRank::trying || same_queue(&timers[i], &timers[end]));)
-			end++;
-		if (rank == DueRank::trying)
-			try_queue(firing, i, end - i);
+	firing->batch.each_run(same_part, [&](TimerSpan part) {
+		if (part.timers->rank == DueRank::trying)
+			try_queue(firing, part);
 		else
-			fire_part(firing, i, end - i, rank == DueRank::fresh ? first_wait : later_wait);
-	}
+			fire_part(firing, part, part.timers->rank == DueRank::fresh ? first_wait : later_wait);
+	});
 }
 
-/* Occurrences are asked when they are taken. */
+/* Occurrences are checked later, by occurrence_take. */
 bool
 is_overdue(const DueTimer *timer, TimestampTz before)
 {
 	return timer->deliver_at < before && !is_occurrence(timer->key);
 }
 
-/* The queue of the first timer comes to be: a log queue, unless one of its timers has a priority. */
+/* Create a timer's queue: a log queue, unless one of its timers in the batch has a priority. */
 void
-give_birth(Firing *firing, int first, int count)
+create_queue(Firing *firing, TimerSpan one)
 {
-	const DueTimer *timer = &firing->batch.timers[first];
 	QueueKind kind = QueueKind::log;
 	QueueTable queues;
 	QueueRow queue;
 
-	(void) count;
-	for (int i = 0; i < firing->batch.count; i++)
-		if (firing->batch.timers[i].priority != 0 && same_queue(&firing->batch.timers[i], timer))
+	for (const DueTimer &timer : firing->batch)
+		if (timer.priority != 0 && same_queue(&timer, one.timers))
 			kind = QueueKind::work;
 	queue_table_open(&queues, RowExclusiveLock);
-	queue_ensure(&queues, &timer->tenant, timer->queue, setting_auto_create, &queue, kind);
+	queue_ensure(&queues, &one.timers->tenant, one.timers->queue, setting_auto_create, &queue, kind);
 	queue_table_close(&queues);
 }
 
-/* A queue that could not be made, by the first of its timers. */
-struct Unborn
+/* A queue that could not be created. */
+struct MissingQueue
 {
-	int first;
-	ErrorData *error;
+	DueTimer timer; /* a copy, because the batch is compacted */
+	const ErrorData *error;
 };
 
-int
-compare_queues(const void *a, const void *b)
-{
-	const DueTimer *left = *(const DueTimer *const *) a;
-	const DueTimer *right = *(const DueTimer *const *) b;
-	const int order = memcmp(&left->tenant, &right->tenant, UUID_LEN);
-
-	return order != 0 ? order : strcmp(left->queue.data, right->queue.data);
-}
-
-/* The timers of queues that could not be made: they fail, or wait with their queue, and are out of the batch. */
+/* Remove the timers of such queues from the batch, and treat the error as theirs. */
 void
-give_up_unborn(Firing *firing, const Unborn *unborn, int count)
+fail_missing(Firing *firing, const LocalArray<MissingQueue> &missing)
 {
-	DueTimer *timers = firing->batch.timers;
-	int left = 0;
+	int kept = 0;
 
-	for (int i = 0; i < firing->batch.count; i++)
+	for (DueTimer &timer : firing->batch)
 	{
-		const Unborn *of = nullptr;
+		const MissingQueue *queue = missing.begin();
 
-		for (int k = 0; k < count && of == nullptr; k++)
-			if (same_queue(&timers[i], &timers[unborn[k].first]))
-				of = &unborn[k];
-		if (of == nullptr)
-			continue;
-		switch (failure_of(of->error->sqlerrcode))
-		{
-			case Failure::passing:
-				hold_part(i, 1, timers, of->error);
-				break;
-			case Failure::its_own:
-				put_off_all(firing, i, 1, Failure::its_own, of->error);
-				break;
-			case Failure::everybodys:
-				pause_at(firing, i, 1, of->error);
-				break;
-		}
-		timers[i].tid = {};
+		while (queue != missing.end() && !same_queue(&timer, &queue->timer))
+			queue++;
+		if (queue == missing.end())
+			firing->batch.timers[kept++] = timer;
+		else if (failure_of(queue->error->sqlerrcode) == Failure::conflict)
+			hold_part({&timer, 1}, queue->error);
+		else if (failure_of(queue->error->sqlerrcode) == Failure::system)
+			pause_at(firing, {&timer, 1}, queue->error);
+		else
+			postpone(firing, &timer, queue->error);
 	}
-	for (int i = 0; i < firing->batch.count; i++)
-		if (ItemPointerIsValid(&timers[i].tid))
-			timers[left++] = timers[i];
-	firing->batch.count = left;
+	firing->batch.count = kept;
 }
 
-/*
- * Queues that are missing are made, in the order of their names, with no timer in hand; then nothing is fired in this transaction, and
- * this is true. What is overdue makes none.
- */
-bool
-make_queues(Firing *firing, TimestampTz overdue)
+/* Create missing queues in name order, before any timer is locked. Overdue timers create none. */
+void
+create_queues(Firing *firing, TimestampTz overdue)
 {
-	DueTimer *timers = firing->batch.timers;
-	const DueTimer **wanted = (const DueTimer **) palloc(sizeof(DueTimer *) * (Size) firing->batch.count);
-	Unborn *unborn = (Unborn *) palloc(sizeof(Unborn) * (Size) firing->batch.count);
-	int wanted_count = 0;
-	int unborn_count = 0;
+	DueTimer **wanted = (DueTimer **) palloc(sizeof(DueTimer *) * (Size) firing->batch.count);
+	int count = 0;
+	LocalArray<MissingQueue> missing = {};
 	QueueTable queues;
 	QueueRow queue;
 
-	for (int i = 0; i < firing->batch.count; i++)
-		if ((i == 0 || !same_queue(&timers[i - 1], &timers[i])) && !is_overdue(&timers[i], overdue))
-			wanted[wanted_count++] = &timers[i];
-	qsort(wanted, (size_t) wanted_count, sizeof(DueTimer *), compare_queues);
+	firing->batch.each_run(same_queue, [&](TimerSpan run) {
+		if (!is_overdue(run.timers, overdue))
+			wanted[count++] = run.timers;
+	});
+	qsort(wanted, (size_t) count, sizeof(DueTimer *), [](const void *left, const void *right) {
+		return due_queue_order(*(DueTimer *const *) left, *(DueTimer *const *) right);
+	});
 	queue_table_open(&queues, AccessShareLock);
-	for (int i = 0; i < wanted_count; i++)
+	for (int i = 0; i < count; i++)
 	{
 		const core::Micros began = hotlist_now();
-		const int first = (int) (wanted[i] - timers);
-		ErrorData *error;
+		DueTimer *timer = wanted[i];
+		const ErrorData *error;
 
-		if ((i > 0 && compare_queues(&wanted[i - 1], &wanted[i]) == 0) ||
-			queue_find(&queues, &wanted[i]->tenant, wanted[i]->queue, &queue))
+		if ((i > 0 && same_queue(wanted[i - 1], timer)) || queue_find(&queues, &timer->tenant, timer->queue, &queue))
 			continue;
-		if (firing->lost >= most_lost)
+		if (firing->lost >= max_lost)
 		{
-			/* others keep what they make for long: these come by themselves */
-			hold_part(first, 1, timers, nullptr);
+			/* we have waited long enough for other creators; later steps try these one by one */
+			hold_part({timer, 1}, nullptr);
 			continue;
 		}
 		firing->wait = firing->lost == 0 ? first_wait : later_wait;
-		error = attempt(firing, first, 1, give_birth);
+		error = attempt(firing, {timer, 1}, create_queue);
 		if (error == nullptr)
 			firing->step->made++;
 		else
 		{
-			if (failure_of(error->sqlerrcode) == Failure::passing)
+			if (failure_of(error->sqlerrcode) == Failure::conflict)
 				firing->lost += hotlist_now() - began;
-			unborn[unborn_count++] = {first, error};
+			missing.append({*timer, error});
 		}
 	}
 	queue_table_close(&queues);
-	give_up_unborn(firing, unborn, unborn_count);
-	if (firing->step->made == 0)
-		return false;
-	for (int i = 0; i < firing->batch.count; i++)
-		due_lower(timers[i].mark.at);
-	return true;
+	fail_missing(firing, missing);
 }
 
-/* Timers that are overdue by more than is wanted go, with a line in the log each. */
+/* Delete and log the timers that exceed queen.overdue_limit. */
 void
 drop_overdue(Firing *firing, TimestampTz before)
 {
@@ -603,9 +538,9 @@ fire_step(int64 most, FireStep *step)
 	const TimestampTz now = GetCurrentTimestamp();
 	const TimestampTz overdue =
 		setting_overdue_limit > 0 ? now - (int64) setting_overdue_limit * USECS_PER_SEC : DT_NOBEGIN;
-	TimestampTz told;
+	TimestampTz woken_for;
 	core::Micros retry_at;
-	Firing firing = {};
+	Firing firing = {step};
 
 	*step = {};
 	if (push_buffer_count() > 0)
@@ -613,21 +548,25 @@ fire_step(int64 most, FireStep *step)
 						errmsg("cannot deliver timers after a push in the same transaction"),
 						errhint("Call queen.fire_timers() in a transaction of its own.")));
 	/* before the snapshot */
-	told = timer_wakeup_heard();
-	if (told != DT_NOEND)
-		due_lower(told);
-	firing.step = step;
+	woken_for = timer_wakeup_heard();
+	if (woken_for != DT_NOEND)
+		due_lower(woken_for);
 	timer_table_open(&firing.timers, RowExclusiveLock);
 	firing.snapshot = register_latest_snapshot();
-	due_collect(&firing.timers, firing.snapshot, now, rows, most_bytes, &firing.batch);
+	due_collect(&firing.timers, firing.snapshot, now, rows, max_bytes, &firing.batch);
 	step->more = firing.batch.more;
 	step->next = firing.batch.next;
 	step->complete = firing.batch.complete;
 	if (firing.batch.count > 0)
 	{
 		timer_fire_begin();
-		if (make_queues(&firing, overdue))
+		create_queues(&firing, overdue);
+		if (step->made > 0)
+		{
+			/* new queues get a step of their own */
+			give_back(firing.batch);
 			step->more = true;
+		}
 		else
 		{
 			drop_overdue(&firing, overdue);
@@ -656,7 +595,7 @@ queen_fire_timers(PG_FUNCTION_ARGS)
 
 	guard_write("queen.fire_timers()");
 	left = count_argument(fcinfo, 0, "max_rows", 1, PG_INT32_MAX);
-	/* a timer would create the queue that comes next */
+	/* a timer could create a queue that is about to be loaded */
 	if (!loading_hold_off())
 	{
 		ereport(NOTICE,

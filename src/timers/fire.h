@@ -1,5 +1,5 @@
 /*
- * fire.h: timers that are due enter their queues.
+ * fire.h: delivering due timers to their queues.
  */
 #ifndef QUEEN_TIMERS_FIRE_H
 #define QUEEN_TIMERS_FIRE_H
@@ -9,22 +9,22 @@
 namespace queen
 {
 
-/* What a step of the fire has done. */
+/* The outcome of a step. */
 struct FireStep
 {
 	int64 fired;
-	int64 failed;	  /* put off, or buried */
-	int64 dropped;	  /* overdue (queen.overdue_limit), or missed and not wanted any more */
-	int64 made;		  /* queues that were missing */
-	bool more;		  /* come again at once */
-	bool paused;	  /* a failure that is nobody's: come again in a second */
-	bool complete;	  /* next is sure */
-	TimestampTz next; /* when the next one is due, as far as was seen; DT_NOEND: none */
+	int64 failed;	  /* postponed, or moved to the dead letters */
+	int64 dropped;	  /* overdue (queen.overdue_limit), or skipped occurrences */
+	int64 made;		  /* queues created */
+	bool more;		  /* call again at once */
+	bool paused;	  /* a general failure: call again in a second */
+	bool complete;	  /* next is reliable */
+	TimestampTz next; /* the next due time that was seen, or DT_NOEND */
 };
 
 /*
- * A step, in the current transaction, which should be committed then: up to queen.timer_batch timers that are due are pushed and deleted. Nothing
- * may be buffered for a push before (22023): it would be written along with them. Raises what is not a timer's fault.
+ * Push and delete up to most due timers, and no more than queen.timer_batch. Commit afterwards. The push buffer must be
+ * empty (25000), or its messages would be flushed with the timers. Raises errors that no timer has caused.
  */
 void fire_step(int64 most, FireStep *step);
 

@@ -1,9 +1,11 @@
 /*
- * holds.cpp: queues that somebody keeps locked. See holds.h.
+ * holds.cpp: queues that another transaction keeps locked. See holds.h.
  *
- * Raises for memory only. No locks. What it remembers is this process's own. Runs in the pulse, and where fire_timers() is called.
+ * Raises for memory only. Takes no locks. Its state is local to the process. Runs in the pulse and in fire_timers().
  */
 #include "timers/holds.h"
+
+#include "server/containers.h"
 
 namespace queen
 {
@@ -11,61 +13,42 @@ namespace queen
 namespace
 {
 
-/* A queue is tried again after a second, two, four, and then after eight each time. */
+/* A queue is retried after 1, 2 and 4 seconds, then every 8 seconds. */
 constexpr core::Micros first_delay = 1'000'000;
-constexpr int most_doublings = 3;
+constexpr int max_doublings = 3;
 /* Queues that a step tries: each may cost it a wait for a lock. */
-constexpr int most_tries = 8;
-/* Beyond so many the one that is to be tried next is forgotten, and so tried with the others. */
-constexpr long most_holds = 10000;
+constexpr int max_tries = 8;
+/* At this limit, a new hold evicts the one that would be tried next. */
+constexpr long max_holds = 10000;
 
 struct HeldQueue
 {
 	QueueKey key;
 	core::Micros until;
-	TimestampTz earliest; /* visible time of what was passed by */
+	TimestampTz earliest = DT_NOEND; /* visible_at of the skipped timers */
 	int doublings;
 	bool trying;
 };
 
-constinit HTAB *holds = nullptr;
+constinit LocalHash<HeldQueue, QueueKey> holds = {};
 
-void
-make_table()
+int64
+hold_count()
 {
-	HASHCTL control = {};
-
-	control.keysize = sizeof(QueueKey);
-	control.entrysize = sizeof(HeldQueue);
-	control.hcxt = TopMemoryContext;
-	holds = hash_create("queen held queues", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	return holds.table == nullptr ? 0 : hash_get_num_entries(holds.table);
 }
 
-/* The one whose turn comes first among those that are not being tried; null when there is none. */
+/* The queue to try first among those that are not being tried, or null. */
 HeldQueue *
 next_to_try()
 {
 	HeldQueue *first = nullptr;
-	HASH_SEQ_STATUS scan;
-	HeldQueue *queue;
 
-	hash_seq_init(&scan, holds);
-	while ((queue = (HeldQueue *) hash_seq_search(&scan)) != nullptr)
+	holds.each([&](HeldQueue *queue) {
 		if (!queue->trying && (first == nullptr || queue->until < first->until))
 			first = queue;
+	});
 	return first;
-}
-
-void
-forget_tried()
-{
-	HASH_SEQ_STATUS scan;
-	const HeldQueue *queue;
-
-	hash_seq_init(&scan, holds);
-	while ((queue = (const HeldQueue *) hash_seq_search(&scan)) != nullptr)
-		if (queue->trying)
-			(void) hash_search(holds, &queue->key, HASH_REMOVE, nullptr);
 }
 
 } // namespace
@@ -83,18 +66,19 @@ queue_key(const pg_uuid_t *tenant, Name queue)
 void
 holds_forget()
 {
-	if (holds != nullptr)
-		hash_destroy(holds);
-	holds = nullptr;
+	holds.destroy();
 }
 
 void
 holds_begin(core::Micros now, void (*due)(TimestampTz earliest))
 {
-	if (holds == nullptr || hash_get_num_entries(holds) == 0)
+	if (hold_count() == 0)
 		return;
-	forget_tried();
-	for (int i = 0; i < most_tries; i++)
+	holds.each([](const HeldQueue *queue) {
+		if (queue->trying)
+			holds.remove(queue->key);
+	});
+	for (int i = 0; i < max_tries; i++)
 	{
 		HeldQueue *queue = next_to_try();
 
@@ -108,7 +92,7 @@ holds_begin(core::Micros now, void (*due)(TimestampTz earliest))
 core::Micros
 holds_next()
 {
-	const HeldQueue *next = holds != nullptr ? next_to_try() : nullptr;
+	const HeldQueue *next = hold_count() > 0 ? next_to_try() : nullptr;
 
 	return next == nullptr ? core::never : next->until;
 }
@@ -116,13 +100,8 @@ holds_next()
 Hold
 hold_of(const pg_uuid_t *tenant, Name queue, TimestampTz at)
 {
-	HeldQueue *found;
-	QueueKey key;
+	HeldQueue *found = hold_count() > 0 ? holds.find(queue_key(tenant, queue)) : nullptr;
 
-	if (holds == nullptr || hash_get_num_entries(holds) == 0)
-		return Hold::none;
-	key = queue_key(tenant, queue);
-	found = (HeldQueue *) hash_search(holds, &key, HASH_FIND, nullptr);
 	if (found == nullptr)
 		return Hold::none;
 	if (found->trying)
@@ -137,18 +116,14 @@ hold(const QueueKey *queue, TimestampTz earliest, bool known, core::Micros now)
 	HeldQueue *held;
 	bool found;
 
-	if (holds == nullptr)
-		make_table();
-	if (hash_get_num_entries(holds) >= most_holds && (held = next_to_try()) != nullptr)
-		(void) hash_search(holds, &held->key, HASH_REMOVE, nullptr);
-	held = (HeldQueue *) hash_search(holds, queue, HASH_ENTER, &found);
-	if (!found)
-	{
-		held->earliest = earliest;
-		held->doublings = 0;
-	}
-	else if (known && held->trying)
-		held->doublings = Min(held->doublings + 1, most_doublings);
+	if (holds.table == nullptr)
+		holds.create("queen held queues", TopMemoryContext);
+	if (hold_count() >= max_holds && (held = next_to_try()) != nullptr)
+		holds.remove(held->key);
+	found = holds.find(*queue) != nullptr;
+	held = holds.enter(*queue);
+	if (known && held->trying)
+		held->doublings = Min(held->doublings + 1, max_doublings);
 	held->earliest = Min(held->earliest, earliest);
 	held->trying = false;
 	held->until = known ? now + (first_delay << held->doublings) : now;

@@ -1,8 +1,8 @@
 /*
- * holds.h: queues that somebody keeps locked, so that their timers are left alone for a while.
+ * holds.h: queues whose timers are skipped for a while, because another transaction keeps the queue locked.
  *
- * What a lock keeps from being pushed is nobody's fault, costs no attempt and is written nowhere: this process remembers the queue, and passes its
- * timers by without a look. From time to time a few of these queues are tried again, one timer first. A hint: who forgets it loses some time.
+ * A lock is not the timer's fault, so it costs no attempt and nothing is written. This process remembers the queue and
+ * retries a few such queues from time to time. Holds are hints: forgetting one only costs time.
  */
 #ifndef QUEEN_TIMERS_HOLDS_H
 #define QUEEN_TIMERS_HOLDS_H
@@ -17,36 +17,36 @@ namespace queen
 struct QueueKey
 {
 	pg_uuid_t tenant;
-	char name[max_name_bytes + 1]; /* zero behind the name */
+	char name[max_name_bytes + 1]; /* padded with zeros */
 };
 
 enum class Hold
 {
 	none,
-	held,	/* pass it by */
+	held,	/* skip it */
 	trying, /* it was held; this step tries it */
 };
 
 QueueKey queue_key(const pg_uuid_t *tenant, Name queue);
 
-/* Nothing is held. */
+/* Release all holds. */
 void holds_forget();
 
 /*
- * A step begins: those that were tried and not held again are free, and a few whose time has come are to be tried. For each of these
- * calls due with the earliest time that it has passed by.
+ * Begin a step: release the queues that were tried and not held again, and choose a few to try now. Calls due for each
+ * of these with the earliest time that was skipped.
  */
 void holds_begin(core::Micros now, void (*due)(TimestampTz earliest));
 
 /* When the next queue is to be tried, core::never if there is none. */
 core::Micros holds_next();
 
-/* How it is with a queue. at: when its timer that was met is visible, which is remembered if it is passed by. */
+/* The state of a queue. at is the visible_at of one of its timers, and is remembered if the queue is held. */
 Hold hold_of(const pg_uuid_t *tenant, Name queue, TimestampTz at);
 
 /*
- * Somebody keeps it locked. earliest: of its timers that could not be pushed. known: it was tried; false: try it at once, but by itself. Is
- * it new that it is?
+ * Hold a queue. earliest is the first visible_at among its undelivered timers. Unless it is known to be the locked one,
+ * it is retried at once, by itself. Returns true if it is known to be locked and had no hold before.
  */
 bool hold(const QueueKey *queue, TimestampTz earliest, bool known, core::Micros now);
 

@@ -3,7 +3,7 @@
  *
  * Raises. No locks but the table's. Runs in backends, also on a standby.
  */
-#include "server/rights.h"
+#include "server/result_rows.h"
 #include "server/settings.h"
 #include "timers/timers.h"
 
@@ -13,30 +13,37 @@ namespace queen
 namespace
 {
 
-constexpr int64 most_rows = 100000;
+constexpr int64 max_rows = 100000;
 
-/* What the two functions show, in the order of their columns; the message only where it is asked for. */
-constexpr TimerColumn shown[] = {
-	timer_col_key,		  timer_col_partition, timer_col_deliver_at, timer_col_retry_at,
-	timer_col_message_id, timer_col_attempts,  timer_col_last_error, timer_col_created_at,
-	timer_col_updated_at, timer_col_message,   timer_col_payload,	 timer_col_headers,
-};
-
-bool
-starts_with(Name name, Name prefix)
+/* A row of peek_timer, or of list_timers, which lacks the columns of the message. */
+void
+put_timer(FunctionCallInfo fcinfo, TupleTableSlot *slot)
 {
-	return name.size >= prefix.size && memcmp(name.data, prefix.data, (Size) prefix.size) == 0;
+	const auto cell = [&](TimerColumn column) { return slot_cell(slot, column); };
+
+	put_row(fcinfo, {cell(timer_col_key), cell(timer_col_partition), cell(timer_col_deliver_at),
+					 cell(timer_col_retry_at), cell(timer_col_message_id), cell(timer_col_attempts),
+					 cell(timer_col_last_error), cell(timer_col_created_at), cell(timer_col_updated_at),
+					 cell(timer_col_message), cell(timer_col_payload), cell(timer_col_headers)});
 }
 
+/* Call visit(slot) for a queue's timers in key order, starting at a key, until it returns false. */
+template <typename Visit>
 void
-put(ReturnSetInfo *set, TupleTableSlot *slot)
+each_timer(Name queue, Name from, Visit visit)
 {
-	Datum values[lengthof(shown)] = {};
-	bool nulls[lengthof(shown)];
+	Snapshot snapshot = register_latest_snapshot();
+	TimerTable timers;
+	IndexScan scan;
 
-	for (int i = 0; i < set->setDesc->natts; i++)
-		values[i] = slot_getattr(slot, shown[i] + 1, &nulls[i]);
-	tuplestore_putvalues(set->setResult, set->setDesc, values, nulls);
+	timer_table_open(&timers, AccessShareLock);
+	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, from);
+	while (index_scan_next(&scan))
+		if (!visit(scan.slot))
+			break;
+	index_scan_close(&scan);
+	timer_table_close(&timers);
+	UnregisterSnapshot(snapshot);
 }
 
 } // namespace
@@ -50,26 +57,14 @@ QUEEN_FUNCTION(queen_next_timer)
 Datum
 queen_peek_timer(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
 	const TimerName name = timer_name_arguments(fcinfo, Right::admin);
-	Snapshot snapshot;
-	TimerTable timers;
-	IndexScan scan;
 
 	InitMaterializedSRF(fcinfo, 0);
-	snapshot = register_latest_snapshot();
-	timer_table_open(&timers, AccessShareLock);
-	named_scan_start(&scan, &timers, snapshot, name.tenant, name.queue, name.key);
-	if (index_scan_next(&scan))
-	{
-		const Name key = named_row_key(scan.slot);
-
-		if (key.size == name.key.size && starts_with(key, name.key))
-			put(set, scan.slot);
-	}
-	index_scan_close(&scan);
-	timer_table_close(&timers);
-	UnregisterSnapshot(snapshot);
+	each_timer(name.queue, name.key, [&](TupleTableSlot *slot) {
+		if (name_order(named_row_key(slot), name.key) == 0)
+			put_timer(fcinfo, slot);
+		return false;
+	});
 	return (Datum) 0;
 }
 
@@ -77,31 +72,18 @@ queen_peek_timer(PG_FUNCTION_ARGS)
 Datum
 queen_list_timers(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	const bool has_after = !PG_ARGISNULL(1);
 	const Name after = has_after ? name_argument(fcinfo, 1, "after_key") : first_timer_key;
-	int64 left = count_argument(fcinfo, 2, "max_rows", 1, most_rows);
-	Snapshot snapshot;
-	TimerTable timers;
-	IndexScan scan;
+	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_rows);
 
 	InitMaterializedSRF(fcinfo, 0);
-	snapshot = register_latest_snapshot();
-	timer_table_open(&timers, AccessShareLock);
-	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, after);
-	while (left > 0 && index_scan_next(&scan))
-	{
-		const Name key = named_row_key(scan.slot);
-
-		if (has_after && key.size == after.size && starts_with(key, after))
-			continue;
-		put(set, scan.slot);
-		left--;
-	}
-	index_scan_close(&scan);
-	timer_table_close(&timers);
-	UnregisterSnapshot(snapshot);
+	each_timer(queue, after, [&](TupleTableSlot *slot) {
+		if (has_after && name_order(named_row_key(slot), after) == 0)
+			return true;
+		put_timer(fcinfo, slot);
+		return --left > 0;
+	});
 	return (Datum) 0;
 }
 
@@ -111,19 +93,14 @@ queen_count_timers(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	const Name prefix = PG_ARGISNULL(1) ? first_timer_key : name_argument(fcinfo, 1, "prefix");
-	const bool any = PG_ARGISNULL(1);
-	Snapshot snapshot = register_latest_snapshot();
-	TimerTable timers;
-	IndexScan scan;
 	int64 count = 0;
 
-	timer_table_open(&timers, AccessShareLock);
-	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, prefix);
-	while (index_scan_next(&scan) && (any || starts_with(named_row_key(scan.slot), prefix)))
-		count++;
-	index_scan_close(&scan);
-	timer_table_close(&timers);
-	UnregisterSnapshot(snapshot);
+	each_timer(queue, prefix, [&](TupleTableSlot *slot) {
+		const bool matches = PG_ARGISNULL(1) || key_starts_with(named_row_key(slot), prefix);
+
+		count += matches;
+		return matches;
+	});
 	return Int64GetDatum(count);
 }
 
@@ -139,9 +116,7 @@ queen_next_timer(PG_FUNCTION_ARGS)
 	timer_table_open(&timers, AccessShareLock);
 	index_scan_open(&scan, timers.table, timers.by_queue);
 	if (index_scan_first(&scan, {setting_tenant(), queue}))
-	{
 		at = slot_int8(scan.slot, timer_col_visible_at);
-	}
 	index_scan_close(&scan);
 	timer_table_close(&timers);
 	if (at == DT_NOEND)

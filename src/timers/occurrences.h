@@ -1,25 +1,22 @@
 /*
- * occurrences.h: a rule's occurrence that is due: what it pushes, and the next one in its place.
+ * occurrences.h: the message of a rule's due occurrence, and its replacement by the next one.
  */
 #ifndef QUEEN_TIMERS_OCCURRENCES_H
 #define QUEEN_TIMERS_OCCURRENCES_H
 
 #include "log/pending/timer_rules.h"
-#include "server/pg.h"
 #include "timers/due.h"
-#include "timers/recurrence.h"
 
 namespace queen
 {
 
-/* A rule whose row this transaction has locked, and what follows on the occurrence that is due. */
+/* A due occurrence, and its rule, which this transaction has locked. */
 struct Occurrence
 {
 	RuleTable rules;
 	RuleRow rule;
 	TimestampTz at;
-	TimestampTz next;
-	bool has_next;
+	TimestampTz next; /* DT_NOEND if there is none */
 };
 
 enum class RuleState
@@ -30,32 +27,30 @@ enum class RuleState
 	ready, /* occurrence_close must follow */
 };
 
-/* Lock the rule of an occurrence, without waiting. Nothing of the occurrence itself is held before. */
+/* Lock the rule of an occurrence, without waiting. */
 RuleState occurrence_open(Occurrence *occurrence, const DueTimer *timer);
 void occurrence_close(Occurrence *occurrence);
 
-/* Its message, as of now the rule's, under the id that its row has promised. In the current memory context. */
+/* The rule's current message, with the id that the occurrence has promised, in the current memory context. */
 void occurrence_message(const Occurrence *occurrence, const core::Uuid &id, TimerMessage *message);
 
-/* Its row is deleted: put the next one in its place, and tell the rule, with whether it was pushed. */
+/* After the occurrence's row was deleted: insert the next one, and update the rule. */
 void occurrence_renew(TimerTable *timers, Occurrence *occurrence, bool pushed);
 
 /* A new row for a rule's occurrence. */
-void occurrence_fill(const TimerName *rule, Name partition, TimestampTz at, TimerRow *row);
+void occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row);
 
-/* Headers of a rule's message with "queen_cron": the rule's key, the time of the occurrence and that of the next. */
-Jsonb *occurrence_headers(Jsonb *headers, Name key, TimestampTz at, bool has_next, TimestampTz next);
+/* The rule's headers, plus "queen_cron": its key, and the times of this occurrence and the next (or DT_NOEND). */
+Jsonb *occurrence_headers(const RuleRow *rule, TimestampTz at, TimestampTz next);
 
-/*
- * The fire takes an occurrence: its row is deleted and the next one is there. push: the caller pushes the message; drop: it is not to be
- * pushed; held: another transaction is at it, and nothing was done. 22023 when its rule cannot be read.
- */
 enum class OccurrenceEnd
 {
-	held,
+	held, /* another transaction has locked it; nothing was done */
 	drop,
-	push,
+	push, /* the caller must push the message */
 };
+
+/* Replace a due occurrence by the next, and lower *next to its time. Raises 22023 if the rule cannot be read. */
 OccurrenceEnd occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, TimerMessage *message,
 							  TimestampTz *next);
 

@@ -1,7 +1,7 @@
 /*
  * recurrence.cpp: when a rule is due. See recurrence.h.
  *
- * Raises where its header does not say otherwise. No locks. Runs in backends, in the pulse, and where fire_timers() is called.
+ * Raises, unless the header says otherwise. Takes no locks. Runs in backends and in the pulse.
  */
 #include "timers/recurrence.h"
 
@@ -11,7 +11,7 @@ namespace queen
 namespace
 {
 
-constexpr int most_cron_bytes = 1000;
+constexpr int max_cron_bytes = 1000;
 constexpr int64 epoch_seconds = (int64) (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * SECS_PER_DAY;
 
 /* Seconds since 1970, rounded down. */
@@ -34,11 +34,11 @@ offset_at(void *zone, std::int64_t utc) noexcept
 }
 
 /*
- * Is there a time zone of that name in the server's data? pg_tzset takes any "ABC5" for an offset, west of Greenwich at that. Such a text has a
- * digit, and so have few zones.
+ * pg_tzset accepts any "ABC5" as an offset, and west of Greenwich at that. Such names contain a digit, and few real
+ * zones do, so only names with a digit are looked up in the server's time zone data.
  */
 bool
-is_zone_of_data(const char *name)
+may_be_named_zone(const char *name)
 {
 	bool found = false;
 	pg_tzenum *all;
@@ -53,15 +53,6 @@ is_zone_of_data(const char *name)
 	return found;
 }
 
-core::CronError
-parse(const text *cron, core::CronSpec *spec, bool *parsed)
-{
-	core::CronError error = {};
-
-	*parsed = core::cron_parse({VARDATA_ANY(cron), VARSIZE_ANY_EXHDR(cron)}, *spec, error);
-	return error;
-}
-
 } // namespace
 
 void
@@ -69,15 +60,13 @@ recurrence_arguments(const text *cron, Name timezone, TimestampTz anchor, Recurr
 {
 	const int size = (int) VARSIZE_ANY_EXHDR(cron);
 	const char *zone_name = name_to_cstring(timezone);
-	core::CronError error;
-	bool parsed;
+	core::CronError error = {};
 
-	if (size > most_cron_bytes)
+	if (size > max_cron_bytes)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cron is too long"),
-				 errdetail("It has %d bytes.", size), errhint("Cron rules can have up to %d bytes.", most_cron_bytes)));
-	error = parse(cron, &recurrence->spec, &parsed);
-	if (!parsed)
+				 errdetail("It has %d bytes.", size), errhint("Cron rules can have up to %d bytes.", max_cron_bytes)));
+	if (!core::cron_parse({VARDATA_ANY(cron), VARSIZE_ANY_EXHDR(cron)}, recurrence->spec, error))
 		ereport(
 			ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid cron rule \"%s\"", text_to_cstring(cron)),
@@ -86,7 +75,7 @@ recurrence_arguments(const text *cron, Name timezone, TimestampTz anchor, Recurr
 				 : errdetail("Byte %zu, %s: %s", error.position + 1, core::cron_field_name(error.field),
 							 core::cron_reason_text(error.reason)),
 			 errhint("For example \"30 2 * * *\" (each day at 2:30), \"*/5 * * * mon-fri\", @hourly, @every 90s.")));
-	recurrence->zone = is_zone_of_data(zone_name) ? pg_tzset(zone_name) : nullptr;
+	recurrence->zone = may_be_named_zone(zone_name) ? pg_tzset(zone_name) : nullptr;
 	if (recurrence->zone == nullptr || !pg_tz_acceptable(recurrence->zone))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("time zone \"%s\" not recognized", zone_name),
 						errhint("The view pg_timezone_names lists the valid ones.")));
@@ -96,9 +85,10 @@ recurrence_arguments(const text *cron, Name timezone, TimestampTz anchor, Recurr
 bool
 recurrence_of_rule(const RuleRow *rule, Recurrence *recurrence)
 {
-	bool parsed;
+	const text *cron = DatumGetTextPP(rule->values[rule_col_cron]);
+	core::CronError error = {};
+	const bool parsed = core::cron_parse({VARDATA_ANY(cron), VARSIZE_ANY_EXHDR(cron)}, recurrence->spec, error);
 
-	(void) parse(DatumGetTextPP(rule->values[rule_col_cron]), &recurrence->spec, &parsed);
 	recurrence->zone = pg_tzset(TextDatumGetCString(rule->values[rule_col_timezone]));
 	recurrence->anchor = DatumGetTimestampTz(rule->values[rule_col_anchor_at]);
 	return parsed && recurrence->zone != nullptr;

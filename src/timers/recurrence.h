@@ -6,7 +6,6 @@
 
 #include "core/cron.h"
 #include "log/pending/timer_rules.h"
-#include "server/pg.h"
 
 namespace queen
 {
@@ -18,13 +17,16 @@ struct Recurrence
 	TimestampTz anchor;
 };
 
-/* Read what a user has given, counting from an anchor; 22023 for what is no rule, or no time zone. */
+/* Parse a user's arguments; @every counts from anchor. Raises 22023 for an invalid rule or time zone. */
 void recurrence_arguments(const text *cron, Name timezone, TimestampTz anchor, Recurrence *recurrence);
 
-/* Read a row; raises for memory only. False when it cannot be read: a restored one may name a time zone that this server does not know. */
+/*
+ * Parse a stored rule. Raises for memory only. Returns false if it is unreadable: a restored rule may name a time zone
+ * that this server does not know.
+ */
 bool recurrence_of_rule(const RuleRow *rule, Recurrence *recurrence);
 
-/* The first occurrence behind a time; false when there is none. Never raises. */
+/* The first occurrence after a time. Returns false if there is none. Never raises. */
 bool recurrence_next(const Recurrence *recurrence, TimestampTz after, TimestampTz *next);
 
 } // namespace queen

@@ -4,13 +4,11 @@
  * Raises. Locks: the timers' rows, to the end of the transaction; see README.md for who waits. Runs in backends.
  */
 #include "log/names/limits.h"
-#include "log/pending/timer_rows.h"
 #include "log/push/headers.h"
 #include "log/push/push_later.h"
 #include "log/push/push_message.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
-#include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
 #include "timers/timers.h"
@@ -22,7 +20,7 @@ namespace queen
 namespace
 {
 
-/* What schedule does with a timer that is there. */
+/* What schedule does with an existing timer. */
 enum class Mode
 {
 	replace,
@@ -45,7 +43,7 @@ mode_argument(FunctionCallInfo fcinfo, int argno)
 	return Mode::keep;
 }
 
-/* The arguments priority and ttl, for work queues; the queue, if it is there, has to be of the kind that they and the partition say. */
+/* Parse priority and ttl. If the queue exists, its kind must agree with them and with the partition. */
 void
 work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, Name name, TimerMessage *message)
 {
@@ -71,63 +69,37 @@ work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, Name name
 	queue_table_close(&queues);
 }
 
+/* Insert or replace a timer. If the old one is kept, message->id becomes its id. */
 TimerVerdict
-schedule(const TimerName *name, const TimerMessage *message, Mode mode, core::Uuid *id)
+schedule(const TimerName *name, TimerMessage *message, Mode mode)
 {
 	TimerVerdict verdict = TimerVerdict::scheduled;
-	bool done = false;
 	TimerTable timers;
-	TimerRow there;
+	TimerLock lock;
+	TimerRow old;
 	TimerRow row;
 
-	*id = message->id;
 	timer_row_fill(name, message, &row);
 	timer_table_open(&timers, RowExclusiveLock);
-	while (!done)
+	do
+		lock = timer_lock(&timers, name, &old);
+	while (lock == TimerLock::absent && !timer_insert(&timers, &row));
+	if (lock == TimerLock::held)
+		verdict = TimerVerdict::too_late;
+	else if (lock == TimerLock::locked && mode == Mode::keep)
 	{
-		switch (timer_lock(&timers, name, &there))
-		{
-			case TimerLock::absent:
-				done = timer_insert(&timers, &row);
-				break;
-			case TimerLock::held:
-				verdict = TimerVerdict::too_late;
-				done = true;
-				break;
-			case TimerLock::locked:
-				done = true;
-				if (mode == Mode::keep)
-				{
-					verdict = TimerVerdict::kept;
-					*id = uuid_from_datum(there.values[timer_col_message_id]);
-					break;
-				}
-				verdict = TimerVerdict::rescheduled;
-				row.tid = there.tid;
-				row.values[timer_col_created_at] = there.values[timer_col_created_at];
-				timer_update(&timers, &row);
-				break;
-		}
+		verdict = TimerVerdict::kept;
+		message->id = uuid_from_datum(old.values[timer_col_message_id]);
+	}
+	else if (lock == TimerLock::locked)
+	{
+		verdict = TimerVerdict::rescheduled;
+		row.tid = old.tid;
+		row.values[timer_col_created_at] = old.values[timer_col_created_at];
+		timer_update(&timers, &row);
 	}
 	timer_table_close(&timers);
 	return verdict;
-}
-
-const char *
-verdict_text(TimerVerdict verdict)
-{
-	switch (verdict)
-	{
-		case TimerVerdict::scheduled:
-			return "scheduled";
-		case TimerVerdict::rescheduled:
-			return "rescheduled";
-		case TimerVerdict::kept:
-			return "kept";
-		case TimerVerdict::too_late:
-			break;
-	}
-	return "too_late";
 }
 
 } // namespace
@@ -135,7 +107,17 @@ verdict_text(TimerVerdict verdict)
 Datum
 timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value)
 {
-	return make_row(fcinfo, {verdict_text(verdict), datum_cell(value, verdict == TimerVerdict::too_late)});
+	constexpr const char *names[] = {"scheduled", "rescheduled", "kept", "too_late"};
+
+	return make_row(fcinfo, {names[(int) verdict], datum_cell(value, verdict == TimerVerdict::too_late)});
+}
+
+Datum
+timer_cancel_verdict(TimerLock lock)
+{
+	return CStringGetTextDatum(lock == TimerLock::locked ? "cancelled"
+							   : lock == TimerLock::held ? "too_late"
+														 : "absent");
 }
 
 TimerName
@@ -152,14 +134,14 @@ QUEEN_FUNCTION(queen_cancel)
 QUEEN_FUNCTION(queen_cancel_prefix)
 
 /*
- * queen.schedule(queue, timer_key, message jsonb, deliver_at, delay, partition, priority, ttl, headers, mode) returns (verdict, message_id)
+ * queen.schedule(queue, timer_key, message jsonb, deliver_at, delay, partition, priority, ttl, headers, mode) returns
+ * (verdict, message_id)
  */
 Datum
 queen_schedule(PG_FUNCTION_ARGS)
 {
 	TimerName name;
 	TimerMessage message = {};
-	core::Uuid id;
 	TimerVerdict verdict;
 	Mode mode;
 
@@ -176,15 +158,15 @@ queen_schedule(PG_FUNCTION_ARGS)
 	push_check_size(VARSIZE_ANY_EXHDR(PG_GETARG_JSONB_P(2)), message.headers);
 	message.content = JsonbPGetDatum(PG_GETARG_JSONB_P(2));
 	message.id = push_mint_id(push_ms());
-	verdict = schedule(&name, &message, mode, &id);
-	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(id));
+	verdict = schedule(&name, &message, mode);
+	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));
 }
 
 /* queen.cancel(queue, timer_key) returns text */
 Datum
 queen_cancel(PG_FUNCTION_ARGS)
 {
-	const char *verdict = "absent";
+	TimerLock lock;
 	TimerTable timers;
 	TimerName name;
 	TimerRow row;
@@ -192,20 +174,11 @@ queen_cancel(PG_FUNCTION_ARGS)
 	guard_write("queen.cancel()");
 	name = timer_name_arguments(fcinfo, Right::producer);
 	timer_table_open(&timers, RowExclusiveLock);
-	switch (timer_lock(&timers, &name, &row))
-	{
-		case TimerLock::absent:
-			break;
-		case TimerLock::held:
-			verdict = "too_late";
-			break;
-		case TimerLock::locked:
-			timer_delete(&timers, &row);
-			verdict = "cancelled";
-			break;
-	}
+	lock = timer_lock(&timers, &name, &row);
+	if (lock == TimerLock::locked)
+		timer_delete(&timers, &row);
 	timer_table_close(&timers);
-	PG_RETURN_TEXT_P(cstring_to_text(verdict));
+	return timer_cancel_verdict(lock);
 }
 
 /* queen.cancel_prefix(queue, prefix) returns bigint */
@@ -231,19 +204,18 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		const TimerName found = {setting_tenant(), queue, named_row_key(scan.slot)};
-		const bool is_chosen =
-			found.key.size >= prefix.size && memcmp(found.key.data, prefix.data, (Size) prefix.size) == 0;
+		const bool matches = key_starts_with(found.key, prefix);
 		TimerRow row;
 
-		/* what a fire holds is as good as gone; a timer that was moved meanwhile is still one of these */
-		if (is_chosen && timer_lock(&timers, &found, &row) == TimerLock::locked)
+		/* skip a timer that is being fired; one that was rescheduled meanwhile is still cancelled */
+		if (matches && timer_lock(&timers, &found, &row) == TimerLock::locked)
 		{
 			timer_delete(&timers, &row);
 			count++;
 		}
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
-		if (!is_chosen)
+		if (!matches)
 			break;
 	}
 	index_scan_close(&scan);

@@ -5,8 +5,6 @@
 #define QUEEN_TIMERS_TIMERS_H
 
 #include "log/pending/timer_rows.h"
-#include "server/errors.h"
-#include "server/pg.h"
 #include "server/rights.h"
 
 namespace queen
@@ -20,11 +18,38 @@ enum class TimerVerdict
 	too_late,
 };
 
-/* (verdict text, value), the value null when it was too late: what schedule and schedule_cron answer. */
+/* The result of schedule and schedule_cron: (verdict text, value). The value is null if it was too late. */
 Datum timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value);
 
-/* The arguments queue and timer_key, the first two. */
+/* Check the first two arguments, queue and timer_key. */
 TimerName timer_name_arguments(FunctionCallInfo fcinfo, Right right);
+
+/* The result of cancel and unschedule_cron. */
+Datum timer_cancel_verdict(TimerLock lock);
+
+/* A text as a name, without checks or a copy. */
+inline Name
+stored_name(Datum datum)
+{
+	const text *value = DatumGetTextPP(datum);
+
+	return {VARDATA_ANY(value), (int) VARSIZE_ANY_EXHDR(value)};
+}
+
+/* Compare bytes, as the indexes do. */
+inline int
+name_order(Name left, Name right)
+{
+	const int order = memcmp(left.data, right.data, (Size) Min(left.size, right.size));
+
+	return order != 0 ? order : left.size - right.size;
+}
+
+inline bool
+key_starts_with(Name key, Name prefix)
+{
+	return key.size >= prefix.size && memcmp(key.data, prefix.data, (Size) prefix.size) == 0;
+}
 
 } // namespace queen
 

@@ -6,7 +6,7 @@
 #include "log/names/partitions.h"
 #include "log/names/queues.h"
 #include "log/push/dedup.h"
-#include "server/relations.h"
+#include "server/containers.h"
 
 namespace queen
 {
@@ -14,7 +14,7 @@ namespace queen
 namespace
 {
 
-constexpr BlockNumber piece_blocks = 256;
+constexpr BlockNumber step_blocks = 256;
 
 struct WindowEntry
 {
@@ -22,34 +22,15 @@ struct WindowEntry
 	int64 window;
 };
 
-/* Windows by log, and by the partitions that were met. A log that is no queue's any more is somebody else's work. */
+/* The dedup_window of each log, and of the partitions seen so far. Keys of dropped logs are left to dropped.cpp. */
 struct Windows
 {
-	HTAB *of_log;
-	HTAB *of_partition;
+	LocalHash<WindowEntry> of_log;
+	LocalHash<WindowEntry> of_partition;
 	PartitionTable partitions;
 };
 
 constexpr int64 no_window = -1;
-
-HTAB *
-make_table(const char *name)
-{
-	HASHCTL control = {};
-
-	control.keysize = sizeof(int64);
-	control.entrysize = sizeof(WindowEntry);
-	control.hcxt = CurrentMemoryContext;
-	return hash_create(name, 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-}
-
-void
-put(HTAB *table, int64 id, int64 window)
-{
-	bool found;
-
-	((WindowEntry *) hash_search(table, &id, HASH_ENTER, &found))->window = window;
-}
 
 void
 windows_open(Windows *windows)
@@ -57,8 +38,8 @@ windows_open(Windows *windows)
 	QueueTable queues;
 	IndexScan scan;
 
-	windows->of_log = make_table("queen windows of logs");
-	windows->of_partition = make_table("queen windows of partitions");
+	windows->of_log.create("queen windows of logs");
+	windows->of_partition.create("queen windows of partitions");
 	queue_table_open(&queues, AccessShareLock);
 	index_scan_open(&scan, queues.table, queues.by_id);
 	index_scan_start(&scan);
@@ -67,7 +48,7 @@ windows_open(Windows *windows)
 		QueueRow row;
 
 		queue_row_from_slot(scan.slot, &row);
-		put(windows->of_log, row.log_id, row.options.dedup_window);
+		windows->of_log.enter(row.log_id)->window = row.options.dedup_window;
 	}
 	index_scan_close(&scan);
 	queue_table_close(&queues);
@@ -77,16 +58,15 @@ windows_open(Windows *windows)
 int64
 window_of(Windows *windows, int64 partition_id)
 {
-	const auto *known = (const WindowEntry *) hash_search(windows->of_partition, &partition_id, HASH_FIND, nullptr);
+	const WindowEntry *known = windows->of_partition.find(partition_id);
 	const WindowEntry *log = nullptr;
 	PartitionRow row;
 
 	if (known != nullptr)
 		return known->window;
 	if (partition_find_by_id(&windows->partitions, partition_id, &row))
-		log = (const WindowEntry *) hash_search(windows->of_log, &row.log_id, HASH_FIND, nullptr);
-	put(windows->of_partition, partition_id, log != nullptr ? log->window : no_window);
-	return log != nullptr ? log->window : no_window;
+		log = windows->of_log.find(row.log_id);
+	return windows->of_partition.enter(partition_id)->window = log != nullptr ? log->window : no_window;
 }
 
 } // namespace
@@ -112,7 +92,7 @@ dedup_expire_step(BlockNumber *next)
 	snapshot = register_latest_snapshot();
 	windows_open(&windows);
 	ItemPointerSet(&first, *next, FirstOffsetNumber);
-	*next = Min(end, *next + piece_blocks);
+	*next = Min(end, *next + step_blocks);
 	ItemPointerSet(&last, *next - 1, MaxOffsetNumber);
 	slot = table_slot_create(table, nullptr);
 	scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
@@ -122,9 +102,8 @@ dedup_expire_step(BlockNumber *next)
 		int64 window;
 
 		CHECK_FOR_INTERRUPTS();
-		slot_getallattrs(slot);
-		window = window_of(&windows, DatumGetInt64(slot->tts_values[txn_col_partition_id]));
-		if (window != no_window && DatumGetTimestampTz(slot->tts_values[txn_col_pushed_at]) < now - window)
+		window = window_of(&windows, slot_int8(slot, txn_col_partition_id));
+		if (window != no_window && slot_int8(slot, txn_col_pushed_at) < now - window)
 			(void) delete_row_unless_locked(table, &tid, snapshot);
 	}
 	table_endscan(scan);

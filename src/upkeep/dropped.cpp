@@ -1,14 +1,13 @@
 /*
- * dropped.cpp: cleaning up what is gone for everybody. See dropped.h.
+ * dropped.cpp: deferred deletion of logs and partitions, each of which has an entry in log_dropped. See dropped.h.
  *
- * Raises. Locks: the filing's row and the rows that are deleted, without waiting; partition_expire the partition, to the end
- * of the transaction. Runs in backends and workers.
+ * Raises. Locks: the entry and the rows to delete, without waiting; partition locks, as dropped.h says. Runs in
+ * backends and workers.
  */
 #include "upkeep/dropped.h"
 
 #include "log/push/append.h"
 #include "log/segments/partition_lock.h"
-#include "server/relations.h"
 #include "workqueue/cleaner.h"
 
 namespace queen
@@ -28,50 +27,34 @@ enum DroppedColumn : int
 	dropped_cols,
 };
 
-constexpr int piece_rows = 1000;
-constexpr int most_looks = 1000;		/* at filings that have to wait, in one step */
-constexpr int64 piece_time = 50 * 1000; /* microseconds */
+constexpr int step_rows = 1000;
+constexpr int max_looks = 1000;		   /* at entries that have to wait, in one step */
+constexpr int64 step_time = 50 * 1000; /* microseconds */
 constexpr int64 partition_grace = USECS_PER_HOUR;
 
-/* What is left of a piece. */
+/* What a step may still spend. */
 struct Budget
 {
 	int rows;
 	TimestampTz end;
 };
 
-bool
-is_spent(const Budget *budget)
-{
-	return budget->rows <= 0 || GetCurrentTimestamp() >= budget->end;
-}
-
 void
-file(int64 log_id, int64 partition_id, int64 queue_id)
+insert_entry(int64 log_id, int64 partition_id, int64 queue_id)
 {
 	Relation table = open_table(Table::log_dropped, RowExclusiveLock);
-	TableWriter writer;
-	Datum values[dropped_cols];
-	bool nulls[dropped_cols] = {};
+	const Datum values[dropped_cols] = {Int64GetDatum(next_id(Sequence::dropped_ids)), Int64GetDatum(log_id),
+										Int64GetDatum(partition_id), Int64GetDatum(queue_id),
+										TimestampTzGetDatum(GetCurrentTimestamp())};
+	const bool nulls[dropped_cols] = {false, log_id == 0, partition_id == 0, queue_id == 0, false};
 
-	values[col_dropped_id] = Int64GetDatum(next_id(Sequence::dropped_ids));
-	values[col_log_id] = Int64GetDatum(log_id);
-	nulls[col_log_id] = log_id == 0;
-	values[col_partition_id] = Int64GetDatum(partition_id);
-	nulls[col_partition_id] = partition_id == 0;
-	values[col_queue_id] = Int64GetDatum(queue_id);
-	nulls[col_queue_id] = queue_id == 0;
-	values[col_dropped_at] = TimestampTzGetDatum(GetCurrentTimestamp());
-	table_writer_open(&writer, table, dropped_cols, false);
-	table_writer_insert(&writer, values, nulls);
-	table_writer_close(&writer);
+	insert_row(table, dropped_cols, values, nulls);
 	table_close(table, NoLock);
-	CommandCounterIncrement();
 }
 
-/* Is there a row under a key, also one of a running transaction? */
+/* Is there a row with this key, even an uncommitted one? */
 bool
-is_there(Table which, std::initializer_list<AttrNumber> columns, int64 key)
+row_exists(Table which, std::initializer_list<AttrNumber> columns, int64 key)
 {
 	Relation table = open_table(which, AccessShareLock);
 	Relation index = open_index(table, columns, AccessShareLock, false);
@@ -87,48 +70,41 @@ is_there(Table which, std::initializer_list<AttrNumber> columns, int64 key)
 }
 
 /*
- * Delete the rows whose index (on columns) begins with a key. True when none is left; false when the budget is spent,
- * somebody is at a row, or has inserted one and not ended: a consumer that had found the queue before its drop was committed.
+ * Delete the rows whose index key begins with a value. Returns true if none is left; false if the budget is spent, or a
+ * row is locked or uncommitted: a consumer may have found the queue before its drop committed.
  */
 bool
 delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, Budget *budget)
 {
 	Relation table = open_table(which, RowExclusiveLock);
 	Relation index = open_index(table, columns, RowExclusiveLock, false);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool done = true;
 	int kept = 0;
 
-	index_scan_open(&scan, table, index, snapshot);
+	index_scan_open(&scan, table, index);
 	index_scan_start(&scan, {key});
-	PushActiveSnapshot(snapshot);
-	while (index_scan_next(&scan))
+	PushActiveSnapshot(scan.snapshot);
+	while (done && index_scan_next(&scan))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
-		done = !is_spent(budget);
-		if (done && !delete_row_unless_kept(table, &tid, snapshot, &kept))
-		{
-			/* what somebody refers to does not hold up the others */
-			if (kept > 0)
-				continue;
+		if (budget->rows <= 0 || GetCurrentTimestamp() >= budget->end)
 			done = false;
-		}
-		if (!done)
-			break;
-		budget->rows--;
+		else if (delete_row_unless_kept(table, &tid, scan.snapshot, &kept))
+			budget->rows--;
+		else
+			done = kept > 0; /* a row that is still referenced does not hold up the others */
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	index_close(index, NoLock);
 	table_close(table, NoLock);
 	CommandCounterIncrement();
-	return done && kept == 0 && !is_there(which, columns, key);
+	return done && kept == 0 && !row_exists(which, columns, key);
 }
 
-/* All that is filed under a partition's id. */
+/* Delete all rows of a partition. */
 bool
 clean_partition(int64 partition_id, Budget *budget)
 {
@@ -140,7 +116,7 @@ clean_partition(int64 partition_id, Budget *budget)
 		   delete_rows(Table::log_partitions, {1}, partition_id, budget);
 }
 
-/* The partitions of a log from *next on, which is moved: a scan from the first would meet all that a held snapshot keeps. */
+/* Resumes at partition *next: starting over would scan all the dead rows that an old snapshot retains. */
 bool
 clean_log(int64 log_id, int64 *next, Budget *budget)
 {
@@ -164,11 +140,12 @@ clean_log(int64 log_id, int64 *next, Budget *budget)
 	}
 	if (!delete_rows(Table::log_starts, {1}, log_start_of_new(log_id), budget))
 		return false;
-	/* a commit that began before the drop may still be bringing one to life */
-	return messages_delete_log(log_id, budget->end, &budget->rows) && !is_there(Table::log_partitions, {2, 1}, log_id);
+	/* a commit that began before the drop may still be creating a partition */
+	return messages_delete_log(log_id, budget->end, &budget->rows) &&
+		   !row_exists(Table::log_partitions, {2, 1}, log_id);
 }
 
-/* What belongs to a dropped queue itself. */
+/* Delete the rows that belong to the queue rather than its log. */
 bool
 clean_queue(int64 queue_id, Budget *budget)
 {
@@ -177,31 +154,29 @@ clean_queue(int64 queue_id, Budget *budget)
 }
 
 /*
- * Can nobody know the id any more? A statement that has found the partition holds a snapshot of before. A push may also
- * have a partition's id from another transaction's time, but not for long once this one's invalidation is on its way.
+ * Is the id out of use? A statement that found it has a snapshot older than the entry. A backend may also have cached a
+ * partition's id, until the invalidation reaches it; hence the grace period.
  */
 bool
-is_unknown(Relation table, TupleTableSlot *slot)
+is_unreachable(Relation table, TupleTableSlot *slot)
 {
 	return row_is_known_to_all(table, slot) &&
 		   (slot->tts_isnull[col_partition_id] ||
 			DatumGetTimestampTz(slot->tts_values[col_dropped_at]) < GetCurrentTimestamp() - partition_grace);
 }
 
-/* A piece of the filing in the scan's slot, from *next_partition on; false when it has to wait. */
+/* Continue with the entry in the scan's slot. Returns false if it has to wait. */
 bool
-step(Relation table, IndexScan *scan, int64 *next_partition)
+clean_entry(Relation table, IndexScan *scan, int64 *next_partition)
 {
-	Budget budget = {piece_rows, GetCurrentTimestamp() + piece_time};
+	Budget budget = {step_rows, GetCurrentTimestamp() + step_time};
 	ItemPointerData tid = scan->slot->tts_tid;
-	const Datum *values;
-	const bool *nulls;
+	const Datum *values = scan->slot->tts_values;
+	const bool *nulls = scan->slot->tts_isnull;
 	bool done;
 
 	slot_getallattrs(scan->slot);
-	values = scan->slot->tts_values;
-	nulls = scan->slot->tts_isnull;
-	if (!is_unknown(table, scan->slot) || lock_row(table, &tid, scan->snapshot, false) != TM_Ok)
+	if (!is_unreachable(table, scan->slot) || lock_row(table, &tid, scan->snapshot, false) != TM_Ok)
 		return false;
 	if (!nulls[col_partition_id])
 		done = clean_partition(DatumGetInt64(values[col_partition_id]), &budget);
@@ -210,7 +185,7 @@ step(Relation table, IndexScan *scan, int64 *next_partition)
 			   (nulls[col_queue_id] || clean_queue(DatumGetInt64(values[col_queue_id]), &budget));
 	if (done)
 		delete_row(table, &tid);
-	return done || budget.rows < piece_rows;
+	return done || budget.rows < step_rows;
 }
 
 } // namespace
@@ -221,7 +196,7 @@ log_start_raise(int64 log_id, int64 offset)
 	const int64 id = log_start_of_new(log_id);
 	LogStart start;
 
-	/* queen.verify() of version 1.0 takes the row for that of a lost partition */
+	/* queen.verify() of version 1.0 would mistake the row for that of a lost partition */
 	if (tables_are_of_1_0())
 		return true;
 	log_start_read(id, &start);
@@ -238,7 +213,7 @@ log_start_raise(int64 log_id, int64 offset)
 void
 dropped_file_log(int64 log_id, int64 queue_id)
 {
-	file(log_id, 0, queue_id);
+	insert_entry(log_id, 0, queue_id);
 }
 
 bool
@@ -250,16 +225,17 @@ partition_expire(const PartitionRow *partition, const LogStart *start, Timestamp
 	if (Max(partition->created_at, start->last_created_at) >= unused || !partition_lock(id))
 		return false;
 	log_start_read(id, &now);
-	if (now.offset == log_start_deleted || now.last_created_at >= unused || is_there(Table::log_segments, {1, 2}, id) ||
-		is_there(Table::log_txns, {1, 2}, id) || !log_start_raise(partition->log_id, now.offset))
+	if (now.offset == log_start_deleted || now.last_created_at >= unused ||
+		row_exists(Table::log_segments, {1, 2}, id) || row_exists(Table::log_txns, {1, 2}, id) ||
+		!log_start_raise(partition->log_id, now.offset))
 	{
 		partition_unlock(id);
 		return false;
 	}
-	/* who has found the partition by name and now waits for its lock meets this, and looks for the name again */
+	/* a push that is waiting for the lock will see this, and look up the name again */
 	now.offset = log_start_deleted;
 	log_start_write(id, &now);
-	file(0, id, 0);
+	insert_entry(0, id, 0);
 	partition_delete(id);
 	return true;
 }
@@ -272,7 +248,7 @@ partition_file_orphan(int64 partition_id)
 	/* below 0 it is a log's row: verify() of version 1.0 does not know them */
 	if (partition_id < 0 || !partition_lock(partition_id))
 		return false;
-	if (is_there(Table::log_segments, {1, 2}, partition_id))
+	if (row_exists(Table::log_segments, {1, 2}, partition_id))
 	{
 		partition_unlock(partition_id);
 		return false;
@@ -281,20 +257,18 @@ partition_file_orphan(int64 partition_id)
 	log_start_read(partition_id, &start);
 	start.offset = log_start_deleted;
 	log_start_write(partition_id, &start);
-	file(0, partition_id, 0);
+	insert_entry(0, partition_id, 0);
 	return true;
 }
 
 bool
 dropped_step(int64 *dropped_id, int64 *next_partition)
 {
-	Relation table = open_table(Table::log_dropped, RowExclusiveLock);
-	Relation index = open_index(table, {col_dropped_id + 1}, RowExclusiveLock);
 	IndexScan scan;
 	int looks = 0;
 	bool done = false;
 
-	index_scan_open(&scan, table, index);
+	index_scan_open(&scan, Table::log_dropped, {col_dropped_id + 1}, RowExclusiveLock);
 	index_scan_start(&scan, {{key_from, *dropped_id}});
 	while (!done && index_scan_next(&scan))
 	{
@@ -303,18 +277,16 @@ dropped_step(int64 *dropped_id, int64 *next_partition)
 		if (id != *dropped_id)
 			*next_partition = 0;
 		*dropped_id = id;
-		done = step(table, &scan, next_partition);
-		if (!done && ++looks == most_looks)
+		done = clean_entry(scan.table, &scan, next_partition);
+		if (!done && ++looks == max_looks)
 		{
-			/* the pass goes on behind them */
+			/* the next step resumes after them */
 			*dropped_id = id + 1;
 			*next_partition = 0;
 			done = true;
 		}
 	}
 	index_scan_close(&scan);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 	return done;
 }
 

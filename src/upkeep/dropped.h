@@ -1,6 +1,5 @@
 /*
- * dropped.h: what is gone for everybody and waits to be cleaned up: logs of dropped and purged queues, and partitions that
- * were deleted because nothing was in them for long. README.md of this folder says who may still know their ids.
+ * dropped.h: deferred deletion of dropped and purged logs, and of expired partitions. README.md explains why it waits.
  */
 #ifndef QUEEN_UPKEEP_DROPPED_H
 #define QUEEN_UPKEEP_DROPPED_H
@@ -13,30 +12,29 @@ namespace queen
 {
 
 /*
- * What the log had up to an offset, under whatever name, is deleted: partitions that are created in it from now on begin there or later
- * (log_start_of_new). Holds the lock of that row to the end of the transaction; false when that is not to be had.
+ * Make partitions that are created in the log from now on begin at this offset or later (log_start_of_new). Holds that
+ * row's lock to the end of the transaction. Returns false if the lock times out.
  */
 bool log_start_raise(int64 log_id, int64 offset);
 
-/* File a log: nobody pushes to it any more. queue_id: also what belongs to the dropped queue; 0 for a purge. */
+/* Record for deletion a log that gets no more pushes. queue_id names a dropped queue, and is 0 for a purge. */
 void dropped_file_log(int64 log_id, int64 queue_id);
 
 /*
- * Delete a partition that has no segment, no key, and was last used before a time; false when it is not so. It holds the
- * partition's lock to the end of the transaction then. start: of the partition, as read without the lock.
+ * Delete a partition if it has no segment and no key, and was last used before a time. If so, returns true and holds
+ * its lock to the end of the transaction. start was read without the lock.
  */
 bool partition_expire(const PartitionRow *partition, const LogStart *start, TimestampTz unused);
 
 /*
- * Repair: file a partition that has no row, or one of a log that is nobody's, and no segment. False, and nothing done, when
- * it has one, or its lock is not to be had. It holds the partition's lock to the end of the transaction then.
+ * A repair: record for deletion a partition that has no row, or whose log has no queue. Returns false if it has a
+ * segment or its lock times out; otherwise holds the lock to the end of the transaction.
  */
 bool partition_file_orphan(int64 partition_id);
 
 /*
- * A bounded piece of the clean-up. False when there is nothing to do now: nothing is left, or what is left waits until
- * nobody can know its ids. Never waits. Commit after each call.
- *   dropped_id, next_partition: where the pass stands, 0 at its begin; moved
+ * One bounded step of the deletion; commit after it. Never waits. Returns false if nothing is left, or the rest has to
+ * wait. The arguments are the position of the pass: 0 at its start, and advanced here.
  */
 bool dropped_step(int64 *dropped_id, int64 *next_partition);
 

@@ -1,11 +1,11 @@
 /*
- * loaded.cpp: rows that SQL writes into the tables. Only the triggers of sql/15_triggers.sql call it.
+ * loaded.cpp: the trigger that invalidates caches when SQL writes the tables (sql/15_triggers.sql).
  *
- * The code writes without SQL and fires no trigger; what does is a restore's COPY, or a superuser. What this server remembers of
- * the tables (tail_cache.h, known_names.h) may then be too little, so it is forgotten.
+ * The extension's own writes do not fire it; a restore's COPY or a superuser's statement does. What the server has
+ * cached of the tables (tail_cache.h, known_names.h) may then be stale.
  *
- * Raises. Locks: queen.log_segments, against whoever appends, to the end of the transaction; workers, to the end of the session. Runs in
- * backends.
+ * Raises. Locks: queen.log_segments against appends, to the end of the transaction; keeps workers out to the end of the
+ * session. Runs in backends.
  */
 #include "hotlist/journal.h"
 #include "log/names/push_feed.h"
@@ -22,8 +22,8 @@ namespace
 {
 
 /*
- * A restore speaks the encoding that it was dumped in, and COPY converts texts; it cannot convert those inside of segments. A
- * database without an encoding takes anything.
+ * A restore uses the dump's encoding as its client encoding. COPY converts text columns, but not the text inside
+ * segments. An SQL_ASCII database accepts anything.
  */
 void
 check_encoding()
@@ -42,55 +42,49 @@ check_encoding()
 					 "the dump.")));
 }
 
-/* log_groups and log_cursors */
-bool
-is_of_groups(Relation table)
-{
-	const char *name = RelationGetRelationName(table);
-
-	return strcmp(name, "log_groups") == 0 || strcmp(name, "log_cursors") == 0;
-}
-
 } // namespace
 
 QUEEN_FUNCTION(queen_loaded)
 
 /*
- * queen.loaded(): before a statement that changes queues, log_partitions, log_starts, log_segments, messages, log_timers, and log_groups or
- * log_cursors, of which only the hot-list has knowledge
+ * queen.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
+ * log_timers, log_groups or log_cursors. The last two affect neither tails nor names.
  */
 Datum
 queen_loaded(PG_FUNCTION_ARGS)
 {
 	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
+	const auto is_on = [&](const char *table) {
+		return strcmp(RelationGetRelationName(trigger->tg_relation), table) == 0;
+	};
 	Relation queues;
 
 	if (!CALLED_AS_TRIGGER(fcinfo))
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 						errmsg("queen.loaded() can only be called by triggers of queen's tables")));
-	/* an update script does not go on loading */
+	/* an update script is not the start of a restore */
 	if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event) && !creating_extension)
 		loading_begin();
-	if (strcmp(RelationGetRelationName(trigger->tg_relation), "log_timers") == 0)
+	if (is_on("log_timers"))
 	{
 		/* any of them may be due, however long ago */
 		timer_wakeup_note(MIN_TIMESTAMP);
 		return (Datum) 0;
 	}
-	if (strcmp(RelationGetRelationName(trigger->tg_relation), "messages") == 0)
+	if (is_on("messages"))
 	{
 		claim_note_all(own_tables());
 		return (Datum) 0;
 	}
 	journal_owe_all(own_tables());
 	cursor_change_note();
-	if (is_of_groups(trigger->tg_relation))
+	if (is_on("log_groups") || is_on("log_cursors"))
 		return (Datum) 0;
 	if (RelationGetRelid(trigger->tg_relation) == own_tables())
 	{
 		if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event))
 			check_encoding();
-		/* from here to the end nobody appends, and so nobody notes a tail that does not know of these rows */
+		/* block appends until we end, so that no tail is cached that ignores these rows */
 		LockRelationOid(own_tables(), ShareRowExclusiveLock);
 	}
 	TailCache::forget(MyDatabaseId, own_tables());

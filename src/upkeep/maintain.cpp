@@ -22,10 +22,10 @@ namespace queen
 namespace
 {
 
-/* Partitions that are looked at in one transaction while there is nothing to do. */
-constexpr int most_looks = 1000;
+/* Partitions with nothing to do that one transaction visits. */
+constexpr int max_looks = 1000;
 
-/* Look at partitions of the pass's queue until one has something to do, or enough were looked at. False at the end. */
+/* Visit the queue's partitions until one has work, or max_looks have none. Returns false after the last. */
 bool
 walk_partitions(MaintainPass *pass, const QueueRow *queue)
 {
@@ -37,7 +37,7 @@ walk_partitions(MaintainPass *pass, const QueueRow *queue)
 	const PartitionRow *partition = nullptr;
 
 	partition_walk_open(&walk, queue->log_id, pass->partition_id, snapshot);
-	while (step == RetentionStep::nothing && looks < most_looks && (partition = partition_walk_next(&walk)) != nullptr)
+	while (step == RetentionStep::nothing && looks < max_looks && (partition = partition_walk_next(&walk)) != nullptr)
 	{
 		step = retention_step(queue, partition, &rules);
 		looks++;
@@ -48,7 +48,7 @@ walk_partitions(MaintainPass *pass, const QueueRow *queue)
 	return partition != nullptr;
 }
 
-/* The pass goes on with the next of its phases; false when there is none. */
+/* Advance to the next selected phase. Returns false if there is none. */
 bool
 next_phase(MaintainPass *pass)
 {
@@ -86,7 +86,10 @@ segments_step(MaintainPass *pass)
 	return true;
 }
 
-/* A step for the pass's next queue that has dead letters; false when there is none. Queues take turns, so that a backlog delays no other. */
+/*
+ * A step for the next queue that has dead letters; false if there is none. Queues take turns, so that one's backlog
+ * does not delay the others.
+ */
 bool
 dead_letters_step(MaintainPass *pass)
 {
@@ -147,32 +150,32 @@ maintain_begin(MaintainPass *pass, uint32 phases)
 bool
 maintain_step(MaintainPass *pass)
 {
-	bool done = false;
+	bool more = false;
 
 	switch (pass->phase)
 	{
 		case MaintainPhase::dropped:
-			done = dropped_step(&pass->id, &pass->partition_id);
+			more = dropped_step(&pass->id, &pass->partition_id);
 			break;
 		case MaintainPhase::retired_groups:
-			done = groups_expire_step() || retired_groups_step();
+			more = groups_expire_step() || retired_groups_step();
 			break;
 		case MaintainPhase::segments:
-			done = segments_step(pass);
+			more = segments_step(pass);
 			break;
 		case MaintainPhase::keys:
-			done = dedup_expire_step(&pass->block);
+			more = dedup_expire_step(&pass->block);
 			break;
 		case MaintainPhase::dead_letters:
-			done = dead_letters_step(pass);
+			more = dead_letters_step(pass);
 			break;
 		case MaintainPhase::messages:
-			done = messages_step(pass);
+			more = messages_step(pass);
 			break;
 		case MaintainPhase::end:
 			return false;
 	}
-	return done || next_phase(pass);
+	return more || next_phase(pass);
 }
 
 QUEEN_FUNCTION(queen_maintain)
@@ -205,8 +208,8 @@ queen_maintain(PG_FUNCTION_ARGS)
 			break;
 		}
 		/*
-		 * The lock of a partition is held to the commit's end: that must not be a disk's. A crash that forgets the commit
-		 * forgets all of it, and whatever was committed after it at the same time.
+		 * A partition stays locked until the commit ends, so the commit must not wait for the disk. A crash that loses
+		 * it also loses every later commit.
 		 */
 		(void) set_config_option("synchronous_commit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0,
 								 false);

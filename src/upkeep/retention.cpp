@@ -1,7 +1,7 @@
 /*
- * retention.cpp: deleting the segments at a partition's beginning. See retention.h; README.md says why it holds.
+ * retention.cpp: deleting the segments at a partition's beginning. See retention.h; README.md says why it is safe.
  *
- * Raises. Locks: the partition's seek lock, while the groups are asked, then the partition's, both to the end of the
+ * Raises. Locks: the partition's seek lock if groups are asked, then its append lock, both to the end of the
  * transaction. Runs in backends and workers.
  */
 #include "upkeep/retention.h"
@@ -11,8 +11,6 @@
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
-#include "server/errors.h"
-#include "server/relations.h"
 #include "server/settings.h"
 #include "upkeep/dropped.h"
 
@@ -22,16 +20,16 @@ namespace queen
 namespace
 {
 
-/* A step's bounds: pushes to the partition wait for it. */
-constexpr int most_rows = 1000;
-constexpr int64 most_time = 4 * 1000; /* microseconds under the lock */
+/* Steps are short, because pushes to the partition wait for them. */
+constexpr int max_rows = 1000;
+constexpr int64 max_time = 4 * 1000; /* microseconds under the lock */
 
-/* How far the groups let the deletion of completed messages go. */
-struct Hold
+/* How far the groups allow completed messages to be deleted. */
+struct GroupLimit
 {
-	int64 passed;		  /* every cursor has completed up to there */
-	TimestampTz start_at; /* a group without a cursor begins with what was pushed then; DT_NOBEGIN: with everything */
-	int64 *asked;		  /* ids of the groups that have answered, sorted */
+	int64 completed;	  /* every cursor has completed this offset */
+	TimestampTz start_at; /* the earliest start of a group without a cursor; DT_NOBEGIN: it needs everything */
+	int64 *asked;		  /* ids of the groups that are accounted for, sorted */
 	int count;
 };
 
@@ -44,37 +42,38 @@ compare_ids(const void *left, const void *right)
 	return a < b ? -1 : a > b;
 }
 
-/* Ask those of some groups that have not answered yet. */
+/* Lower the limit for each of these groups that is neither idle nor accounted for. */
 void
-ask_these(Hold *hold, EraHandle *cursors, int64 partition_id, const GroupRow *groups, int count, TimestampTz idle)
+ask_these(GroupLimit *limit, EraHandle *cursors, int64 partition_id, const GroupRow *groups, int count,
+		  TimestampTz idle)
 {
-	const int before = hold->count;
+	const int before = limit->count;
 
-	hold->asked = (int64 *) repalloc_huge(hold->asked, sizeof(int64) * (Size) (before + count + 1));
+	limit->asked = (int64 *) repalloc_huge(limit->asked, sizeof(int64) * (Size) (before + count + 1));
 	for (int i = 0; i < count; i++)
 	{
 		int64 committed;
 
 		if (groups[i].active_at < idle ||
-			bsearch(&groups[i].group_id, hold->asked, (size_t) before, sizeof(int64), compare_ids) != nullptr)
+			bsearch(&groups[i].group_id, limit->asked, (size_t) before, sizeof(int64), compare_ids) != nullptr)
 			continue;
 		if (cursor_least(cursors, partition_id, groups[i].group_id, &committed))
-			hold->passed = Min(hold->passed, committed);
+			limit->completed = Min(limit->completed, committed);
 		else
-			hold->start_at = Min(hold->start_at, groups[i].has_start ? groups[i].start_at : DT_NOBEGIN);
-		hold->asked[hold->count++] = groups[i].group_id;
+			limit->start_at = Min(limit->start_at, groups[i].has_start ? groups[i].start_at : DT_NOBEGIN);
+		limit->asked[limit->count++] = groups[i].group_id;
 	}
-	if (hold->count > before)
-		qsort(hold->asked, (size_t) hold->count, sizeof(int64), compare_ids);
+	if (limit->count > before)
+		qsort(limit->asked, (size_t) limit->count, sizeof(int64), compare_ids);
 }
 
 /*
- * Ask all groups that have not answered yet, those that are being subscribed too. By the latest snapshot, which misses none
- * that is committed, and then by a dirty look, which may miss a row that is being updated but not one that is being inserted.
- * Under the seek lock an answer holds until the transaction's end: cursors only move on.
+ * Account for all groups, including uncommitted ones. The latest snapshot sees every committed group; a dirty scan may
+ * miss a row that is being updated, but not one that is being inserted. Under the seek lock, cursors only advance, so
+ * the limit stays valid to the end of the transaction.
  */
 void
-ask_groups(Hold *hold, const QueueRow *queue, int64 partition_id, TimestampTz idle)
+ask_groups(GroupLimit *limit, const QueueRow *queue, int64 partition_id, TimestampTz idle)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	SnapshotData dirty;
@@ -87,64 +86,44 @@ ask_groups(Hold *hold, const QueueRow *queue, int64 partition_id, TimestampTz id
 	groups = group_list(queue->queue_id, snapshot, &count);
 	if (count == 0)
 		/* nobody has consumed anything */
-		hold->passed = -1;
-	ask_these(hold, &cursors, partition_id, groups, count, idle);
+		limit->completed = -1;
+	ask_these(limit, &cursors, partition_id, groups, count, idle);
 	groups = group_list(queue->queue_id, &dirty, &count);
-	ask_these(hold, &cursors, partition_id, groups, count, idle);
+	ask_these(limit, &cursors, partition_id, groups, count, idle);
 	era_close(&cursors);
 	UnregisterSnapshot(snapshot);
 }
 
 bool
-is_due(const RetentionRules *rules, const Hold *hold, TimestampTz created_at, int64 end_offset)
+is_due(const RetentionRules *rules, const GroupLimit *limit, TimestampTz created_at, int64 end_offset)
 {
 	return created_at < rules->old ||
-		   (created_at < rules->completed && end_offset <= hold->passed && created_at < hold->start_at);
-}
-
-TimestampTz
-created_at_of(TupleTableSlot *slot)
-{
-	return slot_int8(slot, segment_col_created_at);
-}
-
-/* A scan over the partition's segments from its beginning. */
-void
-scan_from(IndexScan *scan, Relation segments, Relation index, Snapshot snapshot, int64 partition_id, int64 offset)
-{
-	index_scan_open(scan, segments, index, snapshot);
-	index_scan_start(scan, {partition_id, {key_from, offset}});
+		   (created_at < rules->completed && end_offset <= limit->completed && created_at < limit->start_at);
 }
 
 /* The partition's first segment. */
-struct First
+struct FirstSegment
 {
 	bool any; /* one is visible */
 	TimestampTz created_at;
 	int64 end;
 };
 
-/* Look without a lock whether there may be something to do: mostly there is not. */
-First
-look_at_first(Relation segments, Relation index, int64 partition_id, const LogStart *start)
+/* Read the first segment without a lock, because usually there is nothing to do. */
+FirstSegment
+first_segment(Relation segments, Relation index, int64 partition_id, const LogStart *start)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
-	First first = {};
+	FirstSegment first = {};
 
-	scan_from(&scan, segments, index, snapshot, partition_id, start->offset);
-	first.any = index_scan_next(&scan);
-	if (first.any)
-	{
-		first.created_at = created_at_of(scan.slot);
-		first.end = slot_int8(scan.slot, segment_col_end_offset);
-	}
+	index_scan_open(&scan, segments, index);
+	if (index_scan_first(&scan, {partition_id, {key_from, start->offset}}))
+		first = {true, slot_int8(scan.slot, segment_col_created_at), slot_int8(scan.slot, segment_col_end_offset)};
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	return first;
 }
 
-/* The segments to delete, in order, and what the log begins with then. */
+/* The segments to delete, in order, and the partition's start after that. */
 struct Due
 {
 	ItemPointerData *tids;
@@ -154,44 +133,41 @@ struct Due
 };
 
 /*
- * Under the lock: the rows from the log's beginning that are due. A dirty look, which stops at the first row of a running
- * transaction: what lies behind it may not become the log's beginning before that one is decided.
+ * Under the lock, find the leading segments that are due. The dirty scan stops at the first uncommitted row: the start
+ * must not move past a segment that may yet become visible.
  */
 void
-find_due(Relation segments, Relation index, int64 partition_id, const RetentionRules *rules, const Hold *hold,
+find_due(Relation segments, Relation index, int64 partition_id, const RetentionRules *rules, const GroupLimit *limit,
 		 TimestampTz stop_at, Due *due)
 {
-	SnapshotData dirty;
 	IndexScan scan;
 
-	due->tids = (ItemPointerData *) palloc(sizeof(ItemPointerData) * most_rows);
-	due->count = 0;
-	due->more = false;
-	InitDirtySnapshot(dirty);
-	scan_from(&scan, segments, index, &dirty, partition_id, due->start.offset);
+	due->tids = (ItemPointerData *) palloc(sizeof(ItemPointerData) * max_rows);
+	index_scan_open_dirty(&scan, segments, index);
+	index_scan_start(&scan, {partition_id, {key_from, due->start.offset}});
 	while (index_scan_next(&scan))
 	{
-		int64 end = slot_int8(scan.slot, segment_col_end_offset);
+		const TimestampTz created_at = slot_int8(scan.slot, segment_col_created_at);
+		const int64 end = slot_int8(scan.slot, segment_col_end_offset);
 
-		if (dirty_row_owner(&dirty, scan.slot) == RowOwner::running ||
-			!is_due(rules, hold, created_at_of(scan.slot), end))
+		if (dirty_row_owner(&scan.dirty, scan.slot) == RowOwner::running || !is_due(rules, limit, created_at, end))
 			break;
 		/* half of the time is for the deletion */
-		if (due->count == most_rows || (due->count > 0 && GetCurrentTimestamp() >= stop_at))
+		if (due->count == max_rows || (due->count > 0 && GetCurrentTimestamp() >= stop_at))
 		{
 			due->more = true;
 			break;
 		}
 		due->tids[due->count++] = scan.slot->tts_tid;
 		due->start.offset = end + 1;
-		due->start.last_created_at = Max(due->start.last_created_at, created_at_of(scan.slot));
+		due->start.last_created_at = Max(due->start.last_created_at, created_at);
 	}
 	index_scan_close(&scan);
 }
 
-/* Nothing was done under the locks that are given back. */
+/* Release the locks of a step that has changed nothing. */
 RetentionStep
-leave(int64 partition_id, bool locked, bool seek_locked)
+unlock(int64 partition_id, bool locked, bool seek_locked)
 {
 	if (locked)
 		partition_unlock(partition_id);
@@ -217,40 +193,40 @@ warn_locked(const QueueRow *queue, const PartitionRow *partition)
 	return RetentionStep::nothing;
 }
 
-/* Delete what is due, as far as the time goes; whole segments only. */
+/* Delete as many due segments as the time allows. */
 RetentionStep
 delete_due(Relation segments, Relation index, const QueueRow *queue, const PartitionRow *partition,
-		   const RetentionRules *rules, const First *first)
+		   const RetentionRules *rules, const FirstSegment *first)
 {
 	const int64 partition_id = partition->partition_id;
 	const bool asks = rules->completed > rules->old;
 	TimestampTz stop_at;
-	Hold hold = {PG_INT64_MAX, DT_NOEND, (int64 *) palloc(sizeof(int64)), 0};
-	Due due;
+	GroupLimit limit = {PG_INT64_MAX, DT_NOEND, (int64 *) palloc(sizeof(int64)), 0};
+	Due due = {};
 
 	if (asks)
 	{
 		if (!partition_seek_lock(partition_id))
 			return warn_locked(queue, partition);
-		/* pushes do not wait for that, however many groups there are */
-		ask_groups(&hold, queue, partition_id, rules->idle);
-		if (!is_due(rules, &hold, first->created_at, first->end))
-			return leave(partition_id, false, true);
+		/* before the append lock, so that pushes do not wait however many groups there are */
+		ask_groups(&limit, queue, partition_id, rules->idle);
+		if (!is_due(rules, &limit, first->created_at, first->end))
+			return unlock(partition_id, false, true);
 	}
 	if (!partition_lock(partition_id))
 	{
-		(void) leave(partition_id, false, asks);
+		(void) unlock(partition_id, false, asks);
 		return warn_locked(queue, partition);
 	}
 	log_start_read(partition_id, &due.start);
 	if (asks)
-		/* those that came, or became active, since */
-		ask_groups(&hold, queue, partition_id, rules->idle);
-	stop_at = GetCurrentTimestamp() + most_time / 2;
-	find_due(segments, index, partition_id, rules, &hold, stop_at, &due);
+		/* groups that were created, or became active, since */
+		ask_groups(&limit, queue, partition_id, rules->idle);
+	stop_at = GetCurrentTimestamp() + max_time / 2;
+	find_due(segments, index, partition_id, rules, &limit, stop_at, &due);
 	if (due.count == 0)
-		return leave(partition_id, true, asks);
-	/* the values that a large segment was cut into are found by a snapshot: one that sees what the dirty look saw */
+		return unlock(partition_id, true, asks);
+	/* deleting TOAST chunks needs a snapshot, which must see what the dirty scan saw */
 	PushActiveSnapshot(GetLatestSnapshot());
 	for (int i = 0; i < due.count; i++)
 		delete_row_seen(segments, &due.tids[i], GetActiveSnapshot());
@@ -281,10 +257,10 @@ retention_step(const QueueRow *queue, const PartitionRow *partition, const Reten
 		open_index(segments, {segment_col_partition_id + 1, segment_col_base_offset + 1}, RowExclusiveLock);
 	RetentionStep step = RetentionStep::nothing;
 	LogStart start;
-	First first;
+	FirstSegment first;
 
 	log_start_read(partition_id, &start);
-	first = look_at_first(segments, index, partition_id, &start);
+	first = first_segment(segments, index, partition_id, &start);
 	if (!first.any)
 		step = partition_expire(partition, &start, rules->unused) ? RetentionStep::done : RetentionStep::nothing;
 	else if (first.created_at < Max(rules->old, rules->completed))
@@ -309,11 +285,11 @@ retention_due(const PartitionRow *partition, int64 age)
 	Relation index = open_index(segments, {segment_col_partition_id + 1, segment_col_base_offset + 1}, AccessShareLock);
 	int64 since;
 	LogStart start;
-	First first;
+	FirstSegment first;
 	TimestampTz due;
 
 	log_start_read(partition->partition_id, &start);
-	first = look_at_first(segments, index, partition->partition_id, &start);
+	first = first_segment(segments, index, partition->partition_id, &start);
 	index_close(index, NoLock);
 	table_close(segments, NoLock);
 	since = first.any ? first.created_at : Max(partition->created_at, start.last_created_at);

@@ -1,5 +1,5 @@
 /*
- * retention.h: deleting the segments at a partition's beginning that its queue no longer wants.
+ * retention.h: deleting expired segments from the beginning of a partition.
  */
 #ifndef QUEEN_UPKEEP_RETENTION_H
 #define QUEEN_UPKEEP_RETENTION_H
@@ -11,36 +11,36 @@
 namespace queen
 {
 
-/* What a queue's options say at a moment. DT_NOBEGIN: never. */
+/* A queue's options as cutoff times. DT_NOBEGIN disables a rule. */
 struct RetentionRules
 {
-	TimestampTz old;	   /* what was pushed before goes, consumed or not */
-	TimestampTz completed; /* what was pushed before goes when every group has passed it … */
-	TimestampTz idle;	   /* … but for those that popped last before */
-	TimestampTz unused;	   /* a partition that has been empty since before goes */
+	TimestampTz old;	   /* older segments are deleted, consumed or not */
+	TimestampTz completed; /* older segments are deleted once every group has completed them */
+	TimestampTz idle;	   /* groups that last popped before this do not count */
+	TimestampTz unused;	   /* an empty partition that was last used before this is deleted */
 };
 
 RetentionRules retention_rules(const QueueOptions *options, TimestampTz now);
 
 enum class RetentionStep
 {
-	nothing, /* there was nothing to do: no lock was taken, nothing was written */
+	nothing, /* nothing was written, and the partition is not locked */
 	done,
-	more, /* something was done, and there is more: commit and come again */
+	more, /* commit and call again */
 };
 
 /*
- * One bounded step in one partition. Where it does something it holds the partition's locks to the end of the transaction,
- * which should come at once. Warns, and does nothing, when one is not to be had for queen.flush_timeout.
+ * One bounded step in one partition. If it deletes anything, it keeps the partition's locks, so commit at once. Warns
+ * and does nothing if a lock is not granted within queen.flush_timeout.
  */
 RetentionStep retention_step(const QueueRow *queue, const PartitionRow *partition, const RetentionRules *rules);
 
-/* How old a queue's segments may become before retention has to look at them; PG_INT64_MAX: as old as they like. */
+/* The age at which a queue's segments need checking; PG_INT64_MAX if they never do. */
 int64 retention_age(const QueueOptions *options);
 
 /*
- * Since when, as far as is known now, a step will have something to look at in the partition; DT_NOEND: never. It may lie in the past, and
- * the step find nothing to do all the same: a group has not passed the messages.
+ * When a step will next have something to check in the partition, or DT_NOEND. The time may be past although the step
+ * can delete nothing, because a group has not completed the messages.
  */
 TimestampTz retention_due(const PartitionRow *partition, int64 age);
 

@@ -1,8 +1,8 @@
 /*
- * retired_groups.cpp: groups that expire, and the cursors of those that are gone. See retired_groups.h; README.md says why a piece waits.
+ * retired_groups.cpp: expiry of groups, and deletion of their cursors. See retired_groups.h and README.md.
  *
- * Raises. Locks: the filing's row and the cursors' rows, without waiting, to the transaction's end. Runs in backends and
- * workers.
+ * Raises. Locks: the entry in log_retired_groups and the cursors' rows, without waiting, to the end of the transaction.
+ * Runs in backends and workers.
  */
 #include "upkeep/retired_groups.h"
 
@@ -10,6 +10,7 @@
 #include "log/names/partition_walk.h"
 #include "log/names/queues.h"
 #include "log/segments/cursors.h"
+#include "server/containers.h"
 
 namespace queen
 {
@@ -27,11 +28,12 @@ enum RetiredColumn : int
 	retired_cols,
 };
 
-constexpr int piece_size = 1000; /* partitions */
+constexpr int step_partitions = 1000;
+constexpr int step_groups = 1000;
 
 /*
- * Delete the group's cursor in a partition; false when a transaction that has not ended is at it, or when its state alone is gone: the
- * cleaner of a dropped log, which deletes in pieces, is not through with the partition.
+ * Delete the group's cursor in a partition. Returns false if another transaction holds it, or if only its identity row
+ * is left: the deletion of a dropped log is then partway through the partition.
  */
 bool
 delete_cursor(EraHandle *cursors, int64 partition_id, int64 group_id)
@@ -53,25 +55,25 @@ delete_cursor(EraHandle *cursors, int64 partition_id, int64 group_id)
 		}
 		era_release_snapshot(cursors);
 		UnregisterSnapshot(snapshot);
-		/* stale twice: a newer snapshot would have seen the state that a birth brings along */
+		/* stale twice: the newer snapshot would have seen the state row of a new cursor */
 		if (found == EraSeek::running || lock == EraLock::locked || (found == EraSeek::stale && was_stale))
 			return false;
 		was_stale = found == EraSeek::stale;
 		if (found == EraSeek::absent || lock == EraLock::ok)
 			return true;
-		/* the row changed, or was born, since the snapshot: look again */
+		/* the row was changed or created after the snapshot: retry */
 	}
 }
 
-enum class Piece
+enum class Progress
 {
 	none, /* it has to wait */
 	some,
-	last,
+	finished,
 };
 
-/* A piece of the group's partitions from *next on, which is moved. */
-Piece
+/* Delete the group's cursors in some partitions, starting at *next, which is advanced. */
+Progress
 delete_cursors(int64 log_id, int64 group_id, int64 *next)
 {
 	Snapshot snapshot = register_latest_snapshot();
@@ -79,14 +81,14 @@ delete_cursors(int64 log_id, int64 group_id, int64 *next)
 	PartitionWalk walk;
 	const PartitionRow *partition;
 	int count = 0;
-	bool free = true;
+	bool deleted = true;
 
 	era_open(&cursors, &cursor_table);
 	partition_walk_open(&walk, log_id, *next, snapshot);
-	while ((partition = partition_walk_next(&walk)) != nullptr && count < piece_size && free)
+	while ((partition = partition_walk_next(&walk)) != nullptr && count < step_partitions && deleted)
 	{
-		free = delete_cursor(&cursors, partition->partition_id, group_id);
-		if (free)
+		deleted = delete_cursor(&cursors, partition->partition_id, group_id);
+		if (deleted)
 		{
 			*next = partition->partition_id + 1;
 			count++;
@@ -95,40 +97,38 @@ delete_cursors(int64 log_id, int64 group_id, int64 *next)
 	partition_walk_close(&walk);
 	era_close(&cursors);
 	UnregisterSnapshot(snapshot);
-	if (partition == nullptr && free)
-		return Piece::last;
-	return count > 0 ? Piece::some : Piece::none;
+	if (partition == nullptr && deleted)
+		return Progress::finished;
+	return count > 0 ? Progress::some : Progress::none;
 }
 
-/* A piece of the filing in the scan's slot; false when it has to wait. */
+/* Continue with the entry in the scan's slot. Returns false if it has to wait. */
 bool
-step(Relation table, IndexScan *scan)
+clean_entry(Relation table, IndexScan *scan)
 {
 	ItemPointerData tid = scan->slot->tts_tid;
 	Datum values[retired_cols];
 	bool nulls[retired_cols];
 	int64 next;
-	Piece piece;
+	Progress progress;
 
-	slot_getallattrs(scan->slot);
-	memcpy(values, scan->slot->tts_values, sizeof(values));
-	memcpy(nulls, scan->slot->tts_isnull, sizeof(nulls));
-	/* a statement that has found the group may still make it a cursor: it begins when none of them is left */
+	copy_columns(scan->slot, retired_cols, values, nulls);
+	/* a statement that has found the group may still create a cursor, so wait until all of them have ended */
 	if (nulls[col_next_partition] && !row_is_known_to_all(table, scan->slot))
 		return false;
 	if (lock_row(table, &tid, scan->snapshot, false) != TM_Ok)
 		return false;
 	next = nulls[col_next_partition] ? 0 : DatumGetInt64(values[col_next_partition]);
-	piece = delete_cursors(DatumGetInt64(values[col_log_id]), DatumGetInt64(values[col_group_id]), &next);
-	if (piece == Piece::last)
+	progress = delete_cursors(DatumGetInt64(values[col_log_id]), DatumGetInt64(values[col_group_id]), &next);
+	if (progress == Progress::finished)
 		delete_row(table, &tid);
-	else if (piece == Piece::some)
+	else if (progress == Progress::some)
 	{
 		values[col_next_partition] = Int64GetDatum(next);
 		nulls[col_next_partition] = false;
 		update_row(table, tid, retired_cols, values, nulls);
 	}
-	return piece != Piece::none;
+	return progress != Progress::none;
 }
 
 } // namespace
@@ -137,21 +137,13 @@ bool
 retired_group_file(int64 log_id, int64 group_id)
 {
 	Relation table = open_table(Table::log_retired_groups, RowExclusiveLock);
-	TableWriter writer;
-	Datum values[retired_cols] = {};
-	bool nulls[retired_cols] = {};
-	bool filed;
+	const Datum values[retired_cols] = {Int64GetDatum(group_id), Int64GetDatum(log_id),
+										TimestampTzGetDatum(GetCurrentTimestamp())};
+	const bool nulls[retired_cols] = {false, false, false, true};
+	const bool inserted = insert_row_unless_exists(table, retired_cols, values, nulls);
 
-	values[col_group_id] = Int64GetDatum(group_id);
-	values[col_log_id] = Int64GetDatum(log_id);
-	values[col_retired_at] = TimestampTzGetDatum(GetCurrentTimestamp());
-	nulls[col_next_partition] = true;
-	table_writer_open(&writer, table, retired_cols, true);
-	filed = table_writer_insert_unless_exists(&writer, values, nulls);
-	table_writer_close(&writer);
 	table_close(table, NoLock);
-	CommandCounterIncrement();
-	return filed;
+	return inserted;
 }
 
 void
@@ -163,48 +155,37 @@ group_retire(const GroupRow *group)
 	journal_changes();
 	journal_forget_group(own_tables(), group->queue_id, group->group_id);
 	queue_table_open(&queues, AccessShareLock);
-	/* a purge that was waited for has given the queue another log, and one that comes now waits for us */
+	/* read log_id now: a purge that we waited for has changed it, and a later one waits for us */
 	if (queue_find_by_id(&queues, group->queue_id, &queue))
 		(void) retired_group_file(queue.log_id, group->group_id);
 	queue_table_close(&queues);
 }
 
-namespace
-{
-
-struct Expired
-{
-	static constexpr int most = 1000;
-	TimestampTz now;
-	GroupRow groups[most];
-	int count;
-};
-
-void
-note_expired(const GroupRow *group, void *arg)
-{
-	Expired *expired = (Expired *) arg;
-
-	if (expired->count < Expired::most && group_has_expired(group, expired->now))
-		expired->groups[expired->count++] = *group;
-}
-
-} // namespace
-
 bool
 groups_expire_step()
 {
 	Snapshot snapshot = register_latest_snapshot();
-	Expired *expired = (Expired *) palloc0(sizeof(Expired));
+	struct Expired
+	{
+		TimestampTz now;
+		LocalArray<GroupRow> groups;
+	} expired = {GetCurrentTimestamp()};
+	const auto note = [](const GroupRow *group, void *arg) {
+		Expired *found = (Expired *) arg;
+
+		if (found->groups.count < step_groups && group_has_expired(group, found->now))
+			found->groups.append(*group);
+	};
 	bool done = false;
 
-	expired->now = GetCurrentTimestamp();
-	groups_each(snapshot, note_expired, expired);
+	/* in our memory context, whichever the callback runs in */
+	expired.groups.reserve(step_groups);
+	groups_each(snapshot, note, &expired);
 	UnregisterSnapshot(snapshot);
-	for (int i = 0; i < expired->count; i++)
-		if (group_delete_expired(&expired->groups[i], expired->now))
+	for (GroupRow &group : expired.groups)
+		if (group_delete_expired(&group, expired.now))
 		{
-			group_retire(&expired->groups[i]);
+			group_retire(&group);
 			done = true;
 		}
 	return done;
@@ -213,18 +194,14 @@ groups_expire_step()
 bool
 retired_groups_step()
 {
-	Relation table = open_table(Table::log_retired_groups, RowExclusiveLock);
-	Relation index = open_index(table, {col_group_id + 1}, RowExclusiveLock);
 	IndexScan scan;
 	bool done = false;
 
-	index_scan_open(&scan, table, index);
+	index_scan_open(&scan, Table::log_retired_groups, {col_group_id + 1}, RowExclusiveLock);
 	index_scan_start(&scan);
 	while (!done && index_scan_next(&scan))
-		done = step(table, &scan);
+		done = clean_entry(scan.table, &scan);
 	index_scan_close(&scan);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 	return done;
 }
 

@@ -1,5 +1,5 @@
 /*
- * retired_groups.h: groups that expire, and the deletion of the cursors of those that are gone, in bounded pieces.
+ * retired_groups.h: expiry of groups, and deferred deletion of the cursors of deleted groups.
  */
 #ifndef QUEEN_UPKEEP_RETIRED_GROUPS_H
 #define QUEEN_UPKEEP_RETIRED_GROUPS_H
@@ -10,19 +10,18 @@
 namespace queen
 {
 
-/* File a group for the deletion of its cursors. False when it is filed already. */
+/* Record a group for the deletion of its cursors. Returns false if it is already recorded. */
 bool retired_group_file(int64 log_id, int64 group_id);
 
-/* This transaction has deleted the group's row: all that is known of it goes along, and its cursors later. */
+/* Call after deleting a group's row: removes it from the hot-list, and has its cursors deleted later. */
 void group_retire(const GroupRow *group);
 
-/* Delete up to 1,000 groups that have expired. False when there is none that nobody is at. Never waits. Commit after each call. */
+/* Delete up to 1,000 expired groups, skipping locked ones. Returns false if it deleted none. Commit after it. */
 bool groups_expire_step();
 
 /*
- * Delete the cursors of one retired group in up to 1,000 partitions, and the group's filing with the last of them. False
- * when there is nothing to do now: none is left, or what is left waits for transactions to end. Never waits for a row.
- * Commit after each call.
+ * Delete one retired group's cursors in up to 1,000 partitions, and its entry with the last of them. Returns false if
+ * nothing is left, or the rest has to wait for other transactions. Never waits for a row. Commit after it.
  */
 bool retired_groups_step();
 
