@@ -122,6 +122,8 @@ struct Report
 	QueueTable queues;
 	PartitionTable partitions;
 	SegmentTable segments;
+	EraHandle cursors;
+	Snapshot snapshot;
 };
 
 /* A row, if the cursor of a group in a partition delivers nothing although something is there. */
@@ -199,6 +201,18 @@ report_birth(Report *report, TupleTableSlot *slot, Snapshot dirty)
 					  DatumGetInt64(slot_getattr(slot, 2, &isnull)), holder, &cursor);
 }
 
+/* A first contact that rolled back has left no row at all. */
+void
+report_aborted(int64 partition_id, int64 group_id, int64 head, void *arg)
+{
+	Report *report = (Report *) arg;
+	Cursor cursor;
+
+	cursor.committed = head - 1;
+	if (era_seek(&report->cursors, {partition_id, group_id}, report->snapshot) == EraSeek::absent)
+		report_cursor(report, partition_id, group_id, InvalidTransactionId, &cursor);
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_stat_blocked)
@@ -212,7 +226,6 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 {
 	Report report = {};
 	SnapshotData dirty;
-	Snapshot snapshot;
 
 	InitMaterializedSRF(fcinfo, 0);
 	report.rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
@@ -220,9 +233,12 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 	queue_table_open(&report.queues, AccessShareLock);
 	partition_table_open(&report.partitions, AccessShareLock);
 	segment_table_open(&report.segments);
-	snapshot = register_latest_snapshot();
-	scan_table(&report, Table::log_cursors, snapshot, report_state);
-	UnregisterSnapshot(snapshot);
+	era_open_to_read(&report.cursors, &cursor_table);
+	report.snapshot = register_latest_snapshot();
+	scan_table(&report, Table::log_cursors, report.snapshot, report_state);
+	aborted_each(own_tables(), report_aborted, &report);
+	era_close(&report.cursors);
+	UnregisterSnapshot(report.snapshot);
 	InitDirtySnapshot(dirty);
 	scan_table(&report, Table::log_consumers, &dirty, report_birth);
 	segment_table_close(&report.segments);

@@ -31,6 +31,17 @@ is(join(', ', map { $taken->('poison') } 1 .. 5), '1/2, 2/2, 3/2, 4/1 5/1, ', 'w
 is($dead->('poison'), '0/5', 'and nothing else is dead');
 is($sql->('SELECT used, evicted, lost FROM queen.pg_stat_queen_aborted'), '0|0|0', 'nothing is counted any more');
 
+# ---- a partition that waits for a retry is shown, also where the rollback has taken the group's cursor along ----
+
+my $blocked = "SELECT consumer_group, msg_offset, reason, attempts, blocked_until > now() FROM queen.pg_stat_queen_blocked WHERE queue = 'shown' ORDER BY 1";
+$fill->('shown', '{"retry_delay": "1 h"}');
+$taken->('shown');
+$sql->("SELECT queen.subscribe('shown', 'first'); SELECT queen.subscribe('shown', 'later', now()::text); SELECT queen.push('shown', '6')");
+$aborted->('shown', args => "consumer_group => '$_'") foreach qw(default first later);
+is($sql->($blocked), "default|4|retry delay|1|t\nfirst|0|retry delay|1|t\nlater|6|retry delay|1|t", 'pg_stat_queen_blocked has each group once');
+$sql->("SELECT queen.seek_to_end('shown', consumer_group) FROM queen.list_groups('shown')");
+is($sql->($blocked), '', '… until it is moved');
+
 # ---- the next delivery comes after the retry delay, as behind a nack ----
 
 $fill->('delay', '{"retry_delay": 2}');

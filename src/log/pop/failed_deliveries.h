@@ -28,6 +28,9 @@ void aborted_init();
  */
 int32 aborted_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
 
+/* Call fn for each cursor of these tables with a head whose delivery has rolled back. No lock is held meanwhile. */
+void aborted_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg);
+
 /*
  * Has this transaction's last claim of the cursor buried a message by what is counted here? What it delivered behind that would take the
  * burial along if it fails, time and again, and nothing would end.
