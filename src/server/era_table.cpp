@@ -40,6 +40,7 @@ open_both(EraHandle *handle, const EraTable *def, LOCKMODE mode)
 	}
 	handle->scan_open = false;
 	handle->writer_open = false;
+	handle->identity_writer_open = false;
 }
 
 void
@@ -60,6 +61,8 @@ era_close(EraHandle *handle)
 	era_release_snapshot(handle);
 	if (handle->writer_open)
 		table_writer_close(&handle->writer);
+	if (handle->identity_writer_open)
+		table_writer_close(&handle->identity_writer);
 	index_close(handle->state_index, NoLock);
 	index_close(handle->identity_index, NoLock);
 	table_close(handle->state, NoLock);
@@ -279,18 +282,18 @@ bool
 era_birth(EraHandle *handle)
 {
 	const EraTable *def = handle->def;
-	TableWriter identity;
 	Datum values[era_max_keys + 1];
 	bool nulls[era_max_keys + 1] = {};
-	bool born;
 
 	for (int i = 0; i < def->nkeys; i++)
 		values[i] = Int64GetDatum(handle->keys[i]);
 	values[def->nkeys] = TimestampTzGetDatum(GetCurrentTimestamp());
-	table_writer_open(&identity, handle->identity, def->nkeys + 1, true);
-	born = table_writer_insert_unless_exists(&identity, values, nulls);
-	table_writer_close(&identity);
-	return born;
+	if (!handle->identity_writer_open)
+	{
+		table_writer_open(&handle->identity_writer, handle->identity, def->nkeys + 1, true);
+		handle->identity_writer_open = true;
+	}
+	return table_writer_insert_unless_exists(&handle->identity_writer, values, nulls);
 }
 
 void

@@ -41,8 +41,10 @@ struct EraHandle
 	Relation state_index;
 	IndexScan scan; /* of the state, with the snapshot of the last seek */
 	TableWriter writer;
+	TableWriter identity_writer;
 	bool scan_open;
 	bool writer_open;
+	bool identity_writer_open;
 	int64 keys[era_max_keys];
 	ItemPointerData tid;
 	/* the row that was sought; by-reference values point into the scan's slot until the next seek */

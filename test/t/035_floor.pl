@@ -74,19 +74,6 @@ cmp_ok($ring->('big', 'reseeds'), '>', $walks, 'a large queue has its walk');
 my $walk_took = $ring->('big', 'last_reseed_time') / 1000;
 cmp_ok($next, '>=', 99 * $walk_took, 'and the next one waits for ninety-nine times as long');
 
-# ---- a walk that no single pop has the time for, as after a restart ----
-
-$sql->("SELECT count(queen.push('wide', '1', 'p' || n)) FROM generate_series(1, 30000) n; SELECT queen.subscribe('wide', 'g', 'latest')");
-$sql->("SELECT queen.push('wide', '2', 'p29999')");
-my $hasty = background($node);
-$hasty->query("SET statement_timeout = '20 ms'");
-my $got = '';
-$end = time + 60;
-$got = $hasty->query("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)") while $got eq '' && time < $end;
-is($got, '2', 'pops that are cancelled in it go on where the one before was');
-cmp_ok($ring->('wide', 'reseeds'), '<=', 1, '… and together they have walked no more than once');
-$hasty->quit;
-
 # ---- what is gone ----
 
 $interval->('1 s');
@@ -108,6 +95,25 @@ $sql->("ALTER SYSTEM SET queen.databases = 'postgres'");
 $node->reload;
 ok($node->poll_query_until('postgres', "SELECT sum(reseed_repairs) = 1 FROM queen.pg_stat_queen_hotlist WHERE queue = 'kept'"), 'and the keeper finds it, though nobody pops');
 is($sql->($pop->('kept')), 'a b', 'so it is delivered');
+
+# ---- after a restart: a walk that no single pop has the time for; QUEEN_PARTITIONS=500000 gives each pop a second ----
+
+my $partitions = $ENV{QUEEN_PARTITIONS} // 30000;
+$sql->("SELECT count(queen.push('wide', '1', 'p' || n)) FROM generate_series(1, $partitions) n");
+# within the statement, which frees what the call has left
+my (undef, $bytes) = split /\|/, $sql->("SELECT queen.subscribe('wide', 'g', 'latest'), (SELECT sum(total_bytes) FROM pg_backend_memory_contexts)");
+cmp_ok($bytes, '<', 10e6, 'a subscription needs no memory for each partition');
+$sql->("SELECT queen.push('wide', '2', 'last')");
+$interval->('1 h');
+$node->restart;
+my $hasty = background($node);
+$hasty->query('SET statement_timeout = ' . ($ENV{QUEEN_PARTITIONS} ? 1000 : 20));
+my ($got, $pops, $began) = ('', 0, time);
+$got = $hasty->query("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)") while $got eq '' && ++$pops < 1000;
+is($got, '2', 'pops that are cancelled in it go on where the one before was');
+note(sprintf('%d pops, %.1f s', $pops, time - $began));
+cmp_ok($ring->('wide', 'reseeds'), '<=', 1, '… and together they have walked no more than once');
+$hasty->quit;
 
 $node->stop;
 check_log($node);
