@@ -123,6 +123,18 @@ SELECT queen.purge_dead('letters');
 SELECT (SELECT count(*) FROM queen.dead_letters) AS letters, (SELECT count(*) FROM note) AS notes, (SELECT count(dead_id) FROM link) AS links;
 DROP TABLE ticket, note, link;
 
+-- Foreign keys onto the messages of a work queue.
+CREATE TABLE claim (message_id uuid REFERENCES queen.messages);
+CREATE TABLE progress (message_id uuid REFERENCES queen.messages ON DELETE CASCADE);
+INSERT INTO claim SELECT queen.enqueue('referred', '1');
+INSERT INTO progress TABLE claim;
+SELECT message_id, receipt FROM queen.dequeue('referred', 1, '1 h') \gset
+SELECT queen.acknowledge(:'message_id', :'receipt');
+DELETE FROM claim;
+SELECT queen.acknowledge(:'message_id', :'receipt');
+SELECT count(*) FROM progress;
+DROP TABLE claim, progress;
+
 -- Columns are filled, and stay as they are when queen updates a row; checks are checked. A dump has the columns, and a new database has not.
 ALTER TABLE queen.log_segments ADD COLUMN audited boolean;
 ALTER TABLE queen.queues ADD COLUMN owner text DEFAULT 'nobody', ADD COLUMN twice text GENERATED ALWAYS AS (owner || owner) STORED;

@@ -8,9 +8,9 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
-my $node = new_node('clients', settings => "max_connections = 250\nqueen.databases = 'none'\n");
+# no session looks again by itself, and no lease ends
+my $node = new_node('clients', settings => "max_connections = 250\nqueen.wait_poll_interval = '1h'\nqueen.databases = 'none'\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $asleep = "FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND query LIKE '%waiter%' AND pid <> pg_backend_pid()";
 
@@ -25,17 +25,8 @@ sub waiters
 }
 # Until the system has closed their connections.
 sub kill_all { my @clients = @_; $_->signal('KILL') foreach @clients; foreach (@clients) { eval { $_->finish } } }
-# Seconds until a query answers true.
-sub takes
-{
-	my ($query) = @_;
-	my $begin = time;
 
-	sleep(0.01) while $sql->($query) ne 't' && time < $begin + 60;
-	return time - $begin;
-}
-
-$sql->("SELECT queen.create_queue('log'), queen.subscribe('log', 'g'), queen.create_queue('work', 'work')");
+$sql->("SELECT queen.create_queue('log', options => '{\"lease_time\": \"1 h\"}'), queen.subscribe('log', 'g'), queen.create_queue('work', 'work')");
 
 my %takes = (
 	'a pop' => [ "SELECT * FROM queen.pop('log', 'g', wait => '1 h')", "SELECT queen.push('log', '1')", "SELECT attempt FROM queen.pop('log', 'g', auto_ack => true)" ],
@@ -53,7 +44,7 @@ foreach my $name (sort keys %takes)
 	kill_all(@clients);
 	$sql->($push);
 	kill 'CONT', @pids;
-	cmp_ok(takes("SELECT count(*) = 0 FROM pg_stat_activity WHERE pid IN (" . join(', ', @pids) . ')'), '<', 5, "$name: sessions without a client leave");
+	ok($node->poll_query_until('postgres', "SELECT count(*) = 0 FROM pg_stat_activity WHERE pid IN (" . join(', ', @pids) . ')'), "$name: sessions without a client leave");
 	is($sql->($take), '1', '… and have taken nothing');
 }
 
@@ -61,31 +52,33 @@ foreach my $name (sort keys %takes)
 foreach my $wait ("SELECT * FROM queen.pop('log', 'g', wait => '1 h')", "CALL queen.wait('log', 'g', timeout => '1 h')")
 {
 	kill_all(waiters(3, $wait));
-	cmp_ok(takes("SELECT count(*) = 0 $asleep"), '<', 1, "$wait: leaves without news");
+	ok($node->poll_query_until('postgres', "SELECT count(*) = 0 $asleep"), "$wait: leaves without news");
 }
 
-# 200 die while messages come: none is late
+# 200 die, and messages come: the one that lives is woken for each
 my $living = background($node);
 my @crowd = waiters(200, "SELECT * FROM queen.pop('log', 'g', wait => '1 h')");
 $living->query_until(qr/ready/, <<'SQL');
 \echo ready
+SET queen.hotlist_trace = 'log';
 CREATE TABLE late (late interval);
 CREATE PROCEDURE consume(n int) LANGUAGE plpgsql AS $$
 BEGIN
 	WHILE n > 0 LOOP
-		INSERT INTO late SELECT clock_timestamp() - (message #>> '{}')::timestamptz FROM queen.pop('log', 'g', auto_ack => true, wait => '1 s');
+		INSERT INTO late SELECT clock_timestamp() - (message #>> '{}')::timestamptz FROM queen.pop('log', 'g', auto_ack => true, wait => '1 h');
 		n := n - (FOUND)::int;
 		COMMIT;
 	END LOOP;
 END $$;
 CALL consume(100);
 SQL
-$_->signal('KILL') foreach @crowd;
-$sql->("SELECT queen.push('log', to_jsonb(clock_timestamp()), 'late' || $_)") foreach 1 .. 100;
-wait_for_sql($node, 'SELECT count(*) = 100 FROM late', 'messages beside 200 clients that are killed');
-cmp_ok($sql->('SELECT extract(epoch FROM max(late)) FROM late'), '<', 1, 'none is late');
+wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND query LIKE 'CALL consume%'", 'the consumer to wait');
+kill_all(@crowd);
+$sql->(join('; ', map { "SELECT queen.push('log', to_jsonb(clock_timestamp()), 'late$_')" } 1 .. 100));
+ok($node->poll_query_until('postgres', 'SELECT count(*) = 100 FROM late'), 'every message is delivered beside 200 clients that are killed');
+note('the latest after ' . $sql->('SELECT max(late) FROM late'));
+like(slurp_file($node->logfile), qr/hot-list trace: queue "log": woke a waiting consumer/, 'a trace shows the wakes');
 $living->quit;
-foreach (@crowd) { eval { $_->finish } }
 
 check_log($node);
 $node->stop;
