@@ -43,6 +43,7 @@ step eold2	{ SELECT queen.push('e', '"s2"', dedup_key => 'old') IS NOT NULL AS p
 # … and in the other
 step many2	{ SELECT count(queen.push('q', to_jsonb(n), partition => 'p' || n % 7, dedup_key => 'k' || n)) FROM generate_series(300, 101, -1) n; }
 step free2	{ SELECT queen.push('q', '"free"') IS NOT NULL AS pushed; }
+step die2	{ SELECT queen.nack(lease, dead => true) FROM queen.pop('q', 'other'); }
 step commit2	{ COMMIT; }
 step done2	{ SELECT 'done' AS s2; }
 teardown	{ RESET queen.flush_timeout; }
@@ -82,3 +83,5 @@ permutation close begin1 new1 hold1 commit1 free2 open(commit1) log3
 # a death frees the key when it is committed, not before
 permutation die1 old2 rollback1 log3
 permutation die1 commit1 old2 log3
+# two groups bury one message: neither waits, and the one that commits frees the key
+permutation die1 die2 rollback1 old2 log3

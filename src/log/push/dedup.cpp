@@ -6,6 +6,7 @@
  */
 #include "log/push/dedup.h"
 
+#include "core/key_hash.h"
 #include "log/names/find_or_create.h"
 #include "log/names/partitions.h"
 #include "log/names/queues.h"
@@ -55,11 +56,26 @@ within(const KeyOwner *owner, int64 window)
 	return owner->pushed_at > GetCurrentTimestamp() - window;
 }
 
+/* The key_hash of the row in which a transaction records a message's death. Those of one message are neighbours in the index. */
+Datum
+death_key(const core::Uuid *message_id, TransactionId xid)
+{
+	core::Uuid key = core::key_hash({message_id->bytes, UUID_LEN});
+
+	memcpy(key.bytes + UUID_LEN - sizeof(xid), &xid, sizeof(xid));
+	return uuid_to_datum(key);
+}
+
 /* Has the message that has a key died? See dedup_end. The scan's snapshot is the latest; its slot has another row afterwards. */
 bool
 has_died(IndexScan *scan, int64 partition_id, const KeyOwner *owner)
 {
-	return seek(scan, partition_id, &owner->message_id);
+	index_scan_reset_keys(scan);
+	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, partition_id);
+	index_scan_key_uuid(scan, 2, death_key(&owner->message_id, InvalidTransactionId), BTGreaterStrategyNumber);
+	index_scan_key_uuid(scan, 2, death_key(&owner->message_id, MaxTransactionId), BTLessEqualStrategyNumber);
+	index_scan_start(scan);
+	return index_scan_next(scan, ForwardScanDirection);
 }
 
 struct RowLock
@@ -254,7 +270,8 @@ dedup_end(int64 partition_id, const core::Uuid *message_id)
 	if (has_keys(&dedup, partition_id))
 	{
 		values[txn_col_partition_id] = Int64GetDatum(partition_id);
-		values[txn_col_key_hash] = values[txn_col_message_id] = uuid_to_datum(*message_id);
+		values[txn_col_key_hash] = death_key(message_id, GetTopTransactionId());
+		values[txn_col_message_id] = uuid_to_datum(*message_id);
 		values[txn_col_pushed_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 		(void) table_writer_insert_unless_exists(&dedup.writer, values, nulls);
 		CommandCounterIncrement();

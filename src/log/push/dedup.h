@@ -52,8 +52,8 @@ bool dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_has
 
 /*
  * A message has died: its dedup_key, if it has one, is free once this transaction has committed. Nobody knows a message's key, so this writes a row
- * that says so, under the message's id instead of a key's hash; it goes when its own window is over. None is written in a partition without keys.
- * Never waits: when two groups give up one message at the same moment, the first one's row counts, and is gone if that one rolls back.
+ * that says so, under a hash of the message's id instead of a key's; it goes when its own window is over. None is written in a partition without keys.
+ * Never waits: each transaction writes a row of its own, since another one that gives up the same message may roll back.
  */
 void dedup_end(int64 partition_id, const core::Uuid *message_id);
 
