@@ -1,5 +1,5 @@
 # pg_repack copies a table and follows it by a trigger and a log while others write: queen's writes must reach it. Skipped where it is not installed;
-# test/sql/added.sql has a trigger like its own.
+# test/sql/added.sql has a trigger like its own. QUEEN_REPACKS=20 repacks every table twenty times, instead of the busiest ones once.
 use strict;
 use warnings;
 
@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('repack', settings => "autovacuum = off\n");
+my $node = new_node('repack', settings => "autovacuum = off\nqueen.maintain_interval = 1\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
 plan skip_all => 'pg_repack is not installed' unless $sql->(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'pg_repack'});
@@ -20,36 +20,54 @@ $sql->(q{
 	CREATE EXTENSION pg_repack;
 	CREATE TABLE pushed (n bigserial);
 	CREATE TABLE enqueued (n bigserial);
+	CREATE TABLE buried (n bigserial);
 	CREATE TABLE got (kind text, n bigint);
-	SELECT count(queen.push('many', to_jsonb(i), 'p' || i)) FROM generate_series(1, 20000) i;
+	SELECT count(queen.push('many', to_jsonb(i), 'p' || i)) FROM generate_series(1, 5000) i;
 	SELECT count(*) FROM queen.pop('many', max_messages => 1000, max_partitions => 1000);
-	SELECT count(queen.enqueue('idle', to_jsonb(i))) FROM generate_series(1, 20000) i;
-	SELECT count(queen.schedule('later', 'k' || i, '1', delay => '1 day')) FROM generate_series(1, 20000) i;
-	SELECT queen.create_queue('live'), queen.create_queue('work', 'work');
+	SELECT count(queen.enqueue('idle', to_jsonb(i))) FROM generate_series(1, 5000) i;
+	SELECT count(queen.schedule('later', 'k' || i, '1', delay => '1 day')) FROM generate_series(1, 5000) i;
+	SELECT queen.create_queue('live', options => '{"completed_retention": 0}'), queen.subscribe('live', 'default'), queen.create_queue('work', 'work');
 });
-my $load = load($node, '-c 4 -j 1 -T ' . ($ENV{QUEEN_LOAD_SECONDS} // 20),
-	'push@3' => q{
+my $load = load($node, '-c 4 -j 1 -R 100 -T 1800',
+	'push@6' => q{
 BEGIN;
 INSERT INTO pushed DEFAULT VALUES RETURNING n \gset
-SELECT queen.push('live', to_jsonb(:n), 'p' || :n % 3);
+SELECT queen.push('live', to_jsonb(:n), 'p' || :n / 10, dedup_key => 'k' || :n);
 INSERT INTO enqueued DEFAULT VALUES RETURNING n \gset
 SELECT queen.enqueue('work', to_jsonb(:n));
 SELECT count(queen.schedule('live timers', 'k' || :n, '1', delay => '0'));
 COMMIT;
 },
-	'pop@2' => q{
+	'pop@4' => q{
 BEGIN;
 INSERT INTO got SELECT 'log', message::bigint FROM queen.pop('live', max_messages => 5, auto_ack => true);
 INSERT INTO got SELECT 'work', message::bigint FROM queen.dequeue('work', 5) d WHERE queen.acknowledge(d.message_id, d.receipt);
 COMMIT;
 },
-	'fire' => q{
+	# what writes the other tables
+	'rest' => q{
 SELECT queen.fire_timers();
+INSERT INTO buried DEFAULT VALUES RETURNING n \gset
+SELECT queen.push('q' || :n, '1'), queen.subscribe('q' || :n, 'g'), queen.enqueue('w' || :n, '1');
+SELECT queen.nack(lease, dead => true) FROM queen.pop('q' || :n, 'g');
+SELECT queen.unsubscribe('q' || :n, 'g');
+SELECT queen.drop_queue('w' || :n);
+SELECT queen.schedule_cron('rules', 'k' || :n, '0 0 1 1 *', '1');
 });
-foreach my $table (qw(log_segments log_cursors messages log_timers))
+# pg_repack refuses a table without a key
+my @tables = $ENV{QUEEN_REPACKS}
+	? split(/\n/, $sql->(q{SELECT conrelid::regclass FROM pg_constraint WHERE connamespace = 'queen'::regnamespace AND contype = 'p'}))
+	: qw(queen.log_segments queen.log_cursors queen.messages queen.log_timers);
+wait_for_sql($node, 'SELECT count(*) > 10 FROM pushed', 'the load');
+foreach my $table ((@tables) x ($ENV{QUEEN_REPACKS} // 1))
 {
-	$node->command_ok([ 'pg_repack', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '--no-kill-backend', '-t', "queen.$table" ], "pg_repack of $table");
+	my $file = $sql->("SELECT pg_relation_filenode('$table')");
+
+	run_log([ 'pg_repack', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '--no-kill-backend', '--no-analyze', '-t', $table ]);
+	isnt($sql->("SELECT pg_relation_filenode('$table')"), $file, "pg_repack of $table");
 }
+# as when its time is up
+$load->{h}->signal('ALRM');
 finish_load($load, 'queues work beside it');
 $sql->(q{
 	DO $$
@@ -63,7 +81,12 @@ $sql->(q{
 		END LOOP;
 	END $$;
 });
-cmp_ok($sql->('SELECT count(*) FROM pushed'), '>', 10, 'something was pushed');
+wait_for_sql($node, q{SELECT queen.count_timers('live timers') = 0}, 'the last timers');
+my ($pushed, $buried) = map { $sql->("SELECT count(*) FROM $_") } qw(pushed buried);
+note("$pushed messages, jobs and timers each, $buried dead letters");
+is($sql->(q{SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments JOIN queen.log_partitions USING (partition_id) JOIN queen.queues q USING (log_id) WHERE q.name = 'live timers'}),
+	$pushed, 'each timer has fired once');
+is($sql->("SELECT count(*) FROM queen.$_"), $buried, "no row of $_ is lost") foreach qw(dead_letters log_timer_rules);
 is($sql->(q{SELECT count(*) FROM pushed WHERE n NOT IN (SELECT n FROM got WHERE kind = 'log')}), 0, 'no message of a log is lost');
 is($sql->(q{SELECT count(*) FROM enqueued WHERE n NOT IN (SELECT n FROM got WHERE kind = 'work')}), 0, 'no message of a work queue is lost');
 is($sql->('SELECT count(*) FROM (SELECT FROM got GROUP BY kind, n HAVING count(*) > 1) twice'), 0, 'none came twice');
