@@ -36,7 +36,7 @@ is($sql->($pop->('q')), '', 'not later either');
 
 $interval->('1 s');
 my $next = 0;
-my $end = time + 10;
+my $end = time + $PostgreSQL::Test::Utils::timeout_default;
 while (time < $end && $ring->('q', 'ready') eq '0') { $next = $step->(); sleep(0.1) }
 is($ring->('q', "ready || ' ' || reseed_repairs"), '1 1', 'the floor finds it and counts it');
 is($sql->($pop->('q')), 'b', 'and it is delivered');
@@ -45,7 +45,7 @@ is($sql->($pop->('q')), 'b', 'and it is delivered');
 
 $sql->("SELECT queen.push('q', to_jsonb(n), p) FROM unnest('{a,b,c}'::text[]) p, generate_series(1, 200) n");
 is($lose->('q', 'c'), 't', 'a busy ring forgets one');
-$end = time + 20;
+$end = time + $PostgreSQL::Test::Utils::timeout_default;
 my $turns = 0;
 while (time < $end && $ring->('q', 'reseed_repairs') eq '1')
 {
@@ -62,7 +62,7 @@ $sql->("SELECT count(queen.push('big', '1', 'p' || n)) FROM generate_series(1, 5
 $sql->($pop->('big', 1));
 my $walks = $ring->('big', 'reseeds');
 my $took = 0;
-$end = time + 20;
+$end = time + $PostgreSQL::Test::Utils::timeout_default;
 while (time < $end && $ring->('big', 'reseeds') eq $walks)
 {
 	my $began = time;
@@ -109,7 +109,11 @@ $node->restart;
 my $hasty = background($node);
 $hasty->query('SET statement_timeout = ' . ($ENV{QUEEN_PARTITIONS} ? 1000 : 20));
 my ($got, $pops, $began) = ('', 0, time);
-$got = $hasty->query("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)") while $got eq '' && ++$pops < 1000;
+while ($got eq '' && time < $began + $PostgreSQL::Test::Utils::timeout_default / 2)
+{
+	$got = $hasty->query("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)");
+	$pops++;
+}
 is($got, '2', 'pops that are cancelled in it go on where the one before was');
 note(sprintf('%d pops, %.1f s', $pops, time - $began));
 cmp_ok($ring->('wide', 'reseeds'), '<=', 1, '… and together they have walked no more than once');
