@@ -16,7 +16,7 @@ inline constexpr int errcode_flush_timeout = MAKE_SQLSTATE('Q', 'N', '0', '0', '
 inline constexpr int errcode_counts_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', '3');
 inline constexpr int errcode_state_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', '4');
 
-/* Longest name of a queue, partition, group or key, in bytes of the server's encoding (design: 1 to 255). */
+/* Longest name of a queue, partition, group or key, in bytes of the server's encoding. */
 inline constexpr int max_name_bytes = 255;
 
 /* A name as a caller gave it; points into an argument's detoasted value. */
@@ -25,6 +25,19 @@ struct Name
 	const char *data;
 	int size;
 };
+
+inline Name
+name_from_cstring(const char *name)
+{
+	return {name, (int) strlen(name)};
+}
+
+/* As text, in the current memory context. */
+inline Datum
+name_datum(Name name)
+{
+	return PointerGetDatum(cstring_to_text_with_len(name.data, name.size));
+}
 
 /* Raise 22004: what ("queue", "lease", …) must not be null. */
 [[noreturn]] void raise_null_argument(const char *what);

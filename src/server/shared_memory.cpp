@@ -12,7 +12,7 @@ namespace queen
 namespace
 {
 
-constexpr int most_parts = 16;
+constexpr int most_parts = 32;
 
 constinit const SharedPart *parts[most_parts] = {};
 constinit int part_count = 0;
@@ -50,8 +50,10 @@ queen_shmem_startup()
 		bool found;
 		void *memory = ShmemInitStruct(parts[i]->name, size_of(parts[i]), &found);
 
-		if (!found)
+		if (!found && parts[i]->lay_out != nullptr)
 			parts[i]->lay_out(memory);
+		else if (!found)
+			memset(memory, 0, size_of(parts[i]));
 		parts[i]->attach(memory);
 	}
 	LWLockRelease(AddinShmemInitLock);

@@ -91,6 +91,7 @@ struct Deferral
 {
 	Micros delay = 0;
 	Micros window = 0;
+	std::uint32_t batch = 0; /* marked messages that end a window early; 0: the pool's window_batch */
 };
 
 /* Who holds a check-out: compared by the caller's Alive, else opaque. Alive is asked with a shard's lock held. */
@@ -353,9 +354,6 @@ bool ring_statistics(const Hotlist &hotlist, std::uint32_t index, RingStatistics
 void pool_statistics(const Hotlist &hotlist, PoolStatistics *statistics) noexcept;
 /* Counters of all rings of a database (0: of all), and of the pool, begin anew. */
 void reset_statistics(const Hotlist &hotlist, std::uint32_t database) noexcept;
-
-/* Does everything in the pool hold together? For tests: takes every lock. Null, or what does not. */
-const char *inconsistency(const Hotlist &hotlist) noexcept;
 
 } // namespace queen::core::hotlist
 

@@ -1,5 +1,5 @@
 /*
- * limits.cpp: queen.max_queues and queen.max_groups. See limits.h.
+ * limits.cpp: queen.max_queues, queen.max_groups and queen.max_new_partitions. See limits.h.
  *
  * Raises. Locks: the tables, for reading. Runs in backends and workers.
  */
@@ -7,9 +7,18 @@
 
 #include "log/names/groups.h"
 #include "server/settings.h"
+#include "server/shared_cache.h"
+#include "server/uuids.h"
 
 namespace queen
 {
+
+/* Workers of other extensions, such as pg_cron, run the statements of users. */
+static bool
+in_own_worker()
+{
+	return MyBgworkerEntry != nullptr && strcmp(MyBgworkerEntry->bgw_library_name, "queen") == 0;
+}
 
 static void
 check_limit(int64 count, int limit, const char *reached, const char *setting)
@@ -23,20 +32,17 @@ check_limit(int64 count, int limit, const char *reached, const char *setting)
 int64
 count_queues(const pg_uuid_t *tenant)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	QueueTable queues;
 	IndexScan scan;
 	int64 count = 0;
 
 	queue_table_open(&queues, AccessShareLock);
-	index_scan_open(&scan, queues.table, queues.by_name, snapshot);
-	index_scan_key_uuid(&scan, 1, UUIDPGetDatum(tenant));
-	index_scan_start(&scan);
-	while (index_scan_next(&scan, ForwardScanDirection))
+	index_scan_open(&scan, queues.table, queues.by_name);
+	index_scan_start(&scan, {tenant});
+	while (index_scan_next(&scan))
 		count++;
 	index_scan_close(&scan);
 	queue_table_close(&queues);
-	UnregisterSnapshot(snapshot);
 	return count;
 }
 
@@ -47,7 +53,7 @@ check_queue_limit(const pg_uuid_t *tenant, Name queue)
 	QueueRow row;
 	bool found;
 
-	if (setting_max_queues == 0 || MyBackendType == B_BG_WORKER)
+	if (setting_max_queues == 0 || in_own_worker())
 		return;
 	queue_table_open(&queues, AccessShareLock);
 	found = queue_find(&queues, tenant, queue, &row);
@@ -76,13 +82,58 @@ check_group_limit(int64 queue_id)
 	Snapshot snapshot;
 	int count;
 
-	if (setting_max_groups == 0 || MyBackendType == B_BG_WORKER)
+	if (setting_max_groups == 0 || in_own_worker())
 		return;
 	snapshot = register_latest_snapshot();
 	(void) group_list(queue_id, snapshot, &count);
 	UnregisterSnapshot(snapshot);
 	check_limit(count, setting_max_groups, "the queue has reached its maximum number of consumer groups",
 				"queen.max_groups");
+}
+
+namespace
+{
+
+struct NewPartitions
+{
+	int64 hour;
+	int64 count;
+};
+
+using NewPartitionCounts = SharedCache<NewPartitions, 128, 8>;
+
+} // namespace
+
+void
+limits_init()
+{
+	NewPartitionCounts::init("queen new partitions");
+}
+
+void
+check_partition_limit(const pg_uuid_t *tenant)
+{
+	if (setting_max_new_partitions == 0)
+		return;
+
+	const int64 hour = (GetCurrentTimestamp() - PgStartTime) / USECS_PER_HOUR;
+	const CacheKey key = {own_tables(), (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0), 0};
+	const auto this_hour = [&](const NewPartitions &seen) { return seen.hour == hour ? seen.count : 0; };
+	bool allowed = true;
+
+	/* of too many tenants, those that have created the fewest are forgotten */
+	NewPartitionCounts::insert(key, this_hour, PG_INT64_MAX, [&](auto &entry, uint64) {
+		allowed = this_hour(entry.value) < setting_max_new_partitions;
+		entry.value = {hour, this_hour(entry.value) + allowed};
+	});
+	if (!allowed)
+		ereport(
+			ERROR,
+			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+			 errmsg("the tenant has reached its maximum number of new partitions per hour"),
+			 errdetail("The maximum for tenant %s is %d.", uuid_text(tenant), setting_max_new_partitions),
+			 errhint(
+				 "Push to existing partitions, try again later, or have a superuser increase \"queen.max_new_partitions\".")));
 }
 
 } // namespace queen
