@@ -227,18 +227,10 @@ aborted_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own
 void
 aborted_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
 {
-	for (uint32 i = 0; table != nullptr && i < set_count; i++)
-	{
-		Place places[ways];
-
-		SpinLockAcquire(&table->sets[i].lock);
-		memcpy(places, table->sets[i].places, sizeof(places));
-		SpinLockRelease(&table->sets[i].lock);
-		for (const Place &place : places)
-			if (place.key.database == MyDatabaseId && place.key.tables == tables && place.aborted > 0 &&
-				!is_of_message(&place.key))
-				fn(place.key.partition_id, place.key.group_id, place.head, arg);
-	}
+	Failures::each(tables, [&](const Key &key, const Place &place) {
+		if (place.aborted > 0 && !is_of_message(&key))
+			fn(key.id, key.sub_id, place.head, arg);
+	});
 }
 
 bool
