@@ -51,25 +51,23 @@ within(const KeyOwner *owner, int64 window)
 }
 
 /* The key_hash of the row in which a transaction records a message's death. Those of one message are neighbours in the index. */
-Datum
+core::Uuid
 death_key(const core::Uuid *message_id, TransactionId xid)
 {
 	core::Uuid key = core::key_hash({message_id->bytes, UUID_LEN});
 
 	memcpy(key.bytes + UUID_LEN - sizeof(xid), &xid, sizeof(xid));
-	return uuid_to_datum(key);
+	return key;
 }
 
 /* Has the message that has a key died? See dedup_end. The scan's snapshot is the latest; its slot has another row afterwards. */
 bool
 has_died(IndexScan *scan, int64 partition_id, const KeyOwner *owner)
 {
-	index_scan_reset_keys(scan);
-	index_scan_key_int8(scan, 1, BTEqualStrategyNumber, partition_id);
-	index_scan_key_uuid(scan, 2, death_key(&owner->message_id, InvalidTransactionId), BTGreaterStrategyNumber);
-	index_scan_key_uuid(scan, 2, death_key(&owner->message_id, MaxTransactionId), BTLessEqualStrategyNumber);
-	index_scan_start(scan);
-	return index_scan_next(scan, ForwardScanDirection);
+	const core::Uuid first = death_key(&owner->message_id, InvalidTransactionId);
+	const core::Uuid last = death_key(&owner->message_id, MaxTransactionId);
+
+	return index_scan_first(scan, {partition_id, {key_from, &first}, {key_up_to, &last}});
 }
 
 [[noreturn]] void
@@ -238,7 +236,7 @@ dedup_end(int64 partition_id, const core::Uuid *message_id)
 	if (has_keys(&dedup, partition_id))
 	{
 		values[txn_col_partition_id] = Int64GetDatum(partition_id);
-		values[txn_col_key_hash] = death_key(message_id, GetTopTransactionId());
+		values[txn_col_key_hash] = uuid_to_datum(death_key(message_id, GetTopTransactionId()));
 		values[txn_col_message_id] = uuid_to_datum(*message_id);
 		values[txn_col_pushed_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 		(void) table_writer_insert_unless_exists(&dedup.writer, values, nulls);
