@@ -95,7 +95,7 @@ look_for_identity(EraHandle *handle)
 }
 
 void
-era_wait_for_birth(EraHandle *handle)
+era_wait_for_creator(EraHandle *handle)
 {
 	SnapshotData dirty;
 	IndexScan scan;
@@ -266,7 +266,7 @@ era_update(EraHandle *handle)
 }
 
 bool
-era_birth(EraHandle *handle)
+era_create(EraHandle *handle)
 {
 	const EraTable *def = handle->def;
 	Datum values[era_max_keys + 1];

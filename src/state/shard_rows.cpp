@@ -33,26 +33,6 @@ enum ShardColumn : int
 
 const EraTable shard_table = {Table::queue_priority_shards, Table::queue_priority_state_shard, 3, shard_cols};
 
-struct Wait
-{
-	EraHandle *rows;
-	EraLock result;
-};
-
-void
-wait_for_lock(void *arg)
-{
-	Wait *wait = (Wait *) arg;
-
-	wait->result = era_lock(wait->rows, true);
-}
-
-void
-wait_for_creation(void *arg)
-{
-	era_wait_for_birth(((Wait *) arg)->rows);
-}
-
 /* For error messages; palloc'ed. */
 const char *
 describe_log(int64 log_id)
@@ -68,7 +48,7 @@ describe_log(int64 log_id)
 raise_drifted(Oid tables, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
 {
 	drifted_report(tables, change->log_id, DriftFinder::commit);
-	aborted_excuse();
+	failed_delivery_excuse();
 	ereport(ERROR,
 			(errcode(errcode_counts_drifted),
 			 errmsg("the count of %s messages of %s would fall below zero", is_ready ? "ready" : "in-flight",
@@ -147,13 +127,14 @@ check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, i
 }
 
 /* Wait for a row that is locked or being created, and widen the queue's spread. */
+template <typename Wait>
 void
-wait_bounded(ShardWriter *writer, Wait *wait, void (*fn)(void *))
+wait_bounded(ShardWriter *writer, Wait wait)
 {
 	const int64 log_id = writer->rows.keys[0];
 
 	spread_widen(writer->tables, log_id, writer->spread);
-	if (!run_with_timeout(setting_flush_timeout, false, fn, wait))
+	if (!within_flush_timeout(wait))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout), errmsg("could not lock the counts of %s", describe_log(log_id)),
 				 errdetail("Waited %d ms for a transaction that commits (queen.flush_timeout).", setting_flush_timeout),
@@ -171,7 +152,7 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 	if (in_flight + change->in_flight < 0)
 		raise_drifted(writer->tables, change, false, in_flight, -change->in_flight);
 	check_ready(writer, change, ready, ready_later);
-	if (!exists && !era_birth(rows))
+	if (!exists && !era_create(rows))
 		return false;
 	rows->values[shard_col_ready] = Int64GetDatum(ready + change->ready);
 	rows->values[shard_col_in_flight] = Int64GetDatum(in_flight + change->in_flight);
@@ -187,22 +168,23 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 bool
 apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapshot snapshot, int *stale)
 {
-	Wait wait = {&writer->rows, EraLock::changed};
+	const auto wait_for_creation = [&] { era_wait_for_creator(&writer->rows); };
+	EraLock lock;
 
 	switch (era_seek(&writer->rows, {change->log_id, change->priority, change->shard}, snapshot))
 	{
 		case EraSeek::found:
-			wait.result = era_lock(&writer->rows, false);
-			if (wait.result == EraLock::locked)
-				wait_bounded(writer, &wait, wait_for_lock);
-			return wait.result == EraLock::ok && write_row(writer, change, ready_later, true);
+			lock = era_lock(&writer->rows, false);
+			if (lock == EraLock::locked)
+				wait_bounded(writer, [&] { lock = era_lock(&writer->rows, true); });
+			return lock == EraLock::ok && write_row(writer, change, ready_later, true);
 		case EraSeek::running:
-			wait_bounded(writer, &wait, wait_for_creation);
+			wait_bounded(writer, wait_for_creation);
 			return false;
 		case EraSeek::stale:
 			/* stale twice means that the counts were deleted: start from zero, and let a recount correct them */
 			if (++*stale > 1 && !era_forget_identity(&writer->rows))
-				wait_bounded(writer, &wait, wait_for_creation);
+				wait_bounded(writer, wait_for_creation);
 			return false;
 		case EraSeek::absent:
 			return write_row(writer, change, ready_later, false);
@@ -323,7 +305,7 @@ shard_row_repair(int64 log_id, int16 priority, int16 shard, bool has_queue)
 	if (found == EraSeek::stale)
 		repaired = era_forget_identity(&rows);
 	else if (found == EraSeek::found)
-		repaired = has_queue ? era_birth(&rows) : delete_shard(&rows, log_id, priority, shard);
+		repaired = has_queue ? era_create(&rows) : delete_shard(&rows, log_id, priority, shard);
 	era_close(&rows);
 	CommandCounterIncrement();
 	return repaired;
