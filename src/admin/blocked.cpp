@@ -204,7 +204,7 @@ report_birth(Report *report, TupleTableSlot *slot, Snapshot dirty)
 
 /* A first contact that rolled back has left no row at all. */
 void
-report_aborted(int64 partition_id, int64 group_id, int64 head, void *arg)
+report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
 {
 	Report *report = (Report *) arg;
 	Cursor cursor;
@@ -237,7 +237,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 	era_open_to_read(&report.cursors, &cursor_table);
 	report.snapshot = register_latest_snapshot();
 	scan_table(&report, Table::log_cursors, report.snapshot, report_state);
-	aborted_each(own_tables(), report_aborted, &report);
+	failed_delivery_each(own_tables(), report_failed, &report);
 	era_close(&report.cursors);
 	UnregisterSnapshot(report.snapshot);
 	InitDirtySnapshot(dirty);

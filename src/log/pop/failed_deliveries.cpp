@@ -225,7 +225,7 @@ failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, 
 }
 
 void
-aborted_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
+failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
 {
 	Failures::each(tables, [&](const Key &key, const Place &place) {
 		if (place.aborted > 0 && !is_of_message(&key))

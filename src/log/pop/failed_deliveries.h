@@ -29,7 +29,7 @@ void failed_delivery_init();
 int32 failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
 
 /* Call fn for each cursor of these tables with a head whose delivery has rolled back. No lock is held meanwhile. */
-void aborted_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg);
+void failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg);
 
 /*
  * Has this transaction's last claim of the cursor buried a message by what is counted here? What it delivered behind that would take the
