@@ -224,6 +224,15 @@ failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, 
 	return aborted;
 }
 
+void
+failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
+{
+	Failures::each(tables, [&](const Key &key, const Place &place) {
+		if (place.aborted > 0 && !is_of_message(&key))
+			fn(key.id, key.sub_id, place.head, arg);
+	});
+}
+
 bool
 failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id)
 {

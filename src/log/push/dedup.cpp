@@ -6,6 +6,7 @@
  */
 #include "log/push/dedup.h"
 
+#include "core/key_hash.h"
 #include "log/names/partitions.h"
 #include "log/names/queues.h"
 #include "server/relations.h"
@@ -49,11 +50,24 @@ within(const KeyOwner *owner, int64 window)
 	return owner->pushed_at > GetCurrentTimestamp() - window;
 }
 
+/* The key_hash of the row in which a transaction records a message's death. Those of one message are neighbours in the index. */
+core::Uuid
+death_key(const core::Uuid *message_id, TransactionId xid)
+{
+	core::Uuid key = core::key_hash({message_id->bytes, UUID_LEN});
+
+	memcpy(key.bytes + UUID_LEN - sizeof(xid), &xid, sizeof(xid));
+	return key;
+}
+
 /* Has the message that has a key died? See dedup_end. The scan's snapshot is the latest; its slot has another row afterwards. */
 bool
 has_died(IndexScan *scan, int64 partition_id, const KeyOwner *owner)
 {
-	return seek(scan, partition_id, &owner->message_id);
+	const core::Uuid first = death_key(&owner->message_id, InvalidTransactionId);
+	const core::Uuid last = death_key(&owner->message_id, MaxTransactionId);
+
+	return index_scan_first(scan, {partition_id, {key_from, &first}, {key_up_to, &last}});
 }
 
 [[noreturn]] void
@@ -222,7 +236,8 @@ dedup_end(int64 partition_id, const core::Uuid *message_id)
 	if (has_keys(&dedup, partition_id))
 	{
 		values[txn_col_partition_id] = Int64GetDatum(partition_id);
-		values[txn_col_key_hash] = values[txn_col_message_id] = uuid_to_datum(*message_id);
+		values[txn_col_key_hash] = uuid_to_datum(death_key(message_id, GetTopTransactionId()));
+		values[txn_col_message_id] = uuid_to_datum(*message_id);
 		values[txn_col_pushed_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 		(void) table_writer_insert_unless_exists(&dedup.writer, values, nulls);
 		CommandCounterIncrement();
