@@ -21,6 +21,8 @@ for bench in ${BENCHES:-push hotlist wake idle held_snapshot retention timers wo
 		workqueue) printf '## Work queues\n\n' ;;
 		state) printf '## The state of queues\n\n' ;;
 		timer_storage) printf '## Storage of timers\n\n' ;;
+		settings) printf '## Default settings\n\n' ;;
+		wide) printf '## Calls that visit every partition\n\n' ;;
 		pgmq) printf '## Against pgmq\n\n' ;;
 		node_peers) printf '## From Node, against pg-boss and graphile-worker\n\n' ;;
 	esac

@@ -2,6 +2,7 @@
 -- The tenant is part of every name's key; what is keyed by the id of a queue, partition or group belongs to its tenant.
 --
 -- Column numbers and types are mirrored in src/ (enums beside each reader): change both.
+-- Figures beside storage settings are from bench/settings.sh, 2026-12-25, unless they name another; a vacuum is of 20,000 dead rows.
 
 -- Ids fit the bits that a lease token gives them (src/core/lease_token.h): exhaustion is an error, not a wrong token. Those of groups are used again:
 -- a subscription that is rolled back uses one up.
@@ -88,6 +89,7 @@ CREATE TABLE queen.log_segments (
 );
 ALTER TABLE queen.log_segments ALTER COLUMN blob SET STORAGE EXTERNAL;
 -- Truncating the heap takes ACCESS EXCLUSIVE and stalls every push; a log fills the space again anyway.
+-- A vacuum takes 31 ms, with a cost delay 298.
 ALTER TABLE queen.log_segments SET (
 	vacuum_truncate = off, toast.vacuum_truncate = off,
 	autovacuum_vacuum_scale_factor = 0.1, autovacuum_vacuum_insert_scale_factor = 0.3, autovacuum_vacuum_cost_delay = 0,
@@ -95,7 +97,7 @@ ALTER TABLE queen.log_segments SET (
 );
 
 -- Who pushed last with a dedup_key: one row a key. The unique key is what two pushers meet at. Rows older than the queue's
--- dedup_window count for nothing and are taken over; so do those whose message has died, which another row says: its key_hash is the message_id.
+-- dedup_window count for nothing and are taken over; so do those whose message has died, which another row says: its key_hash is made of the message_id.
 CREATE TABLE queen.log_txns (
 	partition_id    bigint      NOT NULL,
 	key_hash        uuid        NOT NULL,   -- XXH3, 128 bits, of the key
@@ -103,6 +105,7 @@ CREATE TABLE queen.log_txns (
 	pushed_at       timestamptz NOT NULL,
 	PRIMARY KEY (partition_id, key_hash)
 );
+-- 91 % of takeovers are HOT, 89 % at fillfactor 100. A vacuum takes 47 ms, with a cost delay 148.
 ALTER TABLE queen.log_txns SET (
 	fillfactor = 90, vacuum_truncate = off,
 	autovacuum_vacuum_scale_factor = 0.1, autovacuum_vacuum_insert_scale_factor = 0.3, autovacuum_vacuum_cost_delay = 0
@@ -121,6 +124,7 @@ CREATE TABLE queen.log_groups (
 	expires         bigint,                 -- it goes when it has not popped for so many microseconds; null: never
 	CONSTRAINT log_groups_queue_id_name_key UNIQUE (queue_id, name)
 );
+-- All updates are HOT, 99 % at fillfactor 100.
 ALTER TABLE queen.log_groups SET (fillfactor = 50);
 
 -- Groups that were unsubscribed: their cursors are deleted in bounded pieces, partition by partition, then this row.
@@ -159,6 +163,7 @@ CREATE TABLE queen.log_cursors (
 	last_error      text        COLLATE "C",
 	PRIMARY KEY (partition_id, group_id, era)
 );
+-- 97 % of updates are HOT, 94 % at fillfactor 100. A vacuum takes 52 ms, with a cost delay 194; the threshold is 0.5 MB.
 ALTER TABLE queen.log_cursors SET (
 	fillfactor = 50, vacuum_truncate = off,
 	autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0
@@ -250,6 +255,7 @@ CREATE TABLE queen.log_timer_rules (
 	PRIMARY KEY (tenant, queue, timer_key)
 );
 -- half of each page is for the versions that each occurrence makes: no index but the key's, so all of them are HOT
+-- (at fillfactor 100, 78 % are, in 1.8 times the space)
 ALTER TABLE queen.log_timer_rules SET (
 	fillfactor = 50, vacuum_truncate = off,
 	autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0
@@ -291,6 +297,7 @@ CREATE INDEX messages_in_flight_idx ON queen.messages (log_id, priority, visible
 -- the oldest in flight, for the collector of queues' state
 CREATE INDEX messages_in_flight_age_idx ON queen.messages (log_id, priority, enqueued_at) WHERE state = 'IN_FLIGHT';
 CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at);
+-- No update is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (
 	vacuum_truncate = off, toast.vacuum_truncate = off,
 	autovacuum_vacuum_scale_factor = 0.1, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0,
@@ -320,6 +327,7 @@ CREATE TABLE queen.queue_priority_state_shard (
 	-- for what SQL writes; the code looks before it writes. What is ready is taken in another shard than it came in: of ready_count the sum is not below zero
 	CONSTRAINT queue_priority_state_shard_count_check CHECK (in_flight_count >= 0)
 );
+-- Within an era 99.9 % of updates are HOT; at fillfactor 100, 85 % are, in 1.4 times the space.
 ALTER TABLE queen.queue_priority_state_shard SET (
 	fillfactor = 50, vacuum_truncate = off,
 	autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0

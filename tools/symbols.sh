@@ -9,6 +9,8 @@ cd "$TOP"
 verdict "queen.so exports entry points only" "$(nm -D --defined-only queen.so | awk '{ print $3 }' |
 	grep -vE '^(pg_finfo_queen_\w+|queen_\w+|_PG_init|Pg_magic_func)(@.*)?$' || true)"
 
+verdict "the stable interface of libzstd only" "$(grep -rn ZSTD_STATIC_LINKING_ONLY src mk Makefile || true)"
+
 objects=$(find build/obj/core -name '*.o' 2>/dev/null | sort)
 # shellcheck disable=SC2086 # lists
 verdict "core: no heap, no exception, no libstdc++" "$([ -z "$objects" ] || nm -A -u $objects | awk '{ print $1, $NF }' |

@@ -85,6 +85,24 @@ class SharedCache
 			key, [](const Value &) { return 0; }, 0, visit);
 	}
 
+	/* Call visit(key, value) with a copy of each entry of these tables. This callback runs without a lock, and may raise. */
+	template <typename Visit>
+	static void
+	each(Oid tables, Visit visit)
+	{
+		for (uint32 i = 0; exists() && i < set_count; i++)
+		{
+			Entry entries[ways];
+
+			SpinLockAcquire(&memory->sets[i].lock);
+			memcpy(entries, memory->sets[i].entries, sizeof(entries));
+			SpinLockRelease(&memory->sets[i].lock);
+			for (const Entry &entry : entries)
+				if (entry.database == MyDatabaseId && entry.tables == tables)
+					visit(CacheKey{tables, entry.id, entry.sub_id}, entry.value);
+		}
+	}
+
 	/* Free the entries of a database's tables; of all of them if tables is invalid. */
 	static void
 	forget(Oid database, Oid tables)
