@@ -148,7 +148,15 @@ REGRESS_OPTS = --inputdir=$(here)/test --outputdir=build/installcheck
 ISOLATION = $(basename $(notdir $(sort $(wildcard $(here)/test/specs/*.spec))))
 ISOLATION_OPTS = --inputdir=$(here)/test --outputdir=build/installcheck
 
-EXTRA_CLEAN = build
+# The second extension, queen_cluster, has a library of its own, so that queen.so does not need libpq.
+cluster_script := build/queen_cluster--$(version).sql
+cluster_sql := $(sort $(wildcard $(here)/cluster/sql/*.sql))
+cluster_objs := $(patsubst $(here)/cluster/src/%.cpp,build/obj/cluster/%.o,$(wildcard $(here)/cluster/src/*.cpp))
+cluster_library = queen_cluster$(DLSUFFIX)
+DATA += cluster/queen_cluster.control
+DATA_built += $(cluster_script)
+
+EXTRA_CLEAN = build $(cluster_library)
 
 # No bitcode: PGXS would compile it without our flags, and inlining our functions gains nothing.
 override with_llvm = no
@@ -185,9 +193,36 @@ build/obj/%.o: $(here)/src/%.cpp $(pch).gch
 
 -include $(OBJS:.o=.d) $(pch).d
 
+# ---- queen_cluster ----
+
+compile_cluster = $(compile_server) -idirafter $(includedir)
+
+build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch).gch
+	@mkdir -p $(@D)
+	$(compile_cluster) -include $(pch) -MMD -MP -c -o $@ $<
+
+-include $(cluster_objs:.o=.d)
+
+$(cluster_library): $(cluster_objs) build/obj/server/client.o build/obj/server/errors.o
+	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(libpq)
+
+$(cluster_script): $(cluster_sql)
+	@mkdir -p $(@D)
+	@cat $^ >$@.tmp && mv $@.tmp $@
+
+all: $(cluster_library)
+install: install-cluster
+uninstall: uninstall-cluster
+install-cluster: $(cluster_library) installdirs-lib
+	$(INSTALL_SHLIB) $< '$(DESTDIR)$(pkglibdir)/'
+uninstall-cluster:
+	rm -f '$(DESTDIR)$(pkglibdir)/$(cluster_library)'
+.PHONY: install-cluster uninstall-cluster print-cluster-compile
+
 # for tools/lint.sh and tools/tidy.sh
 print-install-script: $(install_script) ; @echo '$<'
 print-core-compile: ; @echo '$(subst ','\'',$(compile_core))'
+print-cluster-compile: ; @echo '$(subst ','\'',$(compile_cluster))'
 print-server-compile: ; @echo '$(subst ','\'',$(compile_server))'
 
 # ---- the install script ----

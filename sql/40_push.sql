@@ -21,3 +21,8 @@ CREATE FUNCTION queen.push_bytes(queue text, payload bytea, partition text DEFAU
 RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_push_bytes';
 COMMENT ON FUNCTION queen.push_bytes(text, bytea, text, jsonb, text, interval, timestamptz) IS
 'Like queen.push, but the message can be any bytes.';
+
+CREATE FUNCTION queen.bucket(queue text, partition text DEFAULT 'Default')
+RETURNS integer LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_bucket';
+COMMENT ON FUNCTION queen.bucket(text, text) IS
+'Returns the bucket of a partition (0 to 1023), which decides its node in a cluster of several servers. It is a hash of the partition''s name, or of the queue''s name for the partition Default, and is the same in all versions of queen and PostgreSQL.';

@@ -59,6 +59,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('next_timer', 'admin'),
 		('list_crons', 'admin'),
 		('hotlist_reseed', 'admin'),
+		('bucket', 'owner'),
 		('stat_blocked', 'owner'),
 		('stat_aborted', 'owner'),
 		('stat_hotlist', 'owner'),

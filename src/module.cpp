@@ -5,6 +5,7 @@
 #include "hotlist/journal.h"
 #include "hotlist/pool.h"
 #include "log/names/event_counts.h"
+#include "log/names/node.h"
 #include "log/names/push_feed.h"
 #include "log/pending/timer_wakeup.h"
 #include "log/pop/failed_deliveries.h"
@@ -38,6 +39,7 @@ _PG_init(void)
 	queen::settings_init();
 	queen::relations_init();
 	queen::rights_init();
+	queen::node_init();
 	queen::tails_init();
 	queen::pool_init();
 	queen::gates_init();

@@ -133,7 +133,7 @@ trap 'exit 130' INT TERM
 
 as=$TOP/tools/as_user.sh
 tree() { # built once, when the first suite needs it; the test files go along
-	[ -f "$run/bin" ] || { tools/tree.sh "$run/tree" >"$run/bin.tmp" && mkdir -p "$run/src" && cp -RL test "$run/src/" && chmod -R a+rX "$run/src" && mv "$run/bin.tmp" "$run/bin"; }
+	[ -f "$run/bin" ] || { tools/tree.sh "$run/tree" >"$run/bin.tmp" && mkdir -p "$run/src" && cp -RL test docs "$run/src/" && chmod -R a+rX "$run/src" && mv "$run/bin.tmp" "$run/bin"; }
 	bin=$(cat "$run/bin")
 	[ "$(id -u)" != 0 ] || chown "$("$as" --name)" "$run/tree$(pg --sharedir)/extension" # 020_upgrade adds scripts of its own
 	pgxs=$(cd "$(dirname "$(pg --pgxs)")/.." && pwd)
@@ -191,9 +191,9 @@ suite_regress_hotlist() { pg_regress_suite regress/pg_regress regress_hotlist te
 suite_isolation_hotlist() { pg_regress_suite isolation/pg_isolation_regress isolation_hotlist test/specs/*.spec; }
 
 # These take longest and begin first, so that none of them is left alone at the end.
-first="040 042 021 014 060 034 035"
+first="082 080 040 042 021 014 060 034 035"
 # These are for developers: half of all TAP tests' time.
-long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066"
+long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082"
 tap_files() { # yes|no: the long ones, or the others
 	local f is n
 	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do

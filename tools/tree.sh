@@ -39,7 +39,7 @@ else
 	[ -e "$dir$include" ] || { mkdir -p "$dir${include%/*}" && ln -s "$include" "$dir$include"; }
 
 	# A copy of ours that somebody installed into the system must not be reached, nor written through a link.
-	find "$dir$lib" "$dir$share/extension" -maxdepth 1 -type l \( -name 'queen.*' -o -name 'queen--*' -o -name 'queen_test*' \) -delete
+	find "$dir$lib" "$dir$share/extension" -maxdepth 1 -type l \( -name 'queen.*' -o -name 'queen--*' -o -name 'queen_*' \) -delete
 fi
 
 install_into() { mk -s "$@" install "DESTDIR=$dir" >/dev/null; }

@@ -151,6 +151,10 @@ DROP FUNCTION queen.change_rights(text, text, boolean), queen.grant_producer(tex
 -- as installed: revoke_admin
 -- as installed: list_grants
 
+-- Several servers.
+CREATE FUNCTION queen.bucket(queue text, partition text DEFAULT 'Default')
+RETURNS integer LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_bucket';
+
 -- What is new belongs to the owner of the extension, not to the superuser that updates it.
 DO $$
 DECLARE
@@ -192,6 +196,7 @@ BEGIN
 			'queen.release_all(pg_catalog.uuid[])',
 			'queen.redrive(pg_catalog.text, pg_catalog.text, pg_catalog.int8[], pg_catalog.int4, pg_catalog.bool)',
 			'queen.subscribe(pg_catalog.text, pg_catalog.text, pg_catalog.text, pg_catalog.interval)',
+			'queen.bucket(pg_catalog.text, pg_catalog.text)',
 			'queen.stat_groups()',
 			'queen.stat_queues()',
 			'queen.leave_subscription()',

@@ -294,6 +294,17 @@ transaction_clock_start()
 #endif
 }
 
+/* A set that no transaction's end frees; 17 replaced the memory context with a resource owner */
+inline WaitEventSet *
+create_wait_event_set(int events)
+{
+#if PG_VERSION_NUM >= 170000
+	return CreateWaitEventSet(nullptr, events);
+#else
+	return CreateWaitEventSet(TopMemoryContext, events);
+#endif
+}
+
 /* 16 made the pointer const */
 inline void
 buffile_write(BufFile *file, const void *data, Size size)

@@ -24,6 +24,7 @@ int setting_maintain_interval = 60;
 int setting_partition_expiry = 7 * 24 * 60 * 60;
 int setting_max_groups = 0;
 int setting_max_queues = 0;
+int setting_node = -1;
 int setting_overdue_limit = 0;
 int setting_push_buffer_size = 16384;
 bool setting_require_tenant = false;
@@ -281,6 +282,9 @@ settings_init()
 		"queen.partition_expiry", "Sets the time after which empty partitions are deleted.",
 		"0 keeps them. The next push to a deleted partition creates it again.", &setting_partition_expiry,
 		/* bootValue= */ 7 * 24 * 60 * 60, 0, INT_MAX, PGC_SUSET, GUC_UNIT_S, nullptr, nullptr, nullptr);
+	DefineCustomIntVariable("queen.node", "Sets the number of this node in a cluster of several servers.",
+							"Leases and receipts carry it. -1 means that this is no node.", &setting_node,
+							/* bootValue= */ -1, -1, PG_UINT8_MAX, PGC_SUSET, 0, nullptr, nullptr, nullptr);
 	DefineCustomIntVariable("queen.overdue_limit", "Sets how late a timer may be delivered; later ones are dropped.",
 							"For copies of a database. 0 drops none.", &setting_overdue_limit,
 							/* bootValue= */ 0, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_S, nullptr, nullptr, nullptr);

@@ -38,6 +38,9 @@ extern int setting_maintain_interval; /* s, 0: off */
 /* Which databases get background workers: a list of names, "" for all. */
 const char *setting_databases();
 
+/* The number in a cluster, which is the last byte of leases and receipts; -1: none. */
+extern int setting_node;
+
 extern int setting_partition_expiry; /* s, 0: never */
 
 /* Memory for pushed messages before they go to a temporary file, kilobytes. */

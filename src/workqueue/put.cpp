@@ -8,6 +8,7 @@
 
 #include "log/names/event_counts.h"
 #include "log/names/log_lock.h"
+#include "log/names/node.h"
 #include "server/kept_array.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -96,6 +97,7 @@ void
 put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create)
 {
 	*target = {};
+	node_note_work(tenant, queue);
 	target->shard = hold(tenant, queue, may_create, &target->queue);
 	target->now = GetCurrentTimestamp();
 	message_table_open(&target->messages, RowExclusiveLock);

@@ -24,6 +24,8 @@ receipt_mint(pg_uuid_t *receipt)
 		left = lengthof(pool);
 	}
 	*receipt = pool[--left];
+	if (setting_node >= 0)
+		receipt->data[UUID_LEN - 1] = (unsigned char) setting_node;
 	receipt->data[6] = (unsigned char) ((receipt->data[6] & 0x0f) | 0x40);
 	receipt->data[8] = (unsigned char) ((receipt->data[8] & 0x3f) | 0x80);
 }

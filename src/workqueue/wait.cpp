@@ -60,6 +60,14 @@ look(void *arg)
 		wait->no_group =
 			gate_key_of_name(own_tables(), &place.queue.tenant, place.group.name, (int) strlen(place.group.name)) ^
 			(uint64) place.queue.queue_id;
+	return found;
+}
+
+WaitLook
+look_and_commit(void *arg)
+{
+	const WaitLook found = look(arg);
+
 	SPI_commit();
 	/* it has begun another one, which does nothing while this sleeps */
 	transaction_clock_stop();
@@ -108,7 +116,7 @@ queen_wait(PG_FUNCTION_ARGS)
 {
 	const hot::Micros began = hotlist_now();
 	Wait wait = {};
-	WaitCalls calls = {look, &wait, true, {}};
+	WaitCalls calls = {look_and_commit, &wait, true, {}};
 	Name partition;
 	int64 timeout;
 	TupleDesc desc;
@@ -139,6 +147,34 @@ queen_wait(PG_FUNCTION_ARGS)
 	transaction_clock_start();
 	SPI_finish();
 	return HeapTupleGetDatum(heap_form_tuple(desc, &ready, &null));
+}
+
+QUEEN_FUNCTION(queen_node_has_work)
+
+/* queen_node.has_work(queue, consumer_group, partition) returns boolean: one look of queen.wait(), for a proxy */
+Datum
+queen_node_has_work(PG_FUNCTION_ARGS)
+{
+	Wait wait = {};
+	WaitCalls calls = {look, &wait, true, {}};
+	Name partition;
+	bool ready;
+
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_name,
+										  CStringGetTextDatum("queen.wait(text, text, interval, text, boolean)"),
+										  CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_PROCEDURE, "wait");
+	wait.consumer.group = name_argument(fcinfo, 1, "consumer_group");
+	wait.consumer.queue = calls.queue = queue_argument(fcinfo, Right::consumer, &wait.consumer.group);
+	if (!PG_ARGISNULL(2))
+	{
+		partition = name_argument(fcinfo, 2, "partition");
+		wait.consumer.partition = &partition;
+	}
+	ready = wait_for_work(&calls, 0);
+	if (ready && wait.no_group != 0)
+		rest_without_group(&wait, hot::never);
+	PG_RETURN_BOOL(ready);
 }
 
 } // namespace queen

@@ -5,6 +5,7 @@
  */
 #include "log/pending/timer_rows.h"
 
+#include "log/names/node.h"
 #include "log/pending/timer_wakeup.h"
 #include "server/uuids.h"
 
@@ -40,6 +41,7 @@ timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row
 	const TimestampTz now = GetCurrentTimestamp();
 	auto put = [row](TimerColumn column, Datum value) { named_row_put(row, column, value); };
 
+	node_check_bucket(name->queue, message->partition);
 	named_row_begin(name, row);
 	put(timer_col_partition,
 		PointerGetDatum(cstring_to_text_with_len(message->partition.data, message->partition.size)));

@@ -8,6 +8,7 @@
 #include "log/letters/dead_letters.h"
 #include "log/names/event_counts.h"
 #include "log/names/known_partitions.h"
+#include "log/names/node.h"
 #include "log/pop/failed_deliveries.h"
 #include "server/settings.h"
 
@@ -237,6 +238,24 @@ know_name(Claim *claim)
 	return Look::take;
 }
 
+/* A node delivers nothing from a bucket that is moving. The move may be cancelled, so the partition is tried again. */
+Look
+look_at_bucket(Claim *claim)
+{
+	constexpr int64 retry = USECS_PER_SEC / 4;
+	const char *queue = claim->request->queue->name;
+	const char *partition;
+	BucketState state;
+
+	if (!is_node())
+		return Look::take;
+	if (know_name(claim) != Look::take)
+		return Look::give_up;
+	partition = claim->candidate->name;
+	state = node_bucket_state({queue, (int) strlen(queue)}, {partition, (int) strlen(partition)});
+	return state == BucketState::open ? Look::take : not_before(claim, Verdict::deferred, GetCurrentTimestamp() + retry);
+}
+
 /* Make the cursor ours without waiting. */
 Look
 seize(Claim *claim)
@@ -342,6 +361,8 @@ new_lease(const Claim *claim)
 	token.group_id = (uint64) claim->request->group->group_id;
 	if (!pg_strong_random(&token.nonce, sizeof(token.nonce)))
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not generate random bytes for a lease")));
+	if (setting_node >= 0)
+		token.nonce = token.nonce << 8 | (uint64) setting_node;
 	if (!core::lease_token_pack(token, lease))
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("partition or consumer group id is too large")));
@@ -529,6 +550,8 @@ claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, 
 			{
 				look = know_name(&claim);
 				if (look == Look::take)
+					look = look_at_bucket(&claim);
+				if (look == Look::take)
 					look = seize(&claim);
 				if (look == Look::take)
 				{
@@ -573,7 +596,8 @@ claim_look(ClaimTables *tables, const ClaimRequest *request, Candidate *candidat
 		if (look == Look::take)
 		{
 			log_reader_close(&claim.reader);
-			candidate->verdict = Verdict::took;
+			if (look_at_bucket(&claim) == Look::take)
+				candidate->verdict = Verdict::took;
 		}
 		era_release_snapshot(&tables->cursors);
 		UnregisterSnapshot(snapshot);

@@ -6,6 +6,7 @@
  */
 #include "log/push/flush.h"
 
+#include "log/names/node.h"
 #include "log/push/key_phase.h"
 #include "log/push/push_buffer.h"
 #include "log/push/pushed_partitions.h"
@@ -293,6 +294,7 @@ ended(bool committed)
 {
 	/* a PREPARE that failed tells for nothing */
 	pushed_partitions_tell(committed || being_prepared);
+	node_send_hints(committed);
 	being_prepared = false;
 	push_buffer_forget();
 	segment_builder_forget();

@@ -5,6 +5,7 @@
  */
 #include "log/push/push_buffer.h"
 
+#include "log/names/node.h"
 #include "log/push/pushed_keys.h"
 #include "server/settings.h"
 
@@ -303,6 +304,7 @@ push_buffer_partition(Oid tables, const pg_uuid_t *tenant, Name queue_name, Name
 	PartitionEntry *made;
 	uint32 hash;
 
+	node_note_work(tenant, queue_name);
 	open_buffer();
 	if (queue == nullptr || !is_queue(&queue->queue, tables, tenant, queue_name))
 		queue = find_queue(tables, tenant, queue_name);

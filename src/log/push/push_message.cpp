@@ -7,6 +7,7 @@
 
 #include "core/uuid7.h"
 #include "log/names/limits.h"
+#include "log/names/node.h"
 #include "log/names/queues.h"
 #include "log/push/flush.h"
 #include "log/push/known_names.h"
@@ -126,6 +127,7 @@ push_target(Name queue, Name partition)
 	 * dropped by this transaction, and a DROP EXTENSION that waits cannot close a circle.
 	 */
 	tables = lock_for_push();
+	node_check_bucket(queue, partition);
 	target = push_buffer_partition(tables, setting_tenant(), queue, partition);
 	/*
 	 * A queue of the other kind, or with auto_create off none: the error belongs to this call. Looked for once a transaction; the flush asks again.

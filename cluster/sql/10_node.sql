@@ -1,0 +1,152 @@
+-- A node: what it owns, and what proxies ask it beyond queen's own functions.
+
+-- src/log/names/node.cpp reads the first two columns of these two tables.
+CREATE TABLE queen_node.membership (
+	number          integer     PRIMARY KEY,
+	epoch           bigint      NOT NULL,   -- counts the hand-overs of buckets, in both directions
+	cluster         uuid        NOT NULL
+);
+CREATE TABLE queen_node.buckets (
+	bucket          integer     PRIMARY KEY CHECK (bucket BETWEEN 0 AND 1023),
+	state           text        NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'draining', 'frozen'))
+);
+CREATE FUNCTION queen_node.changed() RETURNS trigger LANGUAGE C AS '$libdir/queen', 'queen_node_changed';
+CREATE TRIGGER changed AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen_node.membership EXECUTE FUNCTION queen_node.changed();
+CREATE TRIGGER changed AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen_node.buckets EXECUTE FUNCTION queen_node.changed();
+ALTER TABLE queen_node.membership ENABLE ALWAYS TRIGGER changed;
+ALTER TABLE queen_node.buckets ENABLE ALWAYS TRIGGER changed;
+
+-- Groups that are known to exist on all nodes. Ids of groups are reused, hence the time.
+CREATE TABLE queen_node.confirmed_groups (
+	group_id        bigint,
+	created_at      timestamptz,
+	PRIMARY KEY (group_id, created_at)
+);
+
+-- Messages of outboxes that were pushed here, until their proxy says that it will not send them again.
+CREATE TABLE queen_node.forwarded (
+	token           uuid        PRIMARY KEY,
+	bucket          integer     NOT NULL
+);
+
+CREATE FUNCTION queen_node.enter(node integer, epoch bigint, tenant uuid, traceparent text)
+RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_node_enter';
+
+CREATE FUNCTION queen_node.has_work(queue text, consumer_group text, partition text)
+RETURNS boolean LANGUAGE C AS '$libdir/queen', 'queen_node_has_work';
+
+CREATE FUNCTION queen_node.read_map(OUT cluster uuid, OUT epoch bigint, OUT buckets integer[], OUT frozen integer[])
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT m.cluster, m.epoch, ARRAY(SELECT bucket FROM queen_node.buckets ORDER BY 1), ARRAY(SELECT bucket FROM queen_node.buckets WHERE state = 'frozen')
+	FROM queen_node.membership m
+$$;
+
+-- Without a cluster, this node founds one, and owns all buckets.
+CREATE FUNCTION queen_node.join_cluster(cluster uuid, encoding text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	node integer := current_setting('queen.node');
+	joined uuid := (SELECT m.cluster FROM queen_node.membership m);
+BEGIN
+	IF encoding <> getdatabaseencoding() THEN
+		RAISE EXCEPTION 'node % has encoding %, but the proxy has %', node, getdatabaseencoding(), encoding
+			USING ERRCODE = 'feature_not_supported', HINT = 'Use the same encoding in all databases of a cluster.';
+	ELSIF joined <> cluster THEN
+		RAISE EXCEPTION 'node % belongs to another cluster', node USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'Check the connection. A node leaves its cluster with DROP EXTENSION queen_cluster.';
+	ELSIF joined IS NOT NULL THEN
+		RETURN;
+	ELSIF cluster IS NULL THEN
+		INSERT INTO queen_node.buckets SELECT generate_series(0, 1023);
+	ELSIF EXISTS (SELECT FROM queen.log_partitions JOIN queen.queues USING (log_id)) OR EXISTS (SELECT FROM queen.log_timers) THEN
+		RAISE EXCEPTION 'node % already has partitions or timers', node USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'Only the first node may bring messages. Drop the queues there, or use a new database.';
+	END IF;
+	INSERT INTO queen_node.membership VALUES (node, 0, coalesce(cluster, gen_random_uuid()));
+END
+$$;
+
+-- For functions with the owner's rights: the session must have the right to one of queen's.
+CREATE FUNCTION queen_node.check_right(routine regproc)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF NOT has_function_privilege(session_user, routine, 'EXECUTE') THEN
+		RAISE EXCEPTION 'permission denied for function %', routine USING ERRCODE = 'insufficient_privilege';
+	END IF;
+END
+$$;
+
+CREATE FUNCTION queen_node.session_tenant() RETURNS uuid STABLE
+RETURN coalesce(nullif(current_setting('queen.tenant'), '')::uuid, '00000000-0000-0000-0000-000000000000');
+
+CREATE FUNCTION queen_node.confirm_group(queue text, consumer_group text)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.subscribe');
+	DELETE FROM queen_node.confirmed_groups c WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE (g.group_id, g.created_at) = (c.group_id, c.created_at));
+	INSERT INTO queen_node.confirmed_groups
+	SELECT g.group_id, g.created_at FROM queen.queues q JOIN queen.log_groups g USING (queue_id)
+	WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group
+	ON CONFLICT DO NOTHING
+$$;
+
+-- Returns the group's name. A pop must not create a group on this node alone: the others would delete what it has not read.
+CREATE FUNCTION queen_node.confirmed_group(queue text, consumer_group text)
+RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF EXISTS (
+		SELECT FROM queen.queues q WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND q.kind = 'log' AND NOT EXISTS (
+			SELECT FROM queen.log_groups g JOIN queen_node.confirmed_groups c USING (group_id, created_at)
+			WHERE g.queue_id = q.queue_id AND g.name = consumer_group))
+	THEN
+		RAISE EXCEPTION 'consumer group "%" is not subscribed on all nodes', consumer_group USING ERRCODE = 'QN006';
+	END IF;
+	RETURN consumer_group;
+END
+$$;
+
+-- Returns the tokens that are new.
+CREATE FUNCTION queen_node.take_tokens(queue text, partition text, tokens uuid[])
+RETURNS SETOF uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.push_batch');
+	INSERT INTO queen_node.forwarded SELECT unnest(tokens), queen.bucket(queue, partition) ON CONFLICT DO NOTHING RETURNING token
+$$;
+
+CREATE FUNCTION queen_node.push_once(queue text, partition text, tokens uuid[], messages jsonb[], headers jsonb[])
+RETURNS bigint LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT count(*) FROM (
+		SELECT jsonb_agg(m.message ORDER BY m.n) AS messages, jsonb_agg(m.header ORDER BY m.n) AS headers
+		FROM unnest(tokens, messages, headers) WITH ORDINALITY m (token, message, header, n)
+		JOIN queen_node.take_tokens(queue, partition, tokens) t (token) USING (token)) b,
+		queen.push_batch(queue, coalesce(b.messages, '[]'), partition, b.headers)
+$$;
+
+CREATE FUNCTION queen_node.forget_tokens(tokens uuid[])
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	DELETE FROM queen_node.forwarded WHERE token = ANY (tokens)
+$$;
+
+CREATE FUNCTION queen_node.summary(OUT buckets bigint, OUT moving bigint, OUT lag bigint, OUT dead bigint, OUT timers bigint)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.stat_queues');
+	SELECT (SELECT count(*) FROM queen_node.buckets), (SELECT count(*) FROM queen_node.departure d, unnest(d.buckets)),
+		coalesce((SELECT sum(g.ready + g.in_flight + g.blocked) FROM queen.stat_groups() g), 0)
+			+ coalesce(sum(q.ready + q.in_flight) FILTER (WHERE q.kind = 'work'), 0),
+		coalesce(sum(q.dead), 0), coalesce(sum(q.timers), 0)
+	FROM queen.stat_queues() q
+$$;
+
+-- What does not move with buckets.
+CREATE FUNCTION queen_node.count_leftovers()
+RETURNS bigint LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT (SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id) WHERE expires_at > now())
+		+ (SELECT count(*) FROM queen.dead_letters JOIN queen.queues USING (queue_id))
+$$;
+
+-- Lets a role through to queen's functions, whose own rights decide.
+CREATE FUNCTION queen_node.admit(role text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	EXECUTE format('GRANT USAGE ON SCHEMA queen_node TO %I', role);
+END
+$$;
+

@@ -1,0 +1,168 @@
+-- How a proxy calls a node. For each remote call NAME, install_call creates from the catalog:
+--
+--   queen_node.call_NAME      runs it, and returns an error as a value: PL/Proxy drops its connection after a remote error
+--   queen_proxy.send_NAME     in PL/Proxy
+--   queen_proxy.NAME          (node, arguments [, epoch]): returns rows of queen_proxy.NAME_row, or raises the node's error
+--
+-- The generated functions of queen_proxy run under the search_path that their callers have pinned. 90_rights.sql drops the generators.
+
+CREATE FUNCTION queen_proxy.tenant(required boolean) RETURNS uuid LANGUAGE C STRICT AS '$libdir/queen', 'queen_node_tenant';
+
+CREATE FUNCTION queen_proxy.raise_failure(failure text[])
+RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF failure[3] <> '' AND failure[4] <> '' THEN
+		RAISE EXCEPTION USING ERRCODE = failure[1], MESSAGE = failure[2], DETAIL = failure[3], HINT = failure[4];
+	ELSIF failure[3] <> '' THEN
+		RAISE EXCEPTION USING ERRCODE = failure[1], MESSAGE = failure[2], DETAIL = failure[3];
+	ELSIF failure[4] <> '' THEN
+		RAISE EXCEPTION USING ERRCODE = failure[1], MESSAGE = failure[2], HINT = failure[4];
+	END IF;
+	RAISE EXCEPTION USING ERRCODE = failure[1], MESSAGE = failure[2];
+END
+$$;
+
+-- PL/Proxy reports all trouble with a connection as XX000. Returns if the error is of another kind.
+CREATE FUNCTION queen_proxy.raise_if_away(node integer, state text, message text, began timestamptz)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	reason text := rtrim(regexp_replace(message, '^.*?\] (PQ\w+|REMOTE \S+): ', ''), E'\n');
+BEGIN
+	IF NOT (state LIKE '57P%' OR state = 'XX000' AND message ~ '\] (PQ\w+|REMOTE \S+): |: query timeout$') THEN
+		RETURN;
+	END IF;
+	-- the longer it took to find out, the longer pops leave the node alone
+	PERFORM queen_proxy.remember('away_until', node, queen_proxy.milliseconds(clock_timestamp() + interval '1 s' + 3 * (clock_timestamp() - began)));
+	IF message ~ '\] PQconnect' THEN
+		RAISE EXCEPTION 'could not connect to node %', node USING ERRCODE = 'sqlclient_unable_to_establish_sqlconnection', DETAIL = reason,
+			HINT = 'queen_cluster.list_nodes() shows the state of all nodes.';
+	END IF;
+	RAISE EXCEPTION 'lost the connection to node %', node USING ERRCODE = 'connection_failure', DETAIL = reason,
+		HINT = 'The call may or may not have committed there.';
+END
+$$;
+
+-- "$2, $3, $4" for (2, 3), each followed by a comma if asked
+CREATE FUNCTION queen_proxy.install_parameters(first integer, count integer, comma boolean DEFAULT false)
+RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT coalesce(string_agg('$' || n, ', ') || CASE WHEN comma THEN ', ' ELSE '' END, '') FROM generate_series(first, first + count - 1) n
+$$;
+
+-- The columns that a function returns; a scalar is called result.
+CREATE FUNCTION queen_proxy.install_columns(routine regproc, OUT names text[], OUT types regtype[])
+LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT coalesce(c.names, '{result}'), coalesce(c.types, ARRAY[p.prorettype])::regtype[]
+	FROM pg_proc p JOIN pg_type t ON t.oid = p.prorettype, LATERAL (
+		SELECT array_agg(name ORDER BY n) AS names, array_agg(type ORDER BY n) AS types FROM (
+			SELECT name, type, n FROM unnest(p.proargnames, p.proallargtypes, p.proargmodes) WITH ORDINALITY a (name, type, mode, n) WHERE mode = 'o'
+			UNION ALL
+			SELECT attname::text COLLATE "C", atttypid, attnum FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0) s) c
+	WHERE p.oid = routine
+$$;
+
+-- source: what the node selects from, with the arguments as $1, $2, ...; tenant: the expression that the proxy sends.
+CREATE FUNCTION queen_proxy.install_call(name text, arguments oidvector, source text, names text[], types regtype[], tenant text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
+DECLARE
+	count integer := cardinality(arguments::oid[]);
+	inputs text := coalesce(nullif(oidvectortypes(arguments), '') || ', ', '');
+	columns record;
+	signature text;
+BEGIN
+	SELECT string_agg(format('%I %s', c.name, c.type), ', ') AS named, string_agg(format('c%s %s', c.n, c.type), ', ') AS numbered,
+		string_agg('c' || c.n, ', ') AS aliases, string_agg(format('r.c%s::%s', c.n, c.type), ', ') AS selected
+	INTO columns FROM unnest(names, array_replace(types, 'void'::regtype, 'text'::regtype)) WITH ORDINALITY c (name, type, n);
+	signature := format('%s(%s node integer, epoch bigint, tenant uuid, traceparent text) RETURNS TABLE (failure text[], %s)',
+		name, (SELECT string_agg(format('a%s %s,', n, type::regtype), ' ') FROM unnest(arguments::oid[]) WITH ORDINALITY a (type, n)), columns.numbered);
+
+	EXECUTE format('CREATE TYPE queen_proxy.%s_row AS (node integer, %s)', name, columns.named);
+	EXECUTE format($create$
+		CREATE FUNCTION queen_node.call_%s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+		DECLARE
+			detail text;
+			hint text;
+		BEGIN
+			PERFORM queen_node.enter(node, epoch, tenant, traceparent);
+			RETURN QUERY SELECT NULL::text[], %s FROM %s r (%s);
+		EXCEPTION WHEN OTHERS THEN
+			GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+			failure := ARRAY[SQLSTATE, SQLERRM, detail, hint];
+			RETURN NEXT;
+		END
+		$$ $create$, signature, columns.selected, source, columns.aliases);
+	-- times and intervals travel as text
+	EXECUTE format($create$
+		CREATE FUNCTION queen_proxy.send_%s LANGUAGE plproxy SET DateStyle = ISO SET IntervalStyle = postgres AS $$
+			CLUSTER 'queen_cluster'; RUN ON node; TARGET queen_node.call_%s;
+		$$ $create$, signature, name);
+	EXECUTE format($create$
+		CREATE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
+		DECLARE
+			began timestamptz := clock_timestamp();
+		BEGIN
+			RETURN QUERY SELECT node, %3$s FROM queen_proxy.send_%1$s(%4$s node, epoch, %5$s, nullif(current_setting('queen.traceparent', true), '')) r
+			WHERE CASE WHEN r.failure IS NULL THEN true ELSE queen_proxy.raise_failure(r.failure) END;
+		EXCEPTION WHEN internal_error OR admin_shutdown OR crash_shutdown OR idle_session_timeout THEN
+			PERFORM queen_proxy.raise_if_away(node, SQLSTATE, SQLERRM, began);
+			RAISE;
+		END
+		$$ $create$, name, inputs, columns.selected, queen_proxy.install_parameters(2, count, true), tenant);
+END
+$install$;
+
+CREATE FUNCTION queen_proxy.install_function(routine regproc, of_tenant boolean, source text DEFAULT NULL)
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_proxy.install_call(p.proname, p.proargtypes, coalesce(source, format('%s(%s)', routine, queen_proxy.install_parameters(1, p.pronargs))),
+		c.names, c.types, CASE WHEN of_tenant THEN 'queen_proxy.tenant(true)' ELSE 'NULL' END)
+	FROM pg_proc p, queen_proxy.install_columns(routine) c WHERE p.oid = routine
+$$;
+
+-- queen_proxy.all_NAME(arguments) calls every node. It starts over if buckets were handed over meanwhile, so that it misses no
+-- partition; what it has changed by then still counts. A queue or group is unknown only if no node knows it.
+CREATE FUNCTION queen_proxy.install_broadcast(routine regproc, changes boolean)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
+BEGIN
+	EXECUTE (SELECT format($create$
+		CREATE FUNCTION queen_proxy.all_%1$s(%2$s) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
+		DECLARE
+			began timestamptz := clock_timestamp();
+			results queen_proxy.%1$s_row[];
+			nodes integer[];
+			n integer;
+			unknown integer;
+		BEGIN
+			LOOP
+				nodes := queen_proxy.complete_nodes();
+				unknown := 0;
+				BEGIN
+					FOREACH n IN ARRAY nodes LOOP
+						BEGIN
+							results := results || ARRAY(SELECT r FROM queen_proxy.%1$s(n, %3$s queen_proxy.recall('epoch', n)) r);
+						EXCEPTION WHEN undefined_object THEN
+							unknown := unknown + 1;
+							IF unknown = cardinality(nodes) THEN
+								RAISE;
+							END IF;
+						END;
+					END LOOP;
+					RETURN QUERY SELECT * FROM unnest(results);
+					RETURN;
+				EXCEPTION WHEN SQLSTATE 'QN005' THEN
+					results := %4$s;
+					PERFORM queen_proxy.await_move(began);
+				END;
+			END LOOP;
+		END
+		$$ $create$, proname, oidvectortypes(proargtypes), queen_proxy.install_parameters(1, pronargs, true), CASE WHEN changes THEN 'results' ELSE 'NULL' END)
+	FROM pg_proc WHERE oid = routine);
+END
+$install$;
+
+SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, true) FROM unnest('{has_work, confirm_group, push_once}'::text[]) name;
+SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, false) FROM unnest('{
+	read_map, join_cluster, forget_tokens, summary, count_leftovers, admit,
+	begin_departure, read_departure, touch_departure, set_state, settle_segments, send_segments, count_leases, seal, send_state, end_departure,
+	receive_segments, receive_state, settle_arrival}'::text[]) name;
+SELECT queen_proxy.install_function('queen.change_rights', false);
+SELECT queen_proxy.install_broadcast('queen_node.confirm_group', true), queen_proxy.install_broadcast('queen_node.forget_tokens', true);
+

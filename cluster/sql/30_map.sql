@@ -1,0 +1,150 @@
+-- Which node has which bucket. Only the nodes know that; each session of a proxy remembers what they said last:
+--
+--   owner         by bucket: its node; null if that is away or unknown, or if two nodes claim it
+--   epoch         by node; null if it was away
+--   away_until    by node: it is skipped until then, where another node will do
+--   map_read_at   at index 0; at index 1 too if the map was complete
+--   next_node     by a queue's bucket: where its next pop begins, so that all nodes get their turn
+
+CREATE TABLE queen_proxy.nodes (
+	number          integer     PRIMARY KEY CHECK (number BETWEEN 0 AND 255),
+	connection      text        NOT NULL
+);
+
+CREATE FUNCTION queen_proxy.remember(topic text, index integer, value bigint) RETURNS void LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_remember';
+CREATE FUNCTION queen_proxy.recall(topic text, index integer) RETURNS bigint LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_recall';
+
+CREATE FUNCTION queen_proxy.milliseconds(at timestamptz) RETURNS bigint RETURN date_part('epoch', at) * 1000;
+CREATE FUNCTION queen_proxy.is_away(node integer) RETURNS boolean
+RETURN coalesce(queen_proxy.recall('away_until', node), 0) > queen_proxy.milliseconds(clock_timestamp());
+CREATE FUNCTION queen_proxy.map_age_ms() RETURNS bigint
+RETURN queen_proxy.milliseconds(clock_timestamp()) - coalesce(queen_proxy.recall('map_read_at', 0), 0);
+CREATE FUNCTION queen_proxy.map_is_complete() RETURNS boolean RETURN queen_proxy.recall('map_read_at', 1) IS NOT NULL;
+
+CREATE FUNCTION queen_cluster.bucket(queue text, partition text DEFAULT 'Default')
+RETURNS integer LANGUAGE C IMMUTABLE PARALLEL SAFE AS '$libdir/queen', 'queen_bucket';
+COMMENT ON FUNCTION queen_cluster.bucket(text, text) IS 'Returns the bucket of a partition, as queen.bucket does.';
+
+CREATE FUNCTION queen_proxy.node_numbers(required boolean DEFAULT true)
+RETURNS integer[] LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	numbers integer[] := ARRAY(SELECT number FROM queen_proxy.nodes ORDER BY 1);
+BEGIN
+	IF required AND numbers = '{}' THEN
+		RAISE EXCEPTION 'this proxy has no nodes' USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Add them with queen_cluster.add_node().';
+	END IF;
+	RETURN numbers;
+END
+$$;
+
+-- Returns why the map is incomplete, for raise_failure, or null.
+CREATE FUNCTION queen_proxy.refresh_map(skip_away boolean)
+RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	maps queen_proxy.read_map_row[];
+	failure text[];
+	detail text;
+	hint text;
+	n integer;
+	owned integer;
+	claimed integer;
+BEGIN
+	-- a hand-over between the answers of two nodes shows a bucket twice, or not at all
+	FOR attempt IN 1 .. 3 LOOP
+		maps := '{}';
+		FOREACH n IN ARRAY queen_proxy.node_numbers() LOOP
+			PERFORM queen_proxy.remember('epoch', n, NULL);
+			BEGIN
+				IF skip_away AND queen_proxy.is_away(n) THEN
+					failure := ARRAY['08001', format('node %s is away', n)];
+				ELSE
+					maps := maps || ARRAY(SELECT m FROM queen_proxy.read_map(n) m);
+				END IF;
+			EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR insufficient_privilege THEN
+				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+				failure := ARRAY[SQLSTATE, SQLERRM, detail, hint];
+			END;
+		END LOOP;
+		PERFORM queen_proxy.remember('epoch', m.node, m.epoch), queen_proxy.remember('away_until', m.node, NULL) FROM unnest(maps) m;
+		WITH owners AS (
+			SELECT b, CASE count(*) FILTER (WHERE b <> ALL (m.frozen)) WHEN 0 THEN min(m.node) WHEN 1 THEN min(m.node) FILTER (WHERE b <> ALL (m.frozen)) END AS node
+			FROM unnest(maps) m, unnest(m.buckets) b GROUP BY b)
+		SELECT count(o.node), count(o.b), count(queen_proxy.remember('owner', bucket, o.node)) INTO owned, claimed, n
+		FROM generate_series(0, 1023) bucket LEFT JOIN owners o ON o.b = bucket;
+		EXIT WHEN owned = 1024 OR failure IS NOT NULL;
+	END LOOP;
+	IF claimed > owned THEN
+		failure := ARRAY['55000', format('%s buckets belong to more than one node', claimed - owned), '',
+			'A node may have been restored from a backup that is older than the last rebalance.'];
+	ELSIF owned < 1024 AND failure IS NULL THEN
+		failure := ARRAY['55000', format('%s buckets belong to none of the nodes of this proxy', 1024 - owned), '',
+			'Call queen_cluster.add_node() for each node on each proxy.'];
+	END IF;
+	PERFORM queen_proxy.remember('map_read_at', 0, at), queen_proxy.remember('map_read_at', 1, CASE WHEN failure IS NULL THEN at END)
+	FROM queen_proxy.milliseconds(clock_timestamp()) at;
+	RETURN failure;
+END
+$$;
+
+-- The nodes, for a call that needs all of them.
+CREATE FUNCTION queen_proxy.complete_nodes()
+RETURNS integer[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	nodes integer[] := queen_proxy.node_numbers();
+BEGIN
+	IF NOT queen_proxy.map_is_complete() OR EXISTS (SELECT FROM unnest(nodes) n WHERE queen_proxy.recall('epoch', n) IS NULL OR queen_proxy.is_away(n)) THEN
+		PERFORM queen_proxy.raise_failure(f) FROM queen_proxy.refresh_map(false) f WHERE f IS NOT NULL;
+	END IF;
+	RETURN nodes;
+END
+$$;
+
+CREATE FUNCTION queen_proxy.owner_of(bucket integer)
+RETURNS integer LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	node integer := queen_proxy.recall('owner', bucket);
+	failure text[];
+BEGIN
+	IF node IS NULL OR queen_proxy.is_away(node) OR node <> ALL (queen_proxy.node_numbers()) THEN
+		failure := queen_proxy.refresh_map(false);
+		node := queen_proxy.recall('owner', bucket);
+		PERFORM queen_proxy.raise_failure(failure) WHERE node IS NULL;
+	END IF;
+	RETURN node;
+END
+$$;
+
+-- A node has refused a call (QN005): the map is old, or the bucket is being handed over.
+CREATE FUNCTION queen_proxy.await_move(began timestamptz)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF clock_timestamp() > began + interval '30 s' THEN
+		RAISE EXCEPTION 'a move of buckets did not finish within 30 seconds' USING ERRCODE = 'QN005',
+			HINT = 'If it was interrupted, bring back both of its nodes and run CALL queen_cluster.rebalance().';
+	END IF;
+	PERFORM pg_sleep_for(least((clock_timestamp() - began) / 2, '250 ms'));
+	PERFORM queen_proxy.refresh_map(true);
+END
+$$;
+
+-- What is no lease or receipt of these nodes goes to the first one, which answers as a single server would.
+CREATE FUNCTION queen_proxy.issuer_of(token uuid, nodes integer[]) RETURNS integer IMMUTABLE
+RETURN CASE WHEN get_byte(uuid_send(token), 15) = ANY (nodes) THEN get_byte(uuid_send(token), 15) ELSE nodes[1] END;
+
+CREATE FUNCTION queen_cluster.node_of(queue text, partition text DEFAULT 'Default') RETURNS integer
+RETURN queen_proxy.owner_of(queen_cluster.bucket(queue, partition));
+COMMENT ON FUNCTION queen_cluster.node_of(text, text) IS 'Returns the node of a partition, as this session has learned it last.';
+
+CREATE FUNCTION queen_cluster.server_of(queue text, partition text DEFAULT 'Default')
+RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF queen_proxy.map_age_ms() > 1000 THEN
+		PERFORM queen_proxy.refresh_map(true);
+	END IF;
+	PERFORM queen_cluster.node_of(queue, partition);
+	RETURN 'queen_cluster';
+END
+$$;
+COMMENT ON FUNCTION queen_cluster.server_of(text, text) IS
+'For the CLUSTER clause of your own PL/Proxy functions. Returns the foreign server, and looks up the partition''s node, which PL/Proxy does not allow within RUN ON.';
+

@@ -1,0 +1,117 @@
+-- Calls for which any node will do: consuming, waiting, and adding to work queues.
+
+CREATE FUNCTION queen_proxy.hint_channel(queue text) RETURNS integer LANGUAGE C AS '$libdir/queen', 'queen_node_hint_channel';
+CREATE FUNCTION queen_proxy.wait(queue text, consumer_group text, timeout interval, partition text)
+RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait_in_transaction';
+
+CREATE PROCEDURE queen_cluster.wait(queue text, consumer_group text DEFAULT 'default', timeout interval DEFAULT '30s',
+	partition text DEFAULT NULL, INOUT ready boolean DEFAULT NULL)
+LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait';
+COMMENT ON PROCEDURE queen_cluster.wait(text, text, interval, text, boolean) IS 'As queen.wait, until any node has work.';
+
+-- The nodes that a consumer asks, in this order.
+CREATE FUNCTION queen_proxy.nodes_in_turn(queue text, partition text)
+RETURNS integer[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	nodes integer[] := queen_proxy.node_numbers();
+	first integer := coalesce(queen_proxy.recall('next_node', queen_cluster.bucket(queue)), pg_backend_pid() % cardinality(nodes));
+	failure text[];
+BEGIN
+	IF queen_proxy.map_age_ms() > (CASE WHEN partition IS NULL THEN 30000 ELSE 1000 END) THEN
+		failure := queen_proxy.refresh_map(true);
+		IF failure IS NOT NULL THEN
+			RAISE WARNING USING ERRCODE = failure[1], MESSAGE = failure[2], DETAIL = 'Some messages cannot be delivered.';
+		END IF;
+	END IF;
+	IF partition IS NOT NULL THEN
+		RETURN ARRAY[queen_cluster.node_of(queue, partition)];
+	END IF;
+	RETURN coalesce(nullif(ARRAY(SELECT n FROM unnest(nodes) n WHERE NOT queen_proxy.is_away(n) ORDER BY n < first, n), '{}'), nodes);
+END
+$$;
+
+-- A node has failed. Warns and returns true if others remain.
+CREATE FUNCTION queen_proxy.skip_node(failed integer, nodes integer[], state text, message text)
+RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF failed >= cardinality(nodes) THEN
+		RETURN false;
+	END IF;
+	RAISE WARNING USING ERRCODE = state, MESSAGE = message, DETAIL = 'Its messages are delivered when it is back.';
+	RETURN true;
+END
+$$;
+
+-- hinted: the node to ask first, or -1.
+CREATE FUNCTION queen_proxy.any_has_work(queue text, consumer_group text, partition text, hinted integer)
+RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	failed integer := 0;
+	nodes integer[];
+	n integer;
+BEGIN
+	IF hinted >= 0 THEN
+		PERFORM queen_proxy.remember('away_until', hinted, NULL), queen_proxy.remember('next_node', queen_cluster.bucket(queue), hinted);
+	END IF;
+	nodes := queen_proxy.nodes_in_turn(queue, partition);
+	FOREACH n IN ARRAY nodes LOOP
+		BEGIN
+			IF (SELECT result FROM queen_proxy.has_work(n, queue, consumer_group, partition)) THEN
+				PERFORM queen_proxy.remember('next_node', queen_cluster.bucket(queue), n);
+				RETURN true;
+			END IF;
+		EXCEPTION WHEN connection_exception THEN
+			failed := failed + 1;
+			IF NOT queen_proxy.skip_node(failed, nodes, SQLSTATE, SQLERRM) THEN
+				RAISE;
+			END IF;
+		END;
+	END LOOP;
+	RETURN false;
+END
+$$;
+
+CREATE FUNCTION queen_proxy.deadline(wait interval)
+RETURNS timestamptz LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF wait IS NULL THEN
+		RAISE EXCEPTION 'wait must not be null' USING ERRCODE = 'null_value_not_allowed';
+	ELSIF wait NOT BETWEEN '0' AND '1 day' THEN
+		RAISE EXCEPTION 'wait % is out of range', wait USING ERRCODE = 'invalid_parameter_value', HINT = 'It must be between 0 and 1 day.';
+	END IF;
+	RETURN clock_timestamp() + wait;
+END
+$$;
+
+-- Returns the partition.
+CREATE FUNCTION queen_proxy.refuse_auto_ack(auto_ack boolean, partition text)
+RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF auto_ack THEN
+		RAISE EXCEPTION 'auto_ack is not supported across nodes' USING ERRCODE = 'feature_not_supported',
+			DETAIL = 'The messages would be completed on their node before you have received them.',
+			HINT = 'Call queen_cluster.ack() after the work.';
+	END IF;
+	RETURN partition;
+END
+$$;
+
+-- The node for a message of a work queue: that of a random bucket, so that a node without buckets gets none.
+CREATE FUNCTION queen_proxy.random_node()
+RETURNS integer LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	first integer := floor(random() * 1024);
+	node integer;
+BEGIN
+	IF NOT queen_proxy.map_is_complete() AND queen_proxy.map_age_ms() > 1000 THEN
+		PERFORM queen_proxy.refresh_map(true);
+	END IF;
+	FOR i IN first .. first + 1023 LOOP
+		node := queen_proxy.recall('owner', i % 1024);
+		CONTINUE WHEN node IS NULL OR queen_proxy.is_away(node);
+		RETURN queen_proxy.owner_of(i % 1024);
+	END LOOP;
+	RETURN queen_proxy.owner_of(first);
+END
+$$;
+

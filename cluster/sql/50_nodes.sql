@@ -1,0 +1,113 @@
+-- The nodes of a proxy. PL/Proxy finds them in the foreign server queen_cluster, whose partition pN is node N. The server is not a
+-- member of the extension, so that pg_dump includes it, with its rights and user mappings.
+
+-- What the connection says comes last, and wins.
+CREATE FUNCTION queen_proxy.with_defaults(connection text) RETURNS text IMMUTABLE
+RETURN 'application_name=queen_cluster tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=1 '
+	|| $$options='-c DateStyle=ISO -c IntervalStyle=postgres -c jit=off -c default_transaction_isolation=read\\ committed' $$ || connection;
+
+CREATE FUNCTION queen_proxy.update_server()
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	old text[] := ARRAY(SELECT 'DROP ' || option_name FROM pg_foreign_server, pg_options_to_table(srvoptions) WHERE srvname = 'queen_cluster' AND option_name ~ '^p\d+$');
+	-- PL/Proxy allows no gaps; the next node fills one
+	new text[] := ARRAY(
+		SELECT format('p%s %L', n, (SELECT queen_proxy.with_defaults(connection) FROM queen_proxy.nodes WHERE number >= n ORDER BY number LIMIT 1))
+		FROM generate_series(0, (SELECT max(number) FROM queen_proxy.nodes)) n ORDER BY n);
+BEGIN
+	IF old = '{}' THEN
+		EXECUTE format($create$CREATE SERVER queen_cluster FOREIGN DATA WRAPPER plproxy OPTIONS (modular_mapping '1', query_timeout '60', %s)$create$,
+			array_to_string(new, ', '));
+		-- without options, each role connects under its own name
+		CREATE USER MAPPING FOR PUBLIC SERVER queen_cluster;
+		GRANT USAGE ON FOREIGN SERVER queen_cluster TO pg_monitor;
+	ELSIF new <> '{}' THEN
+		EXECUTE format('ALTER SERVER queen_cluster OPTIONS (%s)', array_to_string(old || new, ', '));
+	END IF;
+	PERFORM queen_proxy.remember('map_read_at', i, NULL) FROM generate_series(0, 1) i;
+END
+$$;
+
+CREATE FUNCTION queen_cluster.add_node(number integer, connection text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	known integer[];
+	cluster_id uuid;
+	n integer;
+BEGIN
+	IF number IS NULL OR connection IS NULL THEN
+		RAISE EXCEPTION '% must not be null', CASE WHEN number IS NULL THEN 'number' ELSE 'connection' END USING ERRCODE = 'null_value_not_allowed';
+	ELSIF number NOT BETWEEN 0 AND 255 THEN
+		RAISE EXCEPTION 'node number % is out of range', number USING ERRCODE = 'invalid_parameter_value', HINT = 'It must be between 0 and 255.';
+	ELSIF connection !~ '^\s*\w+\s*=' OR connection !~ '\m(dbname|service)\s*=' THEN
+		RAISE EXCEPTION 'invalid connection for node %', number USING ERRCODE = 'invalid_parameter_value',
+			HINT = 'Use keywords and values, and name the database, as in "host=db2 dbname=app".';
+	ELSIF connection ~ '(user|password)\s*=' THEN
+		RAISE EXCEPTION 'the connection for node % must not contain a user or a password', number USING ERRCODE = 'invalid_parameter_value',
+			DETAIL = 'All roles can read it, and each connects under its own name.',
+			HINT = 'Put passwords into the password file of the proxy''s server, or into user mappings for server queen_cluster.';
+	END IF;
+	LOCK TABLE queen_proxy.nodes IN SHARE ROW EXCLUSIVE MODE;
+	known := queen_proxy.node_numbers(false);
+	INSERT INTO queen_proxy.nodes VALUES (number, connection) ON CONFLICT ON CONSTRAINT nodes_pkey DO UPDATE SET connection = excluded.connection;
+	PERFORM queen_proxy.update_server();
+
+	FOREACH n IN ARRAY array_remove(known, number) LOOP
+		BEGIN
+			cluster_id := (SELECT cluster FROM queen_proxy.read_map(n));
+			EXIT WHEN cluster_id IS NOT NULL;
+		EXCEPTION WHEN connection_exception THEN
+			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM;
+		END;
+	END LOOP;
+	IF known <> '{}' AND (number = ANY (known) OR cluster_id IS NULL) AND (SELECT cluster FROM queen_proxy.read_map(number)) IS NULL THEN
+		RAISE EXCEPTION 'the database of node % is not part of the cluster', number USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'A new database needs an unused number, and another node that can be reached.';
+	END IF;
+	PERFORM queen_proxy.join_cluster(number, cluster_id, getdatabaseencoding());
+	IF number <> ALL (known) AND cluster_id IS NOT NULL THEN
+		PERFORM queen_proxy.copy_rights(n, number);
+	END IF;
+EXCEPTION WHEN invalid_schema_name THEN
+	RAISE EXCEPTION 'node % does not have the extension queen_cluster', number USING ERRCODE = 'object_not_in_prerequisite_state',
+		HINT = 'Run CREATE EXTENSION queen_cluster CASCADE there.';
+END
+$$;
+COMMENT ON FUNCTION queen_cluster.add_node(integer, text) IS
+'Adds a node to this proxy, or changes its connection. number is its setting queen.node. The first node of a cluster owns all buckets; the others get theirs from queen_cluster.rebalance.';
+
+CREATE FUNCTION queen_proxy.check_known(number integer)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF (number = ANY (queen_proxy.node_numbers())) IS NOT TRUE THEN
+		RAISE EXCEPTION 'node % does not exist on this proxy', number USING ERRCODE = 'undefined_object', HINT = 'queen_cluster.list_nodes() shows the nodes.';
+	END IF;
+END
+$$;
+
+CREATE FUNCTION queen_proxy.forget_node(node integer, force boolean)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	leftovers bigint := (SELECT result FROM queen_proxy.count_leftovers(node) WHERE force IS NOT TRUE);
+BEGIN
+	IF leftovers > 0 THEN
+		RAISE EXCEPTION 'node % still has % messages or dead letters of work queues', node, leftovers USING ERRCODE = 'object_in_use',
+			DETAIL = 'Its buckets have moved, and it gets no new messages.',
+			HINT = 'Let the workers finish, redrive or purge the dead letters, and call queen_cluster.remove_node() again.';
+	END IF;
+	LOCK TABLE queen_proxy.nodes IN SHARE ROW EXCLUSIVE MODE;
+	DELETE FROM queen_proxy.nodes WHERE number = node;
+	PERFORM queen_proxy.update_server();
+END
+$$;
+
+-- For the listener, which connects as the extension's owner.
+CREATE FUNCTION queen_proxy.listener_connections(OUT number integer, OUT connection text)
+RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT n.number, queen_proxy.with_defaults(n.connection) || ' application_name=queen_cluster_listener' || (
+		SELECT string_agg(format(' %s=''%s''', option_name, regexp_replace(option_value, '[''\\]', '\\\&', 'g')), '')
+		FROM pg_options_to_table(ARRAY['user=' || current_user] || (
+			SELECT umoptions FROM pg_user_mappings WHERE srvname = 'queen_cluster' AND (usename = current_user OR umuser = 0) ORDER BY umuser DESC LIMIT 1)))
+	FROM queen_proxy.nodes n
+$$;
+

@@ -1,0 +1,61 @@
+-- Watching all nodes from a proxy. A node that is away does not hide the others.
+
+CREATE FUNCTION queen_cluster.list_nodes()
+RETURNS TABLE (node integer, state text, buckets bigint, moving bigint, lag bigint, dead bigint, timers bigint, connection text, error text)
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	detail text;
+BEGIN
+	FOR node, connection IN SELECT n.number, n.connection FROM queen_proxy.nodes n ORDER BY 1 LOOP
+		-- a connection from before a node's restart fails once
+		FOR attempt IN 1 .. 2 LOOP
+			BEGIN
+				SELECT 'up', s.buckets, s.moving, s.lag, s.dead, s.timers, NULL INTO state, buckets, moving, lag, dead, timers, error
+				FROM queen_proxy.summary(node) s;
+				EXIT;
+			EXCEPTION WHEN OTHERS THEN
+				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+				SELECT CASE WHEN SQLSTATE LIKE '08%' THEN 'away' ELSE 'failing' END, NULL, NULL, NULL, NULL, NULL, concat_ws(': ', SQLERRM, nullif(detail, ''))
+				INTO state, buckets, moving, lag, dead, timers, error;
+				EXIT WHEN SQLSTATE <> '08006';
+			END;
+		END LOOP;
+		RETURN NEXT;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION queen_cluster.list_nodes() IS
+'Returns each node with its state: up, or away or failing with an error. moving: buckets that are leaving it. lag (uncompleted messages, once for each group), dead and timers are those of all tenants at the last collection.';
+
+DO $install$
+DECLARE
+	v record;
+BEGIN
+	FOR v IN
+		SELECT c.relname AS name, array_agg(a.attname::text ORDER BY a.attnum) AS names,
+			-- an object of the node need not exist on the proxy
+			array_agg(CASE WHEN a.atttypid::regtype::text LIKE 'reg%' THEN 'text' ELSE a.atttypid::regtype END ORDER BY a.attnum) AS types
+		FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0
+		WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'v' AND starts_with(c.relname, 'pg_stat_queen_') GROUP BY c.relname
+	LOOP
+		PERFORM queen_proxy.install_call(v.name, '', 'queen.' || v.name, v.names, v.types, 'NULL');
+		EXECUTE format($create$
+			CREATE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+			DECLARE
+				n integer;
+			BEGIN
+				FOREACH n IN ARRAY queen_proxy.node_numbers(false) LOOP
+					BEGIN
+						RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
+					EXCEPTION WHEN connection_exception THEN
+						RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = 'Its rows are missing.';
+					END;
+				END LOOP;
+			END
+			$$;
+			CREATE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%1$s();
+			COMMENT ON VIEW queen_cluster.%1$s IS 'The rows of queen.%1$s of all nodes that can be reached.' $create$, v.name);
+	END LOOP;
+END
+$install$;
+

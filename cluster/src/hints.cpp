@@ -1,0 +1,101 @@
+/*
+ * hints.cpp: counters of hints in shared memory. See hints.h.
+ *
+ * hints_sleep raises when it is cancelled or its client is gone. Locks: the spinlocks of condition variables. Runs in
+ * backends and workers.
+ */
+#include "hints.h"
+
+#include "server/client.h"
+
+namespace queen::cluster
+{
+
+namespace
+{
+
+struct Channel
+{
+	pg_atomic_uint32 count;
+	pg_atomic_uint32 node;
+	ConditionVariable sleepers;
+};
+
+constexpr int channel_count = outbox_channel + 1;
+
+constinit Channel *channels = nullptr;
+constinit shmem_request_hook_type next_request_hook = nullptr;
+constinit shmem_startup_hook_type next_startup_hook = nullptr;
+
+} // namespace
+
+extern "C"
+{
+static void
+request_memory()
+{
+	if (next_request_hook != nullptr)
+		next_request_hook();
+	RequestAddinShmemSpace(sizeof(Channel) * channel_count);
+}
+
+static void
+attach_memory()
+{
+	bool found;
+
+	if (next_startup_hook != nullptr)
+		next_startup_hook();
+	LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
+	channels = (Channel *) ShmemInitStruct("queen_cluster hints", sizeof(Channel) * channel_count, &found);
+	for (int i = 0; !found && i < channel_count; i++)
+	{
+		pg_atomic_init_u32(&channels[i].count, 0);
+		pg_atomic_init_u32(&channels[i].node, 0);
+		ConditionVariableInit(&channels[i].sleepers);
+	}
+	LWLockRelease(AddinShmemInitLock);
+}
+}
+
+void
+hints_init()
+{
+	next_request_hook = shmem_request_hook;
+	shmem_request_hook = request_memory;
+	next_startup_hook = shmem_startup_hook;
+	shmem_startup_hook = attach_memory;
+}
+
+void
+hints_send(int channel, int node)
+{
+	if (channels == nullptr)
+		return;
+	pg_atomic_write_u32(&channels[channel].node, (uint32) node);
+	(void) pg_atomic_fetch_add_u32(&channels[channel].count, 1);
+	ConditionVariableBroadcast(&channels[channel].sleepers);
+}
+
+uint32
+hints_count(int channel)
+{
+	return channels != nullptr ? pg_atomic_read_u32(&channels[channel].count) : 0;
+}
+
+int
+hints_sleep(int channel, uint32 count, long timeout_ms)
+{
+	static constinit uint32 event = 0;
+
+	if (channels != nullptr)
+		ConditionVariablePrepareToSleep(&channels[channel].sleepers);
+	if (hints_count(channel) == count)
+		client_sleep(timeout_ms, named_wait_event("QueenClusterWait", &event));
+	ConditionVariableCancelSleep();
+	if (channels == nullptr || hints_count(channel) == count)
+		return -1;
+	return (int) pg_atomic_read_u32(&channels[channel].node);
+}
+
+} // namespace queen::cluster

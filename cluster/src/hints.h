@@ -1,0 +1,33 @@
+/*
+ * hints.h: the shared memory through which a proxy's listener wakes its waiting consumers.
+ *
+ * A hint increments the counter of its channel, so hints coalesce and take no memory. Without preloading there are no
+ * counters, and sleepers wake at intervals only.
+ */
+#ifndef QUEEN_CLUSTER_HINTS_H
+#define QUEEN_CLUSTER_HINTS_H
+
+#include "core/bucket.h"
+#include "server/pg.h"
+
+namespace queen::cluster
+{
+
+/* One more channel than the nodes have: the outbox's worker sleeps on it. */
+inline constexpr int outbox_channel = core::hint_channels;
+
+/* Called once by _PG_init, if the library is preloaded. */
+void hints_init();
+
+/* A node may have work for those who sleep on a channel. Never raises. */
+void hints_send(int channel, int node);
+
+/* Read this before looking for work, and pass it to hints_sleep. Never raises. */
+uint32 hints_count(int channel);
+
+/* Sleep until the count changes or the time is over. Returns the node of the last hint, or -1 if there was none. */
+int hints_sleep(int channel, uint32 count, long timeout_ms);
+
+} // namespace queen::cluster
+
+#endif

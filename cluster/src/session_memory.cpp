@@ -1,0 +1,64 @@
+/*
+ * session_memory.cpp: numbers that a session of a proxy remembers about the nodes. Unlike a table or a setting, they
+ * survive a rollback. They are only a cache: the nodes check every call.
+ *
+ * Raises for bad arguments. No locks. Runs in backends and workers.
+ */
+#include "core/bucket.h"
+#include "server/errors.h"
+
+namespace queen::cluster
+{
+
+namespace
+{
+
+/* sql/30_map.sql says what they mean */
+constexpr const char *const topics[] = {"owner", "epoch", "away_until", "map_read_at", "next_node"};
+
+struct Cell
+{
+	int64 value;
+	bool is_set;
+};
+
+constinit Cell cells[lengthof(topics)][core::bucket_count] = {};
+
+Cell *
+cell_argument(FunctionCallInfo fcinfo)
+{
+	const char *topic = name_to_cstring(name_argument(fcinfo, 0, "topic"));
+	const int64 index = count_argument(fcinfo, 1, "index", 0, core::bucket_count - 1);
+
+	for (Size i = 0; i < lengthof(topics); i++)
+		if (strcmp(topic, topics[i]) == 0)
+			return &cells[i][index];
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid topic \"%s\"", topic)));
+	pg_unreachable();
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_cluster_remember)
+QUEEN_FUNCTION(queen_cluster_recall)
+
+/* queen_proxy.remember(topic, index, value) returns void */
+Datum
+queen_cluster_remember(PG_FUNCTION_ARGS)
+{
+	*cell_argument(fcinfo) = PG_ARGISNULL(2) ? Cell{} : Cell{PG_GETARG_INT64(2), true};
+	PG_RETURN_VOID();
+}
+
+/* queen_proxy.recall(topic, index) returns bigint */
+Datum
+queen_cluster_recall(PG_FUNCTION_ARGS)
+{
+	const Cell *cell = cell_argument(fcinfo);
+
+	if (!cell->is_set)
+		PG_RETURN_NULL();
+	PG_RETURN_INT64(cell->value);
+}
+
+} // namespace queen::cluster

@@ -1,0 +1,239 @@
+"""Types the commands of docs/several-servers.md, and then uses that cluster: every route, rights, waiting, outbox."""
+import os
+import re
+import subprocess
+
+from servers import Background, Server, Session, Site, check, run_test, until
+
+PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/several-servers.md")
+TENANT = "6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10"
+
+
+def blocks(kind: str) -> list[str]:
+    with open(PAGE, encoding="utf-8") as page:
+        return re.findall(rf"^```{kind}\n(.*?)^```", page.read(), re.S | re.M)
+
+
+def connect(server: Server, user: str = "postgres") -> Session:
+    session = server.session(user)
+    session.rows("SET search_path = public, queen_cluster")
+    return session
+
+
+def drain(session: Session, queue: str) -> list[object]:
+    messages = []
+    while rows := session.rows("SELECT message, lease FROM pop(%s, 'g', 1000, max_partitions => 100)", queue):
+        session.rows("SELECT ack_all(%s::uuid[])", list({row[1] for row in rows}))
+        messages += [row[0] for row in rows]
+    return messages
+
+
+def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
+    check("buckets never change", p.rows("SELECT queen.bucket('q', 'a'), queen.bucket('abc')"), [(0x16f, 0x2b0)])
+    check("the functions are queen's", p.column("""
+        WITH f AS (SELECT pronamespace::regnamespace::text s, proname::text n,
+            pg_get_function_arguments(oid) a, pg_get_function_result(oid) r FROM pg_proc)
+        SELECT n, a, r FROM f JOIN queen.list_rights() ON routine = n WHERE s = 'queen' AND right_of <> 'owner'
+        EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""),
+          ["list_rights", "maintain", "notify_channel"])
+    for call in ("push('q', '1',", "push_batch('q', '[1]',", "push('q', '1', delay => '1h',",
+                 "schedule('q', 'k', '1', delay => '1h',", "schedule_cron('q', 'k', '@daily', '1',"):
+        check(f"a node refuses {call} ...) for another's key",
+              nodes[1].sqlstate(f"SELECT queen.{call} partition => %s)", keys[2]), "QN005")
+    p.rows("BEGIN; SELECT push('q', '1', %s); ROLLBACK", keys[1])
+    lease = p.value("SELECT lease FROM pop('q', 'g')")
+    check("a push survives ROLLBACK, and the lease names its node", lease[-2:], "01")
+    check("a pop subscribes on all nodes",
+          [n.column("SELECT consumer_group FROM queen.list_groups('q')") for n in nodes], [["g"]] * 3)
+    backend = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%%queen_node.call\\_' || %s || '(%%'"
+    check("extend and release", p.rows("SELECT extend(%s) > now(), release(%s)", lease, lease), [(True, True)])
+    before = nodes[1].value(backend, "release")
+    check("a lost lease", p.sqlstate("SELECT ack(%s)", lease), "QN001")
+    check("nack", p.value("SELECT nack(lease, dead => true) FROM pop('q', 'g')"), "dead")
+    check("the lost lease has not cost the connection", nodes[1].value(backend, "nack"), before)
+
+    p.rows("SELECT push_bytes('q', 'x', %s); SELECT nack(lease, dead => true) FROM pop('q', 'g')", keys[2])
+    dead = p.column("SELECT dead_id FROM list_dead('q')")
+    check("dead letters have distinct ids", dead, [257, 258])
+    check("and are paged", [p.column("SELECT dead_id FROM list_dead('q', NULL, %s, 1)", n) for n in (0, 257, 258)],
+          [[257], [258], []])
+    check("and chosen by id", p.rows("SELECT purge_dead('q', NULL, '{258}'), redrive('q', NULL, '{257}')"), [(1, 1)])
+    p.rows("SELECT push_batch('q', '[2, 3]', k) FROM unnest(%s) k", keys)
+    check("lag", p.rows("SELECT lag, (SELECT sum(lag) FROM lag('q', 'g')) FROM list_groups('q')"), [(7, 7)])
+    leases = [p.value("SELECT lease FROM pop('q', 'g', 10)") for _ in keys][::-1]
+    check("extend_all keeps the order", p.value("SELECT extend_all(%s::uuid[])::text[]", leases), leases)
+    check("release_all", p.rows("SELECT release_all(%s::uuid[]), ack_all('{}')", leases), [(3, 0)])
+    check("ack_all", len(drain(p, "q")), 7)
+    check("seek", p.rows("SELECT seek('q', 'g', 0, %s), seek_to_time('q', 'g', now()), seek_to_end('q', 'g')", keys[2]),
+          [(1, 3, 3)])
+    check("peek and find", p.column("SELECT place FROM peek('q', %s) m, find('q', m.message_id)", keys[0]), ["log"] * 2)
+    p.rows("""SELECT push('one', '1'), configure('one', '{"max_deliveries": 9}')""")
+    check("options reach nodes that did not have the queue",
+          [n.value("SELECT queen.configure('one', '{}')")["max_deliveries"] for n in nodes], [9] * 3)
+    check("administration", p.rows("""SELECT pause('one'), resume('one'), purge_queue('one'), drop_queue('one'),
+        drop_queue('one'), hotlist_reseed('q', 'g') IS NULL, (SELECT count(*) FROM hotlist_candidates('q', 'g')) > 3,
+        unsubscribe('q', 'nobody'), (SELECT partitions FROM list_queues() WHERE queue = 'q'),
+        (SELECT count(DISTINCT left(item, 6)) FROM status())"""), [(True,) * 4 + (False,) * 4 + (3, 3)])
+
+
+def timers_and_work(p: Session, keys: list[str]) -> None:
+    p.rows("""BEGIN; SET LOCAL DateStyle = 'SQL, DMY'; SELECT schedule('t', k, '1', '2099-02-03 00:00Z', NULL, k),
+        schedule_cron('c', k, '@yearly', '1', partition => k) FROM unnest(%s) k; COMMIT""", keys)
+    check("times do not depend on DateStyle", p.value("SELECT next_timer('t') = '2099-02-03 00:00Z'"))
+    check("timers are merged", p.column("SELECT timer_key FROM list_timers('t', NULL, 2)"), sorted(keys)[:2])
+    check("timers are found by key", p.rows("""SELECT (SELECT message FROM peek_timer('t', k)), cancel('t', k),
+        cancel('t', k), count_timers('t'), cancel_prefix('t', 'key'), unschedule_cron('c', k),
+        (SELECT count(*) FROM list_crons('c')) FROM lower(%s) k""", keys[2]),
+          [(1, "cancelled", "absent", 2, 2, "cancelled", 2)])
+    p.rows("SELECT enqueue('w', '1'), enqueue_batch('w', '[2]') FROM generate_series(1, 30)")
+    check("count_messages", p.column("SELECT ready FROM count_messages('w')"), [0, 60, 0])
+    jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w')")[0] for _ in keys]
+    check("dequeues take turns", sorted(job[1][-2:] for job in jobs), ["00", "01", "02"])
+    check("receipts find their node",
+          p.value("SELECT change_visibility(%s, %s, '1h') > now() AND acknowledge(%s, %s)", *jobs[0] * 2))
+    check("acknowledge_batch", p.column("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs))),
+          [False, True, True])
+    check("reject", p.value("SELECT reject(message_id, receipt) FROM dequeue('w')"))
+
+
+def bad_input(p: Session) -> None:
+    for statement, state in {
+            "SELECT pop('q', auto_ack => true)": "0A000", "SELECT push(NULL, '1')": "22004",
+            "SELECT pop('q', wait => '-1s')": "22023", "SELECT pop('w')": "42809", "SELECT pop('q', NULL)": "22004",
+            "SELECT pop('none')": "00000", "SELECT ack(gen_random_uuid())": "22023", "SELECT ack_all(NULL)": "22004",
+            "SELECT acknowledge_batch(ARRAY[gen_random_uuid()], '{}')": "22023", "SELECT pause('none')": "42704",
+            "SELECT add_node(256, 'dbname=app')": "22023", "SELECT add_node(3, 'dbname=app password=x')": "22023",
+            "SELECT add_node(3, 'port=5433 dbname=app')": "55000", "SELECT add_node(3, 'port=9 dbname=app')": "08001",
+            "SELECT add_node(3, 'port=5433 dbname=postgres')": "55000", "CALL remove_node(9)": "42704",
+            "CALL rebalance(0)": "22023", "SELECT 1; CALL wait('q')": "2D000",
+            "SELECT push_outbox('', '1')": "22023"}.items():
+        check(statement, p.sqlstate(statement), state)
+
+
+def waiting(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
+    def asleep(condition: str) -> None:
+        until("sleep", lambda: p.rows(f"SELECT FROM pg_stat_activity WHERE wait_event_type='Extension' AND {condition}"))
+
+    for node in nodes:
+        until("one listener", lambda: node.column(
+            "SELECT state FROM pg_stat_activity WHERE query LIKE 'LISTEN%'") == ["idle"])
+    waiter = connect(proxy)
+    waiter.rows("SET queen.wait_poll_interval = '1h'; SELECT subscribe('mesh', 'g')")
+    check("a wait times out", waiter.value("CALL wait('mesh', 'g', '10ms')"), False)
+    for node, key in zip(nodes, keys):
+        wait = Background(waiter.value, "CALL wait('mesh', 'g', '1h')")
+        asleep(f"pid = {waiter.pid} AND backend_xmin IS NULL")
+        node.rows("SELECT queen.push('mesh', '1', %s)", key)
+        check("a hint wakes a waiter, which holds no snapshot", (wait.result(), drain(p, "mesh")), (True, [1]))
+    wait = Background(waiter.value, "SELECT message FROM dequeue('jobs', wait => '1h')")
+    asleep(f"pid = {waiter.pid}")
+    nodes[2].rows("SELECT queen.enqueue('jobs', '7')")
+    check("and a waiting dequeue", wait.result(), 7)
+    p.rows("SELECT push('mesh', '2'); SELECT pop('mesh', 'g', lease_time => '1s')")
+    check("work without a hint is found by polling", p.value("SELECT message FROM pop('mesh', 'g', wait => '3min')"), 2)
+    client = subprocess.Popen(["psql", "-X", proxy.dsn + " application_name=dying", "-c",
+                               "SELECT queen_cluster.pop('none', wait => '1h')"])
+    asleep("application_name = 'dying'")
+    client.kill()
+    client.wait()
+    until("a dead client's wait ends", lambda: not p.rows("SELECT FROM pg_stat_activity WHERE application_name='dying'"))
+
+
+def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
+    for node in nodes:
+        node.rows("""CREATE ROLE shop LOGIN; ALTER ROLE shop SET queen.tenant = %s; CREATE ROLE nobody LOGIN;
+            CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE ROLE api LOGIN;
+            GRANT SET ON PARAMETER queen.tenant TO api""", TENANT)
+    p.rows("SELECT grant_producer('shop', queue => 'mine'), grant_consumer('api', queue => 'mine')")
+    shop, api, watcher = (connect(proxy, role) for role in ("shop", "api", "watcher"))
+    check("no rights without a grant", connect(proxy, "nobody").sqlstate("SELECT queen_cluster.push('q','1')"), "42501")
+    shop.rows("SELECT push('mine', '1', k) FROM unnest(%s) k", keys)
+    for statement in ("SELECT push('q', '1')", "SELECT pop('mine')", "CALL wait('mine')", "SELECT drop_queue('mine')",
+                      "CALL rebalance()", "SELECT grant_admin('shop')", "SELECT FROM pg_stat_queen_queues",
+                      "SELECT message FROM outbox", "INSERT INTO outbox (role) VALUES ('postgres')",
+                      "SELECT queen_proxy.move_buckets(0, 1, '{1}', '0')"):
+        check(f"a producer may not {statement}", shop.sqlstate(statement), "42501")
+    shop.rows("SELECT push_outbox('other', '2'), push_outbox('mine', '1')")
+    until("the outbox", lambda: p.rows("SELECT queue, last_error ~ 'permission' FROM outbox") == [("other", True)])
+    p.rows("DELETE FROM outbox")
+    check("another tenant finds nothing", drain(api, "mine"), [])
+    api.rows("SET queen.tenant = %s", TENANT)
+    check("the tenant travels", (api.value("CALL wait('mine', 'g')"), drain(api, "mine")), (True, [1] * 4))
+    p.rows("SELECT revoke_producer('shop')")
+    check("revoke", [shop.sqlstate(f"SELECT {f}('mine', '1')") for f in ("push", "push_outbox")], ["42501"] * 2)
+    for node in nodes:
+        node.rows("SELECT queen.collect()")
+    for view in p.column("SELECT viewname FROM pg_views WHERE schemaname = 'queen'"):
+        check(view, watcher.sqlstate(f"SELECT node FROM {view}"), "00000")
+    check("rows of all nodes", watcher.column("SELECT node FROM pg_stat_queen_queues WHERE queue = 'q'"), [0, 1, 2])
+    check("lag at a glance", watcher.rows("SELECT state, lag > 0 FROM list_nodes()"), [("up", True)] * 3)
+
+
+def transactions(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
+    outbox, on_nodes, on_proxy = blocks("pgsql")
+    p.rows(outbox)
+    p.rows("BEGIN; SELECT push_outbox('mail', '0'); ROLLBACK")
+    until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
+    check("the outbox forwards what was committed", drain(p, "mail"), [{"welcome": "ada"}])
+    p.rows("SELECT pg_advisory_lock('outbox'::regclass::oid::int, 0), push_outbox('mail', '1')")
+    p.rows("BEGIN; SELECT forward_outbox(); ROLLBACK")
+    check("a forwarder fails after its push", (drain(p, "mail"), p.value("SELECT count(*) FROM outbox")), ([1], 1))
+    p.rows("SELECT push_outbox('mail', '2'), pg_advisory_unlock_all()")
+    until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
+    check("the message is not pushed again", drain(p, "mail"), [2])
+    p.rows("UPDATE queen_proxy.spent_tokens SET spent_at = '2000-01-01'; SELECT queen_proxy.wake_forwarder()")
+    until("tokens are forgotten", lambda: not any(n.rows("SELECT FROM queen_node.forwarded") for n in nodes))
+
+    for node in nodes:
+        node.rows(on_nodes)
+    p.rows(on_proxy)
+    fresh = connect(proxy)
+    check("a function on the nodes",
+          [fresh.sqlstate("SELECT place_order(%s, %s)", keys[2], n) for n in (5, -5)], ["00000", "23514"])
+    check("commits row and message together",
+          ([n.column("SELECT amount FROM shop.orders") for n in nodes], drain(p, "placed")), ([[], [], [5]], [5]))
+
+
+def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
+    p.rows("SELECT subscribe('away', 'g'); SELECT push('away', to_jsonb(k), k) FROM unnest(%s) k", keys)
+    servers[1].stop()
+    check("class 08", [p.sqlstate("SELECT push('away', '1', %s)", keys[1])[:2] for _ in range(2)], ["08"] * 2)
+    fresh = connect(servers[0])
+    check("pops go on", set(drain(fresh, "away")), {keys[0], keys[2]})
+    check("and warn", any("WARNING" in n and "node 1" in n for n in fresh.connection.notices))
+    check("but not for a new group", fresh.sqlstate("SELECT pop('away', 'new')"), "08001")
+    check("enqueues go on", p.sqlstate("SELECT enqueue('w', '1') FROM generate_series(1, 30)"), "00000")
+    check("list_nodes", p.column("SELECT state FROM list_nodes()"), ["up", "away", "up"])
+    check("views go on", p.column("SELECT node FROM pg_stat_queen_collector"), [0, 2])
+    p.rows("SELECT push_outbox('away', to_jsonb(n), %s) FROM generate_series(1, 3) n", keys[1])
+    until("a failure", lambda: p.value("SELECT count(last_error) FROM outbox"))
+    servers[1].start()
+    until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
+    check("the rest arrives in order", drain(connect(servers[0]), "away"), [keys[1], 1, 2, 3])
+
+
+def test(site: Site) -> None:
+    servers = [site.server(extension="queen") for _ in range(3)]
+    servers[0].session().rows("SELECT queen.push('old', to_jsonb(n), n::text) FROM generate_series(1, 50) n")
+    os.environ["PGDATA"] = servers[0].data
+    commands = blocks("sh")[0].splitlines()
+    for command in commands:
+        site.run("sh", "-ec", command)
+    check("ten commands lead to three nodes", (len(commands), site.output.split()), (10, blocks("text")[0].split()))
+    # the page's restart has not kept the log file
+    servers[0].stop()
+    servers[0].start()
+    p, nodes = connect(servers[0]), [server.session() for server in servers]
+    check("the first server's messages are still there", set(drain(p, "old")), set(range(1, 51)))
+    keys = p.column("""SELECT min(k), node_of('q', k) FROM generate_series(1, 50) n, concat('key''"\\', n) k
+        GROUP BY 2 ORDER BY 2""")
+    log_queues(p, nodes, keys)
+    timers_and_work(p, keys)
+    bad_input(p)
+    waiting(servers[0], p, nodes, keys)
+    rights(servers[0], p, nodes, keys)
+    transactions(servers[0], p, nodes, keys)
+    node_away(servers, p, keys)
+
+
+run_test(test)

@@ -1,0 +1,189 @@
+"""Small servers on sockets in one temporary directory, and TAP output: for the cluster's tests and its benchmark."""
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import psycopg2
+
+PATIENCE = 180
+PROXY = "shared_preload_libraries = 'queen, queen_cluster'\nqueen_cluster.databases = 'app'\n"
+SETTINGS = """
+shared_preload_libraries = 'queen'
+listen_addresses = ''
+fsync = off
+shared_buffers = 32MB
+max_worker_processes = 16
+queen.hotlist_size = 4MB
+queen.databases = 'app'
+"""
+results: list[bool] = []
+
+
+def check(what: str, got: object, expected: object = True) -> None:
+    results.append(got == expected)
+    print(f"{'ok' if results[-1] else 'not ok'} {len(results)} - {what}", flush=True)
+    if not results[-1]:
+        print(f"# {what}: got {got!r:.1000}, expected {expected!r:.1000}", file=sys.stderr)
+
+
+def until(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(what)
+        time.sleep(0.05)
+
+
+class Background(threading.Thread):
+    """A call in a thread; result() returns or raises what it did."""
+
+    def __init__(self, call: Callable[..., Any], *arguments: Any) -> None:
+        super().__init__(daemon=True)
+        self.call = lambda: call(*arguments)
+        self.outcome: Any = TimeoutError(str(arguments))
+        self.start()
+
+    def run(self) -> None:
+        try:
+            self.outcome = self.call()
+        except Exception as error:
+            self.outcome = error
+
+    def result(self) -> Any:
+        self.join(PATIENCE)
+        if isinstance(self.outcome, Exception):
+            raise self.outcome
+        return self.outcome
+
+
+class Session:
+    def __init__(self, dsn: str) -> None:
+        self.connection = psycopg2.connect(dsn)
+        self.connection.autocommit = True
+        self.pid: int = self.connection.get_backend_pid()
+
+    def rows(self, query: str, *arguments: object) -> list[Any]:
+        cursor = self.connection.cursor()
+        cursor.execute(query, arguments or None)
+        return list(cursor) if cursor.description else []
+
+    def column(self, query: str, *arguments: object) -> list[Any]:
+        return [row[0] for row in self.rows(query, *arguments)]
+
+    def value(self, query: str, *arguments: object) -> Any:
+        return self.column(query, *arguments)[0]
+
+    def sqlstate(self, query: str, *arguments: object) -> str:
+        try:
+            self.rows(query, *arguments)
+        except psycopg2.Error as error:
+            return str(error.pgcode)
+        return "00000"
+
+
+class Server:
+    def __init__(self, site: "Site", port: int) -> None:
+        self.site = site
+        self.data = f"{site.directory}/{port}"
+        self.dsn = f"host={site.directory} port={port} dbname=app"
+
+    def start(self) -> None:
+        # the children of a server that was killed take a moment to exit
+        until("start", lambda: self.site.run("pg_ctl", "start", "-D", self.data, "-l", self.data + ".log", check=False))
+
+    def stop(self) -> None:
+        self.site.run("pg_ctl", "stop", "-D", self.data, "-m", "immediate", check=False)
+
+    def pid(self) -> int:
+        with open(self.data + "/postmaster.pid") as file:
+            return int(file.readline())
+
+    def crash(self) -> None:
+        """Kills a backend, upon which the server kills the others and recovers."""
+        victim = self.session()
+        os.kill(victim.pid, signal.SIGKILL)
+        until("the crash", lambda: not os.path.exists(f"/proc/{victim.pid}"))
+        until("recovery", lambda: self.site.run("pg_isready", "-d", self.dsn, check=False))
+
+    def session(self, user: str = "postgres", database: str = "app") -> Session:
+        return Session(f"{self.dsn} user={user} dbname={database}")
+
+
+class Site:
+    def __init__(self) -> None:
+        self.directory = tempfile.mkdtemp(prefix="queen.")
+        self.servers: list[Server] = []
+        # root runs the servers as the user of tools/with_server.sh
+        self.user = os.stat(os.environ["QUEEN_SERVER_DATA"]).st_uid if os.getuid() == 0 else None
+        if self.user is not None:
+            os.chown(self.directory, self.user, -1)
+        os.environ.update(PGHOST=self.directory, PGPORT="5432", PGUSER="postgres", PGCTLTIMEOUT=str(PATIENCE))
+
+    def run(self, *command: str, check: bool = True) -> bool:
+        with tempfile.TemporaryFile("w+") as output:
+            status = subprocess.call(command, user=self.user, cwd=self.directory, stdout=output, stderr=output)
+            output.seek(0)
+            self.output = output.read()
+        if check and status != 0:
+            raise RuntimeError(f"{command}: {self.output}")
+        return status == 0
+
+    def server(self, settings: str = "", extension: str = "queen_cluster") -> Server:
+        """A running server with a database app. Ports count up from 5432."""
+        if not self.servers:
+            self.run("initdb", "-N", "-U", "postgres", "-A", "trust", "--no-locale", "-E", "UTF8", "template")
+        port = 5432 + len(self.servers)
+        server = Server(self, port)
+        self.servers.append(server)
+        self.run("cp", "-a", "template", server.data)
+        with open(server.data + "/postgresql.conf", "a") as file:
+            file.write(f"{SETTINGS}port = {port}\nunix_socket_directories = '{self.directory}'\n{settings}\n")
+        server.start()
+        server.session(database="postgres").rows("CREATE DATABASE app")
+        server.session().rows(f"CREATE EXTENSION {extension} CASCADE")
+        return server
+
+    def nodes(self, count: int, settings: str = "") -> list[Server]:
+        return [self.server(f"queen.node = {number}\n{settings}") for number in range(count)]
+
+
+def join(proxy: Session, nodes: list[Server]) -> None:
+    for number, node in enumerate(nodes):
+        proxy.rows("SELECT queen_cluster.add_node(%s, %s)", number, node.dsn)
+
+
+def has_plproxy() -> bool:
+    share = subprocess.check_output(["pg_config", "--sharedir"], text=True).strip()
+    return os.path.exists(share + "/extension/plproxy.control")
+
+
+@contextlib.contextmanager
+def open_site() -> Iterator[Site]:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    site = Site()
+    try:
+        yield site
+    finally:
+        for number, server in enumerate(site.servers):
+            server.stop()
+            if logs := os.environ.get("TESTLOGDIR"):
+                os.makedirs(logs, exist_ok=True)
+                shutil.copy(server.data + ".log", f"{logs}/cluster_{os.path.basename(sys.argv[0])}_{number}.log")
+        shutil.rmtree(site.directory)
+
+
+def run_test(test: Callable[[Site], None]) -> None:
+    if not has_plproxy():
+        print("1..0 # SKIP PL/Proxy is not installed for this version of PostgreSQL")
+        return
+    with open_site() as site:
+        test(site)
+    print(f"1..{len(results)}")
