@@ -195,11 +195,9 @@ build/obj/%.o: $(here)/src/%.cpp $(pch).gch
 
 # ---- queen_cluster ----
 
-compile_cluster = $(compile_server) -idirafter $(includedir)
-
 build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch).gch
 	@mkdir -p $(@D)
-	$(compile_cluster) -include $(pch) -MMD -MP -c -o $@ $<
+	$(compile_server) -idirafter $(includedir) -include $(pch) -MMD -MP -c -o $@ $<
 
 -include $(cluster_objs:.o=.d)
 
@@ -217,12 +215,11 @@ install-cluster: $(cluster_library) installdirs-lib
 	$(INSTALL_SHLIB) $< '$(DESTDIR)$(pkglibdir)/'
 uninstall-cluster:
 	rm -f '$(DESTDIR)$(pkglibdir)/$(cluster_library)'
-.PHONY: install-cluster uninstall-cluster print-cluster-compile
+.PHONY: install-cluster uninstall-cluster
 
 # for tools/lint.sh and tools/tidy.sh
 print-install-script: $(install_script) ; @echo '$<'
 print-core-compile: ; @echo '$(subst ','\'',$(compile_core))'
-print-cluster-compile: ; @echo '$(subst ','\'',$(compile_cluster))'
 print-server-compile: ; @echo '$(subst ','\'',$(compile_server))'
 
 # ---- the install script ----

@@ -19,15 +19,15 @@ cxx() { for d in "$@"; do [ ! -d "$d" ] || find "$d" -type f \( -name '*.h' -o -
 
 # ---- text rules ----
 
-cxx src | xargs -r perl tools/lint_src.pl || failed=1
-files sql -name '*.sql' | xargs -r perl tools/lint_sql.pl || failed=1
+cxx src cluster | xargs -r perl tools/lint_src.pl || failed=1
+files sql cluster -name '*.sql' | xargs -r perl tools/lint_sql.pl || failed=1
 
 # but for documents, expected output, and what a release froze
 verdict "no file over 700 lines" "$(own '\.(c|cpp|h|inc|in|js|mk|p[lmy]|sh|spec|sql|ya?ml)$|(^|/)(Makefile|rules|run)$' | grep -v '^sql/released/' |
 	xargs -r wc -l | awk '$1 > 700 && $2 != "total" { print $2 ": " $1 " lines" }')"
 
 verdict "no unfinished marks" "$(grep -rnIwE 'TO''DO|FIX''ME|X''XX' --exclude-dir=build --exclude-dir=.git \
-	Makefile mk src sql test tools bench demo docs .ci 2>/dev/null || true)"
+	Makefile mk src sql cluster test tools bench demo docs .ci 2>/dev/null || true)"
 
 # ---- tests ----
 
@@ -84,7 +84,7 @@ if ! skip headers; then
 	}
 	export core server
 	export -f compile_alone say
-	verdict "every header stands alone" "$(cxx src | grep "\.h$" | grep -vx src/server/compat.h | # that is a part of pg.h
+	verdict "every header stands alone" "$(cxx src cluster | grep "\.h$" | grep -vx src/server/compat.h | # that is a part of pg.h
 		xargs -r -P "$JOBS" -I{} bash -c 'compile_alone {}' | sort)"
 fi
 
@@ -92,7 +92,7 @@ fi
 
 if ! skip format; then
 	if our_clang clang-format; then
-		verdict "clang-format" "$(cxx src test | xargs -r clang-format --dry-run 2>&1 | grep -E 'warning|error' | head -n 50 || true)"
+		verdict "clang-format" "$(cxx src cluster test | xargs -r clang-format --dry-run 2>&1 | grep -E 'warning|error' | head -n 50 || true)"
 	elif [ -n "${CI:-}" ] && ! command -v clang-format >/dev/null; then
 		verdict "clang-format" "clang-format is not installed"
 	else

@@ -27,6 +27,7 @@ if [ -e .git ]; then
 	mapfile -t files < <(git -c safe.directory="$TOP" ls-files --cached --others --exclude-standard '*.py' | xargs -r ls -d 2>/dev/null)
 fi
 check flake8 5 "${files[@]}"
-check mypy 1.0 --no-error-summary
+# bench/cluster.py uses the servers of the cluster's tests
+MYPYPATH=test/cluster check mypy 1.0 --no-error-summary
 
 exit "$failed"

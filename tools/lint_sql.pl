@@ -14,6 +14,9 @@ foreach my $file (@ARGV)
 	open my $in, '<', $file or die "$file: $!";
 	my $text = do { local $/; <$in> };
 
+	# a procedure that commits cannot have a SET clause
+	my %commits = map { $_ => 1 } $text =~ /^CREATE PROCEDURE ([\w.]+)[^;\$]*\$\$[^\$]*\bCOMMIT;/mg;
+
 	# Comments and bodies in quotes become blanks of the same number of lines; so a semicolon ends a statement.
 	$text =~ s{(--[^\n]*)|(/\*.*?\*/)|('(?:[^']|'')*')|(\$([A-Za-z_]\w*)?\$.*?\$(?(5)\5)\$)}
 			{ my ($old, $comment) = ($&, defined $1 || defined $2); (my $lines = $old) =~ s/[^\n]//g; $comment ? " $lines" : "''$lines" }gsex;
@@ -41,7 +44,7 @@ foreach my $file (@ARGV)
 			my ($language) = $s =~ /\bLANGUAGE\s+'?(\w+)/i;
 			# names in a body of standard SQL were resolved when it was created
 			next if ($language // 'sql') =~ /^(?:c|internal)$/i || $s =~ /\bBEGIN\s+ATOMIC\b|\bRETURN\b/i;
-			found(0, "$file:$at", $name) unless $s =~ /\bSET\s+search_path\b/i;
+			found(0, "$file:$at", $name) unless $commits{$name} || $s =~ /\bSET\s+search_path\b/i;
 		}
 		found(1, "$file:$at") if $s =~ /^\s*GRANT\b.*\bTO\b[^;]*\bPUBLIC\b/is;
 		found(1, "$file:$at") if $s =~ /^\s*ALTER\s+DEFAULT\s+PRIVILEGES\b.*\bGRANT\b.*\bPUBLIC\b/is;

@@ -18,7 +18,7 @@ sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(
 
 # A file may include those of its own folder, and of the folders before it. The last one is src itself.
 my @order = (qw(core server hotlist log/names log/segments log/pending log/push log/letters log/pop
-	state workqueue timers upkeep admin monitor worker), '');
+	state workqueue timers upkeep admin monitor worker cluster), '');
 my %rank = map { $order[$_] => $_ } 0 .. $#order;
 sub folder_of { return $_[0] =~ m{^(log/[^/]+|[^/]+)/} ? $1 : ''; }
 
@@ -62,6 +62,8 @@ foreach my $file (@ARGV)
 		$n++;
 		next unless $line =~ /^\s*#\s*include\s*([<"])([^>"]+)[>"]/;
 		my ($angle, $name) = ($1 eq '<', $2);
+		# the library queen_cluster has headers of its own, and is the only user of libpq
+		next if $folder eq 'cluster' && ($name eq 'libpq-fe.h' || -f "cluster/src/$name");
 		if ($angle)
 		{
 			next if $name =~ $standard;

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # need.sh SET…: sees to it that what the named sets need works, and installs the Debian packages of what doesn't.
 #
-#   build        compiler, server, its headers, libzstd, xxhash
-#   test         build + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter
+#   build        compiler, server, its headers, libzstd, xxhash, libpq
+#   test         build + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, PL/Proxy where Debian has it
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, and lint
-#   demo, bench, soak   build + Python with psycopg 2
+#   demo, bench, soak   build + Python with psycopg 2; bench also PL/Proxy
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   bench-core   compiler, Google Benchmark
@@ -23,8 +23,8 @@
 usage="usage: tools/need.sh build|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|versions …"
 [ $# -gt 0 ] || die "$usage"
 
-build=(make compiler server client headers zstd xxhash)
-test=(gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter)
+build=(make compiler server client headers zstd xxhash libpq)
+test=(gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy)
 sanitizers=(gtest clang)
 lint=(clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)
 parts=()
@@ -35,7 +35,8 @@ for set in "$@"; do
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}") ;;
-		demo | bench | soak) parts+=("${build[@]}" psycopg2) ;;
+		bench) parts+=("${build[@]}" psycopg2 plproxy) ;;
+		demo | soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
@@ -84,6 +85,9 @@ works() {
 		client) runs "$(pg --bindir)"/{psql,pg_dump} "$(dirname "$(pg --pgxs)")/../test/regress/pg_regress" ;;
 		headers) includes postgres.h -I"$(pg --includedir-server)" ;;
 		zstd) includes zstd.h && links -lzstd ;;
+		libpq) includes libpq-fe.h -idirafter "$(pg --includedir)" && links -L"$(pg --libdir)" -lpq ;;
+		# Debian has it for its own servers of these versions; elsewhere the cluster's tests are skipped
+		plproxy) [[ ! $PG_CONFIG =~ ^/usr/lib/postgresql/(15|17|18)/ ]] || [ -e "$(pg --sharedir)/extension/plproxy.control" ] ;;
 		xxhash) includes xxhash.h ;;
 		gtest) includes gtest/gtest.h && links -lgtest_main -lgtest ;;
 		benchmark) includes benchmark/benchmark.h && links -lbenchmark ;;
@@ -162,6 +166,14 @@ for part in "${missing[@]}"; do
 		client) packages+=("postgresql-client-$PG_MAJOR") ;;
 		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
 		zstd | xxhash | gtest | benchmark) packages+=("lib$part-dev") ;;
+		libpq) packages+=(libpq-dev) ;;
+		plproxy)
+			if [ -n "$can_install" ] && apt-get --simulate install "postgresql-$PG_MAJOR-plproxy" >/dev/null 2>&1; then
+				packages+=("postgresql-$PG_MAJOR-plproxy")
+			else
+				say "need.sh: postgresql-$PG_MAJOR-plproxy cannot be installed; what needs several servers is skipped"
+			fi
+			;;
 		clang) packages+=(clang libclang-rt-dev) ;;
 		tap) packages+=(perl libipc-run-perl) ;;
 		psycopg2) packages+=(python3 python3-psycopg2) ;;
@@ -260,6 +272,6 @@ if [ ${#downloads[@]} -gt 0 ]; then
 fi
 
 for part in "${missing[@]}"; do
-	works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
+	[ "$part" = plproxy ] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
 done
 say "need.sh: done in $((SECONDS - start)) s"

@@ -75,7 +75,8 @@ refresh_link(int node, const char *conninfo)
 		if (PQstatus(link->connection) == CONNECTION_BAD)
 			fail(node);
 	}
-	else if (link->connecting && TimestampDifferenceExceeds(link->started_at, GetCurrentTimestamp(), connect_timeout_ms))
+	else if (link->connecting &&
+			 TimestampDifferenceExceeds(link->started_at, GetCurrentTimestamp(), connect_timeout_ms))
 		fail(node, "The connection attempt timed out.");
 }
 

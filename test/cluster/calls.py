@@ -85,7 +85,7 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
         cancel('t', k), count_timers('t'), cancel_prefix('t', 'key'), unschedule_cron('c', k),
         (SELECT count(*) FROM list_crons('c')) FROM lower(%s) k""", keys[2]),
           [(1, "cancelled", "absent", 2, 2, "cancelled", 2)])
-    p.rows("SELECT enqueue('w', '1'), enqueue_batch('w', '[2]') FROM generate_series(1, 30)")
+    p.rows("SELECT enqueue('w', '1') FROM generate_series(1, 58); SELECT enqueue_batch('w', '[1, 2]')")
     check("count_messages", p.column("SELECT ready FROM count_messages('w')"), [0, 60, 0])
     jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w')")[0] for _ in keys]
     check("dequeues take turns", sorted(job[1][-2:] for job in jobs), ["00", "01", "02"])

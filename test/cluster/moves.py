@@ -19,7 +19,7 @@ STEPS = ["begin_departure({source}, {move}, {target}, {buckets})", "catch_up({mo
 
 def fill(p: Session) -> None:
     p.rows("""SELECT queen_cluster.create_queue('q', options => '{"dedup_window": "1h", "compression": "none"}');
-        SELECT queen_cluster.push('q', 'null', k, dedup_key => 'd'), queen_cluster.push_bytes('q', '\\x00ff', k),
+        SELECT queen_cluster.push('q', 'null', k), queen_cluster.push_bytes('q', '\\x00ff', k, dedup_key => 'd'),
             queen_cluster.schedule('q', k, 'null', delay => '1 day', partition => k),
             queen_cluster.schedule_cron('q', k, '@every 100h', '{}', partition => k)
         FROM generate_series(1, 20) n, concat(n) k;

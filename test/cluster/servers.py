@@ -13,7 +13,7 @@ from typing import Any
 
 import psycopg2
 
-PATIENCE = 180
+PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))
 PROXY = "shared_preload_libraries = 'queen, queen_cluster'\nqueen_cluster.databases = 'app'\n"
 SETTINGS = """
 shared_preload_libraries = 'queen'
@@ -73,7 +73,7 @@ class Session:
     def rows(self, query: str, *arguments: object) -> list[Any]:
         cursor = self.connection.cursor()
         cursor.execute(query, arguments or None)
-        return list(cursor) if cursor.description else []
+        return list(cursor) if cursor.description is not None else []
 
     def column(self, query: str, *arguments: object) -> list[Any]:
         return [row[0] for row in self.rows(query, *arguments)]

@@ -176,14 +176,13 @@ node_check_bucket(Name queue, Name partition)
 	const BucketState state = node_bucket_state(queue, partition);
 
 	if (state == BucketState::foreign || state == BucketState::frozen)
-		ereport(ERROR,
-				(errcode(errcode_wrong_node),
-				 errmsg("partition \"%s\" of queue \"%s\" does not belong to node %d", name_to_cstring(partition),
-						name_to_cstring(queue), node.number),
-				 errdetail(state == BucketState::frozen ? "Its bucket %d is being moved to another node."
-														: "Its bucket %d belongs to another node.",
-						   bucket_of(queue, partition)),
-				 errhint("Use the functions of schema queen_cluster, which find the right node.")));
+		ereport(ERROR, (errcode(errcode_wrong_node),
+						errmsg("partition \"%s\" of queue \"%s\" does not belong to node %d",
+							   name_to_cstring(partition), name_to_cstring(queue), node.number),
+						errdetail(state == BucketState::frozen ? "Its bucket %d is being moved to another node."
+															   : "Its bucket %d belongs to another node.",
+								  bucket_of(queue, partition)),
+						errhint("Use the functions of schema queen_cluster, which find the right node.")));
 }
 
 void

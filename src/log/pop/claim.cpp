@@ -253,7 +253,8 @@ look_at_bucket(Claim *claim)
 		return Look::give_up;
 	partition = claim->candidate->name;
 	state = node_bucket_state({queue, (int) strlen(queue)}, {partition, (int) strlen(partition)});
-	return state == BucketState::open ? Look::take : not_before(claim, Verdict::deferred, GetCurrentTimestamp() + retry);
+	return state == BucketState::open ? Look::take
+									  : not_before(claim, Verdict::deferred, GetCurrentTimestamp() + retry);
 }
 
 /* Make the cursor ours without waiting. */
