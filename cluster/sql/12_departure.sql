@@ -52,7 +52,7 @@ $$;
 
 CREATE FUNCTION queen_node.read_departure(OUT move uuid, OUT target integer, OUT abandoned boolean)
 RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	-- a step that is still running has replaced the row
+	-- a step that is still running has locked the row
 	SELECT d.move, d.target, EXISTS (SELECT FROM queen_node.departure WHERE touched_at < clock_timestamp() - interval '10 s' FOR UPDATE SKIP LOCKED)
 	FROM queen_node.departure d
 $$;
@@ -165,8 +165,11 @@ $$;
 
 -- Everything but the segments, as one snapshot sees it.
 CREATE FUNCTION queen_node.send_state(move uuid)
-RETURNS text[] LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_node.touch_departure(move);
+RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	parcel text[];
+BEGIN
+	PERFORM queen_node.touch_departure(move);
 	SELECT d.timers || ARRAY(
 		SELECT queen_node.pack(r) FROM queen.queues r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_groups r
@@ -179,7 +182,10 @@ RETURNS text[] LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 		UNION ALL SELECT queen_node.pack(r) FROM queen.dead_letters r WHERE queen.bucket(r.queue, coalesce(r.partition, 'Default')) = ANY (d.buckets)
 			AND r.partition IS NOT NULL
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.forwarded r WHERE r.bucket = ANY (d.buckets))
-	FROM queen_node.departure d
+	INTO parcel FROM queen_node.departure d;
+	PERFORM queen_node.touch_departure(move);
+	RETURN parcel;
+END
 $$;
 
 -- arrived is the target's final word. Does nothing if another session was quicker.

@@ -154,6 +154,11 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION queen_node.undecided_arrivals()
+RETURNS SETOF uuid LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT move FROM queen_node.arrivals WHERE arrived IS NULL
+$$;
+
 -- Returns whether the buckets have arrived. If they have not, they never will.
 CREATE FUNCTION queen_node.settle_arrival(this_move uuid)
 RETURNS boolean LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$

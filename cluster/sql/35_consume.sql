@@ -97,12 +97,24 @@ END
 $$;
 
 -- The node for a message of a work queue: that of a random bucket, so that a node without buckets gets none.
-CREATE FUNCTION queen_proxy.random_node()
+CREATE FUNCTION queen_proxy.random_node(queue text)
 RETURNS integer LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	first integer := floor(random() * 1024);
+	home integer := queen_cluster.bucket(queue);
+	-- changes each minute, because the queue may be dropped
+	mark bigint := hashtextextended(queen_proxy.tenant(true)::text || queue, queen_proxy.milliseconds(clock_timestamp()) / 60000);
 	node integer;
 BEGIN
+	-- The node of the queue's timers must know its kind, or they would create a log queue there. An empty batch creates it.
+	IF queen_proxy.recall('work_queue', home) IS DISTINCT FROM mark THEN
+		BEGIN
+			PERFORM queen_proxy.enqueue_batch(queen_proxy.owner_of(home), queue, '[]', 'medium', NULL);
+		EXCEPTION WHEN connection_exception THEN
+			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM;
+		END;
+		PERFORM queen_proxy.remember('work_queue', home, mark);
+	END IF;
 	IF NOT queen_proxy.map_is_complete() AND queen_proxy.map_age_ms() > 1000 THEN
 		PERFORM queen_proxy.refresh_map(true);
 	END IF;

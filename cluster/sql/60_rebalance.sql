@@ -119,6 +119,7 @@ RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	nodes integer[] := queen_proxy.node_numbers();
 	staying integer := cardinality(array_remove(nodes, leaving));
+	undecided queen_proxy.undecided_arrivals_row[];
 	plan record;
 BEGIN
 	IF (step BETWEEN 1 AND 1024) IS NOT TRUE THEN
@@ -129,6 +130,7 @@ BEGIN
 		RAISE EXCEPTION 'cannot remove the last node' USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'It becomes a single server again with DROP EXTENSION queen_cluster.';
 	END IF;
+	undecided := ARRAY(SELECT a FROM unnest(nodes) n, queen_proxy.undecided_arrivals(n) a);
 	-- another session's move either ends, or turns out to be abandoned
 	IF EXISTS (SELECT FROM unnest(nodes) n, queen_proxy.read_departure(n)) THEN
 		PERFORM queen_proxy.settle_move(d.move, n, d.target) FROM unnest(nodes) n, queen_proxy.read_departure(n) d WHERE d.abandoned;
@@ -136,6 +138,8 @@ BEGIN
 		RETURN true;
 	END IF;
 	PERFORM queen_proxy.raise_failure(f) FROM queen_proxy.refresh_map(false) f WHERE f IS NOT NULL;
+	-- their sources gave up while the target was away
+	PERFORM FROM unnest(undecided) a, queen_proxy.settle_arrival(a.node, a.result);
 
 	WITH shares AS (
 		SELECT n, m.buckets, cardinality(m.buckets) - CASE WHEN n = leaving THEN 0

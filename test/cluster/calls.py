@@ -93,6 +93,9 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
           p.value("SELECT change_visibility(%s, %s, '1h') > now() AND acknowledge(%s, %s)", *jobs[0] * 2))
     check("acknowledge_batch", p.column("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs))),
           [False, True, True])
+    p.rows("SELECT enqueue('w' || n, '1') FROM generate_series(1, 10) n")
+    check("a work queue is known on the node of its timers",
+          {p.sqlstate("SELECT push(%s, '1')", f"w{n}") for n in range(1, 11)}, {"42809"})
     check("reject", p.value("SELECT reject(message_id, receipt) FROM dequeue('w')"))
 
 

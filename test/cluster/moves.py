@@ -83,6 +83,27 @@ def leases_and_transactions(proxy: Server, p: Session, nodes: list[Server]) -> N
           p.column("SELECT message FROM queen_cluster.pop('fires', 'g', 9, wait => '3min')"), [3])
 
 
+def passwords(proxy: Server, node: Server) -> None:
+    p, n, password = proxy.session(), node.session(), "it's a \\ secret"
+
+    def authenticate(method: str) -> None:
+        with open(node.data + "/pg_hba.conf", "w") as file:
+            file.write(f"local all all {method}\n")
+        n.rows("SELECT pg_reload_conf()")
+        until(method, lambda: node.site.run("psql", "-wXc", "", node.dsn, check=False) == (method == "trust"))
+
+    states = "SELECT state FROM queen_cluster.list_nodes()"
+    listener = "SELECT pid FROM pg_stat_activity WHERE query LIKE 'LISTEN%'"
+    n.rows("ALTER ROLE postgres PASSWORD %s", password)
+    authenticate("scram-sha-256")
+    old = set(n.column(listener))
+    check("a node that wants a password", proxy.session().column(states), ["up", "away"])
+    p.rows("CREATE USER MAPPING FOR postgres SERVER queen_cluster OPTIONS (password %s)", password)
+    check("gets it from a user mapping", proxy.session().column(states), ["up", "up"])
+    until("the listener uses it too", lambda: set(n.column(listener)) - old)
+    authenticate("trust")
+
+
 def restore(site: Site, server: Server) -> None:
     server.session().rows("CREATE DATABASE restored")
     site.run("pg_dump", "-Fc", "-f", "dump", server.dsn)
@@ -116,6 +137,12 @@ def test(site: Site) -> None:
     interruptions(p, nodes, state)
     check("a proxy with an old map finds everything", stale.column(STATE), state)
     leases_and_transactions(proxy, p, nodes)
+    passwords(proxy, nodes[1])
+    move = str(uuid.uuid4())
+    p.rows("""SELECT queen_proxy.begin_departure(1, %s, 0, buckets) FROM queen_proxy.read_map(1);
+        SELECT queen_proxy.catch_up(%s, 1, 0, '1min'); SELECT queen_proxy.end_departure(1, %s, false)""", *[move] * 3)
+    # deletes the copies, of whose end the target has not heard
+    p.rows("CALL queen_cluster.rebalance(patience => '0')")
     check("verify", [node.session().rows("SELECT * FROM queen.verify()") for node in nodes], [[], []])
 
     restore(site, nodes[1])
