@@ -40,7 +40,7 @@ _PG_init(void)
 	queen::relations_init();
 	queen::rights_init();
 	queen::node_init();
-	queen::tails_init();
+	queen::TailCache::init("queen tails");
 	queen::pool_init();
 	queen::gates_init();
 	queen::aborted_init();

@@ -17,7 +17,7 @@ inline constexpr int errcode_counts_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', 
 inline constexpr int errcode_state_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', '4');
 inline constexpr int errcode_wrong_node = MAKE_SQLSTATE('Q', 'N', '0', '0', '5');
 
-/* Longest name of a queue, partition, group or key, in bytes of the server's encoding (design: 1 to 255). */
+/* Longest name of a queue, partition, group or key, in bytes of the server's encoding. */
 inline constexpr int max_name_bytes = 255;
 
 /* A name as a caller gave it; points into an argument's detoasted value. */
@@ -26,6 +26,19 @@ struct Name
 	const char *data;
 	int size;
 };
+
+inline Name
+name_from_cstring(const char *name)
+{
+	return {name, (int) strlen(name)};
+}
+
+/* As text, in the current memory context. */
+inline Datum
+name_datum(Name name)
+{
+	return PointerGetDatum(cstring_to_text_with_len(name.data, name.size));
+}
 
 /* Raise 22004: what ("queue", "lease", …) must not be null. */
 [[noreturn]] void raise_null_argument(const char *what);

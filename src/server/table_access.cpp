@@ -10,199 +10,11 @@
 namespace queen
 {
 
-void
-index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapshot)
-{
-	scan->table = table;
-	scan->index = index;
-	scan->snapshot = snapshot;
-	scan->nkeys = 0;
-	scan->slot = table_slot_create(table, nullptr);
-	scan->desc = nullptr;
-	scan->context = CurrentMemoryContext;
-	scan->entries = false;
-}
-
-void
-index_scan_reset_keys(IndexScan *scan)
-{
-	scan->nkeys = 0;
-}
-
-static void
-add_key(IndexScan *scan, AttrNumber column, StrategyNumber strategy, RegProcedure procedure, Oid collation, Datum value)
-{
-	Assert(scan->nkeys < max_scan_keys);
-	ScanKeyEntryInitialize(&scan->keys[scan->nkeys++], 0, column, strategy, InvalidOid, collation, procedure, value);
-}
-
-void
-index_scan_key_int8(IndexScan *scan, AttrNumber column, StrategyNumber strategy, int64 value)
-{
-	RegProcedure procedure = F_INT8EQ;
-
-	switch (strategy)
-	{
-		case BTLessStrategyNumber:
-			procedure = F_INT8LT;
-			break;
-		case BTLessEqualStrategyNumber:
-			procedure = F_INT8LE;
-			break;
-		case BTGreaterEqualStrategyNumber:
-			procedure = F_INT8GE;
-			break;
-		case BTGreaterStrategyNumber:
-			procedure = F_INT8GT;
-			break;
-		default:
-			break;
-	}
-	add_key(scan, column, strategy, procedure, InvalidOid, Int64GetDatum(value));
-}
-
-void
-index_scan_key_int2(IndexScan *scan, AttrNumber column, int16 value)
-{
-	add_key(scan, column, BTEqualStrategyNumber, F_INT2EQ, InvalidOid, Int16GetDatum(value));
-}
-
-void
-index_scan_key_text(IndexScan *scan, AttrNumber column, Datum value, StrategyNumber strategy)
-{
-	constexpr RegProcedure compare[] = {F_TEXT_LT, F_TEXT_LE, F_TEXTEQ, F_TEXT_GE, F_TEXT_GT};
-
-	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], C_COLLATION_OID, value);
-}
-
-void
-index_scan_key_uuid(IndexScan *scan, AttrNumber column, Datum value, StrategyNumber strategy)
-{
-	constexpr RegProcedure compare[] = {F_UUID_LT, F_UUID_LE, F_UUID_EQ, F_UUID_GE, F_UUID_GT};
-
-	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], InvalidOid, value);
-}
-
-void
-index_scan_key_time(IndexScan *scan, AttrNumber column, StrategyNumber strategy, TimestampTz value)
-{
-	constexpr RegProcedure compare[] = {F_TIMESTAMPTZ_LT, F_TIMESTAMPTZ_LE, F_TIMESTAMPTZ_EQ, F_TIMESTAMPTZ_GE,
-										F_TIMESTAMPTZ_GT};
-
-	add_key(scan, column, strategy, compare[strategy - BTLessStrategyNumber], InvalidOid, TimestampTzGetDatum(value));
-}
-
-void
-index_scan_start(IndexScan *scan)
-{
-	MemoryContext caller = MemoryContextSwitchTo(scan->context);
-
-	if (scan->desc == nullptr)
-		scan->desc = index_beginscan(scan->table, scan->index, scan->snapshot, nullptr, scan->nkeys, 0, SO_NONE);
-	else if (scan->desc->numberOfKeys != scan->nkeys)
-	{
-		index_endscan(scan->desc);
-		scan->desc = index_beginscan(scan->table, scan->index, scan->snapshot, nullptr, scan->nkeys, 0, SO_NONE);
-	}
-	/* the access method makes room for entries when it starts */
-	scan->desc->xs_want_itup = scan->entries;
-	/* one that is known to be dead is as good as any, and behind it may be pages full of them */
-	scan->desc->ignore_killed_tuples &= !scan->entries;
-	index_rescan(scan->desc, scan->keys, scan->nkeys, nullptr, 0);
-	MemoryContextSwitchTo(caller);
-}
-
-void
-index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot)
-{
-	scan->snapshot = snapshot;
-	if (scan->desc != nullptr)
-		scan->desc->xs_snapshot = snapshot;
-}
-
-bool
-index_scan_next(IndexScan *scan, ScanDirection direction)
-{
-	MemoryContext caller;
-	bool found;
-
-	CHECK_FOR_INTERRUPTS();
-	caller = MemoryContextSwitchTo(scan->context);
-	found = index_getnext_slot(scan->desc, direction, scan->slot);
-	MemoryContextSwitchTo(caller);
-	return found;
-}
-
-bool
-index_scan_next_entry(IndexScan *scan, ScanDirection direction)
-{
-	MemoryContext caller = MemoryContextSwitchTo(scan->context);
-	const bool found = index_getnext_tid(scan->desc, direction) != nullptr;
-
-	MemoryContextSwitchTo(caller);
-	return found;
-}
-
-Datum
-index_scan_entry(const IndexScan *scan, AttrNumber column)
-{
-	bool isnull;
-
-	return index_getattr(scan->desc->xs_itup, column, scan->desc->xs_itupdesc, &isnull);
-}
-
-void
-index_scan_close(IndexScan *scan)
-{
-	if (scan->desc != nullptr)
-		index_endscan(scan->desc);
-	scan->desc = nullptr;
-	ExecDropSingleTupleTableSlot(scan->slot);
-}
-
-bool
-index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber index_column,
-				  AttrNumber table_column)
-{
-	/* Fibonacci hashing: ids are dense, the product's high bits are spread */
-	const uint64 mixed = ((uint64) key1 * UINT64CONST(31) + (uint64) key2) * UINT64CONST(0x9e3779b97f4a7c15);
-	HintCache::Entry *hint = &cache->entries[(mixed >> 32) % HintCache::size];
-	const int prefix = scan->nkeys;
-	bool found = false;
-
-	if (hint->key[0] == key1 && hint->key[1] == key2 && hint->newest > 0)
-	{
-		index_scan_key_int8(scan, index_column, BTGreaterEqualStrategyNumber, hint->newest);
-		index_scan_start(scan);
-		found = index_scan_next(scan, BackwardScanDirection);
-		scan->nkeys = prefix;
-	}
-	/* what the hint was of may have been rolled back or deleted */
-	if (!found)
-	{
-		index_scan_start(scan);
-		found = index_scan_next(scan, BackwardScanDirection);
-	}
-	if (found)
-	{
-		bool isnull;
-
-		*hint = {{key1, key2}, DatumGetInt64(slot_getattr(scan->slot, table_column, &isnull))};
-	}
-	return found;
-}
-
 bool
 row_is_own(TupleTableSlot *slot)
 {
-	bool should_free;
-	HeapTuple tuple = ExecFetchSlotHeapTuple(slot, false, &should_free);
 	/* not the raw xmin: a frozen row's may be ours by coincidence, four billion transactions later */
-	bool own = TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data));
-
-	if (should_free)
-		heap_freetuple(tuple);
-	return own;
+	return TransactionIdIsCurrentTransactionId(row_inserter(slot));
 }
 
 TransactionId
@@ -259,14 +71,8 @@ row_is_locked(TupleTableSlot *slot)
 bool
 row_is_known_to_all(Relation table, TupleTableSlot *slot)
 {
-	bool should_free;
-	HeapTuple tuple = ExecFetchSlotHeapTuple(slot, false, &should_free);
-	TransactionId xmin = HeapTupleHeaderGetXmin(tuple->t_data);
-
-	if (should_free)
-		heap_freetuple(tuple);
 	/* a statement that began before the commit holds a snapshot in which this transaction runs */
-	return TransactionIdPrecedes(xmin, GetOldestNonRemovableTransactionId(table));
+	return TransactionIdPrecedes(row_inserter(slot), GetOldestNonRemovableTransactionId(table));
 }
 
 bool
@@ -482,7 +288,7 @@ update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes whic
 
 /* Of a row that this transaction has locked. */
 static void
-update_row(TableWriter *writer, ItemPointer tid)
+update_locked(TableWriter *writer, ItemPointer tid)
 {
 	TU_UpdateIndexes which = TU_None;
 
@@ -496,7 +302,7 @@ void
 table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls)
 {
 	fill_slot(writer, writer->slot, values, nulls);
-	update_row(writer, tid);
+	update_locked(writer, tid);
 	ResetPerTupleExprContext(writer->estate);
 	CommandCounterIncrement();
 }
@@ -539,7 +345,7 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 		/* triggers are for a row that is ours */
 		result = lock_row(writer->table, tid, SnapshotAny, false);
 		if (result == TM_Ok)
-			update_row(writer, tid);
+			update_locked(writer, tid);
 	}
 	else
 	{
@@ -549,6 +355,40 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 	}
 	ResetPerTupleExprContext(writer->estate);
 	return result == TM_Ok;
+}
+
+void
+insert_row(Relation table, int columns, const Datum *values, const bool *nulls)
+{
+	TableWriter writer;
+
+	table_writer_open(&writer, table, columns, false);
+	table_writer_insert(&writer, values, nulls);
+	table_writer_close(&writer);
+	CommandCounterIncrement();
+}
+
+bool
+insert_row_unless_exists(Relation table, int columns, const Datum *values, const bool *nulls)
+{
+	TableWriter writer;
+	bool inserted;
+
+	table_writer_open(&writer, table, columns, true);
+	inserted = table_writer_insert_unless_exists(&writer, values, nulls);
+	table_writer_close(&writer);
+	CommandCounterIncrement();
+	return inserted;
+}
+
+void
+update_row(Relation table, ItemPointerData tid, int columns, const Datum *values, const bool *nulls)
+{
+	TableWriter writer;
+
+	table_writer_open(&writer, table, columns, false);
+	table_writer_update(&writer, &tid, values, nulls);
+	table_writer_close(&writer);
 }
 
 /* Of a table that others have added to. False when somebody has changed or, unless it is to wait, locked the row, or a trigger keeps it. */
@@ -666,10 +506,32 @@ lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait, LockTupl
 	return result;
 }
 
-Snapshot
-register_latest_snapshot()
+void
+wait_for_row_owner(IndexScan *scan)
 {
-	return RegisterSnapshot(GetLatestSnapshot());
+	const SnapshotData *dirty = scan->snapshot;
+	const bool inserted = TransactionIdIsValid(dirty->xmin);
+	const TransactionId owner = inserted ? dirty->xmin : dirty->xmax;
+	ItemPointerData tid = scan->slot->tts_tid;
+
+	ExecClearTuple(scan->slot);
+	if (inserted && dirty->speculativeToken != 0)
+		SpeculativeInsertionWait(owner, dirty->speculativeToken);
+	else if (TransactionIdIsValid(owner))
+		XactLockTableWait(owner, scan->table, &tid, XLTW_InsertIndex);
+}
+
+void
+copy_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls)
+{
+	slot_getallattrs(slot);
+	for (int i = 0; i < columns; i++)
+	{
+		const FormData_pg_attribute *attribute = TupleDescAttr(slot->tts_tupleDescriptor, i);
+
+		nulls[i] = slot->tts_isnull[i];
+		values[i] = nulls[i] ? (Datum) 0 : datumCopy(slot->tts_values[i], attribute->attbyval, attribute->attlen);
+	}
 }
 
 } // namespace queen

@@ -1,87 +1,18 @@
 /*
- * table_access.h: rows by direct index access, without planner, SPI or permission checks.
+ * table_access.h: inspecting, locking and writing rows without SQL. index_scan.h reads them.
  *
- * No plan can flip, no search_path matters. What SQL would check has to be checked by the caller: see guards.h. All of
- * these raise; objects here are plain structs that an abort cleans up (resource owner, memory context).
+ * The caller checks what SQL would: see guards.h. All of these raise. Writers are plain structs, which an abort cleans
+ * up (resource owner, memory context).
  */
 #ifndef QUEEN_SERVER_TABLE_ACCESS_H
 #define QUEEN_SERVER_TABLE_ACCESS_H
 
 #include "server/added.h"
+#include "server/index_scan.h"
 #include "server/pg.h"
 
 namespace queen
 {
-
-inline constexpr int max_scan_keys = 4;
-
-/* An index scan that fetches whole rows. */
-struct IndexScan
-{
-	Relation table;
-	Relation index;
-	IndexScanDesc desc;
-	TupleTableSlot *slot;
-	ScanKeyData keys[max_scan_keys];
-	int nkeys;
-	Snapshot snapshot;
-	MemoryContext context; /* where the access method keeps its state: the one in which the scan was opened */
-	bool entries;		   /* index_scan_next_entry will be used */
-};
-
-/* Open a scan with a snapshot that stays registered, or a dirty one that stays in place, until it is closed. */
-void index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapshot);
-
-/* Set the keys (key_int8 and the others, on index columns 1, 2, …) and start over. */
-void index_scan_start(IndexScan *scan);
-
-/* Go on with another registered snapshot; index_scan_start must follow. */
-void index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot);
-
-/* The next row into scan->slot; false at the end. */
-bool index_scan_next(IndexScan *scan, ScanDirection direction);
-
-/*
- * The next entry of the index, whether its row is there or not, without a look at the table; scan->entries was set before
- * index_scan_start. index_scan_entry: its column (of the index, from 1), not null, good until the next call.
- */
-bool index_scan_next_entry(IndexScan *scan, ScanDirection direction);
-Datum index_scan_entry(const IndexScan *scan, AttrNumber column);
-
-void index_scan_close(IndexScan *scan);
-
-/* Append a key: column (of the index, from 1) compared with a value. */
-void index_scan_key_int8(IndexScan *scan, AttrNumber column, StrategyNumber strategy, int64 value);
-void index_scan_key_int2(IndexScan *scan, AttrNumber column, int16 value);
-void index_scan_key_text(IndexScan *scan, AttrNumber column, Datum value,
-						 StrategyNumber strategy = BTEqualStrategyNumber);
-void index_scan_key_uuid(IndexScan *scan, AttrNumber column, Datum value,
-						 StrategyNumber strategy = BTEqualStrategyNumber);
-void index_scan_key_time(IndexScan *scan, AttrNumber column, StrategyNumber strategy, TimestampTz value);
-void index_scan_reset_keys(IndexScan *scan);
-
-/*
- * A backend's memory of where the newest entry under a key was last seen. A btree scan reads all matching entries of a
- * leaf page before it gives the first one, so a search for the newest that starts at a hint spares hundreds of dead or
- * old ones. A hint is never trusted: whoever finds nothing at or behind it searches again without.
- */
-struct HintCache
-{
-	static constexpr int size = 8192; /* pages that nobody touches cost nothing */
-	struct Entry
-	{
-		int64 key[2];
-		int64 newest;
-	} entries[size];
-};
-
-/*
- * The newest row under a key into scan->slot: the keys that the scan carries are an index's leading columns, and the bigint
- * column behind them (index_column of the index, table_column of the table) says what is newest. key1 and key2 name the
- * key in the cache.
- */
-bool index_scan_newest(IndexScan *scan, HintCache *cache, int64 key1, int64 key2, AttrNumber index_column,
-					   AttrNumber table_column);
 
 /* Who else is at a row that a dirty snapshot returned. */
 enum class RowOwner
@@ -169,6 +100,11 @@ void table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *valu
  */
 bool table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls);
 
+/* Write a single row, as a writer would. All end with CommandCounterIncrement. */
+void insert_row(Relation table, int columns, const Datum *values, const bool *nulls);
+bool insert_row_unless_exists(Relation table, int columns, const Datum *values, const bool *nulls);
+void update_row(Relation table, ItemPointerData tid, int columns, const Datum *values, const bool *nulls);
+
 /* Delete the row at tid, which this transaction has locked. Ends with CommandCounterIncrement. */
 void delete_row(Relation table, ItemPointer tid);
 
@@ -191,8 +127,35 @@ bool delete_row_unless_changed(Relation table, ItemPointer tid, Snapshot snapsho
 TM_Result lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait,
 				   LockTupleMode mode = LockTupleExclusive);
 
-/* The latest snapshot, registered; release with UnregisterSnapshot. */
-Snapshot register_latest_snapshot();
+/* As find_row, and lock the row, waiting for transactions that change it. The last call of read is for the locked version. */
+template <typename Read>
+bool
+find_and_lock_row(Relation table, Relation index, IndexKeys keys, LockTupleMode mode, Read read)
+{
+	for (;;)
+	{
+		IndexScan scan;
+		bool found;
+		bool locked = false;
+
+		index_scan_open(&scan, table, index);
+		found = index_scan_first(&scan, keys);
+		if (found)
+		{
+			read(scan.slot);
+			locked = lock_row(table, &scan.slot->tts_tid, scan.snapshot, true, mode) == TM_Ok;
+		}
+		index_scan_close(&scan);
+		if (locked || !found)
+			return found;
+	}
+}
+
+/* Wait for the transaction that inserts or changes the current row of a dirty scan, if there is one. Clears the slot. */
+void wait_for_row_owner(IndexScan *scan);
+
+/* Copy the first columns of a row into the current memory context. */
+void copy_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls);
 
 } // namespace queen
 
