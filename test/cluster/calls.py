@@ -115,7 +115,8 @@ def bad_input(p: Session) -> None:
 
 def waiting(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
     def asleep(condition: str) -> None:
-        until("sleep", lambda: p.rows(f"SELECT FROM pg_stat_activity WHERE wait_event_type='Extension' AND {condition}"))
+        until("sleep",
+              lambda: p.rows(f"SELECT FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND {condition}"))
 
     for node in nodes:
         until("one listener", lambda: node.column(
@@ -139,7 +140,8 @@ def waiting(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) ->
     asleep("application_name = 'dying'")
     client.kill()
     client.wait()
-    until("a dead client's wait ends", lambda: not p.rows("SELECT FROM pg_stat_activity WHERE application_name='dying'"))
+    until("a dead client's wait ends",
+          lambda: not p.rows("SELECT FROM pg_stat_activity WHERE application_name = 'dying'"))
 
 
 def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:

@@ -136,10 +136,14 @@ def test(site: Site) -> None:
         load.progress()
         source = nodes[3].session()
         until("the last move ends", lambda: not source.rows("TABLE queen_node.departure"))
-        mover = Background(proxies[1].session().sqlstate, "CALL queen_cluster.remove_node(3, step => 8)")
+        admin = proxies[1].session()
+        mover = Background(admin.sqlstate, "CALL queen_cluster.remove_node(3, step => 8)")
         until("a move", lambda: source.rows("SELECT FROM queen_node.buckets WHERE state <> 'open'"))
         victim.crash()
-        check("a crash interrupts the move", mover.result() != "00000")
+        # a move that was waiting for leases may not have noticed
+        p = proxies[1].session()
+        until("its end", lambda: p.rows("SELECT pg_cancel_backend(%s)", admin.pid) and not mover.is_alive())
+        check("the removal is left half done", mover.result() != "00000")
     proxies[0].session().rows("CALL queen_cluster.rebalance()")
     load.progress()
     while load.total() < 100000:

@@ -48,8 +48,8 @@ def interruptions(p: Session, nodes: list[Server], state: list[str]) -> None:
         check(f"a move that dies after step {done} leaves one owner",
               owner(nodes, bucket), [1 - source if done == len(STEPS) else source])
         check("and everything as it was", p.column(STATE), state)
-        check("a step that comes late is refused",
-              p.sqlstate("SELECT queen_proxy.receive_state({target}, {move}, {buckets}, NULL)".format(**names)), "55006")
+        check("a step that comes late is refused", p.sqlstate(
+            "SELECT queen_proxy.receive_state({target}, {move}, {buckets}, NULL)".format(**names)), "55006")
 
 
 def leases_and_transactions(proxy: Server, p: Session, nodes: list[Server]) -> None:

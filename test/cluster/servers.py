@@ -47,7 +47,7 @@ class Background(threading.Thread):
 
     def __init__(self, call: Callable[..., Any], *arguments: Any) -> None:
         super().__init__(daemon=True)
-        self.call = lambda: call(*arguments)
+        self.call: Callable[[], Any] = lambda: call(*arguments)
         self.outcome: Any = TimeoutError(str(arguments))
         self.start()
 

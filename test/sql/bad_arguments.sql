@@ -79,7 +79,8 @@ INSERT INTO calls VALUES
 	(63, 'reset_state_stats', ARRAY['''bad work'''], '{queue}'),
 	(64, 'stat_storage', ARRAY['''queen.messages''::regclass'], '{relation}'),
 	(65, 'extend_all', ARRAY['ARRAY[lease()]', '''1 s'''], '{leases,lease_time}'),
-	(66, 'release_all', ARRAY['ARRAY[lease()]'], '{leases}');
+	(66, 'release_all', ARRAY['ARRAY[lease()]'], '{leases}'),
+	(67, 'bucket', ARRAY['''bad''', '''p'''], '{queue,partition}');
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
 	AND proname NOT IN (SELECT function FROM calls);

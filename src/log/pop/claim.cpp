@@ -252,7 +252,7 @@ look_at_bucket(Claim *claim)
 	if (know_name(claim) != Look::take)
 		return Look::give_up;
 	partition = claim->candidate->name;
-	state = node_bucket_state({queue, (int) strlen(queue)}, {partition, (int) strlen(partition)});
+	state = node_bucket_state(name_from_cstring(queue), name_from_cstring(partition));
 	return state == BucketState::open ? Look::take
 									  : not_before(claim, Verdict::deferred, GetCurrentTimestamp() + retry);
 }

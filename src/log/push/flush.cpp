@@ -294,11 +294,11 @@ ended(bool committed)
 {
 	/* a PREPARE that failed tells for nothing */
 	pushed_partitions_tell(committed || being_prepared);
-	node_send_hints(committed);
 	being_prepared = false;
 	push_buffer_forget();
 	segment_builder_forget();
 	forget_push_locks();
+	node_send_hints(committed);
 }
 
 void
