@@ -91,7 +91,7 @@ $$;
 
 -- Returns the group's name. A pop must not create a group on this node alone: the others would delete what it has not read.
 CREATE FUNCTION queen_node.confirmed_group(queue text, consumer_group text)
-RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
 	IF EXISTS (
 		SELECT FROM queen.queues q WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND q.kind = 'log' AND NOT EXISTS (

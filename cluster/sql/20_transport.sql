@@ -90,13 +90,12 @@ BEGIN
 			RETURN NEXT;
 		END
 		$$ $create$, signature, columns.selected, source, columns.aliases);
-	-- times and intervals travel as text
 	EXECUTE format($create$
-		CREATE FUNCTION queen_proxy.send_%s LANGUAGE plproxy SET DateStyle = ISO SET IntervalStyle = postgres AS $$
+		CREATE FUNCTION queen_proxy.send_%s LANGUAGE plproxy AS $$
 			CLUSTER 'queen_cluster'; RUN ON node; TARGET queen_node.call_%s;
 		$$ $create$, signature, name);
 	EXECUTE format($create$
-		CREATE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
+		CREATE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql %6$s AS $$
 		DECLARE
 			began timestamptz := clock_timestamp();
 		BEGIN
@@ -106,7 +105,9 @@ BEGIN
 			PERFORM queen_proxy.raise_if_away(node, SQLSTATE, SQLERRM, began);
 			RAISE;
 		END
-		$$ $create$, name, inputs, columns.selected, queen_proxy.install_parameters(2, count, true), tenant);
+		$$ $create$, name, inputs, columns.selected, queen_proxy.install_parameters(2, count, true), tenant,
+		-- times and intervals travel as text
+		concat(CASE WHEN inputs ~ 'timestamp' THEN 'SET DateStyle = ISO ' END, CASE WHEN inputs ~ 'interval' THEN 'SET IntervalStyle = postgres' END));
 END
 $install$;
 

@@ -7,7 +7,7 @@ RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait_in_transact
 CREATE PROCEDURE queen_cluster.wait(queue text, consumer_group text DEFAULT 'default', timeout interval DEFAULT '30s',
 	partition text DEFAULT NULL, INOUT ready boolean DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait';
-COMMENT ON PROCEDURE queen_cluster.wait(text, text, interval, text, boolean) IS 'As queen.wait, until any node has work.';
+COMMENT ON PROCEDURE queen_cluster.wait(text, text, interval, text, boolean) IS 'As queen.wait, until any node may have work.';
 
 -- The nodes that a consumer asks, in this order.
 CREATE FUNCTION queen_proxy.nodes_in_turn(queue text, partition text)
@@ -16,6 +16,9 @@ DECLARE
 	nodes integer[] := queen_proxy.node_numbers();
 	first integer := coalesce(queen_proxy.recall('next_node', queen_cluster.bucket(queue)), pg_backend_pid() % cardinality(nodes));
 	failure text[];
+	sooner integer[];
+	later integer[];
+	n integer;
 BEGIN
 	IF queen_proxy.map_age_ms() > (CASE WHEN partition IS NULL THEN 30000 ELSE 1000 END) THEN
 		failure := queen_proxy.refresh_map(true);
@@ -26,7 +29,16 @@ BEGIN
 	IF partition IS NOT NULL THEN
 		RETURN ARRAY[queen_cluster.node_of(queue, partition)];
 	END IF;
-	RETURN coalesce(nullif(ARRAY(SELECT n FROM unnest(nodes) n WHERE NOT queen_proxy.is_away(n) ORDER BY n < first, n), '{}'), nodes);
+	-- a query would be planned for each call
+	FOREACH n IN ARRAY nodes LOOP
+		CONTINUE WHEN queen_proxy.is_away(n);
+		IF n >= first THEN
+			sooner := sooner || n;
+		ELSE
+			later := later || n;
+		END IF;
+	END LOOP;
+	RETURN coalesce(sooner || later, nodes);
 END
 $$;
 
@@ -42,7 +54,7 @@ BEGIN
 END
 $$;
 
--- hinted: the node to ask first, or -1.
+-- hinted: the node that has announced work, or -1.
 CREATE FUNCTION queen_proxy.any_has_work(queue text, consumer_group text, partition text, hinted integer)
 RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -52,6 +64,10 @@ DECLARE
 BEGIN
 	IF hinted >= 0 THEN
 		PERFORM queen_proxy.remember('away_until', hinted, NULL), queen_proxy.remember('next_node', queen_cluster.bucket(queue), hinted);
+		-- asking would cost as much as a pop that finds nothing
+		IF partition IS NULL THEN
+			RETURN true;
+		END IF;
 	END IF;
 	nodes := queen_proxy.nodes_in_turn(queue, partition);
 	FOREACH n IN ARRAY nodes LOOP

@@ -19,7 +19,7 @@ inline constexpr int outbox_channel = core::hint_channels;
 /* Called once by _PG_init, if the library is preloaded. */
 void hints_init();
 
-/* A node may have work for those who sleep on a channel. Never raises. */
+/* A node may have work for those who sleep on a channel; -1 only makes them look. Never raises. */
 void hints_send(int channel, int node);
 
 /* Read this before looking for work, and pass it to hints_sleep. Never raises. */

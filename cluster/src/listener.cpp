@@ -150,7 +150,7 @@ receive(int node)
 		/* any hint may have been missed until now */
 		link->reported = false;
 		for (int channel = 0; channel < core::hint_channels; channel++)
-			hints_send(channel, node);
+			hints_send(channel, -1);
 	}
 	while (PGnotify *hint = PQnotifies(link->connection))
 	{

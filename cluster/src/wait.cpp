@@ -13,7 +13,7 @@ namespace queen::cluster
 namespace
 {
 
-/* queue, consumer_group, partition, and the node to ask first */
+/* queue, consumer_group, partition, and the node that has sent a hint */
 struct Arguments
 {
 	Datum values[4];
