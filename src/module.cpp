@@ -6,6 +6,7 @@
 #include "hotlist/pool.h"
 #include "log/names/event_counts.h"
 #include "log/names/limits.h"
+#include "log/names/node.h"
 #include "log/names/push_feed.h"
 #include "log/pending/timer_wakeup.h"
 #include "log/pop/failed_deliveries.h"
@@ -39,6 +40,7 @@ _PG_init(void)
 	queen::settings_init();
 	queen::relations_init();
 	queen::rights_init();
+	queen::node_init();
 	queen::TailCache::init("queen tails");
 	queen::limits_init();
 	queen::pool_init();

@@ -54,4 +54,4 @@ say "deb.sh: to install one of them, as root:"
 for v in "${versions[@]}"; do
 	for f in "build/deb/postgresql-$v-queen_"*.deb; do say "  apt install ./$f"; done
 done
-say "Then: docs/installing.md"
+say "Then: docs/getting-started.md"

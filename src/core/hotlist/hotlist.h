@@ -137,6 +137,7 @@ struct Outcome
 	bool drained = false;			/* took: no message follows the batch */
 	Micros until = 0;				/* took with lease, leased, deferred */
 	std::uint64_t lease_number = 0; /* took with lease: identifies the lease to promote */
+	std::uint32_t waiting = 0;		/* deferred by a window: how many messages the tables showed */
 };
 
 /* ---- the pool ---- */

@@ -152,6 +152,13 @@ give_back(const Area &area, const Return &given, const Outcome &outcome) noexcep
 		case Verdict::leased:
 			return slot.again ? ready(area, given) : park_under_lease(area, given, outcome.until, 0);
 		case Verdict::deferred:
+			/* a walk or a partial batch has left the count too low; a mark since the take may not be in either */
+			if (outcome.waiting > slot.messages)
+			{
+				slot.messages = outcome.waiting;
+				if (given.moved)
+					return ready(area, given);
+			}
 			if (slot.again || (given.window != 0 && given.delay == 0 && given.moved &&
 							   slot.messages >= given.ring.batch.load(memory_order_relaxed)))
 				return ready(area, given);

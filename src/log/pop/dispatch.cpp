@@ -168,6 +168,7 @@ outcome_of(const Serving *serving, const Candidate *candidate)
 		case Verdict::leased:
 		case Verdict::deferred:
 			outcome.until = hotlist_time(candidate->until);
+			outcome.waiting = candidate->waiting;
 			break;
 		default:
 			break;

@@ -6,6 +6,7 @@
  */
 #include "log/push/flush.h"
 
+#include "log/names/node.h"
 #include "log/push/key_phase.h"
 #include "log/push/push_buffer.h"
 #include "log/push/pushed_partitions.h"
@@ -297,6 +298,7 @@ ended(bool committed)
 	push_buffer_forget();
 	segment_builder_forget();
 	forget_push_locks();
+	node_send_hints(committed);
 }
 
 void
