@@ -2,7 +2,7 @@
 # need.sh SET…: sees to it that what the named sets need works, and installs the Debian packages of what doesn't.
 #
 #   build        compiler, server, its headers, libzstd, xxhash, libpq
-#   test         build + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, PL/Proxy where Debian has it
+#   test         build + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack and pg_cron where Debian has them
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, and lint
@@ -24,7 +24,7 @@ usage="usage: tools/need.sh build|test|sanitizers|lint|all|demo|bench|soak|docs|
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-test=(gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy)
+test=(gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
 sanitizers=(gtest clang)
 lint=(clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)
 parts=()
@@ -87,6 +87,7 @@ works() {
 		zstd) includes zstd.h && links -lzstd ;;
 		libpq) includes libpq-fe.h -idirafter "$(pg --includedir)" && links -L"$(pg --libdir)" -lpq ;;
 		# Debian has it for its own servers of these versions; elsewhere the cluster's tests are skipped
+		repack | cron) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pg_$1.control" ] ;;
 		plproxy) [[ ! $PG_CONFIG =~ ^/usr/lib/postgresql/(15|17|18)/ ]] || [ -e "$(pg --sharedir)/extension/plproxy.control" ] ;;
 		xxhash) includes xxhash.h ;;
 		gtest) includes gtest/gtest.h && links -lgtest_main -lgtest ;;
@@ -167,11 +168,11 @@ for part in "${missing[@]}"; do
 		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
 		zstd | xxhash | gtest | benchmark) packages+=("lib$part-dev") ;;
 		libpq) packages+=(libpq-dev) ;;
-		plproxy)
-			if [ -n "$can_install" ] && apt-get --simulate install "postgresql-$PG_MAJOR-plproxy" >/dev/null 2>&1; then
-				packages+=("postgresql-$PG_MAJOR-plproxy")
+		plproxy | repack | cron)
+			if [ -n "$can_install" ] && apt-get --simulate install "postgresql-$PG_MAJOR-$part" >/dev/null 2>&1; then
+				packages+=("postgresql-$PG_MAJOR-$part")
 			else
-				say "need.sh: postgresql-$PG_MAJOR-plproxy cannot be installed; what needs several servers is skipped"
+				say "need.sh: postgresql-$PG_MAJOR-$part cannot be installed; the tests that need it are skipped"
 			fi
 			;;
 		clang) packages+=(clang libclang-rt-dev) ;;
@@ -272,6 +273,6 @@ if [ ${#downloads[@]} -gt 0 ]; then
 fi
 
 for part in "${missing[@]}"; do
-	[ "$part" = plproxy ] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
+	[[ $part =~ ^(plproxy|repack|cron)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
 done
 say "need.sh: done in $((SECONDS - start)) s"

@@ -19,15 +19,16 @@ namespace
 
 constexpr hot::Micros log_interval = 30 * USECS_PER_SEC;
 
-/* Run a job once per interval across all processes. Returns when it is next due. */
+/* Run job(time since its last run) once per interval across all processes. Returns when it is next due. */
+template <typename Job>
 hot::Micros
-run_if_due(std::atomic<int64> *last, hot::Micros interval, void (*job)())
+run_if_due(std::atomic<int64> *last, hot::Micros interval, Job job)
 {
 	const hot::Micros now = hotlist_now();
 	int64 before = last->load(std::memory_order_relaxed);
 
 	if (now - before >= interval && last->compare_exchange_strong(before, now, std::memory_order_relaxed))
-		job();
+		job(now - before);
 	return last->load(std::memory_order_relaxed) + interval;
 }
 
@@ -47,7 +48,23 @@ load_of(const hot::RingStatistics *ring)
 }
 
 void
-log_busiest()
+log_ring(const hot::RingStatistics *ring, NameRing name_ring)
+{
+	StringInfoData names;
+
+	initStringInfo(&names);
+	if (name_ring != nullptr)
+		name_ring(ring->key, &names);
+	ereport(LOG, (errmsg("queen: hot-list: database %u, queue %lld, group %lld: %llu ready, %llu parked, %llu "
+						 "checked out, %llu marks, %llu takes%s",
+						 ring->key.queue.database, (long long) ring->key.queue.queue_id, (long long) ring->key.group_id,
+						 (unsigned long long) ring->ready, (unsigned long long) ring->parked,
+						 (unsigned long long) ring->checked_out, (unsigned long long) ring->marks,
+						 (unsigned long long) ring->takes, names.data)));
+}
+
+void
+log_busiest(hot::Micros elapsed, NameRing name_ring)
 {
 	hot::RingStatistics busiest[log_hotlist_most_rings];
 	hot::RingStatistics ring;
@@ -55,6 +72,7 @@ log_busiest()
 	hot::PoolStatistics pool;
 	const int most = setting_log_hotlist_rings;
 	int count = 0;
+	uint64 walks;
 
 	for (uint32 i = 0; i < hot::ring_places(hotlist()); i++)
 	{
@@ -79,28 +97,24 @@ log_busiest()
 		busiest[place] = ring;
 	}
 	hot::pool_statistics(hotlist(), &pool);
-	ereport(
-		LOG,
-		(errmsg("queen: hot-list: %llu of %llu candidates, %llu of %llu rings in use; %llu ready, %llu parked, "
-				"%llu checked out, %llu marks; %llu walks since the last such line, %llu repairs by walks",
-				(unsigned long long) pool.slots_used, (unsigned long long) pool.slots,
-				(unsigned long long) pool.rings_used, (unsigned long long) pool.rings, (unsigned long long) sums.ready,
-				(unsigned long long) sums.parked, (unsigned long long) sums.checked_out,
-				(unsigned long long) sums.marks, (unsigned long long) walks_since_last_log(sums.reseeds),
-				(unsigned long long) sums.reseed_repairs)));
+	walks = walks_since_last_log(sums.reseeds);
+	ereport(LOG,
+			(errmsg("queen: hot-list: %llu of %llu candidates, %llu of %llu rings in use; %llu ready, %llu parked, "
+					"%llu checked out, %llu marks; %llu walks since the last such line, %llu repairs by walks, "
+					"%.2f walks a second",
+					(unsigned long long) pool.slots_used, (unsigned long long) pool.slots,
+					(unsigned long long) pool.rings_used, (unsigned long long) pool.rings,
+					(unsigned long long) sums.ready, (unsigned long long) sums.parked,
+					(unsigned long long) sums.checked_out, (unsigned long long) sums.marks, (unsigned long long) walks,
+					(unsigned long long) sums.reseed_repairs, (double) walks * USECS_PER_SEC / (double) elapsed)));
 	for (int i = 0; i < count; i++)
-		ereport(LOG, (errmsg("queen: hot-list: database %u, queue %lld, group %lld: %llu ready, %llu parked, %llu "
-							 "checked out, %llu marks, %llu takes",
-							 busiest[i].key.queue.database, (long long) busiest[i].key.queue.queue_id,
-							 (long long) busiest[i].key.group_id, (unsigned long long) busiest[i].ready,
-							 (unsigned long long) busiest[i].parked, (unsigned long long) busiest[i].checked_out,
-							 (unsigned long long) busiest[i].marks, (unsigned long long) busiest[i].takes)));
+		log_ring(&busiest[i], name_ring);
 }
 
 } // namespace
 
 hot::Micros
-hotlist_upkeep()
+hotlist_upkeep(NameRing name_ring)
 {
 	const hot::Micros sweep_interval = (hot::Micros) setting_hotlist_idle_sweep_interval * USECS_PER_SEC;
 	hot::Micros next_sweep = hot::never;
@@ -110,9 +124,10 @@ hotlist_upkeep()
 		return hot::never;
 	if (sweep_interval > 0)
 		next_sweep = run_if_due(&hotlist_upkeep_state()->swept_at, sweep_interval,
-								[] { (void) hot::sweep(hotlist(), hotlist_now()); });
+								[](hot::Micros) { (void) hot::sweep(hotlist(), hotlist_now()); });
 	if (setting_log_hotlist)
-		next_log = run_if_due(&hotlist_upkeep_state()->logged_at, log_interval, log_busiest);
+		next_log = run_if_due(&hotlist_upkeep_state()->logged_at, log_interval,
+							  [&](hot::Micros elapsed) { log_busiest(elapsed, name_ring); });
 	return Min(next_sweep, next_log);
 }
 

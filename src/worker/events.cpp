@@ -138,12 +138,25 @@ named_database(const char *name)
 	return name == nullptr || RecoveryInProgress() ? InvalidOid : get_database_oid(name, true);
 }
 
+/* Without preload the rename succeeds, and the next call says how to undo it. */
+void
+refuse_schema_rename(const RenameStmt *statement)
+{
+	if (statement->renameType == OBJECT_SCHEMA && strcmp(statement->subname, "queen") == 0 &&
+		OidIsValid(get_relname_relid("log_segments", get_namespace_oid("queen", true))) &&
+		OidIsValid(get_extension_oid("queen", true)))
+		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("cannot rename schema \"queen\""),
+						errdetail("Extension queen finds its tables by that name.")));
+}
+
 /* Evict the workers before a statement that fails while any process is connected to its database. */
 void
 before_statement(Node *statement, bool top_level)
 {
 	Oid database = InvalidOid;
 
+	if (IsA(statement, RenameStmt))
+		refuse_schema_rename((RenameStmt *) statement);
 	if (IsA(statement, DropdbStmt))
 		database = named_database(((DropdbStmt *) statement)->dbname);
 	else if (IsA(statement, RenameStmt) && ((RenameStmt *) statement)->renameType == OBJECT_DATABASE)

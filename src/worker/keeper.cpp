@@ -4,10 +4,14 @@
  * Raises in tasks. Locks: see the files that the tasks call. Runs in keepers.
  */
 #include "hotlist/sweep.h"
+#include "log/names/groups.h"
+#include "log/names/queues.h"
 #include "log/pop/ring_floor.h"
 #include "monitor/collector.h"
 #include "server/settings.h"
 #include "state/drifted.h"
+#include "timers/due.h"
+#include "timers/fire.h"
 #include "upkeep/maintain.h"
 #include "upkeep/retention_watch.h"
 #include "worker/process.h"
@@ -164,8 +168,55 @@ collect_state(core::Micros)
 	return after(Min(ahead, collect_due()));
 }
 
+/* Names for the hot-list's log lines, which only the keeper of their database can look up. */
+void
+name_ring(const core::hotlist::RingKey &key, StringInfo out)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	QueueTable queues;
+	QueueRow queue;
+	GroupRow group;
+
+	if (key.queue.database != MyDatabaseId)
+		return;
+	StartTransactionCommand();
+	if (try_lock_extension() == ExtensionLock::locked && key.queue.tables == own_tables())
+	{
+		queue_table_open(&queues, AccessShareLock);
+		if (queue_find_by_id(&queues, key.queue.queue_id, &queue) && group_find_by_id(key.group_id, &group))
+			appendStringInfo(out, " (queue \"%s\", group \"%s\")", queue.name, group.name);
+		queue_table_close(&queues);
+	}
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(caller);
+}
+
+bool
+pulse_has_no_slot()
+{
+	RegistryEntry entry;
+
+	return registry_entry_of(MyDatabaseId, &entry) && entry.processes[(int) WorkerKind::pulse].no_slot;
+}
+
+/* Fire timers while the pulse has no worker slot. Only a pulse hears of new timers, so this polls. */
+core::Micros
+stand_in(core::Micros now)
+{
+	static constinit bool more = false;
+	FireStep fired;
+
+	if (!setting_timers || !pulse_has_no_slot())
+		return core::never;
+	if (!more)
+		due_from_bottom();
+	fire_step(PG_INT32_MAX, &fired);
+	more = fired.more && !fired.paused;
+	return more ? 0 : now + seconds(1);
+}
+
 constexpr Task tasks[] = {
-	{"upkeep", TaskNeeds::nothing, false, nullptr, [](core::Micros) { return hotlist_upkeep(); }},
+	{"upkeep", TaskNeeds::nothing, false, nullptr, [](core::Micros) { return hotlist_upkeep(name_ring); }},
 	{"floor", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(ring_floor_step()); }},
 	{"retention", TaskNeeds::tables, false, nullptr, retention},
 	{"clean-up", TaskNeeds::tables, false, nullptr, clean_up},
@@ -174,6 +225,7 @@ constexpr Task tasks[] = {
 	/* before the state, which fails on wrong counts */
 	{"counts", TaskNeeds::tables, false, drifted_waits, repair_counts},
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
+	{"stand-in", TaskNeeds::tables, false, pulse_has_no_slot, stand_in},
 };
 
 } // namespace

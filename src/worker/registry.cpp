@@ -304,6 +304,8 @@ registry_launch_failed(int place, WorkerKind kind, uint64 launch, bool no_slot)
 	{
 		process->launch = ++registry->launches; /* so that a late worker's claim fails */
 		process->no_slot = no_slot;
+		/* the keeper stands in for a pulse without a slot */
+		ring(&registry->entries[place].processes[(int) WorkerKind::keeper]);
 		set_state(process, WorkerState::absent);
 		count_failure(process);
 	}

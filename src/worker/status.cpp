@@ -8,6 +8,7 @@
 #include "monitor/snapshot.h"
 #include "server/loading.h"
 #include "server/relations.h"
+#include "server/result_rows.h"
 #include "server/settings.h"
 #include "worker/registry.h"
 
@@ -21,19 +22,6 @@ constexpr const char *preload_hint = "Add queen to shared_preload_libraries and 
 constexpr const char *slots_hint =
 	"Increase max_worker_processes: queen needs one, and two for each database that has it.";
 
-void
-put_row(ReturnSetInfo *rsinfo, const char *item, const char *state, const char *detail, const char *hint)
-{
-	Datum values[4] = {CStringGetTextDatum(item), CStringGetTextDatum(state), (Datum) 0, (Datum) 0};
-	bool nulls[4] = {false, false, detail == nullptr, hint == nullptr};
-
-	if (detail != nullptr)
-		values[2] = CStringGetTextDatum(detail);
-	if (hint != nullptr)
-		values[3] = CStringGetTextDatum(hint);
-	tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
-}
-
 /* What to do about a worker that is not running. */
 const char *
 worker_hint(const char *state)
@@ -43,10 +31,10 @@ worker_hint(const char *state)
 	if (strcmp(state, "no slot") == 0)
 		return slots_hint;
 	if (strcmp(state, "evicted") == 0)
-		return "Somebody drops, copies, renames or moves this database; it comes back behind that.";
+		return "This database is being dropped, copied, renamed or moved. The worker restarts afterwards.";
 	if (strcmp(state, "resting") == 0)
-		return "It has failed: the server's log says why, pg_stat_queen_workers when it is tried again.";
-	return "It comes by itself; not to a template, nor to a database that queen.databases leaves out.";
+		return "The worker has failed. See the server's log for the reason, and pg_stat_queen_workers for its restart.";
+	return "Workers start automatically, except in templates and in databases that queen.databases excludes.";
 }
 
 const char *
@@ -58,11 +46,11 @@ state_here(WorkerKind kind)
 }
 
 void
-put_worker(ReturnSetInfo *rsinfo, WorkerKind kind, const char *detail)
+put_worker(FunctionCallInfo fcinfo, WorkerKind kind, const char *detail)
 {
 	const char *state = state_here(kind);
 
-	put_row(rsinfo, worker_name(kind), state, detail, worker_hint(state));
+	put_row(fcinfo, {worker_name(kind), state, detail, worker_hint(state)});
 }
 
 /*
@@ -110,21 +98,22 @@ taken_slots()
 }
 
 void
-put_slots(ReturnSetInfo *rsinfo, int waiting)
+put_slots(FunctionCallInfo fcinfo, int waiting)
 {
 	const int taken = taken_slots();
 	const bool enough = waiting == 0 && taken < max_worker_processes;
 
-	put_row(rsinfo, "worker_slots", enough ? "enough" : "exhausted",
-			psprintf("%d of %d are taken, and %d workers wait for one, in all databases.", taken, max_worker_processes,
-					 waiting),
-			enough		  ? nullptr
-			: waiting > 0 ? slots_hint
-						  : "Increase max_worker_processes: the first pop of a consumer group needs one for a moment.");
+	put_row(fcinfo, {"worker_slots", enough ? "enough" : "exhausted",
+					 psprintf("%d of %d are taken, and %d workers wait for one, in all databases.", taken,
+							  max_worker_processes, waiting),
+					 enough ? nullptr
+					 : waiting > 0
+						 ? slots_hint
+						 : "Increase max_worker_processes: the first pop of a consumer group needs one for a moment."});
 }
 
 void
-put_workers(ReturnSetInfo *rsinfo)
+put_workers(FunctionCallInfo fcinfo)
 {
 	ProcessRecord launcher;
 	const char *obstacle;
@@ -135,55 +124,60 @@ put_workers(ReturnSetInfo *rsinfo)
 	{
 		const char *state = registry_exists() ? "standby" : "not preloaded";
 
-		put_row(rsinfo, "workers", state,
-				"Nothing is cleaned up and nothing happens by time, but by queen.maintain() and in pops.",
-				registry_exists() ? "They start with a promotion." : preload_hint);
+		put_row(fcinfo,
+				{"workers", state, "Clean-up and timers run only if you call queen.maintain() and queen.fire_timers().",
+				 registry_exists() ? "They start when the standby is promoted." : preload_hint});
 		return;
 	}
 	registry_launcher(&launcher);
 	never_started = launcher.since == 0;
 	waiting = waiting_for_slots() + never_started;
-	put_row(rsinfo, worker_name(WorkerKind::launcher), never_started ? "no slot" : process_state(nullptr, &launcher),
-			"Starts the others, in all databases.",
-			never_started							 ? slots_hint
-			: launcher.state == WorkerState::running ? nullptr
-													 : "The postmaster starts it anew after a second.");
+	put_row(fcinfo, {worker_name(WorkerKind::launcher), never_started ? "no slot" : process_state(nullptr, &launcher),
+					 "Starts the others, in all databases.",
+					 never_started							  ? slots_hint
+					 : launcher.state == WorkerState::running ? nullptr
+															  : "The postmaster restarts it after a second."});
 	if (loading_now())
-		put_row(rsinfo, "workers", "waiting",
-				"A session has loaded rows into queen's tables, as pg_restore does, and may load more.",
-				"They go on when it ends: pg_locks has its pid, at an advisory lock with objsubid 20832.");
-	put_worker(rsinfo, WorkerKind::keeper, "Cleans up in this database.");
-	put_worker(rsinfo, WorkerKind::pulse, "Wakes consumers and delivers timers in this database.");
-	put_slots(rsinfo, waiting);
+		put_row(fcinfo,
+				{"workers", "waiting",
+				 "A session has loaded rows into queen's tables, as pg_restore does, and may load more.",
+				 "Workers resume when it ends. pg_locks shows its pid at an advisory lock with objsubid 20832."});
+	put_worker(fcinfo, WorkerKind::keeper, "Cleans up in this database.");
+	put_worker(fcinfo, WorkerKind::pulse, "Wakes consumers and delivers timers in this database.");
+	put_slots(fcinfo, waiting);
 	obstacle = pulse_obstacle(never_started);
-	if (setting_timers && strcmp(obstacle, "running") != 0)
-		put_row(rsinfo, "timers", "stopped", "No timer fires in this database: its queen pulse is not running.",
-				worker_hint(obstacle));
+	if (setting_timers && strcmp(obstacle, "no slot") == 0 && strcmp(state_here(WorkerKind::keeper), "running") == 0)
+		put_row(fcinfo,
+				{"timers", "slow", "The keeper looks for due timers once a second, because the pulse is not running.",
+				 slots_hint});
+	else if (setting_timers && strcmp(obstacle, "running") != 0)
+		put_row(fcinfo, {"timers", "stopped", "No timer fires in this database: its queen pulse is not running.",
+						 worker_hint(obstacle)});
 }
 
 /* What the configuration has switched off. */
 void
-put_switches(ReturnSetInfo *rsinfo)
+put_switches(FunctionCallInfo fcinfo)
 {
 	if (!setting_preloaded())
 		return;
 	if (!setting_timers)
-		put_row(rsinfo, "timers", "off", "No timer fires, in any database, but by queen.fire_timers().",
-				"Set queen.timers = on and reload the configuration.");
+		put_row(fcinfo, {"timers", "off", "Timers fire only if you call queen.fire_timers().",
+						 "Set queen.timers = on and reload the configuration."});
 	if (setting_maintain_interval == 0)
-		put_row(rsinfo, "cleaning", "off", "Nothing is deleted, in any database, but by queen.maintain().",
-				"Set queen.maintain_interval above 0 and reload the configuration.");
+		put_row(fcinfo, {"cleaning", "off", "Old messages are deleted only if you call queen.maintain().",
+						 "Set queen.maintain_interval above 0 and reload the configuration."});
 	if (!hotlist_exists())
-		put_row(rsinfo, "hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
-				"Set queen.hotlist_size above 0 and restart the server.");
+		put_row(fcinfo, {"hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
+						 "Set queen.hotlist_size above 0 and restart the server."});
 	else if (!setting_hotlist)
-		put_row(rsinfo, "hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
-				"Set queen.hotlist = on.");
+		put_row(fcinfo, {"hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
+						 "Set queen.hotlist = on."});
 }
 
 /* The state of queues, as far as it is known. */
 void
-put_state(ReturnSetInfo *rsinfo)
+put_state(FunctionCallInfo fcinfo)
 {
 	const char *detail = "The state of queues, for pg_stat_queen_queues and pg_stat_queen_groups.";
 	CollectorRecord record;
@@ -192,36 +186,36 @@ put_state(ReturnSetInfo *rsinfo)
 	(void) snapshot_record(own_tables(), &record);
 	left_out = record.left_out_queues + record.left_out_groups;
 	if (record.failing)
-		put_row(rsinfo, "state", "failing", detail,
-				"pg_stat_queen_collector and the server's log say why, and since when.");
+		put_row(fcinfo,
+				{"state", "failing", detail, "pg_stat_queen_collector and the server's log say why, and since when."});
 	else if (!snapshot_has_place())
-		put_row(rsinfo, "state", "no room",
-				psprintf("The state of %d databases is kept, and this is another one.", snapshot_most_databases),
-				"Drop the extension where it is not used, or leave such a database out of queen.databases.");
+		put_row(fcinfo,
+				{"state", "no room", psprintf("Statistics are kept for at most %d databases.", snapshot_most_databases),
+				 "Drop the extension where it is not used, or leave such a database out of queen.databases."});
 	else if (left_out > 0)
-		put_row(rsinfo, "state", "incomplete",
-				psprintf("%lld queues and %lld groups are left out.", (long long) record.left_out_queues,
-						 (long long) record.left_out_groups),
-				"Increase queen.state_queues and queen.state_groups, and restart the server.");
+		put_row(fcinfo, {"state", "incomplete",
+						 psprintf("%lld queues and %lld groups are left out.", (long long) record.left_out_queues,
+								  (long long) record.left_out_groups),
+						 "Increase queen.state_queues and queen.state_groups, and restart the server."});
 	else if (!setting_preloaded())
-		put_row(rsinfo, "state", "by hand", "queen.collect() collects it for the session that calls it.", preload_hint);
+		put_row(fcinfo,
+				{"state", "by hand", "queen.collect() collects it for the session that calls it.", preload_hint});
 	else if (setting_collect_interval == 0)
-		put_row(rsinfo, "state", "off", detail, "Set queen.collect_interval to have it collected.");
+		put_row(fcinfo, {"state", "off", detail, "Set queen.collect_interval to have it collected."});
 	else
-		put_row(rsinfo, "state", record.collected_at == 0 ? "none yet" : "collected", detail, nullptr);
+		put_row(fcinfo, {"state", record.collected_at == 0 ? "none yet" : "collected", detail, nullptr});
 }
 
 /* Only when there is something to say. */
 void
-put_tables(ReturnSetInfo *rsinfo)
+put_tables(FunctionCallInfo fcinfo)
 {
 	const char *added = added_columns();
 
 	if (added != nullptr)
-		put_row(
-			rsinfo, "tables", "altered", psprintf("Columns that are not the extension's: %s.", added),
-			"A dump has them and a new database has not, so that their tables are not restored: drop them, or create the "
-			"extension and add them there before pg_restore.");
+		put_row(fcinfo, {"tables", "altered", psprintf("Columns that are not the extension's: %s.", added),
+						 "A dump with these columns cannot be restored into a new database. Drop them, or create the "
+						 "extension and add them there before pg_restore."});
 }
 
 } // namespace
@@ -232,29 +226,29 @@ QUEEN_FUNCTION(queen_status)
 Datum
 queen_status(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
-
 	InitMaterializedSRF(fcinfo, 0);
-	put_row(rsinfo, "version", "1.1", psprintf("built for PostgreSQL %s", PG_MAJORVERSION), nullptr);
-	put_row(rsinfo, "preload", setting_preloaded() ? "on" : "off",
-			setting_preloaded() ? "The library is in shared_preload_libraries."
-								: "No hot-list, no background workers: everything else works, by the tables.",
-			setting_preloaded() ? nullptr : preload_hint);
-	put_workers(rsinfo);
-	put_switches(rsinfo);
-	put_state(rsinfo);
-	put_tables(rsinfo);
-	put_row(rsinfo, "tenant", DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(setting_tenant(false)))),
-			"The setting queen.tenant of this session.", nullptr);
-	put_row(rsinfo, "queues", psprintf("%lld", (long long) count_queues(setting_tenant(false))),
-			"Queues of this tenant.", nullptr);
-	put_row(rsinfo, "auto_create", setting_auto_create ? "on" : "off",
-			setting_auto_create ? "A first push creates its queue."
-								: "A push to a queue that is not there is an error.",
-			nullptr);
-	put_row(rsinfo, "flush_timeout", psprintf("%d ms", setting_flush_timeout),
-			"Maximum wait for each lock while a commit writes its messages.",
-			setting_flush_timeout == 0 ? "Set queen.flush_timeout: 0 lets a commit wait without a bound." : nullptr);
+	put_row(fcinfo, {"version", "1.1", psprintf("built for PostgreSQL %s", PG_MAJORVERSION), nullptr});
+	put_row(fcinfo,
+			{"preload", setting_preloaded() ? "on" : "off",
+			 setting_preloaded() ? "The library is in shared_preload_libraries."
+								 : "There is no hot-list and there are no background workers. Everything else works.",
+			 setting_preloaded() ? nullptr : preload_hint});
+	put_workers(fcinfo);
+	put_switches(fcinfo);
+	put_state(fcinfo);
+	put_tables(fcinfo);
+	put_row(fcinfo, {"tenant", DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(setting_tenant(false)))),
+					 "The setting queen.tenant of this session.", nullptr});
+	put_row(fcinfo, {"queues", psprintf("%lld", (long long) count_queues(setting_tenant(false))),
+					 "Queues of this tenant.", nullptr});
+	put_row(fcinfo, {"auto_create", setting_auto_create ? "on" : "off",
+					 setting_auto_create ? "A first push creates its queue."
+										 : "A push to a queue that does not exist is an error.",
+					 nullptr});
+	put_row(fcinfo,
+			{"flush_timeout", psprintf("%d ms", setting_flush_timeout),
+			 "Maximum wait for each lock while a commit writes its messages.",
+			 setting_flush_timeout == 0 ? "Set queen.flush_timeout: 0 lets a commit wait without a bound." : nullptr});
 	return (Datum) 0;
 }
 

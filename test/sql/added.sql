@@ -186,8 +186,8 @@ SELECT count(queen.push('mine', '1', 'zz'));
 SELECT count(queen.push('q', '2', 'zz'));
 DROP INDEX queen.one_zz;
 
--- A schema with another name is named.
-ALTER SCHEMA queen RENAME TO mq;
+-- A renamed schema is named in the error. ALTER SCHEMA can do this where queen is not preloaded.
+UPDATE pg_namespace SET nspname = 'mq' WHERE nspname = 'queen';
 \set VERBOSITY default
 SELECT mq.push('q', '1');
 \set VERBOSITY terse

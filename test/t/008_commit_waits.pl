@@ -41,7 +41,7 @@ foreach my $what (sort keys %waits)
 # ---- tables cannot be found, and not by the transaction's own doing: its commit fails, or its message is there ----
 
 my %hide = (
-	'the schema' => [ 'ALTER SCHEMA queen RENAME TO elsewhere; ANALYZE elsewhere.log_segments, elsewhere.queues', 'ALTER SCHEMA elsewhere RENAME TO queen' ],
+	'the schema' => [ q{UPDATE pg_namespace SET nspname = 'elsewhere' WHERE nspname = 'queen'; ANALYZE elsewhere.log_segments, elsewhere.queues}, 'ALTER SCHEMA elsewhere RENAME TO queen' ],
 	'a sequence' => [ 'ALTER SEQUENCE queen.dead_ids RENAME TO elsewhere', 'ALTER SEQUENCE queen.elsewhere RENAME TO dead_ids' ]);
 foreach my $what (sort keys %hide)
 {

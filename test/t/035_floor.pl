@@ -104,6 +104,8 @@ $sql->("SELECT count(queen.push('wide', '1', 'p' || n)) FROM generate_series(1, 
 my (undef, $bytes) = split /\|/, $sql->("SELECT queen.subscribe('wide', 'g', 'latest'), (SELECT sum(total_bytes) FROM pg_backend_memory_contexts)");
 cmp_ok($bytes, '<', 10e6, 'a subscription needs no memory for each partition');
 $sql->("SELECT queen.push('wide', '2', 'last')");
+# so that only a walk finds it
+$sql->("SELECT count(queen.push('other', '1', 'p' || n)) FROM generate_series(1, 2000) n");
 $interval->('1 h');
 $node->restart;
 my $hasty = background($node);
@@ -118,6 +120,15 @@ is($got, '2', 'pops that are cancelled in it go on where the one before was');
 note(sprintf('%d pops, %.1f s', $pops, time - $began));
 cmp_ok($ring->('wide', 'reseeds'), '<=', 1, '… and together they have walked no more than once');
 $hasty->quit;
+
+# too large for the gaps in earlier pages
+$sql->("SELECT queen.push('wide', '3', 'p1', jsonb_build_object('a', (SELECT string_agg(md5(n::text), '') FROM generate_series(1, 30) n)))");
+$sql->("ALTER SYSTEM SET queen.hotlist_reseed_interval = 0");
+$node->restart;
+$began = time;
+is($sql->("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)"), '3', 'a recent message is delivered by the first pop');
+note(sprintf('%.2f s', time - $began));
+is($ring->('wide', 'reseeds'), '0', '… before the walk');
 
 $node->stop;
 check_log($node);

@@ -18,6 +18,12 @@ my $status = sub {
 
 come($node, 'postgres', 'the workers');
 is($status->(), 'launcher running, worker_slots enough', 'all is on');
+like(($node->psql('postgres', 'ALTER SCHEMA queen RENAME TO mq'))[2], qr/cannot rename schema "queen"/, 'the schema keeps its name');
+
+$node->safe_psql('postgres', q{SELECT queen.subscribe('orders', 'billing'); SELECT queen.pop('orders', 'billing'); SELECT queen.push('orders', '1');
+	ALTER SYSTEM SET queen.log_hotlist = on; SELECT pg_reload_conf()});
+$node->wait_for_log(qr/hot-list: database/);
+like(slurp_file($node->logfile), qr/ walks a second\n.*: 1 ready, [^\n]* \(queue "orders", group "billing"\)/s, "the hot-list's log has a rate and names");
 
 $node->append_conf('postgresql.conf', "queen.timers = off\nqueen.maintain_interval = 0\nqueen.hotlist_size = 0\n");
 $node->restart;
@@ -40,6 +46,16 @@ is($status->(), 'launcher running, worker_slots exhausted max_worker_processes',
 $node->append_conf('postgresql.conf', "max_worker_processes = 2\n");
 $node->restart;
 ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.status() WHERE item = 'pulse' AND state = 'no slot'"), 'no slot for the pulse');
+foreach my $n (1, 2)
+{
+	$node->safe_psql('postgres', "SELECT queen.schedule('later', 'k', '1', now() - interval '$n h')");
+	ok($node->poll_query_until('postgres', "SELECT count(*) = 0 FROM queen.log_timers"), "the keeper delivers timer $n");
+}
+ok($node->poll_query_until('postgres', "SELECT state = 'slow' FROM queen.status() WHERE item = 'timers'"), 'and the status says so');
+
+$node->append_conf('postgresql.conf', "max_worker_processes = 1\n");
+$node->restart;
+ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.status() WHERE item = 'keeper' AND state = 'no slot'"), 'no slot for the keeper');
 is($status->(), 'launcher running, worker_slots exhausted max_worker_processes, timers stopped max_worker_processes', 'timers stand still for want of a slot');
 
 # not even the launcher: nobody counts who waits
