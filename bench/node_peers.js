@@ -1,13 +1,19 @@
-// node_peers.js SIDE JOBS: adds and works jobs with one library, and prints "WHAT RATE" lines. See node_peers.sh.
+// node_peers.js SIDE JOBS BATCH: adds and works jobs with one library, and prints "WHAT RATE" lines. See node_peers.sh.
 const { Pool } = require('pg');
 
 const CONNECTIONS = 4;
-const BATCH = 100;
-const payload = (n) => ({ order: 1000000 + n, state: 'paid', note: 'as an application would enqueue it, some two hundred bytes with all that belongs to it' });
+const BATCH = Number(process.argv[4]);
+const payload = (n) => ({ order: 1000000 + n, state: 'paid', note: 'as an application would enqueue it, some 130 bytes with all that belongs to it' });
 
-const pool = new Pool({ max: CONNECTIONS });
-pool.on('error', () => {}); // graphile-worker wants both
-pool.on('connect', (client) => client.on('error', () => {}));
+function makePool(max) {
+  const made = new Pool({ max, idleTimeoutMillis: 0 });
+  made.on('error', () => {}); // graphile-worker wants both
+  made.on('connect', (client) => client.on('error', () => {}));
+  return made;
+}
+
+const pool = makePool(CONNECTIONS);
+const number = async (sql) => Number(Object.values((await pool.query(sql)).rows[0])[0]);
 const inParallel = (work) => Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => work(i)));
 
 // Calls add with each size-th number below count, on all connections.
@@ -29,15 +35,17 @@ const sides = {
       }
     });
     return {
-      add: (count) => adding(count, BATCH, (n) => pool.query("SELECT queen.enqueue_batch('jobs', $1)", [JSON.stringify(batch(n))])),
+      // like pg-boss's insert(), it fetches no ids
+      add: (count) => adding(count, BATCH, (n) => pool.query("SELECT count(*) FROM queen.enqueue_batch('jobs', $1)", [JSON.stringify(batch(n))])),
       'add-one': (count) => adding(count, 1, (n) => pool.query("SELECT queen.enqueue('jobs', $1)", [payload(n)])),
       work: () => take(BATCH, (rows) => pool.query('SELECT queen.acknowledge_batch($1, $2)', [rows.map((r) => r.message_id), rows.map((r) => r.receipt)])),
       'work-one': () => take(1, ([row]) => pool.query('SELECT queen.acknowledge($1, $2)', [row.message_id, row.receipt])),
+      left: () => number("SELECT sum(ready + in_flight) FROM queen.count_messages('jobs')"),
       end: () => {},
     };
   },
   'pg-boss': async () => {
-    const PgBoss = require('pg-boss');
+    const { PgBoss } = require('pg-boss');
     const boss = new PgBoss({ max: CONNECTIONS, supervise: false, schedule: false });
     await boss.start();
     await boss.createQueue('jobs');
@@ -49,10 +57,11 @@ const sides = {
       }
     });
     return {
-      add: (count) => adding(count, BATCH, (n) => boss.insert(batch(n).map((data) => ({ name: 'jobs', data })))),
+      add: (count) => adding(count, BATCH, (n) => boss.insert('jobs', batch(n).map((data) => ({ data })))),
       'add-one': (count) => adding(count, 1, (n) => boss.send('jobs', payload(n))),
       work: () => take(BATCH),
       'work-one': () => take(1),
+      left: () => number("SELECT count(*) FROM pgboss.job WHERE state < 'completed'"),
       end: () => boss.stop({ graceful: false }),
     };
   },
@@ -61,35 +70,53 @@ const sides = {
     const logger = new Logger(() => () => {});
     const utils = await makeWorkerUtils({ pgPool: pool, logger });
     await utils.migrate();
+    const runnersPool = makePool(25);
+    const left = () => number('SELECT count(*) FROM graphile_worker._private_jobs');
+    // Returns its own time, without starting and stopping the runner.
     const work = async (count, worker) => {
-      let left = count;
+      let calls = 0;
       let done;
       const all = new Promise((resolve) => { done = resolve; });
       const runner = await run({
-        pgPool: pool, logger, noHandleSignals: true, noPreparedStatements: false,
-        preset: { worker: { concurrentJobs: CONNECTIONS, ...worker } },
-        taskList: { job: async () => { left -= 1; if (!left) done(); } },
+        pgPool: runnersPool, logger, noHandleSignals: true, preset: { worker },
+        taskList: { job: async () => { if (++calls === count) done(); } },
       });
+      const began = performance.now();
       await all;
+      while (await left()); // the last completions are still on their way
+      const milliseconds = performance.now() - began;
       await runner.stop();
+      return { milliseconds };
     };
     return {
       add: (count) => adding(count, BATCH, (n) => utils.addJobs(batch(n).map((data) => ({ identifier: 'job', payload: data })))),
       'add-one': (count) => adding(count, 1, (n) => utils.addJob('job', payload(n))),
-      work: (count) => work(count, { localQueue: { size: 5 * BATCH }, completeJobBatchDelay: 0, failJobBatchDelay: 0 }),
-      'work-one': (count) => work(count, {}),
+      work: (count) => work(count, { concurrentJobs: 24, localQueue: { size: BATCH }, completeJobBatchDelay: 0, failJobBatchDelay: 0 }),
+      'work-one': (count) => work(count, { concurrentJobs: CONNECTIONS }),
+      left,
       end: () => utils.release(),
     };
   },
 };
 
+// Jobs a second. Fails unless all of them were really added, or completed.
+async function measure(side, what, count) {
+  const adds = what.startsWith('add');
+  if (!adds) await pool.query('VACUUM ANALYZE'); // the peers' plans depend on statistics
+  const began = performance.now();
+  const { milliseconds = performance.now() - began } = await side[what](count);
+  const left = await side.left();
+  if (left !== (adds ? count : 0)) throw new Error(`${what}: ${left} of ${count} jobs are in the queue`);
+  return Math.round(count / milliseconds * 1000);
+}
+
 async function main() {
   const side = await sides[process.argv[2]]();
-  const jobs = Number(process.argv[3]);
-  for (const [what, count] of [['add', jobs], ['work', jobs], ['add-one', jobs / 10], ['work-one', jobs / 10]]) {
-    const began = process.hrtime.bigint();
-    await side[what](count);
-    console.log(what, Math.round(count / (Number(process.hrtime.bigint() - began) / 1e9)));
+  const jobs = Math.ceil(process.argv[3] / BATCH) * BATCH;
+  for (const [suffix, count, warmUp] of [['', jobs, 2 * CONNECTIONS * BATCH], ['-one', Math.ceil(jobs / 10), 200]]) {
+    const steps = [`add${suffix}`, `work${suffix}`];
+    for (const what of steps) await measure(side, what, warmUp); // connecting would cost the fastest side most
+    for (const what of steps) console.log(what, await measure(side, what, count));
   }
   await side.end();
   await pool.end();
