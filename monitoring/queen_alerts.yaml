@@ -5,19 +5,19 @@ groups:
       - alert: QueenConsumersAreBehind
         expr: |
           (queen_queue_oldest_ready_age_seconds{priority!=""} > 600 unless queen_queue_paused == 1)
-          or (queen_group_oldest_ready_age_seconds > 600 unless queen_group_paused == 1)
+          or (queen_group_oldest_ready_age_seconds > 600 unless queen_group_paused == 1 unless queen_group_unused == 1)
         for: 10m
         annotations:
-          summary: "Messages of queue {{ $labels.queue }} have waited for more than ten minutes"
+          summary: "Messages of queue {{ $labels.queue }}{{ with $labels.consumer_group }} for group {{ . }}{{ end }} have waited for more than ten minutes"
           description: "There are too few consumers, or they fail. Raise the limit for queues with the option delayed_processing."
 
       - alert: QueenNothingIsCompleted
         expr: |
           (queen_queue_oldest_ready_age_seconds{priority!=""} > 0 and rate(queen_queue_messages_completed_total[15m]) == 0 unless queen_queue_paused == 1)
-          or (queen_group_oldest_ready_age_seconds > 0 and rate(queen_group_messages_completed_total[15m]) == 0 unless queen_group_paused == 1)
+          or (queen_group_oldest_ready_age_seconds > 0 and rate(queen_group_messages_completed_total[15m]) == 0 unless queen_group_paused == 1 unless queen_group_unused == 1)
         for: 15m
         annotations:
-          summary: "Queue {{ $labels.queue }} has messages, and none was completed for half an hour"
+          summary: "Queue {{ $labels.queue }} has messages{{ with $labels.consumer_group }} for group {{ . }}{{ end }}, and none was completed for half an hour"
           description: "Consumers are gone or stuck. pg_stat_queen_blocked names transactions that hold them up."
 
       - alert: QueenConsumersLoseMessages
@@ -27,6 +27,14 @@ groups:
           summary: "{{ $value }} messages of queue {{ $labels.queue }} wait for another delivery"
           description: "Their consumers died, or took longer than the lease or visibility timeout."
 
+      # three quarters of the time, because nothing counts as blocked during a retry
+      - alert: QueenPartitionIsBlocked
+        expr: quantile_over_time(0.25, queen_group_blocked_messages[10m]) > 0
+        for: 5m
+        annotations:
+          summary: "Failing messages hold up group {{ $labels.consumer_group }} of queue {{ $labels.queue }}"
+          description: "queen.lag() shows which partitions are blocked. Each waits until its message succeeds or becomes a dead letter."
+
       - alert: QueenMessagesDie
         expr: increase(queen_queue_messages_dead_lettered_total[15m]) > 0
         annotations:
@@ -34,11 +42,11 @@ groups:
           description: "queen.list_dead() has them with their errors."
 
       - alert: QueenGroupIsUnused
-        expr: queen_group_unused == 1 and queen_group_oldest_ready_age_seconds > 86400
-        for: 1h
+        expr: queen_group_unused == 1 and queen_group_oldest_ready_age_seconds > 600 unless queen_group_paused == 1
+        for: 10m
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} of queue {{ $labels.queue }} has never completed a message"
-          description: "Its name is a typing error, or nobody needs it. It keeps messages from being deleted until queen.unsubscribe()."
+          description: "Its name is a typing error, its consumers have never worked, or nobody needs it. It keeps messages from being deleted until queen.unsubscribe()."
 
       - alert: QueenTimersFail
         expr: increase(queen_timer_failed_attempts_total[15m]) > 0

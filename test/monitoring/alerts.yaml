@@ -1,37 +1,78 @@
-# promtool test rules: what each state of queues alerts, and that a healthy one alerts nothing.
+# promtool test rules: exactly which alerts fire in each state, and from which minute, with the thresholds as they are shipped.
 rule_files: [../../monitoring/queen_alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: a healthy queue
+  - name: everything is at its limit, and old failures are over
     interval: 1m
     input_series:
-      - series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}'
-        values: '2x120'
-      - series: 'queen_group_messages_completed_total{datname="app", queue="orders", consumer_group="billing"}'
-        values: '0+600x120'
-      - series: 'queen_collector_snapshot_age_seconds{datname="app"}'
-        values: '10x120'
-      - series: 'queen_worker_running{datname="app", worker="keeper"}'
-        values: '1x120'
-      - series: 'queen_collector_queues{datname="app"}'
-        values: '1x120'
+      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}', values: '600x60'}
+      - {series: 'queen_group_messages_completed_total{datname="app", queue="orders", consumer_group="billing"}', values: '0+1x60'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="jobs", priority="high"}', values: '600x60'}
+      - {series: 'queen_queue_messages_completed_total{datname="app", queue="jobs", priority="high"}', values: '0+1x60'}
+      - {series: 'queen_group_unused{datname="app", queue="orders", consumer_group="biling"}', values: '1x60'}
+      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="biling"}', values: '600x60'}
+      - {series: 'queen_queue_lapsed_messages{datname="app", queue="jobs", priority="high"}', values: '100x60'}
+      - {series: 'queen_horizon_age_transactions{datname="app", holder="backend"}', values: '1000000x60'}
+      - {series: 'queen_collector_snapshot_age_seconds{datname="app"}', values: '120x60'}
+      - {series: 'queen_worker_running{datname="app", worker="keeper"}', values: '1x60'}
+      - {series: 'queen_collector_queues{datname="app"}', values: '1x60'}
+      - {series: 'queen_collector_left_out_queues{datname="app"}', values: '0x60'}
+      - {series: 'queen_queue_messages_dead_lettered_total{datname="app", queue="orders"}', values: '3x60'}
+      - {series: 'queen_timer_failed_attempts_total{datname="app", queue="orders"}', values: '3x60'}
+      - {series: 'queen_counts_drift_failures_total{datname="app"}', values: '3x60'}
+      - {series: 'queen_hotlist_repairs_total{datname="app"}', values: '3x60'}
     promql_expr_test:
-      - expr: count(ALERTS{alertstate="firing"}) or vector(0)
-        eval_time: 100m
-        exp_samples: [{labels: '{}', value: 0}]
-
-  - name: all consumers are dead
-    interval: 1m
-    input_series:
-      - series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}'
-        values: '0+60x120'
-      - series: 'queen_group_messages_completed_total{datname="app", queue="orders", consumer_group="billing"}'
-        values: '500x120'
-      - series: 'queen_group_unused{datname="app", queue="orders", consumer_group="billing"}'
-        values: '0x120'
-    promql_expr_test:
-      - expr: sort_desc(count by (alertname) (ALERTS{alertstate="firing"}))
+      - expr: &firing count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 60m
+        exp_samples: []
+
+  - name: the consumers of a group fall behind, and die after ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}', values: '0+60x60'}
+      - {series: 'queen_group_messages_completed_total{datname="app", queue="orders", consumer_group="billing"}', values: '0+50x10 500x50'}
+      - {series: 'queen_group_unused{datname="app", queue="orders", consumer_group="billing"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
+      - expr: *firing
+        eval_time: 38m
+        exp_samples:
+          - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
+      - expr: *firing
+        eval_time: 41m
+        exp_samples:
+          - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
+          - {labels: '{alertname="QueenNothingIsCompleted"}', value: 1}
+    alert_rule_test:
+      - alertname: QueenNothingIsCompleted
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {datname: app, queue: orders, consumer_group: billing}
+            exp_annotations:
+              summary: Queue orders has messages for group billing, and none was completed for half an hour
+              description: Consumers are gone or stuck. pg_stat_queen_blocked names transactions that hold them up.
+
+  - name: the same for a work queue
+    interval: 1m
+    input_series:
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="jobs", priority="high"}', values: '0+60x60'}
+      - {series: 'queen_queue_messages_completed_total{datname="app", queue="jobs", priority="high"}', values: '0+50x10 500x50'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
+      - expr: *firing
+        eval_time: 38m
+        exp_samples:
+          - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
+      - expr: *firing
+        eval_time: 41m
         exp_samples:
           - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
           - {labels: '{alertname="QueenNothingIsCompleted"}', value: 1}
@@ -39,52 +80,115 @@ tests:
   - name: a paused queue is nobody's fault
     interval: 1m
     input_series:
-      - series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}'
-        values: '0+60x120'
-      - series: 'queen_group_messages_completed_total{datname="app", queue="orders", consumer_group="billing"}'
-        values: '500x120'
-      - series: 'queen_group_paused{datname="app", queue="orders", consumer_group="billing"}'
-        values: '1x120'
+      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}', values: '0+60x60'}
+      - {series: 'queen_group_messages_completed_total{datname="app", queue="orders", consumer_group="billing"}', values: '500x60'}
+      - {series: 'queen_group_paused{datname="app", queue="orders", consumer_group="billing"}', values: '1x60'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="jobs", priority="high"}', values: '0+60x60'}
+      - {series: 'queen_queue_messages_completed_total{datname="app", queue="jobs", priority="high"}', values: '500x60'}
+      - {series: 'queen_queue_paused{datname="app", queue="jobs", priority="high"}', values: '1x60'}
     promql_expr_test:
-      - expr: count(ALERTS{alertstate="firing"}) or vector(0)
-        eval_time: 60m
-        exp_samples: [{labels: '{}', value: 0}]
+      - {expr: *firing, eval_time: 60m, exp_samples: []}
 
-  - name: a group that a typing error made
-    interval: 4m
-    input_series:
-      - series: 'queen_group_unused{datname="app", queue="orders", consumer_group="biling"}'
-        values: '1x500'
-      - series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="biling"}'
-        values: '0+240x500'
-    alert_rule_test:
-      - alertname: QueenGroupIsUnused
-        eval_time: 24h
-        exp_alerts: []
-      - alertname: QueenGroupIsUnused
-        eval_time: 30h
-        exp_alerts:
-          - exp_labels: {datname: app, queue: orders, consumer_group: biling}
-            exp_annotations:
-              summary: Consumer group biling of queue orders has never completed a message
-              description: Its name is a typing error, or nobody needs it. It keeps messages from being deleted until queen.unsubscribe().
-
-  - name: a poisoned message, a long transaction, no worker, consumers that are too slow
+  - name: a group that a typing error made is not taken for dead consumers
     interval: 1m
     input_series:
-      - series: 'queen_queue_messages_dead_lettered_total{datname="app", queue="orders"}'
-        values: '0x50 1x70'
-      - series: 'queen_horizon_age_transactions{datname="app", holder="backend"}'
-        values: '0+100000x120'
-      - series: 'queen_worker_running{datname="app", worker="pulse"}'
-        values: '0x120'
-      - series: 'queen_queue_lapsed_messages{datname="app", queue="jobs", priority="high"}'
-        values: '150x120'
+      - {series: 'queen_group_unused{datname="app", queue="orders", consumer_group="biling"}', values: '1x60'}
+      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="biling"}', values: '0+60x60'}
+      - {series: 'queen_group_messages_completed_total{datname="app", queue="orders", consumer_group="biling"}', values: '0x60'}
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{alertname="QueenGroupIsUnused"}', value: 1}
+      - expr: *firing
         eval_time: 60m
         exp_samples:
-          - {labels: '{alertname="QueenConsumersLoseMessages"}', value: 1}
-          - {labels: '{alertname="QueenHorizonIsHeld"}', value: 1}
+          - {labels: '{alertname="QueenGroupIsUnused"}', value: 1}
+
+  - name: a poisoned partition, until its message becomes a dead letter
+    interval: 1m
+    input_series:
+      - {series: 'queen_group_blocked_messages{datname="app", queue="orders", consumer_group="billing"}', values: '0x10 9x8 0 9x8 0 9x8 0x30'}
+      - {series: 'queen_queue_messages_dead_lettered_total{datname="app", queue="orders"}', values: '0x39 1x30'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="QueenPartitionIsBlocked"}', value: 1}
+      - expr: *firing
+        eval_time: 45m
+        exp_samples:
           - {labels: '{alertname="QueenMessagesDie"}', value: 1}
+      - {expr: *firing, eval_time: 60m, exp_samples: []}
+
+  - name: a message fails now and then
+    interval: 1m
+    input_series:
+      - {series: 'queen_group_blocked_messages{datname="app", queue="orders", consumer_group="billing"}', values: '0 0 9 0 0 9 0 0 9 0 0 9 0 0 9 0 0 9 0 0 9'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
+  - name: a pinned horizon
+    interval: 1m
+    input_series:
+      - {series: 'queen_horizon_age_transactions{datname="app", holder="backend"}', values: '1000001x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 29m, exp_samples: []}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="QueenHorizonIsHeld"}', value: 1}
+
+  - name: consumers take longer than their leases
+    interval: 1m
+    input_series:
+      - {series: 'queen_queue_lapsed_messages{datname="app", queue="jobs", priority="high"}', values: '101x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="QueenConsumersLoseMessages"}', value: 1}
+
+  - name: a background worker has stopped
+    interval: 1m
+    input_series:
+      - {series: 'queen_worker_running{datname="app", worker="keeper"}', values: '0x60'}
+      - {series: 'queen_collector_snapshot_age_seconds{datname="app"}', values: '121x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QueenStateIsOld"}', value: 1}
           - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
+
+  - name: a database has no background workers
+    interval: 1m
+    input_series:
+      - {series: 'queen_collector_queues{datname="app"}', values: '1x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
+
+  - name: what alerts the first time it happens
+    interval: 1m
+    input_series:
+      - {series: 'queen_timer_failed_attempts_total{datname="app", queue="orders"}', values: '0x9 1x50'}
+      - {series: 'queen_collector_left_out_groups{datname="app"}', values: '0x9 1x50'}
+      - {series: 'queen_counts_drift_failures_total{datname="app"}', values: '0x9 1x50'}
+      - {series: 'queen_hotlist_repairs_total{datname="app"}', values: '0x9 1x50'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="QueenCountsDrift"}', value: 1}
+          - {labels: '{alertname="QueenHotlistRepaired"}', value: 1}
+          - {labels: '{alertname="QueenIsLeftOut"}', value: 1}
+          - {labels: '{alertname="QueenTimersFail"}', value: 1}

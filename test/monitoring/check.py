@@ -13,7 +13,7 @@ os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
 PROMTOOL = sys.argv[1]
 
 
-def exported():
+def exported() -> set[str]:
     family, names = "", set()
     for line in open("monitoring/queen_exporter.yaml", encoding="utf-8"):
         if found := re.match(r"(queen_\w+):$", line):
@@ -23,7 +23,7 @@ def exported():
     return names
 
 
-def promtool(*arguments):
+def promtool(*arguments: str) -> None:
     run = subprocess.run([PROMTOOL, *arguments], capture_output=True, text=True)
     if run.returncode != 0:
         print(run.stdout + run.stderr)
@@ -36,6 +36,10 @@ known = exported()
 expressions = " ".join(queries) + re.sub(r"(summary|description): .*", "", alerts)
 for name in sorted(set(re.findall(r"\bqueen_\w+_\w+", expressions)) - known):
     print(f"no such metric: {name}")
+tests = open("test/monitoring/alerts.yaml", encoding="utf-8").read()
+for name in re.findall(r"- alert: (\w+)", alerts):
+    if f'alertname="{name}"' not in tests:
+        print(f"no test sets off {name}")
 with tempfile.NamedTemporaryFile("w", suffix=".yaml") as rules:
     rules.write("groups:\n  - name: dashboard\n    rules:\n")
     for number, query in enumerate(queries):

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
-"""Asks a real Prometheus, which scrapes the real exporter, every query of the dashboard and the alerts, while queues
-are busy and something is wrong: a consumer that is dead, a group that only a typing mistake made, a message that
-always fails, and a transaction that is left open. Inside tools/with_server.sh; prints "ok …" and "not ok …".
+"""A real Prometheus scrapes the real exporter, evaluates the alerts and answers the dashboard's queries: first while
+queues are busy and healthy, then with dead consumers, a misspelt group, a poisoned partition and an open transaction.
+Inside tools/with_server.sh; prints "ok …" and "not ok …".
 """
 import json
 import os
@@ -13,47 +13,80 @@ import tempfile
 import time
 import urllib.parse
 import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
 
 import psycopg2
 
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.path.join(TOP, "build", "unpacked", "usr", "bin")
 MONITORING = os.path.join(TOP, "monitoring")
-SCRAPES = 8
-# alerts that what is wrong here has to set off, with a threshold of 0 in place of theirs
-WRONG = {
-    "QueenConsumersLoseMessages": "a consumer that is dead",
-    "QueenGroupIsUnused": "a group that only a typing mistake made",
-    "QueenMessagesDie": "a message that always fails",
-    "QueenHorizonIsHeld": "a transaction that is left open",
-    "QueenConsumersAreBehind": "a queue without consumers",
+# Seconds in place of minutes, and fewer transactions. alerts.yaml tests the real thresholds.
+QUICKER = {r"for: \d+m": "for: 1s", r"> 600\b": "> 3", r"> 1e6": "> 100", r"\[1[05]m\]": "[6s]"}
+# all that may fire once things are broken, by name and subject
+ALERTS = {
+    "QueenConsumersAreBehind orders/shipping", "QueenNothingIsCompleted orders/shipping",
+    "QueenConsumersAreBehind mails", "QueenNothingIsCompleted mails", "QueenConsumersLoseMessages mails",
+    "QueenGroupIsUnused orders/biling",
+    "QueenPartitionIsBlocked orders/audit",
+    "QueenMessagesDie jobs",
+    "QueenHorizonIsHeld backend",
 }
+# by the metric in a query of the dashboard: whose lines are above zero then
+QUEUES = {"orders", "jobs", "mails"}
+PANELS = {
+    "queen_queue_ready_messages": {"orders", "mails"},
+    "queen_group_ready_messages": {"orders/shipping", "orders/biling"},
+    "queen_group_oldest_ready_age_seconds": {"orders/shipping", "orders/biling"},
+    "queen_queue_oldest_ready_age_seconds": {"mails"},
+    "queen_queue_messages_added_total": QUEUES,
+    "queen_queue_messages_completed_total": QUEUES,
+    "queen_queue_redeliveries_total": {"jobs"},
+    "queen_queue_messages_dead_lettered_total": {"jobs"},
+    "queen_queue_in_flight_messages": {"jobs"},
+    "queen_queue_lapsed_messages": {"mails"},
+    "queen_group_blocked_messages": {"orders/audit"},
+    "queen_group_unused": {"orders/biling"},
+    "queen_queue_timers": {"orders"},
+    "queen_timer_failed_attempts_total": set(),
+    "queen_worker_running": {"keeper", "pulse"},
+    "queen_table_bytes": {""},
+    "queen_table_dead_bytes": {""},
+    "queen_horizon_age_transactions": {"backend"},
+}
+Sql = Callable[[str], None]
 failed = 0
 
 
-def check(right, what):
+def check(right: object, what: str) -> None:
     global failed
     failed += not right
     print("ok" if right else "not ok", what, flush=True)
 
 
-def free_port():
+def free_port() -> int:
     with socket.socket() as s:
         s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+        return int(s.getsockname()[1])
 
 
-def connect():
+def connect() -> Any:
     conn = psycopg2.connect(dbname="postgres")
     conn.autocommit = True
     return conn
 
 
-def start(directory, exporter_port, port):
+def start(directory: str, exporter_port: int, port: int) -> Iterator[subprocess.Popen[bytes]]:
     source = f"host={os.environ['PGHOST']} port={os.environ['PGPORT']} user=watcher dbname=postgres"
+    alerts = Path(MONITORING, "queen_alerts.yaml").read_text("utf-8")
+    for slow, quick in QUICKER.items():
+        alerts = re.sub(slow, quick, alerts)
+    Path(directory, "alerts.yaml").write_text(alerts, "utf-8")
     config = os.path.join(directory, "prometheus.yml")
     with open(config, "w", encoding="utf-8") as f:
-        json.dump({"global": {"scrape_interval": "1s"}, "scrape_configs": [
+        intervals = {"scrape_interval": "1s", "evaluation_interval": "1s"}
+        json.dump({"global": intervals, "rule_files": ["alerts.yaml"], "scrape_configs": [
             {"job_name": "queen", "static_configs": [{"targets": [f"127.0.0.1:{exporter_port}"]}]}]}, f)  # is YAML
     log = open(os.path.join(directory, "log"), "w", encoding="utf-8")
     queries = os.path.join(MONITORING, "queen_exporter.yaml")
@@ -66,73 +99,102 @@ def start(directory, exporter_port, port):
          f"--web.listen-address=127.0.0.1:{port}"], stdout=log, stderr=log)
 
 
-def ask(port, query):
+def ask(port: int, query: str) -> Any:
     """The series that a query returns."""
     address = f"http://127.0.0.1:{port}/api/v1/query?" + urllib.parse.urlencode({"query": query})
     with urllib.request.urlopen(address, timeout=10) as answer:
         return json.load(answer)["data"]["result"]
 
 
-def what_is_wrong(sql):
-    sql("CREATE ROLE watcher LOGIN IN ROLE pg_monitor")
-    sql("""SELECT queen.create_queue('orders', options => '{"retry_delay": 0, "max_deliveries": 2}'),
-        queen.create_queue('jobs', 'work', '{"retry_delay": 0}'),
-        queen.subscribe('orders', 'billing'), queen.subscribe('orders', 'biling')""")
-    sql("SELECT count(queen.enqueue('jobs', to_jsonb(n), 'low')) FROM generate_series(1, 5) n")
-    sql("SELECT count(*) FROM queen.dequeue('jobs', 5, '1 s')")   # and dies
-    sql("SELECT queen.schedule('orders', 'now', '1', delay => '0')")
+def subject(series: Any) -> str:
+    labels = series["metric"]
+    return "/".join(labels[name] for name in ("queue", "consumer_group", "worker", "holder") if name in labels)
 
 
-def work(sql):
-    """What consumers and producers do in a moment."""
-    sql("SELECT count(queen.push('orders', to_jsonb(n), partition => 'p' || n)) FROM generate_series(1, 5) n")
-    sql("SELECT count(queen.enqueue('jobs', to_jsonb(n), 'high')) FROM generate_series(1, 5) n")
-    sql("SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('jobs', 3)")
-    sql("SELECT count(*) FROM queen.pop('orders', 'billing', 3, max_partitions => 3, auto_ack => true)")
-    sql("SELECT queen.nack(lease) FROM queen.pop('orders', 'shipping', partition => 'p1')")
+def above_zero(port: int, query: str) -> set[str]:
+    return {subject(series) for series in ask(port, f"({query}) > 0")}
 
 
-def ask_everything(port):
-    with open(os.path.join(MONITORING, "queen_dashboard.json"), encoding="utf-8") as f:
-        panels = json.load(f)["panels"]
-    for panel in panels:
-        for target in panel.get("targets", []):
+def firing(port: int) -> set[str]:
+    return {f"{s['metric']['alertname']} {subject(s)}" for s in ask(port, 'ALERTS{alertstate="firing"}')}
+
+
+def dashboard() -> Iterator[tuple[str, str, str]]:
+    """Title, metric and text of each query."""
+    for panel in json.loads(Path(MONITORING, "queen_dashboard.json").read_text("utf-8"))["panels"]:
+        for target in panel["targets"]:
             query = re.sub(r"\$(database|queue)", ".*", target["expr"])
-            check(ask(port, query), f"dashboard: {panel['title']}: {query}")
-    with open(os.path.join(MONITORING, "queen_alerts.yaml"), encoding="utf-8") as f:
-        rules = re.findall(r"- alert: (\w+)\n +expr: (?:\|\n)?((?: {10}.*\n)+|.*\n)", f.read())
-    check(set(WRONG) <= {name for name, _ in rules}, "alerts: all that are expected are there")
-    for name, query in rules:
-        found = ask(port, re.sub(r"> [0-9][0-9e]*", "> 0", query))
-        if name in WRONG:
-            check(found, f"{name}: {WRONG[name]}")
+            yield panel["title"], re.findall(r"queen_\w+", query)[0], query
 
 
-def main():
+def prepare(sql: Sql) -> None:
+    sql("CREATE EXTENSION IF NOT EXISTS queen")
+    sql("CREATE ROLE watcher LOGIN IN ROLE pg_monitor")
+    sql("""SELECT queen.create_queue('orders'),
+        queen.create_queue('jobs', 'work', '{"retry_delay": 0, "max_delivery_attempts": 2}')""")
+    sql("SELECT queen.schedule('orders', d, '1', delay => d::interval) FROM unnest('{0 s, 1 day}'::text[]) d")
+    sql("SELECT queen.enqueue('jobs', '0')")
+    sql("SELECT queen.dequeue('jobs', 1, '1 hour')")
+
+
+def work(sql: Sql, broken: bool) -> None:
+    """What producers and consumers do in a moment. Those of group shipping and of queue mails die."""
+    sql("SELECT queen.push('orders', to_jsonb(n), partition => 'p' || n) FROM generate_series(1, 5) n")
+    sql("SELECT queen.enqueue('jobs', '1'), queen.enqueue('mails', '1')")
+    for group in ("billing", "audit") if broken else ("billing", "audit", "shipping"):
+        sql(f"SELECT queen.pop('orders', '{group}', 100, max_partitions => 10, auto_ack => true)")
+    for queue in ("jobs",) if broken else ("jobs", "mails"):
+        sql(f"SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('{queue}', 100)")
+    if broken:
+        sql("SELECT queen.enqueue('jobs', '\"poison\"')")
+        for _ in range(2):
+            sql("SELECT queen.reject(message_id, receipt) FROM queen.dequeue('jobs')")
+
+
+def break_things(sql: Sql, other_session: Sql) -> None:
+    sql("SELECT queen.enqueue('mails', '1') FROM generate_series(1, 101)")
+    sql("SELECT queen.dequeue('mails', 101, '1 s')")
+    sql("SELECT queen.subscribe('orders', 'biling')")
+    sql("SELECT queen.push('orders', '\"poison\"', partition => 'p1')")
+    sql("SELECT queen.nack(lease, delay => '1 hour') FROM queen.pop('orders', 'audit', partition => 'p1')")
+    other_session("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+
+
+def watch(port: int, sql: Sql, other_session: Sql) -> None:
+    def expect(what: str, look: Callable[[], object], expected: object) -> None:
+        end = time.monotonic() + (3 if failed else 90)
+        while True:
+            try:
+                found = look()
+            except OSError as e:    # Prometheus is starting
+                found = e
+            if found == expected or time.monotonic() > end:
+                return check(found == expected, what if found == expected else f"{what}: found {found}")
+            work(sql, broken)
+            time.sleep(0.25)
+
+    broken = False
+    expect("Prometheus has scraped the exporter for longer than an alert needs",
+           lambda: above_zero(port, "count_over_time(queen_queue_ready_messages[5m]) > 7"), QUEUES)
+    expect("healthy: no alert fires", lambda: firing(port), set())
+    for title, metric, query in dashboard():
+        expect(f"healthy: {title}: {metric} has data", lambda: bool(ask(port, query)), True)
+    break_things(sql, other_session)
+    broken = True
+    expect("broken: each fault sets off its own alerts, and no others", lambda: firing(port), ALERTS)
+    for title, metric, query in dashboard():
+        expect(f"broken: {title}: {metric} shows {sorted(PANELS[metric])}",
+               lambda: above_zero(port, query), PANELS[metric])
+
+
+def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
-        conn, holder = connect(), connect()
-
-        def sql(query):
-            with conn.cursor() as cur:
-                cur.execute(query)
-
-        sql("CREATE EXTENSION IF NOT EXISTS queen")
-        what_is_wrong(sql)
-        holder.cursor().execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        sql, other_session = connect().cursor().execute, connect().cursor().execute
+        prepare(sql)
         exporter_port, port = free_port(), free_port()
         processes = list(start(directory, exporter_port, port))
         try:
-            end = time.monotonic() + 60
-            scraped = []
-            while time.monotonic() < end and not (scraped and float(scraped[0]["value"][1]) >= SCRAPES):
-                work(sql)
-                time.sleep(0.5)
-                try:
-                    scraped = ask(port, "count_over_time(queen_collector_queues[1m])")
-                except OSError:
-                    pass    # it starts
-            check(scraped, "Prometheus scrapes the exporter")
-            ask_everything(port)
+            watch(port, sql, other_session)
         finally:
             for process in processes:
                 process.terminate()
