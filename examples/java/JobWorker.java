@@ -1,39 +1,78 @@
-// Sends mails until it gets SIGTERM: jobs of a work queue that do something outside the database.
+// Posts mails to MAIL_URL, in any order, until it gets SIGTERM: jobs of a work queue.
 //
-// The job's id is the idempotency key: if a worker dies after the call and before the acknowledgement, the call is made again.
+// If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
 import java.io.IOException;
 import java.net.URI;
 import java.net.http.*;
 import java.sql.*;
-import java.time.Duration;
-import java.util.*;
+import java.time.*;
+import java.util.concurrent.*;
 
 public class JobWorker {
-    record Job(UUID id, UUID receipt, long payment) { }
+    record Job(Object id, Object receipt, String json, String traceparent, double seconds) { }
 
+    static final String TAKE = """
+        SELECT message_id, receipt, message, headers ->> 'traceparent', date_part('epoch', visible_until - clock_timestamp())
+        FROM queen.dequeue('mails')""";
+    static final URI URL = URI.create(System.getenv("MAIL_URL"));
     static final HttpClient client = HttpClient.newHttpClient();
+    static final ExecutorService threads = Executors.newCachedThreadPool();
     static volatile boolean stopping = false;
 
     /** Your work: here an HTTP request. */
     static void handle(Job job) throws IOException, InterruptedException {
-        HttpRequest request = HttpRequest.newBuilder(URI.create(System.getenv("MAIL_URL") + "/" + job.payment()))
-            .header("Idempotency-Key", job.id().toString()).timeout(Duration.ofSeconds(10))
-            .POST(HttpRequest.BodyPublishers.noBody()).build();
-        int status = client.send(request, HttpResponse.BodyHandlers.discarding()).statusCode();
+        var request = HttpRequest.newBuilder(URL).POST(HttpRequest.BodyPublishers.ofString(job.json()))
+            .headers("Content-Type", "application/json", "Idempotency-Key", job.id().toString()).timeout(Duration.ofMinutes(2));
+        if (job.traceparent() != null) {
+            request.header("traceparent", job.traceparent());
+        }
+        int status = client.send(request.build(), HttpResponse.BodyHandlers.discarding()).statusCode();
         if (status >= 300) {
             throw new IOException("HTTP status " + status);
         }
     }
 
-    static List<Job> take(Connection conn) throws SQLException {
-        String dequeue = "SELECT message_id, receipt, (message ->> 'id')::bigint FROM queen.dequeue('mails')";
-        List<Job> jobs = new ArrayList<>();
-        try (Statement statement = conn.createStatement(); ResultSet rows = statement.executeQuery(dequeue)) {
-            while (rows.next()) {
-                jobs.add(new Job(rows.getObject(1, UUID.class), rows.getObject(2, UUID.class), rows.getLong(3)));
+    /** Handles a job and keeps it hidden from other workers meanwhile, or waits for one. */
+    static void work(Connection conn) throws SQLException, InterruptedException {
+        Job job;
+        try (Statement statement = conn.createStatement(); ResultSet row = statement.executeQuery(TAKE)) {
+            if (!row.next()) {
+                statement.execute("CALL queen.wait('mails')");
+                return;
             }
+            job = new Job(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5));
         }
-        return jobs;
+        Future<?> call = threads.submit(() -> { handle(job); return null; });
+        try {
+            for (long extended = System.nanoTime(); !finishes(call); ) {
+                if (stopping) { // another worker takes over at once
+                    run(conn, "SELECT queen.change_visibility(?, ?, '0')", job.id(), job.receipt());
+                    return;
+                }
+                if (System.nanoTime() - extended > job.seconds() * 1e9 / 3) {
+                    extended = System.nanoTime();
+                    run(conn, "SELECT 1 WHERE queen.change_visibility(?, ?, make_interval(secs => ?)) IS NOT NULL",
+                        job.id(), job.receipt(), job.seconds());
+                }
+            }
+            // the record and the acknowledgement are committed together
+            run(conn, "INSERT INTO mails SELECT (?::jsonb ->> 'id')::bigint WHERE queen.acknowledge(?, ?) RETURNING 1",
+                job.json(), job.id(), job.receipt());
+        } catch (ExecutionException e) {
+            System.err.println(Instant.now() + " " + job.id() + " failed: " + e.getCause());
+            run(conn, "SELECT queen.reject(?, ?, ?)", job.id(), job.receipt(), e.getCause().toString());
+        } finally {
+            call.cancel(true);
+        }
+    }
+
+    static boolean finishes(Future<?> call) throws ExecutionException, InterruptedException {
+        try {
+            call.get(200, TimeUnit.MILLISECONDS);
+            return true;
+        } catch (TimeoutException e) {
+            return false;
+        }
     }
 
     static void run(Connection conn, String sql, Object... arguments) throws SQLException {
@@ -41,24 +80,9 @@ public class JobWorker {
             for (int i = 0; i < arguments.length; i++) {
                 statement.setObject(i + 1, arguments[i]);
             }
-            statement.execute();
-        }
-    }
-
-    /** Does a job, or waits for one. */
-    static void work(Connection conn) throws SQLException, InterruptedException {
-        List<Job> jobs = take(conn);
-        for (Job job : jobs) {
-            try {
-                handle(job);
-                run(conn, "SELECT queen.acknowledge(?, ?)", job.id(), job.receipt());
-            } catch (IOException e) {
-                System.err.println("will be retried: " + e.getMessage());
-                run(conn, "SELECT queen.reject(?, ?, ?)", job.id(), job.receipt(), e.getMessage());
+            if (!statement.executeQuery().next()) {
+                throw new SQLException("the visibility timeout has expired");
             }
-        }
-        if (jobs.isEmpty()) {
-            run(conn, "CALL queen.wait('mails', timeout => '1 s')");
         }
     }
 
@@ -67,7 +91,7 @@ public class JobWorker {
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
             stopping = true;
             try {
-                worker.join();
+                worker.join(400); // whatever is unfinished by then is redelivered; the JVM takes another 0.3 s to end
             } catch (InterruptedException e) {
                 // the process ends
             }
@@ -77,9 +101,9 @@ public class JobWorker {
                 while (!stopping) {
                     work(conn);
                 }
-            } catch (SQLException e) { // the server restarts, say
-                System.err.println("connecting again: " + e.getMessage());
-                Thread.sleep(500);
+            } catch (SQLException | RuntimeException e) { // the server restarts, or the job went to another worker
+                System.err.println(Instant.now() + " will be retried: " + e);
+                Thread.sleep(200);
             }
         }
     }

@@ -4,8 +4,9 @@ import java.sql.*;
 
 public class Producer {
     /** The payment and its messages are committed together, or not at all. */
-    static void pay(Connection conn, long payment, String customer, BigDecimal amount) throws SQLException {
+    static void pay(Connection conn, long payment, String customer, BigDecimal amount, String traceparent) throws SQLException {
         String message = "{\"id\": " + payment + ", \"amount\": " + amount + "}"; // use your JSON library
+        run(conn, "SELECT set_config('queen.traceparent', ?, true)", traceparent);
         run(conn, "INSERT INTO payments VALUES (?, ?, ?)", payment, customer, amount);
         run(conn, "SELECT queen.push('payments', ?::jsonb, partition => ?)", message, customer);
         run(conn, "SELECT queen.enqueue('mails', ?::jsonb)", message);
@@ -15,21 +16,18 @@ public class Producer {
     static void run(Connection conn, String sql, Object... arguments) throws SQLException {
         try (PreparedStatement statement = conn.prepareStatement(sql)) {
             for (int i = 0; i < arguments.length; i++) {
-                statement.setObject(i + 1, arguments[i], arguments[i] == null ? Types.NUMERIC : typeOf(arguments[i]));
+                statement.setObject(i + 1, arguments[i]);
             }
             statement.execute();
         }
     }
 
-    static int typeOf(Object argument) {
-        return argument instanceof Long ? Types.BIGINT : argument instanceof BigDecimal ? Types.NUMERIC : Types.VARCHAR;
-    }
-
     public static void main(String[] args) throws SQLException {
+        String traceparent = System.getenv().getOrDefault("TRACEPARENT", ""); // in a web application, that of the current request
         try (Connection conn = DriverManager.getConnection(System.getenv("JDBC_URL"))) {
             conn.setAutoCommit(false);
             for (int n = 0; n < Integer.parseInt(args[0]); n++) {
-                pay(conn, n, "customer-" + n % 10, n == 7 ? null : new BigDecimal(n + ".5"));
+                pay(conn, n, "customer-" + n % 10, n == 7 ? null : new BigDecimal(n + ".5"), traceparent);
             }
         }
     }

@@ -1,46 +1,37 @@
 // Books payments until it gets SIGTERM. JDBC_URL names the server: jdbc:postgresql://localhost/app?user=billing&prepareThreshold=0
 import java.math.BigDecimal;
 import java.sql.*;
-import java.util.*;
+import java.time.Instant;
 
 public class Worker {
-    record Payment(long id, BigDecimal amount) { }
-
+    static final String POP = """
+        SELECT message ->> 'id', message ->> 'amount', headers ->> 'traceparent'
+        FROM queen.pop('payments', 'billing', max_messages => 100, auto_ack => true)""";
     static volatile boolean stopping = false;
 
     /** Your work. What it writes is committed with the message, or not at all. */
-    static void handle(Connection conn, Payment payment) throws SQLException {
-        try (PreparedStatement insert = conn.prepareStatement("INSERT INTO bookings VALUES (?, ?)")) {
-            insert.setLong(1, payment.id());
-            insert.setBigDecimal(2, payment.amount());
+    static void handle(Connection conn, long payment, BigDecimal amount, String traceparent) throws SQLException {
+        try (PreparedStatement insert = conn.prepareStatement("INSERT INTO bookings VALUES (?, ?, ?)")) {
+            insert.setLong(1, payment);
+            insert.setBigDecimal(2, amount);
+            insert.setString(3, traceparent);
             insert.executeUpdate();
         }
-    }
-
-    static List<Payment> take(Connection conn) throws SQLException {
-        String pop = "SELECT (message ->> 'id')::bigint, (message ->> 'amount')::numeric "
-            + "FROM queen.pop('payments', 'billing', max_messages => 100, auto_ack => true)";
-        List<Payment> payments = new ArrayList<>();
-        try (Statement statement = conn.createStatement(); ResultSet rows = statement.executeQuery(pop)) {
-            while (rows.next()) {
-                payments.add(new Payment(rows.getLong(1), rows.getBigDecimal(2)));
-            }
-        }
-        return payments;
     }
 
     /** Takes messages and handles them in one transaction, or waits for some. */
     static void work(Connection conn) throws SQLException {
         conn.setAutoCommit(false);
-        List<Payment> payments = take(conn);
-        for (Payment payment : payments) {
-            handle(conn, payment);
-        }
-        conn.commit();
-        conn.setAutoCommit(true);
-        if (payments.isEmpty()) {
-            try (Statement statement = conn.createStatement()) {
-                statement.execute("CALL queen.wait('payments', 'billing', timeout => '1 s')");
+        try (Statement statement = conn.createStatement(); ResultSet rows = statement.executeQuery(POP)) {
+            boolean idle = true;
+            while (rows.next()) {
+                handle(conn, rows.getLong(1), rows.getBigDecimal(2), rows.getString(3));
+                idle = false;
+            }
+            conn.commit();
+            if (idle) {
+                conn.setAutoCommit(true);
+                statement.execute("CALL queen.wait('payments', 'billing')");
             }
         }
     }
@@ -50,7 +41,7 @@ public class Worker {
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
             stopping = true;
             try {
-                worker.join();
+                worker.join(400); // whatever is unfinished by then is redelivered; the JVM takes another 0.3 s to end
             } catch (InterruptedException e) {
                 // the process ends
             }
@@ -60,8 +51,8 @@ public class Worker {
                 while (!stopping) {
                     work(conn);
                 }
-            } catch (SQLException e) { // rolled back: the messages are redelivered, one at a time
-                System.err.println("will be retried: " + e.getMessage());
+            } catch (SQLException | RuntimeException e) { // a message failed, or the server restarts
+                System.err.println(Instant.now() + " will be retried: " + e);
                 Thread.sleep(200);
             }
         }

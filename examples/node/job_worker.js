@@ -1,59 +1,67 @@
-// Sends mails until it gets SIGTERM: jobs of a work queue that do something outside the database.
+// Posts mails to MAIL_URL, in any order, until it gets SIGTERM: jobs of a work queue.
 //
-// The job's id is the idempotency key: a worker that dies after the call and before the acknowledgement makes the call again.
-const http = require('http');
+// If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
+const { setTimeout: sleep } = require('timers/promises');
 const { Client } = require('pg');
 
-// Your work: here an HTTP request.
-function handle(jobId, message) {
-  return new Promise((resolve, reject) => {
-    const options = { method: 'POST', headers: { 'Idempotency-Key': jobId }, timeout: 10000 };
-    const request = http.request(`${process.env.MAIL_URL}/${message.id}`, options, (response) => {
-      response.resume();
-      if (response.statusCode < 300) resolve();
-      else reject(new Error(`HTTP status ${response.statusCode}`));
-    });
-    request.on('error', reject);
-    request.on('timeout', () => request.destroy(new Error('no response')));
-    request.end();
-  });
+const url = new URL(process.env.MAIL_URL);
+let stopping = false;
+
+// Your work: here an HTTP request. It must not block the event loop, which extends the visibility timeout.
+async function handle(key, message, traceparent) {
+  const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': key, ...(traceparent && { traceparent }) };
+  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(message), signal: AbortSignal.timeout(120000) });
+  await response.arrayBuffer(); // frees the connection
+  if (!response.ok) throw new Error(`HTTP status ${response.status}`);
 }
 
-// Does a job, or waits for one.
+// Handles a job and keeps it hidden from other workers meanwhile, or waits for one.
 async function work(client) {
-  const { rows: jobs } = await client.query("SELECT * FROM queen.dequeue('mails')");
-  for (const job of jobs) {
-    let error = null;
-    await handle(job.message_id, job.message).catch((e) => { error = e; });
-    if (error) {
-      console.log(new Date().toISOString(), 'will be retried:', error.message);
-      await client.query('SELECT queen.reject($1, $2, $3)', [job.message_id, job.receipt, error.message]);
-    } else {
-      await client.query('SELECT queen.acknowledge($1, $2)', [job.message_id, job.receipt]);
+  const { rows: [job] } = await client.query(
+    "SELECT *, date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')");
+  if (!job) return client.query("CALL queen.wait('mails')");
+  const run = async (sql, value) => {
+    const { rowCount } = await client.query(sql, [job.message_id, job.receipt, value]);
+    if (!rowCount) throw new Error('the visibility timeout has expired');
+  };
+  const hideFor = (seconds) => run('SELECT 1 WHERE queen.change_visibility($1, $2, $3) IS NOT NULL', `${seconds} s`);
+  const call = Promise.allSettled([handle(job.message_id, job.message, job.headers?.traceparent)]);
+  let extended = performance.now();
+  while (!await Promise.race([call, sleep(200)])) {
+    if (stopping) return hideFor(0); // another worker takes over at once
+    if (performance.now() - extended > job.seconds * 1000 / 3) {
+      extended = performance.now();
+      await hideFor(job.seconds);
     }
   }
-  if (!jobs.length) await client.query("CALL queen.wait('mails', timeout => '1 s')");
+  const [{ status, reason }] = await call;
+  if (status === 'rejected') {
+    const error = String(reason.cause ?? reason);
+    console.error(new Date(), job.message_id, 'failed:', error);
+    return run('SELECT queen.reject($1, $2, $3)', error);
+  }
+  // the record and the acknowledgement are committed together
+  return run('INSERT INTO mails SELECT $3 WHERE queen.acknowledge($1, $2)', job.message.id);
 }
 
 async function main() {
-  let stopping = false;
-  process.on('SIGTERM', () => { stopping = true; });
-  let client = null;
   while (!stopping) {
+    const client = new Client();
+    client.on('error', () => {}); // the next query fails; without a listener the process would end
     try {
-      if (!client) {
-        client = new Client();
-        client.on('error', () => {}); // the next query fails; without a listener the process would end
-        await client.connect();
-      }
-      await work(client);
-    } catch (e) { // the server restarts, say
-      console.log(new Date().toISOString(), 'connecting again:', e.message);
-      client = null;
-      await new Promise((resolve) => setTimeout(resolve, 500));
+      await client.connect();
+      while (!stopping) await work(client);
+    } catch (e) { // the server restarts, or the job went to another worker
+      console.error(new Date(), 'will be retried:', e.message || e);
+      await sleep(200);
+    } finally {
+      client.end();
     }
   }
-  if (client) await client.end();
 }
 
+process.on('SIGTERM', () => {
+  stopping = true;
+  setTimeout(process.exit, 500).unref(); // ends a wait, too; whatever is unfinished by then is redelivered
+});
 main();

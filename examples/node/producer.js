@@ -2,10 +2,11 @@
 const { Client } = require('pg');
 
 // The payment and its messages are committed together, or not at all.
-async function pay(client, payment, customer, amount) {
+async function pay(client, payment, customer, amount, traceparent) {
   const message = { id: payment, amount };
   await client.query('BEGIN');
   try {
+    await client.query("SELECT set_config('queen.traceparent', $1, true)", [traceparent]);
     await client.query('INSERT INTO payments VALUES ($1, $2, $3)', [payment, customer, amount]);
     await client.query("SELECT queen.push('payments', $1, partition => $2)", [message, customer]);
     await client.query("SELECT queen.enqueue('mails', $1)", [message]);
@@ -17,10 +18,11 @@ async function pay(client, payment, customer, amount) {
 }
 
 async function main() {
+  const traceparent = process.env.TRACEPARENT ?? ''; // in a web application, that of the current request
   const client = new Client();
   await client.connect();
   for (let n = 0; n < Number(process.argv[2]); n++) {
-    await pay(client, n, `customer-${n % 10}`, n === 7 ? null : n + 0.5);
+    await pay(client, n, `customer-${n % 10}`, n === 7 ? null : n + 0.5, traceparent);
   }
   await client.end();
 }

@@ -1,49 +1,82 @@
 <?php
-// Sends mails until it gets SIGTERM: jobs of a work queue that do something outside the database.
+// Posts mails to MAIL_URL, in any order, until it gets SIGTERM: jobs of a work queue.
 //
-// The job's id is the idempotency key: if a worker dies after the call and before the acknowledgement, the call is made again.
+// If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
+define('URL', getenv('MAIL_URL') ?: throw new RuntimeException('MAIL_URL is not set'));
 
-// Your work: here an HTTP request.
-function handle(string $jobId, array $message): void
+// Your work: here an HTTP request. PHP has no threads, so long work has to yield several times a second.
+function handle(string $key, string $json, ?string $traceparent): Generator
 {
-    $request = ['method' => 'POST', 'header' => ["Idempotency-Key: $jobId", 'Content-Length: 0'], 'timeout' => 10];
-    if (@file_get_contents(getenv('MAIL_URL') . '/' . $message['id'], false, stream_context_create(['http' => $request])) === false) {
-        throw new RuntimeException(error_get_last()['message']);
+    $request = curl_init(URL);
+    curl_setopt_array($request, [
+        CURLOPT_HTTPHEADER => ['Content-Type: application/json', "Idempotency-Key: $key", "traceparent: $traceparent"],
+        CURLOPT_POSTFIELDS => $json, CURLOPT_RETURNTRANSFER => true, CURLOPT_TIMEOUT => 120,
+    ]);
+    $requests = curl_multi_init();
+    curl_multi_add_handle($requests, $request);
+    while (curl_multi_exec($requests, $running) === CURLM_OK && $running) {
+        yield;
+        curl_multi_select($requests, 0.2);
+    }
+    $status = curl_getinfo($request, CURLINFO_RESPONSE_CODE);
+    if (curl_multi_info_read($requests)['result'] !== CURLE_OK || $status >= 300) {
+        throw new RuntimeException(curl_error($request) ?: "HTTP status $status");
     }
 }
 
-// Does a job, or waits for one.
-function work(PDO $db): void
+function run(PDO $db, object $job, string $sql, mixed $value): void
 {
-    $jobs = $db->query("SELECT * FROM queen.dequeue('mails')")->fetchAll(PDO::FETCH_OBJ);
-    foreach ($jobs as $job) {
-        try {
-            handle($job->message_id, json_decode($job->message, true));
-            $db->prepare('SELECT queen.acknowledge(?, ?)')->execute([$job->message_id, $job->receipt]);
-        } catch (RuntimeException $e) {
-            if ($e instanceof PDOException) {
-                throw $e;
-            }
-            fwrite(STDERR, date('c ') . 'will be retried: ' . $e->getMessage() . "\n");
-            $db->prepare('SELECT queen.reject(?, ?, ?)')->execute([$job->message_id, $job->receipt, $e->getMessage()]);
+    $statement = $db->prepare($sql);
+    $statement->execute(['id' => $job->message_id, 'receipt' => $job->receipt, 'value' => $value]);
+    if (!$statement->rowCount()) {
+        throw new RuntimeException('the visibility timeout has expired');
+    }
+}
+
+// Handles a job and keeps it hidden from other workers meanwhile, or waits for one.
+function work(PDO $db, bool &$stopping): void
+{
+    pcntl_signal(SIGTERM, function () use (&$stopping) { $stopping = true; });
+    $job = $db->query("SELECT *, headers ->> 'traceparent' AS traceparent,
+        date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')")->fetchObject();
+    if (!$job) {
+        pcntl_signal(SIGTERM, SIG_DFL); // PHP would not run a handler until the wait is over
+        if (!$stopping) {
+            $db->exec("CALL queen.wait('mails')");
         }
+        return;
     }
-    if (!$jobs) {
-        $db->exec("CALL queen.wait('mails', timeout => '1 s')");
+    $began = $extended = microtime(true);
+    try {
+        foreach (handle($job->message_id, $job->message, $job->traceparent) as $_) {
+            if ($stopping && microtime(true) - $began > 0.2) { // another worker takes over at once
+                run($db, $job, 'SELECT queen.change_visibility(:id, :receipt, :value)', '0 s');
+                return;
+            }
+            if (microtime(true) - $extended > $job->seconds / 3) {
+                $extended = microtime(true);
+                run($db, $job, 'SELECT 1 WHERE queen.change_visibility(:id, :receipt, :value) IS NOT NULL', "$job->seconds s");
+            }
+        }
+    } catch (Throwable $e) {
+        error_log(date('c') . " $job->message_id failed: {$e->getMessage()}");
+        run($db, $job, 'SELECT queen.reject(:id, :receipt, :value)', $e->getMessage());
+        return;
     }
+    // the record and the acknowledgement are committed together
+    run($db, $job, 'INSERT INTO mails SELECT :value WHERE queen.acknowledge(:id, :receipt)', json_decode($job->message)->id);
 }
 
 $stopping = false;
 pcntl_async_signals(true);
-pcntl_signal(SIGTERM, function () use (&$stopping) { $stopping = true; });
-$db = null;
 while (!$stopping) {
     try {
-        $db ??= new PDO('pgsql:', options: [PDO::ATTR_ERRMODE => PDO::ERRMODE_EXCEPTION, PDO::ATTR_EMULATE_PREPARES => true]);
-        work($db);
-    } catch (PDOException $e) { // the server restarts, say
-        fwrite(STDERR, date('c ') . 'connecting again: ' . $e->getMessage() . "\n");
-        $db = null;
-        usleep(500000);
+        // emulated prepared statements work through poolers, too
+        $db ??= new PDO('pgsql:', options: [PDO::ATTR_EMULATE_PREPARES => true]);
+        work($db, $stopping);
+    } catch (Throwable $e) { // the server restarts, or the job went to another worker
+        error_log(date('c') . " will be retried: {$e->getMessage()}");
+        unset($db, $e); // disconnects; the exception's trace may refer to the connection, too
+        usleep(200000);
     }
 }

@@ -2,17 +2,19 @@
 // php producer.php N: N payments, each with a message for the booking workers and a job for the mail workers.
 
 // The payment and its messages are committed together, or not at all.
-function pay(PDO $db, int $payment, string $customer, ?float $amount): void
+function pay(PDO $db, int $payment, string $customer, ?float $amount, string $traceparent): void
 {
     $message = json_encode(['id' => $payment, 'amount' => $amount]);
     $db->beginTransaction();
+    $db->prepare("SELECT set_config('queen.traceparent', ?, true)")->execute([$traceparent]);
     $db->prepare('INSERT INTO payments VALUES (?, ?, ?)')->execute([$payment, $customer, $amount]);
     $db->prepare("SELECT queen.push('payments', ?, partition => ?)")->execute([$message, $customer]);
     $db->prepare("SELECT queen.enqueue('mails', ?)")->execute([$message]);
     $db->commit();
 }
 
-$db = new PDO('pgsql:', options: [PDO::ATTR_ERRMODE => PDO::ERRMODE_EXCEPTION, PDO::ATTR_EMULATE_PREPARES => true]);
+$traceparent = getenv('TRACEPARENT') ?: ''; // in a web application, that of the current request
+$db = new PDO('pgsql:', options: [PDO::ATTR_EMULATE_PREPARES => true]);
 for ($n = 0; $n < (int) $argv[1]; $n++) {
-    pay($db, $n, 'customer-' . $n % 10, $n === 7 ? null : $n + 0.5);
+    pay($db, $n, 'customer-' . $n % 10, $n === 7 ? null : $n + 0.5, $traceparent);
 }

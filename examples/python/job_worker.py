@@ -1,54 +1,77 @@
 #!/usr/bin/env python3
-"""Sends mails until it gets SIGTERM: jobs of a work queue that do something outside the database.
+"""Posts mails to MAIL_URL, in any order, until it gets SIGTERM: jobs of a work queue.
 
-The job's id is the idempotency key: if a worker dies after the call and before the acknowledgement, the call is made
-again.
+If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
 """
+import json
 import logging
 import os
 import signal
+import threading
 import time
-import urllib.request
+from concurrent import futures
 from typing import Any
+from urllib.request import Request, urlopen
 
 import psycopg
 from psycopg.rows import namedtuple_row
 
+URL = os.environ["MAIL_URL"]
+TAKE = """SELECT *, headers ->> 'traceparent' AS traceparent, visible_until - clock_timestamp() AS duration
+    FROM queen.dequeue('mails')"""
+threads = futures.ThreadPoolExecutor()
+stopping = threading.Event()
 
-def handle(job_id: str, message: dict[str, Any]) -> None:
+
+def handle(key: str, message: dict[str, Any], traceparent: str | None) -> None:
     """Your work: here an HTTP request."""
-    url = f"{os.environ['MAIL_URL']}/{message['id']}"
-    request = urllib.request.Request(url, method="POST", headers={"Idempotency-Key": job_id})
-    urllib.request.urlopen(request, timeout=10).close()
+    headers = {"Content-Type": "application/json", "Idempotency-Key": key}
+    if traceparent:
+        headers["traceparent"] = traceparent
+    urlopen(Request(URL, json.dumps(message).encode(), headers), timeout=120).close()
 
 
-def work(conn: psycopg.Connection) -> None:
-    """Does a job, or waits for one."""
-    jobs = conn.execute("SELECT * FROM queen.dequeue('mails')").fetchall()
-    for job in jobs:
-        try:
-            handle(str(job.message_id), job.message)
-            conn.execute("SELECT queen.acknowledge(%s, %s)", [job.message_id, job.receipt])
-        except (OSError, KeyError) as e:        # what handle raises
-            logging.warning("will be retried: %r", e)
-            conn.execute("SELECT queen.reject(%s, %s, %s)", [job.message_id, job.receipt, repr(e)])
-    if not jobs:
-        conn.execute("CALL queen.wait('mails', timeout => '1 s')")
+def work(conn: psycopg.Connection[Any]) -> None:
+    """Handles a job and keeps it hidden from other workers meanwhile, or waits for one."""
+    job = conn.execute(TAKE).fetchone()
+    if not job:
+        conn.execute("CALL queen.wait('mails')")
+        return
+    delivery = [job.message_id, job.receipt]
+    call = threads.submit(handle, str(job.message_id), job.message, job.traceparent)
+    extended = time.monotonic()
+    while not futures.wait([call], timeout=0.2).done:
+        if stopping.is_set():   # another worker takes over at once
+            conn.execute("SELECT queen.change_visibility(%s, %s, '0')", delivery)
+            return
+        if time.monotonic() - extended > job.duration.total_seconds() / 3:
+            extended = time.monotonic()
+            in_time(conn, "SELECT 1 WHERE queen.change_visibility(%s, %s, %s) IS NOT NULL", *delivery, job.duration)
+    if error := call.exception():
+        logging.warning("%s failed: %r", job.message_id, error)
+        conn.execute("SELECT queen.reject(%s, %s, %s)", [*delivery, repr(error)])
+    else:   # the record and the acknowledgement are committed together
+        in_time(conn, "INSERT INTO mails SELECT %s WHERE queen.acknowledge(%s, %s)", job.message["id"], *delivery)
 
 
-def main() -> None:
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
-    stopping: list[int] = []
-    signal.signal(signal.SIGTERM, lambda number, _: stopping.append(number))
-    conn = None
-    while not stopping:
-        try:
-            conn = conn or psycopg.connect(autocommit=True, prepare_threshold=None, row_factory=namedtuple_row)
-            work(conn)
-        except psycopg.OperationalError as e:
-            logging.warning("connecting again: %s", e)
-            conn = None
-            time.sleep(0.5)
+def in_time(conn: psycopg.Connection[Any], query: str, *arguments: object) -> None:
+    if not conn.execute(query, arguments).rowcount:
+        raise TimeoutError("the visibility timeout has expired")
 
 
-main()
+def stop(*_: object) -> None:
+    """Ends the process even if it is waiting. Whatever is unfinished by then is redelivered."""
+    stopping.set()
+    threading.Timer(0.5, os._exit, [0]).start()
+
+
+logging.basicConfig(format="%(asctime)s %(message)s")
+signal.signal(signal.SIGTERM, stop)
+while not stopping.is_set():
+    try:
+        with psycopg.connect(autocommit=True, prepare_threshold=None, row_factory=namedtuple_row) as connection:
+            while not stopping.is_set():
+                work(connection)
+    except Exception:   # the server restarts, or the job went to another worker
+        logging.exception("will be retried")
+        time.sleep(0.2)

@@ -1,45 +1,48 @@
 #!/usr/bin/env python3
 """Books payments until it gets SIGTERM. The environment names the server: PGHOST, PGDATABASE and so on."""
 import logging
+import os
 import signal
+import threading
 import time
 from typing import Any
 
 import psycopg
+from psycopg.rows import namedtuple_row
+
+POP = """SELECT message, headers ->> 'traceparent' AS traceparent
+    FROM queen.pop('payments', 'billing', max_messages => 100, auto_ack => true)"""
+stopping = threading.Event()
 
 
-def handle(conn: psycopg.Connection, message: dict[str, Any]) -> None:
+def handle(conn: psycopg.Connection[Any], message: dict[str, Any], traceparent: str | None) -> None:
     """Your work. What it writes is committed with the message, or not at all."""
-    conn.execute("INSERT INTO bookings VALUES (%s, %s)", [message["id"], message["amount"]])
+    conn.execute("INSERT INTO bookings VALUES (%s, %s, %s)", [message["id"], message["amount"], traceparent])
 
 
-def work(conn: psycopg.Connection) -> None:
+def work(conn: psycopg.Connection[Any]) -> None:
     """Takes messages and handles them in one transaction, or waits for some."""
     with conn.transaction():
-        rows = conn.execute(
-            "SELECT message FROM queen.pop('payments', 'billing', max_messages => 100, auto_ack => true)").fetchall()
-        for (message,) in rows:
-            handle(conn, message)
+        rows = conn.execute(POP).fetchall()
+        for row in rows:
+            handle(conn, row.message, row.traceparent)
     if not rows:
-        conn.execute("CALL queen.wait('payments', 'billing', timeout => '1 s')")
+        conn.execute("CALL queen.wait('payments', 'billing')")
 
 
-def main() -> None:
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
-    stopping: list[int] = []
-    signal.signal(signal.SIGTERM, lambda number, _: stopping.append(number))
-    conn = None
-    while not stopping:
-        try:
-            conn = conn or psycopg.connect(autocommit=True, prepare_threshold=None)
-            work(conn)
-        except psycopg.OperationalError as e:   # the server restarts, say
-            logging.warning("connecting again: %s", e)
-            conn = None
-            time.sleep(0.5)
-        except Exception:                       # rolled back: the messages are redelivered, one at a time
-            logging.exception("will be retried")
-            time.sleep(0.2)
+def stop(*_: object) -> None:
+    """Ends the process even if it is waiting. Whatever is unfinished by then is redelivered."""
+    stopping.set()
+    threading.Timer(0.5, os._exit, [0]).start()
 
 
-main()
+logging.basicConfig(format="%(asctime)s %(message)s")
+signal.signal(signal.SIGTERM, stop)
+while not stopping.is_set():
+    try:
+        with psycopg.connect(autocommit=True, prepare_threshold=None, row_factory=namedtuple_row) as connection:
+            while not stopping.is_set():
+                work(connection)
+    except Exception:   # a message failed, or the server restarts
+        logging.exception("will be retried")
+        time.sleep(0.2)

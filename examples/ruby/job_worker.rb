@@ -1,39 +1,70 @@
-# Sends mails until it gets SIGTERM: jobs of a work queue that do something outside the database.
+# Posts mails to MAIL_URL, in any order, until it gets SIGTERM: jobs of a work queue.
 #
-# The job's id is the idempotency key: if a worker dies after the call and before the acknowledgement, the call is made again.
+# If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
 require 'json'
 require 'net/http'
 require 'pg'
 
+URL = URI(ENV.fetch('MAIL_URL'))
+TAKE = "SELECT *, headers ->> 'traceparent' AS traceparent, date_part('epoch', visible_until - clock_timestamp()) AS seconds
+        FROM queen.dequeue('mails')"
+
 # Your work: here an HTTP request.
-def handle(job_id, message)
-  response = Net::HTTP.post(URI("#{ENV.fetch('MAIL_URL')}/#{message['id']}"), '', 'Idempotency-Key' => job_id)
-  raise IOError, "HTTP status #{response.code}" unless response.is_a?(Net::HTTPSuccess)
-end
-
-# Does a job, or waits for one.
-def work(conn)
-  jobs = conn.exec("SELECT * FROM queen.dequeue('mails')").to_a
-  jobs.each do |job|
-    handle(job['message_id'], JSON.parse(job['message']))
-    conn.exec_params('SELECT queen.acknowledge($1, $2)', [job['message_id'], job['receipt']])
-  rescue IOError, SystemCallError, Timeout::Error => e # what handle raises
-    warn "#{Time.now} will be retried: #{e.message}"
-    conn.exec_params('SELECT queen.reject($1, $2, $3)', [job['message_id'], job['receipt'], e.message])
+def handle(key, message, traceparent)
+  headers = { 'Content-Type' => 'application/json', 'Idempotency-Key' => key, 'traceparent' => traceparent }.compact
+  Net::HTTP.start(URL.host, URL.port, use_ssl: URL.scheme == 'https', read_timeout: 120) do |http|
+    http.post(URL.request_uri, message.to_json, headers).value # raises unless the status is 2xx
   end
-  conn.exec("CALL queen.wait('mails', timeout => '1 s')") if jobs.empty?
 end
 
-stopping = false
-trap('TERM') { stopping = true }
-conn = nil
-until stopping
+def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+
+def run(conn, job, sql, value)
+  result = conn.exec_params(sql, [job['message_id'], job['receipt'], value])
+  raise 'the visibility timeout has expired' if result.cmd_tuples.zero?
+end
+
+def hide(conn, job, seconds) = run(conn, job, 'SELECT 1 WHERE queen.change_visibility($1, $2, $3) IS NOT NULL', "#{seconds} s")
+
+# Handles a job and keeps it hidden from other workers meanwhile, or waits for one.
+def work(conn)
+  job = conn.exec(TAKE).first
+  return conn.exec("CALL queen.wait('mails')") unless job
+
+  error = nil
+  call = Thread.new do
+    handle(job['message_id'], JSON.parse(job['message']), job['traceparent'])
+  rescue StandardError => e
+    error = e
+  end
+  extended = now
+  until call.join(0.2)
+    return hide(conn, job, 0) if $stopping # another worker takes over at once
+    next if now - extended < job['seconds'].to_f / 3
+
+    extended = now
+    hide(conn, job, job['seconds'])
+  end
+  if error
+    warn "#{Time.now} #{job['message_id']} failed: #{error.message}"
+    run(conn, job, 'SELECT queen.reject($1, $2, $3)', error.message)
+  else # the record and the acknowledgement are committed together
+    run(conn, job, 'INSERT INTO mails SELECT $3 WHERE queen.acknowledge($1, $2)', JSON.parse(job['message'])['id'])
+  end
+ensure
+  call&.kill
+end
+
+$stopping = false
+trap('TERM') do
+  $stopping = true
+  Thread.new { sleep 0.5; exit!(0) } # ends a wait, too; whatever is unfinished by then is redelivered
+end
+until $stopping
   begin
-    conn ||= PG.connect
-    work(conn)
-  rescue PG::Error => e # the server restarts, say
-    warn "#{Time.now} connecting again: #{e.message}"
-    conn = nil
-    sleep 0.5
+    PG.connect { |conn| work(conn) until $stopping }
+  rescue StandardError => e # the server restarts, or the job went to another worker
+    warn "#{Time.now} will be retried: #{e.message}"
+    sleep 0.2
   end
 end

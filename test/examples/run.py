@@ -1,165 +1,334 @@
-#!/usr/bin/python3
-"""Runs the programs of examples/ as they are, against a real server: with workers that are killed, connections that
-end, a payment that always fails, and a mail server that refuses one mail. Inside tools/with_server.sh; prints "ok …"
-and "not ok …".
+#!/usr/bin/python3 -B
+"""Runs the programs of examples/ as they are. In the middle of a message, workers are killed, lose the server and the
+pooler, outlast their lease and get SIGTERM. Inside tools/with_server.sh; prints "ok …" and "not ok …".
 
-run.py [--pooled] [LANGUAGE...]    --pooled: through pgbouncer in transaction mode. All languages that are installed,
-unless some are named.
-run.py --has LANGUAGE            whether the language and its driver are installed
+run.py [--pooled] [LANGUAGE...]   --pooled: through pgbouncer in transaction mode. All installed languages by default
+run.py --has NAME                 whether a language and its driver, node-otel or go-otel are installed
+PAYMENTS=200                      how many the producer makes; at least 100
+
+The languages take each step together, in a database each, so that they share the restarts and the waiting.
 """
-import http.server
+import contextlib
+import itertools
+import json
 import os
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
+import traceback
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
 
-TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(TOP, "test", "docs"))
-import examples as documents  # noqa: E402
+import languages
+from languages import TOP
+from servers import Pooler, Postgres, Service, until
 
-PAYMENTS = 300
-JDBC = "/usr/share/java/postgresql.jar"
-COMMANDS = {
-    "python": lambda name: ["/usr/bin/python3", "-B", f"examples/python/{name}.py"],
-    "node": lambda name: ["/usr/bin/node", f"examples/node/{name}.js"],
-    "ruby": lambda name: ["/usr/bin/ruby", f"examples/ruby/{name}.rb"],
-    "php": lambda name: ["/usr/bin/php", f"examples/php/{name}.php"],
-    "go": lambda name: [f"{BUILT}/{name}"],
-    "java": lambda name: ["/usr/bin/java", "-cp", JDBC, f"examples/java/{name.title().replace('_', '')}.java"],
-}
-# what has to work for a language to be tested
-NEEDED = {
-    "ruby": ["/usr/bin/ruby", "-rpg", "-e", ""],
-    "php": ["/usr/bin/php", "-r", "exit(extension_loaded('pdo_pgsql') && extension_loaded('pcntl') ? 0 : 1);"],
-    "go": ["/bin/sh", "-c", "test -x /usr/bin/go && test -d /usr/share/gocode/src/github.com/jackc/pgx/v4"],
-    "java": ["/bin/sh", "-c", f"test -x /usr/bin/javac && test -f {JDBC}"],
-}
-BUILT = os.path.join(TOP, "build", "examples")
-SERVER = os.environ.get("PGHOST", "")
-failed = 0
+PAYMENTS = int(os.environ.get("PAYMENTS", 200))
+PATIENCE = 120 + PAYMENTS / 20  # seconds; only a failure takes that long
+CUSTOMERS, POISON = 10, 7       # as in the producers
+# the payments that workers are busy with when things happen: one customer's, so they come in this order
+AT_KILL, AT_RESTART, AT_POOLER_RESTART = (PAYMENTS // 4 // CUSTOMERS * CUSTOMERS * n for n in (1, 2, 3))
+KINDS = ("worker", "http_worker", "job_worker")
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
-def check(right, what):
-    global failed
-    failed += not right
-    print("ok" if right else "not ok", what, flush=True)
+class Failure(Exception):
+    pass
 
 
-def psql(database, *arguments):
-    return ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", SERVER, "-d", database, *arguments]
+class Trial:
+    """One language, with its database, HTTP services and processes."""
+
+    def __init__(self, language: str, directory: str, server: Postgres, port: int) -> None:
+        self.language, self.directory, self.server = language, directory, server
+        self.failed = False
+        self.conn: Any = None
+        self.processes: list[subprocess.Popen[bytes]] = []
+        self.workers: list[tuple[str, subprocess.Popen[bytes]]] = []
+        self.services = {"http_worker": Service(), "job_worker": Service()}
+        self.extra_payments = itertools.count(PAYMENTS)
+        self.environment = {
+            **{name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
+            "PGHOST": "127.0.0.1", "PGPORT": str(port), "PGDATABASE": language,
+            "JDBC_URL": f"jdbc:postgresql://127.0.0.1:{port}/{language}?user={os.environ['PGUSER']}&prepareThreshold=0",
+            "WEBHOOK_URL": self.services["http_worker"].url, "MAIL_URL": self.services["job_worker"].url,
+            "NODE_PATH": languages.NODE_PATH}
+
+    def say(self, verdict: str, what: str) -> None:
+        print(f"{verdict} {self.language}: {what}\n", end="", flush=True)   # one write, because threads share stdout
+
+    def check(self, right: object, what: str, found: object = "") -> None:
+        if not right:
+            raise Failure(f"{what}\n    {str(found)[:2000]}")
+        self.say("ok", what)
+
+    def wait_for(self, what: str, condition: Callable[[], object]) -> None:
+        def reached() -> object:
+            for kind, worker in self.workers:
+                if worker.poll() is not None:
+                    raise Failure(f"{kind} ended with status {worker.returncode} before {what}")
+            return condition()
+        if not until(reached, PATIENCE):
+            raise Failure(f"waited in vain until {what}")
+
+    def take(self, step: Callable[["Trial"], None]) -> None:
+        """After a failure, the language takes no more steps."""
+        try:
+            if not self.failed:
+                step(self)
+        except Exception as e:
+            self.failed = True
+            logs = "".join(f"\n    {name}: {line}" for name in ("producer", "tracing", *KINDS)
+                           for line in self.log(name).splitlines()[-5:])
+            self.say("not ok", (str(e) if isinstance(e, Failure) else traceback.format_exc()) + logs)
+            self.kill()
+
+    def connect(self) -> None:
+        import psycopg2     # not at the top: --has runs before it is installed
+        self.conn = psycopg2.connect(dbname=self.language, port=self.server.port)
+        self.conn.autocommit = True
+
+    def sql(self, query: str, *arguments: object) -> list[Any]:
+        with self.conn.cursor() as cursor:
+            cursor.execute(query, arguments or None)
+            return list(cursor) if cursor.description else []
+
+    def log(self, name: str) -> str:
+        path = Path(self.directory, f"{self.language}.{name}")
+        return path.read_text("utf-8", "replace") if path.exists() else ""
+
+    def start(self, name: str, *arguments: str, **environment: str) -> subprocess.Popen[bytes]:
+        with open(f"{self.directory}/{self.language}.{name}", "ab") as log:
+            self.processes.append(subprocess.Popen([*languages.command(self.language, name), *arguments],
+                                                   env=self.environment | environment, stdout=log, stderr=log))
+        return self.processes[-1]
+
+    def start_workers(self, each: int) -> None:
+        self.workers = [(kind, self.start(kind)) for kind in KINDS * each]
+
+    def kill(self) -> None:
+        for process in self.processes:
+            process.kill()
+            process.wait()
+
+    def set_lease(self, seconds: int) -> None:
+        self.sql("SELECT queen.configure('payments', %s), queen.configure('mails', %s)",
+                 json.dumps({"lease_time": seconds}), json.dumps({"visibility_timeout": seconds}))
+
+    def hold(self, payment: int) -> None:
+        self.sql("INSERT INTO held VALUES (%s)", payment)
+        for service in self.services.values():
+            service.gates[payment] = threading.Event()
+
+    def reach(self, payment: int) -> None:
+        self.wait_for(f"each kind of worker is busy with payment {payment}",
+                      lambda: all(service.requests[payment] for service in self.services.values())
+                      and (payment,) in self.sql("TABLE holding"))
+
+    def let_go(self, payment: int) -> None:
+        self.sql("DELETE FROM held WHERE payment = %s", payment)
+        for service in self.services.values():
+            service.gates[payment].set()
+
+    def begin_long_work(self, lease: int) -> int:
+        """Makes one more payment, without a traceparent, and holds up the workers that take it."""
+        payment = next(self.extra_payments)
+        message = json.dumps({"id": payment, "amount": 1})
+        self.set_lease(lease)
+        self.hold(payment)
+        self.sql("SELECT queen.push('payments', %s, partition => %s), queen.enqueue('mails', %s)",
+                 message, str(payment), message)
+        self.reach(payment)
+        return payment
+
+    def drain(self) -> None:
+        self.wait_for("the queues are empty", lambda: not self.sql("""
+            SELECT 1 FROM queen.list_groups('payments') WHERE lag > 0
+            UNION ALL SELECT 1 FROM queen.count_messages('mails') WHERE ready + in_flight + exhausted > 0"""))
+
+    def effects(self, kind: str) -> list[tuple[int, str | None]]:
+        if kind in self.services:
+            return self.services[kind].effects()
+        return self.sql("SELECT payment, traceparent FROM bookings ORDER BY position")
+
+    # ---- the steps ----
+
+    def prepare(self) -> None:
+        languages.build(self.language)
+        subprocess.run(["createdb", "-p", str(self.server.port), "-T", "template0", self.language], check=True)
+        self.connect()
+        self.sql("CREATE EXTENSION queen")
+        for name in ("examples/schema.sql", "test/examples/setup.sql"):
+            self.sql(Path(TOP, name).read_text("utf-8"))
+        self.sql("""SELECT queen.create_queue('payments', options => '{"retry_delay": 0, "max_deliveries": 10}')""")
+
+    def produce(self) -> None:
+        self.sql("SELECT queen.create_queue('mails', 'log')")   # of the wrong kind, so the last statement fails
+        self.check(self.start("producer", "1").wait(PATIENCE) != 0 and '"mails"' in self.log("producer")
+                   and not self.sql("SELECT 1 FROM payments UNION ALL SELECT 1 FROM queen.pop('payments', 'billing')"),
+                   "a producer that fails leaves neither payment nor message")
+        self.sql("SELECT queen.drop_queue('mails')")
+        self.sql("""SELECT queen.create_queue('mails', 'work', '{"retry_delay": 0, "max_delivery_attempts": 10}')""")
+        self.set_lease(2)
+        for payment in (AT_KILL, AT_RESTART, AT_POOLER_RESTART):
+            self.hold(payment)
+        self.start_workers(1)
+        self.check(self.start("producer", str(PAYMENTS), TRACEPARENT=TRACEPARENT).wait(PATIENCE) == 0,
+                   f"the producer makes {PAYMENTS} payments")
+
+    def replace_workers(self) -> None:
+        self.reach(AT_KILL)
+        self.kill()
+        self.let_go(AT_KILL)
+        self.start_workers(2)
+        self.reach(AT_RESTART)
+
+    def notice_outage(self) -> None:
+        """The outage lasts until workers have failed to connect, too."""
+        before = {kind: self.log(kind).count("will be retried") for kind in KINDS}
+        self.wait_for("workers log the outage",
+                      lambda: all(self.log(kind).count("will be retried") > before[kind] + 2 for kind in KINDS))
+
+    def resume(self) -> None:
+        self.connect()
+        self.let_go(AT_RESTART)
+        self.reach(AT_POOLER_RESTART)
+
+    def compare(self) -> None:
+        self.let_go(AT_POOLER_RESTART)
+        self.drain()
+        expected = [n for n in range(PAYMENTS) if n != POISON]
+        for kind in KINDS:
+            done, traces = zip(*self.effects(kind))
+            self.check(sorted(done) == expected, f"{kind}: after kill and restart, each payment took effect once", done)
+            if kind != "job_worker":
+                self.check(sorted(done, key=lambda n: n % CUSTOMERS) == sorted(expected, key=lambda n: n % CUSTOMERS),
+                           f"{kind}: each customer's in order", done)
+            self.check(set(traces) == {TRACEPARENT}, f"{kind}: with the producer's traceparent", set(traces))
+        self.check(all(service.requests[AT_KILL] > 1 for service in self.services.values()),
+                   "the requests of killed workers were repeated")
+        self.check([n for n, in self.sql("TABLE mails ORDER BY 1")] == expected, "each mail is recorded")
+        dead = self.sql("SELECT q, message -> 'id' FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)")
+        self.check(sorted(dead) == [("mails", POISON), ("payments", POISON), ("payments", POISON)],
+                   "only the payment that always fails is a dead letter", dead)
+        self.check('"amount"' in self.log("worker") and all(
+            any("422" in line.partition("failed:")[2] for line in self.log(kind).splitlines())
+            for kind in self.services), "the logs say why it failed")
+
+    def idle(self) -> None:
+        self.wait_for("all workers wait", lambda: len(self.workers) == len(self.sql("""
+            SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND state = 'active'
+                AND query LIKE 'CALL queen.wait%' AND query_start < now() - interval '1.5 s'""")))
+        self.say("ok", "all workers have reconnected, and wait without polling")
+
+    def outlast_lease(self) -> None:
+        for lease in (2, 5, 15):    # a machine that stalls may let a short lease expire
+            payment = self.begin_long_work(lease)
+            until(lambda: any(service.requests[payment] > 1 for service in self.services.values()), 2 * lease + 1)
+            self.let_go(payment)
+            self.drain()
+            requests = [service.requests[payment] for service in self.services.values()]
+            if requests == [1, 1]:
+                break
+        self.check(requests == [1, 1] and all(self.effects(kind).count((payment, None)) == 1 for kind in KINDS),
+                   f"work that takes more than two leases of {lease} s is done once", requests)
+
+    def terminate(self) -> dict[str, float]:
+        """Sends SIGTERM to all workers; the seconds that the slowest of each kind took."""
+        seconds, began = {}, time.monotonic()
+        for _, worker in self.workers:
+            worker.terminate()
+        while self.workers:
+            if time.monotonic() - began > 20:   # less than a wait or a request lasts by itself
+                raise Failure(f"still running after SIGTERM: {[kind for kind, _ in self.workers]}")
+            for kind, worker in [each for each in self.workers if each[1].poll() is not None]:
+                if worker.returncode not in (0, -signal.SIGTERM, 128 + signal.SIGTERM):     # the last is Java's
+                    raise Failure(f"{kind} ended with status {worker.returncode}")
+                seconds[kind] = time.monotonic() - began
+                self.workers.remove((kind, worker))
+            time.sleep(0.005)
+        return seconds
+
+    def is_ready(self, call: str, payment: int) -> bool:
+        return until(lambda: (payment,) in self.sql(f"SELECT message -> 'id' FROM queen.{call}"), 10)
+
+    def stop(self) -> None:
+        for _ in range(4):  # on a machine that stalls, a worker may end before it has given its message back
+            if not self.workers:
+                self.start_workers(1)
+            payment = self.begin_long_work(3600)
+            seconds = self.terminate()
+            self.let_go(payment)
+            given_back = [self.is_ready(call, payment) for call in (
+                "pop('payments', 'billing')", "pop('payments', 'webhooks')", "dequeue('mails')")]
+            if all(given_back):
+                break
+        for kind, right in zip(KINDS, given_back):
+            self.check(right, f"{kind}: ends {seconds[kind]:.2f} s after SIGTERM, and gives unfinished work back")
+
+    def trace(self) -> None:
+        library = f"{self.language}-otel"
+        if library not in languages.NEEDED:
+            return
+        if not languages.installed(library):
+            return self.say("skipped:", "OpenTelemetry is not installed")
+        status = self.start("tracing").wait(PATIENCE)
+        producer, consumer = (dict(zip(words[1::2], words[2::2])) for line in self.log("tracing").splitlines()
+                              if (words := line.split())[1:2] == ["trace"])
+        self.check(status == 0 and (consumer["trace"], consumer["parent"]) == (producer["trace"], producer["span"])
+                   and consumer["span"] != producer["span"],
+                   "with OpenTelemetry, the consumer's span is a child of the producer's")
 
 
-def sql(query, database="app"):
-    return subprocess.check_output(psql(database, "-c", query), text=True).strip()
+def run(trials: list[Trial], server: Postgres, pooler: Pooler | None) -> None:
+    def together(*steps: Callable[[Trial], None]) -> None:
+        def take(trial: Trial) -> None:
+            for step in steps:
+                trial.take(step)
+        with ThreadPoolExecutor(len(languages.LANGUAGES)) as threads:
+            list(threads.map(take, trials))
+
+    together(Trial.prepare, Trial.trace, Trial.produce, Trial.replace_workers)
+    server.stop()
+    if not pooler:  # which would let its clients wait
+        together(Trial.notice_outage)
+    server.start()
+    together(Trial.resume)
+    if pooler:
+        pooler.stop()
+        together(Trial.notice_outage)
+        pooler.start()
+    together(Trial.compare, Trial.idle, Trial.outlast_lease)
+    for trial in trials:    # one at a time, because it is timed
+        trial.take(Trial.stop)
 
 
-def until(query, seconds=60):
-    end = time.monotonic() + seconds
-    while sql(query) != "t":
-        if time.monotonic() > end:
-            return False
-        time.sleep(0.1)
-    return True
-
-
-class Mails(http.server.BaseHTTPRequestHandler):
-    """Delivers each idempotency key once, and refuses mail 5."""
-    delivered: dict[str, str] = {}
-
-    def do_POST(self):
-        refused = self.path == "/5"
-        if not refused:
-            Mails.delivered[self.headers["Idempotency-Key"]] = self.path
-        self.send_response(500 if refused else 204)
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
-def there(language):
-    try:
-        return language not in NEEDED or subprocess.run(NEEDED[language], stderr=subprocess.DEVNULL).returncode == 0
-    except FileNotFoundError:
-        return False
-
-
-def build(language):
-    """Debian's packages of Go libraries are found in GOPATH mode."""
-    environment = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": f"{BUILT}/cache"}
-    for name in ("producer", "worker", "job_worker") if language == "go" else ():
-        subprocess.run(["/usr/bin/go", "build", "-o", f"{BUILT}/{name}", f"examples/go/{name}/main.go"],
-                       cwd=TOP, check=True, env=environment)
-
-
-def run(language, environment):
-    sql("DROP DATABASE IF EXISTS app WITH (FORCE)", "postgres")
-    sql("CREATE DATABASE app", "postgres")
-    subprocess.run(psql("app", "-c", "CREATE EXTENSION queen", "-f", f"{TOP}/examples/schema.sql"), check=True)
-    sql("""SELECT queen.create_queue('payments', options => '{"retry_delay": 0}'),
-        queen.create_queue('mails', 'work', '{"retry_delay": 0, "visibility_timeout": 2}')""")
-    Mails.delivered.clear()
-
-    def start(name, *arguments):
-        return subprocess.Popen([*COMMANDS[language](name), *arguments], cwd=TOP, env=environment,
-                                stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-
-    def says(right, what):
-        check(right, f"{language}: {what}")
-
-    workers = [start(name) for name in ("worker", "worker", "job_worker", "job_worker")]
-    producer = start("producer", str(PAYMENTS))
-    says(until("SELECT count(*) > 20 FROM bookings"), "payments are booked while others are made")
-    for killed in (workers.pop(0), workers.pop(1)):
-        killed.kill()
-        killed.wait()
-    says(producer.wait(60) == 0, f"the producer makes {PAYMENTS} payments")
-    sql("""SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-        WHERE datname = 'app' AND backend_type = 'client backend' AND pid <> pg_backend_pid()""")
-    says(until(f"SELECT count(*) = {PAYMENTS - 1} FROM bookings"),
-         "with a worker killed and all connections ended, each payment is booked, once")
-    says(until("SELECT count(*) = 1 AND min(message ->> 'id') = '7' FROM queen.list_dead('payments')"),
-         "the one that always fails is a dead letter")
-    says(until("SELECT count(*) = 1 AND min(message ->> 'id') = '5' FROM queen.list_dead('mails')")
-         and until("SELECT sum(ready + in_flight) = 0 FROM queen.count_messages('mails')"),
-         "all jobs are done but the one that is refused")
-    says(sorted(Mails.delivered.values()) == sorted(f"/{n}" for n in range(PAYMENTS) if n != 5),
-         "with one idempotency key each")
-    for worker in workers:
-        began = time.monotonic()
-        worker.send_signal(signal.SIGTERM)
-        # Java says how it ended
-        ended = worker.wait(30) in (0, 128 + signal.SIGTERM)
-        seconds = time.monotonic() - began
-        says(ended and seconds < 5, f"a worker ends {seconds:.2f} s after SIGTERM")
-
-
-def main():
+def main() -> None:
     if sys.argv[1:2] == ["--has"]:
-        sys.exit(not there(sys.argv[2]))
+        sys.exit(not languages.installed(sys.argv[2]))
     pooled = sys.argv[1:2] == ["--pooled"]
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Mails)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    pooler = documents.Pooler() if pooled else None     # PGHOST leads to it then
-    environment = {**os.environ, "PGDATABASE": "app", "MAIL_URL": f"http://127.0.0.1:{server.server_port}",
-                   "JDBC_URL": f"jdbc:postgresql://127.0.0.1:{os.environ['PGPORT']}/app?user={os.environ['PGUSER']}"
-                               "&prepareThreshold=0",
-                   "NODE_PATH": os.path.join(documents.UNPACKED, "share", "nodejs")}
-    try:
-        for language in sys.argv[1 + pooled:] or COMMANDS:
-            if language == "java" and pooled:
-                continue    # it has no Unix sockets, and the pooler has nothing else
-            if there(language):
-                build(language)
-                run(language, environment)
+    chosen = sys.argv[1 + pooled:] or languages.LANGUAGES
+    if "QUEEN_SERVER_DATA" not in os.environ or not set(chosen) <= set(languages.LANGUAGES) or PAYMENTS < 100:
+        sys.exit(__doc__)
+    with tempfile.TemporaryDirectory(prefix="queen.") as directory, contextlib.ExitStack() as cleanup:
+        server = Postgres()
+        pooler = Pooler(directory, server) if pooled else None
+        if pooler:
+            cleanup.callback(pooler.stop)
+        trials = []
+        for language in chosen:
+            if os.environ.get("CI") or languages.installed(language):
+                trials.append(Trial(language, directory, server, (pooler or server).port))
+                cleanup.callback(trials[-1].kill)
             else:
                 print(f"skipped: {language} or its driver is not installed")
-    finally:
-        if pooler:
-            pooler.stop()
-    sys.exit(failed > 0)
+        run(trials, server, pooler)
+    sys.exit(any(trial.failed for trial in trials))
 
 
 main()

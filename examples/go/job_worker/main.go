@@ -1,109 +1,120 @@
-// job_worker sends mails until it gets SIGTERM: jobs of a work queue that do something outside the database.
+// Posts mails to MAIL_URL, in any order, until it gets SIGTERM: jobs of a work queue.
 //
-// The job's id is the idempotency key: if a worker dies after the call and before the acknowledgement, the call is made again.
+// If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
 package main
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
+	"errors"
 	"log"
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v4"
 )
 
-type job struct{ id, receipt, message string }
+const take = `SELECT message_id, receipt, message::text, coalesce(headers ->> 'traceparent', ''),
+	visible_until - clock_timestamp() FROM queen.dequeue('mails')`
 
-var client = http.Client{Timeout: 10 * time.Second}
+var url = os.Getenv("MAIL_URL")
 
 // handle is your work: here an HTTP request.
-func handle(j job) error {
-	var payment struct{ ID int }
-	if err := json.Unmarshal([]byte(j.message), &payment); err != nil {
-		return err
-	}
-	request, err := http.NewRequest("POST", fmt.Sprintf("%s/%d", os.Getenv("MAIL_URL"), payment.ID), nil)
+func handle(ctx context.Context, key, message, traceparent string) error {
+	request, err := http.NewRequestWithContext(ctx, "POST", url, strings.NewReader(message))
 	if err != nil {
 		return err
 	}
-	request.Header.Set("Idempotency-Key", j.id)
-	response, err := client.Do(request)
+	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("Idempotency-Key", key)
+	if traceparent != "" {
+		request.Header.Set("traceparent", traceparent)
+	}
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
 	response.Body.Close()
 	if response.StatusCode >= 300 {
-		return fmt.Errorf("HTTP status %s", response.Status)
+		return errors.New("HTTP status " + response.Status)
 	}
 	return nil
 }
 
-// take returns a job, if there is one.
-func take(ctx context.Context, conn *pgx.Conn) (jobs []job, err error) {
-	rows, err := conn.Query(ctx, "SELECT message_id::text, receipt::text, message::text FROM queen.dequeue('mails')")
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var j job
-		if err := rows.Scan(&j.id, &j.receipt, &j.message); err != nil {
-			return nil, err
+// work handles a job and keeps it hidden from other workers meanwhile, or waits for one.
+func work(ctx, stopping context.Context, conn *pgx.Conn) error {
+	var id, receipt, message, traceparent string
+	var duration time.Duration
+	if err := conn.QueryRow(ctx, take).Scan(&id, &receipt, &message, &traceparent, &duration); err != nil {
+		if errors.Is(err, pgx.ErrNoRows) {
+			_, err = conn.Exec(ctx, "CALL queen.wait('mails')")
 		}
-		jobs = append(jobs, j)
+		return err
 	}
-	return jobs, rows.Err()
-}
-
-// work does a job, or waits for one.
-func work(ctx context.Context, conn *pgx.Conn) error {
-	jobs, err := take(ctx, conn)
-	for _, j := range jobs {
-		if failure := handle(j); failure != nil {
-			log.Print("will be retried: ", failure)
-			_, err = conn.Exec(ctx, "SELECT queen.reject($1, $2, $3)", j.id, j.receipt, failure.Error())
-		} else {
-			_, err = conn.Exec(ctx, "SELECT queen.acknowledge($1, $2)", j.id, j.receipt)
+	run := func(sql string, value any) error {
+		result, err := conn.Exec(ctx, sql, id, receipt, value)
+		if err == nil && result.RowsAffected() == 0 {
+			return errors.New("the visibility timeout has expired")
 		}
-		if err != nil {
-			return err
+		return err
+	}
+	call, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- handle(call, id, message, traceparent) }()
+	for extended := time.Now(); ; {
+		select {
+		case err := <-done:
+			if err != nil {
+				log.Print(id, " failed: ", err)
+				return run("SELECT queen.reject($1, $2, $3)", err.Error())
+			}
+			// the record and the acknowledgement are committed together
+			return run("INSERT INTO mails SELECT ($3::jsonb ->> 'id')::bigint WHERE queen.acknowledge($1, $2)", message)
+		case <-time.After(200 * time.Millisecond):
+		}
+		if stopping.Err() != nil { // another worker takes over at once
+			return run("SELECT queen.change_visibility($1, $2, $3)", "0 s")
+		}
+		if time.Since(extended) > duration/3 {
+			extended = time.Now()
+			if err := run("SELECT 1 WHERE queen.change_visibility($1, $2, $3) IS NOT NULL", duration); err != nil {
+				return err
+			}
 		}
 	}
-	if err == nil && len(jobs) == 0 {
-		_, err = conn.Exec(ctx, "CALL queen.wait('mails', timeout => '1 s')")
-	}
-	return err
-}
-
-func connect(ctx context.Context) (*pgx.Conn, error) {
-	config, err := pgx.ParseConfig("")
-	if err != nil {
-		return nil, err
-	}
-	config.PreferSimpleProtocol = true // for poolers
-	return pgx.ConnectConfig(ctx, config)
 }
 
 func main() {
+	if url == "" {
+		log.Fatal("MAIL_URL is not set")
+	}
+	config, err := pgx.ParseConfig("")
+	if err != nil {
+		log.Fatal(err)
+	}
+	config.PreferSimpleProtocol = true // for poolers
 	ctx := context.Background()
 	stopping, _ := signal.NotifyContext(ctx, syscall.SIGTERM)
-	var conn *pgx.Conn
+	go func() { // whatever is unfinished half a second after SIGTERM is redelivered
+		<-stopping.Done()
+		time.Sleep(500 * time.Millisecond)
+		os.Exit(0)
+	}()
 	for stopping.Err() == nil {
-		var err error
-		if conn == nil || conn.IsClosed() {
-			conn, err = connect(ctx)
-		}
+		conn, err := pgx.ConnectConfig(ctx, config)
 		if err == nil {
-			err = work(ctx, conn)
+			for err == nil && stopping.Err() == nil {
+				err = work(ctx, stopping, conn)
+			}
+			conn.Close(ctx)
 		}
-		if err != nil { // the server restarts, say
-			log.Print("connecting again: ", err)
-			time.Sleep(500 * time.Millisecond)
+		if err != nil { // the server restarts, or the job went to another worker
+			log.Print("will be retried: ", err)
+			time.Sleep(200 * time.Millisecond)
 		}
 	}
 }

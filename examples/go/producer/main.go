@@ -18,12 +18,15 @@ type payment struct {
 }
 
 // pay commits the payment and its messages together, or not at all.
-func pay(ctx context.Context, conn *pgx.Conn, p payment, customer string) error {
+func pay(ctx context.Context, conn *pgx.Conn, p payment, customer, traceparent string) error {
 	message, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
 	return conn.BeginFunc(ctx, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "SELECT set_config('queen.traceparent', $1, true)", traceparent); err != nil {
+			return err
+		}
 		if _, err := tx.Exec(ctx, "INSERT INTO payments VALUES ($1, $2, $3)", p.ID, customer, p.Amount); err != nil {
 			return err
 		}
@@ -46,6 +49,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	traceparent := os.Getenv("TRACEPARENT") // in a web application, that of the current request
 	count, _ := strconv.Atoi(os.Args[1])
 	for n := 0; n < count; n++ {
 		p := payment{ID: n}
@@ -53,7 +57,7 @@ func main() {
 			amount := float64(n) + 0.5
 			p.Amount = &amount
 		}
-		if err := pay(ctx, conn, p, fmt.Sprintf("customer-%d", n%10)); err != nil {
+		if err := pay(ctx, conn, p, fmt.Sprintf("customer-%d", n%10), traceparent); err != nil {
 			log.Fatal(err)
 		}
 	}

@@ -1,10 +1,10 @@
-// worker books payments until it gets SIGTERM. The environment names the server: PGHOST, PGDATABASE and so on.
+// Books payments until it gets SIGTERM. The environment names the server: PGHOST, PGDATABASE and so on.
 package main
 
 import (
 	"context"
-	"encoding/json"
 	"log"
+	"os"
 	"os/signal"
 	"syscall"
 	"time"
@@ -12,78 +12,71 @@ import (
 	"github.com/jackc/pgx/v4"
 )
 
+const pop = `SELECT message, headers ->> 'traceparent'
+	FROM queen.pop('payments', 'billing', max_messages => 100, auto_ack => true)`
+
 type payment struct {
-	ID     int      `json:"id"`
-	Amount *float64 `json:"amount"`
+	ID          int      `json:"id"`
+	Amount      *float64 `json:"amount"`
+	traceparent *string
 }
 
 // handle is your work. What it writes is committed with the message, or not at all.
 func handle(ctx context.Context, tx pgx.Tx, p payment) error {
-	_, err := tx.Exec(ctx, "INSERT INTO bookings VALUES ($1, $2)", p.ID, p.Amount)
+	_, err := tx.Exec(ctx, "INSERT INTO bookings VALUES ($1, $2, $3)", p.ID, p.Amount, p.traceparent)
 	return err
-}
-
-// take returns the messages that are ready.
-func take(ctx context.Context, tx pgx.Tx) (payments []payment, err error) {
-	rows, err := tx.Query(ctx, "SELECT message::text FROM queen.pop('payments', 'billing', max_messages => 100, auto_ack => true)")
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var message string
-		var p payment
-		if err := rows.Scan(&message); err != nil {
-			return nil, err
-		}
-		if err := json.Unmarshal([]byte(message), &p); err != nil {
-			return nil, err
-		}
-		payments = append(payments, p)
-	}
-	return payments, rows.Err()
 }
 
 // work takes messages and handles them in one transaction, or waits for some.
 func work(ctx context.Context, conn *pgx.Conn) error {
 	var payments []payment
-	err := conn.BeginFunc(ctx, func(tx pgx.Tx) (err error) {
-		payments, err = take(ctx, tx)
+	err := conn.BeginFunc(ctx, func(tx pgx.Tx) error {
+		rows, _ := tx.Query(ctx, pop) // rows.Err reports a failure
+		for rows.Next() {
+			var p payment
+			if err := rows.Scan(&p, &p.traceparent); err != nil {
+				return err
+			}
+			payments = append(payments, p)
+		}
+		if rows.Err() != nil {
+			return rows.Err()
+		}
 		for _, p := range payments {
-			if err == nil {
-				err = handle(ctx, tx, p)
+			if err := handle(ctx, tx, p); err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	})
 	if err == nil && len(payments) == 0 {
-		_, err = conn.Exec(ctx, "CALL queen.wait('payments', 'billing', timeout => '1 s')")
+		_, err = conn.Exec(ctx, "CALL queen.wait('payments', 'billing')")
 	}
 	return err
 }
 
-func connect(ctx context.Context) (*pgx.Conn, error) {
+func main() {
 	config, err := pgx.ParseConfig("")
 	if err != nil {
-		return nil, err
+		log.Fatal(err)
 	}
 	config.PreferSimpleProtocol = true // for poolers
-	return pgx.ConnectConfig(ctx, config)
-}
-
-func main() {
 	ctx := context.Background()
 	stopping, _ := signal.NotifyContext(ctx, syscall.SIGTERM)
-	var conn *pgx.Conn
+	go func() { // whatever is unfinished half a second after SIGTERM is redelivered
+		<-stopping.Done()
+		time.Sleep(500 * time.Millisecond)
+		os.Exit(0)
+	}()
 	for stopping.Err() == nil {
-		var err error
-		if conn == nil || conn.IsClosed() { // the server restarts, say
-			conn, err = connect(ctx)
-		}
+		conn, err := pgx.ConnectConfig(ctx, config)
 		if err == nil {
-			err = work(ctx, conn)
+			for err == nil && stopping.Err() == nil {
+				err = work(ctx, conn)
+			}
+			conn.Close(ctx)
 		}
-		if err != nil { // rolled back: the messages are redelivered, one at a time
+		if err != nil { // a message failed, or the server restarts
 			log.Print("will be retried: ", err)
 			time.Sleep(200 * time.Millisecond)
 		}

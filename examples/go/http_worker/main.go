@@ -1,0 +1,116 @@
+// Posts payments to WEBHOOK_URL, each customer's in order, until it gets SIGTERM: a log queue with leases.
+//
+// If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
+package main
+
+import (
+	"context"
+	"errors"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v4"
+)
+
+const take = `SELECT message_id, lease, message::text, coalesce(headers ->> 'traceparent', ''),
+	lease_until - clock_timestamp() FROM queen.pop('payments', 'webhooks')`
+
+var url = os.Getenv("WEBHOOK_URL")
+
+// handle is your work: here an HTTP request.
+func handle(ctx context.Context, key, message, traceparent string) error {
+	request, err := http.NewRequestWithContext(ctx, "POST", url, strings.NewReader(message))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("Idempotency-Key", key)
+	if traceparent != "" {
+		request.Header.Set("traceparent", traceparent)
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	response.Body.Close()
+	if response.StatusCode >= 300 {
+		return errors.New("HTTP status " + response.Status)
+	}
+	return nil
+}
+
+// work handles a message and extends its lease meanwhile, or waits for one.
+func work(ctx, stopping context.Context, conn *pgx.Conn) error {
+	var id, lease, message, traceparent string
+	var duration time.Duration
+	if err := conn.QueryRow(ctx, take).Scan(&id, &lease, &message, &traceparent, &duration); err != nil {
+		if errors.Is(err, pgx.ErrNoRows) {
+			_, err = conn.Exec(ctx, "CALL queen.wait('payments', 'webhooks')")
+		}
+		return err
+	}
+	run := func(sql string, arguments ...any) error {
+		_, err := conn.Exec(ctx, sql, arguments...)
+		return err
+	}
+	call, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- handle(call, id, message, traceparent) }()
+	for extended := time.Now(); ; {
+		select {
+		case err := <-done:
+			if err != nil {
+				log.Print(id, " failed: ", err)
+				return run("SELECT queen.nack($1, error => $2)", lease, err.Error())
+			}
+			return run("SELECT queen.ack($1)", lease)
+		case <-time.After(200 * time.Millisecond):
+		}
+		if stopping.Err() != nil { // another worker takes over at once
+			return run("SELECT queen.release($1)", lease)
+		}
+		if time.Since(extended) > duration/3 {
+			extended = time.Now()
+			if err := run("SELECT queen.extend($1)", lease); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func main() {
+	if url == "" {
+		log.Fatal("WEBHOOK_URL is not set")
+	}
+	config, err := pgx.ParseConfig("")
+	if err != nil {
+		log.Fatal(err)
+	}
+	config.PreferSimpleProtocol = true // for poolers
+	ctx := context.Background()
+	stopping, _ := signal.NotifyContext(ctx, syscall.SIGTERM)
+	go func() { // whatever is unfinished half a second after SIGTERM is redelivered
+		<-stopping.Done()
+		time.Sleep(500 * time.Millisecond)
+		os.Exit(0)
+	}()
+	for stopping.Err() == nil {
+		conn, err := pgx.ConnectConfig(ctx, config)
+		if err == nil {
+			for err == nil && stopping.Err() == nil {
+				err = work(ctx, stopping, conn)
+			}
+			conn.Close(ctx)
+		}
+		if err != nil { // the server restarts, or the lease is lost
+			log.Print("will be retried: ", err)
+			time.Sleep(200 * time.Millisecond)
+		}
+	}
+}

@@ -1,0 +1,63 @@
+# Posts payments to WEBHOOK_URL, each customer's in order, until it gets SIGTERM: a log queue with leases.
+#
+# If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
+require 'json'
+require 'net/http'
+require 'pg'
+
+URL = URI(ENV.fetch('WEBHOOK_URL'))
+TAKE = "SELECT *, headers ->> 'traceparent' AS traceparent, date_part('epoch', lease_until - clock_timestamp()) AS seconds
+        FROM queen.pop('payments', 'webhooks')"
+
+# Your work: here an HTTP request.
+def handle(key, message, traceparent)
+  headers = { 'Content-Type' => 'application/json', 'Idempotency-Key' => key, 'traceparent' => traceparent }.compact
+  Net::HTTP.start(URL.host, URL.port, use_ssl: URL.scheme == 'https', read_timeout: 120) do |http|
+    http.post(URL.request_uri, message.to_json, headers).value # raises unless the status is 2xx
+  end
+end
+
+def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+
+# Handles a message and extends its lease meanwhile, or waits for one.
+def work(conn)
+  row = conn.exec(TAKE).first
+  return conn.exec("CALL queen.wait('payments', 'webhooks')") unless row
+
+  error = nil
+  call = Thread.new do
+    handle(row['message_id'], JSON.parse(row['message']), row['traceparent'])
+  rescue StandardError => e
+    error = e
+  end
+  extended = now
+  until call.join(0.2)
+    return conn.exec_params('SELECT queen.release($1)', [row['lease']]) if $stopping # another worker takes over at once
+    next if now - extended < row['seconds'].to_f / 3
+
+    extended = now
+    conn.exec_params('SELECT queen.extend($1)', [row['lease']])
+  end
+  if error
+    warn "#{Time.now} #{row['message_id']} failed: #{error.message}"
+    conn.exec_params('SELECT queen.nack($1, error => $2)', [row['lease'], error.message])
+  else
+    conn.exec_params('SELECT queen.ack($1)', [row['lease']])
+  end
+ensure
+  call&.kill
+end
+
+$stopping = false
+trap('TERM') do
+  $stopping = true
+  Thread.new { sleep 0.5; exit!(0) } # ends a wait, too; whatever is unfinished by then is redelivered
+end
+until $stopping
+  begin
+    PG.connect { |conn| work(conn) until $stopping }
+  rescue StandardError => e # the server restarts, or the lease is lost
+    warn "#{Time.now} will be retried: #{e.message}"
+    sleep 0.2
+  end
+end
