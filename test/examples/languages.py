@@ -6,6 +6,7 @@ import subprocess
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BUILT = f"{TOP}/build/examples"
 JDBC = "/usr/share/java/postgresql.jar"
+QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")   # a dozen of them have to start
 GOPATH = "/usr/share/gocode"
 NPM = f"{TOP}/build/npm/node_modules"
 NODE_PATH = f"{TOP}/build/unpacked/usr/share/nodejs:{NPM}"
@@ -48,5 +49,5 @@ def command(language: str, name: str) -> list[str]:
         "ruby": ["/usr/bin/ruby", f"{source}.rb"],
         "php": ["/usr/bin/php", f"{source}.php"],
         "go": [f"{BUILT}/{name}"],
-        "java": ["/usr/bin/java", "-XX:TieredStopAtLevel=1", "-cp", f"{JDBC}:{BUILT}", name.title().replace("_", "")],
+        "java": ["/usr/bin/java", *QUICK_JVM, "-cp", f"{JDBC}:{BUILT}", name.title().replace("_", "")],
     }[language]

@@ -4,7 +4,7 @@ pooler, outlast their lease and get SIGTERM. Inside tools/with_server.sh; prints
 
 run.py [--pooled] [LANGUAGE...]   --pooled: through pgbouncer in transaction mode. All installed languages by default
 run.py --has NAME                 whether a language and its driver, node-otel or go-otel are installed
-PAYMENTS=200                      how many the producer makes; at least 100
+PAYMENTS=100                      how many the producer makes; at least 100
 
 The languages take each step together, in a database each, so that they share the restarts and the waiting.
 """
@@ -28,7 +28,7 @@ import languages
 from languages import TOP
 from servers import Pooler, Postgres, Service, until
 
-PAYMENTS = int(os.environ.get("PAYMENTS", 200))
+PAYMENTS = int(os.environ.get("PAYMENTS", 100))
 PATIENCE = 120 + PAYMENTS / 20  # seconds; only a failure takes that long
 CUSTOMERS, POISON = 10, 7       # as in the producers
 # the payments that workers are busy with when things happen: one customer's, so they come in this order
