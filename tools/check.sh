@@ -246,7 +246,7 @@ suite_demo() { /usr/bin/python3 -B test/demo/source_test.py; }
 
 suite_docs() { timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/with_server.sh test/docs/run.sh; }
 
-suite_examples() { timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/with_server.sh -c listen_addresses=127.0.0.1 test/examples/run.py; }
+suite_examples() { timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/with_server.sh test/examples/run.py; }
 suite_examples_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/with_server.sh test/examples/run.py --pooled; }
 
 suite_monitoring() { timeout --kill-after=30 300 tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }

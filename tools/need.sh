@@ -181,7 +181,7 @@ for part in "${missing[@]}"; do
 		psycopg3) packages+=(python3 python3-psycopg) ;;
 		flake8) packages+=(python3-flake8) ;;
 		ruby) packages+=(ruby ruby-pg) ;;
-		php) packages+=(php-cli php-pgsql) ;;
+		php) packages+=(php-cli php-pgsql php-curl) ;;
 		go) packages+=(golang-go golang-github-jackc-pgx-v4-dev) ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		django | sqlalchemy) packages+=("python3-$part" python3-psycopg2) ;;

@@ -123,7 +123,6 @@ $hasty->quit;
 
 # too large for the gaps in earlier pages
 $sql->("SELECT queen.push('wide', '3', 'p1', jsonb_build_object('a', (SELECT string_agg(md5(n::text), '') FROM generate_series(1, 30) n)))");
-$sql->("ALTER SYSTEM SET queen.hotlist_reseed_interval = 0");
 $node->restart;
 $began = time;
 is($sql->("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)"), '3', 'a recent message is delivered by the first pop');
