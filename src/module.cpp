@@ -1,5 +1,5 @@
 /*
- * module.cpp: the library's entry. Runs once in every process that loads it; raises when a setting's name is taken.
+ * module.cpp: the library's entry point. Runs once in each process that loads it. Raises if a setting's name is taken.
  */
 #include "hotlist/gates.h"
 #include "hotlist/journal.h"

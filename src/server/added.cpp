@@ -1,7 +1,7 @@
 /*
- * added.cpp: triggers, foreign keys, checks and columns that others have added. See added.h.
+ * added.cpp: triggers, foreign keys, checks and columns that users have added. See added.h.
  *
- * Raises, and runs others' code. Locks: what that takes. Runs in backends and workers.
+ * Raises. Runs user code, which may take any lock. Runs in backends and workers.
  */
 #include "server/added.h"
 
@@ -16,7 +16,7 @@ namespace
 
 constinit bool written_in_flush = false;
 
-/* A flush has no snapshot of its own, and functions want one. */
+/* Functions need an active snapshot, and a flush has none. */
 bool
 push_snapshot()
 {
@@ -33,9 +33,9 @@ pop_snapshot(bool pushed)
 		PopActiveSnapshot();
 }
 
-/* Keep the triggers that are not the extension's, and put off those that run after a change. */
+/* Remove the extension's triggers, and defer AFTER triggers unless at_once is set. */
 void
-take_triggers(const Added *added, bool at_once)
+filter_triggers(const Added *added, bool at_once)
 {
 	TriggerDesc *desc = added->rri->ri_TrigDesc;
 	int kept = 0;
@@ -51,7 +51,7 @@ take_triggers(const Added *added, bool at_once)
 							errmsg("trigger \"%s\" of table \"%s\" has transition tables, which queen does not fill",
 								   trigger->tgname, RelationGetRelationName(added->table)),
 							errhint("Create it FOR EACH ROW, or drop it.")));
-		/* all columns are written, whatever they were */
+		/* we write all columns, so UPDATE OF always matches */
 		trigger->tgnattr = 0;
 		if (!at_once && TRIGGER_FOR_AFTER(trigger->tgtype))
 			trigger->tgdeferrable = trigger->tginitdeferred = true;
@@ -124,7 +124,7 @@ before_statement(Added *added, void (*run)(EState *estate, ResultRelInfo *rri))
 void
 end_statement(Added *added)
 {
-	/* what runs at once, because somebody has SET CONSTRAINTS or for dead letters, sees the change */
+	/* immediate triggers (after SET CONSTRAINTS, or of dead letters) must see the change */
 	CommandCounterIncrement();
 	AfterTriggerEndQuery(added->estate);
 	written_in_flush |= transaction_flushing();
@@ -142,11 +142,11 @@ added_open(Relation table, EState *estate, ResultRelInfo *rri, int columns)
 	added->estate = estate;
 	added->rri = rri;
 	added->columns = columns;
-	take_triggers(added, is_table(table, Table::dead_letters) && columns == 0 && !transaction_flushing());
+	filter_triggers(added, is_table(table, Table::dead_letters) && columns == 0 && !transaction_flushing());
 	if (columns > 0)
 		find_defaults(added);
 	added->old = table_slot_create(table, &estate->es_tupleTable);
-	/* triggers that run at once look for it there */
+	/* immediate triggers look for it there */
 	estate->es_opened_result_relations = lappend(estate->es_opened_result_relations, rri);
 	MemoryContextSwitchTo(caller);
 	return added;
@@ -157,7 +157,7 @@ added_close(Added *added)
 {
 	ListCell *cell;
 
-	/* tables that triggers at once have reached by a foreign key */
+	/* tables that immediate triggers opened through a foreign key */
 	foreach (cell, added->estate->es_trig_target_relations)
 		table_close(((ResultRelInfo *) lfirst(cell))->ri_RelationDesc, NoLock);
 	added->estate->es_trig_target_relations = NIL;
@@ -212,7 +212,7 @@ added_before_update(Added *added, ItemPointer tid, TupleTableSlot *slot)
 		slot->tts_isnull[i] = added->old->tts_isnull[i];
 	}
 	before_statement(added, ExecBSUpdateTriggers);
-	/* the row may be of this transaction, and is locked again */
+	/* the trigger manager locks the row again, and this transaction may have written it */
 	added->estate->es_output_cid = GetCurrentCommandId(true);
 	wanted = !has(added, &TriggerDesc::trig_update_before_row) ||
 			 exec_before_update(added->estate, added->rri, tid, slot) || skip(added);

@@ -1,12 +1,12 @@
 /*
- * added.h: what others have added to the extension's tables: triggers, foreign keys, checks, columns.
+ * added.h: triggers, foreign keys, checks and columns that users have added to the extension's tables.
  *
- * Rows are written below the executor, which would see to these. For a table that has any it is done here, with the
- * executor's own functions; one that has none pays for a comparison (table_is_altered). The extension's triggers are for what SQL
- * writes and stay out.
+ * We write rows without the executor, which would handle these, so this module calls the executor's functions for them.
+ * An unaltered table costs one comparison (table_is_altered). The extension's own triggers are for SQL writes, and do
+ * not fire.
  *
- * Triggers that run after a change run at the commit, as deferred ones do: others' code never runs in the middle of ours.
- * Deletions of dead letters are the exception, so that a foreign key refuses them in the call.
+ * AFTER triggers are deferred to the commit, so that they never run in the middle of our code. The exception is the
+ * deletion of dead letters, which a foreign key must be able to refuse during the call.
  */
 #ifndef QUEEN_SERVER_ADDED_H
 #define QUEEN_SERVER_ADDED_H
@@ -16,7 +16,7 @@
 namespace queen
 {
 
-/* What a writer of rows needs for it. */
+/* The state of a writer of an altered table. */
 struct Added
 {
 	Relation table;
@@ -27,14 +27,14 @@ struct Added
 	TupleTableSlot *old;
 };
 
-/* The caller's rri goes without the extension's triggers from then on. Raises 0A000 for a trigger that cannot be run. */
+/* Removes the extension's triggers from rri. Raises 0A000 for a trigger that cannot be run. */
 Added *added_open(Relation table, EState *estate, ResultRelInfo *rri, int columns);
 void added_close(Added *added);
 
 /*
- * Around a change of a row. Before it: defaults, triggers, generated columns, checks; false when a trigger wants no change, which
- * is for dead letters only, and an error elsewhere. The row is locked by this transaction, or new. recheck is what
- * ExecInsertIndexTuples returned.
+ * Call these around a change of a row that is new or locked by this transaction. The "before" functions handle
+ * defaults, triggers, generated columns and checks. If a trigger suppresses the change, they return false for dead
+ * letters and raise for other tables. recheck is the result of ExecInsertIndexTuples.
  */
 bool added_before_insert(Added *added, TupleTableSlot *slot);
 void added_after_insert(Added *added, TupleTableSlot *slot, List *recheck);
@@ -43,7 +43,7 @@ void added_after_update(Added *added, ItemPointer tid, TupleTableSlot *slot, Lis
 bool added_before_delete(Added *added, ItemPointer tid);
 void added_after_delete(Added *added, ItemPointer tid);
 
-/* Run the triggers of what a flush has written: the server has run the others before. PRE_COMMIT and PRE_PREPARE; raises. */
+/* At PRE_COMMIT or PRE_PREPARE, fire the triggers that a flush queued; the server has fired the others. Raises. */
 void added_fire(bool prepare);
 
 } // namespace queen

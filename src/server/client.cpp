@@ -5,7 +5,7 @@
  */
 #include "server/client.h"
 
-/* As libpq/libpq.h declares them: that needs the headers of whatever the server encrypts with. */
+/* Declared here because libpq/libpq.h needs the headers of the server's encryption libraries. */
 extern "C"
 {
 extern PGDLLIMPORT WaitEventSet *FeBeWaitSet;
@@ -54,7 +54,7 @@ client_sleep(long timeout_ms, uint32 wait_event)
 		WaitEvent events[set_size];
 		int count;
 
-		/* every user of this set says first what it waits for */
+		/* no need to restore this: every user of the set first sets its own events */
 		ModifyWaitEvent(FeBeWaitSet, set_socket, WL_SOCKET_CLOSED, nullptr);
 		count = WaitEventSetWait(FeBeWaitSet, timeout_ms, events, lengthof(events), wait_event);
 		for (int i = 0; i < count; i++)

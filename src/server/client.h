@@ -1,8 +1,8 @@
 /*
- * client.h: is the client of this session still connected? Whoever sleeps long, or takes something after a sleep, asks.
+ * client.h: is this session's client still connected? Check during long sleeps, and before taking messages after one.
  *
- * Where the platform cannot tell, and in processes without a client, it always is. A client's machine that vanished is noticed by the server's
- * tcp_keepalives settings.
+ * A process without a client, or on a platform that cannot tell, counts as connected. Detecting a vanished host depends
+ * on the server's tcp_keepalives settings.
  */
 #ifndef QUEEN_SERVER_CLIENT_H
 #define QUEEN_SERVER_CLIENT_H
@@ -12,10 +12,10 @@
 namespace queen
 {
 
-/* Ends the session as the server does for a lost client (FATAL, 08006) when the client has disconnected. May reset the latch. */
+/* End the session (FATAL, 08006) if the client has disconnected. May reset the latch. */
 void client_check();
 
-/* Sleep until the latch is set, which it resets, the time is over, or the client has disconnected, which ends the session. Raises. */
+/* Wait for the latch or the timeout, and reset the latch. Ends the session if the client disconnects. Raises. */
 void client_sleep(long timeout_ms, uint32 wait_event);
 
 } // namespace queen

@@ -1,7 +1,7 @@
 /*
  * era_table.cpp: era tables. See era_table.h and era_table.README.md.
  *
- * Raises. Locks: the state row, as asked; an identity's key while its birth runs. Runs in backends and workers.
+ * Raises. Locks: the state row, as requested, and a new identity's key. Runs in backends and workers.
  */
 #include "server/era_table.h"
 
@@ -70,26 +70,31 @@ era_close(EraHandle *handle)
 }
 
 static void
-open_identity_scan(EraHandle *handle, IndexScan *scan, Snapshot snapshot)
+add_keys(const EraHandle *handle, IndexScan *scan)
 {
-	index_scan_open(scan, handle->identity, handle->identity_index, snapshot);
 	for (int i = 0; i < handle->def->nkeys; i++)
 		index_scan_add_key(scan, handle->keys[i]);
-	index_scan_start(scan);
 }
 
-/* No state is visible: is there an identity all the same, of a birth that runs or that ended after the snapshot? */
+/* Fetch the identity with a newly opened scan. */
+static bool
+find_identity(const EraHandle *handle, IndexScan *scan)
+{
+	add_keys(handle, scan);
+	index_scan_start(scan);
+	return index_scan_next(scan);
+}
+
+/* No state is visible. Is the object being created, or was it created after the snapshot? */
 static EraSeek
 look_for_identity(EraHandle *handle)
 {
-	SnapshotData dirty;
 	IndexScan scan;
 	EraSeek result = EraSeek::absent;
 
-	InitDirtySnapshot(dirty);
-	open_identity_scan(handle, &scan, &dirty);
-	if (index_scan_next(&scan))
-		result = TransactionIdIsValid(dirty.xmin) ? EraSeek::running : EraSeek::stale;
+	index_scan_open_dirty(&scan, handle->identity, handle->identity_index);
+	if (find_identity(handle, &scan))
+		result = TransactionIdIsValid(scan.dirty.xmin) ? EraSeek::running : EraSeek::stale;
 	index_scan_close(&scan);
 	return result;
 }
@@ -97,12 +102,10 @@ look_for_identity(EraHandle *handle)
 void
 era_wait_for_creator(EraHandle *handle)
 {
-	SnapshotData dirty;
 	IndexScan scan;
 
-	InitDirtySnapshot(dirty);
-	open_identity_scan(handle, &scan, &dirty);
-	if (index_scan_next(&scan))
+	index_scan_open_dirty(&scan, handle->identity, handle->identity_index);
+	if (find_identity(handle, &scan))
 		wait_for_row_owner(&scan);
 	index_scan_close(&scan);
 }
@@ -115,7 +118,7 @@ era_release_snapshot(EraHandle *handle)
 	handle->scan_open = false;
 }
 
-/* The newest era that the scan's snapshot sees, into the scan's slot: dead versions lie behind it, and are not met. */
+/* Fetch the newest visible era with a newly opened scan. This never visits the dead versions of older eras. */
 static bool
 find_newest(EraHandle *handle)
 {
@@ -123,9 +126,7 @@ find_newest(EraHandle *handle)
 	const int nkeys = handle->def->nkeys;
 	const auto era = (AttrNumber) (era_column(handle->def) + 1);
 
-	index_scan_set_keys(&handle->scan, {});
-	for (int i = 0; i < nkeys; i++)
-		index_scan_add_key(&handle->scan, handle->keys[i]);
+	add_keys(handle, &handle->scan);
 	return index_scan_newest(&handle->scan, &cache, handle->keys[0],
 							 nkeys > 2 ? handle->keys[1] << 32 | handle->keys[2] : handle->keys[1], era);
 }
@@ -157,14 +158,14 @@ era_seek(EraHandle *handle, std::initializer_list<int64> keys, Snapshot snapshot
 	return seek(handle, keys.begin(), snapshot);
 }
 
-/* Pages of states, clean ones, for a page of identities: some three. Beyond so many most of what is there is dead. */
-static constexpr BlockNumber pages_of_page = 16;
+/* A clean state table has about three pages per page of identities. Above this ratio it is mostly dead. */
+static constexpr BlockNumber bloated_ratio = 16;
 
 void
 era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, const bool *nulls, void *arg), void *arg)
 {
 	const bool seeks =
-		RelationGetNumberOfBlocks(handle->state) / pages_of_page > RelationGetNumberOfBlocks(handle->identity) + 1;
+		RelationGetNumberOfBlocks(handle->state) / bloated_ratio > RelationGetNumberOfBlocks(handle->identity) + 1;
 	Relation table = seeks ? handle->identity : handle->state;
 	TupleTableSlot *slot = table_slot_create(table, nullptr);
 	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
@@ -202,13 +203,11 @@ era_each_version(EraHandle *handle, std::initializer_list<int64> keys, void (*fn
 	UnregisterSnapshot(snapshot);
 	if (found)
 	{
-		const int nkeys = handle->def->nkeys;
 		IndexScan scan;
 
 		/* from that era on: older ones are dead, and may be many */
 		index_scan_open_dirty(&scan, handle->state, handle->state_index);
-		for (int i = 0; i < nkeys; i++)
-			index_scan_add_key(&scan, handle->keys[i]);
+		add_keys(handle, &scan);
 		index_scan_add_key(&scan, {key_from, era});
 		index_scan_start(&scan);
 		while (index_scan_next(&scan))
@@ -286,29 +285,26 @@ era_create(EraHandle *handle)
 void
 era_delete(EraHandle *handle)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 
+	index_scan_open(&scan, handle->identity, handle->identity_index);
 	delete_row(handle->state, &handle->tid);
-	open_identity_scan(handle, &scan, snapshot);
-	/* somebody may have deleted it by SQL: what is left goes all the same, or it would stop all who clean up */
-	if (index_scan_next(&scan))
+	/* SQL may have deleted the identity; an error here would stop all cleanup */
+	if (find_identity(handle, &scan))
 		delete_row(handle->identity, &scan.slot->tts_tid);
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 }
 
 bool
 era_forget_identity(EraHandle *handle)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool gone;
 
-	open_identity_scan(handle, &scan, snapshot);
-	gone = index_scan_next(&scan) && delete_row_unless_locked(handle->identity, &scan.slot->tts_tid, snapshot);
+	index_scan_open(&scan, handle->identity, handle->identity_index);
+	gone =
+		find_identity(handle, &scan) && delete_row_unless_locked(handle->identity, &scan.slot->tts_tid, scan.snapshot);
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	CommandCounterIncrement();
 	return gone;
 }

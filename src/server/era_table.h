@@ -1,10 +1,10 @@
 /*
- * era_table.h: rows that are updated often and do not rot under a long transaction.
+ * era_table.h: frequently updated rows that stay fast to find while an old snapshot is held.
  *
- * An identity table (insert-only, true primary key) says that a thing exists; a state table, whose key ends in an era
- * that an update moves at every era_length-th change, holds its state. era_table.README.md has the rules and why.
+ * An identity table (insert-only, with the true primary key) says that an object exists. A state table holds its state,
+ * under a key that ends in an era, which advances every era_length updates. See era_table.README.md.
  *
- * All functions raise. Locks: the identity's unique key at a birth, the state row from era_lock to the transaction's end.
+ * All functions raise. Locks, to the end of the transaction: a new identity's key, and the state row (era_lock).
  */
 #ifndef QUEEN_SERVER_ERA_TABLE_H
 #define QUEEN_SERVER_ERA_TABLE_H
@@ -55,8 +55,8 @@ struct EraHandle
 enum class EraSeek
 {
 	found,	 /* values, nulls and tid are the newest version that the snapshot sees */
-	running, /* its birth has not ended */
-	stale,	 /* it was born since the snapshot: take a newer one and seek again */
+	running, /* a running transaction is creating it */
+	stale,	 /* it was created after the snapshot: take a newer one and seek again */
 	absent,
 };
 
@@ -75,57 +75,56 @@ void era_open_to_read(EraHandle *handle, const EraTable *def);
 void era_close(EraHandle *handle);
 
 /*
- * Find the newest state with a registered *latest* snapshot, which stays registered until era_release_snapshot: while it
- * is, pruning cannot take the version away.
+ * Find the newest state with a *latest* snapshot. Keep that registered until era_release_snapshot, so that pruning
+ * cannot remove the version.
  */
 EraSeek era_seek(EraHandle *handle, std::initializer_list<int64> keys, Snapshot snapshot);
 
-/* End the scan of the last seek: its snapshot may be unregistered now. values hold no longer. */
+/* End the last seek's scan, so that its snapshot can be unregistered. Invalidates handle->values. */
 void era_release_snapshot(EraHandle *handle);
 
-/* Lock what era_seek found. Look at it before: a lock on a merely inspected row blocks its owner. */
+/* Lock what era_seek found. Inspect it first, because a needless lock blocks the row's owner. */
 EraLock era_lock(EraHandle *handle, bool wait);
 
 /* Write handle->values and nulls over the locked row; moves the era when it is due. */
 void era_update(EraHandle *handle);
 
 /*
- * Insert the identity of the thing that the last seek found absent. False, and nothing written, when somebody else does
- * or did. True: the caller must go on to era_insert_state in this transaction.
+ * Insert the identity after a seek returned absent. Returns false if another transaction was first. Otherwise the
+ * caller must call era_insert_state in this transaction.
  */
 bool era_create(EraHandle *handle);
 
-/* Wait until the birth that the last seek found running, or the deletion of an identity that it found stale, has ended. Bounded by the caller's timeouts only. */
+/* After running or stale: wait for the transaction that creates or deletes the identity. Sets no timeout. */
 void era_wait_for_creator(EraHandle *handle);
 
 /*
- * Show fn the state of each thing as a snapshot sees it, all columns. By one pass over the table; where most of that is dead, which a held snapshot
- * keeps, by a seek for each identity. handle may be open to read, and has sought something else afterwards.
+ * Call fn with each object's state as the snapshot sees it. Scans the state table, or seeks each identity if the table
+ * is mostly dead rows that an old snapshot keeps. Works on a read-only handle, and overwrites its last seek.
  */
 void era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, const bool *nulls, void *arg),
 			  void *arg);
 
 /*
- * Show fn every version of a thing's state that counts or may come to count: the committed one, and those that running
- * transactions have written. False, and nothing shown, when the latest snapshot sees no state. What somebody writes
- * meanwhile is shown or not.
+ * Call fn for the committed version of an object's state, and for those of running transactions. Returns false if the
+ * latest snapshot sees no state. Versions written during the call may be missed.
  */
 bool era_each_version(EraHandle *handle, std::initializer_list<int64> keys, void (*fn)(TupleTableSlot *slot, void *arg),
 					  void *arg);
 
 /*
- * Delete the thing whose row is locked, state and identity (if it has one). Only when nobody can bring it to life again: a birth and a
- * deletion of one thing must never meet.
+ * Delete the locked state and its identity, if any. The caller must ensure that the object cannot be created again: its
+ * creation and deletion must never overlap.
  */
 void era_delete(EraHandle *handle);
 
 /*
- * Repair: delete the identity of the thing that the last seek found stale, which has no state in a newer snapshot either.
- * False, at once, when another transaction is or was at it.
+ * Repair an identity without a state by deleting it, after seeks with newer snapshots still return stale. Returns false
+ * at once if another transaction has locked or deleted it.
  */
 bool era_forget_identity(EraHandle *handle);
 
-/* Insert handle->values and nulls as the first state of what era_create began (keys, era and changes are filled in). */
+/* After era_create, insert handle->values and nulls as the first state. Fills in keys, era and changes. */
 void era_insert_state(EraHandle *handle);
 
 } // namespace queen

@@ -15,7 +15,7 @@ raise_null_argument(const char *what)
 	pg_unreachable();
 }
 
-/* Bytes of the control character that begins at byte i, or 0. In UTF-8 U+0080 to U+009F are some too. */
+/* The length of the control character at byte i, or 0. In UTF-8, that includes U+0080 to U+009F. */
 static int
 control_length(Name name, int i)
 {
@@ -26,7 +26,7 @@ control_length(Name name, int i)
 	return c < 0x20 || c == 0x7f ? 1 : 0;
 }
 
-/* A value for an error message: control characters as \xHH, cut to a readable length at a character's border. */
+/* Format a name for an error message: escape control characters, and truncate at a character boundary. */
 static char *
 printable(Name name)
 {
@@ -111,7 +111,7 @@ interval_text(int64 microseconds)
 	interval.day = (int32) (microseconds / USECS_PER_DAY);
 	interval.time = microseconds % USECS_PER_DAY;
 	interval2itm(interval, &parts);
-	/* one form for all sessions, whatever their IntervalStyle: it stands in JSON that programs read */
+	/* ignore IntervalStyle, because programs read this from JSON */
 	EncodeInterval(&parts, INTSTYLE_POSTGRES, result);
 	return result;
 }

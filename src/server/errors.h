@@ -44,8 +44,8 @@ name_datum(Name name)
 [[noreturn]] void raise_null_argument(const char *what);
 
 /*
- * Argument argno as a name: not null (22004), not empty and without control characters (22023), at most 255 bytes (42622);
- * errors carry the value, escaped, and a hint. what names the argument in the message.
+ * Get an argument that is a name: not null (22004), not empty, without control characters (22023), and at most 255
+ * bytes long (42622). Error messages call the argument what, and show its escaped value.
  */
 Name name_argument(FunctionCallInfo fcinfo, int argno, const char *what);
 

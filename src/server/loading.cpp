@@ -1,8 +1,7 @@
 /*
- * loading.cpp: who loads rows. See loading.h.
+ * loading.cpp: keeping workers away from a restore. See loading.h.
  *
- * Raises when a wait is cancelled. Locks: an advisory one of its own class; the server releases a session's when it ends. Runs in backends and
- * workers.
+ * Raises if a wait is cancelled. Locks: LockClass::load, at session level for loads. Runs in backends and workers.
  */
 #include "server/loading.h"
 
@@ -11,14 +10,9 @@
 namespace queen
 {
 
-namespace
-{
-
 /* Loads do not conflict with each other, nor do workers. */
 constexpr LOCKMODE to_load = ShareLock;
 constexpr LOCKMODE to_work = RowExclusiveLock;
-
-} // namespace
 
 void
 loading_begin()
@@ -31,19 +25,15 @@ loading_begin()
 bool
 loading_hold_off()
 {
-	const LOCKTAG tag = lock_tag(LockClass::load, 0);
-
-	return lock_try(tag, to_work);
+	return lock_try(lock_tag(LockClass::load, 0), to_work);
 }
 
 bool
 loading_now()
 {
-	const LOCKTAG tag = lock_tag(LockClass::load, 0);
-
 	if (!loading_hold_off())
 		return true;
-	lock_release(tag, to_work);
+	lock_release(lock_tag(LockClass::load, 0), to_work);
 	return false;
 }
 

@@ -1,8 +1,8 @@
 /*
- * loading.h: sessions that load rows into the extension's tables, as pg_restore does, against background workers.
+ * loading.h: keeping background workers away while a session, such as pg_restore's, loads the extension's tables.
  *
- * Until such a session ends the tables are half there: a timer would create the queue that comes next, and the clean-up would take a partition for
- * empty whose segments come later.
+ * The tables are incomplete until that session ends. A timer could create a queue that is about to be loaded, and
+ * cleanup could delete a partition whose segments have not arrived yet.
  */
 #ifndef QUEEN_SERVER_LOADING_H
 #define QUEEN_SERVER_LOADING_H
@@ -12,13 +12,13 @@
 namespace queen
 {
 
-/* This session loads rows. Keeps workers of the database from their tasks until it ends; waits for the step that one is in. */
+/* Pause this database's workers until the session ends. Waits for their current step. */
 void loading_begin();
 
-/* Keep sessions from beginning to load until the end of the transaction. False, without a wait, when one has begun and not ended. */
+/* Block new loads until the transaction ends. Returns false at once if a load is in progress. */
 bool loading_hold_off();
 
-/* Has a session begun to load and not ended? */
+/* Is a load in progress? */
 bool loading_now();
 
 } // namespace queen

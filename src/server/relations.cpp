@@ -1,7 +1,7 @@
 /*
- * relations.cpp: own tables by name. See relations.h.
+ * relations.cpp: finding the extension's tables, indexes and sequences. See relations.h.
  *
- * Raises (but the invalidation callback does not). Locks: the tables, as asked. Runs in backends and workers.
+ * Raises, except in the invalidation callback. Locks: relations, as requested. Runs in backends and workers.
  */
 #include "server/relations.h"
 
@@ -46,7 +46,7 @@ constexpr const char *const names[name_count] = {
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
 constexpr int known_columns[table_count] = {24, 4, 3, 5, 5, 4, 9, 4, 3, 15, 19, 17, 14, 16, 4, 7};
 
-/* constraints of the install script but primary keys */
+/* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
 	"queues_tenant_name_key",		  "queues_log_id_key",
 	"log_partitions_log_id_name_key", "log_groups_queue_id_name_key",
@@ -57,7 +57,7 @@ constexpr const char *const own_constraints[] = {
 
 constinit Oid oids[name_count] = {};
 
-/* have others added to them? As long as nobody says that the definition has changed */
+/* the result of table_is_altered, cached until the table is invalidated */
 enum class Altered : int8
 {
 	unknown,
@@ -96,7 +96,7 @@ load_oids()
 				return false;
 		}
 		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
-		/* what was invalidated while we looked was perhaps looked up before */
+		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
 	memset(altered, 0, sizeof(altered));
 	oids_valid = true;
@@ -112,8 +112,8 @@ columns_of(int table)
 }
 
 /*
- * Our arrays are as long as our enums. Columns that somebody added after them are read over, and filled by added.cpp; fewer columns, or
- * one of ours dropped, is a library that does not go with the tables.
+ * Our arrays are as long as our column enums. Columns that users added after those are ignored, and filled by
+ * added.cpp. If one of ours is missing or dropped, the library does not match the tables.
  */
 void
 check_columns(Table table, Relation rel)
@@ -131,15 +131,15 @@ check_columns(Table table, Relation rel)
 						errhint("Bring library and extension to the same version with ALTER EXTENSION queen UPDATE.")));
 }
 
-/* Rows whose column has a value; column 0: all rows. */
-struct RowsOf
+/* The index predicate "column = value". Column 0 means no predicate. */
+struct Predicate
 {
 	AttrNumber column;
 	const char *value;
 };
 
 bool
-is_of_rows(Relation index, const RowsOf *rows)
+has_predicate(Relation index, const Predicate *wanted)
 {
 	List *predicate = NIL;
 	const OpExpr *comparison;
@@ -148,26 +148,26 @@ is_of_rows(Relation index, const RowsOf *rows)
 
 	if (!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, nullptr))
 		predicate = RelationGetIndexPredicate(index);
-	if (rows->column == 0 || list_length(predicate) != 1 || !IsA(linitial(predicate), OpExpr))
-		return rows->column == 0 && predicate == NIL;
+	if (wanted->column == 0 || list_length(predicate) != 1 || !IsA(linitial(predicate), OpExpr))
+		return wanted->column == 0 && predicate == NIL;
 	comparison = (const OpExpr *) linitial(predicate);
 	if (comparison->opno != TextEqualOperator || !IsA(linitial(comparison->args), Var) ||
 		!IsA(lsecond(comparison->args), Const))
 		return false;
 	column = (const Var *) linitial(comparison->args);
 	value = (const Const *) lsecond(comparison->args);
-	return column->varattno == rows->column && !value->constisnull &&
-		   strcmp(TextDatumGetCString(value->constvalue), rows->value) == 0;
+	return column->varattno == wanted->column && !value->constisnull &&
+		   strcmp(TextDatumGetCString(value->constvalue), wanted->value) == 0;
 }
 
-/* Is this an index that our scans and conflict checks can rest on? A DBA may have made others on the same columns. */
+/* Can our scans and conflict checks rely on this index? A DBA may have created others on the same columns. */
 bool
-is_ours(Relation table, Relation index, std::initializer_list<AttrNumber> key, bool unique, const RowsOf *rows)
+is_ours(Relation table, Relation index, std::initializer_list<AttrNumber> key, bool unique, const Predicate *wanted)
 {
 	Form_pg_index form = index->rd_index;
 	bool match = form->indisvalid && form->indislive && form->indisunique >= unique &&
 				 index->rd_rel->relam == BTREE_AM_OID && form->indnkeyatts == (int) key.size() &&
-				 heap_attisnull(index->rd_indextuple, Anum_pg_index_indexprs, nullptr) && is_of_rows(index, rows);
+				 heap_attisnull(index->rd_indextuple, Anum_pg_index_indexprs, nullptr) && has_predicate(index, wanted);
 
 	for (int i = 0; match && i < (int) key.size(); i++)
 		match = form->indkey.values[i] == key.begin()[i] && index->rd_indoption[i] == 0 &&
@@ -175,7 +175,7 @@ is_ours(Relation table, Relation index, std::initializer_list<AttrNumber> key, b
 	return match;
 }
 
-/* Where the extension is now, null when it is not there. 16 has a function for it. */
+/* The extension's schema, or null if it is not installed. PostgreSQL 15 does not export get_extension_schema. */
 const char *
 extension_schema()
 {
@@ -210,6 +210,13 @@ raise_missing()
 	pg_unreachable();
 }
 
+void
+require_oids()
+{
+	if (!load_oids())
+		raise_missing();
+}
+
 [[noreturn]] void
 raise_no_index(Relation table, std::initializer_list<AttrNumber> key, bool unique)
 {
@@ -235,7 +242,6 @@ extern "C"
 static void
 queen_relcache_callback(Datum arg, Oid relid)
 {
-	(void) arg;
 	invalidations++;
 	if (!OidIsValid(relid) || !oids_valid || relid == oids[(int) Table::queues])
 		names_changed++;
@@ -264,18 +270,16 @@ open_table(Table table, LOCKMODE mode)
 		Relation rel;
 
 		CHECK_FOR_INTERRUPTS();
-		if (!load_oids())
-			raise_missing();
+		require_oids();
 		rel = try_table_open(oids[(int) table], mode);
 		if (rel != nullptr)
 		{
 			/* the lock may have waited for ALTER EXTENSION queen UPDATE */
-			if (!load_oids())
-				raise_missing();
+			require_oids();
 			check_columns(table, rel);
 			return rel;
 		}
-		/* dropped between the look-up and the lock, which brought the news: perhaps it was made again */
+		/* dropped between the lookup and the lock; if that invalidated the cache, it may have been recreated */
 		if (oids_valid)
 			raise_missing();
 	}
@@ -290,8 +294,7 @@ is_table(Relation rel, Table table)
 bool
 tables_are_of_1_0()
 {
-	if (!load_oids())
-		raise_missing();
+	require_oids();
 	return version_1_0;
 }
 
@@ -337,7 +340,7 @@ is_own_constraint(const char *name)
 }
 
 static bool
-look_for_additions(Relation rel, int columns)
+has_additions(Relation rel, int columns)
 {
 	TupleDesc desc = RelationGetDescr(rel);
 	const TupleConstr *constraints = desc->constr;
@@ -347,7 +350,7 @@ look_for_additions(Relation rel, int columns)
 		found = !TupleDescAttr(desc, i)->attisdropped;
 	for (int i = 0; !found && constraints != nullptr && i < constraints->num_check; i++)
 		found = !is_own_constraint(constraints->check[i].ccname);
-	/* looking at one may have the relation's entry built anew */
+	/* a catalog lookup may rebuild the relcache entry, so do not keep a pointer to trigdesc */
 	for (int i = 0; !found && rel->trigdesc != nullptr && i < rel->trigdesc->numtriggers; i++)
 		found = rel->trigdesc->triggers[i].tgenabled != TRIGGER_DISABLED &&
 				!is_own_trigger(rel, &rel->trigdesc->triggers[i]);
@@ -364,9 +367,9 @@ table_is_altered(Relation rel)
 	Assert(table < table_count);
 	if (altered[table] == Altered::unknown)
 	{
-		const bool found = look_for_additions(rel, columns_of(table));
+		const bool found = has_additions(rel, columns_of(table));
 
-		/* looking may have brought news of other tables; of this one there are none while it is locked */
+		/* the lookups may have invalidated other tables, but not this one, which is locked */
 		altered[table] = found ? Altered::yes : Altered::no;
 	}
 	return altered[table] == Altered::yes;
@@ -378,8 +381,7 @@ lock_extension()
 	do
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (!load_oids())
-			raise_missing();
+		require_oids();
 		LockRelationOid(oids[table_count + (int) Sequence::queue_ids], AccessShareLock);
 	} while (!oids_valid);
 }
@@ -392,8 +394,7 @@ try_lock_extension()
 		CHECK_FOR_INTERRUPTS();
 		if (!OidIsValid(get_extension_oid("queen", true)))
 			return ExtensionLock::missing;
-		if (!load_oids())
-			raise_missing();
+		require_oids();
 		if (!ConditionalLockRelationOid(oids[table_count + (int) Sequence::queue_ids], AccessShareLock))
 			return ExtensionLock::busy;
 	} while (!oids_valid);
@@ -418,11 +419,10 @@ lock_for_push()
 	do
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (!load_oids())
-			raise_missing();
+		require_oids();
 		for (int i : needed)
 			LockRelationOid(oids[i], RowExclusiveLock);
-		/* a lock that had to be waited for brings the news that its relation was dropped */
+		/* a relation may have been dropped while we waited for its lock */
 	} while (!oids_valid);
 	locked_for_push = loads;
 	return oids[(int) Table::log_segments];
@@ -431,8 +431,7 @@ lock_for_push()
 Oid
 own_tables()
 {
-	if (!load_oids())
-		raise_missing();
+	require_oids();
 	return oids[(int) Table::log_segments];
 }
 
@@ -459,14 +458,14 @@ tables_were_dropped(Oid tables)
 {
 	if (load_oids() && tables == oids[(int) Table::log_segments])
 		return false;
-	/* renamed out of the way, say: what was pushed has nowhere to go, and must not go nowhere silently */
+	/* renamed, for example: pushed messages must not be lost silently */
 	if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(tables)))
 		raise_missing();
 	return true;
 }
 
 static Relation
-open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique, const RowsOf *rows)
+open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique, Predicate wanted)
 {
 	List *indexes = RelationGetIndexList(table);
 	ListCell *cell;
@@ -475,7 +474,7 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 	{
 		Relation index = index_open(lfirst_oid(cell), mode);
 
-		if (is_ours(table, index, key, unique, rows))
+		if (is_ours(table, index, key, unique, &wanted))
 		{
 			list_free(indexes);
 			return index;
@@ -488,25 +487,20 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 Relation
 open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique)
 {
-	const RowsOf all = {0, nullptr};
-
-	return open_index_of(table, key, mode, unique, &all);
+	return open_index_of(table, key, mode, unique, {0, nullptr});
 }
 
 Relation
 open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
 				   LOCKMODE mode)
 {
-	const RowsOf rows = {column, value};
-
-	return open_index_of(table, key, mode, false, &rows);
+	return open_index_of(table, key, mode, false, {column, value});
 }
 
 int64
 next_id(Sequence sequence)
 {
-	if (!load_oids())
-		raise_missing();
+	require_oids();
 	return sequence_next(oids[table_count + (int) sequence]);
 }
 

@@ -1,9 +1,9 @@
 /*
- * relations.h: the extension's own tables, their indexes and sequences.
+ * relations.h: the extension's tables, their indexes and sequences.
  *
- * Tables are opened by name in schema queen through a cache of oids that relcache invalidation clears; indexes are asked
- * of the opened relation each time, so that REINDEX CONCURRENTLY never leaves a stale oid. Locks on tables are kept to
- * the end of the transaction.
+ * Tables are found by name in schema queen, and their OIDs are cached until a relcache invalidation. Indexes are looked
+ * up each time, so REINDEX CONCURRENTLY never leaves a stale OID. Table locks last to the end of the transaction.
+ * Functions that need the tables raise 42P01 if they are missing.
  */
 #ifndef QUEEN_SERVER_RELATIONS_H
 #define QUEEN_SERVER_RELATIONS_H
@@ -48,41 +48,36 @@ enum class Sequence : int
 /* Called once by _PG_init. */
 void relations_init();
 
-/* Open and lock an own table; 42P01 with a hint when the extension is gone. Close with table_close(rel, NoLock). */
+/* Open and lock a table. Close it with table_close(rel, NoLock). */
 Relation open_table(Table table, LOCKMODE mode);
 
-/* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. 42P01 without tables. */
+/* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. */
 bool tables_are_of_1_0();
 
 /* How many of an open table's columns are the extension's. Never raises. */
 int known_column_count(Table table);
 
-/* Is it that table? */
 bool is_table(Relation rel, Table table);
 
-/*
- * Have others added triggers, foreign keys, checks or columns to an own table, which the executor would see to? Known until its
- * definition changes.
- */
+/* Have users added triggers, foreign keys, checks or columns to one of our tables? Cached. */
 bool table_is_altered(Relation rel);
 
-/* The columns that others have added to own tables, as "table.column, …"; null when there are none. */
+/* The columns that users have added to our tables, as "table.column, ...", or null if there are none. */
 char *added_columns();
 
-/* Is a trigger, or a unique or check constraint (not the primary key) of an own table, by its name, the extension's? */
+/* Does a trigger, or a unique or check constraint (not a primary key), belong to the extension? */
 bool is_own_trigger(Relation rel, const Trigger *trigger);
 bool is_own_constraint(const char *name);
 
 /*
- * Keep others from dropping the extension until the transaction ends: lock what DROP EXTENSION locks first (the object that
- * was created first), so that it waits there, before it holds anything that this transaction will need. 42P01 when the
- * extension is gone.
+ * Block DROP EXTENSION until the transaction ends. This locks the object that DROP EXTENSION locks first (the one
+ * created first), so it waits before it holds anything that this transaction needs.
  */
 void lock_extension();
 
 /*
- * The same without a wait, for background workers: busy while somebody drops the extension or waits to. missing when there is
- * no extension; 42P01 when it has lost its tables.
+ * The same without waiting, for background workers. Returns busy while a DROP EXTENSION runs or waits, and missing if
+ * the extension is not installed. Raises if it is installed but has lost its tables.
  */
 enum class ExtensionLock
 {
@@ -92,31 +87,27 @@ enum class ExtensionLock
 };
 ExtensionLock try_lock_extension();
 
-/*
- * Lock what writing pushes needs to the end of the transaction, tables and sequences; 42P01 when the extension is gone.
- * Returns what names this incarnation of the tables.
- */
+/* Lock the tables and sequences that a flush of pushes needs. Returns own_tables(). */
 Oid lock_for_push();
 
-/* Locks may be gone: the transaction or a savepoint has ended. Never raises. */
+/* Call when a transaction or savepoint has ended, which may have released those locks. Never raises. */
 void forget_push_locks();
 
 /*
- * Goes up when what was read of queues and partitions may no longer hold: whoever changes a queue's row, or deletes a queue
- * or a partition, sends a relcache invalidation of queen.queues (invalidate_names). Never raises. News of other sessions
- * comes with each new lock on a relation, and with AcceptInvalidationMessages.
+ * A counter that increases when cached queues and partitions may be stale. Never raises. Invalidations from other
+ * sessions arrive with each new relation lock, and with AcceptInvalidationMessages.
  */
 uint64 names_generation();
 
-/* Send it, when this transaction commits. queues is queen.queues, open. */
+/* Call after changing a queue's row or deleting a queue or partition. Other sessions are invalidated at commit. */
 void invalidate_names(Relation queues);
 
-/* What names the incarnation of the tables that are there now, as lock_for_push answers; 42P01 when they are not. */
+/* An OID that identifies this installation's tables. It changes if the extension is dropped and created again. */
 Oid own_tables();
 
 /*
- * Has this transaction dropped the tables that lock_for_push locked for it (nobody else can have), though it may have made
- * new ones since? 42P01 when they are not found for another reason.
+ * Has this transaction dropped, and perhaps recreated, the tables that lock_for_push locked? No other can have. Raises
+ * if they are missing for another reason.
  */
 bool tables_were_dropped(Oid tables);
 
@@ -126,7 +117,7 @@ bool tables_were_dropped(Oid tables);
  */
 Relation open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique = true);
 
-/* The same for an index on the rows whose text column has a value, and only on those. Not unique. */
+/* The same for a partial index WHERE column = value, of type text. It need not be unique. */
 Relation open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
 							LOCKMODE mode);
 

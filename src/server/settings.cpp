@@ -10,6 +10,7 @@
 namespace queen
 {
 
+/* These initial values are the settings' defaults. */
 bool setting_auto_create = true;
 int setting_collect_interval = 15;
 int setting_flush_timeout = 10000;
@@ -39,7 +40,7 @@ int setting_wait_poll_interval = 1000;
 namespace
 {
 
-/* fewer bytes would leave a shard some dozens of candidates */
+/* Less would leave each shard only a few dozen candidates. */
 constexpr int hotlist_size_least = 1024;
 
 constinit char *databases_text = nullptr;
@@ -49,9 +50,9 @@ constinit char *traceparent_text = nullptr;
 constinit pg_uuid_t tenant = {};
 
 /*
- * What was set before the library was loaded, and so unchecked, may be no tenant: nobody is served until one is set. Nor is
- * anybody when all that was set is refused: the options of a connection take the place of what ALTER ROLE ... SET pinned,
- * and once they are refused nothing is left of the pin.
+ * queen.tenant is not checked if it is set before the library is loaded. If that value is invalid, calls fail until a
+ * tenant is set. They also fail if every early value was refused: connection options replace what ALTER ROLE ... SET
+ * pinned, so refusing them leaves nothing of the pin.
  */
 enum class EarlyTenant
 {
@@ -60,7 +61,7 @@ enum class EarlyTenant
 	refused,
 };
 constinit EarlyTenant early_tenant = EarlyTenant::usable;
-constinit bool early_accepted = false; /* a value was, as the setting was defined */
+constinit bool early_accepted = false; /* an early value passed the check when the setting was defined */
 constinit bool preloaded = false;
 
 } // namespace
@@ -109,8 +110,6 @@ check_databases(char **newval, void **extra, GucSource source)
 	List *names = NIL;
 	const bool is_list = SplitIdentifierString(copy, ',', &names);
 
-	(void) extra;
-	(void) source;
 	if (!is_list)
 		GUC_check_errdetail("The value must be a list of names, separated by commas.");
 	list_free(names);
@@ -121,8 +120,6 @@ check_databases(char **newval, void **extra, GucSource source)
 static bool
 check_hotlist_size(int *newval, void **extra, GucSource source)
 {
-	(void) extra;
-	(void) source;
 	if (*newval == 0 || *newval >= hotlist_size_least)
 		return true;
 	GUC_check_errdetail("The value must be 0 or at least %d kB.", hotlist_size_least);
@@ -134,7 +131,6 @@ check_tenant(char **newval, void **extra, GucSource source)
 {
 	pg_uuid_t parsed;
 
-	(void) extra;
 	if (*newval == nullptr || **newval == '\0' || parse_tenant(*newval, &parsed))
 	{
 		early_accepted |= source > PGC_S_DEFAULT;
@@ -147,8 +143,6 @@ check_tenant(char **newval, void **extra, GucSource source)
 static bool
 check_traceparent(char **newval, void **extra, GucSource source)
 {
-	(void) extra;
-	(void) source;
 	if (*newval == nullptr || **newval == '\0' || core::is_traceparent(*newval))
 		return true;
 	GUC_check_errdetail(
@@ -159,7 +153,6 @@ check_traceparent(char **newval, void **extra, GucSource source)
 static void
 assign_tenant(const char *newval, void *extra)
 {
-	(void) extra;
 	if (newval == nullptr || !parse_tenant(newval, &tenant))
 		tenant = {};
 	else
@@ -190,9 +183,9 @@ setting_databases()
 bool
 setting_hotlist_traces(const char *queue, int size)
 {
-	const int begins = hotlist_trace_text == nullptr ? 0 : (int) strlen(hotlist_trace_text);
+	const int length = hotlist_trace_text == nullptr ? 0 : (int) strlen(hotlist_trace_text);
 
-	return begins > 0 && size >= begins && memcmp(queue, hotlist_trace_text, (size_t) begins) == 0;
+	return length > 0 && size >= length && memcmp(queue, hotlist_trace_text, (size_t) length) == 0;
 }
 
 const char *
@@ -208,44 +201,57 @@ setting_preloaded()
 }
 
 static void
+define_bool(const char *name, bool *variable, GucContext context, const char *summary, const char *detail)
+{
+	DefineCustomBoolVariable(name, summary, detail, variable, *variable, context, 0, nullptr, nullptr, nullptr);
+}
+
+static void
+define_int(const char *name, int *variable, int least, int most, GucContext context, int unit, const char *summary,
+		   const char *detail, GucIntCheckHook check = nullptr)
+{
+	DefineCustomIntVariable(name, summary, detail, variable, *variable, least, most, context, unit, check, nullptr,
+							nullptr);
+}
+
+/* The server refuses PGC_POSTMASTER settings from a library that is not preloaded. */
+static GucContext
+at_start()
+{
+	return preloaded ? PGC_POSTMASTER : PGC_SIGHUP;
+}
+
+static void
 define_hotlist_settings()
 {
-	DefineCustomBoolVariable("queen.hotlist", "Enables the hot-list, which remembers the partitions that have work.",
-							 "If off, pops read the tables. They return the same messages.", &setting_hotlist,
-							 /* bootValue= */ true, PGC_SUSET, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.hotlist_idle_sweep_interval",
-							"Sets the time after which the hot-list forgets consumer groups that do not pop.",
-							"0 keeps them until there is no room for others.", &setting_hotlist_idle_sweep_interval,
-							/* bootValue= */ 300, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable(
-		"queen.hotlist_reseed_interval", "Sets the interval between checks of the hot-list against the tables.",
-		"The interval is lengthened if necessary, so that these take at most a hundredth of a core. 0 disables them.",
-		&setting_hotlist_reseed_interval,
-		/* bootValue= */ 30, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S, nullptr, nullptr, nullptr);
-	/* without preload there is none, whatever it says, and the server refuses settings of its start */
-	DefineCustomIntVariable("queen.hotlist_size", "Sets the memory of the hot-list, shared by all databases.",
-							"0 disables the hot-list.", &setting_hotlist_size, /* bootValue= */ 64 * 1024, 0,
-							MAX_KILOBYTES, preloaded ? PGC_POSTMASTER : PGC_SIGHUP, GUC_UNIT_KB, check_hotlist_size,
-							nullptr, nullptr);
-	DefineCustomStringVariable("queen.hotlist_trace",
-							   "Logs what the hot-list does for queues whose names begin with this.",
-							   "An empty string disables it.", &hotlist_trace_text, /* bootValue= */ "", PGC_SUSET, 0,
-							   nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.hotlist_window_batch", "Sets the default of the queue option window_batch.", nullptr,
-							&setting_hotlist_window_batch, /* bootValue= */ 100, 1, 1000000,
-							preloaded ? PGC_POSTMASTER : PGC_SIGHUP, 0, nullptr, nullptr, nullptr);
-	DefineCustomBoolVariable("queen.log_hotlist", "Logs the state of the hot-list every 30 seconds.", nullptr,
-							 &setting_log_hotlist, /* bootValue= */ false, PGC_SIGHUP, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.log_hotlist_rings",
-							"Sets the number of consumer groups that queen.log_hotlist logs.", nullptr,
-							&setting_log_hotlist_rings, /* bootValue= */ 10, 0, log_hotlist_most_rings, PGC_SIGHUP, 0,
-							nullptr, nullptr, nullptr);
+	define_bool("queen.hotlist", &setting_hotlist, PGC_SUSET,
+				"Enables the hot-list, which remembers the partitions that have work.",
+				"If off, pops read the tables. They return the same messages.");
+	define_int("queen.hotlist_idle_sweep_interval", &setting_hotlist_idle_sweep_interval, 0, INT_MAX / 1000, PGC_SIGHUP,
+			   GUC_UNIT_S, "Sets the time after which the hot-list forgets consumer groups that do not pop.",
+			   "0 keeps them until there is no room for others.");
+	define_int(
+		"queen.hotlist_reseed_interval", &setting_hotlist_reseed_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
+		"Sets the interval between checks of the hot-list against the tables.",
+		"The interval is lengthened if necessary, so that these take at most a hundredth of a core. 0 disables them.");
+	define_int("queen.hotlist_size", &setting_hotlist_size, 0, MAX_KILOBYTES, at_start(), GUC_UNIT_KB,
+			   "Sets the memory of the hot-list, shared by all databases.", "0 disables the hot-list.",
+			   check_hotlist_size);
+	DefineCustomStringVariable(
+		"queen.hotlist_trace", "Logs what the hot-list does for queues whose names begin with this.",
+		"An empty string disables it.", &hotlist_trace_text, "", PGC_SUSET, 0, nullptr, nullptr, nullptr);
+	define_int("queen.hotlist_window_batch", &setting_hotlist_window_batch, 1, 1000000, at_start(), 0,
+			   "Sets the default of the queue option window_batch.", nullptr);
+	define_bool("queen.log_hotlist", &setting_log_hotlist, PGC_SIGHUP,
+				"Logs the state of the hot-list every 30 seconds.", nullptr);
+	define_int("queen.log_hotlist_rings", &setting_log_hotlist_rings, 0, log_hotlist_most_rings, PGC_SIGHUP, 0,
+			   "Sets the number of consumer groups that queen.log_hotlist logs.", nullptr);
 }
 
 void
 settings_init()
 {
-	/* a value that does not pass the check is dropped with a warning when the setting is defined: that would be no tenant */
+	/* read it first: defining the setting drops an invalid value with a warning, which would leave the nil tenant */
 	const char *early = GetConfigOption("queen.tenant", true, false);
 	const bool is_early = early != nullptr;
 	pg_uuid_t parsed;
@@ -253,82 +259,66 @@ settings_init()
 
 	/* set in the postmaster, inherited by every process */
 	preloaded = process_shared_preload_libraries_in_progress;
-	DefineCustomBoolVariable("queen.auto_create", "Creates queues when the first message is pushed.",
-							 "If off, a push to an unknown queue is an error.", &setting_auto_create,
-							 /* bootValue= */ true, PGC_USERSET, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable(
-		"queen.collect_interval", "Sets the interval between collections of queue statistics.",
-		"The interval is lengthened if necessary, so that they take at most a tenth of a core. 0 disables them.",
-		&setting_collect_interval, /* bootValue= */ 15, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S, nullptr, nullptr,
-		nullptr);
+	define_bool("queen.auto_create", &setting_auto_create, PGC_USERSET,
+				"Creates queues when the first message is pushed.", "If off, a push to an unknown queue is an error.");
+	define_int(
+		"queen.collect_interval", &setting_collect_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
+		"Sets the interval between collections of queue statistics.",
+		"The interval is lengthened if necessary, so that they take at most a tenth of a core. 0 disables them.");
 	DefineCustomStringVariable("queen.databases", "Lists the databases that get background workers.",
-							   "An empty list means all databases that have the extension.", &databases_text,
-							   /* bootValue= */ "", PGC_SIGHUP, GUC_LIST_INPUT, check_databases, nullptr, nullptr);
-	DefineCustomIntVariable("queen.flush_timeout", "Sets the maximum time that a commit with pushes waits for a lock.",
-							"statement_timeout does not apply to commits. 0 disables the timeout.",
-							&setting_flush_timeout,
-							/* bootValue= */ 10000, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS, nullptr, nullptr, nullptr);
+							   "An empty list means all databases that have the extension.", &databases_text, "",
+							   PGC_SIGHUP, GUC_LIST_INPUT, check_databases, nullptr, nullptr);
+	define_int("queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
+			   "Sets the maximum time that a commit with pushes waits for a lock.",
+			   "statement_timeout does not apply to commits. 0 disables the timeout.");
 	define_hotlist_settings();
-	DefineCustomIntVariable("queen.maintain_interval", "Sets the interval between clean-ups by background workers.",
-							"0 disables them; then call queen.maintain().", &setting_maintain_interval,
-							/* bootValue= */ 60, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.max_groups", "Sets the maximum number of consumer groups of a queue.",
-							"0 means no limit. Can be set for roles.", &setting_max_groups,
-							/* bootValue= */ 0, 0, INT_MAX, PGC_SUSET, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.max_new_partitions",
-							"Sets the maximum number of partitions that a tenant creates per hour.",
-							"0 means no limit. Applies only if queen is preloaded.", &setting_max_new_partitions,
-							/* bootValue= */ 0, 0, INT_MAX, PGC_SUSET, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.max_queues", "Sets the maximum number of queues of a tenant.",
-							"0 means no limit. Can be set for roles.", &setting_max_queues,
-							/* bootValue= */ 0, 0, INT_MAX, PGC_SUSET, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable(
-		"queen.partition_expiry", "Sets the time after which empty partitions are deleted.",
-		"0 keeps them. The next push to a deleted partition creates it again.", &setting_partition_expiry,
-		/* bootValue= */ 7 * 24 * 60 * 60, 0, INT_MAX, PGC_SUSET, GUC_UNIT_S, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.node", "Sets the number of this node in a cluster of several servers.",
-							"Leases and receipts carry it. -1 means that this is no node.", &setting_node,
-							/* bootValue= */ -1, -1, PG_UINT8_MAX, PGC_SUSET, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.overdue_limit", "Sets how late a timer may be delivered; later ones are dropped.",
-							"For copies of a database. 0 drops none.", &setting_overdue_limit,
-							/* bootValue= */ 0, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_S, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable("queen.push_buffer_size", "Sets the memory for messages that a transaction has pushed.",
-							"More messages wait for the commit in a temporary file.", &setting_push_buffer_size,
-							/* bootValue= */ 16384, 64, MAX_KILOBYTES, PGC_USERSET, GUC_UNIT_KB, nullptr, nullptr,
-							nullptr);
-	DefineCustomBoolVariable("queen.require_tenant", "Requires queen.tenant to be set.",
-							 "If on, calls of sessions without a tenant are errors.", &setting_require_tenant,
-							 /* bootValue= */ false, PGC_SUSET, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable(
-		"queen.state_groups", "Sets the number of consumer groups with statistics, of all databases.",
-		"Each takes about 850 bytes. Each database reserves room for 64 at a time.", &setting_state_groups,
-		/* bootValue= */ 10000, 64, 1000000, preloaded ? PGC_POSTMASTER : PGC_SIGHUP, 0, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable(
-		"queen.state_queues", "Sets the number of queues with statistics, of all databases.",
-		"Each takes about 1,650 bytes. Each database reserves room for 64 at a time.", &setting_state_queues,
-		/* bootValue= */ 10000, 64, 1000000, preloaded ? PGC_POSTMASTER : PGC_SIGHUP, 0, nullptr, nullptr, nullptr);
+	define_int("queen.maintain_interval", &setting_maintain_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
+			   "Sets the interval between clean-ups by background workers.",
+			   "0 disables them; then call queen.maintain().");
+	define_int("queen.max_groups", &setting_max_groups, 0, INT_MAX, PGC_SUSET, 0,
+			   "Sets the maximum number of consumer groups of a queue.", "0 means no limit. Can be set for roles.");
+	define_int("queen.max_new_partitions", &setting_max_new_partitions, 0, INT_MAX, PGC_SUSET, 0,
+			   "Sets the maximum number of partitions that a tenant creates per hour.",
+			   "0 means no limit. Applies only if queen is preloaded.");
+	define_int("queen.max_queues", &setting_max_queues, 0, INT_MAX, PGC_SUSET, 0,
+			   "Sets the maximum number of queues of a tenant.", "0 means no limit. Can be set for roles.");
+	define_int("queen.partition_expiry", &setting_partition_expiry, 0, INT_MAX, PGC_SUSET, GUC_UNIT_S,
+			   "Sets the time after which empty partitions are deleted.",
+			   "0 keeps them. The next push to a deleted partition creates it again.");
+	define_int("queen.node", &setting_node, -1, PG_UINT8_MAX, PGC_SUSET, 0,
+			   "Sets the number of this node in a cluster of several servers.",
+			   "Leases and receipts carry it. -1 means that this is no node.");
+	define_int("queen.overdue_limit", &setting_overdue_limit, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_S,
+			   "Sets how late a timer may be delivered; later ones are dropped.",
+			   "For copies of a database. 0 drops none.");
+	define_int("queen.push_buffer_size", &setting_push_buffer_size, 64, MAX_KILOBYTES, PGC_USERSET, GUC_UNIT_KB,
+			   "Sets the memory for messages that a transaction has pushed.",
+			   "More messages wait for the commit in a temporary file.");
+	define_bool("queen.require_tenant", &setting_require_tenant, PGC_SUSET, "Requires queen.tenant to be set.",
+				"If on, calls of sessions without a tenant are errors.");
+	define_int("queen.state_groups", &setting_state_groups, 64, 1000000, at_start(), 0,
+			   "Sets the number of consumer groups with statistics, of all databases.",
+			   "Each takes about 850 bytes. Each database reserves room for 64 at a time.");
+	define_int("queen.state_queues", &setting_state_queues, 64, 1000000, at_start(), 0,
+			   "Sets the number of queues with statistics, of all databases.",
+			   "Each takes about 1,650 bytes. Each database reserves room for 64 at a time.");
 	DefineCustomStringVariable("queen.tenant", "Sets the tenant whose queues the session uses, a UUID.",
-							   "A superuser sets it for a role with ALTER ROLE ... SET.", &tenant_text,
-							   /* bootValue= */ "", PGC_SUSET, 0, check_tenant, assign_tenant, nullptr);
-	DefineCustomIntVariable("queen.timer_batch", "Sets the number of timers that are delivered in one transaction.",
-							nullptr, &setting_timer_batch, /* bootValue= */ 1000, 1, 10000, PGC_SIGHUP, 0, nullptr,
-							nullptr, nullptr);
-	DefineCustomBoolVariable("queen.timers", "Enables the delivery of timers by background workers.",
-							 "If off, timers wait. queen.fire_timers() delivers them by hand.", &setting_timers,
-							 /* bootValue= */ true, PGC_SIGHUP, 0, nullptr, nullptr, nullptr);
+							   "A superuser sets it for a role with ALTER ROLE ... SET.", &tenant_text, "", PGC_SUSET,
+							   0, check_tenant, assign_tenant, nullptr);
+	define_int("queen.timer_batch", &setting_timer_batch, 1, 10000, PGC_SIGHUP, 0,
+			   "Sets the number of timers that are delivered in one transaction.", nullptr);
+	define_bool("queen.timers", &setting_timers, PGC_SIGHUP, "Enables the delivery of timers by background workers.",
+				"If off, timers wait. queen.fire_timers() delivers them by hand.");
 	DefineCustomStringVariable("queen.traceparent", "Sets the header traceparent of pushed messages.",
 							   "Names the operation that pushes, as in W3C Trace Context. An empty string sets none.",
-							   &traceparent_text, /* bootValue= */ "", PGC_USERSET, 0, check_traceparent, nullptr,
-							   nullptr);
-	DefineCustomIntVariable("queen.wait_poll_interval",
-							"Sets the maximum interval at which waiting consumers look for messages themselves.",
-							"If queen is preloaded, pushes wake them in addition.", &setting_wait_poll_interval,
-							/* bootValue= */ 1000, 100, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS, nullptr, nullptr, nullptr);
-	DefineCustomIntVariable(
-		"queen.wake_interval",
+							   &traceparent_text, "", PGC_USERSET, 0, check_traceparent, nullptr, nullptr);
+	define_int("queen.wait_poll_interval", &setting_wait_poll_interval, 100, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS,
+			   "Sets the maximum interval at which waiting consumers look for messages themselves.",
+			   "If queen is preloaded, pushes wake them in addition.");
+	define_int(
+		"queen.wake_interval", &setting_wake_interval, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
 		"Sets the minimum time between wakes while some consumers that were woken have not looked for messages yet.",
-		"0 wakes more at each commit.", &setting_wake_interval, /* bootValue= */ 5, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
-		nullptr, nullptr, nullptr);
+		"0 wakes more at each commit.");
 	if (!is_uuid)
 		early_tenant = EarlyTenant::no_uuid;
 	else if (is_early && !early_accepted)

@@ -1,5 +1,7 @@
 /*
- * settings.h: the extension's settings (GUCs). settings_init raises on a conflict; reading never does.
+ * settings.h: the extension's settings (GUCs). Their definitions in settings.cpp say what they mean.
+ *
+ * Reading a setting never raises, except for the tenant. No locks.
  */
 #ifndef QUEEN_SERVER_SETTINGS_H
 #define QUEEN_SERVER_SETTINGS_H
@@ -9,71 +11,51 @@
 namespace queen
 {
 
-/* Create a queue that a push names and that is not there? */
 extern bool setting_auto_create;
-
-extern int setting_collect_interval; /* s, 0: never */
-
-/* How many queues a tenant may have, and how many groups a queue; 0: any. */
-extern int setting_max_groups;
-extern int setting_max_queues;
-extern int setting_max_new_partitions;
-
-/* How long a commit's flush waits for a lock, milliseconds; 0 without a bound. */
-extern int setting_flush_timeout;
-
-/* The hot-list: see each one's description. */
+extern int setting_collect_interval; /* s, 0: off */
+extern int setting_flush_timeout;	 /* ms, 0: no limit */
 extern bool setting_hotlist;
 extern int setting_hotlist_idle_sweep_interval; /* s, 0: off */
 extern int setting_hotlist_reseed_interval;		/* s, 0: off */
-extern int setting_hotlist_size;				/* kilobytes, 0: none */
+extern int setting_hotlist_size;				/* kB, 0: off */
 extern int setting_hotlist_window_batch;
 extern bool setting_log_hotlist;
-inline constexpr int log_hotlist_most_rings = 100;
 extern int setting_log_hotlist_rings;
-/* Is what the hot-list does for this queue logged? */
-bool setting_hotlist_traces(const char *queue, int size);
-
-extern int setting_maintain_interval; /* s, 0: off */
-
-/* Which databases get background workers: a list of names, "" for all. */
-const char *setting_databases();
-
-/* The number in a cluster, which is the last byte of leases and receipts; -1: none. */
-extern int setting_node;
-
-extern int setting_partition_expiry; /* s, 0: never */
-
-/* Memory for pushed messages before they go to a temporary file, kilobytes. */
-extern int setting_push_buffer_size;
-
+extern int setting_maintain_interval;  /* s, 0: off */
+extern int setting_max_groups;		   /* per queue, 0: no limit */
+extern int setting_max_new_partitions; /* per tenant and hour, 0: no limit */
+extern int setting_max_queues;		   /* per tenant, 0: no limit */
+extern int setting_node;			   /* the last byte of leases and receipts, -1: not in a cluster */
+extern int setting_overdue_limit;	   /* s, 0: no limit */
+extern int setting_partition_expiry;   /* s, 0: never */
+extern int setting_push_buffer_size;   /* kB */
 extern bool setting_require_tenant;
-
-/* For how many the state is remembered. */
 extern int setting_state_groups;
 extern int setting_state_queues;
-
-/* Timers: see each one's description. */
-extern int setting_overdue_limit; /* s, 0: none */
 extern int setting_timer_batch;
 extern bool setting_timers;
-/* The operation that pushes, as W3C Trace Context names it; "" for none. */
+extern int setting_wait_poll_interval; /* ms */
+extern int setting_wake_interval;	   /* ms */
+
+inline constexpr int log_hotlist_most_rings = 100;
+
+/* Both return "" if they are not set. */
+const char *setting_databases();
 const char *setting_traceparent();
 
-/* Waiting: the least time between wakes at one place, and the longest that who waits does not look itself, milliseconds. */
-extern int setting_wake_interval;
-extern int setting_wait_poll_interval;
+/* Does queen.hotlist_trace match this queue? */
+bool setting_hotlist_traces(const char *queue, int size);
 
 /*
- * Whose queues a call may use: the session's tenant, or that of the role whose rights the code has, if it runs in the session of another one.
- * Raises 42501 where a role has neither a tenant nor the right to choose one, and 55000 without a tenant if queen.require_tenant is on;
- * not required: only to show it.
+ * The tenant whose queues a call may use: the session's, or the current role's if that is not the session's role.
+ * Raises 42501 if a role has neither a tenant nor the right to choose one, and 55000 without a tenant if
+ * queen.require_tenant is on. Pass required = false only to display the tenant.
  */
 const pg_uuid_t *setting_tenant(bool required = true);
 
 /*
- * The session's (setting queen.tenant); the nil uuid when none is set. Raises 22023 when one was set that cannot be read: an unchecked value must not
- * open the nil tenant's queues.
+ * The value of queen.tenant, or the nil UUID if it is not set. Raises 22023 or 42501 if an invalid or refused value was
+ * set before the library was loaded, because that must not open the nil tenant's queues.
  */
 const pg_uuid_t *session_tenant();
 

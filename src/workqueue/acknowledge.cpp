@@ -1,8 +1,8 @@
 /*
- * acknowledge.cpp: queen.acknowledge, acknowledge_batch, change_visibility, reject.
+ * acknowledge.cpp: queen.acknowledge, acknowledge_batch, change_visibility and reject.
  *
- * Raises. Locks: the messages' rows, to the end of the transaction, waiting for whoever is at one; those of a batch in the order of their ids.
- * Runs in backends, in every isolation level.
+ * Raises. Locks: waits for the messages' rows, in the order of their ids, and holds them to the end of the transaction.
+ * Runs in backends, at any isolation level.
  */
 #include "log/names/event_counts.h"
 #include "server/errors.h"
@@ -31,7 +31,7 @@ note_event(const ReceiptReader *reader, Event event)
 	event_note_work(reader->messages.tables, reader->queue.queue_id, reader->row.priority, event, 1);
 }
 
-/* Delete the message, if the receipt holds it. */
+/* Delete the message if the receipt is valid. */
 bool
 acknowledge(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
 {
@@ -41,7 +41,7 @@ acknowledge(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t 
 		return false;
 	if (!message_delete_unless_locked(messages, &reader->row, reader->snapshot, reader->queue.queue_id))
 	{
-		/* a heartbeat is at it, or somebody was: wait, and see */
+		/* another transaction, such as a heartbeat, has locked or changed it: wait, and check again */
 		if (!receipt_lock(reader, message_id, receipt))
 			return false;
 		message_delete(messages, &reader->row, reader->queue.queue_id);
@@ -50,7 +50,16 @@ acknowledge(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t 
 	return true;
 }
 
-/* A pair of a batch. */
+/* Hide the locked message for delay microseconds from now. row is a modified copy of reader->row. */
+TimestampTz
+hide_for(ReceiptReader *reader, MessageRow row, int64 delay)
+{
+	row.visible_at = Max(GetCurrentTimestamp() + delay, DatumGetTimestampTz(row.values[message_col_delivered_at]));
+	message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, delay == 0);
+	return row.visible_at;
+}
+
+/* An element of a batch. */
 struct Pair
 {
 	const pg_uuid_t *message_id;
@@ -131,12 +140,12 @@ queen_acknowledge_batch(PG_FUNCTION_ARGS)
 	done = (bool *) palloc((Size) Max(count, 1));
 	for (int i = 0; i < count; i++)
 		pairs[i] = {DatumGetUUIDP(message_ids[i]), DatumGetUUIDP(receipts[i]), i};
-	/* one order for all: two batches that share messages cannot deadlock */
+	/* lock in one order, so that batches that share messages cannot deadlock */
 	qsort(pairs, (Size) count, sizeof(Pair), compare_pairs);
 	receipt_reader_open(&reader);
 	for (int i = 0; i < count; i++)
 	{
-		/* not once more what this call has deleted: its snapshot may be older than that */
+		/* skip a message that this call has deleted, since its snapshot may still see it */
 		const bool again = gone != nullptr && memcmp(gone, pairs[i].message_id, UUID_LEN) == 0;
 
 		done[pairs[i].at] = !again && acknowledge(&reader, pairs[i].message_id, pairs[i].receipt);
@@ -169,13 +178,7 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	receipt_reader_open(&reader);
 	found = receipt_lock(&reader, message_id, receipt);
 	if (found)
-	{
-		MessageRow row = reader.row;
-
-		until = Max(GetCurrentTimestamp() + visibility, DatumGetTimestampTz(row.values[message_col_delivered_at]));
-		row.visible_at = until;
-		message_update(&reader.messages, &reader.row, &row, reader.queue.queue_id, visibility == 0);
-	}
+		until = hide_for(&reader, reader.row, visibility);
 	receipt_reader_close(&reader);
 	if (!found)
 		PG_RETURN_NULL();
@@ -199,7 +202,6 @@ queen_reject(PG_FUNCTION_ARGS)
 	if (found)
 	{
 		const QueueOptions *options = &reader.queue.options;
-		const int64 delay = retry_delay_of(options, reader.row.attempts);
 		MessageRow row = reader.row;
 
 		note_event(&reader, Event::rejected);
@@ -209,13 +211,14 @@ queen_reject(PG_FUNCTION_ARGS)
 			row.nulls[message_col_last_error] = false;
 		}
 		if (row.attempts >= options->max_delivery_attempts)
+		{
+			message_delete(&reader.messages, &row, reader.queue.queue_id);
 			message_bury(&reader.messages, &reader.queue, &row, row.attempts);
+		}
 		else
 		{
 			row.nulls[message_col_receipt] = true;
-			row.visible_at =
-				Max(GetCurrentTimestamp() + delay, DatumGetTimestampTz(row.values[message_col_delivered_at]));
-			message_update(&reader.messages, &reader.row, &row, reader.queue.queue_id, delay == 0);
+			(void) hide_for(&reader, row, retry_delay_of(options, row.attempts));
 		}
 	}
 	receipt_reader_close(&reader);

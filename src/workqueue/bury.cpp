@@ -1,7 +1,7 @@
 /*
- * bury.cpp: messages of work queues that are given up. See bury.h.
+ * bury.cpp: dead letters of work queues. See bury.h.
  *
- * Raises. Locks: the message's row, by deleting it, without waiting. Runs in backends.
+ * Raises. Locks: only tables. Runs in backends.
  */
 #include "workqueue/bury.h"
 
@@ -11,8 +11,8 @@
 namespace queen
 {
 
-static void
-insert_letter(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, int32 attempts)
+void
+message_bury(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, int32 attempts)
 {
 	constexpr struct
 	{
@@ -44,23 +44,6 @@ insert_letter(const MessageTable *messages, const QueueRow *queue, const Message
 	put(dead_col_attempts, Int32GetDatum(attempts));
 	dead_letter_insert(values, nulls);
 	event_note_work(messages->tables, queue->queue_id, row->priority, Event::dead, 1);
-}
-
-bool
-message_bury_unless_locked(MessageTable *messages, const QueueRow *queue, const MessageRow *row, int32 attempts,
-						   Snapshot snapshot)
-{
-	if (!message_delete_unless_locked(messages, row, snapshot, queue->queue_id))
-		return false;
-	insert_letter(messages, queue, row, attempts);
-	return true;
-}
-
-void
-message_bury(MessageTable *messages, const QueueRow *queue, const MessageRow *row, int32 attempts)
-{
-	message_delete(messages, row, queue->queue_id);
-	insert_letter(messages, queue, row, attempts);
 }
 
 } // namespace queen

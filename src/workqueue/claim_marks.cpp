@@ -1,8 +1,8 @@
 /*
- * claim_marks.cpp: marks of scans, what was passed by, and what the end of a transaction tells. See claim_marks.h and README.md.
+ * claim_marks.cpp: where scans start, skipped messages, and wakeups. See claim_marks.h and README.md.
  *
- * Notes raise for memory, the participant never. Locks: a spinlock for a set of marks, for some steps; what telling waiters takes. Laid out in the
- * postmaster; runs in every process that runs transactions.
+ * Notes raise only for memory, and the participant never does. Locks: briefly, the spinlock of a set of marks, and
+ * those of the gates. Initialized in the postmaster; runs in every process that runs transactions.
  */
 #include "workqueue/claim_marks.h"
 
@@ -16,7 +16,7 @@ namespace queen
 namespace
 {
 
-/* What was passed by, and by how many calls. */
+/* A queue's oldest skipped message, and the number of calls that have skipped any. */
 struct Passed
 {
 	PassedBy by;
@@ -32,10 +32,10 @@ struct Place
 	Passed passed; /* of a queue */
 };
 
-/* 8,192 marks in some 1.5 MB: of 1,365 queues with messages of all priorities in both states */
+/* 8,192 marks in about 1.5 MB, enough for 1,365 queues with messages of all priorities in both states */
 using Marks = SharedCache<Place, 1024, 8>;
 
-constinit Passed passed_here = nothing_passed; /* where there is no such memory */
+constinit Passed passed_here = nothing_passed; /* used without shared memory */
 
 /* What a sub-transaction has done to an index. */
 struct Note
@@ -45,16 +45,16 @@ struct Note
 	int64 queue_id;
 	int64 inserted; /* the least key */
 	int64 taken;	/* the same */
-	uint32 ready;	/* messages that can be taken at once after the commit … */
-	uint32 back;	/* … or after a rollback */
+	uint32 ready;	/* messages that are available at once after a commit */
+	uint32 back;	/* the same after a rollback */
 };
 
-/* Beyond so many notes all marks are forgotten, and everybody who waits is told: if merging them does not make room for a quarter. */
+/* If merging cannot free a quarter of these, the transaction's end forgets all marks and wakes all waiters. */
 constexpr uint32 most_notes = 10000;
 constexpr uint32 kept_notes = 64;
 constinit KeptArray<Note, kept_notes> notes = {};
 constinit uint32 merge_at = kept_notes; /* notes */
-constinit Oid overrun = InvalidOid;		/* the tables of which not all is noted */
+constinit Oid overrun = InvalidOid;		/* the tables for which notes are incomplete */
 
 bool
 is_same(const MarkKey *a, const MarkKey *b)
@@ -92,20 +92,20 @@ get_place(const MarkKey *key, Visit visit)
 }
 
 void
-tell(const MarkKey *key, int64 at)
+lower_mark(const MarkKey *key, int64 at)
 {
 	if (at != core::mark_nothing)
 		find_place(key, [&](Place &place) { core::mark_tell(place.mark, at); });
 }
 
-/* Marks before waiters: who is woken begins at them. */
+/* Lower the mark first, because woken waiters start from it. */
 void
-play(const Note *note, bool committed)
+apply_note(const Note *note, bool committed)
 {
 	if (committed)
-		tell(&note->key, note->inserted);
+		lower_mark(&note->key, note->inserted);
 	else
-		tell(&note->key, note->taken);
+		lower_mark(&note->key, note->taken);
 	if (note->queue_id != 0 && gates_bucket_waiters())
 	{
 		const uint32 ready = committed ? note->ready : note->back;
@@ -116,7 +116,7 @@ play(const Note *note, bool committed)
 }
 
 void
-tell_of_overrun()
+apply_overrun()
 {
 	if (overrun == InvalidOid)
 		return;
@@ -128,8 +128,8 @@ void
 ended(bool committed)
 {
 	for (uint32 i = 0; i < notes.count; i++)
-		play(&notes.items[i], committed);
-	tell_of_overrun();
+		apply_note(&notes.items[i], committed);
+	apply_overrun();
 	overrun = InvalidOid;
 	merge_at = kept_notes;
 	kept_array_clear(&notes);
@@ -139,12 +139,12 @@ void
 sub_aborted(SubTransactionId self)
 {
 	while (const Note *note = kept_array_take(&notes, self))
-		play(note, false);
-	/* what is not noted may be of this one */
-	tell_of_overrun();
+		apply_note(note, false);
+	/* changes without a note may belong to this subtransaction */
+	apply_overrun();
 }
 
-/* Where what was passed by is remembered. */
+/* The key under which a queue's skipped message is remembered. */
 MarkKey
 queue_key(Oid tables, int64 log_id)
 {
@@ -203,8 +203,8 @@ compare_notes(const void *a, const void *b)
 }
 
 /*
- * A savepoint that is released leaves its notes to its parent, which may have the same. Those of one sub-transaction are merged, key by key; they
- * stand together.
+ * A released savepoint leaves its notes to its parent, which may have notes for the same keys. Merge them within each
+ * subtransaction, whose notes are adjacent.
  */
 void
 merge_notes()
@@ -241,7 +241,7 @@ merge_notes()
 	notes.count = kept;
 }
 
-/* The note of a key, made when it is new; null where there would be too many. */
+/* Find or create the note for a key. Returns null if there are too many. */
 Note *
 note_of(const MarkKey *key, int64 queue_id)
 {
@@ -258,7 +258,7 @@ note_of(const MarkKey *key, int64 queue_id)
 		if (notes.count > most_notes / 4 * 3)
 			overrun = key->tables;
 	}
-	/* all is forgotten, and everybody told, in the end */
+	/* overrun is set, so the note is not needed */
 	if (notes.count >= merge_at)
 		return nullptr;
 	kept_array_reserve(&notes, 1);
@@ -350,23 +350,21 @@ passed_by_note(const PassedBy *by)
 void
 claim_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count)
 {
-	Note *note = note_of(key, queue_id);
-
-	if (note == nullptr)
-		return;
-	note->inserted = Min(note->inserted, at);
-	note->ready += count;
+	if (Note *note = note_of(key, queue_id))
+	{
+		note->inserted = Min(note->inserted, at);
+		note->ready += count;
+	}
 }
 
 void
 claim_note_taken(const MarkKey *key, int64 at, int64 queue_id)
 {
-	Note *note = note_of(key, queue_id);
-
-	if (note == nullptr)
-		return;
-	note->taken = Min(note->taken, at);
-	note->back++;
+	if (Note *note = note_of(key, queue_id))
+	{
+		note->taken = Min(note->taken, at);
+		note->back++;
+	}
 }
 
 void

@@ -1,8 +1,8 @@
 /*
- * claim_marks.h: where scans for messages begin, and what a transaction tells about messages when it ends: marks are lowered, who waits is woken.
+ * claim_marks.h: where scans for messages start. A transaction's end lowers these marks and wakes waiters.
  *
- * Marks are in shared memory of fixed size, preloaded only; without, and for a key whose place was given to another, scans begin at the bottom. The
- * rule is core/low_mark.h's. The notes raise for memory only.
+ * Marks follow core/low_mark.h, and live in shared memory of fixed size. Without preloading, or after a mark is
+ * evicted, scans start at the bottom. Only the claim_note functions raise, and only for memory.
  */
 #ifndef QUEEN_WORKQUEUE_CLAIM_MARKS_H
 #define QUEEN_WORKQUEUE_CLAIM_MARKS_H
@@ -36,24 +36,23 @@ struct MarkKey
 	MarkedIndex index;
 };
 
-/* A scan that begins. */
 struct MarkedScan
 {
 	MarkKey key;
 	bool marked; /* there is a mark */
 	core::MarkTicket ticket;
-	int64 from; /* also below what this transaction has inserted, and others do not see yet */
+	int64 from; /* the mark, or this transaction's least uncommitted key if that is lower */
 	TimestampTz began;
-	TimestampTz reached; /* the first that it saw; 0: none yet */
+	TimestampTz reached; /* when it found its first row; 0: not yet */
 };
 
 /* Where a scan would begin now, without a ticket. Never raises. */
 int64 marked_scan_peek(const MarkKey *key);
 
-/* Take a ticket: right before the scan's snapshot. */
+/* Take a ticket. Call right before taking the scan's snapshot. */
 void marked_scan_begin(MarkedScan *scan, const MarkKey *key);
 
-/* The scan sees one. What came before is what a scan from the bottom costs. */
+/* The scan has found a row. The time to the first one is the cost of a scan from the bottom. */
 inline void
 marked_scan_reached(MarkedScan *scan)
 {
@@ -61,15 +60,15 @@ marked_scan_reached(MarkedScan *scan)
 		scan->reached = GetCurrentTimestamp();
 }
 
-/* The scan has ended, and has left nothing below a key. Never raises. */
+/* Raise the mark: the scan has left no message below the key left. */
 void marked_scan_end(const MarkedScan *scan, int64 left);
 
-/* Where a scan would begin that takes nothing and raises nothing: below there may be what somebody is taking. Never raises. */
+/* The mark itself, for readers. Messages that running transactions are taking may lie below it. */
 int64 claim_mark(const MarkKey *key);
 
 /*
- * What has to come alone, and a call has passed by because it had taken something. Of a queue's the one that was enqueued first is remembered: one day
- * each is that. Best effort, as marks are; where not preloaded each session remembers for itself, of one queue.
+ * A message that must be delivered alone, and was skipped by a call that had already taken others. Each queue remembers
+ * its oldest one, so each gets its turn. This is best effort. Without preloading, each session remembers one queue's.
  */
 struct PassedBy
 {
@@ -80,21 +79,19 @@ struct PassedBy
 
 inline constexpr PassedBy passed_none = {{}, 0, DT_NOEND};
 
-/* Have so many calls passed something by that this one is to begin with it? Then it is forgotten. Never raises. */
+/* Have so many calls skipped messages that this one must start with the oldest? If so, return and forget it. */
 bool passed_by_due(Oid tables, int64 log_id, PassedBy *due);
 
-/* A call has passed it by. Never raises. */
+/* Record that a call has skipped a message. */
 void passed_by_note(const PassedBy *passed);
 
-/*
- * This transaction has made a message appear under a key. count: so many that can be taken at once are told of at the commit to who waits at the queue.
- */
+/* This transaction has put a message at a key. Its commit wakes count waiters of the queue. */
 void claim_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count);
 
-/* This transaction has taken a message away from a key: if that is rolled back it can be found there again. */
+/* This transaction is removing a message from a key, where a rollback will restore it. */
 void claim_note_taken(const MarkKey *key, int64 at, int64 queue_id);
 
-/* At the commit marks are forgotten altogether: SQL has written the table. */
+/* Forget all marks when this transaction ends, because SQL has written the table. */
 void claim_note_all(Oid tables);
 
 } // namespace queen

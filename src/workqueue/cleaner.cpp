@@ -1,7 +1,7 @@
 /*
- * cleaner.cpp: deleting messages that nobody gets any more: expired ones, and those of logs that are gone.
+ * cleaner.cpp: deleting expired messages, and those of dropped or purged logs. See cleaner.h.
  *
- * Raises. Locks: the rows that are deleted, without waiting. Runs in backends and workers.
+ * Raises. Locks: the deleted rows, without waiting. Runs in backends and workers.
  */
 #include "workqueue/cleaner.h"
 
@@ -16,32 +16,24 @@ namespace queen
 namespace
 {
 
-/* Rows that a step deletes, and that it looks at; and the time after which it deletes no more. */
+/* A step's limits: rows deleted, rows visited, and time. */
 constexpr int most_rows = 1000;
 constexpr int most_looks = 10 * most_rows;
 constexpr int64 step_time = 50 * 1000; /* microseconds */
 
-/* Where this process's pass stands. */
+/* The position of this process's expiry pass. */
 struct Pass
 {
 	MarkedScan marked;
 	TimestampTz now; /* what expires later is for the next pass */
 	int64 from;
-	int64 left;		  /* the first that was not looked at */
-	TimestampTz next; /* when something can be deleted that cannot now */
+	int64 left;		  /* the first key that was not processed */
+	TimestampTz next; /* when more messages can be deleted */
 };
 
 constinit Pass pass = {};
 
-/* Is its time over, also that of its lease? Otherwise *until is when it will be. */
-bool
-is_over(const MessageRow *row, TimestampTz *until)
-{
-	*until = row->in_flight ? Max(row->expires_at, row->visible_at) : row->expires_at;
-	return *until <= pass.now;
-}
-
-/* Messages that a step has deleted: whose they were. */
+/* A message that a step has deleted. */
 struct Expired
 {
 	int64 log_id;
@@ -59,7 +51,7 @@ compare_expired(const void *left, const void *right)
 	return a->priority - b->priority;
 }
 
-/* Those of a log that was purged are nobody's any more. */
+/* Count the events. A purged log has no queue to count them for. */
 void
 note_expired(Oid tables, Expired *expired, int count)
 {
@@ -119,7 +111,7 @@ messages_expire_step(bool first, TimestampTz *next)
 
 		marked_scan_reached(&pass.marked);
 		message_row_read(scan.slot, &row);
-		/* looks end between two times, or those that were left would be looked at again and again */
+		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
 		more = count == most_rows || (count > 0 && GetCurrentTimestamp() >= end) ||
 			   (looks >= most_looks && row.expires_at > pass.from);
 		looks++;
@@ -130,14 +122,13 @@ messages_expire_step(bool first, TimestampTz *next)
 			pass.next = Min(pass.next, more ? pass.next : row.expires_at);
 			break;
 		}
-		if (is_over(&row, &until) && message_delete_unless_locked(&messages, &row, snapshot, 0))
+		until = row.in_flight ? Max(row.expires_at, row.visible_at) : row.expires_at;
+		if (until <= pass.now && message_delete_unless_locked(&messages, &row, snapshot, 0))
 		{
 			expired[count++] = {row.log_id, row.priority};
 			continue;
 		}
-		/*
-		 * Under a lease, or somebody is at it, for hours maybe: the mark does not wait for it, the next scan from the bottom finds it.
-		 */
+		/* leased or locked, maybe for hours: let the mark pass it, and a scan from the bottom find it */
 		pass.next = Min(pass.next, Max(until, pass.now + core::bottom_interval));
 	}
 	index_scan_close(&scan);
@@ -156,8 +147,8 @@ namespace
 {
 
 /*
- * Where the deletion of a log's messages stands: a scan from the first one would meet all that a held snapshot keeps, once a step. One log at a time in a
- * process; another one, or what was left behind the place, begins at the first.
+ * The position in the deletion of a log's messages. Without it, each step would revisit all the rows that an old
+ * snapshot keeps. A process remembers one log. It starts over for another log, or if rows remain before the position.
  */
 struct Deletion
 {
@@ -170,7 +161,7 @@ struct Deletion
 
 constinit Deletion deletion = {};
 
-/* Is none left, be it one that is being inserted, or whose change may be rolled back? */
+/* Are all messages gone, including those that running transactions are inserting or changing? */
 bool
 is_none_left(MessageTable *messages, MarkedIndex index, int64 log_id)
 {
@@ -186,7 +177,7 @@ is_none_left(MessageTable *messages, MarkedIndex index, int64 log_id)
 	return none;
 }
 
-/* Of the deletion's index and priority from its place on; false when the scan ended before its end. */
+/* Delete the rest of the current index and priority. Returns false if it stopped early. */
 bool
 delete_from_place(MessageTable *messages, TimestampTz end, int *most)
 {
@@ -199,12 +190,12 @@ delete_from_place(MessageTable *messages, TimestampTz end, int *most)
 	PushActiveSnapshot(snapshot);
 	while (done && index_scan_next(&scan))
 	{
-		ItemPointerData tid = scan.slot->tts_tid;
 		MessageRow row;
 
 		message_row_read(scan.slot, &row);
 		deletion.from = message_key(&row);
-		done = *most > 0 && GetCurrentTimestamp() < end && delete_row_unless_locked(messages->table, &tid, snapshot);
+		done =
+			*most > 0 && GetCurrentTimestamp() < end && delete_row_unless_locked(messages->table, &row.tid, snapshot);
 		*most -= done;
 	}
 	PopActiveSnapshot();
@@ -214,7 +205,7 @@ delete_from_place(MessageTable *messages, TimestampTz end, int *most)
 	return done;
 }
 
-/* Of one state; false when some are left. */
+/* Delete the messages in one state. Returns false if some remain. */
 bool
 delete_of_state(MessageTable *messages, MarkedIndex index, TimestampTz end, int *most)
 {
@@ -247,15 +238,14 @@ messages_delete_log(int64 log_id, TimestampTz end, int *most)
 	message_table_open(&messages, RowExclusiveLock);
 	if (deletion.log_id != log_id || deletion.tables != messages.tables)
 		deletion = {messages.tables, log_id, MarkedIndex::ready, priority_high, core::mark_bottom};
-	/* in this order: none goes back to ready */
+	/* READY first, because no message returns to that state */
 	done = (deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, MarkedIndex::ready, end, most)) &&
 		   delete_of_state(&messages, MarkedIndex::in_flight, end, most);
 	if (done)
 		deletion = {};
 	message_table_close(&messages);
-	/* nobody is at a message of it, so nobody holds a change of its counts */
-	done = done && shard_rows_delete(log_id);
-	return done;
+	/* no transaction is changing its messages, so none has a pending change of its counts */
+	return done && shard_rows_delete(log_id);
 }
 
 } // namespace queen

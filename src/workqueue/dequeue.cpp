@@ -1,11 +1,12 @@
 /*
  * dequeue.cpp: queen.dequeue.
  *
- * Raises. Locks: what take.h says. Runs in backends.
+ * Raises. Locks: see take.cpp. Runs in backends.
  */
 #include "hotlist/waiting.h"
 #include "server/errors.h"
 #include "server/guards.h"
+#include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "workqueue/take.h"
@@ -18,16 +19,16 @@ namespace
 
 constexpr int64 most_messages = 10000;
 
-/* A dequeue under way. */
+/* The arguments of a call. */
 struct Dequeue
 {
 	Name queue;
 	int64 most;
 	int64 visibility; /* 0: the queue's */
-	DeliverySink sink;
+	FunctionCallInfo fcinfo;
 };
 
-/* The queue, of the right kind; false when it is not there: its first message may be under way. */
+/* Find the work queue. A missing one is not an error, since its first enqueue may not have committed yet. */
 bool
 find_queue(Name name, QueueRow *row)
 {
@@ -42,7 +43,7 @@ find_queue(Name name, QueueRow *row)
 	return found;
 }
 
-/* Find it, and wait for what may happen to it from now on. */
+/* Find the queue, and register for its wakeups. */
 bool
 enter(Name name, QueueRow *row)
 {
@@ -67,17 +68,12 @@ enter(Name name, QueueRow *row)
 	return found;
 }
 
-/* Take what there is. */
 Taken
 take(Dequeue *dequeue, const QueueRow *queue)
 {
-	const TakeRequest request = {queue, dequeue->most,
-								 dequeue->visibility != 0 ? dequeue->visibility : queue->options.visibility_timeout};
-	Taken taken = {0, false, DT_NOEND};
+	const int64 visibility = dequeue->visibility != 0 ? dequeue->visibility : queue->options.visibility_timeout;
 
-	if (!queue->paused)
-		take_messages(&request, &dequeue->sink, &taken);
-	return taken;
+	return queue->paused ? Taken{} : take_messages(dequeue->fcinfo, queue, dequeue->most, visibility);
 }
 
 WaitLook
@@ -118,7 +114,9 @@ queen_dequeue(PG_FUNCTION_ARGS)
 	if (PG_ARGISNULL(3))
 		raise_null_argument("wait");
 	wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, wait_most);
-	delivery_sink_open(&dequeue.sink, fcinfo);
+	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
+	check_result_type(fcinfo, "queen.delivery", 11);
+	dequeue.fcinfo = fcinfo;
 	if (wait > 0)
 	{
 		const WaitCalls calls = {look, &dequeue, false, dequeue.queue};
@@ -127,7 +125,6 @@ queen_dequeue(PG_FUNCTION_ARGS)
 	}
 	else if (find_queue(dequeue.queue, &queue))
 		(void) take(&dequeue, &queue);
-	delivery_sink_close(&dequeue.sink);
 	return (Datum) 0;
 }
 

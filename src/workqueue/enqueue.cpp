@@ -1,7 +1,7 @@
 /*
  * enqueue.cpp: queen.enqueue and enqueue_batch.
  *
- * Raises. Locks: what put.h says. Runs in backends, in every isolation level.
+ * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
 #include "log/names/limits.h"
 #include "log/push/headers.h"
@@ -17,18 +17,15 @@
 namespace queen
 {
 
-namespace
-{
-
-/* A message that becomes a timer. */
-void
+/* Store a delayed message as a timer. */
+static void
 enqueue_later(FunctionCallInfo fcinfo, Name name, const WorkMessage *message)
 {
 	TimerMessage later = {};
 	QueueTable queues;
 	QueueRow queue;
 
-	/* a queue that is not there yet is born when the timer fires */
+	/* a missing queue is created when the timer fires */
 	queue_table_open(&queues, AccessShareLock);
 	if (queue_find(&queues, setting_tenant(), name, &queue))
 		queue_check_kind(&queue, QueueKind::work,
@@ -44,8 +41,6 @@ enqueue_later(FunctionCallInfo fcinfo, Name name, const WorkMessage *message)
 	later.ttl = message->ttl;
 	push_later(name, &later);
 }
-
-} // namespace
 
 QUEEN_FUNCTION(queen_enqueue)
 QUEEN_FUNCTION(queen_enqueue_batch)
@@ -85,7 +80,7 @@ queen_enqueue(PG_FUNCTION_ARGS)
 Datum
 queen_enqueue_batch(PG_FUNCTION_ARGS)
 {
-	const uint64 ms = push_ms(); /* the clock is asked once for all of them */
+	const uint64 ms = push_ms(); /* read the clock once for the batch */
 	MemoryContext per_message;
 	JsonbIterator *elements;
 	WorkMessage message = {};

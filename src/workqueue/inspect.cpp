@@ -1,16 +1,15 @@
 /*
- * inspect.cpp: queen.count_messages, and where a message is.
+ * inspect.cpp: queen.count_messages, and looking up a message. See inspect.h.
  *
- * Raises. No locks but the tables'. Runs in backends and on a standby.
+ * Raises. Locks: only tables. Runs in backends, also on a standby.
  */
 #include "log/names/queues.h"
 #include "server/errors.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 #include "workqueue/inspect.h"
-#include "workqueue/put.h"
+#include "workqueue/message_rows.h"
 
 namespace queen
 {
@@ -44,7 +43,7 @@ count_row(Counts *counts, const MessageRow *row, int32 limit, TimestampTz now)
 }
 
 Counts
-count_priority_of(const MessageTable *messages, const QueueRow *queue, int16 priority, Snapshot snapshot,
+count_in_priority(const MessageTable *messages, const QueueRow *queue, int16 priority, Snapshot snapshot,
 				  TimestampTz now)
 {
 	Counts counts = {0, 0, 0, 0, DT_NOEND};
@@ -74,18 +73,15 @@ message_exists(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot, T
 {
 	MessageTable messages;
 	IndexScan scan;
-	MessageRow row;
 	bool found;
 
 	message_table_open(&messages, AccessShareLock);
 	message_scan_open(&scan, &messages, MarkedIndex::none, snapshot);
-	message_scan_start_one(&scan, DatumGetUUIDP(uuid_to_datum(id)));
-	found = index_scan_next(&scan);
+	found = index_scan_first(&scan, {&id});
 	if (found)
 	{
-		message_row_read(scan.slot, &row);
-		found = row.log_id == queue->log_id;
-		*enqueued_at = DatumGetTimestampTz(row.values[message_col_enqueued_at]);
+		found = slot_int8(scan.slot, message_col_log_id) == queue->log_id;
+		*enqueued_at = slot_int8(scan.slot, message_col_enqueued_at);
 	}
 	index_scan_close(&scan);
 	message_table_close(&messages);
@@ -112,7 +108,7 @@ queen_count_messages(PG_FUNCTION_ARGS)
 	snapshot = register_latest_snapshot();
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
 	{
-		const Counts counts = count_priority_of(&messages, &queue, priority, snapshot, now);
+		const Counts counts = count_in_priority(&messages, &queue, priority, snapshot, now);
 
 		put_row(fcinfo, {priority_text(priority), counts.ready, counts.in_flight, counts.exhausted, counts.expired,
 						 null_if(counts.oldest_at == DT_NOEND, counts.oldest_at)});

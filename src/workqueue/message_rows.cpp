@@ -1,7 +1,7 @@
 /*
  * message_rows.cpp: rows of queen.messages. See message_rows.h.
  *
- * Raises. Locks: the rows that are changed, to the end of the transaction, without waiting unless message_lock does. Runs in backends and workers.
+ * Raises. Locks: changed rows, to the end of the transaction; only message_lock waits. Runs in backends and workers.
  */
 #include "workqueue/message_rows.h"
 
@@ -18,7 +18,7 @@ static_assert(message_col_log_id == counted_col_log_id && message_col_order == c
 			  message_col_visible_at == counted_col_visible_at && message_col_priority == counted_col_priority &&
 			  message_col_shard == counted_col_shard && message_col_state == counted_col_state);
 
-/* Of the row's shard. */
+/* Change the counts of the row's shard. */
 void
 count(const MessageTable *messages, const MessageRow *row, int ready, int in_flight)
 {
@@ -26,7 +26,7 @@ count(const MessageTable *messages, const MessageRow *row, int ready, int in_fli
 				{row->log_id, row->priority, DatumGetInt16(row->values[message_col_shard]), ready, in_flight});
 }
 
-/* It is in flight now. */
+/* Every update leaves the message in flight. */
 void
 count_update(const MessageTable *messages, const MessageRow *before, const MessageRow *row)
 {
@@ -44,8 +44,8 @@ count_delete(const MessageTable *messages, const MessageRow *row)
 }
 
 /*
- * The row as it was is gone unless that is rolled back. Before it is written: what writes it may fail when others have passed it by already. One that
- * is left then has been noted for nothing: a mark is lowered, somebody woken, if the transaction rolls back.
+ * Note that a rollback restores the row. Call this before writing it, because the write may fail after other scans have
+ * skipped the row. If the row is not written after all, a rollback merely lowers a mark and wakes a waiter needlessly.
  */
 void
 note_gone(const MessageTable *messages, const MessageRow *row, int64 queue_id)
@@ -54,11 +54,11 @@ note_gone(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 	const MarkKey expiry = {messages->tables, 0, 0, MarkedIndex::expiry};
 
 	claim_note_taken(&key, message_key(row), queue_id);
-	/* the cleaner's mark rises over what somebody is at */
+	/* the cleaner's mark also rises past locked rows */
 	claim_note_taken(&expiry, row->expires_at, 0);
 }
 
-/* It can be found as it is now. count: of those that may be taken at once. */
+/* Note the row's new key. count is 1 if the message is available at once. */
 void
 note_there(const MessageTable *messages, const MessageRow *row, int64 queue_id, uint32 count)
 {
@@ -81,7 +81,7 @@ writer_of(MessageTable *messages)
 	return &messages->writer;
 }
 
-/* What the columns say about the state, from the row's own fields. */
+/* Mark the row IN_FLIGHT, and copy its fields to its columns. */
 void
 fill_state(MessageRow *row)
 {
@@ -284,12 +284,6 @@ message_scan_start_until(IndexScan *scan, MarkedIndex index, int64 log_id, int16
 	index_scan_add_key(scan, {key_from, from});
 	index_scan_add_key(scan, {key_up_to, until});
 	index_scan_start(scan);
-}
-
-void
-message_scan_start_one(IndexScan *scan, const pg_uuid_t *message_id)
-{
-	index_scan_start(scan, {message_id});
 }
 
 } // namespace queen

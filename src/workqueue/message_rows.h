@@ -1,7 +1,7 @@
 /*
- * message_rows.h: rows of queen.messages: the one place where they are inserted, locked, changed and deleted. README.md says what their states mean.
+ * message_rows.h: the one place that inserts, locks, updates and deletes rows of queen.messages. See README.md.
  *
- * All of these raise. What is done to a row is noted for the end of the transaction (claim_marks.h).
+ * All of these raise. Each change is noted for the end of the transaction (claim_marks.h, state/rollup.h).
  */
 #ifndef QUEEN_WORKQUEUE_MESSAGE_ROWS_H
 #define QUEEN_WORKQUEUE_MESSAGE_ROWS_H
@@ -38,7 +38,7 @@ enum MessageColumn : int
 	message_cols,
 };
 
-/* Values that a call gives from one of the sequence's. */
+/* Each value of the sequence message_orders reserves this many enqueue orders. */
 inline constexpr int64 orders_of_draw = 65536;
 
 /* The table, its indexes, and what changes rows. */
@@ -51,14 +51,13 @@ struct MessageTable
 	Relation in_flight;
 	Relation by_expiry;
 	bool writing;
-	bool
-		has_writer; /* opened by the first row that is inserted or changed: it looks up all there is to write an index */
+	bool has_writer; /* opened by the first insert or update, because that is costly */
 	TableWriter writer;
 	RowBatch batch;		   /* of new rows */
 	MemoryContext context; /* where it was opened */
 };
 
-/* A row. What its datums point to lives as long as what it was read from. */
+/* A row. Its datums point into the slot that it was read from. */
 struct MessageRow
 {
 	ItemPointerData tid;
@@ -73,51 +72,50 @@ struct MessageRow
 	bool nulls[message_cols];
 };
 
-/* mode: RowExclusiveLock to write as well. Closing it makes what was written visible to the transaction's own later reads. */
+/* Use RowExclusiveLock to write. Closing makes the writes visible to this transaction. */
 void message_table_open(MessageTable *messages, LOCKMODE mode);
 void message_table_close(MessageTable *messages);
 
-/* The row in a slot. */
 void message_row_read(TupleTableSlot *slot, MessageRow *row);
 
-/* The index in which a row is looked for by who takes it, and its key there. */
+/* The index in which a dequeue finds the row, and its key there. */
 MarkKey message_mark(const MessageTable *messages, const MessageRow *row);
 int64 message_key(const MessageRow *row);
 
-/* Insert a new message, ready; closing the table ends that. queue_id: whose consumers are told. */
+/* Insert a READY message, at the latest when the table is closed. The commit wakes a waiter of queue_id. */
 void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
 
 /*
- * Write what row has now over what was read from it, before; in flight afterwards. now: it can be taken again at once.
- * unless_locked: false, at once, when somebody else is or was at the row. Without, this transaction has locked it.
+ * Replace before with row, which becomes IN_FLIGHT. The first function returns false at once if another transaction has
+ * locked or changed it. The second needs it locked; now means that the message is available at once.
  */
 bool message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 void message_update(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id, bool now);
 
 /*
- * Lock a row that was found with the snapshot, waiting for whoever is at it; false when it was changed meanwhile. Who then leaves it as it is says so:
- * others have passed it by.
+ * Wait for and lock a row found with the snapshot. Returns false if it has changed. A caller that then leaves the row
+ * unchanged must call message_leave, because other scans have skipped it.
  */
 bool message_lock(MessageTable *messages, const MessageRow *row, Snapshot snapshot, int64 queue_id);
 void message_leave(MessageTable *messages, const MessageRow *row, int64 queue_id);
 
-/* Delete a row. unless_locked, found with the snapshot: false, at once, when somebody, this transaction too, is or was at it. Without, it is locked. */
+/*
+ * Delete a row. The first function returns false at once if another transaction has locked it, or any has changed it
+ * since the snapshot. The second needs it locked.
+ */
 bool message_delete_unless_locked(MessageTable *messages, const MessageRow *row, Snapshot snapshot, int64 queue_id);
 void message_delete(MessageTable *messages, const MessageRow *row, int64 queue_id);
 
 /*
- * A scan of an index of a log's messages of one priority, from a key on; priority 0: of all, from the beginning. Of all logs, where the index is by
- * expiry. index_scan_close ends it.
+ * Scan a log's messages of one priority, starting at a key. Priority 0 scans all of the log's messages in the index.
+ * The expiry index covers all logs. For MarkedIndex::none, use index_scan_first with a message id.
  */
 void message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex index, Snapshot snapshot);
 void message_scan_start(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, int64 from);
 
-/* The same of the indexes by time, up to a key: what lies behind it, the dead entries too, is no part of it. */
+/* The same with an upper bound, for the indexes on times. Does not visit dead entries after the bound. */
 void message_scan_start_until(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, TimestampTz from,
 							  TimestampTz until);
-
-/* The same for one message: index_scan_next finds its row. The index is none of the marked ones. */
-void message_scan_start_one(IndexScan *scan, const pg_uuid_t *message_id);
 
 } // namespace queen
 

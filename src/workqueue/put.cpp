@@ -1,8 +1,8 @@
 /*
- * put.cpp: messages into a work queue. See put.h.
+ * put.cpp: inserting messages into a work queue. See put.h.
  *
- * Raises; the participant never does. Locks: the log against who drops or purges it, to the end of the transaction; a queue's birth. Runs in backends,
- * and in the process that fires timers.
+ * Raises, except in the participant. Locks, to the end of the transaction: the log, against drop and purge, and a new
+ * queue's name. Runs in backends and in the process that fires timers.
  */
 #include "workqueue/put.h"
 
@@ -10,8 +10,6 @@
 #include "log/names/log_lock.h"
 #include "log/names/node.h"
 #include "server/kept_array.h"
-#include "server/settings.h"
-#include "server/uuids.h"
 #include "state/spread.h"
 
 namespace queen
@@ -20,7 +18,7 @@ namespace queen
 namespace
 {
 
-/* A log that this transaction has locked, and the shard of what it puts there. */
+/* A log that this transaction has locked, and the shard that counts its new messages. */
 struct Note
 {
 	int64 log_id;
@@ -28,7 +26,7 @@ struct Note
 	int16 shard;
 };
 
-/* Those beyond are locked, and a shard is drawn, at each call. */
+/* For further logs, each call takes the lock and draws a shard again. */
 constexpr uint32 most_notes = 1000;
 constexpr uint32 kept_notes = 16;
 constinit KeptArray<Note, kept_notes> notes = {};
@@ -45,13 +43,12 @@ note_of(int64 log_id)
 void
 ended(bool committed)
 {
-	(void) committed;
 	kept_array_clear(&notes);
 }
 
-/* Find the queue and hold it; returns the shard. */
+/* Find or create the queue, and lock its log. Returns the shard. */
 int16
-hold(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
+lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 {
 	QueueTable queues;
 	const Note *note;
@@ -70,7 +67,7 @@ hold(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 		if (note != nullptr)
 			break;
 		log_lock_to_put(log_id, queue->name);
-		/* who dropped or purged it may have been waited for */
+		/* we may have waited for a drop or purge */
 		queue_ensure(&queues, tenant, name, may_create, queue, QueueKind::work);
 		if (queue->log_id == log_id)
 			break;
@@ -89,7 +86,7 @@ hold(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 
 } // namespace
 
-/* the locks that were taken since a savepoint go with it */
+/* a rollback to a savepoint releases the locks, so it drops their notes */
 const TransactionParticipant put_participant = {
 	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
 
@@ -98,7 +95,7 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 {
 	*target = {};
 	node_note_work(tenant, queue);
-	target->shard = hold(tenant, queue, may_create, &target->queue);
+	target->shard = lock_queue(tenant, queue, may_create, &target->queue);
 	target->now = GetCurrentTimestamp();
 	message_table_open(&target->messages, RowExclusiveLock);
 }
@@ -107,7 +104,7 @@ void
 put_message(PutTarget *target, const WorkMessage *message)
 {
 	const int64 ttl = message->ttl != 0 ? message->ttl : target->queue.options.message_ttl;
-	pg_uuid_t id;
+	const MessageColumn content = message->raw ? message_col_payload : message_col_message;
 	MessageRow row = {};
 
 	if (target->orders == 0)
@@ -123,12 +120,11 @@ put_message(PutTarget *target, const WorkMessage *message)
 	memset(row.nulls, true, sizeof(row.nulls));
 	for (int column = message_col_id; column <= message_col_state; column++)
 		row.nulls[column] = false;
-	memcpy(id.data, message->id.bytes, UUID_LEN);
-	row.values[message_col_id] = UUIDPGetDatum(&id);
+	row.values[message_col_id] = PointerGetDatum(message->id.bytes);
 	row.values[message_col_enqueued_at] = TimestampTzGetDatum(target->now);
 	row.values[message_col_shard] = Int16GetDatum(target->shard);
-	row.values[message->raw ? message_col_payload : message_col_message] = message->content;
-	row.nulls[message->raw ? message_col_payload : message_col_message] = false;
+	row.values[content] = message->content;
+	row.nulls[content] = false;
 	row.values[message_col_headers] = PointerGetDatum(message->headers);
 	row.nulls[message_col_headers] = message->headers == nullptr;
 	message_insert(&target->messages, &row, target->queue.queue_id);

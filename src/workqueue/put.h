@@ -1,5 +1,5 @@
 /*
- * put.h: messages into a work queue: what all ways to enqueue share.
+ * put.h: inserting messages into a work queue, for enqueue, timers and redrive. All functions raise.
  */
 #ifndef QUEEN_WORKQUEUE_PUT_H
 #define QUEEN_WORKQUEUE_PUT_H
@@ -18,9 +18,9 @@ struct WorkMessage
 {
 	core::Uuid id;
 	int16 priority; /* 0: medium */
-	int64 ttl;		/* 0: as the queue says */
+	int64 ttl;		/* 0: the queue's default */
 	bool raw;
-	Datum content;	/* jsonb, raw: bytea */
+	Datum content;	/* jsonb, or bytea if raw */
 	Jsonb *headers; /* may be null */
 };
 
@@ -31,13 +31,13 @@ struct PutTarget
 	MessageTable messages;
 	int16 shard;
 	int64 next_order;
-	int64 orders; /* left of a draw */
+	int64 orders; /* reserved and not yet used */
 	TimestampTz now;
 };
 
 /*
- * Find the queue, or bring it to life where that may be, and hold off who drops or purges it until the transaction ends; waits for them, at most
- * queen.flush_timeout. 42704, 42809, QN002.
+ * Find or create the queue, and block drop and purge until the transaction ends. Waits for a running one for at most
+ * queen.flush_timeout. Raises 42704, 42809 or QN002.
  */
 void put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create);
 void put_message(PutTarget *target, const WorkMessage *message);

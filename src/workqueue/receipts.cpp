@@ -1,7 +1,7 @@
 /*
  * receipts.cpp: receipts of deliveries. See receipts.h.
  *
- * Raises. Locks: the message's row, where asked, waiting for whoever is at it, to the end of the transaction. Runs in backends.
+ * Raises. Locks: receipt_lock waits for the message's row, and holds it to the transaction's end. Runs in backends.
  */
 #include "workqueue/receipts.h"
 
@@ -13,7 +13,7 @@ namespace queen
 void
 receipt_mint(pg_uuid_t *receipt)
 {
-	/* the generator costs more by the call than by the byte */
+	/* the generator's cost is mostly per call, not per byte */
 	static pg_uuid_t pool[64];
 	static constinit int left = 0;
 
@@ -30,19 +30,16 @@ receipt_mint(pg_uuid_t *receipt)
 	receipt->data[8] = (unsigned char) ((receipt->data[8] & 0x3f) | 0x80);
 }
 
-namespace
-{
-
-bool
-is_under(const MessageRow *row, const pg_uuid_t *receipt)
+static bool
+is_valid(const MessageRow *row, const pg_uuid_t *receipt)
 {
 	return row->in_flight && !row->nulls[message_col_receipt] &&
 		   memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) == 0 &&
 		   row->visible_at > GetCurrentTimestamp();
 }
 
-/* The queue that has the message; false when that is none, or another tenant's. */
-bool
+/* Find the message's queue. Returns false if it is gone or belongs to another tenant. */
+static bool
 find_queue(ReceiptReader *reader)
 {
 	QueueTable queues;
@@ -55,8 +52,6 @@ find_queue(ReceiptReader *reader)
 	}
 	return reader->has_queue && memcmp(&reader->queue.tenant, setting_tenant(), UUID_LEN) == 0;
 }
-
-} // namespace
 
 void
 receipt_reader_open(ReceiptReader *reader)
@@ -78,11 +73,10 @@ receipt_reader_close(ReceiptReader *reader)
 bool
 receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
 {
-	message_scan_start_one(&reader->scan, message_id);
-	if (!index_scan_next(&reader->scan))
+	if (!index_scan_first(&reader->scan, {message_id}))
 		return false;
 	message_row_read(reader->scan.slot, &reader->row);
-	return is_under(&reader->row, receipt) && find_queue(reader);
+	return is_valid(&reader->row, receipt) && find_queue(reader);
 }
 
 bool
@@ -93,7 +87,7 @@ receipt_lock(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t
 		Snapshot old = reader->snapshot;
 
 		CHECK_FOR_INTERRUPTS();
-		/* what this command has changed, by SQL say, is to be seen as well */
+		/* also see this command's own changes, such as those made by SQL */
 		CommandCounterIncrement();
 		reader->snapshot = register_latest_snapshot();
 		index_scan_set_snapshot(&reader->scan, reader->snapshot);
@@ -102,8 +96,8 @@ receipt_lock(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t
 			return false;
 		if (!message_lock(&reader->messages, &reader->row, reader->snapshot, reader->queue.queue_id))
 			continue;
-		/* while it waited the time may have come: then it keeps others from the row for nothing */
-		if (is_under(&reader->row, receipt))
+		/* the receipt may have expired during the wait, in which case we hold the lock for nothing */
+		if (is_valid(&reader->row, receipt))
 			return true;
 		message_leave(&reader->messages, &reader->row, reader->queue.queue_id);
 		return false;

@@ -10,28 +10,28 @@
 namespace queen
 {
 
-/* A new receipt: random, of version 4. Raises when there is no randomness. */
+/* Generate a receipt, a version 4 UUID. Raises if the random generator fails. */
 void receipt_mint(pg_uuid_t *receipt);
 
-/* The message that is looked at, and what it takes to look at several, one after the other. */
+/* Looks up messages by receipt, one after another. */
 struct ReceiptReader
 {
 	MessageTable messages;
 	Snapshot snapshot;
 	IndexScan scan;
 	bool has_queue;
-	QueueRow queue; /* of the message; and of the one before, mostly */
-	MessageRow row; /* its datums live until the next look */
+	QueueRow queue; /* the message's queue, cached for the next lookup */
+	MessageRow row; /* valid until the next lookup */
 };
 
-/* All of these raise. In any isolation level the latest version counts. */
+/* All of these raise. They read the latest row version at any isolation level. */
 void receipt_reader_open(ReceiptReader *reader);
 void receipt_reader_close(ReceiptReader *reader);
 
-/* Does a receipt of the session's tenant hold the message, as far as the reader's snapshot sees? Then reader->row and queue are its. */
+/* Is the receipt valid in the reader's snapshot, and for this tenant? If so, sets reader->row and reader->queue. */
 bool receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);
 
-/* The same, and its row is locked; whoever is at it is waited for. */
+/* The same with a new snapshot, and lock the row, waiting if necessary. */
 bool receipt_lock(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);
 
 } // namespace queen

@@ -1,34 +1,26 @@
 /*
- * take.h: taking messages from a work queue: the claim core.
+ * take.h: taking messages from a work queue. Both functions raise; neither waits for a row.
  */
 #ifndef QUEEN_WORKQUEUE_TAKE_H
 #define QUEEN_WORKQUEUE_TAKE_H
 
 #include "log/names/queues.h"
-#include "workqueue/deliveries.h"
+#include "workqueue/message_rows.h"
 
 namespace queen
 {
 
-struct TakeRequest
-{
-	const QueueRow *queue;
-	int64 most;
-	int64 visibility; /* microseconds */
-};
-
 struct Taken
 {
-	int64 count;
-	bool
-		buried; /* messages went to the dead letters in the place of deliveries, be it before in the transaction: commit, and call again */
-	TimestampTz until; /* when the next one that is in flight can be taken, as far as was seen; DT_NOEND */
+	int64 count = 0;
+	bool buried = false;		  /* this transaction buried messages instead: commit, and call again */
+	TimestampTz until = DT_NOEND; /* when the next hidden message that was seen becomes available */
 };
 
-/* Take up to so many messages, of the highest priority first; never waits. Raises. */
-void take_messages(const TakeRequest *request, DeliverySink *sink, Taken *taken);
+/* Hide up to most messages for visibility microseconds, and add them to fcinfo's result, a set of queen.delivery. */
+Taken take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility);
 
-/* Would that take, or bury, something? Otherwise until is what Taken says. Raises. */
+/* Would take_messages take or bury anything? If not, sets *until as in Taken. */
 bool take_has_work(const QueueRow *queue, TimestampTz *until);
 
 } // namespace queen

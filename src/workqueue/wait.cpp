@@ -1,7 +1,7 @@
 /*
  * wait.cpp: CALL queen.wait(), for both kinds of queues.
  *
- * Raises. Commits after each look and sleeps in between without a snapshot, a transaction id or a lock. Runs in backends.
+ * Raises. Commits after each check, and sleeps without a snapshot, a transaction id or a lock. Runs in backends.
  */
 #include "log/pop/look.h"
 #include "server/client.h"
@@ -19,11 +19,11 @@ namespace hot = core::hotlist;
 namespace
 {
 
-/* A wait under way. */
+/* The state of a call. */
 struct Wait
 {
 	Consumer consumer;
-	uint64 no_group; /* what the last look found is for this group, which does not exist; 0: it does */
+	uint64 no_group; /* a hash of the group if the last check found it missing, otherwise 0 */
 };
 
 WaitLook
@@ -70,14 +70,14 @@ look_and_commit(void *arg)
 	const WaitLook found = look(arg);
 
 	SPI_commit();
-	/* it has begun another one, which does nothing while this sleeps */
+	/* SPI_commit has started a new transaction, which is idle while we sleep */
 	transaction_clock_stop();
 	return found;
 }
 
 /*
- * There are messages for a group that does not exist. Who goes on to pop as this group creates it. Who pops as another one finds nothing and comes
- * back at once: he is told so, and rests.
+ * There are messages for a group that does not exist. A pop as this group would create it. A caller that pops as
+ * another group finds nothing and would spin, so warn it and slow it down.
  */
 void
 rest_without_group(const Wait *wait, hot::Micros deadline)
