@@ -1,7 +1,7 @@
 /*
  * named_rows.cpp: rows that are keyed by tenant, queue and a key. See named_rows.h.
  *
- * Raises. Locks: rows, to the end of the transaction, waiting for whom the caller says. Runs in backends and workers.
+ * Raises. Locks: rows, to the end of the transaction, waiting as RowWait specifies. Runs in backends and workers.
  */
 #include "log/pending/named_rows.h"
 
@@ -21,7 +21,7 @@ is_firing(TransactionId xid)
 
 	if (!TransactionIdIsNormal(xid))
 		return false;
-	/* a savepoint's transaction is not what it said */
+	/* the lock is on the top-level transaction's id */
 	tag = lock_tag(LockClass::fire, SubTransGetTopmostTransaction(xid));
 	if (!lock_try(tag, ShareLock))
 		return true;
@@ -29,7 +29,7 @@ is_firing(TransactionId xid)
 	return false;
 }
 
-/* Is a transaction that fires at the row that a scan's slot has pinned? It may have come since the scan. */
+/* Does a firing transaction hold the row that the slot has pinned? It may have locked it since the scan. */
 bool
 is_held_by_fire(TupleTableSlot *slot)
 {
@@ -40,7 +40,7 @@ is_held_by_fire(TupleTableSlot *slot)
 
 	if ((infomask & HEAP_XMAX_IS_MULTI) == 0)
 		return is_firing(xid);
-	/* savepoints of one transaction: what one of them has locked another one has changed */
+	/* one subtransaction may have locked the row, and another changed it */
 	count = GetMultiXactIdMembers(xid, &members, false, HEAP_XMAX_IS_LOCKED_ONLY(infomask));
 	for (int i = 0; i < count && !firing; i++)
 		firing = is_firing(members[i].xid);
@@ -87,8 +87,7 @@ named_scan_start(IndexScan *scan, const NamedTable *table, Snapshot snapshot, co
 Name
 named_row_key(TupleTableSlot *slot)
 {
-	bool isnull;
-	const text *key = DatumGetTextPP(slot_getattr(slot, 3, &isnull));
+	const text *key = DatumGetTextPP(slot_datum(slot, 2));
 
 	return {VARDATA_ANY(key), (int) VARSIZE_ANY_EXHDR(key)};
 }
@@ -119,33 +118,31 @@ named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, Nam
 {
 	for (;;)
 	{
-		Snapshot snapshot = register_latest_snapshot();
 		TM_Result result = TM_Deleted;
 		bool held = false;
 		IndexScan scan;
 		bool found;
 
 		CHECK_FOR_INTERRUPTS();
-		index_scan_open(&scan, table->table, table->by_key, snapshot);
+		index_scan_open(&scan, table->table, table->by_key);
 		found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
 		if (found)
 		{
 			named_row_copy(table, scan.slot, row);
-			result = lock_row(table->table, &row->tid, snapshot, false);
+			result = lock_row(table->table, &row->tid, scan.snapshot, false);
 			held = result == TM_WouldBlock &&
 				   (wait == RowWait::nobody || (wait == RowWait::users && is_held_by_fire(scan.slot)));
 			if (result == TM_WouldBlock && !held)
-				result = lock_row(table->table, &row->tid, snapshot, true);
+				result = lock_row(table->table, &row->tid, scan.snapshot, true);
 		}
 		index_scan_close(&scan);
-		UnregisterSnapshot(snapshot);
 		if (!found)
 			return TimerLock::absent;
 		if (held)
 			return TimerLock::held;
 		if (result == TM_Ok)
 			return TimerLock::locked;
-		/* this very command has changed it, by SQL: no snapshot would show that before the next one begins */
+		/* the current command has changed it by SQL, which only the next command can see */
 		if (result == TM_SelfModified || result == TM_Invisible)
 			CommandCounterIncrement();
 	}
@@ -154,12 +151,10 @@ named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, Nam
 bool
 named_row_insert(const NamedTable *table, const NamedRow *row)
 {
-	bool inserted;
-
-	inserted = insert_row_unless_exists(table->table, table->columns, row->values, row->nulls);
-	if (!inserted)
-		wait_for_inserter(table, row);
-	return inserted;
+	if (insert_row_unless_exists(table->table, table->columns, row->values, row->nulls))
+		return true;
+	wait_for_inserter(table, row);
+	return false;
 }
 
 void

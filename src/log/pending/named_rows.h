@@ -1,6 +1,6 @@
 /*
- * named_rows.h: rows that are keyed by tenant, queue and a key: timers and the rules of recurring ones. Who finds one held by a fire is
- * told so and does not wait; src/timers/README.md says why.
+ * named_rows.h: rows keyed by tenant, queue and key: timers, and the rules of recurring ones. Callers usually do not
+ * wait for a row that a firing transaction holds; src/timers/README.md says why.
  */
 #ifndef QUEEN_LOG_PENDING_NAMED_ROWS_H
 #define QUEEN_LOG_PENDING_NAMED_ROWS_H
@@ -44,10 +44,10 @@ named_row_put(NamedRow *row, int column, Datum value)
 	row->nulls[column] = false;
 }
 
-/* A row whose columns are null but for the key. */
+/* Initialize a row with its key; the other columns are null. */
 void named_row_begin(const TimerName *name, NamedRow *row);
 
-/* A scan over a queue's rows in the order of their keys, from one on (data null: from the first); index_scan_close ends it. */
+/* Open a scan of a queue's rows in key order, starting at from, or at the first if from.data is null. */
 void named_scan_start(IndexScan *scan, const NamedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
 					  Name from);
 
@@ -63,28 +63,28 @@ bool named_row_find(const NamedTable *table, const TimerName *name, Snapshot sna
 enum class TimerLock
 {
 	absent,
-	held,	/* by a fire: the answer comes at once, whatever becomes of that */
-	locked, /* row is what is there */
+	held,	/* by a transaction that the caller does not wait for, and that may yet roll back */
+	locked, /* *row holds the locked version */
 };
 
 /* Which transactions a lock waits for. */
 enum class RowWait
 {
 	nobody,
-	users, /* and not for one that fires */
+	users, /* all but firing transactions */
 	everybody,
 };
 
-/* Find and lock a row, in any isolation level the latest version. Whom it does not wait for has it: held. */
+/* Find and lock the latest version of a row, at any isolation level. */
 TimerLock named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, NamedRow *row);
 
-/* Insert a row. False when its name is taken: the caller looks again; a transaction that has inserted it and not ended was waited for. */
+/* Insert a row. If its name is taken, waits for a running inserter and returns false; the caller then retries. */
 bool named_row_insert(const NamedTable *table, const NamedRow *row);
 
-/* Write a locked row over. */
+/* Update a locked row. */
 void named_row_update(const NamedTable *table, NamedRow *row);
 
-/* From now to its end this transaction fires timers: whoever wants a row that it holds is told so, and does not wait. */
+/* Mark this transaction as firing timers, until it ends. RowWait::users does not wait for its rows. */
 void timer_fire_begin();
 
 } // namespace queen

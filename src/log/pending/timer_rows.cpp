@@ -15,22 +15,16 @@ namespace queen
 namespace
 {
 
-/* visible_at is generated, which only SQL does by itself. */
+/* Before a write: compute the generated column visible_at, which only SQL does by itself, and note the wakeup. */
 void
-generate(TimerRow *row)
+set_visible_at(TimerRow *row)
 {
 	TimestampTz at = DatumGetTimestampTz(row->values[timer_col_deliver_at]);
 
 	if (!row->nulls[timer_col_retry_at])
 		at = Max(at, DatumGetTimestampTz(row->values[timer_col_retry_at]));
-	row->values[timer_col_visible_at] = TimestampTzGetDatum(at);
-	row->nulls[timer_col_visible_at] = false;
-}
-
-TimestampTz
-visible_at(const TimerRow *row)
-{
-	return DatumGetTimestampTz(row->values[timer_col_visible_at]);
+	named_row_put(row, timer_col_visible_at, TimestampTzGetDatum(at));
+	timer_wakeup_note(at);
 }
 
 } // namespace
@@ -95,9 +89,7 @@ timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue
 
 		named_scan_start(&scan, timers, snapshot, tenant, queue, {nullptr, 0});
 		while (!found && index_scan_next(&scan))
-		{
 			found = uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)) == id;
-		}
 		if (found)
 			named_row_copy(timers, scan.slot, row);
 		index_scan_close(&scan);
@@ -111,25 +103,23 @@ timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wai
 {
 	const TimerLock lock = named_row_lock(timers, name, wait, row);
 
-	/* whatever becomes of this transaction, the fire may have passed it by meanwhile; who does not wait is the fire */
+	/* The firing process may skip the row while we hold it, even if we roll back. It alone waits for nobody. */
 	if (lock == TimerLock::locked && wait != RowWait::nobody)
-		timer_wakeup_note(visible_at(row));
+		timer_wakeup_note(DatumGetTimestampTz(row->values[timer_col_visible_at]));
 	return lock;
 }
 
 bool
 timer_insert(TimerTable *timers, TimerRow *row)
 {
-	generate(row);
-	timer_wakeup_note(visible_at(row));
+	set_visible_at(row);
 	return named_row_insert(timers, row);
 }
 
 void
 timer_update(TimerTable *timers, TimerRow *row)
 {
-	generate(row);
-	timer_wakeup_note(visible_at(row));
+	set_visible_at(row);
 	named_row_update(timers, row);
 }
 
@@ -160,7 +150,7 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 		timer_wakeup_note(slot_int8(scan.slot, timer_col_visible_at));
 		if (delete_row_unless_changed(timers.table, &tid, snapshot))
 			count++;
-		/* what was fired or cancelled meanwhile is gone; what was moved or put off is there under its name */
+		/* changed meanwhile: a fired or cancelled timer is gone, a rescheduled one is found by its name */
 		else if (timer_lock(&timers, &name, &row, RowWait::everybody) == TimerLock::locked)
 		{
 			timer_delete(&timers, &row);

@@ -1,5 +1,5 @@
 /*
- * timer_rows.h: rows of queen.log_timers: messages that are not in the log yet. What is done with them is src/timers' matter.
+ * timer_rows.h: rows of queen.log_timers, the messages that are not in a queue yet. src/timers fires them.
  */
 #ifndef QUEEN_LOG_PENDING_TIMER_ROWS_H
 #define QUEEN_LOG_PENDING_TIMER_ROWS_H
@@ -45,7 +45,7 @@ struct TimerTable : NamedTable
 
 using TimerRow = NamedRow;
 
-/* Keys that begin with this byte, which no user can give, are of occurrences of rules; all others sort from here on. */
+/* The key of a rule's occurrence begins with this byte, which users cannot supply. All other keys sort after it. */
 inline constexpr char occurrence_mark = '\x01';
 inline constexpr Name first_timer_key = {"\x02", 1};
 
@@ -55,7 +55,7 @@ is_occurrence(Name key)
 	return key.data[0] == occurrence_mark;
 }
 
-/* The partition of what names none. */
+/* Used when no partition is specified. */
 inline constexpr Name default_partition = {"Default", 7};
 
 inline bool
@@ -74,8 +74,8 @@ struct TimerMessage
 	bool raw;
 	Datum content;	/* jsonb, raw: bytea */
 	Jsonb *headers; /* may be null */
-	int16 priority; /* it goes to a work queue; 0: to what is there, or a log queue */
-	int64 ttl;		/* there; 0: as the queue says */
+	int16 priority; /* for a work queue; 0: the existing queue of either kind, or a new log queue */
+	int64 ttl;		/* in a work queue; 0: the queue's default */
 };
 
 /* A new row: no attempts, created now. */
@@ -84,26 +84,23 @@ void timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow
 void timer_table_open(TimerTable *timers, LOCKMODE mode);
 void timer_table_close(TimerTable *timers);
 
-/* Find the timer of a queue that has promised a message id. Looks at all of them, unless the id is the key as well. */
+/* Find a queue's timer by its message id. Scans all of them, unless the id is also the key. */
 bool timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue, const core::Uuid &id,
 						TimerRow *row);
 
-/* named_row_lock; whoever has locked a timer tells so when the transaction ends. */
+/* Like named_row_lock, and notes a wakeup for the end of the transaction. */
 TimerLock timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wait = RowWait::users);
 
-/*
- * Insert a row, whose values tell all columns but visible_at. False when its name is taken: the caller looks again; a transaction that
- * has inserted it and not ended was waited for.
- */
+/* Like named_row_insert; computes visible_at. */
 bool timer_insert(TimerTable *timers, TimerRow *row);
 
-/* Write a locked row over; visible_at follows from the others. */
+/* Update a locked row; computes visible_at. */
 void timer_update(TimerTable *timers, TimerRow *row);
 
 /* Delete a locked row. */
 void timer_delete(TimerTable *timers, TimerRow *row);
 
-/* Delete all timers of a queue but for occurrences, moved ones too; waits for whoever is at one. Returns how many there were. */
+/* Delete a queue's timers except occurrences, waiting for locks and following updates. Returns their number. */
 int64 timers_delete_of_queue(const pg_uuid_t *tenant, Name queue);
 
 } // namespace queen

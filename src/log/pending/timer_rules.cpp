@@ -1,7 +1,7 @@
 /*
  * timer_rules.cpp: rows of queen.log_timer_rules. See timer_rules.h.
  *
- * Raises. Locks: rows, to the end of the transaction, as named_rows.h says: a rule's, then its occurrence's. Runs in backends and workers.
+ * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction. Runs in backends and workers.
  */
 #include "log/pending/timer_rules.h"
 
@@ -40,7 +40,7 @@ rule_lock(RuleTable *rules, const TimerName *name, RuleRow *row, RowWait wait)
 {
 	const TimerLock lock = named_row_lock(rules, name, wait, row);
 
-	/* as of a timer: the fire passes the occurrence by; it is due then, or later where it could not be pushed */
+	/* As in timer_lock, the occurrence may be skipped. It is due at next_at, or later if its push has failed. */
 	if (lock == TimerLock::locked && wait != RowWait::nobody && !row->nulls[rule_col_next_at])
 		timer_wakeup_note(DatumGetTimestampTz(row->values[rule_col_next_at]));
 	return lock;
@@ -67,7 +67,7 @@ rules_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 		RuleRow rule;
 		TimerRow timer;
 
-		/* a fire moves both on: whatever version it has left goes */
+		/* firing updates both rows, so delete their latest versions */
 		if (rule_lock(&rules, &name, &rule, RowWait::everybody) == TimerLock::locked)
 		{
 			if (timer_lock(&timers, &occurrence, &timer, RowWait::everybody) == TimerLock::locked)

@@ -1,5 +1,5 @@
 /*
- * timer_rules.h: rows of queen.log_timer_rules: rules of recurring timers. When a rule's occurrences are due is src/timers' matter.
+ * timer_rules.h: rows of queen.log_timer_rules, the rules of recurring timers. src/timers computes their times.
  */
 #ifndef QUEEN_LOG_PENDING_TIMER_RULES_H
 #define QUEEN_LOG_PENDING_TIMER_RULES_H
@@ -39,10 +39,10 @@ void rule_table_close(RuleTable *rules);
 /* The timer that is the rule's occurrence. */
 TimerName occurrence_name(const TimerName *rule);
 
-/* named_row_lock; whoever has locked a rule tells of its occurrence when the transaction ends. */
+/* Like named_row_lock, and notes a wakeup for the rule's occurrence. */
 TimerLock rule_lock(RuleTable *rules, const TimerName *name, RuleRow *row, RowWait wait);
 
-/* Delete all rules of a queue and their occurrences; waits for whoever is at one. Returns how many there were. */
+/* Delete a queue's rules and their occurrences, waiting for locks. Returns the number of rules. */
 int64 rules_delete_of_queue(const pg_uuid_t *tenant, Name queue);
 
 } // namespace queen

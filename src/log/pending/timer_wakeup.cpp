@@ -1,8 +1,8 @@
 /*
- * timer_wakeup.cpp: who is told of a timer that is due sooner. See timer_wakeup.h.
+ * timer_wakeup.cpp: waking the process that fires timers. See timer_wakeup.h.
  *
- * Raises at the server's start only. Locks: none but atomics; a latch is set through its process's number, at worst another
- * process's by then, which a spare wake-up does not harm. Laid out in the postmaster; runs in every process that runs transactions.
+ * Raises only at server start. No locks, only atomics. The latch is found by a process number, which may have been
+ * reused; a spurious wakeup is harmless. Initialized in the postmaster; runs in every process that runs transactions.
  */
 #include "log/pending/timer_wakeup.h"
 
@@ -16,23 +16,23 @@ namespace queen
 namespace
 {
 
-/* A database's place. Free while database is 0. */
-struct Place
+/* A database's slot. Free while database is 0. */
+struct Slot
 {
 	std::atomic<uint32> database;
 	std::atomic<int32> process; /* its number, -1: none */
-	std::atomic<int64> told;	/* the earliest time since it was heard; DT_NOEND: none */
+	std::atomic<int64> told;	/* the earliest time reported since timer_wakeup_heard; DT_NOEND: none */
 	std::atomic<int64> sleeps_to;
 };
 static_assert(std::atomic<int64>::is_always_lock_free);
 
-constexpr int places = 64;
+constexpr int slot_count = 64;
 
-constinit Place *board = nullptr;
-constinit int own_place = -1; /* of this database, as it was found last */
+constinit Slot *slots = nullptr;
+constinit int own_slot = -1; /* where this database's slot was last found */
 constinit bool attending = false;
 
-/* What was noted, by sub-transaction, the innermost last. Ids ascend: what has begun behind one that still runs is inside of it. */
+/* The earliest time of each subtransaction, innermost last. An id above that of a running one is nested in it. */
 struct Noted
 {
 	SubTransactionId sub;
@@ -47,39 +47,39 @@ constinit int noted_count = 0;
 void
 lay_out(void *memory)
 {
-	Place *place = (Place *) CACHELINEALIGN(memory);
+	Slot *slot = (Slot *) CACHELINEALIGN(memory);
 
-	memset((void *) place, 0, sizeof(Place) * places);
-	for (int i = 0; i < places; i++)
+	memset((void *) slot, 0, sizeof(Slot) * slot_count);
+	for (int i = 0; i < slot_count; i++)
 	{
-		place[i].process.store(-1, std::memory_order_relaxed);
-		place[i].told.store(DT_NOEND, std::memory_order_relaxed);
+		slot[i].process.store(-1, std::memory_order_relaxed);
+		slot[i].told.store(DT_NOEND, std::memory_order_relaxed);
 	}
 }
 
 void
 attach(void *memory)
 {
-	board = (Place *) CACHELINEALIGN(memory);
+	slots = (Slot *) CACHELINEALIGN(memory);
 }
 
-Place *
-place_of_database()
+Slot *
+slot_of_database()
 {
-	if (board == nullptr)
+	if (slots == nullptr)
 		return nullptr;
-	if (own_place >= 0 && board[own_place].database.load(std::memory_order_acquire) == MyDatabaseId)
-		return &board[own_place];
-	for (int i = 0; i < places; i++)
-		if (board[i].database.load(std::memory_order_acquire) == MyDatabaseId)
+	if (own_slot >= 0 && slots[own_slot].database.load(std::memory_order_acquire) == MyDatabaseId)
+		return &slots[own_slot];
+	for (int i = 0; i < slot_count; i++)
+		if (slots[i].database.load(std::memory_order_acquire) == MyDatabaseId)
 		{
-			own_place = i;
-			return &board[i];
+			own_slot = i;
+			return &slots[i];
 		}
 	return nullptr;
 }
 
-/* The lesser of the two stays. */
+/* An atomic minimum. */
 void
 lower(std::atomic<int64> *time, int64 to)
 {
@@ -92,15 +92,15 @@ lower(std::atomic<int64> *time, int64 to)
 void
 tell(TimestampTz at)
 {
-	Place *place = place_of_database();
+	Slot *slot = slot_of_database();
 	int32 process;
 
-	if (place == nullptr)
+	if (slot == nullptr)
 		return;
-	lower(&place->told, at);
-	/* told before it is asked how long it sleeps; there it is the other way round */
-	if (at < place->sleeps_to.load(std::memory_order_seq_cst) &&
-		(process = place->process.load(std::memory_order_acquire)) >= 0)
+	lower(&slot->told, at);
+	/* We write told and then read sleeps_to; the sleeper does the reverse, so one of us sees the other. */
+	if (at < slot->sleeps_to.load(std::memory_order_seq_cst) &&
+		(process = slot->process.load(std::memory_order_acquire)) >= 0)
 		SetLatch(&ProcGlobal->allProcs[process].procLatch);
 }
 
@@ -109,7 +109,6 @@ ended(bool committed)
 {
 	TimestampTz first = DT_NOEND;
 
-	(void) committed;
 	for (int i = 0; i < noted_count; i++)
 		first = Min(first, noted[i].at);
 	if (noted_count > 0)
@@ -132,11 +131,11 @@ sub_committed(SubTransactionId self, SubTransactionId parent)
 	}
 }
 
-/* What it held is free from here on, whatever the transaction around it still does. */
+/* Its row locks are released now, however long the enclosing transaction lasts. */
 void
 sub_aborted(SubTransactionId self)
 {
-	/* of one that has found no place, perhaps */
+	/* the last entry may cover subtransactions that did not fit */
 	if (noted_count == most_noted)
 		tell(noted[most_noted - 1].at);
 	while (noted_count > 0 && noted[noted_count - 1].sub >= self)
@@ -146,12 +145,11 @@ sub_aborted(SubTransactionId self)
 void
 leave(int code, Datum arg)
 {
-	Place *place = &board[DatumGetInt32(arg)];
+	Slot *slot = &slots[DatumGetInt32(arg)];
 
-	(void) code;
-	place->process.store(-1, std::memory_order_release);
-	place->told.store(DT_NOEND, std::memory_order_relaxed);
-	place->database.store(0, std::memory_order_release);
+	slot->process.store(-1, std::memory_order_release);
+	slot->told.store(DT_NOEND, std::memory_order_relaxed);
+	slot->database.store(0, std::memory_order_release);
 }
 
 } // namespace
@@ -161,9 +159,9 @@ const TransactionParticipant timer_wakeup_participant = {nullptr, nullptr, ended
 void
 timer_wakeup_init()
 {
-	static constinit SharedPart part = {"queen timers", 0, lay_out, attach, nullptr};
+	static constinit SharedPart part = {"queen timers", sizeof(Slot) * slot_count + PG_CACHE_LINE_SIZE, lay_out,
+										attach};
 
-	part.size = sizeof(Place) * places + PG_CACHE_LINE_SIZE;
 	shared_memory_join(&part);
 }
 
@@ -172,7 +170,7 @@ timer_wakeup_note(TimestampTz at)
 {
 	const SubTransactionId self = GetCurrentSubTransactionId();
 
-	/* deeper than that it is told with what is around it, and whenever a savepoint is rolled back */
+	/* deeper subtransactions share the last entry, which every rollback to a savepoint then reports */
 	if (noted_count == most_noted || (noted_count > 0 && noted[noted_count - 1].sub == self))
 		noted[noted_count - 1].at = Min(noted[noted_count - 1].at, at);
 	else
@@ -182,18 +180,18 @@ timer_wakeup_note(TimestampTz at)
 bool
 timer_wakeup_attend()
 {
-	if (board == nullptr || attending || place_of_database() != nullptr)
+	if (slots == nullptr || attending || slot_of_database() != nullptr)
 		return attending;
-	for (int i = 0; i < places && !attending; i++)
+	for (int i = 0; i < slot_count && !attending; i++)
 	{
 		uint32 nobody = 0;
 
-		if (!board[i].database.compare_exchange_strong(nobody, MyDatabaseId, std::memory_order_acq_rel))
+		if (!slots[i].database.compare_exchange_strong(nobody, MyDatabaseId, std::memory_order_acq_rel))
 			continue;
-		own_place = i;
+		own_slot = i;
 		attending = true;
-		board[i].sleeps_to.store(DT_NOEND, std::memory_order_relaxed);
-		board[i].process.store(my_proc_number(), std::memory_order_release);
+		slots[i].sleeps_to.store(DT_NOEND, std::memory_order_relaxed);
+		slots[i].process.store(my_proc_number(), std::memory_order_release);
 		before_shmem_exit(leave, Int32GetDatum(i));
 	}
 	return attending;
@@ -208,14 +206,14 @@ timer_wakeup_attends()
 TimestampTz
 timer_wakeup_heard()
 {
-	return attending ? board[own_place].told.exchange(DT_NOEND, std::memory_order_seq_cst) : (TimestampTz) DT_NOEND;
+	return attending ? slots[own_slot].told.exchange(DT_NOEND, std::memory_order_seq_cst) : (TimestampTz) DT_NOEND;
 }
 
 bool
 timer_wakeup_exists()
 {
-	return attending && board[own_place].told.load(std::memory_order_acquire) <
-							board[own_place].sleeps_to.load(std::memory_order_relaxed);
+	return attending && slots[own_slot].told.load(std::memory_order_acquire) <
+							slots[own_slot].sleeps_to.load(std::memory_order_relaxed);
 }
 
 bool
@@ -223,8 +221,8 @@ timer_wakeup_sleep(TimestampTz until)
 {
 	if (!attending)
 		return true;
-	board[own_place].sleeps_to.store(until, std::memory_order_seq_cst);
-	return board[own_place].told.load(std::memory_order_seq_cst) >= until;
+	slots[own_slot].sleeps_to.store(until, std::memory_order_seq_cst);
+	return slots[own_slot].told.load(std::memory_order_seq_cst) >= until;
 }
 
 } // namespace queen

@@ -11,15 +11,13 @@
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "log/segments/tail_cache.h"
-#include "server/errors.h"
 #include "server/relations.h"
-#include "server/settings.h"
 
 namespace queen
 {
 namespace
 {
-/* The newest segment's end and time, by a dirty look: rows of running transactions count. */
+/* The end and time of the newest segment, including those of running transactions. */
 Tail
 search_newest(Appender *appender, int64 partition_id)
 {
@@ -38,8 +36,8 @@ search_newest(Appender *appender, int64 partition_id)
 }
 
 /*
- * Raise the floor to what retention has deleted. With the latest snapshot, under the lock: a REPEATABLE READ pusher's own
- * may be older than the deletion.
+ * Raise the floor above what retention has deleted. Takes the latest snapshot under the lock, since that of a
+ * REPEATABLE READ transaction may predate the deletion.
  */
 void
 raise_to_log_start(Appender *appender, int64 partition_id, Tail *floor)
@@ -64,8 +62,7 @@ open_search(Appender *appender)
 	appender->starts_index = open_index(appender->starts, {start_col_partition_id + 1}, AccessShareLock);
 	appender->segments_index =
 		open_index(appender->segments, {segment_col_partition_id + 1, segment_col_base_offset + 1}, RowExclusiveLock);
-	InitDirtySnapshot(appender->dirty);
-	index_scan_open(&appender->tail, appender->segments, appender->segments_index, &appender->dirty);
+	index_scan_open_dirty(&appender->tail, appender->segments, appender->segments_index);
 	index_scan_open(&appender->start, appender->starts, appender->starts_index, InvalidSnapshot);
 	queue_table_open(&appender->queues, AccessShareLock);
 	appender->can_search = true;
@@ -106,9 +103,9 @@ appender_close(Appender *appender)
 }
 
 /*
- * Whoever drops or purges a queue first marks its row, then takes the lock of each partition that is there or being born,
- * which makes shared memory forget the tail, and waits for the transactions that it finds there. So where there is a tail
- * nobody has come by since it was noted; whoever comes later will find us. Otherwise the row says whether somebody has.
+ * A drop or purge first changes the queue's row. Then it locks each partition, even an uncommitted one, which evicts
+ * the tail, and waits for the writers that it finds there. So a cached tail proves that no drop has passed since it was
+ * cached, and a later drop will find us. Without a tail, the queue's row has to be checked.
  */
 static LogState
 look_for_drop(Appender *appender, const FlushTarget *target, const Tail *tail, TransactionId *changer)
@@ -157,9 +154,9 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		values[segment_col_created_at] = TimestampTzGetDatum(tail.created_at);
 		values[segment_col_blob] = blob;
 		table_writer_insert(&appender->writer, values, nulls);
-		/* when this fails half-way, the row is never seen, and the tail is what it was */
+		/* not reached if the insertion fails: the row is then never visible, and the cached tail unchanged */
 		tail.base += count;
-		/* whoever drops the queue waits for us, but may have been here: those who come after must look, too */
+		/* a drop waits for us, but may have passed this partition: later appends must check for it, too */
 		if (log == LogState::alive)
 			tail_put(tables, partition_id, &tail);
 		pushed_partitions_note(tables, target->known.queue_id, partition_id, count, target->known.channel);

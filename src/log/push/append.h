@@ -1,6 +1,6 @@
 /*
- * append.h: appending segments. The next offset follows from the newest segment, so there is no counter; README.md lists
- * the five conditions under which that is safe.
+ * append.h: appending segments. The next offset follows from the newest segment, so there is no counter; README.md
+ * lists the five conditions under which that is safe.
  */
 #ifndef QUEEN_LOG_PUSH_APPEND_H
 #define QUEEN_LOG_PUSH_APPEND_H
@@ -20,14 +20,13 @@ struct Appender
 	TableWriter writer;
 	MemoryContext context; /* where the appender was opened */
 
-	/* for the search of a tail that is not in shared memory; opened when it is first needed, or before any lock where it is always */
+	/* to search for an uncached tail; opened on first use, or before any partition is locked if there is no cache */
 	bool can_search;
 	Relation segments_index;
 	Relation starts;
 	Relation starts_index;
 	IndexScan tail;	 /* dirty */
 	IndexScan start; /* of log_starts, with a new snapshot each time */
-	SnapshotData dirty;
 	QueueTable queues;
 };
 
@@ -42,10 +41,10 @@ enum class Append
 };
 
 /*
- * Insert one segment of count messages behind the partition's newest, running ones included. Takes the partition's lock,
- * at most queen.flush_timeout (QN002), and releases it before it returns: never held to the transaction's end.
- *   known: this transaction has written to the log before, so whoever drops it waits for us, and not we for them
- *   changer: the transaction to wait for
+ * Insert a segment of count messages after the partition's newest, committed or not. Waits up to queen.flush_timeout
+ * (QN002) for the partition's lock, and releases it before returning.
+ *   known: this transaction has already written to the log, so a drop waits for us and we must not wait for it
+ *   changer: receives the transaction to wait for
  */
 Append append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datum blob, bool known,
 					  TransactionId *changer);

@@ -20,37 +20,20 @@ namespace queen
 namespace
 {
 
-Relation
-open_key(Relation table, LOCKMODE mode)
-{
-	return open_index(table, {txn_col_partition_id + 1, txn_col_key_hash + 1}, mode);
-}
-
-/* Look for the key; true when there is a row, which scan->slot then holds. */
-bool
-seek(IndexScan *scan, int64 partition_id, const core::Uuid *key_hash)
-{
-	return index_scan_first(scan, {partition_id, key_hash});
-}
-
 KeyOwner
 owner_of(TupleTableSlot *slot)
 {
-	KeyOwner owner;
-
-	owner.message_id = uuid_from_datum(slot_datum(slot, txn_col_message_id));
-	owner.pushed_at = slot_int8(slot, txn_col_pushed_at);
-	return owner;
+	return {uuid_from_datum(slot_datum(slot, txn_col_message_id)), slot_int8(slot, txn_col_pushed_at)};
 }
 
-/* A clock that was set back leaves a time ahead of it: that is within the window too. */
+/* A time in the future, after the clock was set back, is within the window, too. */
 bool
 within(const KeyOwner *owner, int64 window)
 {
 	return owner->pushed_at > GetCurrentTimestamp() - window;
 }
 
-/* The key_hash of the row in which a transaction records a message's death. Those of one message are neighbours in the index. */
+/* The key_hash under which a transaction records a message's death. Those of one message are adjacent in the index. */
 core::Uuid
 death_key(const core::Uuid *message_id, TransactionId xid)
 {
@@ -60,7 +43,7 @@ death_key(const core::Uuid *message_id, TransactionId xid)
 	return key;
 }
 
-/* Has the message that has a key died? See dedup_end. The scan's snapshot is the latest; its slot has another row afterwards. */
+/* Has the key's message died? See dedup_end. Needs a scan with the latest snapshot, and overwrites its slot. */
 bool
 has_died(IndexScan *scan, int64 partition_id, const KeyOwner *owner)
 {
@@ -83,17 +66,16 @@ raise_key_locked(const char *queue_name, const char *partition_name)
 	pg_unreachable();
 }
 
-/* Take the key over from an owner that is older than the window, or has died; false when its row has changed since. */
+/* Replace an owner that is older than the window, or has died. Returns false if its row has changed meanwhile. */
 bool
 take_over(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 window, const Datum *values,
 		  const bool *nulls, const char *queue_name, const char *partition_name)
 {
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	bool done = false;
 
-	index_scan_open(&scan, dedup->table, dedup->index, snapshot);
-	if (seek(&scan, partition_id, key_hash))
+	index_scan_open(&scan, dedup->table, dedup->index);
+	if (index_scan_first(&scan, {partition_id, key_hash}))
 	{
 		KeyOwner owner = owner_of(scan.slot);
 		ItemPointerData tid = scan.slot->tts_tid;
@@ -101,22 +83,21 @@ take_over(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int
 		if (!within(&owner, window) || has_died(&scan, partition_id, &owner))
 		{
 			/* the snapshot is registered: pruning cannot take this version away before it is locked */
-			if (!within_flush_timeout([&] { done = lock_row(dedup->table, &tid, snapshot, true) == TM_Ok; }))
+			if (!within_flush_timeout([&] { done = lock_row(dedup->table, &tid, scan.snapshot, true) == TM_Ok; }))
 				raise_key_locked(queue_name, partition_name);
 			if (done)
 				table_writer_update(&dedup->writer, &tid, values, nulls);
 		}
 	}
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	return done;
 }
 
-/* What a dirty look says of a key. */
+/* The state of a key in a dirty snapshot. */
 enum class Look
 {
 	free,	 /* nobody has it */
-	running, /* it was waited for a transaction that has ended now: look again */
+	running, /* we have waited for a transaction to end: check again */
 	expired,
 	taken, /* but its message may have died */
 };
@@ -129,7 +110,7 @@ look(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 wi
 	Look result = Look::free;
 
 	index_scan_open_dirty(&scan, dedup->table, dedup->index);
-	if (seek(&scan, partition_id, key_hash))
+	if (index_scan_first(&scan, {partition_id, key_hash}))
 	{
 		*owner = owner_of(scan.slot);
 		if (TransactionIdIsValid(scan.dirty.xmin) || TransactionIdIsValid(scan.dirty.xmax))
@@ -151,7 +132,7 @@ void
 dedup_open(DedupTable *dedup)
 {
 	dedup->table = open_table(Table::log_txns, RowExclusiveLock);
-	dedup->index = open_key(dedup->table, RowExclusiveLock);
+	dedup->index = open_index(dedup->table, {txn_col_partition_id + 1, txn_col_key_hash + 1}, RowExclusiveLock);
 	table_writer_open(&dedup->writer, dedup->table, txn_cols, true);
 }
 
@@ -202,27 +183,12 @@ dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, co
 			case Look::running:
 				break;
 			case Look::free:
-				/*
-				 * A dirty look may miss a row that is being moved; the unique index does not. False then, or somebody was
-				 * quicker: look again.
-				 */
+				/* The unique index catches a concurrent insertion, and a moving row that the dirty scan missed. */
 				if (table_writer_insert_unless_exists(&dedup->writer, values, nulls))
 					return true;
 				break;
 		}
 	}
-}
-
-static bool
-has_keys(DedupTable *dedup, int64 partition_id)
-{
-	IndexScan scan;
-	bool found;
-
-	index_scan_open(&scan, dedup->table, dedup->index);
-	found = index_scan_first(&scan, {partition_id});
-	index_scan_close(&scan);
-	return found;
 }
 
 void
@@ -233,7 +199,7 @@ dedup_end(int64 partition_id, const core::Uuid *message_id)
 	DedupTable dedup;
 
 	dedup_open(&dedup);
-	if (has_keys(&dedup, partition_id))
+	if (find_row(dedup.table, dedup.index, {partition_id}, [](TupleTableSlot *) {}))
 	{
 		values[txn_col_partition_id] = Int64GetDatum(partition_id);
 		values[txn_col_key_hash] = uuid_to_datum(death_key(message_id, GetTopTransactionId()));
@@ -265,28 +231,22 @@ dedup_reader_open(DedupReader *reader, const pg_uuid_t *tenant, Name queue, Name
 	if (reader->open)
 	{
 		reader->partition_id = partition_row.partition_id;
-		reader->table = open_table(Table::log_txns, AccessShareLock);
-		reader->index = open_key(reader->table, AccessShareLock);
-		reader->snapshot = register_latest_snapshot();
-		index_scan_open(&reader->scan, reader->table, reader->index, reader->snapshot);
+		index_scan_open(&reader->scan, Table::log_txns, {txn_col_partition_id + 1, txn_col_key_hash + 1},
+						AccessShareLock);
 	}
 }
 
 void
 dedup_reader_close(DedupReader *reader)
 {
-	if (!reader->open)
-		return;
-	index_scan_close(&reader->scan);
-	UnregisterSnapshot(reader->snapshot);
-	index_close(reader->index, NoLock);
-	table_close(reader->table, NoLock);
+	if (reader->open)
+		index_scan_close(&reader->scan);
 }
 
 bool
 dedup_find(DedupReader *reader, const core::Uuid *key_hash, KeyOwner *owner)
 {
-	if (!reader->open || !seek(&reader->scan, reader->partition_id, key_hash))
+	if (!reader->open || !index_scan_first(&reader->scan, {reader->partition_id, key_hash}))
 		return false;
 	*owner = owner_of(reader->scan.slot);
 	return within(owner, reader->window) && !has_died(&reader->scan, reader->partition_id, owner);

@@ -1,5 +1,5 @@
 /*
- * dedup.h: rows of queen.log_txns: who pushed last with a dedup_key.
+ * dedup.h: rows of queen.log_txns, which hold the last message pushed with each dedup_key.
  */
 #ifndef QUEEN_LOG_PUSH_DEDUP_H
 #define QUEEN_LOG_PUSH_DEDUP_H
@@ -41,32 +41,27 @@ void dedup_open(DedupTable *dedup);
 void dedup_close(DedupTable *dedup);
 
 /*
- * Take a key for a message: true, it is this message's until this transaction ends, and then for the window. False: owner
- * has it, within the window. Of an older owner it is taken over, by one of those who try. Waits for a transaction that has
- * the key and has not ended; queue_name and partition_name for the error (QN002). All of it sees the latest rows, so it
- * works in every isolation level.
- *   window: microseconds, more than 0
+ * Take a key for a message, until this transaction ends and then for the window (microseconds, positive). Returns false
+ * and sets *owner if another message holds it. Waits for a running transaction that holds it; the names are for that
+ * error (QN002). Reads the latest rows, so it works at every isolation level.
  */
 bool dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, const core::Uuid *message_id,
 				int64 window, const char *queue_name, const char *partition_name, KeyOwner *owner);
 
 /*
- * A message has died: its dedup_key, if it has one, is free once this transaction has committed. Nobody knows a message's key, so this writes a row
- * that says so, under a hash of the message's id instead of a key's; it goes when its own window is over. None is written in a partition without keys.
- * Never waits: each transaction writes a row of its own, since another one that gives up the same message may roll back.
+ * Free the dedup_key of a dead message, as of this transaction's commit. The key is not known, so this records the
+ * death under a hash of the message's id, in a row that expires like a key. Writes nothing in a partition without keys.
+ * Never waits: each transaction writes its own row, since another one that buries the same message may roll back.
  */
 void dedup_end(int64 partition_id, const core::Uuid *message_id);
 
-/* What a push call wants to know of keys that it will take only at its commit. Takes no key, waits for nobody. */
+/* Lets a push check the keys that its commit will take. Takes no key and never waits for one. */
 struct DedupReader
 {
 	int64 window;  /* of the queue, or what a new one will have */
-	bool is_error; /* so the queue's option says of a duplicate */
+	bool is_error; /* the queue rejects duplicates with an error */
 	bool open;	   /* there is a partition, so there may be keys */
 	int64 partition_id;
-	Relation table;
-	Relation index;
-	Snapshot snapshot;
 	IndexScan scan;
 };
 
@@ -77,15 +72,15 @@ void dedup_reader_close(DedupReader *reader);
 bool dedup_find(DedupReader *reader, const core::Uuid *key_hash, KeyOwner *owner);
 
 /*
- * Delete keys that are older than their queue's window, in a bounded piece of the table from block *next on, which is
- * moved. False at the table's end. Never waits.
+ * Delete keys older than their queue's window from a bounded range of blocks, starting at *next, which is advanced.
+ * Returns false at the end of the table. Never waits. Defined in src/upkeep.
  */
 bool dedup_expire_step(BlockNumber *next);
 
 /* pushed_at of an owner in the same transaction */
 inline constexpr TimestampTz pushed_just_now = DT_NOEND;
 
-/* 23505. what: the message or key that came too late, as: dedup_key "a" */
+/* Raise 23505. what names the duplicate, for example: dedup_key "a" */
 [[noreturn]] void raise_duplicate(const char *queue_name, const char *partition_name, const char *what,
 								  const KeyOwner *owner);
 

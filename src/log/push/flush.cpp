@@ -1,8 +1,9 @@
 /*
  * flush.cpp: writing the push buffer, in PRE_COMMIT. See flush.h.
  *
- * flush_pushes raises. Locks, in this order (the push has locked the own tables): births' unique keys, queues, then
- * partitions, by name, to the end; dedup_keys, to the end; then one partition at a time, briefly. Runs in backends.
+ * flush_pushes raises. The push has locked the tables. Further locks, in this order: the names of new queues, those of
+ * new partitions, and dedup_keys, all to the end of the transaction; then one partition at a time, briefly. Runs in
+ * backends.
  */
 #include "log/push/flush.h"
 
@@ -22,7 +23,7 @@ namespace queen
 namespace
 {
 
-/* What was pushed to tables that this transaction has dropped since is void. Returns how many are left. */
+/* Remove partitions of tables that this transaction has dropped since the push. Returns how many are left. */
 int
 drop_void(BufferedPartition **sorted, int count)
 {
@@ -55,7 +56,7 @@ count_frames(const BufferedPartition *partition)
 	return count;
 }
 
-/* Take the keys of the frames in memory. rank_of: partitions' numbers to places in targets, -1 for those that are void. */
+/* Take the keys of the frames in memory. */
 void
 take_keys(KeyPhase *keys, const int *rank_of, FlushTarget *targets)
 {
@@ -66,7 +67,7 @@ take_keys(KeyPhase *keys, const int *rank_of, FlushTarget *targets)
 	key_phase_run(keys, targets);
 }
 
-/* Numbers of partitions in the buffer to places in sorted. */
+/* Map each partition's number in the buffer to its index in sorted, or to -1 if it is void. */
 int *
 ranks_of(BufferedPartition **sorted, int count)
 {
@@ -117,46 +118,7 @@ flush_memory(BufferedPartition **sorted, int count, bool preparing)
 	segment_builder_close(&builder);
 }
 
-/* The file has the frames in the order of their pushes; a segment wants those of one partition. */
-struct FileSort
-{
-	TupleDesc desc;
-	Tuplesortstate *sort;
-	TupleTableSlot *slot;
-};
-
-void
-file_sort_open(FileSort *sort)
-{
-	AttrNumber columns[] = {1, 2};
-	Oid operators[] = {Int4LessOperator, Int8LessOperator};
-	Oid collations[] = {InvalidOid, InvalidOid};
-	bool nulls_first[] = {false, false};
-
-	sort->desc = CreateTemplateTupleDesc(3);
-	TupleDescInitEntry(sort->desc, 1, "rank", INT4OID, -1, 0);
-	TupleDescInitEntry(sort->desc, 2, "number", INT8OID, -1, 0);
-	TupleDescInitEntry(sort->desc, 3, "frame", BYTEAOID, -1, 0);
-	TupleDescFinalize(sort->desc);
-	sort->sort = tuplesort_begin_heap(sort->desc, 2, columns, operators, collations, nulls_first, work_mem, nullptr,
-									  TUPLESORT_NONE);
-	sort->slot = MakeSingleTupleTableSlot(sort->desc, &TTSOpsVirtual);
-}
-
-void
-file_sort_put(FileSort *sort, int rank, int64 number, Datum frame)
-{
-	ExecClearTuple(sort->slot);
-	sort->slot->tts_values[0] = Int32GetDatum(rank);
-	sort->slot->tts_values[1] = Int64GetDatum(number);
-	sort->slot->tts_values[2] = frame;
-	memset(sort->slot->tts_isnull, 0, sizeof(bool) * 3);
-	ExecStoreVirtualTuple(sort->slot);
-	tuplesort_puttupleslot(sort->sort, sort->slot);
-	ExecClearTuple(sort->slot);
-}
-
-/* Add a frame whose bytes are somewhere else: they are copied to where the segment's live. */
+/* Add a frame whose bytes will not last, by copying them into the segment's memory. */
 void
 add_copy(SegmentBuilder *builder, FlushTarget *target, const StoredFrame *head, const uint8 *bytes)
 {
@@ -171,7 +133,7 @@ add_copy(SegmentBuilder *builder, FlushTarget *target, const StoredFrame *head, 
 	segment_builder_add(builder, &frame);
 }
 
-/* Some of it went to the file: sort it by partition, on disk where it does not fit into work_mem. */
+/* The buffer has spilled. Its file is in push order, so sort rows of (rank, number, frame) by partition. */
 void
 flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparing)
 {
@@ -182,16 +144,16 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 	MemoryContext per_frame = AllocSetContextCreate(CurrentMemoryContext, "queen flush frame", ALLOCSET_DEFAULT_SIZES);
 	FlushTarget *targets;
 	SegmentBuilder builder;
-	TupleTableSlot *slot;
 	StoredFrame head;
-	FileSort sort;
+	RowSort sort;
 
-	file_sort_open(&sort);
+	sort.open<2>(BYTEAOID);
 	if (keyed)
 		key_phase_open(&keys, push_buffer_count());
 	frame_file_rewind(file);
 	for (int64 number = 0; frame_file_next(file, &head); number++)
 	{
+		const int rank = rank_of[head.partition];
 		Size size = sizeof(head) + head.headers_size + head.payload_size;
 		struct varlena *stored = (struct varlena *) MemoryContextAllocHuge(per_frame, VARHDRSZ + size);
 
@@ -199,52 +161,43 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 		SET_VARSIZE(stored, VARHDRSZ + size);
 		memcpy(VARDATA(stored), &head, sizeof(head));
 		frame_file_body(file, &head, (uint8 *) VARDATA(stored) + sizeof(head));
-		if (rank_of[head.partition] >= 0 && !is_void(sorted[rank_of[head.partition]], (uint64) number))
+		if (rank >= 0 && !is_void(sorted[rank], (uint64) number))
 		{
-			counts[rank_of[head.partition]]++;
-			file_sort_put(&sort, rank_of[head.partition], number, PointerGetDatum(stored));
+			counts[rank]++;
+			sort.put({Int64GetDatum(rank), Int64GetDatum(number), PointerGetDatum(stored)});
 			if (head.keyed)
-				key_phase_add(&keys, rank_of[head.partition], &head.key_hash, &head.message_id, (uint64) number);
+				key_phase_add(&keys, rank, &head.key_hash, &head.message_id, (uint64) number);
 		}
 		MemoryContextReset(per_frame);
 	}
-	tuplesort_performsort(sort.sort);
+	tuplesort_performsort(sort.state);
 
 	targets = targets_resolve(sorted, counts, count, preparing);
 	if (keyed)
 		key_phase_run(&keys, targets);
 	segment_builder_open(&builder, preparing);
-	slot = MakeSingleTupleTableSlot(sort.desc, &TTSOpsMinimalTuple);
-	while (tuplesort_gettupleslot(sort.sort, true, false, slot, nullptr))
-	{
-		bool isnull;
-		int rank = DatumGetInt32(slot_getattr(slot, 1, &isnull));
-		const struct varlena *stored = (const struct varlena *) DatumGetPointer(slot_getattr(slot, 3, &isnull));
+	sort.drain([&](TupleTableSlot *slot) {
+		const struct varlena *stored = (const struct varlena *) DatumGetPointer(slot_datum(slot, 2));
 		const uint8 *bytes = (const uint8 *) VARDATA_ANY(stored);
-		uint64 number = (uint64) DatumGetInt64(slot_getattr(slot, 2, &isnull));
 
-		if (keyed && key_phase_is_duplicate(&keys, number))
-			continue;
+		if (keyed && key_phase_is_duplicate(&keys, (uint64) slot_int8(slot, 1)))
+			return;
 		memcpy(&head, bytes, sizeof(head));
-		add_copy(&builder, &targets[rank], &head, bytes + sizeof(head));
-	}
+		add_copy(&builder, &targets[slot_int8(slot, 0)], &head, bytes + sizeof(head));
+	});
 	segment_builder_close(&builder);
-	ExecDropSingleTupleTableSlot(slot);
-	ExecDropSingleTupleTableSlot(sort.slot);
-	tuplesort_end(sort.sort);
 }
 
 void
-write_all(void *arg)
+write_all(bool preparing)
 {
-	const bool preparing = *(const bool *) arg;
 	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "queen flush", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
 	BufferedPartition **sorted;
 	FrameFile *file;
 	int count;
 
-	/* toasting wants a snapshot to be there */
+	/* TOAST needs an active snapshot */
 	PushActiveSnapshot(GetLatestSnapshot());
 	sorted = push_buffer_sorted(&count);
 	count = drop_void(sorted, count);
@@ -254,34 +207,21 @@ write_all(void *arg)
 	else if (count > 0)
 		flush_memory(sorted, count, preparing);
 	push_buffer_close();
-	/* a later read in this transaction must meet its own rows as seen */
+	/* make the rows visible to later reads in this transaction */
 	CommandCounterIncrement();
 	PopActiveSnapshot();
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(context);
 }
 
-void
-flush(bool preparing)
-{
-	if (push_buffer_count() == 0)
-		/* all of it may have been rolled back to savepoints, and its file still be open */
-		push_buffer_close();
-	/* the waits that are foreseen have errors of their own; this bounds the others, for a lock on an index, say */
-	else if (!run_with_timeout(setting_flush_timeout, false, write_all, &preparing))
-		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not get a lock to write pushed messages"),
-						errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
-						errhint("Try again.")));
-}
-
-/* PRE_PREPARE has come: what other libraries' callbacks still push brings nothing to life either */
+/* Stays set after PRE_PREPARE, so that pushes from other libraries' callbacks create no names either. */
 constinit bool being_prepared = false;
 
 void
 prepare()
 {
 	being_prepared = true;
-	/* its keys would stay taken, and everybody who brings one would wait, until somebody ends it */
+	/* other pushes with these keys would have to wait until the second phase */
 	if (push_buffer_keyed() > 0)
 		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 						errmsg("cannot PREPARE a transaction that has pushed with a dedup_key"),
@@ -292,7 +232,7 @@ prepare()
 void
 ended(bool committed)
 {
-	/* a PREPARE that failed tells for nothing */
+	/* after a failed PREPARE this is a harmless false alarm */
 	pushed_partitions_tell(committed || being_prepared);
 	being_prepared = false;
 	push_buffer_forget();
@@ -318,7 +258,14 @@ const TransactionParticipant push_participant = {
 void
 flush_pushes()
 {
-	flush(being_prepared);
+	/* Even an empty buffer may have an open file, after a rollback to a savepoint. */
+	if (push_buffer_count() == 0)
+		push_buffer_close();
+	/* Expected waits have their own errors. This limits the others, such as for a lock on an index. */
+	else if (!within_flush_timeout([] { write_all(being_prepared); }))
+		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not get a lock to write pushed messages"),
+						errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
+						errhint("Try again.")));
 }
 
 } // namespace queen

@@ -9,10 +9,10 @@
 namespace queen
 {
 
-/* What module.cpp joins to the transaction's life. */
+/* Transaction callbacks, registered by module.cpp. */
 extern const TransactionParticipant push_participant;
 
-/* Write what is buffered now: births, then segments. Raises. */
+/* Write the buffer now: new names, then keys, then segments. Raises. */
 void flush_pushes();
 
 } // namespace queen

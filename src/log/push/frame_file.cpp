@@ -1,7 +1,7 @@
 /*
  * frame_file.cpp: frames in a temporary file. See frame_file.h.
  *
- * Raises, but for frame_file_cut. No locks. Runs in backends.
+ * Raises, except frame_file_cut. No locks. Runs in backends.
  */
 #include "log/push/frame_file.h"
 
@@ -43,7 +43,7 @@ frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, c
 	}
 	if (!file->at_end)
 		seek(file, file->end);
-	/* until all is written, an error leaves the file's own position behind the end */
+	/* an error below leaves the file's position past the end */
 	file->at_end = false;
 	head.message_id = frame->message_id;
 	head.partition = partition;

@@ -1,8 +1,8 @@
 /*
- * frame_file.h: frames in a temporary file, in the order of their pushes: where the push buffer goes when it is full.
+ * frame_file.h: the temporary file to which a full push buffer spills its frames, in push order.
  *
- * The file is deleted with the transaction, whatever its end, counts against temp_file_limit, and is only ever cut back or
- * appended to. Raises for what a disk can do, except where it says otherwise.
+ * It is deleted when the transaction ends, counts against temp_file_limit, and is only appended to or cut back.
+ * Functions raise on I/O errors unless noted.
  */
 #ifndef QUEEN_LOG_PUSH_FRAME_FILE_H
 #define QUEEN_LOG_PUSH_FRAME_FILE_H
@@ -24,11 +24,11 @@ struct FrameFile
 	BufFile *file; /* null until the first append */
 	FilePosition end;
 	uint64 count; /* frames before end */
-	bool at_end;  /* the file stands at end; after a cut or a reading it does not */
+	bool at_end;  /* the file's position is end; not so after a cut or a read */
 	uint64 read;  /* frames read since the last rewind */
 };
 
-/* What a frame says before its bytes. */
+/* The header that precedes a frame's bytes. */
 struct StoredFrame
 {
 	core::Uuid message_id;
@@ -45,7 +45,7 @@ struct StoredFrame
 /* Append a frame; the end has not moved when this raises. key_hash: null for a frame without a dedup_key. */
 void frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, const core::Uuid *key_hash);
 
-/* Forget all behind a position that was the end when the file had count frames. Never raises, touches no disk. */
+/* Discard everything after end, where the file ended when it had count frames. Never raises; does no I/O. */
 void frame_file_cut(FrameFile *file, FilePosition end, uint64 count);
 
 /* Read from the beginning. */
@@ -54,7 +54,7 @@ void frame_file_rewind(FrameFile *file);
 /* The next frame's head; false after the last. Then frame_file_body must follow. */
 bool frame_file_next(FrameFile *file, StoredFrame *head);
 
-/* Its bytes, headers then payload, into room for both. */
+/* Read its headers and payload into bytes. */
 void frame_file_body(FrameFile *file, const StoredFrame *head, uint8 *bytes);
 
 /* A frame over bytes that frame_file_body filled. */

@@ -12,7 +12,7 @@ namespace queen
 /* The headers argument: an object, or null when it is absent. 22023. */
 Jsonb *headers_argument(FunctionCallInfo fcinfo, int argno);
 
-/* The headers, which may be null, with the header traceparent of the setting queen.traceparent, unless they have their own. */
+/* Add the setting queen.traceparent to the headers, which may be null, unless they have a traceparent already. */
 Jsonb *headers_traced(Jsonb *headers);
 
 } // namespace queen

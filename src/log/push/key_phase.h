@@ -1,41 +1,34 @@
 /*
- * key_phase.h: the flush's phase between births and segments: taking the dedup_keys of what was pushed.
+ * key_phase.h: taking the dedup_keys of a flush, after its names are resolved and before its segments are written.
  *
- * All of them in the order of names and hashes, whatever the order of the pushes, so that two transactions that bring the
- * same keys wait for each other in one direction only.
+ * Keys are taken in the order of names and hashes, so that transactions with the same keys cannot deadlock.
  */
 #ifndef QUEEN_LOG_PUSH_KEY_PHASE_H
 #define QUEEN_LOG_PUSH_KEY_PHASE_H
 
 #include "core/types.h"
 #include "log/push/targets.h"
-#include "server/pg.h"
+#include "log/segments/row_sort.h"
 
 namespace queen
 {
 
-/* Keys being collected, sorted within work_mem, on disk beyond. */
 struct KeyPhase
 {
-	TupleDesc desc;
-	Tuplesortstate *sort;
-	TupleTableSlot *slot; /* what goes into the sort */
-	uint8 *duplicates;	  /* a bit for each frame of the buffer */
+	RowSort sort;
+	uint8 *duplicates; /* a bit for each frame of the buffer */
 };
 
 /* frames: in the buffer. All functions raise. */
 void key_phase_open(KeyPhase *phase, uint64 frames);
 
-/*
- * A keyed frame: rank is its partition's place in (tenant, queue, partition) order, and its index in what key_phase_run
- * gets; frame is its number in the buffer.
- */
+/* Add a frame's key. rank: its partition's index in targets, which are in name order; frame: its number. */
 void key_phase_add(KeyPhase *phase, int rank, const core::Uuid *key_hash, const core::Uuid *message_id, uint64 frame);
 
-/* Take the keys. 23505 where a queue wants duplicates to be errors, QN002 when another transaction has one for too long. */
+/* Take the keys. Raises 23505 if a queue rejects duplicates, QN002 if another transaction holds a key too long. */
 void key_phase_run(KeyPhase *phase, FlushTarget *targets);
 
-/* Is the frame not to be written? For a frame without a key: no. */
+/* Must the frame be skipped? False for one without a key. */
 inline bool
 key_phase_is_duplicate(const KeyPhase *phase, uint64 frame)
 {

@@ -1,5 +1,5 @@
 /*
- * known_names.cpp: a backend's memory of which ids the names of partitions stand for. See known_names.h.
+ * known_names.cpp: a backend's cache of partition ids by name. See known_names.h.
  *
  * Raises for memory only. No locks. Runs in backends.
  */
@@ -50,7 +50,7 @@ is_entry(const Entry *entry, const BufferedPartition *names)
 		   memcmp(text + queue->name.size, names->name.data, (Size) names->name.size) == 0;
 }
 
-/* Forget what an invalidation has made doubtful: all of it, for such changes are rare. */
+/* Invalidations are rare, so each one empties the whole cache. */
 void
 refresh()
 {
@@ -92,7 +92,7 @@ known_name_put(const BufferedPartition *names, const KnownName *known, uint64 ge
 	uint32 way = 0;
 
 	refresh();
-	/* what was read before the news came may be what the news is about */
+	/* rows read before an invalidation may be stale */
 	if (generation != generation_of_entries)
 		return;
 	while (way < ways && set[way] != nullptr && !is_entry(set[way], names))

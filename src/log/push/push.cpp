@@ -1,7 +1,8 @@
 /*
  * push.cpp: queen.push, push_batch, push_bytes.
  *
- * Raises. Takes no lock: everything is buffered until PRE_COMMIT; but for a message that becomes a timer. Runs in backends.
+ * Raises. Locks only tables, since messages are buffered until PRE_COMMIT; a delayed message inserts a timer's row.
+ * Runs in backends.
  */
 #include "core/key_hash.h"
 #include "log/names/limits.h"
@@ -22,7 +23,7 @@ namespace queen
 namespace
 {
 
-/* Where the arguments queue, the first one, and partition, the third, say. */
+/* The partition that the first argument (queue) and the third (partition) name. */
 BufferedPartition *
 target_argument(FunctionCallInfo fcinfo)
 {
@@ -31,7 +32,7 @@ target_argument(FunctionCallInfo fcinfo)
 	return push_target(queue, name_argument(fcinfo, 2, "partition"));
 }
 
-/* Is the message to be delivered later: is deliver_at or delay given? Not together with a key. */
+/* Is deliver_at or delay given? Raises if dedup_key is, too. */
 bool
 is_for_later(FunctionCallInfo fcinfo, int key_arg, int delay_arg, int deliver_at_arg)
 {
@@ -45,7 +46,7 @@ is_for_later(FunctionCallInfo fcinfo, int key_arg, int delay_arg, int deliver_at
 	return true;
 }
 
-/* A message that becomes a timer: function schedules. */
+/* Store a delayed message as a timer. function names the caller in errors. */
 core::Uuid
 add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content, Size size, Jsonb *headers)
 {
@@ -68,8 +69,8 @@ add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content
 }
 
 /*
- * Was a message with this key pushed before, in this transaction or by a committed one within the window? Then owner says
- * which; where the queue wants it, that is an error. No is not the last word: the commit takes the key, or finds it taken.
+ * Was this key pushed before, in this transaction or by a committed one within the window? If so, sets *owner, or
+ * raises if the queue rejects duplicates. False is not final: the commit may still find the key taken.
  */
 bool
 is_duplicate(DedupReader *reader, const BufferedPartition *target, Name key, const core::Uuid *key_hash,
@@ -118,62 +119,28 @@ add_single(FunctionCallInfo fcinfo, int key_arg, BufferedPartition *target, bool
 	return push_message(target, push_ms(), raw, headers, payload, size, &key_hash);
 }
 
-} // namespace
-
-QUEEN_FUNCTION(queen_push)
-QUEEN_FUNCTION(queen_push_bytes)
-QUEEN_FUNCTION(queen_push_batch)
-
-/* queen.push(queue, message jsonb, partition, headers, dedup_key, delay, deliver_at) returns uuid */
+/* push and push_bytes (raw), which differ only in the type of their second argument. */
 Datum
-queen_push(PG_FUNCTION_ARGS)
+push_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 {
-	BufferedPartition *target;
 	Jsonb *headers;
-	Jsonb *message;
+	struct varlena *content;
 	core::Uuid id;
 
-	guard_push("queen.push()");
+	guard_push(function);
 	if (PG_ARGISNULL(1))
-		raise_null_argument("message");
+		raise_null_argument(raw ? "payload" : "message");
 	headers = headers_traced(headers_argument(fcinfo, 3));
-	message = PG_GETARG_JSONB_P(1);
+	content = raw ? PG_GETARG_BYTEA_PP(1) : PG_GETARG_VARLENA_P(1);
 	if (is_for_later(fcinfo, 4, 5, 6))
 		return uuid_to_datum(
-			add_later(fcinfo, "queen.push()", false, JsonbPGetDatum(message), VARSIZE_ANY_EXHDR(message), headers));
-	target = target_argument(fcinfo);
-	id = add_single(fcinfo, 4, target, false, headers, VARDATA_ANY(message), VARSIZE_ANY_EXHDR(message));
+			add_later(fcinfo, function, raw, PointerGetDatum(content), VARSIZE_ANY_EXHDR(content), headers));
+	id = add_single(fcinfo, 4, target_argument(fcinfo), raw, headers, VARDATA_ANY(content), VARSIZE_ANY_EXHDR(content));
 	push_write_through();
 	return uuid_to_datum(id);
 }
 
-/* queen.push_bytes(queue, payload bytea, partition, headers, dedup_key, delay, deliver_at) returns uuid */
-Datum
-queen_push_bytes(PG_FUNCTION_ARGS)
-{
-	BufferedPartition *target;
-	Jsonb *headers;
-	bytea *payload;
-	core::Uuid id;
-
-	guard_push("queen.push_bytes()");
-	if (PG_ARGISNULL(1))
-		raise_null_argument("payload");
-	headers = headers_traced(headers_argument(fcinfo, 3));
-	payload = PG_GETARG_BYTEA_PP(1);
-	if (is_for_later(fcinfo, 4, 5, 6))
-		return uuid_to_datum(add_later(fcinfo, "queen.push_bytes()", true, PointerGetDatum(payload),
-									   VARSIZE_ANY_EXHDR(payload), headers));
-	target = target_argument(fcinfo);
-	id = add_single(fcinfo, 4, target, true, headers, VARDATA_ANY(payload), VARSIZE_ANY_EXHDR(payload));
-	push_write_through();
-	return uuid_to_datum(id);
-}
-
-namespace
-{
-
-/* What a jsonb of this value would hold. Inside an array an object stands as it would alone: it is not copied. */
+/* The bytes of this value as a jsonb. A nested object or array has the same bytes as on its own, and is not copied. */
 core::ByteView
 jsonb_content(JsonbValue *value)
 {
@@ -205,7 +172,7 @@ batch_headers_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, bool
 	return headers;
 }
 
-/* Headers of message i, which are the next element of theirs. */
+/* The headers of message i, from the next element. */
 Jsonb *
 own_headers(JsonbIterator **elements, uint32 i)
 {
@@ -240,7 +207,7 @@ batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages)
 	return keys;
 }
 
-/* The key of message i, which is the next element of theirs, or false. */
+/* The key of message i, from the next element. Returns false if that is null. */
 bool
 own_key(JsonbIterator **elements, uint32 i, Name *key)
 {
@@ -257,6 +224,24 @@ own_key(JsonbIterator **elements, uint32 i, Name *key)
 
 } // namespace
 
+QUEEN_FUNCTION(queen_push)
+QUEEN_FUNCTION(queen_push_bytes)
+QUEEN_FUNCTION(queen_push_batch)
+
+/* queen.push(queue, message jsonb, partition, headers, dedup_key, delay, deliver_at) returns uuid */
+Datum
+queen_push(PG_FUNCTION_ARGS)
+{
+	return push_one(fcinfo, "queen.push()", false);
+}
+
+/* queen.push_bytes(queue, payload bytea, partition, headers, dedup_key, delay, deliver_at) returns uuid */
+Datum
+queen_push_bytes(PG_FUNCTION_ARGS)
+{
+	return push_one(fcinfo, "queen.push_bytes()", true);
+}
+
 /* queen.push_batch(queue, messages jsonb, partition, headers, dedup_keys) returns setof uuid */
 Datum
 queen_push_batch(PG_FUNCTION_ARGS)
@@ -272,7 +257,7 @@ queen_push_batch(PG_FUNCTION_ARGS)
 	DedupReader reader;
 	bool one_each;
 	uint32 count;
-	const uint64 ms = push_ms(); /* the clock is asked once for all of them */
+	const uint64 ms = push_ms(); /* read the clock once for the whole batch */
 
 	guard_push("queen.push_batch()");
 	messages = push_messages_argument(fcinfo, 1, "queen.push()");

@@ -1,12 +1,12 @@
 /*
  * push_buffer.cpp: what this transaction has pushed and not yet written. See push_buffer.h.
  *
- * Raises only for memory, and not in the savepoint functions. No locks. Runs in backends.
+ * Raises for memory and I/O, but never in the savepoint functions. No locks. Runs in backends.
  */
 #include "log/push/push_buffer.h"
 
 #include "log/names/node.h"
-#include "log/push/pushed_keys.h"
+#include "server/containers.h"
 #include "server/settings.h"
 
 namespace queen
@@ -23,8 +23,8 @@ struct NameEntry
 };
 
 /*
- * Names by hash, in the buffer's context: made for one transaction, and most have one name, so that a table of the
- * server's, with a context of its own, would cost more than all of its use.
+ * A hash table of names in the buffer's context. It lasts one transaction and usually holds one name, so creating a
+ * LocalHash, which has its own context, would cost more than all lookups.
  */
 struct NameTable
 {
@@ -54,7 +54,7 @@ struct Savepoint
 	FilePosition position; /* where the file ended then; known once these frames are in the file */
 };
 
-/* A queue was dropped: what its void_below was before. */
+/* Restores a dropped queue's void_below if the subtransaction rolls back. */
 struct VoidRecord
 {
 	VoidRecord *previous;
@@ -62,6 +62,20 @@ struct VoidRecord
 	uint64 was;
 	SubTransactionId id;
 };
+
+/* Lets a push see that its dedup_key is already buffered. Only an aid, of bounded size: the flush checks the table. */
+struct PushedKey
+{
+	struct Key
+	{
+		core::Uuid hash;
+		uint32 partition; /* its number */
+	} key;
+	core::Uuid message_id;
+	uint64 frame; /* its number */
+	PushedKey *previous;
+};
+static_assert(sizeof(PushedKey::Key) == sizeof(core::Uuid) + sizeof(uint32));
 
 struct Buffer
 {
@@ -72,24 +86,23 @@ struct Buffer
 	uint64 count;			/* in memory and in the file */
 	Size bytes;				/* in memory */
 	uint64 keyed;			/* frames with a dedup_key, in memory and in the file */
-	PushedKeys keys;
+	LocalHash<PushedKey, PushedKey::Key> keys;
+	PushedKey *last_key;
 	VoidRecord *voided; /* the newest */
 	FrameFile file;
-	Savepoint *savepoints;
-	int savepoint_count;
-	int savepoint_space;
+	LocalArray<Savepoint> savepoints;
 };
 
 constinit Buffer buffer = {};
 
-/* Kept for the backend's life, empty between transactions: what one commit of a batch needs is not asked of malloc again. */
+/* Kept for the backend's life and emptied between transactions, so that an ordinary batch needs no malloc. */
 constinit MemoryContext context = nullptr;
 constexpr Size context_keeps = 64 * 1024;
 
 void
 open_buffer()
 {
-	/* sizes are as they are, not powers of two, and the youngest goes first */
+	/* a generation context does not round sizes up to powers of two, and frames are freed newest first */
 	if (context == nullptr)
 		context =
 			GenerationContextCreate(TopMemoryContext, "queen push buffer", 0, context_keeps, ALLOCSET_DEFAULT_MAXSIZE);
@@ -114,7 +127,7 @@ name_chain(const NameTable *table, uint32 hash)
 	return table->size == 0 ? nullptr : table->buckets[hash & (table->size - 1)];
 }
 
-/* Make room for one more; before the entry is filled, for this may raise. */
+/* Make room for one more entry. This may raise, so call it before filling the entry. */
 void
 name_table_room(NameTable *table)
 {
@@ -153,7 +166,7 @@ name_table_add(NameTable *table, NameEntry *entry, uint32 hash)
 	table->count++;
 }
 
-/* An entry with a copy of a name behind it. */
+/* Allocate an entry followed by a copy of the name, and point *name to that copy. */
 void *
 make_entry(Size size, Name *name)
 {
@@ -210,6 +223,38 @@ compare_partitions(const void *left, const void *right)
 	return result;
 }
 
+void
+remember_key(const PushedKey::Key &key, const core::Uuid *message_id, uint64 frame)
+{
+	PushedKey *entry;
+	int64 before;
+
+	if (buffer.keys.table == nullptr)
+		buffer.keys.create("queen pushed keys", context);
+	before = hash_get_num_entries(buffer.keys.table);
+	if ((uint64) before >= (Size) setting_push_buffer_size * 1024 / sizeof(PushedKey))
+		return;
+	entry = buffer.keys.enter(key);
+	/* the first message keeps the key */
+	if (hash_get_num_entries(buffer.keys.table) == before)
+		return;
+	*entry = {key, *message_id, frame, buffer.last_key};
+	buffer.last_key = entry;
+}
+
+/* Forget the keys of this frame and later ones. Never raises. */
+void
+forget_keys(uint64 frame)
+{
+	while (buffer.last_key != nullptr && buffer.last_key->frame >= frame)
+	{
+		const PushedKey *entry = buffer.last_key;
+
+		buffer.last_key = entry->previous;
+		buffer.keys.remove(entry->key);
+	}
+}
+
 /* Forget the newest frame in memory. Never raises. */
 void
 drop_last()
@@ -236,15 +281,15 @@ spill()
 
 	for (BufferedFrame *f = buffer.last; f != nullptr; f = f->previous)
 		frames[--i] = f;
-	while (savepoint < buffer.savepoint_count && buffer.savepoints[savepoint].count < before.count)
+	while (savepoint < buffer.savepoints.count && buffer.savepoints.items[savepoint].count < before.count)
 		savepoint++;
 	PG_TRY();
 	{
 		for (i = 0; i < in_memory; i++)
 		{
-			for (; savepoint < buffer.savepoint_count && buffer.savepoints[savepoint].count == buffer.file.count;
+			for (; savepoint < buffer.savepoints.count && buffer.savepoints.items[savepoint].count == buffer.file.count;
 				 savepoint++)
-				buffer.savepoints[savepoint].position = buffer.file.end;
+				buffer.savepoints.items[savepoint].position = buffer.file.end;
 			frame_file_append(&buffer.file, frames[i]->partition->number, &frames[i]->frame,
 							  frames[i]->keyed ? &frames[i]->key_hash : nullptr);
 		}
@@ -252,15 +297,15 @@ spill()
 	PG_CATCH();
 	{
 		/*
-		 * The disk is full, say. A handler that catches this finds the buffer as it was, but the file may not take anything
-		 * any more: then the commit fails as well, and nothing is written by halves.
+		 * Leave the buffer as it was, for a handler that catches a full disk, say. If the file accepts no more writes,
+		 * the commit fails too, so nothing is written in part.
 		 */
 		frame_file_cut(&buffer.file, before.end, before.count);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
-	for (; savepoint < buffer.savepoint_count; savepoint++)
-		buffer.savepoints[savepoint].position = buffer.file.end;
+	for (; savepoint < buffer.savepoints.count; savepoint++)
+		buffer.savepoints.items[savepoint].position = buffer.file.end;
 
 	for (i = in_memory; i > 0; i--)
 	{
@@ -278,21 +323,12 @@ void
 note_savepoint()
 {
 	SubTransactionId id = GetCurrentSubTransactionId();
-	int n = buffer.savepoint_count;
+	int n = buffer.savepoints.count;
 
-	if (id == TopSubTransactionId || (n > 0 && buffer.savepoints[n - 1].id == id))
+	if (id == TopSubTransactionId || (n > 0 && buffer.savepoints.items[n - 1].id == id))
 		return;
-	if (n == buffer.savepoint_space)
-	{
-		int space = Max(16, n * 2);
-		Size size = sizeof(Savepoint) * (Size) space;
-
-		buffer.savepoints =
-			(Savepoint *) (n == 0 ? MemoryContextAlloc(context, size) : repalloc(buffer.savepoints, size));
-		buffer.savepoint_space = space;
-	}
-	buffer.savepoints[n] = {id, buffer.count, buffer.keyed, buffer.file.end};
-	buffer.savepoint_count = n + 1;
+	buffer.savepoints.reserve(16, context);
+	buffer.savepoints.append({id, buffer.count, buffer.keyed, buffer.file.end});
 }
 
 } // namespace
@@ -347,8 +383,7 @@ push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, co
 	{
 		frame->key_hash = *key_hash;
 		buffer.keyed++;
-		pushed_keys_add(&buffer.keys, context, (Size) setting_push_buffer_size * 1024 / sizeof(PushedKey),
-						partition->number, key_hash, id, frame->number);
+		remember_key({*key_hash, partition->number}, id, frame->number);
 	}
 	frame->frame.message_id = *id;
 	frame->frame.raw = raw;
@@ -386,8 +421,8 @@ push_buffer_void(const pg_uuid_t *tenant, Name name)
 			buffer.voided = record;
 			queue->void_below = buffer.count;
 		}
-	/* an aid only, and now it knows too much */
-	pushed_keys_cut(&buffer.keys, 0);
+	/* some of the keys are void now, and it is safe to forget all */
+	forget_keys(0);
 }
 
 uint64
@@ -399,7 +434,9 @@ push_buffer_count()
 const core::Uuid *
 push_buffer_find_key(const BufferedPartition *partition, const core::Uuid *key_hash)
 {
-	return pushed_keys_find(&buffer.keys, partition->number, key_hash);
+	const PushedKey *entry = buffer.keys.find({*key_hash, partition->number});
+
+	return entry != nullptr ? &entry->message_id : nullptr;
 }
 
 uint64
@@ -457,7 +494,7 @@ push_buffer_close()
 void
 push_buffer_forget()
 {
-	/* the resource owner takes the file along */
+	/* the resource owner closes the file */
 	if (context != nullptr)
 		MemoryContextReset(context);
 	buffer = {};
@@ -466,37 +503,37 @@ push_buffer_forget()
 void
 push_buffer_sub_committed(SubTransactionId self, SubTransactionId parent)
 {
-	int n = buffer.savepoint_count;
+	int n = buffer.savepoints.count;
 
 	for (VoidRecord *record = buffer.voided; record != nullptr && record->id == self; record = record->previous)
 		record->id = parent;
-	if (n == 0 || buffer.savepoints[n - 1].id != self)
+	if (n == 0 || buffer.savepoints.items[n - 1].id != self)
 		return;
-	if (parent == TopSubTransactionId || (n > 1 && buffer.savepoints[n - 2].id == parent))
-		buffer.savepoint_count = n - 1;
+	if (parent == TopSubTransactionId || (n > 1 && buffer.savepoints.items[n - 2].id == parent))
+		buffer.savepoints.count = n - 1;
 	else
-		buffer.savepoints[n - 1].id = parent;
+		buffer.savepoints.items[n - 1].id = parent;
 }
 
 void
 push_buffer_sub_aborted(SubTransactionId self)
 {
-	int n = buffer.savepoint_count;
+	int n = buffer.savepoints.count;
 
 	for (; buffer.voided != nullptr && buffer.voided->id == self; buffer.voided = buffer.voided->previous)
 		buffer.voided->queue->void_below = buffer.voided->was;
-	if (n == 0 || buffer.savepoints[n - 1].id != self)
+	if (n == 0 || buffer.savepoints.items[n - 1].id != self)
 		return;
-	while (buffer.last != nullptr && buffer.count > buffer.savepoints[n - 1].count)
+	while (buffer.last != nullptr && buffer.count > buffer.savepoints.items[n - 1].count)
 		drop_last();
-	if (buffer.count > buffer.savepoints[n - 1].count)
+	if (buffer.count > buffer.savepoints.items[n - 1].count)
 	{
-		frame_file_cut(&buffer.file, buffer.savepoints[n - 1].position, buffer.savepoints[n - 1].count);
+		frame_file_cut(&buffer.file, buffer.savepoints.items[n - 1].position, buffer.savepoints.items[n - 1].count);
 		buffer.count = buffer.file.count;
 	}
-	buffer.keyed = buffer.savepoints[n - 1].keyed;
-	pushed_keys_cut(&buffer.keys, buffer.savepoints[n - 1].count);
-	buffer.savepoint_count = n - 1;
+	buffer.keyed = buffer.savepoints.items[n - 1].keyed;
+	forget_keys(buffer.savepoints.items[n - 1].count);
+	buffer.savepoints.count = n - 1;
 }
 
 } // namespace queen

@@ -1,9 +1,9 @@
 /*
  * push_buffer.h: what this transaction has pushed and not yet written.
  *
- * Frames are kept by names, in the order of the pushes, with the savepoint they belong to: since sub-transactions nest,
- * what a rolled-back savepoint pushed is always the tail of that order. The newest are in memory, at most
- * queen.push_buffer_size of them; the older ones went to a temporary file.
+ * Frames are kept in push order, under the names of their partitions. Subtransactions nest, so a rollback to a
+ * savepoint always removes the newest frames. Up to queen.push_buffer_size of the newest are in memory, the rest in a
+ * temporary file.
  */
 #ifndef QUEEN_LOG_PUSH_PUSH_BUFFER_H
 #define QUEEN_LOG_PUSH_PUSH_BUFFER_H
@@ -22,7 +22,7 @@ struct BufferedQueue
 	pg_uuid_t tenant;
 	Name name;
 	bool may_create;   /* queen.auto_create was on at a push */
-	bool looked;	   /* no queue of another kind was there at a push */
+	bool looked;	   /* a push has checked that it is not a work queue */
 	uint64 void_below; /* frames with a smaller number were pushed before this transaction dropped the queue */
 };
 
@@ -33,7 +33,7 @@ struct BufferedPartition
 	BufferedQueue *queue;
 	Name name;
 	uint32 hash;		 /* of all its names, and the tables */
-	uint32 number;		 /* what the file calls it */
+	uint32 number;		 /* identifies it in the file */
 	BufferedFrame *last; /* the newest frame in memory, linked back to the oldest there */
 	uint32 count;		 /* of frames in memory */
 };
@@ -50,17 +50,17 @@ struct BufferedFrame
 	core::Frame frame;	 /* its views point into this allocation */
 };
 
-/* The partition's place in the buffer, made when it is new. May raise for memory. */
+/* Find or add the partition's entry. May raise for memory. */
 BufferedPartition *push_buffer_partition(Oid tables, const pg_uuid_t *tenant, Name queue, Name partition);
 
 /*
- * Add a message: copies headers (may be null) and payload. key_hash: of its dedup_key, null without. addressed: only for the consumer
- * groups that its headers name, see segment_is_for. May raise for memory.
+ * Add a message, copying its headers and payload. headers and key_hash (of its dedup_key) may be null. An addressed
+ * message is only for the consumer groups that its headers name; see segment_is_for. May raise.
  */
 void push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, const Jsonb *headers,
 					 const void *payload, Size payload_size, const core::Uuid *key_hash, bool addressed = false);
 
-/* The message in the buffer that came first with a dedup_key, or null where none is known: see pushed_keys.h. */
+/* The first buffered message with a dedup_key. Null proves nothing, since not all keys are remembered. */
 const core::Uuid *push_buffer_find_key(const BufferedPartition *partition, const core::Uuid *key_hash);
 
 /* How many frames in the buffer have a dedup_key. */
@@ -81,10 +81,10 @@ uint32 push_buffer_partitions();
 /* The newest frame in memory, or null. */
 const BufferedFrame *push_buffer_last();
 
-/* Null while everything is in memory. Otherwise the file, into which what was in memory has gone too. May raise. */
+/* Returns null if nothing has spilled. Otherwise spills the rest and returns the file. May raise. */
 FrameFile *push_buffer_file();
 
-/* Everything was written, or was rolled back to savepoints: free it. May raise for what a disk can do. */
+/* Free the buffer after it was written or rolled back to savepoints. May raise an I/O error. */
 void push_buffer_close();
 
 /* The transaction is over: forget everything. Never raises. */

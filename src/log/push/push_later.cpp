@@ -25,7 +25,7 @@ deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg)
 	if (!PG_ARGISNULL(deliver_at_arg))
 		at = PG_GETARG_TIMESTAMPTZ(deliver_at_arg);
 	else
-		/* a month is what the calendar says; out of range is the server's error */
+		/* the server's operator follows the calendar for months, and checks the range */
 		at = DatumGetTimestampTz(DirectFunctionCall2(timestamptz_pl_interval, TimestampTzGetDatum(now),
 													 IntervalPGetDatum(PG_GETARG_INTERVAL_P(delay_arg))));
 	if (TIMESTAMP_NOT_FINITE(at))

@@ -10,7 +10,7 @@
 namespace queen
 {
 
-/* The one of the arguments deliver_at and delay that is given, as a time; 22023 for none, both, or what is not finite. */
+/* The time that either deliver_at or delay specifies. Raises 22023 for neither, both, or an infinite time. */
 TimestampTz deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg);
 
 /* Insert the message as a timer whose key is its id as text. */

@@ -1,7 +1,7 @@
 /*
  * push_message.cpp: one message into the push buffer. See push_message.h.
  *
- * Raises. Locks the own tables, nothing else: everything is buffered until PRE_COMMIT. Runs in backends.
+ * Raises. Locks only the extension's tables: everything is buffered until PRE_COMMIT. Runs in backends.
  */
 #include "log/push/push_message.h"
 
@@ -19,22 +19,16 @@
 namespace queen
 {
 
-namespace
-{
-
-constinit core::Uuid7Source message_ids{};
-
-} // namespace
-
 core::Uuid
 push_mint_id(uint64 ms)
 {
+	static constinit core::Uuid7Source message_ids{};
 	static uint8 pool[64][core::Uuid7Source::random_bytes];
 	static constinit int left = 0;
 
 	if (!message_ids.needs_random(ms))
 		return message_ids.mint(ms, pool[0]);
-	/* the generator costs more by the call than by the byte */
+	/* the generator's cost is mostly per call, not per byte */
 	if (left == 0)
 	{
 		if (!pg_strong_random(pool, sizeof(pool)))
@@ -123,15 +117,13 @@ push_target(Name queue, Name partition)
 	Oid tables;
 
 	/*
-	 * All that the flush will need, now: nobody else can drop the extension any more, so tables that the flush misses were
-	 * dropped by this transaction, and a DROP EXTENSION that waits cannot close a circle.
+	 * Lock all that the flush will need now. Then only this transaction can drop the tables before the flush, and a
+	 * waiting DROP EXTENSION cannot cause a deadlock.
 	 */
 	tables = lock_for_push();
 	node_check_bucket(queue, partition);
 	target = push_buffer_partition(tables, setting_tenant(), queue, partition);
-	/*
-	 * A queue of the other kind, or with auto_create off none: the error belongs to this call. Looked for once a transaction; the flush asks again.
-	 */
+	/* Report a work queue, or a missing queue with auto_create off, in this call. The flush checks again. */
 	if (!(target->queue->looked && setting_auto_create) && !known_name_find(target, &known))
 	{
 		if (!push_check_kind(queue) && !setting_auto_create)
@@ -159,7 +151,7 @@ push_write_through()
 	if (!transaction_flushing())
 		return;
 	flush_pushes();
-	/* the flush before this one has run those of its own */
+	/* run the triggers of these rows; the earlier flush has run its own */
 	added_fire(false);
 }
 

@@ -1,7 +1,7 @@
 /*
- * push_message.h: one message into the push buffer: what all ways to push share.
+ * push_message.h: adding a message to the push buffer, shared by all ways to push.
  *
- * All of these raise. The caller has asked guard_push whether the transaction may push at all.
+ * All of these raise. The caller has called guard_push.
  */
 #ifndef QUEEN_LOG_PUSH_PUSH_MESSAGE_H
 #define QUEEN_LOG_PUSH_PUSH_MESSAGE_H
@@ -17,7 +17,7 @@ uint64 push_ms();
 /* The buffered partition of the session's tenant. 42704 when its queue is not there and queen.auto_create is off. */
 BufferedPartition *push_target(Name queue, Name partition);
 
-/* Is the queue there? 42809 when it is not a log queue. */
+/* Does the queue exist? Raises 42809 if it is not a log queue. */
 bool push_check_kind(Name queue);
 
 /* A new message id. */
@@ -33,14 +33,11 @@ JsonbValue next_element(JsonbIterator **elements);
 /* 54000 when a message of that size is too large with its headers, which may be null. */
 void push_check_size(Size size, const Jsonb *headers);
 
-/*
- * Buffer a message under a new id; 54000 when it is too large. headers and key_hash (of its dedup_key) may be null; addressed as for
- * push_buffer_add.
- */
+/* Buffer a message under a new id, as push_buffer_add does. Raises 54000 if it is too large. */
 core::Uuid push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *headers, const void *payload,
 						Size size, const core::Uuid *key_hash, bool addressed = false);
 
-/* To be called after the pushes: once the flush has begun, what is pushed is written at once, for nothing comes after. */
+/* Call after pushing. If the commit's flush has already begun, no other will follow, so this writes at once. */
 void push_write_through();
 
 } // namespace queen

@@ -1,8 +1,8 @@
 /*
- * pushed_partitions.cpp: to which partitions this transaction has appended segments. See pushed_partitions.h.
+ * pushed_partitions.cpp: the partitions to which this transaction has appended. See pushed_partitions.h.
  *
- * pushed_partitions_reserve raises for memory, nothing else does. pushed_partitions_tell takes LWLocks of the hot-list's pool and of the change
- * feed, for a bounded number of steps each. Runs in backends.
+ * Only pushed_partitions_reserve raises, for memory. pushed_partitions_tell takes LWLocks of the hot-list's pool and of
+ * the push feed, each for a bounded number of steps. Runs in backends.
  */
 #include "log/push/pushed_partitions.h"
 
@@ -19,7 +19,7 @@ namespace hot = core::hotlist;
 namespace
 {
 
-/* Partitions that follow each other in one queue. */
+/* Consecutive partitions of one queue. */
 struct Run
 {
 	Oid tables;
@@ -27,19 +27,18 @@ struct Run
 	uint32 first; /* of the marks */
 	uint32 count;
 	uint64 channel;
-	bool more; /* than there was room for: its rings owe a walk, and it is named as a whole */
+	bool more; /* some partitions did not fit: the queue is reported as a whole, and its rings owe a walk */
 };
 
-/* From here on a queue's rings owe a walk: a commit must not hold its locks for ever. */
+/* Limits how long a commit holds the LWLocks. */
 constexpr uint32 most_marks = 10000;
 constexpr uint32 kept = 64; /* room that stays between transactions */
 
 constinit KeptArray<hot::Mark, kept> marks = {};
 constinit KeptArray<Run, kept> runs = {};
 
-/* Is there anybody to tell? */
 bool
-told()
+has_listeners()
 {
 	return hotlist_exists() || push_feed_exists();
 }
@@ -55,7 +54,7 @@ tell_hotlist(const Run *run, hot::Micros now)
 		hot::owe_queue(hotlist(), key, hotlist_listener());
 }
 
-/* Who waits without a ring. */
+/* Wake consumers that wait without a ring. */
 void
 tell_gates(const Run *run)
 {
@@ -95,7 +94,7 @@ tell_feed(const Run *run)
 void
 pushed_partitions_reserve()
 {
-	if (!told())
+	if (!has_listeners())
 		return;
 	kept_array_reserve(&marks, 1);
 	kept_array_reserve(&runs, 1);
@@ -106,7 +105,7 @@ pushed_partitions_note(Oid tables, int64 queue_id, int64 partition_id, uint32 me
 {
 	Run *run = runs.count > 0 ? &runs.items[runs.count - 1] : nullptr;
 
-	if (!told())
+	if (!has_listeners())
 		return;
 	if (run == nullptr || run->queue_id != queue_id || run->tables != tables)
 	{
@@ -140,7 +139,7 @@ pushed_partitions_tell(bool stays)
 		if (stays && push_feed_exists())
 			tell_feed(&runs.items[i]);
 	}
-	/* where the queue defers */
+	/* in case a queue defers delivery */
 	if (runs.count > 0)
 		gates_parked();
 	kept_array_clear(&marks);

@@ -18,10 +18,7 @@ namespace
 /* zstd's state, kept for the backend's life: making one costs more than compressing a small segment. */
 constinit core::Compressor *compressor = nullptr;
 
-/*
- * Memory of one segment, likewise kept: what an ordinary one needs (a block, its compressed form) is not asked of malloc
- * at each commit, which would give it back to the system each time.
- */
+/* Memory for one segment, also kept: malloc would return it to the system after each commit. */
 constinit core::Frame *frames_memory = nullptr;
 constinit MemoryContext scratch_memory = nullptr;
 constexpr Size scratch_keeps = 192 * 1024;
@@ -69,7 +66,7 @@ trace_mark(const SegmentBuilder *builder)
 					name_to_cstring(partition->queue->name), name_to_cstring(partition->name), (int) builder->count)));
 }
 
-/* Append under whatever the names stand for by now. */
+/* Append the segment, resolving its names again if the partition or queue has been dropped. */
 void
 append_somewhere(SegmentBuilder *builder, Datum blob)
 {
@@ -130,12 +127,8 @@ finish_segment(SegmentBuilder *builder)
 void
 segment_builder_open(SegmentBuilder *builder, bool preparing)
 {
+	*builder = {};
 	builder->preparing = preparing;
-	builder->target = nullptr;
-	builder->written_log = 0;
-	builder->count = 0;
-	builder->raw = 0;
-	builder->content = 0;
 	if (frames_memory == nullptr)
 		frames_memory =
 			(core::Frame *) MemoryContextAlloc(TopMemoryContext, sizeof(core::Frame) * core::segment_max_frames);

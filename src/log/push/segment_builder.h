@@ -14,8 +14,8 @@ namespace queen
 {
 
 /*
- * Collects the frames of one segment and appends it when it is full (1,000 frames or 1 MB) or the partition changes. All
- * functions raise.
+ * Collects the frames of one segment and appends it when it is full (1,000 frames or 1 MB) or the partition changes.
+ * All functions raise.
  */
 struct SegmentBuilder
 {
@@ -30,22 +30,22 @@ struct SegmentBuilder
 	MemoryContext scratch; /* lives as long as the segment */
 };
 
-/* preparing: the transaction is; see targets_resolve */
+/* preparing: see targets_resolve */
 void segment_builder_open(SegmentBuilder *builder, bool preparing);
 
 /*
- * Make room for a frame of a partition: what does not go into the same segment is appended first. After this the frame's
- * bytes may be put into builder->scratch.
+ * Make room for a frame, appending the current segment if the frame cannot join it. After this, the frame's bytes may
+ * be put into builder->scratch.
  */
 void segment_builder_room(SegmentBuilder *builder, FlushTarget *target, const core::Frame *frame);
 
-/* Add the frame for which there is room; its bytes must hold until the next segment_builder_room or _close. */
+/* Then add the frame. Its bytes must stay valid until its segment is appended. */
 void segment_builder_add(SegmentBuilder *builder, const core::Frame *frame);
 
 /* Append what is left. */
 void segment_builder_close(SegmentBuilder *builder);
 
-/* The transaction is over: give back what an error has left. Never raises. */
+/* At the end of the transaction, free what an error has left. Never raises. */
 void segment_builder_forget();
 
 } // namespace queen

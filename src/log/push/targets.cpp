@@ -1,8 +1,8 @@
 /*
  * targets.cpp: the partitions that a flush writes, from names to ids. See targets.h.
  *
- * Raises. Locks: births' unique keys, queues, then partitions, by name, to the end of the transaction. Runs in backends, in
- * PRE_COMMIT.
+ * Raises. Locks: the names of new queues, then of new partitions, in name order, to the end of the transaction. Runs in
+ * backends, in PRE_COMMIT.
  */
 #include "log/push/targets.h"
 
@@ -28,7 +28,7 @@ refuse_creation(const char *what, Name name)
 	pg_unreachable();
 }
 
-/* The tables, and those of the queue that was met last. */
+/* Open tables, and the queue that was resolved last. */
 struct Resolver
 {
 	QueueTable queues;
@@ -38,7 +38,7 @@ struct Resolver
 	bool preparing;
 };
 
-/* The options, and the log that the partition belongs to. */
+/* Fill in the target's queue, log and options. */
 const QueueRow *
 resolve_queue(Resolver *resolver, FlushTarget *target)
 {
@@ -75,7 +75,7 @@ resolve_partition(Resolver *resolver, const pg_uuid_t *tenant, int64 log_id, Nam
 		refuse_creation("partition", name);
 }
 
-/* Ask the tables for the targets whose partition is not known: all the queues before the first partition. */
+/* Look up the uncached targets in the tables: all queues first, then the partitions. */
 void
 resolve_by_tables(FlushTarget *targets, const uint64 *counts, int count, bool preparing)
 {
@@ -98,7 +98,7 @@ resolve_by_tables(FlushTarget *targets, const uint64 *counts, int count, bool pr
 			resolve_partition(&resolver, &target->buffered->queue->tenant, target->known.log_id, target->buffered->name,
 							  &row);
 			target->known.partition_id = row.partition_id;
-			/* what this transaction has written itself may be rolled back, and nobody would be told */
+			/* our own rows may be rolled back, which sends no invalidation */
 			if (!own_queue[i] && !row.own)
 				known_name_put(target->buffered, &target->known, generation);
 		}
@@ -115,7 +115,7 @@ targets_resolve(BufferedPartition **sorted, const uint64 *counts, int count, boo
 		(FlushTarget *) palloc_extended(sizeof(FlushTarget) * (Size) count, MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
 	bool all_known = true;
 
-	/* what others have committed before this flush counts */
+	/* see changes that were committed before this flush */
 	AcceptInvalidationMessages();
 	for (int i = 0; i < count; i++)
 	{
@@ -134,7 +134,7 @@ target_resolve_again(FlushTarget *target, bool preparing)
 	const int64 deleted = target->known.partition_id;
 	constexpr uint64 one = 1;
 
-	/* who pushes them again would not meet them where the message goes now */
+	/* the keys were taken in the old partition, and would not reject duplicates in the new one */
 	if (target->keyed)
 		ereport(
 			ERROR,

@@ -20,16 +20,13 @@ struct FlushTarget
 };
 
 /*
- * Make sure of all queues, then of all partitions, in name order. targets[i] is for sorted[i]; those whose count is 0
- * (everything pushed to them was rolled back) are left alone. A transaction that is being prepared brings nothing to life:
- * a name would stay taken, and everybody who pushes to it would wait, until somebody ends it. Palloc'ed; raises.
+ * Find or create all queues, then all partitions, in name order. targets[i] is for sorted[i], and stays unresolved if
+ * counts[i] is 0. While preparing, nothing is created: other pushes to the name would have to wait until the second
+ * phase. The result is palloc'ed. Raises.
  */
 FlushTarget *targets_resolve(BufferedPartition **sorted, const uint64 *counts, int count, bool preparing);
 
-/*
- * The partition that a target's id stood for is gone, or its queue: the names may be born again. Raises, also (40001) where
- * keys were taken in what is gone.
- */
+/* Find or create the names again after the partition or queue was deleted. Raises 40001 if keys were taken there. */
 void target_resolve_again(FlushTarget *target, bool preparing);
 
 } // namespace queen

@@ -137,7 +137,7 @@ cursor_walk_passed(CursorWalk *walk, int64 offset)
 		return true;
 	if (walk->group_below == 0)
 		return false;
-	/* the newest era of the next lower group: its dead versions are not met */
+	/* the newest era of the next lower group, which skips its dead versions */
 	if (!index_scan_first(scan, {walk->partition_id, {key_below, walk->group_below}}, BackwardScanDirection))
 	{
 		walk->group_below = 0;
@@ -157,14 +157,8 @@ cursor_walk_close(CursorWalk *walk)
 void
 cursor_move(Cursor *cursor, int64 offset)
 {
-	const bool has_last_lease = cursor->has_last_lease;
-	const core::Uuid last_lease = cursor->last_lease;
-
-	*cursor = {};
-	cursor->committed = offset;
-	/* an ack that is repeated is still recognized */
-	cursor->has_last_lease = has_last_lease;
-	cursor->last_lease = last_lease;
+	/* last_lease stays, so that a repeated ack is still recognized */
+	*cursor = {.committed = offset, .has_last_lease = cursor->has_last_lease, .last_lease = cursor->last_lease};
 }
 
 int32
@@ -200,7 +194,7 @@ cursor_fail(Cursor *cursor, int64 offset)
 {
 	const int32 deliveries = cursor_deliveries(cursor, offset);
 
-	/* delivered_to is the batch's end only where this batch made it so, and then counts nothing but this delivery */
+	/* delivered_to equals batch_end only if this batch set it, and then counts only this delivery */
 	if (cursor->delivered_to == cursor->batch_end)
 		cursor->delivered_to = offset;
 	cursor_advance(cursor, offset - 1);
@@ -218,7 +212,7 @@ cursor_uncount_delivery(Cursor *cursor)
 		cursor->attempts--;
 		return;
 	}
-	/* a first delivery of all that is left */
+	/* this was the first delivery of all remaining messages */
 	if (head_is_left)
 		cursor->attempts = 0;
 	cursor->delivered_to = cursor->committed;
@@ -237,7 +231,7 @@ cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *commi
 {
 	int64 least = PG_INT64_MAX;
 
-	/* none shown: what the seek saw was replaced and committed in between, so ask again */
+	/* no version was visited if the one found was replaced and committed meanwhile: retry */
 	while (era_each_version(handle, {partition_id, group_id}, take_least, &least))
 	{
 		CHECK_FOR_INTERRUPTS();

@@ -26,7 +26,7 @@ struct Cursor
 	core::Uuid last_lease{};	 /* completed last; zeros where all was by auto_ack */
 	int64 attempt_offset = -1;
 	int32 attempts = 0;		 /* deliveries of the message at attempt_offset */
-	int64 delivered_to = -1; /* messages up to here, behind attempt_offset, were delivered once */
+	int64 delivered_to = -1; /* messages after attempt_offset, up to here, were delivered once */
 	bool blocked = false;
 	TimestampTz blocked_until = 0;
 	text *last_error = nullptr; /* may point into the handle's row */
@@ -45,27 +45,27 @@ void cursor_read_columns(const Datum *values, const bool *nulls, int64 *keys, Cu
 void cursor_store(EraHandle *handle, const Cursor *cursor);
 
 /*
- * How far groups have come in a partition: nothing that a cursor has passed can still become visible. The groups are asked one by
- * one, the newest first, in turn with the segments that need no look then. So the work is bounded by these, however many groups there
- * are.
+ * Finds how far groups have got in a partition: nothing that a cursor has passed can still become visible. The caller
+ * checks one more group, newest first, for each segment that it visits. So the work is bounded by those segments,
+ * however many groups there are.
  */
 struct CursorWalk
 {
 	IndexScan scan;
 	int64 partition_id;
-	int64 group_below; /* the groups from there on have been asked */
+	int64 group_below; /* groups from this id on have been checked */
 	int64 furthest;	   /* the greatest committed so far */
 };
 
 /* handle may be open to read. */
 void cursor_walk_open(CursorWalk *walk, const EraHandle *handle, int64 partition_id, Snapshot snapshot);
 
-/* Has a cursor passed the offset? Asks one more group unless that is known; false proves nothing. */
+/* Has a cursor passed the offset? Checks at most one more group, so false proves nothing. */
 bool cursor_walk_passed(CursorWalk *walk, int64 offset);
 
 void cursor_walk_close(CursorWalk *walk);
 
-/* Stand behind offset as if nothing had been delivered from there on: no lease, no count, not blocked. */
+/* Set committed to offset, as if nothing after it had been delivered: no lease, no count, not blocked. */
 void cursor_move(Cursor *cursor, int64 offset);
 
 /* How often the message at offset, the first that is not completed, was delivered and not completed. */
@@ -74,18 +74,18 @@ int32 cursor_deliveries(const Cursor *cursor, int64 offset);
 /* The lease is over, its messages are completed: forget it, keep its token to recognize a repeated ack. */
 void cursor_complete_lease(Cursor *cursor);
 
-/* Complete up to offset: the budget of deliveries begins anew behind it. */
+/* Complete up to offset. Later messages have their own delivery counts. */
 void cursor_advance(Cursor *cursor, int64 offset);
 
-/* The message at offset, under the lease, failed: complete what lies below it, uncount what lies behind it. */
+/* The leased message at offset failed: complete those before it, and uncount the delivery of those after it. */
 void cursor_fail(Cursor *cursor, int64 offset);
 
 /* The lease is given back: its delivery does not count. */
 void cursor_uncount_delivery(Cursor *cursor);
 
 /*
- * The least committed that a group's cursor in a partition has, or gets when a running transaction that moves it back
- * commits; false when it has no cursor. Who holds the partition's seek lock misses no seek: they write under it.
+ * The least committed among a cursor's current and uncommitted versions. Returns false if there is no cursor. Seeks
+ * write under the partition's seek lock, so a caller that holds it misses none.
  */
 bool cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *committed);
 

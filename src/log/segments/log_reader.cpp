@@ -67,16 +67,14 @@ enum class Gap
 	committed_since,
 };
 
-/* Look dirty into [reader->want, limit); a segment that begins below want may reach into it. */
+/* Scan [reader->want, limit) with a dirty snapshot. A segment that begins below want may reach into it. */
 Gap
 look_into_gap(LogReader *reader, int64 limit)
 {
-	SnapshotData dirty;
 	IndexScan scan;
 	Gap gap = Gap::permanent;
 
-	InitDirtySnapshot(dirty);
-	index_scan_open(&scan, reader->segments->table, reader->segments->index, &dirty);
+	index_scan_open_dirty(&scan, reader->segments->table, reader->segments->index);
 	index_scan_start(&scan,
 					 {reader->partition_id, {key_below, limit}, {key_above, reader->want - core::segment_max_frames}});
 	/* backwards, so that the last row met is the lowest, which decides */
@@ -84,20 +82,20 @@ look_into_gap(LogReader *reader, int64 limit)
 	{
 		if (slot_int8(scan.slot, segment_col_end_offset) < reader->want)
 			break;
-		gap = dirty_row_owner(&dirty, scan.slot) == RowOwner::running ? Gap::running : Gap::committed_since;
-		reader->running = dirty.xmin;
+		gap = dirty_row_owner(&scan.dirty, scan.slot) == RowOwner::running ? Gap::running : Gap::committed_since;
+		reader->running = scan.dirty.xmin;
 	}
 	index_scan_close(&scan);
 	return gap;
 }
 
-/* Find the row that covers want or the first one behind it; false when the snapshot sees none. */
+/* Find the segment that contains want, or the first one after it. Returns false if the snapshot sees none. */
 bool
-find_row(LogReader *reader)
+find_segment(LogReader *reader)
 {
 	if (!reader->scanning_forward)
 	{
-		/* mostly want is where a segment begins, and one entry is all that has to be looked at */
+		/* usually a segment begins at want, and one index entry is enough */
 		start_scan(reader, BTEqualStrategyNumber, reader->want);
 		if (index_scan_next(&reader->scan))
 			return true;
@@ -130,7 +128,7 @@ log_reader_next(LogReader *reader)
 	{
 		int64 limit;
 
-		reader->found = find_row(reader);
+		reader->found = find_segment(reader);
 		reader->ended = !reader->found;
 		limit = reader->found ? slot_int8(reader->scan.slot, segment_col_base_offset) : PG_INT64_MAX;
 
@@ -171,8 +169,8 @@ log_reader_take(LogReader *reader, TupleTableSlot *slot)
 bool
 log_reader_has_more(LogReader *reader)
 {
-	/* a row that was met and not given lies behind a push that runs */
-	return reader->found || (!reader->ended && find_row(reader));
+	/* a row that was found but not returned is blocked by a running push */
+	return reader->found || (!reader->ended && find_segment(reader));
 }
 
 void
@@ -189,7 +187,7 @@ log_surely_empty_after(SegmentTable *segments, int64 partition_id, int64 offset)
 	bool empty;
 
 	index_scan_open_dirty(&scan, segments->table, segments->index);
-	/* a segment that reaches behind offset begins less than a segment's length before it, or behind it */
+	/* a segment that ends after offset begins after it, or less than a segment's length before it */
 	empty = !index_scan_first(&scan, {partition_id, {key_above, offset}});
 	if (empty)
 	{
@@ -225,7 +223,7 @@ log_count_messages(SegmentTable *segments, int64 partition_id, int64 from, int64
 	int64 count = 0;
 
 	log_reader_open(&reader, segments, partition_id, from);
-	while (find_row(&reader) && slot_int8(reader.scan.slot, segment_col_base_offset) <= to)
+	while (find_segment(&reader) && slot_int8(reader.scan.slot, segment_col_base_offset) <= to)
 	{
 		log_reader_take(&reader, reader.scan.slot);
 		count += Min(reader.end, to) - Max(reader.base, from) + 1;

@@ -1,9 +1,9 @@
 /*
  * log_reader.h: a partition's segments in offset order, by the gap rule.
  *
- * A reader never steps over an offset that may still become visible. At a gap, and at the tail, it looks with a dirty
- * snapshot after its own: a row of a running transaction, its own included: stop there; a committed row: its snapshot is
- * old, take the latest and try again; nothing: the hole is permanent, step over it.
+ * A reader never skips an offset that may still become visible. At a gap, and at the end, it scans with a dirty
+ * snapshot after taking its own. It stops at a row of a running transaction, including its own. At a committed row it
+ * retries with the latest snapshot. If there is no row, the gap is permanent and is skipped.
  *
  * Raises. Takes no lock but the table's AccessShareLock. Works on a standby.
  */
@@ -57,20 +57,20 @@ struct LogReader
 /* Read from an offset on. */
 void log_reader_open(LogReader *reader, SegmentTable *segments, int64 partition_id, int64 from);
 
-/* The segment that holds the next offset, or the first one behind it. */
+/* Move to the segment that contains the next offset, or the first one after it. */
 ReadResult log_reader_next(LogReader *reader);
 
-/* Does the snapshot see a segment behind the last one that log_reader_next gave? Ends the reading. */
+/* Does the snapshot see a segment after the last one returned? log_reader_next must not follow. */
 bool log_reader_has_more(LogReader *reader);
 
 void log_reader_close(LogReader *reader);
 
-/* Take the row of queen.log_segments in a slot as the current segment: for segment_frames_open, of a row found otherwise. */
+/* Make a row of queen.log_segments from another scan the current segment, for segment_frames_open. */
 void log_reader_take(LogReader *reader, TupleTableSlot *slot);
 
 /*
- * Does the partition surely hold nothing behind an offset, neither visible nor on its way? False proves nothing. Cheaper
- * than a reader: no snapshot, and mostly no row.
+ * True if the partition has nothing after an offset, committed or not; false proves nothing. Cheaper than a reader: it
+ * takes no snapshot, and usually fetches no row.
  */
 bool log_surely_empty_after(SegmentTable *segments, int64 partition_id, int64 offset);
 
@@ -83,8 +83,8 @@ int64 log_count_messages(SegmentTable *segments, int64 partition_id, int64 from,
 /* Frames of one segment, decoded. */
 struct SegmentFrames
 {
-	const char *trouble; /* what is corrupt, or null; nothing more comes then */
-	bool ids_ascend;	 /* each message id is above the one before, or so it says */
+	const char *trouble; /* what is corrupt, or null; once set, no more frames are returned */
+	bool ids_ascend;	 /* according to the segment's header */
 	core::SegmentReader reader;
 	MemoryContext context; /* holds the detoasted blob and the buffers */
 	const char *queue;
@@ -109,8 +109,8 @@ void segment_frames_check(const SegmentFrames *frames);
 void segment_frames_close(SegmentFrames *frames);
 
 /*
- * Is the reader's current segment for a consumer group? Most are for all; the message of one that was addressed names its groups in its
- * headers, as queen.redrive wrote them. One that is corrupt is for all.
+ * Is the current segment for this consumer group? An addressed message is only for the groups that queen.redrive wrote
+ * into its headers. Any other segment, including a corrupt one, is for all groups.
  */
 bool segment_is_for(const LogReader *reader, const char *consumer_group);
 

@@ -77,9 +77,9 @@ message_sink_open(MessageSink *sink, FunctionCallInfo fcinfo, bool sorted)
 		Oid collations[] = {C_COLLATION_OID, InvalidOid};
 		bool nulls_first[] = {false, false};
 
-		sink->sort = tuplesort_begin_heap(sink->rsinfo->setDesc, 2, columns, operators, collations, nulls_first,
-										  work_mem, nullptr, TUPLESORT_NONE);
-		sink->slot = MakeSingleTupleTableSlot(sink->rsinfo->setDesc, &TTSOpsVirtual);
+		sink->sort.state = tuplesort_begin_heap(sink->rsinfo->setDesc, 2, columns, operators, collations, nulls_first,
+												work_mem, nullptr, TUPLESORT_NONE);
+		sink->sort.input = MakeSingleTupleTableSlot(sink->rsinfo->setDesc, &TTSOpsVirtual);
 	}
 }
 
@@ -116,17 +116,10 @@ message_sink_put(MessageSink *sink, const MessageOrigin *origin, int64 offset, T
 		values[col_lease_until] = TimestampTzGetDatum(origin->lease_until);
 	}
 
-	if (sink->sort == nullptr)
+	if (sink->sort.state == nullptr)
 		tuplestore_putvalues(sink->rsinfo->setResult, sink->rsinfo->setDesc, values, nulls);
 	else
-	{
-		ExecClearTuple(sink->slot);
-		memcpy(sink->slot->tts_values, values, sizeof(values));
-		memcpy(sink->slot->tts_isnull, nulls, sizeof(nulls));
-		ExecStoreVirtualTuple(sink->slot);
-		tuplesort_puttupleslot(sink->sort, sink->slot);
-		ExecClearTuple(sink->slot);
-	}
+		sink->sort.put(values, nulls);
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(sink->per_row);
 }
@@ -134,16 +127,10 @@ message_sink_put(MessageSink *sink, const MessageOrigin *origin, int64 offset, T
 void
 message_sink_close(MessageSink *sink)
 {
-	if (sink->sort != nullptr)
+	if (sink->sort.state != nullptr)
 	{
-		TupleTableSlot *slot = MakeSingleTupleTableSlot(sink->rsinfo->setDesc, &TTSOpsMinimalTuple);
-
-		tuplesort_performsort(sink->sort);
-		while (tuplesort_gettupleslot(sink->sort, true, false, slot, nullptr))
-			tuplestore_puttupleslot(sink->rsinfo->setResult, slot);
-		ExecDropSingleTupleTableSlot(slot);
-		tuplesort_end(sink->sort);
-		ExecDropSingleTupleTableSlot(sink->slot);
+		tuplesort_performsort(sink->sort.state);
+		sink->sort.drain([&](TupleTableSlot *slot) { tuplestore_puttupleslot(sink->rsinfo->setResult, slot); });
 	}
 	MemoryContextDelete(sink->per_row);
 }

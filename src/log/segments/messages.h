@@ -5,7 +5,7 @@
 #define QUEEN_LOG_SEGMENTS_MESSAGES_H
 
 #include "core/segment.h"
-#include "server/pg.h"
+#include "log/segments/row_sort.h"
 
 namespace queen
 {
@@ -21,15 +21,11 @@ struct MessageOrigin
 	int32 attempt; /* 0: null */
 };
 
-/*
- * Collects the rows of a set-returning function: in the order in which they come, or sorted by (partition, msg_offset)
- * where several partitions give some.
- */
+/* Collects the rows of a set-returning function, as they arrive or sorted by (partition, msg_offset). */
 struct MessageSink
 {
 	ReturnSetInfo *rsinfo;
-	Tuplesortstate *sort;
-	TupleTableSlot *slot;
+	RowSort sort;
 	MemoryContext per_row;
 };
 

@@ -33,18 +33,16 @@ find_span(const LogPositions *positions, int64 partition_id, StrategyNumber op, 
 	found =
 		index_scan_first(&scan, {partition_id, {op, offset}}, backward ? BackwardScanDirection : ForwardScanDirection);
 	if (found)
-	{
 		*span = {slot_int8(scan.slot, segment_col_base_offset), slot_int8(scan.slot, segment_col_end_offset),
 				 slot_int8(scan.slot, segment_col_created_at)};
-	}
 	index_scan_close(&scan);
 	return found;
 }
 
 /*
- * The least offset of a segment in [first, to] that the snapshot does not see, though it is there: its push runs, or ended
- * since, or is our own; to + 1 when there is none. Whatever lies below a segment that the snapshot sees was in the index
- * before the snapshot was taken, so a dirty look after it misses nothing.
+ * The first offset of the lowest segment in [first, to] that is our own or invisible to the snapshot; to + 1 if there
+ * is none. Everything below a visible segment was in the index before the snapshot was taken, so a later dirty scan
+ * misses nothing.
  */
 int64
 first_unsettled(const LogPositions *positions, int64 partition_id, int64 first, int64 to, Snapshot snapshot)
@@ -132,13 +130,12 @@ log_before_time(const LogPositions *positions, int64 partition_id, const Partiti
 				Snapshot snapshot)
 {
 	Span low; /* pushed before */
-	Span high;
+	Span high = {};
 
 	if (!ends->any || ends->newest_at < at)
 		return ends->last;
 	if (!find_span(positions, partition_id, key_from, ends->first, snapshot, &low) || low.created_at >= at)
 		return ends->first - 1;
-	high = low;
 	if (!find_span(positions, partition_id, key_up_to, PG_INT64_MAX, snapshot, &high))
 		return ends->last;
 	/* low was pushed before the time, high since */
@@ -149,7 +146,7 @@ log_before_time(const LogPositions *positions, int64 partition_id, const Partiti
 
 		if (!find_span(positions, partition_id, key_up_to, middle, snapshot, &span) || span.base <= low.base)
 		{
-			/* none between low and the middle: the next one is behind it */
+			/* none between low and the middle: try the next one after it */
 			if (!find_span(positions, partition_id, key_above, middle, snapshot, &span) || span.base >= high.base)
 				return high.base - 1;
 		}

@@ -1,6 +1,6 @@
 /*
- * positions.h: where in a partition a cursor may stand: the beginning, the end, the first message since a time, and what no
- * cursor may pass. Nothing here scans segments but log_settled, and that only what no cursor has passed.
+ * positions.h: valid positions of a cursor: the beginning, the end, and the first message since a time. Only
+ * log_settled scans segments, and only those that no cursor is known to have passed.
  *
  * Raises. Takes no lock but the tables' AccessShareLock. Works on a standby.
  */
@@ -37,28 +37,27 @@ struct PartitionEnds
 
 void log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, PartitionEnds *ends);
 
-/* When the first message behind an offset was pushed; false when the snapshot sees none. */
+/* When the first message after an offset was pushed. Returns false if the snapshot sees none. */
 bool log_time_after(const LogPositions *positions, int64 partition_id, int64 offset, Snapshot snapshot,
 					TimestampTz *created_at);
 
 /*
- * The offset before the first segment that was pushed at a time or since; ends->last when there is none. created_at never
- * steps back in a partition, so it is found by bisecting, in as many probes as the offsets have bits, at most twice.
+ * The offset before the first segment pushed at or after a time; ends->last if there is none. created_at never
+ * decreases in a partition, so this is a binary search, with at most two probes for each bit of the offsets.
  */
 int64 log_before_time(const LogPositions *positions, int64 partition_id, const PartitionEnds *ends, TimestampTz at,
 					  Snapshot snapshot);
 
 /*
- * The offset nearest to one on which a cursor may stand: not before what is retained, not behind the last message that the
- * snapshot sees, and not behind any that it does not see and that may become visible (the gap rule). Looks at the segments
- * between there and the first cursor that is found before it.
+ * The valid cursor position nearest to offset: not before what is retained, not after the last visible message, and not
+ * after any message that may still become visible (the gap rule). Scans back until it meets a cursor.
  */
 int64 log_settled(const LogPositions *positions, int64 partition_id, const PartitionEnds *ends, int64 offset,
 				  Snapshot snapshot);
 
 /*
- * Where a group stands in a partition in which it has no cursor, as committed. exact: never behind what may still become
- * visible, which whoever writes or deletes needs, and which may cost a scan; else where it seems.
+ * The committed offset of a group that has no cursor in the partition. Callers that write or delete need it exact:
+ * never after a message that may still become visible. That may cost a scan.
  */
 int64 group_start_in(const LogPositions *positions, int64 partition_id, const GroupRow *group,
 					 const PartitionEnds *ends, Snapshot snapshot, bool exact);

@@ -26,7 +26,7 @@ use_decompressor(core::SegmentReader *reader, core::ByteBuffer scratch)
 	reader->set_memory(scratch, decompressor);
 }
 
-/* Take note of what the reader says; true when all is well. */
+/* Record a failure in frames->trouble. Returns true on success. */
 bool
 note(SegmentFrames *frames, core::Status status)
 {
@@ -110,7 +110,7 @@ segment_frames_close(SegmentFrames *frames)
 
 /* Is a group in headers -> "queen_redriven" -> "consumer_groups"? */
 static bool
-headers_name(core::ByteView headers, const char *consumer_group)
+headers_list_group(core::ByteView headers, const char *consumer_group)
 {
 	Jsonb *copy = (Jsonb *) palloc(VARHDRSZ + headers.size());
 	JsonbValue redriven;
@@ -138,7 +138,7 @@ segment_is_for(const LogReader *reader, const char *consumer_group)
 	int64 offset;
 	bool is_for = true;
 
-	/* an addressed message is alone in its segment: batches are not looked at */
+	/* an addressed message is alone in its segment */
 	if (reader->base != reader->end)
 		return true;
 	head = (struct varlena *) DatumGetPointer(reader->blob);
@@ -151,7 +151,7 @@ segment_is_for(const LogReader *reader, const char *consumer_group)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(frames.context);
 
-		is_for = headers_name(frame.headers, consumer_group);
+		is_for = headers_list_group(frame.headers, consumer_group);
 		MemoryContextSwitchTo(caller);
 	}
 	segment_frames_close(&frames);

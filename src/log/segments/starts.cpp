@@ -56,7 +56,7 @@ log_start_create(int64 log_id, int64 partition_id)
 	LogStart common;
 	LogStart start;
 
-	/* read now: a partition of this name may have been deleted until ours was inserted */
+	/* read only now: until our row was inserted, a partition of this name may have been deleted */
 	log_start_read(log_start_of_new(log_id), &common);
 	start.offset = common.offset;
 	if (start.offset > 0)

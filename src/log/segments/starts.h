@@ -10,7 +10,7 @@
 namespace queen
 {
 
-/* log_start of a partition that was deleted: whoever still knows its id must not push to it. */
+/* The log_start of a deleted partition. It stops pushes by backends that have cached the id. */
 inline constexpr int64 log_start_deleted = PG_INT64_MAX;
 
 /* Columns of queen.log_starts, from 0. */
@@ -25,7 +25,7 @@ enum StartColumn : int
 struct LogStart
 {
 	int64 offset = 0;						  /* the first that is retained */
-	TimestampTz last_created_at = DT_NOBEGIN; /* the newest segment's that was deleted */
+	TimestampTz last_created_at = DT_NOBEGIN; /* of the newest deleted segment */
 	bool stored = false;
 	ItemPointerData tid = {};
 };
@@ -33,15 +33,15 @@ struct LogStart
 /* Find a partition's row with a scan on the table's key, whatever its snapshot; the default when there is none. */
 void log_start_find(IndexScan *scan, int64 partition_id, LogStart *start);
 
-/* Read with the latest snapshot; the default when there is no row. For what follows from it, hold the partition's lock. */
+/* The same with the latest snapshot. The result stays true only while the partition's lock is held. */
 void log_start_read(int64 partition_id, LogStart *start);
 
 /* Write over what was read under the partition's lock, which must then be held to the transaction's end. */
 void log_start_write(int64 partition_id, const LogStart *start);
 
 /*
- * A log has a row as well, under its negated id: where partitions begin that are created in it from now on. That is after all that partitions
- * of the same names have had, so that no offset is given twice under a name.
+ * A log has a row as well, under its negated id, with the first offset of new partitions. That is above all offsets of
+ * deleted partitions, so that no offset is used twice under one name.
  */
 inline int64
 log_start_of_new(int64 log_id)
@@ -49,7 +49,7 @@ log_start_of_new(int64 log_id)
 	return -log_id;
 }
 
-/* Begin a partition there that this transaction has just created. */
+/* Set the start of a partition that this transaction has just created. */
 void log_start_create(int64 log_id, int64 partition_id);
 
 } // namespace queen

@@ -1,9 +1,9 @@
 /*
- * tail_cache.h: where partitions end, in shared memory: what saves an append the search for the newest segment.
+ * tail_cache.h: where partitions end, in shared memory, which saves an append the search for the newest segment.
  *
- * Of fixed size: a partition takes the place of another, and whoever finds none searches. Without preload there is none.
- * All of it but TailCache::forget is called under the partition's lock only, by which a tail that is there is never below the
- * newest segment nor below log_start. Nothing here raises, allocates or waits.
+ * The size is fixed, so entries may be evicted; without preload there are none. Everything but TailCache::forget needs
+ * the partition's lock, which ensures that a cached tail is never below the newest segment or log_start. Nothing here
+ * raises, allocates or waits.
  */
 #ifndef QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
 #define QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
