@@ -10,6 +10,7 @@
 #include "log/pop/failed_deliveries.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
+#include "server/result_rows.h"
 
 namespace queen
 {
@@ -17,37 +18,15 @@ namespace queen
 namespace
 {
 
-struct Names
-{
-	QueueRow queue;
-	GroupRow group;
-	PartitionRow partition;
-};
-
-enum BlockedColumn : int
-{
-	col_tenant,
-	col_queue,
-	col_partition,
-	col_consumer_group,
-	col_msg_offset,
-	col_reason,
-	col_attempts,
-	col_blocked_until,
-	col_error,
-	col_blocking_xid,
-	blocked_cols,
-};
-
-/* Why a cursor's partition delivers nothing although something is there. */
+/* Why a partition delivers nothing although it has messages. */
 struct Block
 {
-	const char *reason; /* null: it delivers, or nothing is there */
+	const char *reason; /* null if it is not blocked */
 	int64 offset;
-	TransactionId xid; /* who is in the way */
+	TransactionId xid; /* the blocking transaction */
 };
 
-/* The transaction that has taken or locked a cursor in the slot and not ended, if there is one. */
+/* The running transaction that has locked or changed the cursor in the slot, if any. */
 TransactionId
 holder_of(TupleTableSlot *slot)
 {
@@ -67,7 +46,7 @@ holder_of(TupleTableSlot *slot)
 	return holder;
 }
 
-/* cursor: gets what its last delivery has left, if that rolled back. */
+/* Also adds deliveries that rolled back to *cursor. */
 Block
 find_block(SegmentTable *segments, int64 partition_id, int64 group_id, TransactionId holder, Cursor *cursor,
 		   TimestampTz now)
@@ -107,18 +86,10 @@ find_block(SegmentTable *segments, int64 partition_id, int64 group_id, Transacti
 	return block;
 }
 
-/* What the ids of a cursor are called; false when it is being cleaned away. */
-bool
-find_names(QueueTable *queues, PartitionTable *partitions, int64 partition_id, int64 group_id, Names *names)
-{
-	return partition_find_by_id(partitions, partition_id, &names->partition) &&
-		   group_find_by_id(group_id, &names->group) && queue_find_by_id(queues, names->group.queue_id, &names->queue);
-}
-
 /* A call under way. */
 struct Report
 {
-	ReturnSetInfo *rsinfo;
+	FunctionCallInfo fcinfo;
 	TimestampTz now;
 	QueueTable queues;
 	PartitionTable partitions;
@@ -127,82 +98,44 @@ struct Report
 	Snapshot snapshot;
 };
 
-/* A row, if the cursor of a group in a partition delivers nothing although something is there. */
+/* Add a row if the cursor is blocked. */
 void
 report_cursor(Report *report, int64 partition_id, int64 group_id, TransactionId holder, Cursor *cursor)
 {
 	const Block block = find_block(&report->segments, partition_id, group_id, holder, cursor, report->now);
-	Names names;
-	Datum values[blocked_cols] = {};
-	bool nulls[blocked_cols] = {};
+	const bool has_xid = TransactionIdIsValid(block.xid);
+	PartitionRow partition;
+	GroupRow group;
+	QueueRow queue;
 
-	if (block.reason == nullptr || !find_names(&report->queues, &report->partitions, partition_id, group_id, &names))
+	/* a cursor without names is about to be cleaned up */
+	if (block.reason == nullptr || !partition_find_by_id(&report->partitions, partition_id, &partition) ||
+		!group_find_by_id(group_id, &group) || !queue_find_by_id(&report->queues, group.queue_id, &queue))
 		return;
-	values[col_tenant] = UUIDPGetDatum(&names.queue.tenant);
-	values[col_queue] = CStringGetTextDatum(names.queue.name);
-	values[col_partition] = CStringGetTextDatum(names.partition.name);
-	values[col_consumer_group] = CStringGetTextDatum(names.group.name);
-	values[col_msg_offset] = Int64GetDatum(block.offset);
-	values[col_reason] = CStringGetTextDatum(block.reason);
-	values[col_attempts] = Int32GetDatum(cursor_deliveries(cursor, block.offset));
-	nulls[col_blocked_until] = TransactionIdIsValid(block.xid);
-	values[col_blocked_until] = TimestampTzGetDatum(cursor->blocked_until);
-	nulls[col_error] = cursor->last_error == nullptr;
-	values[col_error] = PointerGetDatum(cursor->last_error);
-	nulls[col_blocking_xid] = !TransactionIdIsValid(block.xid);
-	values[col_blocking_xid] = TransactionIdGetDatum(block.xid);
-	tuplestore_putvalues(report->rsinfo->setResult, report->rsinfo->setDesc, values, nulls);
+	put_row(report->fcinfo, {&queue.tenant, queue.name, partition.name, group.name, block.offset, block.reason,
+							 cursor_deliveries(cursor, block.offset), null_if(has_xid, cursor->blocked_until),
+							 datum_cell(PointerGetDatum(cursor->last_error), cursor->last_error == nullptr),
+							 datum_cell(TransactionIdGetDatum(block.xid), !has_xid)});
 }
 
-/* Read a whole table with a snapshot, each row in a memory context that is reset after it. */
+/* Like table_each, in a memory context that is reset after each row. */
+template <typename Visit>
 void
-scan_table(Report *report, Table which, Snapshot snapshot, void (*fn)(Report *, TupleTableSlot *, Snapshot))
+scan_table(Table which, Snapshot snapshot, Visit visit)
 {
-	Relation table = open_table(which, AccessShareLock);
-	TupleTableSlot *slot = table_slot_create(table, nullptr);
-	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen blocked", ALLOCSET_DEFAULT_SIZES);
 
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
+	table_each(which, snapshot, [&](TupleTableSlot *slot) {
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 
-		CHECK_FOR_INTERRUPTS();
-		fn(report, slot, snapshot);
+		visit(slot);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-	table_close(table, NoLock);
+	});
 	MemoryContextDelete(per_row);
 }
 
-void
-report_state(Report *report, TupleTableSlot *slot, Snapshot snapshot)
-{
-	int64 keys[2];
-	Cursor cursor;
-
-	(void) snapshot;
-	cursor_read_slot(slot, keys, &cursor);
-	report_cursor(report, keys[0], keys[1], holder_of(slot), &cursor);
-}
-
-/* First contact of a group with a partition: what it has inserted is in no other's sight. */
-void
-report_birth(Report *report, TupleTableSlot *slot, Snapshot dirty)
-{
-	const TransactionId holder = dirty->xmin;
-	Cursor cursor;
-	bool isnull;
-
-	if (TransactionIdIsValid(holder))
-		report_cursor(report, DatumGetInt64(slot_getattr(slot, 1, &isnull)),
-					  DatumGetInt64(slot_getattr(slot, 2, &isnull)), holder, &cursor);
-}
-
-/* A first contact that rolled back has left no row at all. */
+/* A group's first claim of a partition leaves no cursor at all if it rolls back. */
 void
 report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
 {
@@ -225,23 +158,34 @@ QUEEN_FUNCTION(queen_stat_blocked)
 Datum
 queen_stat_blocked(PG_FUNCTION_ARGS)
 {
-	Report report = {};
+	Report report = {fcinfo};
 	SnapshotData dirty;
 
 	InitMaterializedSRF(fcinfo, 0);
-	report.rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	report.now = GetCurrentTimestamp();
 	queue_table_open(&report.queues, AccessShareLock);
 	partition_table_open(&report.partitions, AccessShareLock);
 	segment_table_open(&report.segments);
 	era_open_to_read(&report.cursors, &cursor_table);
 	report.snapshot = register_latest_snapshot();
-	scan_table(&report, Table::log_cursors, report.snapshot, report_state);
+	scan_table(Table::log_cursors, report.snapshot, [&](TupleTableSlot *slot) {
+		int64 keys[2];
+		Cursor cursor;
+
+		cursor_read_slot(slot, keys, &cursor);
+		report_cursor(&report, keys[0], keys[1], holder_of(slot), &cursor);
+	});
 	failed_delivery_each(own_tables(), report_failed, &report);
 	era_close(&report.cursors);
 	UnregisterSnapshot(report.snapshot);
 	InitDirtySnapshot(dirty);
-	scan_table(&report, Table::log_consumers, &dirty, report_birth);
+	/* cursors that running transactions are creating */
+	scan_table(Table::log_consumers, &dirty, [&](TupleTableSlot *slot) {
+		Cursor cursor;
+
+		if (TransactionIdIsValid(dirty.xmin))
+			report_cursor(&report, slot_int8(slot, 0), slot_int8(slot, 1), dirty.xmin, &cursor);
+	});
 	segment_table_close(&report.segments);
 	partition_table_close(&report.partitions);
 	queue_table_close(&report.queues);

@@ -1,8 +1,8 @@
 /*
  * dead_admin.cpp: queen.list_dead, purge_dead and redrive.
  *
- * Raises. Locks: purge_dead and redrive the rows that they delete, in dead_id order, waiting for whoever is at them; redrive
- * also holds the queue's row; all to the end of the transaction. Runs in backends, list_dead also on a standby.
+ * Raises. purge_dead and redrive wait for and lock the rows that they delete, in dead_id order; redrive first locks the
+ * queue's row. list_dead also works on a standby.
  */
 #include "log/letters/dead_letters.h"
 #include "log/names/groups.h"
@@ -10,6 +10,7 @@
 #include "log/names/queues.h"
 #include "log/pending/timer_rows.h"
 #include "log/push/push_message.h"
+#include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/json.h"
@@ -36,7 +37,7 @@ compare_ids(const void *a, const void *b)
 	return left < right ? -1 : left > right;
 }
 
-/* The arguments queue, consumer_group and dead_ids; the last two may be null: then any. Not yet the queue's id. */
+/* Read the arguments queue, consumer_group and dead_ids; null means any. Does not set queue_id. */
 DeadChoice
 choice_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 {
@@ -73,8 +74,8 @@ choice_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 }
 
 /*
- * Hold the queue that letters go back to. Where they wait for one of that name it is made, as by a push, or by an enqueue if one of them has a priority.
- * False: none is chosen.
+ * Lock the queue that letters return to. If only letters have its name, create it as a push would, or an enqueue if one
+ * has a priority. Returns false if it is missing and no letter is chosen.
  */
 bool
 hold_queue(DeadChoice *choice, QueueRow *queue)
@@ -99,12 +100,12 @@ hold_queue(DeadChoice *choice, QueueRow *queue)
 	return wanted;
 }
 
-/* What has to be known of a dead letter before its message is read. */
+/* A dead letter without its message. */
 struct Letter
 {
 	ItemPointerData tid;
 	int64 dead_id;
-	int64 msg_offset; /* of a log 0 and more */
+	int64 msg_offset; /* 0 unless it comes from a log */
 	core::Uuid message_id;
 	char *partition;
 	char *group;	 /* null: it was a timer's, or a work queue's */
@@ -112,7 +113,7 @@ struct Letter
 	int16 priority;	 /* of a work queue, 0: none */
 };
 
-/* Messages go back in the order in which they were pushed; letters of one message come together. */
+/* Sort in push order, which also brings the letters of one message together. */
 int
 compare_letters(const void *a, const void *b)
 {
@@ -130,8 +131,7 @@ compare_letters(const void *a, const void *b)
 bool
 is_same_message(const Letter *a, const Letter *b)
 {
-	return strcmp(a->partition, b->partition) == 0 &&
-		   memcmp(a->message_id.bytes, b->message_id.bytes, sizeof(a->message_id.bytes)) == 0;
+	return strcmp(a->partition, b->partition) == 0 && a->message_id == b->message_id;
 }
 
 char *
@@ -166,43 +166,32 @@ letter_of(TupleTableSlot *slot)
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED),
 						errmsg("dead letter %lld has no message of a %s queue", (long long) letter.dead_id, kind),
 						errhint("queen.purge_dead() removes it.")));
-	/* a timer's may be in a queue of another kind than it was meant for */
+	/* a timer's queue may turn out to be of the other kind */
 	if (letter.partition == nullptr)
 		letter.partition = name_to_cstring(default_partition);
 	return letter;
 }
 
-/*
- * Delete up to most of the chosen letters. Whoever else redrives or purges one is waited for, and then it is gone, or ours.
- * Messages are not read yet: they may be large.
- */
-Letter *
-take_letters(DeadScan *scan, int64 most, int *count)
+/* Delete up to `most` chosen letters, waiting for concurrent deletions. Messages may be large and are not read yet. */
+LocalArray<Letter>
+take_letters(DeadScan *scan, int64 most)
 {
-	Letter *letters = nullptr;
-	int room = 0;
+	LocalArray<Letter> letters = {};
 
-	*count = 0;
 	PushActiveSnapshot(scan->snapshot);
-	while (*count < most && dead_scan_next(scan))
+	while (letters.count < most && dead_scan_next(scan))
 	{
 		Letter letter = letter_of(scan->slot);
 
 		if (!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
 			continue;
-		if (*count == room)
-		{
-			room = Max(room * 2, 64);
-			letters = letters == nullptr ? (Letter *) palloc(sizeof(Letter) * (Size) room)
-										 : (Letter *) repalloc(letters, sizeof(Letter) * (Size) room);
-		}
-		letters[(*count)++] = letter;
+		letters.append(letter);
 	}
 	PopActiveSnapshot();
 	return letters;
 }
 
-/* Has an earlier letter of the message the same group? It was given up, sought back, and given up again. */
+/* Does one of these letters name the group? After a seek, a group can give up on a message twice. */
 bool
 names_group(const Letter *letters, int count, const char *group)
 {
@@ -212,7 +201,7 @@ names_group(const Letter *letters, int count, const char *group)
 	return false;
 }
 
-/* The headers of a message that goes back: its own, and "queen_redriven", which says what it was. */
+/* The message's own headers, plus "queen_redriven" with its origin. */
 Jsonb *
 redriven_headers(Datum headers, bool no_headers, const Letter *letters, int count, bool addressed)
 {
@@ -234,11 +223,14 @@ redriven_headers(Datum headers, bool no_headers, const Letter *letters, int coun
 	return jsonb_with(no_headers ? nullptr : DatumGetJsonbP(headers), "queen_redriven", origin.data);
 }
 
-/* Push the message that count letters are of, into a work queue unless that is null. Their rows are deleted, but the snapshot of the scan still sees them. */
+/*
+ * Push the message that these letters share, or enqueue it if work is set. Their rows are deleted, but the scan's
+ * snapshot still sees them.
+ */
 void
 push_again(DeadScan *scan, PutTarget *work, const Letter *letters, int count, bool to_group_only)
 {
-	/* a timer's letter is no group's */
+	/* a timer's letter has no group */
 	const bool addressed = to_group_only && letters[0].group != nullptr;
 	TupleTableSlot *slot = scan->slot;
 	ItemPointerData tid = letters[0].tid;
@@ -268,7 +260,7 @@ push_again(DeadScan *scan, PutTarget *work, const Letter *letters, int count, bo
 	ExecClearTuple(slot);
 }
 
-/* What is for a group that does not exist would be for nobody. */
+/* A message addressed to a missing group would never be delivered. */
 void
 check_groups(const QueueRow *queue, const Letter *letters, int count)
 {
@@ -315,7 +307,7 @@ push_all(DeadScan *scan, const QueueRow *queue, Letter *letters, int count, bool
 	MemoryContextDelete(per_message);
 }
 
-/* Nothing was found of a group: is its name a typing error? Version 1.0 said nothing, so it is no error. */
+/* When nothing was found, point out a mistyped group. Version 1.0 accepted it, so this is not an error. */
 void
 notice_unknown_group(const DeadChoice *choice)
 {
@@ -400,17 +392,16 @@ queen_purge_dead(PG_FUNCTION_ARGS)
 	return Int64GetDatum(count);
 }
 
-/* queen.redrive(queue, consumer_group, dead_ids, max_rows, to_group_only) returns bigint; version 1.0 has no last argument */
+/* queen.redrive(queue, consumer_group, dead_ids, max_rows, to_group_only) returns bigint; 1.0 lacks the last one */
 Datum
 queen_redrive(PG_FUNCTION_ARGS)
 {
 	DeadChoice choice;
 	QueueRow queue;
 	DeadScan scan;
-	Letter *letters;
+	LocalArray<Letter> letters;
 	int64 most;
 	bool to_group_only;
-	int count;
 
 	guard_write("queen.redrive()");
 	choice = choice_arguments(fcinfo, 1, 2);
@@ -418,20 +409,20 @@ queen_redrive(PG_FUNCTION_ARGS)
 	if (PG_NARGS() > 4 && PG_ARGISNULL(4))
 		raise_null_argument("to_group_only");
 	to_group_only = PG_NARGS() > 4 && PG_GETARG_BOOL(4);
-	/* what goes back to the queue must not make it anew because somebody drops it meanwhile */
+	/* after a concurrent drop, our pushes would recreate the queue */
 	if (!hold_queue(&choice, &queue))
 		return Int64GetDatum(0);
 	dead_scan_open(&scan, &choice, RowExclusiveLock);
-	letters = take_letters(&scan, most, &count);
+	letters = take_letters(&scan, most);
 	if (to_group_only)
-		check_groups(&queue, letters, count);
-	push_all(&scan, &queue, letters, count, to_group_only);
+		check_groups(&queue, letters.items, letters.count);
+	push_all(&scan, &queue, letters.items, letters.count, to_group_only);
 	dead_scan_close(&scan);
-	if (count == 0)
+	if (letters.count == 0)
 		notice_unknown_group(&choice);
 	CommandCounterIncrement();
 	push_write_through();
-	return Int64GetDatum(count);
+	return Int64GetDatum(letters.count);
 }
 
 } // namespace queen

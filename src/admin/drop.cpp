@@ -1,8 +1,8 @@
 /*
- * drop.cpp: queen.drop_queue and purge_queue. README.md of this folder has the protocol between them and pushes.
+ * drop.cpp: queen.drop_queue and purge_queue. README.md has the protocol between them and pushes.
  *
- * Raises. Locks: the rows of the queue, its groups, rules, timers and their dead letters, to the end of the transaction, waiting for
- * whoever changes them; each of its partitions for a moment; waits for the transactions that have written pushes to it. Runs in backends.
+ * Raises. Waits for and locks the rows of the queue, its groups, rules, timers and their dead letters. Locks each
+ * partition briefly, and waits for the transactions that have written to the log.
  */
 #include "hotlist/journal.h"
 #include "log/letters/dead_letters.h"
@@ -18,6 +18,7 @@
 #include "log/segments/partition_lock.h"
 #include "log/segments/positions.h"
 #include "log/segments/segment_rows.h"
+#include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"
@@ -31,17 +32,9 @@ namespace
 {
 
 /* Transactions that were seen to write into the log. */
-struct Writers
-{
-	TransactionId *xids;
-	int count;
-	int room;
-};
+using Writers = LocalArray<TransactionId>;
 
-/*
- * The transactions that may have written segments at a moment: whoever does holds the lock of queen.log_segments to its end,
- * a prepared one, too.
- */
+/* Transactions that may have written segments: a writer, even if prepared, locks queen.log_segments until it ends. */
 struct Suspects
 {
 	VirtualTransactionId *vxids;
@@ -70,26 +63,21 @@ any_is_left(Suspects *suspects)
 void
 add_writer(Writers *writers, TransactionId xid)
 {
-	for (int i = 0; i < writers->count; i++)
-		if (writers->xids[i] == xid)
+	for (const TransactionId known : *writers)
+		if (known == xid)
 			return;
-	if (writers->count == writers->room)
-	{
-		writers->room *= 2;
-		writers->xids = (TransactionId *) repalloc(writers->xids, sizeof(TransactionId) * (Size) writers->room);
-	}
-	writers->xids[writers->count++] = xid;
+	writers->append(xid);
 }
 
 /*
- * The running transactions with segments in a partition. They may lie below committed ones, but not below what a cursor has
- * passed, and there are none when no suspect is left.
+ * Find the running transactions with segments in a partition. These may lie below committed segments, but not below any
+ * cursor, and there are none once all suspects have ended.
  */
 void
 find_writers(const SegmentTable *segments, const EraHandle *cursors, int64 partition_id, Suspects *suspects,
 			 Writers *writers)
 {
-	constexpr int rows_between = 100; /* looks at the suspects */
+	constexpr int rows_between = 100; /* checks of the suspects */
 	Snapshot snapshot = register_latest_snapshot();
 	CursorWalk passed;
 	IndexScan scan;
@@ -113,9 +101,9 @@ find_writers(const SegmentTable *segments, const EraHandle *cursors, int64 parti
 }
 
 /*
- * Make every push notice the queue's row, which says that the log is gone to whoever looks dirty; pushes do, under the lock
- * of the first partition that they write to. Whoever has the lock after us looks. The walk is dirty as well: a push may have
- * written to a partition that its own transaction brings to life.
+ * Make every later push notice the drop. Locking a partition discards its cached tail, and a push that finds no tail
+ * checks the queue's row with a dirty snapshot. The walk is dirty, too, because a push may have written to a partition
+ * that its own transaction is creating.
  */
 void
 pass_partitions(const QueueRow *queue)
@@ -134,11 +122,11 @@ pass_partitions(const QueueRow *queue)
 	partition_walk_close(&walk);
 }
 
-/* Those that came before are suspects then, as long as they run: look who of them has written to the log, and wait for it. */
+/* Stop new writers of the log, and wait for those that came first. */
 void
 wait_for_writers(const QueueRow *queue)
 {
-	Writers writers = {(TransactionId *) palloc(sizeof(TransactionId) * 64), 0, 64};
+	Writers writers = {};
 	SnapshotData dirty;
 	SegmentTable segments;
 	Suspects suspects;
@@ -162,11 +150,11 @@ wait_for_writers(const QueueRow *queue)
 	partition_walk_close(&walk);
 	era_close(&cursors);
 	segment_table_close(&segments);
-	for (int i = 0; i < writers.count; i++)
-		XactLockTableWait(writers.xids[i], nullptr, nullptr, XLTW_None);
+	for (const TransactionId xid : writers)
+		XactLockTableWait(xid, nullptr, nullptr, XLTW_None);
 }
 
-/* The new log of a purged queue goes on where the old one ends: who remembers offsets must not take new messages for old ones. */
+/* Start the new log where the old one ends, so that clients that remember offsets never see one reused. */
 void
 continue_offsets(const QueueRow *queue)
 {
@@ -216,7 +204,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 
 	guard_write("queen.drop_queue()");
 	name = queue_argument(fcinfo, Right::admin);
-	/* before the queue's row is marked: a fire that holds one of them waits for whoever has */
+	/* do this before deleting the queue's row: a transaction that is firing one of these would wait for us */
 	waiting = rules_delete_of_queue(setting_tenant(), name) + timers_delete_of_queue(setting_tenant(), name);
 	queue_table_open(&queues, RowExclusiveLock);
 	found = queue_delete(&queues, setting_tenant(), name, &queue);
@@ -230,7 +218,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 		journal_changes();
 		journal_forget_queue(own_tables(), queue.queue_id);
 	}
-	/* also where the queue is not there yet: what its timers have left, and what this transaction has pushed to it */
+	/* even a missing queue may have dead timers, and pushes in our buffer */
 	waiting += dead_letters_delete_of_no_queue(setting_tenant(), name);
 	push_buffer_void(setting_tenant(), name);
 	return BoolGetDatum(found || waiting > 0);

@@ -1,7 +1,7 @@
 /*
  * find.cpp: queen.find.
  *
- * Raises. No locks but the tables'. Runs in backends and on a standby. All of an answer is read with one latest snapshot.
+ * Raises. Locks only tables, and works on a standby. Reads messages and dead letters with one snapshot.
  */
 #include "core/uuid7.h"
 #include "log/letters/dead_letters.h"
@@ -22,10 +22,7 @@ namespace queen
 namespace
 {
 
-/*
- * A message's id bears the time of its push, its segment the later one of its commit; both by the server's clock, which may
- * have been set back between them.
- */
+/* An id has the time of the push, its segment that of the commit. The clock may have been set back in between. */
 constexpr int64 clock_slack = 10 * USECS_PER_MINUTE;
 
 /* What is sought, and what it is read from. */
@@ -48,7 +45,7 @@ time_of(const core::Uuid &id)
 	return (int64) core::uuid7_millis(id) * 1000 - epoch_difference;
 }
 
-/* Pushes of one transaction have ids that ascend, so mostly the first one tells; what timers have brought is read to the end. */
+/* Ids ascend within a transaction, so the first usually decides. Segments written by timers are read to the end. */
 bool
 find_in_segment(const LogReader *segment, const Search *search, const char *partition, int64 *offset)
 {
@@ -68,7 +65,7 @@ find_in_segment(const LogReader *segment, const Search *search, const char *part
 	return found;
 }
 
-/* Read a partition from the id's time on; nothing tells how long after its push a message was committed. */
+/* Read from the id's time to the end, because the commit may have come any time after the push. */
 bool
 find_in_partition(const LogPositions *positions, const Search *search, const PartitionRow *partition)
 {
@@ -103,7 +100,6 @@ find_in_log(const Search *search)
 	SegmentTable segments;
 	LogPositions positions;
 	PartitionWalk walk;
-	bool found = false;
 
 	segment_table_open(&segments);
 	log_positions_open(&positions, &segments, nullptr);
@@ -116,14 +112,9 @@ find_in_log(const Search *search)
 			find_in_partition(&positions, search, &row);
 	}
 	else
-		while (!found)
-		{
-			const PartitionRow *partition = partition_walk_next(&walk);
-
-			if (partition == nullptr)
+		while (const PartitionRow *partition = partition_walk_next(&walk))
+			if (find_in_partition(&positions, search, partition))
 				break;
-			found = find_in_partition(&positions, search, partition);
-		}
 	partition_walk_close(&walk);
 	log_positions_close(&positions);
 	segment_table_close(&segments);
@@ -162,7 +153,7 @@ find_in_dead_letters(const Search *search)
 	table_close(table, NoLock);
 }
 
-/* Is it a timer's, which waits in the queue's name? */
+/* Timers are stored under the queue's name, which need not exist. */
 bool
 find_in_timers(const Search *search)
 {
@@ -197,7 +188,7 @@ message_id_argument(FunctionCallInfo fcinfo, int argno)
 	if (PG_ARGISNULL(argno))
 		raise_null_argument("message_id");
 	id = uuid_from_datum(PG_GETARG_DATUM(argno));
-	/* "nowhere" would be true, and hide that something else was asked for */
+	/* an empty result would hide the caller's mistake */
 	if (!core::uuid7_is_one(id))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a message id", uuid_text(id)),
 						errhint("Message ids are UUIDs of version 7; queen.push() and queen.pop() give them.")));
@@ -225,7 +216,7 @@ queen_find(PG_FUNCTION_ARGS)
 		search.partition = name_argument(fcinfo, 2, "partition");
 	InitMaterializedSRF(fcinfo, 0);
 	search.fcinfo = fcinfo;
-	/* before the log: what is fired in between is then there */
+	/* timers first: one that fires in between is then found in the queue */
 	if (find_in_timers(&search))
 		return (Datum) 0;
 	has_queue = dead_queue_find(setting_tenant(), search.name, &search.queue);

@@ -1,8 +1,8 @@
 /*
  * group_views.cpp: queen.list_groups and lag.
  *
- * Raises. No locks but the tables'. Runs in backends and on a standby. All of an answer is read with one latest snapshot;
- * per partition and group it takes one probe for the cursor and, where that lags, two for a time.
+ * Raises. Locks only tables, and works on a standby. Reads with one snapshot. Each partition and group costs one probe
+ * for the cursor and, if it lags, two for a time.
  */
 #include "log/names/groups.h"
 #include "log/names/partition_walk.h"
@@ -30,7 +30,7 @@ enum class State
 
 constexpr const char *state_names[] = {"idle", "ready", "leased", "blocked"};
 
-/* How a group stands in a partition. */
+/* A group's position in a partition. */
 struct Standing
 {
 	bool has_cursor;
@@ -41,7 +41,7 @@ struct Standing
 	State state;
 };
 
-/* What an answer is read from. */
+/* What a call reads from. */
 struct View
 {
 	QueueRow queue;
@@ -88,7 +88,7 @@ stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow 
 		cursor.committed = group_start_in(&view->positions, partition_id, group, ends, view->snapshot, false);
 	era_release_snapshot(&view->cursors);
 
-	/* what retention deleted before the group came to it is no lag */
+	/* messages that retention has deleted do not count as lag */
 	standing.committed = Max(cursor.committed, ends->first - 1);
 	standing.lag = Max(ends->last - standing.committed, 0);
 	standing.lagging = standing.lag > 0 && log_time_after(&view->positions, partition_id, standing.committed,
@@ -134,8 +134,8 @@ QUEEN_FUNCTION(queen_list_groups)
 QUEEN_FUNCTION(queen_lag)
 
 /*
- * queen.list_groups(queue) returns setof (consumer_group, start_at, paused, created_at, active_at, partitions, lag, leased,
- * blocked, oldest_at)
+ * queen.list_groups(queue) returns setof (consumer_group, start_at, paused, created_at, active_at, partitions, lag,
+ * leased, blocked, oldest_at)
  */
 Datum
 queen_list_groups(PG_FUNCTION_ARGS)

@@ -1,7 +1,7 @@
 /*
  * pause.cpp: queen.pause and resume.
  *
- * Raises. Locks: the row of the queue or group, waiting for whoever changes it, to the transaction's end. Runs in backends.
+ * Raises. Waits for and locks the row of the queue or group.
  */
 #include "log/names/groups.h"
 #include "log/names/queues.h"

@@ -1,8 +1,8 @@
 /*
  * seek.cpp: queen.seek, seek_to_time, seek_to_end.
  *
- * Raises. Locks: the group's cursor rows, waiting for whoever holds them, in partition order, to the transaction's end;
- * under each its partition's seek lock for a moment. Runs in backends, in every isolation level.
+ * Raises. Waits for and locks the group's cursors in partition order, and after each one briefly takes the partition's
+ * seek lock. Works at every isolation level.
  */
 #include "hotlist/journal.h"
 #include "log/names/groups.h"
@@ -42,9 +42,9 @@ struct Seek
 	LogPositions positions;
 };
 
-/* Lock the group's cursor in a partition, or begin its birth: then true. Waits for other transactions at it. */
+/* Lock the group's cursor, waiting if necessary, or begin to create it. Returns true if it is new. */
 bool
-seize(EraHandle *cursors, int64 partition_id, int64 group_id, Cursor *cursor)
+lock_cursor(EraHandle *cursors, int64 partition_id, int64 group_id, Cursor *cursor)
 {
 	for (;;)
 	{
@@ -63,7 +63,7 @@ seize(EraHandle *cursors, int64 partition_id, int64 group_id, Cursor *cursor)
 			/* the row may have changed while we waited: then look again */
 			locked = era_lock(cursors, true) == EraLock::ok;
 		}
-		/* the row is ours: its columns are copied, but for what cursor_move forgets */
+		/* *cursor no longer needs the row, except for what cursor_move resets */
 		era_release_snapshot(cursors);
 		UnregisterSnapshot(snapshot);
 		if (is_new || locked)
@@ -78,18 +78,17 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 {
 	Cursor cursor;
 	PartitionEnds ends;
-	bool is_new = seize(&seek->cursors, partition->partition_id, seek->group_id, &cursor);
+	bool is_new = lock_cursor(&seek->cursors, partition->partition_id, seek->group_id, &cursor);
 	const int64 partition_id = partition->partition_id;
 	Snapshot snapshot;
 	int64 target;
 
 	/*
-	 * Retention decides under this lock, by where cursors stand and may come to stand: either it has decided and its commit
-	 * says where the log begins, or it meets what is written here.
+	 * Retention reads cursors under this lock: either we see the log's new start, or it sees the cursor that we write.
 	 */
 	if (!partition_seek_lock(partition_id))
 		raise_partition_locked(partition->name, seek->queue);
-	/* after the waits: the end is where it is now */
+	/* take the snapshot after the waits, to see the current end */
 	snapshot = register_latest_snapshot();
 	log_ends(&seek->positions, partition_id, snapshot, &ends);
 	target = ends.last;
@@ -109,7 +108,7 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	journal_pending(own_tables(), seek->queue_id, seek->group_id, partition_id);
 }
 
-/* The functions' common part: arguments queue, consumer_group and, at argno, partition. */
+/* Read the arguments queue, consumer_group and partition, and move the cursors. */
 Datum
 run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 {

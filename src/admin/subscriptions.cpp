@@ -1,14 +1,15 @@
 /*
  * subscriptions.cpp: queen.subscribe and unsubscribe.
  *
- * Raises. Locks: the group's unique key (subscribe) or row (unsubscribe), the keys of new cursors, to the transaction's end;
- * waits for running births of the queue and the group, and for whoever changes the group's row. Runs in backends.
+ * Raises. Locks the group's unique key (subscribe) or row (unsubscribe), and the keys of new cursors. Waits for
+ * transactions that are creating the queue, or creating or changing the group.
  */
 #include "hotlist/journal.h"
 #include "log/names/groups.h"
 #include "log/names/partition_walk.h"
 #include "log/names/queues.h"
 #include "log/segments/positions.h"
+#include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"
@@ -30,9 +31,8 @@ struct Start
 };
 
 void
-add_start_hint(void *arg)
+add_start_hint(void *)
 {
-	(void) arg;
 	errhint("Valid values are earliest, latest, and a timestamp.");
 }
 
@@ -40,7 +40,7 @@ Start
 start_argument(FunctionCallInfo fcinfo, int argno)
 {
 	Start start = {};
-	ErrorContextCallback context;
+	ErrorContextCallback context = {error_context_stack, add_start_hint, nullptr};
 	char *given;
 
 	if (PG_ARGISNULL(argno))
@@ -50,9 +50,6 @@ start_argument(FunctionCallInfo fcinfo, int argno)
 	if (start.latest || strcmp(given, "earliest") == 0)
 		return start;
 
-	context.callback = add_start_hint;
-	context.arg = nullptr;
-	context.previous = error_context_stack;
 	error_context_stack = &context;
 	start.at = DatumGetTimestampTz(
 		DirectFunctionCall3(timestamptz_in, CStringGetDatum(given), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
@@ -65,9 +62,9 @@ start_argument(FunctionCallInfo fcinfo, int argno)
 }
 
 /*
- * Give a new group a cursor at the end of each partition, as one snapshot sees it: what that could not see, be it running
- * or prepared, is delivered later. A partition without a visible message needs none, nor do those that are born later:
- * their beginning is behind the snapshot.
+ * Give a new group a cursor at the end of each partition, as one snapshot sees it. Running and prepared pushes are
+ * delivered later. Partitions without a visible message need no cursor, nor do those created later: all their messages
+ * come after the snapshot.
  */
 void
 seed_at_end(const QueueRow *queue, const GroupRow *group)
@@ -112,7 +109,7 @@ seed_at_end(const QueueRow *queue, const GroupRow *group)
 QUEEN_FUNCTION(queen_subscribe)
 QUEEN_FUNCTION(queen_unsubscribe)
 
-/* queen.subscribe(queue, consumer_group, start text, expires interval) returns void; version 1.0 has no last argument */
+/* queen.subscribe(queue, consumer_group, start, expires) returns void; version 1.0 lacks the last argument */
 Datum
 queen_subscribe(PG_FUNCTION_ARGS)
 {
@@ -136,14 +133,14 @@ queen_subscribe(PG_FUNCTION_ARGS)
 		queue_ensure(&queues, setting_tenant(), queue_name, setting_auto_create, &queue);
 		queue_check_kind(&queue, QueueKind::log, hint_for_groups);
 	}
-	/* whoever drops the queue meanwhile would not see the new group, and it would go along */
+	/* without the lock, a concurrent drop would miss the new group */
 	while (!queue_hold(&queues, setting_tenant(), queue_name, &queue));
 	queue_table_close(&queues);
 	journal_changes();
-	/* a group that is there stays where it is: only a seek moves it */
+	/* an existing group keeps its position: only a seek moves it */
 	if (!group_subscribe(setting_tenant(), queue.queue_id, group_name, start.has_time ? &start.at : nullptr, expires,
 						 &group))
-		/* it does not expire before its worker comes to the first pop */
+		/* keep it from expiring before its worker's first pop */
 		group_touch(&group);
 	else if (start.latest)
 		seed_at_end(&queue, &group);
@@ -153,39 +150,25 @@ queen_subscribe(PG_FUNCTION_ARGS)
 namespace
 {
 
-/* The ids of the queues in which the tenant has a group of a name. */
+struct Subscription
+{
+	int64 queue_id;
+};
+
+/* The queues in which the tenant has a group of this name. */
 struct QueuesOfGroup
 {
-	Name name;
-	int64 *ids;
-	int count;
-	int room;
+	const char *name;
+	LocalArray<Subscription> found;
 };
 
 void
 note_queue(const GroupRow *group, void *arg)
 {
-	QueuesOfGroup *queues = (QueuesOfGroup *) arg;
+	auto *queues = (QueuesOfGroup *) arg;
 
-	if (memcmp(&group->tenant, setting_tenant(), sizeof(pg_uuid_t)) != 0 ||
-		strlen(group->name) != (size_t) queues->name.size ||
-		memcmp(group->name, queues->name.data, (size_t) queues->name.size) != 0)
-		return;
-	if (queues->count == queues->room)
-	{
-		queues->room *= 2;
-		queues->ids = (int64 *) repalloc_huge(queues->ids, sizeof(int64) * (Size) queues->room);
-	}
-	queues->ids[queues->count++] = group->queue_id;
-}
-
-int
-compare_ids(const void *left, const void *right)
-{
-	const int64 a = *(const int64 *) left;
-	const int64 b = *(const int64 *) right;
-
-	return (a > b) - (a < b);
+	if (memcmp(&group->tenant, setting_tenant(), sizeof(pg_uuid_t)) == 0 && strcmp(group->name, queues->name) == 0)
+		queues->found.append({group->queue_id});
 }
 
 bool
@@ -203,15 +186,15 @@ bool
 unsubscribe_everywhere(Name name)
 {
 	Snapshot snapshot = register_latest_snapshot();
-	QueuesOfGroup queues = {name, (int64 *) palloc(sizeof(int64) * 64), 0, 64};
+	QueuesOfGroup queues = {name_to_cstring(name)};
 	bool found = false;
 
 	groups_each(snapshot, note_queue, &queues);
 	UnregisterSnapshot(snapshot);
-	/* two calls wait for each other's rows in one order */
-	qsort(queues.ids, (size_t) queues.count, sizeof(int64), compare_ids);
-	for (int i = 0; i < queues.count; i++)
-		found |= unsubscribe(queues.ids[i], name);
+	/* lock in one order, so that two calls cannot deadlock */
+	queues.found.sort_by(&Subscription::queue_id);
+	for (const Subscription &subscription : queues.found)
+		found |= unsubscribe(subscription.queue_id, name);
 	return found;
 }
 

@@ -1,8 +1,7 @@
 /*
- * verify.cpp: what SQL cannot do of queen.verify (sql/82_verify.sql): decoding every segment, and repairs.
+ * verify.cpp: the parts of queen.verify (sql/82_verify.sql) that SQL cannot do: decoding segments, and repairs.
  *
- * Raises. Locks: segments none; a repair those of the protocol that it follows, to the end of the transaction, see each.
- * Runs in backends, without a repair also on a standby.
+ * Raises. A repair takes the locks of the protocol that it follows. Without repairs it works on a standby.
  */
 #include "core/uuid7.h"
 #include "log/names/groups.h"
@@ -35,7 +34,7 @@ trouble_of(const LogReader *segment)
 	segment_frames_open(&frames, segment, segment->base, "", "");
 	while (trouble == nullptr && segment_frames_next(&frames, &frame, &offset))
 	{
-		/* queen.find rests on it */
+		/* queen.find relies on this */
 		if (frames.ids_ascend && !core::uuid7_less(last, frame.message_id))
 			trouble = psprintf("the message id at offset %lld is not above the one before", (long long) offset);
 		last = frame.message_id;
@@ -49,34 +48,26 @@ trouble_of(const LogReader *segment)
 
 /* A cursor without an identity, or the reverse. */
 bool
-mend_cursor(int64 partition_id, int64 group_id)
+repair_cursor(int64 partition_id, int64 group_id)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	EraHandle cursors;
-	bool mended = false;
+	bool repaired;
+	EraSeek found;
 
 	era_open(&cursors, &cursor_table);
-	switch (era_seek(&cursors, {partition_id, group_id}, snapshot))
-	{
-		case EraSeek::found:
-			mended = era_create(&cursors);
-			break;
-		case EraSeek::stale:
-			mended = era_forget_identity(&cursors);
-			break;
-		case EraSeek::running:
-		case EraSeek::absent:
-			break;
-	}
+	found = era_seek(&cursors, {partition_id, group_id}, snapshot);
+	repaired =
+		found == EraSeek::found ? era_create(&cursors) : found == EraSeek::stale && era_forget_identity(&cursors);
 	era_close(&cursors);
 	UnregisterSnapshot(snapshot);
 	CommandCounterIncrement();
-	return mended;
+	return repaired;
 }
 
-/* Groups of a queue that is not there. */
+/* Delete the groups of a missing queue. */
 bool
-mend_groups(int64 queue_id)
+repair_groups(int64 queue_id)
 {
 	QueueTable queues;
 	QueueRow queue;
@@ -96,8 +87,8 @@ QUEEN_FUNCTION(queen_verify_segments)
 QUEEN_FUNCTION(queen_verify_mend)
 
 /*
- * queen.verify_segments(repair boolean) returns setof (partition_id, base_offset, problem): segments that do not decode, as
- * the statement's snapshot sees them. repair is checked here, because this is always called.
+ * queen.verify_segments(repair boolean) returns setof (partition_id, base_offset, problem): the segments in the
+ * statement's snapshot that do not decode. Checks `repair`, because queen.verify always calls this.
  */
 Datum
 queen_verify_segments(PG_FUNCTION_ARGS)
@@ -123,14 +114,14 @@ queen_verify_segments(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* queen.verify_mend(what text, bigint, bigint) returns boolean: repair one problem; false when that was not possible. */
+/* queen.verify_mend(what text, bigint, bigint) returns boolean: repair one problem, if possible. */
 Datum
 queen_verify_mend(PG_FUNCTION_ARGS)
 {
 	const char *what;
 	int64 first;
 	int64 second;
-	bool mended = false;
+	bool repaired = false;
 
 	guard_write("queen.verify(repair => true)");
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1) || PG_ARGISNULL(2))
@@ -139,14 +130,14 @@ queen_verify_mend(PG_FUNCTION_ARGS)
 	first = PG_GETARG_INT64(1);
 	second = PG_GETARG_INT64(2);
 	if (strcmp(what, "partition") == 0)
-		mended = partition_file_orphan(first);
+		repaired = partition_file_orphan(first);
 	else if (strcmp(what, "groups") == 0)
-		mended = mend_groups(first);
+		repaired = repair_groups(first);
 	else if (strcmp(what, "cursors") == 0)
-		mended = retired_group_file(second, first); /* as if the group had been unsubscribed now */
+		repaired = retired_group_file(second, first); /* as if the group had been unsubscribed now */
 	else if (strcmp(what, "cursor") == 0)
-		mended = mend_cursor(first, second);
-	return BoolGetDatum(mended);
+		repaired = repair_cursor(first, second);
+	return BoolGetDatum(repaired);
 }
 
 } // namespace queen

@@ -1,7 +1,7 @@
 /*
  * dead_letters.cpp: rows of queen.dead_letters. See dead_letters.h.
  *
- * Raises. No locks but the table's. Runs in backends.
+ * Raises. Locks: the table, and the rows that it deletes.
  */
 #include "log/letters/dead_letters.h"
 
@@ -15,17 +15,13 @@ void
 dead_letter_insert(Datum *values, bool *nulls)
 {
 	Relation table = open_table(Table::dead_letters, RowExclusiveLock);
-	TableWriter writer;
 
 	values[dead_col_dead_id] = Int64GetDatum(next_id(Sequence::dead_ids));
 	nulls[dead_col_dead_id] = false;
 	values[dead_col_dead_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 	nulls[dead_col_dead_at] = false;
-	table_writer_open(&writer, table, dead_cols, false);
-	table_writer_insert(&writer, values, nulls);
-	table_writer_close(&writer);
+	insert_row(table, dead_cols, values, nulls);
 	table_close(table, NoLock);
-	CommandCounterIncrement();
 }
 
 static void
@@ -74,7 +70,7 @@ dead_letter_bury(const DeadLetter *letter, const LogReader *reader)
 																(long long) letter->msg_offset, letter->partition)));
 	}
 	insert_letter(letter, &frame, reader->created_at);
-	/* a key that is older counts for nothing anyway */
+	/* an older key has expired anyway */
 	if (reader->created_at > GetCurrentTimestamp() - letter->queue->options.dedup_window)
 		dedup_end(letter->partition_id, &frame.message_id);
 	segment_frames_close(&frames);
@@ -109,7 +105,7 @@ is_chosen(const DeadChoice *choice, TupleTableSlot *slot)
 		   (!choice->has_group || text_is(slot, dead_col_consumer_group, choice->group));
 }
 
-/* Go on to the next letter that is chosen. */
+/* Advance to the next chosen letter. */
 static void
 stream_next(DeadScan *scan, DeadStream *stream)
 {
@@ -120,7 +116,7 @@ stream_next(DeadScan *scan, DeadStream *stream)
 		stream->dead_id = slot_int8(stream->scan.slot, dead_col_dead_id);
 }
 
-/* Begin with letters behind a dead_id, or with that one alone. */
+/* Start after a dead_id, or read only that one. */
 static void
 stream_start(DeadScan *scan, DeadStream *stream, StrategyNumber how, int64 dead_id)
 {
@@ -197,22 +193,10 @@ dead_scan_close(DeadScan *scan)
 	table_close(scan->table, NoLock);
 }
 
-static DeadChoice
-choice_of_no_queue(const pg_uuid_t *tenant, Name queue)
-{
-	DeadChoice choice = {};
-
-	choice.queue_id = dead_of_no_queue;
-	choice.tenant = tenant;
-	choice.queue = queue;
-	choice.after = PG_INT64_MIN;
-	return choice;
-}
-
 int64
 dead_letters_delete_of_no_queue(const pg_uuid_t *tenant, Name queue)
 {
-	const DeadChoice choice = choice_of_no_queue(tenant, queue);
+	const DeadChoice choice = {.queue_id = dead_of_no_queue, .tenant = tenant, .queue = queue, .after = PG_INT64_MIN};
 	DeadScan scan;
 	int64 count = 0;
 
@@ -234,7 +218,7 @@ dead_letters_delete_of_no_queue(const pg_uuid_t *tenant, Name queue)
 bool
 dead_letters_wait_for(const pg_uuid_t *tenant, Name queue)
 {
-	const DeadChoice choice = choice_of_no_queue(tenant, queue);
+	const DeadChoice choice = {.queue_id = dead_of_no_queue, .tenant = tenant, .queue = queue, .after = PG_INT64_MIN};
 
 	return dead_letters_any(&choice, nullptr);
 }
@@ -276,23 +260,27 @@ dead_queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
 	return false;
 }
 
+/* Open a scan by (queue_id, dead_id) with the latest snapshot. index_scan_close also closes the relations. */
+static void
+open_by_queue(IndexScan *scan, LOCKMODE mode)
+{
+	Relation table = open_table(Table::dead_letters, mode);
+
+	index_scan_open(scan, table, open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, mode, false));
+	scan->own_relations = true;
+}
+
 bool
 dead_letters_next_queue(int64 from, int64 *queue_id)
 {
-	Relation table = open_table(Table::dead_letters, AccessShareLock);
-	Relation index = open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, AccessShareLock, false);
 	IndexScan scan;
 	bool found;
 
-	index_scan_open(&scan, table, index);
+	open_by_queue(&scan, AccessShareLock);
 	found = index_scan_first(&scan, {{key_from, from}});
 	if (found)
-	{
 		*queue_id = slot_int8(scan.slot, dead_col_queue_id);
-	}
 	index_scan_close(&scan);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 	return found;
 }
 
@@ -300,36 +288,30 @@ bool
 dead_letters_expire_step(int64 queue_id, TimestampTz before)
 {
 	constexpr int most = 1000;
-	Relation table = open_table(Table::dead_letters, RowExclusiveLock);
-	Relation index = open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, RowExclusiveLock, false);
-	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
 	int count = 0;
 	int kept = 0;
 
-	index_scan_open(&scan, table, index, snapshot);
+	open_by_queue(&scan, RowExclusiveLock);
 	index_scan_start(&scan, {queue_id});
-	PushActiveSnapshot(snapshot);
-	/* ids ascend with the time, but for what transactions that ran side by side have mixed: the next pass gets those */
+	PushActiveSnapshot(scan.snapshot);
+	/* ids ascend with time, except among concurrent transactions; the next pass gets those */
 	while (count < most && index_scan_next(&scan))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
 		if (slot_int8(scan.slot, dead_col_dead_at) >= before)
 			break;
-		if (delete_row_unless_kept(table, &tid, snapshot, &kept))
+		if (delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept))
 			count++;
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 	CommandCounterIncrement();
 	return count == most;
 }
 
-/* Died it so long ago that the queue with its name, or one with no options, would not have it any more? */
+/* Is the letter past the dead_retention of the queue with its name, or the default if there is none? */
 static bool
 is_expired(QueueTable *queues, TupleTableSlot *slot, TimestampTz now)
 {
@@ -348,18 +330,15 @@ dead_letters_expire_of_no_queue(int64 *after, TimestampTz now)
 {
 	constexpr int most = 1000;
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen dead letter", ALLOCSET_DEFAULT_SIZES);
-	Relation table = open_table(Table::dead_letters, RowExclusiveLock);
-	Relation index = open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, RowExclusiveLock, false);
-	Snapshot snapshot = register_latest_snapshot();
 	QueueTable queues;
 	IndexScan scan;
 	int count = 0;
 	int kept = 0;
 
+	open_by_queue(&scan, RowExclusiveLock);
 	queue_table_open(&queues, AccessShareLock);
-	index_scan_open(&scan, table, index, snapshot);
 	index_scan_start(&scan, {dead_of_no_queue, {key_above, *after}});
-	PushActiveSnapshot(snapshot);
+	PushActiveSnapshot(scan.snapshot);
 	for (; count < most && index_scan_next(&scan); count++)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
@@ -367,16 +346,13 @@ dead_letters_expire_of_no_queue(int64 *after, TimestampTz now)
 
 		*after = slot_int8(scan.slot, dead_col_dead_id);
 		if (is_expired(&queues, scan.slot, now))
-			(void) delete_row_unless_kept(table, &tid, snapshot, &kept);
+			(void) delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
 	queue_table_close(&queues);
-	UnregisterSnapshot(snapshot);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 	MemoryContextDelete(per_row);
 	CommandCounterIncrement();
 	return count == most;

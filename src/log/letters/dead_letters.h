@@ -13,7 +13,7 @@
 namespace queen
 {
 
-/* What a dead letter says beside its message. */
+/* A log queue's dead letter, without its message. */
 struct DeadLetter
 {
 	const QueueRow *queue;
@@ -31,9 +31,7 @@ struct DeadLetter
  */
 void dead_letter_bury(const DeadLetter *letter, const LogReader *reader);
 
-/*
- * Insert a dead letter for a timer whose message never came into the log: values and nulls tell everything but dead_id and dead_at.
- */
+/* Insert a dead letter of any kind. The caller sets all columns but dead_id and dead_at. */
 void dead_letter_insert(Datum *values, bool *nulls);
 
 /* Columns of queen.dead_letters, from 0. */
@@ -61,10 +59,10 @@ enum DeadColumn : int
 	dead_cols,
 };
 
-/* The queue of letters of timers that had none then. They stay so: they are of whatever queue of theirs has that name. */
+/* The queue_id of a timer's letter whose queue did not exist. It belongs to any queue with its tenant and name. */
 inline constexpr int64 dead_of_no_queue = 0;
 
-/* Which of a queue's dead letters. */
+/* A selection of a queue's dead letters. */
 struct DeadChoice
 {
 	int64 queue_id; /* dead_of_no_queue: there is none of that name */
@@ -75,10 +73,10 @@ struct DeadChoice
 	bool has_ids;
 	const int64 *ids; /* ascending, each once */
 	int id_count;
-	int64 after; /* without ids: only those behind it */
+	int64 after; /* without ids: only greater dead_ids */
 };
 
-/* Is a letter in a slot of this queue? */
+/* Does the letter in the slot belong to this queue? */
 bool dead_is_of(TupleTableSlot *slot, int64 queue_id, const pg_uuid_t *tenant, Name queue);
 
 /* Letters under one queue_id, in dead_id order. */
@@ -90,14 +88,14 @@ struct DeadStream
 	bool there;
 };
 
-/* Those that the latest snapshot sees, in dead_id order. */
+/* The chosen letters that the latest snapshot sees, in dead_id order. */
 struct DeadScan
 {
 	const DeadChoice *choice;
 	Relation table;
 	Relation index;
 	Snapshot snapshot;
-	DeadStream streams[2]; /* the queue's own, those of no queue; the latter alone where there is none */
+	DeadStream streams[2]; /* the queue's own, if it exists, and those of no queue */
 	int stream_count;
 	bool begun;
 	int at;				  /* in choice->ids */
@@ -107,23 +105,23 @@ struct DeadScan
 /* mode: of the lock on the table */
 void dead_scan_open(DeadScan *scan, const DeadChoice *choice, LOCKMODE mode);
 
-/* The next one into scan->slot; false at the end. */
+/* Fetch the next letter into scan->slot. Returns false at the end. */
 bool dead_scan_next(DeadScan *scan);
 void dead_scan_close(DeadScan *scan);
 
-/* Delete those of dead_of_no_queue with these names; waits for whoever is at one. Returns how many there were. */
+/* Delete the letters of dead_of_no_queue with these names, waiting for their locks. Returns how many. */
 int64 dead_letters_delete_of_no_queue(const pg_uuid_t *tenant, Name queue);
 
 /* Are there any of dead_of_no_queue with these names? */
 bool dead_letters_wait_for(const pg_uuid_t *tenant, Name queue);
 
 /*
- * Find the queue whose letters are wanted. False where there is none, but letters wait for one of that name: row->queue_id is
- * dead_of_no_queue. 42704 where there are none either.
+ * Find the queue whose letters are wanted. If only letters have its name, returns false and sets row->queue_id to
+ * dead_of_no_queue. Raises 42704 if there are none either.
  */
 bool dead_queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row);
 
-/* Are there any letters of that choice? kind, if not null: of the queue that they want, a work queue if one of them has a priority. */
+/* Is any letter chosen? Sets *kind, unless null, to the queue they need: a work queue if one has a priority. */
 bool dead_letters_any(const DeadChoice *choice, QueueKind *kind);
 
 /* The first queue from an id on that has dead letters; false when none has. */
@@ -133,8 +131,8 @@ bool dead_letters_next_queue(int64 from, int64 *queue_id);
 bool dead_letters_expire_step(int64 queue_id, TimestampTz before);
 
 /*
- * The same of dead_of_no_queue, by the options of the queue that has the name now: look at up to 1,000 behind *after, which moves on.
- * False at the end.
+ * The same for dead_of_no_queue, by the options of the queue that now has the name. Examines up to 1,000 letters and
+ * advances *after. Returns false at the end.
  */
 bool dead_letters_expire_of_no_queue(int64 *after, TimestampTz now);
 

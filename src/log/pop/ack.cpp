@@ -1,12 +1,13 @@
 /*
- * ack.cpp: queen.ack, extend, release, and the same for several leases.
+ * ack.cpp: queen.ack, extend, release, and their variants for several leases.
  *
- * Raises. Locks: the cursor rows of the leases, in (partition, group) order. Runs in backends, in every isolation level.
+ * Raises. Locks the cursors of the leases, in (partition, group) order. Works at every isolation level.
  */
 #include "log/names/event_counts.h"
 #include "log/names/queues.h"
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
+#include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
 
@@ -16,7 +17,7 @@ namespace queen
 namespace
 {
 
-/* How many messages under the lease lie behind an offset: none of those that retention has deleted. */
+/* Count the lease's messages after an offset, except those that retention has deleted. */
 int64
 count_left(const HeldLease *held, int64 up_to)
 {
@@ -60,13 +61,12 @@ complete(const pg_uuid_t *lease, bool all, int64 up_to)
 			lease_tell(&held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
 			event_note_group(own_tables(), held.group.queue_id, held.group.group_id, Event::completed, (uint64) count);
 		}
-		/* else these were completed before: 0 */
 	}
 	lease_close(&held);
 	return count;
 }
 
-/* One of several leases. */
+/* An element of the argument "leases". */
 struct ListedLease
 {
 	const pg_uuid_t *lease;
@@ -87,25 +87,26 @@ compare_leases(const void *left, const void *right)
 	return a->at - b->at;
 }
 
-/* The argument leases, in the one order in which they are locked: two batches that share partitions cannot deadlock. */
-ListedLease *
-leases_argument(FunctionCallInfo fcinfo, int argno, int *count)
+/* Returns the leases in locking order, so that two calls that share partitions cannot deadlock. */
+LocalArray<ListedLease>
+leases_argument(FunctionCallInfo fcinfo)
 {
-	ListedLease *listed;
+	LocalArray<ListedLease> listed = {};
 	Datum *leases;
 	bool *nulls;
+	int count;
 
-	if (PG_ARGISNULL(argno))
+	if (PG_ARGISNULL(0))
 		raise_null_argument("leases");
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &leases, &nulls, count);
-	listed = (ListedLease *) palloc(sizeof(ListedLease) * (Size) Max(*count, 1));
-	for (int i = 0; i < *count; i++)
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(0), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &leases, &nulls, &count);
+	listed.reserve(count);
+	for (int i = 0; i < count; i++)
 	{
 		if (nulls[i])
 			raise_null_argument("an element of leases");
-		listed[i] = {DatumGetUUIDP(leases[i]), lease_unpack(DatumGetUUIDP(leases[i])), i};
+		listed.append({DatumGetUUIDP(leases[i]), lease_unpack(DatumGetUUIDP(leases[i])), i});
 	}
-	qsort(listed, (size_t) *count, sizeof(ListedLease), compare_leases);
+	qsort(listed.items, (size_t) count, sizeof(ListedLease), compare_leases);
 	return listed;
 }
 
@@ -126,7 +127,7 @@ lease_time_argument(FunctionCallInfo fcinfo, int argno, const HeldLease *held)
 	return options.lease_time;
 }
 
-/* Make a lease that is held end later; returns when. */
+/* Returns the new end of the lease, which is never earlier than the old one. */
 TimestampTz
 extend(FunctionCallInfo fcinfo, HeldLease *held)
 {
@@ -174,14 +175,11 @@ queen_ack(PG_FUNCTION_ARGS)
 Datum
 queen_ack_all(PG_FUNCTION_ARGS)
 {
-	const ListedLease *leases;
-	int count;
 	int64 total = 0;
 
 	guard_write("queen.ack_all()");
-	leases = leases_argument(fcinfo, 0, &count);
-	for (int i = 0; i < count; i++)
-		total += complete(leases[i].lease, true, 0);
+	for (const ListedLease &listed : leases_argument(fcinfo))
+		total += complete(listed.lease, true, 0);
 	return Int64GetDatum(total);
 }
 
@@ -206,28 +204,26 @@ queen_extend(PG_FUNCTION_ARGS)
 Datum
 queen_extend_all(PG_FUNCTION_ARGS)
 {
-	const ListedLease *leases;
-	Datum *in_order;
-	bool *is_held;
-	int count;
+	LocalArray<ListedLease> leases;
+	Datum *in_order; /* of the argument; 0 for a lease that is not held */
 	int left = 0;
 
 	guard_write("queen.extend_all()");
-	leases = leases_argument(fcinfo, 0, &count);
-	in_order = (Datum *) palloc(sizeof(Datum) * (Size) Max(count, 1));
-	is_held = (bool *) palloc0(sizeof(bool) * (Size) Max(count, 1));
-	for (int i = 0; i < count; i++)
+	leases = leases_argument(fcinfo);
+	in_order = (Datum *) palloc0(sizeof(Datum) * (Size) leases.count);
+	for (const ListedLease &listed : leases)
 	{
 		HeldLease held;
 
-		in_order[leases[i].at] = UUIDPGetDatum(leases[i].lease);
-		is_held[leases[i].at] = lease_try(&held, leases[i].lease) == LeaseState::held;
-		if (is_held[leases[i].at])
+		if (lease_try(&held, listed.lease) == LeaseState::held)
+		{
 			(void) extend(fcinfo, &held);
+			in_order[listed.at] = UUIDPGetDatum(listed.lease);
+		}
 		lease_close(&held);
 	}
-	for (int i = 0; i < count; i++)
-		if (is_held[i])
+	for (int i = 0; i < leases.count; i++)
+		if (in_order[i] != 0)
 			in_order[left++] = in_order[i];
 	return PointerGetDatum(construct_array(in_order, left, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
 }
@@ -251,17 +247,14 @@ queen_release(PG_FUNCTION_ARGS)
 Datum
 queen_release_all(PG_FUNCTION_ARGS)
 {
-	const ListedLease *leases;
-	int count;
 	int released = 0;
 
 	guard_write("queen.release_all()");
-	leases = leases_argument(fcinfo, 0, &count);
-	for (int i = 0; i < count; i++)
+	for (const ListedLease &listed : leases_argument(fcinfo))
 	{
 		HeldLease held;
 
-		if (lease_try(&held, leases[i].lease) == LeaseState::held)
+		if (lease_try(&held, listed.lease) == LeaseState::held)
 		{
 			release(&held);
 			released++;

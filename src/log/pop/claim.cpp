@@ -20,7 +20,7 @@ namespace
 
 enum class Look
 {
-	take,	 /* the cursor is ours (or its birth is), the reader stands on the head's segment */
+	take,	 /* nothing stands in the way so far */
 	give_up, /* the candidate has its verdict */
 	again,	 /* the row changed since the snapshot */
 };
@@ -33,12 +33,12 @@ struct Claim
 	Candidate *candidate;
 	bool first_of_call;
 	Cursor cursor;
-	bool is_new; /* the cursor is not there yet */
+	bool is_new; /* the cursor has no row yet */
 	LogReader reader;
 	int64 passed;	  /* the last message before the head that is for other groups, or -1 */
 	int64 head;		  /* -1: there are only such messages */
 	int32 deliveries; /* of the head, before this one */
-	int32 aborted;	  /* of these, the ones that the cursor's row did not tell */
+	int32 aborted;	  /* of these, the ones that rolled back and are not in the cursor's row */
 };
 
 Look
@@ -55,7 +55,7 @@ not_before(Claim *claim, Verdict verdict, TimestampTz until)
 	return give_up(claim, verdict);
 }
 
-/* First contact: the group stands at its start. */
+/* The group has no cursor in this partition yet, so it is at its starting point. */
 Look
 look_at_start(Claim *claim, Snapshot snapshot)
 {
@@ -71,7 +71,7 @@ look_at_start(Claim *claim, Snapshot snapshot)
 		tables->positions_open = true;
 	}
 	log_ends(&tables->positions, partition_id, snapshot, &ends);
-	/* an idle partition is met at each walk: its messages of before the start are told from the newest alone */
+	/* every walk visits an idle partition: its newest segment alone shows that all of it precedes the start */
 	if (group->has_start && (!ends.any || ends.newest_at < group->start_at) &&
 		log_surely_empty_after(&tables->segments, partition_id, ends.last))
 		return give_up(claim, Verdict::empty);
@@ -119,13 +119,13 @@ deferred_until(const Claim *claim)
 {
 	const int64 delay = claim->request->queue->options.delayed_processing;
 
-	/* without a delay the time does not matter: it may lie ahead, where the clock was once */
+	/* without a delay, ignore created_at: it is in the future if the clock was set back */
 	return delay > 0 ? claim->reader.created_at + delay : DT_NOBEGIN;
 }
 
 /*
- * Until when they defer the head, which the reader's current segment has. A window ends by the age of the head: by that of the newest message it
- * would never end in a partition that is always busy.
+ * The same for the head, which may also wait for a window. The window ends by the age of the head: by that of the
+ * newest message it would never end in a busy partition.
  */
 TimestampTz
 head_deferred_until(const Claim *claim)
@@ -146,7 +146,7 @@ head_deferred_until(const Claim *claim)
 	return Max(window_end, deferred_until(claim));
 }
 
-/* The next segment that is for the group: others, which queen.redrive has pushed for another group, are as holes. */
+/* Read the group's next segment, skipping those that queen.redrive has addressed to other groups. */
 ReadResult
 next_segment(Claim *claim)
 {
@@ -160,62 +160,56 @@ next_segment(Claim *claim)
 	return result;
 }
 
-/* Find the head, or only what is passed by; the reader is open afterwards only for Look::take. */
+/* Can the head, which is in the reader's current segment, be taken now? */
+Look
+look_at_head(Claim *claim)
+{
+	Candidate *candidate = claim->candidate;
+	const TimestampTz until = head_deferred_until(claim);
+
+	/* a group's start is stored with it, so a partition that is deferred before it has a cursor loses nothing */
+	if (until > GetCurrentTimestamp())
+		return not_before(claim, Verdict::deferred, until);
+	claim->head = Max(claim->reader.base, claim->cursor.committed + 1);
+	claim->aborted = failed_delivery_add(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
+										 claim->request->group->group_id, claim->head, candidate->own, &claim->cursor);
+	claim->deliveries = cursor_deliveries(&claim->cursor, claim->head);
+	if (claim->aborted > 0 && claim->cursor.blocked_until > GetCurrentTimestamp())
+		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
+	if (claim->deliveries == 0 || claim->first_of_call)
+		return Look::take;
+	candidate->alone = true;
+	return give_up(claim, Verdict::none);
+}
+
+/* Find the head, or at least messages to skip. Leaves the reader open only if it returns Look::take. */
 Look
 look_at_log(Claim *claim)
 {
-	Candidate *candidate = claim->candidate;
-	TimestampTz until;
-	Verdict verdict;
+	const Candidate *candidate = claim->candidate;
+	Look look = Look::take;
+	ReadResult result;
 
 	claim->head = claim->passed = -1;
 	if (!candidate->likely &&
 		log_surely_empty_after(&claim->tables->segments, candidate->partition_id, claim->cursor.committed))
 		return give_up(claim, Verdict::empty);
 	log_reader_open(&claim->reader, &claim->tables->segments, candidate->partition_id, claim->cursor.committed + 1);
-	switch (next_segment(claim))
-	{
-		case ReadResult::segment:
-			/* a group's start is stored with it, so a partition that is deferred at first contact loses nothing */
-			until = head_deferred_until(claim);
-			if (until > GetCurrentTimestamp())
-			{
-				candidate->until = until;
-				verdict = Verdict::deferred;
-				break;
-			}
-			claim->head = Max(claim->reader.base, claim->cursor.committed + 1);
-			claim->aborted =
-				failed_delivery_add(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
-									claim->request->group->group_id, claim->head, candidate->own, &claim->cursor);
-			claim->deliveries = cursor_deliveries(&claim->cursor, claim->head);
-			if (claim->aborted > 0 && claim->cursor.blocked_until > GetCurrentTimestamp())
-			{
-				candidate->until = claim->cursor.blocked_until;
-				verdict = Verdict::deferred;
-				break;
-			}
-			if (claim->deliveries == 0 || claim->first_of_call)
-				return Look::take;
-			candidate->alone = true;
-			verdict = Verdict::none;
-			break;
-		case ReadResult::end:
-			if (claim->passed >= 0)
-				return Look::take;
-			verdict = Verdict::empty;
-			break;
-		default:
-			verdict = Verdict::behind_push;
-			break;
-	}
-	log_reader_close(&claim->reader);
-	return give_up(claim, verdict);
+	result = next_segment(claim);
+	if (result == ReadResult::segment)
+		look = look_at_head(claim);
+	else if (result != ReadResult::end)
+		look = give_up(claim, Verdict::behind_push);
+	else if (claim->passed < 0)
+		look = give_up(claim, Verdict::empty);
+	if (look != Look::take)
+		log_reader_close(&claim->reader);
+	return look;
 }
 
-/* Look the candidate's name up where it came without. A partition that is gone has nothing. */
+/* Look up the candidate's name if it has none. A deleted partition is empty. */
 Look
-know_name(Claim *claim)
+find_name(Claim *claim)
 {
 	ClaimTables *tables = claim->tables;
 	Candidate *candidate = claim->candidate;
@@ -255,7 +249,7 @@ look_at_bucket(Claim *claim)
 
 	if (!is_node())
 		return Look::take;
-	if (know_name(claim) != Look::take)
+	if (find_name(claim) != Look::take)
 		return Look::give_up;
 	partition = claim->candidate->name;
 	state = node_bucket_state(name_from_cstring(queue), name_from_cstring(partition));
@@ -263,9 +257,9 @@ look_at_bucket(Claim *claim)
 									  : not_before(claim, Verdict::deferred, GetCurrentTimestamp() + retry);
 }
 
-/* Make the cursor ours without waiting. */
+/* Lock the cursor, or begin to create it, without waiting. */
 Look
-seize(Claim *claim)
+lock_cursor(Claim *claim)
 {
 	if (claim->is_new)
 		return era_create(&claim->tables->cursors) ? Look::take : give_up(claim, Verdict::locked);
@@ -293,26 +287,27 @@ store_cursor(Claim *claim)
 		era_update(handle);
 }
 
-/* Stand after messages that are for other groups, or they would count as lag and be kept from deletion. Nothing is delivered. */
+/* Move the cursor past an offset without delivering anything. */
 void
-pass_by(Claim *claim)
+skip_to(Claim *claim, int64 offset)
 {
 	claim->cursor.leased = false;
-	cursor_advance(&claim->cursor, claim->passed);
+	cursor_advance(&claim->cursor, offset);
 	store_cursor(claim);
 	claim->candidate->verdict = Verdict::took;
-	claim->candidate->drained = true;
 	claim->candidate->messages = 0;
-	claim->candidate->alone = false;
+	/* with a head, this is its burial; without, the reader has reached the end */
+	claim->candidate->alone = claim->head >= 0;
+	claim->candidate->drained = claim->head < 0;
 }
 
-/* What the delivery, or the burial when there is none, means to the count of those that roll back. */
+/* Register a delivery or burial, so that the counts stay right if it rolls back. */
 void
 note_delivery(const Claim *claim, int64 delivered_to)
 {
 	const QueueOptions *options = &claim->request->queue->options;
 	const int32 deliveries = claim->deliveries + 1;
-	/* nobody has to wait for a burial */
+	/* after the last delivery comes the burial, which need not wait */
 	const int64 delay = deliveries < options->max_deliveries ? retry_delay_of(options, deliveries) : 0;
 
 	if (claim->candidate->messages > 0 || claim->aborted > 0)
@@ -327,33 +322,22 @@ note_event(const Claim *claim, Event event, int64 amount)
 					 claim->request->group->group_id, event, (uint64) amount);
 }
 
-/* The head has used up its deliveries: to the dead letters, and the partition goes on. Nothing is delivered. */
+/* The head has used up its deliveries: move it to the dead letters. Nothing is delivered. */
 void
 bury_head(Claim *claim)
 {
 	const ClaimRequest *request = claim->request;
-	DeadLetter letter = {};
+	DeadLetter letter = {
+		request->queue,	  claim->candidate->partition_id, claim->candidate->name, request->group->name, claim->head,
+		claim->deliveries};
 
-	letter.queue = request->queue;
-	letter.partition_id = claim->candidate->partition_id;
-	letter.partition = claim->candidate->name;
-	letter.consumer_group = request->group->name;
-	letter.msg_offset = claim->head;
-	letter.attempts = claim->deliveries;
 	letter.error = claim->cursor.attempt_offset == claim->head ? claim->cursor.last_error : nullptr;
 	if (letter.error == nullptr)
 		letter.error = cstring_to_text(claim->deliveries == 1
 										   ? "delivered once and never acknowledged"
 										   : psprintf("delivered %d times and never acknowledged", claim->deliveries));
 	dead_letter_bury(&letter, &claim->reader);
-
-	claim->cursor.leased = false;
-	cursor_advance(&claim->cursor, claim->head);
-	store_cursor(claim);
-	claim->candidate->verdict = Verdict::took;
-	claim->candidate->drained = false;
-	claim->candidate->messages = 0;
-	claim->candidate->alone = true;
+	skip_to(claim, claim->head);
 	note_delivery(claim, claim->head - 1);
 	note_event(claim, Event::dead, 1);
 }
@@ -376,7 +360,7 @@ new_lease(const Claim *claim)
 	return lease;
 }
 
-/* Keep what the first damage was, for the end of the call. */
+/* Remember the first corrupt segment for the end of the call. */
 void
 note_damage(ClaimTables *tables, const SegmentFrames *frames)
 {
@@ -417,7 +401,7 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, MessageSink *sin
 			last = offset;
 			candidate->messages++;
 		}
-		/* what lies before the damage, or elsewhere, is delivered; a call that finds nothing else tells */
+		/* deliver whatever is readable; only a call that finds nothing else reports the damage */
 		if (candidate->messages == 0)
 			note_damage(claim->tables, &frames);
 		corrupt = frames.trouble != nullptr;
@@ -428,7 +412,7 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, MessageSink *sin
 		next = log_reader_next(&claim->reader);
 		if (next != ReadResult::segment)
 			break;
-		/* a lease is over consecutive messages */
+		/* a lease covers consecutive messages */
 		if (deferred_until(claim) > GetCurrentTimestamp() || !segment_is_for(&claim->reader, origin->consumer_group))
 		{
 			whole = false;
@@ -436,7 +420,7 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, MessageSink *sin
 		}
 		CHECK_FOR_INTERRUPTS();
 	}
-	/* neither in sight nor on its way: of what is prepared nobody tells when it is committed */
+	/* running pushes count, too, because nothing reports the commit of a prepared one */
 	candidate->drained = whole && (next == ReadResult::end ||
 								   (next == ReadResult::segment && !log_reader_has_more(&claim->reader) &&
 									log_surely_empty_after(&claim->tables->segments, candidate->partition_id, last)));
@@ -469,13 +453,13 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 		origin.lease_until = GetCurrentTimestamp() + request->lease_time;
 	}
 	candidate->until = origin.lease_until;
-	/* from the first redelivery on the head comes alone, so that blame is exact */
+	/* redeliver one message at a time, so that a bad one cannot fail the others */
 	last = deliver(claim, candidate->alone ? 1 : budget, &origin, sink);
 	if (candidate->messages == 0)
 	{
 		candidate->verdict = Verdict::none;
 		candidate->alone = false;
-		/* a birth that has begun must be ended */
+		/* finish what era_create began */
 		if (claim->is_new)
 			store_cursor(claim);
 		return;
@@ -486,7 +470,7 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 	if (request->auto_ack)
 	{
 		cursor_advance(cursor, last);
-		/* there was none, but something was completed */
+		/* there was no lease, but this marks the cursor as used */
 		cursor->has_last_lease = true;
 	}
 	else
@@ -508,6 +492,52 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 		note_event(claim, Event::redelivered, candidate->messages);
 	if (request->auto_ack)
 		note_event(claim, Event::completed, candidate->messages);
+}
+
+/* Take the head that look_at_log found, and close its reader. */
+Look
+claim_head(Claim *claim, int64 budget, MessageSink *sink)
+{
+	Look look = find_name(claim);
+
+	if (look == Look::take)
+		look = look_at_bucket(claim);
+	if (look == Look::take)
+		look = lock_cursor(claim);
+	if (look == Look::take)
+	{
+		/* messages for other groups would otherwise count as lag and never be deleted */
+		if (claim->head < 0)
+			skip_to(claim, claim->passed);
+		else if (claim->deliveries >= claim->request->queue->options.max_deliveries)
+			bury_head(claim);
+		else
+			take(claim, budget, sink);
+	}
+	log_reader_close(&claim->reader);
+	return look;
+}
+
+/* Read the cursor and, if the partition is available, call proceed(). Starts over if the cursor changes meanwhile. */
+template <typename Proceed>
+void
+with_cursor(Claim *claim, Proceed proceed)
+{
+	constexpr int tries = 3;
+
+	for (int i = 0; i < tries; i++)
+	{
+		Snapshot snapshot = register_latest_snapshot();
+		Look look = look_at_cursor(claim, snapshot);
+
+		if (look == Look::take)
+			look = proceed();
+		era_release_snapshot(&claim->tables->cursors);
+		UnregisterSnapshot(snapshot);
+		if (look != Look::again)
+			return;
+	}
+	claim->candidate->verdict = Verdict::locked;
 }
 
 } // namespace
@@ -538,102 +568,27 @@ void
 claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, bool first_of_call,
 				Candidate *candidate, MessageSink *sink)
 {
-	constexpr int tries = 3;
-	Claim claim = {};
+	Claim claim = {tables, request, candidate, first_of_call};
 
-	claim.tables = tables;
-	claim.request = request;
-	claim.candidate = candidate;
-	claim.first_of_call = first_of_call;
-	for (int i = 0; i < tries; i++)
-	{
-		Snapshot snapshot = register_latest_snapshot();
-		Look look = look_at_cursor(&claim, snapshot);
-
-		if (look == Look::take)
-		{
-			look = look_at_log(&claim);
-			if (look == Look::take)
-			{
-				look = know_name(&claim);
-				if (look == Look::take)
-					look = look_at_bucket(&claim);
-				if (look == Look::take)
-					look = seize(&claim);
-				if (look == Look::take)
-				{
-					if (claim.head < 0)
-						pass_by(&claim);
-					else if (claim.deliveries >= request->queue->options.max_deliveries)
-						bury_head(&claim);
-					else
-						take(&claim, budget, sink);
-				}
-				log_reader_close(&claim.reader);
-			}
-		}
-		era_release_snapshot(&tables->cursors);
-		UnregisterSnapshot(snapshot);
-		if (look != Look::again)
-			return;
-	}
-	candidate->verdict = Verdict::locked;
+	with_cursor(&claim,
+				[&] { return look_at_log(&claim) == Look::take ? claim_head(&claim, budget, sink) : Look::give_up; });
 }
 
 void
 claim_look(ClaimTables *tables, const ClaimRequest *request, Candidate *candidate)
 {
-	constexpr int tries = 3;
-	Claim claim = {};
+	Claim claim = {tables, request, candidate, true};
 
-	claim.tables = tables;
-	claim.request = request;
-	claim.candidate = candidate;
-	claim.first_of_call = true;
-	candidate->verdict = Verdict::locked;
-	for (int i = 0; i < tries; i++)
-	{
-		Snapshot snapshot = register_latest_snapshot();
-		Look look = look_at_cursor(&claim, snapshot);
-
-		if (look == Look::take && !claim.is_new && row_is_locked(tables->cursors.scan.slot))
-			look = give_up(&claim, Verdict::locked);
-		if (look == Look::take)
-			look = look_at_log(&claim);
-		if (look == Look::take)
-		{
-			log_reader_close(&claim.reader);
-			if (look_at_bucket(&claim) == Look::take)
-				candidate->verdict = Verdict::took;
-		}
-		era_release_snapshot(&tables->cursors);
-		UnregisterSnapshot(snapshot);
-		if (look != Look::again)
-			return;
-	}
-}
-
-const char *
-verdict_name(Verdict verdict)
-{
-	switch (verdict)
-	{
-		case Verdict::none:
-			return "none";
-		case Verdict::took:
-			return "took";
-		case Verdict::empty:
-			return "empty";
-		case Verdict::leased:
-			return "leased";
-		case Verdict::deferred:
-			return "deferred";
-		case Verdict::locked:
-			return "locked";
-		case Verdict::behind_push:
-			return "behind a push";
-	}
-	return "unknown";
+	with_cursor(&claim, [&] {
+		if (!claim.is_new && row_is_locked(tables->cursors.scan.slot))
+			return give_up(&claim, Verdict::locked);
+		if (look_at_log(&claim) != Look::take)
+			return Look::give_up;
+		log_reader_close(&claim.reader);
+		if (look_at_bucket(&claim) == Look::take)
+			candidate->verdict = Verdict::took;
+		return Look::give_up;
+	});
 }
 
 } // namespace queen

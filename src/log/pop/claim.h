@@ -1,7 +1,7 @@
 /*
- * claim.h: the claim core, one piece of code for every pop, wherever its candidates come from.
+ * claim.h: claiming one partition. Every pop uses this, wherever its candidates come from.
  *
- * It never waits for a lock. It gives a verdict for each candidate; README.md says what each means.
+ * A claim never waits for a lock. It gives the candidate a verdict; README.md explains them.
  */
 #ifndef QUEEN_LOG_POP_CLAIM_H
 #define QUEEN_LOG_POP_CLAIM_H
@@ -30,18 +30,18 @@ struct ClaimRequest
 	bool auto_ack;
 };
 
-/* A partition that may have work, and what came of it. */
+/* A partition that may have work, and the result of its claim. */
 struct Candidate
 {
 	int64 partition_id;
 	const char *name; /* null: not looked up yet */
-	bool likely;	  /* it has probably something: no cheap look comes first */
+	bool likely;	  /* it probably has messages, so skip the quick test for none */
 	Verdict verdict;
 	TimestampTz until;	 /* of leased and deferred, and of took with a lease */
 	uint64 lease_number; /* of took with a lease: its token's nonce */
-	bool drained;		 /* of took: no segment behind the batch in the claim's snapshot */
-	bool own;			 /* this transaction wrote the cursor, so that what it says may be rolled back */
-	int64 messages;		 /* of took: rows given; 0 when the head went to the dead letters, or was for other groups */
+	bool drained;		 /* of took: no segment follows the batch */
+	bool own;			 /* this transaction wrote the cursor, which may still be rolled back */
+	int64 messages;		 /* of took: rows returned; 0 if the head was buried, or was for other groups */
 	uint32 waiting;		 /* of deferred by a window: messages that it holds */
 	bool alone;			 /* of took and none: this must be the only delivery of its call */
 };
@@ -51,32 +51,26 @@ struct ClaimTables
 {
 	EraHandle cursors;
 	SegmentTable segments;
-	LogPositions positions; /* opened by the first contact with a partition */
+	LogPositions positions; /* opened for the first partition without a cursor */
 	bool positions_open;
 	PartitionTable partitions; /* opened for the first name that is looked up */
 	bool partitions_open;
 	MemoryContext context;
-	SegmentFrames damage; /* trouble says what the first was that a claim met, see segment_frames_check */
+	SegmentFrames damage; /* the first corrupt segment, for segment_frames_check */
 };
 
 void claim_tables_open(ClaimTables *tables);
 void claim_tables_close(ClaimTables *tables);
 
 /*
- * Try to claim a candidate: up to budget messages into sink; fills in the candidate's verdict. first_of_call says that
- * the call has delivered nothing yet: only then a head that was delivered before is taken. A corrupt
- * segment is noted in tables->damage, and the verdict is none.
+ * Try to claim a candidate: put up to budget messages into sink, and set its verdict. A head is redelivered only if the
+ * call has delivered nothing yet (first_of_call). A corrupt head is noted in tables->damage, with the verdict none.
  */
 void claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, bool first_of_call,
 					 Candidate *candidate, MessageSink *sink);
 
-/*
- * Look without taking anything, or a lock: took means that a claim would take something now, locked that another transaction is at the
- * cursor.
- */
+/* Set the verdict that a claim would give now, without taking messages or a lock. */
 void claim_look(ClaimTables *tables, const ClaimRequest *request, Candidate *candidate);
-
-const char *verdict_name(Verdict verdict);
 
 } // namespace queen
 

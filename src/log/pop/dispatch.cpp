@@ -1,7 +1,7 @@
 /*
- * dispatch.cpp: a pop's candidates and what becomes of them. See dispatch.h.
+ * dispatch.cpp: choosing a pop's candidates, and reporting their verdicts to the hot-list. See dispatch.h.
  *
- * Raises; what is checked out of a ring is then given back. Locks: cursor rows, without waiting. Runs in backends.
+ * Raises; candidates taken from a ring are then returned to it. Locks: cursor rows, without waiting.
  */
 #include "log/pop/dispatch.h"
 
@@ -38,10 +38,10 @@ struct Serving
 };
 
 /*
- * A head that was delivered before must be its call's only delivery, so a call that has taken something passes it by. The
- * backend remembers it and begins its next walk there; otherwise it would wait until chance begins one there, behind all
- * partitions that are busy. The head behind it was mostly delivered before too: every second call begins there, and the
- * others go on. A hint: lost or stale, it costs nothing but fairness. (A ring has it in front by itself.)
+ * A redelivery must be its call's only delivery, so a call that already has messages skips such a head. The backend
+ * starts its next walk there; otherwise busy partitions would starve it. The message after it usually needs redelivery,
+ * too, so from then on every second call starts there. This is a hint, on which only fairness depends. A ring keeps
+ * such heads in front by itself.
  */
 struct PassedHead
 {
@@ -53,32 +53,25 @@ struct PassedHead
 
 constinit PassedHead passed_head = {};
 
-void
-remember_head(const ClaimRequest *request, const Candidate *candidate)
-{
-	passed_head = {request->queue->queue_id, request->group->group_id, candidate->partition_id,
-				   candidate->verdict == Verdict::none};
-}
-
 /* Where the walk is to begin, or 0. */
 int64
 remembered_head(const ClaimRequest *request)
 {
-	int64 partition_id = 0;
+	const PassedHead head = passed_head;
 
-	if (passed_head.queue_id == request->queue->queue_id && passed_head.group_id == request->group->group_id)
+	if (head.queue_id != request->queue->queue_id || head.group_id != request->group->group_id)
+		return 0;
+	if (!head.due)
 	{
-		if (passed_head.due)
-		{
-			/* remembered anew if its head comes alone again */
-			partition_id = passed_head.partition_id;
-			passed_head = {};
-		}
-		else
-			passed_head.due = true;
+		passed_head.due = true;
+		return 0;
 	}
-	return partition_id;
+	passed_head = {};
+	return head.partition_id;
 }
+
+constexpr const char *verdict_names[] = {"none", "took", "empty", "leased", "deferred", "locked", "behind a push"};
+static_assert(lengthof(verdict_names) == core::verdict_count);
 
 void
 report(const Candidate *candidate)
@@ -88,11 +81,11 @@ report(const Candidate *candidate)
 	if (candidate->verdict == Verdict::leased || candidate->verdict == Verdict::deferred)
 		ereport(DEBUG2,
 				(errmsg_internal("queen: partition %lld \"%s\": %s until %s", (long long) candidate->partition_id, name,
-								 verdict_name(candidate->verdict), timestamptz_to_str(candidate->until))));
+								 verdict_names[(int) candidate->verdict], timestamptz_to_str(candidate->until))));
 	else
 		ereport(DEBUG2,
 				(errmsg_internal("queen: partition %lld \"%s\": %s%s, %lld messages",
-								 (long long) candidate->partition_id, name, verdict_name(candidate->verdict),
+								 (long long) candidate->partition_id, name, verdict_names[(int) candidate->verdict],
 								 candidate->verdict == Verdict::took && candidate->drained ? " and drained" : "",
 								 (long long) candidate->messages)));
 }
@@ -121,26 +114,19 @@ void
 serve_by_walk(Serving *serving)
 {
 	const ClaimRequest *request = serving->request;
-	CandidateWalk *walk = (CandidateWalk *) palloc(sizeof(CandidateWalk));
-	int count;
+	const Name *partition = serving->limits->partition;
+	const int64 queue_id = request->queue->queue_id;
+	const int64 group_id = request->group->group_id;
+	const int64 first = partition != nullptr ? 0 : remembered_head(request);
 
-	candidate_walk_open(walk, request->queue->log_id, serving->limits->partition,
-						serving->limits->partition != nullptr ? 0 : remembered_head(request));
-	while (!serving->done && (count = candidate_walk_page(walk)) > 0)
-	{
-		for (int i = 0; i < count && !serving->done; i++)
-		{
-			Candidate *candidate = &walk->page[i];
-
-			try_candidate(serving, candidate);
-			if (candidate->verdict == Verdict::took)
-				journal_touched(serving->own_tables, request->queue->queue_id, request->group->group_id,
-								candidate->partition_id);
-			if (candidate->alone)
-				remember_head(request, candidate);
-		}
-	}
-	candidate_walk_close(walk);
+	each_candidate(request->queue->log_id, partition, first, [&](Candidate *candidate) {
+		try_candidate(serving, candidate);
+		if (candidate->verdict == Verdict::took)
+			journal_touched(serving->own_tables, queue_id, group_id, candidate->partition_id);
+		if (candidate->alone)
+			passed_head = {queue_id, group_id, candidate->partition_id, candidate->verdict == Verdict::none};
+		return !serving->done;
+	});
 }
 
 /* ---- by a ring ---- */
@@ -152,7 +138,7 @@ outcome_of(const Serving *serving, const Candidate *candidate)
 	hot::Outcome outcome;
 
 	outcome.verdict = candidate->verdict;
-	/* the pop runs in READ COMMITTED, and its claim took the latest snapshot, behind the take */
+	/* pops run in READ COMMITTED, and the claim took its snapshot after the candidate left the ring */
 	outcome.may_clear = !journal_has_changed();
 	switch (candidate->verdict)
 	{
@@ -185,7 +171,7 @@ settle(const Serving *serving, NoteNumber note, const Candidate *candidate)
 		journal_settle_at_end(note, outcome);
 	else if (candidate->own || journal_has_changed())
 	{
-		/* what it rests on may be rolled back, to where something is left, or to be waited for less */
+		/* the verdict rests on our own changes; if they roll back, there may be work, or a shorter wait */
 		outcome = {};
 		outcome.reached = true;
 		journal_settle_at_end(note, outcome);
@@ -195,30 +181,28 @@ settle(const Serving *serving, NoteNumber note, const Candidate *candidate)
 }
 
 /*
- * Candidates that this transaction took before and gives back at its end: behind what it has completed of them there may be more. Its own
- * open leases answer leased.
+ * Retry the candidates that this transaction took earlier and holds until it ends: more messages may follow those that
+ * it has completed. Its open leases give the verdict leased.
  */
 void
 serve_own(Serving *serving, const ServedRing *served, NoteNumber end)
 {
 	for (NoteNumber note = 0; !serving->done && journal_next_own(served, &note) && note < end; note++)
 	{
-		Candidate candidate = {};
+		Candidate candidate = {journal_partition(note)};
 
-		candidate.partition_id = journal_partition(note);
 		try_candidate(serving, &candidate);
-		if (candidate.verdict == Verdict::took)
-			journal_settle_at_end(note, outcome_of(serving, &candidate));
-		else if (candidate.verdict == Verdict::empty)
+		if (candidate.verdict == Verdict::empty)
 		{
 			candidate.verdict = Verdict::took;
 			candidate.drained = true;
-			journal_settle_at_end(note, outcome_of(serving, &candidate));
 		}
+		if (candidate.verdict == Verdict::took)
+			journal_settle_at_end(note, outcome_of(serving, &candidate));
 	}
 }
 
-/* Candidates that the ring has ready. */
+/* Try the ring's ready candidates. Those that get no verdict are added to left. */
 void
 serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32 *left_count)
 {
@@ -239,13 +223,13 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 			if (candidate.verdict != Verdict::none)
 				settle(serving, notes[i], &candidate);
 			else if (*left_count < hotlist_most_taken)
-				/* kept until the call ends: it would be taken again at once */
+				/* keep it until the call ends, or we would take it again at once */
 				left[(*left_count)++] = notes[i];
 			else
 			{
 				hot::Outcome tried;
 
-				/* so many heads that must be alone: whoever comes next begins with those that are kept */
+				/* too many heads await redelivery; the next pop starts with the ones we kept */
 				tried.reached = true;
 				journal_settle(notes[i], tried);
 				serving->done = true;
@@ -254,9 +238,7 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 	}
 }
 
-/*
- * The ring has nothing ready any more: walk if it owes that, and serve what was found. False: the tables are to be asked.
- */
+/* Nothing is ready: walk if the ring owes a walk, and serve what it finds. Returns false to fall back on the tables. */
 bool
 serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left, uint32 *left_count)
 {
@@ -265,18 +247,14 @@ serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left,
 	while (!serving->done)
 	{
 		const int looked_at = serving->looked_at;
+		const hot::Owes owes = hot::owes(hotlist(), served->ring, hotlist_now(), interval);
 
-		switch (hot::owes(hotlist(), served->ring, hotlist_now(), interval))
+		if (owes == hot::Owes::nothing)
+			return true;
+		if (owes == hot::Owes::full)
 		{
-			case hot::Owes::nothing:
-				return true;
-			case hot::Owes::full:
-				count_fallback(Fallback::full);
-				return false;
-			case hot::Owes::walk:
-			case hot::Owes::floor:
-			case hot::Owes::incomplete:
-				break;
+			count_fallback(Fallback::full);
+			return false;
 		}
 		if (!ring_walk(serving->request->queue, serving->request->group, served))
 		{
@@ -287,7 +265,7 @@ serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left,
 		if (serving->looked_at == looked_at &&
 			hot::owes(hotlist(), served->ring, hotlist_now(), 0) != hot::Owes::nothing)
 		{
-			/* what it found did not fit where it belongs */
+			/* what the walk found did not fit into the ring */
 			count_fallback(Fallback::full);
 			return false;
 		}
@@ -295,7 +273,7 @@ serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left,
 	return true;
 }
 
-/* False: the tables are to be asked for what is still wanted. */
+/* Returns false if the rest must be sought in the tables. */
 bool
 serve_by_ring(Serving *serving, const ServedRing *served)
 {
@@ -312,7 +290,7 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 		served_all = serve_what_is_owed(serving, served, left, &left_count);
 	if (!serving->done)
 		serve_own(serving, served, own_end);
-	/* in front of the ring again, in their order */
+	/* put them back at the front of the ring, in order */
 	while (left_count > 0)
 		journal_settle(left[--left_count], {});
 	return served_all;
@@ -380,14 +358,11 @@ group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fal
 bool
 serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink, hot::Micros *until)
 {
-	Serving serving = {};
+	Serving serving = {request, limits, sink};
 	ServedRing served = {};
 	Fallback why = Fallback::count;
 	bool by_ring;
 
-	serving.request = request;
-	serving.limits = limits;
-	serving.sink = sink;
 	serving.until = hot::never;
 	serving.budget = limits->messages;
 	serving.own_tables = own_tables();
@@ -398,7 +373,7 @@ serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink,
 	by_ring = by_ring && serve_by_ring(&serving, &served);
 	if (!by_ring && !serving.done)
 		serve_by_walk(&serving);
-	/* never silently: but first whatever can be delivered */
+	/* report corruption only when there is nothing else to deliver */
 	if (serving.partitions == 0)
 		segment_frames_check(&serving.tables.damage);
 	claim_tables_close(&serving.tables);
@@ -414,7 +389,7 @@ serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink,
 					limits->partition != nullptr ? "by name" : (by_ring ? "by the ring" : "by the tables"),
 					serving.looked_at)));
 	*until = serving.until;
-	/* where messages for others were passed by, this transaction holds the cursor: it must not go on to wait */
+	/* after skipping other groups' messages we hold the cursor's lock, and must not sleep with it */
 	return serving.partitions > 0 || serving.passed;
 }
 

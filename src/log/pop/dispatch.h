@@ -1,5 +1,5 @@
 /*
- * dispatch.h: a pop's candidates and what becomes of them: from the ring, from the partition it names, or by a walk over the tables.
+ * dispatch.h: serving a pop from its group's ring, from the partition it names, or by a walk over the tables.
  */
 #ifndef QUEEN_LOG_POP_DISPATCH_H
 #define QUEEN_LOG_POP_DISPATCH_H
@@ -19,17 +19,17 @@ struct ServeLimits
 };
 
 /*
- * Claim candidates until the limits are reached or none is left; messages go into sink. False: it took nothing, nor buried a message; until says then
- * when one of those that it has looked at may have something.
+ * Claim candidates, putting messages into sink, until a limit is reached or none is left. Returns false if no message
+ * was delivered, buried or skipped; *until is then the earliest time at which a candidate may have some.
  */
 bool serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink, core::hotlist::Micros *until);
 
-/* When to look again at a candidate that had nothing, by its verdict; `never` when nobody knows. */
+/* When to retry a candidate that had nothing; `never` if that is unknown. */
 core::hotlist::Micros candidate_until(const Candidate *candidate);
 
 /*
- * The ring of a group, made if there is none; false when the tables have to be asked, and why. What the queue or the group is may be rolled back:
- * such a group gets no ring, but may have one.
+ * Find or create a group's ring. Returns false, and why, if the tables must be used. No ring is created while this
+ * transaction's changes to the queue or group may still be rolled back.
  */
 bool group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fallback *why);
 

@@ -1,8 +1,7 @@
 /*
  * failed_deliveries.cpp: deliveries whose transaction rolled back. See failed_deliveries.h.
  *
- * Raises for memory only, and not in the participant. Locks: a spinlock for a set of places, for some steps. Laid out in the postmaster; runs in
- * backends.
+ * Raises for memory only, and never in a transaction callback. Locks: the spinlock of one cache set, briefly.
  */
 #include "log/pop/failed_deliveries.h"
 
@@ -25,10 +24,10 @@ using Key = CacheKey;
 struct Place
 {
 	int64 head;
-	int64 delivered_to;		/* messages behind head, up to here, were delivered once more than the cursor says */
+	int64 delivered_to;		/* messages after head, up to here, were delivered once more than the cursor says */
 	TimestampTz not_before; /* the next delivery of head */
 	int32 aborted;			/* deliveries of head */
-	uint16 reserved;		/* deliveries that a transaction holds: the place is not given to another meanwhile */
+	uint16 reserved;		/* deliveries in open transactions, which prevent eviction */
 };
 
 /* 8,192 places in some 500 kB */
@@ -44,13 +43,13 @@ struct Note
 	int64 head;
 	int64 delivered_to; /* below head: none */
 	int64 delay;		/* from its rollback to the next one */
-	int32 counted;		/* of head so far, here */
-	int32 written;		/* of these into the cursor, by this claim */
+	int32 counted;		/* failures of head that the cache has counted so far */
+	int32 written;		/* of these, the ones that this claim wrote into the cursor */
 	bool reserved;
-	bool spare; /* it takes no place if it rolls back */
+	bool spare; /* it gets no entry if it rolls back */
 };
 
-/* Messages of work queues that a transaction which rolls back brings into the table. A batch that is larger must not take it from everybody. */
+/* How many work queue messages one rollback may add, so that a large batch does not evict everything else. */
 constexpr uint32 most_messages = 1000;
 
 constexpr uint32 kept_notes = 64;
@@ -94,7 +93,7 @@ is_new_message(const Note *note)
 	return is_of_message(&note->key) && !note->reserved && !note->spare;
 }
 
-/* A delivery back to its head: notes are rolled back the newest first, so that the place ends at the head of the oldest. */
+/* Count a failure. Notes are rolled back newest first, so the entry ends up with the head of the oldest. */
 void
 roll_back(const Note *note)
 {
@@ -123,7 +122,7 @@ roll_back(const Note *note)
 		lost->fetch_add(1, std::memory_order_relaxed);
 }
 
-/* The cursor's row says it now. */
+/* After a commit, deduct the failures that are now in the row. */
 void
 settle(const Note *note)
 {
@@ -189,7 +188,7 @@ failed_delivery_init()
 	Failures::init("queen aborted deliveries");
 }
 
-/* Deliveries of a head that rolled back, but for those that this transaction's last claim of it (own) has written into the row. */
+/* Count the failures of a head, except those that this transaction has already written into the row (own). */
 static int32
 find_aborted(const Key *key, int64 head, bool own, Place *found)
 {

@@ -1,11 +1,9 @@
 /*
- * hotlist_admin.cpp: queen.hotlist_candidates and hotlist_reseed: a look into a group's ring, and a walk for it by hand.
+ * hotlist_admin.cpp: queen.hotlist_candidates and hotlist_reseed, which show and refill a group's ring.
  *
- * Raises. Locks: none but the tables'; the pool's in the core. Runs in backends.
+ * Raises. Locks: those of the tables and of the hot-list's pool.
  */
-#include "log/names/groups.h"
 #include "log/names/partitions.h"
-#include "log/names/queues.h"
 #include "log/pop/ring_walk.h"
 #include "server/errors.h"
 #include "server/guards.h"

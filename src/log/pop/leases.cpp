@@ -17,7 +17,7 @@ namespace queen
 namespace
 {
 
-/* A well-formed token that nobody has given, or that belongs to another tenant. */
+/* For a well-formed token that was never issued, or belongs to another tenant. */
 [[noreturn]] void
 raise_unknown(const pg_uuid_t *lease)
 {
@@ -31,46 +31,33 @@ raise_unknown(const pg_uuid_t *lease)
 
 constexpr const char *taken_over = "The lease has expired, and another open transaction has locked its messages.";
 
-struct LockAttempt
-{
-	EraHandle *cursors;
-	EraLock result;
-};
-
-void
-lock_waiting(void *arg)
-{
-	LockAttempt *attempt = (LockAttempt *) arg;
-
-	attempt->result = era_lock(attempt->cursors, true);
-}
-
 /*
- * Lock the row that was sought, waiting while the lease runs; locked: its time is over. Whoever holds the row now may extend, complete or, when the
- * time is over, take over the lease.
+ * Lock the cursor, waiting only while the lease lasts; returns locked if it has expired. The row's holder may be
+ * extending or completing the lease, or taking it over. A lock timeout has to end in an error, so without `raise` we
+ * poll instead.
  */
 EraLock
 lock_in_lease_time(HeldLease *held, const pg_uuid_t *lease, bool raise)
 {
-	LockAttempt attempt = {&held->cursors, era_lock(&held->cursors, false)};
+	EraLock result = era_lock(&held->cursors, false);
 
-	if (attempt.result == EraLock::locked && raise)
+	if (result == EraLock::locked && raise)
 	{
 		const int64 left = (held->cursor.lease_until - GetCurrentTimestamp()) / 1000;
+		const auto wait = [&] { result = era_lock(&held->cursors, true); };
 
-		/* a wait that was cut short leaves nothing that a statement could go on with */
-		if (left > 0 && !run_with_timeout((int) Min(left, INT_MAX), true, lock_waiting, &attempt))
+		if (left > 0 && !run_with_timeout((int) Min(left, INT_MAX), true, wait))
 			raise_lost(lease, taken_over);
 	}
-	while (attempt.result == EraLock::locked && !raise && held->cursor.lease_until > GetCurrentTimestamp())
+	while (result == EraLock::locked && !raise && held->cursor.lease_until > GetCurrentTimestamp())
 	{
 		constexpr long nap = 5000;
 
 		CHECK_FOR_INTERRUPTS();
 		pg_usleep(nap);
-		attempt.result = era_lock(&held->cursors, false);
+		result = era_lock(&held->cursors, false);
 	}
-	return attempt.result;
+	return result;
 }
 
 } // namespace
@@ -160,7 +147,7 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, bool raise)
 		}
 		else if (found != EraSeek::stale || tries > 10)
 			return LeaseState::lost;
-		/* the row changed, or was born, since the snapshot: look again */
+		/* the row was changed or created since the snapshot: try again */
 		era_release_snapshot(&held->cursors);
 		UnregisterSnapshot(held->snapshot);
 	}

@@ -11,7 +11,7 @@
 namespace queen
 {
 
-/* A lease that this transaction holds the row of. */
+/* A lease whose cursor this transaction has locked. */
 struct HeldLease
 {
 	EraHandle cursors;
@@ -20,7 +20,7 @@ struct HeldLease
 	int64 partition_id;
 	uint64 number; /* the token's nonce */
 	Snapshot snapshot;
-	const char *lost; /* why it is lost; null: nobody has such a lease */
+	const char *lost; /* why it is lost; null if the lease is unknown */
 };
 
 enum class LeaseState
@@ -31,29 +31,29 @@ enum class LeaseState
 };
 
 /*
- * Find the row by the token alone, compare token and tenant, lock it. Waits for another transaction at the row only while
- * the lease runs. Raises 22023 for what never was a lease, QN001 when it is lost. Close with lease_close either way.
+ * Find the cursor by the token, check token and tenant, and lock it, waiting only while the lease lasts. Raises 22023
+ * for a malformed token and QN001 for a lost lease. Call lease_close whatever it returns.
  */
 LeaseState lease_open(HeldLease *held, const pg_uuid_t *lease);
 
-/* The same, but a lease that is lost raises nothing. */
+/* The same, but does not raise for a lost lease. */
 LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease);
 
 /* Write held->cursor. */
 void lease_store(HeldLease *held);
 
-/* What was stored means, to who keeps candidates in memory, when the transaction commits: */
+/* What the hot-list is told when the transaction commits. */
 enum class LeaseNews
 {
 	acknowledged, /* all of its messages are completed */
 	pending,	  /* it is given back: the partition can be claimed, at once or later */
-	changed,	  /* it goes on otherwise */
+	changed,	  /* it continues, extended or with fewer messages */
 };
 void lease_tell(const HeldLease *held, LeaseNews news);
 
 void lease_close(HeldLease *held);
 
-/* QN001: others have its messages, or nobody will. */
+/* QN001: its messages went to another consumer, or are gone. */
 [[noreturn]] void raise_lost(const pg_uuid_t *lease, const char *detail);
 
 /* QN001: the lease was completed, there is nothing left to do to it. */
@@ -62,7 +62,7 @@ void lease_close(HeldLease *held);
 /* Argument argno as a lease: not null. */
 const pg_uuid_t *lease_argument(FunctionCallInfo fcinfo, int argno);
 
-/* Partition and group of a token, for ordering; raises 22023 for what never was a lease. */
+/* Raises 22023 for a malformed token. */
 core::LeaseToken lease_unpack(const pg_uuid_t *lease);
 
 } // namespace queen

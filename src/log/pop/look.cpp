@@ -1,7 +1,5 @@
 /*
- * look.cpp: is there work for a group, or in a work queue? See look.h.
- *
- * Raises. Locks: none but the tables', and a birth of a group. Runs in backends.
+ * look.cpp: finding a consumer's queue and group, and testing for work. See look.h.
  */
 #include "log/pop/look.h"
 
@@ -37,15 +35,8 @@ find_group(const Consumer *consumer, const QueueRow *queue, GroupRow *group)
 			group_create_in_worker(queue, consumer->group);
 		found = group_find_or_subscribe(tenant, queue->queue_id, consumer->group, group);
 	}
-	switch (found)
-	{
-		case GroupFind::found:
-			return ConsumerFind::there;
-		case GroupFind::running:
-			return ConsumerFind::running;
-		case GroupFind::absent:
-			break;
-	}
+	if (found != GroupFind::absent)
+		return found == GroupFind::found ? ConsumerFind::there : ConsumerFind::running;
 	*group = {};
 	group->queue_id = queue->queue_id;
 	group->tenant = *tenant;
@@ -63,7 +54,7 @@ consumer_find(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 
 	queue_table_open(&queues, AccessShareLock);
 	/*
-	 * A drop or purge that ends between the two looks would give us a log that is gone together with a group that has completed nothing of it.
+	 * A drop or purge between the two lookups would pair the old log with a new group, which would redeliver all of it.
 	 */
 	while (!same)
 	{
@@ -96,7 +87,7 @@ consumer_find(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 namespace
 {
 
-/* News of the partition that a consumer names, or of its birth. */
+/* The gate for news of the named partition, or of its creation. */
 uint64
 partition_news(const QueueRow *queue, Name name)
 {
@@ -140,29 +131,22 @@ find_place(const Consumer *consumer, ConsumerPlace *place)
 		place->wait_for.work = gate_key(News::queue, tables, place->queue.queue_id);
 }
 
-/* Ask the tables of the partition, or of all until one has something. */
+/* Test the named partition, or all partitions until one has work. */
 WaitLook
 look_by_tables(const Consumer *consumer, const ConsumerPlace *place)
 {
 	const ClaimRequest request = {&place->queue, &place->group, place->queue.options.lease_time, false};
-	CandidateWalk *walk = (CandidateWalk *) palloc(sizeof(CandidateWalk));
 	WaitLook found = {false, hot::never, {}};
 	ClaimTables tables;
-	int count;
 
 	claim_tables_open(&tables);
-	candidate_walk_open(walk, place->queue.log_id, consumer->partition, 0);
-	while (!found.ready && (count = candidate_walk_page(walk)) > 0)
-		for (int i = 0; i < count && !found.ready; i++)
-		{
-			Candidate *candidate = &walk->page[i];
-
-			CHECK_FOR_INTERRUPTS();
-			claim_look(&tables, &request, candidate);
-			found.ready = candidate->verdict == Verdict::took;
-			found.until = Min(found.until, candidate_until(candidate));
-		}
-	candidate_walk_close(walk);
+	each_candidate(place->queue.log_id, consumer->partition, 0, [&](Candidate *candidate) {
+		CHECK_FOR_INTERRUPTS();
+		claim_look(&tables, &request, candidate);
+		found.ready = candidate->verdict == Verdict::took;
+		found.until = Min(found.until, candidate_until(candidate));
+		return !found.ready;
+	});
 	claim_tables_close(&tables);
 	return found;
 }
@@ -188,16 +172,11 @@ consumer_look(const Consumer *consumer, const ConsumerPlace *place)
 		return look_by_tables(consumer, place);
 	for (int walks = 0;; walks++)
 	{
-		switch (ring_news(place->ring.ring))
-		{
-			case RingNews::ready:
-				return {true, hot::never, place->ring.ring};
-			case RingNews::nothing:
-				return {false, hot::never, place->ring.ring};
-			case RingNews::look:
-				break;
-		}
-		/* another one's walk tells at its end; what ours could not pay is asked of the tables */
+		const RingNews news = ring_news(place->ring.ring);
+
+		if (news != RingNews::look)
+			return {news == RingNews::ready, hot::never, place->ring.ring};
+		/* another session's walk wakes us when it ends; if our own was not enough, use the tables */
 		if (walks > 0 || hot::owes(hotlist(), place->ring.ring, hotlist_now(), 0) == hot::Owes::full)
 			break;
 		if (!ring_walk(&place->queue, &place->group, &place->ring))

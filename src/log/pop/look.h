@@ -1,7 +1,7 @@
 /*
- * look.h: is there work for a group, or in a work queue? Looks that take nothing, and where to wait when they find nothing.
+ * look.h: finding a consumer's queue and group, testing for work without taking it, and choosing what to wait for.
  *
- * Raises. Locks: those of tables, and what subscribing a group locks (groups.h).
+ * Raises. Locks: those of the tables, and of subscribing a group (groups.h).
  */
 #ifndef QUEEN_LOG_POP_LOOK_H
 #define QUEEN_LOG_POP_LOOK_H
@@ -15,13 +15,13 @@
 namespace queen
 {
 
-/* For whom a consumer asks. */
+/* The names that a consumer gave. */
 struct Consumer
 {
 	Name queue;
 	Name group;
 	const Name *partition; /* the only one, or null */
-	bool takes; /* it pops: only then a group that does not exist is subscribed, and a work queue is an error */
+	bool takes;			   /* it pops: a missing group is subscribed, and a work queue is an error */
 };
 
 enum class ConsumerFind
@@ -29,7 +29,7 @@ enum class ConsumerFind
 	no_queue,
 	running, /* another transaction subscribes the group */
 	there,
-	/* only for who takes nothing: */
+	/* only without Consumer.takes: */
 	no_group,	/* group says what a first pop would subscribe */
 	work_queue, /* without groups */
 };
@@ -37,7 +37,7 @@ enum class ConsumerFind
 /* The queue and its group. */
 ConsumerFind consumer_find(const Consumer *consumer, QueueRow *queue, GroupRow *group);
 
-/* What a consumer finds in whose place it waits. */
+/* What a consumer found, and what it waits for. */
 struct ConsumerPlace
 {
 	ConsumerFind find;
@@ -49,8 +49,8 @@ struct ConsumerPlace
 };
 
 /*
- * Find them, and wait for what may happen to them from now on: what is found is found again when it was not waited for before. Paused: the
- * place says so, and waits for events only.
+ * Find the queue and group, and register for their news. After each new registration they are looked up again, so that
+ * no change is missed. A paused consumer waits for the queue's events only.
  */
 void consumer_enter(const Consumer *consumer, ConsumerPlace *place);
 
@@ -61,14 +61,14 @@ consumer_may_take(const ConsumerPlace *place)
 		   !place->group.paused;
 }
 
-/* When a consumer that waits has to look again although nothing has happened: a group that expires is in use by its looks alone. */
+/* When a waiting consumer must look again even without news, to keep its group from expiring. */
 inline core::hotlist::Micros
 consumer_look_due(const ConsumerPlace *place)
 {
 	return place->group.expires > 0 ? hotlist_now() + USECS_PER_MINUTE : core::hotlist::never;
 }
 
-/* Look for work of one that may take some. Walks for a ring that owes that. */
+/* Test for work, given consumer_may_take. Walks if the ring owes a walk. */
 WaitLook consumer_look(const Consumer *consumer, const ConsumerPlace *place);
 
 } // namespace queen

@@ -57,7 +57,7 @@ shortened(text *error)
 	return cstring_to_text_with_len(VARDATA_ANY(error), pg_mbcliplen(VARDATA_ANY(error), size, most_error_bytes));
 }
 
-/* The lease begins with the head that it came with, or behind what was acknowledged of it. */
+/* A lease begins at its original head, or after what was acknowledged. */
 int64
 first_under_lease(const Cursor *cursor)
 {
@@ -65,8 +65,8 @@ first_under_lease(const Cursor *cursor)
 }
 
 /*
- * Stand on the message that failed. False when retention has deleted it: *offset is then the last one under the lease that
- * is gone. Raises when the lease never had one there.
+ * Position the reader on the failed message. Returns false if retention has deleted it; *offset is then the lease's
+ * last deleted offset. Raises if the lease never had such a message.
  */
 bool
 find_message(const HeldLease *held, const NackArguments *args, LogReader *reader, SegmentTable *segments, int64 *offset)
@@ -83,7 +83,7 @@ find_message(const HeldLease *held, const NackArguments *args, LogReader *reader
 
 		if (found && reader->base <= *offset)
 			return true;
-		/* read after the segments: where those were deleted, it says so */
+		/* read this after the segments, so that it reflects any deletion that we saw */
 		log_start_read(held->partition_id, &start);
 		if (start.offset > *offset)
 		{
@@ -110,19 +110,13 @@ bury(const HeldLease *held, const QueueRow *queue, const LogReader *reader, int6
 {
 	PartitionTable partitions;
 	PartitionRow partition;
-	DeadLetter letter = {};
+	DeadLetter letter = {queue, held->partition_id, nullptr, held->group.name, offset, held->cursor.attempts, error};
 
 	partition_table_open(&partitions, AccessShareLock);
 	if (!partition_find_by_id(&partitions, held->partition_id, &partition))
 		partition.name = psprintf("%lld", (long long) held->partition_id);
 	partition_table_close(&partitions);
-	letter.queue = queue;
-	letter.partition_id = held->partition_id;
 	letter.partition = partition.name;
-	letter.consumer_group = held->group.name;
-	letter.msg_offset = offset;
-	letter.attempts = held->cursor.attempts;
-	letter.error = error;
 	dead_letter_bury(&letter, reader);
 }
 
@@ -132,6 +126,8 @@ enum class Outcome
 	dead,
 	gone, /* retention has deleted it */
 };
+
+constexpr const char *outcome_names[] = {"retry", "dead", "gone"};
 
 /* completed: messages below the one that failed. */
 void
@@ -188,7 +184,7 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 	else
 	{
 		cursor_advance(cursor, offset);
-		/* the lease has done its work: repeating the nack is recognized */
+		/* so that a repeated nack is recognized */
 		cursor_complete_lease(cursor);
 	}
 	lease_store(held);
@@ -197,21 +193,6 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 	log_reader_close(&reader);
 	segment_table_close(&segments);
 	return outcome;
-}
-
-const char *
-name_of(Outcome outcome)
-{
-	switch (outcome)
-	{
-		case Outcome::retry:
-			break;
-		case Outcome::dead:
-			return "dead";
-		case Outcome::gone:
-			return "gone";
-	}
-	return "retry";
 }
 
 } // namespace
@@ -234,7 +215,7 @@ queen_nack(PG_FUNCTION_ARGS)
 		raise_completed(lease);
 	outcome = fail(&held, lease, &args);
 	lease_close(&held);
-	return CStringGetTextDatum(name_of(outcome));
+	return CStringGetTextDatum(outcome_names[(int) outcome]);
 }
 
 } // namespace queen

@@ -19,72 +19,62 @@ namespace
 constexpr int64 most_messages = 100000;
 constexpr int64 most_partitions = 1000;
 
-/* Arguments of queen.pop, checked. */
-struct PopArguments
+/* A call of queen.pop. */
+struct Pop
 {
-	Name queue;
-	Name group;
-	int64 max_messages;
-	bool pinned;
-	Name partition;
-	int64 max_partitions;
+	Consumer consumer;
+	ServeLimits limits;
+	Name partition;	  /* both of the above point here, if it was given */
 	int64 lease_time; /* 0: the queue's */
 	bool auto_ack;
 	int64 wait;
+	MessageSink *sink;
+	ConsumerPlace place;
+	core::hotlist::Micros until;
 };
 
+/* *pop must be zeroed. */
 void
-pop_arguments(FunctionCallInfo fcinfo, PopArguments *args)
+pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 {
-	args->group = name_argument(fcinfo, 1, "consumer_group");
-	args->queue = queue_argument(fcinfo, Right::consumer, &args->group);
-	args->max_messages = count_argument(fcinfo, 2, "max_messages", 1, most_messages);
-	args->pinned = !PG_ARGISNULL(3);
-	args->partition = {nullptr, 0};
-	if (args->pinned)
-		args->partition = name_argument(fcinfo, 3, "partition");
-	args->max_partitions = count_argument(fcinfo, 4, "max_partitions", 1, most_partitions);
-	args->lease_time = 0;
+	pop->consumer.takes = true;
+	pop->consumer.group = name_argument(fcinfo, 1, "consumer_group");
+	pop->consumer.queue = queue_argument(fcinfo, Right::consumer, &pop->consumer.group);
+	pop->limits.messages = count_argument(fcinfo, 2, "max_messages", 1, most_messages);
+	if (!PG_ARGISNULL(3))
+	{
+		pop->partition = name_argument(fcinfo, 3, "partition");
+		pop->consumer.partition = pop->limits.partition = &pop->partition;
+	}
+	pop->limits.partitions = count_argument(fcinfo, 4, "max_partitions", 1, most_partitions);
 	if (PG_ARGISNULL(6))
 		raise_null_argument("auto_ack");
-	args->auto_ack = PG_GETARG_BOOL(6);
+	pop->auto_ack = PG_GETARG_BOOL(6);
 	if (!PG_ARGISNULL(5))
 	{
-		args->lease_time = interval_in_range(PG_GETARG_INTERVAL_P(5), "lease_time", lease_time_least, lease_time_most);
-		if (args->auto_ack)
+		pop->lease_time = interval_in_range(PG_GETARG_INTERVAL_P(5), "lease_time", lease_time_least, lease_time_most);
+		if (pop->auto_ack)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("lease_time cannot be combined with auto_ack"),
 					 errhint("With auto_ack the commit completes the messages; there is no lease.")));
 	}
 	if (PG_ARGISNULL(7))
 		raise_null_argument("wait");
-	args->wait = interval_in_range(PG_GETARG_INTERVAL_P(7), "wait", 0, wait_most);
+	pop->wait = interval_in_range(PG_GETARG_INTERVAL_P(7), "wait", 0, wait_most);
 }
 
-/* A pop under way. */
-struct Pop
-{
-	const PopArguments *args;
-	Consumer consumer;
-	MessageSink *sink;
-	ConsumerPlace place;
-	core::hotlist::Micros until;
-};
-
-/* Take what there is; false when that is nothing. */
+/* Returns false if there was nothing to take. */
 bool
 take(Pop *pop)
 {
-	const PopArguments *args = pop->args;
 	ConsumerPlace *place = &pop->place;
-	const ServeLimits limits = {args->max_messages, args->max_partitions, pop->consumer.partition};
 	ClaimRequest request = {&place->queue, &place->group,
-							args->lease_time != 0 ? args->lease_time : place->queue.options.lease_time, args->auto_ack};
+							pop->lease_time != 0 ? pop->lease_time : place->queue.options.lease_time, pop->auto_ack};
 
-	/* who asks in vain is active too */
+	/* an empty pop counts as activity, too */
 	if (place->find == ConsumerFind::there)
 		group_touch(&place->group);
-	return consumer_may_take(place) && serve(&request, &limits, pop->sink, &pop->until);
+	return consumer_may_take(place) && serve(&request, &pop->limits, pop->sink, &pop->until);
 }
 
 WaitLook
@@ -96,7 +86,7 @@ look(void *arg)
 	pop->until = core::hotlist::never;
 	consumer_enter(&pop->consumer, &pop->place);
 	found.ready = take(pop);
-	/* a ring's candidates have their deadlines there */
+	/* a ring keeps the deadlines of its candidates */
 	if (pop->place.has_ring)
 		found.ring = pop->place.ring.ring;
 	else
@@ -117,22 +107,18 @@ QUEEN_FUNCTION(queen_peek)
 Datum
 queen_pop(PG_FUNCTION_ARGS)
 {
-	PopArguments args;
 	MessageSink sink;
 	Pop pop = {};
 
 	guard_take("queen.pop()");
-	pop_arguments(fcinfo, &args);
-	message_sink_open(&sink, fcinfo, args.max_partitions > 1 && !args.pinned);
-
-	pop.args = &args;
-	pop.consumer = {args.queue, args.group, args.pinned ? &args.partition : nullptr, true};
+	pop_arguments(fcinfo, &pop);
+	message_sink_open(&sink, fcinfo, pop.limits.partitions > 1 && pop.limits.partition == nullptr);
 	pop.sink = &sink;
-	if (args.wait > 0)
+	if (pop.wait > 0)
 	{
-		const WaitCalls calls = {look, &pop, false, args.queue};
+		const WaitCalls calls = {look, &pop, false, pop.consumer.queue};
 
-		(void) wait_for_work(&calls, args.wait);
+		(void) wait_for_work(&calls, pop.wait);
 	}
 	else
 	{

@@ -1,13 +1,11 @@
 /*
- * ring_floor.cpp: the reseed floor of a database's rings. See ring_floor.h.
+ * ring_floor.cpp: periodic walks for a database's rings. See ring_floor.h.
  *
- * Raises: what the ring owes it owes still. Locks: see ring_walk.cpp. Runs in the keeper, and in sessions of the tests.
+ * Raises; the ring then still owes its walk. Locks: see ring_walk.cpp. Runs in the keeper, and in tests.
  */
 #include "log/pop/ring_floor.h"
 
 #include "hotlist/sweep.h"
-#include "log/names/groups.h"
-#include "log/names/queues.h"
 #include "log/pop/ring_walk.h"
 #include "server/relations.h"
 #include "server/settings.h"
@@ -20,19 +18,18 @@ namespace hot = core::hotlist;
 namespace
 {
 
-/* Walks may take one part in so many of the time. */
+/* After a walk, pause for this many times its duration. */
 constexpr int64 walk_share = 100;
 
-/* When the pool is full a walk pays nothing, and when another session walks it does what is to be done. */
+/* The pause when another session is already walking for the ring. */
 constexpr int64 look_again = USECS_PER_SEC;
 
-/* The ring of these tables whose floor is due first; false without any. */
-bool
-first_due(Oid tables, hot::Micros interval, ServedRing *first, hot::Micros *due)
+/* Find the ring of these tables whose walk is due first. Returns when, or `never`. */
+hot::Micros
+first_due(Oid tables, hot::Micros interval, ServedRing *first)
 {
-	bool any = false;
+	hot::Micros due = hot::never;
 
-	*due = hot::never;
 	for (uint32 i = 0; i < hot::ring_places(hotlist()); i++)
 	{
 		ServedRing served;
@@ -42,17 +39,16 @@ first_due(Oid tables, hot::Micros interval, ServedRing *first, hot::Micros *due)
 			served.key.queue.tables != tables)
 			continue;
 		at = hot::floor_due(hotlist(), served.ring, interval);
-		/* full: pops ask the tables, and tell when there is room again */
-		if (at >= *due || hot::owes(hotlist(), served.ring, at, interval) == hot::Owes::full)
+		/* a walk is useless while the pool is full: pops use the tables until there is room */
+		if (at >= due || hot::owes(hotlist(), served.ring, at, interval) == hot::Owes::full)
 			continue;
-		any = true;
-		*due = at;
+		due = at;
 		*first = served;
 	}
-	return any;
+	return due;
 }
 
-/* Walk for the ring; false when another session does. The ring of what is not there any more goes. */
+/* Walk for the ring, or remove it if its queue or group is gone. Returns false if another session is walking. */
 bool
 walk_for(const ServedRing *served)
 {
@@ -79,14 +75,13 @@ ring_floor_step()
 	const hot::Micros began = hotlist_exists() ? hotlist_now() : 0;
 	ServedRing first = {};
 	hot::Micros due;
-	bool any;
 
 	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;
-	any = first_due(own_tables(), interval, &first, &due);
-	/* a ring that is made from now on is due later than that */
-	if (!any || due > began)
-		return any ? Min(due - began, interval) : interval;
+	due = first_due(own_tables(), interval, &first);
+	/* a ring created from now on is due no sooner than one interval from now */
+	if (due > began)
+		return due == hot::never ? interval : Min(due - began, interval);
 	if (!walk_for(&first))
 		return look_again;
 	return (hotlist_now() - began) * walk_share;

@@ -1,5 +1,5 @@
 /*
- * ring_floor.h: walks for rings that nobody has walked for in queen.hotlist_reseed_interval, by one process for all of its database.
+ * ring_floor.h: the keeper's walks for rings that have had none for queen.hotlist_reseed_interval.
  */
 #ifndef QUEEN_LOG_POP_RING_FLOOR_H
 #define QUEEN_LOG_POP_RING_FLOOR_H
@@ -10,8 +10,8 @@ namespace queen
 {
 
 /*
- * Walk for the ring whose floor is due for longest, if any is. Returns in how many microseconds to come again: when the next is due, but after
- * a walk not before a hundred times what it took, so that however many rings there are, floors take a hundredth of a core.
+ * Walk for the most overdue ring, if any. Returns the microseconds until the next call. After a walk that is a hundred
+ * times its duration, so that walks use a hundredth of a core however many rings there are.
  */
 int64 ring_floor_step();
 

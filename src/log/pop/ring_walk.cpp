@@ -1,11 +1,11 @@
 /*
- * ring_walk.cpp: the reseed floor. See ring_walk.h.
+ * ring_walk.cpp: refilling rings from the tables. See ring_walk.h.
  *
- * Raises: the rings then owe what they owed, and whoever comes next goes on with the walk from the last page. Locks: those of the tables; the pool's in the core. No
- * snapshot is held for longer than a page. Runs in backends.
+ * Raises; the rings then still owe the walk, and the next session resumes it at the last page. Locks: those of the
+ * tables and of the hot-list's pool. No snapshot is held for longer than a page.
  *
- * It over-includes: a partition is named when anything lies, or is on its way, behind the group's cursor, whatever leases and the
- * queue's options say, and when the cursor is this transaction's own and may be rolled back.
+ * It errs toward reporting a partition: whenever any segment, committed or not, follows the group's cursor, regardless
+ * of leases and options, and whenever this transaction wrote the cursor and may roll back.
  */
 #include "log/pop/ring_walk.h"
 
@@ -24,10 +24,10 @@ namespace
 constexpr int page_size = 512;
 /* Rings of one queue that one walk serves. */
 constexpr int most_tickets = 64;
-/* So many candidates did not fit: the rest will not either. */
+/* Give up after this many candidates did not fit. */
 constexpr int64 most_dropped = 64;
 
-/* A ring that the walk pays for. */
+/* A ring that the walk refills. */
 struct WalkedRing
 {
 	hot::Ticket ticket;
@@ -48,14 +48,13 @@ struct Walk
 	MemoryContext page;
 	Snapshot snapshot; /* of the page */
 	IndexScan tails;
-	SnapshotData dirty;
 };
 
-/* Where a partition ends, what is on its way included. */
+/* Where a partition ends, including uncommitted segments. */
 struct TailLook
 {
 	bool any;
-	bool settled; /* whoever wrote the newest segment is through with its commit */
+	bool settled; /* the newest segment is committed */
 	int64 end;
 	TimestampTz created_at;
 };
@@ -65,18 +64,17 @@ look_at_tail(Walk *walk, int64 partition_id)
 {
 	TailLook tail = {};
 
-	index_scan_start(&walk->tails, {partition_id});
-	tail.any = index_scan_next(&walk->tails, BackwardScanDirection);
+	tail.any = index_scan_first(&walk->tails, {partition_id}, BackwardScanDirection);
 	if (tail.any)
 	{
 		tail.end = slot_int8(walk->tails.slot, segment_col_end_offset);
 		tail.created_at = slot_int8(walk->tails.slot, segment_col_created_at);
-		tail.settled = dirty_row_owner(&walk->dirty, walk->tails.slot) == RowOwner::committed;
+		tail.settled = dirty_row_owner(&walk->tails.dirty, walk->tails.slot) == RowOwner::committed;
 	}
 	return tail;
 }
 
-/* Is there anything for the group? settled becomes false when the answer is that of a transaction that has not ended. */
+/* Is there anything for the group? *settled is false if that depends on a running transaction. */
 bool
 is_pending(Walk *walk, const GroupRow *group, int64 partition_id, const TailLook *tail, bool *settled)
 {
@@ -109,7 +107,7 @@ is_pending(Walk *walk, const GroupRow *group, int64 partition_id, const TailLook
 	return pending;
 }
 
-/* Is whoever wrote the partition's newest segment, and the group's cursor, through with what a commit tells the rings? */
+/* Have the writers of the newest segment and of the cursor finished telling the rings of their commits? */
 bool
 all_is_told(Walk *walk, const GroupRow *group, int64 partition_id)
 {
@@ -125,8 +123,8 @@ all_is_told(Walk *walk, const GroupRow *group, int64 partition_id)
 }
 
 /*
- * The ring owes nothing and does not hold a partition that is pending. Either somebody was between its commit and its mark, or
- * an answer was old, or the ring has lost it, which must not be: look again with what is so now.
+ * A ring that owes nothing lacks a pending partition. Either a transaction was between its commit and its callback, or
+ * our snapshot is old, or the ring has lost the partition, which is a bug. Check again with a new snapshot.
  */
 bool
 is_lost(Walk *walk, const WalkedRing *walked, int64 partition_id, const TailLook *before)
@@ -136,7 +134,7 @@ is_lost(Walk *walk, const WalkedRing *walked, int64 partition_id, const TailLook
 	bool settled;
 	bool lost;
 
-	/* these locks go behind the COMMIT callbacks */
+	/* a transaction releases its lock after its COMMIT callbacks */
 	if (!all_is_told(walk, &walked->group, partition_id))
 		return false;
 	walk->snapshot = register_latest_snapshot();
@@ -171,7 +169,7 @@ name_to_ring(Walk *walk, WalkedRing *walked, int64 partition_id, const TailLook 
 	}
 }
 
-/* Have all of them dropped so much that it is no use to go on? */
+/* Have all rings dropped too many candidates to continue? */
 bool
 is_full(const Walk *walk)
 {
@@ -241,7 +239,7 @@ walk_round(Walk *walk, int64 log_id)
 		   (begin == 0 || walk_range(walk, log_id, 0, begin - 1));
 }
 
-/* The queue's other rings that owe a walk, unless it would have to begin in the middle. */
+/* Add the queue's other rings that owe a walk. Only for a walk that starts at the beginning. */
 void
 add_other_rings(Walk *walk, const QueueRow *queue, int64 own_group)
 {
@@ -262,7 +260,7 @@ add_other_rings(Walk *walk, const QueueRow *queue, int64 own_group)
 		{
 			case hot::Owes::walk:
 			case hot::Owes::floor:
-				/* whatever it has of a round: this one is a whole one */
+				/* this round is complete, so forget any partial one */
 				if (add_ring(walk, &groups[i], ring))
 					walk->rings[walk->ring_count - 1].ticket.resume_at = 0;
 				break;
@@ -288,15 +286,14 @@ ring_walk(const QueueRow *queue, const GroupRow *group, const ServedRing *served
 		MemoryContextDelete(context);
 		return false;
 	}
-	/* the rings are there: whoever commits from now on tells them. Every snapshot comes behind this */
+	/* the rings exist, so later commits tell them; all our snapshots are taken after this point */
 	if (walk->rings[0].ticket.resume_at == 0 && walk->rings[0].ticket.reached == 0)
 		add_other_rings(walk, queue, group->group_id);
 
 	walk->page = AllocSetContextCreate(context, "queen ring walk page", ALLOCSET_DEFAULT_SIZES);
-	InitDirtySnapshot(walk->dirty);
 	partition_table_open(&walk->partitions, AccessShareLock);
 	segment_table_open(&walk->segments);
-	index_scan_open(&walk->tails, walk->segments.table, walk->segments.index, &walk->dirty);
+	index_scan_open_dirty(&walk->tails, walk->segments.table, walk->segments.index);
 	era_open_to_read(&walk->cursors, &cursor_table);
 	all = walk_round(walk, queue->log_id);
 	era_close(&walk->cursors);

@@ -1,5 +1,5 @@
 /*
- * ring_walk.h: the reseed floor: a walk over a queue's partitions that tells its rings which ones are pending.
+ * ring_walk.h: a walk over a queue's partitions that tells its rings which ones are pending.
  */
 #ifndef QUEEN_LOG_POP_RING_WALK_H
 #define QUEEN_LOG_POP_RING_WALK_H
@@ -13,8 +13,8 @@ namespace queen
 {
 
 /*
- * Walk the queue for a ring, and along with it for those other rings of the queue that owe a walk; whatever they owe is paid, unless
- * candidates do not fit: then the next walk goes on there. False, at once, when another session walks for the ring.
+ * Walk the queue for a ring, and for its other rings that owe a walk. If candidates do not fit, the next walk resumes
+ * there. Returns false at once if another session is walking for the ring.
  */
 bool ring_walk(const QueueRow *queue, const GroupRow *group, const ServedRing *served);
 
