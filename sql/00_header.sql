@@ -3,8 +3,8 @@
 -- complain if the script is sourced in psql rather than run by CREATE EXTENSION
 \echo Use "CREATE EXTENSION queen" to load this file. \quit
 
--- Whoever owns the schema may drop or rename what is in it; whoever may create in it, or has created, can lay functions and
--- operators beside ours that a call takes for them. Superusers can do anything anyway, and pg_restore gives the schema back to
+-- Whoever owns the schema may drop or rename what is in it; whoever may create objects in it, or once could, can add functions and
+-- operators that a call would resolve to instead of ours. Superusers can do anything anyway, and pg_restore gives the schema back to
 -- its owner before it comes to the extension.
 DO $$
 DECLARE

@@ -4,17 +4,17 @@
 -- Column numbers and types are mirrored in src/ (enums beside each reader): change both.
 -- Figures beside storage settings are from bench/settings.sh, 2026-12-25, unless they name another; a vacuum is of 20,000 dead rows.
 
--- Ids fit the bits that a lease token gives them (src/core/lease_token.h): exhaustion is an error, not a wrong token. Those of groups are used again:
+-- Ids fit the bits that a lease token gives them (src/core/lease_token.h): exhaustion is an error, not a wrong token. Group ids are reused, because
 -- a subscription that is rolled back uses one up.
 CREATE SEQUENCE queen.queue_ids AS bigint;
 CREATE SEQUENCE queen.partition_ids AS bigint MAXVALUE 68719476735;
 CREATE SEQUENCE queen.group_ids AS bigint MAXVALUE 67108863 CYCLE;
 CREATE SEQUENCE queen.dead_ids AS bigint;
 CREATE SEQUENCE queen.dropped_ids AS bigint;
--- a value is the first of 65536 orders, which a call gives to its messages
+-- each value reserves 65536 order numbers, which one call assigns to its messages
 CREATE SEQUENCE queen.message_orders AS bigint INCREMENT BY 65536;
 
--- In the names of the channels of the option notify, so that other tenants cannot listen there.
+-- Hashed into the channel names of the option notify, so that other tenants cannot guess them.
 CREATE SEQUENCE queen.channel_secret AS bigint MINVALUE 0;
 SELECT pg_catalog.setval('queen.channel_secret', ('x' || pg_catalog.md5(pg_catalog.gen_random_uuid()::text))::bit(63)::bigint);
 
@@ -49,7 +49,7 @@ CREATE TABLE queen.queues (
 	CONSTRAINT queues_log_id_key UNIQUE (log_id)
 );
 
--- A partition's static part: never updated after its birth.
+-- A partition's static part: never updated after it is created.
 CREATE TABLE queen.log_partitions (
 	partition_id    bigint      NOT NULL PRIMARY KEY,
 	log_id          bigint      NOT NULL,
@@ -60,16 +60,16 @@ CREATE TABLE queen.log_partitions (
 -- a queue's partitions in keyset order, for walks that start anywhere
 CREATE INDEX log_partitions_log_id_partition_id_idx ON queen.log_partitions (log_id, partition_id);
 
--- The first offset that is retained and the newest created_at that was deleted: absent while nothing ever was.
--- Written under the partition's lock only; the allocator's floor. The greatest bigint: the partition was deleted, and
--- sessions that still know its id must not push to it. Under a log's negated id: where partitions begin that are created in it from now on.
+-- The first offset that is retained and the newest created_at that was deleted: there is no row until something has been deleted.
+-- Written under the partition's lock only; the allocator's floor. The greatest bigint means that the partition was deleted, and
+-- sessions that still know its id must not push to it. A row under a log's negated id holds the first offset of its future partitions.
 CREATE TABLE queen.log_starts (
 	partition_id    bigint      NOT NULL PRIMARY KEY,
 	log_start       bigint      NOT NULL,
 	last_created_at timestamptz NOT NULL
 );
 
--- What is gone for everybody and waits to be cleaned up: logs of dropped and purged queues, deleted partitions.
+-- Deleted objects whose rows await the clean-up: logs of dropped and purged queues, deleted partitions.
 CREATE TABLE queen.log_dropped (
 	dropped_id      bigint      NOT NULL PRIMARY KEY,
 	log_id          bigint,                 -- all partitions of this log …
@@ -96,8 +96,8 @@ ALTER TABLE queen.log_segments SET (
 	toast.autovacuum_vacuum_scale_factor = 0.1, toast.autovacuum_vacuum_insert_scale_factor = 0.3, toast.autovacuum_vacuum_cost_delay = 0
 );
 
--- Who pushed last with a dedup_key: one row a key. The unique key is what two pushers meet at. Rows older than the queue's
--- dedup_window count for nothing and are taken over; so do those whose message has died, which another row says: its key_hash is made of the message_id.
+-- The last push with each dedup_key, one row per key. Concurrent pushes conflict on the unique index. Rows older than the queue's
+-- dedup_window are ignored and reused. So are those whose message became a dead letter; a second row, keyed by a hash of the message_id, records that.
 CREATE TABLE queen.log_txns (
 	partition_id    bigint      NOT NULL,
 	key_hash        uuid        NOT NULL,   -- XXH3, 128 bits, of the key
@@ -121,7 +121,7 @@ CREATE TABLE queen.log_groups (
 	start_at        timestamptz,            -- where it starts in a partition without a cursor; null: at the beginning
 	paused          boolean     NOT NULL,
 	active_at       timestamptz NOT NULL,   -- its last pop, to the minute
-	expires         bigint,                 -- it goes when it has not popped for so many microseconds; null: never
+	expires         bigint,                 -- the group is deleted after this many microseconds without a pop; null: never
 	CONSTRAINT log_groups_queue_id_name_key UNIQUE (queue_id, name)
 );
 -- All updates are HOT, 99 % at fillfactor 100.
@@ -156,7 +156,7 @@ CREATE TABLE queen.log_cursors (
 	lease           uuid,
 	lease_until     timestamptz,
 	last_lease      uuid,                   -- the lease that was completed last, zeros when only auto_ack completed anything
-	attempt_offset  bigint      NOT NULL,   -- the head that attempts counts
+	attempt_offset  bigint      NOT NULL,   -- the message whose deliveries are counted in attempts
 	attempts        integer     NOT NULL,   -- its deliveries
 	delivered_to    bigint      NOT NULL,   -- offsets up to here were delivered once in a batch that was not completed
 	blocked_until   timestamptz,            -- a nacked head waits until then
@@ -192,7 +192,7 @@ CREATE TABLE queen.dead_letters (
 	priority        smallint                -- of a work queue, or of a timer that goes to one; see messages
 );
 COMMENT ON TABLE queen.dead_letters IS
-'Messages that were given up, of all tenants: after max_deliveries or max_delivery_attempts deliveries, or by queen.nack with dead. attempts: deliveries; error: the last reported error; enqueued_at: when the message was pushed; message is null if it was pushed as bytes (payload); priority, of work queues: 3 (high), 2 or 1 (low). Rows may be deleted.';
+'The dead letters of all tenants: messages that reached max_deliveries or max_delivery_attempts, or that queen.nack marked as dead. attempts counts the deliveries, "error" is the last reported error, and enqueued_at is when the message was pushed. JSON is stored in "message" and bytes in "payload". For work queues, "priority" is 3 (high), 2 (medium) or 1 (low). Rows may be deleted.';
 CREATE INDEX dead_letters_queue_id_dead_id_idx ON queen.dead_letters (queue_id, dead_id);
 CREATE INDEX dead_letters_message_id_idx ON queen.dead_letters (message_id);
 
@@ -204,13 +204,13 @@ CREATE TABLE queen.log_timers (
 	timer_key       text        NOT NULL COLLATE "C",   -- one that begins with \x01 is a rule's next occurrence
 	partition       text        NOT NULL COLLATE "C",
 	deliver_at      timestamptz NOT NULL,
-	retry_at        timestamptz,            -- it could not be pushed: not before then
+	retry_at        timestamptz,            -- after a failed push, the time of the next attempt
 	visible_at      timestamptz NOT NULL GENERATED ALWAYS AS (GREATEST(deliver_at, retry_at)) STORED,
 	message_id      uuid        NOT NULL,   -- promised when it was scheduled
 	message         jsonb,
 	payload         bytea,
 	headers         jsonb,
-	attempts        integer     NOT NULL,   -- that failed for good reasons
+	attempts        integer     NOT NULL,   -- failures that count towards the limit
 	last_error      text        COLLATE "C",
 	created_at      timestamptz NOT NULL,
 	updated_at      timestamptz NOT NULL,
@@ -218,8 +218,8 @@ CREATE TABLE queen.log_timers (
 	ttl             bigint,                 -- … and lives that long there, microseconds; null: as the queue says
 	PRIMARY KEY (tenant, queue, timer_key)
 );
--- what is due, oldest first; and each queue's, so that one that has many does not keep the others. The id makes each entry a place to go on
--- from: behind a million timers of one instant, too
+-- Due timers, oldest first: overall, and by queue, so that a queue with many does not delay the others. The id makes each entry unique, so a scan
+-- can resume even among a million timers with the same time.
 CREATE INDEX log_timers_visible_at_idx ON queen.log_timers (visible_at, message_id);
 CREATE INDEX log_timers_queue_visible_at_idx ON queen.log_timers (tenant, queue, visible_at, message_id);
 -- Each setting with its figure (bench/timer_storage.sh, 2026-11-30, 2 cores, other work beside it; docs/benchmarks.md):
@@ -227,7 +227,7 @@ CREATE INDEX log_timers_queue_visible_at_idx ON queen.log_timers (tenant, queue,
 --     nothing; at 70 timers were scheduled at 0.87, moved at 0.84, fired at 0.68 of the rate, in 1.08 of the space;
 --   no cost delay: at 5,000 timers/s autovacuum was at the table 0.4 % of the time, with the server's 2 ms 2.5 %, for the same 0.3 % of the
 --     processor: what it does is the same, and of three workers this table never holds one for long;
---   scale and threshold: what is due soon is few rows, dead ones are many: at 1,000/s each look of autovacuum finds more than these;
+--   scale and threshold: dead rows far outnumber live ones; at 1,000/s, every autovacuum check finds the threshold exceeded;
 --   no truncation: it takes ACCESS EXCLUSIVE, and the table's end is where the next timers go.
 ALTER TABLE queen.log_timers SET (
 	vacuum_truncate = off, toast.vacuum_truncate = off,
@@ -318,13 +318,13 @@ CREATE TABLE queen.queue_priority_shards (
 CREATE TABLE queen.queue_priority_state_shard (
 	log_id          bigint      NOT NULL,   -- the queue's
 	priority        bigint      NOT NULL,
-	shard           bigint      NOT NULL,   -- of who changes them
+	shard           bigint      NOT NULL,   -- that of the transaction that changes them
 	era             bigint      NOT NULL,
 	changes         bigint      NOT NULL,
 	ready_count     bigint      NOT NULL,
 	in_flight_count bigint      NOT NULL,
 	PRIMARY KEY (log_id, priority, shard, era),
-	-- for what SQL writes; the code looks before it writes. What is ready is taken in another shard than it came in: of ready_count the sum is not below zero
+	-- Guards writes by SQL; the C++ code checks for itself. A message may be added in one shard and taken in another, so only the sum of ready_count must not be negative.
 	CONSTRAINT queue_priority_state_shard_count_check CHECK (in_flight_count >= 0)
 );
 -- Within an era 99.9 % of updates are HOT; at fillfactor 100, 85 % are, in 1.4 times the space.
@@ -341,7 +341,7 @@ DELETE FROM queen.log_dropped WHERE dropped_id = 0;
 INSERT INTO queen.log_starts VALUES (0, 0, now());
 DELETE FROM queen.log_starts WHERE partition_id = 0;
 
--- A dump carries all of it but the counts, which the restore of the messages makes anew: a restored queue goes on where it stood.
+-- A dump includes everything but the counts, which are rebuilt as the messages are restored. A restored queue continues where it left off.
 SELECT pg_catalog.pg_extension_config_dump('queen.queues', '');
 SELECT pg_catalog.pg_extension_config_dump('queen.log_partitions', '');
 SELECT pg_catalog.pg_extension_config_dump('queen.log_starts', '');

@@ -1,5 +1,5 @@
--- What a restore, or a superuser, writes into the tables: a server that has used them remembers of them what may no longer
--- hold. The code itself writes without SQL and fires none of these.
+-- When a restore or a superuser writes to the tables, what the server has cached about them may become
+-- stale. The code itself writes without SQL and fires none of these.
 
 CREATE FUNCTION queen.loaded()
 RETURNS trigger LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_loaded';

@@ -15,7 +15,7 @@ CREATE TYPE queen.message AS (
 	lease_until     timestamptz
 );
 COMMENT ON TYPE queen.message IS
-'A message of a log queue. message is null if it was pushed as bytes, otherwise payload is. msg_offset orders the messages of a partition. attempt counts the deliveries to the group, this one included. lease is for queen.ack, queen.nack, queen.extend and queen.release; it is null with auto_ack and in queen.peek.';
+'A message of a log queue. JSON is returned in "message" and bytes in "payload"; the other column is null. msg_offset orders the messages of a partition. attempt counts the deliveries to the group, this one included. lease is for queen.ack, queen.nack, queen.extend and queen.release; it is null with auto_ack and in queen.peek.';
 
 CREATE TYPE queen.delivery AS (
 	queue           text,
@@ -31,4 +31,4 @@ CREATE TYPE queen.delivery AS (
 	visible_until   timestamptz
 );
 COMMENT ON TYPE queen.delivery IS
-'A message of a work queue. Together with message_id, receipt is for queen.acknowledge, queen.change_visibility and queen.reject, until visible_until. message is null if it was pushed as bytes, otherwise payload is. attempt counts the deliveries, this one included.';
+'A message of a work queue. Pass message_id and receipt to queen.acknowledge, queen.change_visibility or queen.reject before visible_until. JSON is returned in "message" and bytes in "payload"; the other column is null. attempt counts the deliveries, this one included.';

@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.create_queue(queue text, kind text DEFAULT 'log', options jsonb DEFAULT '{}')
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_create_queue';
 COMMENT ON FUNCTION queen.create_queue(text, text, jsonb) IS
-'Creates a queue, or merges the options into those of an existing one. kind is log (partitions, consumer groups, replay) or work (priorities, time to live, receipts); an existing queue of the other kind is an error (42809).
+'Creates a queue, or merges the options into those of an existing one. kind is "log" (partitions, consumer groups, replay) or "work" (priorities, time to live, receipts); an existing queue of the other kind is an error (42809).
 
 Waits up to queen.flush_timeout for a transaction that creates the same queue (QN002).';
 

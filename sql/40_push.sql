@@ -1,14 +1,23 @@
--- Producing into log queues. A push belongs to the caller's transaction: rolled back, it never was.
+-- Producing into log queues. A push belongs to the caller's transaction: if that rolls back, the message was never sent.
 
 CREATE FUNCTION queen.push(queue text, message jsonb, partition text DEFAULT 'Default', headers jsonb DEFAULT NULL,
 	dedup_key text DEFAULT NULL, delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL)
 RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_push';
 COMMENT ON FUNCTION queen.push(text, jsonb, text, jsonb, text, interval, timestamptz) IS
-'Appends a message to a partition of a log queue when the transaction commits, and returns its id (UUIDv7). The first push creates the queue and the partition. Messages of a partition are delivered in the order of their commits, and those of one transaction in the order of the calls.
+'Appends a message to a partition of a log queue when the transaction commits, and returns its id (UUIDv7). Messages of a partition are delivered in the order of their commits, and those of one transaction in the order of the calls.
 
-headers is a JSON object. With delay or deliver_at, the message is a timer until then (see queen.schedule). With a dedup_key, it is dropped if the partition got a message with the same key within the queue''s dedup_window; the call then returns the id of that message. If another transaction commits the key between this call and the commit, the message is dropped at the commit, and the returned id belongs to no message. The option dedup makes a duplicate an error (23505) instead.
+Arguments:
+  queue: the log queue, which the first push creates
+  message: any JSON value, of at most 256 MB together with its headers
+  partition: the name of what must stay in order, such as a customer; the first push creates the partition
+  headers: a JSON object that is delivered with the message
+  dedup_key: drops the message if the partition received the same key within the queue''s dedup_window
+  delay: keeps the message as a timer for this long (see queen.schedule)
+  deliver_at: keeps the message as a timer until this time
 
-A message has at most 256 MB with its headers. Names and keys have 1 to 255 bytes and no control characters. Errors of the commit: QN002 if it waited longer than queen.flush_timeout for a lock, 42704 if the queue does not exist and queen.auto_create is off.';
+For a duplicate, the call returns the id of the earlier message, or raises 23505 if the option "dedup" is "error". If another transaction commits the same key between your call and your commit, your message is dropped at the commit, and the returned id belongs to no message.
+
+The commit fails with QN002 if it waits longer than queen.flush_timeout for a lock, and with 42704 if the queue does not exist and queen.auto_create is off.';
 
 CREATE FUNCTION queen.push_batch(queue text, messages jsonb, partition text DEFAULT 'Default', headers jsonb DEFAULT NULL,
 	dedup_keys jsonb DEFAULT NULL)

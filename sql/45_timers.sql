@@ -5,18 +5,30 @@ CREATE FUNCTION queen.schedule(queue text, timer_key text, message jsonb, delive
 	headers jsonb DEFAULT NULL, mode text DEFAULT 'replace', OUT verdict text, OUT message_id uuid)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule';
 COMMENT ON FUNCTION queen.schedule(text, text, jsonb, timestamptz, interval, text, text, interval, jsonb, text) IS
-'Delivers a message later: at deliver_at, or after delay. Until then it is a timer of the queue under timer_key. message_id is the id that the message will have. The queue need not exist; it is created as by a push.
+'Creates a timer, which delivers a message later. Returns a verdict and the id that the message will have.
 
-verdict is scheduled; rescheduled, if a timer with that key was replaced (mode replace); kept, if there was one and mode is keep; or too_late, if the message of an existing timer is being delivered at this moment, and nothing was changed.
+Arguments:
+  queue: a queue of either kind. A missing one is created as a log queue, or as a work queue if you pass priority or ttl
+  timer_key: a name by which you can replace or cancel the timer
+  message: any JSON value
+  deliver_at: when the message is due
+  delay: how long from now the message is due; pass exactly one of deliver_at and delay (22023)
+  partition: for a log queue; cannot be combined with priority or ttl (22023)
+  priority: for a work queue: high, medium or low
+  ttl: for a work queue: how long after entering the queue the message expires, 1 s to 30 days
+  headers: a JSON object that is delivered with the message
+  mode: what to do if a timer has this key already: replace or keep (otherwise 22023)
 
-The queue may be of either kind. priority (high, medium, low) and ttl (1 s to 30 days, from delivery on) are for work queues; with one of them, a queue that does not exist is created as such. Waits for another user''s transaction that changes the same timer. Errors: 42809 for a queue of the other kind; 22023 for an unknown mode, a partition beside priority or ttl, or unless exactly one of deliver_at and delay is given.';
+The verdict is "scheduled" for a new key, and "rescheduled" or "kept" for an existing one. It is "too_late" if the existing timer is being delivered at this moment; then nothing is changed. The call waits for any other transaction that changes the same timer. It raises 42809 if the arguments are for the other kind of queue.';
 
 CREATE FUNCTION queen.cancel(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel';
 COMMENT ON FUNCTION queen.cancel(text, text) IS
-'Cancels a timer. cancelled: its message will never be delivered, once this transaction commits. too_late: it is being delivered at this moment. absent: no timer has that key, because there never was one, it was cancelled, or its message has been delivered.
+'Cancels a timer. Waits for any other transaction that changes the same timer. Returns one of these:
 
-Waits for another user''s transaction that changes the same timer.';
+- "cancelled": once this transaction commits, the message will never be delivered.
+- "too_late": the message is being delivered at this moment.
+- "absent": no timer has that key. It may have been delivered or cancelled, or may never have existed.';
 
 CREATE FUNCTION queen.cancel_prefix(queue text, prefix text)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_prefix';
@@ -29,7 +41,7 @@ CREATE FUNCTION queen.peek_timer(queue text, timer_key text,
 	OUT message jsonb, OUT payload bytea, OUT headers jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_peek_timer';
 COMMENT ON FUNCTION queen.peek_timer(text, text) IS
-'Returns a waiting timer with its message. retry_at: when it is tried again after a failure (last_error); attempts: failures that count. After the fifth the message becomes a dead letter.';
+'Returns a waiting timer with its message. If its delivery has failed, last_error says why and retry_at is the time of the next attempt. attempts counts the failures, except temporary ones such as a locked queue. After the fifth the message becomes a dead letter.';
 
 CREATE FUNCTION queen.list_timers(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
 	OUT timer_key text, OUT partition text, OUT deliver_at timestamptz, OUT retry_at timestamptz, OUT message_id uuid,
@@ -52,20 +64,26 @@ CREATE FUNCTION queen.schedule_cron(queue text, timer_key text, cron text, messa
 	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, OUT verdict text, OUT next_at timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_cron';
 COMMENT ON FUNCTION queen.schedule_cron(text, text, text, jsonb, text, text, text, jsonb) IS
-'Delivers a message again and again. cron has five fields (minute, hour, day of month, month, day of week; with *, values, ranges, steps, lists, and names such as jan and sun), or is @hourly, @daily, @weekly, @monthly, @yearly, or @every with an interval such as 90s or 1h30m. next_at is when it is due next.
+'Creates a cron rule, which delivers a message repeatedly. Returns a verdict and the time when the rule is next due.
 
-Fields follow the clocks of timezone. A time that they skip is due once, right after the gap; a time that they repeat is due the first time. Hourly rules follow elapsed time, and @every counts from this call.
+Arguments:
+  queue: a queue of either kind; dropping it deletes the rule
+  timer_key: the name of the rule; an existing rule of this name is replaced
+  cron: five fields (minute, hour, day of month, month, day of week) with *, values, ranges, steps, lists, and names such as jan and sun; or @hourly, @daily, @weekly, @monthly, @yearly; or @every with an interval such as 90s or 1h30m, counted from this call
+  message: any JSON value. A message that cannot be pushed becomes a dead letter, and the rule continues
+  timezone: the time zone of the fields. When the clocks change, a skipped time is due right after the gap, and a repeated time only the first time. Hourly rules follow elapsed time
+  misfire: after an outage, "once" sends one message for all that were missed, and "skip" sends none that would be more than a minute late
+  partition: for a log queue
+  headers: a JSON object; queen adds queen_cron, with timer_key, "at" (when the message was due) and "next" (when the next one is due)
 
-Each message has a header queen_cron with timer_key, at (when it was due) and next (when the next one is). After an outage, one message stands for all that were missed (misfire once), or none if it would be more than a minute late (skip). A message that cannot be pushed becomes a dead letter, and the rule continues.
+The verdict is "scheduled" for a new key and "rescheduled" for an existing one, which keeps its next time if cron and timezone are unchanged. It is "too_late" if a message of the rule is being delivered at this moment; nothing is changed, so try again.
 
-verdict is scheduled; rescheduled, if the queue had a rule with that key, which this one replaces (with the same cron and timezone, its next time stays); or too_late, if a message of that rule is being delivered at this moment, and nothing was changed: try again. The rule is deleted with the queue. Waits for another user''s transaction that changes the same rule. 22023: a rule that cannot be read or never matches, or an unknown time zone or misfire.';
+Waits for any other transaction that changes the same rule. Raises 22023 if cron is invalid or never matches, or if timezone or misfire is unknown.';
 
 CREATE FUNCTION queen.unschedule_cron(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unschedule_cron';
 COMMENT ON FUNCTION queen.unschedule_cron(text, text) IS
-'Deletes a rule of queen.schedule_cron. cancelled: it delivers nothing more, once this transaction commits. absent: the queue has no rule with that key. too_late: a message of it is being delivered at this moment, and nothing was changed: try again.
-
-Waits for another user''s transaction that changes the same rule.';
+'Deletes a cron rule and returns "cancelled", or "absent" if the queue has no rule with that key. Returns "too_late" if a message of the rule is being delivered at this moment; nothing is changed, so try again. Waits for any other transaction that changes the same rule.';
 
 CREATE FUNCTION queen.list_crons(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
 	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
@@ -78,9 +96,7 @@ COMMENT ON FUNCTION queen.list_crons(text, text, integer) IS
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';
 COMMENT ON FUNCTION queen.fire_timers(integer) IS
-'Delivers up to max_rows timers that are due, of all tenants, and returns their number. For servers without queen''s background workers (see queen.status()). Call it in a transaction of its own: until that ends, queen.cancel and queen.schedule return too_late for these timers.
-
-25000: the transaction has pushed something before.';
+'Delivers up to max_rows timers that are due, of all tenants, and returns their number. For servers without queen''s background workers (see queen.status()). Call it in a transaction of its own: until that ends, queen.cancel and queen.schedule return too_late for these timers. Raises 25000 if the transaction has already pushed a message.';
 
 CREATE FUNCTION queen.stat_timers(OUT tenant uuid, OUT queue text, OUT fired bigint, OUT failed bigint, OUT dead bigint, OUT dropped bigint,
 	OUT late_p50 double precision, OUT late_p99 double precision, OUT late_max double precision, OUT since timestamptz, OUT evicted bigint)
@@ -101,10 +117,10 @@ CREATE VIEW queen.pg_stat_queen_timers AS
 		FROM queen.log_timers l GROUP BY l.tenant, l.queue) t
 	FULL JOIN queen.stat_timers() s ON s.tenant OPERATOR(pg_catalog.=) t.tenant AND s.queue OPERATOR(pg_catalog.=) t.queue;
 COMMENT ON VIEW queen.pg_stat_queen_timers IS
-'One row for each queue, of all tenants, that has timers or has had some since the server started. What waits is exact, read from the table. What became of timers is counted in shared memory for about 500 queues, those that fired last, and null for others or if queen is not preloaded.';
+'One row for each queue, of all tenants, that has timers or has had some since the server started. The numbers of waiting timers are read from the table and are exact. The other counters are kept in shared memory for the 500 or so queues whose timers fired most recently. They are null for other queues, or if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.pending IS 'Timers that wait, those that are due included.';
-COMMENT ON COLUMN queen.pg_stat_queen_timers.due IS 'Of these, those whose time has come.';
-COMMENT ON COLUMN queen.pg_stat_queen_timers.backing_off IS 'Of these, those that failed and will be tried again (see last_error of queen.list_timers).';
+COMMENT ON COLUMN queen.pg_stat_queen_timers.due IS 'Pending timers that are due.';
+COMMENT ON COLUMN queen.pg_stat_queen_timers.backing_off IS 'Pending timers that failed and will be tried again (see last_error of queen.list_timers).';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.next_due IS 'When the next one is due.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.oldest_due IS 'The oldest time of those that are due and have not failed; null if there is none.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.fired IS 'Timers whose messages were delivered to their queues.';
@@ -112,7 +128,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_timers.failed IS 'Failed attempts: the tim
 COMMENT ON COLUMN queen.pg_stat_queen_timers.dead IS 'Timers that became dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.dropped IS 'Timers that were overdue by more than queen.overdue_limit, and messages that a cron rule with misfire skip has missed.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.late_p50 IS 'The median delay between deliver_at and the commit, in milliseconds; up to a quarter too high.';
-COMMENT ON COLUMN queen.pg_stat_queen_timers.late_p99 IS 'The 99th percentile of it.';
+COMMENT ON COLUMN queen.pg_stat_queen_timers.late_p99 IS 'The 99th percentile of the delay, in milliseconds.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.late_max IS 'The longest delay; exact.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.since IS 'When counting began for this queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.evicted IS 'How often the counters of a queue, of any database, were given up for those of another.';

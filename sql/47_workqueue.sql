@@ -4,9 +4,18 @@ CREATE FUNCTION queen.enqueue(queue text, message jsonb, priority text DEFAULT '
 	headers jsonb DEFAULT NULL, delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL)
 RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue';
 COMMENT ON FUNCTION queen.enqueue(text, jsonb, text, interval, jsonb, interval, timestamptz) IS
-'Adds a message to a work queue when the transaction commits, and returns its id (UUIDv7). The first one creates the queue. priority is high, medium or low. After ttl (1 s to 30 days; default: the queue''s message_ttl) the message expires. headers is a JSON object. A message has at most 256 MB with its headers.
+'Adds a message to a work queue when the transaction commits, and returns its id (UUIDv7).
 
-With delay or deliver_at, the message is a timer under its id until then, and ttl counts from then on. Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue (QN002). Errors: 42809 for a log queue, 42704 if the queue does not exist and queen.auto_create is off.';
+Arguments:
+  queue: the work queue, which the first call creates
+  message: any JSON value, of at most 256 MB together with its headers
+  priority: high, medium or low
+  ttl: how long after entering the queue the message expires, 1 s to 30 days; null means the queue''s message_ttl
+  headers: a JSON object that is delivered with the message
+  delay: keeps the message as a timer for this long; the timer''s key is the message''s id
+  deliver_at: keeps the message as such a timer until this time
+
+Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue (QN002). Errors: 42809 for a log queue, 42704 if the queue does not exist and queen.auto_create is off.';
 
 CREATE FUNCTION queen.enqueue_batch(queue text, messages jsonb, priority text DEFAULT 'medium', ttl interval DEFAULT NULL)
 RETURNS SETOF uuid LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_enqueue_batch';
@@ -16,11 +25,17 @@ COMMENT ON FUNCTION queen.enqueue_batch(text, jsonb, text, interval) IS
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';
 COMMENT ON FUNCTION queen.dequeue(text, integer, interval, interval) IS
-'Takes up to max_messages (1 to 10000) messages from a work queue: highest priority first; within a priority first those that are retried, then the others, first in, first out. Each is hidden from other workers for visibility (1 s to 6 h; default: the queue''s visibility_timeout), and is redelivered afterwards unless it was acknowledged. Never waits for a lock, and never returns an expired message.
+'Takes messages from a work queue, highest priority first. Within a priority, retried messages come first, then the others in the order in which they were enqueued. Never waits for a lock, and never returns an expired message. Errors: 25000 outside READ COMMITTED, 42809 for a log queue.
 
-After max_delivery_attempts deliveries a message becomes a dead letter; a call moves up to 100 of them, or max_messages if that is more. A message is delivered alone after a delivery was rolled back, and in its last delivery. Up to ten calls skip it when they have others already. A call that moves a message to the dead letters because its deliveries were rolled back returns no rows.
+Arguments:
+  queue: the work queue; an unknown queue returns no rows
+  max_messages: the maximum number of messages, 1 to 10000
+  visibility: how long you have to acknowledge a message before it is redelivered, 1 s to 6 h; null means the queue''s visibility_timeout
+  wait: how long to sleep if there is no message, up to 1 day; the call keeps its snapshot meanwhile
 
-With wait (up to 1 day) the call sleeps until there is something, and holds its snapshot meanwhile. An unknown queue returns no rows. Errors: 25000 outside READ COMMITTED, 42809 for a log queue.';
+A message is delivered alone if its previous delivery was rolled back, or if this is its last attempt. Up to ten calls may skip it because they have already taken other messages.
+
+After max_delivery_attempts deliveries a message becomes a dead letter. One call moves up to 100 such messages, or max_messages if that is more. If it moves one whose deliveries were rolled back, it returns no rows.';
 
 CREATE FUNCTION queen.acknowledge(message_id uuid, receipt uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_acknowledge';
@@ -32,7 +47,7 @@ Waits for a transaction that is using the message, such as a queen.change_visibi
 CREATE FUNCTION queen.acknowledge_batch(message_ids uuid[], receipts uuid[])
 RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_acknowledge_batch';
 COMMENT ON FUNCTION queen.acknowledge_batch(uuid[], uuid[]) IS
-'Calls queen.acknowledge for several messages and returns the results in their order. 22023: the arrays have different lengths.';
+'Calls queen.acknowledge for several messages and returns the results in their order. Raises 22023 if the arrays have different lengths.';
 
 CREATE FUNCTION queen.change_visibility(message_id uuid, receipt uuid, visibility interval)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_visibility';
@@ -42,12 +57,14 @@ COMMENT ON FUNCTION queen.change_visibility(uuid, uuid, interval) IS
 CREATE FUNCTION queen.reject(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reject';
 COMMENT ON FUNCTION queen.reject(uuid, uuid, text) IS
-'Reports that a delivered message failed. It is redelivered after the queue''s retry_delay, or becomes a dead letter with this error if this was its last delivery (max_delivery_attempts). Returns false, and does nothing, where queen.acknowledge would.';
+'Reports that a delivered message failed. It is redelivered after the queue''s retry_delay, or becomes a dead letter with this error if this was its last delivery (max_delivery_attempts). Returns false, and does nothing, if the receipt has expired, was already used, or is unknown.';
 
 CREATE FUNCTION queen.count_messages(queue text, OUT priority text, OUT ready bigint, OUT in_flight bigint, OUT exhausted bigint,
 	OUT expired bigint, OUT oldest_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 3 AS 'MODULE_PATHNAME', 'queen_count_messages';
 COMMENT ON FUNCTION queen.count_messages(text) IS
-'Counts the messages of a work queue, with a row for each priority. ready: can be taken; in_flight: delivered and not completed, or waiting for a retry; exhausted: will become dead letters; expired: will be deleted; oldest_at: when the oldest ready message was enqueued. Reads all messages; pg_stat_queen_queues has the numbers at no cost.
+'Counts the messages of a work queue, with a row for each priority. It reads all messages; pg_stat_queen_queues has the same numbers at no cost. An unknown queue is an error (42704).
 
-An unknown queue is an error (42704).';
+- ready counts the messages that can be taken, and oldest_at is when the oldest of them was enqueued.
+- in_flight counts those that are delivered but not completed, or are waiting for a retry.
+- exhausted counts those that will become dead letters, and "expired" those that will be deleted.';

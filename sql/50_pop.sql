@@ -5,14 +5,22 @@ CREATE FUNCTION queen.pop(queue text, consumer_group text DEFAULT 'default', max
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0')
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_pop';
 COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, boolean, interval) IS
-'Takes up to max_messages (1 to 100000) messages for a consumer group, from any partition with work or the one named; from up to max_partitions (1 to 1000) if that is given. Each partition gets a lease for lease_time (1 s to 12 h; default: the queue''s). Until it ends, the group gets nothing else from that partition. With auto_ack there is no lease: the messages are completed when this transaction commits.
+'Leases messages of a log queue to a consumer. It deletes nothing: they are redelivered unless you call queen.ack. By default they all come from one partition, however large max_messages is. Until the lease ends, the group gets nothing else from that partition.
 
-Never waits for a lock. A message that was delivered before and not completed is delivered alone. The first pop creates the group, which starts at the earliest message and stays if this transaction rolls back. An unknown queue or partition returns no rows.
+Arguments:
+  queue: the log queue; an unknown queue returns no rows
+  consumer_group: a new name creates a group, which starts at the earliest message and remains even if you roll back
+  max_messages: the maximum number of messages in all, 1 to 100000
+  partition: the partition to read, or null for any that has work; an unknown partition returns no rows
+  max_partitions: the maximum number of partitions, 1 to 1000; each gets its own lease
+  lease_time: how long each lease lasts, 1 s to 12 h; null means the queue''s lease_time
+  auto_ack: completes the messages when this transaction commits, without a lease
+  wait: how long to sleep if there is no message, up to 1 day. The call keeps its snapshot, which holds back vacuum, so prefer queen.wait
 
-With wait (up to 1 day) the call sleeps until there is something, and holds its snapshot meanwhile, which keeps vacuum from cleaning up: prefer queen.wait. Errors: 25000 outside READ COMMITTED, 22023 for lease_time with auto_ack, XX001 for a damaged message.';
+The call never waits for a lock. A message that was delivered before and not completed is delivered alone. Errors: 25000 outside READ COMMITTED, 22023 for lease_time together with auto_ack, XX001 for a damaged message.';
 
 CREATE FUNCTION queen.peek(queue text, partition text DEFAULT 'Default', from_offset bigint DEFAULT NULL,
 	max_messages integer DEFAULT 10)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_peek';
 COMMENT ON FUNCTION queen.peek(text, text, bigint, integer) IS
-'Returns up to max_messages (1 to 100000) messages of one partition (''Default'' unless named) without taking them, from from_offset on. Stops where a running transaction may still add a message. An unknown queue is an error (42704); an unknown partition returns no rows.';
+'Reads one partition only, which is ''Default'' unless you name another. Returns up to max_messages (1 to 100000) messages, starting at from_offset, without taking them. It stops at the first offset that a running transaction may still fill. An unknown queue is an error (42704); an unknown partition returns no rows.';

@@ -15,7 +15,7 @@ CREATE VIEW queen.pg_stat_queen_aborted AS
 COMMENT ON VIEW queen.pg_stat_queen_aborted IS
 'The memory for deliveries that were rolled back, shared by all databases. No row if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.places IS 'How many partitions of groups, and messages of work queues, can be counted at a time.';
-COMMENT ON COLUMN queen.pg_stat_queen_aborted.used IS 'How many are.';
+COMMENT ON COLUMN queen.pg_stat_queen_aborted.used IS 'How many of these places are in use.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.evicted IS 'Counts that were given up for others: these messages are delivered more often than max_deliveries.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.lost IS 'Deliveries that were rolled back and not counted, because there was no room or one transaction had taken more than 1,000 messages of work queues.';
 

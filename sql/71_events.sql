@@ -5,7 +5,7 @@ CREATE FUNCTION queen.stat_events(OUT queue_id bigint, OUT group_id bigint, OUT 
 	OUT stats_reset timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1000 AS 'MODULE_PATHNAME', 'queen_stat_events';
 COMMENT ON FUNCTION queen.stat_events() IS
-'What pg_stat_queen_queues and pg_stat_queen_groups show of what has happened, of all tenants: of log queues, of their consumer groups (group_id), of messages of work queues (priority). Queues and groups without events have no row. No rows if queen is not preloaded. Exact, from shared memory.';
+'Returns the exact event counters behind pg_stat_queen_queues and pg_stat_queen_groups, for all tenants. There is a row for each log queue, consumer group and priority of a work queue that has had events, if queen is preloaded.';
 
 CREATE FUNCTION queen.stat_events_memory(OUT places bigint, OUT used bigint, OUT evicted bigint, OUT last_evicted timestamptz,
 	OUT lost bigint, OUT since timestamptz)
@@ -17,13 +17,13 @@ CREATE VIEW queen.pg_stat_queen_events AS
 COMMENT ON VIEW queen.pg_stat_queen_events IS
 'The memory for event counters, shared by all databases. No row if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_events.places IS 'How many objects can be counted (queen.state_queues, queen.state_groups). A log queue, a consumer group, and a priority of a work queue are one each.';
-COMMENT ON COLUMN queen.pg_stat_queen_events.used IS 'How many are.';
+COMMENT ON COLUMN queen.pg_stat_queen_events.used IS 'How many of these places are in use.';
 COMMENT ON COLUMN queen.pg_stat_queen_events.evicted IS 'Objects whose counters were given up for others, and began again at 0; the least recently used first.';
 COMMENT ON COLUMN queen.pg_stat_queen_events.last_evicted IS 'When that last happened; null: never.';
-COMMENT ON COLUMN queen.pg_stat_queen_events.lost IS 'At most so many changes were not counted, of transactions that changed more than about 12,000 objects.';
+COMMENT ON COLUMN queen.pg_stat_queen_events.lost IS 'An upper bound on the changes that were not counted because a transaction changed more than about 12,000 objects.';
 COMMENT ON COLUMN queen.pg_stat_queen_events.since IS 'When the server started.';
 
 CREATE FUNCTION queen.reset_state_stats(queue text DEFAULT NULL)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_state_stats';
 COMMENT ON FUNCTION queen.reset_state_stats(text) IS
-'Resets the event counters of a queue and its groups, or of all queues of all tenants if it is null, immediately, whether or not the transaction commits. Returns the time; null if queen is not preloaded. An unknown queue is an error (42704).';
+'Resets the event counters of a queue and its groups. If queue is null, it resets those of all queues of all tenants. A rollback does not undo the reset. Returns the time; null if queen is not preloaded. An unknown queue is an error (42704).';

@@ -10,7 +10,7 @@ Waits up to queen.flush_timeout for another session that does the same (QN002). 
 CREATE FUNCTION queen.rollup_drift(OUT log_id bigint, OUT priority smallint, OUT shard smallint, OUT ready bigint, OUT in_flight bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_rollup_drift';
 COMMENT ON FUNCTION queen.rollup_drift() IS
-'Part of queen.verify(): by how much the counts of work queues are too low (above zero) or too high (below zero); none when they are right. Reads all messages, in a snapshot of its own: that of the moment, whatever the isolation level.';
+'Tells queen.verify() which counts of work queues are too low (positive values) or too high (negative values). Reads all messages with a new snapshot, whatever the isolation level.';
 
 CREATE FUNCTION queen.rollup_mend(log_id bigint)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_rollup_mend';
@@ -70,7 +70,7 @@ COMMENT ON VIEW queen.pg_stat_queen_queues IS
 'The state of each queue when it was last collected (queen.collect_interval): one row for a log queue, and one for each priority of a work queue. Read from shared memory, at no cost. A new queue has no row before the next collection. Queues for which queen.state_queues leaves no room are missing (see pg_stat_queen_collector). If queen is not preloaded, it shows the result of this session''s queen.collect().';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.paused IS 'Whether deliveries are stopped (queen.pause).';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.priority IS 'high, medium or low; null for a log queue.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.ready IS 'Messages that wait for a consumer, those of paused queues, or delayed by an option of the queue, included. Exact for a work queue. For a log queue an estimate for the consumer group that has most to do; without a group, all retained messages.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.ready IS 'Messages that wait for a consumer, even if the queue is paused or one of its options delays them. Exact for a work queue. For a log queue an estimate for the consumer group that has most to do; without a group, all retained messages.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.in_flight IS 'Messages that consumers have taken, and rejected ones that wait for a retry. Exact, except that messages whose visibility has just expired may count for some time while an old snapshot is held.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.blocked IS 'Messages of a log queue that wait for a failed one before them; an estimate, for all groups together.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.exhausted IS 'Messages of a work queue that have no delivery left; the next dequeue that meets them makes them dead letters.';
@@ -81,7 +81,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.messages IS 'Stored messages: exact
 COMMENT ON COLUMN queen.pg_stat_queen_queues.dead IS 'Dead letters. Exact up to about 20,000 of all queues together; beyond that, the count is spread over several collections.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.timers IS 'Messages that wait for their time, counted as dead letters are.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.bytes IS 'What the messages of a log queue take on disk, compressed; an estimate. Null for a work queue.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.collected_at IS 'When this was the state.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.collected_at IS 'When this state was collected.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.added IS 'Messages that were pushed or enqueued since stats_reset. This counter and the following ones are up to date, not as of collected_at. Pushes of prepared transactions are not counted. Null if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.added_bytes IS 'The size of these messages with their headers, uncompressed.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.delivered IS 'Messages that were taken, by all consumer groups.';
@@ -102,7 +102,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_groups.in_flight IS 'Messages under a leas
 COMMENT ON COLUMN queen.pg_stat_queen_groups.blocked IS 'Messages that wait for a failed one before them; an estimate.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.oldest_ready_age IS 'How many seconds the oldest ready message has been in the queue; 0 if there is none.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.oldest_in_flight_age IS 'How many seconds the oldest message in flight has been in the queue; 0 if there is none.';
-COMMENT ON COLUMN queen.pg_stat_queen_groups.collected_at IS 'When this was the state.';
+COMMENT ON COLUMN queen.pg_stat_queen_groups.collected_at IS 'When this state was collected.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.delivered IS 'Messages that the group has taken since stats_reset. This counter and the following ones are up to date, not as of collected_at.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.redelivered IS 'Those of them that had been delivered before.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.completed IS 'Messages that the group has acknowledged.';

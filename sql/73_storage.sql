@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.stat_storage(relation oid, OUT heap_bytes bigint, OUT toast_bytes bigint, OUT index_bytes bigint, OUT row_bytes bigint)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_storage';
 COMMENT ON FUNCTION queen.stat_storage(oid) IS
-'Sizes of a table of queen, for pg_stat_queen_storage, and what a row takes in its page by the statistics of ANALYZE. Never waits for a lock: null is what somebody has locked in ACCESS EXCLUSIVE mode, or waits to.';
+'Returns the sizes of a table and its average row, for pg_stat_queen_storage. Never waits: a size is null if another session holds or awaits an ACCESS EXCLUSIVE lock.';
 
 CREATE VIEW queen.pg_stat_queen_storage AS
 	WITH member AS (
@@ -38,15 +38,15 @@ CREATE VIEW queen.pg_stat_queen_storage AS
 		h.kind AS horizon_kind, h.pid AS horizon_pid, h.name AS horizon_name, h.since AS horizon_since, h.age::pg_catalog.int8 AS horizon_age
 	FROM member m CROSS JOIN LATERAL queen.stat_storage(m.oid) s LEFT JOIN horizon h ON true;
 COMMENT ON VIEW queen.pg_stat_queen_storage IS
-'One row for each of queen''s tables with its size, and in the columns horizon_… the transaction that keeps dead rows from being removed, the same in each row. Reads no table and waits for no lock: sizes are null while a table is locked (VACUUM FULL, LOCK TABLE, REINDEX).';
+'One row for each of queen''s tables with its size. The horizon_… columns are the same in each row: they identify the transaction that keeps dead rows from being removed. Reads no table and waits for no lock: sizes are null while a table is locked (VACUUM FULL, LOCK TABLE, REINDEX).';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.live_rows IS 'Estimate of PostgreSQL''s statistics.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.dead_rows IS 'Estimate of PostgreSQL''s statistics: rows that were deleted or changed and not removed yet. 0 after a crash of the server.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.heap_bytes IS 'The rows, without what is stored out of line.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.dead_bytes IS 'Estimate of the space of dead rows within heap_bytes. Later rows reuse it; files do not shrink.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.toast_bytes IS 'What is stored out of line, such as large messages.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.index_bytes IS 'All indexes of the table.';
-COMMENT ON COLUMN queen.pg_stat_queen_storage.total_bytes IS 'All of it.';
-COMMENT ON COLUMN queen.pg_stat_queen_storage.last_vacuum IS 'By autovacuum or by hand; null: never, as far as the statistics know.';
+COMMENT ON COLUMN queen.pg_stat_queen_storage.total_bytes IS 'The total size of the table, including TOAST data and indexes.';
+COMMENT ON COLUMN queen.pg_stat_queen_storage.last_vacuum IS 'When the table was last vacuumed, automatically or manually; null if the statistics record no vacuum.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.horizon_kind IS 'What holds the oldest snapshot: backend, prepared transaction, replication slot or standby; null if nothing does.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.horizon_pid IS 'Process id of the backend, or of the process that serves a standby or slot.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.horizon_name IS 'application_name of the backend or standby, or name of the prepared transaction or slot.';

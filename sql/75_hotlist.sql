@@ -72,7 +72,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_hotlist.reseed_repairs IS 'Partitions with
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.last_reseed_time IS 'Duration of the last reading, in milliseconds.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.last_served IS 'When a pop last used it.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.waiting IS 'Consumers that are waiting for any partition.';
-COMMENT ON COLUMN queen.pg_stat_queen_hotlist.wakes IS 'How often one of them was woken since the server started. Continues a former group''s count if it had the same place.';
+COMMENT ON COLUMN queen.pg_stat_queen_hotlist.wakes IS 'How often one of them was woken since the server started. May include the count of an earlier group that used the same slot in memory.';
 
 CREATE VIEW queen.pg_stat_queen_hotlist_pool AS
 	SELECT s.* FROM queen.stat_hotlist_pool() s WHERE s.bytes IS NOT NULL;
@@ -99,7 +99,7 @@ CREATE VIEW queen.pg_stat_queen_tenants AS
 	FULL JOIN (SELECT s.tenant, pg_catalog.sum(s.ready + s.parked + s.checked_out)::bigint AS hotlist_partitions, pg_catalog.sum(s.waiting)::bigint AS waiting
 		FROM queen.pg_stat_queen_hotlist s WHERE s.tenant IS NOT NULL GROUP BY s.tenant) h USING (tenant);
 COMMENT ON VIEW queen.pg_stat_queen_tenants IS
-'What each tenant uses of what they share, as pg_stat_queen_queues, pg_stat_queen_groups and pg_stat_queen_hotlist have it.';
+'Each tenant''s use of shared resources, summed from pg_stat_queen_queues, pg_stat_queen_groups and pg_stat_queen_hotlist.';
 COMMENT ON COLUMN queen.pg_stat_queen_tenants.bytes IS 'Disk space of the messages.';
 COMMENT ON COLUMN queen.pg_stat_queen_tenants.hotlist_partitions IS 'Places in the hot-list: partitions with work, each counted once for a consumer group.';
 COMMENT ON COLUMN queen.pg_stat_queen_tenants.waiting IS 'Consumers that wait for messages.';

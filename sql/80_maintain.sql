@@ -15,6 +15,6 @@ COMMENT ON FUNCTION queen.purge_queue(text) IS
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';
 COMMENT ON PROCEDURE queen.maintain() IS
-'Deletes what the options of all queues of all tenants no longer keep: old messages, dedup_keys, dead letters, expired messages of work queues, partitions that have been empty for queen.partition_expiry, groups that have expired, and what is left of dropped queues and groups. Works in short steps with a commit after each, beside anything else. A background worker does the same if queen is preloaded.
+'Cleans up the queues of all tenants according to their options. It deletes old messages, dedup_keys, dead letters, expired messages of work queues, partitions that have been empty for queen.partition_expiry, groups that have expired, and what is left of dropped queues and groups. Works in short steps with a commit after each, while the queues stay in use. A background worker does the same if queen is preloaded.
 
 Must not be called in a transaction block (2D000).';

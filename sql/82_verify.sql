@@ -1,5 +1,5 @@
--- Do the tables agree? One statement, so that all of it is seen by one snapshot: whatever runs beside it, what the
--- extension commits together is seen together. It knows nothing of the C++ code's way to the rows: tables, not indexes.
+-- Checks that the tables agree. It is one statement with one snapshot, so concurrent commits cannot look like inconsistencies.
+-- It reads the tables independently of the index lookups that the C++ code uses.
 -- (jit: off, since compiling the statement takes longer than a hundred thousand partitions do.)
 
 CREATE FUNCTION queen.verify_segments(repair boolean, OUT partition_id bigint, OUT base_offset bigint, OUT problem text)
@@ -303,6 +303,4 @@ FROM (
 WHERE s.used > s.last_value - (NOT s.is_called)::int
 $$;
 COMMENT ON FUNCTION queen.verify(boolean) IS
-'Checks the tables of all tenants against each other and returns a row for each problem; none if all is well. It reads every message. With repair, it corrects in this transaction what costs no message (see repaired); the rest is left to you.
-
-Objects are named by the ids in the tables.';
+'Checks the tables of all tenants against each other and returns a row for each problem; none if all is well. It reads every message. With "repair", it also corrects, in this transaction, the problems that can be corrected without losing a message, and marks them as repaired. Objects are identified by their ids in the tables.';

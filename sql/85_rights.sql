@@ -125,7 +125,7 @@ CREATE TYPE queen.queue_grant AS (
 	consumer_group  text
 );
 COMMENT ON TYPE queen.queue_grant IS
-'A right that a role has been granted. right_of is the name of a function if the role was granted only that. queue, queue_prefix and consumer_group are null where it holds for all. A role that has USAGE on this type may use only the queues that queen.list_grants() shows.';
+'A right that a role has been granted. If the role was granted a single function, right_of is its name. A null in queue, queue_prefix or consumer_group means no restriction. A role that has USAGE on this type may use only the queues that queen.list_grants() shows.';
 
 CREATE FUNCTION queen.change_rights(role text, right_of text, give boolean, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
@@ -159,7 +159,7 @@ BEGIN
 		RAISE EXCEPTION 'permission denied to change rights on extension queen' USING ERRCODE = 'insufficient_privilege',
 			HINT = 'Only the owner of the extension, or a superuser, gives and takes them.';
 	END IF;
-	-- "public" in quotes is PUBLIC to GRANT all the same; no role can bear that name, so the look refuses it
+	-- "public" in quotes is PUBLIC to GRANT all the same; no role can have that name, so the lookup rejects it
 	SELECT r.oid INTO grantee_id FROM pg_roles r WHERE r.rolname = change_rights.role;
 	IF grantee_id IS NULL THEN
 		RAISE EXCEPTION 'role "%" does not exist', change_rights.role USING ERRCODE = 'undefined_object',
@@ -267,22 +267,22 @@ COMMENT ON FUNCTION queen.grant_producer(text, text, text) IS
 CREATE FUNCTION queen.grant_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
 	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'consumer', true, queue, queue_prefix, consumer_group) $$;
 COMMENT ON FUNCTION queen.grant_consumer(text, text, text, text) IS
-'Lets a role take and complete messages: of all queues or of some, as with queen.grant_producer, and in any consumer group of its tenant or in one. A lease or a receipt is enough to complete its messages.';
+'Lets a role take and complete messages. queue and queue_prefix limit the right as in queen.grant_producer, and consumer_group limits it to one group. A lease or a receipt is enough to complete its messages.';
 
 CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
 	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'admin', true, queue, queue_prefix) $$;
 COMMENT ON FUNCTION queen.grant_admin(text, text, text) IS
-'Lets a role do everything within its tenant, and call queen.maintain(); or everything with one queue, or with those whose names begin with queue_prefix. Repeat it after an update of the extension that adds functions.';
+'Lets a role do everything within its tenant, and call queen.maintain(). With queue or queue_prefix, the right covers only the matching queues. Repeat it after an update of the extension that adds functions.';
 
 CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
 	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'producer', false, queue, queue_prefix) $$;
 COMMENT ON FUNCTION queen.revoke_producer(text, text, text) IS
-'Revokes what queen.grant_producer grants, also if queen.grant_admin granted it; with the same queue, or the same queue_prefix, what was granted for that. What the role has as a member of other roles stays.';
+'Revokes the producer right, even if it came from queen.grant_admin. To revoke a grant for some queues, pass the same queue or queue_prefix. The role keeps the rights that it has as a member of other roles.';
 
 CREATE FUNCTION queen.revoke_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
 	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'consumer', false, queue, queue_prefix, consumer_group) $$;
 COMMENT ON FUNCTION queen.revoke_consumer(text, text, text, text) IS
-'Revokes what queen.grant_consumer grants, in the same way.';
+'Like queen.revoke_producer, but revokes the consumer right.';
 
 CREATE FUNCTION queen.revoke_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
 	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'admin', false, queue, queue_prefix) $$;

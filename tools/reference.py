@@ -5,21 +5,25 @@ are current.
 Runs inside tools/with_server.sh (make reference). The file is written by hand but for what stands between a line
 "<!-- generated: KIND ARGUMENTS -->" and the next "<!-- end -->". Kinds:
 
-    functions NAME...   signature, comment, where each may run, and who may call it; "*" stands for all that no other
-                        line names
+    functions NAME...   a section for each: signature, where it may run, who may call it, and its comment
+    summary NAME...     the same as one table; "*" stands for all functions that no other line names
     options KIND        options of a queue of a kind, with the defaults that a new queue has, from queue_options.inc
     settings            from pg_settings
     objects             views, types, tables with a comment; what is left is named
 
-Where a function may run is not told but tried: it is called with nulls, which no function gets to look at before it has
-looked where it is (one in PL/pgSQL may, and then counts as one that writes). Beyond the generated parts the check wants
-every SQLSTATE that the sources raise in the file.
+In a comment, a paragraph that begins with the line "Arguments:" becomes a table. It must have a line "  NAME: MEANING"
+for each argument, in order. Types and defaults come from the catalog.
+
+To find out where a function may run, the script calls it with nulls: functions in C check the transaction before their
+arguments. (One in PL/pgSQL may not, and then counts as one that writes.) The check also requires the file to list every
+SQLSTATE that the sources raise.
 """
 import os
 import re
 import subprocess
 import sys
 from collections.abc import Callable
+from dataclasses import dataclass
 
 TOP = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 FILE = os.path.join(TOP, "docs", "reference.md")
@@ -63,9 +67,62 @@ def where(call: str, kind: str, language: str) -> str:
     return "Writes."
 
 
+@dataclass
+class Function:
+    name: str
+    signature: str
+    nulls: str
+    kind: str
+    result: str
+    comment: str
+    language: str
+    right: str
+
+    def arguments(self) -> list[str]:
+        return [shortened(re.sub("^IN(OUT)? ", "", a)) for a in split_arguments(self.signature)
+                if not a.startswith("OUT ")]
+
+    def head(self, arguments: list[str], result: str) -> str:
+        call = f"queen.{self.name}({', '.join(arguments)})"
+        return f"`CALL {call}`" if self.kind == "p" else f"`{call} → {shortened(result)}`"
+
+    def use(self) -> str:
+        call = f"{'CALL' if self.kind == 'p' else 'SELECT * FROM'} queen.{self.name}({self.nulls})"
+        return f"{where(call, self.kind, self.language)} Right: {self.right}."
+
+    def argument_table(self, paragraph: str) -> str:
+        meanings = dict(re.findall(r"(?m)^  (\w+): (.*)", paragraph))
+        if list(meanings) != [a.split()[0] for a in self.arguments()]:
+            sys.exit(f"the comment on queen.{self.name}() must list all its arguments, in order")
+        lines = []
+        for argument in self.arguments():
+            declaration, _, default = argument.partition(" DEFAULT ")
+            name, _, type_name = declaration.partition(" ")
+            lines.append([f"`{name}`", type_name, f"`{default}`" if default else "required", marked(meanings[name])])
+        return table(["argument", "type", "default", "meaning"], lines).rstrip()
+
+    def section(self) -> str:
+        arguments, paragraphs = self.arguments(), []
+        for paragraph in self.comment.split("\n\n"):
+            if paragraph.startswith("Arguments:\n"):
+                paragraphs.append(self.argument_table(paragraph))
+                arguments = [a.split()[0] for a in arguments]
+            else:
+                paragraphs.append(marked(paragraph))
+        if self.name == "configure":
+            paragraphs[0] += " The options are listed [below](#options-of-a-queue)."
+        columns = ", ".join(a[4:] for a in split_arguments(self.signature) if a.startswith("OUT "))
+        head = self.head(arguments, self.result.replace("record", f"({columns})"))
+        return "\n\n".join([f"#### {self.name}\n{head} · *{self.use()}*", *paragraphs]) + "\n"
+
+    def row(self) -> list[str]:
+        return [self.head(self.arguments(), self.result), marked(self.comment), self.use()]
+
+
 class Functions:
     def __init__(self, named: set[str]) -> None:
-        self.all: dict[str, tuple[str, ...]] = {}
+        self.all: dict[str, Function] = {}
+        right_of = {name: right for name, right in rows("SELECT routine, right_of FROM queen.list_rights()")}
         for name, signature, nulls, kind, result, comment, language in rows("""
                 SELECT proname, pg_get_function_arguments(p.oid),
                   (SELECT string_agg('NULL::' || format_type(t, NULL), ', ' ORDER BY i)
@@ -75,27 +132,14 @@ class Functions:
                 WHERE pronamespace = 'queen'::regnamespace
                   AND prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
                 ORDER BY p.oid"""):
-            self.all[name] = (signature, nulls, kind, result, comment, language)
-        self.right_of = dict(rows("SELECT routine, right_of FROM queen.list_rights()"))
+            self.all[name] = Function(name, signature, nulls, kind, result, comment, language, right_of[name])
         self.left = [name for name in self.all if name not in named]
 
-    def text(self, names: list[str]) -> str:
-        out = []
-        for name in names:
-            if name not in self.all:
-                sys.exit(f"docs/reference.md names queen.{name}(), which is not there")
-            signature, nulls, kind, result, comment, language = self.all[name]
-            outs = [a[4:] for a in signature.split(", ") if a.startswith("OUT ")]
-            arguments = [a for a in split_arguments(signature) if not a.startswith("OUT ")]
-            if outs:
-                result = f"SETOF ({', '.join(outs)})" if result.startswith("SETOF") else f"({', '.join(outs)})"
-            head = f"queen.{name}({', '.join(arguments)})" + (f" → {result}" if kind == "f" else "")
-            call = f"CALL queen.{name}({nulls})" if kind == "p" else f"SELECT * FROM queen.{name}({nulls})"
-            if name == "configure":
-                comment += " The options are listed [below](#options-of-a-queue)."
-            out.append(f"#### {name}\n```\n{'CALL ' if kind == 'p' else ''}{wrapped(head)}\n```\n{comment}\n\n"
-                       f"*{where(call, kind, language)} Right: {self.right_of[name]}.*\n")
-        return "\n".join(out)
+    def select(self, names: list[str]) -> list[Function]:
+        try:
+            return [self.all[n] for name in names for n in (self.left if name == "*" else [name])]
+        except KeyError as missing:
+            sys.exit(f"docs/reference.md names the function {missing}, which does not exist")
 
 
 def split_arguments(signature: str) -> list[str]:
@@ -103,15 +147,16 @@ def split_arguments(signature: str) -> list[str]:
     return [a for a in re.split(r", (?=(?:[^']*'[^']*')*[^']*$)", signature) if a]
 
 
-def wrapped(text: str, width: int = 116) -> str:
-    text = re.sub(r"(NULL|'[^']*')::[a-z ]+(?=[,)])", r"\1", text).replace("timestamp with time zone", "timestamptz")
-    lines = [""]
-    for word in re.split(r"(?<=,) ", text):
-        if lines[-1] and len(lines[-1]) + 1 + len(word) > width:
-            lines.append("    " + word)
-        else:
-            lines[-1] += (" " if lines[-1] else "") + word
-    return "\n".join(lines)
+def shortened(text: str) -> str:
+    """A declaration without the cast of its default, and with the short name of timestamptz."""
+    return re.sub(r"::[a-z \[\]]+$", "", text).replace("timestamp with time zone", "timestamptz")
+
+
+def marked(comment: str) -> str:
+    """Sets identifiers and values in code type: "word", queen.name, a word with an underscore, and a lower-case word
+    that begins a sentence or a list item."""
+    code = r'"(\w+)"|\b(queen\.\w+(?:\(\))?|[a-z]+_\w*|(?<=[.-] )[a-z]+)'
+    return re.sub(code, lambda m: f"`{m[1] or m[2]}`", comment)
 
 
 def table(head: list[str], lines: list[list[str]]) -> str:
@@ -144,8 +189,8 @@ def options_text(kind: str) -> str:
 
 
 def settings_text() -> str:
-    who = {"user": "everybody", "superuser": "superusers", "sighup": "the server's configuration",
-           "postmaster": "the server's start"}
+    who = {"user": "everybody", "superuser": "superusers", "sighup": "configuration file, reload",
+           "postmaster": "configuration file, restart"}
     lines = []
     for name, value, unit, low, high, context, short, extra, kind in rows("""
             SELECT name, boot_val, coalesce(unit, ''), coalesce(min_val, ''), coalesce(max_val, ''), context,
@@ -154,7 +199,7 @@ def settings_text() -> str:
         span = f"{low} to {high} {unit}" if kind == "integer" else ""
         lines.append([f"`{name}`", f"{value} {unit}".strip() if value else "empty", span, who[context],
                       f"{short} {extra}".strip()])
-    return table(["setting", "default", "range", "who sets it", "meaning"], lines)
+    return table(["setting", "default", "range", "set by", "meaning"], lines)
 
 
 def objects_text() -> str:
@@ -169,12 +214,12 @@ def objects_text() -> str:
             ORDER BY position(relkind::text in 'cvr'), c.oid"""):
         if comment:
             what = {"c": "type", "v": "view", "r": "table"}[kind]
-            out.append(f"#### {name}\n```\n{wrapped(f'{what} queen.{name} ({columns})')}\n```\n{comment}\n")
+            out.append(f"#### {name}\n`{what} queen.{name} ({shortened(columns)})`\n\n{marked(comment)}\n")
         else:
             untold.append(f"`{name}`")
     untold += [f"`{name}()`" for name, in rows("""SELECT proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace
             AND prorettype IN ('trigger'::regtype, 'event_trigger'::regtype) ORDER BY oid""")]
-    out.append(f"The rest is the extension's own, written and read by its code alone: {', '.join(untold)}.\n")
+    out.append(f"The remaining sequences, tables and trigger functions are internal: {', '.join(untold)}.\n")
     return "\n".join(out)
 
 
@@ -203,10 +248,11 @@ def main() -> None:
         sys.exit("reference.py makes and drops a database: run it inside tools/with_server.sh")
     old = open(FILE, encoding="utf-8").read()
     prepare()
-    named = {n for _, kind, names, _, _ in PART.findall(old) if kind == "functions" for n in names.split()}
+    named = {n for _, kind, names, _, _ in PART.findall(old) if kind in ("functions", "summary") for n in names.split()}
     functions = Functions(named)
     made: dict[str, Callable[[list[str]], str]] = {
-        "functions": lambda names: functions.text([n for a in names for n in (functions.left if a == "*" else [a])]),
+        "functions": lambda names: "\n".join(f.section() for f in functions.select(names)),
+        "summary": lambda names: table(["function", "description", "use"], [f.row() for f in functions.select(names)]),
         "options": lambda kinds: options_text(kinds[0]),
         "settings": lambda _: settings_text(),
         "objects": lambda _: objects_text(),
