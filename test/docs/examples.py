@@ -10,6 +10,8 @@ run in their order; the name of a fence says how:
     sql          by psql, which stops at the first error
     console      statements after the prompt app=# (and its continuations), one psql session a block, with what psql
                  prints
+    sh client    client programs such as pg_dump, by bash in an empty directory; it stops at the first error. They need
+                 a session, so they bypass the pooler. $OLD is database app, $NEW another one with the extension
     python       a program for /usr/bin/python3; a text block after it, with no other block between, is what it prints
     javascript   the same for node, with Debian's node-postgres
     python django, ruby rails, php laravel …    the same in a program of the framework: test/docs/frameworks has one for
@@ -54,7 +56,7 @@ COMMANDS = {  # of the languages: how a program runs, and its file's suffix
     "php": (["/usr/bin/php"], ".php"),
     "java": (["/usr/bin/java", "-cp", JARS], ".java"),
 }
-RUN = ("sql", "console", *COMMANDS)
+RUN = ("sql", "console", "sh client", *COMMANDS)
 FRAMEWORKS = {  # a program that ends well if the framework works
     "django": ["/usr/bin/python3", "-c", "import django, psycopg2"],
     "sqlalchemy": ["/usr/bin/python3", "-c", "import sqlalchemy, psycopg2"],
@@ -72,7 +74,7 @@ class Failure(Exception):
 
 class Block:
     def __init__(self, fence, line):
-        self.name, _, self.framework = fence.partition(" ")
+        self.name, _, self.framework = (fence, "", "") if fence in RUN else fence.partition(" ")
         self.line, self.lines, self.output = line, [], None
 
     @property
@@ -239,6 +241,28 @@ def run_program(block, uuids):
     compare(block.output or "", done.stdout, uuids)
 
 
+def run_clients(block: Block, server: dict[str, str]) -> None:
+    """Runs shell commands against the server itself, then drops the databases that they have created."""
+    def query(statement: str, database: str = "postgres") -> set[str]:
+        out = subprocess.check_output(["psql", "-XqAt", "-d", database, "-c", statement], text=True, env=server)
+        return set(out.splitlines())
+
+    databases = "SELECT quote_ident(datname) FROM pg_database"
+    before = query(databases)
+    try:
+        if "$NEW" in block.text:
+            query("CREATE DATABASE app_new")
+            query("CREATE EXTENSION queen", "app_new")
+        with tempfile.TemporaryDirectory() as where:
+            done = subprocess.run(["bash", "-euo", "pipefail", "-c", block.text], capture_output=True, text=True,
+                                  timeout=TIMEOUT, cwd=where, env={**server, "OLD": "app", "NEW": "app_new"})
+    finally:
+        for database in query(databases) - before:
+            query(f"DROP DATABASE {database} WITH (FORCE)")
+    if done.returncode != 0:
+        raise Failure(f"exit status {done.returncode}\n{done.stdout}{done.stderr}")
+
+
 RUNNERS = {"sql": run_sql, "console": run_console, **dict.fromkeys(COMMANDS, run_program)}
 
 
@@ -306,6 +330,7 @@ def run(name, blocks, server, pooled):
     """Prints a line for each block; how many failed."""
     fresh_database(server)
     pooler, failed, uuids = None, 0, Uuids()
+    runners = {**RUNNERS, "sh client": lambda block, _: run_clients(block, server)}
     how = "through a pooler in transaction mode" if pooled else "as it is written"
     try:
         if pooled:
@@ -317,7 +342,7 @@ def run(name, blocks, server, pooled):
                 print(f"skipped: {what}: {block.framework} or its driver is not installed", flush=True)
                 continue
             try:
-                RUNNERS[block.name](block, uuids)
+                runners[block.name](block, uuids)
                 print(f"ok {what}", flush=True)
             except (Failure, subprocess.TimeoutExpired) as e:
                 failed += 1
