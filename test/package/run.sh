@@ -78,7 +78,7 @@ part_upgrade() {
 # with_compiler PACKAGE…: a system that has what the documents want for a build, and a server
 with_compiler() {
 	make_system
-	online "apt-get -y -q --no-install-recommends install g++ make libzstd-dev libxxhash-dev sudo postgresql-common $* &&
+	online "apt-get -y -q --no-install-recommends install g++ make libzstd-dev libxxhash-dev libpq-dev sudo postgresql-common $* &&
 		v=\$(/usr/share/postgresql-common/supported-versions | tail -n 1) &&
 		apt-get -y -q --no-install-recommends install postgresql-\$v postgresql-server-dev-\$v" >"$system/root/apt.log" 2>&1 ||
 		{ cat "$system/root/apt.log"; die "cannot install a compiler and a server"; }

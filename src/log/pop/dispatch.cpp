@@ -9,6 +9,7 @@
 #include "hotlist/sweep.h"
 #include "log/names/notify.h"
 #include "log/pop/candidates.h"
+#include "log/pop/recent_pushes.h"
 #include "log/pop/ring_walk.h"
 #include "server/attended.h"
 #include "server/settings.h"
@@ -286,6 +287,13 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 	if (hot::overdue(hotlist(), served->ring, hotlist_now(), interval))
 		(void) ring_walk(serving->request->queue, serving->request->group, served);
 	serve_ready(serving, served, left, &left_count);
+	/* only with a floor, which walks in the end even if pops never run out of work */
+	if (serving->partitions == 0 && left_count == 0 && hotlist_floor() > 0 &&
+		mark_recent_pushes(serving->request->queue, served))
+	{
+		serve_ready(serving, served, left, &left_count);
+		serving->done |= serving->partitions > 0;
+	}
 	if (left_count == 0)
 		served_all = serve_what_is_owed(serving, served, left, &left_count);
 	if (!serving->done)

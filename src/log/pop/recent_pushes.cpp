@@ -58,7 +58,7 @@ mark_recent_pushes(const QueueRow *queue, const ServedRing *served)
 	int64 greatest;
 	bool marked;
 
-	if (last_ring == served->ring.id)
+	if (last_ring == served->ring.id || core::hotlist::owes(hotlist(), served->ring, 0, 0) != core::hotlist::Owes::walk)
 		return false;
 	last_ring = served->ring.id;
 	partition_table_open(&partitions, AccessShareLock);

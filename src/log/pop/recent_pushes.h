@@ -12,8 +12,8 @@ namespace queen
 
 /*
  * Mark the partitions whose segments are last in the table. That is only a guess at where messages wait, so the ring
- * still owes its walk. Returns whether it marked any. Does nothing for a queue whose walk is short, or if this backend
- * has just tried it for the ring.
+ * still owes its walk. Returns whether it marked any. Does nothing if no walk is owed, if the walk is short, or if this
+ * backend has just tried it for the ring.
  */
 bool mark_recent_pushes(const QueueRow *queue, const ServedRing *served);
 

@@ -63,7 +63,8 @@ open_search(Appender *appender)
 	appender->segments_index =
 		open_index(appender->segments, {segment_col_partition_id + 1, segment_col_base_offset + 1}, RowExclusiveLock);
 	index_scan_open_dirty(&appender->tail, appender->segments, appender->segments_index);
-	index_scan_open(&appender->start, appender->starts, appender->starts_index, InvalidSnapshot);
+	index_scan_open(&appender->start, appender->starts, appender->starts_index,
+					SnapshotAny); /* replaced before each use */
 	queue_table_open(&appender->queues, AccessShareLock);
 	appender->can_search = true;
 	MemoryContextSwitchTo(caller);
