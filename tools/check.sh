@@ -98,6 +98,7 @@ case $suites in *docs* | *examples*) sets+=" docs" ;; esac
 case ${CI:+$suites} in *docs* | *examples*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
 # shellcheck disable=SC2086 # a list
 tools/need.sh $sets
+case $sets in *examples*) tools/need_npm.sh || say "check.sh: SKIPPED what needs packages of npm" ;; esac
 started=$SECONDS
 
 # ---- the directory that servers run in ----

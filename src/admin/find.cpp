@@ -191,7 +191,7 @@ message_id_argument(FunctionCallInfo fcinfo, int argno)
 	/* an empty result would hide the caller's mistake */
 	if (!core::uuid7_is_one(id))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a message id", uuid_text(id)),
-						errhint("Message ids are UUIDs of version 7; queen.push() and queen.pop() give them.")));
+						errhint("Message ids are UUIDs of version 7; queen.push() and queen.pop() return them.")));
 	return id;
 }
 

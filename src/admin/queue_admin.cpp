@@ -58,7 +58,7 @@ queen_create_queue(PG_FUNCTION_ARGS)
 	options = PG_GETARG_JSONB_P(2);
 	queue_table_open(&queues, RowExclusiveLock);
 	queue_ensure(&queues, setting_tenant(), name, true, &row, kind);
-	queue_check_kind(&row, kind, "A queue's kind cannot be changed: drop it, or take another name.");
+	queue_check_kind(&row, kind, "A queue's kind cannot be changed: drop it, or use another name.");
 	/* without options, a repeated call writes nothing */
 	if (!JB_ROOT_IS_OBJECT(options) || JB_ROOT_COUNT(options) > 0)
 	{

@@ -50,15 +50,15 @@ cron_reason_text(CronReason reason) noexcept
 		case CronReason::step_without_range:
 			return "A step must follow \"*\" or a range.";
 		case CronReason::bad_step:
-			return "A step is at least 1 and not longer than the field's range.";
+			return "A step must be between 1 and the size of the field's range.";
 		case CronReason::never_matches:
 			return "No year has such a day.";
 		case CronReason::unknown_nickname:
 			return "Nicknames are @hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually and @every.";
 		case CronReason::bad_interval:
-			return "An interval is whole numbers with the units d, h, m and s, in this order, as in 1h30m.";
+			return "An interval consists of whole numbers with the units d, h, m and s, in this order, as in 1h30m.";
 		case CronReason::interval_out_of_range:
-			return "An interval is 1 second to 366 days.";
+			return "An interval must be between 1 second and 366 days.";
 	}
 	return "";
 }

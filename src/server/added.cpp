@@ -89,7 +89,7 @@ skip(const Added *added)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("a trigger of table \"%s\" prevented queen from writing a row",
 							   RelationGetRelationName(added->table)),
-						errhint("A function of a BEFORE trigger has to return the row. Drop the trigger.")));
+						errhint("Make the BEFORE trigger return the row, or drop it.")));
 	return false;
 }
 

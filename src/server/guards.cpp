@@ -55,7 +55,7 @@ guard_procedure(FunctionCallInfo fcinfo, const char *procedure, const char *hint
 	if ((MyXactFlags & XACT_FLAGS_PIPELINING) != 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_TRANSACTION_TERMINATION),
 						errmsg("%s cannot run after other statements of a pipeline", procedure),
-						errdetail("It would commit their changes."), errhint("%s", hint)));
+						errdetail("The call would commit their changes."), errhint("%s", hint)));
 }
 
 } // namespace queen

@@ -170,7 +170,7 @@ session_tenant()
 	if (early_tenant == EarlyTenant::no_uuid)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("queen.tenant was set to a value that is not a UUID before the library was loaded"),
-						errhint("A superuser corrects it, with ALTER ROLE ... SET queen.tenant for example.")));
+						errhint("A superuser can correct it with ALTER ROLE ... SET queen.tenant.")));
 	return &tenant;
 }
 
@@ -287,10 +287,10 @@ settings_init()
 			   "0 keeps them. The next push to a deleted partition creates it again.");
 	define_int("queen.node", &setting_node, -1, PG_UINT8_MAX, PGC_SUSET, 0,
 			   "Sets the number of this node in a cluster of several servers.",
-			   "Leases and receipts carry it. -1 means that this is no node.");
+			   "Leases and receipts carry it. -1 means that this is not a node.");
 	define_int("queen.overdue_limit", &setting_overdue_limit, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets how late a timer may be delivered; later ones are dropped.",
-			   "For copies of a database. 0 drops none.");
+			   "Useful in copies of a database. 0 means no limit.");
 	define_int("queen.push_buffer_size", &setting_push_buffer_size, 64, MAX_KILOBYTES, PGC_USERSET, GUC_UNIT_KB,
 			   "Sets the memory for messages that a transaction has pushed.",
 			   "More messages wait for the commit in a temporary file.");
@@ -318,7 +318,7 @@ settings_init()
 	define_int(
 		"queen.wake_interval", &setting_wake_interval, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
 		"Sets the minimum time between wakes while some consumers that were woken have not looked for messages yet.",
-		"0 wakes more at each commit.");
+		"0 disables this limit.");
 	if (!is_uuid)
 		early_tenant = EarlyTenant::no_uuid;
 	else if (is_early && !early_accepted)

@@ -129,8 +129,8 @@ repair(Report *report)
 		ereport(LOG, (errmsg("queen: corrected %lld message counts of queue \"%s\"", (long long) report->unconfirmed,
 							 queue.name),
 					  report->finder == DriftFinder::commit
-						  ? errdetail("A transaction has failed on them (QN003).")
-						  : errdetail("A collection of the state has failed on them (QN004)."),
+						  ? errdetail("A transaction found them wrong (QN003).")
+						  : errdetail("A collection of statistics found them wrong (QN004)."),
 					  errhint("This happens only if somebody changes queen's tables or disables their triggers.")));
 	return true;
 }

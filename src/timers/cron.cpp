@@ -74,7 +74,7 @@ misfire_argument(FunctionCallInfo fcinfo, int argno)
 	misfire = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	if (strcmp(misfire, "once") != 0 && strcmp(misfire, "skip") != 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid misfire \"%s\"", misfire),
-						errhint("once delivers one message for all missed occurrences, skip delivers none.")));
+						errhint("Valid values are once (one message for all missed occurrences) and skip (none).")));
 	return PG_GETARG_TEXT_PP(argno);
 }
 

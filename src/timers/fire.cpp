@@ -296,7 +296,7 @@ postpone(Firing *firing, DueTimer *timer, const ErrorData *error)
 	firing->step->paused = true;
 	due_lower(timer->mark.at);
 	ereport(WARNING,
-			(errmsg("queen: timer \"%s\" of queue \"%s\" could not be put off", shown_key(timer), timer->queue.data),
+			(errmsg("queen: timer \"%s\" of queue \"%s\" could not be postponed", shown_key(timer), timer->queue.data),
 			 errdetail("%s: %s", unpack_sql_state(again->sqlerrcode), again->message)));
 }
 

@@ -39,7 +39,7 @@ mode_argument(FunctionCallInfo fcinfo, int argno)
 		return Mode::replace;
 	if (strcmp(mode, "keep") != 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid mode \"%s\"", mode),
-						errhint("replace replaces an existing timer, keep leaves it as it is.")));
+						errhint("Valid values are replace and keep.")));
 	return Mode::keep;
 }
 

@@ -101,8 +101,7 @@ queen_count_messages(PG_FUNCTION_ARGS)
 	QueueRow queue;
 
 	queue_get(setting_tenant(), name, &queue);
-	queue_check_kind(&queue, QueueKind::work,
-					 "queen.list_groups() and queen.lag() say how the groups of a log queue stand.");
+	queue_check_kind(&queue, QueueKind::work, "queen.list_groups() and queen.lag() show the backlog of a log queue.");
 	InitMaterializedSRF(fcinfo, 0);
 	message_table_open(&messages, AccessShareLock);
 	snapshot = register_latest_snapshot();

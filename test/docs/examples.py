@@ -41,6 +41,7 @@ import time
 
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 UNPACKED = os.path.join(TOP, "build", "unpacked", "usr")
+NPM = os.path.join(TOP, "build", "npm", "node_modules")
 FRAMES = os.path.join(TOP, "test", "docs", "frameworks")
 TIMEOUT = 120  # seconds for one block: the machine may be busy
 UUID = re.compile(r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
@@ -60,6 +61,8 @@ RUN = ("sql", "console", "sh client", *COMMANDS)
 FRAMEWORKS = {  # a program that ends well if the framework works
     "django": ["/usr/bin/python3", "-c", "import django, psycopg2"],
     "sqlalchemy": ["/usr/bin/python3", "-c", "import sqlalchemy, psycopg2"],
+    "knex": ["test", "-d", f"{NPM}/knex"],
+    "prisma": ["test", "-d", f"{NPM}/.prisma/client"],
     "rails": ["/usr/bin/ruby", "-e", "require 'active_record'; require 'pg'"],
     "laravel": ["/usr/bin/php", "-r",
                 "require 'Illuminate/Database/autoload.php'; exit((int) !extension_loaded('pdo_pgsql'));"],
@@ -232,7 +235,7 @@ def run_program(block, uuids):
         program = os.path.join(where, "example" + suffix)
         with open(program, "w", encoding="utf-8") as out:
             out.write(text)
-        env = {**os.environ, "NODE_PATH": os.path.join(UNPACKED, "share", "nodejs")}
+        env = {**os.environ, "NODE_PATH": NPM if block.framework else os.path.join(UNPACKED, "share", "nodejs")}
         if block.name == "java":
             env["JDBC_URL"] = stack.enter_context(relay())
         done = subprocess.run([*command, program], capture_output=True, text=True, timeout=TIMEOUT, cwd=where, env=env)
@@ -250,6 +253,9 @@ def run_clients(block: Block, server: dict[str, str]) -> None:
     databases = "SELECT quote_ident(datname) FROM pg_database"
     before = query(databases)
     try:
+        if "app_template" in block.text:
+            query("CREATE DATABASE app_template")
+            query("CREATE EXTENSION queen", "app_template")
         if "$NEW" in block.text:
             query("CREATE DATABASE app_new")
             query("CREATE EXTENSION queen", "app_new")
@@ -338,7 +344,8 @@ def run(name, blocks, server, pooled):
             pooler.check()
         for block in blocks:
             what = f"{name}:{block.line} {block.framework or block.name}, {how}"
-            if block.framework and not os.environ.get("CI") and not works(block.framework):
+            required = os.environ.get("CI") and block.name != "javascript"  # Debian has the others
+            if block.framework and not required and not works(block.framework):
                 print(f"skipped: {what}: {block.framework} or its driver is not installed", flush=True)
                 continue
             try:

@@ -80,10 +80,10 @@ void queue_check_kind(const QueueRow *row, QueueKind kind, const char *hint);
 inline constexpr const char *hint_for_push =
 	"Put messages into a work queue with queen.enqueue() or queen.enqueue_batch().";
 inline constexpr const char *hint_for_pop =
-	"Take messages of a work queue with queen.dequeue(), which also waits for some.";
+	"Take messages of a work queue with queen.dequeue(), which can also wait for them.";
 inline constexpr const char *hint_for_groups =
 	"A work queue has no consumer groups or partitions; queen.count_messages() says what is in it.";
-inline constexpr const char *hint_for_seek = "A work queue has no positions: what is acknowledged is gone.";
+inline constexpr const char *hint_for_seek = "A work queue has no positions: acknowledged messages are deleted.";
 
 /* Does a queue still have a log? */
 enum class LogState

@@ -130,7 +130,7 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, bool raise)
 			{
 				if (cursor->has_last_lease && cursor->last_lease == uuid)
 					return LeaseState::completed;
-				held->lost = "Its messages were given back, or taken by another consumer after its time was over, "
+				held->lost = "Its messages were given back, or taken by another consumer after it expired, "
 							 "or a seek moved the group.";
 				return LeaseState::lost;
 			}

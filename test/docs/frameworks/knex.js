@@ -1,0 +1,7 @@
+const knex = require('knex')({ client: 'pg', connection: { database: 'app' } });
+
+async function main() {
+  ...
+}
+
+main().finally(() => knex.destroy());
