@@ -44,6 +44,23 @@ EXCEPTION WHEN undefined_object THEN
 END
 $$;
 
+-- PL/Proxy needs USAGE on the server, which also lets a role create its own user mapping. It could name any user there, and the nodes
+-- would believe it if they trust the proxy's server or if its password file has that user.
+CREATE FUNCTION queen_proxy.check_user_mapping()
+RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF EXISTS (
+		SELECT FROM pg_event_trigger_ddl_commands() c JOIN pg_user_mappings m ON m.umid = c.objid JOIN pg_foreign_server s ON s.oid = m.srvid
+		WHERE s.srvname = 'queen_cluster' AND NOT pg_has_role(s.srvowner, 'USAGE'))
+	THEN
+		RAISE EXCEPTION 'must be owner of foreign server queen_cluster to change its user mappings' USING ERRCODE = 'insufficient_privilege';
+	END IF;
+END
+$$;
+CREATE EVENT TRIGGER queen_cluster_user_mappings ON ddl_command_end WHEN TAG IN ('CREATE USER MAPPING', 'ALTER USER MAPPING')
+EXECUTE FUNCTION queen_proxy.check_user_mapping();
+ALTER EVENT TRIGGER queen_cluster_user_mappings ENABLE ALWAYS;
+
 DO $install$
 DECLARE
 	r record;
