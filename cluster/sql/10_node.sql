@@ -41,6 +41,12 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	FROM queen_node.membership m
 $$;
 
+-- Another server acts on what this transaction has returned, so a crash must not undo it.
+CREATE FUNCTION queen_node.commit_durably()
+RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
+$$;
+
 -- Without a cluster, this node founds one, and owns all buckets.
 CREATE FUNCTION queen_node.join_cluster(cluster uuid, encoding text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -63,6 +69,7 @@ BEGIN
 			HINT = 'Only the first node may bring messages. Drop the queues there, or use a new database.';
 	END IF;
 	INSERT INTO queen_node.membership VALUES (node, 0, coalesce(cluster, gen_random_uuid()));
+	PERFORM queen_node.commit_durably();
 END
 $$;
 
@@ -108,6 +115,7 @@ $$;
 CREATE FUNCTION queen_node.take_tokens(queue text, partition text, tokens uuid[])
 RETURNS SETOF uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.check_right('queen.push_batch');
+	SELECT queen_node.commit_durably();
 	INSERT INTO queen_node.forwarded SELECT unnest(tokens), queen.bucket(queue, partition) ON CONFLICT DO NOTHING RETURNING token
 $$;
 

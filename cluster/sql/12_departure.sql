@@ -72,12 +72,6 @@ BEGIN
 END
 $$;
 
--- The other node acts on what a step has returned, so a crash must not undo it.
-CREATE FUNCTION queen_node.commit_durably()
-RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
-$$;
-
 CREATE FUNCTION queen_node.set_state(move uuid, state text)
 RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	UPDATE queen_node.buckets SET state = set_state.state WHERE bucket IN (SELECT unnest(queen_node.touch_departure(move)))

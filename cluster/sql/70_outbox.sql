@@ -14,7 +14,9 @@ CREATE TABLE queen_cluster.outbox (
 	headers         jsonb,
 	created_at      timestamptz NOT NULL DEFAULT now(),
 	retry_at        timestamptz,
-	last_error      text
+	last_error      text,
+	-- raises for an invalid name, which might not fit into the index
+	CONSTRAINT outbox_names_check CHECK (queen_cluster.bucket(queue, partition) >= 0)
 ) WITH (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0.05);
 CREATE INDEX outbox_failed_idx ON queen_cluster.outbox (tenant, queue, partition) WHERE retry_at IS NOT NULL;
 COMMENT ON TABLE queen_cluster.outbox IS
@@ -26,6 +28,9 @@ CREATE TABLE queen_proxy.spent_tokens (
 	tokens          uuid[]      NOT NULL
 );
 ALTER TABLE queen_proxy.spent_tokens REPLICA IDENTITY FULL;
+
+-- Locked by the one session that forwards. Any role could take an advisory lock.
+CREATE TABLE queen_proxy.forwarder_lock ();
 
 CREATE FUNCTION queen_proxy.wake_forwarder() RETURNS void LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wake_forwarder';
 
@@ -51,7 +56,7 @@ COMMENT ON FUNCTION queen_cluster.push_outbox(text, jsonb, text, jsonb) IS
 
 -- Pushes messages of one partition and role. The SET clauses restore role and tenant.
 CREATE FUNCTION queen_proxy.forward_batch(role name, tenant uuid, queue text, partition text, tokens uuid[], messages jsonb[], headers jsonb[])
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET queen.tenant = '' AS $$
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET queen.tenant = '' SET queen.traceparent = '' AS $$
 DECLARE
 	node integer := queen_proxy.recall('owner', queen_cluster.bucket(queue, partition));
 BEGIN
@@ -88,17 +93,24 @@ DECLARE
 	spent uuid[] := '{}';
 	failed bigint[] := '{}';
 	batch record;
+	first integer;
+	last integer;
 BEGIN
 	IF (max_rows BETWEEN 1 AND 100000) IS NOT TRUE THEN
 		RAISE EXCEPTION 'max_rows % is out of range', max_rows USING ERRCODE = 'invalid_parameter_value', HINT = 'It must be between 1 and 100000.';
 	END IF;
-	-- one forwarder at a time
-	IF queen_proxy.node_numbers(false) = '{}' OR NOT pg_try_advisory_xact_lock('queen_cluster.outbox'::regclass::oid::integer, 0) THEN
+	IF queen_proxy.node_numbers(false) = '{}' THEN
 		RETURN 0;
 	END IF;
+	BEGIN
+		LOCK TABLE queen_proxy.forwarder_lock IN EXCLUSIVE MODE NOWAIT;
+	EXCEPTION WHEN lock_not_available THEN
+		RETURN 0;
+	END;
 	FOR batch IN
 		WITH due AS (
-			SELECT o.*, sum(pg_column_size(o.message)) OVER (ORDER BY o.id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS bytes_before
+			SELECT o.*, sum(pg_column_size(o.message) + coalesce(pg_column_size(o.headers), 0))
+				OVER (ORDER BY o.id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS bytes_before
 			FROM queen_cluster.outbox o WHERE NOT EXISTS (
 				SELECT FROM queen_cluster.outbox f WHERE (f.tenant, f.queue, f.partition) = (o.tenant, o.queue, o.partition) AND f.retry_at > now())
 			ORDER BY o.id LIMIT max_rows),
@@ -112,19 +124,35 @@ BEGIN
 		FROM runs GROUP BY key, role, tenant, queue, partition, run ORDER BY min(id)
 	LOOP
 		CONTINUE WHEN batch.key = ANY (failed);
-		BEGIN
-			IF queen_proxy.map_age_ms() > 1000 THEN
-				PERFORM queen_proxy.refresh_map(true);
-			END IF;
-			PERFORM queen_proxy.forward_batch(batch.role, batch.tenant, batch.queue, batch.partition, batch.tokens, batch.messages, batch.headers);
-		EXCEPTION WHEN OTHERS THEN
-			failed := failed || batch.key;
-			UPDATE queen_cluster.outbox SET retry_at = clock_timestamp() + least(interval '1 s' + (now() - created_at) / 10, '30 s'), last_error = SQLERRM
-			WHERE id = batch.ids[1];
-			CONTINUE;
-		END;
-		DELETE FROM queen_cluster.outbox WHERE id = ANY (batch.ids);
-		spent := spent || batch.tokens;
+		-- an old snapshot must fail here: the nodes may have forgotten the tokens of the rows that it sees
+		IF current_setting('transaction_isolation') <> 'read committed' THEN
+			PERFORM FROM queen_cluster.outbox WHERE id = ANY (batch.ids) FOR UPDATE;
+		END IF;
+		first := 1;
+		last := cardinality(batch.ids);
+		WHILE first <= last LOOP
+			BEGIN
+				IF queen_proxy.map_age_ms() > 1000 THEN
+					PERFORM queen_proxy.refresh_map(true);
+				END IF;
+				PERFORM queen_proxy.forward_batch(batch.role, batch.tenant, batch.queue, batch.partition,
+					batch.tokens[first:last], batch.messages[first:last], batch.headers[first:last]);
+			EXCEPTION WHEN OTHERS THEN
+				-- bad data or a limit: find the message that is to blame
+				IF first < last AND left(SQLSTATE, 2) IN ('22', '54') THEN
+					last := (first + last) / 2;
+					CONTINUE;
+				END IF;
+				failed := failed || batch.key;
+				UPDATE queen_cluster.outbox SET retry_at = clock_timestamp() + least(interval '1 s' + (now() - created_at) / 10, '30 s'), last_error = SQLERRM
+				WHERE id = batch.ids[first];
+				EXIT;
+			END;
+			DELETE FROM queen_cluster.outbox WHERE id = ANY (batch.ids[first:last]);
+			spent := spent || batch.tokens[first:last];
+			first := last + 1;
+			last := cardinality(batch.ids);
+		END LOOP;
 	END LOOP;
 	INSERT INTO queen_proxy.spent_tokens SELECT clock_timestamp(), spent WHERE spent <> '{}';
 	PERFORM queen_proxy.forget_spent_tokens() WHERE NOT EXISTS (SELECT FROM queen_proxy.nodes WHERE queen_proxy.is_away(number));
