@@ -32,11 +32,33 @@ BEGIN
 END
 $$;
 
+-- A key may be in use here with another partition. The one that was scheduled last replaces the other, as on a single server.
 CREATE FUNCTION queen_node.unpack_timers(parcel text[])
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+	rule queen.log_timer_rules;
+	timer queen.log_timers;
 BEGIN
-	PERFORM queen_node.insert_row(r) FROM queen_node.unpack(parcel, NULL::queen.log_timer_rules) r;
-	PERFORM queen_node.insert_row(t) FROM queen_node.unpack(parcel, NULL::queen.log_timers) t;
+	FOR rule IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.log_timer_rules) LOOP
+		IF EXISTS (SELECT FROM queen.log_timer_rules WHERE (tenant, queue, timer_key) = (rule.tenant, rule.queue, rule.timer_key) FOR UPDATE) THEN
+			DELETE FROM queen.log_timer_rules WHERE (tenant, queue, timer_key) = (rule.tenant, rule.queue, rule.timer_key) AND updated_at < rule.updated_at;
+			CONTINUE WHEN NOT FOUND;
+			DELETE FROM queen.log_timers WHERE (tenant, queue, timer_key) = (rule.tenant, rule.queue, chr(1) || rule.timer_key);
+		END IF;
+		PERFORM queen_node.insert_row(rule);
+	END LOOP;
+	FOR timer IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.log_timers) LOOP
+		IF starts_with(timer.timer_key, chr(1)) THEN
+			-- an occurrence goes with its rule
+			CONTINUE WHEN NOT EXISTS (
+				SELECT FROM queen.log_timer_rules
+				WHERE (tenant, queue, timer_key, partition) = (timer.tenant, timer.queue, substr(timer.timer_key, 2), timer.partition));
+		ELSIF EXISTS (SELECT FROM queen.log_timers WHERE (tenant, queue, timer_key) = (timer.tenant, timer.queue, timer.timer_key) FOR UPDATE) THEN
+			DELETE FROM queen.log_timers WHERE (tenant, queue, timer_key) = (timer.tenant, timer.queue, timer.timer_key) AND updated_at < timer.updated_at;
+			CONTINUE WHEN NOT FOUND;
+		END IF;
+		PERFORM queen_node.insert_row(timer);
+	END LOOP;
 END
 $$;
 
