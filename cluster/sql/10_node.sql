@@ -23,6 +23,9 @@ CREATE TABLE queen_node.confirmed_groups (
 	PRIMARY KEY (group_id, created_at)
 );
 
+-- Groups that were created here at 'latest', and are not confirmed yet. A hand-over completes their subscription on its two nodes.
+CREATE TABLE queen_node.latest_groups (LIKE queen_node.confirmed_groups INCLUDING INDEXES);
+
 -- Messages of outboxes that were pushed here, until their proxy says that it will not send them again.
 CREATE TABLE queen_node.forwarded (
 	token           uuid        PRIMARY KEY,
@@ -89,11 +92,33 @@ RETURN coalesce(nullif(current_setting('queen.tenant'), '')::uuid, '00000000-000
 CREATE FUNCTION queen_node.confirm_group(queue text, consumer_group text)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.check_right('queen.subscribe');
+	-- first, as a hand-over does
+	LOCK TABLE queen_node.latest_groups IN ROW EXCLUSIVE MODE;
 	DELETE FROM queen_node.confirmed_groups c WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE (g.group_id, g.created_at) = (c.group_id, c.created_at));
 	INSERT INTO queen_node.confirmed_groups
 	SELECT g.group_id, g.created_at FROM queen.queues q JOIN queen.log_groups g USING (queue_id)
 	WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group
+	ON CONFLICT DO NOTHING;
+	DELETE FROM queen_node.latest_groups WHERE (group_id, created_at) NOT IN (
+		SELECT group_id, created_at FROM queen.log_groups EXCEPT SELECT group_id, created_at FROM queen_node.confirmed_groups)
+$$;
+
+-- Notes a group if this transaction has created it. In any case, no buckets arrive until the transaction ends.
+CREATE FUNCTION queen_node.note_latest(queue text, consumer_group text)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.subscribe');
+	INSERT INTO queen_node.latest_groups
+	SELECT g.group_id, g.created_at FROM queen.queues q JOIN queen.log_groups g USING (queue_id)
+	WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group AND g.created_at >= now()
+		AND EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND transactionid = g.xmin)
 	ON CONFLICT DO NOTHING
+$$;
+
+CREATE FUNCTION queen_node.subscribe(queue text, consumer_group text, start text, expires interval)
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.note_latest(NULL, NULL);
+	SELECT queen.subscribe(queue, consumer_group, start, expires);
+	SELECT queen_node.note_latest(queue, consumer_group) WHERE start = 'latest'
 $$;
 
 -- Returns the group's name. A pop must not create a group on this node alone: the others would delete what it has not read.

@@ -190,6 +190,7 @@ BEGIN
 		SELECT queen_node.pack(r) FROM queen.queues r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.confirmed_groups r
+		UNION ALL SELECT queen_node.pack(r) FROM queen_node.latest_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_starts r WHERE r.partition_id < 0
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_starts r JOIN queen_node.departing_partitions USING (partition_id)
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_partitions r JOIN queen_node.departing_partitions USING (partition_id)

@@ -74,7 +74,42 @@ $$;
 
 CREATE FUNCTION queen_node.new_id(ids jsonb, source_id bigint) RETURNS bigint IMMUTABLE RETURN (ids -> source_id::text)::bigint;
 
--- The same for consumer groups.
+-- Subscriptions at 'latest' that have reached only the source: a mere copy of the group would begin at this node's earliest messages.
+CREATE FUNCTION queen_node.subscribe_latest(parcel text[], queue_ids jsonb)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET queen.tenant = '' AS $$
+DECLARE
+	r record;
+BEGIN
+	FOR r IN
+		SELECT q.tenant, q.name AS queue, s.name, s.expires
+		FROM queen_node.unpack(parcel, NULL::queen_node.latest_groups) JOIN queen_node.unpack(parcel, NULL::queen.log_groups) s USING (group_id, created_at)
+		JOIN queen.queues q ON q.queue_id = queen_node.new_id(queue_ids, s.queue_id)
+	LOOP
+		PERFORM set_config('queen.tenant', r.tenant::text, true);
+		PERFORM queen_node.subscribe(r.queue, r.name, 'latest', r.expires * interval '1 microsecond');
+	END LOOP;
+END
+$$;
+
+-- Those that have reached only this node begin at the end of the partitions that have arrived.
+CREATE FUNCTION queen_node.seek_latest(group_ids jsonb, partition_ids jsonb)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET queen.tenant = '' AS $$
+DECLARE
+	r record;
+BEGIN
+	FOR r IN
+		SELECT q.tenant, q.name AS queue, q.log_id, g.name
+		FROM queen_node.latest_groups JOIN queen.log_groups g USING (group_id, created_at) JOIN queen.queues q USING (queue_id)
+		WHERE g.group_id NOT IN (SELECT value::bigint FROM jsonb_each(group_ids))
+	LOOP
+		PERFORM set_config('queen.tenant', r.tenant::text, true);
+		PERFORM queen.seek_to_end(r.queue, r.name, p.name)
+		FROM jsonb_each(partition_ids) i JOIN queen.log_partitions p ON p.partition_id = i.value::bigint WHERE p.log_id = r.log_id;
+	END LOOP;
+END
+$$;
+
+-- Creates the consumer groups that are missing, and returns their ids as receive_queues does.
 CREATE FUNCTION queen_node.receive_groups(parcel text[], queue_ids jsonb, OUT group_ids jsonb)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -122,7 +157,9 @@ DECLARE
 	partition_ids jsonb;
 BEGIN
 	PERFORM queen_node.touch_arrival(this_move, ARRAY(SELECT partition_id FROM unnest(partitions)));
+	LOCK TABLE queen_node.latest_groups IN SHARE ROW EXCLUSIVE MODE;
 	SELECT * INTO queue_ids, log_ids FROM queen_node.receive_queues(parcel);
+	PERFORM queen_node.subscribe_latest(parcel, queue_ids);
 	group_ids := queen_node.receive_groups(parcel, queue_ids);
 	-- those of queues that were purged or dropped meanwhile are left to settle_arrival
 	WITH kept AS (
@@ -143,6 +180,7 @@ BEGIN
 			-- the partition may have been purged; its dead letters must not be taken for those of another
 			coalesce(queen_node.new_id(partition_ids, r.partition_id), -abs(r.partition_id))])
 	FROM queen_node.unpack(parcel, NULL::queen.dead_letters) r WHERE r.queue_id = 0 OR queue_ids ? r.queue_id::text ORDER BY r.dead_id;
+	PERFORM queen_node.seek_latest(group_ids, partition_ids);
 	PERFORM queen_node.unpack_timers(parcel);
 	INSERT INTO queen_node.forwarded SELECT * FROM queen_node.unpack(parcel, NULL::queen_node.forwarded);
 

@@ -103,6 +103,7 @@ BEGIN
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
 			('pop', 'queen.pop($1, queen_node.confirmed_group($1, $2), $3, $4, $5, $6, $7)'),
+			('subscribe', 'queen_node.subscribe($1, $2, $3, $4)'),
 			('dequeue', 'queen.dequeue($1, $2, $3)'),
 			('list_dead', 'queen.list_dead($1, $2, nullif(($3 - node) >> 8, -1), $4)'),
 			('purge_dead', 'queen.purge_dead($1, $2, queen_node.own_dead_ids($3, node), $4)'),
