@@ -4,7 +4,9 @@
 CREATE TABLE queen_node.membership (
 	number          integer     PRIMARY KEY,
 	epoch           bigint      NOT NULL,   -- counts the hand-overs of buckets, in both directions
-	cluster         uuid        NOT NULL
+	cluster         uuid        NOT NULL,
+	removed         boolean     NOT NULL DEFAULT false,
+	peers           integer[]   NOT NULL DEFAULT '{}'   -- the nodes that may own buckets
 );
 CREATE TABLE queen_node.buckets (
 	bucket          integer     PRIMARY KEY CHECK (bucket BETWEEN 0 AND 1023),
@@ -50,6 +52,45 @@ RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
 $$;
 
+-- A removed node has missed changes of queues, groups and rights.
+CREATE FUNCTION queen_node.check_not_removed()
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF (SELECT removed FROM queen_node.membership) THEN
+		RAISE EXCEPTION 'node % has been removed from the cluster', current_setting('queen.node') USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'Call queen_cluster.remove_node() on each proxy. The server can join again with a new database.';
+	END IF;
+END
+$$;
+
+CREATE FUNCTION queen_node.leave_cluster()
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	UPDATE queen_node.membership SET removed = true;
+	IF EXISTS (SELECT FROM queen_node.buckets) THEN
+		RAISE EXCEPTION 'another session is moving buckets' USING ERRCODE = 'object_in_use', HINT = 'Try again when it has finished.';
+	END IF;
+	PERFORM queen_node.commit_durably();
+END
+$$;
+
+-- Returns the peers.
+CREATE FUNCTION queen_node.change_peers(added integer[], gone integer[])
+RETURNS integer[] LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.commit_durably();
+	UPDATE queen_node.membership SET peers = ARRAY(SELECT unnest(peers || added) EXCEPT SELECT unnest(gone)) WHERE NOT peers @> added OR peers && gone;
+	SELECT peers FROM queen_node.membership
+$$;
+
+-- Takes over the buckets of lost nodes, empty.
+CREATE FUNCTION queen_node.inherit_buckets(buckets integer[])
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.commit_durably();
+	UPDATE queen_node.membership SET epoch = epoch + 1;
+	INSERT INTO queen_node.buckets SELECT unnest(buckets) ON CONFLICT DO NOTHING;
+	SELECT queen_node.check_not_removed()
+$$;
+
 -- Without a cluster, this node founds one, and owns all buckets.
 CREATE FUNCTION queen_node.join_cluster(cluster uuid, encoding text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -64,6 +105,7 @@ BEGIN
 		RAISE EXCEPTION 'node % belongs to another cluster', node USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'Check the connection. A node leaves its cluster with DROP EXTENSION queen_cluster.';
 	ELSIF joined IS NOT NULL THEN
+		PERFORM queen_node.check_not_removed();
 		RETURN;
 	ELSIF cluster IS NULL THEN
 		INSERT INTO queen_node.buckets SELECT generate_series(0, 1023);

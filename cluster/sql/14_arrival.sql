@@ -18,6 +18,7 @@ CREATE TABLE queen_node.arriving_partitions (
 CREATE FUNCTION queen_node.touch_arrival(this_move uuid, source_ids bigint[])
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+	PERFORM queen_node.check_not_removed();
 	INSERT INTO queen_node.arrivals AS a VALUES (this_move) ON CONFLICT (move) DO UPDATE SET arrived = NULL WHERE a.arrived IS NULL;
 	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the move was cancelled by another session' USING ERRCODE = 'object_in_use', HINT = 'Try again.';
@@ -188,6 +189,7 @@ BEGIN
 	UPDATE queen.log_partitions SET name = name WHERE false;
 	INSERT INTO queen_node.buckets SELECT unnest(buckets);
 	UPDATE queen_node.membership SET epoch = epoch + 1;
+	PERFORM queen_node.check_not_removed();
 	UPDATE queen_node.arrivals SET arrived = true WHERE move = this_move;
 END
 $$;

@@ -66,6 +66,10 @@ BEGIN
 	END IF;
 	PERFORM queen_proxy.join_cluster(number, cluster_id, getdatabaseencoding());
 	IF number <> ALL (known) AND cluster_id IS NOT NULL THEN
+		IF (SELECT buckets <> '{}' FROM queen_proxy.read_map(number)) AND (queen_proxy.refresh_map(true))[2] LIKE '% more than one node' THEN
+			RAISE EXCEPTION 'node % claims buckets that belong to other nodes', number USING ERRCODE = 'object_not_in_prerequisite_state',
+				DETAIL = 'It has been given up, or restored from an old backup.', HINT = 'The server can join again with a new database.';
+		END IF;
 		PERFORM queen_proxy.copy_rights(n, number);
 	END IF;
 EXCEPTION WHEN invalid_schema_name THEN
@@ -94,6 +98,9 @@ BEGIN
 		RAISE EXCEPTION 'node % still has % messages or dead letters of work queues', node, leftovers USING ERRCODE = 'object_in_use',
 			DETAIL = 'Its buckets have moved, and it gets no new messages.',
 			HINT = 'Let the workers finish, redrive or purge the dead letters, and call queen_cluster.remove_node() again.';
+	ELSIF force IS NOT TRUE THEN
+		PERFORM queen_proxy.leave_cluster(node);
+		PERFORM FROM unnest(queen_proxy.node_numbers()) n, queen_proxy.change_peers(n, '{}', ARRAY[forget_node.node]);
 	END IF;
 	LOCK TABLE queen_proxy.nodes IN SHARE ROW EXCLUSIVE MODE;
 	DELETE FROM queen_proxy.nodes WHERE number = node;

@@ -69,6 +69,8 @@ DECLARE
 	may_have_arrived boolean := false;
 BEGIN
 	PERFORM queen_proxy.begin_departure(source, move, target, buckets);
+	-- so that the move can be ended even if the source is lost
+	PERFORM queen_proxy.touch_arrival(target, move, '{}');
 	PERFORM queen_proxy.catch_up(move, source, target, patience);
 
 	-- deliveries stop
@@ -150,6 +152,7 @@ BEGIN
 	IF NOT FOUND THEN
 		RETURN false;
 	END IF;
+	PERFORM FROM unnest(nodes) n, queen_proxy.change_peers(n, nodes, '{}');
 	PERFORM queen_proxy.move_buckets(plan.source, plan.target, plan.buckets, patience);
 	RAISE NOTICE 'moved % buckets from node % to node %', cardinality(plan.buckets), plan.source, plan.target;
 	RETURN true;

@@ -91,7 +91,7 @@ BEGIN
 				WHEN 'queen_node' THEN p.proname !~ '^call_' AND p.proname <> ALL (
 					'{enter, has_work, read_map, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids}')
 				ELSE p.proname ~ '^(grant|revoke)_' OR p.proname = ANY (
-					'{add_node, remove_node, rebalance, forward_outbox, forward_batch, listener_connections, change_rights_everywhere}') END)
+					'{add_node, remove_node, give_up_nodes, rebalance, forward_outbox, forward_batch, listener_connections, change_rights_everywhere}') END)
 		SELECT DISTINCT o.name, a.grantee FROM objects o, aclexplode(o.acl) a WHERE a.grantee <> o.owner
 	LOOP
 		EXECUTE format('REVOKE ALL ON %s FROM %s', r.name, CASE r.grantee WHEN 0 THEN 'PUBLIC' ELSE r.grantee::regrole::text END);
