@@ -86,10 +86,15 @@ read_bucket(const Datum *values)
 void
 read_table(Oid oid, Snapshot snapshot, void (*read_row)(const Datum *values))
 {
-	Relation table = table_open(oid, AccessShareLock);
-	TupleTableSlot *slot = table_slot_create(table, nullptr);
-	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
+	Relation table = try_table_open(oid, AccessShareLock);
+	TupleTableSlot *slot;
+	TableScanDesc scan;
 
+	/* the extension was dropped meanwhile; the invalidation makes is_node read again */
+	if (table == nullptr)
+		return;
+	slot = table_slot_create(table, nullptr);
+	scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
 	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
 	{
 		slot_getallattrs(slot);
