@@ -231,3 +231,10 @@ BEGIN
 END
 $$;
 
+-- Undoes a move that has not been sealed. It cannot have arrived, so the target need not be asked.
+CREATE FUNCTION queen_node.withdraw_departure(move uuid)
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	WITH unsealed AS (SELECT FROM queen_node.departure d WHERE d.move = withdraw_departure.move AND d.timers IS NULL FOR UPDATE)
+	SELECT queen_node.end_departure(move, false) FROM unsealed
+$$;
+

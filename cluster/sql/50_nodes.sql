@@ -66,6 +66,7 @@ BEGIN
 	END IF;
 	PERFORM queen_proxy.join_cluster(number, cluster_id, getdatabaseencoding());
 	IF number <> ALL (known) AND cluster_id IS NOT NULL THEN
+		PERFORM queen_proxy.remember('away_until', number, NULL);
 		IF (SELECT buckets <> '{}' FROM queen_proxy.read_map(number)) AND (queen_proxy.refresh_map(true))[2] LIKE '% more than one node' THEN
 			RAISE EXCEPTION 'node % claims buckets that belong to other nodes', number USING ERRCODE = 'object_not_in_prerequisite_state',
 				DETAIL = 'It has been given up, or restored from an old backup.', HINT = 'The server can join again with a new database.';

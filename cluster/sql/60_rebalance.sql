@@ -3,6 +3,7 @@
 -- The target decides whether a move has happened, and the source follows.
 CREATE FUNCTION queen_proxy.settle_move(move uuid, source integer, target integer)
 RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT FROM queen_proxy.withdraw_departure(source, move);
 	SELECT queen_proxy.check_known(target);
 	SELECT FROM queen_proxy.settle_arrival(target, move) a, queen_proxy.end_departure(source, move, a.result)
 $$;

@@ -1,6 +1,7 @@
 """What moves with a bucket; moves that die after each step; two proxies; dump and restore; removing a node."""
 import uuid
 
+from mishaps import mishaps
 from servers import PROXY, Background, Server, Session, Site, check, join, run_test, until
 
 STATE = """
@@ -163,6 +164,7 @@ def test(site: Site) -> None:
     check("the last node stays", p.sqlstate("CALL queen_cluster.remove_node(1)"), "55000")
     stale.rows("DROP EXTENSION queen_cluster")
     check("a former node is a single server", stale.sqlstate("SELECT queen.push('q', '1', 'a')"), "00000")
+    mishaps([*nodes, proxy])
 
 
 run_test(test)
