@@ -36,7 +36,8 @@ DECLARE
 	total CONSTANT text := 'SELECT sum(result)::bigint FROM %2$s';
 	any_true CONSTANT text := 'SELECT bool_or(result) FROM %2$s';
 	verdict CONSTANT text := $$SELECT result FROM %2$s ORDER BY array_position('{too_late, cancelled}', result) LIMIT 1$$;
-	by_timer_key CONSTANT text := 'SELECT %s FROM %s ORDER BY timer_key COLLATE "C" LIMIT $3';
+	-- LIMIT 0 would not ask the nodes, which check the argument
+	by_timer_key CONSTANT text := 'SELECT %s FROM %s ORDER BY timer_key COLLATE "C" LIMIT greatest($3, 1)';
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
 	arguments text;
@@ -84,8 +85,8 @@ BEGIN
 			('{lag, find, peek_timer}', 'read', all_rows),
 			('{list_timers, list_crons}', 'read', by_timer_key),
 			('{next_timer}', 'read', 'SELECT min(result) FROM %2$s'),
-			('{list_dead}', 'read', all_rows || ' ORDER BY 1 LIMIT $4'),
-			('{hotlist_candidates}', 'read', all_rows || ' ORDER BY ready_age DESC LIMIT $3'),
+			('{list_dead}', 'read', all_rows || ' ORDER BY 1 LIMIT greatest($4, 1)'),
+			('{hotlist_candidates}', 'read', all_rows || ' ORDER BY ready_age DESC LIMIT greatest($3, 1)'),
 			('{status}', 'read', $$SELECT 'node ' || node || ': ' || item, state, detail, hint FROM %2$s$$),
 			('{list_queues}', 'read', $$
 				SELECT queue, kind, sum(partitions)::bigint, (array_agg(options ORDER BY created_at))[1], min(created_at)

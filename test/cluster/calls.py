@@ -109,6 +109,7 @@ def bad_input(p: Session) -> None:
             "SELECT add_node(3, 'port=5433 dbname=app')": "55000", "SELECT add_node(3, 'port=9 dbname=app')": "08001",
             "SELECT add_node(3, 'port=5433 dbname=postgres')": "55000", "CALL remove_node(9)": "42704",
             "CALL rebalance(0)": "22023", "SELECT 1; CALL wait('q')": "2D000",
+            "SELECT list_timers('t', NULL, 0)": "22023", "SELECT list_dead('q', max_rows => -1)": "22023",
             "SELECT push_outbox('', '1')": "22023"}.items():
         check(statement, p.sqlstate(statement), state)
 
