@@ -76,7 +76,7 @@ BEGIN
 				PERFORM queen_proxy.remember('next_node', queen_cluster.bucket(queue), n);
 				RETURN true;
 			END IF;
-		EXCEPTION WHEN connection_exception THEN
+		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
 			failed := failed + 1;
 			IF NOT queen_proxy.skip_node(failed, nodes, SQLSTATE, SQLERRM) THEN
 				RAISE;

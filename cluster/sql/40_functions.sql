@@ -184,7 +184,7 @@ BEGIN
 								WHEN SQLSTATE 'QN006' THEN
 									PERFORM queen_cluster.subscribe(queue, group_name);
 									CONTINUE rounds;
-								WHEN connection_exception THEN
+								WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
 									failed := failed + 1;
 									IF NOT queen_proxy.skip_node(failed, nodes, SQLSTATE, SQLERRM) THEN
 										RAISE;

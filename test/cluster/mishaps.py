@@ -6,14 +6,18 @@ from servers import Background, Server, Session, check, until
 TENANT = "0b5e7c1a-4d2f-4a38-9e61-7c3f5a9d2b40"
 
 
+def renumber(server: Server, number: int) -> None:
+    server.session().rows(f"ALTER SYSTEM SET queen.node = {number}")
+    server.session().rows("SELECT pg_reload_conf()")
+    until("reload", lambda: server.session().value("SHOW queen.node") == str(number))
+
+
 class Cluster:
     """Three nodes in new databases of the servers. Node 0 is a proxy without workers."""
 
     def __init__(self, servers: list[Server]) -> None:
         self.servers = servers
-        servers[2].session().rows("ALTER SYSTEM SET queen.node = 2")
-        servers[2].session().rows("SELECT pg_reload_conf()")
-        until("reload", lambda: servers[2].session().value("SHOW queen.node") == "2")
+        renumber(servers[2], 2)
         for number, server in enumerate(servers):
             server.session().rows("CREATE DATABASE mishaps")
             self.session(number).rows("CREATE EXTENSION queen_cluster CASCADE")
@@ -130,6 +134,14 @@ def timers(c: Cluster) -> None:
     check("verify", [c.session(n).rows("SELECT * FROM queen.verify()") for n in range(3)], [[]] * 3)
 
 
+def wrong_setup(c: Cluster) -> None:
+    c.p.rows("SELECT subscribe('s', 'g'); SELECT push('s', '1', k) FROM unnest(%s) k", [c.keys(n)[0] for n in range(3)])
+    renumber(c.servers[1], 9)
+    check("a node that is set up wrongly does not hide the others", c.drain("s"), [1, 1])
+    renumber(c.servers[1], 1)
+    check("and delivers once it is right", c.drain("s"), [1])
+
+
 def leaving(c: Cluster) -> None:
     p, other, keys = c.p, c.session(1), [c.keys(n)[0] for n in range(3)]
     c.add(other, 1)
@@ -169,7 +181,7 @@ def mishaps(servers: list[Server]) -> None:
     c = Cluster(servers)
     check("all options reach new nodes",
           [c.session(n).value("SELECT queen.configure('windows', '{}')")["window_batch"] for n in range(3)], [7] * 3)
-    for part in (roles, outbox, latest, timers, leaving):
+    for part in (roles, outbox, latest, timers, wrong_setup, leaving):
         part(c)
     check("a proxy with workers can be dropped",
           servers[2].session(database="postgres").sqlstate("DROP DATABASE app WITH (FORCE)"), "00000")
