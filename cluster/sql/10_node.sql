@@ -4,7 +4,9 @@
 CREATE TABLE queen_node.membership (
 	number          integer     PRIMARY KEY,
 	epoch           bigint      NOT NULL,   -- counts the hand-overs of buckets, in both directions
-	cluster         uuid        NOT NULL
+	cluster         uuid        NOT NULL,
+	removed         boolean     NOT NULL DEFAULT false,
+	peers           integer[]   NOT NULL DEFAULT '{}'   -- the nodes that may own buckets
 );
 CREATE TABLE queen_node.buckets (
 	bucket          integer     PRIMARY KEY CHECK (bucket BETWEEN 0 AND 1023),
@@ -22,6 +24,9 @@ CREATE TABLE queen_node.confirmed_groups (
 	created_at      timestamptz,
 	PRIMARY KEY (group_id, created_at)
 );
+
+-- Groups that were created here at 'latest', and are not confirmed yet. A hand-over completes their subscription on its two nodes.
+CREATE TABLE queen_node.latest_groups (LIKE queen_node.confirmed_groups INCLUDING INDEXES);
 
 -- Messages of outboxes that were pushed here, until their proxy says that it will not send them again.
 CREATE TABLE queen_node.forwarded (
@@ -41,6 +46,51 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	FROM queen_node.membership m
 $$;
 
+-- Another server acts on what this transaction has returned, so a crash must not undo it.
+CREATE FUNCTION queen_node.commit_durably()
+RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
+$$;
+
+-- A removed node has missed changes of queues, groups and rights.
+CREATE FUNCTION queen_node.check_not_removed()
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF (SELECT removed FROM queen_node.membership) THEN
+		RAISE EXCEPTION 'node % has been removed from the cluster', current_setting('queen.node') USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'Call queen_cluster.remove_node() on each proxy. The server can join again with a new database.';
+	END IF;
+END
+$$;
+
+CREATE FUNCTION queen_node.leave_cluster()
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	UPDATE queen_node.membership SET removed = true;
+	IF EXISTS (SELECT FROM queen_node.buckets) THEN
+		RAISE EXCEPTION 'another session is moving buckets' USING ERRCODE = 'object_in_use', HINT = 'Try again when it has finished.';
+	END IF;
+	PERFORM queen_node.commit_durably();
+END
+$$;
+
+-- Returns the peers.
+CREATE FUNCTION queen_node.change_peers(added integer[], gone integer[])
+RETURNS integer[] LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.commit_durably();
+	UPDATE queen_node.membership SET peers = ARRAY(SELECT unnest(peers || added) EXCEPT SELECT unnest(gone)) WHERE NOT peers @> added OR peers && gone;
+	SELECT peers FROM queen_node.membership
+$$;
+
+-- Takes over the buckets of lost nodes, empty.
+CREATE FUNCTION queen_node.inherit_buckets(buckets integer[])
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.commit_durably();
+	UPDATE queen_node.membership SET epoch = epoch + 1;
+	INSERT INTO queen_node.buckets SELECT unnest(buckets) ON CONFLICT DO NOTHING;
+	SELECT queen_node.check_not_removed()
+$$;
+
 -- Without a cluster, this node founds one, and owns all buckets.
 CREATE FUNCTION queen_node.join_cluster(cluster uuid, encoding text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -55,6 +105,7 @@ BEGIN
 		RAISE EXCEPTION 'node % belongs to another cluster', node USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'Check the connection. A node leaves its cluster with DROP EXTENSION queen_cluster.';
 	ELSIF joined IS NOT NULL THEN
+		PERFORM queen_node.check_not_removed();
 		RETURN;
 	ELSIF cluster IS NULL THEN
 		INSERT INTO queen_node.buckets SELECT generate_series(0, 1023);
@@ -63,6 +114,7 @@ BEGIN
 			HINT = 'Only the first node may bring messages. Drop the queues there, or use a new database.';
 	END IF;
 	INSERT INTO queen_node.membership VALUES (node, 0, coalesce(cluster, gen_random_uuid()));
+	PERFORM queen_node.commit_durably();
 END
 $$;
 
@@ -82,11 +134,33 @@ RETURN coalesce(nullif(current_setting('queen.tenant'), '')::uuid, '00000000-000
 CREATE FUNCTION queen_node.confirm_group(queue text, consumer_group text)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.check_right('queen.subscribe');
+	-- first, as a hand-over does
+	LOCK TABLE queen_node.latest_groups IN ROW EXCLUSIVE MODE;
 	DELETE FROM queen_node.confirmed_groups c WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE (g.group_id, g.created_at) = (c.group_id, c.created_at));
 	INSERT INTO queen_node.confirmed_groups
 	SELECT g.group_id, g.created_at FROM queen.queues q JOIN queen.log_groups g USING (queue_id)
 	WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group
+	ON CONFLICT DO NOTHING;
+	DELETE FROM queen_node.latest_groups WHERE (group_id, created_at) NOT IN (
+		SELECT group_id, created_at FROM queen.log_groups EXCEPT SELECT group_id, created_at FROM queen_node.confirmed_groups)
+$$;
+
+-- Notes a group if this transaction has created it. In any case, no buckets arrive until the transaction ends.
+CREATE FUNCTION queen_node.note_latest(queue text, consumer_group text)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.subscribe');
+	INSERT INTO queen_node.latest_groups
+	SELECT g.group_id, g.created_at FROM queen.queues q JOIN queen.log_groups g USING (queue_id)
+	WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group AND g.created_at >= now()
+		AND EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND transactionid = g.xmin)
 	ON CONFLICT DO NOTHING
+$$;
+
+CREATE FUNCTION queen_node.subscribe(queue text, consumer_group text, start text, expires interval)
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.note_latest(NULL, NULL);
+	SELECT queen.subscribe(queue, consumer_group, start, expires);
+	SELECT queen_node.note_latest(queue, consumer_group) WHERE start = 'latest'
 $$;
 
 -- Returns the group's name. A pop must not create a group on this node alone: the others would delete what it has not read.
@@ -108,6 +182,7 @@ $$;
 CREATE FUNCTION queen_node.take_tokens(queue text, partition text, tokens uuid[])
 RETURNS SETOF uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.check_right('queen.push_batch');
+	SELECT queen_node.commit_durably();
 	INSERT INTO queen_node.forwarded SELECT unnest(tokens), queen.bucket(queue, partition) ON CONFLICT DO NOTHING RETURNING token
 $$;
 

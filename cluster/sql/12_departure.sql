@@ -32,11 +32,33 @@ BEGIN
 END
 $$;
 
+-- A key may be in use here with another partition. The one that was scheduled last replaces the other, as on a single server.
 CREATE FUNCTION queen_node.unpack_timers(parcel text[])
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+	rule queen.log_timer_rules;
+	timer queen.log_timers;
 BEGIN
-	PERFORM queen_node.insert_row(r) FROM queen_node.unpack(parcel, NULL::queen.log_timer_rules) r;
-	PERFORM queen_node.insert_row(t) FROM queen_node.unpack(parcel, NULL::queen.log_timers) t;
+	FOR rule IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.log_timer_rules) LOOP
+		IF EXISTS (SELECT FROM queen.log_timer_rules WHERE (tenant, queue, timer_key) = (rule.tenant, rule.queue, rule.timer_key) FOR UPDATE) THEN
+			DELETE FROM queen.log_timer_rules WHERE (tenant, queue, timer_key) = (rule.tenant, rule.queue, rule.timer_key) AND updated_at < rule.updated_at;
+			CONTINUE WHEN NOT FOUND;
+			DELETE FROM queen.log_timers WHERE (tenant, queue, timer_key) = (rule.tenant, rule.queue, chr(1) || rule.timer_key);
+		END IF;
+		PERFORM queen_node.insert_row(rule);
+	END LOOP;
+	FOR timer IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.log_timers) LOOP
+		IF starts_with(timer.timer_key, chr(1)) THEN
+			-- an occurrence goes with its rule
+			CONTINUE WHEN NOT EXISTS (
+				SELECT FROM queen.log_timer_rules
+				WHERE (tenant, queue, timer_key, partition) = (timer.tenant, timer.queue, substr(timer.timer_key, 2), timer.partition));
+		ELSIF EXISTS (SELECT FROM queen.log_timers WHERE (tenant, queue, timer_key) = (timer.tenant, timer.queue, timer.timer_key) FOR UPDATE) THEN
+			DELETE FROM queen.log_timers WHERE (tenant, queue, timer_key) = (timer.tenant, timer.queue, timer.timer_key) AND updated_at < timer.updated_at;
+			CONTINUE WHEN NOT FOUND;
+		END IF;
+		PERFORM queen_node.insert_row(timer);
+	END LOOP;
 END
 $$;
 
@@ -70,12 +92,6 @@ BEGIN
 	PERFORM queen_node.commit_durably();
 	RETURN moving;
 END
-$$;
-
--- The other node acts on what a step has returned, so a crash must not undo it.
-CREATE FUNCTION queen_node.commit_durably()
-RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
 $$;
 
 CREATE FUNCTION queen_node.set_state(move uuid, state text)
@@ -174,6 +190,7 @@ BEGIN
 		SELECT queen_node.pack(r) FROM queen.queues r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.confirmed_groups r
+		UNION ALL SELECT queen_node.pack(r) FROM queen_node.latest_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_starts r WHERE r.partition_id < 0
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_starts r JOIN queen_node.departing_partitions USING (partition_id)
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_partitions r JOIN queen_node.departing_partitions USING (partition_id)
@@ -212,5 +229,12 @@ BEGIN
 	DELETE FROM queen_node.departing_partitions;
 	PERFORM queen_node.commit_durably();
 END
+$$;
+
+-- Undoes a move that has not been sealed. It cannot have arrived, so the target need not be asked.
+CREATE FUNCTION queen_node.withdraw_departure(move uuid)
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	WITH unsealed AS (SELECT FROM queen_node.departure d WHERE d.move = withdraw_departure.move AND d.timers IS NULL FOR UPDATE)
+	SELECT queen_node.end_departure(move, false) FROM unsealed
 $$;
 

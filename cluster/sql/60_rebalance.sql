@@ -3,6 +3,7 @@
 -- The target decides whether a move has happened, and the source follows.
 CREATE FUNCTION queen_proxy.settle_move(move uuid, source integer, target integer)
 RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT FROM queen_proxy.withdraw_departure(source, move);
 	SELECT queen_proxy.check_known(target);
 	SELECT FROM queen_proxy.settle_arrival(target, move) a, queen_proxy.end_departure(source, move, a.result)
 $$;
@@ -69,6 +70,8 @@ DECLARE
 	may_have_arrived boolean := false;
 BEGIN
 	PERFORM queen_proxy.begin_departure(source, move, target, buckets);
+	-- so that the move can be ended even if the source is lost
+	PERFORM queen_proxy.touch_arrival(target, move, '{}');
 	PERFORM queen_proxy.catch_up(move, source, target, patience);
 
 	-- deliveries stop
@@ -150,6 +153,7 @@ BEGIN
 	IF NOT FOUND THEN
 		RETURN false;
 	END IF;
+	PERFORM FROM unnest(nodes) n, queen_proxy.change_peers(n, nodes, '{}');
 	PERFORM queen_proxy.move_buckets(plan.source, plan.target, plan.buckets, patience);
 	RAISE NOTICE 'moved % buckets from node % to node %', cardinality(plan.buckets), plan.source, plan.target;
 	RETURN true;

@@ -109,6 +109,7 @@ def bad_input(p: Session) -> None:
             "SELECT add_node(3, 'port=5433 dbname=app')": "55000", "SELECT add_node(3, 'port=9 dbname=app')": "08001",
             "SELECT add_node(3, 'port=5433 dbname=postgres')": "55000", "CALL remove_node(9)": "42704",
             "CALL rebalance(0)": "22023", "SELECT 1; CALL wait('q')": "2D000",
+            "SELECT list_timers('t', NULL, 0)": "22023", "SELECT list_dead('q', max_rows => -1)": "22023",
             "SELECT push_outbox('', '1')": "22023"}.items():
         check(statement, p.sqlstate(statement), state)
 
@@ -180,10 +181,13 @@ def transactions(proxy: Server, p: Session, nodes: list[Session], keys: list[str
     p.rows("BEGIN; SELECT push_outbox('mail', '0'); ROLLBACK")
     until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
     check("the outbox forwards what was committed", drain(p, "mail"), [{"welcome": "ada"}])
-    p.rows("SELECT pg_advisory_lock('outbox'::regclass::oid::int, 0), push_outbox('mail', '1')")
-    p.rows("BEGIN; SELECT forward_outbox(); ROLLBACK")
+    forwarder = connect(proxy)
+    forwarder.rows("BEGIN; LOCK queen_proxy.forwarder_lock")
+    p.rows("SELECT push_outbox('mail', '1')")
+    forwarder.rows("SELECT forward_outbox()")
     check("a forwarder fails after its push", (drain(p, "mail"), p.value("SELECT count(*) FROM outbox")), ([1], 1))
-    p.rows("SELECT push_outbox('mail', '2'), pg_advisory_unlock_all()")
+    p.rows("SELECT push_outbox('mail', '2')")
+    forwarder.rows("ROLLBACK")
     until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
     check("the message is not pushed again", drain(p, "mail"), [2])
     p.rows("UPDATE queen_proxy.spent_tokens SET spent_at = '2000-01-01'; SELECT queen_proxy.wake_forwarder()")
