@@ -97,6 +97,9 @@ bury(TimerTable *timers, const DueTimer *timer, TimerRow *row)
 Failure
 failure_of(int sqlerrcode)
 {
+	if (sqlerrcode == errcode_flush_timeout || sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE ||
+		sqlerrcode == errcode_wrong_node)
+		return Failure::conflict;
 	switch (ERRCODE_TO_CATEGORY(sqlerrcode))
 	{
 		case ERRCODE_INSUFFICIENT_RESOURCES:
@@ -107,8 +110,7 @@ failure_of(int sqlerrcode)
 		case ERRCODE_TRANSACTION_ROLLBACK:
 			return Failure::conflict;
 		default:
-			return sqlerrcode == errcode_flush_timeout || sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE ? Failure::conflict
-																								   : Failure::permanent;
+			return Failure::permanent;
 	}
 }
 

@@ -130,6 +130,7 @@ def timers(c: Cluster) -> None:
     c.p.rows("SELECT push('tock', '1', %s, delay => '1s')", b)
     until("the timers are due", lambda: node.value("SELECT next_timer < now() FROM queen.next_timer('tock')"))
     check("a rule in a frozen bucket does not stop timers", node.sqlstate("SELECT queen.fire_timers()"), "00000")
+    check("nor use up an attempt", node.value("SELECT attempts FROM queen.list_crons('tick')"), 0)
     c.p.rows("SELECT queen_proxy.settle_move(%s, 1, 0)", move)
     check("verify", [c.session(n).rows("SELECT * FROM queen.verify()") for n in range(3)], [[]] * 3)
 

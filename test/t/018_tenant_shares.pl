@@ -45,6 +45,10 @@ my (undef, undef, $refusals) = $node->psql('postgres', join('', map { "SELECT qu
 is(scalar(() = $refusals =~ /The maximum for tenant $tenant{ta} is 3/g), 7, 'A creates three partitions, and can still push to them');
 is($sql->($last_id) - $ids_before, 3, 'a refusal uses no id');
 is($node->psql('postgres', "SELECT queen.push('q', '1', 'new')", extra_params => [ '-U', 'tb' ]), 0, 'B has a count of its own');
+$as->('ta', "SELECT queen.schedule('q1', 'k', '1', now(), partition => 'new 11')");
+$as->('tb', "SELECT queen.schedule('q', 'k', '1', now())");
+is($sql->("$limit; SELECT queen.fire_timers(); SELECT attempts FROM queen.log_timers"), "1\n1", "A's timer for a new partition fails, and B's is delivered");
+$as->('ta', "SELECT queen.cancel('q1', 'k')");
 $sql->("ALTER ROLE $_ RESET queen.max_new_partitions") foreach keys %tenant;
 
 # ---- the hot-list ----

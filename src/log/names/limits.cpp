@@ -118,8 +118,9 @@ check_partition_limit(const pg_uuid_t *tenant)
 		allowed = this_hour(entry.value) < setting_max_new_partitions;
 		entry.value = {hour, this_hour(entry.value) + allowed};
 	});
+	/* not class 53, which pauses the timers of all tenants */
 	if (!allowed)
-		ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 						errmsg("the tenant has reached its maximum number of new partitions per hour"),
 						errdetail("The maximum for tenant %s is %d.", uuid_text(tenant), setting_max_new_partitions),
 						errhint("Push to existing partitions, try again later, "

@@ -23,7 +23,7 @@ void check_group_limit(int64 queue_id);
 /* If there is a limit, create a timer's queue now, since the worker that fires the timer would not check it. */
 void reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind);
 
-/* Count a partition id that is about to be drawn, or raise 53400. Ids are never reused, so a rollback counts, too. */
+/* Count a partition id that is about to be drawn, or raise 54000. Ids are never reused, so a rollback counts, too. */
 void check_partition_limit(const pg_uuid_t *tenant);
 
 /* Called once by _PG_init. */
