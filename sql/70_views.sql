@@ -13,7 +13,7 @@ COMMENT ON FUNCTION queen.stat_aborted() IS 'The row of pg_stat_queen_aborted; n
 CREATE VIEW queen.pg_stat_queen_aborted AS
 	SELECT s.* FROM queen.stat_aborted() s WHERE s.places IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_aborted IS
-'The memory for deliveries that were rolled back, shared by all databases. No row if queen is not preloaded.';
+'Usage of the memory that tracks rolled-back deliveries, shared by all databases. No row if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.places IS 'How many partitions of groups, and messages of work queues, can be counted at a time.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.used IS 'How many of these places are in use.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.evicted IS 'Counts that were given up for others: these messages are delivered more often than max_deliveries.';

@@ -113,7 +113,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_groups.unused IS 'Whether the group has ne
 
 CREATE VIEW queen.pg_stat_queen_collector AS SELECT s.* FROM queen.stat_collector() s;
 COMMENT ON VIEW queen.pg_stat_queen_collector IS
-'How the collection of queue statistics works in this database; one row.';
+'One row with the status of the collector of queue statistics in this database.';
 COMMENT ON COLUMN queen.pg_stat_queen_collector.attempts IS 'Collections since the server started, failed ones included.';
 COMMENT ON COLUMN queen.pg_stat_queen_collector.failures IS 'Failed collections of the background worker. The views keep the last state.';
 COMMENT ON COLUMN queen.pg_stat_queen_collector.collected_at IS 'The time of the state that the views show; null if there is none.';

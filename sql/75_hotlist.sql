@@ -32,7 +32,7 @@ Errors: 42704 for an unknown queue or group, 55000 if there is no hot-list.';
 CREATE FUNCTION queen.hotlist_reseed(queue text, consumer_group text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_hotlist_reseed';
 COMMENT ON FUNCTION queen.hotlist_reseed(text, text) IS
-'Reads all partitions of the queue and tells the hot-list which of them have work for the group, as happens by itself every queen.hotlist_reseed_interval. queen.hotlist_candidates then returns them. Returns false if another session is doing that, or there is no room for the group.
+'Reads all partitions of the queue and tells the hot-list which of them have work for the group, which also happens automatically every queen.hotlist_reseed_interval. queen.hotlist_candidates then returns them. Returns false if another session is doing that, or there is no room for the group.
 
 Errors: 42704 for an unknown queue or group, 55000 if there is no hot-list.';
 
