@@ -5,24 +5,25 @@
 
 DO $$
 DECLARE
-	tables pg_catalog.text[] := '{queues, log_groups}';
 	altered pg_catalog.regclass;
 BEGIN
-	-- Calls lock these two in either order. Waiting for the second while holding the first could deadlock with them.
+	-- Take locks in the order in which calls do, to avoid deadlocks. LOCK TABLE refuses sequences and goes through views,
+	-- so these are locked by changes that change nothing.
 	LOOP
 		DECLARE
-			has_first boolean := false;
+			writers_ended boolean := false;
 		BEGIN
-			EXECUTE pg_catalog.format('LOCK TABLE queen.%I', tables[1]);
-			has_first := true;
-			PERFORM pg_catalog.pg_sleep(0.02); -- for short transactions to end
-			EXECUTE pg_catalog.format('LOCK TABLE queen.%I NOWAIT', tables[2]);
+			ALTER SEQUENCE queen.queue_ids SET LOGGED; -- every call that writes locks it first
+			ALTER VIEW queen.pg_stat_queen_blocked RESET (check_option);
+			writers_ended := true;
+			-- a transaction that has read these may be waiting to write
+			LOCK TABLE queen.queues, queen.log_groups NOWAIT;
 			EXIT;
 		EXCEPTION WHEN lock_not_available THEN
-			IF NOT has_first THEN
+			IF NOT writers_ended THEN
 				RAISE; -- the caller's lock_timeout
 			END IF;
-			tables := ARRAY[tables[2], tables[1]];
+			PERFORM pg_catalog.pg_sleep(0.1);
 		END;
 	END LOOP;
 	-- The library knows columns by their numbers.

@@ -512,7 +512,10 @@ wait_for_row_owner(IndexScan *scan)
 	const TransactionId owner = inserted ? dirty->xmin : dirty->xmax;
 	ItemPointerData tid = scan->slot->tts_tid;
 
+	/* hold no pins, which would block VACUUM */
 	ExecClearTuple(scan->slot);
+	index_endscan(scan->desc);
+	scan->desc = nullptr;
 	if (inserted && dirty->speculativeToken != 0)
 		SpeculativeInsertionWait(owner, dirty->speculativeToken);
 	else if (TransactionIdIsValid(owner))

@@ -148,7 +148,7 @@ find_and_lock_row(Relation table, Relation index, IndexKeys keys, LockTupleMode 
 	}
 }
 
-/* Wait for any transaction that is inserting or changing the current row of a dirty scan. Clears the slot. */
+/* Wait for any transaction that is inserting or changing the current row of a dirty scan. Ends the scan. */
 void wait_for_row_owner(IndexScan *scan);
 
 /* Copy the first columns of a row into the current memory context. */

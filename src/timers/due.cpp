@@ -531,7 +531,6 @@ due_lower(TimestampTz at)
 void
 due_from_bottom()
 {
-	holds_forget();
 	known.bottom_at = 0;
 }
 

@@ -98,7 +98,7 @@ extern const TransactionParticipant due_participant;
 /* A timer may be pending at this time: lower the marks, so that scans find it. */
 void due_lower(TimestampTz at);
 
-/* Forget all holds and start the next scan at the bottom. For a process that receives no wakeups. */
+/* Start the next scan at the bottom. For a process that receives no wakeups. */
 void due_from_bottom();
 
 /*

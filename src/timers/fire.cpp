@@ -602,6 +602,7 @@ queen_fire_timers(PG_FUNCTION_ARGS)
 				(errmsg("a session is loading rows into queen's tables; no timers are delivered until it ends")));
 		return Int64GetDatum(0);
 	}
+	holds_forget();
 	due_from_bottom();
 	caller = MemoryContextSwitchTo(per_step);
 	do

@@ -42,7 +42,6 @@ look(void *arg)
 	WaitLook found = {false, hot::never, {}};
 	ConsumerPlace place;
 
-	transaction_clock_start();
 	guard_take("queen.wait()");
 	consumer_enter(&wait->consumer, &place);
 	if (place.find == ConsumerFind::there)
@@ -67,8 +66,10 @@ look(void *arg)
 WaitLook
 look_and_commit(void *arg)
 {
-	const WaitLook found = look(arg);
+	WaitLook found;
 
+	transaction_clock_start();
+	found = look(arg);
 	SPI_commit();
 	/* SPI_commit has started a new transaction, which is idle while we sleep */
 	transaction_clock_stop();

@@ -141,7 +141,7 @@ like(($node->psql('busy', $configure))[2], qr/option "window_batch" needs versio
 	'a new option is refused before the update');
 my $consumer = $node->background_psql('busy');
 my $updater = $node->background_psql('busy');
-$consumer->query_safe('BEGIN; SELECT queen.ack(lease) FROM leased');
+$consumer->query_safe(q{BEGIN; SELECT queen.ack(lease) FROM leased; SELECT queen.cancel('q', 'a timer')});
 $updater->query_until(qr/sent/, "\\echo sent\nALTER EXTENSION queen UPDATE;\n");
 $node->poll_query_until('busy', 'SELECT count(*) > 0 FROM pg_locks WHERE NOT granted');
 $consumer->query_safe(q{SELECT queen.push('q', '2'); COMMIT});
