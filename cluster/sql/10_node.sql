@@ -22,11 +22,16 @@ ALTER TABLE queen_node.buckets ENABLE ALWAYS TRIGGER changed;
 CREATE TABLE queen_node.confirmed_groups (
 	group_id        bigint,
 	created_at      timestamptz,
+	latest_at       timestamptz,            -- when it was subscribed, if that was at 'latest'
 	PRIMARY KEY (group_id, created_at)
 );
 
 -- Groups that were created here at 'latest', and are not confirmed yet. A hand-over completes their subscription on its two nodes.
-CREATE TABLE queen_node.latest_groups (LIKE queen_node.confirmed_groups INCLUDING INDEXES);
+CREATE TABLE queen_node.latest_groups (
+	group_id        bigint,
+	created_at      timestamptz,
+	PRIMARY KEY (group_id, created_at)
+);
 
 -- Messages of outboxes that were pushed here, until their proxy says that it will not send them again.
 CREATE TABLE queen_node.forwarded (
@@ -128,21 +133,35 @@ BEGIN
 END
 $$;
 
+-- And its grants must cover the queue and the group.
+CREATE FUNCTION queen_node.check_scope(queue text, consumer_group text) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_node_check_scope';
+
 CREATE FUNCTION queen_node.session_tenant() RETURNS uuid STABLE
 RETURN coalesce(nullif(current_setting('queen.tenant'), '')::uuid, '00000000-0000-0000-0000-000000000000');
 
 CREATE FUNCTION queen_node.confirm_group(queue text, consumer_group text)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_node.check_right('queen.subscribe');
+	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group);
 	-- first, as a hand-over does
 	LOCK TABLE queen_node.latest_groups IN ROW EXCLUSIVE MODE;
 	DELETE FROM queen_node.confirmed_groups c WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE (g.group_id, g.created_at) = (c.group_id, c.created_at));
 	INSERT INTO queen_node.confirmed_groups
-	SELECT g.group_id, g.created_at FROM queen.queues q JOIN queen.log_groups g USING (queue_id)
+	SELECT g.group_id, g.created_at, l.created_at FROM queen.queues q JOIN queen.log_groups g USING (queue_id)
+	LEFT JOIN queen_node.latest_groups l ON (l.group_id, l.created_at) = (g.group_id, g.created_at)
 	WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group
 	ON CONFLICT DO NOTHING;
 	DELETE FROM queen_node.latest_groups WHERE (group_id, created_at) NOT IN (
 		SELECT group_id, created_at FROM queen.log_groups EXCEPT SELECT group_id, created_at FROM queen_node.confirmed_groups)
+$$;
+
+-- The arguments of subscribe for nodes that lack this group. Once it is confirmed, 'latest' would skip messages that are due to it.
+CREATE FUNCTION queen_node.read_group(queue text, consumer_group text, OUT start text, OUT expires interval, OUT confirmed boolean, OUT created_at timestamptz)
+RETURNS SETOF record LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group);
+	SELECT CASE WHEN l.group_id IS NOT NULL AND c.group_id IS NULL THEN 'latest' ELSE coalesce(to_json(coalesce(g.start_at, c.latest_at)) #>> '{}', 'earliest') END,
+		g.expires * interval '1 microsecond', c.group_id IS NOT NULL, g.created_at
+	FROM queen.log_groups g LEFT JOIN queen_node.confirmed_groups c USING (group_id, created_at) LEFT JOIN queen_node.latest_groups l USING (group_id, created_at)
+	JOIN queen.queues q USING (queue_id) WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group
 $$;
 
 -- Notes a group if this transaction has created it. In any case, no buckets arrive until the transaction ends.
@@ -172,6 +191,7 @@ BEGIN
 			SELECT FROM queen.log_groups g JOIN queen_node.confirmed_groups c USING (group_id, created_at)
 			WHERE g.queue_id = q.queue_id AND g.name = consumer_group))
 	THEN
+		PERFORM queen_node.check_right('queen.pop'), queen_node.check_scope(queue, consumer_group);
 		RAISE EXCEPTION 'consumer group "%" is not subscribed on all nodes', consumer_group USING ERRCODE = 'QN006';
 	END IF;
 	RETURN consumer_group;

@@ -122,8 +122,8 @@ BEGIN
 	FROM unnest(sent) s WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE (g.queue_id, g.name) = (queen_node.new_id(queue_ids, s.queue_id), s.name));
 	SELECT jsonb_object_agg(s.group_id, g.group_id) INTO group_ids
 	FROM unnest(sent) s JOIN queen.log_groups g ON (g.queue_id, g.name) = (queen_node.new_id(queue_ids, s.queue_id), s.name);
-	INSERT INTO queen_node.confirmed_groups SELECT g.group_id, g.created_at
-	FROM unnest(sent) s JOIN queen_node.unpack(parcel, NULL::queen_node.confirmed_groups) USING (group_id, created_at)
+	INSERT INTO queen_node.confirmed_groups SELECT g.group_id, g.created_at, c.latest_at
+	FROM unnest(sent) s JOIN queen_node.unpack(parcel, NULL::queen_node.confirmed_groups) c USING (group_id, created_at)
 	JOIN queen.log_groups g ON g.group_id = queen_node.new_id(group_ids, s.group_id) ON CONFLICT DO NOTHING;
 END
 $$;

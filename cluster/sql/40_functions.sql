@@ -7,7 +7,7 @@
 --   take     to each node in turn, until one has messages; how: the consumer group and the partition
 --   read     to all nodes; how: the query that merges their rows, which are %2$s, with the columns %1$s
 --   change   the same
---   split    each element of an array to its node; how: the query
+--   split    each element of an array to its node; how: the query that merges the rows of queen_proxy.each_NAME
 --   none     not generated
 
 -- A first push creates a queue on one node only. Options must hold on all.
@@ -46,7 +46,7 @@ DECLARE
 	body text;
 BEGIN
 	FOR f IN
-		SELECT l.routine AS name, p.oid::regproc AS routine, p.pronargs, p.proretset, r.route, r.how, c.names, s.source
+		SELECT l.routine AS name, p.oid::regproc AS routine, p.pronargs, p.proargtypes, p.proretset, r.route, r.how, c.names, s.source
 		FROM queen.list_rights() l JOIN pg_proc p ON p.proname = l.routine AND p.pronamespace = 'queen'::regnamespace
 		CROSS JOIN queen_proxy.install_columns(p.oid) c
 		LEFT JOIN (VALUES
@@ -57,21 +57,23 @@ BEGIN
 			('{enqueue_batch}', 'spread', 'queen_proxy.random_node(queue)'),
 			('{pop}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
 			('{dequeue}', 'take', $$'default', NULL$$),
-			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.by_issuer($1) i, queen_proxy.ack_all(i.node, i.part) r'),
-			('{release_all}', 'split', 'SELECT sum(r.result)::integer FROM queen_proxy.by_issuer($1) i, queen_proxy.release_all(i.node, i.part) r'),
+			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.each_ack_all($1) r'),
+			('{release_all}', 'split', 'SELECT sum(r.result)::integer FROM queen_proxy.each_release_all($1) r'),
 			('{extend_all}', 'split', $$
-				SELECT ARRAY(SELECT held FROM queen_proxy.by_issuer($1) i, queen_proxy.extend_all(i.node, i.part, $2) r, unnest(r.result) held
+				SELECT ARRAY(SELECT held FROM queen_proxy.each_extend_all($1, $2) r, unnest(r.result) held
 					ORDER BY array_position($1, held))$$),
 			('{acknowledge_batch}', 'split', $$
 				-- a node raises the error for arrays that do not match
 				SELECT FROM queen_proxy.acknowledge_batch((queen_proxy.node_numbers())[1], $1, $2) WHERE (cardinality($1) = cardinality($2)) IS NOT TRUE;
-				SELECT r.result FROM (
-					SELECT queen_proxy.issuer_of(receipt, nodes) AS node, array_agg(id) AS ids, array_agg(receipt) AS part, array_agg(n) AS places
-					FROM queen_proxy.node_numbers() nodes, unnest($1, $2) WITH ORDINALITY u (id, receipt, n) GROUP BY 1) i,
-					queen_proxy.acknowledge_batch(i.node, i.ids, i.part) WITH ORDINALITY r
-				ORDER BY i.places[r.ordinality]$$),
+				SELECT r.result FROM queen_proxy.each_acknowledge_batch($1, $2) WITH ORDINALITY r JOIN (
+					SELECT n, row_number() OVER (ORDER BY queen_proxy.issuer_of(receipt, nodes), n) AS place
+					FROM queen_proxy.node_numbers() nodes, unnest($2) WITH ORDINALITY u (receipt, n)) i ON i.place = r.ordinality
+				ORDER BY i.n$$),
 			('{create_queue}', 'change', 'SELECT FROM %2$s'),
 			('{subscribe}', 'change', $$
+				-- a group that some nodes have keeps its start and expires on the others
+				SELECT FROM (SELECT * FROM queen_proxy.all_read_group($1, $2) ORDER BY confirmed DESC, created_at LIMIT 1) g,
+					queen_proxy.all_subscribe($1, $2, g.start, g.expires);
 				-- a time means the same on all nodes, whatever their time zones
 				SELECT FROM queen_proxy.all_subscribe($1, $2, CASE WHEN $3 IN ('earliest', 'latest') THEN $3 ELSE to_json($3::timestamptz) #>> '{}' END, $4);
 				SELECT FROM queen_proxy.all_confirm_group($1, $2)$$),
@@ -199,6 +201,30 @@ BEGIN
 			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change');
 			body := format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments));
 		WHEN 'split' THEN
+			-- a node that fails must not cost the leases on the others, so its error is raised last
+			EXECUTE format($create$
+				CREATE FUNCTION queen_proxy.each_%1$s(%2$s) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
+				DECLARE
+					i record;
+					failure text[];
+					detail text;
+					hint text;
+				BEGIN
+					FOR i IN SELECT * FROM queen_proxy.by_issuer(%3$s) LOOP
+						BEGIN
+							RETURN QUERY SELECT * FROM queen_proxy.%1$s(i.node, %4$s);
+						EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
+							GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+							failure := coalesce(failure, ARRAY[SQLSTATE, SQLERRM, detail, hint]);
+						END;
+					END LOOP;
+					IF failure IS NOT NULL THEN
+						PERFORM queen_proxy.raise_failure(failure);
+					END IF;
+				END
+				$$ $create$, f.name, oidvectortypes(f.proargtypes), CASE f.name WHEN 'acknowledge_batch' THEN '$2' ELSE '$1' END,
+				CASE f.name WHEN 'acknowledge_batch' THEN 'ARRAY(SELECT id FROM queen_proxy.node_numbers() nodes, unnest($1, $2) u (id, receipt)
+					WHERE queen_proxy.issuer_of(receipt, nodes) = i.node), i.part' ELSE replace(arguments, '$1', 'i.part') END);
 			body := f.how;
 		END CASE;
 

@@ -89,7 +89,7 @@ BEGIN
 			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace
 			WHERE CASE s.nspname
 				WHEN 'queen_node' THEN p.proname !~ '^call_' AND p.proname <> ALL (
-					'{enter, has_work, read_map, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids}')
+					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids}')
 				ELSE p.proname ~ '^(grant|revoke)_' OR p.proname = ANY (
 					'{add_node, remove_node, give_up_nodes, rebalance, forward_outbox, forward_batch, listener_connections, change_rights_everywhere}') END)
 		SELECT DISTINCT o.name, a.grantee FROM objects o, aclexplode(o.acl) a WHERE a.grantee <> o.owner

@@ -76,6 +76,21 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
         (SELECT count(DISTINCT left(item, 6)) FROM status())"""), [(True,) * 4 + (False,) * 4 + (3, 3)])
 
 
+def partial_groups(p: Session, nodes: list[Session], keys: list[str]) -> None:
+    expires = """SELECT g.expires / 1000000 FROM queen.log_groups g JOIN queen.queues q USING (queue_id)
+        WHERE q.name = 'half'"""
+    p.rows("SELECT push('half', '1', k) FROM unnest(%s) k", keys)
+    p.rows("SELECT queen_proxy.subscribe(0, 'half', 'g', 'latest', '1h')")
+    check("a pop completes a subscription at latest",
+          (drain(p, "half"), [n.value(expires) for n in nodes]), ([], [3600] * 3))
+    for node, call in ((1, "wait('half', 'g', '0')"), (2, "subscribe('half', 'g', 'latest')")):
+        nodes[node].rows("SELECT queen.unsubscribe('half', 'g')")
+        p.rows("SELECT push('half', '2', %s)", keys[node])
+        p.rows(("CALL " if node == 1 else "SELECT ") + call)
+        check(f"a group that one node has lost keeps its start after {call}",
+              (drain(p, "half"), nodes[node].value(expires)), ([2], 3600))
+
+
 def timers_and_work(p: Session, keys: list[str]) -> None:
     p.rows("""BEGIN; SET LOCAL DateStyle = 'SQL, DMY'; SELECT schedule('t', k, '1', '2099-02-03 00:00Z', NULL, k),
         schedule_cron('c', k, '@yearly', '1', partition => k) FROM unnest(%s) k; COMMIT""", keys)
@@ -159,6 +174,9 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
                       "SELECT message FROM outbox", "INSERT INTO outbox (role) VALUES ('postgres')",
                       "SELECT queen_proxy.move_buckets(0, 1, '{1}', '0')"):
         check(f"a producer may not {statement}", shop.sqlstate(statement), "42501")
+    for function in ("confirm_group", "confirmed_group", "read_group"):
+        check(f"{function} holds a consumer to its queues",
+              api.sqlstate(f"SELECT queen_node.{function}('q', 'other')"), "42501")
     shop.rows("SELECT push_outbox('other', '2'), push_outbox('mine', '1')")
     until("the outbox", lambda: p.rows("SELECT queue, last_error ~ 'permission' FROM outbox") == [("other", True)])
     p.rows("DELETE FROM outbox")
@@ -205,7 +223,16 @@ def transactions(proxy: Server, p: Session, nodes: list[Session], keys: list[str
 
 def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     p.rows("SELECT subscribe('away', 'g'); SELECT push('away', to_jsonb(k), k) FROM unnest(%s) k", keys)
+    p.rows("SELECT push('held', '1', k) FROM unnest(%s) k", keys)
+    leases = [p.value("SELECT lease FROM pop('held', 'g', lease_time => '1h')") for _ in keys]
+    jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w')")[0] for _ in keys]
     servers[1].stop()
+    check("ack_all goes on to the other nodes, and then fails",
+          (p.sqlstate("SELECT ack_all(%s::uuid[])", leases)[:2],
+           servers[2].session().value("SELECT lag FROM queen.list_groups('held')")), ("08", 0))
+    check("so does acknowledge_batch",
+          (p.sqlstate("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs)))[:2],
+           [p.value("SELECT acknowledge(%s, %s)", *job) for job in jobs if job[1][-2:] != "01"]), ("08", [False] * 2))
     check("class 08", [p.sqlstate("SELECT push('away', '1', %s)", keys[1])[:2] for _ in range(2)], ["08"] * 2)
     fresh = connect(servers[0])
     check("pops go on", set(drain(fresh, "away")), {keys[0], keys[2]})
@@ -237,6 +264,7 @@ def test(site: Site) -> None:
     keys = p.column("""SELECT min(k), node_of('q', k) FROM generate_series(1, 50) n, concat('key''"\\', n) k
         GROUP BY 2 ORDER BY 2""")
     log_queues(p, nodes, keys)
+    partial_groups(p, nodes, keys)
     timers_and_work(p, keys)
     bad_input(p)
     waiting(servers[0], p, nodes, keys)

@@ -9,6 +9,7 @@
 
 #include "core/bucket.h"
 #include "hotlist/notify_queue.h"
+#include "server/rights.h"
 #include "server/settings.h"
 #include "server/table_access.h"
 #include "server/uuids.h"
@@ -212,6 +213,7 @@ node_send_hints(bool committed)
 QUEEN_FUNCTION(queen_bucket)
 QUEEN_FUNCTION(queen_node_hint_channel)
 QUEEN_FUNCTION(queen_node_tenant)
+QUEEN_FUNCTION(queen_node_check_scope)
 QUEEN_FUNCTION(queen_node_enter)
 
 /* queen.bucket(queue, partition) returns integer */
@@ -235,6 +237,22 @@ Datum
 queen_node_tenant(PG_FUNCTION_ARGS)
 {
 	return datumCopy(UUIDPGetDatum(setting_tenant(PG_GETARG_BOOL(0))), false, UUID_LEN);
+}
+
+/* queen_node.check_scope(queue, consumer_group) returns void: checks the role outside of SECURITY DEFINER functions. */
+Datum
+queen_node_check_scope(PG_FUNCTION_ARGS)
+{
+	Name group = name_argument(fcinfo, 1, "consumer_group");
+	Oid definer;
+	int context;
+
+	/* after an error, the abort restores the user */
+	GetUserIdAndSecContext(&definer, &context);
+	SetUserIdAndSecContext(GetOuterUserId(), context | SECURITY_LOCAL_USERID_CHANGE);
+	(void) queue_argument(fcinfo, Right::consumer, &group);
+	SetUserIdAndSecContext(definer, context);
+	PG_RETURN_VOID();
 }
 
 /* queen_node.enter(node, epoch, tenant, traceparent) returns void: begins each call of a proxy. Nulls are not checked. */
