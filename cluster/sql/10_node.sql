@@ -42,7 +42,7 @@ CREATE TABLE queen_node.forwarded (
 CREATE FUNCTION queen_node.enter(node integer, epoch bigint, tenant uuid, traceparent text)
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_node_enter';
 
-CREATE FUNCTION queen_node.has_work(queue text, consumer_group text, partition text)
+CREATE FUNCTION queen_node.look_for_work(queue text, consumer_group text, partition text)
 RETURNS boolean LANGUAGE C AS '$libdir/queen', 'queen_node_has_work';
 
 CREATE FUNCTION queen_node.read_map(OUT cluster uuid, OUT epoch bigint, OUT buckets integer[], OUT frozen integer[])
@@ -134,14 +134,24 @@ END
 $$;
 
 -- And its grants must cover the queue and the group.
-CREATE FUNCTION queen_node.check_scope(queue text, consumer_group text) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_node_check_scope';
+CREATE FUNCTION queen_node.check_scope(queue text, consumer_group text, routine regproc)
+RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_node_check_scope';
+
+-- Queen does not limit the queues of a function that PUBLIC may call, so look_for_work is the owner's.
+CREATE FUNCTION queen_node.has_work(queue text, consumer_group text, partition text)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	PERFORM queen_node.check_right('queen.wait'), queen_node.check_scope(queue, consumer_group, 'queen.wait');
+	RETURN queen_node.look_for_work(queue, consumer_group, partition);
+END
+$$;
 
 CREATE FUNCTION queen_node.session_tenant() RETURNS uuid STABLE
 RETURN coalesce(nullif(current_setting('queen.tenant'), '')::uuid, '00000000-0000-0000-0000-000000000000');
 
 CREATE FUNCTION queen_node.confirm_group(queue text, consumer_group text)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group);
+	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group, 'queen.subscribe');
 	-- first, as a hand-over does
 	LOCK TABLE queen_node.latest_groups IN ROW EXCLUSIVE MODE;
 	DELETE FROM queen_node.confirmed_groups c WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE (g.group_id, g.created_at) = (c.group_id, c.created_at));
@@ -157,7 +167,7 @@ $$;
 -- The arguments of subscribe for nodes that lack this group. Once it is confirmed, 'latest' would skip messages that are due to it.
 CREATE FUNCTION queen_node.read_group(queue text, consumer_group text, OUT start text, OUT expires interval, OUT confirmed boolean, OUT created_at timestamptz)
 RETURNS SETOF record LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group);
+	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group, 'queen.subscribe');
 	SELECT CASE WHEN l.group_id IS NOT NULL AND c.group_id IS NULL THEN 'latest' ELSE coalesce(to_json(coalesce(g.start_at, c.latest_at)) #>> '{}', 'earliest') END,
 		g.expires * interval '1 microsecond', c.group_id IS NOT NULL, g.created_at
 	FROM queen.log_groups g LEFT JOIN queen_node.confirmed_groups c USING (group_id, created_at) LEFT JOIN queen_node.latest_groups l USING (group_id, created_at)
@@ -191,7 +201,7 @@ BEGIN
 			SELECT FROM queen.log_groups g JOIN queen_node.confirmed_groups c USING (group_id, created_at)
 			WHERE g.queue_id = q.queue_id AND g.name = consumer_group))
 	THEN
-		PERFORM queen_node.check_right('queen.pop'), queen_node.check_scope(queue, consumer_group);
+		PERFORM queen_node.check_right('queen.pop'), queen_node.check_scope(queue, consumer_group, 'queen.pop');
 		RAISE EXCEPTION 'consumer group "%" is not subscribed on all nodes', consumer_group USING ERRCODE = 'QN006';
 	END IF;
 	RETURN consumer_group;

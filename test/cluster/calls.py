@@ -174,6 +174,11 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
                       "SELECT message FROM outbox", "INSERT INTO outbox (role) VALUES ('postgres')",
                       "SELECT queen_proxy.move_buckets(0, 1, '{1}', '0')"):
         check(f"a producer may not {statement}", shop.sqlstate(statement), "42501")
+    check("a consumer may not wait for other queues", api.sqlstate("CALL wait('q', 'g', '0')"), "42501")
+    p.rows("SELECT grant_consumer('nobody')")
+    check("unless its grant has no limit",
+          [connect(proxy, "nobody").sqlstate(s) for s in ("CALL wait('q', 'g', '0')", "SELECT pop('half', 'free')")],
+          ["00000"] * 2)
     for function in ("confirm_group", "confirmed_group", "read_group"):
         check(f"{function} holds a consumer to its queues",
               api.sqlstate(f"SELECT queen_node.{function}('q', 'other')"), "42501")

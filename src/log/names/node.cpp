@@ -124,6 +124,20 @@ read_node()
 	UnregisterSnapshot(snapshot);
 }
 
+/* Check the grants for a call's queue and consumer group, as if it were a call of another function. */
+void
+check_scope_as(FunctionCallInfo fcinfo, Oid function)
+{
+	Name group = name_argument(fcinfo, 1, "consumer_group");
+	FmgrInfo info = {};
+	auto *call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(1));
+
+	info.fn_oid = function;
+	InitFunctionCallInfoData(*call, &info, 1, InvalidOid, nullptr, nullptr);
+	call->args[0] = fcinfo->args[0];
+	(void) queue_argument(call, Right::consumer, &group);
+}
+
 /* SET LOCAL, with the rights of the current role. */
 void
 set_local(const char *name, const char *value)
@@ -239,18 +253,17 @@ queen_node_tenant(PG_FUNCTION_ARGS)
 	return datumCopy(UUIDPGetDatum(setting_tenant(PG_GETARG_BOOL(0))), false, UUID_LEN);
 }
 
-/* queen_node.check_scope(queue, consumer_group) returns void: checks the role outside of SECURITY DEFINER functions. */
+/* queen_node.check_scope(queue, consumer_group, routine) returns void: for the role outside of SECURITY DEFINER. */
 Datum
 queen_node_check_scope(PG_FUNCTION_ARGS)
 {
-	Name group = name_argument(fcinfo, 1, "consumer_group");
 	Oid definer;
 	int context;
 
 	/* after an error, the abort restores the user */
 	GetUserIdAndSecContext(&definer, &context);
 	SetUserIdAndSecContext(GetOuterUserId(), context | SECURITY_LOCAL_USERID_CHANGE);
-	(void) queue_argument(fcinfo, Right::consumer, &group);
+	check_scope_as(fcinfo, PG_GETARG_OID(2));
 	SetUserIdAndSecContext(definer, context);
 	PG_RETURN_VOID();
 }
