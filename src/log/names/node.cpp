@@ -9,6 +9,7 @@
 
 #include "core/bucket.h"
 #include "hotlist/notify_queue.h"
+#include "server/rights.h"
 #include "server/settings.h"
 #include "server/table_access.h"
 #include "server/uuids.h"
@@ -123,6 +124,20 @@ read_node()
 	UnregisterSnapshot(snapshot);
 }
 
+/* Check the grants for a call's queue and consumer group, as if it were a call of another function. */
+void
+check_scope_as(FunctionCallInfo fcinfo, Oid function)
+{
+	Name group = name_argument(fcinfo, 1, "consumer_group");
+	FmgrInfo info = {};
+	auto *call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(1));
+
+	info.fn_oid = function;
+	InitFunctionCallInfoData(*call, &info, 1, InvalidOid, nullptr, nullptr);
+	call->args[0] = fcinfo->args[0];
+	(void) queue_argument(call, Right::consumer, &group);
+}
+
 /* SET LOCAL, with the rights of the current role. */
 void
 set_local(const char *name, const char *value)
@@ -212,6 +227,7 @@ node_send_hints(bool committed)
 QUEEN_FUNCTION(queen_bucket)
 QUEEN_FUNCTION(queen_node_hint_channel)
 QUEEN_FUNCTION(queen_node_tenant)
+QUEEN_FUNCTION(queen_node_check_scope)
 QUEEN_FUNCTION(queen_node_enter)
 
 /* queen.bucket(queue, partition) returns integer */
@@ -235,6 +251,21 @@ Datum
 queen_node_tenant(PG_FUNCTION_ARGS)
 {
 	return datumCopy(UUIDPGetDatum(setting_tenant(PG_GETARG_BOOL(0))), false, UUID_LEN);
+}
+
+/* queen_node.check_scope(queue, consumer_group, routine) returns void: for the role outside of SECURITY DEFINER. */
+Datum
+queen_node_check_scope(PG_FUNCTION_ARGS)
+{
+	Oid definer;
+	int context;
+
+	/* after an error, the abort restores the user */
+	GetUserIdAndSecContext(&definer, &context);
+	SetUserIdAndSecContext(GetOuterUserId(), context | SECURITY_LOCAL_USERID_CHANGE);
+	check_scope_as(fcinfo, PG_GETARG_OID(2));
+	SetUserIdAndSecContext(definer, context);
+	PG_RETURN_VOID();
 }
 
 /* queen_node.enter(node, epoch, tenant, traceparent) returns void: begins each call of a proxy. Nulls are not checked. */
