@@ -250,6 +250,8 @@ queen_node_hint_channel(PG_FUNCTION_ARGS)
 Datum
 queen_node_tenant(PG_FUNCTION_ARGS)
 {
+	/* called right before PL/Proxy, which must know of a node that the caller has just seen being added */
+	AcceptInvalidationMessages();
 	return datumCopy(UUIDPGetDatum(setting_tenant(PG_GETARG_BOOL(0))), false, UUID_LEN);
 }
 
