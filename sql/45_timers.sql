@@ -58,7 +58,7 @@ COMMENT ON FUNCTION queen.count_timers(text, text) IS
 CREATE FUNCTION queen.next_timer(queue text)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_next_timer';
 COMMENT ON FUNCTION queen.next_timer(text) IS
-'Returns when the next timer or cron rule of a queue is due; null if there is none.';
+'Returns the time at which the next timer or cron rule of a queue is due; null if there is none.';
 
 CREATE FUNCTION queen.schedule_cron(queue text, timer_key text, cron text, message jsonb, timezone text DEFAULT 'UTC',
 	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, OUT verdict text, OUT next_at timestamptz)

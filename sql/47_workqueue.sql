@@ -52,7 +52,7 @@ COMMENT ON FUNCTION queen.acknowledge_batch(uuid[], uuid[]) IS
 CREATE FUNCTION queen.change_visibility(message_id uuid, receipt uuid, visibility interval)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_visibility';
 COMMENT ON FUNCTION queen.change_visibility(uuid, uuid, interval) IS
-'Hides a delivered message for visibility (0 to 6 h) from now on, longer or shorter than before, and returns when that ends. 0 gives it back at once. Returns null, and does nothing, where queen.acknowledge would return false.';
+'Sets the deadline of a delivered message to now plus visibility (0 to 6 h), and returns the new deadline. It may be earlier than the old one. 0 gives it back at once. Returns null, and does nothing, where queen.acknowledge would return false.';
 
 CREATE FUNCTION queen.reject(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reject';
@@ -63,7 +63,7 @@ CREATE FUNCTION queen.count_messages(queue text, OUT priority text, OUT ready bi
 	OUT expired bigint, OUT oldest_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 3 AS 'MODULE_PATHNAME', 'queen_count_messages';
 COMMENT ON FUNCTION queen.count_messages(text) IS
-'Counts the messages of a work queue, with a row for each priority. It reads all messages; pg_stat_queen_queues has the same numbers at no cost. An unknown queue is an error (42704).
+'Counts the messages of a work queue, with a row for each priority. It reads all messages; pg_stat_queen_queues has these numbers as of the last collection, at no cost. An unknown queue is an error (42704).
 
 - ready counts the messages that can be taken, and oldest_at is when the oldest of them was enqueued.
 - in_flight counts those that are delivered but not completed, or are waiting for a retry.

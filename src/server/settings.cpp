@@ -317,7 +317,7 @@ settings_init()
 			   "If queen is preloaded, pushes wake them in addition.");
 	define_int(
 		"queen.wake_interval", &setting_wake_interval, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
-		"Sets the minimum time between wakes while some consumers that were woken have not looked for messages yet.",
+		"Sets the delay before more consumers are woken, unless those woken before have all checked for messages.",
 		"0 disables this limit.");
 	if (!is_uuid)
 		early_tenant = EarlyTenant::no_uuid;

@@ -18,7 +18,7 @@ OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, lease_time_least, lease_ti
 OPTION(max_deliveries, log, integer, 5, 1, 1000, 1,
 	   "deliveries of a message to a group before it becomes a dead letter")
 OPTION(retry_delay, both, backoff, retry_exponential, 0, 12 * USECS_PER_HOUR, 2,
-	   "the wait after a failed delivery, unless nack or reject says otherwise; exponential is 1, 2, 4 ... 60 s")
+	   "the wait after a failed delivery, unless nack says otherwise; exponential is 1, 2, 4 ... 60 s")
 OPTION(compression, log, codec, core::zstd_level_default, core::zstd_level_min, core::zstd_level_max, 3,
 	   "how stored messages are compressed")
 OPTION(delayed_processing, log, duration, 0, 0, 7 * USECS_PER_DAY, 4,
