@@ -6,7 +6,8 @@
 #   --rest                 what developers and CI run besides: linters, a second compiler, sanitizers, fuzzing, second passes, the soak
 #   --all                  both
 #   SUITES="regress tap"   only these of: lint python clang build symbols tidy unit model asan tsan fuzz demo regress isolation
-#                          regress_hotlist isolation_hotlist tap tap_long docs examples examples_pooled monitoring soak
+#                          regress_hotlist isolation_hotlist tap tap_more tap_long docs examples examples_pooled monitoring soak
+#   WITHOUT="tidy soak"    all that the option selects, except these
 #   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t; alone, it picks the suites too
 #   FUZZ_SECONDS=20        how long to fuzz              PROVE_JOBS=4   TAP files at a time
 #   SOAK_SECONDS=16        how long to soak              SEED=1         what the soak draws from (tools/soak.sh)
@@ -31,7 +32,7 @@
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
-known="lint python clang build symbols tidy unit model asan tsan fuzz demo regress isolation regress_hotlist isolation_hotlist tap tap_long docs examples examples_pooled monitoring soak"
+known="lint python clang build symbols tidy unit model asan tsan fuzz demo regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long docs examples examples_pooled monitoring soak"
 quick="build unit demo regress isolation tap docs examples"
 case ${1:-} in
 	'') chosen=$quick ;;
@@ -39,6 +40,7 @@ case ${1:-} in
 	--rest) chosen=build && for s in $known; do case " $quick " in *" $s "*) ;; *) chosen+=" $s" ;; esac; done ;;
 	*) die "usage: tools/check.sh [--all | --rest]" ;;
 esac
+chosen=$(for s in $chosen; do [[ " ${WITHOUT:-} " == *" $s "* ]] || printf '%s ' "$s"; done)
 
 # what a suite is, for whoever waits for it
 about() {
@@ -58,6 +60,7 @@ about() {
 		isolation) say "sessions that meet, in each order" ;;
 		*_hotlist) say "the same with queen preloaded" ;;
 		tap) say "crashes, standbys, workers, dumps, updates, clients that die" ;;
+		tap_more) say "the same in more detail" ;;
 		tap_long) say "load, and what takes its time" ;;
 		docs) say "the examples of the manual, directly and through a pooler" ;;
 		examples) say "the workers of examples/, killed and disconnected" ;;
@@ -79,7 +82,7 @@ if [ -n "${TESTS:-}" ] && [ -z "${SUITES:-}" ]; then
 	SUITES=build
 	[ -z "$(picked test/sql/*.sql)" ] || SUITES+=" regress regress_hotlist"
 	[ -z "$(picked test/specs/*.spec)" ] || SUITES+=" isolation isolation_hotlist"
-	[ -z "$(picked test/t/*.pl)" ] || SUITES+=" tap tap_long"
+	[ -z "$(picked test/t/*.pl)" ] || SUITES+=" tap tap_more tap_long"
 fi
 : "${SUITES:=$chosen}"
 suites=
@@ -111,6 +114,7 @@ chmod 755 "$run"
 mkdir "$run/out"
 [ "$(id -u)" != 0 ] || chown "$(tools/as_user.sh --name)" "$run/out"
 bin=
+declare -A beside_pids=()
 
 stop_servers() { # those that a test that was cut short has left
 	local f
@@ -125,7 +129,7 @@ collect() {
 }
 finish() {
 	trap - EXIT
-	[ -z "${beside_pid:-}" ] || kill -- "-$beside_pid" 2>/dev/null || true
+	for pid in "${beside_pids[@]}"; do kill -- "-$pid" 2>/dev/null || true; done
 	collect
 	if [ -n "${KEEP:-}" ]; then say "kept: $run"; else rm -rf "$run"; fi
 }
@@ -192,14 +196,17 @@ suite_regress_hotlist() { pg_regress_suite regress/pg_regress regress_hotlist te
 suite_isolation_hotlist() { pg_regress_suite isolation/pg_isolation_regress isolation_hotlist test/specs/*.spec; }
 
 # These take longest and begin first, so that none of them is left alone at the end.
-first="082 080 040 042 021 014 060 034 035"
+first="082 080 040 042 021 045 014 060 034 035"
 # These are for developers: half of all TAP tests' time.
 long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082"
-tap_files() { # yes|no: the long ones, or the others
+# These would make "make check" too slow, but depend on the version of PostgreSQL.
+more="009 014 015 016 017 018 031 032 033 034 035 040 042 060"
+tap_files() { # SUITE
 	local f is n
 	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do
-		is=no
-		case " $long " in *" $(basename "$f" | cut -c1-3) "*) is=yes ;; esac
+		is=tap
+		case " $long " in *" $(basename "$f" | cut -c1-3) "*) is=tap_long ;; esac
+		case " $more " in *" $(basename "$f" | cut -c1-3) "*) is=tap_more ;; esac
 		[ "$is" != "$1" ] || say "$f"
 	done
 }
@@ -239,9 +246,11 @@ tap() {
 }
 
 # shellcheck disable=SC2046 # a list
-suite_tap() { tap tap $(tap_files no); }
+suite_tap() { tap tap $(tap_files tap); }
 # shellcheck disable=SC2046
-suite_tap_long() { tap tap_long $(tap_files yes); }
+suite_tap_more() { tap tap_more $(tap_files tap_more); }
+# shellcheck disable=SC2046
+suite_tap_long() { tap tap_long $(tap_files tap_long); }
 
 suite_demo() { /usr/bin/python3 -B test/demo/source_test.py; }
 
@@ -274,7 +283,7 @@ count() {
 			f=$(sed -n 's/^[ #]*\([0-9]*\) of [0-9]* tests failed.*/\1/p' "$log" | sum)
 			[ "$f" = 0 ] || p=$(sed -n 's/^[ #]*\([0-9]*\) of \([0-9]*\) tests failed.*/\2 \1/p' "$log" | awk '{ print $1 - $2 }')
 			;;
-		tap | tap_long)
+		tap | tap_more | tap_long)
 			p=$(sed -n 's/^Files=[0-9]*, Tests=\([0-9]*\),.*/\1/p' "$log" | sum)
 			# "t/x.pl (Wstat: 256 Tests: 3 Failed: 1)"; a file that dies may have no failed test
 			read -r f failed_tests < <(sed -n 's/^t\/.*(Wstat: .*Tests: [0-9]* Failed: \([0-9]*\)).*/\1/p' "$log" |
@@ -294,7 +303,7 @@ broken() {
 				while read -r name; do say "$name: build/check/$suite/regression.diffs"; done
 			grep -E -m 12 '^[-+]([^-+]|$)' "$run/out/$suite/regression.diffs" 2>/dev/null || true
 			;;
-		tap | tap_long)
+		tap | tap_more | tap_long)
 			sed -nE 's/^t\/(.*)\.pl +\(Wstat: .*/\1/p' "$log" |
 				while read -r name; do
 					say "$name: build/check/$suite/tmp_check/log/regress_log_$name"
@@ -330,22 +339,25 @@ judge() { # suite exit-status seconds
 	[ "$f" = 0 ]
 }
 
-# The unit tests compile while those of the server mostly wait.
+# Most suites use one core, so some run beside the next ones.
 beside=
 case $suites in *model*) ;; *unit*regress*) beside=unit ;; esac
+case "$suites " in *" regress isolation "*) beside+=" regress" ;; esac
+case "$suites " in *" regress_hotlist isolation_hotlist "*) beside+=" regress_hotlist" ;; esac
 for s in $suites; do
 	start=$SECONDS rc=0
-	if [ "$s" = "$beside" ]; then
+	if [[ " $beside " == *" $s "* ]]; then
+		[ "$s" = unit ] || (tree) # now, or two suites would build it at once
 		say "==== $s: $(about "$s"), beside the others"
 		set -m # a process group of its own, to be stopped as one
 		(
 			trap - EXIT INT TERM
-			renice -n 10 -p "$BASHPID" >/dev/null
+			[ "$s" != unit ] || renice -n 10 -p "$BASHPID" >/dev/null
 			set +e
-			run_suite "$s" >"$out/$s.log" 2>&1
+			run_suite "$s" >"$out/$s.log" 2>&1 </dev/null
 			say "$? $((SECONDS - start))" >"$out/$s.end"
 		) &
-		beside_pid=$!
+		beside_pids[$s]=$!
 		set +m
 		continue
 	fi
@@ -356,14 +368,14 @@ for s in $suites; do
 	set -e
 	judge "$s" "$rc" $((SECONDS - start)) || [ "$s" != build ] || break # nothing after it makes sense
 done
-if [ -n "${beside_pid:-}" ]; then
-	say "==== $beside: its end"
-	wait "$beside_pid" || true
-	beside_pid=
-	tail -n 100 "$out/$beside.log"
-	read -r rc seconds <"$out/$beside.end"
-	judge "$beside" "$rc" "$seconds" || true
-fi
+for s in "${!beside_pids[@]}"; do
+	say "==== $s: its end"
+	wait "${beside_pids[$s]}" || true
+	unset "beside_pids[$s]"
+	tail -n 600 "$out/$s.log"
+	read -r rc seconds <"$out/$s.end"
+	judge "$s" "$rc" "$seconds" || true
+done
 
 # A client may notice nothing of a crash: the servers' own logs decide.
 collect

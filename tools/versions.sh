@@ -4,7 +4,7 @@
 #
 # 15 (bookworm), 17 (trixie), 18 (sid) and 19 (experimental) each run on a fresh system of their own (tools/fresh.sh: root, debootstrap,
 # some minutes), with that system's g++ and clang++. No Debian has 16: its server comes from conda-forge by micromamba, and is
-# tried here, in a copy of the checkout. All get the files as they are here, warnings being errors, one after the other and niced.
+# tried here, in a copy of the checkout. All get the files as they are here, warnings being errors, one after the other.
 # SUITES, TESTS and the others of tools/check.sh are passed on. The output of each is in build/versions. One that takes longer than
 # VERSION_TIMEOUT seconds (1800) has failed.
 #
@@ -28,7 +28,7 @@ done
 declare -A suite_of=([15]=bookworm [16]=conda-forge [17]=trixie [18]=sid [19]=experimental)
 
 # what "make check" runs, unless the caller says
-[ -n "${SUITES:-}${TESTS:-}" ] || SUITES="build unit demo regress isolation tap tap_long docs"
+[ -n "${SUITES:-}${TESTS:-}" ] || SUITES="build unit demo regress isolation tap tap_more tap_long docs"
 export SUITES="${SUITES:-}" WERROR=1
 
 if [ -z "${QUEEN_DUMPS:-}" ]; then
@@ -60,7 +60,7 @@ conda_forge() {
 # possible VERSION: prints what keeps this machine from it
 possible() {
 	if [ "${suite_of[$1]}" != conda-forge ]; then
-		nice -n 10 tools/fresh.sh --possible --suite="${suite_of[$1]}" 2>&1
+		tools/fresh.sh --possible --suite="${suite_of[$1]}" 2>&1
 	elif ! command -v micromamba; then
 		say "micromamba is not installed" && return 1
 	fi
@@ -71,7 +71,7 @@ run() {
 	if [ "${suite_of[$1]}" = conda-forge ]; then
 		conda_forge "$1"
 	else
-		PG_MAJOR=$1 nice -n 10 tools/fresh.sh --suite="${suite_of[$1]}" --worktree --carry="$QUEEN_DUMPS" --limit="${VERSION_TIMEOUT:-1800}" check
+		PG_MAJOR=$1 tools/fresh.sh --suite="${suite_of[$1]}" --worktree --carry="$QUEEN_DUMPS" --limit="${VERSION_TIMEOUT:-1800}" check
 	fi
 }
 

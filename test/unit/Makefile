@@ -67,9 +67,17 @@ $(dir)/core/%.o: $(root)/src/core/%.cpp $(root)/test/unit/Makefile
 	@mkdir -p $(@D)
 	$(compiler) $(common) $(core_only) $(flags_$(kind)) -MMD -MP -c -o $@ $<
 
-$(dir)/test/%.o: $(root)/test/unit/%.cpp $(root)/test/unit/Makefile
+# Compiling the tests takes far longer than running them, except for the hot-list's model.
+compile_test = $(compiler) $(common) $(flags_$(kind)) -g1 -Og
+pch := $(dir)/test/precompiled.h
+
+$(pch).gch: $(root)/test/unit/Makefile
 	@mkdir -p $(@D)
-	$(compiler) $(common) $(flags_$(kind)) -MMD -MP -c -o $@ $<
+	@printf '#include <%s>\n' gtest/gtest.h algorithm random thread >$(pch)
+	$(compile_test) -MD -MP -x c++-header -c -o $@ $(pch)
+
+$(dir)/test/%.o: $(root)/test/unit/%.cpp $(pch).gch
+	$(compile_test) $(if $(filter hotlist_model_% hotlist_consistency,$*),-O1,-include $(pch)) -MMD -MP -c -o $@ $<
 
 $(dir)/fuzz/%.o: $(root)/test/fuzz/%.cpp $(root)/test/unit/Makefile
 	@mkdir -p $(@D)
