@@ -91,7 +91,7 @@ CREATE FUNCTION queen.list_crons(queue text, after_key text DEFAULT NULL, max_ro
 	OUT message jsonb, OUT headers jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_crons(text, text, integer) IS
-'Returns up to max_rows (1 to 100000) cron rules of a queue in the order of their keys, starting after after_key. next_at: when the rule is due next; message_id, retry_at, attempts and last_error belong to that message, as in queen.peek_timer; last_at: when the last delivered message was due.';
+'Returns up to max_rows (1 to 100000) cron rules of a queue in the order of their keys, starting after after_key. next_at is when the next message is due. message_id, retry_at, attempts and last_error describe that message. last_at is when the last delivered one was due.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';

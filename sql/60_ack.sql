@@ -36,7 +36,7 @@ COMMENT ON FUNCTION queen.extend(uuid, interval) IS
 CREATE FUNCTION queen.extend_all(leases uuid[], lease_time interval DEFAULT NULL)
 RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_extend_all';
 COMMENT ON FUNCTION queen.extend_all(uuid[], interval) IS
-'Extends several leases and returns those that are still held, in their order. One that is lost or completed is left out and raises no error. The transaction holds the returned leases until it ends, so queen.ack_all(queen.extend_all(leases)) completes what is left of a batch. Raises 22023 if a value is not a lease.';
+'Extends several leases and returns those that are still held, in their order. One that is lost or completed is left out and raises no error. You cannot lose the returned leases before your transaction ends. To acknowledge only those that you still hold, pass the result to queen.ack_all. Raises 22023 if a value is not a lease.';
 
 CREATE FUNCTION queen.release(lease uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_release';
