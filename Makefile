@@ -183,20 +183,26 @@ build/obj/core/%.o: $(here)/src/core/%.cpp build/flags
 
 # Parsing the server's headers is most of the work for each file, so they are precompiled.
 pch = build/obj/precompiled.h
-$(pch).gch: build/flags
-	@mkdir -p $(@D)
-	@echo '#include "server/pg.h"' >$(pch)
-	$(compile_server) -MD -MP -x c++-header -c -o $@ $(pch)
+pch_inputs = build/flags $(here)/src/server/pg.h $(here)/src/server/compat.h
 
-build/obj/%.o: $(here)/src/%.cpp $(pch).gch
+# Rewritten when the compiler or any header changes. Times of files do not tell: packages install theirs with old ones.
+$(pch): FORCE
+	@mkdir -p $(@D)
+	@line="#include \"server/pg.h\" // $$({ $(CXX) --version; $(compile_server) -E -P -dD -x c++ '$(here)/src/server/pg.h'; } | cksum)"; \
+		echo "$$line" | cmp -s - $@ || echo "$$line" >$@
+
+$(pch).gch: $(pch) $(pch_inputs)
+	$(compile_server) -x c++-header -c -o $@ $<
+
+build/obj/%.o: $(here)/src/%.cpp $(pch_inputs) | $(pch).gch
 	@mkdir -p $(@D)
 	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
 
--include $(OBJS:.o=.d) $(pch).d
+-include $(OBJS:.o=.d)
 
 # ---- queen_cluster ----
 
-build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch).gch
+build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch_inputs) | $(pch).gch
 	@mkdir -p $(@D)
 	$(compile_server) -idirafter $(includedir) -include $(pch) -MMD -MP -c -o $@ $<
 
@@ -221,7 +227,7 @@ uninstall-cluster:
 # ---- the library of the tests: the same objects, and entry points that no release contains ----
 
 test_object = build/obj/test_internals.o
-$(test_object): $(here)/test/modules/queen_test/internals.cpp $(pch).gch
+$(test_object): $(here)/test/modules/queen_test/internals.cpp $(pch_inputs) | $(pch).gch
 	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
 
 -include $(test_object:.o=.d)

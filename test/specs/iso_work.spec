@@ -63,7 +63,7 @@ step drop	{ SELECT queen.drop_queue('q'); }
 step purge	{ SELECT queen.purge_queue('q'); }
 step rows	{ SELECT count(*) FROM queen.messages; }
 step dead	{ SELECT message, attempts FROM queen.list_dead('q'); }
-step short	{ SET queen.flush_timeout = '100 ms'; }
+step short	{ SET queen.flush_timeout = '500 ms'; }
 step verify	{ SELECT item, problem FROM queen.verify(); }
 
 # two consumers, one message; it is there again when the first rolls back

@@ -71,10 +71,17 @@ $(dir)/core/%.o: $(root)/src/core/%.cpp $(root)/test/unit/Makefile
 compile_test = $(compiler) $(common) $(flags_$(kind)) -g1 -Og
 pch := $(dir)/test/precompiled.h
 
-$(pch).gch: $(root)/test/unit/Makefile
+headers = printf '\#include <%s>\n' gtest/gtest.h algorithm random thread
+
+# with a checksum, as in the main Makefile
+$(pch): FORCE
 	@mkdir -p $(@D)
-	@printf '#include <%s>\n' gtest/gtest.h algorithm random thread >$(pch)
-	$(compile_test) -MD -MP -x c++-header -c -o $@ $(pch)
+	@{ $(headers); printf '// '; { $(compiler) --version; $(headers) | $(compile_test) -E -P -dD -x c++ -; } | cksum; } >$@.new
+	@cmp -s $@.new $@ || mv $@.new $@
+FORCE:
+
+$(pch).gch: $(pch) $(root)/test/unit/Makefile
+	$(compile_test) -x c++-header -c -o $@ $<
 
 $(dir)/test/%.o: $(root)/test/unit/%.cpp $(pch).gch
 	$(compile_test) $(if $(filter hotlist_model_% hotlist_consistency,$*),-O1,-include $(pch)) -MMD -MP -c -o $@ $<
