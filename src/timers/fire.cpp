@@ -187,7 +187,7 @@ push_timer(Delivery *delivery, const DueTimer *timer, const TimerMessage *messag
 
 /* Make a later step find these timers again. */
 void
-give_back(TimerSpan part)
+give_back(const TimerSpan &part)
 {
 	for (const DueTimer &timer : part)
 		due_lower(timer.mark.at);
