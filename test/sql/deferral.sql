@@ -81,7 +81,7 @@ SELECT queen.configure('batch', '{"window_batch": 2}')->'window_batch' AS window
 SELECT pop_all('batch');
 -- a batch that is larger than the server's, and back to that
 SELECT queen.configure('batch', '{"window_batch": 150}')->'window_batch' AS window_batch;
-SELECT count(push_it('batch', '0')) FROM generate_series(1, 149);
+SELECT count(queen.push('batch', '0')) FROM generate_series(1, 149);
 SELECT pop_all('batch');
 SELECT queen.configure('batch', '{"window_batch": null}')->'window_batch' AS window_batch;
 SELECT count(*) FROM queen.pop('batch', max_messages => 200, auto_ack => true);
