@@ -280,6 +280,7 @@ CREATE TABLE queen.messages (
 	payload         bytea,
 	headers         jsonb,
 	last_error      text        COLLATE "C",
+	key_hash        bigint,                 -- of the header queen_key
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
 	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload) = 1 AND jsonb_typeof(headers) = 'object'),
@@ -294,8 +295,8 @@ CREATE TABLE queen.messages (
 -- what can be taken, each state in its own order: a lease touches no entry of what was never delivered, and the reverse
 CREATE INDEX messages_ready_idx ON queen.messages (log_id, priority, enqueue_order) WHERE state = 'READY';
 CREATE INDEX messages_in_flight_idx ON queen.messages (log_id, priority, visible_at) WHERE state = 'IN_FLIGHT';
--- the oldest in flight, for the collector of queues' state
-CREATE INDEX messages_in_flight_age_idx ON queen.messages (log_id, priority, enqueued_at) WHERE state = 'IN_FLIGHT';
+-- new messages by key. The enqueue_order of these messages has 2^62 added, which sets them apart in messages_ready_idx
+CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
 CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at);
 -- No update is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (
@@ -303,6 +304,29 @@ ALTER TABLE queen.messages SET (
 	autovacuum_vacuum_scale_factor = 0.1, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0,
 	toast.autovacuum_vacuum_cost_delay = 0
 );
+
+-- The last message that was enqueued with each dedup_key.
+CREATE TABLE queen.job_keys (
+	log_id          bigint      NOT NULL,
+	key_hash        uuid        NOT NULL,   -- XXH3, 128 bits, of the dedup_key
+	message_id      uuid        NOT NULL,
+	enqueued_at     timestamptz NOT NULL,
+	PRIMARY KEY (log_id, key_hash)
+) WITH (fillfactor = 90, vacuum_truncate = off);
+SELECT pg_catalog.pg_extension_config_dump('queen.job_keys', '');
+
+-- Deliveries that count towards a rate limit. Shared memory enforces the limit; these rows are read when it starts empty.
+CREATE TABLE queen.recent_deliveries (
+	queue_id        bigint      NOT NULL,
+	group_id        bigint      NOT NULL,   -- 0 in a work queue
+	expires_at      timestamptz NOT NULL,
+	serial          bigint      NOT NULL,
+	delivered_at    timestamptz NOT NULL,
+	key_hash        bigint      NOT NULL,   -- 0: none
+	messages        bigint      NOT NULL,
+	PRIMARY KEY (queue_id, group_id, expires_at, serial)
+) WITH (vacuum_truncate = off);
+SELECT pg_catalog.pg_extension_config_dump('queen.recent_deliveries', '');
 
 -- How many messages of a work queue are ready and in flight, by priority and shard: src/state/README.md. An era table (src/server/era_table.README.md):
 -- this row says that the counts of a shard exist …

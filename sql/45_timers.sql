@@ -2,24 +2,25 @@
 
 CREATE FUNCTION queen.schedule(queue text, timer_key text, message jsonb, deliver_at timestamptz DEFAULT NULL,
 	delay interval DEFAULT NULL, partition text DEFAULT 'Default', priority text DEFAULT NULL, ttl interval DEFAULT NULL,
-	headers jsonb DEFAULT NULL, mode text DEFAULT 'replace', OUT verdict text, OUT message_id uuid)
+	headers jsonb DEFAULT NULL, mode text DEFAULT 'replace', key text DEFAULT NULL, OUT verdict text, OUT message_id uuid)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule';
-COMMENT ON FUNCTION queen.schedule(text, text, jsonb, timestamptz, interval, text, text, interval, jsonb, text) IS
+COMMENT ON FUNCTION queen.schedule(text, text, jsonb, timestamptz, interval, text, text, interval, jsonb, text, text) IS
 'Creates a timer, which delivers a message later. Returns a verdict and the id that the message will have.
 
 Arguments:
-  queue: a queue of either kind. A missing one is created as a log queue, or as a work queue if you pass priority or ttl
+  queue: a queue of either kind. A missing one is created as a log queue, or as a work queue if you pass priority, ttl or key
   timer_key: a name by which you can replace or cancel the timer
   message: any JSON value
   deliver_at: when the message is due
   delay: how long from now the message is due; pass exactly one of deliver_at and delay (22023)
-  partition: for a log queue; cannot be combined with priority or ttl (22023)
+  partition: for a log queue; cannot be combined with priority, ttl or key (22023)
   priority: for a work queue: high, medium or low
   ttl: for a work queue: how long after entering the queue the message expires, 1 s to 30 days
   headers: a JSON object that is delivered with the message
-  mode: what to do if a timer has this key already: replace or keep (otherwise 22023)
+  mode: what to do if a timer has this timer_key already: replace or keep (otherwise 22023)
+  key: for a work queue: the key of the message, as in queen.enqueue
 
-The verdict is "scheduled" for a new key, and "rescheduled" or "kept" for an existing one. It is "too_late" if the existing timer is being delivered at this moment; then nothing is changed. The call waits for any other transaction that changes the same timer. It raises 42809 if the arguments are for the other kind of queue.';
+The verdict is "scheduled" for a new timer_key, and "rescheduled" or "kept" for an existing one. It is "too_late" if the existing timer is being delivered at this moment; then nothing is changed. The call waits for any other transaction that changes the same timer. It raises 42809 if the arguments are for the other kind of queue.';
 
 CREATE FUNCTION queen.cancel(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel';
@@ -61,9 +62,10 @@ COMMENT ON FUNCTION queen.next_timer(text) IS
 'Returns the time at which the next timer or cron rule of a queue is due; null if there is none.';
 
 CREATE FUNCTION queen.schedule_cron(queue text, timer_key text, cron text, message jsonb, timezone text DEFAULT 'UTC',
-	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, OUT verdict text, OUT next_at timestamptz)
+	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, key text DEFAULT NULL,
+	OUT verdict text, OUT next_at timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_cron';
-COMMENT ON FUNCTION queen.schedule_cron(text, text, text, jsonb, text, text, text, jsonb) IS
+COMMENT ON FUNCTION queen.schedule_cron(text, text, text, jsonb, text, text, text, jsonb, text) IS
 'Creates a cron rule, which delivers a message repeatedly. Returns a verdict and the time when the rule is next due.
 
 Arguments:
@@ -75,8 +77,9 @@ Arguments:
   misfire: after an outage, "once" sends one message for all that were missed, and "skip" sends none that would be more than a minute late
   partition: for a log queue
   headers: a JSON object; queen adds queen_cron, with timer_key, "at" (when the message was due) and "next" (when the next one is due)
+  key: for a work queue, which must exist: the key of the messages, as in queen.enqueue
 
-The verdict is "scheduled" for a new key and "rescheduled" for an existing one, which keeps its next time if cron and timezone are unchanged. It is "too_late" if a message of the rule is being delivered at this moment; nothing is changed, so try again.
+The verdict is "scheduled" for a new timer_key and "rescheduled" for an existing one, which keeps its next time if cron and timezone are unchanged. It is "too_late" if a message of the rule is being delivered at this moment; nothing is changed, so try again.
 
 Waits for any other transaction that changes the same rule. Raises 22023 if cron is invalid or never matches, or if timezone or misfire is unknown.';
 

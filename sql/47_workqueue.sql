@@ -1,9 +1,10 @@
 -- Work queues: a row a message, priorities, time to live, receipts.
 
 CREATE FUNCTION queen.enqueue(queue text, message jsonb, priority text DEFAULT 'medium', ttl interval DEFAULT NULL,
-	headers jsonb DEFAULT NULL, delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL)
+	headers jsonb DEFAULT NULL, delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+	key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue';
-COMMENT ON FUNCTION queen.enqueue(text, jsonb, text, interval, jsonb, interval, timestamptz) IS
+COMMENT ON FUNCTION queen.enqueue(text, jsonb, text, interval, jsonb, interval, timestamptz, text, text, text) IS
 'Adds a message to a work queue when the transaction commits, and returns its id (UUIDv7).
 
 Arguments:
@@ -14,18 +15,22 @@ Arguments:
   headers: a JSON object that is delivered with the message
   delay: keeps the message as a timer for this long; the timer''s key is the message''s id
   deliver_at: keeps the message as such a timer until this time
+  key: whose message it is, such as a customer. Keys take turns and can have limits. It is delivered as the header queen_key
+  dedup_key: makes later messages with the same dedup_key duplicates, for as long as the queue''s dedup_until says
+  on_duplicate: "drop" returns the id of the earlier message; "replace" adds this one, and deletes the earlier one unless a consumer has it; "error" raises 23505
 
-Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue (QN002). Errors: 42809 for a log queue, 42704 if the queue does not exist and queen.auto_create is off.';
+Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue, or has used the same dedup_key (QN002). Errors: 42809 for a log queue, 42704 if the queue does not exist and queen.auto_create is off.';
 
-CREATE FUNCTION queen.enqueue_batch(queue text, messages jsonb, priority text DEFAULT 'medium', ttl interval DEFAULT NULL)
+CREATE FUNCTION queen.enqueue_batch(queue text, messages jsonb, priority text DEFAULT 'medium', ttl interval DEFAULT NULL,
+	key text DEFAULT NULL, keys jsonb DEFAULT NULL, dedup_keys jsonb DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS SETOF uuid LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_enqueue_batch';
-COMMENT ON FUNCTION queen.enqueue_batch(text, jsonb, text, interval) IS
-'Adds each element of a JSON array to a work queue, in order, and returns their ids in that order.';
+COMMENT ON FUNCTION queen.enqueue_batch(text, jsonb, text, interval, text, jsonb, jsonb, text) IS
+'Adds each element of a JSON array to a work queue, in order, and returns their ids in that order. "keys" and dedup_keys are JSON arrays with a string or null for each message. Messages that get no key from "keys" get the argument "key".';
 
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';
 COMMENT ON FUNCTION queen.dequeue(text, integer, interval, interval) IS
-'Takes messages from a work queue, highest priority first. Within a priority, retried messages come first, then the others in the order in which they were enqueued. Never waits for a lock, and never returns an expired message. Errors: 25000 outside READ COMMITTED, 42809 for a log queue.
+'Takes messages from a work queue, highest priority first. Within a priority, retried messages come first, then the others in the order in which they were enqueued; keys take turns. Returns fewer messages when the queue''s limits require it. Never waits for a locked message, and never returns an expired message. Errors: 25000 outside READ COMMITTED, 42809 for a log queue, 55000 if the queue has limits and queen is not preloaded.
 
 Arguments:
   queue: the work queue; an unknown queue returns no rows
@@ -52,12 +57,22 @@ COMMENT ON FUNCTION queen.acknowledge_batch(uuid[], uuid[]) IS
 CREATE FUNCTION queen.change_visibility(message_id uuid, receipt uuid, visibility interval)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_visibility';
 COMMENT ON FUNCTION queen.change_visibility(uuid, uuid, interval) IS
-'Sets the deadline of a delivered message to now plus visibility (0 to 6 h), and returns the new deadline. It may be earlier than the old one. 0 gives it back at once. Returns null, and does nothing, where queen.acknowledge would return false.';
+'Sets the deadline of a delivered message to now plus visibility (0 to 6 h), and returns the new deadline. It may be earlier than the old one. 0 gives it back at once, but unlike queen.requeue counts the attempt. Returns null, and does nothing, where queen.acknowledge would return false.';
 
 CREATE FUNCTION queen.reject(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reject';
 COMMENT ON FUNCTION queen.reject(uuid, uuid, text) IS
 'Reports that a delivered message failed. It is redelivered after the queue''s retry_delay, or becomes a dead letter with this error if this was its last delivery (max_delivery_attempts). Returns false, and does nothing, if the receipt has expired, was already used, or is unknown.';
+
+CREATE FUNCTION queen.requeue(message_id uuid, receipt uuid)
+RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_requeue';
+COMMENT ON FUNCTION queen.requeue(uuid, uuid) IS
+'Gives a delivered message back without counting the attempt, for a worker that is stopping. The message can be dequeued again at once. Returns false, and does nothing, where queen.acknowledge would.';
+
+CREATE FUNCTION queen.requeue_batch(message_ids uuid[], receipts uuid[])
+RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_requeue_batch';
+COMMENT ON FUNCTION queen.requeue_batch(uuid[], uuid[]) IS
+'Calls queen.requeue for several messages and returns the results in their order. Raises 22023 if the arrays have different lengths.';
 
 CREATE FUNCTION queen.count_messages(queue text, OUT priority text, OUT ready bigint, OUT in_flight bigint, OUT exhausted bigint,
 	OUT expired bigint, OUT oldest_at timestamptz)

@@ -2,9 +2,9 @@
 
 CREATE FUNCTION queen.pop(queue text, consumer_group text DEFAULT 'default', max_messages integer DEFAULT 1,
 	partition text DEFAULT NULL, max_partitions integer DEFAULT 1, lease_time interval DEFAULT NULL,
-	auto_ack boolean DEFAULT false, wait interval DEFAULT '0')
+	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_pop';
-COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, boolean, interval) IS
+COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
 'Leases messages of a log queue to a consumer. It deletes nothing: they are redelivered unless you call queen.ack. By default they all come from one partition, however large max_messages is. Until the lease ends, the group gets nothing else from that partition.
 
 Arguments:
@@ -16,8 +16,9 @@ Arguments:
   lease_time: how long each lease lasts, 1 s to 12 h; null means the queue''s lease_time
   auto_ack: completes the messages when this transaction commits, without a lease
   wait: how long to sleep if there is no message, up to 1 day. The call keeps its snapshot, which holds back vacuum, so prefer queen.wait
+  ack: leases to complete first, as queen.ack_all does; this saves a commit. A call that completes a lease does not wait
 
-The call never waits for a lock. A message that was delivered before and not completed is delivered alone. Errors: 25000 outside READ COMMITTED, 22023 for lease_time together with auto_ack, XX001 for a damaged message.';
+The call never waits for a locked partition, and returns fewer messages when the queue''s limits require it. A message that was delivered before and not completed is delivered alone. Errors: 25000 outside READ COMMITTED, 22023 for lease_time together with auto_ack, XX001 for a damaged message.';
 
 CREATE FUNCTION queen.peek(queue text, partition text DEFAULT 'Default', from_offset bigint DEFAULT NULL,
 	max_messages integer DEFAULT 10)

@@ -28,3 +28,17 @@ CREATE VIEW queen.pg_stat_queen_blocked AS
 	LEFT JOIN pg_catalog.pg_prepared_xacts p ON p.transaction OPERATOR(pg_catalog.=) b.blocking_xid;
 COMMENT ON VIEW queen.pg_stat_queen_blocked IS
 'Partitions that have a message for a group and cannot deliver it now. reason is retry delay (the next message has failed and waits), open transaction (a consumer has taken or completed messages in a transaction that is still running), or behind a push (the next message belongs to a running transaction). blocking_pid is the process of that transaction, blocking_gid its name if it is prepared, and blocking_since when it began or was prepared. Read from the tables.';
+
+CREATE FUNCTION queen.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text,
+	OUT in_flight bigint, OUT delivered bigint, OUT waiting_since timestamptz)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_stat_limits';
+COMMENT ON FUNCTION queen.stat_limits() IS 'Rows of pg_stat_queen_limits, of all tenants.';
+
+CREATE VIEW queen.pg_stat_queen_limits AS SELECT s.* FROM queen.stat_limits() s;
+COMMENT ON VIEW queen.pg_stat_queen_limits IS
+'One row for each work queue or consumer group that has limits, and one for each key whose new messages are held back by a per-key limit. The counts are null on a standby, and while the queue has no consumers.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.key IS 'Null in the row of the whole queue or group.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.at_limit IS 'The option or setting that prevents the next delivery, or null.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.in_flight IS 'Messages or partitions that consumers have, including those in open transactions. Null without a limit on them.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.delivered IS 'Messages delivered within the interval of the rate limit. Null without one.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.waiting_since IS 'When the oldest waiting message of the key was enqueued.';

@@ -1,6 +1,7 @@
 /*
  * module.cpp: the library's entry point. Runs once in each process that loads it. Raises if a setting's name is taken.
  */
+#include "admission/admission.h"
 #include "hotlist/gates.h"
 #include "hotlist/journal.h"
 #include "hotlist/pool.h"
@@ -52,6 +53,7 @@ _PG_init(void)
 	queen::drifted_init();
 	queen::snapshot_init();
 	queen::claim_marks_init();
+	queen::ledger_init();
 	queen::timer_wakeup_init();
 	queen::timer_counts_init();
 	queen::attended_init();
@@ -60,6 +62,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::log_push, &queen::push_participant);
 	queen::transaction_join(queen::TransactionStage::log_cursors, &queen::cursor_changes_participant);
 	queen::transaction_join(queen::TransactionStage::failed_deliveries, &queen::failed_delivery_participant);
+	queen::transaction_join(queen::TransactionStage::admission, &queen::admission_participant);
 	queen::transaction_join(queen::TransactionStage::hotlist, &queen::journal_participant);
 	queen::transaction_join(queen::TransactionStage::waiting, &queen::waiting_participant);
 	queen::transaction_join(queen::TransactionStage::work_put, &queen::put_participant);

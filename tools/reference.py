@@ -175,7 +175,8 @@ def values_of(option_type: str, low: int, high: int) -> str:
     span = f"{duration(low)} to {duration(high)}"
     return {"duration": span, "age": f"`off`, or {span}", "backoff": f"`exponential`, or {span}",
             "integer": f"{low} to {high}", "codec": f"`none`, `zstd`, `zstd:{low}` to `zstd:{high}`",
-            "boolean": "`true`, `false`", "on_duplicate": "`drop`, `error`"}[option_type]
+            "boolean": "`true`, `false`", "on_duplicate": "`drop`, `error`", "limit": f"`off`, or {low} to {high}",
+            "dedup_end": "`delivered`, `done`, `window`"}[option_type]
 
 
 def options_text(kind: str) -> str:

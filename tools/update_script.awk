@@ -13,7 +13,7 @@ BEGIN {
 		}
 		if (in_body)
 			body[name] = body[name] (body[name] == "" ? "" : "\n") line
-		if (line ~ /\$\$;$/)
+		if (line ~ /\$\$;$/ || line ~ /MODULE_PATHNAME.*;$/)
 			in_body = 0
 		if (line ~ /^COMMENT ON /)
 			in_comment = 1

@@ -52,9 +52,10 @@ BEGIN
 		LEFT JOIN (VALUES
 			('{push, push_batch, push_bytes, schedule, schedule_cron, peek}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
-			('{acknowledge, change_visibility, reject}', 'token', 'receipt'),
-			('{enqueue}', 'spread', 'CASE WHEN delay IS NULL AND deliver_at IS NULL THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
-			('{enqueue_batch}', 'spread', 'queen_proxy.random_node(queue)'),
+			('{acknowledge, change_visibility, reject, requeue}', 'token', 'receipt'),
+			('{enqueue}', 'spread', 'CASE WHEN delay IS NULL AND deliver_at IS NULL AND key IS NULL AND dedup_key IS NULL
+				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
+			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{pop}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
 			('{dequeue}', 'take', $$'default', NULL$$),
 			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.each_ack_all($1) r'),
@@ -62,10 +63,10 @@ BEGIN
 			('{extend_all}', 'split', $$
 				SELECT ARRAY(SELECT held FROM queen_proxy.each_extend_all($1, $2) r, unnest(r.result) held
 					ORDER BY array_position($1, held))$$),
-			('{acknowledge_batch}', 'split', $$
+			('{acknowledge_batch, requeue_batch}', 'split', $$
 				-- a node raises the error for arrays that do not match
-				SELECT FROM queen_proxy.acknowledge_batch((queen_proxy.node_numbers())[1], $1, $2) WHERE (cardinality($1) = cardinality($2)) IS NOT TRUE;
-				SELECT r.result FROM queen_proxy.each_acknowledge_batch($1, $2) WITH ORDINALITY r JOIN (
+				SELECT FROM queen_proxy.%1$s((queen_proxy.node_numbers())[1], $1, $2) WHERE (cardinality($1) = cardinality($2)) IS NOT TRUE;
+				SELECT r.result FROM queen_proxy.each_%1$s($1, $2) WITH ORDINALITY r JOIN (
 					SELECT n, row_number() OVER (ORDER BY queen_proxy.issuer_of(receipt, nodes), n) AS place
 					FROM queen_proxy.node_numbers() nodes, unnest($2) WITH ORDINALITY u (receipt, n)) i ON i.place = r.ordinality
 				ORDER BY i.n$$),
@@ -171,6 +172,7 @@ BEGIN
 					n integer;
 				BEGIN
 					SELECT %s INTO group_name, partition_name;
+					%s
 					<<rounds>>
 					LOOP
 						nodes := queen_proxy.nodes_in_turn(queue, partition_name);
@@ -196,7 +198,7 @@ BEGIN
 						wait := least(deadline - clock_timestamp(), wait);
 						EXIT WHEN wait <= '0' OR NOT queen_proxy.wait(queue, group_name, wait, partition_name);
 					END LOOP;
-				END$$, f.how, respond);
+				END$$, f.how, CASE f.name WHEN 'pop' THEN 'PERFORM queen_cluster.ack_all(ack) WHERE cardinality(ack) > 0;' END, respond);
 		WHEN 'read', 'change' THEN
 			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change');
 			body := format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments));
@@ -222,10 +224,10 @@ BEGIN
 						PERFORM queen_proxy.raise_failure(failure);
 					END IF;
 				END
-				$$ $create$, f.name, oidvectortypes(f.proargtypes), CASE f.name WHEN 'acknowledge_batch' THEN '$2' ELSE '$1' END,
-				CASE f.name WHEN 'acknowledge_batch' THEN 'ARRAY(SELECT id FROM queen_proxy.node_numbers() nodes, unnest($1, $2) u (id, receipt)
+				$$ $create$, f.name, oidvectortypes(f.proargtypes), CASE WHEN f.name LIKE '%batch' THEN '$2' ELSE '$1' END,
+				CASE WHEN f.name LIKE '%batch' THEN 'ARRAY(SELECT id FROM queen_proxy.node_numbers() nodes, unnest($1, $2) u (id, receipt)
 					WHERE queen_proxy.issuer_of(receipt, nodes) = i.node), i.part' ELSE replace(arguments, '$1', 'i.part') END);
-			body := f.how;
+			body := format(f.how, f.name);
 		END CASE;
 
 		EXECUTE format('CREATE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE %s SET search_path = pg_catalog, pg_temp AS %L',

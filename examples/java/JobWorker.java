@@ -46,7 +46,7 @@ public class JobWorker {
         try {
             for (long extended = System.nanoTime(); !finishes(call); ) {
                 if (stopping) { // another worker takes over at once
-                    run(conn, "SELECT queen.change_visibility(?, ?, '0')", job.id(), job.receipt());
+                    run(conn, "SELECT queen.requeue(?, ?)", job.id(), job.receipt());
                     return;
                 }
                 if (System.nanoTime() - extended > job.seconds() * 1e9 / 3) {

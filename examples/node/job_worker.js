@@ -20,15 +20,15 @@ async function work(client) {
   const { rows: [job] } = await client.query(
     "SELECT *, date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')");
   if (!job) return client.query("CALL queen.wait('mails')");
-  const run = async (sql, value) => {
-    const { rowCount } = await client.query(sql, [job.message_id, job.receipt, value]);
+  const run = async (sql, ...values) => {
+    const { rowCount } = await client.query(sql, [job.message_id, job.receipt, ...values]);
     if (!rowCount) throw new Error('the visibility timeout has expired');
   };
   const hideFor = (seconds) => run('SELECT 1 WHERE queen.change_visibility($1, $2, $3) IS NOT NULL', `${seconds} s`);
   const call = Promise.allSettled([handle(job.message_id, job.message, job.headers?.traceparent)]);
   let extended = performance.now();
   while (!await Promise.race([call, sleep(200)])) {
-    if (stopping) return hideFor(0); // another worker takes over at once
+    if (stopping) return run('SELECT queen.requeue($1, $2)'); // another worker takes over at once
     if (performance.now() - extended > job.seconds * 1000 / 3) {
       extended = performance.now();
       await hideFor(job.seconds);

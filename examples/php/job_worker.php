@@ -50,7 +50,7 @@ function work(PDO $db, bool &$stopping): void
     try {
         foreach (handle($job->message_id, $job->message, $job->traceparent) as $_) {
             if ($stopping && microtime(true) - $began > 0.2) { // another worker takes over at once
-                run($db, $job, 'SELECT queen.change_visibility(:id, :receipt, :value)', '0 s');
+                $db->prepare('SELECT queen.requeue(?, ?)')->execute([$job->message_id, $job->receipt]);
                 return;
             }
             if (microtime(true) - $extended > $job->seconds / 3) {

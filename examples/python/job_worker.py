@@ -42,7 +42,7 @@ def work(conn: psycopg.Connection[Any]) -> None:
     extended = time.monotonic()
     while not futures.wait([call], timeout=0.2).done:
         if stopping.is_set():   # another worker takes over at once
-            conn.execute("SELECT queen.change_visibility(%s, %s, '0')", delivery)
+            conn.execute("SELECT queen.requeue(%s, %s)", delivery)
             return
         if time.monotonic() - extended > job.duration.total_seconds() / 3:
             extended = time.monotonic()

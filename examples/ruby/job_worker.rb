@@ -19,8 +19,8 @@ end
 
 def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
-def run(conn, job, sql, value)
-  result = conn.exec_params(sql, [job['message_id'], job['receipt'], value])
+def run(conn, job, sql, *values)
+  result = conn.exec_params(sql, [job['message_id'], job['receipt'], *values])
   raise 'the visibility timeout has expired' if result.cmd_tuples.zero?
 end
 
@@ -39,7 +39,7 @@ def work(conn)
   end
   extended = now
   until call.join(0.2)
-    return hide(conn, job, 0) if $stopping # another worker takes over at once
+    return run(conn, job, 'SELECT queen.requeue($1, $2)') if $stopping # another worker takes over at once
     next if now - extended < job['seconds'].to_f / 3
 
     extended = now

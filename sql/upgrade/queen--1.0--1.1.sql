@@ -17,7 +17,7 @@ BEGIN
 			ALTER VIEW queen.pg_stat_queen_blocked RESET (check_option);
 			writers_ended := true;
 			-- a transaction that has read these may be waiting to write
-			LOCK TABLE queen.queues, queen.log_groups NOWAIT;
+			LOCK TABLE queen.queues, queen.log_groups, queen.messages NOWAIT;
 			EXIT;
 		EXCEPTION WHEN lock_not_available THEN
 			IF NOT writers_ended THEN
@@ -27,7 +27,7 @@ BEGIN
 		END;
 	END LOOP;
 	-- The library knows columns by their numbers.
-	SELECT a.attrelid INTO altered FROM pg_catalog.pg_attribute a, (VALUES ('queen.queues', 23), ('queen.log_groups', 8)) t (name, known)
+	SELECT a.attrelid INTO altered FROM pg_catalog.pg_attribute a, (VALUES ('queen.queues', 23), ('queen.log_groups', 8), ('queen.messages', 16)) t (name, known)
 	WHERE a.attrelid OPERATOR(pg_catalog.=) t.name::pg_catalog.regclass AND a.attnum OPERATOR(pg_catalog.>) t.known;
 	IF FOUND THEN
 		RAISE EXCEPTION 'table % has, or had, columns that are not the extension''s', altered
@@ -36,6 +36,40 @@ BEGIN
 END
 $$;
 ALTER TABLE queen.queues ADD COLUMN more_options jsonb;
+
+-- ---- keys, limits, deduplication of jobs ----
+
+ALTER TABLE queen.messages ADD COLUMN key_hash bigint;
+DROP INDEX IF EXISTS queen.messages_in_flight_age_idx;
+CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
+
+-- The last message that was enqueued with each dedup_key.
+CREATE TABLE queen.job_keys (
+	log_id          bigint      NOT NULL,
+	key_hash        uuid        NOT NULL,   -- XXH3, 128 bits, of the dedup_key
+	message_id      uuid        NOT NULL,
+	enqueued_at     timestamptz NOT NULL,
+	PRIMARY KEY (log_id, key_hash)
+) WITH (fillfactor = 90, vacuum_truncate = off);
+SELECT pg_catalog.pg_extension_config_dump('queen.job_keys', '');
+
+-- Deliveries that count towards a rate limit. Shared memory enforces the limit; these rows are read when it starts empty.
+CREATE TABLE queen.recent_deliveries (
+	queue_id        bigint      NOT NULL,
+	group_id        bigint      NOT NULL,   -- 0 in a work queue
+	expires_at      timestamptz NOT NULL,
+	serial          bigint      NOT NULL,
+	delivered_at    timestamptz NOT NULL,
+	key_hash        bigint      NOT NULL,   -- 0: none
+	messages        bigint      NOT NULL,
+	PRIMARY KEY (queue_id, group_id, expires_at, serial)
+) WITH (vacuum_truncate = off);
+SELECT pg_catalog.pg_extension_config_dump('queen.recent_deliveries', '');
+
+-- as installed: requeue
+-- as installed: requeue_batch
+-- as installed: stat_limits
+CREATE VIEW queen.pg_stat_queen_limits AS SELECT s.* FROM queen.stat_limits() s;
 
 -- ---- several leases at once ----
 
@@ -57,13 +91,11 @@ CREATE OR REPLACE VIEW queen.pg_stat_queen_blocked AS
 
 -- ---- new arguments ----
 
--- A function that gets an argument is another one. Who may call the old one may call the new one: see the end of "rights".
+-- These functions are dropped and created again, and keep their grants: see the end of "rights".
 SELECT pg_catalog.set_config('queen_update.rights', coalesce(pg_catalog.jsonb_agg(pg_catalog.jsonb_build_object(
 		'name', p.proname, 'grantee', a.grantee, 'grantable', a.is_grantable))::pg_catalog.text, '[]'), true)
 FROM pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
 WHERE a.grantee OPERATOR(pg_catalog.<>) ALL (ARRAY[p.proowner, 'pg_monitor'::pg_catalog.regrole::pg_catalog.oid]) AND p.oid OPERATOR(pg_catalog.=) ANY (ARRAY[
-		'queen.redrive(pg_catalog.text, pg_catalog.text, pg_catalog.int8[], pg_catalog.int4)',
-		'queen.subscribe(pg_catalog.text, pg_catalog.text, pg_catalog.text)',
 		'queen.stat_groups()',
 		'queen.stat_queues()',
 		'queen.change_rights(pg_catalog.text, pg_catalog.text, pg_catalog.bool)',
@@ -75,14 +107,33 @@ WHERE a.grantee OPERATOR(pg_catalog.<>) ALL (ARRAY[p.proowner, 'pg_monitor'::pg_
 		'queen.revoke_admin(pg_catalog.text)'
 	]::pg_catalog.regprocedure[]::pg_catalog.oid[]);
 
-DROP FUNCTION queen.redrive(text, text, bigint[], integer);
-CREATE FUNCTION queen.redrive(queue text, consumer_group text DEFAULT NULL, dead_ids bigint[] DEFAULT NULL,
-	max_rows integer DEFAULT 1000, to_group_only boolean DEFAULT false)
-RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_redrive';
-
-DROP FUNCTION queen.subscribe(text, text, text);
-CREATE FUNCTION queen.subscribe(queue text, consumer_group text, start text DEFAULT 'earliest', expires interval DEFAULT NULL)
-RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_subscribe';
+-- Dropping the functions that applications call would fail running statements, and be refused if a view or function depends on them.
+-- No command adds an argument, so each is created as an overload, whose arguments are then copied to the existing function.
+SELECT pg_catalog.set_config('queen_update.functions', pg_catalog.array_agg(p.oid)::pg_catalog.text, true)
+FROM pg_catalog.pg_proc p WHERE p.pronamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace::pg_catalog.oid;
+-- as installed: pop
+-- as installed: enqueue
+-- as installed: enqueue_batch
+-- as installed: schedule
+-- as installed: schedule_cron
+-- as installed: redrive
+-- as installed: subscribe
+DO $$
+DECLARE
+	existing CONSTANT pg_catalog.oid[] := pg_catalog.current_setting('queen_update.functions');
+	longer pg_catalog.pg_proc;
+BEGIN
+	FOR longer IN
+		SELECT * FROM pg_catalog.pg_proc p
+		WHERE p.pronamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace::pg_catalog.oid AND p.oid OPERATOR(pg_catalog.<>) ALL (existing)
+	LOOP
+		EXECUTE pg_catalog.format('DROP FUNCTION %s', longer.oid::pg_catalog.regprocedure);
+		UPDATE pg_catalog.pg_proc p SET pronargs = longer.pronargs, pronargdefaults = longer.pronargdefaults, proargtypes = longer.proargtypes,
+			proallargtypes = longer.proallargtypes, proargmodes = longer.proargmodes, proargnames = longer.proargnames, proargdefaults = longer.proargdefaults
+		WHERE p.oid OPERATOR(pg_catalog.=) ANY (existing) AND p.proname OPERATOR(pg_catalog.=) longer.proname AND p.prosrc OPERATOR(pg_catalog.=) longer.prosrc;
+	END LOOP;
+END
+$$;
 
 -- ---- groups that expire, and that are unsubscribed from all queues ----
 
@@ -221,8 +272,9 @@ BEGIN
 		WHERE a.grantee OPERATOR(pg_catalog.<>) p.proowner AND p.oid OPERATOR(pg_catalog.=) ANY (ARRAY[
 			'queen.extend_all(pg_catalog.uuid[], pg_catalog.interval)',
 			'queen.release_all(pg_catalog.uuid[])',
-			'queen.redrive(pg_catalog.text, pg_catalog.text, pg_catalog.int8[], pg_catalog.int4, pg_catalog.bool)',
-			'queen.subscribe(pg_catalog.text, pg_catalog.text, pg_catalog.text, pg_catalog.interval)',
+			'queen.requeue(pg_catalog.uuid, pg_catalog.uuid)',
+			'queen.requeue_batch(pg_catalog.uuid[], pg_catalog.uuid[])',
+			'queen.stat_limits()',
 			'queen.bucket(pg_catalog.text, pg_catalog.text)',
 			'queen.stat_groups()',
 			'queen.stat_queues()',
@@ -243,7 +295,8 @@ BEGIN
 	FOR given IN
 		SELECT c.oid::pg_catalog.regclass AS relation, a.grantee FROM pg_catalog.pg_class c, pg_catalog.aclexplode(c.relacl) a
 		WHERE a.grantee OPERATOR(pg_catalog.<>) c.relowner AND c.oid OPERATOR(pg_catalog.=) ANY (ARRAY[
-			'queen.queue_grants', 'queen.channel_secret', 'queen.pg_stat_queen_tenants']::pg_catalog.regclass[]::pg_catalog.oid[])
+			'queen.queue_grants', 'queen.channel_secret', 'queen.pg_stat_queen_tenants', 'queen.job_keys', 'queen.recent_deliveries',
+			'queen.pg_stat_queen_limits']::pg_catalog.regclass[]::pg_catalog.oid[])
 	LOOP
 		EXECUTE pg_catalog.format('REVOKE ALL ON %s FROM %s CASCADE', given.relation,
 			CASE WHEN given.grantee OPERATOR(pg_catalog.=) 0 THEN 'PUBLIC' ELSE given.grantee::pg_catalog.regrole::pg_catalog.text END);
@@ -259,6 +312,8 @@ END
 $$;
 GRANT EXECUTE ON FUNCTION queen.stat_groups() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_queues() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.stat_limits() TO pg_monitor;
+GRANT SELECT ON queen.pg_stat_queen_limits TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_tenants TO pg_monitor;
 
 -- What roles had of the functions that were replaced. It is theirs, not the extension's: a dump has to name it.

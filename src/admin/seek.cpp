@@ -15,6 +15,7 @@
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"
+#include "admission/admission.h"
 
 namespace queen
 {
@@ -104,6 +105,7 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	else
 		era_update(&seek->cursors);
 	partition_seek_unlock(partition_id);
+	admission_release(scope_id(own_tables(), seek->queue_id, seek->group_id), seek->queue_id, partition_id);
 	failed_delivery_forget(own_tables(), partition_id, seek->group_id);
 	journal_pending(own_tables(), seek->queue_id, seek->group_id, partition_id);
 }

@@ -32,6 +32,7 @@ enum class News : uint32
 	partition,	   /* a partition may have work */
 	queue,		   /* any partition of a queue may; for waiters without a ring */
 	new_partition, /* partitions of a log were created */
+	place,		   /* a limit of a consumer group may allow a delivery */
 	queue_event,   /* a queue's row or groups changed */
 	new_queue,	   /* a queue of that name was created */
 };

@@ -55,7 +55,7 @@ needs_look(const WaitCalls *calls, WaitLook *found, uint64 generation, bool even
 
 	const RingNews news = ring_news(found->ring);
 
-	found->ready = news == RingNews::ready && calls->ready_is_enough;
+	found->ready = news == RingNews::ready && calls->ready_is_enough && !found->limited;
 	return news != RingNews::nothing && !found->ready;
 }
 

@@ -20,6 +20,7 @@ struct WaitLook
 	bool ready;
 	core::hotlist::Micros until; /* when work may appear without a wake; `never` if unknown */
 	core::hotlist::RingRef ring; /* shows whether another look is worthwhile; id 0: always look */
+	bool limited;				 /* the ring's candidates may be refused */
 };
 
 struct WaitCalls

@@ -1,7 +1,7 @@
 /*
  * work_states.cpp: the stored counts of work queues, corrected for what time has changed, and their oldest messages.
  *
- * Visits the overdue messages and one or two more of each priority, or all messages if that is less work.
+ * Visits messages that are in flight or overdue and the oldest new ones, or all messages if that is less work.
  *
  * Raises. Locks: AccessShareLock on tables. Runs in the keeper and in backends, also on a standby.
  */
@@ -24,9 +24,6 @@ constexpr int64 messages_per_seek = 7;
 constexpr int64 expected_time = 10 * 1000;
 constexpr int64 expected_time_per_visit = 5;
 
-/* Concurrent calls may enqueue in another order than that of their times. */
-constexpr int64 age_slack = USECS_PER_SEC;
-
 /* Queues in which one collection looks for messages that are not counted. */
 constexpr int max_probed = 32;
 constinit int64 next_probed = 0; /* a log_id */
@@ -44,7 +41,7 @@ struct Floors
 {
 	int64 ready = core::mark_bottom;		   /* an enqueue_order */
 	TimestampTz in_flight = core::mark_bottom; /* a visible_at */
-	TimestampTz age = DT_NOBEGIN;			   /* an enqueued_at of messages in flight */
+	int64 keyed = keyed_orders;				   /* an enqueue_order of messages with a key */
 };
 
 /* One priority of a queue. */
@@ -72,7 +69,6 @@ struct Pass
 	MessageTable messages;
 	IndexScan ready;
 	IndexScan in_flight;
-	IndexScan age;
 	bool from_floors;
 	TimestampTz expiry_floor; /* an expires_at, of all queues */
 	int64 visits;			  /* messages and seeks */
@@ -219,9 +215,9 @@ scan_expired(Pass *pass)
 	index_scan_close(&scan);
 }
 
-/* Count the messages whose visibility timeout has ended. Lowers *oldest to the enqueue time of each. */
+/* Count the messages whose visibility timeout has ended. */
 void
-scan_lapsed(Pass *pass, Lane *lane, TimestampTz *oldest)
+scan_lapsed(Pass *pass, Lane *lane)
 {
 	IndexScan *scan = &pass->in_flight;
 
@@ -230,52 +226,45 @@ scan_lapsed(Pass *pass, Lane *lane, TimestampTz *oldest)
 	while (index_scan_next(scan))
 	{
 		pass->visits++;
-		*oldest = Min(*oldest, slot_int8(scan->slot, message_col_enqueued_at));
 		count_message(lane, scan->slot, pass->now);
 	}
 }
 
-/* The first message that was never delivered and has not expired, even if it is being dequeued. Lowers *oldest. */
+/* The first message in a range of orders that was never delivered and has not expired, even if it is being dequeued. */
 bool
-find_oldest_ready(Pass *pass, Lane *lane, TimestampTz *oldest)
+find_oldest_ready(Pass *pass, Lane *lane, int64 *floor, int64 last)
 {
 	IndexScan *scan = &pass->ready;
 
-	message_scan_start(scan, MarkedIndex::ready, lane->queue->log_id, lane->priority, lane->floors.ready);
+	message_scan_start_until(scan, MarkedIndex::ready, lane->queue->log_id, lane->priority, *floor, last);
 	while (index_scan_next(scan))
 	{
-		const TimestampTz enqueued_at = slot_int8(scan->slot, message_col_enqueued_at);
-
 		pass->visits++;
 		if (slot_int8(scan->slot, message_col_expires_at) <= pass->now)
 			continue;
-		lane->floors.ready = slot_int8(scan->slot, message_col_order);
-		lane->gauges->oldest_ready = Min(lane->gauges->oldest_ready, enqueued_at);
-		*oldest = Min(*oldest, enqueued_at);
+		*floor = slot_int8(scan->slot, message_col_order);
+		lane->gauges->oldest_ready = Min(lane->gauges->oldest_ready, slot_int8(scan->slot, message_col_enqueued_at));
 		return true;
 	}
 	return false;
 }
 
-/* The oldest message in flight. Lowers *oldest, also for the lapsed messages before it. */
+/*
+ * Visit the messages in flight; an index on their age would slow down every delivery. Starting with the last leases
+ * and stopping at their number avoids most entries of completed messages.
+ */
 bool
-find_oldest_in_flight(Pass *pass, Lane *lane, TimestampTz *oldest)
+find_oldest_in_flight(Pass *pass, Lane *lane)
 {
-	IndexScan *scan = &pass->age;
+	IndexScan *scan = &pass->in_flight;
+	Gauges *gauges = lane->gauges;
+	int64 seen = 0;
 
-	index_scan_start(scan, {lane->queue->log_id, lane->priority, {key_from, lane->floors.age}});
-	while (index_scan_next(scan))
-	{
-		const TimestampTz enqueued_at = slot_int8(scan->slot, message_col_enqueued_at);
-
-		pass->visits++;
-		*oldest = Min(*oldest, enqueued_at);
-		if (slot_int8(scan->slot, message_col_visible_at) <= pass->now)
-			continue;
-		lane->gauges->oldest_in_flight = enqueued_at;
-		return true;
-	}
-	return false;
+	message_scan_start(scan, MarkedIndex::in_flight, lane->queue->log_id, lane->priority, pass->now + 1);
+	for (; seen < gauges->in_flight && index_scan_next(scan, BackwardScanDirection); seen++)
+		gauges->oldest_in_flight = Min(gauges->oldest_in_flight, slot_int8(scan->slot, message_col_enqueued_at));
+	pass->visits += seen;
+	return seen > 0;
 }
 
 /* Seeks only where something is counted, so ten thousand empty queues cost no more than their rows of counts. */
@@ -284,19 +273,21 @@ scan_lane(Pass *pass, Lane *lane)
 {
 	const int64 unexpired = lane->ready.stored - lane->ready.seen;
 	Gauges *gauges = lane->gauges;
-	TimestampTz oldest = pass->now; /* of the messages that are in flight, or may be later */
 
 	if (lane->in_flight.stored != 0)
-		scan_lapsed(pass, lane, &oldest);
+		scan_lapsed(pass, lane);
 	gauges->in_flight = lane->in_flight.stored - lane->in_flight.seen;
 	gauges->ready += unexpired;
 	/* if a scan from the bottom finds no message, there is none and the count is wrong */
-	if (gauges->in_flight > 0 && !find_oldest_in_flight(pass, lane, &oldest))
+	if (gauges->in_flight > 0 && !find_oldest_in_flight(pass, lane))
 		lane->in_flight.seen_all = !pass->from_floors;
-	if (unexpired > 0 && !find_oldest_ready(pass, lane, &oldest))
-		lane->ready.seen_all = !pass->from_floors;
-	else
-		lane->floors.age = oldest - age_slack;
+	if (unexpired > 0)
+	{
+		const bool keyless = find_oldest_ready(pass, lane, &lane->floors.ready, keyed_orders - 1);
+
+		if (!find_oldest_ready(pass, lane, &lane->floors.keyed, PG_INT64_MAX) && !keyless)
+			lane->ready.seen_all = !pass->from_floors;
+	}
 	pass->visits += (lane->in_flight.stored != 0) + (gauges->in_flight > 0) + (unexpired > 0);
 }
 
@@ -332,23 +323,16 @@ void
 scan_indexes(Pass *pass)
 {
 	const TimestampTz began = GetCurrentTimestamp();
-	Relation table = pass->messages.table;
-	Relation by_age =
-		open_partial_index(table, {message_col_log_id + 1, message_col_priority + 1, message_col_enqueued_at + 1},
-						   message_col_state + 1, "IN_FLIGHT", AccessShareLock);
 
 	message_scan_open(&pass->ready, &pass->messages, MarkedIndex::ready, pass->snapshot);
 	message_scan_open(&pass->in_flight, &pass->messages, MarkedIndex::in_flight, pass->snapshot);
-	index_scan_open(&pass->age, table, by_age, pass->snapshot);
 	load_floors(pass);
 	scan_expired(pass);
 	each_lane(pass, [&](Lane *lane) { scan_lane(pass, lane); });
 	if (!pass->from_floors)
 		probe(pass);
-	index_scan_close(&pass->age);
 	index_scan_close(&pass->in_flight);
 	index_scan_close(&pass->ready);
-	index_close(by_age, NoLock);
 	if (pass->from_floors || GetCurrentTimestamp() - began > expected_time + expected_time_per_visit * pass->visits)
 		save_floors(pass);
 }

@@ -40,6 +40,13 @@ name_datum(Name name)
 	return PointerGetDatum(cstring_to_text_with_len(name.data, name.size));
 }
 
+/* Is an argument given? The functions of version 1.0 lack those that were added later. */
+inline bool
+has_argument(FunctionCallInfo fcinfo, int argno)
+{
+	return argno < PG_NARGS() && !PG_ARGISNULL(argno);
+}
+
 /* Raise 22004: what ("queue", "lease", …) must not be null. */
 [[noreturn]] void raise_null_argument(const char *what);
 

@@ -21,6 +21,7 @@ enum class LockClass : uint16
 	work_log = 0x5159,	   /* a work queue, against drop and purge */
 	recount = 0x515A,	   /* the counts of a work queue, while they are repaired */
 	create_group = 0x515B, /* a hash of the name of a new consumer group */
+	limits = 0x515E,	   /* a hash of a queue or group, while its leases are counted */
 	load = 0x5160,		   /* the database, while a dump is restored */
 };
 

@@ -35,6 +35,8 @@ constexpr const char *const names[name_count] = {
 	"messages",
 	"queue_priority_shards",
 	"queue_priority_state_shard",
+	"job_keys",
+	"recent_deliveries",
 	"queue_ids",
 	"partition_ids",
 	"group_ids",
@@ -44,7 +46,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 5, 5, 4, 9, 4, 3, 15, 19, 17, 14, 16, 4, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 5, 5, 4, 9, 4, 3, 15, 19, 17, 14, 17, 4, 7, 4, 7};
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -74,6 +76,12 @@ constinit uint64 names_changed = 1;
 /* the load whose relations this transaction has locked for its pushes; 0: none */
 constinit uint64 locked_for_push = 0;
 
+bool
+is_since_1_1(int name)
+{
+	return name >= (int) Table::job_keys && name < table_count;
+}
+
 /* Fill the cache; false when any of the relations is missing. */
 bool
 load_oids()
@@ -92,7 +100,7 @@ load_oids()
 		for (int i = 0; i < name_count; i++)
 		{
 			oids[i] = get_relname_relid(names[i], schema);
-			if (!OidIsValid(oids[i]))
+			if (!OidIsValid(oids[i]) && !is_since_1_1(i))
 				return false;
 		}
 		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
@@ -108,7 +116,8 @@ int
 columns_of(int table)
 {
 	/* version 1.1 added a column to each of these */
-	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups));
+	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups ||
+												   table == (int) Table::messages));
 }
 
 /*
@@ -131,12 +140,24 @@ check_columns(Table table, Relation rel)
 						errhint("Bring library and extension to the same version with ALTER EXTENSION queen UPDATE.")));
 }
 
-/* The index predicate "column = value". Column 0 means no predicate. */
+/* The index predicate "column = value AND not_null IS NOT NULL". Column 0 leaves a condition out. */
 struct Predicate
 {
 	AttrNumber column;
-	const char *value;
+	const char *value; /* a literal */
+	AttrNumber not_null;
+
+	bool operator==(const Predicate &) const = default;
 };
+
+bool
+is_not_null_test(const Node *node, AttrNumber column)
+{
+	const NullTest *test = (const NullTest *) node;
+
+	return IsA(node, NullTest) && test->nulltesttype == IS_NOT_NULL && IsA(test->arg, Var) &&
+		   ((const Var *) test->arg)->varattno == column;
+}
 
 bool
 has_predicate(Relation index, const Predicate *wanted)
@@ -148,8 +169,11 @@ has_predicate(Relation index, const Predicate *wanted)
 
 	if (!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, nullptr))
 		predicate = RelationGetIndexPredicate(index);
-	if (wanted->column == 0 || list_length(predicate) != 1 || !IsA(linitial(predicate), OpExpr))
+	if (wanted->column == 0 || list_length(predicate) != 1 + (wanted->not_null != 0) ||
+		!IsA(linitial(predicate), OpExpr))
 		return wanted->column == 0 && predicate == NIL;
+	if (wanted->not_null != 0 && !is_not_null_test((const Node *) lsecond(predicate), wanted->not_null))
+		return false;
 	comparison = (const OpExpr *) linitial(predicate);
 	if (comparison->opno != TextEqualOperator || !IsA(linitial(comparison->args), Var) ||
 		!IsA(lsecond(comparison->args), Const))
@@ -310,7 +334,7 @@ added_columns()
 	StringInfoData found;
 
 	initStringInfo(&found);
-	for (int table = 0; table < table_count; table++)
+	for (int table = 0; table < table_count && !(is_since_1_1(table) && tables_are_of_1_0()); table++)
 	{
 		Relation rel = open_table((Table) table, AccessShareLock);
 		TupleDesc desc = RelationGetDescr(rel);
@@ -467,15 +491,43 @@ tables_were_dropped(Oid tables)
 static Relation
 open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique, Predicate wanted)
 {
-	List *indexes = RelationGetIndexList(table);
+	/* the indexes that were found, until any relation is invalidated */
+	struct Search
+	{
+		uint64 generation;
+		uint64 columns;
+		Oid table;
+		bool unique;
+		Predicate predicate;
+
+		bool operator==(const Search &) const = default;
+	};
+	static constinit struct
+	{
+		Search search;
+		Oid index;
+	} found[512] = {};
+	Search search = {invalidations, 0, RelationGetRelid(table), unique, wanted};
+	List *indexes;
 	ListCell *cell;
 
+	for (AttrNumber column : key)
+		search.columns = search.columns << 8 | (uint64) column;
+
+	auto &known =
+		found[hash_combine(murmurhash32(search.table), murmurhash32((uint32) search.columns)) % lengthof(found)];
+
+	/* our lock on the table keeps the index from being dropped */
+	if (known.search == search)
+		return index_open(known.index, mode);
+	indexes = RelationGetIndexList(table);
 	foreach (cell, indexes)
 	{
 		Relation index = index_open(lfirst_oid(cell), mode);
 
 		if (is_ours(table, index, key, unique, &wanted))
 		{
+			known = {search, RelationGetRelid(index)};
 			list_free(indexes);
 			return index;
 		}
@@ -492,9 +544,9 @@ open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode,
 
 Relation
 open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
-				   LOCKMODE mode)
+				   LOCKMODE mode, AttrNumber not_null)
 {
-	return open_index_of(table, key, mode, false, {column, value});
+	return open_index_of(table, key, mode, false, {column, value, not_null});
 }
 
 int64

@@ -1,8 +1,8 @@
 /*
  * relations.h: the extension's tables, their indexes and sequences.
  *
- * Tables are found by name in schema queen, and their OIDs are cached until a relcache invalidation. Indexes are looked
- * up each time, so REINDEX CONCURRENTLY never leaves a stale OID. Table locks last to the end of the transaction.
+ * Tables are found by name in schema queen, and their OIDs are cached until a relcache invalidation. So are those of
+ * indexes, so REINDEX CONCURRENTLY never leaves a stale one. Table locks last to the end of the transaction.
  * Functions that need the tables raise 42P01 if they are missing.
  */
 #ifndef QUEEN_SERVER_RELATIONS_H
@@ -31,6 +31,8 @@ enum class Table : int
 	messages,
 	queue_priority_shards,
 	queue_priority_state_shard,
+	job_keys, /* this and the following ones are missing in version 1.0 */
+	recent_deliveries,
 	count,
 };
 
@@ -117,9 +119,9 @@ bool tables_were_dropped(Oid tables);
  */
 Relation open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique = true);
 
-/* The same for a partial index WHERE column = value, of type text. It need not be unique. */
+/* The same for a partial index WHERE column = value, of type text, AND not_null IS NOT NULL. Need not be unique. */
 Relation open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
-							LOCKMODE mode);
+							LOCKMODE mode, AttrNumber not_null = 0);
 
 /* The next id of a sequence; raises 2200H when it is used up. */
 int64 next_id(Sequence sequence);

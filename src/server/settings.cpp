@@ -19,6 +19,7 @@ int setting_hotlist_idle_sweep_interval = 300;
 int setting_hotlist_reseed_interval = 30;
 int setting_hotlist_size = 64 * 1024;
 int setting_hotlist_window_batch = 100;
+int setting_limits_size = 32 * 1024;
 bool setting_log_hotlist = false;
 int setting_log_hotlist_rings = 10;
 int setting_maintain_interval = 60;
@@ -242,6 +243,9 @@ define_hotlist_settings()
 		"An empty string disables it.", &hotlist_trace_text, "", PGC_SUSET, 0, nullptr, nullptr, nullptr);
 	define_int("queen.hotlist_window_batch", &setting_hotlist_window_batch, 1, 1000000, at_start(), 0,
 			   "Sets the default of the queue option window_batch.", nullptr);
+	define_int("queen.limits_size", &setting_limits_size, 64, Min(MAX_KILOBYTES, 64 * 1024 * 1024), at_start(),
+			   GUC_UNIT_KB, "Sets the memory for the limits of queues and the turns of keys, shared by all databases.",
+			   nullptr);
 	define_bool("queen.log_hotlist", &setting_log_hotlist, PGC_SIGHUP,
 				"Logs the state of the hot-list every 30 seconds.", nullptr);
 	define_int("queen.log_hotlist_rings", &setting_log_hotlist_rings, 0, log_hotlist_most_rings, PGC_SIGHUP, 0,

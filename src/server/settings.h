@@ -17,6 +17,7 @@ extern int setting_flush_timeout;	 /* ms, 0: no limit */
 extern bool setting_hotlist;
 extern int setting_hotlist_idle_sweep_interval; /* s, 0: off */
 extern int setting_hotlist_reseed_interval;		/* s, 0: off */
+extern int setting_limits_size;					/* kB */
 extern int setting_hotlist_size;				/* kB, 0: off */
 extern int setting_hotlist_window_batch;
 extern bool setting_log_hotlist;

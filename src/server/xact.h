@@ -38,6 +38,7 @@ enum class TransactionStage : int
 	log_push,
 	log_cursors,
 	failed_deliveries, /* before the stages that wake other sessions, so that those see the counts */
+	admission,		   /* the same */
 	hotlist,
 	waiting,
 	work_put,

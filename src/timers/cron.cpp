@@ -13,6 +13,8 @@
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
 #include "timers/timers.h"
+#include "workqueue/keys.h"
+#include "log/names/queues.h"
 
 namespace queen
 {
@@ -94,7 +96,15 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	timezone = name_argument(fcinfo, 4, "timezone");
 	named_row_put(row, rule_col_misfire, PointerGetDatum(misfire_argument(fcinfo, 5)));
 	partition = name_argument(fcinfo, 6, "partition");
-	headers = headers_argument(fcinfo, 7);
+	headers = headers_with_key_argument(headers_argument(fcinfo, 7), fcinfo, 8);
+	if (has_argument(fcinfo, 8))
+	{
+		QueueRow queue;
+
+		/* a rule would create a missing queue as a log queue */
+		queue_get(name->tenant, name->queue, &queue);
+		queue_check_kind(&queue, QueueKind::work, "Leave out key, which is for work queues.");
+	}
 	recurrence_arguments(PG_GETARG_TEXT_PP(2), timezone, now, recurrence);
 	named_row_put(row, rule_col_cron, PG_GETARG_DATUM(2));
 	/* as the server's data spells it */

@@ -13,6 +13,7 @@
 #include "server/uuids.h"
 #include "timers/timers.h"
 #include "workqueue/put.h"
+#include "workqueue/keys.h"
 
 namespace queen
 {
@@ -45,24 +46,24 @@ mode_argument(FunctionCallInfo fcinfo, int argno)
 
 /* Parse priority and ttl. If the queue exists, its kind must agree with them and with the partition. */
 void
-work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, Name name, TimerMessage *message)
+work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_arg, Name name, TimerMessage *message)
 {
 	const bool partitioned = !is_default_partition(message->partition);
 	QueueTable queues;
 	QueueRow queue;
 
 	message->ttl = ttl_argument(fcinfo, ttl_arg);
-	if (!PG_ARGISNULL(priority_arg) || message->ttl != 0)
+	if (!PG_ARGISNULL(priority_arg) || message->ttl != 0 || has_argument(fcinfo, key_arg))
 		message->priority = PG_ARGISNULL(priority_arg) ? priority_medium : priority_argument(fcinfo, priority_arg);
 	if (message->priority != 0 && partitioned)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("partition cannot be combined with priority or ttl"),
-				 errhint("Work queues have priorities, log queues have partitions.")));
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("partition cannot be combined with priority, ttl, or key"),
+						errhint("Work queues have priorities, log queues have partitions.")));
 	queue_table_open(&queues, AccessShareLock);
 	if (queue_find(&queues, setting_tenant(), name, &queue))
 	{
 		if (message->priority != 0)
-			queue_check_kind(&queue, QueueKind::work, "A log queue has no priorities: leave priority and ttl out.");
+			queue_check_kind(&queue, QueueKind::work, "Leave out priority, ttl, and key, which are for work queues.");
 		else if (partitioned)
 			queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	}
@@ -134,7 +135,7 @@ QUEEN_FUNCTION(queen_cancel)
 QUEEN_FUNCTION(queen_cancel_prefix)
 
 /*
- * queen.schedule(queue, timer_key, message jsonb, deliver_at, delay, partition, priority, ttl, headers, mode) returns
+ * queen.schedule(queue, timer_key, message jsonb, deliver_at, delay, partition, priority, ttl, headers, mode, key) returns
  * (verdict, message_id)
  */
 Datum
@@ -151,9 +152,9 @@ queen_schedule(PG_FUNCTION_ARGS)
 		raise_null_argument("message");
 	message.deliver_at = deliver_at_argument(fcinfo, 3, 4);
 	message.partition = name_argument(fcinfo, 5, "partition");
-	work_arguments(fcinfo, 6, 7, name.queue, &message);
+	work_arguments(fcinfo, 6, 7, 10, name.queue, &message);
 	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log);
-	message.headers = headers_traced(headers_argument(fcinfo, 8));
+	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 8)), fcinfo, 10);
 	mode = mode_argument(fcinfo, 9);
 	push_check_size(VARSIZE_ANY_EXHDR(PG_GETARG_JSONB_P(2)), message.headers);
 	message.content = JsonbPGetDatum(PG_GETARG_JSONB_P(2));

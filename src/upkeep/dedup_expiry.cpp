@@ -7,14 +7,13 @@
 #include "log/names/queues.h"
 #include "log/push/dedup.h"
 #include "server/containers.h"
+#include "server/sweep.h"
 
 namespace queen
 {
 
 namespace
 {
-
-constexpr BlockNumber step_blocks = 256;
 
 struct WindowEntry
 {
@@ -74,45 +73,20 @@ window_of(Windows *windows, int64 partition_id)
 bool
 dedup_expire_step(BlockNumber *next)
 {
-	Relation table = open_table(Table::log_txns, RowExclusiveLock);
-	const BlockNumber end = RelationGetNumberOfBlocks(table);
 	const TimestampTz now = GetCurrentTimestamp();
-	Snapshot snapshot;
-	ItemPointerData first;
-	ItemPointerData last;
-	Windows windows;
-	TableScanDesc scan;
-	TupleTableSlot *slot;
+	Windows windows = {};
+	const bool more = sweep_step(Table::log_txns, next, [&](TupleTableSlot *slot) {
+		if (windows.of_log.table == nullptr)
+			windows_open(&windows);
 
-	if (*next >= end)
-	{
-		table_close(table, NoLock);
-		return false;
-	}
-	snapshot = register_latest_snapshot();
-	windows_open(&windows);
-	ItemPointerSet(&first, *next, FirstOffsetNumber);
-	*next = Min(end, *next + step_blocks);
-	ItemPointerSet(&last, *next - 1, MaxOffsetNumber);
-	slot = table_slot_create(table, nullptr);
-	scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
-	while (table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot))
-	{
-		ItemPointerData tid = slot->tts_tid;
-		int64 window;
+		const int64 window = window_of(&windows, slot_int8(slot, txn_col_partition_id));
 
-		CHECK_FOR_INTERRUPTS();
-		window = window_of(&windows, slot_int8(slot, txn_col_partition_id));
-		if (window != no_window && slot_int8(slot, txn_col_pushed_at) < now - window)
-			(void) delete_row_unless_locked(table, &tid, snapshot);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-	partition_table_close(&windows.partitions);
-	UnregisterSnapshot(snapshot);
-	table_close(table, NoLock);
-	CommandCounterIncrement();
-	return true;
+		return window != no_window && slot_int8(slot, txn_col_pushed_at) < now - window;
+	});
+
+	if (windows.of_log.table != nullptr)
+		partition_table_close(&windows.partitions);
+	return more;
 }
 
 } // namespace queen

@@ -15,6 +15,7 @@
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
 #include "workqueue/cleaner.h"
+#include "workqueue/job_keys.h"
 
 namespace queen
 {
@@ -165,6 +166,12 @@ maintain_step(MaintainPass *pass)
 			break;
 		case MaintainPhase::keys:
 			more = dedup_expire_step(&pass->block);
+			break;
+		case MaintainPhase::job_keys:
+			more = !tables_are_of_1_0() && job_keys_expire_step(&pass->block);
+			break;
+		case MaintainPhase::rates:
+			more = !tables_are_of_1_0() && rate_rows_expire_step(&pass->block);
 			break;
 		case MaintainPhase::dead_letters:
 			more = dead_letters_step(pass);

@@ -15,6 +15,8 @@ enum class MaintainPhase : int
 	retired_groups, /* groups that expire, and cursors of those that are gone */
 	segments,		/* retention, and expiry of empty partitions */
 	keys,			/* dedup_keys beyond their window */
+	job_keys,		/* those of work queues */
+	rates,			/* deliveries that no longer count towards a rate limit */
 	dead_letters,
 	messages, /* expired messages of work queues */
 	end,

@@ -116,7 +116,9 @@ clean_up(core::Micros now)
 core::Micros
 expire_keys(core::Micros now)
 {
-	static constinit Passes passes = {maintain_phase(MaintainPhase::keys), 50};
+	static constinit Passes passes = {maintain_phase(MaintainPhase::keys) | maintain_phase(MaintainPhase::job_keys) |
+										  maintain_phase(MaintainPhase::rates),
+									  50};
 
 	return step(&passes, now);
 }

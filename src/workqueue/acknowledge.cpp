@@ -1,5 +1,5 @@
 /*
- * acknowledge.cpp: queen.acknowledge, acknowledge_batch, change_visibility and reject.
+ * acknowledge.cpp: queen.acknowledge, requeue, their batches, change_visibility and reject.
  *
  * Raises. Locks: waits for the messages' rows, in the order of their ids, and holds them to the end of the transaction.
  * Runs in backends, at any isolation level.
@@ -50,13 +50,47 @@ acknowledge(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t 
 	return true;
 }
 
-/* Hide the locked message for delay microseconds from now. row is a modified copy of reader->row. */
 TimestampTz
-hide_for(ReceiptReader *reader, MessageRow row, int64 delay)
+hidden_until(const MessageRow *row, int64 delay)
 {
-	row.visible_at = Max(GetCurrentTimestamp() + delay, DatumGetTimestampTz(row.values[message_col_delivered_at]));
-	message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, delay == 0);
-	return row.visible_at;
+	return Max(GetCurrentTimestamp() + delay, DatumGetTimestampTz(row->values[message_col_delivered_at]));
+}
+
+/* Write row, a modified copy of the locked reader->row. now means that until has come. */
+void
+hide(ReceiptReader *reader, MessageRow row, TimestampTz until, bool now)
+{
+	row.visible_at = until;
+	message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, now);
+}
+
+/* A receipt that has just expired, or was revived by a clock set back, may have lost its place under a limit. */
+bool
+keep_place(ReceiptReader *reader, TimestampTz until)
+{
+	Admission admission;
+
+	work_admission_open(&admission, &reader->queue);
+	if (admission_extend(&admission, reader->row.order, reader->row.key_hash, row_is_own(reader->scan.slot),
+						 reader->row.visible_at, until))
+		return true;
+	message_leave(&reader->messages, &reader->row, reader->queue.queue_id);
+	return false;
+}
+
+/* Undo the delivery if the receipt is valid. */
+bool
+requeue(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
+{
+	if (!receipt_lock(reader, message_id, receipt))
+		return false;
+
+	MessageRow row = reader->row;
+
+	row.attempts--;
+	row.nulls[message_col_receipt] = true;
+	hide(reader, row, hidden_until(&row, 0), true);
+	return true;
 }
 
 /* An element of a batch. */
@@ -92,34 +126,26 @@ uuids_argument(FunctionCallInfo fcinfo, int argno, const char *what, Datum **ele
 	return count;
 }
 
-} // namespace
+using Action = bool (*)(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);
 
-QUEEN_FUNCTION(queen_acknowledge)
-QUEEN_FUNCTION(queen_acknowledge_batch)
-QUEEN_FUNCTION(queen_change_visibility)
-QUEEN_FUNCTION(queen_reject)
-
-/* queen.acknowledge(message_id uuid, receipt uuid) returns boolean */
 Datum
-queen_acknowledge(PG_FUNCTION_ARGS)
+for_one(FunctionCallInfo fcinfo, Action action)
 {
 	const pg_uuid_t *message_id;
 	const pg_uuid_t *receipt;
 	ReceiptReader reader;
 	bool done;
 
-	guard_write("queen.acknowledge()");
 	message_id = uuid_argument(fcinfo, 0, "message_id");
 	receipt = uuid_argument(fcinfo, 1, "receipt");
 	receipt_reader_open(&reader);
-	done = acknowledge(&reader, message_id, receipt);
+	done = action(&reader, message_id, receipt);
 	receipt_reader_close(&reader);
 	return BoolGetDatum(done);
 }
 
-/* queen.acknowledge_batch(message_ids uuid[], receipts uuid[]) returns setof boolean */
 Datum
-queen_acknowledge_batch(PG_FUNCTION_ARGS)
+for_batch(FunctionCallInfo fcinfo, Action action)
 {
 	const pg_uuid_t *gone = nullptr;
 	ReceiptReader reader;
@@ -129,7 +155,6 @@ queen_acknowledge_batch(PG_FUNCTION_ARGS)
 	bool *done;
 	int count;
 
-	guard_write("queen.acknowledge_batch()");
 	count = uuids_argument(fcinfo, 0, "message_ids", &message_ids);
 	if (uuids_argument(fcinfo, 1, "receipts", &receipts) != count)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -145,10 +170,10 @@ queen_acknowledge_batch(PG_FUNCTION_ARGS)
 	receipt_reader_open(&reader);
 	for (int i = 0; i < count; i++)
 	{
-		/* skip a message that this call has deleted, since its snapshot may still see it */
+		/* skip a message that this call has changed, since its snapshot may still see it */
 		const bool again = gone != nullptr && memcmp(gone, pairs[i].message_id, UUID_LEN) == 0;
 
-		done[pairs[i].at] = !again && acknowledge(&reader, pairs[i].message_id, pairs[i].receipt);
+		done[pairs[i].at] = !again && action(&reader, pairs[i].message_id, pairs[i].receipt);
 		if (done[pairs[i].at])
 			gone = pairs[i].message_id;
 	}
@@ -156,6 +181,47 @@ queen_acknowledge_batch(PG_FUNCTION_ARGS)
 	for (int i = 0; i < count; i++)
 		put_row(fcinfo, {done[i]});
 	return (Datum) 0;
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_acknowledge)
+QUEEN_FUNCTION(queen_acknowledge_batch)
+QUEEN_FUNCTION(queen_change_visibility)
+QUEEN_FUNCTION(queen_reject)
+QUEEN_FUNCTION(queen_requeue)
+QUEEN_FUNCTION(queen_requeue_batch)
+
+/* queen.acknowledge(message_id uuid, receipt uuid) returns boolean */
+Datum
+queen_acknowledge(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.acknowledge()");
+	return for_one(fcinfo, acknowledge);
+}
+
+/* queen.acknowledge_batch(message_ids uuid[], receipts uuid[]) returns setof boolean */
+Datum
+queen_acknowledge_batch(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.acknowledge_batch()");
+	return for_batch(fcinfo, acknowledge);
+}
+
+/* queen.requeue(message_id uuid, receipt uuid) returns boolean */
+Datum
+queen_requeue(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.requeue()");
+	return for_one(fcinfo, requeue);
+}
+
+/* queen.requeue_batch(message_ids uuid[], receipts uuid[]) returns setof boolean */
+Datum
+queen_requeue_batch(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.requeue_batch()");
+	return for_batch(fcinfo, requeue);
 }
 
 /* queen.change_visibility(message_id uuid, receipt uuid, visibility interval) returns timestamptz */
@@ -178,7 +244,12 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	receipt_reader_open(&reader);
 	found = receipt_lock(&reader, message_id, receipt);
 	if (found)
-		until = hide_for(&reader, reader.row, visibility);
+	{
+		until = hidden_until(&reader.row, visibility);
+		found = visibility == 0 || keep_place(&reader, until);
+		if (found)
+			hide(&reader, reader.row, until, visibility == 0);
+	}
 	receipt_reader_close(&reader);
 	if (!found)
 		PG_RETURN_NULL();
@@ -217,8 +288,10 @@ queen_reject(PG_FUNCTION_ARGS)
 		}
 		else
 		{
+			const int64 delay = retry_delay_of(options, row.attempts);
+
 			row.nulls[message_col_receipt] = true;
-			(void) hide_for(&reader, row, retry_delay_of(options, row.attempts));
+			hide(&reader, row, hidden_until(&row, delay), delay == 0);
 		}
 	}
 	receipt_reader_close(&reader);

@@ -9,6 +9,8 @@
 #include "hotlist/gates.h"
 #include "server/kept_array.h"
 #include "server/shared_cache.h"
+#include "admission/ledger.h"
+#include "log/names/priorities.h"
 
 namespace queen
 {
@@ -32,8 +34,8 @@ struct Place
 	Passed passed; /* of a queue */
 };
 
-/* 8,192 marks in about 1.5 MB, enough for 1,365 queues with messages of all priorities in both states */
-using Marks = SharedCache<Place, 1024, 8>;
+/* 12,288 marks in about 2.5 MB, enough for 1,365 queues */
+using Marks = SharedCache<Place, 1536, 8>;
 
 constinit Passed passed_here = nothing_passed; /* used without shared memory */
 
@@ -57,15 +59,21 @@ constinit uint32 merge_at = kept_notes; /* notes */
 constinit Oid overrun = InvalidOid;		/* the tables for which notes are incomplete */
 
 bool
-is_same(const MarkKey *a, const MarkKey *b)
+is_same_mark(const MarkKey *a, const MarkKey *b)
 {
 	return a->log_id == b->log_id && a->priority == b->priority && a->index == b->index && a->tables == b->tables;
+}
+
+bool
+is_same(const MarkKey *a, const MarkKey *b)
+{
+	return is_same_mark(a, b) && a->key_hash == b->key_hash;
 }
 
 CacheKey
 cache_key(const MarkKey *key)
 {
-	return {key->tables, key->log_id, key->priority * 4 + (int) key->index};
+	return {key->tables, key->log_id, key->priority * 8 + (int) key->index};
 }
 
 /* Call visit(place) under its lock, if the key has a place. */
@@ -91,21 +99,11 @@ get_place(const MarkKey *key, Visit visit)
 	});
 }
 
-void
-lower_mark(const MarkKey *key, int64 at)
-{
-	if (at != core::mark_nothing)
-		find_place(key, [&](Place &place) { core::mark_tell(place.mark, at); });
-}
-
 /* Lower the mark first, because woken waiters start from it. */
 void
 apply_note(const Note *note, bool committed)
 {
-	if (committed)
-		lower_mark(&note->key, note->inserted);
-	else
-		lower_mark(&note->key, note->taken);
+	claim_mark_lower(&note->key, committed ? note->inserted : note->taken);
 	if (note->queue_id != 0 && gates_bucket_waiters())
 	{
 		const uint32 ready = committed ? note->ready : note->back;
@@ -120,6 +118,7 @@ apply_overrun()
 {
 	if (overrun == InvalidOid)
 		return;
+	with_ledger([](ledger::Ledger &data) { ledger::forget_keys(data, MyDatabaseId); });
 	Marks::forget(MyDatabaseId, overrun);
 	gates_tell_everybody();
 }
@@ -182,7 +181,7 @@ least_own(const MarkKey *key)
 	int64 least = core::mark_nothing;
 
 	for (uint32 i = 0; i < notes.count; i++)
-		if (is_same(&notes.items[i].key, key))
+		if (is_same_mark(&notes.items[i].key, key))
 			least = Min(least, notes.items[i].inserted);
 	return least;
 }
@@ -199,6 +198,8 @@ compare_notes(const void *a, const void *b)
 		return left->priority - right->priority;
 	if (left->index != right->index)
 		return (int) left->index - (int) right->index;
+	if (left->key_hash != right->key_hash)
+		return left->key_hash < right->key_hash ? -1 : 1;
 	return left->tables < right->tables ? -1 : left->tables > right->tables;
 }
 
@@ -310,6 +311,24 @@ claim_mark(const MarkKey *key)
 
 	find_place(key, [&](const Place &place) { mark = place.mark.mark; });
 	return mark;
+}
+
+void
+claim_mark_lower(const MarkKey *key, int64 at)
+{
+	if (at == core::mark_nothing)
+		return;
+	if (key->key_hash != 0)
+		find_scope(scope_id(key->tables, key->log_id), [&](ledger::Ledger &data, ledger::Scope &scope) {
+			(void) ledger::tell(data, scope, key->priority - priority_low, key->key_hash, at);
+		});
+	find_place(key, [&](Place &place) { core::mark_tell(place.mark, at); });
+}
+
+bool
+claim_has_inserted(const MarkKey *key)
+{
+	return least_own(key) != core::mark_nothing;
 }
 
 void

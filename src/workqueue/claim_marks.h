@@ -24,6 +24,7 @@ enum class MarkedIndex : uint8
 {
 	ready,	   /* enqueue_order of a queue's messages of one priority */
 	in_flight, /* visible_at, the same */
+	keyed,	   /* enqueue_order of the messages of one key, whose mark is in the ledger; with key_hash 0, of all keys */
 	expiry,	   /* expires_at of all messages: log_id and priority are 0 */
 	none,	   /* by message_id, which needs no mark */
 };
@@ -34,6 +35,7 @@ struct MarkKey
 	int64 log_id;
 	int16 priority;
 	MarkedIndex index;
+	int64 key_hash;
 };
 
 struct MarkedScan
@@ -65,6 +67,12 @@ void marked_scan_end(const MarkedScan *scan, int64 left);
 
 /* The mark itself, for readers. Messages that running transactions are taking may lie below it. */
 int64 claim_mark(const MarkKey *key);
+
+/* Report a key that is visible. */
+void claim_mark_lower(const MarkKey *key, int64 at);
+
+/* Has this transaction put a message under the mark? */
+bool claim_has_inserted(const MarkKey *key);
 
 /*
  * A message that must be delivered alone, and was skipped by a call that had already taken others. Each queue remembers

@@ -238,11 +238,14 @@ messages_delete_log(int64 log_id, TimestampTz end, int *most)
 	message_table_open(&messages, RowExclusiveLock);
 	if (deletion.log_id != log_id || deletion.tables != messages.tables)
 		deletion = {messages.tables, log_id, MarkedIndex::ready, priority_high, core::mark_bottom};
-	/* READY first, because no message returns to that state */
 	done = (deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, MarkedIndex::ready, end, most)) &&
 		   delete_of_state(&messages, MarkedIndex::in_flight, end, most);
 	if (done)
+	{
 		deletion = {};
+		/* a requeue may have moved a message back meanwhile */
+		done = is_none_left(&messages, MarkedIndex::ready, log_id);
+	}
 	message_table_close(&messages);
 	/* no transaction is changing its messages, so none has a pending change of its counts */
 	return done && shard_rows_delete(log_id);

@@ -12,14 +12,15 @@
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
-#include "workqueue/put.h"
+#include "workqueue/job_keys.h"
+#include "workqueue/keys.h"
 
 namespace queen
 {
 
 /* Store a delayed message as a timer. */
 static void
-enqueue_later(FunctionCallInfo fcinfo, Name name, const WorkMessage *message)
+enqueue_later(Name name, const WorkMessage *message, TimestampTz deliver_at)
 {
 	TimerMessage later = {};
 	QueueTable queues;
@@ -34,7 +35,7 @@ enqueue_later(FunctionCallInfo fcinfo, Name name, const WorkMessage *message)
 	reserve_queue(setting_tenant(), name, QueueKind::work);
 	later.id = message->id;
 	later.partition = default_partition;
-	later.deliver_at = deliver_at_argument(fcinfo, 6, 5);
+	later.deliver_at = deliver_at;
 	later.content = message->content;
 	later.headers = message->headers;
 	later.priority = message->priority;
@@ -42,10 +43,18 @@ enqueue_later(FunctionCallInfo fcinfo, Name name, const WorkMessage *message)
 	push_later(name, &later);
 }
 
+static JsonbIterator *
+keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const char *what)
+{
+	Jsonb *keys = batch_keys_argument(fcinfo, argno, messages, what);
+
+	return keys != nullptr ? elements_open(keys) : nullptr;
+}
+
 QUEEN_FUNCTION(queen_enqueue)
 QUEEN_FUNCTION(queen_enqueue_batch)
 
-/* queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at) returns uuid */
+/* queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate) returns uuid */
 Datum
 queen_enqueue(PG_FUNCTION_ARGS)
 {
@@ -60,23 +69,32 @@ queen_enqueue(PG_FUNCTION_ARGS)
 		raise_null_argument("message");
 	message.priority = priority_argument(fcinfo, 2);
 	message.ttl = ttl_argument(fcinfo, 3);
-	message.headers = headers_traced(headers_argument(fcinfo, 4));
+	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 4)), fcinfo, 7);
 	content = PG_GETARG_JSONB_P(1);
 	push_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
 	message.content = JsonbPGetDatum(content);
 	message.id = push_mint_id(push_ms());
-	if (!PG_ARGISNULL(5) || !PG_ARGISNULL(6))
-		enqueue_later(fcinfo, queue, &message);
-	else
+
+	const bool later = !PG_ARGISNULL(5) || !PG_ARGISNULL(6);
+	const TimestampTz deliver_at = later ? deliver_at_argument(fcinfo, 6, 5) : 0;
+	const DuplicateJob action = duplicate_job_argument(fcinfo, 9);
+	bool add = true;
+
+	if (!later || has_argument(fcinfo, 8))
 	{
 		put_open(&target, setting_tenant(), queue, setting_auto_create);
-		put_message(&target, &message);
+		if (has_argument(fcinfo, 8))
+			add = job_key_claim(&target, name_argument(fcinfo, 8, "dedup_key"), action, &message);
+		if (add && !later)
+			put_message(&target, &message);
 		put_close(&target);
 	}
+	if (add && later)
+		enqueue_later(queue, &message, deliver_at);
 	return uuid_to_datum(message.id);
 }
 
-/* queen.enqueue_batch(queue, messages jsonb, priority, ttl) returns setof uuid */
+/* queen.enqueue_batch(queue, messages jsonb, priority, ttl, key, keys, dedup_keys, on_duplicate) returns setof uuid */
 Datum
 queen_enqueue_batch(PG_FUNCTION_ARGS)
 {
@@ -95,6 +113,12 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 	count = JB_ROOT_COUNT(messages);
 	message.priority = priority_argument(fcinfo, 2);
 	message.ttl = ttl_argument(fcinfo, 3);
+
+	Jsonb *headers = headers_with_key_argument(nullptr, fcinfo, 4);
+	JsonbIterator *keys = keys_argument(fcinfo, 5, count, "key");
+	JsonbIterator *dedup_keys = keys_argument(fcinfo, 6, count, "dedup_key");
+	const DuplicateJob action = duplicate_job_argument(fcinfo, 7);
+
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	put_open(&target, setting_tenant(), queue, setting_auto_create);
 	elements = elements_open(messages);
@@ -104,11 +128,17 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 		JsonbValue value = next_element(&elements);
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
 		Jsonb *content = JsonbValueToJsonb(&value);
+		Name key;
 
-		push_check_size(VARSIZE_ANY_EXHDR(content), nullptr);
+		message.headers =
+			keys != nullptr && batch_key_next(&keys, i, &key, "key") ? headers_with_key(nullptr, key) : headers;
+		push_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
 		message.content = JsonbPGetDatum(content);
 		message.id = push_mint_id(ms);
-		put_message(&target, &message);
+		message.order = 0;
+		if (dedup_keys == nullptr || !batch_key_next(&dedup_keys, i, &key) ||
+			job_key_claim(&target, key, action, &message))
+			put_message(&target, &message);
 		put_row(fcinfo, {(const pg_uuid_t *) message.id.bytes});
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_message);

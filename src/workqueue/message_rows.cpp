@@ -26,12 +26,13 @@ count(const MessageTable *messages, const MessageRow *row, int ready, int in_fli
 				{row->log_id, row->priority, DatumGetInt16(row->values[message_col_shard]), ready, in_flight});
 }
 
-/* Every update leaves the message in flight. */
 void
 count_update(const MessageTable *messages, const MessageRow *before, const MessageRow *row)
 {
 	if (!before->in_flight)
 		count(messages, row, -1, 1);
+	else if (!row->in_flight)
+		count(messages, row, 1, -1);
 }
 
 void
@@ -67,6 +68,40 @@ note_there(const MessageTable *messages, const MessageRow *row, int64 queue_id, 
 	claim_note_inserted(&key, message_key(row), queue_id, count);
 }
 
+void
+note_lease_ended(const MessageTable *messages, const MessageRow *row, int64 queue_id)
+{
+	if (row->in_flight)
+		admission_release(scope_id(messages->tables, row->log_id), queue_id, row->order);
+}
+
+Leases
+read_leases(const ledger::ScopeId &scope)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	MessageTable messages;
+	Leases leases = {};
+	IndexScan scan;
+
+	message_table_open(&messages, AccessShareLock);
+	index_scan_open_dirty(&scan, messages.table, messages.in_flight);
+	for (int16 priority = priority_low; priority <= priority_high; priority++)
+	{
+		message_scan_start(&scan, MarkedIndex::in_flight, scope.id, priority, now);
+		while (index_scan_next(&scan))
+		{
+			MessageRow row;
+
+			message_row_read(scan.slot, &row);
+			if (message_is_leased(&row, now))
+				leases.append({row.order, row.key_hash, row.visible_at});
+		}
+	}
+	index_scan_close(&scan);
+	message_table_close(&messages);
+	return leases;
+}
+
 TableWriter *
 writer_of(MessageTable *messages)
 {
@@ -74,21 +109,24 @@ writer_of(MessageTable *messages)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(messages->context);
 
-		table_writer_open(&messages->writer, messages->table, message_cols, false);
+		table_writer_open(&messages->writer, messages->table, known_column_count(Table::messages), false);
 		messages->has_writer = true;
 		MemoryContextSwitchTo(caller);
 	}
 	return &messages->writer;
 }
 
-/* Mark the row IN_FLIGHT, and copy its fields to its columns. */
+/* Set the state that the attempts imply, and copy the row's fields to its columns. */
 void
 fill_state(MessageRow *row)
 {
-	row->in_flight = true;
-	row->values[message_col_state] = CStringGetTextDatum("IN_FLIGHT");
+	row->in_flight = row->attempts > 0;
+	row->values[message_col_state] = CStringGetTextDatum(row->in_flight ? "IN_FLIGHT" : "READY");
 	row->values[message_col_visible_at] = TimestampTzGetDatum(row->visible_at);
-	row->nulls[message_col_visible_at] = false;
+	row->nulls[message_col_visible_at] = !row->in_flight;
+	if (!row->in_flight)
+		row->nulls[message_col_delivered_at] = row->nulls[message_col_receipt] = row->nulls[message_col_last_error] =
+			true;
 	row->values[message_col_attempts] = Int16GetDatum((int16) Min(row->attempts, PG_INT16_MAX));
 }
 
@@ -117,6 +155,12 @@ message_table_open(MessageTable *messages, LOCKMODE mode)
 		messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_visible_at + 1},
 		message_col_state + 1, "IN_FLIGHT", mode);
 	messages->by_expiry = open_index(messages->table, {message_col_expires_at + 1}, mode, false);
+	messages->keyed = nullptr;
+	if (!tables_are_of_1_0())
+		messages->keyed = open_partial_index(
+			messages->table,
+			{message_col_log_id + 1, message_col_priority + 1, message_col_key_hash + 1, message_col_order + 1},
+			message_col_state + 1, "READY", mode, message_col_key_hash + 1);
 	messages->writing = mode >= RowExclusiveLock;
 	messages->has_writer = false;
 	messages->batch = {};
@@ -137,6 +181,8 @@ message_table_close(MessageTable *messages)
 		CommandCounterIncrement();
 		rollup_settle();
 	}
+	if (messages->keyed != nullptr)
+		index_close(messages->keyed, NoLock);
 	index_close(messages->by_expiry, NoLock);
 	index_close(messages->in_flight, NoLock);
 	index_close(messages->ready, NoLock);
@@ -145,12 +191,30 @@ message_table_close(MessageTable *messages)
 }
 
 void
+message_table_flush(MessageTable *messages)
+{
+	if (messages->has_writer)
+		table_writer_flush(&messages->writer, &messages->batch);
+	CommandCounterIncrement();
+}
+
+void
+work_admission_open(Admission *admission, const QueueRow *queue)
+{
+	admission_open(admission, queue, 0, read_leases);
+}
+
+void
 message_row_read(TupleTableSlot *slot, MessageRow *row)
 {
+	const Size columns = (Size) known_column_count(Table::messages);
+
+	row->nulls[message_col_key_hash] = true;
 	slot_getallattrs(slot);
 	row->tid = slot->tts_tid;
-	memcpy(row->values, slot->tts_values, sizeof(row->values));
-	memcpy(row->nulls, slot->tts_isnull, sizeof(row->nulls));
+	memcpy(row->values, slot->tts_values, sizeof(Datum) * columns);
+	memcpy(row->nulls, slot->tts_isnull, sizeof(bool) * columns);
+	row->key_hash = row->nulls[message_col_key_hash] ? 0 : DatumGetInt64(row->values[message_col_key_hash]);
 	row->log_id = DatumGetInt64(row->values[message_col_log_id]);
 	row->order = DatumGetInt64(row->values[message_col_order]);
 	row->priority = DatumGetInt16(row->values[message_col_priority]);
@@ -163,6 +227,8 @@ message_row_read(TupleTableSlot *slot, MessageRow *row)
 MarkKey
 message_mark(const MessageTable *messages, const MessageRow *row)
 {
+	if (!row->in_flight && row->key_hash != 0)
+		return {messages->tables, row->log_id, row->priority, MarkedIndex::keyed, row->key_hash};
 	return {messages->tables, row->log_id, row->priority, row->in_flight ? MarkedIndex::in_flight : MarkedIndex::ready};
 }
 
@@ -177,17 +243,14 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 {
 	const MarkKey expiry = {messages->tables, 0, 0, MarkedIndex::expiry};
 
-	row->in_flight = false;
-	row->visible_at = 0;
 	row->attempts = 0;
 	row->values[message_col_log_id] = Int64GetDatum(row->log_id);
 	row->values[message_col_order] = Int64GetDatum(row->order);
 	row->values[message_col_expires_at] = TimestampTzGetDatum(row->expires_at);
 	row->values[message_col_priority] = Int16GetDatum(row->priority);
-	row->values[message_col_attempts] = Int16GetDatum(0);
-	row->values[message_col_state] = CStringGetTextDatum("READY");
-	row->nulls[message_col_visible_at] = row->nulls[message_col_delivered_at] = true;
-	row->nulls[message_col_receipt] = row->nulls[message_col_last_error] = true;
+	row->values[message_col_key_hash] = Int64GetDatum(row->key_hash);
+	row->nulls[message_col_key_hash] = row->key_hash == 0;
+	fill_state(row);
 	table_writer_add(writer_of(messages), &messages->batch, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);
 	count(messages, row, 1, 0);
@@ -213,16 +276,18 @@ message_update(MessageTable *messages, const MessageRow *before, MessageRow *row
 	note_gone(messages, before, queue_id);
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
 	note_there(messages, row, queue_id, now ? 1 : 0);
+	if (now || row->nulls[message_col_receipt])
+		note_lease_ended(messages, before, queue_id);
 	count_update(messages, before, row);
 }
 
 bool
-message_lock(MessageTable *messages, const MessageRow *row, Snapshot snapshot, int64 queue_id)
+message_lock(MessageTable *messages, const MessageRow *row, Snapshot snapshot, int64 queue_id, bool wait)
 {
 	ItemPointerData tid = row->tid;
 
 	note_gone(messages, row, queue_id);
-	return lock_row(messages->table, &tid, snapshot, true) == TM_Ok;
+	return lock_row(messages->table, &tid, snapshot, wait) == TM_Ok;
 }
 
 void
@@ -238,6 +303,7 @@ message_delete(MessageTable *messages, const MessageRow *row, int64 queue_id)
 
 	note_gone(messages, row, queue_id);
 	delete_row(messages->table, &tid);
+	note_lease_ended(messages, row, queue_id);
 	count_delete(messages, row);
 }
 
@@ -249,6 +315,7 @@ message_delete_unless_locked(MessageTable *messages, const MessageRow *row, Snap
 	note_gone(messages, row, queue_id);
 	if (!delete_row_unless_locked(messages->table, &tid, snapshot))
 		return false;
+	note_lease_ended(messages, row, queue_id);
 	count_delete(messages, row);
 	return true;
 }
@@ -262,6 +329,8 @@ message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex ind
 		by = messages->ready;
 	else if (index == MarkedIndex::in_flight)
 		by = messages->in_flight;
+	else if (index == MarkedIndex::keyed)
+		by = messages->keyed;
 	else if (index == MarkedIndex::expiry)
 		by = messages->by_expiry;
 	index_scan_open(scan, messages->table, by, snapshot);

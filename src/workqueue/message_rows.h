@@ -12,6 +12,7 @@
 #include "server/relations.h"
 #include "server/table_access.h"
 #include "workqueue/claim_marks.h"
+#include "admission/admission.h"
 
 namespace queen
 {
@@ -35,11 +36,15 @@ enum MessageColumn : int
 	message_col_payload,
 	message_col_headers,
 	message_col_last_error,
+	message_col_key_hash, /* since version 1.1 */
 	message_cols,
 };
 
 /* Each value of the sequence message_orders reserves this many enqueue orders. */
 inline constexpr int64 orders_of_draw = 65536;
+
+/* Added to the order of a message with a key, so that scans for the others can stop before these. */
+inline constexpr int64 keyed_orders = INT64CONST(1) << 62;
 
 /* The table, its indexes, and what changes rows. */
 struct MessageTable
@@ -50,6 +55,7 @@ struct MessageTable
 	Relation ready;
 	Relation in_flight;
 	Relation by_expiry;
+	Relation keyed; /* null in version 1.0 */
 	bool writing;
 	bool has_writer; /* opened by the first insert or update, because that is costly */
 	TableWriter writer;
@@ -63,6 +69,7 @@ struct MessageRow
 	ItemPointerData tid;
 	int64 log_id;
 	int64 order;
+	int64 key_hash; /* 0: none */
 	int16 priority;
 	int32 attempts;
 	bool in_flight;
@@ -76,7 +83,20 @@ struct MessageRow
 void message_table_open(MessageTable *messages, LOCKMODE mode);
 void message_table_close(MessageTable *messages);
 
+/* Make the messages that were inserted so far visible to this transaction. */
+void message_table_flush(MessageTable *messages);
+
 void message_row_read(TupleTableSlot *slot, MessageRow *row);
+
+/* Does a consumer have it? A rejected message is hidden, too, but has no receipt. */
+inline bool
+message_is_leased(const MessageRow *row, TimestampTz now)
+{
+	return row->in_flight && !row->nulls[message_col_receipt] && row->visible_at > now;
+}
+
+/* admission_open for a work queue. Its messages are identified by their order. */
+void work_admission_open(Admission *admission, const QueueRow *queue);
 
 /* The index in which a dequeue finds the row, and its key there. */
 MarkKey message_mark(const MessageTable *messages, const MessageRow *row);
@@ -86,17 +106,17 @@ int64 message_key(const MessageRow *row);
 void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
 
 /*
- * Replace before with row, which becomes IN_FLIGHT. The first function returns false at once if another transaction has
+ * Replace before with row, which becomes IN_FLIGHT, or READY if it has no attempts. The first function returns false at once if another transaction has
  * locked or changed it. The second needs it locked; now means that the message is available at once.
  */
 bool message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 void message_update(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id, bool now);
 
 /*
- * Wait for and lock a row found with the snapshot. Returns false if it has changed. A caller that then leaves the row
+ * Lock a row found with the snapshot. Returns false if it has changed, or is locked and we do not wait. A caller that then leaves the row
  * unchanged must call message_leave, because other scans have skipped it.
  */
-bool message_lock(MessageTable *messages, const MessageRow *row, Snapshot snapshot, int64 queue_id);
+bool message_lock(MessageTable *messages, const MessageRow *row, Snapshot snapshot, int64 queue_id, bool wait = true);
 void message_leave(MessageTable *messages, const MessageRow *row, int64 queue_id);
 
 /*

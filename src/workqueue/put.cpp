@@ -11,6 +11,7 @@
 #include "log/names/node.h"
 #include "server/kept_array.h"
 #include "state/spread.h"
+#include "workqueue/keys.h"
 
 namespace queen
 {
@@ -114,7 +115,11 @@ put_message(PutTarget *target, const WorkMessage *message)
 	}
 	target->orders--;
 	row.log_id = target->queue.log_id;
-	row.order = target->next_order++;
+	row.order = message->order != 0 ? message->order % keyed_orders : target->next_order++;
+	if (message->headers != nullptr && target->messages.keyed != nullptr)
+		row.key_hash = key_hash_of(key_of(message->headers));
+	if (row.key_hash != 0)
+		row.order += keyed_orders;
 	row.priority = message->priority != 0 ? message->priority : priority_medium;
 	row.expires_at = target->now + ttl;
 	memset(row.nulls, true, sizeof(row.nulls));

@@ -22,6 +22,7 @@ struct WorkMessage
 	bool raw;
 	Datum content;	/* jsonb, or bytea if raw */
 	Jsonb *headers; /* may be null */
+	int64 order;	/* of a message that this one replaces, or 0 */
 };
 
 /* A queue that messages are put into. */

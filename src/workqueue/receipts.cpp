@@ -33,9 +33,8 @@ receipt_mint(pg_uuid_t *receipt)
 static bool
 is_valid(const MessageRow *row, const pg_uuid_t *receipt)
 {
-	return row->in_flight && !row->nulls[message_col_receipt] &&
-		   memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) == 0 &&
-		   row->visible_at > GetCurrentTimestamp();
+	return message_is_leased(row, GetCurrentTimestamp()) &&
+		   memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) == 0;
 }
 
 /* Find the message's queue. Returns false if it is gone or belongs to another tenant. */

@@ -11,6 +11,7 @@
 #include "state/spread.h"
 #include "workqueue/bury.h"
 #include "workqueue/receipts.h"
+#include "workqueue/turns.h"
 
 namespace queen
 {
@@ -41,6 +42,9 @@ struct Take
 	int64 burials;
 	bool alone; /* the call must do nothing after its last delivery or burial */
 	PassedBy passed = passed_none;
+	Admission admission;
+	bool at_limit; /* of the whole queue */
+	MemoryContext per_row;
 };
 
 static_assert(core::mark_nothing == DT_NOEND && core::mark_bottom == DT_NOBEGIN);
@@ -48,15 +52,16 @@ static_assert(core::mark_nothing == DT_NOEND && core::mark_bottom == DT_NOBEGIN)
 /* What a scan did with a row. */
 enum class Outcome
 {
-	gone,  /* taken, buried, locked or expired: the mark may pass it */
-	left,  /* for a later call */
-	later, /* in its retry delay; the size of failed_deliveries bounds their number */
+	gone,	 /* taken, buried, locked or expired: the mark may pass it */
+	left,	 /* for a later call */
+	later,	 /* in its retry delay; the size of failed_deliveries bounds their number */
+	refused, /* by a limit */
 };
 
 bool
 is_done(const Take *take)
 {
-	return take->alone || take->taken.count == take->most;
+	return take->alone || take->at_limit || take->taken.count == take->most;
 }
 
 /* Skip a message that must be delivered alone. A later call will start with it. */
@@ -105,6 +110,13 @@ put_delivery(const Take *take, const MessageRow *row)
 			 cell(message_col_enqueued_at), cell(message_col_expires_at), cell(message_col_visible_at)});
 }
 
+bool
+is_refused(Take *take, Refusal why)
+{
+	take->at_limit = why >= Refusal::in_flight;
+	return why != Refusal::none;
+}
+
 Outcome
 take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 {
@@ -116,7 +128,9 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	MessageRow row;
 	int32 deliveries;
 	int32 aborted;
+	int64 one = 1;
 	bool alone;
+	bool written;
 
 	message_row_read(slot, &before);
 	if (before.expires_at <= take->now)
@@ -128,10 +142,12 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		take->taken.until = Min(take->taken.until, not_before);
 		return Outcome::later;
 	}
+	if ((take->fcinfo == nullptr || take->admission.limited) && row_is_locked(slot))
+		return Outcome::gone;
 	if (take->fcinfo == nullptr)
 	{
-		if (row_is_locked(slot))
-			return Outcome::gone;
+		if (is_refused(take, admission_check(&take->admission, before.key_hash)))
+			return Outcome::refused;
 		take->taken.count++;
 		return Outcome::left;
 	}
@@ -142,6 +158,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit);
 	if (alone && take->taken.count > 0)
 		return pass_by(take, &before);
+	if (is_refused(take, admission_begin(&take->admission, before.order, before.key_hash, &one)))
+		return Outcome::refused;
 
 	row = before;
 	receipt_mint(&receipt);
@@ -153,7 +171,9 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (!before.in_flight)
 		row.values[message_col_shard] = Int16GetDatum(take->shard);
 	row.nulls[message_col_receipt] = row.nulls[message_col_delivered_at] = false;
-	if (!message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id))
+	written = message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id);
+	admission_end(&take->admission, written, written ? row.visible_at : 0);
+	if (!written)
 		return Outcome::gone;
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.tables, row.log_id, row.order, true, aborted,
@@ -167,20 +187,35 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	return Outcome::gone;
 }
 
-/* Take messages with keys from marked->from to last, with a new snapshot. */
 void
-scan(Take *take, MarkedScan *marked, int64 last)
+scan_start(IndexScan *rows, const MarkedScan *marked)
+{
+	const MarkKey *of = &marked->key;
+
+	index_scan_set_keys(rows, {of->log_id, of->priority});
+	if (of->index == MarkedIndex::keyed)
+		index_scan_add_key(rows, of->key_hash);
+	index_scan_add_key(rows, {key_from, marked->from});
+	if (of->index == MarkedIndex::ready)
+		index_scan_add_key(rows, {key_below, keyed_orders});
+	index_scan_start(rows);
+}
+
+/* Take messages with keys from marked->from to last, with a new snapshot. Returns the first key that is left. */
+int64
+scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	const bool in_flight = marked->key.index == MarkedIndex::in_flight;
-	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen take", ALLOCSET_DEFAULT_SIZES);
+	const bool keyed = marked->key.index == MarkedIndex::keyed;
+	const int64 most = only_one ? take->taken.count + 1 : take->most;
 	int64 left = core::mark_nothing;
 	int count_left = 0;
 	IndexScan rows;
 
 	message_scan_open(&rows, &take->messages, marked->key.index, snapshot);
-	message_scan_start(&rows, marked->key.index, marked->key.log_id, marked->key.priority, marked->from);
-	while (!is_done(take) && index_scan_next(&rows))
+	scan_start(&rows, marked);
+	while (index_scan_next(&rows))
 	{
 		const int64 key = slot_int8(rows.slot, in_flight ? message_col_visible_at : message_col_order);
 		MemoryContext caller;
@@ -202,21 +237,25 @@ scan(Take *take, MarkedScan *marked, int64 last)
 			take->taken.until = Min(take->taken.until, key);
 			break;
 		}
-		caller = MemoryContextSwitchTo(per_row);
+		caller = MemoryContextSwitchTo(take->per_row);
 		outcome = take_row(take, rows.slot, snapshot);
 		if (outcome != Outcome::gone)
 			left = Min(left, key);
 		count_left += outcome == Outcome::left;
 		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-		/* later rows were not visited, and may have the same visible_at */
-		if (is_done(take))
-			left = Min(left, in_flight ? key : key + 1);
+		MemoryContextReset(take->per_row);
+		if (is_done(take) || take->taken.count == most || (keyed && outcome == Outcome::refused))
+		{
+			/* later rows may have the same visible_at; a key without more messages needs no further turn */
+			if (!keyed || index_scan_next(&rows))
+				left = Min(left, in_flight ? key : key + 1);
+			break;
+		}
 	}
 	index_scan_close(&rows);
 	marked_scan_end(marked, left);
-	MemoryContextDelete(per_row);
 	UnregisterSnapshot(snapshot);
+	return left;
 }
 
 /* Would a scan from this key find nothing to take? */
@@ -228,7 +267,7 @@ is_idle(const Take *take, MarkedIndex index, int64 from)
 
 /* Take messages of one priority and state. */
 void
-take_from_index(Take *take, int16 priority, MarkedIndex index)
+take_from_index(Take *take, int16 priority, MarkedIndex index, bool only_one = false)
 {
 	const MarkKey key = {take->messages.tables, take->queue->log_id, priority, index};
 	MarkedScan marked;
@@ -238,9 +277,39 @@ take_from_index(Take *take, int16 priority, MarkedIndex index)
 	/* take the ticket only now, so that a turn to scan from the bottom is not wasted */
 	marked_scan_begin(&marked, &key);
 	if (!is_idle(take, index, marked.from))
-		scan(take, &marked, core::mark_nothing);
+		(void) scan(take, &marked, core::mark_nothing, only_one);
 	else if (index == MarkedIndex::in_flight)
 		take->taken.until = Min(take->taken.until, marked.from);
+}
+
+/* Take new messages of one priority, one for each key in turn. Those without a key count as one more key. */
+void
+take_in_turns(Take *take, int16 priority)
+{
+	bool keyless = true; /* there may be some */
+	Turns turns;
+
+	if (is_done(take))
+		return;
+	if (!turns_open(&turns, &take->messages, &take->admission, priority, take->fcinfo != nullptr))
+		return take_from_index(take, priority, MarkedIndex::ready);
+	while (!is_done(take) && turns_next(&turns))
+	{
+		const int64 before = take->taken.count;
+		MarkedScan of_key = {turns.any.key, false, {}, turns.turn.from};
+		int64 left = core::mark_nothing;
+
+		of_key.key.key_hash = turns.turn.key;
+		if (turns.turn.key != ledger::no_key)
+			left = scan(take, &of_key, core::mark_nothing, keyless || !turns.turn.only);
+		else if (keyless)
+		{
+			take_from_index(take, priority, MarkedIndex::ready, !turns.turn.only);
+			keyless = take->taken.count > before;
+		}
+		turns_end(&turns, take->taken.count > before, left);
+	}
+	turns_close(&turns);
 }
 
 /* Do the marks show that there is no work? Then the table need not be opened. */
@@ -250,12 +319,12 @@ is_empty(Take *take, Oid tables)
 	TimestampTz until = DT_NOEND;
 
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
-		for (MarkedIndex index : {MarkedIndex::in_flight, MarkedIndex::ready})
+		for (MarkedIndex index : {MarkedIndex::in_flight, MarkedIndex::ready, MarkedIndex::keyed})
 		{
 			const MarkKey key = {tables, take->queue->log_id, priority, index};
 			const int64 from = marked_scan_peek(&key);
 
-			if (!is_idle(take, index, from))
+			if (!is_idle(take, index, from) && (index != MarkedIndex::keyed || !tables_are_of_1_0()))
 				return false;
 			if (index == MarkedIndex::in_flight)
 				until = Min(until, from);
@@ -272,17 +341,39 @@ take_passed_by(Take *take, const PassedBy *passed)
 
 	one.key = passed->key;
 	one.from = passed->at;
-	scan(take, &one, passed->at);
+	(void) scan(take, &one, passed->at);
 }
 
 void
 take_in_order(Take *take)
 {
+	PassedBy due;
+
+	if (is_empty(take, own_tables()))
+		return;
+	message_table_open(&take->messages, RowExclusiveLock);
+	work_admission_open(&take->admission, take->queue);
+	take->now = GetCurrentTimestamp();
+	take->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen take", ALLOCSET_DEFAULT_SIZES);
+	if (!is_refused(take, admission_check(&take->admission)) && take->fcinfo != nullptr &&
+		passed_by_due(take->messages.tables, take->queue->log_id, &due))
+		take_passed_by(take, &due);
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
 	{
 		take_from_index(take, priority, MarkedIndex::in_flight);
-		take_from_index(take, priority, MarkedIndex::ready);
+		take_in_turns(take, priority);
 	}
+	if (take->passed.enqueued_at != DT_NOEND)
+		passed_by_note(&take->passed);
+	if (take->taken.count == 0)
+	{
+		const TimestampTz retry_at = admission_retry_at(&take->admission);
+
+		take->taken.until = Min(take->taken.until, retry_at);
+	}
+	MemoryContextDelete(take->per_row);
+	admission_close(&take->admission);
+	message_table_close(&take->messages);
 }
 
 } // namespace
@@ -291,20 +382,12 @@ Taken
 take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility)
 {
 	Take take = {fcinfo, queue, most, visibility};
-	PassedBy due;
 
 	take.shard = spread_draw(own_tables(), queue->log_id);
 	/* a failing delivery would undo an uncommitted burial */
 	take.taken.buried = failed_delivery_message_buried();
-	if (take.taken.buried || is_empty(&take, own_tables()))
-		return take.taken;
-	message_table_open(&take.messages, RowExclusiveLock);
-	if (passed_by_due(take.messages.tables, queue->log_id, &due))
-		take_passed_by(&take, &due);
-	take_in_order(&take);
-	if (take.passed.enqueued_at != DT_NOEND)
-		passed_by_note(&take.passed);
-	message_table_close(&take.messages);
+	if (!take.taken.buried)
+		take_in_order(&take);
 	return take.taken;
 }
 
@@ -313,12 +396,7 @@ take_has_work(const QueueRow *queue, TimestampTz *until)
 {
 	Take take = {nullptr, queue, 1, 0};
 
-	if (!is_empty(&take, own_tables()))
-	{
-		message_table_open(&take.messages, RowExclusiveLock);
-		take_in_order(&take);
-		message_table_close(&take.messages);
-	}
+	take_in_order(&take);
 	*until = take.taken.until;
 	return take.taken.count > 0 || take.taken.buried;
 }

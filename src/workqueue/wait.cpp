@@ -55,6 +55,7 @@ look(void *arg)
 													   : consumer_look(&wait->consumer, &place);
 	if (place.find == ConsumerFind::there)
 		found.until = Min(found.until, consumer_look_due(&place));
+	found.limited = place.admission.limited;
 	wait->no_group = 0;
 	if (place.find == ConsumerFind::no_group)
 		wait->no_group =

@@ -77,7 +77,8 @@ func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 		case <-time.After(200 * time.Millisecond):
 		}
 		if stopping.Err() != nil { // another worker takes over at once
-			return run("SELECT queen.change_visibility($1, $2, $3)", "0 s")
+			_, err := conn.Exec(ctx, "SELECT queen.requeue($1, $2)", id, receipt)
+			return err
 		}
 		if time.Since(extended) > duration/3 {
 			extended = time.Now()

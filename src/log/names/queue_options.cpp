@@ -27,10 +27,14 @@ enum class Type
 	age,
 	backoff, /* the last of those that are stored as bigint */
 	integer,
+	limit,
 	codec,
 	boolean,
 	on_duplicate,
+	dedup_end,
 };
+
+constexpr const char *dedup_ends[] = {"delivered", "done", "window"};
 
 constexpr int in_jsonb = -1;
 
@@ -207,12 +211,28 @@ dedup_option(const JsonbValue *value)
 	return text[0] == 'e';
 }
 
-/* What a duration of -1 is called, if the option allows it. */
+int64
+dedup_until_option(const JsonbValue *value)
+{
+	if (value->type != jbvString)
+		raise_option_type("dedup_until", value, "\"delivered\", \"done\", or \"window\"");
+	for (int i = 0; i < (int) lengthof(dedup_ends); i++)
+		if (strcmp(string_of(value), dedup_ends[i]) == 0)
+			return i;
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("invalid value \"%s\" for option \"dedup_until\"", string_of(value)),
+					errhint("Valid values are \"delivered\", \"done\", and \"window\".")));
+	pg_unreachable();
+}
+
+/* What a value of -1 is called, if the option allows it. */
 const char *
 special_word(const Option &option)
 {
 	static_assert(option_off == -1 && retry_exponential == -1);
-	return option.type == Type::age ? "off" : option.type == Type::backoff ? "exponential" : nullptr;
+	return option.type == Type::age || option.type == Type::limit ? "off"
+		   : option.type == Type::backoff						  ? "exponential"
+																  : nullptr;
 }
 
 int64
@@ -220,9 +240,14 @@ parse(const Option &option, const JsonbValue *value)
 {
 	const char *word = special_word(option);
 
+	if (word != nullptr && value->type == jbvString && strcmp(string_of(value), word) == 0)
+		return -1;
 	switch (option.type)
 	{
+		case Type::dedup_end:
+			return dedup_until_option(value);
 		case Type::integer:
+		case Type::limit:
 			return integer_option(option.name, value, (int32) option.least, (int32) option.most);
 		case Type::codec:
 			return compression_option(value);
@@ -233,8 +258,6 @@ parse(const Option &option, const JsonbValue *value)
 				raise_option_type(option.name, value, "true or false");
 			return value->val.boolean;
 		default:
-			if (word != nullptr && value->type == jbvString && strcmp(string_of(value), word) == 0)
-				return -1;
 			return duration_option(option.name, value, option.least, option.most);
 	}
 }
@@ -244,9 +267,14 @@ to_json(const Option &option, int64 value)
 {
 	const char *word = special_word(option);
 
+	if (word != nullptr && value == -1)
+		return json_string(word);
 	switch (option.type)
 	{
+		case Type::dedup_end:
+			return json_string(dedup_ends[(uint64) value % lengthof(dedup_ends)]);
 		case Type::integer:
+		case Type::limit:
 			return psprintf("%d", (int) value);
 		case Type::codec:
 			return json_string(value == 0 ? "none" : psprintf("zstd:%d", (int) value));
@@ -255,7 +283,7 @@ to_json(const Option &option, int64 value)
 		case Type::boolean:
 			return value != 0 ? "true" : "false";
 		default:
-			return json_string(word != nullptr && value == -1 ? word : interval_text(value));
+			return json_string(interval_text(value));
 	}
 }
 

@@ -39,6 +39,13 @@ enum class OnDuplicate
 	error,
 };
 
+enum class DedupUntil
+{
+	delivered,
+	done,
+	window,
+};
+
 /* The types of options, as the code sees them. */
 namespace option_type
 {
@@ -46,9 +53,11 @@ using duration = int64; /* microseconds */
 using age = int64;		/* the same, or option_off */
 using backoff = int64;	/* the same, or retry_exponential */
 using integer = int32;
+using limit = int32; /* or option_off */
 using codec = int32; /* a level of zstd; 0 stores messages as they are */
 using boolean = bool;
 using on_duplicate = OnDuplicate;
+using dedup_end = DedupUntil;
 } // namespace option_type
 
 /* The options in force. */

@@ -27,7 +27,21 @@ OPTION(window_buffer, log, duration, 0, 0, 7 * USECS_PER_DAY, 5,
 	   "holds the messages of a partition until the first one has waited that long")
 OPTION(window_batch, log, integer, setting_hotlist_window_batch, 1, 1000000, in_jsonb,
 	   "the number of messages that end a window_buffer early; the default is queen.hotlist_window_batch")
-OPTION(dedup_window, log, duration, 5 * USECS_PER_MINUTE, 0, dedup_window_most, 6,
+OPTION(max_in_flight, both, limit, option_off, 1, 1000000000, in_jsonb,
+	   "messages in flight at once; in a log queue, partitions of each group")
+OPTION(max_in_flight_per_key, work, limit, option_off, 1, 1000000000, in_jsonb,
+	   "messages of one key in flight at once")
+OPTION(rate_limit, both, limit, option_off, 1, 1000000000, in_jsonb,
+	   "messages delivered within any rate_interval; in a log queue, to each group")
+OPTION(rate_interval, both, duration, USECS_PER_SEC, USECS_PER_SEC / 100, 31 * USECS_PER_DAY, in_jsonb,
+	   "the interval of rate_limit")
+OPTION(rate_limit_per_key, work, limit, option_off, 1, 1000000000, in_jsonb,
+	   "messages of one key delivered within any rate_interval_per_key")
+OPTION(rate_interval_per_key, work, duration, USECS_PER_SEC, USECS_PER_SEC / 100, 31 * USECS_PER_DAY, in_jsonb,
+	   "the interval of rate_limit_per_key")
+OPTION(dedup_until, work, dedup_end, DedupUntil::done, 0, 2, in_jsonb,
+	   "a dedup_key rejects duplicates until its message is first delivered, until it is done, or for dedup_window")
+OPTION(dedup_window, both, duration, 5 * USECS_PER_MINUTE, 0, dedup_window_most, 6,
 	   "how long a dedup_key rejects duplicates, unless its message dies first; 0 disables deduplication")
 OPTION(dedup, log, on_duplicate, OnDuplicate::drop, 0, 1, 7,
 	   "what happens to a duplicate")

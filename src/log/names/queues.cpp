@@ -38,6 +38,8 @@ queue_row_from_slot(TupleTableSlot *slot, QueueRow *row)
 	copy_columns(slot, known_column_count(Table::queues), row->values, row->nulls);
 	row->tid = slot->tts_tid;
 	row->own = row_is_own(slot);
+	row->version = (int64) ((uint64) row_inserter(slot) << 32 | ItemPointerGetBlockNumber(&row->tid) << 10 |
+							ItemPointerGetOffsetNumber(&row->tid));
 	row->queue_id = DatumGetInt64(row->values[queue_col_id]);
 	row->log_id = DatumGetInt64(row->values[queue_col_log_id]);
 	row->tenant = *DatumGetUUIDP(row->values[queue_col_tenant]);

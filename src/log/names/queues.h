@@ -39,6 +39,7 @@ struct QueueRow
 	QueueOptions options;
 	bool paused;
 	ItemPointerData tid;
+	int64 version;			  /* differs between versions of the row; never 0 */
 	bool own;				  /* this transaction wrote it, and may still be rolled back */
 	Datum values[queue_cols]; /* copies: they outlive the scan */
 	bool nulls[queue_cols];

@@ -3,6 +3,8 @@
  *
  * Raises. Locks the cursors of the leases, in (partition, group) order. Works at every isolation level.
  */
+#include "log/pop/ack.h"
+
 #include "log/names/event_counts.h"
 #include "log/names/queues.h"
 #include "log/pop/leases.h"
@@ -89,54 +91,51 @@ compare_leases(const void *left, const void *right)
 
 /* Returns the leases in locking order, so that two calls that share partitions cannot deadlock. */
 LocalArray<ListedLease>
-leases_argument(FunctionCallInfo fcinfo)
+leases_argument(FunctionCallInfo fcinfo, int argno = 0, const char *what = "leases")
 {
 	LocalArray<ListedLease> listed = {};
 	Datum *leases;
 	bool *nulls;
 	int count;
 
-	if (PG_ARGISNULL(0))
-		raise_null_argument("leases");
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(0), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &leases, &nulls, &count);
+	if (PG_ARGISNULL(argno))
+		raise_null_argument(what);
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &leases, &nulls, &count);
 	listed.reserve(count);
 	for (int i = 0; i < count; i++)
 	{
 		if (nulls[i])
-			raise_null_argument("an element of leases");
+			raise_null_argument(psprintf("an element of %s", what));
 		listed.append({DatumGetUUIDP(leases[i]), lease_unpack(DatumGetUUIDP(leases[i])), i});
 	}
 	qsort(listed.items, (size_t) count, sizeof(ListedLease), compare_leases);
 	return listed;
 }
 
-/* The lease_time argument, or the queue's. */
-int64
-lease_time_argument(FunctionCallInfo fcinfo, int argno, const HeldLease *held)
-{
-	QueueTable queues;
-	QueueRow queue;
-	QueueOptions options;
-
-	if (!PG_ARGISNULL(argno))
-		return interval_in_range(PG_GETARG_INTERVAL_P(argno), "lease_time", lease_time_least, lease_time_most);
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find_by_id(&queues, held->group.queue_id, &queue))
-		options = queue.options;
-	queue_table_close(&queues);
-	return options.lease_time;
-}
-
-/* Returns the new end of the lease, which is never earlier than the old one. */
-TimestampTz
+/* Never shortens the lease. Returns false if it has expired and lost its place under max_in_flight. */
+bool
 extend(FunctionCallInfo fcinfo, HeldLease *held)
 {
-	const TimestampTz until = GetCurrentTimestamp() + lease_time_argument(fcinfo, 1, held);
+	const TimestampTz was = held->cursor.lease_until;
+	Admission admission = {};
+	QueueTable queues;
+	QueueRow queue = {};
+	int64 time;
 
-	held->cursor.lease_until = Max(held->cursor.lease_until, until);
+	queue_table_open(&queues, AccessShareLock);
+	if (queue_find_by_id(&queues, held->group.queue_id, &queue))
+		group_admission_open(&admission, &queue, held->group.group_id);
+	queue_table_close(&queues);
+	time = PG_ARGISNULL(1)
+			   ? queue.options.lease_time
+			   : interval_in_range(PG_GETARG_INTERVAL_P(1), "lease_time", lease_time_least, lease_time_most);
+	held->cursor.lease_until = Max(was, GetCurrentTimestamp() + time);
+	if (!admission_extend(&admission, held->partition_id, ledger::no_key, row_is_own(held->cursors.scan.slot), was,
+						  held->cursor.lease_until))
+		return false;
 	lease_store(held);
 	lease_tell(held, LeaseNews::changed);
-	return held->cursor.lease_until;
+	return true;
 }
 
 void
@@ -149,6 +148,22 @@ release(HeldLease *held)
 }
 
 } // namespace
+
+int64
+ack_leases(FunctionCallInfo fcinfo, int argno, const char *what, LocalArray<core::LeaseToken> *completed)
+{
+	int64 total = 0;
+
+	for (const ListedLease &listed : leases_argument(fcinfo, argno, what))
+	{
+		const int64 count = complete(listed.lease, true, 0);
+
+		if (count > 0)
+			completed->append(listed.token);
+		total += count;
+	}
+	return total;
+}
 
 QUEEN_FUNCTION(queen_ack)
 QUEEN_FUNCTION(queen_ack_all)
@@ -175,12 +190,10 @@ queen_ack(PG_FUNCTION_ARGS)
 Datum
 queen_ack_all(PG_FUNCTION_ARGS)
 {
-	int64 total = 0;
+	LocalArray<core::LeaseToken> completed = {};
 
 	guard_write("queen.ack_all()");
-	for (const ListedLease &listed : leases_argument(fcinfo))
-		total += complete(listed.lease, true, 0);
-	return Int64GetDatum(total);
+	return Int64GetDatum(ack_leases(fcinfo, 0, "leases", &completed));
 }
 
 /* queen.extend(lease uuid, lease_time interval) returns timestamptz */
@@ -189,15 +202,15 @@ queen_extend(PG_FUNCTION_ARGS)
 {
 	const pg_uuid_t *lease;
 	HeldLease held;
-	TimestampTz until;
 
 	guard_write("queen.extend()");
 	lease = lease_argument(fcinfo, 0);
 	if (lease_open(&held, lease) == LeaseState::completed)
 		raise_completed(lease);
-	until = extend(fcinfo, &held);
+	if (!extend(fcinfo, &held))
+		raise_lost(lease, "The lease has expired, and the group has reached max_in_flight since.");
 	lease_close(&held);
-	return TimestampTzGetDatum(until);
+	return TimestampTzGetDatum(held.cursor.lease_until);
 }
 
 /* queen.extend_all(leases uuid[], lease_time interval) returns uuid[] */
@@ -215,11 +228,8 @@ queen_extend_all(PG_FUNCTION_ARGS)
 	{
 		HeldLease held;
 
-		if (lease_try(&held, listed.lease) == LeaseState::held)
-		{
-			(void) extend(fcinfo, &held);
+		if (lease_try(&held, listed.lease) == LeaseState::held && extend(fcinfo, &held))
 			in_order[listed.at] = UUIDPGetDatum(listed.lease);
-		}
 		lease_close(&held);
 	}
 	for (int i = 0; i < leases.count; i++)

@@ -498,12 +498,19 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 Look
 claim_head(Claim *claim, int64 budget, MessageSink *sink)
 {
+	Candidate *candidate = claim->candidate;
 	Look look = find_name(claim);
+	bool admitted = false;
 
 	if (look == Look::take)
 		look = look_at_bucket(claim);
 	if (look == Look::take)
-		look = lock_cursor(claim);
+	{
+		admitted = admission_begin(claim->request->admission, candidate->partition_id, ledger::no_key, &budget) ==
+				   Refusal::none;
+		candidate->refused = !admitted;
+		look = admitted ? lock_cursor(claim) : give_up(claim, Verdict::none);
+	}
 	if (look == Look::take)
 	{
 		/* messages for other groups would otherwise count as lag and never be deleted */
@@ -514,6 +521,8 @@ claim_head(Claim *claim, int64 budget, MessageSink *sink)
 		else
 			take(claim, budget, sink);
 	}
+	if (admitted)
+		admission_end(claim->request->admission, candidate->messages, candidate->messages > 0 ? candidate->until : 0);
 	log_reader_close(&claim->reader);
 	return look;
 }

@@ -15,6 +15,7 @@
 #include "log/segments/messages.h"
 #include "log/segments/positions.h"
 #include "server/pg.h"
+#include "admission/admission.h"
 
 namespace queen
 {
@@ -28,6 +29,7 @@ struct ClaimRequest
 	const GroupRow *group;
 	int64 lease_time; /* microseconds */
 	bool auto_ack;
+	Admission *admission; /* not needed by claim_look */
 };
 
 /* A partition that may have work, and the result of its claim. */
@@ -44,6 +46,7 @@ struct Candidate
 	int64 messages;		 /* of took: rows returned; 0 if the head was buried, or was for other groups */
 	uint32 waiting;		 /* of deferred by a window: messages that it holds */
 	bool alone;			 /* of took and none: this must be the only delivery of its call */
+	bool refused;		 /* of none: the group has reached a limit */
 };
 
 /* Tables that a pop keeps open over its candidates. */

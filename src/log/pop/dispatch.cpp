@@ -104,6 +104,7 @@ try_candidate(Serving *serving, Candidate *candidate)
 		serving->partitions++;
 		serving->done = candidate->alone || serving->budget == 0 || serving->partitions == serving->limits->partitions;
 	}
+	serving->done |= candidate->refused;
 	serving->passed |= candidate->verdict == Verdict::took && candidate->messages == 0;
 	report(candidate);
 	CHECK_FOR_INTERRUPTS();
@@ -203,6 +204,24 @@ serve_own(Serving *serving, const ServedRing *served, NoteNumber end)
 	}
 }
 
+/* The ring learns of this call's acknowledgements only at the commit, but more messages may follow them. */
+void
+serve_acked(Serving *serving)
+{
+	const GroupRow *group = serving->request->group;
+
+	for (const core::LeaseToken &token : serving->limits->acked)
+	{
+		Candidate candidate = {(int64) token.partition_id};
+
+		if (serving->done || (int64) token.group_id != group->group_id)
+			continue;
+		try_candidate(serving, &candidate);
+		if (candidate.verdict == Verdict::took)
+			journal_touched(serving->own_tables, group->queue_id, group->group_id, candidate.partition_id);
+	}
+}
+
 /* Try the ring's ready candidates. Those that get no verdict are added to left. */
 void
 serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32 *left_count)
@@ -298,6 +317,7 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 		served_all = serve_what_is_owed(serving, served, left, &left_count);
 	if (!serving->done)
 		serve_own(serving, served, own_end);
+	serve_acked(serving);
 	/* put them back at the front of the ring, in order */
 	while (left_count > 0)
 		journal_settle(left[--left_count], {});
@@ -309,6 +329,9 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 hot::Micros
 candidate_until(const Candidate *candidate)
 {
+	/* the next look waits for a place */
+	if (candidate->refused)
+		return hotlist_now();
 	switch (candidate->verdict)
 	{
 		case Verdict::leased:

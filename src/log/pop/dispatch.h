@@ -15,7 +15,8 @@ struct ServeLimits
 {
 	int64 messages;
 	int64 partitions;
-	const Name *partition; /* the only one, or null */
+	const Name *partition;				/* the only one, or null */
+	LocalArray<core::LeaseToken> acked; /* by this call */
 };
 
 /*

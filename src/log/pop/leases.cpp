@@ -60,7 +60,37 @@ lock_in_lease_time(HeldLease *held, const pg_uuid_t *lease, bool raise)
 	return result;
 }
 
+/* No index leads with the group, and a sequential scan is far cheaper than a seek for each partition. */
+Leases
+read_leases(const ledger::ScopeId &scope)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	Snapshot committed = register_latest_snapshot();
+	Leases leases = {};
+	SnapshotData dirty;
+
+	InitDirtySnapshot(dirty);
+	/* a dirty scan alone may miss a row that is updated meanwhile */
+	for (Snapshot snapshot : {committed, &dirty})
+		table_each(Table::log_cursors, snapshot, [&](TupleTableSlot *slot) {
+			int64 keys[2];
+			Cursor cursor;
+
+			cursor_read_slot(slot, keys, &cursor);
+			if (keys[1] == scope.group_id && cursor.leased && cursor.lease_until > now)
+				leases.append({keys[0], ledger::no_key, cursor.lease_until});
+		});
+	UnregisterSnapshot(committed);
+	return leases;
+}
+
 } // namespace
+
+void
+group_admission_open(Admission *admission, const QueueRow *queue, int64 group_id)
+{
+	admission_open(admission, queue, group_id, read_leases);
+}
 
 const pg_uuid_t *
 lease_argument(FunctionCallInfo fcinfo, int argno)
@@ -176,6 +206,9 @@ lease_store(HeldLease *held)
 {
 	cursor_store(&held->cursors, &held->cursor);
 	era_update(&held->cursors);
+	if (!held->cursor.leased)
+		admission_release(scope_id(own_tables(), held->group.queue_id, held->group.group_id), held->group.queue_id,
+						  held->partition_id);
 }
 
 void

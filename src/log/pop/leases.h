@@ -7,9 +7,13 @@
 #include "log/names/groups.h"
 #include "log/segments/cursors.h"
 #include "server/pg.h"
+#include "admission/admission.h"
 
 namespace queen
 {
+
+/* admission_open for a consumer group. */
+void group_admission_open(Admission *admission, const QueueRow *queue, int64 group_id);
 
 /* A lease whose cursor this transaction has locked. */
 struct HeldLease
@@ -39,7 +43,7 @@ LeaseState lease_open(HeldLease *held, const pg_uuid_t *lease);
 /* The same, but does not raise for a lost lease. */
 LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease);
 
-/* Write held->cursor. */
+/* Write held->cursor. If the lease has ended, the commit frees its place under max_in_flight. */
 void lease_store(HeldLease *held);
 
 /* What the hot-list is told when the transaction commits. */

@@ -10,6 +10,7 @@
 #include "log/pop/ring_walk.h"
 #include "server/relations.h"
 #include "server/settings.h"
+#include "log/pop/leases.h"
 
 namespace queen
 {
@@ -44,8 +45,8 @@ find_group(const Consumer *consumer, const QueueRow *queue, GroupRow *group)
 	return ConsumerFind::no_group;
 }
 
-ConsumerFind
-consumer_find(const Consumer *consumer, QueueRow *queue, GroupRow *group)
+static ConsumerFind
+find_names(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 {
 	ConsumerFind result = ConsumerFind::no_queue;
 	bool same = false;
@@ -84,6 +85,16 @@ consumer_find(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 	return result;
 }
 
+void
+consumer_find(const Consumer *consumer, ConsumerPlace *place)
+{
+	place->find = find_names(consumer, &place->queue, &place->group);
+	place->admission = {};
+	if (place->find == ConsumerFind::there)
+		group_admission_open(&place->admission, &place->queue, place->group.group_id);
+	place->at_limit = admission_check(&place->admission) != Refusal::none;
+}
+
 namespace
 {
 
@@ -111,13 +122,15 @@ find_place(const Consumer *consumer, ConsumerPlace *place)
 
 	place->has_ring = false;
 	place->wait_for = {};
-	place->find = consumer_find(consumer, &place->queue, &place->group);
+	consumer_find(consumer, place);
 	if (place->find == ConsumerFind::no_queue)
 	{
 		place->wait_for.event = gate_key_of_name(tables, setting_tenant(), consumer->queue.data, consumer->queue.size);
 		return;
 	}
 	place->wait_for.event = gate_key(News::queue_event, tables, place->queue.queue_id);
+	if (place->at_limit)
+		place->wait_for.work = admission_gate(place->admission.scope);
 	if (!consumer_may_take(place))
 		return;
 	if (consumer->partition != nullptr)

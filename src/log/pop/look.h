@@ -34,19 +34,21 @@ enum class ConsumerFind
 	work_queue, /* without groups */
 };
 
-/* The queue and its group. */
-ConsumerFind consumer_find(const Consumer *consumer, QueueRow *queue, GroupRow *group);
-
 /* What a consumer found, and what it waits for. */
 struct ConsumerPlace
 {
 	ConsumerFind find;
-	QueueRow queue; /* unless there is none */
-	GroupRow group; /* if it is there */
+	QueueRow queue;		 /* unless there is none */
+	GroupRow group;		 /* if it is there */
+	Admission admission; /* the same */
+	bool at_limit;
 	bool has_ring;
 	ServedRing ring;
 	WaitFor wait_for;
 };
+
+/* Find the queue and group, and check their limits. */
+void consumer_find(const Consumer *consumer, ConsumerPlace *place);
 
 /*
  * Find the queue and group, and register for their news. After each new registration they are looked up again, so that
@@ -58,14 +60,18 @@ inline bool
 consumer_may_take(const ConsumerPlace *place)
 {
 	return place->find != ConsumerFind::no_queue && place->find != ConsumerFind::running && !place->queue.paused &&
-		   !place->group.paused;
+		   !place->group.paused && !place->at_limit;
 }
 
-/* When a waiting consumer must look again even without news, to keep its group from expiring. */
+/* When a waiting consumer must look again even without news: to keep its group from expiring, or for a limit. */
 inline core::hotlist::Micros
 consumer_look_due(const ConsumerPlace *place)
 {
-	return place->group.expires > 0 ? hotlist_now() + USECS_PER_MINUTE : core::hotlist::never;
+	const core::hotlist::Micros due =
+		place->group.expires > 0 ? hotlist_now() + USECS_PER_MINUTE : core::hotlist::never;
+	const core::hotlist::Micros retry = place->at_limit ? hotlist_time(admission_retry_at(&place->admission)) : due;
+
+	return Min(due, retry);
 }
 
 /* Test for work, given consumer_may_take. Walks if the ring owes a walk. */

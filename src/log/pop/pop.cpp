@@ -9,6 +9,7 @@
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"
+#include "log/pop/ack.h"
 
 namespace queen
 {
@@ -69,12 +70,16 @@ take(Pop *pop)
 {
 	ConsumerPlace *place = &pop->place;
 	ClaimRequest request = {&place->queue, &place->group,
-							pop->lease_time != 0 ? pop->lease_time : place->queue.options.lease_time, pop->auto_ack};
+							pop->lease_time != 0 ? pop->lease_time : place->queue.options.lease_time, pop->auto_ack,
+							&place->admission};
+	bool served;
 
 	/* an empty pop counts as activity, too */
 	if (place->find == ConsumerFind::there)
 		group_touch(&place->group);
-	return consumer_may_take(place) && serve(&request, &pop->limits, pop->sink, &pop->until);
+	served = consumer_may_take(place) && serve(&request, &pop->limits, pop->sink, &pop->until);
+	admission_close(&place->admission);
+	return served;
 }
 
 WaitLook
@@ -101,7 +106,7 @@ QUEEN_FUNCTION(queen_pop)
 QUEEN_FUNCTION(queen_peek)
 
 /*
- * queen.pop(queue, consumer_group, max_messages, partition, max_partitions, lease_time, auto_ack, wait)
+ * queen.pop(queue, consumer_group, max_messages, partition, max_partitions, lease_time, auto_ack, wait, ack)
  * returns setof queen.message
  */
 Datum
@@ -114,7 +119,10 @@ queen_pop(PG_FUNCTION_ARGS)
 	pop_arguments(fcinfo, &pop);
 	message_sink_open(&sink, fcinfo, pop.limits.partitions > 1 && pop.limits.partition == nullptr);
 	pop.sink = &sink;
-	if (pop.wait > 0)
+	if (has_argument(fcinfo, 8))
+		(void) ack_leases(fcinfo, 8, "ack", &pop.limits.acked);
+	/* sleeping would keep the acknowledgements uncommitted, and their partitions locked */
+	if (pop.wait > 0 && pop.limits.acked.count == 0)
 	{
 		const WaitCalls calls = {look, &pop, false, pop.consumer.queue};
 
@@ -122,7 +130,7 @@ queen_pop(PG_FUNCTION_ARGS)
 	}
 	else
 	{
-		pop.place.find = consumer_find(&pop.consumer, &pop.place.queue, &pop.place.group);
+		consumer_find(&pop.consumer, &pop.place);
 		(void) take(&pop);
 	}
 	message_sink_close(&sink);

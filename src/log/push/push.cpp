@@ -188,40 +188,6 @@ own_headers(JsonbIterator **elements, uint32 i)
 	return headers_traced(own);
 }
 
-/* Batch dedup_keys: an array with a string or null for each message; null when there are none. */
-Jsonb *
-batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages)
-{
-	Jsonb *keys;
-
-	if (PG_ARGISNULL(argno))
-		return nullptr;
-	keys = PG_GETARG_JSONB_P(argno);
-	if (!JB_ROOT_IS_ARRAY(keys) || JB_ROOT_IS_SCALAR(keys))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("dedup_keys must be a JSON array"),
-						errhint("Give a string or null for each message.")));
-	if (JB_ROOT_COUNT(keys) != messages)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("dedup_keys has %u elements for %u messages", JB_ROOT_COUNT(keys), messages),
-						errhint("Give a string or null for each message.")));
-	return keys;
-}
-
-/* The key of message i, from the next element. Returns false if that is null. */
-bool
-own_key(JsonbIterator **elements, uint32 i, Name *key)
-{
-	JsonbValue value = next_element(elements);
-
-	if (value.type == jbvNull)
-		return false;
-	if (value.type != jbvString)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("dedup_keys element %u must be a string", i),
-						errhint("Give a string or null for each message.")));
-	*key = name_from_text(cstring_to_text_with_len(value.val.string.val, value.val.string.len), "dedup_key");
-	return true;
-}
-
 } // namespace
 
 QUEEN_FUNCTION(queen_push)
@@ -282,7 +248,7 @@ queen_push_batch(PG_FUNCTION_ARGS)
 		core::Uuid key_hash;
 		KeyOwner owner;
 		Name key;
-		bool keyed = keys != nullptr && own_key(&keys_elements, i, &key);
+		bool keyed = keys != nullptr && batch_key_next(&keys_elements, i, &key);
 
 		if (keyed)
 			key_hash = hash_of(key);

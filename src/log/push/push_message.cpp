@@ -155,4 +155,36 @@ push_write_through()
 	added_fire(false);
 }
 
+Jsonb *
+batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const char *what)
+{
+	Jsonb *keys;
+
+	if (!has_argument(fcinfo, argno))
+		return nullptr;
+	keys = PG_GETARG_JSONB_P(argno);
+	if (!JB_ROOT_IS_ARRAY(keys) || JB_ROOT_IS_SCALAR(keys))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%ss must be a JSON array", what),
+						errhint("Give a string or null for each message.")));
+	if (JB_ROOT_COUNT(keys) != messages)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("%ss has %u elements for %u messages", what, JB_ROOT_COUNT(keys), messages),
+						errhint("Give a string or null for each message.")));
+	return keys;
+}
+
+bool
+batch_key_next(JsonbIterator **elements, uint32 i, Name *key, const char *what)
+{
+	JsonbValue value = next_element(elements);
+
+	if (value.type == jbvNull)
+		return false;
+	if (value.type != jbvString)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%ss element %u must be a string", what, i),
+						errhint("Give a string or null for each message.")));
+	*key = name_from_text(cstring_to_text_with_len(value.val.string.val, value.val.string.len), what);
+	return true;
+}
+
 } // namespace queen

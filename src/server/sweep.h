@@ -1,0 +1,52 @@
+/*
+ * sweep.h: deleting expired rows of a table that has no index on their time. Raises; skips locked rows.
+ */
+#ifndef QUEEN_SERVER_SWEEP_H
+#define QUEEN_SERVER_SWEEP_H
+
+#include "server/table_access.h"
+
+namespace queen
+{
+
+/* Delete the rows for which is_expired(slot) is true in the blocks from *next on. Returns false at the table's end. */
+template <typename IsExpired>
+bool
+sweep_step(Table which, BlockNumber *next, IsExpired is_expired, BlockNumber blocks = 256)
+{
+	Relation table = open_table(which, RowExclusiveLock);
+	const BlockNumber end = RelationGetNumberOfBlocks(table);
+	const bool more = *next < end;
+
+	if (more)
+	{
+		Snapshot snapshot = register_latest_snapshot();
+		TupleTableSlot *slot = table_slot_create(table, nullptr);
+		ItemPointerData first;
+		ItemPointerData last;
+		TableScanDesc scan;
+
+		ItemPointerSet(&first, *next, FirstOffsetNumber);
+		*next = Min(end, *next + blocks);
+		ItemPointerSet(&last, *next - 1, MaxOffsetNumber);
+		scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
+		while (table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot))
+		{
+			ItemPointerData tid = slot->tts_tid;
+
+			CHECK_FOR_INTERRUPTS();
+			if (is_expired(slot))
+				(void) delete_row_unless_locked(table, &tid, snapshot);
+		}
+		table_endscan(scan);
+		ExecDropSingleTupleTableSlot(slot);
+		UnregisterSnapshot(snapshot);
+		CommandCounterIncrement();
+	}
+	table_close(table, NoLock);
+	return more;
+}
+
+} // namespace queen
+
+#endif

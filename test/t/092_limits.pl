@@ -1,0 +1,167 @@
+# Limits of queues: with open transactions, savepoints, killed consumers, a crash, and under load. Turns of keys stay cheap.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = new_node('limits', settings => "queen.wait_poll_interval = '1h'\nautovacuum = off");
+sub sql { return $node->safe_psql('postgres', $_[0]); }
+sql(q{
+	CREATE TABLE held (queue text, id uuid, token uuid);
+	-- Both kinds of queue, with one message in each of 20 partitions.
+	CREATE FUNCTION fill(q text, kind text, options jsonb) RETURNS void LANGUAGE sql AS $$
+		SELECT queen.create_queue(q, kind, options || '{"retry_delay": 0}');
+		SELECT count(CASE kind WHEN 'log' THEN queen.push(q, '0', 'p' || i) ELSE queen.enqueue(q, '0', key => 'k' || i % 2) END) FROM generate_series(1, 20) i
+	$$;
+	-- Take all that the limits allow.
+	CREATE FUNCTION take(q text, lease interval DEFAULT '1 h') RETURNS bigint LANGUAGE plpgsql AS $$
+	DECLARE
+		before bigint := count(*) FROM held;
+	BEGIN
+		LOOP
+			IF q LIKE 'log%' THEN
+				INSERT INTO held SELECT q, NULL, m.lease FROM queen.pop(q, max_messages => 100, max_partitions => 100, lease_time => take.lease) m;
+			ELSE
+				INSERT INTO held SELECT q, message_id, receipt FROM queen.dequeue(q, 100, lease);
+			END IF;
+			EXIT WHEN NOT FOUND;
+		END LOOP;
+		RETURN count(*) - before FROM held;
+	END $$;
+	CREATE FUNCTION finish(q text) RETURNS boolean LANGUAGE sql AS $$
+		DELETE FROM held WHERE token = (SELECT token FROM held WHERE queue = q LIMIT 1)
+		RETURNING CASE WHEN id IS NULL THEN queen.ack(token) > 0 ELSE queen.acknowledge(id, token) END
+	$$});
+
+sub limits { return sql("SELECT key, at_limit, in_flight, delivered FROM queen.pg_stat_queen_limits WHERE queue = '$_[0]' ORDER BY key"); }
+
+# The first poll would come after six minutes, so only a wake or a deadline ends this wait.
+sub is_woken
+{
+	my ($queue, $action, $what) = @_;
+	my $waiter = background($node);
+
+	$waiter->query_until(qr/sent/, "\\echo sent\nCALL queen.wait('$queue', timeout => '1 h');\n");
+	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE query LIKE 'CALL queen.wait%' AND wait_event_type = 'Extension'", $what);
+	$action->();
+	is($waiter->query(''), 't', $what);
+	$waiter->quit;
+}
+
+foreach my $q ('work', 'log')
+{
+	my $session = background($node);
+	my $pid = $session->query('SELECT pg_backend_pid()');
+
+	sql(qq{SELECT fill('$q', '$q', '{"max_in_flight": 2}')});
+	is($session->query("BEGIN; SAVEPOINT s; SELECT take('$q')"), 2, "$q: a call stops at the limit");
+	is(sql("SELECT take('$q')"), 0, "$q: an open transaction holds its places");
+	is(limits($q), '|max_in_flight|2|', "$q: the view says so");
+	is_woken($q, sub { $session->query('ROLLBACK TO s') }, "$q: a rollback to a savepoint wakes a waiter");
+	is(sql("SELECT take('$q')"), 2, "$q: and frees the places");
+	$session->query("SELECT finish('$q')");
+	is(sql("SELECT take('$q')"), 0, "$q: an uncommitted acknowledgement frees nothing for others");
+	is($session->query("SELECT take('$q')"), 1, "$q: but for its own transaction");
+	sql("SELECT pg_terminate_backend($pid, 120000)");
+	$session->{run}->kill_kill;
+	is(limits($q), '|max_in_flight|2|', "$q: killing the session undoes both");
+	is_woken($q, sub { sql("SELECT finish('$q')") }, "$q: an acknowledgement wakes a waiter");
+	is(sql("SELECT take('$q')"), 1, "$q: and frees one place");
+	is_woken($q, sub { sql(qq{SELECT queen.configure('$q', '{"max_in_flight": 3}')}) }, "$q: a higher limit wakes a waiter");
+	is(sql("SELECT take('$q', '1 s')"), 1, "$q: and applies at once");
+	is(sql("SET statement_timeout = '2 min'; CALL queen.wait('$q', timeout => '1 h'); SELECT take('$q')"), "t\n1", "$q: a place is free when its lease ends");
+
+	sql(qq{SELECT fill('${q}_rate', '$q', '{"rate_limit": 3, "rate_interval": "1 h"}'), fill('${q}_undone', '$q', '{"rate_limit": 3, "rate_interval": "1 h"}')});
+	is(sql("SELECT take('${q}_rate'), finish('${q}_rate'); SELECT take('${q}_rate')"), "3|t\n0", "$q: a rate counts completed messages");
+	is(sql("BEGIN; SELECT take('${q}_undone'); ROLLBACK; SELECT take('${q}_undone')"), "3\n0", "$q: and deliveries that roll back");
+	sql(qq{SELECT queen.configure('${q}_undone', '{"rate_interval": "1 s"}')});
+	is(sql("SET statement_timeout = '2 min'; CALL queen.wait('${q}_undone', timeout => '1 h'); SELECT take('${q}_undone') > 0"), "t\nt", "$q: until the interval has passed");
+}
+is(sql("SELECT count(*) FROM queen.pop('log', 'other', 100, max_partitions => 100)"), 3, 'each group has its own limit');
+
+sql(q{SELECT fill('log_late', 'log', '{"max_in_flight": 2}')});
+my $late = sql("SELECT lease FROM queen.pop('log_late', partition => 'p1', lease_time => '1 s')");
+sql("SELECT pg_sleep(1.1); SELECT queen.pop('log_late', partition => p, lease_time => '1 h') FROM unnest('{p2, p3}'::text[]) p");
+is(sql("SELECT queen.extend_all('{$late}')"), '{}', 'an expired lease cannot be extended once its place is taken');
+
+sql(q{SELECT fill('keyed', 'work', '{"max_in_flight_per_key": 2}'), queen.enqueue_batch('keyed', '[1, 2, 3]');
+	SELECT fill('keyed_rate', 'work', '{"rate_limit_per_key": 2, "rate_interval_per_key": "1 h"}')});
+is(sql("SELECT take('keyed'), take('keyed_rate')"), '7|4', 'each key has its own limit, and messages without a key have none');
+is(limits('keyed'), "k0|max_in_flight_per_key|2|\nk1|max_in_flight_per_key|2|\n||7|", 'the view names the keys that wait');
+sql("SELECT queen.change_visibility(id, token, '2 h') FROM held WHERE queue = 'keyed'");
+
+kill_and_revive($node, 0);
+is(sql("SELECT sum(take(q)) FROM unnest('{work, log, work_rate, log_rate, keyed, keyed_rate}'::text[]) q"), 0, 'all limits hold after a crash');
+sql(q{SELECT queen.configure('keyed', '{"max_in_flight_per_key": "off"}')});
+is(sql("SELECT take('keyed')"), 16, 'turning a limit off releases the keys');
+sql("DELETE FROM queen.messages WHERE message_id IN (SELECT id FROM held WHERE queue = 'work')");
+ok($node->poll_query_until('postgres', "SELECT take('work') = 3"), 'places of messages that SQL has deleted become free');
+
+# Under load, advisory locks count the workers: each needs one of the queue's three and its key's only one.
+sql(q{
+	SELECT queen.create_queue('load', 'work', '{"max_in_flight": 3, "max_in_flight_per_key": 1, "retry_delay": 0, "max_delivery_attempts": 100}');
+	SELECT count(queen.enqueue('load', to_jsonb(i), key => (i % 5)::text)) FROM generate_series(1, 3000) i;
+	CREATE PROCEDURE work() LANGUAGE plpgsql AS $$
+	DECLARE
+		job queen.delivery;
+	BEGIN
+		SELECT * INTO job FROM queen.dequeue('load', 1, '1 h', '5 ms');
+		IF NOT FOUND THEN RETURN; END IF;
+		IF random() < 0.5 THEN COMMIT; END IF;
+		ASSERT pg_try_advisory_lock(1) OR pg_try_advisory_lock(2) OR pg_try_advisory_lock(3)
+			OR (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1) < 3, 'max_in_flight is exceeded';
+		ASSERT pg_try_advisory_lock(0, (job.headers ->> 'queen_key')::int), 'max_in_flight_per_key is exceeded';
+		PERFORM pg_sleep(0.001);
+		PERFORM pg_advisory_unlock_all();
+		LOOP
+			PERFORM CASE (random() * 4)::int WHEN 0 THEN queen.reject(job.message_id, job.receipt) WHEN 1 THEN queen.requeue(job.message_id, job.receipt)
+				ELSE queen.acknowledge(job.message_id, job.receipt) END;
+			EXIT WHEN random() < 0.8;
+			ROLLBACK;
+		END LOOP;
+	END $$});
+finish_load(load($node, '-c 8 -t 200', work => 'CALL work()'), 'eight workers never exceed a limit');
+is(sql("SELECT sum(ready) < 2950 FROM queen.count_messages('load'); SELECT take('load')"), "t\n3", 'and lose no place');
+
+# A held snapshot keeps the index entries of delivered messages and of keys that are done.
+my $holder = background($node);
+$holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+sql(q{
+	SELECT count(queen.enqueue('churn', '0', key => CASE WHEN i <= 3000 THEN i::text ELSE 'big' END)) FROM generate_series(1, 9000) i;
+	SELECT count(*) FROM queen.dequeue('churn', 6000) WHERE queen.acknowledge(message_id, receipt)});
+my $entries = "pg_stat_get_xact_tuples_returned('queen.messages_keyed_idx'::regclass)";
+is(sql("SELECT min(n) < 10 FROM (SELECT -$entries + (SELECT 0 * count(*) FROM queen.dequeue('churn', i / i)) + $entries AS n FROM generate_series(1, 5) i) s WHERE n > 0"),
+	't', 'a turn does not visit them');
+$holder->quit;
+
+# A producer that drops a duplicate keeps the earlier job from starting before its own commit.
+my $producer = background($node);
+my $enqueue = "SELECT queen.enqueue('unique', '0', dedup_key => 'x')";
+my $id = $producer->query("$enqueue; BEGIN");
+is($producer->query($enqueue), $id, 'a duplicate returns the earlier id');
+is(sql("SELECT take('unique')"), 0, 'the job waits for that producer');
+like(($node->psql('postgres', "SET queen.flush_timeout = 50; $enqueue"))[2], qr/could not lock dedup_key "x"/, 'so does another producer, for a while');
+is_woken('unique', sub { $producer->query('COMMIT') }, 'its commit wakes a worker');
+$producer->quit;
+sql("SELECT queen.create_queue('racing', 'work')");
+finish_load(load($node, '-c 4 -t 100', add => "SET queen.flush_timeout = 0;\nSELECT queen.enqueue('racing', '0', dedup_key => floor(random() * 5)::text, on_duplicate => 'replace')"),
+	'producers replace the same jobs');
+is(sql("SELECT take('racing')"), 5, 'one of each remains');
+
+$node->append_conf('postgresql.conf', 'queen.limits_size = 64kB');
+$node->restart;
+sql("SELECT count(queen.enqueue('many', '0', key => (i / 2)::text)) FROM generate_series(0, 1999) i");
+is(sql("SELECT count(DISTINCT headers) FROM queen.dequeue('many', 1000, '1 h')"), 1000, 'keys that do not fit into memory take turns, too');
+like(($node->psql('postgres', q{SELECT queen.configure('many', '{"max_in_flight": 5000}'); SELECT take('many')}))[2],
+	qr/Increase queen.limits_size/, 'leases that do not fit cause a warning');
+is(sql('SELECT count(*) FROM queen.verify()'), 0, 'the tables are consistent');
+
+$node->append_conf('postgresql.conf', "shared_preload_libraries = ''");
+$node->restart;
+like(($node->psql('postgres', "SELECT take('work')"))[2], qr/not preloaded/, 'limits are never ignored');
+check_log($node);
+done_testing();
