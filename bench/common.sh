@@ -11,13 +11,26 @@ set -euo pipefail
 
 each=${SECONDS_EACH:-5} reps=${REPS:-3} syncs=${SYNC:-on off}
 dir=$(mktemp -d)
-trap 'rm -rf "$dir"' EXIT
+trap 'jobs -pr | xargs -r kill 2>/dev/null || true; rm -rf "$dir"' EXIT
 
 die() { printf '%s: %s\n' "${0##*/}" "$*" >&2; exit 1; }
 [ -n "${QUEEN_SERVER_PID:-}" ] || die "no server of its own: run it by \"make bench\""
+QUEEN_SERVER_PID=$(head -n 1 "$QUEEN_SERVER_DATA/postmaster.pid") # an earlier benchmark may have restarted it
 
 # answer SQL: the one value
 answer() { psql -qXAt -v ON_ERROR_STOP=1 -c "$1"; }
+
+# execute SQL…: each in a transaction of its own, without output
+execute() { psql -qXAt -v ON_ERROR_STOP=1 "${@/#/--command=}" >/dev/null; }
+
+# use_database NAME: a new one, with the extension
+use_database() {
+	createdb "$1"
+	export PGDATABASE=$1
+	execute 'CREATE EXTENSION queen'
+}
+
+queen_megabytes() { answer "SELECT sum(pg_total_relation_size(oid))::bigint >> 20 FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r'"; }
 
 # ---- input: 100 messages of some 200 bytes, no two alike ----
 
@@ -31,21 +44,23 @@ INSERT INTO messages SELECT n, jsonb_build_object('order', 1000000 + n, 'custome
 SQL
 }
 
-# ---- pgmq ----
-
-# Installed from PGMQ as its Makefile does, without writing to its sources. Sets version.
-install_pgmq() {
-	local source_dir=$PGMQ extensions
-	[ -f "$source_dir/pgmq.control" ] || source_dir+=/pgmq-extension
-	[ -f "$source_dir/pgmq.control" ] || die "PGMQ=$PGMQ: no pgmq.control there"
-	version=$(sed -n "s/^default_version *= *'\(.*\)'.*/\1/p" "$source_dir/pgmq.control")
-	extensions=$(pg_config --sharedir)/extension
-	rm -f "$extensions"/pgmq.control "$extensions"/pgmq--*.sql
-	install -m 644 "$source_dir/pgmq.control" "$extensions/"
-	install -m 644 "$source_dir/sql/pgmq.sql" "$extensions/pgmq--$version.sql"
+# make_partitions QUEUE COUNT: named 1 to COUNT, with one tiny message each
+make_partitions() {
+	execute "DO \$\$ BEGIN FOR low IN 1..$2 BY 10000 LOOP
+		PERFORM queen.push('$1', '1', n::text) FROM generate_series(low, least(low + 9999, $2)) n;
+		COMMIT;
+	END LOOP; END \$\$"
 }
 
+# What pushes are compared with: the shape of queen.log_segments, and its key.
+bare_table="CREATE TABLE bare (partition_id bigint, base_offset bigint, end_offset bigint, created_at timestamptz, blob bytea,
+	PRIMARY KEY (partition_id, base_offset));
+ALTER TABLE bare ALTER COLUMN blob SET STORAGE EXTERNAL;
+CREATE SEQUENCE bare_offset CACHE 100"
+
 # ---- runs ----
+
+script() { printf '%s\n' "${@:2}" >"$dir/$1.sql"; } # script NAME LINE…
 
 wal_position() { answer "SELECT pg_current_wal_insert_lsn() - '0/0'::pg_lsn"; }
 
@@ -75,10 +90,11 @@ reported() { sed -n "s/^$1 *[=:] *\([0-9.]*\).*/\1/p" "$dir/report"; }
 
 # measure SCRIPT CLIENTS SYNC OPTION…: a run of $each seconds. Sets rate (scripts a second), scripts (how many), seconds,
 # wal (bytes), server_us and client_us (processor time of the server and of pgbench).
-measure() {
+measure() { measure_run "$@" -T "$each"; }
+measure_run() {
 	local wal_before cpu_before TIMEFORMAT='%U %S'
 	wal_before=$(wal_position) cpu_before=$(server_cpu)
-	{ time run "$@" -T "$each" 2>&3; } 3>&2 2>"$dir/time"
+	{ time run "$@" 2>&3; } 3>&2 2>"$dir/time"
 	server_us=$(($(server_cpu) - cpu_before)) wal=$(($(wal_position) - wal_before))
 	client_us=$(awk '{ printf "%.0f", ($1 + $2) * 1e6 }' "$dir/time")
 	rate=$(reported tps) scripts=$(reported "number of transactions actually processed")
@@ -97,3 +113,16 @@ median() { sorted "$1" | awk -v digits="${2:-0}" '{ v[NR] = $1 } END { printf "%
 range() { sorted "$1" | awk 'NR == 1 { least = $1 } END { printf "%s – %s\n", least, $1 }'; }
 row() { printf '|' && printf ' %s |' "$@" && echo; } # of a Markdown table
 head_row() { row "$@" && row "${@//*/---}" | tr -d ' '; }
+
+# compared FIRST SECOND: four cells: the medians of two interleaved samples, then the median and the range of their ratios
+compared() {
+	paste "$dir/$1.sample" "$dir/$2.sample" | awk '{ printf "%.2f\n", $1 / $2 }' >"$dir/compared.sample"
+	echo "$(median "$1") | $(median "$2") | $(median compared 2) | $(range compared)"
+}
+
+# percentiles PERCENT…: reads microseconds, one a line; prints milliseconds
+percentiles() {
+	sort -n | awk -v wanted="$*" '{ v[NR] = $1 } END {
+		n = split(wanted, p)
+		for (i = 1; i <= n; i++) printf "%s%s", NR ? sprintf("%.2f", v[int(NR * p[i] / 100) + 1] / 1000) : "–", i < n ? " " : "\n" }'
+}

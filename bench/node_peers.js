@@ -1,4 +1,5 @@
-// node_peers.js SIDE JOBS BATCH: adds and works jobs with one library, and prints "WHAT RATE" lines. See node_peers.sh.
+// node_peers.js SIDE JOBS BATCH SINGLES: adds and works jobs with one library, and prints "WHAT RATE CPU WAL [P50 P99]" lines. See node_peers.sh.
+const { execFileSync } = require('child_process');
 const { Pool } = require('pg');
 
 const CONNECTIONS = 4;
@@ -16,9 +17,25 @@ const pool = makePool(CONNECTIONS);
 const number = async (sql) => Number(Object.values((await pool.query(sql)).rows[0])[0]);
 const inParallel = (work) => Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => work(i)));
 
+const walPosition = () => number("SELECT pg_current_wal_insert_lsn() - '0/0'");
+const serverCpu = () => Number(execFileSync('bash', ['-c', 'server_cpu'])); // of common.sh
+
+let latencies = [];
+
+// Calls round, and notes its time unless it returns false.
+async function timed(round) {
+  const began = performance.now();
+  if (await round() === false) return false;
+  latencies.push(performance.now() - began);
+  return true;
+}
+
+// Repeats round on all connections until it returns false.
+const draining = (round) => inParallel(async () => { while (await timed(round)); });
+
 // Calls add with each size-th number below count, on all connections.
 const adding = (count, size, add) => inParallel(async (i) => {
-  for (let n = i * size; n < count; n += CONNECTIONS * size) await add(n);
+  for (let n = i * size; n < count; n += CONNECTIONS * size) await timed(() => add(n));
 });
 
 const batch = (n) => Array.from({ length: BATCH }, (_, i) => payload(n + i));
@@ -27,12 +44,9 @@ const sides = {
   queen: async () => {
     await pool.query("CREATE EXTENSION IF NOT EXISTS queen");
     await pool.query("SELECT queen.create_queue('jobs', 'work')");
-    const take = (size, complete) => inParallel(async () => {
-      for (;;) {
-        const { rows } = await pool.query("SELECT message_id, receipt, message FROM queen.dequeue('jobs', $1)", [size]);
-        if (!rows.length) return;
-        await complete(rows);
-      }
+    const take = (size, complete) => draining(async () => {
+      const { rows } = await pool.query("SELECT message_id, receipt, message FROM queen.dequeue('jobs', $1)", [size]);
+      return rows.length > 0 && complete(rows);
     });
     return {
       // like pg-boss's insert(), it fetches no ids
@@ -49,12 +63,9 @@ const sides = {
     const boss = new PgBoss({ max: CONNECTIONS, supervise: false, schedule: false });
     await boss.start();
     await boss.createQueue('jobs');
-    const take = (size) => inParallel(async () => {
-      for (;;) {
-        const jobs = await boss.fetch('jobs', { batchSize: size });
-        if (!jobs.length) return;
-        await boss.complete('jobs', jobs.map((job) => job.id));
-      }
+    const take = (size) => draining(async () => {
+      const jobs = await boss.fetch('jobs', { batchSize: size });
+      return jobs.length > 0 && boss.complete('jobs', jobs.map((job) => job.id));
     });
     return {
       add: (count) => adding(count, BATCH, (n) => boss.insert('jobs', batch(n).map((data) => ({ data })))),
@@ -70,7 +81,7 @@ const sides = {
     const logger = new Logger(() => () => {});
     const utils = await makeWorkerUtils({ pgPool: pool, logger });
     await utils.migrate();
-    const runnersPool = makePool(25);
+    const runnersPool = makePool(CONNECTIONS + 1); // one only listens
     const left = () => number('SELECT count(*) FROM graphile_worker._private_jobs');
     // Returns its own time, without starting and stopping the runner.
     const work = async (count, worker) => {
@@ -99,21 +110,27 @@ const sides = {
   },
 };
 
-// Jobs a second. Fails unless all of them were really added, or completed.
+// Jobs a second, costs of a job, and latencies. Fails unless all of them were really added, or completed.
 async function measure(side, what, count) {
   const adds = what.startsWith('add');
   if (!adds) await pool.query('VACUUM ANALYZE'); // the peers' plans depend on statistics
+  latencies = [];
+  const [walBefore, cpuBefore] = [await walPosition(), serverCpu()];
   const began = performance.now();
   const { milliseconds = performance.now() - began } = await side[what](count);
+  const costs = [serverCpu() - cpuBefore, await walPosition() - walBefore].map((sum) => sum / count);
   const left = await side.left();
   if (left !== (adds ? count : 0)) throw new Error(`${what}: ${left} of ${count} jobs are in the queue`);
-  return Math.round(count / milliseconds * 1000);
+  latencies.sort((a, b) => a - b);
+  const percentiles = [0.5, 0.99].map((share) => latencies[Math.floor(latencies.length * share)]);
+  return [count / milliseconds * 1000, ...costs, ...percentiles].join(' ');
 }
 
 async function main() {
   const side = await sides[process.argv[2]]();
   const jobs = Math.ceil(process.argv[3] / BATCH) * BATCH;
-  for (const [suffix, count, warmUp] of [['', jobs, 2 * CONNECTIONS * BATCH], ['-one', Math.ceil(jobs / 10), 200]]) {
+  for (const [suffix, count, warmUp] of [['', jobs, 2 * CONNECTIONS * BATCH], ['-one', Number(process.argv[5]), 200]]) {
+    if (!count) continue;
     const steps = [`add${suffix}`, `work${suffix}`];
     for (const what of steps) await measure(side, what, warmUp); // connecting would cost the fastest side most
     for (const what of steps) console.log(what, await measure(side, what, count));

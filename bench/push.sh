@@ -8,13 +8,7 @@
 . "$(dirname "$0")/common.sh"
 
 make_messages
-psql -qX -v ON_ERROR_STOP=1 <<'SQL'
-CREATE TABLE bare (partition_id bigint, base_offset bigint, end_offset bigint, created_at timestamptz, blob bytea,
-	PRIMARY KEY (partition_id, base_offset));
-ALTER TABLE bare ALTER COLUMN blob SET STORAGE EXTERNAL;
-CREATE SEQUENCE bare_offset CACHE 100;
-CREATE TABLE batches AS SELECT jsonb_agg(message ORDER BY n) AS messages FROM messages;
-SQL
+execute "$bare_table" "CREATE TABLE batches AS SELECT jsonb_agg(message ORDER BY n) AS messages FROM messages"
 
 cat >"$dir/single.sql" <<'SQL'
 SELECT queen.push('bench single', :message);

@@ -11,13 +11,6 @@
 
 minute=${MINUTE:-60} sync=${SYNC:-off} pushers=${PUSHERS:-2} poppers=${POPPERS:-2} batch=${BATCH:-20}
 export PGOPTIONS="-c synchronous_commit=$sync"
-children=()
-finish() {
-	local child
-	for child in ${children[@]+"${children[@]}"}; do kill "$child" 2>/dev/null || true; done
-	rm -rf "$dir"
-}
-trap finish EXIT
 
 make_messages
 psql -qX -v ON_ERROR_STOP=1 >/dev/null <<SQL
@@ -36,9 +29,7 @@ SQL
 # load SECONDS NAME: pushers, whose latencies are logged, and poppers
 load() {
 	pgbench -n -M prepared -c "$poppers" -j 1 -T "$1" -f "$dir/pop.sql" >/dev/null 2>&1 &
-	children+=($!)
 	(cd "$dir" && pgbench -n -M prepared -c "$pushers" -j 1 -T "$1" -f push.sql -l --log-prefix="$2" >/dev/null 2>&1) &
-	children+=($!)
 }
 # latencies NAME: milliseconds, p50 p99 p99.9 and the longest, and how many there were
 latencies() {
@@ -58,7 +49,6 @@ end=$((SECONDS + 10 * minute))
 	psql -qX -c 'CALL queen.maintain()' >/dev/null
 	sleep 1
 done) &
-children+=($!)
 
 echo "| minute | table, MB | indexes and cursors, MB | backlog, messages |"
 echo "|---|---|---|---|"

@@ -6,7 +6,7 @@
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, and lint
-#   demo, bench, soak   build + Python with psycopg 2; bench also PL/Proxy
+#   demo, bench, soak   build + Python with psycopg 2; bench also PL/Proxy and PgQ
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   bench-core   compiler, Google Benchmark
@@ -35,7 +35,7 @@ for set in "$@"; do
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}") ;;
-		bench) parts+=("${build[@]}" psycopg2 plproxy) ;;
+		bench) parts+=("${build[@]}" psycopg2 plproxy pgq3) ;;
 		demo | soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
@@ -89,6 +89,7 @@ works() {
 		# Debian has it for its own servers of these versions; elsewhere the cluster's tests are skipped
 		repack | cron) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pg_$1.control" ] ;;
 		plproxy) [[ ! $PG_CONFIG =~ ^/usr/lib/postgresql/(15|17|18)/ ]] || [ -e "$(pg --sharedir)/extension/plproxy.control" ] ;;
+		pgq3) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pgq.control" ] ;;
 		xxhash) includes xxhash.h ;;
 		gtest) includes gtest/gtest.h && links -lgtest_main -lgtest ;;
 		benchmark) includes benchmark/benchmark.h && links -lbenchmark ;;
@@ -168,7 +169,7 @@ for part in "${missing[@]}"; do
 		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
 		zstd | xxhash | gtest | benchmark) packages+=("lib$part-dev") ;;
 		libpq) packages+=(libpq-dev) ;;
-		plproxy | repack | cron)
+		plproxy | pgq3 | repack | cron)
 			if [ -n "$can_install" ] && apt-get --simulate install "postgresql-$PG_MAJOR-$part" >/dev/null 2>&1; then
 				packages+=("postgresql-$PG_MAJOR-$part")
 			else
@@ -273,6 +274,6 @@ if [ ${#downloads[@]} -gt 0 ]; then
 fi
 
 for part in "${missing[@]}"; do
-	[[ $part =~ ^(plproxy|repack|cron)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
+	[[ $part =~ ^(plproxy|pgq3|repack|cron)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
 done
 say "need.sh: done in $((SECONDS - start)) s"
