@@ -31,7 +31,7 @@ part_fair() {
 					COMMIT;
 					ASSERT queen.acknowledge(taken.message_id, taken.receipt);
 					COMMIT;
-					missing := missing - (taken.key <> 'large')::int;
+					missing := missing - (taken.headers ->> 'queen_key' <> 'large')::int;
 					ms := 1000 * extract(epoch FROM clock_timestamp() - began);
 					ASSERT ms < 60000, 'the small keys are starved';
 				END LOOP;
@@ -60,9 +60,9 @@ part_fair() {
 
 part_claim() {
 	local database count i holder
-	script claim "SELECT message_id, receipt, message, coalesce(key, '') AS key FROM queen.dequeue(:queue) \gset" \
+	script claim "SELECT message_id, receipt, message, coalesce(headers ->> 'queen_key', '') AS key FROM queen.dequeue(:queue) \gset" \
 		"SELECT 1 AS done WHERE queen.acknowledge(:message_id, :receipt) \gset" "SELECT queen.enqueue(:queue, :message, key => nullif(:key, ''));"
-	script churn "SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts, array_agg(key) AS keys FROM queen.dequeue(:queue, 100) \gset" \
+	script churn "SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts, array_agg(headers ->> 'queen_key') AS keys FROM queen.dequeue(:queue, 100) \gset" \
 		"SELECT count(*) FROM queen.acknowledge_batch(:ids, :receipts);" \
 		"SELECT count(queen.enqueue(:queue, :message, key => k)) FROM unnest(:keys::text[]) k;"
 	for database in clean held; do

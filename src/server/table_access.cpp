@@ -350,6 +350,8 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 		result = update_nowait(writer->table, tid, writer->slot, &which);
 		if (result == TM_Ok)
 			update_index_entries(writer, tid, which);
+		else if (result == TM_BeingModified && (result = lock_row(writer->table, tid, SnapshotAny, false)) == TM_Ok)
+			update_locked(writer, tid); /* the lock was our own */
 	}
 	ResetPerTupleExprContext(writer->estate);
 	return result == TM_Ok;

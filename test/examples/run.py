@@ -265,7 +265,8 @@ class Trial:
             seconds = self.terminate()
             self.let_go(payment)
             given_back = [self.is_ready(call, payment) for call in (
-                "pop('payments', 'billing')", "pop('payments', 'webhooks')", "dequeue('mails')")]
+                "pop('payments', 'billing')", "pop('payments', 'webhooks') WHERE attempt = 1",
+                "dequeue('mails') WHERE attempt = 1")]
             if all(given_back):
                 break
         for kind, right in zip(KINDS, given_back):

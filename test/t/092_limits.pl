@@ -88,7 +88,7 @@ my $late = sql("SELECT lease FROM queen.pop('log_late', partition => 'p1', lease
 sql("SELECT pg_sleep(1.1); SELECT queen.pop('log_late', partition => p, lease_time => '1 h') FROM unnest('{p2, p3}'::text[]) p");
 is(sql("SELECT queen.extend_all('{$late}')"), '{}', 'an expired lease cannot be extended once its place is taken');
 
-sql(q{SELECT fill('keyed', 'work', '{"max_in_flight_per_key": 2}'), queen.enqueue_batch('keyed', '[1, 2, 3]');
+sql(q{SELECT fill('keyed', 'work', '{"max_in_flight_per_key": 2}'); SELECT queen.enqueue_batch('keyed', '[1, 2, 3]');
 	SELECT fill('keyed_rate', 'work', '{"rate_limit_per_key": 2, "rate_interval_per_key": "1 h"}')});
 is(sql("SELECT take('keyed'), take('keyed_rate')"), '7|4', 'each key has its own limit, and messages without a key have none');
 is(limits('keyed'), "k0|max_in_flight_per_key|2|\nk1|max_in_flight_per_key|2|\n||7|", 'the view names the keys that wait');
