@@ -13,6 +13,7 @@
 #include "log/pop/failed_deliveries.h"
 #include "log/push/flush.h"
 #include "log/segments/tail_cache.h"
+#include "log/segments/tail_lock.h"
 #include "monitor/snapshot.h"
 #include "server/attended.h"
 #include "server/relations.h"
@@ -43,6 +44,7 @@ _PG_init(void)
 	queen::rights_init();
 	queen::node_init();
 	queen::TailCache::init("queen tails");
+	queen::tail_lock_init();
 	queen::limits_init();
 	queen::pool_init();
 	queen::gates_init();

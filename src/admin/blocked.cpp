@@ -10,6 +10,7 @@
 #include "log/pop/failed_deliveries.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
+#include "log/segments/tail_lock.h"
 #include "server/result_rows.h"
 
 namespace queen
@@ -147,6 +148,21 @@ report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
 		report_cursor(report, partition_id, group_id, InvalidTransactionId, &cursor);
 }
 
+/* pg_locks does not show tail locks. Their waits concern no group in particular. */
+void
+report_append(int64 partition_id, TransactionId holder, void *arg)
+{
+	Report *report = (Report *) arg;
+	PartitionRow partition;
+	QueueRow queue;
+
+	if (partition_find_by_id(&report->partitions, partition_id, &partition) &&
+		queue_find_by_log(&report->queues, partition.log_id, &queue))
+		put_row(report->fcinfo,
+				{&queue.tenant, queue.name, partition.name, nullptr, nullptr, "append lock", nullptr, nullptr, nullptr,
+				 datum_cell(TransactionIdGetDatum(holder), !TransactionIdIsValid(holder))});
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_stat_blocked)
@@ -186,6 +202,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 		if (TransactionIdIsValid(dirty.xmin))
 			report_cursor(&report, slot_int8(slot, 0), slot_int8(slot, 1), dirty.xmin, &cursor);
 	});
+	tail_lock_each_blocking(report_append, &report);
 	segment_table_close(&report.segments);
 	partition_table_close(&report.partitions);
 	queue_table_close(&report.queues);

@@ -1,7 +1,7 @@
 /*
  * append.cpp: the log as its own allocator. See append.h.
  *
- * Raises. Locks: one partition (heavyweight, exclusive), from the search for the newest segment to the end of the index
+ * Raises. Locks: one partition or its cached tail, from the search for the newest segment to the end of the index
  * insert. Runs in backends, in PRE_COMMIT.
  */
 #include "log/push/append.h"
@@ -11,12 +11,19 @@
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "log/segments/tail_cache.h"
+#include "log/segments/tail_lock.h"
 #include "server/relations.h"
 
 namespace queen
 {
 namespace
 {
+/* A larger segment takes so long to write that the heavyweight lock's cost does not matter. */
+constexpr Size most_under_tail_lock = 64 * 1024;
+
+/* Safely below the size at which a row is toasted, about a quarter of a page. */
+constexpr Size never_toasted = BLCKSZ / 5;
+
 /* The end and time of the newest segment, including those of running transactions. */
 Tail
 search_newest(Appender *appender, int64 partition_id)
@@ -81,6 +88,80 @@ close_search(Appender *appender)
 	table_close(appender->starts, NoLock);
 }
 
+/* Is the table as the extension created it? */
+bool
+is_plain(const TableWriter *writer)
+{
+	return writer->added == nullptr && writer->table->rd_rel->relam == HEAP_TABLE_AM_OID &&
+		   writer->rri->ri_NumIndices == 1 && writer->rri->ri_IndexRelationDescs[0]->rd_index->indisprimary;
+}
+
+/* The insertion would take these locks itself, but under the tail lock, where a deadlock would go undetected. */
+void
+lock_toast(Appender *appender)
+{
+	const Oid toast_id = appender->segments->rd_rel->reltoastrelid;
+	Relation toast;
+	List *indexes;
+
+	if (appender->toast_locked || !OidIsValid(toast_id))
+		return;
+	toast = table_open(toast_id, RowExclusiveLock);
+	indexes = RelationGetIndexList(toast);
+	for (int i = 0; i < list_length(indexes); i++)
+		index_close(index_open(list_nth_oid(indexes, i), RowExclusiveLock), NoLock);
+	list_free(indexes);
+	table_close(toast, NoLock);
+	appender->toast_locked = true;
+}
+
+/* What an append holds. */
+enum class Held
+{
+	nothing, /* a wait timed out */
+	tail,
+	partition_with_tail, /* the tail has been taken out of the cache */
+	partition,
+};
+
+/* Exclude other appends, and fetch the tail if it is cached. light: the tail lock is enough in that case. */
+Held
+lock_for_append(Oid tables, int64 partition_id, bool light, Tail *tail)
+{
+	bool cached;
+
+	if (light)
+	{
+		if (!tail_lock(partition_id))
+			return Held::nothing;
+		if (tail_find(tables, partition_id, tail))
+			return Held::tail;
+		tail_unlock();
+	}
+	if (!partition_lock_for_append(partition_id) || !tail_lock(partition_id))
+		return Held::nothing;
+	cached = tail_find(tables, partition_id, tail);
+	if (cached && light)
+	{
+		/* taking the tail out would send more appends to the partition's lock, whose queue would never drain */
+		partition_unlock(partition_id);
+		return Held::tail;
+	}
+	if (cached)
+		tail_forget(tables, partition_id);
+	tail_unlock();
+	return cached ? Held::partition_with_tail : Held::partition;
+}
+
+void
+unlock_after_append(int64 partition_id, Held held)
+{
+	if (held == Held::tail)
+		tail_unlock();
+	else
+		partition_unlock(partition_id);
+}
+
 } // namespace
 
 void
@@ -89,6 +170,8 @@ appender_open(Appender *appender)
 	appender->segments = open_table(Table::log_segments, RowExclusiveLock);
 	table_writer_open(&appender->writer, appender->segments, segment_cols, false);
 	appender->context = CurrentMemoryContext;
+	appender->plain = is_plain(&appender->writer);
+	appender->toast_locked = false;
 	appender->can_search = false;
 	if (!TailCache::exists())
 		open_search(appender);
@@ -122,17 +205,23 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 {
 	const Oid tables = RelationGetRelid(appender->segments);
 	const int64 partition_id = target->known.partition_id;
+	const Size size = VARSIZE(DatumGetPointer(blob));
+	const bool light = TailCache::exists() && appender->plain && size <= most_under_tail_lock;
 	LogState log = LogState::alive;
 	Append result = Append::gone;
-	Tail tail;
+	Tail tail = {};
+	Held held;
 
 	pushed_partitions_reserve();
+	if (light && size > never_toasted)
+		lock_toast(appender);
 	/* the transaction id is taken before the lock: less to do under it */
 	(void) GetCurrentTransactionId();
-	if (!partition_lock_for_append(partition_id))
+	held = lock_for_append(tables, partition_id, light, &tail);
+	if (held == Held::nothing)
 		raise_partition_locked(name_to_cstring(target->buffered->name), name_to_cstring(target->buffered->queue->name));
 
-	if (!tail_find(tables, partition_id, &tail))
+	if (held == Held::partition)
 	{
 		if (!appender->can_search)
 			open_search(appender);
@@ -155,7 +244,7 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		values[segment_col_created_at] = TimestampTzGetDatum(tail.created_at);
 		values[segment_col_blob] = blob;
 		table_writer_insert(&appender->writer, values, nulls);
-		/* not reached if the insertion fails: the row is then never visible, and the cached tail unchanged */
+		/* not reached if the insertion fails: the row is then never visible, and the tail does not advance */
 		tail.base += count;
 		/* a drop waits for us, but may have passed this partition: later appends must check for it, too */
 		if (log == LogState::alive)
@@ -163,7 +252,7 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		pushed_partitions_note(tables, target->known.queue_id, partition_id, count, target->known.channel);
 		result = Append::done;
 	}
-	partition_unlock(partition_id);
+	unlock_after_append(partition_id, held);
 	return result;
 }
 

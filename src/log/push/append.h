@@ -19,6 +19,8 @@ struct Appender
 	Relation segments;
 	TableWriter writer;
 	MemoryContext context; /* where the appender was opened */
+	bool plain;			   /* an insertion runs no user code, so the tail lock may cover it */
+	bool toast_locked;
 
 	/* to search for an uncached tail; opened on first use, or before any partition is locked if there is no cache */
 	bool can_search;
@@ -42,7 +44,7 @@ enum class Append
 
 /*
  * Insert a segment of count messages after the partition's newest, committed or not. Waits up to queen.flush_timeout
- * (QN002) for the partition's lock, and releases it before returning.
+ * (QN002) for each of the partition's locks, and releases them before returning.
  *   known: this transaction has already written to the log, so a drop waits for us and we must not wait for it
  *   changer: receives the transaction to wait for
  */

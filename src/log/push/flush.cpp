@@ -13,6 +13,7 @@
 #include "log/push/pushed_partitions.h"
 #include "log/push/segment_builder.h"
 #include "log/push/targets.h"
+#include "log/segments/tail_lock.h"
 #include "server/relations.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
@@ -232,6 +233,7 @@ prepare()
 void
 ended(bool committed)
 {
+	tail_unlock();
 	/* after a failed PREPARE this is a harmless false alarm */
 	pushed_partitions_tell(committed || being_prepared);
 	being_prepared = false;
@@ -244,6 +246,7 @@ ended(bool committed)
 void
 sub_aborted(SubTransactionId self)
 {
+	tail_unlock();
 	push_buffer_sub_aborted(self);
 	/* they may have been taken since the savepoint */
 	forget_push_locks();

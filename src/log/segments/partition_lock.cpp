@@ -6,6 +6,7 @@
 #include "log/segments/partition_lock.h"
 
 #include "log/segments/tail_cache.h"
+#include "log/segments/tail_lock.h"
 #include "server/errors.h"
 #include "server/locks.h"
 #include "server/relations.h"
@@ -25,7 +26,17 @@ partition_lock(int64 partition_id)
 {
 	if (!partition_lock_for_append(partition_id))
 		return false;
-	tail_forget(own_tables(), partition_id);
+
+	const Oid tables = own_tables(); /* may read catalogs, so not under the tail lock */
+
+	/* even if no tail is cached: an append may be using one that has been evicted */
+	if (!tail_lock(partition_id))
+	{
+		partition_unlock(partition_id);
+		return false;
+	}
+	tail_forget(tables, partition_id);
+	tail_unlock();
 	return true;
 }
 

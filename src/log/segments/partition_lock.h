@@ -13,8 +13,9 @@ namespace queen
 /*
  * Lock the partition until partition_unlock or the end of the transaction. Returns false after queen.flush_timeout.
  *
- * Any holder but an append may delete segments or write log_start, so partition_lock evicts the cached tail. No new one
- * can be cached until the lock is released.
+ * An append that finds a cached tail takes only the tail lock. So partition_lock waits for that, too, and evicts the
+ * tail; no other process can cache a new one until the lock is released. partition_lock_for_append leaves both steps
+ * to its caller.
  */
 bool partition_lock(int64 partition_id);
 bool partition_lock_for_append(int64 partition_id);
@@ -24,7 +25,7 @@ void partition_unlock(int64 partition_id);
 bool partition_seek_lock(int64 partition_id);
 void partition_seek_unlock(int64 partition_id);
 
-/* Raise QN002 for a timeout on either lock. */
+/* Raise QN002 for a timeout on either lock, or on the tail lock. */
 [[noreturn]] void raise_partition_locked(const char *partition, const char *queue);
 
 } // namespace queen

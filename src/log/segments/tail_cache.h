@@ -1,9 +1,9 @@
 /*
  * tail_cache.h: where partitions end, in shared memory, which saves an append the search for the newest segment.
  *
- * The size is fixed, so entries may be evicted; without preload there are none. Everything but TailCache::forget needs
- * the partition's lock, which ensures that a cached tail is never below the newest segment or log_start. Nothing here
- * raises, allocates or waits.
+ * The size is fixed, so entries may be evicted; without preload there are none. A cached tail is read, advanced and
+ * forgotten under its tail lock, and a missing one is added under the partition's lock. That ensures that it is never
+ * below the newest segment or log_start. Nothing here raises, allocates or waits.
  */
 #ifndef QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
 #define QUEEN_LOG_SEGMENTS_TAIL_CACHE_H

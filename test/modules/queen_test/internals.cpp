@@ -10,7 +10,9 @@
 #include "log/names/push_feed.h"
 #include "log/pop/ring_floor.h"
 #include "log/pop/ring_walk.h"
+#include "log/segments/partition_lock.h"
 #include "server/guards.h"
+#include "server/locks.h"
 #include "server/result_rows.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retention_watch.h"
@@ -20,6 +22,17 @@ namespace queen
 {
 
 namespace hot = core::hotlist;
+
+QUEEN_FUNCTION(queen_lock_partition)
+Datum
+queen_lock_partition(PG_FUNCTION_ARGS)
+{
+	/* first without a timeout */
+	lock_wait(lock_tag(LockClass::append, PG_GETARG_INT64(0)), ExclusiveLock);
+	if (!partition_lock(PG_GETARG_INT64(0)))
+		elog(ERROR, "could not lock the partition's tail");
+	PG_RETURN_VOID();
+}
 
 QUEEN_FUNCTION(queen_ring_floor_step)
 Datum

@@ -12,9 +12,9 @@ CREATE FUNCTION queen_test_fail_at_commit() RETURNS void LANGUAGE C VOLATILE AS 
 COMMENT ON FUNCTION queen_test_fail_at_commit() IS
 'Raise an error from this library''s PRE_COMMIT callback, after what it runs there.';
 
-CREATE FUNCTION queen_test_lock_partition(partition_id bigint) RETURNS void LANGUAGE C VOLATILE STRICT AS 'MODULE_PATHNAME';
+CREATE FUNCTION queen_test_lock_partition(partition_id bigint) RETURNS void LANGUAGE C VOLATILE STRICT AS '$libdir/queen', 'queen_lock_partition';
 COMMENT ON FUNCTION queen_test_lock_partition(bigint) IS
-'Hold the lock under which queen appends to a partition until this transaction ends.';
+'Lock a partition against appends until this transaction ends, as retention does.';
 
 CREATE FUNCTION queen_test_lock_seeks(partition_id bigint) RETURNS void LANGUAGE C VOLATILE STRICT AS 'MODULE_PATHNAME';
 COMMENT ON FUNCTION queen_test_lock_seeks(bigint) IS

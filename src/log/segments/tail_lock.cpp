@@ -1,0 +1,217 @@
+/*
+ * tail_lock.cpp: a light lock on a partition's cached tail. See tail_lock.h.
+ *
+ * Each process has one request, which it links into the holders or the waiters of a hash bucket. So partitions share
+ * only spinlocks, and a lock survives the eviction of its tail.
+ *
+ * Raises when a wait is cancelled. Runs in backends and workers.
+ */
+#include "log/segments/tail_lock.h"
+
+#include "server/settings.h"
+#include "server/shared_memory.h"
+
+namespace queen
+{
+namespace
+{
+
+constexpr uint32 bucket_count = 256;
+
+/* A release wakes only the first waiter. In case that one is stopped, the others retry at this interval. */
+constexpr long retry_ms = 100;
+
+/* Protected by the bucket's spinlock while it is linked. */
+struct alignas(64) Request
+{
+	dlist_node node; /* must be first */
+	int64 partition_id;
+	Oid database;
+	TransactionId xid;
+	Latch *latch;
+	bool woken;	  /* has yet to retry, so there is no need to wake it again */
+	bool overdue; /* has waited for retry_ms */
+};
+
+struct alignas(64) Bucket
+{
+	slock_t mutex;
+	dlist_head holders;
+	dlist_head waiters; /* oldest first */
+};
+
+/* In shared memory, followed by the requests. */
+constinit Bucket *buckets = nullptr;
+
+/* Where this process's request is linked, if anywhere. */
+constinit Bucket *my_bucket = nullptr;
+
+Request *
+my_request()
+{
+	Assert(my_proc_number() < MaxBackends);
+	return (Request *) (buckets + bucket_count) + my_proc_number();
+}
+
+Size
+measure()
+{
+	return sizeof(Bucket) * bucket_count + sizeof(Request) * (Size) MaxBackends;
+}
+
+void
+lay_out(void *memory)
+{
+	for (Bucket &bucket : std::span((Bucket *) memory, bucket_count))
+	{
+		SpinLockInit(&bucket.mutex);
+		dlist_init(&bucket.holders);
+		dlist_init(&bucket.waiters);
+	}
+}
+
+/* The first request for a partition of this database. dlist_foreach does not compile as C++. */
+Request *
+find_request(dlist_head *list, int64 partition_id)
+{
+	for (dlist_node *node = list->head.next; node != &list->head; node = node->next)
+	{
+		Request *request = (Request *) node;
+
+		if (request->partition_id == partition_id && request->database == MyDatabaseId)
+			return request;
+	}
+	return nullptr;
+}
+
+/* A waiter that fails keeps its place, so those who overtake it soon queue up behind it. */
+bool
+retry(Request *request, bool overdue)
+{
+	bool granted;
+
+	SpinLockAcquire(&my_bucket->mutex);
+	request->woken = false;
+	request->overdue = overdue;
+	granted = find_request(&my_bucket->holders, request->partition_id) == nullptr;
+	if (granted)
+	{
+		dlist_delete(&request->node);
+		dlist_push_tail(&my_bucket->holders, &request->node);
+	}
+	SpinLockRelease(&my_bucket->mutex);
+	return granted;
+}
+
+bool
+wait_for_lock(Request *request)
+{
+	static constinit uint32 known_wait_event = 0;
+	const uint32 wait_event = named_wait_event("QueenAppend", &known_wait_event);
+	const long limit = setting_flush_timeout > 0 ? setting_flush_timeout : PG_INT32_MAX;
+	const TimestampTz start = GetCurrentTimestamp();
+
+	for (long waited = 0; waited < limit;)
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, Min(retry_ms, limit - waited),
+						 wait_event);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+		waited = TimestampDifferenceMilliseconds(start, GetCurrentTimestamp());
+		if (retry(request, waited >= retry_ms))
+			return true;
+	}
+	tail_unlock();
+	return false;
+}
+
+} // namespace
+
+void
+tail_lock_init()
+{
+	static constinit const SharedPart part = {"queen tail locks", 0, lay_out, attach_to<buckets>, nullptr, measure};
+
+	shared_memory_join(&part);
+}
+
+bool
+tail_lock(int64 partition_id)
+{
+	Request *request;
+	bool granted;
+
+	if (buckets == nullptr)
+		return true;
+	/* linking the request twice would corrupt the lists */
+	if (my_bucket != nullptr)
+		elog(ERROR, "cannot lock two partition tails at once");
+	request = my_request();
+	*request = {{}, partition_id, MyDatabaseId, GetTopTransactionIdIfAny(), MyLatch, false, false};
+	my_bucket = &buckets[hash_combine(murmurhash32((uint32) partition_id), MyDatabaseId) % bucket_count];
+	SpinLockAcquire(&my_bucket->mutex);
+	granted = find_request(&my_bucket->holders, partition_id) == nullptr;
+	dlist_push_tail(granted ? &my_bucket->holders : &my_bucket->waiters, &request->node);
+	SpinLockRelease(&my_bucket->mutex);
+	return granted || wait_for_lock(request);
+}
+
+void
+tail_unlock()
+{
+	Latch *wake = nullptr;
+	Request *request;
+	Request *next;
+
+	if (my_bucket == nullptr)
+		return;
+	request = my_request();
+	SpinLockAcquire(&my_bucket->mutex);
+	dlist_delete(&request->node);
+	/* a waiter that gives up wakes the next one, too: it may have consumed a wakeup */
+	next = find_request(&my_bucket->waiters, request->partition_id);
+	if (next != nullptr && !next->woken)
+	{
+		next->woken = true;
+		wake = next->latch;
+	}
+	SpinLockRelease(&my_bucket->mutex);
+	my_bucket = nullptr;
+	if (wake != nullptr)
+		SetLatch(wake);
+}
+
+void
+tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, void *arg), void *arg)
+{
+	struct Blocking
+	{
+		int64 partition_id;
+		TransactionId holder;
+	};
+	Blocking *found;
+
+	if (buckets == nullptr)
+		return;
+	found = (Blocking *) palloc(sizeof(Blocking) * (Size) MaxBackends);
+	for (Bucket &bucket : std::span(buckets, bucket_count))
+	{
+		int count = 0;
+
+		SpinLockAcquire(&bucket.mutex);
+		for (dlist_node *node = bucket.holders.head.next; node != &bucket.holders.head; node = node->next)
+		{
+			const Request *holder = (const Request *) node;
+			const Request *waiter = find_request(&bucket.waiters, holder->partition_id);
+
+			if (holder->database == MyDatabaseId && waiter != nullptr && waiter->overdue)
+				found[count++] = {holder->partition_id, holder->xid};
+		}
+		SpinLockRelease(&bucket.mutex);
+		for (int i = 0; i < count; i++)
+			visit(found[i].partition_id, found[i].holder, arg);
+	}
+	pfree(found);
+}
+
+} // namespace queen
