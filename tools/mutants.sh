@@ -9,6 +9,8 @@
 # Those with "Seen by: model" are seen by the hot-list's model, which needs no server: by which of its judges, the
 # database or the contract, and after how many steps of QUEEN_MODEL_STEPS (10 million); the table says after how many the
 # database alone sees it. mutants.sh --model runs them only.
+#
+# Those with "Seen by: NNN_name" must make that TAP test fail.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
@@ -70,6 +72,16 @@ for name in "$@"; do
 			survives) [ "$expected" = survives ] || bad=1 ;;
 			*) bad=1 && cat "$copy/model.out" ;;
 		esac
+		(cd "$copy/tree" && git apply -p0 -R "$patch")
+		continue
+	fi
+	by=$(about "$name" "Seen by")
+	if [ -n "$by" ]; then
+		seen='?'
+		(cd "$copy/tree" && TESTS=$by PG_TEST_TIMEOUT_DEFAULT=20 tools/check.sh) >"$copy/$name.out" 2>&1 && seen=survives
+		if grep -q '^Result: FAIL' "$copy/$name.out"; then seen=fails; else bad=1; fi
+		printf '%-34s %-20s %s\n' "$name" "$expected" "$seen"
+		sed -n "s/^# *Failed test '/    '/p" "$copy/$name.out" | sed -n 1p
 		(cd "$copy/tree" && git apply -p0 -R "$patch")
 		continue
 	fi
