@@ -436,8 +436,15 @@ try_delete(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
 
 	if (table_is_altered(table))
 		return delete_with_added(table, tid, snapshot, wait);
-	return table_tuple_delete(table, tid, GetCurrentCommandId(true), 0, snapshot, InvalidSnapshot, wait, &failure) ==
-		   TM_Ok;
+
+	const TM_Result result =
+		table_tuple_delete(table, tid, GetCurrentCommandId(true), 0, snapshot, InvalidSnapshot, wait, &failure);
+
+	/* the lock may be our own */
+	if (result != TM_BeingModified || lock_row(table, tid, SnapshotAny, false) != TM_Ok)
+		return result == TM_Ok;
+	simple_table_tuple_delete(table, tid, snapshot);
+	return true;
 }
 
 bool

@@ -141,12 +141,17 @@ like(($node->psql('busy', $configure))[2], qr/option "window_batch" needs versio
 	'a new option is refused before the update');
 my $consumer = $node->background_psql('busy');
 my $updater = $node->background_psql('busy');
+$consumer->query_safe(q{CREATE VIEW next AS SELECT * FROM queen.pop('q', 'g', auto_ack => true);
+	CREATE FUNCTION add() RETURNS uuid RETURN queen.enqueue('jobs', '3');
+	PREPARE take AS SELECT count(*) FROM queen.dequeue('jobs', 9); PREPARE add AS SELECT queen.enqueue('jobs', '4') IS NULL; EXECUTE take; EXECUTE add});
 $consumer->query_safe(q{BEGIN; SELECT queen.ack(lease) FROM leased; SELECT queen.cancel('q', 'a timer')});
 $updater->query_until(qr/sent/, "\\echo sent\nALTER EXTENSION queen UPDATE;\n");
 $node->poll_query_until('busy', 'SELECT count(*) > 0 FROM pg_locks WHERE NOT granted');
 $consumer->query_safe(q{SELECT queen.push('q', '2'); COMMIT});
 is($updater->query_safe($configure), '7|9', 'the update does not deadlock with an ack and a push, and keeps the options');
 is($consumer->query_safe(q{SELECT options ->> 'window_batch' FROM queen.list_queues()}), '7', 'a session from before sees the new option');
+is($consumer->query_safe('SELECT message, add() IS NULL FROM next; EXECUTE add; EXECUTE take'), "2|f\nf\n3",
+	'views, functions and prepared statements go on calling functions that got new arguments');
 $_->quit foreach $consumer, $updater;
 $node->safe_psql('postgres', 'DROP DATABASE busy');
 
