@@ -31,7 +31,7 @@ inline constexpr int zstd_level_max = 19;
 /* On blocks of 64 KB of JSON, level 3 takes 20 to 40 % more time and gains nothing (between 2 % less and 1 % more). */
 inline constexpr int zstd_level_default = 1;
 
-/* How many bytes segment_is_addressed needs. */
+/* How many bytes segment_is_addressed and segment_has_erased need. */
 inline constexpr std::size_t segment_header_size = 10;
 
 struct Frame
@@ -42,7 +42,15 @@ struct Frame
 	ByteView headers;
 	ByteView payload;
 	bool addressed = false; /* for some readers only, and alone in its segment; not set by SegmentReader */
+	bool erased = false;	/* only the id is left, so that later frames keep their offsets */
 };
+
+/* What takes the place of an erased message. */
+constexpr Frame
+erased_frame(const Uuid &message_id) noexcept
+{
+	return Frame{message_id, false, false, {}, {}, false, true};
+}
 
 /* An upper bound on a frame's uncompressed size. */
 std::size_t frame_raw_bound(const Frame &frame) noexcept;
@@ -92,6 +100,9 @@ struct SegmentInfo
 
 /* Read the `addressed` flag from the first segment_header_size bytes of a blob, without validating them. */
 bool segment_is_addressed(ByteView header) noexcept;
+
+/* Likewise: is any frame erased? */
+bool segment_has_erased(ByteView header) noexcept;
 
 /*
  * Reads a blob's frames in order. A frame points into the blob or the scratch buffer, and is valid until the next call.

@@ -82,6 +82,8 @@ store_frame(std::uint8_t *to, const Frame &frame, const Frame *previous) noexcep
 		flags |= frame_flag_headers;
 	if (successor)
 		flags |= frame_flag_successor;
+	if (frame.erased)
+		flags |= frame_flag_erased;
 
 	*to++ = flags;
 	if (!successor)
@@ -176,6 +178,8 @@ check_frames(std::span<const Frame> frames) noexcept
 
 		if (headers > frame_max_payload || frame.payload.size() > frame_max_payload - headers)
 			return Status::too_large;
+		if (frame.erased && (frame.raw || frame.has_headers || !frame.payload.empty()))
+			return Status::bad_format;
 		total += frame_raw_bound(frame);
 	}
 	return total > segment_max_raw ? Status::too_large : Status::ok;
@@ -313,6 +317,9 @@ segment_encode(std::span<const Frame> frames, int level, EncodeMemory memory, By
 	base[header_version] = segment_version;
 	base[header_flags] = segment_native_flags | (ids_ascend(frames) ? std::uint8_t{0} : segment_flag_unordered) |
 						 (frames.front().addressed ? segment_flag_addressed : std::uint8_t{0});
+	for (const Frame &frame : frames)
+		if (frame.erased)
+			base[header_flags] |= segment_flag_erased;
 	store_le(base + header_frames, static_cast<std::uint16_t>(frames.size()));
 	store_le(base + header_blocks, static_cast<std::uint16_t>(plan.blocks));
 	store_le(base + entry_offset(plan.blocks), segment_checksum(base, entry_offset(plan.blocks)));

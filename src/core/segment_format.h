@@ -20,8 +20,9 @@ inline constexpr std::uint8_t segment_version = 1;
 inline constexpr std::uint8_t segment_flag_big_endian = 0x01;
 inline constexpr std::uint8_t segment_flag_unordered = 0x02;
 inline constexpr std::uint8_t segment_flag_addressed = 0x04;
+inline constexpr std::uint8_t segment_flag_erased = 0x08;
 inline constexpr std::uint8_t segment_flags_known =
-	segment_flag_big_endian | segment_flag_unordered | segment_flag_addressed;
+	segment_flag_big_endian | segment_flag_unordered | segment_flag_addressed | segment_flag_erased;
 inline constexpr std::uint8_t segment_native_flags =
 	std::endian::native == std::endian::big ? segment_flag_big_endian : 0;
 inline constexpr std::size_t header_size = segment_header_size;
@@ -47,7 +48,9 @@ enum class Codec : std::uint8_t
 inline constexpr std::uint8_t frame_flag_raw = 0x01;
 inline constexpr std::uint8_t frame_flag_headers = 0x02;
 inline constexpr std::uint8_t frame_flag_successor = 0x04;
-inline constexpr std::uint8_t frame_flags_known = frame_flag_raw | frame_flag_headers | frame_flag_successor;
+inline constexpr std::uint8_t frame_flag_erased = 0x08;
+inline constexpr std::uint8_t frame_flags_known =
+	frame_flag_raw | frame_flag_headers | frame_flag_successor | frame_flag_erased;
 
 inline constexpr std::size_t varint_max_size = 5;
 static_assert(1 + sizeof(Uuid) + 2 * varint_max_size <= frame_overhead_max);

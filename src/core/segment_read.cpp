@@ -92,6 +92,12 @@ segment_is_addressed(ByteView header) noexcept
 	return header.size() > header_flags && (header.data()[header_flags] & segment_flag_addressed) != 0;
 }
 
+bool
+segment_has_erased(ByteView header) noexcept
+{
+	return header.size() > header_flags && (header.data()[header_flags] & segment_flag_erased) != 0;
+}
+
 Decompressor *
 decompressor_make() noexcept
 {
@@ -245,6 +251,8 @@ SegmentReader::next(Frame &frame) noexcept
 	else if (const ByteView bytes = cursor.take(sizeof(id.bytes)); cursor.ok)
 		std::memcpy(id.bytes, bytes.data(), sizeof(id.bytes));
 
+	const bool raw = (flags & frame_flag_raw) != 0;
+	const bool erased = (flags & frame_flag_erased) != 0;
 	const bool has_headers = (flags & frame_flag_headers) != 0;
 	const std::size_t headers_length = has_headers ? cursor.take_length() : 0;
 	const std::size_t payload_length = cursor.take_length();
@@ -252,6 +260,8 @@ SegmentReader::next(Frame &frame) noexcept
 	const ByteView payload = cursor.take(payload_length);
 
 	if (!cursor.ok || headers_length + payload_length > frame_max_payload)
+		return fail(Status::bad_format);
+	if (erased && (raw || has_headers || !payload.empty() || !segment_has_erased(blob_)))
 		return fail(Status::bad_format);
 	if (block_frames_ == 1 && !cursor.left.empty())
 		return fail(Status::bad_format);
@@ -261,7 +271,7 @@ SegmentReader::next(Frame &frame) noexcept
 	position_++;
 	previous_id_ = id;
 	have_previous_ = true;
-	frame = Frame{id, (flags & frame_flag_raw) != 0, has_headers, headers, payload};
+	frame = Frame{id, raw, has_headers, headers, payload, false, erased};
 	return Status::ok;
 }
 

@@ -421,6 +421,34 @@ TEST(Segment, OneCompressorAndDecompressorForMany)
 	}
 }
 
+TEST(Segment, ErasedFrameKeepsItsPlace)
+{
+	const std::vector<OwnedFrame> owned = batch(3, 20, 1);
+	std::vector<core::Frame> frames = views(owned);
+	const Buffer raw(core::segment_encode_raw_size(frames));
+	Bytes blob(core::segment_encode_bound(frames));
+	std::size_t size = 0;
+
+	EXPECT_FALSE(core::segment_has_erased(encode(owned, 0)));
+	frames[1].erased = true;
+	EXPECT_EQ(core::segment_encode(frames, 0, {raw.span()}, blob, size), Status::bad_format) << "it has content";
+	frames[1] = core::erased_frame(frames[1].message_id);
+	ASSERT_EQ(core::segment_encode(frames, 0, {raw.span()}, blob, size), Status::ok);
+	blob.resize(size);
+	EXPECT_TRUE(core::segment_has_erased(blob));
+
+	core::SegmentReader reader;
+	core::SegmentInfo info{};
+	core::Frame frame{};
+	ASSERT_EQ(reader.open(blob, info), Status::ok);
+	for (const core::Frame &expected : frames)
+	{
+		ASSERT_EQ(reader.next(frame), Status::ok);
+		EXPECT_EQ(frame.erased, expected.erased);
+		EXPECT_TRUE(own(frame) == own(expected));
+	}
+}
+
 TEST(Segment, ThreadsShareNothing)
 {
 	std::vector<std::thread> threads;

@@ -19,7 +19,7 @@ namespace queen
 namespace
 {
 
-/* Count the lease's messages after an offset, except those that retention has deleted. */
+/* Count the lease's messages after an offset, except those that were deleted or erased. */
 int64
 count_left(const HeldLease *held, int64 up_to)
 {

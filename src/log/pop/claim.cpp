@@ -35,7 +35,7 @@ struct Claim
 	Cursor cursor;
 	bool is_new; /* the cursor has no row yet */
 	LogReader reader;
-	int64 passed;	  /* the last message before the head that is for other groups, or -1 */
+	int64 passed;	  /* the last message before the head that is erased or for other groups, or -1 */
 	int64 head;		  /* -1: there are only such messages */
 	int32 deliveries; /* of the head, before this one */
 	int32 aborted;	  /* of these, the ones that rolled back and are not in the cursor's row */
@@ -146,14 +146,22 @@ head_deferred_until(const Claim *claim)
 	return Max(window_end, deferred_until(claim));
 }
 
-/* Read the group's next segment, skipping those that queen.redrive has addressed to other groups. */
+/* Find the head, skipping erased messages and those that queen.redrive has addressed to other groups. */
 ReadResult
-next_segment(Claim *claim)
+find_head(Claim *claim)
 {
 	ReadResult result = log_reader_next(&claim->reader);
 
-	while (result == ReadResult::segment && !segment_is_for(&claim->reader, claim->request->group->name))
+	while (result == ReadResult::segment)
 	{
+		const int64 first = segment_first_message(&claim->reader, claim->cursor.committed + 1);
+
+		if (first <= claim->reader.end && segment_is_for(&claim->reader, claim->request->group->name))
+		{
+			claim->head = first;
+			break;
+		}
+		CHECK_FOR_INTERRUPTS();
 		claim->passed = claim->reader.end;
 		result = log_reader_next(&claim->reader);
 	}
@@ -170,7 +178,9 @@ look_at_head(Claim *claim)
 	/* a group's start is stored with it, so a partition that is deferred before it has a cursor loses nothing */
 	if (until > GetCurrentTimestamp())
 		return not_before(claim, Verdict::deferred, until);
-	claim->head = Max(claim->reader.base, claim->cursor.committed + 1);
+	/* the head must not inherit the error of a message that is gone */
+	if (claim->cursor.attempt_offset < claim->head)
+		claim->cursor.last_error = nullptr;
 	claim->aborted = failed_delivery_add(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
 										 claim->request->group->group_id, claim->head, candidate->own, &claim->cursor);
 	claim->deliveries = cursor_deliveries(&claim->cursor, claim->head);
@@ -195,7 +205,7 @@ look_at_log(Claim *claim)
 		log_surely_empty_after(&claim->tables->segments, candidate->partition_id, claim->cursor.committed))
 		return give_up(claim, Verdict::empty);
 	log_reader_open(&claim->reader, &claim->tables->segments, candidate->partition_id, claim->cursor.committed + 1);
-	result = next_segment(claim);
+	result = find_head(claim);
 	if (result == ReadResult::segment)
 		look = look_at_head(claim);
 	else if (result != ReadResult::end)
@@ -336,10 +346,14 @@ bury_head(Claim *claim)
 		letter.error = cstring_to_text(claim->deliveries == 1
 										   ? "delivered once and never acknowledged"
 										   : psprintf("delivered %d times and never acknowledged", claim->deliveries));
-	dead_letter_bury(&letter, &claim->reader);
+	/* it may have been erased before we locked the cursor; from now on, queen.erase waits for us */
+	if (log_count_messages(&claim->tables->segments, letter.partition_id, claim->head, claim->head) > 0)
+	{
+		dead_letter_bury(&letter, &claim->reader);
+		note_event(claim, Event::dead, 1);
+	}
 	skip_to(claim, claim->head);
 	note_delivery(claim, claim->head - 1);
-	note_event(claim, Event::dead, 1);
 }
 
 core::Uuid
@@ -513,7 +527,7 @@ claim_head(Claim *claim, int64 budget, MessageSink *sink)
 	}
 	if (look == Look::take)
 	{
-		/* messages for other groups would otherwise count as lag and never be deleted */
+		/* skipped messages would otherwise count as lag and never be deleted */
 		if (claim->head < 0)
 			skip_to(claim, claim->passed);
 		else if (claim->deliveries >= claim->request->queue->options.max_deliveries)

@@ -64,8 +64,31 @@ first_under_lease(const Cursor *cursor)
 	return Max(cursor->committed + 1, cursor->attempt_offset);
 }
 
+/* The reader's segment contains *offset. Returns false if the failed message was erased. */
+bool
+pass_erased(const HeldLease *held, const NackArguments *args, LogReader *reader, int64 *offset)
+{
+	const Cursor *cursor = &held->cursor;
+	int64 next = segment_first_message(reader, *offset);
+
+	if (next == *offset)
+		return true;
+	/* if the lease has all its messages, this one was erased before the pop, and the caller means the next */
+	if (!args->first ||
+		log_count_messages(reader->segments, held->partition_id, *offset, cursor->batch_end) < cursor->batch_count)
+		return false;
+	while (next > reader->end)
+	{
+		if (log_reader_next(reader) != ReadResult::segment)
+			return false;
+		next = segment_first_message(reader, next);
+	}
+	*offset = next;
+	return true;
+}
+
 /*
- * Position the reader on the failed message. Returns false if retention has deleted it; *offset is then the lease's
+ * Position the reader on the failed message. Returns false if it was erased, or if retention has deleted it; *offset is then the lease's
  * last deleted offset. Raises if the lease never had such a message.
  */
 bool
@@ -82,7 +105,7 @@ find_message(const HeldLease *held, const NackArguments *args, LogReader *reader
 		LogStart start;
 
 		if (found && reader->base <= *offset)
-			return true;
+			return pass_erased(held, args, reader, offset);
 		/* read this after the segments, so that it reflects any deletion that we saw */
 		log_start_read(held->partition_id, &start);
 		if (start.offset > *offset)
@@ -93,7 +116,7 @@ find_message(const HeldLease *held, const NackArguments *args, LogReader *reader
 		if (found && args->first)
 		{
 			*offset = reader->base;
-			return true;
+			return pass_erased(held, args, reader, offset);
 		}
 	}
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -124,7 +147,7 @@ enum class Outcome
 {
 	retry,
 	dead,
-	gone, /* retention has deleted it */
+	gone, /* erased, or deleted by retention */
 };
 
 constexpr const char *outcome_names[] = {"retry", "dead", "gone"};
@@ -162,7 +185,7 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 	segment_table_open(&segments);
 	if (!find_message(held, args, &reader, &segments, &offset))
 		outcome = Outcome::gone;
-	else if (!args->first)
+	if (!args->first)
 		completed = log_count_messages(&segments, held->partition_id, first_under_lease(cursor), offset - 1);
 
 	cursor_fail(cursor, offset);

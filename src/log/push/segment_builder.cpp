@@ -34,28 +34,6 @@ use_compressor()
 	return compressor;
 }
 
-/* Encode frames into a bytea, palloc'ed in the current context. */
-Datum
-encode(std::span<const core::Frame> frames, int level)
-{
-	core::EncodeMemory memory;
-	Size bound = core::segment_encode_bound(frames);
-	Size raw_size = core::segment_encode_raw_size(frames);
-	struct varlena *blob = (struct varlena *) MemoryContextAllocHuge(CurrentMemoryContext, VARHDRSZ + bound);
-	core::Status status;
-	std::size_t size = 0;
-
-	memory.raw = {(uint8 *) MemoryContextAllocHuge(CurrentMemoryContext, raw_size), raw_size};
-	if (level != 0)
-		memory.compressor = use_compressor();
-	status = core::segment_encode(frames, level, memory, {(uint8 *) VARDATA(blob), bound}, size);
-	if (status != core::Status::ok)
-		ereport(ERROR,
-				(errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not encode a segment: %s", core::status_name(status))));
-	SET_VARSIZE(blob, VARHDRSZ + size);
-	return PointerGetDatum(blob);
-}
-
 void
 trace_mark(const SegmentBuilder *builder)
 {
@@ -114,7 +92,7 @@ finish_segment(SegmentBuilder *builder)
 	if (builder->count == 0)
 		return;
 	caller = MemoryContextSwitchTo(builder->scratch);
-	append_somewhere(builder, encode({builder->frames, builder->count}, builder->target->known.compression));
+	append_somewhere(builder, segment_blob({builder->frames, builder->count}, builder->target->known.compression));
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(builder->scratch);
 	builder->count = 0;
@@ -123,6 +101,27 @@ finish_segment(SegmentBuilder *builder)
 }
 
 } // namespace
+
+Datum
+segment_blob(std::span<const core::Frame> frames, int level)
+{
+	core::EncodeMemory memory;
+	Size bound = core::segment_encode_bound(frames);
+	Size raw_size = core::segment_encode_raw_size(frames);
+	struct varlena *blob = (struct varlena *) MemoryContextAllocHuge(CurrentMemoryContext, VARHDRSZ + bound);
+	core::Status status;
+	std::size_t size = 0;
+
+	memory.raw = {(uint8 *) MemoryContextAllocHuge(CurrentMemoryContext, raw_size), raw_size};
+	if (level != 0)
+		memory.compressor = use_compressor();
+	status = core::segment_encode(frames, level, memory, {(uint8 *) VARDATA(blob), bound}, size);
+	if (status != core::Status::ok)
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not encode a segment: %s", core::status_name(status))));
+	SET_VARSIZE(blob, VARHDRSZ + size);
+	return PointerGetDatum(blob);
+}
 
 void
 segment_builder_open(SegmentBuilder *builder, bool preparing)

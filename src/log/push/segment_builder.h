@@ -30,6 +30,9 @@ struct SegmentBuilder
 	MemoryContext scratch; /* lives as long as the segment */
 };
 
+/* Encode frames into a bytea, palloc'ed in the current context. */
+Datum segment_blob(std::span<const core::Frame> frames, int level);
+
 /* preparing: see targets_resolve */
 void segment_builder_open(SegmentBuilder *builder, bool preparing);
 

@@ -86,6 +86,14 @@ look_into_gap(LogReader *reader, int64 limit)
 		reader->running = scan.dirty.xmin;
 	}
 	index_scan_close(&scan);
+	/* a dirty scan can miss both versions of a segment that queen.erase rewrites; the latest snapshot sees one */
+	if (gap == Gap::permanent && reader->found)
+	{
+		index_scan_open(&scan, reader->segments->table, reader->segments->index);
+		if (index_scan_first(&scan, {reader->partition_id, {key_from, reader->want}, {key_below, limit}}))
+			gap = Gap::committed_since;
+		index_scan_close(&scan);
+	}
 	return gap;
 }
 
@@ -226,7 +234,7 @@ log_count_messages(SegmentTable *segments, int64 partition_id, int64 from, int64
 	while (find_segment(&reader) && slot_int8(reader.scan.slot, segment_col_base_offset) <= to)
 	{
 		log_reader_take(&reader, reader.scan.slot);
-		count += Min(reader.end, to) - Max(reader.base, from) + 1;
+		count += segment_count_messages(&reader, from, to);
 		reader.want = reader.end + 1;
 	}
 	log_reader_close(&reader);

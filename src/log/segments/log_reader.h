@@ -77,7 +77,7 @@ bool log_surely_empty_after(SegmentTable *segments, int64 partition_id, int64 of
 /* When the newest segment that the latest snapshot sees was pushed, and its last offset; false when it sees none. */
 bool log_newest(SegmentTable *segments, int64 partition_id, TimestampTz *created_at, int64 *end);
 
-/* How many messages lie in [from, to], without the holes, as the latest snapshot sees them. */
+/* How many messages lie in [from, to], without holes and erased ones, as the latest snapshot sees them. */
 int64 log_count_messages(SegmentTable *segments, int64 partition_id, int64 from, int64 to);
 
 /* Frames of one segment, decoded. */
@@ -100,13 +100,25 @@ struct SegmentFrames
 void segment_frames_open(SegmentFrames *frames, const LogReader *reader, int64 from, const char *queue,
 						 const char *partition);
 
-/* The next frame; its views hold until the next call. False at the segment's end and where it is corrupt. */
+/* The next message; its views hold until the next call. False at the segment's end and where it is corrupt. */
 bool segment_frames_next(SegmentFrames *frames, core::Frame *frame, int64 *offset);
+
+/* The same, but returns erased frames, too. */
+bool segment_frames_next_any(SegmentFrames *frames, core::Frame *frame, int64 *offset);
 
 /* Raise XX001, naming queue, partition and offset, when frames->trouble says that the segment is corrupt. */
 void segment_frames_check(const SegmentFrames *frames);
 
 void segment_frames_close(SegmentFrames *frames);
+
+/*
+ * The offset of the current segment's first message from an offset on; its end + 1 if these are all erased. What is
+ * corrupt counts as a message, here and below.
+ */
+int64 segment_first_message(const LogReader *reader, int64 from);
+
+/* How many of the current segment's messages lie in [from, to]. */
+int64 segment_count_messages(const LogReader *reader, int64 from, int64 to);
 
 /*
  * Is the current segment for this consumer group? An addressed message is only for the groups that queen.redrive wrote

@@ -39,6 +39,17 @@ find_span(const LogPositions *positions, int64 partition_id, StrategyNumber op, 
 	return found;
 }
 
+/* Does the snapshot see the segment in the slot, or its version from before queen.erase rewrote it? */
+bool
+is_seen(const LogPositions *positions, int64 partition_id, TupleTableSlot *slot, Snapshot snapshot)
+{
+	Span span;
+
+	return row_is_visible(positions->segments->table, slot, snapshot) ||
+		   find_span(positions, partition_id, BTEqualStrategyNumber, slot_int8(slot, segment_col_base_offset), snapshot,
+					 &span);
+}
+
 /*
  * The first offset of the lowest segment in [first, to] that is our own or invisible to the snapshot; to + 1 if there
  * is none. Everything below a visible segment was in the index before the snapshot was taken, so a later dirty scan
@@ -64,7 +75,7 @@ first_unsettled(const LogPositions *positions, int64 partition_id, int64 first, 
 
 			if (end < first || cursor_walk_passed(&cursors, end))
 				break;
-			if (row_is_own(scan.slot) || !row_is_visible(segments->table, scan.slot, snapshot))
+			if (row_is_own(scan.slot) || !is_seen(positions, partition_id, scan.slot, snapshot))
 				result = slot_int8(scan.slot, segment_col_base_offset);
 		}
 		index_scan_close(&scan);

@@ -58,6 +58,17 @@ begin(SegmentFrames *frames, const LogReader *reader, int64 from)
 		note(frames, frames->reader.skip((uint32) (from - reader->base)));
 }
 
+/* At least the header of the current segment, without fetching all of a large one. */
+core::ByteView
+header_of(const LogReader *reader)
+{
+	struct varlena *head = (struct varlena *) DatumGetPointer(reader->blob);
+
+	if (VARATT_IS_EXTERNAL(head) || VARATT_IS_COMPRESSED(head))
+		head = pg_detoast_datum_slice(head, 0, core::segment_header_size);
+	return {(const uint8 *) VARDATA_ANY(head), VARSIZE_ANY_EXHDR(head)};
+}
+
 } // namespace
 
 void
@@ -78,7 +89,7 @@ segment_frames_open(SegmentFrames *frames, const LogReader *reader, int64 from, 
 }
 
 bool
-segment_frames_next(SegmentFrames *frames, core::Frame *frame, int64 *offset)
+segment_frames_next_any(SegmentFrames *frames, core::Frame *frame, int64 *offset)
 {
 	core::Status status;
 
@@ -89,6 +100,15 @@ segment_frames_next(SegmentFrames *frames, core::Frame *frame, int64 *offset)
 		return false;
 	*offset = frames->next_offset++;
 	return true;
+}
+
+bool
+segment_frames_next(SegmentFrames *frames, core::Frame *frame, int64 *offset)
+{
+	while (segment_frames_next_any(frames, frame, offset))
+		if (!frame->erased)
+			return true;
+	return false;
 }
 
 void
@@ -106,6 +126,39 @@ void
 segment_frames_close(SegmentFrames *frames)
 {
 	MemoryContextDelete(frames->context);
+}
+
+int64
+segment_first_message(const LogReader *reader, int64 from)
+{
+	SegmentFrames frames;
+	core::Frame frame;
+	int64 offset;
+
+	if (!core::segment_has_erased(header_of(reader)))
+		return Max(from, reader->base);
+	segment_frames_open(&frames, reader, from, "", "");
+	if (!segment_frames_next(&frames, &frame, &offset))
+		offset = frames.next_offset;
+	segment_frames_close(&frames);
+	return offset;
+}
+
+int64
+segment_count_messages(const LogReader *reader, int64 from, int64 to)
+{
+	int64 count = Min(reader->end, to) - Max(reader->base, from) + 1;
+	SegmentFrames frames;
+	core::Frame frame;
+	int64 offset;
+
+	if (!core::segment_has_erased(header_of(reader)))
+		return count;
+	segment_frames_open(&frames, reader, from, "", "");
+	while (segment_frames_next_any(&frames, &frame, &offset) && offset <= to)
+		count -= frame.erased;
+	segment_frames_close(&frames);
+	return count;
 }
 
 /* Is a group in headers -> "queen_redriven" -> "consumer_groups"? */
@@ -132,19 +185,13 @@ headers_list_group(core::ByteView headers, const char *consumer_group)
 bool
 segment_is_for(const LogReader *reader, const char *consumer_group)
 {
-	struct varlena *head;
 	SegmentFrames frames;
 	core::Frame frame;
 	int64 offset;
 	bool is_for = true;
 
 	/* an addressed message is alone in its segment */
-	if (reader->base != reader->end)
-		return true;
-	head = (struct varlena *) DatumGetPointer(reader->blob);
-	if (VARATT_IS_EXTERNAL(head) || VARATT_IS_COMPRESSED(head))
-		head = pg_detoast_datum_slice(head, 0, core::segment_header_size);
-	if (!core::segment_is_addressed({(const uint8 *) VARDATA_ANY(head), VARSIZE_ANY_EXHDR(head)}))
+	if (reader->base != reader->end || !core::segment_is_addressed(header_of(reader)))
 		return true;
 	segment_frames_open(&frames, reader, reader->base, "", "");
 	if (segment_frames_next(&frames, &frame, &offset) && frame.has_headers)
