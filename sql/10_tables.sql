@@ -75,10 +75,12 @@ CREATE TABLE queen.log_dropped (
 	log_id          bigint,                 -- all partitions of this log …
 	partition_id    bigint,                 -- … or this one
 	queue_id        bigint,                 -- of a dropped queue: its dead letters and groups too
-	dropped_at      timestamptz NOT NULL
+	dropped_at      timestamptz NOT NULL,
+	tenant          uuid,                   -- whose log it was, for queen.erase
+	queue           text        COLLATE "C"
 );
 
--- The log itself: insert-only, never updated; no index but the key. The blob is compressed and checksummed by the writer.
+-- The log itself: only queen.erase updates rows; no index but the key. The blob is compressed and checksummed by the writer.
 CREATE TABLE queen.log_segments (
 	partition_id    bigint      NOT NULL,
 	base_offset     bigint      NOT NULL,

@@ -26,7 +26,7 @@ Arguments:
   error: a description of the failure
   dead: makes the message a dead letter now, instead of after max_deliveries
 
-Returns "retry" if the message will be redelivered; until then the group gets nothing from this partition. Returns "dead" if it became a dead letter, so that the partition continues, and "gone" if retention has deleted it.';
+Returns "retry" if the message will be redelivered; until then the group gets nothing from this partition. Returns "dead" if it became a dead letter, so that the partition continues, and "gone" if it was erased, or deleted by retention.';
 
 CREATE FUNCTION queen.extend(lease uuid, lease_time interval DEFAULT NULL)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_extend';

@@ -1,4 +1,4 @@
--- Dropping, purging, and cleaning up.
+-- Dropping, purging, erasing, and cleaning up.
 
 CREATE FUNCTION queen.drop_queue(queue text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_drop_queue';
@@ -11,6 +11,26 @@ CREATE FUNCTION queen.purge_queue(queue text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_purge_queue';
 COMMENT ON FUNCTION queen.purge_queue(text) IS
 'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers and dead letters stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.';
+
+CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT NULL, partition text DEFAULT NULL, key text DEFAULT NULL,
+	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+	INOUT erased bigint DEFAULT NULL)
+LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
+COMMENT ON PROCEDURE queen.erase(text, uuid[], text, text, jsonb, jsonb, jsonpath, jsonb, bigint) IS
+'Erases the messages that meet all given criteria from a queue and from its timers, cron rules and dead letters. Returns their number, counting each copy. Other messages keep their order and offsets. At least one criterion is required (22023).
+
+Arguments:
+  queue: an unknown queue is an error (42704), unless timers, dead letters or dropped messages have its name
+  message_ids: selects these messages, and those whose header queen_redriven names one of them
+  partition: selects the messages of this partition of a log queue
+  key: selects the messages with this key in a work queue
+  containing: selects JSON messages that contain this value, like the operator @>
+  headers: selects messages whose headers contain this object
+  matching: selects JSON messages for which this predicate is true, like the operator @@
+  vars: an object with the values of the variables in the predicate
+  erased: the result; omit it
+
+Works in short steps with a commit after each, while the queue stays in use. If it fails or is cancelled, call it again. Waits for open transactions that hold a selected message, or have consumed from its partition; queen.redrive waits for it. Must not be called in a transaction block (2D000).';
 
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';

@@ -39,6 +39,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('hotlist_candidates', 'consumer'),
 		('list_dead', 'admin'),
 		('purge_dead', 'admin'),
+		('erase', 'admin'),
 		('redrive', 'admin'),
 		('find', 'admin'),
 		('create_queue', 'admin'),

@@ -102,7 +102,7 @@ BEGIN
 				SELECT priority, sum(ready)::bigint, sum(in_flight)::bigint, sum(exhausted)::bigint, sum(expired)::bigint, min(oldest_at)
 				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
 			-- wait is in 35_consume.sql; the others concern a single server
-			('{wait, maintain, notify_channel, list_rights}', 'none', NULL)
+			('{wait, maintain, erase, notify_channel, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES

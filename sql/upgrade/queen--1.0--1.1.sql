@@ -17,7 +17,7 @@ BEGIN
 			ALTER VIEW queen.pg_stat_queen_blocked RESET (check_option);
 			writers_ended := true;
 			-- a transaction that has read these may be waiting to write
-			LOCK TABLE queen.queues, queen.log_groups, queen.messages NOWAIT;
+			LOCK TABLE queen.queues, queen.log_groups, queen.messages, queen.log_dropped NOWAIT;
 			EXIT;
 		EXCEPTION WHEN lock_not_available THEN
 			IF NOT writers_ended THEN
@@ -27,7 +27,7 @@ BEGIN
 		END;
 	END LOOP;
 	-- The library knows columns by their numbers.
-	SELECT a.attrelid INTO altered FROM pg_catalog.pg_attribute a, (VALUES ('queen.queues', 23), ('queen.log_groups', 8), ('queen.messages', 16)) t (name, known)
+	SELECT a.attrelid INTO altered FROM pg_catalog.pg_attribute a, (VALUES ('queen.queues', 23), ('queen.log_groups', 8), ('queen.messages', 16), ('queen.log_dropped', 5)) t (name, known)
 	WHERE a.attrelid OPERATOR(pg_catalog.=) t.name::pg_catalog.regclass AND a.attnum OPERATOR(pg_catalog.>) t.known;
 	IF FOUND THEN
 		RAISE EXCEPTION 'table % has, or had, columns that are not the extension''s', altered
@@ -229,6 +229,13 @@ DROP FUNCTION queen.change_rights(text, text, boolean), queen.grant_producer(tex
 -- as installed: revoke_admin
 -- as installed: list_grants
 
+-- Erasing.
+ALTER TABLE queen.log_dropped ADD COLUMN tenant uuid, ADD COLUMN queue text COLLATE "C";
+CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT NULL, partition text DEFAULT NULL, key text DEFAULT NULL,
+	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+	INOUT erased bigint DEFAULT NULL)
+LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
+
 -- Several servers.
 CREATE FUNCTION queen.bucket(queue text, partition text DEFAULT 'Default')
 RETURNS integer LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_bucket';
@@ -286,6 +293,7 @@ BEGIN
 			'queen.revoke_producer(pg_catalog.text, pg_catalog.text, pg_catalog.text)',
 			'queen.revoke_consumer(pg_catalog.text, pg_catalog.text, pg_catalog.text, pg_catalog.text)',
 			'queen.revoke_admin(pg_catalog.text, pg_catalog.text, pg_catalog.text)',
+			'queen.erase(pg_catalog.text, pg_catalog.uuid[], pg_catalog.text, pg_catalog.text, pg_catalog.jsonb, pg_catalog.jsonb, pg_catalog.jsonpath, pg_catalog.jsonb, pg_catalog.int8)',
 			'queen.list_grants()'
 		]::pg_catalog.regprocedure[]::pg_catalog.oid[])
 	LOOP

@@ -4,6 +4,7 @@
  * Raises. purge_dead and redrive wait for and lock the rows that they delete, in dead_id order; redrive first locks the
  * queue's row. list_dead also works on a standby.
  */
+#include "erase/erase_lock.h"
 #include "log/letters/dead_letters.h"
 #include "log/names/groups.h"
 #include "log/names/priorities.h"
@@ -409,6 +410,7 @@ queen_redrive(PG_FUNCTION_ARGS)
 	if (PG_NARGS() > 4 && PG_ARGISNULL(4))
 		raise_null_argument("to_group_only");
 	to_group_only = PG_NARGS() > 4 && PG_GETARG_BOOL(4);
+	lock_wait(erase_lock_tag(choice.tenant, choice.queue), ShareLock);
 	/* after a concurrent drop, our pushes would recreate the queue */
 	if (!hold_queue(&choice, &queue))
 		return Int64GetDatum(0);

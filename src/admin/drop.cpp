@@ -213,7 +213,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	{
 		wait_for_writers(&queue);
 		group_delete_all(queue.queue_id);
-		dropped_file_log(queue.log_id, queue.queue_id);
+		dropped_file_log(&queue, true);
 		event_note_queue_gone(own_tables(), queue.queue_id);
 		journal_changes();
 		journal_forget_queue(own_tables(), queue.queue_id);
@@ -243,7 +243,7 @@ queen_purge_queue(PG_FUNCTION_ARGS)
 		wait_for_writers(&queue);
 		continue_offsets(&queue);
 		group_renew_all(queue.queue_id);
-		dropped_file_log(queue.log_id, 0);
+		dropped_file_log(&queue, false);
 		journal_changes();
 		journal_forget_queue(own_tables(), queue.queue_id);
 	}

@@ -23,6 +23,7 @@ enum class LockClass : uint16
 	create_group = 0x515B, /* a hash of the name of a new consumer group */
 	limits = 0x515E,	   /* a hash of a queue or group, while its leases are counted */
 	load = 0x5160,		   /* the database, while a dump is restored */
+	erase = 0x5165,		   /* a hash of a queue's name, to keep redrives out of an erasure */
 };
 
 inline LOCKTAG

@@ -46,7 +46,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 5, 5, 4, 9, 4, 3, 15, 19, 17, 14, 17, 4, 7, 4, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 14, 17, 4, 7, 4, 7};
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -115,6 +115,8 @@ load_oids()
 int
 columns_of(int table)
 {
+	if (version_1_0 && table == (int) Table::log_dropped)
+		return known_columns[table] - 2;
 	/* version 1.1 added a column to each of these */
 	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups ||
 												   table == (int) Table::messages));

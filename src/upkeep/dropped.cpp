@@ -24,6 +24,8 @@ enum DroppedColumn : int
 	col_partition_id,
 	col_queue_id,
 	col_dropped_at,
+	col_tenant,
+	col_queue,
 	dropped_cols,
 };
 
@@ -40,15 +42,20 @@ struct Budget
 };
 
 void
-insert_entry(int64 log_id, int64 partition_id, int64 queue_id)
+insert_entry(int64 log_id, int64 partition_id, int64 queue_id, const QueueRow *owner = nullptr)
 {
 	Relation table = open_table(Table::log_dropped, RowExclusiveLock);
-	const Datum values[dropped_cols] = {Int64GetDatum(next_id(Sequence::dropped_ids)), Int64GetDatum(log_id),
-										Int64GetDatum(partition_id), Int64GetDatum(queue_id),
-										TimestampTzGetDatum(GetCurrentTimestamp())};
-	const bool nulls[dropped_cols] = {false, log_id == 0, partition_id == 0, queue_id == 0, false};
+	const Datum values[dropped_cols] = {Int64GetDatum(next_id(Sequence::dropped_ids)),
+										Int64GetDatum(log_id),
+										Int64GetDatum(partition_id),
+										Int64GetDatum(queue_id),
+										TimestampTzGetDatum(GetCurrentTimestamp()),
+										owner != nullptr ? UUIDPGetDatum(&owner->tenant) : 0,
+										owner != nullptr ? CStringGetTextDatum(owner->name) : 0};
+	const bool nulls[dropped_cols] = {false, log_id == 0,	   partition_id == 0, queue_id == 0,
+									  false, owner == nullptr, owner == nullptr};
 
-	insert_row(table, dropped_cols, values, nulls);
+	insert_row(table, known_column_count(Table::log_dropped), values, nulls);
 	table_close(table, NoLock);
 }
 
@@ -211,9 +218,27 @@ log_start_raise(int64 log_id, int64 offset)
 }
 
 void
-dropped_file_log(int64 log_id, int64 queue_id)
+dropped_file_log(const QueueRow *queue, bool with_queue)
 {
-	insert_entry(log_id, 0, queue_id);
+	insert_entry(queue->log_id, 0, with_queue ? queue->queue_id : 0, queue);
+}
+
+LocalArray<DroppedLog>
+dropped_logs_of(const pg_uuid_t *tenant, const char *queue)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	LocalArray<DroppedLog> logs = {};
+
+	table_each(Table::log_dropped, snapshot, [&](TupleTableSlot *slot) {
+		slot_getallattrs(slot);
+		if (!slot->tts_isnull[col_tenant] && !slot->tts_isnull[col_queue] &&
+			memcmp(DatumGetUUIDP(slot->tts_values[col_tenant]), tenant, UUID_LEN) == 0 &&
+			strcmp(TextDatumGetCString(slot->tts_values[col_queue]), queue) == 0)
+			logs.append(
+				{slot_int8(slot, col_log_id), slot->tts_isnull[col_queue_id] ? 0 : slot_int8(slot, col_queue_id)});
+	});
+	UnregisterSnapshot(snapshot);
+	return logs;
 }
 
 bool

@@ -5,7 +5,9 @@
 #define QUEEN_UPKEEP_DROPPED_H
 
 #include "log/names/partitions.h"
+#include "log/names/queues.h"
 #include "log/segments/starts.h"
+#include "server/containers.h"
 #include "server/pg.h"
 
 namespace queen
@@ -17,8 +19,17 @@ namespace queen
  */
 bool log_start_raise(int64 log_id, int64 offset);
 
-/* Record for deletion a log that gets no more pushes. queue_id names a dropped queue, and is 0 for a purge. */
-void dropped_file_log(int64 log_id, int64 queue_id);
+/* Record for deletion a log that gets no more pushes. with_queue is true for a drop, false for a purge. */
+void dropped_file_log(const QueueRow *queue, bool with_queue);
+
+struct DroppedLog
+{
+	int64 log_id;
+	int64 queue_id; /* 0 after a purge */
+};
+
+/* The former logs of a name that await deletion. */
+LocalArray<DroppedLog> dropped_logs_of(const pg_uuid_t *tenant, const char *queue);
 
 /*
  * Delete a partition if it has no segment and no key, and was last used before a time. If so, returns true and holds

@@ -35,7 +35,7 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
             pg_get_function_arguments(oid) a, pg_get_function_result(oid) r FROM pg_proc)
         SELECT n, a, r FROM f JOIN queen.list_rights() ON routine = n WHERE s = 'queen' AND right_of <> 'owner'
         EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""),
-          ["list_rights", "maintain", "notify_channel"])
+          ["erase", "list_rights", "maintain", "notify_channel"])
     for call in ("push('q', '1',", "push_batch('q', '[1]',", "push('q', '1', delay => '1h',",
                  "schedule('q', 'k', '1', delay => '1h',", "schedule_cron('q', 'k', '@daily', '1',"):
         check(f"a node refuses {call} ...) for another's key",

@@ -33,7 +33,7 @@ sub reached
 
 # Procedures cannot run in any of the places, and the results of the other two are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('maintain', 'wait', 'list_rights', 'hotlist_reseed')});
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'list_rights', 'hotlist_reseed')});
 my @readers = grep { /^(count_|list_|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected

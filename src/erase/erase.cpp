@@ -1,0 +1,154 @@
+/*
+ * erase.cpp: CALL queen.erase(). README.md explains the order of its phases.
+ *
+ * Raises. Locks: the queue's name against redrives, until the call ends. Runs in backends.
+ */
+#include "erase/erase_lock.h"
+#include "erase/erasure.h"
+#include "log/letters/dead_letters.h"
+#include "server/rights.h"
+#include "server/settings.h"
+#include "upkeep/dropped.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A log that has, or had, the queue's name. */
+struct Target
+{
+	int64 log_id;
+	int64 queue_id;
+	bool may_be_work;
+};
+
+bool
+find_queue(const Erasure *erasure, QueueRow *queue)
+{
+	QueueTable queues;
+	bool found;
+
+	queue_table_open(&queues, AccessShareLock);
+	found = queue_find(&queues, &erasure->tenant, erasure->queue, queue);
+	queue_table_close(&queues);
+	return found;
+}
+
+/* A criterion for the other kind of queue would silently select nothing. */
+void
+check_kind(const Erasure *erasure)
+{
+	QueueRow queue;
+
+	if (!find_queue(erasure, &queue))
+		return;
+	if (erasure->criteria.partition != nullptr)
+		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions; select its messages by key.");
+	if (erasure->criteria.key != nullptr)
+		queue_check_kind(&queue, QueueKind::work, "A log queue has no keys; select its messages by partition.");
+}
+
+/* The queue is read first, so that a concurrent drop or purge cannot hide its log. */
+void
+find_targets(Erasure *erasure, LocalArray<Target> *targets)
+{
+	QueueRow queue;
+
+	if (find_queue(erasure, &queue))
+	{
+		targets->append({queue.log_id, queue.queue_id, queue.kind == QueueKind::work});
+		erasure->compression = (int) queue.options.compression;
+	}
+	for (const DroppedLog &log : dropped_logs_of(&erasure->tenant, erasure->queue.data))
+		targets->append({log.log_id, log.queue_id, true});
+}
+
+void
+erase_everywhere(Erasure *erasure)
+{
+	LocalArray<Target> targets = {};
+
+	erase_rules(erasure);
+	erase_timers(erasure);
+	/* only now, since a timer may have created the queue */
+	targets.reserve(1);
+	erase_in_steps(erasure, [&](EraseStep *) {
+		find_targets(erasure, &targets);
+		return false;
+	});
+	for (const Target &target : targets)
+	{
+		erase_log_messages(erasure, target.log_id, target.queue_id);
+		if (target.may_be_work)
+			erase_work_messages(erasure, target.log_id, target.queue_id);
+	}
+	for (const Target &target : targets)
+		erase_dead_letters(erasure, target.queue_id);
+	if (targets.count > 0)
+		return;
+	erase_dead_letters(erasure, dead_of_no_queue);
+	if (!erasure->name_is_known)
+		raise_unknown_queue(erasure->queue);
+}
+
+/* The lock belongs to the session, to outlast the commits. So an abort does not release it. */
+void
+erase_under_lock(Erasure *erasure)
+{
+	const LOCKTAG tag = erase_lock_tag(&erasure->tenant, erasure->queue);
+
+	/* wait on behalf of the transaction, lest a cancel that coincides with the grant leave the lock behind */
+	lock_wait(tag, ExclusiveLock);
+	(void) LockAcquire(&tag, ExclusiveLock, true, false);
+	PG_TRY();
+	{
+		erase_everywhere(erasure);
+	}
+	PG_FINALLY();
+	{
+		(void) LockRelease(&tag, ExclusiveLock, true);
+	}
+	PG_END_TRY();
+}
+
+Datum
+result_row(int64 erased, FunctionCallInfo fcinfo)
+{
+	Datum value = Int64GetDatum(erased);
+	bool isnull = false;
+	TupleDesc desc;
+
+	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
+	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), &value, &isnull));
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_erase)
+
+/* CALL queen.erase(queue, message_ids, partition, key, containing, headers, matching, vars, INOUT erased) */
+Datum
+queen_erase(PG_FUNCTION_ARGS)
+{
+	Erasure erasure = {};
+
+	guard_procedure(fcinfo, "queen.erase()", "It commits after each step: CALL it on its own.");
+	guard_write("queen.erase()");
+	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	/* SPI's context outlives the commits */
+	erasure.queue = name_from_cstring(name_to_cstring(queue_argument(fcinfo, Right::admin)));
+	erasure.tenant = *setting_tenant();
+	erasure.criteria = criteria_arguments(fcinfo);
+	erasure.compression = core::zstd_level_default;
+	erasure.per_step = AllocSetContextCreate(CurrentMemoryContext, "queen erase step", ALLOCSET_DEFAULT_SIZES);
+	check_kind(&erasure);
+	erase_under_lock(&erasure);
+	SPI_finish();
+	return result_row(erasure.erased, fcinfo);
+}
+
+} // namespace queen

@@ -1,0 +1,90 @@
+/*
+ * erasure.h: a call of queen.erase, and its steps. All functions raise; those named erase_… commit.
+ */
+#ifndef QUEEN_ERASE_ERASURE_H
+#define QUEEN_ERASE_ERASURE_H
+
+#include "erase/criteria.h"
+#include "server/errors.h"
+#include "server/guards.h"
+#include "server/table_access.h"
+
+namespace queen
+{
+
+struct Erasure
+{
+	pg_uuid_t tenant;
+	Name queue; /* terminated */
+	Criteria criteria;
+	int compression;
+	int64 erased;
+	bool name_is_known; /* something has the queue's name */
+	MemoryContext per_step;
+};
+
+/* The work that a step has done. */
+struct EraseStep
+{
+	static constexpr int most_visits = 10000;
+	static constexpr int most_changes = 200;
+	int visits;	 /* messages or rows */
+	int changes; /* rows; a step that has changed one waits for no other, so it cannot deadlock */
+
+	/* Count a visit. Returns false if the step must end instead. */
+	bool
+	may_go_on()
+	{
+		CHECK_FOR_INTERRUPTS();
+		return visits++ < most_visits && changes < most_changes;
+	}
+
+	/* Delete a row. Returns false if the next step must look at it again. */
+	bool
+	try_delete(Relation table, ItemPointerData tid, Snapshot snapshot)
+	{
+		return changes++ == 0 ? delete_row_unless_changed(table, &tid, snapshot)
+							  : delete_row_unless_locked(table, &tid, snapshot);
+	}
+};
+
+/* Call work(step) and commit, until it returns false. Each step has its own memory context. */
+template <typename Work>
+void
+erase_in_steps(Erasure *erasure, Work work)
+{
+	for (bool more = true; more;)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(erasure->per_step);
+		EraseStep step = {};
+
+		CHECK_FOR_INTERRUPTS();
+		guard_write("queen.erase()");
+		/* for TOAST */
+		PushActiveSnapshot(GetTransactionSnapshot());
+		more = work(&step);
+		PopActiveSnapshot();
+		MemoryContextSwitchTo(caller);
+		SPI_commit();
+		MemoryContextReset(erasure->per_step);
+	}
+}
+
+/* rows.cpp. Here and below, queue_id is 0 for a log that was purged. */
+void erase_rules(Erasure *erasure);
+void erase_timers(Erasure *erasure);
+void erase_work_messages(Erasure *erasure, int64 log_id, int64 queue_id);
+void erase_dead_letters(Erasure *erasure, int64 queue_id);
+
+/* segments.cpp */
+void erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id);
+
+/* traces.cpp: wait for a partition's consumers, and forget their errors and retry delays for messages that are gone. */
+void erase_errors(Erasure *erasure, int64 partition_id, int64 queue_id);
+
+/* Delete the dedup_keys of these messages. */
+void erase_dedup_keys(Erasure *erasure, int64 partition_id, const IdSet *ids);
+
+} // namespace queen
+
+#endif

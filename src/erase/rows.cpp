@@ -1,0 +1,212 @@
+/*
+ * rows.cpp: erases messages that have a row each: rules, timers, messages of work queues, and dead letters.
+ *
+ * Raises. Locks: the rows that a step deletes; it waits only for the first. Runs in backends.
+ */
+#include "erase/erasure.h"
+#include "log/letters/dead_letters.h"
+#include "log/pending/timer_rules.h"
+#include "log/pending/timer_wakeup.h"
+#include "server/uuids.h"
+#include "workqueue/message_rows.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr PartColumns rule_parts = {no_column, rule_col_partition, rule_col_message, rule_col_headers};
+constexpr PartColumns timer_parts = {timer_col_message_id, timer_col_partition, timer_col_message, timer_col_headers};
+constexpr PartColumns message_parts = {message_col_id, no_column, message_col_message, message_col_headers};
+constexpr PartColumns dead_parts = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers};
+
+bool
+is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)
+{
+	erasure->name_is_known = true;
+	slot_getallattrs(slot);
+	return criteria_match_row(&erasure->criteria, columns, slot->tts_values, slot->tts_isnull);
+}
+
+/* The next four functions delete a selected row. They return false if the next step must look at it again. */
+bool
+delete_rule(Erasure *erasure, EraseStep *step, RuleTable *rules, const TimerName *name)
+{
+	const TimerName occurrence = occurrence_name(name);
+	TimerTable timers;
+	TimerRow timer;
+	RuleRow rule;
+
+	if (step->changes++ > 0)
+		return false;
+	if (rule_lock(rules, name, &rule, RowWait::everybody) != TimerLock::locked ||
+		!criteria_match_row(&erasure->criteria, &rule_parts, rule.values, rule.nulls))
+		return true;
+	timer_table_open(&timers, RowExclusiveLock);
+	if (timer_lock(&timers, &occurrence, &timer, RowWait::everybody) == TimerLock::locked)
+		timer_delete(&timers, &timer);
+	timer_table_close(&timers);
+	delete_row(rules->table, &rule.tid);
+	erasure->erased++;
+	return true;
+}
+
+bool
+delete_timer(Erasure *erasure, EraseStep *step, TimerTable *timers, const TimerName *name)
+{
+	TimerRow timer;
+	const TimerLock lock =
+		named_row_lock(timers, name, step->changes == 0 ? RowWait::everybody : RowWait::nobody, &timer);
+
+	if (lock != TimerLock::locked)
+		return lock == TimerLock::absent;
+	step->changes++;
+	/* the pulse may skip the row while we hold it */
+	timer_wakeup_note(DatumGetTimestampTz(timer.values[timer_col_visible_at]));
+	/* it may have been scheduled again, with another message */
+	if (criteria_match_row(&erasure->criteria, &timer_parts, timer.values, timer.nulls))
+	{
+		timer_delete(timers, &timer);
+		erasure->erased++;
+	}
+	return true;
+}
+
+bool
+delete_message(Erasure *erasure, EraseStep *step, MessageTable *messages, const IndexScan *scan, int64 queue_id)
+{
+	MessageRow row;
+
+	message_row_read(scan->slot, &row);
+	if (!message_delete_unless_locked(messages, &row, scan->snapshot, queue_id))
+	{
+		if (step->changes > 0 || !message_lock(messages, &row, scan->snapshot, queue_id))
+			return false;
+		message_delete(messages, &row, queue_id);
+	}
+	step->changes++;
+	erasure->erased++;
+	return true;
+}
+
+bool
+delete_letter(Erasure *erasure, EraseStep *step, const DeadScan *scan)
+{
+	if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
+		return false;
+	erasure->erased++;
+	return true;
+}
+
+/* A step over timers or rules. Returns true if another must follow, and leaves its first key in from. */
+template <typename Rows, typename Delete>
+bool
+named_step(Erasure *erasure, EraseStep *step, Rows *table, const PartColumns *columns, StringInfo from, Delete remove)
+{
+	IndexScan scan;
+	bool more = false;
+
+	named_scan_start(&scan, table, nullptr, &erasure->tenant, erasure->queue,
+					 from->len > 0 ? Name{from->data, from->len} : first_timer_key);
+	while (!more && index_scan_next(&scan))
+	{
+		const TimerName name = {&erasure->tenant, erasure->queue, named_row_key(scan.slot)};
+
+		resetStringInfo(from);
+		appendBinaryStringInfo(from, name.key.data, name.key.size);
+		more = !step->may_go_on() || (is_selected(erasure, columns, scan.slot) && !remove(erasure, step, table, &name));
+	}
+	index_scan_close(&scan);
+	return more;
+}
+
+} // namespace
+
+void
+erase_rules(Erasure *erasure)
+{
+	StringInfo from = makeStringInfo();
+
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		RuleTable rules;
+		bool more;
+
+		rule_table_open(&rules, RowExclusiveLock);
+		more = named_step(erasure, step, &rules, &rule_parts, from, delete_rule);
+		rule_table_close(&rules);
+		return more;
+	});
+}
+
+void
+erase_timers(Erasure *erasure)
+{
+	StringInfo from = makeStringInfo();
+
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		TimerTable timers;
+		bool more;
+
+		timer_table_open(&timers, RowExclusiveLock);
+		more = named_step(erasure, step, &timers, &timer_parts, from, delete_timer);
+		timer_table_close(&timers);
+		return more;
+	});
+}
+
+/* Scans all work queues by id. In the indexes of a single queue, a delivery could move a message behind the scan. */
+void
+erase_work_messages(Erasure *erasure, int64 log_id, int64 queue_id)
+{
+	core::Uuid from = {};
+	core::Uuid last = {}; /* at the first step, so that producers cannot keep the scan going */
+
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		const core::Uuid first = from;
+		MessageTable messages;
+		IndexScan scan;
+		bool more = false;
+
+		message_table_open(&messages, RowExclusiveLock);
+		index_scan_open(&scan, messages.table, messages.by_id);
+		if (last == core::Uuid{} && index_scan_first(&scan, {{key_from, &first}}, BackwardScanDirection))
+			last = uuid_from_datum(slot_datum(scan.slot, message_col_id));
+		index_scan_start(&scan, {{key_from, &first}, {key_up_to, &last}});
+		while (!more && index_scan_next(&scan))
+		{
+			from = uuid_from_datum(slot_datum(scan.slot, message_col_id));
+			more = !step->may_go_on() || (slot_int8(scan.slot, message_col_log_id) == log_id &&
+										  is_selected(erasure, &message_parts, scan.slot) &&
+										  !delete_message(erasure, step, &messages, &scan, queue_id));
+		}
+		index_scan_close(&scan);
+		message_table_close(&messages);
+		return more;
+	});
+}
+
+void
+erase_dead_letters(Erasure *erasure, int64 queue_id)
+{
+	int64 after = 0;
+
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		DeadChoice choice = {queue_id, &erasure->tenant, erasure->queue};
+		DeadScan scan;
+		bool more = false;
+
+		choice.after = after;
+		dead_scan_open(&scan, &choice, RowExclusiveLock);
+		while (!more && dead_scan_next(&scan))
+		{
+			after = slot_int8(scan.slot, dead_col_dead_id) - 1;
+			more = !step->may_go_on() ||
+				   (is_selected(erasure, &dead_parts, scan.slot) && !delete_letter(erasure, step, &scan));
+		}
+		dead_scan_close(&scan);
+		return more;
+	});
+}
+
+} // namespace queen

@@ -1,0 +1,226 @@
+/*
+ * segments.cpp: erases messages of a log by rewriting their segments. README.md says why that is safe.
+ *
+ * Raises. Locks: one partition, from a step's first update to its commit. Runs in backends.
+ */
+#include "erase/erasure.h"
+#include "hotlist/journal.h"
+#include "log/names/groups.h"
+#include "log/names/partitions.h"
+#include "log/push/segment_builder.h"
+#include "log/segments/log_reader.h"
+#include "log/segments/partition_lock.h"
+#include "log/segments/segment_rows.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A step ends after it has decoded this much. That also bounds what it writes while pushes wait. */
+constexpr Size most_bytes = 4 * 1024 * 1024;
+
+/* Ids that are collected before their dedup_keys are deleted. */
+constexpr int most_ids = 1000 * 1000;
+
+/* The pass over one partition. */
+struct Pass
+{
+	Erasure *erasure;
+	int64 queue_id;
+	int64 partition_id;
+	char name[max_name_bytes + 1];
+	int64 next; /* offsets that are left: [next, last] */
+	int64 last;
+	IdSet ids; /* of erased frames, also those of an earlier call, which may have been cancelled */
+	int id_count;
+	MemoryContext context; /* outlives the steps */
+};
+
+/* The new version of a segment. */
+struct Rewrite
+{
+	ItemPointerData tid;
+	Datum values[segment_cols];
+	int erased;
+};
+
+core::ByteView
+copy_of(core::ByteView bytes, MemoryContext context)
+{
+	if (bytes.empty())
+		return {};
+	return {(const uint8 *) memcpy(MemoryContextAlloc(context, bytes.size()), bytes.data(), bytes.size()),
+			bytes.size()};
+}
+
+void
+note_id(Pass *pass, const core::Uuid &id)
+{
+	if (pass->id_count++ == 0)
+		pass->ids.create("queen erased ids", pass->context);
+	(void) pass->ids.enter(id);
+}
+
+/* Encode the slot's segment without the selected messages, if it has any. Adds its decoded size to *bytes. */
+Rewrite
+prepare(Pass *pass, TupleTableSlot *slot, Size *bytes)
+{
+	const Erasure *erasure = pass->erasure;
+	Rewrite rewrite = {slot->tts_tid};
+	LocalArray<core::Frame> kept = {};
+	LogReader segment = {};
+	SegmentFrames frames;
+	core::Frame frame;
+	int64 offset;
+
+	log_reader_take(&segment, slot);
+	segment_frames_open(&frames, &segment, segment.base, erasure->queue.data, pass->name);
+	kept.reserve(1, frames.context);
+	while (segment_frames_next_any(&frames, &frame, &offset))
+	{
+		*bytes += core::frame_raw_bound(frame);
+		if (!frame.erased && criteria_match_frame(&erasure->criteria, pass->name, &frame))
+		{
+			frame = core::erased_frame(frame.message_id);
+			rewrite.erased++;
+		}
+		if (frame.erased)
+			note_id(pass, frame.message_id);
+		frame.headers = copy_of(frame.headers, frames.context);
+		frame.payload = copy_of(frame.payload, frames.context);
+		kept.append(frame);
+	}
+	segment_frames_check(&frames);
+	if (rewrite.erased > 0)
+	{
+		for (int column = 0; column < segment_col_blob; column++)
+			rewrite.values[column] = Int64GetDatum(slot_int8(slot, column));
+		rewrite.values[segment_col_blob] = segment_blob({kept.items, (Size) kept.count}, erasure->compression);
+	}
+	segment_frames_close(&frames);
+	return rewrite;
+}
+
+/* A pop's dirty scan may miss both versions of a segment, and report the partition as empty. */
+void
+tell_groups(const Pass *pass, Snapshot snapshot)
+{
+	int count;
+	const GroupRow *groups = group_list(pass->queue_id, snapshot, &count);
+
+	for (int i = 0; i < count; i++)
+		journal_pending(own_tables(), pass->queue_id, groups[i].group_id, pass->partition_id);
+}
+
+void
+store(Pass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrites)
+{
+	const bool nulls[segment_cols] = {};
+
+	tell_groups(pass, scan->snapshot);
+	if (!partition_lock(pass->partition_id))
+		raise_partition_locked(pass->name, pass->erasure->queue.data);
+	for (Rewrite &rewrite : rewrites)
+	{
+		/* retention may have deleted it; the next step finds out */
+		if (lock_row(scan->table, &rewrite.tid, scan->snapshot, true) != TM_Ok)
+		{
+			pass->next = DatumGetInt64(rewrite.values[segment_col_base_offset]);
+			return;
+		}
+		update_row(scan->table, rewrite.tid, segment_cols, rewrite.values, nulls);
+		pass->erasure->erased += rewrite.erased;
+	}
+}
+
+void
+rewrite_step(Pass *pass, EraseStep *step)
+{
+	LocalArray<Rewrite> rewrites = {};
+	IndexScan scan;
+	Size bytes = 0;
+
+	index_scan_open(&scan, Table::log_segments, {segment_col_partition_id + 1, segment_col_base_offset + 1},
+					RowExclusiveLock);
+	index_scan_start(&scan, {pass->partition_id, {key_from, pass->next}, {key_up_to, pass->last}});
+	while (bytes < most_bytes && step->may_go_on())
+	{
+		if (!index_scan_next(&scan))
+		{
+			pass->next = pass->last + 1;
+			break;
+		}
+		if (const Rewrite rewrite = prepare(pass, scan.slot, &bytes); rewrite.erased > 0)
+		{
+			rewrites.append(rewrite);
+			step->changes++;
+		}
+		pass->next = slot_int8(scan.slot, segment_col_end_offset) + 1;
+		step->visits += (int) (pass->next - slot_int8(scan.slot, segment_col_base_offset)) - 1;
+	}
+	if (rewrites.count > 0)
+		store(pass, &scan, rewrites);
+	index_scan_close(&scan);
+}
+
+/* Move the pass to the next partition that the criteria allow. Returns false if there is none. */
+bool
+next_partition(Pass *pass, int64 log_id)
+{
+	const char *only = pass->erasure->criteria.partition;
+	PartitionTable partitions;
+	PartitionRow row;
+	SegmentTable segments;
+	TimestampTz created_at;
+	bool found;
+
+	partition_table_open(&partitions, AccessShareLock);
+	if (only != nullptr)
+		found =
+			partition_find(&partitions, log_id, name_from_cstring(only), &row) && row.partition_id > pass->partition_id;
+	else
+		found =
+			partition_page(&partitions, log_id, pass->partition_id + 1, PG_INT64_MAX, GetActiveSnapshot(), &row, 1) > 0;
+	partition_table_close(&partitions);
+	if (!found)
+		return false;
+	pass->partition_id = row.partition_id;
+	strlcpy(pass->name, row.name, sizeof(pass->name));
+	pass->next = 0;
+	segment_table_open(&segments);
+	if (!log_newest(&segments, row.partition_id, &created_at, &pass->last))
+		pass->last = -1;
+	segment_table_close(&segments);
+	return true;
+}
+
+} // namespace
+
+void
+erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id)
+{
+	Pass pass = {erasure, queue_id};
+
+	pass.last = -1;
+	pass.context = CurrentMemoryContext;
+	for (;;)
+	{
+		/* stops where there are traces to erase, and at the end of the log */
+		erase_in_steps(erasure, [&](EraseStep *step) {
+			if (pass.next > pass.last && !next_partition(&pass, log_id))
+				return false;
+			rewrite_step(&pass, step);
+			return pass.id_count == 0 || (pass.next <= pass.last && pass.id_count < most_ids);
+		});
+		if (pass.id_count == 0)
+			return;
+		erase_errors(erasure, pass.partition_id, queue_id);
+		erase_dedup_keys(erasure, pass.partition_id, &pass.ids);
+		pass.ids.destroy();
+		pass.id_count = 0;
+	}
+}
+
+} // namespace queen

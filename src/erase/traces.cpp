@@ -1,0 +1,139 @@
+/*
+ * traces.cpp: erases what other tables know of a partition's erased messages: errors and dedup_keys.
+ *
+ * Raises. Locks: one cursor in each step, or rows of log_txns. Runs in backends.
+ */
+#include "erase/erasure.h"
+#include "hotlist/journal.h"
+#include "log/push/dedup.h"
+#include "log/segments/cursors.h"
+#include "log/segments/log_reader.h"
+#include "server/uuids.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Advance to the next group that has a cursor in the partition, even an uncommitted one. */
+bool
+next_group(const EraHandle *cursors, int64 partition_id, int64 *group_id)
+{
+	constexpr int col_group_id = 1;
+	IndexScan scan;
+	bool found;
+
+	index_scan_open_dirty(&scan, cursors->identity, cursors->identity_index);
+	found = index_scan_first(&scan, {partition_id, {key_above, *group_id}});
+	if (found)
+	{
+		*group_id = slot_int8(scan.slot, col_group_id);
+		if (TransactionIdIsValid(scan.dirty.xmin))
+			wait_for_row_owner(&scan);
+	}
+	index_scan_close(&scan);
+	return found;
+}
+
+bool
+has_trace(const Cursor *cursor, int64 partition_id)
+{
+	SegmentTable segments;
+	bool gone;
+
+	if (cursor->last_error == nullptr && !cursor->blocked)
+		return false;
+	segment_table_open(&segments);
+	gone = log_count_messages(&segments, partition_id, cursor->attempt_offset, cursor->attempt_offset) == 0;
+	segment_table_close(&segments);
+	return gone;
+}
+
+/*
+ * Clear the cursor that era_seek found. Returns false if it has changed. The first try always locks it, because its
+ * holder may be writing an error or a dead letter. Later holders see that the message is erased.
+ */
+bool
+try_to_clear(EraHandle *cursors, int64 partition_id, bool first_try)
+{
+	Cursor cursor;
+	bool trace;
+
+	cursor_read(cursors, &cursor);
+	trace = has_trace(&cursor, partition_id);
+	if ((trace || first_try) && era_lock(cursors, true) != EraLock::ok)
+		return false;
+	if (trace)
+	{
+		cursor.last_error = nullptr;
+		cursor.blocked = false;
+		cursor_store(cursors, &cursor);
+		era_update(cursors);
+	}
+	return true;
+}
+
+void
+clear_cursor(EraHandle *cursors, int64 partition_id, int64 group_id)
+{
+	for (bool done = false, first_try = true; !done; first_try = false)
+	{
+		Snapshot snapshot = register_latest_snapshot();
+
+		CHECK_FOR_INTERRUPTS();
+		done = era_seek(cursors, {partition_id, group_id}, snapshot) != EraSeek::found ||
+			   try_to_clear(cursors, partition_id, first_try);
+		era_release_snapshot(cursors);
+		UnregisterSnapshot(snapshot);
+	}
+}
+
+} // namespace
+
+void
+erase_errors(Erasure *erasure, int64 partition_id, int64 queue_id)
+{
+	int64 group_id = 0;
+
+	erase_in_steps(erasure, [&](EraseStep *) {
+		EraHandle cursors;
+		bool found;
+
+		era_open(&cursors, &cursor_table);
+		found = next_group(&cursors, partition_id, &group_id);
+		if (found)
+		{
+			journal_pending(own_tables(), queue_id, group_id, partition_id);
+			clear_cursor(&cursors, partition_id, group_id);
+		}
+		era_close(&cursors);
+		return found;
+	});
+}
+
+void
+erase_dedup_keys(Erasure *erasure, int64 partition_id, const IdSet *ids)
+{
+	core::Uuid from = {};
+
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		const core::Uuid first = from;
+		IndexScan scan;
+		bool more = false;
+
+		index_scan_open(&scan, Table::log_txns, {txn_col_partition_id + 1, txn_col_key_hash + 1}, RowExclusiveLock);
+		index_scan_start(&scan, {partition_id, {key_from, &first}});
+		while (!more && index_scan_next(&scan))
+		{
+			from = uuid_from_datum(slot_datum(scan.slot, txn_col_key_hash));
+			more = !step->may_go_on() ||
+				   (ids->find(uuid_from_datum(slot_datum(scan.slot, txn_col_message_id))) != nullptr &&
+					!step->try_delete(scan.table, scan.slot->tts_tid, scan.snapshot));
+		}
+		index_scan_close(&scan);
+		return more;
+	});
+}
+
+} // namespace queen
