@@ -9,6 +9,7 @@
 #include "server/errors.h"
 #include "server/json.h"
 #include "server/uuids.h"
+#include "workqueue/keys.h"
 
 namespace queen
 {
@@ -200,8 +201,7 @@ criteria_arguments(FunctionCallInfo fcinfo)
 						errhint("Pass message_ids, partition, key, containing, headers or matching.")));
 	criteria.ids = ids_argument(fcinfo);
 	criteria.partition = optional_name(fcinfo, arg_partition, "partition");
-	if (const char *key = optional_name(fcinfo, arg_key, "key"))
-		criteria.key = jsonb_with(nullptr, "queen_key", json_string(key));
+	criteria.key = headers_with_key_argument(nullptr, fcinfo, arg_key);
 	criteria.containing = optional_jsonb(fcinfo, arg_containing);
 	criteria.headers = optional_jsonb(fcinfo, arg_headers);
 	criteria.vars = optional_jsonb(fcinfo, arg_vars);

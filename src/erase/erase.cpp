@@ -86,6 +86,8 @@ erase_everywhere(Erasure *erasure)
 	}
 	for (const Target &target : targets)
 		erase_dead_letters(erasure, target.queue_id);
+	for (const Target &target : targets)
+		erase_dedup_keys(erasure, Table::job_keys, target.log_id, &erasure->row_ids);
 	if (targets.count > 0)
 		return;
 	erase_dead_letters(erasure, dead_of_no_queue);
@@ -145,6 +147,7 @@ queen_erase(PG_FUNCTION_ARGS)
 	erasure.criteria = criteria_arguments(fcinfo);
 	erasure.compression = core::zstd_level_default;
 	erasure.per_step = AllocSetContextCreate(CurrentMemoryContext, "queen erase step", ALLOCSET_DEFAULT_SIZES);
+	erasure.row_ids.create("queen erased rows");
 	check_kind(&erasure);
 	erase_under_lock(&erasure);
 	SPI_finish();

@@ -19,6 +19,7 @@ struct Erasure
 	Criteria criteria;
 	int compression;
 	int64 erased;
+	IdSet row_ids;		/* of the timers, jobs and dead letters that were erased */
 	bool name_is_known; /* something has the queue's name */
 	MemoryContext per_step;
 };
@@ -82,8 +83,8 @@ void erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id);
 /* traces.cpp: wait for a partition's consumers, and forget their errors and retry delays for messages that are gone. */
 void erase_errors(Erasure *erasure, int64 partition_id, int64 queue_id);
 
-/* Delete the dedup_keys of these messages. */
-void erase_dedup_keys(Erasure *erasure, int64 partition_id, const IdSet *ids);
+/* Delete the dedup_keys of these messages: from log_txns by partition id, or from job_keys by log id. */
+void erase_dedup_keys(Erasure *erasure, Table table, int64 owner_id, const IdSet *ids);
 
 } // namespace queen
 

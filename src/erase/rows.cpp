@@ -29,6 +29,13 @@ is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)
 	return criteria_match_row(&erasure->criteria, columns, slot->tts_values, slot->tts_isnull);
 }
 
+void
+note_erased(Erasure *erasure, Datum id)
+{
+	(void) erasure->row_ids.enter(uuid_from_datum(id));
+	erasure->erased++;
+}
+
 /* The next four functions delete a selected row. They return false if the next step must look at it again. */
 bool
 delete_rule(Erasure *erasure, EraseStep *step, RuleTable *rules, const TimerName *name)
@@ -68,7 +75,7 @@ delete_timer(Erasure *erasure, EraseStep *step, TimerTable *timers, const TimerN
 	if (criteria_match_row(&erasure->criteria, &timer_parts, timer.values, timer.nulls))
 	{
 		timer_delete(timers, &timer);
-		erasure->erased++;
+		note_erased(erasure, timer.values[timer_col_message_id]);
 	}
 	return true;
 }
@@ -86,7 +93,7 @@ delete_message(Erasure *erasure, EraseStep *step, MessageTable *messages, const 
 		message_delete(messages, &row, queue_id);
 	}
 	step->changes++;
-	erasure->erased++;
+	note_erased(erasure, row.values[message_col_id]);
 	return true;
 }
 
@@ -95,7 +102,7 @@ delete_letter(Erasure *erasure, EraseStep *step, const DeadScan *scan)
 {
 	if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
 		return false;
-	erasure->erased++;
+	note_erased(erasure, slot_datum(scan->slot, dead_col_message_id));
 	return true;
 }
 

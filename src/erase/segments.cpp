@@ -217,7 +217,7 @@ erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id)
 		if (pass.id_count == 0)
 			return;
 		erase_errors(erasure, pass.partition_id, queue_id);
-		erase_dedup_keys(erasure, pass.partition_id, &pass.ids);
+		erase_dedup_keys(erasure, Table::log_txns, pass.partition_id, &pass.ids);
 		pass.ids.destroy();
 		pass.id_count = 0;
 	}

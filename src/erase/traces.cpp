@@ -1,7 +1,7 @@
 /*
- * traces.cpp: erases what other tables know of a partition's erased messages: errors and dedup_keys.
+ * traces.cpp: erases what other tables know of erased messages: errors and dedup_keys.
  *
- * Raises. Locks: one cursor in each step, or rows of log_txns. Runs in backends.
+ * Raises. Locks: one cursor in each step, or rows of keys. Runs in backends.
  */
 #include "erase/erasure.h"
 #include "hotlist/journal.h"
@@ -112,8 +112,9 @@ erase_errors(Erasure *erasure, int64 partition_id, int64 queue_id)
 	});
 }
 
+/* job_keys has the same columns as log_txns. */
 void
-erase_dedup_keys(Erasure *erasure, int64 partition_id, const IdSet *ids)
+erase_dedup_keys(Erasure *erasure, Table table, int64 owner_id, const IdSet *ids)
 {
 	core::Uuid from = {};
 
@@ -122,8 +123,8 @@ erase_dedup_keys(Erasure *erasure, int64 partition_id, const IdSet *ids)
 		IndexScan scan;
 		bool more = false;
 
-		index_scan_open(&scan, Table::log_txns, {txn_col_partition_id + 1, txn_col_key_hash + 1}, RowExclusiveLock);
-		index_scan_start(&scan, {partition_id, {key_from, &first}});
+		index_scan_open(&scan, table, {txn_col_partition_id + 1, txn_col_key_hash + 1}, RowExclusiveLock);
+		index_scan_start(&scan, {owner_id, {key_from, &first}});
 		while (!more && index_scan_next(&scan))
 		{
 			from = uuid_from_datum(slot_datum(scan.slot, txn_col_key_hash));

@@ -81,8 +81,9 @@ SELECT message FROM queen.list_dead('e work');
 SELECT sum(ready), sum(in_flight) FROM queen.count_messages('e work');
 SELECT sum(ready_count), sum(in_flight_count) FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = 'e work';
 SELECT message FROM queen.dequeue('e other');
-SELECT count(queen.enqueue('e other', '2', headers => jsonb_build_object('queen_key', k), delay => d)) FROM unnest('{a,b}'::text[]) k, unnest('{NULL,1 day}'::interval[]) d;
+SELECT count(queen.enqueue('e other', '2', key => k, dedup_key => concat(k, d), delay => d)) FROM unnest('{a,b}'::text[]) k, unnest('{NULL,1 day}'::interval[]) d;
 CALL queen.erase('e other', key => 'a');
+SELECT count(*) FROM queen.job_keys JOIN queen.queues USING (log_id) WHERE name = 'e other';
 
 -- ---- what awaits the clean-up belongs to its tenant, too ----
 SELECT queen.purge_queue('e keys'), queen.drop_queue('e work');
