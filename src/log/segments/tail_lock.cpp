@@ -145,7 +145,7 @@ tail_lock(int64 partition_id)
 		return true;
 	/* linking the request twice would corrupt the lists */
 	if (my_bucket != nullptr)
-		elog(ERROR, "cannot lock two partition tails at once");
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("cannot lock two partition tails at once")));
 	request = my_request();
 	*request = {{}, partition_id, MyDatabaseId, GetTopTransactionIdIfAny(), MyLatch, false, false};
 	my_bucket = &buckets[hash_combine(murmurhash32((uint32) partition_id), MyDatabaseId) % bucket_count];
