@@ -289,7 +289,7 @@ CREATE TABLE queen.messages (
 	CONSTRAINT messages_expires_at_check CHECK (expires_at > enqueued_at AND isfinite(expires_at)),
 	CONSTRAINT messages_state_check CHECK (
 		CASE state
-			WHEN 'READY' THEN delivery_attempts = 0 AND num_nonnulls(visible_at, delivered_at, receipt, last_error) = 0
+			WHEN 'READY' THEN num_nonnulls(visible_at, delivered_at, receipt) = 0 AND (key_hash IS NOT NULL OR delivery_attempts = 0 AND last_error IS NULL)
 			WHEN 'IN_FLIGHT' THEN delivery_attempts > 0 AND num_nulls(visible_at, delivered_at) = 0 AND visible_at >= delivered_at AND isfinite(visible_at)
 			ELSE false
 		END)

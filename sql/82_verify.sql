@@ -190,7 +190,7 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 	WHERE num_nonnulls(m.message, m.payload) <> 1 OR jsonb_typeof(m.headers) <> 'object'
 		OR m.priority NOT BETWEEN 1 AND 3 OR m.shard NOT BETWEEN 0 AND 31 OR m.expires_at <= m.enqueued_at
 		OR CASE m.state
-			WHEN 'READY' THEN m.delivery_attempts <> 0 OR num_nonnulls(m.visible_at, m.delivered_at, m.receipt, m.last_error) > 0
+			WHEN 'READY' THEN num_nonnulls(m.visible_at, m.delivered_at, m.receipt) > 0 OR m.key_hash IS NULL AND (m.delivery_attempts <> 0 OR m.last_error IS NOT NULL)
 			WHEN 'IN_FLIGHT' THEN m.delivery_attempts <= 0 OR num_nulls(m.visible_at, m.delivered_at) > 0 OR m.visible_at < m.delivered_at
 			ELSE true
 		END

@@ -53,7 +53,7 @@ BEGIN
 			('{push, push_batch, push_bytes, schedule, schedule_cron, peek}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
 			('{acknowledge, change_visibility, reject, requeue}', 'token', 'receipt'),
-			('{enqueue}', 'spread', 'CASE WHEN delay IS NULL AND deliver_at IS NULL AND key IS NULL AND dedup_key IS NULL
+			('{enqueue}', 'spread', 'CASE WHEN delay IS NULL AND deliver_at IS NULL AND key IS NULL AND dedup_key IS NULL AND headers -> ''queen_key'' IS NULL
 				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{pop}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),

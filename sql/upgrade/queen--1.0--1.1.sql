@@ -39,7 +39,13 @@ ALTER TABLE queen.queues ADD COLUMN more_options jsonb;
 
 -- ---- keys, limits, deduplication of jobs ----
 
-ALTER TABLE queen.messages ADD COLUMN key_hash bigint;
+ALTER TABLE queen.messages ADD COLUMN key_hash bigint, DROP CONSTRAINT messages_state_check,
+	ADD CONSTRAINT messages_state_check CHECK (
+		CASE state
+			WHEN 'READY' THEN num_nonnulls(visible_at, delivered_at, receipt) = 0 AND (key_hash IS NOT NULL OR delivery_attempts = 0 AND last_error IS NULL)
+			WHEN 'IN_FLIGHT' THEN delivery_attempts > 0 AND num_nulls(visible_at, delivered_at) = 0 AND visible_at >= delivered_at AND isfinite(visible_at)
+			ELSE false
+		END);
 DROP INDEX IF EXISTS queen.messages_in_flight_age_idx;
 CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
 

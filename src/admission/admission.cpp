@@ -21,7 +21,10 @@ using ledger::Ledger;
 using ledger::Now;
 using ledger::Scope;
 
-/* A place that this transaction has pinned. */
+/* Makes the next call load the scope. */
+constexpr int64 outdated = -1;
+
+/* A place that this transaction has pinned; without a pin, a load that its end outdates. */
 struct Note
 {
 	ledger::ScopeId scope;
@@ -61,8 +64,15 @@ unpin_from(uint32 first, bool committed)
 		return;
 	with_ledger([&](Ledger &data) {
 		for (uint32 i = notes.count; i-- > first;)
-			if (Scope *scope = ledger::scope_find(data, notes.items[i].scope))
-				ledger::unpin(data, *scope, notes.items[i].pin, committed, notes.items[i].until);
+		{
+			const Note *note = &notes.items[i];
+			Scope *scope = ledger::scope_find(data, note->scope);
+
+			if (scope != nullptr && note->pin.tick != 0)
+				ledger::unpin(data, *scope, note->pin, committed, note->until);
+			else if (scope != nullptr && scope->version != 0)
+				scope->version = outdated;
+		}
 	});
 	for (uint32 i = first; i < notes.count; i++)
 		if (!committed || notes.items[i].until == 0)
@@ -131,16 +141,35 @@ is_current(const QueueRow *queue)
 	return current;
 }
 
+/* The leases that exist, whichever transactions commit. Only the second snapshot sees those that ours has ended. */
+Leases
+possible_leases(const ledger::ScopeId &scope, ReadLeases read_leases)
+{
+	Leases leases = {};
+	SnapshotData dirty;
+	Snapshot committed;
+
+	InitDirtySnapshot(dirty);
+	read_leases(scope, &dirty, &leases);
+	committed = register_latest_snapshot();
+	committed->curcid = FirstCommandId;
+	read_leases(scope, committed, &leases);
+	UnregisterSnapshot(committed);
+	return leases;
+}
+
 void
-load(const Admission *admission, const QueueRow *queue, Leases (*read_leases)(const ledger::ScopeId &))
+load(const Admission *admission, const QueueRow *queue, ReadLeases read_leases)
 {
 	ledger::Load found = {0, admission->limits, queue->version, {}, {}};
 	const bool current = is_current(queue);
 	const core::Micros began = hotlist_now();
 	bool first = false;
+	bool changed = false;
 
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
 		first = scope.version == 0;
+		changed = scope.version != found.version && scope.version != outdated;
 		if ((current || first) && load_due(scope, found.version, now) != LoadDue::no)
 			found.tick = ledger::load_begin(data, scope);
 		if (found.limits.count_places())
@@ -150,9 +179,13 @@ load(const Admission *admission, const QueueRow *queue, Leases (*read_leases)(co
 		return;
 	if (found.limits.count_places())
 	{
-		const Leases leases = read_leases(admission->scope);
+		const Leases leases = possible_leases(admission->scope, read_leases);
 
 		found.leases = {leases.items, (Size) leases.count};
+		/* we may have ended leases before they had places */
+		kept_array_reserve(&notes, 1);
+		if (changed && TransactionIdIsValid(GetTopTransactionIdIfAny()))
+			notes.items[notes.count++] = {admission->scope, queue->queue_id, GetCurrentSubTransactionId(), {}, 0};
 	}
 	if (first && found.limits.count_rates())
 	{
@@ -195,8 +228,7 @@ limits_of(const QueueOptions *options)
 }
 
 void
-admission_open(Admission *admission, const QueueRow *queue, int64 group_id,
-			   Leases (*read_leases)(const ledger::ScopeId &))
+admission_open(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases)
 {
 	LoadDue due = LoadDue::no;
 	LOCKTAG tag;

@@ -16,6 +16,9 @@ namespace queen
 using ledger::Refusal;
 using Leases = LocalArray<ledger::StoredLease>;
 
+/* Append the leases of a scope that the snapshot sees and that have not expired. */
+using ReadLeases = void (*)(const ledger::ScopeId &scope, Snapshot snapshot, Leases *leases);
+
 extern const TransactionParticipant admission_participant;
 
 /* The state of one call. */
@@ -35,11 +38,10 @@ struct Admission
 ledger::Limits limits_of(const QueueOptions *options);
 
 /*
- * Load the scope from the tables if that is due; may wait for another session's load. read_leases returns the leases
- * that have not expired, including uncommitted ones. Raises 55000 for a limited queue if queen is not preloaded.
+ * Load the scope from the tables if that is due; may wait for another session's load.
+ * Raises 55000 for a limited queue if queen is not preloaded.
  */
-void admission_open(Admission *admission, const QueueRow *queue, int64 group_id,
-					Leases (*read_leases)(const ledger::ScopeId &));
+void admission_open(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases);
 void admission_close(Admission *admission);
 
 /* Would a delivery with this key be refused now? */

@@ -87,7 +87,8 @@ requeue(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *rec
 
 	MessageRow row = reader->row;
 
-	row.attempts--;
+	row.in_flight = --row.attempts > 0;
+	row.nulls[message_col_last_error] |= !row.in_flight;
 	row.nulls[message_col_receipt] = true;
 	hide(reader, row, hidden_until(&row, 0), true);
 	return true;

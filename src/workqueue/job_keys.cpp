@@ -15,6 +15,7 @@
 #include "server/timed_wait.h"
 #include "server/uuids.h"
 #include "workqueue/keys.h"
+#include "log/pop/failed_deliveries.h"
 
 namespace queen
 {
@@ -113,7 +114,7 @@ lock_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier)
 			fate = Fate::running;
 		else if (row->expires_at > now && row->attempts < target->queue.options.max_delivery_attempts)
 			fate = !message_lock(&target->messages, row, scan.snapshot, target->queue.queue_id, false) ? Fate::running
-				   : row->in_flight																	   ? Fate::retrying
+				   : row->attempts > 0																   ? Fate::retrying
 																									   : Fate::waiting;
 	}
 	index_scan_close(&scan);
@@ -166,9 +167,13 @@ meet_earlier(PutTarget *target, Earlier *earlier, DuplicateJob action, WorkMessa
 			message_leave(&target->messages, &earlier->row, target->queue.queue_id);
 		else
 		{
+			TimestampTz unused;
+
 			message_delete(&target->messages, &earlier->row, target->queue.queue_id);
-			/* otherwise a message that is replaced often would never reach the front */
-			message->order = earlier->row.order;
+			/* otherwise a message that is replaced often would never reach the front; but rollbacks are counted by order */
+			if (failed_delivery_message(target->messages.tables, earlier->row.log_id, earlier->row.order, false,
+										&unused) == 0)
+				message->order = earlier->row.order;
 		}
 	}
 	timer_table_close(&timers);

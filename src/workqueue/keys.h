@@ -14,6 +14,7 @@ namespace queen
 {
 
 inline constexpr const char *key_header = "queen_key";
+inline constexpr int64 last_key_hash = INT64CONST(1) << 62;
 
 /* The headers, which may be null, with this key. */
 inline Jsonb *
@@ -38,7 +39,7 @@ key_of(Jsonb *headers)
 	return key != nullptr && key->type == jbvString ? Name{key->val.string.val, key->val.string.len} : Name{};
 }
 
-/* The value of messages.key_hash: from 1 to 2^62, or 0 without a key. */
+/* The value of messages.key_hash: from 1 to last_key_hash, or 0 without a key. */
 inline int64
 key_hash_of(Name key)
 {

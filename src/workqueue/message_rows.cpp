@@ -75,16 +75,15 @@ note_lease_ended(const MessageTable *messages, const MessageRow *row, int64 queu
 		admission_release(scope_id(messages->tables, row->log_id), queue_id, row->order);
 }
 
-Leases
-read_leases(const ledger::ScopeId &scope)
+void
+read_leases(const ledger::ScopeId &scope, Snapshot snapshot, Leases *leases)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	MessageTable messages;
-	Leases leases = {};
 	IndexScan scan;
 
 	message_table_open(&messages, AccessShareLock);
-	index_scan_open_dirty(&scan, messages.table, messages.in_flight);
+	message_scan_open(&scan, &messages, MarkedIndex::in_flight, snapshot);
 	for (int16 priority = priority_low; priority <= priority_high; priority++)
 	{
 		message_scan_start(&scan, MarkedIndex::in_flight, scope.id, priority, now);
@@ -94,12 +93,11 @@ read_leases(const ledger::ScopeId &scope)
 
 			message_row_read(scan.slot, &row);
 			if (message_is_leased(&row, now))
-				leases.append({row.order, row.key_hash, row.visible_at});
+				leases->append({row.order, row.key_hash, row.visible_at});
 		}
 	}
 	index_scan_close(&scan);
 	message_table_close(&messages);
-	return leases;
 }
 
 TableWriter *
@@ -116,17 +114,15 @@ writer_of(MessageTable *messages)
 	return &messages->writer;
 }
 
-/* Set the state that the attempts imply, and copy the row's fields to its columns. */
+/* Copy the row's fields to its columns. */
 void
 fill_state(MessageRow *row)
 {
-	row->in_flight = row->attempts > 0;
 	row->values[message_col_state] = CStringGetTextDatum(row->in_flight ? "IN_FLIGHT" : "READY");
 	row->values[message_col_visible_at] = TimestampTzGetDatum(row->visible_at);
 	row->nulls[message_col_visible_at] = !row->in_flight;
 	if (!row->in_flight)
-		row->nulls[message_col_delivered_at] = row->nulls[message_col_receipt] = row->nulls[message_col_last_error] =
-			true;
+		row->nulls[message_col_delivered_at] = row->nulls[message_col_receipt] = true;
 	row->values[message_col_attempts] = Int16GetDatum((int16) Min(row->attempts, PG_INT16_MAX));
 }
 
@@ -243,6 +239,7 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 {
 	const MarkKey expiry = {messages->tables, 0, 0, MarkedIndex::expiry};
 
+	row->in_flight = false;
 	row->attempts = 0;
 	row->values[message_col_log_id] = Int64GetDatum(row->log_id);
 	row->values[message_col_order] = Int64GetDatum(row->order);
@@ -264,7 +261,7 @@ message_update_unless_locked(MessageTable *messages, const MessageRow *before, M
 	note_gone(messages, before, queue_id);
 	if (!table_writer_update_unless_locked(writer_of(messages), &row->tid, row->values, row->nulls))
 		return false;
-	note_there(messages, row, queue_id, 0);
+	note_there(messages, row, queue_id, row->in_flight ? 0 : 1);
 	count_update(messages, before, row);
 	return true;
 }

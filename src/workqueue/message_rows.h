@@ -106,7 +106,7 @@ int64 message_key(const MessageRow *row);
 void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
 
 /*
- * Replace before with row, which becomes IN_FLIGHT, or READY if it has no attempts. The first function returns false at once if another transaction has
+ * Replace before with row. The first function returns false at once if another transaction has
  * locked or changed it. The second needs it locked; now means that the message is available at once.
  */
 bool message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);

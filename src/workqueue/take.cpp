@@ -28,6 +28,9 @@ constexpr int64 most_burials = 100;
  */
 constexpr int most_left = 1000;
 
+/* Each call visits this many retries whose keys are at a limit. It moves further ones out of the way, up to most_left. */
+constexpr int most_refused = 100;
+
 /* The state of a call. */
 struct Take
 {
@@ -163,6 +166,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 
 	row = before;
 	receipt_mint(&receipt);
+	row.in_flight = true;
 	row.attempts = deliveries + 1;
 	row.visible_at = take->now + take->visibility;
 	row.values[message_col_receipt] = UUIDPGetDatum(&receipt);
@@ -184,6 +188,24 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	put_delivery(take, &row);
 	take->taken.count++;
 	take->alone = alone;
+	return Outcome::gone;
+}
+
+/* Make a retry READY again, so that it waits for its key's turn. A waiting call returns, to commit that. */
+Outcome
+line_up(Take *take, TupleTableSlot *slot)
+{
+	MessageRow before;
+
+	take->taken.buried = true;
+	if (take->fcinfo == nullptr)
+		return Outcome::left;
+	message_row_read(slot, &before);
+
+	MessageRow row = before;
+
+	row.in_flight = false;
+	(void) message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id);
 	return Outcome::gone;
 }
 
@@ -211,6 +233,7 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 	const int64 most = only_one ? take->taken.count + 1 : take->most;
 	int64 left = core::mark_nothing;
 	int count_left = 0;
+	int refused = 0;
 	IndexScan rows;
 
 	message_scan_open(&rows, &take->messages, marked->key.index, snapshot);
@@ -224,7 +247,7 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 		marked_scan_reached(marked);
 		if (key > last)
 			break;
-		if (count_left == most_left)
+		if (count_left == most_left || refused == most_refused + most_left)
 		{
 			left = Min(left, key);
 			/* make a waiting call return, so that its burials can be committed */
@@ -239,6 +262,8 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 		}
 		caller = MemoryContextSwitchTo(take->per_row);
 		outcome = take_row(take, rows.slot, snapshot);
+		if (outcome == Outcome::refused && !take->at_limit && ++refused > most_refused)
+			outcome = line_up(take, rows.slot);
 		if (outcome != Outcome::gone)
 			left = Min(left, key);
 		count_left += outcome == Outcome::left;
@@ -308,8 +333,10 @@ take_in_turns(Take *take, int16 priority)
 			keyless = take->taken.count > before;
 		}
 		turns_end(&turns, take->taken.count > before, left);
+		if (!turns.lapping && !is_done(take))
+			(void) is_refused(take, admission_check(&take->admission));
 	}
-	turns_close(&turns);
+	turns_close(&turns, take->at_limit && turns.lapping);
 }
 
 /* Do the marks show that there is no work? Then the table need not be opened. */

@@ -13,7 +13,7 @@ namespace queen
 struct Taken
 {
 	int64 count = 0;
-	bool buried = false;		  /* this transaction buried messages instead: commit, and call again */
+	bool buried = false;		  /* this transaction buried or moved messages: commit, and call again */
 	TimestampTz until = DT_NOEND; /* when the next hidden message that was seen becomes available */
 };
 

@@ -5,6 +5,8 @@
  */
 #include "workqueue/turns.h"
 
+#include "workqueue/keys.h"
+
 namespace queen
 {
 
@@ -73,10 +75,9 @@ walk(Turns *turns)
 	claim_mark_lower(&turns->any.key, keyed_orders);
 }
 
-/* Call visit(cursor). Without the ledger each session has its own, which starts anywhere in case sessions are short. */
-template <typename Visit>
-void
-with_cursor(const Turns *turns, Visit visit)
+/* Without the ledger each session has its own cursor, which starts anywhere in case sessions are short. */
+int64 &
+local_cursor(const Turns *turns)
 {
 	static constinit struct
 	{
@@ -84,19 +85,26 @@ with_cursor(const Turns *turns, Visit visit)
 		int64 cursors[priority_count];
 	} local[64] = {};
 	auto &own = local[(uint64) turns->any.key.log_id % lengthof(local)];
+
+	if (own.log_id != turns->any.key.log_id)
+		for (int64 &cursor : own.cursors)
+			cursor = (int64) (pg_prng_uint64(&pg_global_prng_state) >> 2);
+	own.log_id = turns->any.key.log_id;
+	return own.cursors[lane_of(turns)];
+}
+
+template <typename Visit>
+void
+with_cursor(const Turns *turns, Visit visit)
+{
 	bool shared = false;
 
 	find_scope(turns->admission->scope, [&](Ledger &, Scope &scope) {
 		visit(scope.lanes[lane_of(turns)].cursor);
 		shared = true;
 	});
-	if (shared)
-		return;
-	if (own.log_id != turns->any.key.log_id)
-		for (int64 &cursor : own.cursors)
-			cursor = (int64) (pg_prng_uint64(&pg_global_prng_state) >> 2);
-	own.log_id = turns->any.key.log_id;
-	visit(own.cursors[lane_of(turns)]);
+	if (!shared)
+		visit(local_cursor(turns));
 }
 
 /* A lap visits every key, so it does not follow the cursor, which other sessions move. */
@@ -161,7 +169,11 @@ turns_open(Turns *turns, MessageTable *messages, const Admission *admission, int
 		return false;
 	*turns = {messages, admission, {}, takes};
 	marked_scan_begin(&turns->any, &key);
-	find_scope(admission->scope, [&](Ledger &, Scope &scope) { state = scope.lanes[lane_of(turns)].state; });
+	find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
+		state = scope.lanes[lane_of(turns)].state;
+		if (admission->limited)
+			ledger::unpark_released(data, scope, MyProcPid);
+	});
 	if (state == Lane::unknown || turns->any.ticket.bottom)
 	{
 		if (key_after(turns, no_key) == no_key)
@@ -207,8 +219,14 @@ turns_end(Turns *turns, bool delivered, int64 left)
 }
 
 void
-turns_close(Turns *turns)
+turns_close(Turns *turns, bool refused)
 {
+	/* the key keeps its turn; otherwise the same keys would meet the limit each time */
+	if (refused && turns->takes)
+		with_cursor(turns, [&](int64 &cursor) {
+			if (cursor == turns->turn.key)
+				cursor = cursor == no_key ? last_key_hash : cursor - 1;
+		});
 	marked_scan_end(&turns->any, turns->no_keys ? core::mark_nothing : core::mark_bottom);
 	turns->visited.destroy();
 }

@@ -40,7 +40,8 @@ bool turns_next(Turns *turns);
 /* End the turn, whose scan has left no message of the key below this order. */
 void turns_end(Turns *turns, bool delivered, int64 left);
 
-void turns_close(Turns *turns);
+/* refused: the last turn met a limit of the whole queue before it could deliver. */
+void turns_close(Turns *turns, bool refused);
 
 } // namespace queen
 

@@ -108,6 +108,15 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
           p.value("SELECT change_visibility(%s, %s, '1h') > now() AND acknowledge(%s, %s)", *jobs[0] * 2))
     check("acknowledge_batch", p.column("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs))),
           [False, True, True])
+    check("duplicate jobs meet on one node",
+          p.value("SELECT count(DISTINCT enqueue('once', '1', dedup_key => 'x')) FROM generate_series(1, 20)"), 1)
+    check("requeue and requeue_batch", [
+        p.value(f"SELECT {call} FROM dequeue('once') WHERE attempt = 1")
+        for call in ("requeue(message_id, receipt)", "requeue_batch(ARRAY[message_id], ARRAY[receipt])")], [True, True])
+    p.rows("SELECT push_batch('next', '[1, 2]')")
+    check("pop completes the leases in ack",
+          p.value("SELECT message FROM pop('next', ack => ARRAY(SELECT lease FROM pop('next')))"), 2)
+    p.rows("SELECT drop_queue('once'), drop_queue('next')")
     p.rows("SELECT enqueue('w' || n, '1') FROM generate_series(1, 10) n")
     check("a work queue is known on the node of its timers",
           {p.sqlstate("SELECT push(%s, '1')", f"w{n}") for n in range(1, 11)}, {"42809"})

@@ -69,6 +69,8 @@ INSERT INTO calls VALUES
 	(54, 'dequeue', ARRAY['''bad work''', '1', '''1 s''', '''0'''], '{queue,max_messages,visibility,wait}'),
 	(55, 'acknowledge', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee'''], '{message_id,receipt}'),
 	(56, 'acknowledge_batch', ARRAY['''{01a22a47-f93b-72a8-9510-e48d22f938ee}''', '''{01a22a47-f93b-42a8-9510-e48d22f938ee}'''], '{message_ids,receipts}'),
+	(155, 'requeue', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee'''], '{message_id,receipt}'),
+	(156, 'requeue_batch', ARRAY['''{01a22a47-f93b-72a8-9510-e48d22f938ee}''', '''{01a22a47-f93b-42a8-9510-e48d22f938ee}'''], '{message_ids,receipts}'),
 	(57, 'change_visibility', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee''', '''1 s'''],
 		'{message_id,receipt,visibility}'),
 	(58, 'reject', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee''', '''e'''], '{message_id,receipt,error}'),

@@ -119,7 +119,7 @@ RESET ROLE;
 -- Push, pop, ack with EXECUTE on these three and no right on any table: also the first push to a new queue, the first pop
 -- of a group and a commit that writes.
 GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, jsonb, text, interval, timestamptz),
-	queen.pop(text, text, integer, text, integer, interval, boolean, interval), queen.ack(uuid, bigint) TO regress_queen_app;
+	queen.pop(text, text, integer, text, integer, interval, boolean, interval, uuid[]), queen.ack(uuid, bigint) TO regress_queen_app;
 SET ROLE regress_queen_app;
 SELECT count(queen.push('rights new', '{"from": "app"}', 'p'));
 SELECT partition, msg_offset, message, attempt FROM take('rights new');

@@ -28,7 +28,7 @@ sql(q{
 			ELSE
 				INSERT INTO held SELECT q, message_id, receipt FROM queen.dequeue(q, 100, lease);
 			END IF;
-			EXIT WHEN NOT FOUND;
+			EXIT WHEN NOT FOUND OR lease < '1 h';
 		END LOOP;
 		RETURN count(*) - before FROM held;
 	END $$;
@@ -95,11 +95,29 @@ is(limits('keyed'), "k0|max_in_flight_per_key|2|\nk1|max_in_flight_per_key|2|\n|
 sql("SELECT queen.change_visibility(id, token, '2 h') FROM held WHERE queue = 'keyed'");
 
 kill_and_revive($node, 0);
+sql("BEGIN; SELECT finish('$_'); SELECT take('$_'); ROLLBACK") foreach 'work', 'log';
 is(sql("SELECT sum(take(q)) FROM unnest('{work, log, work_rate, log_rate, keyed, keyed_rate}'::text[]) q"), 0, 'all limits hold after a crash');
 sql(q{SELECT queen.configure('keyed', '{"max_in_flight_per_key": "off"}')});
 is(sql("SELECT take('keyed')"), 16, 'turning a limit off releases the keys');
 sql("DELETE FROM queen.messages WHERE message_id IN (SELECT id FROM held WHERE queue = 'work')");
 ok($node->poll_query_until('postgres', "SELECT take('work') = 3"), 'places of messages that SQL has deleted become free');
+
+sql(q{SELECT fill('fair', 'work', '{"max_in_flight": 1}')});
+sql("SELECT take('fair'); SELECT finish('fair');" x 6);
+is(sql("SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'fair' GROUP BY key_hash"), "7\n7", 'a key that meets the limit keeps its turn');
+
+sql(q{SELECT queen.create_queue('retries', 'work', '{"retry_delay": 0}');
+	SELECT count(queen.enqueue('retries', '0', key => 'a')) FROM generate_series(1, 500);
+	SELECT count(queen.reject(message_id, receipt, 'down')) FROM queen.dequeue('retries', 500, '1 h');
+	SELECT queen.configure('retries', '{"max_in_flight_per_key": 1}'); SELECT take('retries')});
+is(sql("SELECT count(*) FROM queen.messages WHERE last_error = 'down' AND state = 'IN_FLIGHT'; SELECT count(*) FROM queen.verify()"), "101\n0",
+	'retries of a key at its limit are moved out of the way');
+sql(q{SELECT queen.configure('retries', '{"max_in_flight_per_key": null}')});
+is(sql("SELECT attempt, count(*) FROM queen.dequeue('retries', 500) GROUP BY 1"), '2|499', 'and keep their attempts');
+
+sql(q{SELECT queen.create_queue('poison', 'work', '{"max_delivery_attempts": 1}'); SELECT queen.enqueue('poison', '0', dedup_key => 'x');
+	BEGIN; SELECT take('poison'); ROLLBACK; SELECT queen.enqueue('poison', '1', dedup_key => 'x', on_duplicate => 'replace')});
+is(sql("SELECT message, attempt FROM queen.dequeue('poison')"), '1|1', 'a replacement does not inherit rollbacks');
 
 # Under load, advisory locks count the workers: each needs one of the queue's three and its key's only one.
 sql(q{

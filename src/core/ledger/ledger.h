@@ -195,6 +195,9 @@ Refusal keep(Ledger &ledger, Scope &scope, Pin &pin, Micros until, bool own, Now
 /* Pin a place that the commit will free. Its owner may reuse it at once, since a rollback undoes both changes. */
 void release(Ledger &ledger, Scope &scope, Pin &pin) noexcept;
 
+/* Unpark the keys whose places the owner may reuse; others may have parked them. */
+void unpark_released(Ledger &ledger, const Scope &scope, Int owner) noexcept;
+
 /* End a change. A commit sets the end of the lease; 0 frees the place. */
 void unpin(Ledger &ledger, Scope &scope, const Pin &pin, bool committed, Micros until) noexcept;
 

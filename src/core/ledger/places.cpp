@@ -357,11 +357,20 @@ keep(Ledger &ledger, Scope &scope, Pin &pin, Micros until, bool own, Now now) no
 void
 release(Ledger &ledger, Scope &scope, Pin &pin) noexcept
 {
-	if (counted_place(ledger, scope, pin.id) == nullptr)
-		return;
-	pin_place(ledger, scope, pin, true);
-	if (pin.key != no_key)
-		unpark_key(ledger, scope, pin.key);
+	if (counted_place(ledger, scope, pin.id) != nullptr)
+		pin_place(ledger, scope, pin, true);
+}
+
+void
+unpark_released(Ledger &ledger, const Scope &scope, Int owner) noexcept
+{
+	for (Int key = no_key; const Entry *credit = entry_from(ledger, scope, kind_credit, owner, key + 1);)
+	{
+		if (credit->key.major != owner)
+			break;
+		key = credit->key.minor;
+		unpark_key(ledger, scope, key);
+	}
 }
 
 void

@@ -14,6 +14,15 @@ using ScopeNode = OrderedMap<ScopeId, Scope>::Node;
 constexpr std::size_t entries_per_scope = 16;
 constexpr Micros idle_after = 60'000'000;
 
+void
+drop_keys(Ledger &ledger, Scope &scope, Lane::State state) noexcept
+{
+	entries_clear(ledger, scope, kind_ready);
+	entries_clear(ledger, scope, kind_parked);
+	for (Lane &lane : scope.lanes)
+		lane.state = state;
+}
+
 /* Visit one scope. If it is idle, drop what can be read from the tables again, and then the scope if it is empty. */
 void
 sweep(Ledger &ledger, Now now) noexcept
@@ -31,10 +40,7 @@ sweep(Ledger &ledger, Now now) noexcept
 	if (now.steady - scope.used_at < idle_after)
 		return;
 	expire(ledger, scope, now);
-	entries_clear(ledger, scope, kind_ready);
-	entries_clear(ledger, scope, kind_parked);
-	for (Lane &lane : scope.lanes)
-		lane.state = Lane::unknown;
+	drop_keys(ledger, scope, Lane::unknown);
 	/* an abandoned load may have left places that do not count */
 	if (scope.loading != 0 && scope.usage.in_flight == 0)
 	{
@@ -83,6 +89,8 @@ scope_enter(Ledger &ledger, const ScopeId &id, Now now) noexcept
 	{
 		scope->used_at = now.steady;
 		expire(ledger, *scope, now);
+		if (!has_room(ledger, *scope))
+			drop_keys(ledger, *scope, Lane::overflowed);
 	}
 	sweep(ledger, now);
 	return scope;

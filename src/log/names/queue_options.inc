@@ -42,7 +42,7 @@ OPTION(rate_interval_per_key, work, duration, USECS_PER_SEC, USECS_PER_SEC / 100
 OPTION(dedup_until, work, dedup_end, DedupUntil::done, 0, 2, in_jsonb,
 	   "a dedup_key rejects duplicates until its message is first delivered, until it is done, or for dedup_window")
 OPTION(dedup_window, both, duration, 5 * USECS_PER_MINUTE, 0, dedup_window_most, 6,
-	   "how long a dedup_key rejects duplicates, unless its message dies first; 0 disables deduplication")
+	   "how long a dedup_key rejects duplicates, unless its message dies first; 0: not at all. A work queue uses it only if dedup_until is window")
 OPTION(dedup, log, on_duplicate, OnDuplicate::drop, 0, 1, 7,
 	   "what happens to a duplicate")
 OPTION(retention, log, age, option_off, 0, retention_most, 8,

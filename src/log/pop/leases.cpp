@@ -61,27 +61,19 @@ lock_in_lease_time(HeldLease *held, const pg_uuid_t *lease, bool raise)
 }
 
 /* No index leads with the group, and a sequential scan is far cheaper than a seek for each partition. */
-Leases
-read_leases(const ledger::ScopeId &scope)
+void
+read_leases(const ledger::ScopeId &scope, Snapshot snapshot, Leases *leases)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	Snapshot committed = register_latest_snapshot();
-	Leases leases = {};
-	SnapshotData dirty;
 
-	InitDirtySnapshot(dirty);
-	/* a dirty scan alone may miss a row that is updated meanwhile */
-	for (Snapshot snapshot : {committed, &dirty})
-		table_each(Table::log_cursors, snapshot, [&](TupleTableSlot *slot) {
-			int64 keys[2];
-			Cursor cursor;
+	table_each(Table::log_cursors, snapshot, [&](TupleTableSlot *slot) {
+		int64 keys[2];
+		Cursor cursor;
 
-			cursor_read_slot(slot, keys, &cursor);
-			if (keys[1] == scope.group_id && cursor.leased && cursor.lease_until > now)
-				leases.append({keys[0], ledger::no_key, cursor.lease_until});
-		});
-	UnregisterSnapshot(committed);
-	return leases;
+		cursor_read_slot(slot, keys, &cursor);
+		if (keys[1] == scope.group_id && cursor.leased && cursor.lease_until > now)
+			leases->append({keys[0], ledger::no_key, cursor.lease_until});
+	});
 }
 
 } // namespace

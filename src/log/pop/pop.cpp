@@ -97,6 +97,9 @@ look(void *arg)
 	else
 		found.until = pop->until;
 	found.until = Min(found.until, consumer_look_due(&pop->place));
+	/* another consumer took the last place: look again, to wait for one */
+	if (!found.ready && !pop->place.at_limit && admission_check(&pop->place.admission) != Refusal::none)
+		found.until = hotlist_now();
 	return found;
 }
 
