@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # state.sh: the state of queues: what reading and collecting it costs, and what keeping it up to date costs whoever changes a message.
 #
-#   PARTS="read shallow logs lease held rollup"  which; "shards" too: each number of shards is built for it
+#   PARTS="read shallow logs held rollup"  which; "shards" too: each number of shards is built for it
 #   BACKLOGS="10000 1000000"   messages of one queue        QUEUES=10000 DEPTH=10   shallow queues
 #   PARTITIONS="1000 100000"   of one log, with a group     MINUTE=60, HELD_CLIENTS=4: as for bench/held_snapshot.sh
 #   SHARDS="1 8 32 64"         REPS, SECONDS_EACH, SYNC: see bench/common.sh
@@ -16,7 +16,7 @@
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-parts=${PARTS:-read shallow logs lease held rollup} backlogs=${BACKLOGS:-10000 1000000} partitions=${PARTITIONS:-1000 100000}
+parts=${PARTS:-read shallow logs held rollup} backlogs=${BACKLOGS:-10000 1000000} partitions=${PARTITIONS:-1000 100000}
 queues=${QUEUES:-10000} depth=${DEPTH:-10} minute=${MINUTE:-60} clients=${HELD_CLIENTS:-4} shards=${SHARDS:-1 8 32 64}
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -173,27 +173,6 @@ fi
 
 # shellcheck source=bench/state_load.sh
 . "$here/state_load.sh"
-if has_part lease; then
-	begin_anew
-	make_load
-	head_row "8 clients" "synchronous_commit" "with the index, messages/s" "without" "with / without"
-	for sync in $syncs; do
-		forget
-		for ((n = 0; n < reps; n++)); do
-			for index in with without; do
-				psql -qX <<SQL
-SET client_min_messages = error;
-DROP INDEX IF EXISTS queen.messages_in_flight_age_idx;
-$([ $index = without ] || echo "CREATE INDEX messages_in_flight_age_idx ON queen.messages (log_id, priority, enqueued_at) WHERE state = 'IN_FLIGHT';")
-SQL
-				for way in $load_ways; do note "$way.$index" "$(load "$way" "$sync")"; done
-			done
-		done
-		for way in $load_ways; do row "$way" "$sync" "$(median "$way.with")" "$(median "$way.without")" "$(quotient "$(median "$way.with")" "$(median "$way.without")" 2)"; done
-	done
-	echo
-fi
-
 if has_part held; then
 	begin_anew
 	make_load
