@@ -11,7 +11,7 @@
 # flight. Reading the view costs a client hardly more than SELECT 1, so the quotient is of what it takes in the server: a loop of PL/pgSQL, whose own part is in it. shallow: a collection of many queues against counting their messages by queue, priority and state, with the oldest of each, by one process. logs: a collection by
 # the keeper, when nothing has happened and while a client pushes and pops. Times of collections are what pg_stat_queen_collector says: the median of 5 × REPS.
 #
-# lease: with and without the index of the oldest in flight. rollup, shards: the checkout is copied, what is measured is taken out by sed, and built; servers of the
+# rollup, shards: the checkout is copied, what is measured is taken out by sed, and built; servers of the
 # variants run in turn, each made anew for each repetition: 8 clients on one queue, in the ways of bench/state_load.sh.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"

@@ -25,7 +25,7 @@ CREATE FUNCTION queen.enqueue_batch(queue text, messages jsonb, priority text DE
 	key text DEFAULT NULL, keys jsonb DEFAULT NULL, dedup_keys jsonb DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS SETOF uuid LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_enqueue_batch';
 COMMENT ON FUNCTION queen.enqueue_batch(text, jsonb, text, interval, text, jsonb, jsonb, text) IS
-'Adds each element of a JSON array to a work queue, in order, and returns their ids in that order. "keys" and dedup_keys are JSON arrays with a string or null for each message. Messages that get no key from "keys" get the argument "key".';
+'Adds each element of a JSON array to a work queue, in order, and returns their ids in that order. "keys" and dedup_keys are JSON arrays with a string or null for each message. "key" is the default for messages that have none in "keys".';
 
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';
@@ -38,7 +38,7 @@ Arguments:
   visibility: how long you have to acknowledge a message before it is redelivered, 1 s to 6 h; null means the queue''s visibility_timeout
   wait: how long to sleep if there is no message, up to 1 day; the call keeps its snapshot meanwhile
 
-A message is delivered alone if its previous delivery was rolled back, or if this is its last attempt. Up to ten calls may skip it because they have already taken other messages.
+A message is delivered alone if its previous delivery was rolled back, or if this is its last attempt. A call that has already taken other messages skips it. This happens at most ten times.
 
 After max_delivery_attempts deliveries a message becomes a dead letter. One call moves up to 100 such messages, or max_messages if that is more. If it moves one whose deliveries were rolled back, it returns no rows.';
 

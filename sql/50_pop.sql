@@ -16,7 +16,7 @@ Arguments:
   lease_time: how long each lease lasts, 1 s to 12 h; null means the queue''s lease_time
   auto_ack: completes the messages when this transaction commits, without a lease
   wait: how long to sleep if there is no message, up to 1 day. The call keeps its snapshot, which holds back vacuum, so prefer queen.wait
-  ack: leases to complete first, as queen.ack_all does; this saves a commit. A call that completes a lease does not wait
+  ack: leases to complete first, as queen.ack_all does; this saves a commit. If it completes any, the argument "wait" is ignored
 
 The call never waits for a locked partition, and returns fewer messages when the queue''s limits require it. A message that was delivered before and not completed is delivered alone. Errors: 25000 outside READ COMMITTED, 22023 for lease_time together with auto_ack, XX001 for a damaged message.';
 

@@ -28,7 +28,7 @@ Arguments:
   headers: selects messages whose headers contain this object
   matching: selects JSON messages for which this predicate is true, like the operator @@
   vars: an object with the values of the variables in the predicate
-  erased: the result; omit it
+  erased: the result; omit it, or in PL/pgSQL pass a variable
 
 Works in short steps with a commit after each, while the queue stays in use. If it fails or is cancelled, call it again. Waits for open transactions that hold a selected message, or have consumed from its partition; queen.redrive waits for it. Must not be called in a transaction block (2D000).';
 

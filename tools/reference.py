@@ -168,7 +168,7 @@ def duration(microseconds: int) -> str:
     for unit, seconds in (("years", 365 * 86400), ("days", 86400), ("h", 3600), ("s", 1)):
         if microseconds and microseconds % (seconds * 10**6) == 0:
             return f"{microseconds // (seconds * 10**6)} {unit}"
-    return f"{microseconds / 10**6:g}"
+    return f"{microseconds / 1000:g} ms" if microseconds else "0"
 
 
 def values_of(option_type: str, low: int, high: int) -> str:

@@ -125,7 +125,7 @@ BEGIN
 	-- The node of the queue's timers must know its kind, or they would create a log queue there. An empty batch creates it.
 	IF queen_proxy.recall('work_queue', home) IS DISTINCT FROM mark THEN
 		BEGIN
-			PERFORM queen_proxy.enqueue_batch(queen_proxy.owner_of(home), queue, '[]', 'medium', NULL);
+			PERFORM queen_proxy.enqueue_batch(queen_proxy.owner_of(home), queue, '[]', 'medium', NULL, NULL, NULL, NULL, 'drop');
 		EXCEPTION WHEN connection_exception THEN
 			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM;
 		END;

@@ -30,7 +30,7 @@ struct EraseStep
 	static constexpr int most_visits = 10000;
 	static constexpr int most_changes = 200;
 	int visits;	 /* messages or rows */
-	int changes; /* rows; a step that has changed one waits for no other, so it cannot deadlock */
+	int changes; /* rows; a step that has changed one waits for no consumer */
 
 	/* Count a visit. Returns false if the step must end instead. */
 	bool

@@ -101,7 +101,16 @@ bool
 delete_letter(Erasure *erasure, EraseStep *step, const DeadScan *scan)
 {
 	if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
-		return false;
+	{
+		/* with its lock, only a trigger can keep the row */
+		if (lock_row(scan->table, &scan->slot->tts_tid, scan->snapshot, false) != TM_Ok)
+			return false;
+		if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+							errmsg("could not erase dead letter %lld because a trigger keeps it",
+								   (long long) slot_int8(scan->slot, dead_col_dead_id)),
+							errhint("Disable the BEFORE DELETE trigger on queen.dead_letters.")));
+	}
 	note_erased(erasure, slot_datum(scan->slot, dead_col_message_id));
 	return true;
 }
@@ -198,6 +207,28 @@ erase_dead_letters(Erasure *erasure, int64 queue_id)
 {
 	int64 after = 0;
 
+	/* wait for open burials: if retention has deleted their messages, no earlier step has */
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		IndexScan scan;
+		bool more = false;
+		Relation table = open_table(Table::dead_letters, AccessShareLock);
+		Relation index = open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, AccessShareLock, false);
+
+		index_scan_open_dirty(&scan, table, index);
+		index_scan_start(&scan, {queue_id, {key_above, after}});
+		while (!more && index_scan_next(&scan))
+		{
+			after = slot_int8(scan.slot, dead_col_dead_id);
+			more = !step->may_go_on() || TransactionIdIsValid(scan.dirty.xmin);
+			if (TransactionIdIsValid(scan.dirty.xmin))
+				wait_for_row_owner(&scan);
+		}
+		index_scan_close(&scan);
+		index_close(index, NoLock);
+		table_close(table, NoLock);
+		return more;
+	});
+	after = 0;
 	erase_in_steps(erasure, [&](EraseStep *step) {
 		DeadChoice choice = {queue_id, &erasure->tenant, erasure->queue};
 		DeadScan scan;

@@ -319,10 +319,9 @@ settings_init()
 	define_int("queen.wait_poll_interval", &setting_wait_poll_interval, 100, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS,
 			   "Sets the maximum interval at which waiting consumers look for messages themselves.",
 			   "If queen is preloaded, pushes wake them in addition.");
-	define_int(
-		"queen.wake_interval", &setting_wake_interval, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
-		"Sets the delay before more consumers are woken, unless those woken before have all checked for messages.",
-		"0 disables this limit.");
+	define_int("queen.wake_interval", &setting_wake_interval, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
+			   "Sets the minimum delay between two wakeups of consumers.",
+			   "The delay ends early once all woken consumers have checked for messages. 0 disables this limit.");
 	if (!is_uuid)
 		early_tenant = EarlyTenant::no_uuid;
 	else if (is_early && !early_accepted)

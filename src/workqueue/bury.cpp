@@ -7,6 +7,7 @@
 
 #include "log/letters/dead_letters.h"
 #include "log/names/event_counts.h"
+#include "workqueue/job_keys.h"
 
 namespace queen
 {
@@ -43,6 +44,7 @@ message_bury(const MessageTable *messages, const QueueRow *queue, const MessageR
 	put(dead_col_kind, CStringGetTextDatum("work"));
 	put(dead_col_attempts, Int32GetDatum(attempts));
 	dead_letter_insert(values, nulls);
+	job_key_note_death(queue, row->values[message_col_id]);
 	event_note_work(messages->tables, queue->queue_id, row->priority, Event::dead, 1);
 }
 

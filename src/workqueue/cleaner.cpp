@@ -220,7 +220,7 @@ delete_of_state(MessageTable *messages, MarkedIndex index, TimestampTz end, int 
 		deletion.priority--;
 		deletion.from = core::mark_bottom;
 	}
-	if (is_none_left(messages, index, deletion.log_id))
+	if (index == MarkedIndex::ready || is_none_left(messages, index, deletion.log_id))
 		return true;
 	deletion.priority = priority_high;
 	deletion.from = core::mark_bottom;
@@ -243,7 +243,7 @@ messages_delete_log(int64 log_id, TimestampTz end, int *most)
 	if (done)
 	{
 		deletion = {};
-		/* a requeue may have moved a message back meanwhile */
+		/* last, because a requeue may have moved a message back meanwhile */
 		done = is_none_left(&messages, MarkedIndex::ready, log_id);
 	}
 	message_table_close(&messages);

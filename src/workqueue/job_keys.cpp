@@ -9,7 +9,6 @@
  */
 #include "workqueue/job_keys.h"
 
-#include "log/letters/dead_letters.h"
 #include "log/pending/timer_rows.h"
 #include "server/sweep.h"
 #include "server/timed_wait.h"
@@ -40,6 +39,7 @@ enum class Fate
 	retrying,
 	running, /* or locked by another transaction, which is probably delivering it */
 	gone,
+	dead, /* or without attempts left */
 };
 
 struct Earlier
@@ -49,6 +49,7 @@ struct Earlier
 	TimestampTz enqueued_at;
 	TimerRow timer;
 	MessageRow row;
+	int32 rollbacks;
 };
 
 void
@@ -83,6 +84,18 @@ lock_or_insert(Relation table, const Datum *values, Earlier *earlier)
 	return found;
 }
 
+bool
+is_dead(const QueueRow *queue, const core::Uuid &id)
+{
+	IndexScan scan;
+	bool dead;
+
+	index_scan_open(&scan, Table::job_keys, {col_log_id + 1, col_key_hash + 1}, RowExclusiveLock);
+	dead = index_scan_first(&scan, {queue->log_id, &id});
+	index_scan_close(&scan);
+	return dead;
+}
+
 TimerName
 timer_of(const QueueRow *queue, const core::Uuid &id)
 {
@@ -109,28 +122,22 @@ lock_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier)
 	message_scan_open(&scan, &target->messages, MarkedIndex::none, nullptr);
 	if (index_scan_first(&scan, {&earlier->id}))
 	{
+		TimestampTz unused;
+
 		message_row_read(scan.slot, row);
+		earlier->rollbacks =
+			failed_delivery_message(target->messages.tables, row->log_id, row->order, row_is_own(scan.slot), &unused);
 		if (message_is_leased(row, now))
 			fate = Fate::running;
-		else if (row->expires_at > now && row->attempts < target->queue.options.max_delivery_attempts)
+		else if (row->attempts + earlier->rollbacks >= target->queue.options.max_delivery_attempts)
+			fate = Fate::dead;
+		else if (row->expires_at > now)
 			fate = !message_lock(&target->messages, row, scan.snapshot, target->queue.queue_id, false) ? Fate::running
-				   : row->attempts > 0																   ? Fate::retrying
+				   : row->attempts + earlier->rollbacks > 0											   ? Fate::retrying
 																									   : Fate::waiting;
 	}
 	index_scan_close(&scan);
-	return fate;
-}
-
-bool
-is_dead(const core::Uuid &id)
-{
-	Relation table = open_table(Table::dead_letters, AccessShareLock);
-	Relation index = open_index(table, {dead_col_message_id + 1}, AccessShareLock, false);
-	const bool dead = index_count_rows(table, index, {&id}) > 0;
-
-	index_close(index, NoLock);
-	table_close(table, NoLock);
-	return dead;
+	return fate == Fate::gone && is_dead(&target->queue, earlier->id) ? Fate::dead : fate;
 }
 
 bool
@@ -143,7 +150,7 @@ bool
 is_duplicate(const QueueOptions *options, const Earlier *earlier, Fate fate)
 {
 	if (options->dedup_until == DedupUntil::window)
-		return is_in_window(options, earlier) && !(fate == Fate::gone && is_dead(earlier->id));
+		return is_in_window(options, earlier) && fate != Fate::dead;
 	return fate <= (options->dedup_until == DedupUntil::delivered ? Fate::waiting : Fate::running);
 }
 
@@ -167,12 +174,12 @@ meet_earlier(PutTarget *target, Earlier *earlier, DuplicateJob action, WorkMessa
 			message_leave(&target->messages, &earlier->row, target->queue.queue_id);
 		else
 		{
-			TimestampTz unused;
-
 			message_delete(&target->messages, &earlier->row, target->queue.queue_id);
-			/* otherwise a message that is replaced often would never reach the front; but rollbacks are counted by order */
-			if (failed_delivery_message(target->messages.tables, earlier->row.log_id, earlier->row.order, false,
-										&unused) == 0)
+			/*
+			 * Keep the position, or a message that is replaced often would never reach the front. But rollbacks and
+			 * places under limits are counted by the order, and must not pass to a different job.
+			 */
+			if (fate == Fate::waiting && earlier->row.key_hash == key_hash_of(key_of(message->headers)))
 				message->order = earlier->row.order;
 		}
 	}
@@ -234,6 +241,21 @@ job_key_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessag
 		update_row(table, earlier.key_tid, cols, values, nulls);
 	table_close(table, NoLock);
 	return !duplicate;
+}
+
+void
+job_key_note_death(const QueueRow *queue, Datum message_id)
+{
+	if (queue->options.dedup_until != DedupUntil::window)
+		return;
+
+	Relation table = open_table(Table::job_keys, RowExclusiveLock);
+	const Datum values[cols] = {Int64GetDatum(queue->log_id), message_id, message_id,
+								TimestampTzGetDatum(GetCurrentTimestamp())};
+	const bool nulls[cols] = {};
+
+	(void) insert_row_unless_exists(table, cols, values, nulls);
+	table_close(table, NoLock);
 }
 
 bool

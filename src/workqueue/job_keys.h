@@ -25,6 +25,9 @@ DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
  */
 bool job_key_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
 
+/* End the window of a dead message's key, by a row under the message's id: its dead letter may be deleted sooner. */
+void job_key_note_death(const QueueRow *queue, Datum message_id);
+
 /* Delete keys that no longer reject anything, as sweep_step does. */
 bool job_keys_expire_step(BlockNumber *next);
 

@@ -35,7 +35,9 @@ SELECT count(*) FROM queen.push_batch('e lease', numbers(9));
 CALL queen.erase('e lease', matching => '$ == 0 || $ == 2');
 SELECT * FROM take('e lease', max_messages => 3);
 SELECT queen.ack(lease(), 1);
--- blames 3, since 2 was not delivered
+-- the next offset is erased, and may be the one that failed: no other message is blamed
+SELECT queen.nack(lease(), dead => true);
+SELECT * FROM take('e lease');
 SELECT queen.nack(lease(), delay => '1 day', error => 'about 3');
 SELECT attempt_offset, last_error FROM cursors WHERE queue = 'e lease';
 CALL queen.erase('e lease', containing => '9');
@@ -107,6 +109,16 @@ CALL queen.erase('e', key => 'k');
 CALL queen.erase('e other', partition => 'p');
 SELECT attempt($$CALL queen.erase('e', containing => '1')$$);
 SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid();
+
+-- ---- a trigger that keeps a dead letter ----
+SELECT count(queen.push('e kept', '1'));
+SELECT queen.nack(lease, dead => true) FROM queen.pop('e kept');
+CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER keep BEFORE DELETE ON queen.dead_letters FOR EACH ROW EXECUTE FUNCTION keep();
+\set VERBOSITY sqlstate
+CALL queen.erase('e kept', containing => '1');
+\set VERBOSITY default
+DROP TRIGGER keep ON queen.dead_letters;
 
 -- ---- rights ----
 CREATE ROLE regress_queen_eraser;

@@ -84,7 +84,7 @@ SELECT message FROM queen.log_timers WHERE queue = 'k_waits';
 -- for a window, unless the message dies or is purged
 SELECT queen.create_queue('k_window', 'work', '{"dedup_until": "window", "dedup_window": "1 h", "max_delivery_attempts": 1}');
 SELECT add('k_window', '1'), next('k_window');
-SELECT queen.reject(message_id, receipt), add('k_window', '2') FROM held;
+SELECT queen.reject(message_id, receipt), queen.purge_dead('k_window'), add('k_window', '2') FROM held;
 SELECT next('k_window');
 SELECT queen.acknowledge(message_id, receipt), add('k_window', '3') FROM held;
 UPDATE queen.job_keys SET enqueued_at = enqueued_at - interval '1 h';

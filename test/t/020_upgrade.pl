@@ -149,7 +149,7 @@ $updater->query_until(qr/sent/, "\\echo sent\nALTER EXTENSION queen UPDATE;\n");
 $node->poll_query_until('busy', 'SELECT count(*) > 0 FROM pg_locks WHERE NOT granted');
 $consumer->query_safe(q{SELECT queen.push('q', '2'); COMMIT});
 is($updater->query_safe($configure), '7|9', 'the update does not deadlock with an ack and a push, and keeps the options');
-is($consumer->query_safe(q{SELECT options ->> 'window_batch' FROM queen.list_queues()}), '7', 'a session from before sees the new option');
+is($consumer->query_safe(q{SELECT options ->> 'window_batch' FROM queen.list_queues() WHERE queue = 'q'}), '7', 'a session from before sees the new option');
 is($consumer->query_safe('SELECT message, add() IS NULL FROM next; EXECUTE add; EXECUTE take'), "2|f\nf\n3",
 	'views, functions and prepared statements go on calling functions that got new arguments');
 $_->quit foreach $consumer, $updater;

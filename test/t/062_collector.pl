@@ -296,12 +296,11 @@ is(join(' ', $answers->("DO 'BEGIN PERFORM queen.collect(); END'; $taken")), '1|
 my $walked = q{SELECT pg_stat_force_next_flush(); SELECT sum(idx_tup_read) FROM pg_stat_all_indexes WHERE indexrelid = 'queen.messages_expires_at_idx'::regclass};
 my ($before, $behind) = grep { /\d/ } split /\n/, $sql->("$walked; SELECT FROM queen.collect(); $walked");
 cmp_ok($behind - $before, '<', 1000, 'what is consumed is not met again by its time to live');
-# a message that SQL writes below the floors is skipped until the snapshot is released
 $sql->(q{UPDATE queen.messages SET enqueued_at = enqueued_at - interval '1 day' WHERE message_id = (SELECT message_id FROM queen.messages WHERE state = 'IN_FLIGHT' AND visible_at > now() LIMIT 1)});
 my $oldest = "DO 'BEGIN PERFORM queen.collect(); END'; SELECT max(oldest_in_flight_age) > 80000 FROM queen.pg_stat_queen_queues;";
-is(join(' ', $answers->($oldest)), 'f', 'behind the held snapshot an older one is not looked for');
+is(join(' ', $answers->($oldest)), 't', 'the oldest in flight is found despite the held snapshot');
 $holder->query('COMMIT');
-is(join(' ', $answers->($oldest)), 't', 'when that has gone it is found');
+is(join(' ', $answers->($oldest)), 't', 'and when that has gone');
 $collector->quit;
 
 # ---- ten thousand queues, each with its own counts ----

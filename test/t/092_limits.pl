@@ -115,9 +115,17 @@ is(sql("SELECT count(*) FROM queen.messages WHERE last_error = 'down' AND state 
 sql(q{SELECT queen.configure('retries', '{"max_in_flight_per_key": null}')});
 is(sql("SELECT attempt, count(*) FROM queen.dequeue('retries', 500) GROUP BY 1"), '2|499', 'and keep their attempts');
 
-sql(q{SELECT queen.create_queue('poison', 'work', '{"max_delivery_attempts": 1}'); SELECT queen.enqueue('poison', '0', dedup_key => 'x');
+sql(q{SELECT queen.create_queue('poison', 'work', '{"max_delivery_attempts": 2}'); SELECT queen.enqueue('poison', '0', dedup_key => 'x');
 	BEGIN; SELECT take('poison'); ROLLBACK; SELECT queen.enqueue('poison', '1', dedup_key => 'x', on_duplicate => 'replace')});
 is(sql("SELECT message, attempt FROM queen.dequeue('poison')"), '1|1', 'a replacement does not inherit rollbacks');
+sql(q{SELECT queen.create_queue('dying', 'work', '{"max_delivery_attempts": 1}'); SELECT queen.enqueue('dying', '0', dedup_key => 'x');
+	BEGIN; SELECT take('dying'); ROLLBACK; SELECT queen.enqueue('dying', '1', dedup_key => 'x'); SELECT queen.dequeue('dying')});
+is(sql("SELECT message FROM queen.dequeue('dying')"), 1, 'a job without attempts left has no duplicates');
+sql(q{SELECT queen.create_queue('rekeyed', 'work', '{"max_in_flight_per_key": 1}'); SELECT queen.enqueue('rekeyed', '0', key => 'a', dedup_key => 'x');
+	BEGIN; SELECT queen.requeue(message_id, receipt) FROM queen.dequeue('rekeyed');
+	SELECT queen.enqueue('rekeyed', '1', key => 'b', dedup_key => 'x', on_duplicate => 'replace'); SELECT take('rekeyed'); COMMIT;
+	SELECT queen.enqueue('rekeyed', '2', key => 'b')});
+is(sql("SELECT take('rekeyed')"), 0, 'a replacement counts for its own key');
 
 # Under load, advisory locks count the workers: each needs one of the queue's three and its key's only one.
 sql(q{

@@ -92,6 +92,8 @@ sub fill_queues
 		$sql->("SELECT queen.push('$queue', '1'); SELECT queen.pop('$queue'); SELECT queen.nack(lease, dead => true) FROM queen.pop('$queue', 'other')");
 	}
 	$sql->(q{SELECT queen.drop_queue('dropped'); SELECT queen.purge_queue('purged')});
+	$sql->(q{SELECT queen.create_queue('limited', 'work', '{"rate_limit_per_key": 1, "rate_interval_per_key": "20 days", "message_ttl": "20 days"}');
+		SELECT queen.enqueue_batch('limited', '[1, 2]', key => 'a', dedup_keys => '["x", "y"]'); SELECT queen.dequeue('limited', 1, '6 h')});
 	# a work queue: under a receipt, over, rejected, given up, never delivered, and as a timer
 	$sql->(q{SELECT queen.create_queue('work', 'work', '{"visibility_timeout": "2 h", "max_delivery_attempts": 2, "message_ttl": "20 days", "retry_delay": "12 h"}');
 		SELECT queen.enqueue_batch('work', '["held", "over", "rejected", "dead"]', 'high'); CREATE TABLE deliveries AS SELECT * FROM queen.dequeue('work', 4, '6 h');
@@ -242,6 +244,8 @@ sub check_copy
 	my ($id, $receipt) = split / /, $seen->{held};
 	is($there->("SELECT queen.change_visibility('$id', '$receipt', '1 h') > now() + interval '50 min', queen.acknowledge('$id', '$receipt'), queen.acknowledge('$id', '$receipt')"), 't|t|f',
 		"$database: a receipt is good, once");
+	$there->(q{SELECT queen.enqueue_batch('limited', '[3, 4]', key => 'b', dedup_keys => '["y", "z"]')});
+	is($there->(q{SELECT message FROM queen.dequeue('limited', 10)}), 4, "$database: rates and dedup keys of jobs still count");
 	$there->(q{SELECT queen.enqueue('work', '"third"')});
 	is($there->(q{SELECT string_agg(format('%s %s %s', message, priority, attempt), ', ') FROM queen.dequeue('work', 10) WITH ORDINALITY}),
 		'"dead" high 2', "$database: what was over comes first, alone, for the last time");

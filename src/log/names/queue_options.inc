@@ -18,7 +18,7 @@ OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, lease_time_least, lease_ti
 OPTION(max_deliveries, log, integer, 5, 1, 1000, 1,
 	   "deliveries of a message to a group before it becomes a dead letter")
 OPTION(retry_delay, both, backoff, retry_exponential, 0, 12 * USECS_PER_HOUR, 2,
-	   "the wait after a failed delivery, unless nack says otherwise; exponential is 1, 2, 4 ... 60 s")
+	   "the wait after a failed delivery; exponential is 1, 2, 4 ... 60 s")
 OPTION(compression, log, codec, core::zstd_level_default, core::zstd_level_min, core::zstd_level_max, 3,
 	   "how stored messages are compressed")
 OPTION(delayed_processing, log, duration, 0, 0, 7 * USECS_PER_DAY, 4,
@@ -42,7 +42,7 @@ OPTION(rate_interval_per_key, work, duration, USECS_PER_SEC, USECS_PER_SEC / 100
 OPTION(dedup_until, work, dedup_end, DedupUntil::done, 0, 2, in_jsonb,
 	   "a dedup_key rejects duplicates until its message is first delivered, until it is done, or for dedup_window")
 OPTION(dedup_window, both, duration, 5 * USECS_PER_MINUTE, 0, dedup_window_most, 6,
-	   "how long a dedup_key rejects duplicates, unless its message dies first; 0: not at all. A work queue uses it only if dedup_until is window")
+	   "how long a dedup_key rejects duplicates; 0 disables this. A work queue uses it only if dedup_until is window")
 OPTION(dedup, log, on_duplicate, OnDuplicate::drop, 0, 1, 7,
 	   "what happens to a duplicate")
 OPTION(retention, log, age, option_off, 0, retention_most, 8,

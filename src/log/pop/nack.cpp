@@ -64,32 +64,9 @@ first_under_lease(const Cursor *cursor)
 	return Max(cursor->committed + 1, cursor->attempt_offset);
 }
 
-/* The reader's segment contains *offset. Returns false if the failed message was erased. */
-bool
-pass_erased(const HeldLease *held, const NackArguments *args, LogReader *reader, int64 *offset)
-{
-	const Cursor *cursor = &held->cursor;
-	int64 next = segment_first_message(reader, *offset);
-
-	if (next == *offset)
-		return true;
-	/* if the lease has all its messages, this one was erased before the pop, and the caller means the next */
-	if (!args->first ||
-		log_count_messages(reader->segments, held->partition_id, *offset, cursor->batch_end) < cursor->batch_count)
-		return false;
-	while (next > reader->end)
-	{
-		if (log_reader_next(reader) != ReadResult::segment)
-			return false;
-		next = segment_first_message(reader, next);
-	}
-	*offset = next;
-	return true;
-}
-
 /*
- * Position the reader on the failed message. Returns false if it was erased, or if retention has deleted it; *offset is then the lease's
- * last deleted offset. Raises if the lease never had such a message.
+ * Position the reader on the failed message. Returns false if it was erased. If retention has deleted it, also sets
+ * *offset to the lease's last deleted offset. Raises if the lease never had such a message.
  */
 bool
 find_message(const HeldLease *held, const NackArguments *args, LogReader *reader, SegmentTable *segments, int64 *offset)
@@ -105,7 +82,7 @@ find_message(const HeldLease *held, const NackArguments *args, LogReader *reader
 		LogStart start;
 
 		if (found && reader->base <= *offset)
-			return pass_erased(held, args, reader, offset);
+			return segment_first_message(reader, *offset) == *offset;
 		/* read this after the segments, so that it reflects any deletion that we saw */
 		log_start_read(held->partition_id, &start);
 		if (start.offset > *offset)
@@ -116,7 +93,7 @@ find_message(const HeldLease *held, const NackArguments *args, LogReader *reader
 		if (found && args->first)
 		{
 			*offset = reader->base;
-			return pass_erased(held, args, reader, offset);
+			return segment_first_message(reader, *offset) == *offset;
 		}
 	}
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
