@@ -36,4 +36,21 @@ uuid_text(const core::Uuid &uuid)
 	return DatumGetCString(DirectFunctionCall1(uuid_out, uuid_to_datum(uuid)));
 }
 
+void
+random_bytes(void *to, Size size)
+{
+	/* the generator's cost is mostly per call, not per byte */
+	static char pool[1024];
+	static constinit Size left = 0;
+
+	if (left < size)
+	{
+		if (!pg_strong_random(pool, sizeof(pool)))
+			ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not generate random bytes")));
+		left = sizeof(pool);
+	}
+	left -= size;
+	memcpy(to, pool + left, size);
+}
+
 } // namespace queen

@@ -6,6 +6,7 @@
 #include "workqueue/receipts.h"
 
 #include "server/settings.h"
+#include "server/uuids.h"
 
 namespace queen
 {
@@ -13,17 +14,7 @@ namespace queen
 void
 receipt_mint(pg_uuid_t *receipt)
 {
-	/* the generator's cost is mostly per call, not per byte */
-	static pg_uuid_t pool[64];
-	static constinit int left = 0;
-
-	if (left == 0)
-	{
-		if (!pg_strong_random(pool, sizeof(pool)))
-			ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not generate random bytes for a receipt")));
-		left = lengthof(pool);
-	}
-	*receipt = pool[--left];
+	random_bytes(receipt, sizeof(*receipt));
 	if (setting_node >= 0)
 		receipt->data[UUID_LEN - 1] = (unsigned char) setting_node;
 	receipt->data[6] = (unsigned char) ((receipt->data[6] & 0x0f) | 0x40);

@@ -11,6 +11,7 @@
 #include "log/names/node.h"
 #include "log/pop/failed_deliveries.h"
 #include "server/settings.h"
+#include "server/uuids.h"
 
 namespace queen
 {
@@ -364,8 +365,7 @@ new_lease(const Claim *claim)
 
 	token.partition_id = (uint64) claim->candidate->partition_id;
 	token.group_id = (uint64) claim->request->group->group_id;
-	if (!pg_strong_random(&token.nonce, sizeof(token.nonce)))
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not generate random bytes for a lease")));
+	random_bytes(&token.nonce, sizeof(token.nonce));
 	if (setting_node >= 0)
 		token.nonce = token.nonce << 8 | (uint64) setting_node;
 	if (!core::lease_token_pack(token, lease))
