@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # keys.sh: keys in work queues: does a large key delay the small ones, and what do keys cost a claim?
 #
-#   PARTS="fair claim";   REPS, SECONDS_EACH: see bench/common.sh. One client, asynchronous commits; interleaved, medians.
+#   PARTS="fair claim";   REPS, SECONDS_EACH (10): see bench/common.sh. One client, asynchronous commits; interleaved, medians.
 #   a quick look: BENCHES=keys REPS=1 SECONDS_EACH=1 LARGE=10000 KEYS=100 CHURN=1000 make bench
 #
 # fair:  SMALL (1000) keys get one message each, behind LARGE (1000000) messages of one key, or in an empty queue of another database.
 #        A loop in the server takes one message and acknowledges it, in two commits, until it has had all the small ones.
-# claim: the time of a dequeue and its acknowledgement, in queues of 2 × KEYS (10000) messages with no key, one key or KEYS keys.
+# claim: the time of a dequeue and its acknowledgement in the server, in queues of 2 × KEYS (10000) messages with no key, one key or KEYS keys.
 #        What is taken is enqueued again with its key. A second database has the same queues and a held snapshot, under which
-#        CHURN (200000) messages have passed through each.
+#        CHURN (200000) messages have passed through each. Both run at the same time, and long enough for the periodic scans to get their usual share.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
@@ -60,13 +60,31 @@ part_fair() {
 
 part_claim() {
 	local database count i holder
-	script claim "SELECT message_id, receipt, message, coalesce(headers ->> 'queen_key', '') AS key FROM queen.dequeue(:queue) \gset" \
-		"SELECT 1 AS done WHERE queen.acknowledge(:message_id, :receipt) \gset" "SELECT queen.enqueue(:queue, :message, key => nullif(:key, ''));"
 	script churn "SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts, array_agg(headers ->> 'queen_key') AS keys FROM queen.dequeue(:queue, 100) \gset" \
 		"SELECT count(*) FROM queen.acknowledge_batch(:ids, :receipts);" \
 		"SELECT count(queen.enqueue(:queue, :message, key => k)) FROM unnest(:keys::text[]) k;"
 	for database in clean held; do
 		use_database "$database"
+		execute "CREATE PROCEDURE claim(queue text, INOUT us float8 DEFAULT 0) LANGUAGE plpgsql AS \$\$
+			DECLARE
+				until timestamptz := clock_timestamp() + '${SECONDS_EACH:-10} s';
+				began timestamptz;
+				taken record;
+				claims int := 0;
+			BEGIN
+				WHILE clock_timestamp() < until LOOP
+					began := clock_timestamp();
+					SELECT * INTO STRICT taken FROM queen.dequeue(queue);
+					COMMIT;
+					ASSERT queen.acknowledge(taken.message_id, taken.receipt);
+					COMMIT;
+					us := us + 1e6 * date_part('epoch', clock_timestamp() - began);
+					claims := claims + 1;
+					PERFORM queen.enqueue(queue, taken.message, headers => taken.headers);
+					COMMIT;
+				END LOOP;
+				us := us / claims;
+			END \$\$"
 		for count in 0 1 "$keys"; do
 			execute "SELECT queen.enqueue('q$count', '$message', key => 'c' || n % nullif($count, 0)) FROM generate_series(1, 2 * $keys) n"
 		done
@@ -83,10 +101,10 @@ part_claim() {
 	forget
 	for ((i = 0; i < reps; i++)); do
 		for count in 0 1 "$keys"; do
-			for PGDATABASE in clean held; do
-				run claim 1 off -r -T "$each" -D queue="q$count"
-				note "$PGDATABASE.$count" "$(awk '/SELECT (message_id|1 AS done)/ { us += 1000 * $1 } END { print us }' "$dir/report")"
-			done
+			PGDATABASE=clean answer "CALL claim('q$count')" >"$dir/clean.us" &
+			note "held.$count" "$(PGDATABASE=held answer "CALL claim('q$count')")"
+			wait $!
+			note "clean.$count" "$(<"$dir/clean.us")"
 		done
 	done
 	head_row "dequeue + acknowledge: first / second" "first, µs" second ratio range bar

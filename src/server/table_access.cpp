@@ -74,6 +74,17 @@ row_is_known_to_all(Relation table, TupleTableSlot *slot)
 }
 
 bool
+row_is_taken(TupleTableSlot *slot)
+{
+	const RowHolder holder = row_holder(slot);
+
+	if ((holder.infomask & HEAP_XMAX_INVALID) != 0)
+		return false;
+	return row_is_locked(slot) || ((holder.infomask & HEAP_XMAX_IS_MULTI) == 0 &&
+								   !HEAP_XMAX_IS_LOCKED_ONLY(holder.infomask) && TransactionIdDidCommit(holder.xmax));
+}
+
+bool
 row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot)
 {
 	return table_tuple_satisfies_snapshot(table, slot, snapshot);

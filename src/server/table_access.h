@@ -50,6 +50,9 @@ RowHolder row_holder(TupleTableSlot *slot);
 /* Has another running transaction locked, updated or deleted the row? */
 bool row_is_locked(TupleTableSlot *slot);
 
+/* The same, or has one updated or deleted it and committed since? Cheaper than a write that fails. */
+bool row_is_taken(TupleTableSlot *slot);
+
 /* Does a snapshot other than the one of its scan see the row in the slot? */
 bool row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot);
 

@@ -19,7 +19,7 @@ core::Uuid uuid_from_datum(Datum datum);
 const char *uuid_text(const pg_uuid_t *uuid);
 const char *uuid_text(const core::Uuid &uuid);
 
-/* Up to 16 strong random bytes. Raises if the generator fails. Not for the postmaster, whose children would repeat them. */
+/* A few strong random bytes. Raises if the generator fails. Not for the postmaster, whose children would repeat them. */
 void random_bytes(void *to, Size size);
 
 } // namespace queen

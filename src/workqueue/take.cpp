@@ -135,6 +135,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	bool alone;
 	bool written;
 
+	if (row_is_taken(slot))
+		return Outcome::gone;
 	message_row_read(slot, &before);
 	if (before.expires_at <= take->now)
 		return Outcome::gone;
@@ -145,8 +147,6 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		take->taken.until = Min(take->taken.until, not_before);
 		return Outcome::later;
 	}
-	if ((take->fcinfo == nullptr || take->admission.limited) && row_is_locked(slot))
-		return Outcome::gone;
 	if (take->fcinfo == nullptr)
 	{
 		if (is_refused(take, admission_check(&take->admission, before.key_hash)))

@@ -176,7 +176,8 @@ turns_open(Turns *turns, MessageTable *messages, const Admission *admission, int
 	});
 	if (state == Lane::unknown || turns->any.ticket.bottom)
 	{
-		if (key_after(turns, no_key) == no_key)
+		/* a queue without keys needs no scope */
+		if (state == Lane::unknown && key_after(turns, no_key) == no_key)
 		{
 			marked_scan_end(&turns->any, core::mark_nothing);
 			return false;

@@ -15,6 +15,7 @@
 #include "server/relations.h"
 #include "server/settings.h"
 #include "server/xact.h"
+#include "server/uuids.h"
 
 namespace queen
 {
@@ -23,20 +24,11 @@ core::Uuid
 push_mint_id(uint64 ms)
 {
 	static constinit core::Uuid7Source message_ids{};
-	static uint8 pool[64][core::Uuid7Source::random_bytes];
-	static constinit int left = 0;
+	uint8 random[core::Uuid7Source::random_bytes] = {};
 
-	if (!message_ids.needs_random(ms))
-		return message_ids.mint(ms, pool[0]);
-	/* the generator's cost is mostly per call, not per byte */
-	if (left == 0)
-	{
-		if (!pg_strong_random(pool, sizeof(pool)))
-			ereport(ERROR,
-					(errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not generate random bytes for a message id")));
-		left = lengthof(pool);
-	}
-	return message_ids.mint(ms, pool[--left]);
+	if (message_ids.needs_random(ms))
+		random_bytes(random, sizeof(random));
+	return message_ids.mint(ms, random);
 }
 
 Jsonb *
