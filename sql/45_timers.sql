@@ -73,7 +73,7 @@ Arguments:
   timer_key: the name of the rule; an existing rule of this name is replaced
   cron: five fields (minute, hour, day of month, month, day of week) with *, values, ranges, steps, lists, and names such as jan and sun; or @hourly, @daily, @weekly, @monthly, @yearly; or @every with an interval such as 90s or 1h30m, counted from this call
   message: any JSON value. A message that cannot be pushed becomes a dead letter, and the rule continues
-  timezone: the time zone of the fields. When the clocks change, a skipped time is due right after the gap, and a repeated time only the first time. Hourly rules follow elapsed time
+  timezone: the time zone of the fields. If the clocks skip the rule''s time, it fires right after the change. If the time occurs twice, it fires only the first time. Hourly rules follow elapsed time
   misfire: after an outage, "once" sends one message for all that were missed, and "skip" sends none that would be more than a minute late
   partition: for a log queue
   headers: a JSON object; queen adds queen_cron, with timer_key, "at" (when the message was due) and "next" (when the next one is due)

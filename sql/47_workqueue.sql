@@ -38,16 +38,16 @@ Arguments:
   visibility: how long you have to acknowledge a message before it is redelivered, 1 s to 6 h; null means the queue''s visibility_timeout
   wait: how long to sleep if there is no message, up to 1 day; the call keeps its snapshot meanwhile
 
-A message is delivered alone if its previous delivery was rolled back, or if this is its last attempt. A call that has already taken other messages skips it. This happens at most ten times.
+A message is delivered alone if its previous delivery was rolled back, or if this is its last attempt. A call that has already taken other messages skips such a message. After ten such calls, the next returns the oldest skipped message, whatever its priority.
 
-After max_delivery_attempts deliveries a message becomes a dead letter. One call moves up to 100 such messages, or max_messages if that is more. If it moves one whose deliveries were rolled back, it returns no rows.';
+After max_delivery_attempts deliveries a message becomes a dead letter. One call moves up to 100 such messages, or max_messages if that is more. The call returns no rows if it turns a message with rolled-back deliveries into a dead letter.';
 
 CREATE FUNCTION queen.acknowledge(message_id uuid, receipt uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_acknowledge';
 COMMENT ON FUNCTION queen.acknowledge(uuid, uuid) IS
 'Completes a message that was delivered with this receipt: returns true and deletes the message when the transaction commits. Returns false, and does nothing, if it was acknowledged before, its visibility has expired, or there is no such message or receipt. In the transaction that does the work this gives exactly-once effects.
 
-Waits for a transaction that is using the message, such as a queen.change_visibility of another session.';
+Waits for a transaction that is using the message, such as a queen.change_visibility of another session. So do the other functions that take a receipt.';
 
 CREATE FUNCTION queen.acknowledge_batch(message_ids uuid[], receipts uuid[])
 RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_acknowledge_batch';

@@ -26,7 +26,7 @@ COMMENT ON FUNCTION queen.redrive(text, text, bigint[], integer, boolean) IS
 'Pushes dead letters again, deletes them in the same transaction, and returns their number. By default every group gets the messages, even groups that had completed them.
 
 Arguments:
-  queue: an unknown queue is an error (42704), unless it has dead letters of timers and may be created
+  queue: an unknown queue is an error (42704), unless failed timers left dead letters under its name and queen.auto_create is on
   consumer_group: selects only the dead letters of this group
   dead_ids: selects only these dead letters
   max_rows: the maximum number of dead letters, 1 to 100000; the oldest are selected first
