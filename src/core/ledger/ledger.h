@@ -92,7 +92,7 @@ struct ScopeId
 	Int id;
 	Int group_id;
 
-	auto operator<=>(const ScopeId &) const = default;
+	auto operator<=>(const ScopeId &) const = default; /* NOLINT(modernize-use-nullptr): a false alarm */
 };
 
 /* A work queue, or a consumer group of a log queue. */
@@ -138,7 +138,7 @@ struct EntryId
 	Int major;
 	Int minor;
 
-	auto operator<=>(const EntryId &) const = default;
+	auto operator<=>(const EntryId &) const = default; /* NOLINT(modernize-use-nullptr): a false alarm */
 };
 
 union EntryValue
