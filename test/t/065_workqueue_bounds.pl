@@ -29,9 +29,8 @@ my $reads = sub {
 
 $sql->(q{SELECT queen.create_queue('lowered', 'work')});
 $fill->('lowered', 5000);
-$sql->(q{SELECT count(*) FROM queen.dequeue('lowered', 5000, '1 s')});
 $sql->(q{SELECT queen.enqueue('lowered', '"last"')});
-$sql->(q{SELECT count(*) FROM queen.dequeue('lowered', 1, '1 s')});
+$sql->(q{SELECT count(*) FROM queen.dequeue('lowered', 5001, '1 s')});
 sleep(1.1);
 $sql->(q{SELECT queen.create_queue('lowered', 'work', '{"max_delivery_attempts": 1}')});
 $sql->(q{UPDATE queen.messages SET delivery_attempts = 1});
@@ -78,8 +77,7 @@ $lock->quit;
 # ---- what has expired under a long lease ----
 
 my $holder = background($node);
-$sql->(q{SELECT count(queen.enqueue('ttl', '0', ttl => '1 s')) FROM generate_series(1, 2)});
-$sql->(q{SELECT count(*) FROM queen.dequeue('ttl', 1, '1 h')});
+$sql->(q{SELECT count(queen.enqueue('ttl', '0', ttl => '1 s')) FROM generate_series(1, 2); SELECT count(*) FROM queen.dequeue('ttl', 1, '1 h')});
 sleep(0.01);
 $sql->(q{SELECT count(queen.enqueue('ttl', '1', ttl => '1 s')) FROM generate_series(1, 3000)});
 $holder->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
