@@ -307,7 +307,7 @@ broken() {
 			sed -nE 's/^t\/(.*)\.pl +\(Wstat: .*/\1/p' "$log" |
 				while read -r name; do
 					say "$name: build/check/$suite/tmp_check/log/regress_log_$name"
-					grep -E -m 8 -A 4 '#   Failed test|died|Bail out' "$run/out/$suite/tmp_check/log/regress_log_$name" 2>/dev/null || true
+					grep -E -m 8 -A 4 '#   Failed test|died|Bail out|^error running SQL|timed out| at .* line [0-9]+\.$' "$run/out/$suite/tmp_check/log/regress_log_$name" 2>/dev/null || true
 				done
 			;;
 		unit | model | asan | tsan) sed -nE 's/^\[  FAILED  \] ([A-Za-z0-9_]+\.[A-Za-z0-9_\/]+)( \(.*)?$/\1/p' "$log" | sort -u ;;
