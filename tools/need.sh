@@ -11,6 +11,7 @@
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   bench-core   compiler, Google Benchmark
 #   versions     debootstrap
+#   lintian      Debian's checker of packages
 #
 # Everything is tried the way it is used: a header is compiled, a library linked, a module imported. That a file or a package is
 # there proves little. Some packages are only unpacked, into build/unpacked: those of pgbouncer, Prometheus and its exporter would start a service for
@@ -20,7 +21,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|versions …"
+usage="usage: tools/need.sh build|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|versions|lintian …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -41,6 +42,7 @@ for set in "$@"; do
 		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		versions) parts+=(debootstrap) ;;
+		lintian) parts+=(lintian) ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
 done
@@ -79,7 +81,7 @@ fuzzes() {
 }
 works() {
 	case $1 in
-		make | clang-format | clang-tidy | perl | git | shellcheck) runs "$1" ;;
+		make | clang-format | clang-tidy | perl | git | shellcheck | lintian) runs "$1" ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;
 		client) runs "$(pg --bindir)"/{psql,pg_dump} "$(dirname "$(pg --pgxs)")/../test/regress/pg_regress" ;;

@@ -39,10 +39,10 @@ package_in() { find "$1" -name 'postgresql-*-queen_*.deb' | sort -V | tail -n 1;
 
 part_package() {
 	checked "make deb" tools/deb.sh || return 0
-	if command -v lintian >/dev/null; then
+	if tools/need.sh lintian; then
 		checked "lintian finds no error" lintian --fail-on error --allow-root build/deb/*.changes || true
 	else
-		say "SKIPPED lintian: it is not installed"
+		say "SKIPPED lintian: it cannot be installed"
 	fi
 	local deb
 	deb=$(package_in build/deb)
