@@ -131,6 +131,36 @@ foreach my $version (@updates)
 	check_update($version, 'from_' . ($version =~ s/\W/_/gr), 0);
 }
 
+# ---- a backup of a released version can be restored with the newest ----
+
+foreach my $version (@updates)
+{
+	my $dump = $node->backup_dir . "/$version";
+
+	$node->safe_psql('postgres', 'CREATE DATABASE old; CREATE DATABASE new');
+	$node->safe_psql('old', "CREATE EXTENSION queen VERSION '$version';" . q{
+		SELECT count(queen.push('q', to_jsonb(n), 'p', dedup_key => n::text)) FROM generate_series(1, 4) n;
+		SELECT queen.nack(lease, dead => true) FROM queen.pop('q', 'g');
+		CREATE TABLE leased AS SELECT lease FROM queen.pop('q', 'g', lease_time => '1 h');
+		SELECT queen.schedule('q', 'later', '5', delay => '1 h'), queen.schedule_cron('q', 'yearly', '0 0 1 1 *', '6');
+		SELECT count(*) FROM queen.enqueue_batch('jobs', '[1, 2]');
+		CREATE TABLE taken AS SELECT * FROM queen.dequeue('jobs', 1, '1 h')});
+	$node->command_ok([ 'pg_dump', '-Fc', '-h', $node->host, '-p', $node->port, '-f', $dump, 'old' ], "a dump of $version");
+	$node->command_ok([ 'pg_restore', '-h', $node->host, '-p', $node->port, '-d', 'new', $dump ], "... is restored as $newest");
+	is($node->safe_psql('new', q{
+			SELECT count(*) FROM queen.verify();
+			SELECT queen.push('q', '"duplicate"', 'p', dedup_key => '4') IS NULL;
+			SELECT queen.ack(lease) FROM leased;
+			SELECT string_agg(message::text, ' ') FROM queen.pop('q', 'g', max_messages => 10);
+			SELECT message FROM queen.list_dead('q');
+			SELECT message FROM queen.peek_timer('q', 'later');
+			SELECT count(*) FROM queen.list_crons('q');
+			SELECT queen.acknowledge(message_id, receipt) FROM taken;
+			SELECT message FROM queen.dequeue('jobs', 10)}) =~ s/\n/, /gr,
+		'0, f, 1, 3 4, 1, 5, 1, t, 2', '... with its keys, leases, messages, dead letters, timers and receipts');
+	$node->safe_psql('postgres', 'DROP DATABASE old; DROP DATABASE new');
+}
+
 # ---- options that version 1.0 cannot store, and a transaction that meets the update halfway ----
 
 $node->safe_psql('postgres', 'CREATE DATABASE busy');
