@@ -40,7 +40,7 @@ Arguments:
 
 A message is delivered alone if its previous delivery was rolled back, or if this is its last attempt. A call that has already taken other messages skips such a message. After ten such calls, the next returns the oldest skipped message, whatever its priority.
 
-After max_delivery_attempts deliveries a message becomes a dead letter. One call moves up to 100 such messages, or max_messages if that is more. The call returns no rows if it turns a message with rolled-back deliveries into a dead letter.';
+After max_delivery_attempts deliveries a message becomes a dead letter. One call moves up to 100 such messages, or max_messages if that is more. If one of them had a delivery that rolled back, the call returns no rows, even if other messages are ready. Call it again.';
 
 CREATE FUNCTION queen.acknowledge(message_id uuid, receipt uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_acknowledge';

@@ -15,7 +15,7 @@ Arguments:
 
 Commits before it sleeps, so it holds no snapshot and no lock. Therefore it must be called on its own: not in a transaction block, a function, or a pipeline after other statements (2D000), not in a read-only transaction or on a standby (25006), and only in READ COMMITTED (25000).
 
-The call creates nothing. If the group does not exist and the queue has messages, the call returns true. Repeated calls are slowed to one a second. If queen is not preloaded, it polls: every 100 ms at first, then at longer intervals of up to queen.wait_poll_interval.';
+The call creates nothing. While the group does not exist and the queue has messages, the call returns true, but at most once a second. If queen is not preloaded, it polls: every 100 ms at first, then at longer intervals of up to queen.wait_poll_interval.';
 
 CREATE FUNCTION queen.notify_channel(queue text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_notify_channel';

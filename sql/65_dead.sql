@@ -43,4 +43,4 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHN
 COMMENT ON FUNCTION queen.find(text, uuid, text) IS
 'Returns where a message is. place is "log" (with partition and msg_offset, consumed or not), "dead" (once for each group in which it failed), "work", or "timer". Returns no rows if the message is uncommitted, or was rolled back, dropped as a duplicate, or deleted.
 
-The search reads a log queue from 10 minutes before the time in the id. For an old id that no longer exists, it reads everything pushed since then, so name the partition if you know it. Errors: 42704 for an unknown queue, 22023 for what is not a message id, XX001 for a damaged message on the way.';
+A message id contains the time of its push. In a log queue, the search starts 10 minutes before that time and reads forward. For an old id that no longer exists, it reads everything pushed since then, so name the partition if you know it. Errors: 42704 for an unknown queue, 22023 for what is not a message id, XX001 for a damaged message on the way.';

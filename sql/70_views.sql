@@ -27,7 +27,7 @@ CREATE VIEW queen.pg_stat_queen_blocked AS
 	LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid OPERATOR(pg_catalog.=) l.pid
 	LEFT JOIN pg_catalog.pg_prepared_xacts p ON p.transaction OPERATOR(pg_catalog.=) b.blocking_xid;
 COMMENT ON VIEW queen.pg_stat_queen_blocked IS
-'Partitions that have a message for a group and cannot deliver it now. reason is retry delay (the next message has failed and waits), open transaction (a consumer has taken or completed messages in a transaction that is still running), behind a push (the next message belongs to a running transaction), or append lock (a commit has waited over 100 ms for another that is writing to the partition; consumer_group is null). blocking_pid is the process of that transaction, blocking_gid its name if it is prepared, and blocking_since when it began or was prepared. Read from the tables.';
+'Partitions that have a message for a group and cannot deliver it now. The reason "retry delay" means that the next message has failed and is waiting for its retry. "open transaction" means that a consumer has taken or completed messages in a transaction that is still running. "behind a push" means that the next message belongs to a running transaction. "append lock" means that a commit has waited over 100 ms for another that is writing to the partition; consumer_group is then null. blocking_pid is the process of that transaction, blocking_gid its name if it is prepared, and blocking_since when it began or was prepared. Read from the tables.';
 
 CREATE FUNCTION queen.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text,
 	OUT in_flight bigint, OUT delivered bigint, OUT waiting_since timestamptz)

@@ -47,7 +47,7 @@ CREATE VIEW queen.pg_stat_queen_hotlist AS
 	LEFT JOIN queen.queues q ON s.is_ours AND q.queue_id OPERATOR(pg_catalog.=) s.queue_id
 	LEFT JOIN queen.log_groups g ON s.is_ours AND g.group_id OPERATOR(pg_catalog.=) s.group_id;
 COMMENT ON VIEW queen.pg_stat_queen_hotlist IS
-'One row for each consumer group that has popped from any partition, of all databases. The hot-list remembers in shared memory which partitions have work for it. queue and consumer_group are null for other databases.';
+'One row for each consumer group, in any database, that has called queen.pop without naming a partition. The hot-list remembers in shared memory which partitions have work for it. queue and consumer_group are null for other databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.ready IS 'Partitions that the next pops will try.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.parked IS 'Partitions that are tried at a later time: leased, delayed, locked, or waiting for a running transaction.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.checked_out IS 'Partitions that a running transaction has taken.';

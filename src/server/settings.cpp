@@ -317,8 +317,8 @@ settings_init()
 							   "Names the operation that pushes, as in W3C Trace Context. An empty string sets none.",
 							   &traceparent_text, "", PGC_USERSET, 0, check_traceparent, nullptr, nullptr);
 	define_int("queen.wait_poll_interval", &setting_wait_poll_interval, 100, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS,
-			   "Sets the maximum interval at which waiting consumers look for messages themselves.",
-			   "If queen is preloaded, pushes wake them in addition.");
+			   "Sets the maximum polling interval of waiting consumers.",
+			   "If queen is preloaded, pushes wake the consumers, and polling is only a safeguard.");
 	define_int("queen.wake_interval", &setting_wake_interval, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
 			   "Sets the minimum delay between two wakeups of consumers.",
 			   "The delay ends early once all woken consumers have checked for messages. 0 disables this limit.");
