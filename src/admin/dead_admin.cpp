@@ -1,8 +1,8 @@
 /*
  * dead_admin.cpp: queen.list_dead, purge_dead and redrive.
  *
- * Raises. purge_dead and redrive wait for and lock the rows that they delete, in dead_id order; redrive first locks the
- * queue's row. list_dead also works on a standby.
+ * Raises. purge_dead and redrive wait for and lock the rows that they delete, in dead_id order; redrive first waits for
+ * an erasure and locks the queue's row. list_dead also works on a standby.
  */
 #include "erase/erase_lock.h"
 #include "log/letters/dead_letters.h"

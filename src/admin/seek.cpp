@@ -4,6 +4,7 @@
  * Raises. Waits for and locks the group's cursors in partition order, and after each one briefly takes the partition's
  * seek lock. Works at every isolation level.
  */
+#include "admission/admission.h"
 #include "hotlist/journal.h"
 #include "log/names/groups.h"
 #include "log/names/partition_walk.h"
@@ -15,7 +16,6 @@
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"
-#include "admission/admission.h"
 
 namespace queen
 {

@@ -125,7 +125,7 @@ queen_subscribe(PG_FUNCTION_ARGS)
 	group_name = name_argument(fcinfo, 1, "consumer_group");
 	queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
 	start = start_argument(fcinfo, 2);
-	if (PG_NARGS() > 3 && !PG_ARGISNULL(3))
+	if (has_argument(fcinfo, 3))
 		expires = interval_in_range(PG_GETARG_INTERVAL_P(3), "expires", USECS_PER_MINUTE, retention_most);
 	queue_table_open(&queues, RowExclusiveLock);
 	do

@@ -126,12 +126,13 @@ repair(Report *report)
 	/* the commit writes the repair and may fail, so only the next attempt can confirm it */
 	settle(report, repaired);
 	if (repaired == 0 && report->unconfirmed > 0)
-		ereport(LOG, (errmsg("queen: corrected %lld message counts of queue \"%s\"", (long long) report->unconfirmed,
-							 queue.name),
-					  report->finder == DriftFinder::commit
-						  ? errdetail("A transaction found them wrong (QN003).")
-						  : errdetail("A collection of statistics found them wrong (QN004)."),
-					  errhint("This happens only if somebody changes queen's tables or disables their triggers.")));
+		ereport(
+			LOG,
+			(errmsg("queen: corrected %lld message counts of queue \"%s\"", (long long) report->unconfirmed,
+					queue.name),
+			 report->finder == DriftFinder::commit ? errdetail("A transaction found them wrong (QN003).")
+												   : errdetail("A collection of statistics found them wrong (QN004)."),
+			 errhint("This happens only if queen's tables are modified directly, or their triggers are disabled.")));
 	return true;
 }
 

@@ -137,7 +137,7 @@ wait_bounded(ShardWriter *writer, Wait wait)
 	if (!within_flush_timeout(wait))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout), errmsg("could not lock the counts of %s", describe_log(log_id)),
-				 errdetail("Waited %d ms for a transaction that commits (queen.flush_timeout).", setting_flush_timeout),
+				 errdetail("Waited %d ms for a committing transaction (queen.flush_timeout).", setting_flush_timeout),
 				 errhint("Try again.")));
 }
 

@@ -5,6 +5,7 @@
  * Runs in backends, list_crons also on a standby.
  */
 #include "log/names/limits.h"
+#include "log/names/queues.h"
 #include "log/push/headers.h"
 #include "log/push/push_message.h"
 #include "server/guards.h"
@@ -14,7 +15,6 @@
 #include "timers/recurrence.h"
 #include "timers/timers.h"
 #include "workqueue/keys.h"
-#include "log/names/queues.h"
 
 namespace queen
 {

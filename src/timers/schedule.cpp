@@ -12,8 +12,8 @@
 #include "server/settings.h"
 #include "server/uuids.h"
 #include "timers/timers.h"
-#include "workqueue/put.h"
 #include "workqueue/keys.h"
+#include "workqueue/put.h"
 
 namespace queen
 {

@@ -32,14 +32,11 @@ check_encoding()
 	const int to = GetDatabaseEncoding();
 
 	if (from != to && to != PG_SQL_ASCII)
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 errmsg("messages in encoding %s cannot be loaded into a database of encoding %s",
-					pg_encoding_to_char(from), pg_encoding_to_char(to)),
-			 errdetail("Stored messages use the encoding of their database."),
-			 errhint("Restore into a database of the encoding that was dumped, without an encoding of its own (-E) for "
-					 "the dump.")));
+		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+						errmsg("messages in encoding %s cannot be loaded into a database of encoding %s",
+							   pg_encoding_to_char(from), pg_encoding_to_char(to)),
+						errdetail("Stored messages use the encoding of their database."),
+						errhint("Run pg_dump without -E, and restore into a database with the original encoding.")));
 }
 
 } // namespace

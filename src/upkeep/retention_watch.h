@@ -18,6 +18,7 @@ namespace queen
  */
 int64 retention_watch_step();
 
+/* Only the tests' module reads this. */
 struct RetentionWatchState
 {
 	int64 partitions; /* that are known */

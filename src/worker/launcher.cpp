@@ -182,7 +182,7 @@ launch(int place, WorkerKind kind, const Wanted *database)
 			ereport(
 				LOG,
 				(errmsg("queen: no slot for a background worker in database \"%s\"", NameStr(database->name)),
-				 errdetail("It will be tried again. pg_stat_queen_workers shows which workers wait."),
+				 errdetail("The launch will be retried. pg_stat_queen_workers shows which workers are waiting."),
 				 errhint("Increase max_worker_processes: queen needs one, and two for each database that has it.")));
 		logged_no_slot = no_slot;
 	}

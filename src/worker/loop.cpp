@@ -207,9 +207,9 @@ run_task(uint32 number)
 	}
 	if (core::schedule_is_hopeless(loop.schedule))
 	{
-		ereport(LOG,
-				(errmsg("queen %s ends after %u errors in a row", worker_name(loop.kind), loop.schedule.errors_in_row),
-				 errhint("The launcher starts a new one.")));
+		ereport(LOG, (errmsg("queen %s is exiting after %u consecutive errors", worker_name(loop.kind),
+							 loop.schedule.errors_in_row),
+					  errhint("The launcher starts a new one.")));
 		proc_exit(1);
 	}
 }

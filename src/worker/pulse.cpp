@@ -78,7 +78,7 @@ begin()
 	gates_attend();
 	if (!timer_wakeup_attend())
 		ereport(LOG, (errmsg("queen pulse: timers of this database may be up to a minute late"),
-					  errdetail("There is shared memory for a limited number of databases.")));
+					  errdetail("All shared memory slots for timer wakeups are in use by other databases.")));
 }
 
 constexpr Task tasks[] = {
