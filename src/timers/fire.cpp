@@ -74,8 +74,8 @@ attempt(Firing *firing, TimerSpan part, void (*action)(Firing *, TimerSpan))
 	ErrorData *volatile error = nullptr;
 	const int flush_timeout = setting_flush_timeout;
 
-	setting_flush_timeout = flush_timeout == 0 ? firing->wait : Min(firing->wait, flush_timeout);
 	BeginInternalSubTransaction(nullptr);
+	setting_flush_timeout = flush_timeout == 0 ? firing->wait : Min(firing->wait, flush_timeout);
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
@@ -322,7 +322,7 @@ hold_part(TimerSpan part, const ErrorData *error)
 		for (const DueTimer &timer : run)
 			earliest = Min(earliest, timer.mark.at);
 		if (hold(&key, earliest, error != nullptr, hotlist_now()) && error != nullptr)
-			ereport(LOG, (errmsg("queen: timers of queue \"%s\" wait for a lock", key.name),
+			ereport(LOG, (errmsg("queen: timers of queue \"%s\" are waiting for a lock", key.name),
 						  errdetail("%s: %s", unpack_sql_state(error->sqlerrcode), error->message)));
 	});
 }
