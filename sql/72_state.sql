@@ -37,7 +37,7 @@ RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'q
 COMMENT ON FUNCTION queen.collect() IS
 'Collects the state of all queues of this database now, as a background worker does every queen.collect_interval, and returns the time. The result is in pg_stat_queen_queues and pg_stat_queen_groups, for this session only if queen is not preloaded.
 
-Errors: 25001 if the transaction has written something, QN004 if message counts are wrong, which a background worker repairs.';
+Errors: 25001 if the transaction has modified data, QN004 if message counts are wrong, which a background worker repairs.';
 
 CREATE FUNCTION queen.stat_queues(OUT tenant uuid, OUT queue text, OUT queue_id bigint, OUT kind text, OUT paused boolean, OUT priority text, OUT ready bigint,
 	OUT in_flight bigint, OUT blocked bigint, OUT exhausted bigint, OUT expired bigint, OUT oldest_ready_age double precision,

@@ -166,7 +166,7 @@ letter_of(TupleTableSlot *slot)
 			 : letter.partition == nullptr || (letter.group == nullptr) != (letter.timer_key != nullptr)))
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED),
 						errmsg("dead letter %lld has no message of a %s queue", (long long) letter.dead_id, kind),
-						errhint("queen.purge_dead() removes it.")));
+						errhint("Remove it with queen.purge_dead().")));
 	/* a timer's queue may turn out to be of the other kind */
 	if (letter.partition == nullptr)
 		letter.partition = name_to_cstring(default_partition);

@@ -28,18 +28,18 @@ is_wide(const LowMark &mark, Micros now) noexcept
 } // namespace
 
 void
-mark_begin(LowMark &mark, std::uint64_t birth) noexcept
+mark_begin(LowMark &mark, std::uint64_t serial) noexcept
 {
 	mark = {};
 	mark.mark = mark_bottom;
-	mark.birth = birth;
+	mark.serial = serial;
 	mark.told[0] = mark_nothing;
 }
 
 MarkTicket
 mark_ticket(LowMark &mark, Micros now) noexcept
 {
-	MarkTicket ticket = {mark.mark, false, mark.birth, 0, now};
+	MarkTicket ticket = {mark.mark, false, mark.serial, 0, now};
 
 	/* separate later reports from earlier ones */
 	if (mark.told[mark.window % mark_windows] != mark_nothing && is_wide(mark, now))
@@ -77,7 +77,7 @@ mark_peek(const LowMark &mark, Micros now) noexcept
 void
 mark_raise(LowMark &mark, const MarkTicket &ticket, std::int64_t left, Micros now, Micros reached) noexcept
 {
-	if (mark.birth != ticket.birth)
+	if (mark.serial != ticket.serial)
 		return;
 	mark.took = std::max(now - ticket.at, mark.took - mark.took / 16);
 	if (ticket.bottom)

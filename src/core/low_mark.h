@@ -32,7 +32,7 @@ struct LowMark
 {
 	std::int64_t mark;
 	Micros bottom_at;	  /* when the next scan is to begin at the bottom */
-	std::uint64_t birth;  /* distinguishes this mark from earlier ones in the same memory */
+	std::uint64_t serial; /* distinguishes this mark from earlier ones in the same memory */
 	std::uint64_t window; /* number of the newest window */
 	Micros window_at;	  /* when that window began */
 	Micros took;		  /* a decaying maximum of scan durations */
@@ -44,13 +44,13 @@ struct MarkTicket
 {
 	std::int64_t from;
 	bool bottom; /* this is the scan from the bottom that was due */
-	std::uint64_t birth;
+	std::uint64_t serial;
 	std::uint64_t window;
 	Micros at;
 };
 
 /* Initialize a mark at the bottom. */
-void mark_begin(LowMark &mark, std::uint64_t birth) noexcept;
+void mark_begin(LowMark &mark, std::uint64_t serial) noexcept;
 
 /* Start a scan. Call this before taking its snapshot. */
 MarkTicket mark_ticket(LowMark &mark, Micros now) noexcept;

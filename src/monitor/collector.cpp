@@ -147,15 +147,15 @@ queen_collect(PG_FUNCTION_ARGS)
 	lock_extension();
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		ereport(ERROR, (errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-						errmsg("queen.collect() cannot run in a transaction that has written something"),
+						errmsg("cannot execute queen.collect() in a transaction that has modified data"),
 						errdetail("Others would see changes that may be rolled back."),
 						errhint("Call it in a transaction of its own.")));
 	if (!snapshot_has_place())
-		ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-						errmsg("no room for the statistics of another database"),
-						errdetail("Statistics are kept for up to %d databases.", snapshot_most_databases),
-						errhint("Drop the extension where it is not used, or leave such a database out of "
-								"queen.databases.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED), errmsg("too many databases with queue statistics"),
+				 errdetail("Statistics are kept for up to %d databases.", snapshot_most_databases),
+				 errhint("Drop the extension where it is not used, or leave such a database out of "
+						 "queen.databases.")));
 	/* nothing keeps a session's caches up to date, and a failed call may have left some */
 	log_states_forget();
 	side_counts_forget();

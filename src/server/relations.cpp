@@ -139,7 +139,7 @@ check_columns(Table table, Relation rel)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("table \"%s\" does not have the columns that this version of the library expects",
 							   RelationGetRelationName(rel)),
-						errhint("Bring library and extension to the same version with ALTER EXTENSION queen UPDATE.")));
+						errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library.")));
 }
 
 /* The index predicate "column = value AND not_null IS NOT NULL". Column 0 leaves a condition out. */

@@ -244,8 +244,7 @@ define_hotlist_settings()
 	define_int("queen.hotlist_window_batch", &setting_hotlist_window_batch, 1, 1000000, at_start(), 0,
 			   "Sets the default of the queue option window_batch.", nullptr);
 	define_int("queen.limits_size", &setting_limits_size, 64, Min(MAX_KILOBYTES, 64 * 1024 * 1024), at_start(),
-			   GUC_UNIT_KB, "Sets the memory for the limits of queues and the turns of keys, shared by all databases.",
-			   nullptr);
+			   GUC_UNIT_KB, "Sets the amount of shared memory for queue limits and key scheduling.", nullptr);
 	define_bool("queen.log_hotlist", &setting_log_hotlist, PGC_SIGHUP,
 				"Logs the state of the hot-list every 30 seconds.", nullptr);
 	define_int("queen.log_hotlist_rings", &setting_log_hotlist_rings, 0, log_hotlist_most_rings, PGC_SIGHUP, 0,

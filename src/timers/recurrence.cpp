@@ -64,7 +64,7 @@ recurrence_arguments(const text *cron, Name timezone, TimestampTz anchor, Recurr
 
 	if (size > max_cron_bytes)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cron is too long"),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cron rule is too long"),
 				 errdetail("It has %d bytes.", size), errhint("Cron rules can have up to %d bytes.", max_cron_bytes)));
 	if (!core::cron_parse({VARDATA_ANY(cron), VARSIZE_ANY_EXHDR(cron)}, recurrence->spec, error))
 		ereport(

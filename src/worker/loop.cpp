@@ -200,7 +200,7 @@ run_task(uint32 number)
 	pgstat_report_stat(false);
 	if (outcome == Outcome::failed && loop.tasks[number].ends)
 	{
-		ereport(LOG, (errmsg("queen %s ends after an error of its task \"%s\"", worker_name(loop.kind),
+		ereport(LOG, (errmsg("queen %s is exiting after an error in task \"%s\"", worker_name(loop.kind),
 							 loop.tasks[number].name),
 					  errhint("The launcher starts a new one.")));
 		proc_exit(1);

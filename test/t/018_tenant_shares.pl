@@ -103,7 +103,7 @@ $sql->("SELECT queen.create_queue('locked')");
 $holder->query_safe("BEGIN; SELECT queen.drop_queue('locked')");
 $sql->("SELECT queen.schedule('locked', 'k', '1', now())");
 $sql->('ALTER SYSTEM SET queen.timers = on; SELECT pg_reload_conf()');
-$node->wait_for_log(qr/timers of queue "locked" wait for a lock/);
+$node->wait_for_log(qr/timers of queue "locked" are waiting for a lock/);
 my $task = "FROM queen.pg_stat_queen_workers WHERE task = 'timers'";
 wait_for_sql($node, "SELECT next_run > now() $task", 'the end of the step');
 is($sql->("SELECT count(*) $task AND next_run > now() + interval '30 s'"), 0, 'a locked queue does not wait for the idle interval');

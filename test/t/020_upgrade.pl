@@ -90,7 +90,7 @@ sub check_update
 	if ($refused)
 	{
 		my ($rc, $out, $err) = $node->psql($database, q{SELECT queen.push('q', '1')});
-		like($err, qr/ERROR:  table "queues" does not have the columns that this version of the library expects\nHINT:  Bring library and extension to the same version with ALTER EXTENSION queen UPDATE/,
+		like($err, qr/ERROR:  table "queues" does not have the columns that this version of the library expects\nHINT:  Run ALTER EXTENSION queen UPDATE, or install the matching library/,
 			"$what: the library refuses tables of another version");
 		$session->query(q{SELECT queen.push('q', '1')}); # meets the same, and goes on
 	}

@@ -137,7 +137,7 @@ my $xid = $sql->('SELECT pg_current_xact_id()');
 sleep(3);
 cmp_ok($sql->('SELECT pg_current_xact_id()') - $xid, '<=', 60, 'nor does it cost transactions all the time');
 is($sql->(q{SELECT count(*) || ' ' || max(attempts) || ' ' || count(retry_at) FROM queen.list_timers('stuck', max_rows => 1000)}), '300 0 0', 'its own wait, and nothing is written');
-like(slurp_file($node->logfile), qr/timers of queue "stuck" wait for a lock/, 'the log says so');
+like(slurp_file($node->logfile), qr/timers of queue "stuck" are waiting for a lock/, 'the log says so');
 $holder->query_safe('ROLLBACK');
 wait_for_sql($node, q{SELECT queen.count_timers('stuck') = 0}, 'those of the stuck queue');
 is($sql->(q{SELECT sum(n) FROM generate_series(1, 300) p, LATERAL (SELECT count(*) AS n FROM queen.peek('stuck', 'p' || p)) s}), '300', 'and come when it is let go');

@@ -133,7 +133,7 @@ cmp_ok(time - $began, '>', 1.5, 'it collects an interval later, not at once');
 is($sql->(q{SELECT ready FROM queen.pg_stat_queen_queues WHERE queue = 'drift' AND priority = 'medium'}), '5', 'and then it is right');
 is($sql->('SELECT failures FROM queen.pg_stat_queen_collector'), '1', 'one failure is what there was');
 ok($node->log_contains(qr/ERROR: .*could not collect the state of queue "drift"/), 'the log has the error');
-ok($node->log_contains(qr/LOG: .*queen keeper ends after an error of its task "state"/), 'and the end of the keeper');
+ok($node->log_contains(qr/LOG: .*queen keeper is exiting after an error in task "state"/), 'and the end of the keeper');
 is($sql->(q{SELECT count(*) FROM queen.verify() WHERE item = 'counts'}), '0', 'counts agree');
 
 # ---- several databases share the memory; a later one gets what is left ----

@@ -64,7 +64,7 @@ my $state = q{SELECT state FROM queen.status() WHERE item = 'state'};
 is($sql->($state, 'd64'), 'off', 'the 64th database has its place');
 is($sql->($state), 'no room', 'the next one has none, and queen.status() says so');
 my ($status, $out, $err) = $node->psql('postgres', 'SELECT queen.collect()', extra_params => [ '-v', 'VERBOSITY=verbose' ]);
-like($err, qr/ERROR:  53400: no room for the statistics of another database/, 'queen.collect() does');
+like($err, qr/ERROR:  53400: too many databases with queue statistics/, 'queen.collect() does');
 $set->("queen.collect_interval = '1 s'");
 $node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'queen keeper' AND datname = 'postgres'}) or die 'timed out: a keeper';
 my $runs = q{SELECT runs FROM queen.pg_stat_queen_workers WHERE worker = 'keeper' AND task = 'state' AND database = current_database()};

@@ -24,7 +24,7 @@ look_for_creation(Relation table, Relation index, IndexKey parent, Name name, bo
 							errmsg("%s \"%s\" is being created by a transaction that is still running", what,
 								   name_to_cstring(name)),
 							errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
-							errhint("Try again, or commit the transaction that creates it sooner.")));
+							errhint("Retry the transaction.")));
 	index_scan_close(&scan);
 	if (!found)
 		return Creation::absent;

@@ -46,8 +46,8 @@ complete(const pg_uuid_t *lease, bool all, int64 up_to)
 			up_to = cursor->batch_end;
 		if (up_to > cursor->batch_end)
 			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("up_to %lld is after the messages of the lease", (long long) up_to),
-							errdetail("The last of them has offset %lld.", (long long) cursor->batch_end),
+							errmsg("up_to %lld is beyond the last message of the lease", (long long) up_to),
+							errdetail("The last message has offset %lld.", (long long) cursor->batch_end),
 							errhint("Pass the msg_offset of a message that the lease came with.")));
 		if (up_to > cursor->committed)
 		{

@@ -266,7 +266,7 @@ flush_pushes()
 		push_buffer_close();
 	/* Expected waits have their own errors. This limits the others, such as for a lock on an index. */
 	else if (!within_flush_timeout([] { write_all(being_prepared); }))
-		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not get a lock to write pushed messages"),
+		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not acquire a lock to write pushed messages"),
 						errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
 						errhint("Try again.")));
 }

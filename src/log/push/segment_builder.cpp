@@ -30,7 +30,7 @@ use_compressor()
 		compressor = core::compressor_make();
 	if (compressor == nullptr)
 		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory"),
-						errdetail("Failed to create a compression context of zstd.")));
+						errdetail("Failed to create a zstd compression context.")));
 	return compressor;
 }
 
@@ -77,7 +77,7 @@ append_somewhere(SegmentBuilder *builder, Datum blob)
 							 errmsg("queue \"%s\" is being dropped or purged by a transaction that is still running",
 									name_to_cstring(target->buffered->queue->name)),
 							 errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
-							 errhint("Try again, or commit the transaction that drops it sooner.")));
+							 errhint("Retry the transaction.")));
 				break;
 		}
 	}

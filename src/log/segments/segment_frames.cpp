@@ -22,7 +22,7 @@ use_decompressor(core::SegmentReader *reader, core::ByteBuffer scratch)
 		decompressor = core::decompressor_make();
 	if (decompressor == nullptr)
 		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory"),
-						errdetail("Failed to create a decompression context of zstd.")));
+						errdetail("Failed to create a zstd decompression context.")));
 	reader->set_memory(scratch, decompressor);
 }
 
