@@ -63,6 +63,20 @@ filter_triggers(const Added *added, bool at_once)
 		added->rri->ri_TrigDesc = nullptr;
 }
 
+/* Rules rewrite statements, and we run none. They are enabled and disabled with the same codes as triggers. */
+void
+refuse_rules(const Added *added, CmdType command)
+{
+	const RuleLock *rules = added->table->rd_rules;
+
+	for (int i = 0; rules != nullptr && i < rules->numLocks; i++)
+		if (rules->rules[i]->event == command && rules->rules[i]->enabled != TRIGGER_DISABLED)
+			ereport(ERROR,
+					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+					 errmsg("table \"%s\" has a rule, which queen cannot apply", RelationGetRelationName(added->table)),
+					 errhint("Replace the rule with a trigger.")));
+}
+
 void
 find_defaults(Added *added)
 {
@@ -171,9 +185,17 @@ added_before_insert(Added *added, TupleTableSlot *slot)
 	const bool pushed = push_snapshot();
 	bool wanted;
 
+	refuse_rules(added, CMD_INSERT);
 	for (int i = added->columns; i < RelationGetDescr(added->table)->natts; i++)
+	{
+		const FormData_pg_attribute *column = TupleDescAttr(RelationGetDescr(added->table), i);
+
 		if (added->defaults[i] != nullptr)
 			slot->tts_values[i] = ExecEvalExprSwitchContext(added->defaults[i], context, &slot->tts_isnull[i]);
+		else if (!column->attisdropped && column->attgenerated == '\0' &&
+				 get_typtype(column->atttypid) == TYPTYPE_DOMAIN)
+			domain_check((Datum) 0, true, column->atttypid, nullptr, context->ecxt_per_tuple_memory);
+	}
 	before_statement(added, ExecBSInsertTriggers);
 	wanted = !has(added, &TriggerDesc::trig_insert_before_row) ||
 			 ExecBRInsertTriggers(added->estate, added->rri, slot) || skip(added);
@@ -202,6 +224,7 @@ added_before_update(Added *added, ItemPointer tid, TupleTableSlot *slot)
 	const bool pushed = push_snapshot();
 	bool wanted;
 
+	refuse_rules(added, CMD_UPDATE);
 	if (!table_tuple_fetch_row_version(added->table, tid, SnapshotAny, added->old))
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not read a row that is updated in table \"%s\"",
 																RelationGetRelationName(added->table))));
@@ -240,6 +263,7 @@ added_before_delete(Added *added, ItemPointer tid)
 	const bool pushed = push_snapshot();
 	bool wanted;
 
+	refuse_rules(added, CMD_DELETE);
 	before_statement(added, ExecBSDeleteTriggers);
 	added->estate->es_output_cid = GetCurrentCommandId(true);
 	wanted = !has(added, &TriggerDesc::trig_delete_before_row) || exec_before_delete(added->estate, added->rri, tid) ||

@@ -231,6 +231,12 @@ raise_missing()
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
 						errhint("ALTER SCHEMA %s RENAME TO queen.", quote_identifier(name))));
+	for (int i = 0; name != nullptr && i < name_count; i++)
+		if (!(version_1_0 && is_since_1_1(i)) &&
+			!OidIsValid(get_relname_relid(names[i], get_namespace_oid(name, true))))
+			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
+							errmsg("relation \"queen.%s\" of extension queen does not exist", names[i]),
+							errhint("If it was renamed or moved to another schema, undo that.")));
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("the tables of extension queen do not exist"),
 					errhint("The extension may have been dropped. CREATE EXTENSION queen creates them.")));
 	pg_unreachable();
@@ -370,7 +376,7 @@ has_additions(Relation rel, int columns)
 {
 	TupleDesc desc = RelationGetDescr(rel);
 	const TupleConstr *constraints = desc->constr;
-	bool found = false;
+	bool found = rel->rd_rules != nullptr;
 
 	for (int i = columns; !found && i < desc->natts; i++)
 		found = !TupleDescAttr(desc, i)->attisdropped;

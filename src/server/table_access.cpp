@@ -167,11 +167,27 @@ table_writer_close(TableWriter *writer)
 	FreeExecutorState(writer->estate);
 }
 
+/* SET NOT NULL does not make a table count as altered, since it looks like the extension's own constraints. */
+static void
+check_not_null(const TableWriter *writer, const bool *nulls)
+{
+	TupleDesc desc = RelationGetDescr(writer->table);
+
+	for (int i = 0; i < writer->columns; i++)
+		if (nulls[i] && TupleDescAttr(desc, i)->attnotnull)
+			ereport(ERROR, (errcode(ERRCODE_NOT_NULL_VIOLATION),
+							errmsg("null value in column \"%s\" of relation \"%s\" violates not-null constraint",
+								   NameStr(TupleDescAttr(desc, i)->attname), RelationGetRelationName(writer->table))));
+}
+
 static void
 fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, const bool *nulls)
 {
 	TupleDesc desc = slot->tts_tupleDescriptor;
 
+	/* in an altered table, a trigger may still fill the column */
+	if (writer->added == nullptr)
+		check_not_null(writer, nulls);
 	ExecClearTuple(slot);
 	memcpy(slot->tts_values, values, sizeof(Datum) * (size_t) writer->columns);
 	memcpy(slot->tts_isnull, nulls, sizeof(bool) * (size_t) writer->columns);

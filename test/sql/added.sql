@@ -179,6 +179,31 @@ CALL queen.maintain();
 SELECT count(*) FROM queen.pop('own', 'h');
 DROP TRIGGER fail ON queen.dead_letters;
 
+-- NOT NULL on a column of queen's and the constraints of a domain hold. A rule fails the writes that it is for.
+SELECT count(queen.enqueue('strict', '1', headers => '{}'));
+DELETE FROM queen.messages WHERE headers IS NULL;
+ALTER TABLE queen.messages ALTER headers SET NOT NULL;
+SELECT count(queen.enqueue('strict', '2'));
+SELECT count(queen.enqueue('strict', '2', headers => '{"a": 1}'));
+ALTER TABLE queen.messages ALTER headers DROP NOT NULL;
+DELETE FROM queen.messages;
+CREATE DOMAIN required AS int NOT NULL;
+ALTER TABLE queen.messages ADD COLUMN n required;
+SELECT count(queen.enqueue('strict', '3'));
+ALTER TABLE queen.messages DROP COLUMN n;
+CREATE RULE tell AS ON UPDATE TO queen.messages DO ALSO NOTIFY changed;
+SELECT count(queen.enqueue('strict', '4'));
+SELECT message FROM queen.dequeue('strict');
+ALTER TABLE queen.messages DISABLE RULE tell;
+SELECT message_id, receipt FROM queen.dequeue('strict') \gset
+CREATE OR REPLACE RULE tell AS ON DELETE TO queen.messages DO ALSO NOTIFY changed;
+ALTER TABLE queen.messages ENABLE RULE tell;
+SELECT queen.acknowledge(:'message_id', :'receipt');
+CREATE OR REPLACE RULE tell AS ON INSERT TO queen.messages DO ALSO NOTIFY changed;
+SELECT queen.acknowledge(:'message_id', :'receipt');
+SELECT count(queen.enqueue('strict', '5'));
+DROP RULE tell ON queen.messages;
+
 -- A unique index that is not queen's makes an error, not a row that exists.
 CREATE UNIQUE INDEX one_zz ON queen.log_partitions (name) WHERE name = 'zz';
 SELECT count(queen.push('q', '1', 'zz'));
@@ -192,6 +217,12 @@ UPDATE pg_namespace SET nspname = 'mq' WHERE nspname = 'queen';
 SELECT mq.push('q', '1');
 \set VERBOSITY terse
 ALTER SCHEMA mq RENAME TO queen;
+-- So is a renamed table.
+ALTER TABLE queen.dead_letters RENAME TO letters;
+\set VERBOSITY default
+SELECT queen.push('q', '1');
+\set VERBOSITY terse
+ALTER TABLE queen.letters RENAME TO dead_letters;
 SELECT count(queen.push('q', '1'));
 
 \c postgres
