@@ -1,8 +1,9 @@
 /*
  * blocked.cpp: the rows of pg_stat_queen_blocked.
  *
- * Raises. No locks but the tables'. Runs in backends and on a standby. Reads all cursors, with the latest snapshot: the
- * statement's own may be older, and would show a cursor twice when its era moved in this transaction.
+ * Raises. No locks but the tables'. Runs in backends and on a standby. Reads all cursors and all messages of work
+ * queues, with the latest snapshot: the statement's own may be older, and would show a cursor twice when its era moved
+ * in this transaction.
  */
 #include "log/names/groups.h"
 #include "log/names/partitions.h"
@@ -11,7 +12,9 @@
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/tail_lock.h"
+#include "server/containers.h"
 #include "server/result_rows.h"
+#include "workqueue/message_rows.h"
 
 namespace queen
 {
@@ -27,7 +30,7 @@ struct Block
 	TransactionId xid; /* the blocking transaction */
 };
 
-/* The running transaction that has locked or changed the cursor in the slot, if any. */
+/* The running transaction that has locked or changed the row in the slot, if any. */
 TransactionId
 holder_of(TupleTableSlot *slot)
 {
@@ -163,6 +166,44 @@ report_append(int64 partition_id, TransactionId holder, void *arg)
 				 datum_cell(TransactionIdGetDatum(holder), !TransactionIdIsValid(holder))});
 }
 
+/* A transaction that holds messages of a work queue. It is its own hash key, so it must have no padding. */
+struct JobHolder
+{
+	int64 log_id;
+	int64 xid;
+};
+
+struct JobHolderEntry
+{
+	JobHolder key;
+};
+
+/* One row for each work queue and transaction that has taken, completed or locked some of its messages. */
+void
+report_jobs(Report *report)
+{
+	LocalHash<JobHolderEntry, JobHolder> reported = {};
+
+	reported.create("queen job holders");
+	scan_table(Table::messages, report->snapshot, [&](TupleTableSlot *slot) {
+		TransactionId holder = holder_of(slot);
+		JobHolder key;
+		QueueRow queue;
+
+		if (!TransactionIdIsValid(holder))
+			return;
+		holder = SubTransGetTopmostTransaction(holder);
+		key = {slot_int8(slot, message_col_log_id), holder};
+		if (reported.find(key) != nullptr)
+			return;
+		(void) reported.enter(key);
+		if (queue_find_by_log(&report->queues, key.log_id, &queue))
+			put_row(report->fcinfo, {&queue.tenant, queue.name, nullptr, nullptr, nullptr, "open transaction", nullptr,
+									 nullptr, nullptr, datum_cell(TransactionIdGetDatum(holder), false)});
+	});
+	reported.destroy();
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_stat_blocked)
@@ -193,6 +234,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 	});
 	failed_delivery_each(own_tables(), report_failed, &report);
 	era_close(&report.cursors);
+	report_jobs(&report);
 	UnregisterSnapshot(report.snapshot);
 	InitDirtySnapshot(dirty);
 	/* cursors that running transactions are creating */

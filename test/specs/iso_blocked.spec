@@ -3,6 +3,7 @@ setup
 {
 	CREATE EXTENSION queen;
 	SELECT count(queen.push('q', to_jsonb(n), partition => 'p')) FROM generate_series(1, 3) n;
+	SELECT count(queen.enqueue('jobs', to_jsonb(n))) FROM generate_series(1, 5) n;
 }
 teardown { DROP EXTENSION queen; }
 
@@ -10,6 +11,8 @@ session s1
 step begin1	{ BEGIN; }
 step pop1	{ SELECT msg_offset FROM queen.pop('q', 'g', auto_ack => true); }
 step lease1	{ SELECT msg_offset FROM queen.pop('q', 'g', lease_time => '1 h'); }
+step dequeue1	{ SAVEPOINT a; SELECT count(*) FROM queen.dequeue('jobs', 2, '1 h'); }
+step work1	{ SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('jobs'); }
 step commit1	{ COMMIT; }
 
 session s2
@@ -21,3 +24,5 @@ step blocked
 
 permutation begin1 pop1 blocked commit1 blocked begin1 pop1 blocked commit1 blocked
 permutation begin1 lease1 blocked commit1 blocked
+# a work queue has one row for the transaction
+permutation begin1 work1 blocked dequeue1 blocked commit1 blocked
