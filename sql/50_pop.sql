@@ -10,7 +10,7 @@ COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, bool
 Arguments:
   queue: the log queue; an unknown queue returns no rows
   consumer_group: a new name creates a group, which starts at the earliest message and remains even if you roll back
-  max_messages: the maximum number of messages in all, 1 to 100000
+  max_messages: the maximum number of messages in all, 1 to 100000. Do not use LIMIT instead: it only hides rows, and queen.ack completes their messages, too
   partition: the partition to read, or null for any that has work; an unknown partition returns no rows
   max_partitions: the maximum number of partitions, 1 to 1000; each gets its own lease
   lease_time: how long each lease lasts, 1 s to 12 h; null means the queue''s lease_time
