@@ -48,6 +48,11 @@ SELECT bool_and(queen.reject(message_id, receipt)) FROM held;
 SELECT queen.redrive('k_later');
 SELECT count(DISTINCT key_hash) FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'k_later';
 SELECT next('k_later');
+-- so do the messages of a rule, which is made due here
+UPDATE queen.log_timers SET deliver_at = '2000-01-01' WHERE queue = 'k_later';
+SELECT queen.fire_timers() >= 0;
+SELECT count(DISTINCT key_hash) FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'k_later';
+SELECT next('k_later');
 
 -- requeue counts no attempt, and the message keeps its position
 SELECT queen.create_queue('k_back', 'work', '{"retry_delay": 0}');
@@ -81,6 +86,9 @@ SELECT add('k_waits', '1'), add('k_waits', '2'), next('k_waits'), add('k_waits',
 -- debounce
 SELECT add('k_waits', '4', 'replace', '1 h'), add('k_waits', '5', 'replace', '1 h'), add('k_waits', '6');
 SELECT message FROM queen.log_timers WHERE queue = 'k_waits';
+-- a delayed job keeps its dedup_key when its timer fires
+SELECT add('k_fired', '1', 'drop', '0'), queen.fire_timers() >= 0;
+SELECT add('k_fired', '2'), next('k_fired');
 -- for a window, unless the message dies or is purged
 SELECT queen.create_queue('k_window', 'work', '{"dedup_until": "window", "dedup_window": "1 h", "max_delivery_attempts": 1}');
 SELECT add('k_window', '1'), next('k_window');

@@ -1,4 +1,4 @@
-# Erasing 1,000 of a log's 1,000,000 messages beside producers and consumers.
+# Erasing 1,000 of a log's 1,000,000 messages beside producers and consumers, and messages in all other places.
 use strict;
 use warnings;
 
@@ -88,6 +88,24 @@ is($sql->('SELECT bool_and(ok) FROM (SELECT first > lag(last) OVER (PARTITION BY
 $sql->("SELECT queen.push('q', 'true', '9')");
 is($sql->("SELECT msg_offset FROM queen.peek('q', '9', 99999)"), 100000, 'an erased offset at the end is not reused');
 is($sql->('SELECT count(*) FROM queen.verify()'), 0, 'verify finds nothing');
+
+# Every other place that can hold a message, its headers, its key or its error.
+$sql->(<<'SQL');
+SELECT queen.create_queue('l', options => '{"compression": "none"}'), queen.create_queue('w', 'work', '{"max_delivery_attempts": 1}');
+SELECT queen.push('l', '"Jane Doe"'), queen.enqueue('w', '"Jane Doe"');
+SELECT queen.purge_queue('l'), queen.purge_queue('w');
+SELECT queen.push('l', '"Jane Doe"', p, headers => '{"for": "Jane Doe"}', dedup_key => p) FROM unnest('{dead, retry}'::text[]) p;
+SELECT queen.nack(lease, error => 'Jane Doe', delay => CASE partition WHEN 'retry' THEN interval '1 day' END, dead => partition = 'dead')
+FROM queen.pop('l', max_messages => 2, max_partitions => 2);
+SELECT queen.enqueue('w', '"Jane Doe"', key => 'Jane Doe', dedup_key => i::text, delay => CASE i WHEN 4 THEN interval '1 day' END) FROM generate_series(1, 4) i;
+SELECT queen.reject(message_id, receipt, 'Jane Doe') FROM queen.dequeue('w');
+SELECT queen.dequeue('w', 1, '1 h');
+SELECT queen.schedule(q, 'Jane Doe', '"Jane Doe"', delay => '1 day'), queen.schedule_cron(q, 'for Jane Doe', '@every 1000h', '"Jane Doe"') FROM unnest('{l, w}'::text[]) q;
+SQL
+is($sql->(q{CALL queen.erase('l', containing => '"Jane Doe"'); CALL queen.erase('w', containing => '"Jane Doe"')}), "6\n7",
+	'jobs, timers, rules, dead letters and purged messages are erased');
+is(in_dump(), 0, 'a new dump has nothing of them');
+is($sql->('SELECT (SELECT count(*) FROM queen.job_keys) + (SELECT count(*) FROM queen.log_txns)'), 0, 'nor of their dedup keys');
 
 check_partitions($node);
 check_cursors($node);
