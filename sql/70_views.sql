@@ -36,7 +36,7 @@ COMMENT ON FUNCTION queen.stat_limits() IS 'Rows of pg_stat_queen_limits, of all
 
 CREATE VIEW queen.pg_stat_queen_limits AS SELECT s.* FROM queen.stat_limits() s;
 COMMENT ON VIEW queen.pg_stat_queen_limits IS
-'One row for each work queue or consumer group that has limits, and one for each key whose new messages are held back by a per-key limit. The counts are null on a standby, and while the queue has no consumers.';
+'One row for each work queue or consumer group that has limits, and one for each key whose messages are held back by a per-key limit. The counts are null on a standby, and while the queue has no consumers.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.key IS 'Null in the row of the whole queue or group.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.at_limit IS 'The option or setting that prevents the next delivery, or null.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.in_flight IS 'Messages or partitions that consumers have, including those in open transactions. Null without a limit on them.';

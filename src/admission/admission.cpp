@@ -32,6 +32,7 @@ struct Note
 	SubTransactionId sub;
 	ledger::Pin pin;
 	TimestampTz until; /* after the commit */
+	bool too_soon;	   /* the committed lease ends while a refused consumer sleeps */
 };
 
 constinit KeptArray<Note, 16> notes = {};
@@ -65,17 +66,22 @@ unpin_from(uint32 first, bool committed)
 	with_ledger([&](Ledger &data) {
 		for (uint32 i = notes.count; i-- > first;)
 		{
-			const Note *note = &notes.items[i];
+			Note *note = &notes.items[i];
 			Scope *scope = ledger::scope_find(data, note->scope);
 
 			if (scope != nullptr && note->pin.tick != 0)
 				ledger::unpin(data, *scope, note->pin, committed, note->until);
 			else if (scope != nullptr && scope->version != 0)
 				scope->version = outdated;
+			note->too_soon = committed && scope != nullptr && ledger::ends_before_awaited(data, *scope, note->pin.id);
 		}
+		/* those that we wake will say again how long they sleep */
+		for (uint32 i = first; i < notes.count; i++)
+			if (notes.items[i].too_soon)
+				ledger::scope_find(data, notes.items[i].scope)->awaited = 0;
 	});
 	for (uint32 i = first; i < notes.count; i++)
-		if (!committed || notes.items[i].until == 0)
+		if (!committed || notes.items[i].until == 0 || notes.items[i].too_soon)
 			wake(notes.items[i].scope, notes.items[i].queue_id);
 	notes.count = first;
 }
@@ -289,7 +295,7 @@ admission_retry_at(const Admission *admission)
 	if (admission->limited)
 		find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
 			const Now now = ledger_now();
-			const core::Micros delay = ledger::next_expiry(data, scope, now);
+			const core::Micros delay = ledger::await_expiry(data, scope, now);
 
 			if (delay != ledger::never)
 				at = now.wall + Max(delay, 0);
@@ -379,6 +385,12 @@ admission_release(const ledger::ScopeId &scope, int64 queue_id, int64 id)
 	kept_array_reserve(&notes, 1);
 	find_scope(scope, [&](Ledger &data, Scope &found) { ledger::release(data, found, pin); });
 	note_pin(scope, queue_id, pin, 0);
+}
+
+void
+admission_retire(const ledger::ScopeId &scope)
+{
+	find_scope(scope, ledger::retire);
 }
 
 } // namespace queen

@@ -47,7 +47,10 @@ void admission_close(Admission *admission);
 /* Would a delivery with this key be refused now? */
 Refusal admission_check(const Admission *admission, int64 key = ledger::no_key);
 
-/* When a lease or a delivery stops counting next, or DT_NOEND. A place that is released earlier wakes a waiter. */
+/*
+ * When a lease or a delivery stops counting next, or DT_NOEND. A waiter is woken if a place is released before that, or
+ * gets a lease that ends before that.
+ */
 TimestampTz admission_retry_at(const Admission *admission);
 
 /* The gate at which consumers of a group wait for a place. Those of a work queue wait at its usual gate. */
@@ -68,6 +71,9 @@ bool admission_extend(Admission *admission, int64 id, int64 key, bool own, Times
 
 /* This transaction has ended a lease. */
 void admission_release(const ledger::ScopeId &scope, int64 queue_id, int64 id);
+
+/* Free the memory of a dropped or purged queue's scope, without waiting for its leases and rates to end. */
+void admission_retire(const ledger::ScopeId &scope);
 
 } // namespace queen
 

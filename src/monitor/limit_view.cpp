@@ -15,34 +15,74 @@ namespace queen
 namespace
 {
 
+/* A key's name, and when its oldest waiting message was enqueued. */
+struct Waiting
+{
+	int64 key;
+	Name name = {};
+	TimestampTz since = DT_NOEND;
+};
+
 struct Report
 {
 	FunctionCallInfo fcinfo;
 	QueueTable queues;
 	MessageTable messages;
+	LocalHash<Waiting> retries; /* of the current queue; read when first needed */
 };
 
 constexpr const char *limit_names[] = {nullptr,		 "max_in_flight_per_key", "rate_limit_per_key", "max_in_flight",
 									   "rate_limit", "queen.limits_size"};
 static_assert(lengthof(limit_names) == (int) Refusal::memory + 1);
 
-/* The key's name and its oldest new message. The name's data is null if there is no such message. */
-Name
-find_waiting(Report *report, const QueueRow *queue, int64 key, TimestampTz *oldest)
+void
+add_message(Waiting *waiting, TupleTableSlot *slot)
 {
-	Name name = {};
+	if (waiting->name.data == nullptr && !slot_attisnull(slot, message_col_headers + 1))
+		waiting->name = key_of(DatumGetJsonbPCopy(slot_datum(slot, message_col_headers)));
+	waiting->since = Min(waiting->since, slot_int8(slot, message_col_enqueued_at));
+}
+
+/* Retries are not indexed by key. The first ones suffice, since dequeues move further refused ones to the keys' index. */
+void
+read_retries(Report *report, const QueueRow *queue)
+{
+	constexpr int most = 1000;
+	const TimestampTz now = GetCurrentTimestamp();
 	IndexScan scan;
+
+	report->retries.create("queen waiting retries");
+	message_scan_open(&scan, &report->messages, MarkedIndex::in_flight, nullptr);
+	for (int16 priority = priority_low; priority <= priority_high; priority++)
+	{
+		const MarkKey key = {report->messages.tables, queue->log_id, priority, MarkedIndex::in_flight};
+
+		message_scan_start_until(&scan, key.index, key.log_id, priority, claim_mark(&key), now);
+		for (int i = 0; i < most && index_scan_next(&scan); i++)
+			if (!slot_attisnull(scan.slot, message_col_key_hash + 1))
+				add_message(report->retries.enter(slot_int8(scan.slot, message_col_key_hash)), scan.slot);
+	}
+	index_scan_close(&scan);
+}
+
+/* The name's data is null if no message of the key waits. */
+Waiting
+find_waiting(Report *report, const QueueRow *queue, int64 key)
+{
+	IndexScan scan;
+
+	if (report->retries.table == nullptr)
+		read_retries(report, queue);
+
+	const Waiting *retry = report->retries.find(key);
+	Waiting waiting = retry != nullptr ? *retry : Waiting{key};
 
 	message_scan_open(&scan, &report->messages, MarkedIndex::keyed, nullptr);
 	for (int16 priority = priority_low; priority <= priority_high; priority++)
-		if (index_scan_first(&scan, {queue->log_id, priority, key}) &&
-			!slot_attisnull(scan.slot, message_col_headers + 1))
-		{
-			name = key_of(DatumGetJsonbPCopy(slot_datum(scan.slot, message_col_headers)));
-			*oldest = Min(*oldest, slot_int8(scan.slot, message_col_enqueued_at));
-		}
+		if (index_scan_first(&scan, {queue->log_id, priority, key}))
+			add_message(&waiting, scan.slot);
 	index_scan_close(&scan);
-	return name;
+	return waiting;
 }
 
 void
@@ -56,29 +96,31 @@ report_scope(Report *report, const QueueRow *queue, const char *group, const led
 	do
 	{
 		const ledger::Limit &limit = key == ledger::no_key ? limits.total : limits.per_key;
-		TimestampTz oldest = DT_NOEND;
 		ledger::Standing standing = {};
 		bool known = false;
-		Name name = {};
+		bool has_places = false;
+		Waiting waiting = {key};
 
 		CHECK_FOR_INTERRUPTS();
 		find_scope(id, [&](ledger::Ledger &data, ledger::Scope &scope) {
 			ledger::expire(data, scope, ledger_now());
 			known = scope.version != 0 || scope.too_large;
+			has_places = known && limits.count_places() && scope.limits.count_places();
 			if (known)
-				standing = ledger::standing(data, scope, key);
+				standing = ledger::standing(data, scope, limits, key);
 		});
 		if (key != ledger::no_key && standing.refusal != Refusal::none)
-			name = find_waiting(report, queue, key, &oldest);
-		if (key == ledger::no_key || name.data != nullptr)
+			waiting = find_waiting(report, queue, key);
+		if (key == ledger::no_key || waiting.name.data != nullptr)
 			put_row(report->fcinfo,
-					{&queue->tenant, queue->name, group, name.data != nullptr ? Cell(name) : Cell(nullptr),
-					 limit_names[(int) standing.refusal],
-					 null_if(!known || !limits.count_places(), standing.usage.in_flight),
+					{&queue->tenant, queue->name, group,
+					 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
+					 limit_names[(int) standing.refusal], null_if(!has_places, standing.usage.in_flight),
 					 null_if(!known || limit.rate == 0, standing.usage.delivered),
-					 null_if(oldest == DT_NOEND, oldest)});
+					 null_if(waiting.since == DT_NOEND, waiting.since)});
 		key = standing.next_key;
 	} while (key != ledger::no_key);
+	report->retries.destroy();
 }
 
 void

@@ -246,6 +246,8 @@ messages_delete_log(int64 log_id, TimestampTz end, int *most)
 		/* last, because a requeue may have moved a message back meanwhile */
 		done = is_none_left(&messages, MarkedIndex::ready, log_id);
 	}
+	if (done)
+		admission_retire(scope_id(messages.tables, log_id));
 	message_table_close(&messages);
 	/* no transaction is changing its messages, so none has a pending change of its counts */
 	return done && shard_rows_delete(log_id);

@@ -1,14 +1,16 @@
-# Limits of queues: with open transactions, savepoints, killed consumers, a crash, and under load. Turns of keys stay cheap.
+# Limits of queues: with open transactions, savepoints, killed consumers, a crash, a clock that jumps, and under load.
+# Turns of keys stay cheap.
 use strict;
 use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use Clock;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('limits', settings => "queen.wait_poll_interval = '1h'\nautovacuum = off");
+my $node = with_clock(sub { new_node('limits', settings => "queen.wait_poll_interval = '1h'\nautovacuum = off\nmax_prepared_transactions = 1") });
 sub sql { return $node->safe_psql('postgres', $_[0]); }
 sql(q{
 	CREATE TABLE held (queue text, id uuid, token uuid);
@@ -75,6 +77,14 @@ foreach my $q ('work', 'log')
 	is(sql("SELECT take('$q', '1 s')"), 1, "$q: and applies at once");
 	is(sql("SET statement_timeout = '2 min'; CALL queen.wait('$q', timeout => '1 h'); SELECT take('$q')"), "t\n1", "$q: a place is free when its lease ends");
 
+	# The waiter cannot know when the lease ends, because it is not committed yet.
+	sql(qq{SELECT fill('${q}_open', '$q', '{"max_in_flight": 1}')});
+	like(($node->psql('postgres', "BEGIN; SELECT take('${q}_open'); PREPARE TRANSACTION 'x'"))[2], qr/cannot PREPARE/, "$q: a place cannot be prepared");
+	$session = background($node);
+	is($session->query("BEGIN; SELECT take('${q}_open', '1 s')"), 1, "$q: and is free again");
+	is_woken("${q}_open", sub { $session->query('COMMIT') }, "$q: a waiter learns of a lease that was committed while it slept");
+	$session->quit;
+
 	sql(qq{SELECT fill('${q}_rate', '$q', '{"rate_limit": 3, "rate_interval": "1 h"}'), fill('${q}_undone', '$q', '{"rate_limit": 3, "rate_interval": "1 h"}')});
 	is(sql("SELECT take('${q}_rate'), finish('${q}_rate'); SELECT take('${q}_rate')"), "3|t\n0", "$q: a rate counts completed messages");
 	is(sql("BEGIN; SELECT take('${q}_undone'); ROLLBACK; SELECT take('${q}_undone')"), "3\n0", "$q: and deliveries that roll back");
@@ -82,6 +92,24 @@ foreach my $q ('work', 'log')
 	is(sql("SET statement_timeout = '2 min'; CALL queen.wait('${q}_undone', timeout => '1 h'); SELECT take('${q}_undone') > 0"), "t\nt", "$q: until the interval has passed");
 }
 is(sql("SELECT count(*) FROM queen.pop('log', 'other', 100, max_partitions => 100)"), 3, 'each group has its own limit');
+
+sql("SELECT take('work_open')");
+is_woken('work_open', sub { sql("SELECT queen.change_visibility(id, token, '10 ms') FROM held WHERE queue = 'work_open'") }, 'a waiter learns of a shortened lease');
+sql("DELETE FROM held WHERE queue LIKE '%open'");
+is(sql("SELECT take('log_open'); SELECT queen.release(token) FROM held WHERE queue = 'log_open'; SELECT take('log_open')"), "1\nt\n1", 'a release frees its place');
+is(sql("SELECT take('work_open'); SELECT queen.requeue(id, token) FROM held WHERE queue = 'work_open'; SELECT take('work_open')"), "1\nt\n1", 'so does a requeue');
+
+# The clock goes forward by two hours, and back again.
+sql(qq{SELECT fill('${_}_clock', '$_', '{"max_in_flight": 2}'), take('${_}_clock')}) foreach 'work', 'log';
+sql('CREATE TABLE expired AS TABLE held');
+set_clock(7200);
+is(sql("SELECT take('work_rate'), take('log_rate')"), '0|0', 'a clock that jumps forward does not refill rates');
+is(sql("SELECT take('work_clock'), take('log_clock')"), '2|2', 'it ends leases, and frees their places once');
+set_clock(-7200);
+is(sql("SELECT sum(take(q)) FROM unnest('{work_rate, log_rate, work_clock, log_clock}'::text[]) q"), 0, 'a clock that jumps back frees nothing');
+sql("DELETE FROM held WHERE queue LIKE '%clock' AND token IN (SELECT token FROM expired)");
+is(sql("SELECT finish('${_}_clock'); SELECT take('${_}_clock')"), "t\n1", "$_: and loses no place") foreach 'work', 'log';
+set_clock(0);
 
 sql(q{SELECT fill('log_late', 'log', '{"max_in_flight": 2}')});
 my $late = sql("SELECT lease FROM queen.pop('log_late', partition => 'p1', lease_time => '1 s')");
@@ -112,6 +140,11 @@ sql(q{SELECT queen.create_queue('retries', 'work', '{"retry_delay": 0}');
 	SELECT queen.configure('retries', '{"max_in_flight_per_key": 1}'); SELECT take('retries')});
 is(sql("SELECT count(*) FROM queen.messages WHERE last_error = 'down' AND state = 'IN_FLIGHT'; SELECT count(*) FROM queen.verify()"), "101\n0",
 	'retries of a key at its limit are moved out of the way');
+sql(q{SELECT fill('retried', 'work', '{}'); SELECT queen.reject(message_id, receipt) FROM queen.dequeue('retried', 20);
+	SELECT queen.configure('retried', '{"max_in_flight_per_key": 1}'); SELECT take('retried')});
+is(limits('retried'), "k0|max_in_flight_per_key|1|\nk1|max_in_flight_per_key|1|\n||2|", 'the view names keys that have only retries waiting');
+sql(q{SELECT queen.configure('retried', '{"max_in_flight_per_key": 2, "max_in_flight": 2}')});
+is(limits('retried'), '|max_in_flight|2|', 'and applies new limits before any consumer has');
 sql(q{SELECT queen.configure('retries', '{"max_in_flight_per_key": null}')});
 is(sql("SELECT attempt, count(*) FROM queen.dequeue('retries', 500) GROUP BY 1"), '2|499', 'and keep their attempts');
 
@@ -178,12 +211,25 @@ finish_load(load($node, '-c 4 -t 100', add => "SET queen.flush_timeout = 0;\nSEL
 	'producers replace the same jobs');
 is(sql("SELECT take('racing')"), 5, 'one of each remains');
 
+sql('CREATE DATABASE updated');
+is($node->safe_psql('updated', q{CREATE EXTENSION queen VERSION '1.0';
+	SELECT count(*) FROM queen.enqueue_batch('w', '[1, 2]'); SELECT count(queen.push('l', '0', p)) FROM unnest('{a, b}'::text[]) p;
+	SELECT count(*) FROM queen.dequeue('w', 1, '1 h'), queen.pop('l', lease_time => '1 h');
+	ALTER EXTENSION queen UPDATE;
+	SELECT count(queen.configure(q, '{"max_in_flight": 1}')) FROM unnest('{w, l}'::text[]) q;
+	SELECT count(*) FROM queen.dequeue('w'); SELECT count(*) FROM queen.pop('l')}), "2\n2\n1\n2\n0\n0", 'leases from version 1.0 count');
+
 $node->append_conf('postgresql.conf', 'queen.limits_size = 64kB');
 $node->restart;
 sql("SELECT count(queen.enqueue('many', '0', key => (i / 2)::text)) FROM generate_series(0, 1999) i");
 is(sql("SELECT count(DISTINCT headers) FROM queen.dequeue('many', 1000, '1 h')"), 1000, 'keys that do not fit into memory take turns, too');
 like(($node->psql('postgres', q{SELECT queen.configure('many', '{"max_in_flight": 5000}'); SELECT take('many')}))[2],
 	qr/Increase queen.limits_size/, 'leases that do not fit cause a warning');
+my $fill = q{SELECT queen.create_queue('many', 'work', '{"max_in_flight": 5000}'); SELECT count(queen.enqueue('many', '0')) FROM generate_series(1, 1000)};
+my @taken = map { sql("SELECT queen.drop_queue('many'); CALL queen.maintain(); $fill"); sql("SELECT take('many')") } 1, 2;
+cmp_ok($taken[1], '>', 0.9 * $taken[0], 'the clean-up frees the places of a dropped queue');
+is(sql("SELECT name, sum(messages) FROM queen.recent_deliveries JOIN queen.queues USING (queue_id) WHERE name LIKE 'work%rate' GROUP BY 1"), 'work_rate|3',
+	'and keeps the deliveries that still count');
 is(sql('SELECT count(*) FROM queen.verify()'), 0, 'the tables are consistent');
 
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''");

@@ -294,6 +294,61 @@ TEST(Ledger, RatesHoldInEveryWindowWhateverTheWallClockDoes)
 	}
 }
 
+TEST(Ledger, SteadyDeliveriesUnderAMonthlyRateFit)
+{
+	constexpr Micros second = 1'000'000;
+	constexpr Micros month = second * 31 * 86400;
+	std::vector<Int> memory(131072); /* 1 MB */
+	Ledger &ledger = *create(memory.data(), memory.size() * sizeof(Int));
+	Now now = {};
+	const auto scope = [&]() -> Scope & { return *scope_enter(ledger, {1, 1, 1, 0}, now); };
+
+	load_end(ledger, scope(), {load_begin(ledger, scope()), {{0, 1'000'000, month}, {}}, 1, {}, {}}, now);
+	for (; now.steady < 2 * month; now.steady += 100 * second)
+	{
+		Pin pin = {1, 0, no_key, 0, false};
+		Int one = 1;
+
+		ASSERT_EQ(admit(ledger, scope(), pin, &one, now), Refusal::none) << now.steady;
+	}
+}
+
+TEST(Ledger, OnlyALeaseThatEndsBeforeARefusedConsumerLooksAgainWakesIt)
+{
+	Fixture f;
+	Pin pins[3] = {{1, 1, no_key, 0, false}, {2, 2, no_key, 0, false}, {3, 3, no_key, 0, false}};
+	Int one = 1;
+
+	f.set_limits({{3, 0, 0}, {}});
+	for (Pin &pin : pins)
+		ASSERT_EQ(admit(f.ledger, f.scope(), pin, &one, f.now), Refusal::none);
+	EXPECT_EQ(await_expiry(f.ledger, f.scope(), f.now), ledger::never);
+	unpin(f.ledger, f.scope(), pins[0], true, f.now.wall + 100);
+	EXPECT_FALSE(ends_before_awaited(f.ledger, f.scope(), 1)) << "nobody was refused";
+	ASSERT_EQ(refusal(f.ledger, f.scope(), 4, no_key), Refusal::in_flight);
+	EXPECT_EQ(await_expiry(f.ledger, f.scope(), f.now), 100);
+	unpin(f.ledger, f.scope(), pins[1], true, f.now.wall + 101);
+	unpin(f.ledger, f.scope(), pins[2], true, f.now.wall + 99);
+	EXPECT_FALSE(ends_before_awaited(f.ledger, f.scope(), 2));
+	EXPECT_TRUE(ends_before_awaited(f.ledger, f.scope(), 3));
+}
+
+TEST(Ledger, ARetiredScopeKeepsOnlyPinnedPlaces)
+{
+	Fixture f;
+	Pin pins[2] = {{1, 1, 7, 0, false}, {2, 2, 8, 0, false}};
+	Int one = 1;
+
+	f.set_limits({{9, 9, 1000}, {9, 9, 1000}});
+	for (Pin &pin : pins)
+		ASSERT_EQ(admit(f.ledger, f.scope(), pin, &one, f.now), Refusal::none);
+	unpin(f.ledger, f.scope(), pins[0], true, f.now.wall + 100);
+	retire(f.ledger, f.scope());
+	EXPECT_EQ(f.scope().usage.in_flight, 1);
+	unpin(f.ledger, f.scope(), pins[1], false, 0);
+	EXPECT_EQ(f.scope().entries, 0);
+}
+
 TEST(Ledger, OneScopeLeavesRoomForOthersAndIsRemovedWhenIdle)
 {
 	Fixture f;

@@ -105,6 +105,7 @@ struct Scope
 	Int version;	  /* of the limits; 0: not loaded */
 	Int loading;	  /* the tick at which an unfinished load began, or 0 */
 	Micros loaded_at; /* steady */
+	Micros awaited;	  /* wall; see await_expiry */
 	bool lifted;	  /* see lift_limits */
 	bool too_large;	  /* the last load did not fit */
 	bool refused;	  /* since the last load */
@@ -207,14 +208,23 @@ void expire(Ledger &ledger, Scope &scope, Now now) noexcept;
 /* The time from now until expire has something to do, or never. */
 Micros next_expiry(const Ledger &ledger, const Scope &scope, Now now) noexcept;
 
-/* For monitoring: the state of a key, or with no_key of the scope. */
+/* The same for a consumer that will sleep so long. A lease that is committed meanwhile may end sooner. */
+Micros await_expiry(const Ledger &ledger, Scope &scope, Now now) noexcept;
+
+/* After unpin: would a refused consumer sleep past the end of this place's lease? */
+bool ends_before_awaited(const Ledger &ledger, const Scope &scope, Int id) noexcept;
+
+/* Remove everything but pinned places. For a scope that will deliver no more. */
+void retire(Ledger &ledger, Scope &scope) noexcept;
+
+/* For monitoring: the state of a key, or with no_key of the scope, under limits that may not be loaded yet. */
 struct Standing
 {
 	Usage usage;
 	Refusal refusal;
 	Int next_key; /* that has any usage, or no_key */
 };
-Standing standing(const Ledger &ledger, Scope &scope, Int key) noexcept;
+Standing standing(const Ledger &ledger, Scope scope, const Limits &limits, Int key) noexcept;
 
 /* What a load reads from the tables. */
 struct StoredLease

@@ -53,12 +53,15 @@ count_key(Ledger &ledger, Scope &scope, Int key, Usage change) noexcept
 
 /* ---- rates ---- */
 
-/* Deliveries that are close in time share an entry. Rounding up keeps the limit strict. */
+/*
+ * Deliveries that are close in time share an entry. Rounding up keeps the limit strict. It adds at most a second, unless
+ * the interval is so long that steady deliveries would then fill the memory.
+ */
 EntryId
 recent_id(const Scope &scope, Int key, Micros at) noexcept
 {
 	const Limit &limit = key == no_key ? scope.limits.total : scope.limits.per_key;
-	const Micros step = std::clamp<Micros>(limit.interval / 128, 1, 1'000'000);
+	const Micros step = std::max(std::clamp<Micros>(limit.interval / 128, 1, 1'000'000), limit.interval / 4096);
 
 	return entry_id(scope, key == no_key ? kind_recent : kind_key_recent, at - at % step + step, key);
 }
@@ -424,12 +427,39 @@ next_expiry(const Ledger &ledger, const Scope &scope, Now now) noexcept
 	return next;
 }
 
+Micros
+await_expiry(const Ledger &ledger, Scope &scope, Now now) noexcept
+{
+	const Micros delay = next_expiry(ledger, scope, now);
+
+	if (scope.refused)
+		scope.awaited = std::max(scope.awaited, delay == never ? never : now.wall + delay);
+	return delay;
+}
+
+bool
+ends_before_awaited(const Ledger &ledger, const Scope &scope, Int id) noexcept
+{
+	const Place *place = scope.awaited != 0 ? counted_place(ledger, scope, id) : nullptr;
+
+	return place != nullptr && place->pins == 0 && place->until != 0 && place->until < scope.awaited;
+}
+
+void
+retire(Ledger &ledger, Scope &scope) noexcept
+{
+	expire(ledger, scope, {never - 1, never});
+	entries_clear(ledger, scope, kind_ready);
+	entries_clear(ledger, scope, kind_parked);
+}
+
 Standing
-standing(const Ledger &ledger, Scope &scope, Int key) noexcept
+standing(const Ledger &ledger, Scope scope, const Limits &limits, Int key) noexcept
 {
 	const Entry *next = entry_from(ledger, scope, kind_key_usage, key + 1);
 	const Int next_key = next != nullptr ? next->key.major : no_key;
 
+	scope.limits = limits;
 	if (key == no_key)
 		return {scope.usage, refusal(ledger, scope, 0, key), next_key};
 	return {key_usage(ledger, scope, key), key_refusal(ledger, scope, 0, key), next_key};
