@@ -196,6 +196,7 @@ BEGIN
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_partitions r JOIN queen_node.departing_partitions USING (partition_id)
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_cursors r JOIN queen_node.departing_partitions USING (partition_id)
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_txns r JOIN queen_node.departing_partitions USING (partition_id)
+		UNION ALL SELECT queen_node.pack(r) FROM queen.job_keys r JOIN queen.queues q USING (log_id) WHERE queen.bucket(q.name) = ANY (d.buckets)
 		UNION ALL SELECT queen_node.pack(r) FROM queen.dead_letters r WHERE queen.bucket(r.queue, coalesce(r.partition, 'Default')) = ANY (d.buckets)
 			AND r.partition IS NOT NULL
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.forwarded r WHERE r.bucket = ANY (d.buckets))

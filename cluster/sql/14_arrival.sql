@@ -183,6 +183,10 @@ BEGIN
 	FROM queen_node.unpack(parcel, NULL::queen.dead_letters) r WHERE r.queue_id = 0 OR queue_ids ? r.queue_id::text ORDER BY r.dead_id;
 	PERFORM queen_node.seek_latest(group_ids, partition_ids);
 	PERFORM queen_node.unpack_timers(parcel);
+	-- the source keeps these for the jobs that stay there, so an older version may be here from an earlier move
+	INSERT INTO queen.job_keys AS k
+	SELECT queen_node.new_id(log_ids, r.log_id), r.key_hash, r.message_id, r.enqueued_at FROM queen_node.unpack(parcel, NULL::queen.job_keys) r
+	ON CONFLICT (log_id, key_hash) DO UPDATE SET message_id = excluded.message_id, enqueued_at = excluded.enqueued_at WHERE k.enqueued_at < excluded.enqueued_at;
 	INSERT INTO queen_node.forwarded SELECT * FROM queen_node.unpack(parcel, NULL::queen_node.forwarded);
 
 	-- its trigger makes the server forget what it knows of partitions, so that consumers find the new ones

@@ -8,6 +8,7 @@
 --   read     to all nodes; how: the query that merges their rows, which are %2$s, with the columns %1$s
 --   change   the same
 --   split    each element of an array to its node; how: the query that merges the rows of queen_proxy.each_NAME
+--   refuse   raises an error; how: its hint
 --   none     not generated
 
 -- A first push creates a queue on one node only. Options must hold on all.
@@ -46,7 +47,7 @@ DECLARE
 	body text;
 BEGIN
 	FOR f IN
-		SELECT l.routine AS name, p.oid::regproc AS routine, p.pronargs, p.proargtypes, p.proretset, r.route, r.how, c.names, s.source
+		SELECT l.routine AS name, p.oid::regproc AS routine, p.pronargs, p.proargtypes, p.proretset, p.prokind, r.route, r.how, c.names, s.source
 		FROM queen.list_rights() l JOIN pg_proc p ON p.proname = l.routine AND p.pronamespace = 'queen'::regnamespace
 		CROSS JOIN queen_proxy.install_columns(p.oid) c
 		LEFT JOIN (VALUES
@@ -101,8 +102,12 @@ BEGIN
 			('{count_messages}', 'read', $$
 				SELECT priority, sum(ready)::bigint, sum(in_flight)::bigint, sum(exhausted)::bigint, sum(expired)::bigint, min(oldest_at)
 				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
-			-- wait is in 35_consume.sql; the others concern a single server
-			('{wait, maintain, erase, notify_channel, list_rights}', 'none', NULL)
+			-- PL/Proxy cannot call a procedure that commits
+			('{erase}', 'refuse', 'Call queen.erase() on each node, once the outboxes are empty and while no buckets are moving.'),
+			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
+			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
+			-- wait is in 35_consume.sql
+			('{wait, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
@@ -118,6 +123,14 @@ BEGIN
 		IF f.route IS NULL THEN
 			RAISE EXCEPTION 'queen_cluster has no route for function queen.%', f.name USING ERRCODE = 'feature_not_supported',
 				HINT = 'Install the same version of both extensions.';
+		ELSIF f.route = 'refuse' THEN
+			EXECUTE format('CREATE %1$s queen_cluster.%2$s(%3$s) %4$s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %5$L;
+				COMMENT ON %1$s queen_cluster.%2$s IS %6$L',
+				CASE f.prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END, f.name, pg_get_function_arguments(f.routine),
+				'RETURNS ' || pg_get_function_result(f.routine),
+				format($$BEGIN RAISE EXCEPTION '%s() is not supported across nodes' USING ERRCODE = 'feature_not_supported', HINT = %L; END$$, f.name, f.how),
+				'Raises an error (0A000). ' || f.how);
+			CONTINUE;
 		END IF;
 		PERFORM queen_proxy.install_function(f.routine, true, f.source);
 		arguments := queen_proxy.install_parameters(1, f.pronargs);
@@ -198,7 +211,11 @@ BEGIN
 						wait := least(deadline - clock_timestamp(), wait);
 						EXIT WHEN wait <= '0' OR NOT queen_proxy.wait(queue, group_name, wait, partition_name);
 					END LOOP;
-				END$$, f.how, CASE f.name WHEN 'pop' THEN 'PERFORM queen_cluster.ack_all(ack) WHERE cardinality(ack) > 0;' END, respond);
+				END$$, f.how, CASE f.name WHEN 'pop' THEN $$
+					IF cardinality(ack) > 0 THEN
+						PERFORM queen_cluster.ack_all(ack);
+						wait := '0';
+					END IF;$$ END, respond);
 		WHEN 'read', 'change' THEN
 			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change');
 			body := format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments));

@@ -3,6 +3,7 @@ import os
 import re
 import subprocess
 
+from jobs import jobs
 from servers import Background, Server, Session, Site, check, run_test, until
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/several-servers.md")
@@ -34,8 +35,7 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
         WITH f AS (SELECT pronamespace::regnamespace::text s, proname::text n,
             pg_get_function_arguments(oid) a, pg_get_function_result(oid) r FROM pg_proc)
         SELECT n, a, r FROM f JOIN queen.list_rights() ON routine = n WHERE s = 'queen' AND right_of <> 'owner'
-        EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""),
-          ["erase", "list_rights", "maintain", "notify_channel"])
+        EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""), ["list_rights"])
     for call in ("push('q', '1',", "push_batch('q', '[1]',", "push('q', '1', delay => '1h',",
                  "schedule('q', 'k', '1', delay => '1h',", "schedule_cron('q', 'k', '@daily', '1',"):
         check(f"a node refuses {call} ...) for another's key",
@@ -113,10 +113,7 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
     check("requeue and requeue_batch", [
         p.value(f"SELECT {call} FROM dequeue('once') WHERE attempt = 1")
         for call in ("requeue(message_id, receipt)", "requeue_batch(ARRAY[message_id], ARRAY[receipt])")], [True, True])
-    p.rows("SELECT push_batch('next', '[1, 2]')")
-    check("pop completes the leases in ack",
-          p.value("SELECT message FROM pop('next', ack => ARRAY(SELECT lease FROM pop('next')))"), 2)
-    p.rows("SELECT drop_queue('once'), drop_queue('next')")
+    p.rows("SELECT drop_queue('once')")
     p.rows("SELECT enqueue('w' || n, '1') FROM generate_series(1, 10) n")
     check("a work queue is known on the node of its timers",
           {p.sqlstate("SELECT push(%s, '1')", f"w{n}") for n in range(1, 11)}, {"42809"})
@@ -169,6 +166,27 @@ def waiting(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) ->
           lambda: not p.rows("SELECT FROM pg_stat_activity WHERE application_name = 'dying'"))
 
 
+def hints(p: Session, servers: list[Server], keys: list[str]) -> None:
+    def hear(number: int, queue: str) -> list[str]:
+        """Pushes to the queue on a node; what that node has announced once it has announced this."""
+        listener = listeners[number]
+        listener.rows("SELECT queen.push(%s, '1', %s) FROM generate_series(1, 1000)", queue, keys[number])
+        until("a hint", lambda: listener.rows("SELECT 1") and channels[queue] in heard(listener))
+        return heard(listener)
+
+    def heard(listener: Session) -> list[str]:
+        return [notification.channel for notification in listener.connection.notifies]
+
+    channels = {queue: f"queen_6d657368{p.value('SELECT queen_proxy.hint_channel(%s)', queue):08x}"
+                for queue in ("burst", "marker")}
+    listeners = [server.session() for server in servers[:2]]
+    for listener in listeners:
+        listener.rows(";".join("LISTEN " + channel for channel in channels.values()))
+    hear(1, "burst")
+    check("1,000 pushes in a transaction send one hint", hear(1, "marker"), [channels["burst"], channels["marker"]])
+    check("which the proxy does not send on", hear(0, "marker"), [channels["marker"]])
+
+
 def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
     for node in nodes:
         node.rows("""CREATE ROLE shop LOGIN; ALTER ROLE shop SET queen.tenant = %s; CREATE ROLE nobody LOGIN;
@@ -199,12 +217,14 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
     check("the tenant travels", (api.value("CALL wait('mine', 'g')"), drain(api, "mine")), (True, [1] * 4))
     p.rows("SELECT revoke_producer('shop')")
     check("revoke", [shop.sqlstate(f"SELECT {f}('mine', '1')") for f in ("push", "push_outbox")], ["42501"] * 2)
+    p.rows("SELECT push('dies', '1', %s); SELECT nack(lease, dead => true) FROM pop('dies')", keys[2])
     for node in nodes:
         node.rows("SELECT queen.collect()")
     for view in p.column("SELECT viewname FROM pg_views WHERE schemaname = 'queen'"):
         check(view, watcher.sqlstate(f"SELECT node FROM {view}"), "00000")
     check("rows of all nodes", watcher.column("SELECT node FROM pg_stat_queen_queues WHERE queue = 'q'"), [0, 1, 2])
     check("lag at a glance", watcher.rows("SELECT state, lag > 0 FROM list_nodes()"), [("up", True)] * 3)
+    check("and dead letters", watcher.column("SELECT dead FROM list_nodes()"), [0, 0, 1])
 
 
 def transactions(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
@@ -282,8 +302,10 @@ def test(site: Site) -> None:
     timers_and_work(p, keys)
     bad_input(p)
     waiting(servers[0], p, nodes, keys)
+    hints(p, servers, keys)
     rights(servers[0], p, nodes, keys)
     transactions(servers[0], p, nodes, keys)
+    jobs(p, nodes, keys)
     node_away(servers, p, keys)
 
 

@@ -24,6 +24,7 @@ def fill(p: Session) -> None:
             queen_cluster.schedule('q', k, 'null', delay => '1 day', partition => k),
             queen_cluster.schedule_cron('q', k, '@every 100h', '{}', partition => k)
         FROM generate_series(1, 20) n, concat(n) k;
+        SELECT queen_cluster.create_queue('slow', 'work', '{"max_in_flight": 1}');
         SELECT queen_cluster.subscribe('q', 'late', 'latest');
         SELECT queen_cluster.nack(lease, dead => true)
         FROM generate_series(1, 20) n, queen_cluster.pop('q', 'g', 1, n::text);
@@ -132,6 +133,9 @@ def test(site: Site) -> None:
     check("messages, positions, timers, rules, dead letters and dedup keys move", p.column(STATE), state)
     check("also in several parcels", (p.column(big), p.value("SELECT queen_cluster.node_of('big', 'a')")), (large, 1))
     check("options move", nodes[1].session().value("SELECT queen.configure('q', '{}')")["compression"], "none")
+    check("and limits hold on the new node", nodes[1].session().column("""
+        SELECT queen.enqueue_batch('slow', '[1, 2]'); SELECT message FROM queen.dequeue('slow', 2)"""), [1])
+    p.rows("SELECT queen_cluster.drop_queue('slow')")
     for call in ("push('q', '1', 'a')", "subscribe('q', 'new')", "count_timers('q')"):
         check(f"a proxy that lacks a node refuses {call}", stale.sqlstate("SELECT queen_cluster." + call), "55000")
     join(stale, nodes)
