@@ -9,7 +9,7 @@ groups:
         for: 10m
         annotations:
           summary: "Messages of queue {{ $labels.queue }}{{ with $labels.consumer_group }} for group {{ . }}{{ end }} have waited for more than ten minutes"
-          description: "There are too few consumers, or they fail. Raise the limit for queues with the option delayed_processing."
+          description: "There are too few consumers, they fail, or the queue is at a limit (pg_stat_queen_limits). Raise the threshold for queues with the option delayed_processing."
 
       - alert: QueenNothingIsCompleted
         expr: |
