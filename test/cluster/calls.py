@@ -110,9 +110,6 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
           [False, True, True])
     check("duplicate jobs meet on one node",
           p.value("SELECT count(DISTINCT enqueue('once', '1', dedup_key => 'x')) FROM generate_series(1, 20)"), 1)
-    check("requeue and requeue_batch", [
-        p.value(f"SELECT {call} FROM dequeue('once') WHERE attempt = 1")
-        for call in ("requeue(message_id, receipt)", "requeue_batch(ARRAY[message_id], ARRAY[receipt])")], [True, True])
     p.rows("SELECT drop_queue('once')")
     p.rows("SELECT enqueue('w' || n, '1') FROM generate_series(1, 10) n")
     check("a work queue is known on the node of its timers",
@@ -273,6 +270,9 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     check("and warn", any("WARNING" in n and "node 1" in n for n in fresh.connection.notices))
     check("but not for a new group", fresh.sqlstate("SELECT pop('away', 'new')"), "08001")
     check("enqueues go on", p.sqlstate("SELECT enqueue('w', '1') FROM generate_series(1, 30)"), "00000")
+    check("except those that only one node may take",
+          [p.sqlstate(f"SELECT enqueue(%s, '1', {argument} => '1h')", keys[1])
+           for argument in ("key", "dedup_key", "delay")], ["08001"] * 3)
     check("list_nodes", p.column("SELECT state FROM list_nodes()"), ["up", "away", "up"])
     check("views go on", p.column("SELECT node FROM pg_stat_queen_collector"), [0, 2])
     p.rows("SELECT push_outbox('away', to_jsonb(n), %s) FROM generate_series(1, 3) n", keys[1])
@@ -305,7 +305,10 @@ def test(site: Site) -> None:
     hints(p, servers, keys)
     rights(servers[0], p, nodes, keys)
     transactions(servers[0], p, nodes, keys)
-    jobs(p, nodes, keys)
+    for node in nodes:
+        node.rows("CREATE ROLE own LOGIN")
+    p.rows("SELECT grant_producer('own', queue_prefix => 'own'), grant_consumer('own', queue_prefix => 'own')")
+    jobs(p, connect(servers[0]), connect(servers[0], "own"), nodes, keys)
     node_away(servers, p, keys)
 
 

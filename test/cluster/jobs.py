@@ -7,17 +7,19 @@ from servers import Session, check, until
 class Queue:
     """A new queue. Its home is the node of its default partition."""
 
+    mover: Session      # a session of its own, so that a move leaves the others with an old map
+
     def __init__(self, p: Session, name: str, kind: str = "work", **options: object) -> None:
         self.p, self.name = p, name
         p.rows("SELECT create_queue(%s, %s, %s)", name, kind, json.dumps(options))
 
     def home(self) -> int:
-        return int(self.p.value("SELECT node_of(%s)", self.name))
+        return int(self.mover.value("SELECT queen_proxy.refresh_map(false); SELECT node_of(%s)", self.name))
 
     def move(self) -> None:
         source = self.home()
-        self.p.rows("""SELECT queen_proxy.move_buckets(%s, %s, ARRAY[bucket(%s)], '0');
-            SELECT queen_proxy.refresh_map(false)""", source, (source + 1) % 3, self.name)
+        self.mover.rows("SELECT queen_proxy.move_buckets(%s, %s, ARRAY[bucket(%s)], '0')",
+                        source, (source + 1) % 3, self.name)
 
     def enqueue(self, message: int, arguments: str) -> str:
         return str(self.p.value(f"SELECT enqueue(%s, '{message}', {arguments})", self.name))
@@ -65,12 +67,13 @@ def keys_and_limits(p: Session) -> None:
           [True, True, False, True, True, True])
 
     q = Queue(p, "one at a time", "log", max_in_flight=1)
-    neighbour = p.value("""SELECT min(n::text) FROM generate_series(1, 99) n
+    neighbour = q.mover.value("""SELECT min(n::text) FROM generate_series(1, 99) n
         WHERE node_of('q', n::text) = %s AND bucket('q', n::text) <> bucket(%s)""", q.home(), q.name)
     pop = "SELECT message FROM pop(%s, partition => %s, lease_time => '1h')"
     p.rows("SELECT push(%s, '1'), push(%s, '2', %s)", q.name, q.name, neighbour)
     check("a limit of a log queue", [p.column(pop, q.name, name) for name in ("Default", neighbour)], [[1], []])
     q.move()
+    p.rows("SELECT queen_proxy.refresh_map(false)")     # a pop of a named partition trusts its map for a second
     check("holds on each node", p.column(pop, q.name, "Default"), [1])
     until("the old node no longer counts the lease that the move has revoked", lambda: p.rows(pop, q.name, neighbour))
 
@@ -136,7 +139,19 @@ def erasing(p: Session, nodes: list[Session]) -> None:
           ([(2, [3])], 0))
 
 
-def jobs(p: Session, nodes: list[Session], keys: list[str]) -> None:
+def with_grants(p: Session, role: Session) -> None:
+    """The role may produce and consume in queues whose names begin with own."""
+    q = Queue(p, "own jobs", max_in_flight_per_key=1)
+    role.rows("SELECT enqueue('own jobs', '1', key => 'a', dedup_key => 'x'), push_batch('own log', '[1, 2]')")
+    for call in ("requeue(message_id, receipt)", "requeue_batch(ARRAY[message_id], ARRAY[receipt])"):
+        check(f"a consumer may {call}", role.value(f"SELECT {call} FROM dequeue(%s) WHERE attempt = 1", q.name))
+    check("and pop with ack",
+          role.value("SELECT message FROM pop('own log', ack => ARRAY(SELECT lease FROM pop('own log')))"), 2)
+
+
+def jobs(p: Session, mover: Session, role: Session, nodes: list[Session], keys: list[str]) -> None:
+    Queue.mover = mover
+    with_grants(p, role)
     keys_and_limits(p)
     duplicates(p)
     pop_with_ack(p, keys)

@@ -158,6 +158,7 @@ def test(site: Site) -> None:
         thread.result()
 
     print(f"# {load.total()} messages; failed pushes: {dict(load.push_errors)}")
+    check("the kills have hit producers and consumers", (bool(load.push_errors), load.deaths_wanted), (True, 0))
     check("the buckets are spread evenly", p.column("SELECT buckets FROM queen_cluster.list_nodes()"), [256] * 4)
     check("nothing is lost", (len(load.seen), load.sent - load.seen), (KEYS, {}))
     check("nothing is out of order or delivered after its ack", load.faults, {})
