@@ -44,7 +44,11 @@ TEST(OrderedMap, AgreesWithStdMap)
 
 struct Fixture
 {
-	std::vector<Int> memory = std::vector<Int>(16384);
+	explicit Fixture(std::size_t words = 16384) : memory(words)
+	{
+	}
+
+	std::vector<Int> memory;
 	Ledger &ledger = *create(memory.data(), memory.size() * sizeof(Int));
 	Now now = {1'000'000'000, 1'000'000};
 	std::mt19937 random;
@@ -365,6 +369,21 @@ TEST(Ledger, OneScopeLeavesRoomForOthersAndIsRemovedWhenIdle)
 		(void) f.scope(2);
 	EXPECT_EQ(f.ledger.scopes.size(), 1U);
 	EXPECT_EQ(f.ledger.entries.size(), 0U);
+}
+
+TEST(Ledger, ManyFullScopesLeaveRoomForASmallOne)
+{
+	Fixture f(1 << 19);
+
+	for (Int id = 1; id <= 20; id++)
+	{
+		f.set_limits({{}, {0, 1, 1000}}, id);
+		for (Int key = 1; f.deliver(key, id) == Refusal::none;)
+			key++;
+	}
+	f.set_limits({{}, {0, 1, 1000}}, 21);
+	for (Int key = 1; key <= 50; key++)
+		ASSERT_EQ(f.deliver(key, 21), Refusal::none);
 }
 
 TEST(Ledger, OverlappingTurnsHideNoMessage)

@@ -48,13 +48,19 @@ entry_from(const Ledger &ledger, const Scope &scope, Kind kind, Int major = INT6
 	return entry != nullptr && entry->key.prefix == id.prefix ? entry : nullptr;
 }
 
-/* May a call add entries? A scope gets at most half of what the others leave. No call adds more than the margin. */
+/*
+ * May a call add entries? A scope gets at most half of what the others leave, and the last eighth is only for small
+ * scopes, so that a few large ones cannot stop all others. No call adds more than the margin.
+ */
 inline bool
 has_room(const Ledger &ledger, const Scope &scope) noexcept
 {
 	constexpr Int margin = 8;
+	constexpr Int small = 128;
+	const Int room = ledger.entries.room();
+	const Int reserved = scope.entries < small ? 0 : (room + ledger.entries.size()) / 8;
 
-	return scope.entries + margin <= ledger.entries.room();
+	return scope.entries + margin <= room && reserved < room;
 }
 
 inline Entry *
