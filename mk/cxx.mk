@@ -38,5 +38,5 @@ queen_cxx_is_clang = $(eval queen_cxx_is_clang := $(findstring clang,$(shell $(C
 override CXXFLAGS := $(call queen_accepted,$(call queen_joined,$(CXXFLAGS))) $(queen_cxxflags)
 override CPPFLAGS := $(call queen_joined,$(CPPFLAGS))
 
-queen_server_cppflags = $(patsubst -I%,-isystem%,$(filter-out -I. -I./ -I$(srcdir),$(CPPFLAGS)))
+queen_server_cppflags = $(patsubst -I%,-isystem%,$(filter-out -I. -I./ -I$(srcdir),$(CPPFLAGS))) -idirafter $(here)/mk/include
 queen_core_cppflags = $(filter-out -I% -isystem%,$(CPPFLAGS))

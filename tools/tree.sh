@@ -51,8 +51,8 @@ module=$TOP/test/modules/queen_test
 if [ -f "$module/Makefile" ]; then
 	mk -s -C "$module" clean >/dev/null # small, and nothing there knows which compiler and server it was built for
 	cc=$(pg --cc)
-	if command -v "${cc%% *}" >/dev/null; then cc=; fi # a server from elsewhere names a compiler that is not here
-	install_into -C "$module" ${cc:+CC=cc}
+	if command -v "${cc%% *}" >/dev/null; then cc=; fi # a server from elsewhere names a compiler that is not here, and its options
+	install_into -C "$module" ${cc:+CC=cc "CFLAGS=-O2 -fno-strict-aliasing -fwrapv -idirafter ../../../mk/include"}
 fi
 
 [ "$("$dir$bin/pg_config" --pkglibdir)" -ef "$dir$lib" ] ||
