@@ -39,7 +39,7 @@ for set in "$@"; do
 		bench) parts+=("${build[@]}" psycopg2 plproxy pgq3) ;;
 		demo | soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
-		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
+		examples) parts+=(ruby php go go-otel java django sqlalchemy rails laravel spring) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		versions) parts+=(debootstrap) ;;
 		lintian) parts+=(lintian) ;;
@@ -101,7 +101,7 @@ works() {
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
-		ruby | php | go | java) /usr/bin/python3 -B test/examples/run.py --has "$1" ;;
+		ruby | php | go | go-otel | java) /usr/bin/python3 -B test/examples/run.py --has "$1" ;;
 		django | sqlalchemy | rails | laravel | spring) /usr/bin/python3 -B test/docs/examples.py --has "$1" ;;
 		pgbouncer) runs "$unpacked/sbin/pgbouncer" ;;
 		exporter) runs "$unpacked/bin/prometheus-postgres-exporter" ;;
@@ -186,6 +186,7 @@ for part in "${missing[@]}"; do
 		ruby) packages+=(ruby ruby-pg) ;;
 		php) packages+=(php-cli php-pgsql php-curl) ;;
 		go) packages+=(golang-go golang-github-jackc-pgx-v4-dev) ;;
+		go-otel) packages+=(golang-opentelemetry-otel-dev) ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		django | sqlalchemy) packages+=("python3-$part" python3-psycopg2) ;;
 		rails) packages+=(ruby ruby-activerecord ruby-pg) ;;

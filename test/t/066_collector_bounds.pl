@@ -4,49 +4,14 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use Clock;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 use Time::HiRes qw(sleep);
 
-# The server's clock: gettimeofday plus an offset in seconds, from a file that all its processes share.
-my $dir = PostgreSQL::Test::Utils::tempdir;
-append_to_file("$dir/clock.c", <<'C');
-#include <fcntl.h>
-#include <stdlib.h>
-#include <sys/mman.h>
-#include <time.h>
-#include <sys/time.h>
-
-int gettimeofday(struct timeval *restrict tv, void *restrict tz)
-{
-	static const volatile long *offset;
-	struct timespec now;
-
-	(void) tz;
-	if (offset == NULL)
-	{
-		offset = mmap(NULL, sizeof(long), PROT_READ, MAP_SHARED, open(getenv("CLOCK_OFFSET"), O_RDONLY), 0);
-		if (offset == MAP_FAILED)
-			abort();
-	}
-	clock_gettime(CLOCK_REALTIME, &now);
-	tv->tv_sec = now.tv_sec + *offset;
-	tv->tv_usec = now.tv_nsec / 1000;
-	return 0;
-}
-C
-my $clock = sub { open(my $file, '+<', "$dir/offset") or die $!; syswrite($file, pack('q', $_[0])); close($file) };
-append_to_file("$dir/offset", pack('q', 0));
-system_or_bail('cc', '-shared', '-fPIC', '-o', "$dir/clock.so", "$dir/clock.c");
-
-my $node;
-{
-	local $ENV{CLOCK_OFFSET} = "$dir/offset";
-	local $ENV{LD_PRELOAD} = "$dir/clock.so";
-	$node = new_node('collector_bounds', settings => "queen.databases = 'postgres, d1'\nautovacuum = off\n");
-}
+my $node = with_clock(sub { new_node('collector_bounds', settings => "queen.databases = 'postgres, d1'\nautovacuum = off\n") });
 my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres', $what) };
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf()') };
 my $record = 'queen.pg_stat_queen_collector';
@@ -79,14 +44,14 @@ is($sql->($state), 'collected', 'and says that it does');
 
 # ---- the clock is set back by an hour ----
 
-$clock->(-3600);
+set_clock(-3600);
 my $attempts = $sql->("SELECT attempts FROM $record");
 sleep 4;
 cmp_ok($sql->("SELECT attempts FROM $record") - $attempts, '>=', 2, 'where the clock is set back, collections go on');
 is($sql->("SELECT collected_at BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp() FROM $record"), 't', 'and what they find is shown');
 $set->('queen.collect_interval = 0');
 sleep 1.2;
-$clock->(-7200);
+set_clock(-7200);
 my $age = $sql->("SELECT snapshot_age FROM $record");
 sleep 1;
 cmp_ok($sql->("SELECT snapshot_age FROM $record"), '>', $age + 0.9, 'what is shown grows older, whatever the clock says');
