@@ -6,7 +6,7 @@
 #include "hotlist/journal.h"
 #include "hotlist/pool.h"
 #include "log/names/event_counts.h"
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/names/node.h"
 #include "log/names/push_feed.h"
 #include "log/pending/timer_wakeup.h"

@@ -5,7 +5,7 @@
  */
 #include "admission/rate_rows.h"
 
-#include "server/sweep.h"
+#include "server/expired_rows.h"
 
 namespace queen
 {

@@ -4,7 +4,7 @@
  * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction; README.md describes the waits.
  * Runs in backends, list_crons also on a standby.
  */
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/names/queues.h"
 #include "log/push/headers.h"
 #include "log/push/push_message.h"

@@ -3,7 +3,7 @@
  *
  * Raises. Locks: the timers' rows, to the end of the transaction; see README.md for who waits. Runs in backends.
  */
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/push/headers.h"
 #include "log/push/push_later.h"
 #include "log/push/push_message.h"

@@ -7,7 +7,7 @@
 #include "log/names/queues.h"
 #include "log/push/dedup.h"
 #include "server/containers.h"
-#include "server/sweep.h"
+#include "server/expired_rows.h"
 
 namespace queen
 {

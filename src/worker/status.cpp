@@ -4,7 +4,7 @@
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
 #include "hotlist/pool.h"
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "monitor/snapshot.h"
 #include "server/loading.h"
 #include "server/relations.h"

@@ -3,7 +3,7 @@
  *
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/push/headers.h"
 #include "log/push/push_later.h"
 #include "log/push/push_message.h"

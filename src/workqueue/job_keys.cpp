@@ -10,7 +10,7 @@
 #include "workqueue/job_keys.h"
 
 #include "log/pending/timer_rows.h"
-#include "server/sweep.h"
+#include "server/expired_rows.h"
 #include "server/timed_wait.h"
 #include "server/uuids.h"
 #include "workqueue/keys.h"

@@ -8,7 +8,7 @@
 
 #include "log/names/event_counts.h"
 #include "log/names/find_or_create.h"
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/names/queues.h"
 #include "server/containers.h"
 

@@ -8,7 +8,7 @@
 
 #include "hotlist/journal.h"
 #include "log/names/find_or_create.h"
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 
 namespace queen
 {

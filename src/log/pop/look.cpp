@@ -4,7 +4,7 @@
 #include "log/pop/look.h"
 
 #include "log/names/group_creator.h"
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/pop/candidates.h"
 #include "log/pop/dispatch.h"
 #include "log/pop/ring_walk.h"

@@ -5,7 +5,7 @@
  * Runs in backends.
  */
 #include "core/key_hash.h"
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/push/dedup.h"
 #include "log/push/headers.h"
 #include "log/push/push_later.h"

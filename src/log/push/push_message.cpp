@@ -6,7 +6,7 @@
 #include "log/push/push_message.h"
 
 #include "core/uuid7.h"
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 #include "log/names/node.h"
 #include "log/names/queues.h"
 #include "log/push/flush.h"

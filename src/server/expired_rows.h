@@ -1,8 +1,8 @@
 /*
- * sweep.h: deleting expired rows of a table that has no index on their time. Raises; skips locked rows.
+ * expired_rows.h: deleting expired rows of a table that has no index on their time. Raises; skips locked rows.
  */
-#ifndef QUEEN_SERVER_SWEEP_H
-#define QUEEN_SERVER_SWEEP_H
+#ifndef QUEEN_SERVER_EXPIRED_ROWS_H
+#define QUEEN_SERVER_EXPIRED_ROWS_H
 
 #include "server/table_access.h"
 

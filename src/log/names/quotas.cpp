@@ -1,9 +1,9 @@
 /*
- * limits.cpp: queen.max_queues, queen.max_groups and queen.max_new_partitions. See limits.h.
+ * quotas.cpp: queen.max_queues, queen.max_groups and queen.max_new_partitions. See quotas.h.
  *
  * Raises. Locks: the tables, for reading. Runs in backends and workers.
  */
-#include "log/names/limits.h"
+#include "log/names/quotas.h"
 
 #include "log/names/groups.h"
 #include "server/settings.h"

@@ -1,9 +1,9 @@
 /*
- * limits.h: limits on queues, groups and new partitions. They bound a tenant's use of what all tenants share: memory
+ * quotas.h: limits on queues, groups and new partitions. They bound a tenant's use of what all tenants share: memory
  * for statistics and the hot-list, and partition ids.
  */
-#ifndef QUEEN_LOG_NAMES_LIMITS_H
-#define QUEEN_LOG_NAMES_LIMITS_H
+#ifndef QUEEN_LOG_NAMES_QUOTAS_H
+#define QUEEN_LOG_NAMES_QUOTAS_H
 
 #include "log/names/queues.h"
 
