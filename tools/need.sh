@@ -85,7 +85,7 @@ works() {
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;
 		client) runs "$(pg --bindir)"/{psql,pg_dump} "$(dirname "$(pg --pgxs)")/../test/regress/pg_regress" ;;
-		headers) includes postgres.h -I"$(pg --includedir-server)" ;;
+		headers) includes postgres.h -I"$(pg --includedir-server)" -idirafter "$TOP/mk/include" ;;
 		zstd) includes zstd.h && links -lzstd ;;
 		libpq) includes libpq-fe.h -idirafter "$(pg --includedir)" && links -L"$(pg --libdir)" -lpq ;;
 		# Debian has it for its own servers of these versions; elsewhere the cluster's tests are skipped
