@@ -5,7 +5,7 @@ CREATE FUNCTION queen.enqueue(queue text, message jsonb, priority text DEFAULT '
 	key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue';
 COMMENT ON FUNCTION queen.enqueue(text, jsonb, text, interval, jsonb, interval, timestamptz, text, text, text) IS
-'Adds a message to a work queue when the transaction commits, and returns its id (UUIDv7).
+'Adds a message to a work queue, and returns its id (UUIDv7). Other sessions see the message after the commit.
 
 Arguments:
   queue: the work queue, which the first call creates
@@ -45,7 +45,7 @@ After max_delivery_attempts deliveries a message becomes a dead letter. One call
 CREATE FUNCTION queen.acknowledge(message_id uuid, receipt uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_acknowledge';
 COMMENT ON FUNCTION queen.acknowledge(uuid, uuid) IS
-'Completes a message that was delivered with this receipt: returns true and deletes the message when the transaction commits. Returns false, and does nothing, if it was acknowledged before, its visibility has expired, or there is no such message or receipt. In the transaction that does the work this gives exactly-once effects.
+'Completes a message that was delivered with this receipt: returns true and deletes the message when the transaction commits. Returns false, and does nothing, if it was acknowledged before, its visibility has expired, or there is no such message or receipt. Call it in the transaction that does the work, so that the message takes effect exactly once.
 
 Waits for a transaction that is using the message, such as a queen.change_visibility of another session. So do the other functions that take a receipt.';
 

@@ -14,7 +14,7 @@ CREATE VIEW queen.pg_stat_queen_workers AS
 		s.last_sqlstate, s.last_error
 	FROM queen.stat_workers() s LEFT JOIN pg_catalog.pg_database d ON d.oid OPERATOR(pg_catalog.=) s.database;
 COMMENT ON VIEW queen.pg_stat_queen_workers IS
-'One row for each task of each background worker, of all databases, and one without a task for a worker that is not running or has none. Counters begin when the process starts. No row if queen is not preloaded.';
+'One row for each task of each background worker, in all databases. A worker that is not running, or has no tasks, has one row without a task. Counters begin when the process starts. No row if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.database IS 'Null for the launcher, which serves all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.worker IS 'launcher (starts the others), keeper (clean-up and statistics), or pulse (timers and waiting consumers).';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.state IS 'running, starting, leaving or absent; resting (it has failed and is started again at next_start); no slot (max_worker_processes is too small); evicted (the database is being dropped, copied, renamed or moved).';

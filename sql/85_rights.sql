@@ -129,7 +129,7 @@ CREATE TYPE queen.queue_grant AS (
 	consumer_group  text
 );
 COMMENT ON TYPE queen.queue_grant IS
-'A right that a role has been granted. If the role was granted a single function, right_of is its name. A null in queue, queue_prefix or consumer_group means no restriction. Queen marks a role as limited by granting it USAGE on this type. Such a role may use only the queues that queen.list_grants() shows.';
+'A right that a role has been granted. If the role was granted a single function, right_of is its name. A null in queue, queue_prefix or consumer_group means no restriction. To record that a role is limited to some queues, queen grants it USAGE on this type. Such a role may use only the queues that queen.list_grants() shows.';
 
 CREATE FUNCTION queen.change_rights(role text, right_of text, give boolean, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
