@@ -23,7 +23,7 @@ trap 'remove_systems; rm -f "$log"' EXIT
 checked() {
 	local name=$1 out
 	shift
-	if out=$("$@" 2>&1); then say "ok $name"; else say "not ok $name" && tail -n 40 <<<"$out" | sed 's/^/    /' && return 1; fi
+	if out=$("$@" 2>&1); then say "ok $name"; else say "not ok $name" && tail -n 40 <<<"$out" | cut -c 1-200 | sed 's/^/    /' && return 1; fi
 }
 
 # put FILE…: into the system, with the scripts of this directory
@@ -56,7 +56,7 @@ part_package() {
 old_release=154046b
 build_old() {
 	local old=$1
-	mkdir -p "$old" && git archive "$old_release" | tar -x -C "$old" && cp -R debian "$old/" && cp tools/deb.sh "$old/tools/" &&
+	mkdir -p "$old/examples" && git archive "$old_release" | tar -x -C "$old" && cp -R debian "$old/" && cp tools/deb.sh "$old/tools/" &&
 		sed -i '1,/^ -- /d' "$old/debian/changelog" && "$old/tools/deb.sh"
 }
 
