@@ -57,7 +57,7 @@ COMMENT ON FUNCTION queen.acknowledge_batch(uuid[], uuid[]) IS
 CREATE FUNCTION queen.change_visibility(message_id uuid, receipt uuid, visibility interval)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_visibility';
 COMMENT ON FUNCTION queen.change_visibility(uuid, uuid, interval) IS
-'Sets the deadline of a delivered message to now plus visibility (0 to 6 h), and returns the new deadline. It may be earlier than the old one. 0 gives it back at once, but unlike queen.requeue counts the attempt. Returns null, and does nothing, where queen.acknowledge would return false.';
+'Sets the deadline of a delivered message to now plus visibility (0 to 6 h), and returns the new deadline. It may be earlier than the old one. A visibility of 0 gives the message back at once. Unlike with queen.requeue, the attempt still counts. Returns null, and does nothing, where queen.acknowledge would return false.';
 
 CREATE FUNCTION queen.reject(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reject';

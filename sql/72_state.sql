@@ -27,7 +27,7 @@ COMMENT ON FUNCTION queen.stat_rollup() IS 'The row of pg_stat_queen_rollup; nul
 CREATE VIEW queen.pg_stat_queen_rollup AS
 	SELECT s.* FROM queen.stat_rollup() s WHERE s.failures IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_rollup IS
-'Message counts of work queues that were wrong, of all databases since the server started. All zero unless somebody changes queen''s tables or disables their triggers. No row if queen is not preloaded.';
+'Shows how often the message counts of work queues were found to be wrong, in all databases, since the server started. All zero unless somebody changes queen''s tables or disables their triggers. No row if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.failures IS 'Transactions that failed because a count would have fallen below zero (QN003).';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.rebuilds IS 'Queues whose messages were counted again because of that.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.mended IS 'Counts that were corrected, each of one queue, priority and shard.';

@@ -104,7 +104,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('revoke_admin', 'owner')
 $$;
 COMMENT ON FUNCTION queen.list_rights() IS
-'Returns every routine of the extension with the right that it needs: producer, consumer or admin (see queen.grant_producer, queen.grant_consumer, queen.grant_admin). owner means that it concerns all tenants, or grants rights; grant it by hand if you must.';
+'Returns every routine of the extension with the right that it needs: producer, consumer or admin (see queen.grant_producer, queen.grant_consumer, queen.grant_admin). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand.';
 
 -- Rights for single queues (src/server/rights.cpp). A role that has a row here, or USAGE on the type below, may use nothing but what the rows say: a dump that was
 -- restored without the one or the other gives no role more than it had.
@@ -271,7 +271,7 @@ COMMENT ON FUNCTION queen.grant_producer(text, text, text) IS
 CREATE FUNCTION queen.grant_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
 	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'consumer', true, queue, queue_prefix, consumer_group) $$;
 COMMENT ON FUNCTION queen.grant_consumer(text, text, text, text) IS
-'Lets a role take and complete messages. queue and queue_prefix limit the right as in queen.grant_producer, and consumer_group limits it to one group. A lease or a receipt is enough to complete its messages.';
+'Lets a role take and complete messages. queue and queue_prefix limit the right as in queen.grant_producer, and consumer_group limits it to one group. These limits do not apply to completing messages: any consumer of the tenant that knows a lease or a receipt can use it.';
 
 CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
 	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'admin', true, queue, queue_prefix) $$;
