@@ -224,7 +224,7 @@ CREATE TABLE queen.log_timers (
 -- can resume even among a million timers with the same time.
 CREATE INDEX log_timers_visible_at_idx ON queen.log_timers (visible_at, message_id);
 CREATE INDEX log_timers_queue_visible_at_idx ON queen.log_timers (tenant, queue, visible_at, message_id);
--- Each setting with its figure (bench/timer_storage.sh, 2026-11-30, 2 cores, other work beside it; docs/benchmarks.md):
+-- Each setting with its figure (bench/timer_storage.sh, 2026-11-30, 2 cores, other work beside it; bench/defaults.md):
 --   fillfactor stays 100: a timer that is moved or put off changes an indexed column, so none of it is ever HOT, and room on the page buys
 --     nothing; at 70 timers were scheduled at 0.87, moved at 0.84, fired at 0.68 of the rate, in 1.08 of the space;
 --   no cost delay: at 5,000 timers/s autovacuum was at the table 0.4 % of the time, with the server's 2 ms 2.5 %, for the same 0.3 % of the
