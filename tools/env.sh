@@ -1,6 +1,7 @@
 # env.sh: what the scripts here have in common; to be sourced.
 #
-# Sets: TOP (the checkout), PG_CONFIG and PG_MAJOR (which server), TMPDIR (where servers can run), JOBS, CLANG_VERSION.
+# Sets: TOP (the checkout), PG_CONFIG and PG_MAJOR (which server), TMPDIR (where servers can run), JOBS, CLANG_VERSION,
+# DEBIAN_MIRROR, CACHE (what takes long to make, and outlives the checkout).
 # Functions: say, die, mk, pg, names, our_clang, verdict.
 # shellcheck shell=bash disable=SC2034
 set -euo pipefail
@@ -18,6 +19,9 @@ fi
 
 TOP=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 JOBS=${JOBS:-$(nproc 2>/dev/null || echo 2)}
+DEBIAN_MIRROR=http://deb.debian.org/debian
+CACHE=${QUEEN_CACHE:-${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/queen}
+[ "$(id -u)" != 0 ] || CACHE=${QUEEN_CACHE:-/var/cache/queen} # the servers' user cannot read root's home
 
 say() { printf '%s\n' "$*"; }
 die() { printf '%s: %s\n' "${0##*/}" "$*" >&2; exit 1; }

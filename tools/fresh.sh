@@ -44,7 +44,7 @@ for arg in "$@"; do
 	esac
 done
 [ ${#goals[@]} -gt 0 ] || goals=(demo check)
-mirror=http://deb.debian.org/debian
+mirror=$DEBIAN_MIRROR
 case $suite in
 	bookworm | trixie) sources="deb $mirror $suite main
 deb $mirror $suite-updates main

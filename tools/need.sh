@@ -10,6 +10,7 @@
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   bench-core   compiler, Google Benchmark
+#   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
 #   lintian      Debian's checker of packages
 #
@@ -21,7 +22,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|versions|lintian …"
+usage="usage: tools/need.sh build|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|server-sources|versions|lintian …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -41,6 +42,7 @@ for set in "$@"; do
 		docs) parts+=("${build[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go go-otel java django sqlalchemy rails laravel spring) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
+		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
 		lintian) parts+=(lintian) ;;
 		*) die "no such set: $set; $usage" ;;
@@ -81,12 +83,14 @@ fuzzes() {
 }
 works() {
 	case $1 in
-		make | clang-format | clang-tidy | perl | git | shellcheck | lintian) runs "$1" ;;
+		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind) runs "$1" ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;
 		client) runs "$(pg --bindir)"/{psql,pg_dump} "$(dirname "$(pg --pgxs)")/../test/regress/pg_regress" ;;
 		headers) includes postgres.h -I"$(pg --includedir-server)" -idirafter "$TOP/mk/include" ;;
 		zstd) includes zstd.h && links -lzstd ;;
+		zlib) includes zlib.h && links -lz ;;
+		lz4) includes lz4.h && links -llz4 ;;
 		libpq) includes libpq-fe.h -idirafter "$(pg --includedir)" && links -L"$(pg --libdir)" -lpq ;;
 		# Debian has it for its own servers of these versions; elsewhere the cluster's tests are skipped
 		repack | cron) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pg_$1.control" ] ;;
@@ -169,7 +173,8 @@ for part in "${missing[@]}"; do
 		server) packages+=("postgresql-$PG_MAJOR") ;;
 		client) packages+=("postgresql-client-$PG_MAJOR") ;;
 		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
-		zstd | xxhash | gtest | benchmark) packages+=("lib$part-dev") ;;
+		zstd | lz4 | xxhash | gtest | benchmark) packages+=("lib$part-dev") ;;
+		zlib) packages+=(zlib1g-dev) ;;
 		libpq) packages+=(libpq-dev) ;;
 		plproxy | pgq3 | repack | cron)
 			if [ -n "$can_install" ] && apt-get --simulate install "postgresql-$PG_MAJOR-$part" >/dev/null 2>&1; then
