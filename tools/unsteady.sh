@@ -28,8 +28,8 @@ stall() {
 		all=$((RANDOM % 2)) stopped=()
 		for process in $(our_processes); do
 			# a process that a test has stopped must stay so
-			read -r _ name state _ 2>/dev/null <"$process/stat" && [ "$name" = '(postgres)' ] && [ "$state" != T ] || continue
-			((all || RANDOM % 2)) && stopped+=("${process#/proc/}")
+			read -r _ name state _ 2>/dev/null <"$process/stat" || continue
+			[[ $name == '(postgres)' && $state != T ]] && ((all || RANDOM % 2)) && stopped+=("${process#/proc/}")
 		done
 		[ ${#stopped[@]} -gt 0 ] || continue
 		kill -STOP "${stopped[@]}" 2>/dev/null

@@ -11,7 +11,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time sleep);
 
-our @EXPORT = qw(new_node background load finish_load wait_for_sql kill_and_revive check_log check_partitions check_cursors);
+our @EXPORT = qw(new_node background load finish_load wait_until wait_for_sql kill_and_revive check_log check_partitions check_cursors);
 
 # A server with the extension in database postgres; nothing is cleaned up or collected unless a test says so. settings: lines for postgresql.conf; preload: other libraries than queen.
 sub new_node
@@ -94,6 +94,21 @@ sub kill_and_revive
 		sleep(0.1);
 	}
 	die 'the server does not come back';
+}
+
+# Poll until a function returns true, and return that. The limit only ends a test that hangs.
+sub wait_until
+{
+	my ($condition, $what) = @_;
+
+	for (1 .. 50 * $PostgreSQL::Test::Utils::timeout_default)
+	{
+		my $result = $condition->();
+
+		return $result if $result;
+		sleep(0.02);
+	}
+	die "timed out: $what";
 }
 
 # Poll until a query answers true; dies after two minutes.
