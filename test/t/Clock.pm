@@ -1,4 +1,10 @@
-# Clock.pm: a wall clock that a test can set, for the servers that it starts within with_clock.
+# Clock.pm: clocks that a test can set, stop and advance, for the servers that it starts within with_clock.
+#
+# A server has two clocks. Leases, delays, timers and the server's own timeouts go by 'wall'; the schedules of workers,
+# the deadlines of waiting consumers and rates go by 'monotonic'. Functions that take their names default to both.
+#
+# Sleeps still take real time. A process that finds its time has not come sleeps again, and one that is asleep notices
+# that a clock was advanced only when it wakes.
 package Clock;
 
 use strict;
@@ -7,62 +13,173 @@ use warnings;
 use Exporter 'import';
 use PostgreSQL::Test::Utils;
 
-our @EXPORT = qw(with_clock set_clock);
+our @EXPORT = qw(with_clock clock_settings set_clock advance_clock stop_clock tick_clock resume_clock);
 
 my $dir;
+my %position = (wall => 0, monotonic => 24);    # of each struct clock in the file
+my %advanced = (wall => 0, monotonic => 0);
+my $wall_offset = 0;
 
-# gettimeofday plus an offset in seconds, from a file that all processes of the server share.
 sub build
 {
 	$dir = PostgreSQL::Test::Utils::tempdir;
 	append_to_file("$dir/clock.c", <<'C');
+#define _GNU_SOURCE
+#include <dlfcn.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <time.h>
 #include <sys/time.h>
+#include <time.h>
+
+/* In a file that the test and all processes of the server share. Times are in microseconds. */
+static struct clock
+{
+	atomic_llong offset;
+	atomic_llong tick; /* if stopped, what each reading adds; else 0 */
+	atomic_llong last; /* the latest reading, without the offset */
+} *clocks;
+static int (*real_gettime)(clockid_t, struct timespec *);
+
+__attribute__((constructor)) static void attach(void)
+{
+	if (clocks != NULL)
+		return;
+	real_gettime = dlsym(RTLD_NEXT, "clock_gettime");
+	clocks = mmap(NULL, 2 * sizeof(*clocks), PROT_READ | PROT_WRITE, MAP_SHARED, open(getenv("CLOCK_FILE"), O_RDWR | O_CLOEXEC), 0);
+	if (clocks == MAP_FAILED)
+		abort();
+}
+
+static long long read_clock(clockid_t id)
+{
+	struct clock *clock;
+	struct timespec real;
+	long long tick, last, now;
+
+	attach();
+	clock = &clocks[id == CLOCK_MONOTONIC];
+	tick = clock->tick;
+	if (tick != 0)
+		return (clock->last += tick) + clock->offset;
+	real_gettime(id, &real);
+	now = real.tv_sec * 1000000LL + real.tv_nsec / 1000;
+	last = clock->last;
+	while (last < now && !atomic_compare_exchange_weak(&clock->last, &last, now))
+		;
+	return (last < now ? now : last) + clock->offset;
+}
 
 int gettimeofday(struct timeval *restrict tv, void *restrict tz)
 {
-	static const volatile long *offset;
-	struct timespec now;
+	const long long now = read_clock(CLOCK_REALTIME);
 
 	(void) tz;
-	if (offset == NULL)
-	{
-		offset = mmap(NULL, sizeof(long), PROT_READ, MAP_SHARED, open(getenv("CLOCK_OFFSET"), O_RDONLY), 0);
-		if (offset == MAP_FAILED)
-			abort();
-	}
-	clock_gettime(CLOCK_REALTIME, &now);
-	tv->tv_sec = now.tv_sec + *offset;
-	tv->tv_usec = now.tv_nsec / 1000;
+	*tv = (struct timeval) {now / 1000000, now % 1000000};
+	return 0;
+}
+
+/* pg_ctl compares this with the time at which the server says it has started */
+time_t time(time_t *result)
+{
+	const time_t now = read_clock(CLOCK_REALTIME) / 1000000;
+
+	return result == NULL ? now : (*result = now);
+}
+
+int clock_gettime(clockid_t id, struct timespec *ts)
+{
+	long long now;
+
+	attach();
+	if (id != CLOCK_MONOTONIC)
+		return real_gettime(id, ts);
+	now = read_clock(id);
+	*ts = (struct timespec) {now / 1000000, now % 1000000 * 1000};
 	return 0;
 }
 C
-	append_to_file("$dir/offset", pack('q', 0));
-	system_or_bail('cc', '-shared', '-fPIC', '-o', "$dir/clock.so", "$dir/clock.c");
+	append_to_file("$dir/clocks", pack('q6', (0) x 6));
+	system_or_bail('cc', '-O2', '-shared', '-fPIC', '-o', "$dir/clock.so", "$dir/clock.c", '-ldl');
 }
 
-# Call a function that starts a server, and return its result. After a restart, the server has the real clock.
+sub store
+{
+	my ($position, $value) = @_;
+
+	open(my $file, '+<', "$dir/clocks") or die $!;
+	sysseek($file, $position, 0);
+	syswrite($file, pack('q', $value));
+	close($file);
+}
+
+sub store_offset
+{
+	my ($clock) = @_;
+
+	store($position{$clock}, 1e6 * ($advanced{$clock} + ($clock eq 'wall' ? $wall_offset : 0)));
+}
+
+sub named { return @_ ? @_ : qw(monotonic wall) }
+
+# Call a function that starts a server, and return its result. A server that is restarted outside of it has the real clocks.
 sub with_clock
 {
 	my ($start) = @_;
 
 	build() unless defined $dir;
-	local $ENV{CLOCK_OFFSET} = "$dir/offset";
+	local $ENV{CLOCK_FILE} = "$dir/clocks";
 	local $ENV{LD_PRELOAD} = "$dir/clock.so";
 	return $start->();
 }
 
-# Set the clock so many seconds ahead of the real one.
+# Lines for postgresql.conf that a test needs to control the monotonic clock: newer servers would read the processor's counter.
+sub clock_settings
+{
+	my ($settings) = run_command([ 'postgres', '--describe-config' ]);
+
+	return $settings =~ /^timing_clock_source\t/m ? "timing_clock_source = system\n" : '';
+}
+
+# Set the wall clock so many seconds ahead of where it would be otherwise.
 sub set_clock
 {
-	my ($seconds) = @_;
+	($wall_offset) = @_;
+	store_offset('wall');
+}
 
-	open(my $file, '+<', "$dir/offset") or die $!;
-	syswrite($file, pack('q', $seconds));
-	close($file);
+# Let so many seconds pass at once.
+sub advance_clock
+{
+	my ($seconds, @clocks) = @_;
+
+	foreach my $clock (named(@clocks))
+	{
+		$advanced{$clock} += $seconds;
+		store_offset($clock);
+	}
+}
+
+# A stopped clock gains a microsecond each time it is read, so that events keep their order. While the wall clock is
+# stopped, pg_sleep, statement_timeout and lock_timeout do not end either.
+sub stop_clock
+{
+	tick_clock(1e-6, @_);
+}
+
+# Stop a clock with a larger gain, so that whatever the server times seems slow.
+sub tick_clock
+{
+	my ($seconds, @clocks) = @_;
+
+	store($position{$_} + 8, int(1e6 * $seconds + 0.5)) foreach named(@clocks);
+}
+
+# The clock makes up for the time that it was stopped.
+sub resume_clock
+{
+	store($position{$_} + 8, 0) foreach named(@_);
 }
 
 1;
