@@ -1,18 +1,20 @@
 # Work queues where shared memory is there: deliveries that roll back, marks, waiting, the cleaner, a crash.
 # queen.wait_poll_interval is so long that nobody polls: a consumer that is not woken waits until the test gives up.
+# The wall clock is stopped, so leases and delays end, and scans begin at the bottom, only when the test advances it.
 use strict;
 use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use Clock;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
-my $node = new_node('workqueue', settings => "statement_timeout = '60s'\nqueen.wait_poll_interval = 1h\nqueen.databases = 'none'\nautovacuum = off\n");
-my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
+my $node = with_clock(sub { new_node('workqueue', settings => "queen.wait_poll_interval = 1h\nqueen.databases = 'none'\nautovacuum = off\n") });
+stop_clock('wall');
+my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };
 my $take = sub { my ($queue, $n, $more) = @_; return "SELECT coalesce(string_agg(message::text || '/' || attempt, ' ' ORDER BY message), '') FROM queen.dequeue('$queue', $n" . ($more // '') . ')' };
 my $taken = sub { return $sql->($take->(@_)) };
 my $rolled_back = sub { return $sql->('BEGIN; ' . $take->(@_) . '; ROLLBACK') };
@@ -20,6 +22,35 @@ my $dead = sub { return $sql->("SELECT coalesce(string_agg(message::text || '/' 
 # without a retry delay
 my $fill = sub { my ($queue, $n) = @_; $sql->("SELECT queen.create_queue('$queue', 'work', '{\"retry_delay\": 0}') WHERE NOT EXISTS (SELECT FROM queen.queues WHERE name = '$queue'); SELECT count(*) FROM queen.enqueue_batch('$queue', (SELECT jsonb_agg(i ORDER BY i) FROM generate_series(1, $n) i))") };
 my $used = 'SELECT used, evicted, lost FROM queen.pg_stat_queen_aborted';
+
+sub session
+{
+	my $session = background($node);
+
+	$session->set_query_timer_restart;
+	return $session;
+}
+
+sub waiter
+{
+	my ($queue) = @_;
+	my $w = { out => '', err => '' };
+	my $statement = $take->($queue, 1, ", wait => '1 h'") . ' /* waiter */';
+
+	$w->{h} = IPC::Run::start([ 'psql', '-qXAt', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '-c', $statement ], '<', \undef, '>', \$w->{out}, '2>', \$w->{err},
+		IPC::Run::timeout($PostgreSQL::Test::Utils::timeout_default));
+	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE query LIKE '%waiter%' AND wait_event_type = 'Extension' AND pid <> pg_backend_pid()", "a waiter at $queue");
+	return $w;
+}
+
+sub wakes
+{
+	my ($what, $w, $does, $answer) = @_;
+
+	ref $does ? $does->() : $sql->($does);
+	$w->{h}->finish;
+	is($w->{out} =~ s/\s+$//r . $w->{err}, $answer, $what);
+}
 
 # ---- dequeue, work, failure, rollback five times: dead, and only it ----
 
@@ -33,14 +64,14 @@ is($dead->('poison'), '1/5', 'and nothing else is dead');
 is($sql->($used), '0|0|0', 'nothing is counted any more');
 
 # a rolled-back message is redelivered after the retry delay, and blocks nobody meanwhile
-$sql->("SELECT queen.create_queue('delay', 'work', '{\"retry_delay\": 2}')");
+$sql->("SELECT queen.create_queue('delay', 'work', '{\"retry_delay\": 1}')");
 $fill->('delay', 3);
-my $began = time;
 is($rolled_back->('delay', 2) . '; ' . join(', ', map { $taken->('delay', 10, ", visibility => '1 h'") } 1 .. 2), '1/1 2/1; 3/1, ', 'a delivery that rolls back is not repeated at once, and hides nobody');
-is($taken->('delay', 10, ", wait => '1 min'"), '1/2', 'a consumer that waits gets it');
-cmp_ok(time - $began, '>=', 2, '… when the delay is over');
-cmp_ok(time - $began, '<', 10, '… and not much later');
-is($taken->('delay', 10, ", wait => '1 min'"), '2/2', '… and then the other one');
+my $waiter = waiter('delay');
+advance_clock(0.9, 'wall');
+is($taken->('delay', 10), '', 'nor shortly before the delay is over');
+wakes('a consumer that waits gets it then', $waiter, sub { advance_clock(0.2, 'wall') }, '1/2');
+is($taken->('delay', 10), '2/2', '… and then the other one');
 
 # a rolled-back move to the dead letters is repeated, without the messages that its transaction dequeues after it
 $fill->('burial', 2);
@@ -99,28 +130,32 @@ is(join(', ', @rounds, $round->()), join(', ', ('0') x 5, ('0 1') x 5, '"old"'),
 
 # ---- marks ----
 
-my $reads = sub { $sql->('SELECT pg_stat_clear_snapshot()'); sleep(0.1); return $sql->("SELECT coalesce(sum(idx_tup_read), 0) FROM pg_stat_user_indexes WHERE indexrelname IN ('messages_ready_idx', 'messages_in_flight_idx')") };
-my $holder = background($node);
+# How much a counter of the dequeues' indexes grows by some PL/pgSQL. A session reports no statistics within a DO.
+my $counted = sub {
+	my ($counter, $code) = @_;
+	my $sum = "sum(pg_stat_get_xact_$counter(i)) FROM unnest('{queen.messages_ready_idx, queen.messages_in_flight_idx}'::regclass[]) i";
+
+	return $sql->("DO \$\$ DECLARE d queen.delivery; n bigint := $sum; BEGIN $code; PERFORM set_config('test.n', ((SELECT $sum) - n)::text, false); END \$\$; SHOW test.n");
+};
+my $holder = session();
 $holder->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $fill->('marks', 4000);
 my $drain = sub {
-	my ($queue, $calls) = @_;
-	return $sql->("DO \$\$ DECLARE d queen.delivery; BEGIN FOR i IN 1 .. $calls LOOP FOR d IN SELECT * FROM queen.dequeue('$queue', 10, '1 s') LOOP PERFORM queen.acknowledge(d.message_id, d.receipt); END LOOP; COMMIT; END LOOP; END \$\$");
+	my ($calls) = @_;
+	return $counted->('tuples_returned', "FOR i IN 1 .. $calls LOOP FOR d IN SELECT * FROM queen.dequeue('marks', 10, '1 s') LOOP PERFORM queen.acknowledge(d.message_id, d.receipt); END LOOP; COMMIT; END LOOP") / $calls;
 };
-$drain->('marks', 100);
-my $before = $reads->();
-$drain->('marks', 300);
-my $per_call = ($reads->() - $before) / 300;
+$drain->(100);
+# the entries of those leases now lie in the past, where scans go
+advance_clock(1.1, 'wall');
 # ten of its own, and a few of the one before; from the bottom it would be thousands
-cmp_ok($per_call, '<', 60, 'with a snapshot held a dequeue reads what it takes, not what others have taken') or diag($per_call);
-# now and then a scan begins at the bottom all the same: the best of some rounds had none
-my @per_round = sort { $a <=> $b } map { $before = $reads->(); $taken->('marks', 1) for 1 .. 5; ($reads->() - $before) / 5 } 1 .. 5;
-cmp_ok($per_round[0], '<', 250, 'right after a drain, too') or diag("@per_round");
+my $per_call = $drain->(300);
+ok($per_call >= 10 && $per_call < 60, 'with a snapshot held a dequeue reads what it takes, not what others have taken') or diag($per_call);
+cmp_ok($drain->(5), '<', 250, 'right after a drain, too');
 $holder->query_safe('COMMIT');
 
 # a commit far below the mark is found at once, also of a transaction that has done more than is noted one by one
 $sql->("SELECT queen.create_queue('late', 'work')");
-my $late = background($node);
+my $late = session();
 $late->query_safe("BEGIN; SELECT count(queen.enqueue('late', '\"late\"'))");
 $fill->('late', 50);
 is($taken->('late', 100) =~ tr/ //, 49, 'what came later is taken');
@@ -137,21 +172,11 @@ is($taken->('late', 100), '"sub"/1', 'nor is a savepoint that was released');
 
 # … and many savepoints on one queue count as one change: other queues keep their marks, so an empty dequeue scans
 # nothing
-my $looks = sub { $sql->('SELECT pg_stat_clear_snapshot()'); sleep(0.1); return $sql->("SELECT sum(idx_scan) FROM pg_stat_user_indexes WHERE indexrelname IN ('messages_ready_idx', 'messages_in_flight_idx')") };
-my $looked;
-foreach (1 .. 5)
-{
-	$late->query_safe("BEGIN; DO \$\$ BEGIN FOR i IN 1 .. 6000 LOOP BEGIN PERFORM queen.enqueue('blocks', '1'); EXCEPTION WHEN OTHERS THEN RAISE; END; END LOOP; END \$\$");
-	$sql->("SELECT queen.enqueue('late', '0')");
-	$taken->('late', 100, ", visibility => '1 h'") for 1 .. 2;
-	$looked = $looks->();
-	$late->query_safe('COMMIT');
-	$taken->('late', 100);
-	$looked = $looks->() - $looked;
-	# every 5 s a scan begins at the bottom anyway
-	last if $looked == 0;
-}
-is($looked, 0, 'six thousand blocks with exceptions are noted, too');
+$late->query_safe("BEGIN; DO \$\$ BEGIN FOR i IN 1 .. 6000 LOOP BEGIN PERFORM queen.enqueue('blocks', '1'); EXCEPTION WHEN OTHERS THEN RAISE; END; END LOOP; END \$\$");
+$sql->("SELECT queen.enqueue('late', '0')");
+$taken->('late', 100, ", visibility => '1 h'") for 1 .. 2;
+$late->query_safe('COMMIT');
+is($counted->('numscans', "PERFORM queen.dequeue('late', 100)"), 0, 'six thousand blocks with exceptions are noted, too');
 cmp_ok($taken->('blocks', 10000) =~ tr/ //, '>=', 5999, 'and what they have enqueued is found');
 
 is($sql->("BEGIN; SELECT queen.enqueue('late', '\"own\"') IS NOT NULL; " . $take->('late', 100) . '; COMMIT'), "t\n\"own\"/1", 'nor is what a transaction has enqueued itself');
@@ -171,34 +196,13 @@ $late->query_safe('COMMIT');
 
 # ---- waiting ----
 
-sub waiter
-{
-	my ($queue, $timeout) = @_;
-	my $w = { out => '', err => '', began => time };
-	my $statement = $take->($queue, 1, ", wait => '" . ($timeout // '50 s') . "'") . ' /* waiter */';
-
-	$w->{h} = IPC::Run::start([ 'psql', '-qXAt', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '-c', $statement ], '<', \undef, '>', \$w->{out}, '2>', \$w->{err});
-	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE query LIKE '%waiter%' AND wait_event_type = 'Extension' AND pid <> pg_backend_pid()", "a waiter at $queue");
-	return $w;
-}
-sub wakes
-{
-	my ($what, $w, $does, $answer) = @_;
-	my $began = time;
-
-	ref $does ? $does->() : $sql->($does);
-	$w->{h}->finish;
-	is($w->{out} =~ s/\s+$//r . $w->{err}, $answer, $what);
-	cmp_ok(time - $began, '<', 20, "$what: soon");
-}
-
 wakes('the birth of its queue wakes it', waiter('wait'), "SELECT queen.enqueue('wait', '1')", '1/1');
 wakes('an enqueue wakes it', waiter('wait'), "SELECT queen.enqueue('wait', '2', 'low')", '2/1');
-my $other = background($node);
-$sql->("SELECT queen.enqueue('wait', '3')");
+my $other = session();
+$sql->("SELECT queen.create_queue('wait', 'work', '{\"retry_delay\": 0}'); SELECT queen.enqueue('wait', '3')");
 $other->query_safe('BEGIN; ' . $take->('wait', 1));
 wakes('a dequeue that is rolled back wakes it', waiter('wait'), sub { $other->query_safe('ROLLBACK') }, '3/2');
-$sql->("SELECT queen.create_queue('wait', 'work', '{\"retry_delay\": 0}'); SELECT queen.enqueue('wait', '4'); CREATE TABLE held AS SELECT * FROM queen.dequeue('wait', 1, '1 h')");
+$sql->("SELECT queen.enqueue('wait', '4'); CREATE TABLE held AS SELECT * FROM queen.dequeue('wait', 1, '1 h')");
 wakes('a reject wakes it', waiter('wait'), 'SELECT queen.reject(message_id, receipt) FROM held', '4/2');
 $sql->("SELECT queen.enqueue('wait', '5'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.dequeue('wait', 1, '1 h')");
 wakes('a visibility that is ended wakes it', waiter('wait'), "SELECT queen.change_visibility(message_id, receipt, '0') FROM held", '5/2');
@@ -206,8 +210,8 @@ $sql->("SELECT queen.pause('wait'); SELECT queen.enqueue('wait', '6')");
 wakes('a resume wakes it', waiter('wait'), "SELECT queen.resume('wait')", '6/1');
 $sql->("SELECT queen.create_queue('wait', 'work', '{\"max_delivery_attempts\": 1}'); SELECT queen.enqueue('wait', '7'); SELECT queen.reject(message_id, receipt) FROM queen.dequeue('wait')");
 wakes('a redrive wakes it', waiter('wait'), "SELECT queen.redrive('wait')", '7/1');
-$sql->("SELECT queen.create_queue('wait', 'work', '{\"max_delivery_attempts\": 5}'); SELECT queen.enqueue('wait', '8'); SELECT count(*) FROM queen.dequeue('wait', 1, '2 s')");
-wakes('it knows when a visibility ends', waiter('wait'), 'SELECT 1', '8/2');
+$sql->("SELECT queen.create_queue('wait', 'work', '{\"max_delivery_attempts\": 5}'); SELECT queen.enqueue('wait', '8'); SELECT count(*) FROM queen.dequeue('wait', 1, '1 s')");
+wakes('it knows when a visibility ends', waiter('wait'), sub { advance_clock(1.1, 'wall') }, '8/2');
 is($sql->($take->('wait', 1, ", wait => '0.2 s'")), '', 'its time may be over');
 
 # ---- rows that a transaction has locked and then left unchanged ----
@@ -217,10 +221,10 @@ foreach my $end ('COMMIT', 'ROLLBACK')
 {
 	$sql->("SELECT queen.enqueue('held', '\"$end\"'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.dequeue('held', 1, '2 s')");
 	$other->query_safe("BEGIN; SELECT queen.change_visibility(message_id, receipt, '1 h') FROM held");
-	my $slow = background($node);
+	my $slow = session();
 	$slow->query_until(qr/acknowledging/, "\\echo acknowledging\nBEGIN;\nSELECT 'late: ' || queen.acknowledge(message_id, receipt) FROM held;\n");
 	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%acknowledge%' AND pid <> pg_backend_pid()", 'a late acknowledge');
-	sleep(2.1);
+	advance_clock(2.1, 'wall');
 	$other->query_safe('ROLLBACK');
 	like($slow->query('SELECT 1'), qr/late: false/, 'a receipt whose time came while it waited is none');
 	is($taken->('held', 1), '', '… but it has the row');
@@ -233,7 +237,7 @@ $sql->("SELECT queen.create_queue('once', 'work', '{\"max_delivery_attempts\": 1
 $fill->('once', 200);
 $sql->("SELECT count(*) FROM (SELECT queen.reject(message_id, receipt) FROM queen.dequeue('once', 199)) r; CREATE TABLE one AS SELECT * FROM queen.dequeue('once')");
 $other->query_safe('BEGIN; ALTER INDEX queen.extra SET TABLESPACE pg_default');
-is(($node->psql('postgres', "SET lock_timeout = '5s'; SELECT queen.acknowledge(message_id, receipt) FROM one"))[1], 't', 'an acknowledge opens no index that it does not read');
+is($sql->('SELECT queen.acknowledge(message_id, receipt) FROM one'), 't', 'an acknowledge opens no index that it does not read');
 $other->query_safe('COMMIT');
 is($sql->("BEGIN; SELECT queen.redrive('once'); SELECT sum(pg_stat_get_xact_numscans(indexrelid)) < 20 FROM pg_index WHERE indrelid = 'queen.queues'::regclass; COMMIT"), "199\nt", 'a redrive looks for its queue once');
 $sql->('DROP INDEX queen.extra');
@@ -242,7 +246,7 @@ $sql->('DROP INDEX queen.extra');
 $sql->("CREATE FUNCTION fails(attempts smallint) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN IF current_setting(''application_name'') = ''fails'' AND attempts > 0 THEN PERFORM pg_advisory_lock_shared(1); RAISE division_by_zero; END IF; RETURN 0; END';
 	CREATE INDEX failing ON queen.messages (fails(delivery_attempts)); SELECT queen.enqueue('fails', '1'); SELECT pg_advisory_unlock_all()");
 $other->query_safe('SELECT pg_advisory_lock(1)');
-my $failing = background($node);
+my $failing = session();
 $failing->query_until(qr/dequeueing/, "SET application_name = 'fails';\n\\echo dequeueing\n" . $take->('fails', 1) . ";\n");
 wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE application_name = 'fails' AND wait_event = 'advisory'", 'an entry of an index');
 is($taken->('fails', 1), '', 'a row that is being written is passed by');
@@ -255,12 +259,12 @@ $sql->('DROP FUNCTION fails CASCADE');
 # ---- a crash: nothing is lost or delivered twice, and counts in memory are forgotten ----
 
 $fill->('crash', 100);
-my $held = background($node);
+my $held = session();
 $held->query_safe('CREATE TABLE acked AS SELECT message FROM (SELECT message, queen.acknowledge(message_id, receipt) AS ok FROM queen.dequeue(\'crash\', 40, \'1 h\')) a WHERE ok');
 $held->query_safe('CREATE TABLE leased AS SELECT message, message_id, receipt FROM queen.dequeue(\'crash\', 20, \'1 h\')');
 $held->query_safe('BEGIN; ' . $take->('crash', 10) . "; SELECT queen.acknowledge(message_id, receipt) FROM leased; SELECT count(queen.enqueue('crash', '0'))");
 $node->stop('immediate');
-$node->start;
+with_clock(sub { $node->start });
 is($taken->('crash', 100) =~ tr/ //, 39, 'what was not taken is there');
 is($sql->('SELECT count(*) FROM leased l, LATERAL (SELECT queen.acknowledge(l.message_id, l.receipt) AS ok) a WHERE ok'), '20', 'what was leased still is');
 is($sql->("SELECT count(*) FROM queen.messages m JOIN queen.queues USING (log_id) WHERE name = 'crash'"), '40', 'what was acknowledged is gone');
@@ -268,15 +272,19 @@ is($sql->('SELECT count(*) FROM queen.verify()'), '0', 'all agrees');
 
 # ---- the cleaner ----
 
-$sql->("SELECT queen.enqueue('expiry', '1', ttl => '1 s'), queen.enqueue('expiry', '2', ttl => '1 s'), queen.enqueue('expiry', '3'); CREATE TABLE kept AS SELECT * FROM queen.dequeue('expiry', 1, '5 s')");
+$sql->("SELECT queen.enqueue('expiry', '1', ttl => '1 s'), queen.enqueue('expiry', '2', ttl => '1 s'), queen.enqueue('expiry', '3'); CREATE TABLE kept AS SELECT * FROM queen.dequeue('expiry', 1, '1 h')");
+advance_clock(2, 'wall');
 $node->append_conf('postgresql.conf', "queen.databases = ''\nqueen.maintain_interval = 1\n");
 $node->reload;
 my $left = "SELECT coalesce(string_agg(message::text, ' ' ORDER BY message), '') FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'expiry'";
 wait_for_sql($node, "SELECT ($left) = '1 3'", 'the cleaner');
 pass('the keeper deletes what has expired');
 is($sql->('SELECT queen.acknowledge(message_id, receipt) FROM kept'), 't', 'and leaves what is under a receipt');
-$sql->("SELECT queen.enqueue('expiry', '4', ttl => '1 s'); SELECT count(*) FROM queen.dequeue('expiry', 2, '2 s')");
-wait_for_sql($node, "SELECT ($left) = '3'", 'the cleaner, again');
+$sql->("SELECT queen.enqueue('expiry', '4', ttl => '1 s'); SELECT count(*) FROM queen.dequeue('expiry', 2, '1 min'); SELECT queen.enqueue('expiry', '5', ttl => '2 s')");
+advance_clock(3, 'wall');
+wait_for_sql($node, "SELECT ($left) = '3 4'", 'the cleaner to pass a lease');
+# only a scan from the bottom finds it now
+wait_until(sub { advance_clock(60, 'wall'); $sql->($left) eq '3' }, 'the cleaner, again');
 pass('until its visibility is over');
 
 check_log($node, qr/terminating connection because of crash/);
