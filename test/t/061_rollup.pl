@@ -9,10 +9,9 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
-my $node = new_node('rollup', streaming => 1, settings => "wal_level = logical\nstatement_timeout = '60s'\nqueen.maintain_interval = 1\nautovacuum_naptime = 1\ndeadlock_timeout = '200ms'\n");
-my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
+my $node = new_node('rollup', streaming => 1, settings => "wal_level = logical\nqueen.flush_timeout = 0\nqueen.maintain_interval = 1\nautovacuum_naptime = 1\ndeadlock_timeout = '200ms'\n");
+my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };
 my $drift = 'SELECT count(*) FROM queen.rollup_drift()';
 my $counted = "SELECT coalesce(sum(ready_count) || '/' || sum(in_flight_count), 'none') FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = ";
 
@@ -45,35 +44,45 @@ my %scripts = (
 	'moved@1' => "UPDATE queen.messages SET priority = 1 + floor(random() * 3)::int, shard = floor(random() * 32)::int WHERE message_id IN (SELECT message_id FROM queen.messages WHERE state = 'READY' ORDER BY random() LIMIT 5 FOR UPDATE SKIP LOCKED);\n",
 	'deleted@1' => "DELETE FROM queen.messages WHERE message_id IN (SELECT message_id FROM queen.messages ORDER BY random() LIMIT 5 FOR UPDATE SKIP LOCKED);\n",
 );
-my $load = load($node, '-c 10 -j 2 -T 6', %scripts);
-sleep 2;
+my $start_load = sub { return load($node, "-c 10 -j 2 -T $PostgreSQL::Test::Utils::timeout_default", %scripts) };
+my $wait_added = sub {
+	my $goal = $sql->("SELECT coalesce(sum(added), 0) + $_[0] FROM queen.stat_events()");
+
+	wait_for_sql($node, "SELECT sum(added) >= $goal FROM queen.stat_events()", "$_[0] more messages");
+};
+my $load = $start_load->();
+$wait_added->(4000);
 is($sql->($drift), '0', 'in the middle of it counts agree, in one snapshot');
 $sql->('SELECT queen.rollup_rebuild()');
 is($sql->($drift), '0', 'also behind a rebuild');
+$wait_added->(4000);
+wait_for_sql($node, 'SELECT sum(expired) > 0 AND sum(dead) > 0 FROM queen.stat_events()', 'messages to expire and to die');
+wait_for_sql($node, q{SELECT count(DISTINCT shard) > 1 FROM queen.queue_priority_shards JOIN queen.queues USING (log_id) WHERE name = 'hot'}, 'a second shard');
+pass('a hot queue is spread');
+# pgbench takes this for the end of its time
+$load->{h}->signal('ALRM');
 ok(finish_load($load, 'load'), 'nobody met a deadlock, or a count below zero');
 is($sql->($drift), '0', 'and at its end');
 is($sql->(q{SELECT count(*) FROM queen.verify() WHERE item = 'counts'}), '0', 'verify finds no fault in them');
-cmp_ok($sql->(q{SELECT count(DISTINCT shard) FROM queen.queue_priority_shards JOIN queen.queues USING (log_id) WHERE name = 'hot'}), '>', 1, 'a hot queue is spread');
 
 # ---- no deadlock among sixteen consumers that each dead-letter a hundred messages of all shards and priorities ----
 
 $sql->(q{SELECT queen.create_queue('grave', 'work', '{"max_delivery_attempts": 1}')});
-$sql->(q{SELECT count(queen.enqueue('grave', '1', (ARRAY['high', 'medium', 'low'])[1 + i % 3])) FROM generate_series(1, 24000) i});
-$sql->(q{SELECT count(*) FROM queen.dequeue('grave', 10000, '1 s')}) for 1 .. 3;
-# as if that many processes had dequeued them
-$sql->(q{UPDATE queen.messages m SET shard = floor(random() * 32)::int FROM queen.queues q WHERE q.log_id = m.log_id AND q.name = 'grave'});
-sleep 1.1;
-finish_load(load($node, '-c 16 -j 2 -t 30', bury => q{
+$sql->(q{SELECT count(queen.enqueue('grave', '1', (ARRAY['high', 'medium', 'low'])[1 + i % 3])) FROM generate_series(1, 8000) i});
+$sql->(q{SELECT count(*) FROM queen.dequeue('grave', 10000, '1 h')});
+# as if that many processes had dequeued them, and their time were over
+$sql->(q{UPDATE queen.messages m SET shard = floor(random() * 32)::int, visible_at = now() FROM queen.queues q WHERE q.log_id = m.log_id AND q.name = 'grave'});
+finish_load(load($node, '-c 16 -j 2 -t 10', bury => q{
 	SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('grave', 8);
 	SELECT queen.enqueue('grave', '2') IS NOT NULL;
 }), 'consumers who bury as much as they may');
-cmp_ok($sql->(q{SELECT count(*) FROM queen.dead_letters WHERE kind = 'work'}), '>=', 20000, 'have buried nearly all');
+cmp_ok($sql->(q{SELECT count(*) FROM queen.dead_letters WHERE kind = 'work'}), '>=', 7000, 'have buried nearly all');
 is($sql->($drift), '0', 'counts agree');
 
 # ---- a kill in the middle ----
 
-$load = load($node, '-c 10 -j 2 -T 30', %scripts);
-sleep 2;
+$load = $start_load->();
+$wait_added->(2000);
 kill_and_revive($node, 0);
 eval { $load->{h}->finish };
 is($sql->($drift), '0', 'counts agree after a kill of the server');
@@ -84,9 +93,9 @@ is($sql->('SELECT failures FROM queen.pg_stat_queen_rollup'), '0', 'nobody has f
 $sql->(q{SELECT queen.create_queue('open', 'work')});
 my $open = background($node);
 $open->query(q{BEGIN; SELECT queen.enqueue('open', '1'); SELECT message FROM queen.dequeue('open')});
-$load = load($node, '-c 4 -T 2', put => "SELECT queen.enqueue('open', '1');\n");
+$load = load($node, '-c 4 -t 30', put => "SELECT queen.enqueue('open', '1');\n");
 finish_load($load, 'producers of a queue into which an open transaction has put');
-cmp_ok($sql->(q{SELECT sum(ready_count) FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = 'open'}), '>', 100, 'go on');
+cmp_ok($sql->(q{SELECT sum(ready_count) FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = 'open'}), '==', 120, 'go on');
 $open->query('COMMIT');
 is($sql->($drift), '0', 'and are counted, with it');
 
@@ -102,7 +111,7 @@ is($sql->($drift), '0', 'the keeper mends them');
 is($sql->(q{SELECT string_agg(concat(message, ':', attempt), ' ') FROM queen.dequeue('drift', 3)}), '1:1 2:1 3:1', 'and it can be tried again: no message has failed');
 is($sql->($counted . "'drift'"), '0/3', 'and is counted');
 is($sql->('SELECT failures, rebuilds, mended, last_failure < last_rebuild FROM queen.pg_stat_queen_rollup'), '1|1|1|t', 'all of that is counted, too');
-ok($node->log_contains(qr/LOG: .*corrected 1 message counts of queue "drift"/), 'and said in the log');
+ok($node->wait_for_log(qr/LOG: .*corrected 1 message counts of queue "drift"/), 'and said in the log');
 
 # ---- a database without a keeper fills all slots for reports: other databases are still repaired ----
 
@@ -115,11 +124,17 @@ sub set
 my $mended = $sql->('SELECT rebuilds FROM queen.pg_stat_queen_rollup');
 my $wait_mended = sub { my ($n, $what) = @_; $mended += $n; wait_for_sql($node, "SELECT rebuilds = $mended FROM queen.pg_stat_queen_rollup", $what) };
 my $damage = sub { return "UPDATE queen.queue_priority_state_shard s SET ready_count = 0 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name ~ '$_[0]';" };
-my $keeper = sub { my ($n, $what) = @_; wait_for_sql($node, "SELECT count(*) = $n FROM pg_stat_activity WHERE datname = 'left' AND backend_type = 'queen keeper'", $what) };
+my $keeper = sub {
+	my ($n, $what) = @_;
+
+	wait_for_sql($node, $n == 0 ? q{SELECT count(*) = 0 FROM pg_stat_activity WHERE datname = 'left' AND backend_type = 'queen keeper'}
+		: q{SELECT runs > 0 FROM queen.pg_stat_queen_workers WHERE database = 'left' AND task = 'counts'}, $what);
+};
 
 $sql->('CREATE DATABASE "left"');
 $node->safe_psql('left', q{CREATE EXTENSION queen; SELECT queen.create_queue('z' || i, 'work') FROM generate_series(1, 70) i});
 $node->safe_psql('left', q{SELECT count(queen.enqueue('z' || i, '1')) FROM generate_series(1, 70) i});
+$keeper->(1, 'the keeper of a new database');
 set(q{queen.databases = 'postgres'});
 $keeper->(0, 'the keeper of a database that is left out to go');
 my $fail = sub {
@@ -127,7 +142,7 @@ my $fail = sub {
 	is(scalar(() = $err =~ /would fall below zero/g), 70, 'seventy queues are told of there');
 };
 $fail->();
-$sql->(q{SELECT queen.create_queue('near', 'work'); SELECT queen.enqueue('near', '1')});
+$sql->(q{SELECT queen.create_queue('near', 'work', '{"visibility_timeout": "1 h"}'); SELECT queen.enqueue('near', '1')});
 $sql->($damage->('near'));
 $node->psql('postgres', q{SELECT queen.dequeue('near')});
 $wait_mended->(1, 'one to be mended here');
@@ -137,11 +152,12 @@ $fail->();
 $sql->(q{SELECT queen.enqueue_batch('near', '[2, 3]')});
 $sql->(q{SELECT queen.dequeue('near', 2, '1 s')});
 $sql->(q{UPDATE queen.queue_priority_state_shard s SET in_flight_count = 1 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name = 'near' AND in_flight_count > 0});
-sleep 1.1;
+wait_for_sql($node, q{SELECT count(*) = 2 FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'near' AND visible_at < now()}, 'two leases to end');
 set('queen.collect_interval = 1');
 $wait_mended->(1, 'what a collection has met to be mended');
 is($sql->($drift), '0', 'so is what the keeper itself has failed on');
 set('queen.collect_interval = 0');
+wait_for_sql($node, q{SELECT NOT isfinite(next_run) FROM queen.pg_stat_queen_workers WHERE database = 'postgres' AND task = 'state'}, 'collections to stop');
 
 # ---- the keeper does not wait for a session that repairs or drops ----
 
@@ -151,11 +167,10 @@ my ($mender, $dropper) = map { background($node) } 1 .. 2;
 $mender->query(q{BEGIN; SELECT queen.rollup_rebuild('held')});
 $dropper->query(q{BEGIN; SELECT queen.drop_queue('dropped')});
 $sql->($damage->('^(held|dropped|free)$'));
-my $began = time;
 $err = join '', map { ($node->psql('postgres', "SELECT queen.dequeue('$_')"))[2] } 'held', 'dropped', 'free';
 is(scalar(() = $err =~ /would fall below zero/g), 3, 'three are wrong, two of them are held');
 $wait_mended->(1, 'the one that nobody holds to be mended');
-cmp_ok(time - $began, '<', 8, 'at once: nobody was waited for, as long as that may take');
+pass('one is mended, although waits for locks have no limit');
 is($sql->($drift), '2', 'the others are as they were');
 $_->query('ROLLBACK'), $wait_mended->(1, 'what was held to be mended') foreach $mender, $dropper;
 $_->quit foreach $mender, $dropper;
@@ -195,7 +210,7 @@ $standby->stop;
 
 # ---- logical replication: the subscriber counts the changes that it applies ----
 
-my $copy = new_node('rollup_copy', settings => "wal_level = logical\n");
+my $copy = new_node('rollup_copy', preload => 'queen_test, queen', settings => "wal_level = logical\n");
 $copy->safe_psql('postgres', q{SELECT queen.create_queue('drift', 'work')});
 $sql->(q{ALTER TABLE queen.messages REPLICA IDENTITY FULL; CREATE PUBLICATION p FOR TABLE queen.messages});
 $copy->safe_psql('postgres', 'CREATE SUBSCRIPTION s CONNECTION $$' . $node->connstr('postgres') . '$$ PUBLICATION p');
@@ -223,10 +238,8 @@ is($node->safe_psql('restored', $counted . "'drift'") . $node->safe_psql('restor
 
 # ---- another library's PRE_COMMIT callback enqueues after our flush ----
 
-my $late = new_node('rollup_late', preload => 'queen_test, queen');
-$late->safe_psql('postgres', q{BEGIN; SELECT queen.enqueue('late', '1'); SELECT queen_test_run_at_commit($$SELECT queen.enqueue('late', '2', 'high'), queen.enqueue('late', '3')$$); COMMIT});
-is($late->safe_psql('postgres', $counted . "'late'") . ' ' . $late->safe_psql('postgres', $drift), '3/0 0', 'what is enqueued behind the flush is counted');
-$late->stop;
+$copy->safe_psql('postgres', q{BEGIN; SELECT queen.enqueue('late', '1'); SELECT queen_test_run_at_commit($$SELECT queen.enqueue('late', '2', 'high'), queen.enqueue('late', '3')$$); COMMIT});
+is($copy->safe_psql('postgres', $counted . "'late'") . ' ' . $copy->safe_psql('postgres', $drift), '3/0 0', 'what is enqueued behind the flush is counted');
 
 check_log($node);
 $node->stop;

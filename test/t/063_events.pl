@@ -9,15 +9,14 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
-my $node = new_node('events', streaming => 1, settings => "max_prepared_transactions = 5\nstatement_timeout = '60s'\n");
-my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
+my $node = new_node('events', streaming => 1, settings => "max_prepared_transactions = 5\nqueen.flush_timeout = 0\nautovacuum = off\n");
+my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };
 
 # ---- load: each transaction also records what it does ----
 
-$sql->(q{SELECT queen.create_queue(q, 'log', '{"retry_delay": 0, "max_deliveries": 3}') FROM unnest(ARRAY['log1', 'log2']) q;
-	SELECT queen.create_queue(q, 'work', '{"retry_delay": 0, "max_delivery_attempts": 3}') FROM unnest(ARRAY['work1', 'work2']) q});
+$sql->(q{SELECT queen.create_queue(q, 'log', '{"retry_delay": 0, "max_deliveries": 3, "lease_time": "1 h"}') FROM unnest(ARRAY['log1', 'log2']) q;
+	SELECT queen.create_queue(q, 'work', '{"retry_delay": 0, "max_delivery_attempts": 3, "visibility_timeout": "1 h"}') FROM unnest(ARRAY['work1', 'work2']) q});
 $sql->(<<'SQL');
 CREATE TABLE done (queue text, who text, event text, n bigint);
 CREATE FUNCTION one(VARIADIC names text[]) RETURNS text LANGUAGE sql AS $$ SELECT names[1 + floor(random() * cardinality(names))::int] $$;
@@ -82,7 +81,7 @@ my %scripts = (
 	'back@2' => "BEGIN;\nSELECT put(3);\nSELECT take_log(5);\nSELECT take_work(5);\nROLLBACK;\n",
 	'points@3' => "BEGIN;\nSELECT put(2);\nSAVEPOINT a;\nSELECT take_log(3);\nSELECT take_work(3);\nSAVEPOINT b;\nSELECT put(2);\nRELEASE b;\nROLLBACK TO a;\nSAVEPOINT c;\nSELECT put(1);\nSELECT take_work(3);\nRELEASE c;\nCOMMIT;\n",
 );
-ok(finish_load(load($node, '-c 8 -j 2 -T 8', %scripts), 'load'), 'nobody met an error');
+ok(finish_load(load($node, '-c 8 -j 2 -t 300', %scripts), 'load'), 'nobody met an error');
 
 my $kinds = join(', ', map { "('$_', e.$_)" } qw(added delivered redelivered completed rejected));
 my $counted = qq{SELECT q.name AS queue, coalesce(g.name, e.priority, 'log') AS who, k.event, k.n
@@ -111,17 +110,10 @@ is($sql->(q{SELECT added FROM queen.stat_events() JOIN queen.queues q USING (que
 
 # ---- reset beside load: nothing is counted twice or negative ----
 
-my $load = load($node, '-c 4 -T 3', put => "SELECT queen.push('one', '1');\n");
-my $resets = 0;
-while ($load->{h}->pumpable && time < $load->{started} + 2.5)
-{
-	$sql->('SELECT queen.reset_state_stats()');
-	$resets++;
-	$load->{h}->pump_nb;
-}
-finish_load($load, 'load beside resets');
-cmp_ok($resets, '>', 5, 'several resets');
-is($sql->(q{SELECT added > 0 AND added < (SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments) FROM queen.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}), 't', 'counts go on from the last one');
+finish_load(load($node, '-c 4 -t 500', 'put@20' => "SELECT queen.push('one', '1');\n", 'reset@1' => "SELECT queen.reset_state_stats();\n"), 'load beside resets');
+$sql->(q{SELECT queen.push('one', '1')});
+is($sql->(q{SELECT added > 0 AND added < (SELECT count(*) FROM queen.peek('one', max_messages => 10000)) - 1 FROM queen.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}),
+	't', 'counts go on from the last one');
 
 # ---- privileges to read and to reset ----
 
@@ -164,26 +156,37 @@ is($sql->(q{SELECT string_agg(added::text, ' ') FROM queen.stat_events() JOIN qu
 my $holder = "SELECT DISTINCT horizon_kind, horizon_name, horizon_age > 0, horizon_since IS NOT NULL FROM queen.pg_stat_queen_storage";
 is($sql->('SELECT count(*) = (SELECT count(*) FROM pg_class WHERE relnamespace = \'queen\'::regnamespace AND relkind = \'r\') FROM queen.pg_stat_queen_storage'), 't', 'each table has a row');
 is($sql->(q{SELECT bool_and(total_bytes = pg_total_relation_size('queen.' || table_name)) AND bool_and(total_bytes = heap_bytes + toast_bytes + index_bytes) FROM queen.pg_stat_queen_storage}), 't', 'sizes add up');
-is($sql->($holder), '|||f', 'nobody holds anything');
+# a worker may hold a snapshot for a moment
+my $is_held_by = sub { my ($answer, $what) = @_; ok($node->poll_query_until('postgres', $holder, $answer), $what) };
+# for the same reason, one VACUUM may not be enough
+my $vacuum = sub {
+	my ($table) = @_;
+
+	wait_until(sub { $sql->("VACUUM (ANALYZE) queen.$table; SELECT dead_rows = 0 AND dead_bytes = 0 FROM queen.pg_stat_queen_storage WHERE table_name = '$table'") eq 't' }, "a clean $table");
+};
+# a session reports its statistics when it exits, which its client does not wait for
+my $reported = sub { wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'client backend'}, 'sessions to exit') };
+$reported->();
+$is_held_by->('|||f', 'nobody holds anything');
 my $open = background($node);
 $open->query_safe(q{SET application_name = 'sleeper'; BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1});
 $sql->(q{SELECT queen.enqueue('work1', '1') FROM generate_series(1, 10)}) for 1 .. 3;
-is($sql->($holder), 'backend|sleeper|t|t', 'an open snapshot is named');
+$is_held_by->('backend|sleeper|t|t', 'an open snapshot is named');
 is($sql->(q{SELECT DISTINCT horizon_pid = (SELECT pid FROM pg_stat_activity WHERE application_name = 'sleeper') FROM queen.pg_stat_queen_storage}), 't', 'with its process');
 is($sql->(q{SET ROLE watcher; } . $holder), 'backend|sleeper|t|t', 'to pg_monitor as well');
-$sql->(q{DELETE FROM queen.dead_letters; VACUUM queen.dead_letters});
+$sql->(q{DELETE FROM queen.dead_letters; SELECT pg_stat_force_next_flush(); VACUUM queen.dead_letters});
 wait_for_sql($node, q{SELECT dead_rows > 0 AND dead_bytes > 0 AND last_vacuum IS NOT NULL AND dead_bytes <= heap_bytes FROM queen.pg_stat_queen_storage WHERE table_name = 'dead_letters'}, 'dead rows that are kept');
 $open->query_safe('COMMIT');
 $open->quit;
-$sql->(q{VACUUM queen.dead_letters});
-wait_for_sql($node, q{SELECT dead_rows = 0 AND dead_bytes = 0 FROM queen.pg_stat_queen_storage WHERE table_name = 'dead_letters'}, 'none is left');
+$vacuum->('dead_letters');
 
 # a file that is mostly free space, which must not be attributed to its few dead rows
-$sql->(q{TRUNCATE queen.messages; ALTER TABLE queen.messages SET (autovacuum_enabled = off); SELECT queen.create_queue('peak', 'work');
+$sql->(q{TRUNCATE queen.messages; SELECT queen.create_queue('peak', 'work');
 	SELECT count(*) FROM generate_series(1, 20) i, LATERAL queen.enqueue_batch('peak', (SELECT jsonb_agg((SELECT string_agg(md5(i::text || j || k), '') FROM generate_series(1, 30) k)) FROM generate_series(1, 500) j))});
-# report at once: VACUUM recounts, and anything reported after it would be added on top
-$sql->(q{DELETE FROM queen.messages WHERE enqueue_order % 20 <> 0; SELECT pg_stat_force_next_flush()});
-$sql->('VACUUM (ANALYZE) queen.messages');
+$sql->(q{DELETE FROM queen.messages WHERE enqueue_order % 20 <> 0});
+# VACUUM recounts, and anything reported after it would be added on top
+$reported->();
+$vacuum->('messages');
 my ($mean, $live) = split /\|/, $sql->('SELECT avg(pg_column_size(m.*))::int, count(*) FROM queen.messages m');
 cmp_ok($live, '<', 600, 'few are left of many');
 my $dead = $sql->(q{WITH d AS (DELETE FROM queen.messages WHERE enqueue_order % 40 = 0 RETURNING 1) SELECT count(*) FROM d});
@@ -192,10 +195,9 @@ my ($bytes, $heap) = split /\|/, $sql->(q{SELECT dead_bytes, heap_bytes FROM que
 cmp_ok($heap, '>', 10 * $mean * $live, 'the file is as large as it was');
 cmp_ok($bytes, '>', 0.7 * $mean * $dead, 'dead rows take what rows take');
 cmp_ok($bytes, '<', 1.5 * $mean * $dead, 'and not more');
-$sql->(q{ALTER TABLE queen.messages RESET (autovacuum_enabled)});
 $sql->(q{BEGIN; SELECT queen.push('one', '1'); PREPARE TRANSACTION 'forgotten'});
 $sql->(q{SELECT queen.push('one', '1')}) for 1 .. 3;
-is($sql->($holder), 'prepared transaction|forgotten|t|t', 'a prepared transaction is named');
+$is_held_by->('prepared transaction|forgotten|t|t', 'a prepared transaction is named');
 $sql->(q{ROLLBACK PREPARED 'forgotten'});
 
 # ---- a standby counts nothing; its feedback holds what it reads ----
@@ -230,13 +232,11 @@ is($sql->("SELECT used, since > '$since' FROM queen.pg_stat_queen_events"), '0|t
 $sql->(q{SELECT queen.push('one', '1')});
 is($sql->(q{SELECT added FROM queen.stat_events()}), '1', 'and go on');
 
-check_log($node);
-$node->stop;
-
 # ---- little memory: the least recently updated objects are evicted, and that is reported ----
 
-my $small = new_node('events_small', settings => "queen.state_queues = 64\nqueen.state_groups = 64\nqueen.collect_interval = 0\n");
-$sql = sub { return $small->safe_psql('postgres', $_[0]) };
+$sql->('DROP EXTENSION queen CASCADE; CREATE EXTENSION queen');
+$node->append_conf('postgresql.conf', "queen.state_queues = 64\nqueen.state_groups = 64\n");
+$node->restart;
 my $places = $sql->('SELECT places FROM queen.pg_stat_queen_events');
 cmp_ok($places, '>=', 4 * 64, 'room for as many as the views show');
 cmp_ok($places, '<', 320, 'and not for many more');
@@ -252,8 +252,9 @@ $sql->(q{SELECT queen.push('p' || i, '1') FROM generate_series(1, 100) i});
 is($sql->(q{SELECT added >= 20 FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'q320'}), 't', 'one that is used stays');
 # many clients that evict each other's objects
 $sql->(q{SELECT queen.create_queue('w' || i, 'work') FROM generate_series(1, 600) i});
-finish_load(load($small, '-c 8 -j 2 -T 4', churn => "SELECT count(queen.enqueue('w' || (1 + floor(random() * 600))::int, '1', 'low')) FROM generate_series(1, 40);\n"), 'commits to more objects than there are places');
+finish_load(load($node, '-c 8 -j 2 -t 30', churn => "SELECT count(queen.enqueue('w' || (1 + floor(random() * 600))::int, '1', 'low')) FROM generate_series(1, 40);\n"), 'commits to more objects than there are places');
 is($sql->('SELECT used = (SELECT count(*) FROM queen.stat_events()), used <= places, evicted > 1000 FROM queen.pg_stat_queen_events'), 't|t|t', 'give and take places, one by one');
 is($sql->('SELECT count(*) FROM (SELECT FROM queen.stat_events() GROUP BY queue_id, priority, group_id HAVING count(*) > 1) twice'), '0', 'and none has two');
-check_log($small);
+check_log($node);
+$node->stop;
 done_testing();
