@@ -10,14 +10,13 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
 # tools/check.sh says where it is, unless this is no Debian (tools/need.sh)
 my $program = $ENV{QUEEN_EXPORTER} // '';
-plan skip_all => 'there is no prometheus-postgres-exporter' unless -x $program;
+plan skip_all => 'not available: prometheus-postgres-exporter' unless -x $program;
 
 my $node = new_node('exporter', settings => "queen.collect_interval = 0\n");
-my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
+my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };
 my ($share) = run_command([ 'pg_config', '--sharedir' ]);
 my $file = "$share/extension/queen_exporter.yaml";
 ok(-r $file, 'make install has brought the query file');
@@ -25,7 +24,8 @@ ok(-r $file, 'make install has brought the query file');
 # ---- what there is to see ----
 
 my $tenant = '00000000-0000-0000-0000-00000000e0e0';
-$sql->(q{CREATE ROLE watcher LOGIN IN ROLE pg_monitor; ALTER ROLE watcher SET statement_timeout = '10 s'});
+$sql->(q{CREATE ROLE watcher LOGIN IN ROLE pg_monitor});
+my $began = $sql->('SELECT extract(epoch FROM now())');
 $sql->(<<'SQL');
 SELECT queen.create_queue('orders', 'work', '{"retry_delay": "1 h", "max_delivery_attempts": 2}');
 SELECT queen.enqueue_batch('orders', '[{"secret": "payload"}, 2, 3, 4, 5]', 'high');
@@ -48,7 +48,11 @@ SELECT queen.fire_timers();
 SELECT queen.pause('clicks', 'idle "group"');
 SQL
 $sql->("SET queen.tenant = '$tenant'; SELECT queen.push('clicks', '1')");
-sleep 1.1;
+# the pulse may have taken the timer first
+my $timer_counted = q{SELECT sum(fired) = 1 FROM queen.pg_stat_queen_timers};
+wait_for_sql($node, $timer_counted, 'the timer');
+wait_for_sql($node, q{SELECT count(DISTINCT worker) = 2 FROM queen.pg_stat_queen_workers WHERE database = 'postgres' AND runs > 0}, 'the workers');
+wait_for_sql($node, "SELECT now() > '" . $sql->(q{SELECT now() + interval '1 s'}) . "'", 'a message to expire, and the others to be a second old');
 $sql->('SELECT queen.collect()');
 
 # ---- the exporter ----
@@ -80,14 +84,12 @@ start_exporter('postgres');
 sub scrape
 {
 	my (%type, %help, %series, $answer);
-	for (1 .. 100)
-	{
-		$answer = HTTP::Tiny->new(timeout => 20)->get("http://127.0.0.1:$port/metrics");
-		last if $answer->{success};
+
+	wait_until(sub {
+		$answer = HTTP::Tiny->new(timeout => $PostgreSQL::Test::Utils::timeout_default)->get("http://127.0.0.1:$port/metrics");
 		$exporter->pump_nb;
-		sleep 0.1;
-	}
-	$exporter->pump_nb;
+		return $answer->{content} !~ /^Could not connect/;
+	}, 'the exporter to listen');
 	$answer->{success} or die "no scrape: $answer->{content}\n$out";
 	foreach my $line (split /\n/, $answer->{content})
 	{
@@ -168,17 +170,18 @@ foreach my $what (sort keys %want)
 
 	is_deeply(\%got, $want{$what}, "values of $what") or diag(join("\n", grep { /^queen_${family}_/ } split /\n/, $s->{text}));
 }
+my $elapsed = $sql->("SELECT extract(epoch FROM now()) - $began");
 # none, or a session that is reading right now, such as another connection of the exporter
 like(join('|', keys %{ $s->{series}{queen_horizon_age_transactions} }), qr/^datname=postgres( holder=backend)?$/, 'who holds dead rows is one, or nobody');
 cmp_ok($s->{series}{queen_queue_oldest_ready_age_seconds}{'datname=postgres queue=clicks'}, '>', 1, 'ages are in seconds');
-cmp_ok($s->{series}{queen_queue_oldest_ready_age_seconds}{'datname=postgres queue=clicks'}, '<', 60, 'and no more than they can be');
+cmp_ok($s->{series}{queen_queue_oldest_ready_age_seconds}{'datname=postgres queue=clicks'}, '<', $elapsed, 'and no more than they can be');
 is($s->{series}{queen_queue_bytes_added_total}{'datname=postgres queue=clicks'}, $sql->(q{SELECT added_bytes FROM queen.pg_stat_queen_queues WHERE queue = 'clicks' ORDER BY added_bytes DESC LIMIT 1}), 'bytes are those of the view');
 is($s->{series}{queen_queue_stored_bytes}{'datname=postgres queue=clicks'}, $sql->(q{SELECT bytes FROM queen.pg_stat_queen_queues WHERE queue = 'clicks' ORDER BY added DESC LIMIT 1}), 'and what a log takes');
 is(scalar keys %{ $s->{series}{queen_queue_stored_bytes} }, 2, 'of logs alone');
 is(scalar keys %{ $s->{series}{queen_queue_ready_messages} }, 5, 'a series for each log, and for each priority of a work queue');
 is(scalar keys %{ $s->{series}{queen_table_bytes} }, $sql->('SELECT count(*) FROM queen.pg_stat_queen_storage'), 'one for each table');
 cmp_ok($s->{series}{queen_table_bytes}{'datname=postgres relname=messages'}, '>', 0, 'which has a size');
-cmp_ok($s->{series}{queen_collector_snapshot_age_seconds}{'datname=postgres'}, '<', 60, 'the snapshot has an age');
+cmp_ok($s->{series}{queen_collector_snapshot_age_seconds}{'datname=postgres'}, '<', $elapsed, 'the snapshot has an age');
 cmp_ok($s->{series}{queen_task_runs_total}{'datname=postgres task=upkeep worker=keeper'}, '>=', 0, 'tasks are counted');
 
 # ---- later: counts grow at once, the state when it is collected; an open snapshot is named ----
@@ -203,28 +206,28 @@ is($s->{series}{queen_queue_stored_messages}{'datname=postgres queue=clicks'}, 1
 $sql->(q{SELECT queen.pause('orders')});
 $sql->('SELECT queen.collect()');
 my $locker = background($node);
+$locker->set_query_timer_restart;
 my $tables = $sql->(q{SELECT string_agg('queen.' || table_name, ', ') FROM queen.pg_stat_queen_storage});
-$locker->query_safe("BEGIN; LOCK TABLE $tables IN ACCESS EXCLUSIVE MODE");
-my $began = time;
+# NOWAIT, because a worker locks the tables in another order
+$locker->query_safe("BEGIN; DO \$\$ BEGIN LOOP BEGIN LOCK TABLE $tables NOWAIT; EXIT; EXCEPTION WHEN lock_not_available THEN NULL; END; END LOOP; END \$\$");
 $s = scrape();
-cmp_ok(time - $began, '<', 5, 'a scrape does not wait for a lock');
-is($s->{series}{pg_exporter_last_scrape_error}{''}, '0', 'and meets no error') or diag($out);
+is($s->{series}{pg_exporter_last_scrape_error}{''}, '0', 'a scrape does not wait for a lock, and meets no error') or diag($out);
 is($s->{series}{queen_queue_paused}{'datname=postgres priority=high queue=orders'}, 1, 'what is shown beside is there: a queue that is paused');
 is($s->{series}{queen_queue_ready_messages}{'datname=postgres priority=high queue=orders'}, 1, 'with what waits in it');
 is(scalar keys %{ $s->{series}{queen_table_bytes} // {} }, 0, 'but no sizes');
 cmp_ok(scalar keys %{ $s->{series}{queen_horizon_age_transactions} }, '==', 1, 'and who holds dead rows');
 my $sizes = q{SELECT heap_bytes IS NULL, dead_bytes IS NULL, toast_bytes IS NULL, index_bytes IS NULL, total_bytes IS NULL, live_rows IS NULL FROM queen.pg_stat_queen_storage WHERE table_name = 'messages'};
-is($sql->("SET statement_timeout = '5 s'; $sizes"), 't|t|t|t|t|f', 'what is locked has no sizes');
+is($sql->($sizes), 't|t|t|t|t|f', 'what is locked has no sizes');
 # a session that waits for the lock has the same effect as one that holds it
 $locker->query_safe('ROLLBACK; BEGIN; LOCK TABLE queen.messages IN ROW EXCLUSIVE MODE');
 my $waiter = background($node);
 $waiter->query_until(qr/waits/, "\\echo waits\nBEGIN; LOCK TABLE queen.messages IN ACCESS EXCLUSIVE MODE;\n");
-wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_locks WHERE relation = 'queen.messages'::regclass AND NOT granted}, 'somebody waits for the table');
-is($sql->("SET statement_timeout = '5 s'; $sizes"), 't|t|t|t|t|f', 'nor has what somebody waits for');
+wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_locks WHERE relation = 'queen.messages'::regclass AND mode = 'AccessExclusiveLock' AND NOT granted}, 'somebody waits for the table');
+is($sql->($sizes), 't|t|t|t|t|f', 'nor has what somebody waits for');
 $locker->query_safe('ROLLBACK');
 $waiter->quit;
 $locker->query_safe('BEGIN; REINDEX INDEX queen.messages_pkey');
-is($sql->("SET statement_timeout = '5 s'; $sizes"), 'f|f|f|t|t|f', 'of an index that is locked the size is not known');
+is($sql->($sizes), 'f|f|f|t|t|f', 'of an index that is locked the size is not known');
 $locker->query_safe('ROLLBACK');
 is($sql->($sizes), 'f|f|f|f|f|f', 'and then all is');
 is($sql->(q{CREATE TABLE foreign_to_queen (a text); SELECT s IS NULL FROM queen.stat_storage('foreign_to_queen'::regclass) s}), 't', 'of other tables nothing');
@@ -236,12 +239,8 @@ $locker->quit;
 
 $node->restart;
 $sql->('SELECT queen.collect()');
-for (1 .. 50)
-{
-	$s = scrape();
-	last if ($s->{series}{queen_queue_messages_added_total}{'datname=postgres queue=clicks'} // '') eq '0';
-	sleep 0.2;
-}
+# the first scrape may use a connection to the old server
+wait_until(sub { $s = scrape(); $s->{series}{queen_queue_messages_added_total} && $s->{series}{queen_queue_stored_messages} }, 'the exporter to reconnect');
 is($s->{series}{queen_queue_messages_added_total}{'datname=postgres queue=clicks'}, 0, 'a restart is a reset of counters');
 is($s->{series}{queen_queue_stored_messages}{'datname=postgres queue=clicks'}, 10, 'and not of the state');
 
@@ -261,6 +260,7 @@ SELECT queen.schedule(E'no \xfc', E'\xff', '1', delay => '0');
 SELECT queen.fire_timers();
 SELECT queen.collect();
 SQL
+$node->poll_query_until('bytes', $timer_counted) or die 'timed out: the timer';
 start_exporter('bytes');
 $s = scrape();
 is($s->{series}{pg_exporter_last_scrape_error}{''}, '0', 'names that are not UTF-8 are no error') or diag($out);

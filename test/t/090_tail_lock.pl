@@ -11,7 +11,6 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(sleep);
 
 # no deadlock checks: a process that is stopped during one would block the lock manager
 my $node = new_node('tail_lock', preload => 'queen_test, queen',
@@ -60,20 +59,18 @@ sub waits_for
 {
 	my ($run) = @_;
 
-	while ($run->{h}->pumpable)
-	{
+	return wait_until(sub {
 		my $row = sql("SELECT pid, CASE wait_event_type WHEN 'Extension' THEN 'tail' ELSE wait_event END FROM pg_stat_activity
 			WHERE application_name = '$run->{name}' AND (wait_event_type = 'Extension' OR wait_event IN ('advisory', 'transactionid', 'relation'))");
 
 		if ($row =~ /(\d+)\|(\w+)/)
 		{
 			$run->{pid} = $1;
-			return $2;
+			return "$2";
 		}
-		sleep(0.02);
 		$run->{h}->pump_nb;
-	}
-	return 'nothing';
+		return !$run->{h}->pumpable && 'nothing';
+	}, "$run->{name} to block or end");
 }
 
 # Create a queue with a message at offset 0, and occupy offset 1 until resume.

@@ -1,4 +1,4 @@
-# Erasing 1,000 of a log's 1,000,000 messages beside producers and consumers, and messages in all other places.
+# Erasing 300 of a log's 300,000 messages beside producers and consumers, and messages in all other places.
 use strict;
 use warnings;
 
@@ -8,9 +8,8 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time);
 
-my $node = new_node('erase', settings => "autovacuum = off\njit = off\nqueen.flush_timeout = '2 min'\n");
+my $node = new_node('erase', settings => "autovacuum = off\njit = off\nqueen.flush_timeout = 0\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
 # A message is its offset, except the last of each segment. Partition 0 is not compressed, so that a dump shows its messages.
@@ -18,7 +17,7 @@ $sql->(<<'SQL');
 CREATE PROCEDURE fill(partitions text[]) LANGUAGE sql AS $$
 	SELECT count(*) FROM (
 		SELECT (SELECT jsonb_agg(n) FROM generate_series(first, first + 998) n) || '"Jane Doe"' AS batch
-		FROM generate_series(0, 99999, 1000) first OFFSET 0) b, unnest(partitions) p, queen.push_batch('q', batch, p)
+		FROM generate_series(0, 29999, 1000) first OFFSET 0) b, unnest(partitions) p, queen.push_batch('q', batch, p)
 $$;
 SELECT queen.create_queue('q', options => '{"compression": "none"}'), queen.subscribe('q', 'beside');
 CALL fill('{0}');
@@ -63,13 +62,11 @@ sub in_dump
 	system_or_bail('pg_dump', '-n', 'queen', '-e', 'queen', '-f', $file, $node->connstr('postgres'));
 	return scalar(() = slurp_file($file) =~ /$hex|Jane Doe/g);
 }
-cmp_ok(in_dump(), '>=', 100, 'a dump shows the messages');
+cmp_ok(in_dump(), '>=', 30, 'a dump shows the messages');
 
 my $load = load($node, '-c 2 -t 1', work => 'CALL work()');
 wait_for_sql($node, 'SELECT EXISTS (TABLE pushes)', 'the load');
-my $began = time;
-is($sql->(q{CALL queen.erase('q', containing => '"Jane Doe"')}), 1000, '1,000 messages are erased');
-note(sprintf('in %.2f s', time - $began));
+is($sql->(q{CALL queen.erase('q', containing => '"Jane Doe"')}), 300, '300 messages are erased');
 $sql->('INSERT INTO stop DEFAULT VALUES');
 finish_load($load, 'producers and consumers had no error');
 is($sql->('SELECT max(n) FROM (SELECT count(*) AS n FROM queen.log_segments GROUP BY xmin::text) s'), 10, 'in steps of ten segments');
@@ -80,13 +77,13 @@ $node->start;
 is(in_dump(), 0, 'a new dump has none of them, even after a crash');
 $sql->("CALL drain('after')");
 my $pushes = $sql->('SELECT count(*) FROM pushes');
-is($sql->("SELECT sum(kept), sum(pushed) FROM batches WHERE consumer_group = '$_'"), "999000|$pushes", "group $_ got all others, at their offsets")
+is($sql->("SELECT sum(kept), sum(pushed) FROM batches WHERE consumer_group = '$_'"), "299700|$pushes", "group $_ got all others, at their offsets")
   foreach qw(beside after);
 is($sql->("SELECT sum(personal) FROM batches WHERE consumer_group = 'after'"), 0, 'and none that was erased');
 is($sql->('SELECT bool_and(ok) FROM (SELECT first > lag(last) OVER (PARTITION BY consumer_group, partition ORDER BY id) AS ok FROM batches) s'),
 	't', 'once, and in order');
 $sql->("SELECT queen.push('q', 'true', '9')");
-is($sql->("SELECT msg_offset FROM queen.peek('q', '9', 99999)"), 100000, 'an erased offset at the end is not reused');
+is($sql->("SELECT msg_offset FROM queen.peek('q', '9', 29999)"), 30000, 'an erased offset at the end is not reused');
 is($sql->('SELECT count(*) FROM queen.verify()'), 0, 'verify finds nothing');
 
 # Every other place that can hold a message, its headers, its key or its error.

@@ -10,8 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = with_clock(sub { new_node('limits', settings => "queen.wait_poll_interval = '1h'\nautovacuum = off\nmax_prepared_transactions = 1") });
-sub sql { return $node->safe_psql('postgres', $_[0]); }
+my $node = with_clock(sub { new_node('limits', settings => "queen.wait_poll_interval = '1h'\nqueen.flush_timeout = 0\nautovacuum = off\nmax_prepared_transactions = 1") });
+sub sql { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default); }
 sql(q{
 	CREATE TABLE held (queue text, id uuid, token uuid);
 	-- Both kinds of queue, with one message in each of 20 partitions.
@@ -68,28 +68,32 @@ foreach my $q ('work', 'log')
 	$session->query("SELECT finish('$q')");
 	is(sql("SELECT take('$q')"), 0, "$q: an uncommitted acknowledgement frees nothing for others");
 	is($session->query("SELECT take('$q')"), 1, "$q: but for its own transaction");
-	sql("SELECT pg_terminate_backend($pid, 120000)");
+	sql("SELECT pg_terminate_backend($pid, 1000 * $PostgreSQL::Test::Utils::timeout_default)");
 	$session->{run}->kill_kill;
 	is(limits($q), '|max_in_flight|2|', "$q: killing the session undoes both");
 	is_woken($q, sub { sql("SELECT finish('$q')") }, "$q: an acknowledgement wakes a waiter");
 	is(sql("SELECT take('$q')"), 1, "$q: and frees one place");
 	is_woken($q, sub { sql(qq{SELECT queen.configure('$q', '{"max_in_flight": 3}')}) }, "$q: a higher limit wakes a waiter");
+	# the lease must not end before the waiter sleeps
+	stop_clock('wall');
 	is(sql("SELECT take('$q', '1 s')"), 1, "$q: and applies at once");
-	is(sql("SET statement_timeout = '2 min'; CALL queen.wait('$q', timeout => '1 h'); SELECT take('$q')"), "t\n1", "$q: a place is free when its lease ends");
+	is_woken($q, sub { advance_clock(1.1, 'wall') }, "$q: a waiter knows when a lease ends");
+	is(sql("SELECT take('$q')"), 1, "$q: and its place is free then");
 
 	# The waiter cannot know when the lease ends, because it is not committed yet.
 	sql(qq{SELECT fill('${q}_open', '$q', '{"max_in_flight": 1}')});
 	like(($node->psql('postgres', "BEGIN; SELECT take('${q}_open'); PREPARE TRANSACTION 'x'"))[2], qr/cannot PREPARE/, "$q: a place cannot be prepared");
 	$session = background($node);
 	is($session->query("BEGIN; SELECT take('${q}_open', '1 s')"), 1, "$q: and is free again");
-	is_woken("${q}_open", sub { $session->query('COMMIT') }, "$q: a waiter learns of a lease that was committed while it slept");
+	is_woken("${q}_open", sub { $session->query('COMMIT'); advance_clock(1.1, 'wall') }, "$q: a waiter learns of a lease that was committed while it slept");
 	$session->quit;
+	resume_clock('wall');
 
 	sql(qq{SELECT fill('${q}_rate', '$q', '{"rate_limit": 3, "rate_interval": "1 h"}'), fill('${q}_undone', '$q', '{"rate_limit": 3, "rate_interval": "1 h"}')});
 	is(sql("SELECT take('${q}_rate'), finish('${q}_rate'); SELECT take('${q}_rate')"), "3|t\n0", "$q: a rate counts completed messages");
 	is(sql("BEGIN; SELECT take('${q}_undone'); ROLLBACK; SELECT take('${q}_undone')"), "3\n0", "$q: and deliveries that roll back");
 	sql(qq{SELECT queen.configure('${q}_undone', '{"rate_interval": "1 s"}')});
-	is(sql("SET statement_timeout = '2 min'; CALL queen.wait('${q}_undone', timeout => '1 h'); SELECT take('${q}_undone') > 0"), "t\nt", "$q: until the interval has passed");
+	is(sql("CALL queen.wait('${q}_undone', timeout => '1 h'); SELECT take('${q}_undone') > 0"), "t\nt", "$q: until the interval has passed");
 }
 is(sql("SELECT count(*) FROM queen.pop('log', 'other', 100, max_partitions => 100)"), 3, 'each group has its own limit');
 
@@ -113,7 +117,8 @@ set_clock(0);
 
 sql(q{SELECT fill('log_late', 'log', '{"max_in_flight": 2}')});
 my $late = sql("SELECT lease FROM queen.pop('log_late', partition => 'p1', lease_time => '1 s')");
-sql("SELECT pg_sleep(1.1); SELECT queen.pop('log_late', partition => p, lease_time => '1 h') FROM unnest('{p2, p3}'::text[]) p");
+advance_clock(1.1, 'wall');
+sql("SELECT queen.pop('log_late', partition => p, lease_time => '1 h') FROM unnest('{p2, p3}'::text[]) p");
 is(sql("SELECT queen.extend_all('{$late}')"), '{}', 'an expired lease cannot be extended once its place is taken');
 
 sql(q{SELECT fill('keyed', 'work', '{"max_in_flight_per_key": 2}'); SELECT queen.enqueue_batch('keyed', '[1, 2, 3]');
@@ -140,7 +145,7 @@ sql(q{SELECT queen.create_queue('retries', 'work', '{"retry_delay": 0}');
 	SELECT queen.configure('retries', '{"max_in_flight_per_key": 1}'); SELECT take('retries')});
 is(sql("SELECT count(*) FROM queen.messages WHERE last_error = 'down' AND state = 'IN_FLIGHT'; SELECT count(*) FROM queen.verify()"), "101\n0",
 	'retries of a key at its limit are moved out of the way');
-sql(q{SELECT fill('retried', 'work', '{}'); SELECT queen.reject(message_id, receipt) FROM queen.dequeue('retried', 20);
+sql(q{SELECT fill('retried', 'work', '{}'); SELECT queen.reject(message_id, receipt) FROM queen.dequeue('retried', 20, '1 h');
 	SELECT queen.configure('retried', '{"max_in_flight_per_key": 1}'); SELECT take('retried')});
 is(limits('retried'), "k0|max_in_flight_per_key|1|\nk1|max_in_flight_per_key|1|\n||2|", 'the view names keys that have only retries waiting');
 sql(q{SELECT queen.configure('retried', '{"max_in_flight_per_key": 2, "max_in_flight": 2}')});
@@ -191,7 +196,7 @@ my $holder = background($node);
 $holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 sql(q{
 	SELECT count(queen.enqueue('churn', '0', key => CASE WHEN i <= 3000 THEN i::text ELSE 'big' END)) FROM generate_series(1, 9000) i;
-	SELECT count(*) FROM queen.dequeue('churn', 6000) WHERE queen.acknowledge(message_id, receipt)});
+	SELECT count(*) FROM queen.dequeue('churn', 6000, '1 h') WHERE queen.acknowledge(message_id, receipt)});
 my $entries = "pg_stat_get_xact_tuples_returned('queen.messages_keyed_idx'::regclass)";
 is(sql("SELECT min(n) < 10 FROM (SELECT -$entries + (SELECT 0 * count(*) FROM queen.dequeue('churn', i / i)) + $entries AS n FROM generate_series(1, 5) i) s WHERE n > 0"),
 	't', 'a turn does not visit them');
@@ -207,7 +212,7 @@ like(($node->psql('postgres', "SET queen.flush_timeout = 50; $enqueue"))[2], qr/
 is_woken('unique', sub { $producer->query('COMMIT') }, 'its commit wakes a worker');
 $producer->quit;
 sql("SELECT queen.create_queue('racing', 'work')");
-finish_load(load($node, '-c 4 -t 100', add => "SET queen.flush_timeout = 0;\nSELECT queen.enqueue('racing', '0', dedup_key => floor(random() * 5)::text, on_duplicate => 'replace')"),
+finish_load(load($node, '-c 4 -t 100', add => "SELECT queen.enqueue('racing', '0', dedup_key => floor(random() * 5)::text, on_duplicate => 'replace')"),
 	'producers replace the same jobs');
 is(sql("SELECT take('racing')"), 5, 'one of each remains');
 
