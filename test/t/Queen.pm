@@ -5,13 +5,37 @@ use strict;
 use warnings;
 
 use Exporter 'import';
+use Fcntl qw(LOCK_EX);
 use FindBin;
+use List::Util qw(min);
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time sleep);
 
-our @EXPORT = qw(new_node background load finish_load wait_until wait_for_sql kill_and_revive check_log check_partitions check_cursors);
+our @EXPORT = qw(new_node background load finish_load stop_load load_until drain wait_until wait_for_sql revive kill_and_revive
+  check_log check_partitions check_cursors);
+
+# Do what $node->init does, but run initdb only once for all tests of a run, and copy its result.
+sub init_from_template
+{
+	my ($node, %options) = @_;
+	my $template = "$PostgreSQL::Test::Utils::tmp_check/initdb_template";
+	my $run = \&PostgreSQL::Test::Utils::system_or_bail;
+
+	# the test modules of PostgreSQL 17 and later have INITDB_TEMPLATE for this
+	no warnings 'redefine';
+	local *PostgreSQL::Test::Utils::system_or_bail = sub {
+		return $run->(@_) unless $_[0] eq 'initdb';
+		open(my $lock, '>', "$template.lock") or die "$template.lock: $!";
+		flock($lock, LOCK_EX) or die "$template.lock: $!";
+		return $run->('cp', '-RPp', $template, $node->data_dir) if -d $template;
+		$run->(@_);
+		$run->('cp', '-RPp', $node->data_dir, "$template.$$");
+		rename("$template.$$", $template) or die "$template: $!";
+	};
+	$node->init(%options);
+}
 
 # A server with the extension in database postgres; nothing is cleaned up or collected unless a test says so. settings: lines for postgresql.conf; preload: other libraries than queen.
 sub new_node
@@ -19,7 +43,10 @@ sub new_node
 	my ($name, %options) = @_;
 	my $node = PostgreSQL::Test::Cluster->new($name);
 
-	$node->init(allows_streaming => $options{streaming});
+	$ENV{PGCTLTIMEOUT} //= $PostgreSQL::Test::Utils::timeout_default;
+	init_from_template($node, allows_streaming => $options{streaming});
+	# on a slow machine, a commit may wait for longer than the default allows
+	$node->append_conf('postgresql.conf', "queen.flush_timeout = ${PostgreSQL::Test::Utils::timeout_default}s");
 	$node->append_conf('postgresql.conf', "shared_preload_libraries = '" . ($options{preload} // 'queen') . "'");
 	# a server that is killed keeps what it has committed: the system's cache survives
 	$node->append_conf('postgresql.conf', "max_connections = 150\nlog_statement = none\nqueen.maintain_interval = 0\nqueen.collect_interval = 0\n" . ($options{settings} // ''));
@@ -28,14 +55,23 @@ sub new_node
 	return $node;
 }
 
-# A session of its own.
+# A session of its own, in database postgres unless the options name another. The others are those of background_psql.
 sub background
 {
-	my ($node) = @_;
-	return $node->background_psql('postgres', on_error_stop => 0);
+	my ($node, %options) = @_;
+	my $database = delete $options{database} // 'postgres';
+	my $session = $node->background_psql($database, on_error_stop => 0, %options);
+
+	# otherwise the timeout would limit the life of the session
+	$session->set_query_timer_restart(1);
+	return $session;
 }
 
-# Start pgbench with scripts (name => text); options as it wants them. finish_load awaits it.
+# Developers can ask for longer loads.
+my $load_seconds = $ENV{QUEEN_LOAD_SECONDS} // 0;
+
+# Start pgbench with scripts (name => text); options as it wants them. With -t, finish_load awaits it. Without, it runs
+# until stop_load or load_until ends it.
 sub load
 {
 	my ($node, $options, %scripts) = @_;
@@ -48,8 +84,11 @@ sub load
 		append_to_file("$dir/" . ($name =~ s/\@.*//r) . '.sql', $scripts{$name});
 		push @files, '-f', "$dir/" . ($name =~ s/\@.*//r) . '.sql' . (defined $weight ? "\@$weight" : '');
 	}
+	$options .= ' -T ' . int($PostgreSQL::Test::Utils::timeout_default + $load_seconds) unless $options =~ /-[tT]/;
 	my @command = ('pgbench', '-n', '-h', $node->host, '-p', $node->port, split(' ', $options), @files, 'postgres');
 	local $ENV{PGOPTIONS} = '-c client_min_messages=warning';
+	# stop_load's signal must not kill a pgbench that has yet to install its handler
+	local $SIG{ALRM} = 'IGNORE';
 	my $run = { out => '', err => '', started => time };
 	$run->{h} = IPC::Run::start(\@command, '<', \undef, '>', \$run->{out}, '2>', \$run->{err});
 	return $run;
@@ -61,57 +100,115 @@ sub finish_load
 	my ($run, $what) = @_;
 	my $well = $run->{h}->finish && $run->{err} !~ /aborted|ERROR/;
 
-	$run->{seconds} = time - $run->{started};
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	ok($well, $what) or diag(substr($run->{err}, -3000));
 	return $well;
+}
+
+sub is_running
+{
+	my ($run) = @_;
+
+	return 0 unless $run->{h}->pumpable;
+	$run->{h}->pump_nb;
+	return 1;
+}
+
+# End loads as their -T would: each client completes its script. finish_load then tells how they went.
+sub stop_load
+{
+	my @runs = @_;
+
+	wait_until(sub {
+		@runs = grep { is_running($_) } @runs;
+		$_->{h}->signal('ALRM') foreach @runs;
+		return !@runs;
+	}, 'the load to end');
+}
+
+# Let loads run until a function returns true, but at least for QUEEN_LOAD_SECONDS. If one fails, all end at once.
+sub load_until
+{
+	my ($condition, @runs) = @_;
+	my $not_before = time + $load_seconds;
+
+	local $PostgreSQL::Test::Utils::timeout_default = $PostgreSQL::Test::Utils::timeout_default + $load_seconds;
+	wait_until(sub { grep({ !is_running($_) } @runs) || $condition->() && time >= $not_before }, 'the load to do enough');
+	stop_load(@runs);
+}
+
+# Repeat a statement that pops, each time in a new transaction, until the group has completed all messages of the queue.
+sub drain
+{
+	my ($node, $queue, $group, $statement) = @_;
+
+	wait_until(sub {
+		$node->safe_psql('postgres', qq{
+			DO \$\$
+			DECLARE
+				n bigint;
+			BEGIN
+				LOOP
+					$statement;
+					GET DIAGNOSTICS n = ROW_COUNT;
+					COMMIT;
+					EXIT WHEN n = 0;
+				END LOOP;
+			END \$\$;
+			SELECT sum(lag) FROM queen.lag('$queue', '$group')}) eq '0';
+	}, "group $group to complete queue $queue");
+}
+
+# Start a server that was killed. That fails until its children have noticed, and exited.
+sub revive
+{
+	my ($node) = @_;
+
+	wait_until(sub {
+		# a failed start takes the old postmaster's pid for that of a running one
+		$node->{_pid} = undef;
+		return $node->start(fail_ok => 1);
+	}, 'the server to start');
 }
 
 # Kill a process of a server, or the server itself (0), and wait until it is there again.
 sub kill_and_revive
 {
 	my ($node, $process) = @_;
-	my $is_up = $process != 0;
 
-	if ($is_up)
+	if ($process != 0)
 	{
 		kill 9, $process;
 		# until the server has seen it, it looks as if all were well
-		sleep(0.01) while kill 0, $process;
+		wait_until(sub { !kill(0, $process) }, 'the process to be reaped');
 	}
 	else
 	{
 		$node->kill9;
+		revive($node);
 	}
-	for (1 .. 300)
-	{
-		# its children go when they see that it is gone; a start that failed has taken the old number for its own
-		if (!$is_up)
-		{
-			$node->{_pid} = undef;
-			$is_up = $node->start(fail_ok => 1);
-		}
-		return if $is_up && system('pg_isready', '-q', '-h', $node->host, '-p', $node->port) == 0;
-		sleep(0.1);
-	}
-	die 'the server does not come back';
+	wait_until(sub { system('pg_isready', '-q', '-h', $node->host, '-p', $node->port) == 0 }, 'the server to come back');
 }
 
 # Poll until a function returns true, and return that. The limit only ends a test that hangs.
 sub wait_until
 {
 	my ($condition, $what) = @_;
+	my $deadline = time + $PostgreSQL::Test::Utils::timeout_default;
 
-	for (1 .. 50 * $PostgreSQL::Test::Utils::timeout_default)
+	# most conditions start a psql, so long waits poll less often
+	for (my $pause = 0.01;; $pause = min(1.5 * $pause, 0.1))
 	{
+		my $is_last = time > $deadline;
 		my $result = $condition->();
 
 		return $result if $result;
-		sleep(0.02);
+		die "timed out: $what" if $is_last;
+		sleep($pause);
 	}
-	die "timed out: $what";
 }
 
-# Poll until a query answers true; dies after two minutes.
+# Poll until a query answers true. It may fail meanwhile.
 sub wait_for_sql
 {
 	my ($node, $query, $what) = @_;
