@@ -8,21 +8,8 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(sleep);
 
 my $node = new_node('crash');
-
-sub start_again
-{
-	for (1 .. 100)
-	{
-		return if $node->start(fail_ok => 1);
-		sleep 0.1; # orphans of the killed server are still there
-		$node->{_pid} = undef; # what it left is taken for a running one
-	}
-	die 'the server does not start';
-}
-
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
 # ---- a lower offset whose server is killed between flush and commit; leases that are alive then ----
@@ -54,7 +41,7 @@ foreach my $how ('kill9', 'immediate')
 		local $SIG{PIPE} = 'IGNORE';
 		$_->{run}->kill_kill foreach $gate, $low;
 	}
-	start_again();
+	revive($node);
 
 	is($sql->("SELECT string_agg(msg_offset || ':' || message, ' ' ORDER BY msg_offset) FROM queen.peek('$q', max_messages => 100)"),
 		'0:0 1:1 2:2 4:"high"', "$how: what was committed is there, with a hole");
@@ -65,8 +52,8 @@ foreach my $how ('kill9', 'immediate')
 	is($sql->("SELECT count(*) FROM queen.pop('$q', 'long', 10)"), '0', "$how: a lease outlives the server");
 	is($sql->("SELECT queen.ack('$long')"), '2', "$how: and is acknowledged");
 	is($sql->("SELECT string_agg(msg_offset || ':' || attempt, ' ' ORDER BY msg_offset) FROM queen.pop('$q', 'long', 10)"), '2:1 4:1', "$how: what follows it is delivered");
-	sleep 1.1;
-	is($sql->("SELECT string_agg(msg_offset || ':' || attempt, ' ' ORDER BY msg_offset) FROM queen.pop('$q', 'short', 10)"), '0:2', "$how: a lease that ended is delivered again, its head alone");
+	is(wait_until(sub { $sql->("SELECT string_agg(msg_offset || ':' || attempt, ' ' ORDER BY msg_offset) FROM queen.pop('$q', 'short', 10)") }, 'the lease to end'),
+		'0:2', "$how: a lease that ended is delivered again, its head alone");
 	my ($rc, undef, $err) = $node->psql('postgres', "\\set VERBOSITY sqlstate\nSELECT queen.ack('$short')");
 	like($err, qr/QN001/, "$how: and is lost to its first owner");
 	is($sql->("SELECT queen.push('$q', '\"next\"') IS NOT NULL"), 't', "$how: pushing goes on");
@@ -82,27 +69,24 @@ $sql->(q{
 });
 for my $round (1 .. 2)
 {
+	my $enough = $sql->('SELECT count(*) + 1000 FROM got');
 	my @runs = (
-		load($node, '-c 6 -T 60', push => <<'SQL'),
+		load($node, '-c 6', push => <<'SQL'),
 \set p random(1, 3)
 BEGIN;
 WITH m AS (SELECT gen_random_uuid()::text AS id FROM generate_series(1, 3)), s AS (INSERT INTO sent SELECT id FROM m)
 SELECT count(queen.push('load', to_jsonb(id), partition => 'p' || :p)) FROM m;
 COMMIT;
 SQL
-		load($node, '-c 3 -T 60', pop => <<'SQL'));
+		load($node, '-c 3', pop => <<'SQL'));
 INSERT INTO got SELECT message #>> '{}', msg_offset, partition FROM queen.pop('load', 'g', 20, max_partitions => 2, auto_ack => true);
 SQL
-	sleep 2;
+	wait_for_sql($node, "SELECT count(*) >= $enough FROM got", 'the load to be on its way');
 	$node->kill9;
 	$_->{h}->finish foreach @runs;
-	start_again();
+	revive($node);
 }
-cmp_ok($sql->('SELECT count(*) FROM sent'), '>', 100, 'there was load');
-for (1 .. 1000)
-{
-	last if $sql->("WITH m AS (SELECT * FROM queen.pop('load', 'g', 1000, max_partitions => 9, auto_ack => true)), i AS (INSERT INTO got SELECT message #>> '{}', msg_offset, partition FROM m) SELECT count(*) FROM m") eq '0';
-}
+drain($node, 'load', 'g', q{INSERT INTO got SELECT message #>> '{}', msg_offset, partition FROM queen.pop('load', 'g', 1000, max_partitions => 9, auto_ack => true)});
 is($sql->('SELECT count(*) FROM sent FULL JOIN got USING (id) WHERE sent.id IS NULL OR got.id IS NULL'), '0',
 	'after every kill: exactly what was committed is delivered, once');
 check_partitions($node);

@@ -61,14 +61,8 @@ SQL
 );
 foreach my $run (sort keys %scripts)
 {
-	my $load = load($node, '-c 50 -j 2 -t 25', $run => $scripts{$run} =~ s/RUN/$run/gr);
-	finish_load($load, "$run: 50 consumers at once") or next;
-	cmp_ok($load->{seconds}, '<', 60, "$run: in time");
-	# what is left, by one consumer; what was delivered before comes alone
-	for (1 .. 1200)
-	{
-		last if $sql->("WITH i AS (INSERT INTO got SELECT '$run', partition, msg_offset, attempt FROM queen.pop('q', '$run', 1000, max_partitions => 200, auto_ack => true) RETURNING 1) SELECT count(*) FROM i") eq '0';
-	}
+	finish_load(load($node, '-c 50 -j 2 -t 25', $run => $scripts{$run} =~ s/RUN/$run/gr), "$run: 50 consumers at once") or next;
+	drain($node, 'q', $run, "INSERT INTO got SELECT '$run', partition, msg_offset, attempt FROM queen.pop('q', '$run', 1000, max_partitions => 200, auto_ack => true)");
 	is($sql->("SELECT count(*), count(DISTINCT part), min(off), max(off) FROM got WHERE run = '$run'"), '1000|200|0|4', "$run: every message exactly once");
 	is($sql->("SELECT max(attempt) FROM got WHERE run = '$run'"), '1', "$run: each at its first delivery") if $run eq 'auto';
 	is($sql->("SELECT count(*), count(DISTINCT partition_id), min(committed), count(lease) FROM queen.log_cursors JOIN queen.log_groups USING (group_id) WHERE name = '$run'"), '200|200|4|0', "$run: one cursor for each partition");

@@ -4,18 +4,13 @@
 use strict;
 use warnings;
 
-# a session of the load outlives the harness's own limit when the load is made longer
-BEGIN { $ENV{PG_TEST_TIMEOUT_DEFAULT} //= 180 + 2 * ($ENV{QUEEN_LOAD_SECONDS} // 0) }
-
 use FindBin;
 use lib $FindBin::RealBin;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
-my $seconds = $ENV{QUEEN_LOAD_SECONDS} // 16;
 my $node = new_node('load', preload => $ENV{QUEEN_LOAD_PRELOAD} // 'queen_test, queen', settings => "track_commit_timestamp = on\nautovacuum_naptime = 1s\ndeadlock_timeout = 200ms\nqueen.push_buffer_size = 64kB\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
@@ -25,6 +20,7 @@ $sql->(q{
 	CREATE TABLE taken (lease uuid, grp text, part text, off bigint, tx text, seq int);
 	CREATE INDEX ON taken (lease);
 	CREATE TABLE lost (lease uuid, grp text);
+	CREATE TABLE disturbed (what text);
 	SELECT queen.create_queue('q', options => '{"max_deliveries": 1000, "lease_time": "1 s"}');
 	SELECT queen.create_queue('q', options => '{"retry_delay": "10 ms"}');
 
@@ -134,88 +130,74 @@ ROLLBACK;
 COMMIT;
 \endif
 SQL
-my $rate = '-R 300'; # consumers keep up, so that readers are at the tail, where the races are
-my @runs = (
-	load($node, "-c 6 -T $seconds $rate -D n=0 -D who=a", 'push@3' => $push, 'push_rr@1' => $push_rr),
-	load($node, "-c 4 -T $seconds", 'auto' => $auto),
-	load($node, "-c 3 -T $seconds", 'ack' => $ack =~ s/GROUP/ack/r =~ s/VERB/ack/gr =~ s/LEVEL//r),
-	load($node, "-c 3 -T $seconds", 'nack' => $ack =~ s/GROUP/nack/r =~ s/VERB/nack/gr =~ s/LEVEL/ISOLATION LEVEL REPEATABLE READ/r));
+# Transactions that fail behind their flush: they leave holes. pgbench goes on after this SQLSTATE.
+my $fail = <<'SQL';
+BEGIN;
+SELECT send('fails', 0, 2);
+SELECT queen_test_run_at_commit($$DO 'BEGIN RAISE serialization_failure; END'$$);
+COMMIT;
+SQL
+my $maintain = '';
+foreach my $command ('VACUUM', 'ANALYZE', 'REINDEX TABLE CONCURRENTLY', 'VACUUM (INDEX_CLEANUP on)')
+{
+	$maintain .= "$command queen.$_;\n\\sleep 20 ms\n" foreach qw(log_segments log_cursors log_consumers log_partitions queues log_groups);
+}
+$maintain .= "INSERT INTO disturbed VALUES ('maintenance');\n";
+$sql->(q{
+	CREATE FUNCTION interrupt() RETURNS void LANGUAGE plpgsql AS $$
+	DECLARE
+		victim int;
+	BEGIN
+		FOR i IN 1..50 LOOP
+			PERFORM pg_stat_clear_snapshot();
+			SELECT pid INTO victim FROM pg_stat_activity WHERE application_name = 'victim' AND state = 'active' AND (query ~ 'COMMIT' OR i > 40) ORDER BY random() LIMIT 1;
+			EXIT WHEN FOUND;
+			PERFORM pg_sleep(0.0005);
+		END LOOP;
+		INSERT INTO disturbed SELECT 'signal' WHERE CASE WHEN random() < 0.5 THEN pg_cancel_backend(victim) ELSE pg_terminate_backend(victim) END;
+	END $$});
+my %runs = (
+	# at a rate with which consumers keep up, so that readers are at the tail, where the races are
+	'pushers' => load($node, '-c 6 -R 300 -D n=0 -D who=a', 'push@3' => $push, 'push_rr@1' => $push_rr),
+	'pushers that fail' => load($node, '-c 1 -R 60', 'fail' => $fail),
+	'consumers with auto_ack' => load($node, '-c 4', 'auto' => $auto),
+	'consumers with leases' => load($node, '-c 3', 'ack' => $ack =~ s/GROUP/ack/r =~ s/VERB/ack/gr =~ s/LEVEL//r),
+	'consumers that fail, under REPEATABLE READ' =>
+	  load($node, '-c 3', 'nack' => $ack =~ s/GROUP/nack/r =~ s/VERB/nack/gr =~ s/LEVEL/ISOLATION LEVEL REPEATABLE READ/r),
+	'maintenance' => load($node, '-c 1', 'maintain' => $maintain),
+	'signals' => load($node, '-c 1', 'interrupt' => "SELECT interrupt();\n\\sleep 50 ms\n"));
 
 # Victims: the same, but they are cancelled and terminated, often in their commit; pgbench gives up then, and starts anew.
-my $end = time + $seconds - 1;
-my $victims = fork;
-if ($victims == 0)
+my ($victims, $generation);
+my $replace_victims = sub {
+	return if $victims && $victims->{h}->pumpable && $victims->{h}->pump_nb;
+	$victims->{h}->finish if $victims;
+	$generation++;
+	local $ENV{PGAPPNAME} = 'victim';
+	$victims = load($node, "-c 4 -R 1500 -D n=0 -D who=victim$generation.", 'push@2' => $push, 'auto' => $auto);
+};
+my $observer = background($node);
+load_until(sub {
+	$replace_victims->();
+	return $observer->query_safe(q{
+		SELECT (SELECT count(*) >= 3000 FROM sent WHERE client LIKE 'a%') AND EXISTS (SELECT FROM lost)
+			AND (SELECT count(*) FILTER (WHERE what = 'signal') >= 40 AND bool_or(what = 'maintenance') FROM disturbed)
+			AND (SELECT count(*) = 15 FROM queen.log_cursors WHERE changes > 32)}) eq 't';
+}, values %runs);
+$observer->quit;
+finish_load($runs{$_}, $_) foreach sort keys %runs;
+if ($victims)
 {
-	open STDOUT, '>', '/dev/null';
-	open STDERR, '>', '/dev/null';
-	for (my $n = 0; time < $end; $n++)
-	{
-		local $ENV{PGAPPNAME} = 'victim';
-		my $run = load($node, '-c 4 -R 1500 -T ' . int($end - time + 1) . " -D n=0 -D who=victim$n.", 'push@2' => $push, 'auto' => $auto);
-		$run->{h}->finish;
-	}
-	require POSIX;
-	POSIX::_exit(0);
+	stop_load($victims);
+	$victims->{h}->finish;
 }
-
-my $maintenance = fork;
-if ($maintenance == 0)
-{
-	my @commands = ('VACUUM %s', 'ANALYZE %s', 'REINDEX TABLE CONCURRENTLY %s', 'VACUUM (INDEX_CLEANUP on) %s');
-	my @tables = qw(log_segments log_cursors log_consumers log_partitions queues log_groups);
-	for (my $n = 0; time < $end; $n++)
-	{
-		$node->psql('postgres', sprintf($commands[$n % @commands], "queen.$_")) foreach @tables;
-		sleep 0.1;
-	}
-	require POSIX;
-	POSIX::_exit(0);
-}
-# Transactions that fail behind their flush: they leave holes.
-my $failures = fork;
-if ($failures == 0)
-{
-	for (my $n = 0; time < $end; $n++)
-	{
-		$node->psql('postgres', join('', map { "BEGIN; SELECT send('fails', $n, 2), queen_test_fail_at_commit() WHERE random() < 0.7; COMMIT; SELECT pg_sleep(0.005);\n" } 1 .. 50), on_error_stop => 0);
-	}
-	require POSIX;
-	POSIX::_exit(0);
-}
-my $killer = background($node);
-while (time < $end)
-{
-	$killer->query(q{
-		DO $$
-		DECLARE victim int;
-		BEGIN
-			FOR i IN 1..50 LOOP
-				PERFORM pg_stat_clear_snapshot();
-				SELECT pid INTO victim FROM pg_stat_activity WHERE application_name = 'victim' AND state = 'active' AND (query ~ 'COMMIT' OR i > 40) ORDER BY random() LIMIT 1;
-				EXIT WHEN FOUND;
-				PERFORM pg_sleep(0.0005);
-			END LOOP;
-			IF random() < 0.5 THEN PERFORM pg_cancel_backend(victim); ELSE PERFORM pg_terminate_backend(victim); END IF;
-		END $$});
-	sleep 0.05;
-}
-finish_load($runs[0], 'pushers');
-finish_load($runs[1], 'consumers with auto_ack');
-finish_load($runs[2], 'consumers with leases');
-finish_load($runs[3], 'consumers that fail, under REPEATABLE READ');
-waitpid $_, 0 foreach $victims, $maintenance, $failures;
-$killer->quit;
+# a backend whose client has given up may still be committing
+wait_for_sql($node, "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'victim'", 'the victims to exit');
 
 # ---- what is left ----
 
-sleep 1.1; # the last leases
-foreach my $group ('auto', 'ack', 'nack')
-{
-	for (1 .. 10000)
-	{
-		last if $sql->("SET statement_timeout = '60 s'; WITH i AS (INSERT INTO got SELECT '$group', partition, msg_offset, message ->> 'tx', (message ->> 'seq')::int, 'rest' FROM queen.pop('q', '$group', 100000, max_partitions => 100, auto_ack => true) RETURNING 1) SELECT count(*) FROM i") eq '0';
-	}
-}
+drain($node, 'q', $_, "INSERT INTO got SELECT '$_', partition, msg_offset, message ->> 'tx', (message ->> 'seq')::int, 'rest' FROM queen.pop('q', '$_', 100000, max_partitions => 100, auto_ack => true)")
+  foreach 'auto', 'ack', 'nack';
 $sql->(q{
 	CREATE TABLE log AS SELECT p AS part, msg_offset AS off, message ->> 'tx' AS tx, (message ->> 'seq')::int AS seq, enqueued_at
 	FROM unnest(ARRAY['p1', 'p2', 'p3', 'p4', 'p5']) p, queen.peek('q', p, max_messages => 100000);

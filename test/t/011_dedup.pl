@@ -14,12 +14,12 @@ my $node = new_node('dedup', settings => "deadlock_timeout = 100ms\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
 $sql->(q{
-	SELECT queen.create_queue('q');
+	SELECT queen.create_queue('q', options => '{"dedup_window": "1 day"}');
 	-- hardly a window: each push takes its keys over, and meets the others at them
 	SELECT queen.create_queue('busy', options => '{"dedup_window": 0.001}');
 	SELECT queen.create_queue('window', options => '{"dedup_window": 0.2}');
 	CREATE FUNCTION send(queue text, keys int, pushes int) RETURNS void LANGUAGE sql AS $$
-		SELECT count(queen.push(send.queue, to_jsonb(key), partition => 'p' || key % 5, dedup_key => 'k' || key))
+		SELECT count(queen.push(send.queue, to_jsonb(key), partition => 'p' || key % 5, headers => jsonb_build_object('called', clock_timestamp()), dedup_key => 'k' || key))
 		FROM (SELECT floor(random() * keys)::int AS key FROM generate_series(1, pushes)) k $$;
 });
 
@@ -36,20 +36,26 @@ SELECT send('window', 30, 12);
 SELECT send('busy', 40, 25);
 SQL
 $script =~ s/\\if :lost = 1/\\set rolls_back :lost = 1\n\\if :rolls_back/;
-finish_load(load($node, '-c 16 -j 2 -T 4', keys => $script), 'no deadlock, no error');
+my $load = load($node, '-c 16 -j 2', keys => $script);
+# until half of the keys of q are taken, and those of window five times on average
+load_until(sub {
+	$sql->(q{SELECT (SELECT count(*) > 6000 FROM queen.log_txns), count(*) > 150 FROM generate_series(0, 4) p, queen.peek('window', 'p' || p, max_messages => 100)}) eq 't|t';
+}, $load);
+finish_load($load, 'no deadlock, no error');
 
 is($sql->(q{SELECT count(*) FROM (SELECT 1 FROM generate_series(0, 4) p, queen.peek('q', 'p' || p, max_messages => 100000) GROUP BY message HAVING count(*) > 1) d}),
 	'0', 'each key is there once');
 cmp_ok($sql->(q{SELECT count(*) FROM generate_series(0, 4) p, queen.peek('q', 'p' || p, max_messages => 100000)}), '>', 500, 'and many were pushed');
 is($sql->(q{
-	SELECT count(*) FROM queen.log_txns t JOIN queen.log_partitions p USING (partition_id) JOIN queen.queues q USING (log_id)
-	WHERE q.name = 'q' AND NOT EXISTS (SELECT FROM queen.peek('q', p.name, max_messages => 100000) m WHERE m.message_id = t.message_id)}),
+	SELECT count(*) FROM (
+		SELECT p.name, t.message_id FROM queen.log_txns t JOIN queen.log_partitions p USING (partition_id) JOIN queen.queues q USING (log_id) WHERE q.name = 'q'
+		EXCEPT SELECT m.partition, m.message_id FROM generate_series(0, 4) p, queen.peek('q', 'p' || p, max_messages => 100000) m) missing}),
 	'0', 'the owner of each key is in the log');
 is($sql->('SELECT count(*) FROM (SELECT 1 FROM queen.log_txns GROUP BY partition_id, key_hash HAVING count(*) > 1) d'), '0', 'one row for each key');
-# a key is taken when the commit begins, and its segment is stamped a moment later
+# A key is taken after the call and before its segment is stamped, so a window lies between one call and the next stamp.
 is($sql->(q{
-	SELECT count(*) FROM (SELECT enqueued_at - lag(enqueued_at) OVER (PARTITION BY message ORDER BY msg_offset) AS since
-		FROM generate_series(0, 4) p, queen.peek('window', 'p' || p, max_messages => 100000)) s WHERE since < interval '0.1 s'}),
+	SELECT count(*) FROM (SELECT enqueued_at - lag((headers ->> 'called')::timestamptz) OVER (PARTITION BY message ORDER BY msg_offset) AS since
+		FROM generate_series(0, 4) p, queen.peek('window', 'p' || p, max_messages => 100000)) s WHERE since < interval '0.2 s'}),
 	'0', 'an expired key is taken over by one');
 cmp_ok($sql->(q{SELECT max(n) FROM (SELECT count(*) AS n FROM generate_series(0, 4) p, queen.peek('window', 'p' || p, max_messages => 100000) GROUP BY message) c}),
 	'>', 2, 'and again after each window');

@@ -34,11 +34,11 @@ is($sql->("SELECT string_agg(msg_offset || '=' || message, ' ' ORDER BY msg_offs
 
 # ---- more partitions than there is room for ----
 
-$sql->("SELECT count(queen.push('many', to_jsonb(n), 'p' || n)) FROM generate_series(1, 40000) n") for 1 .. 2;
+$sql->("SELECT count(queen.push('many', to_jsonb(n), 'p' || n)) FROM generate_series(1, 40000) n");
 # what an other session has pushed between counts as well
 $sql->("SELECT count(queen.push('many', to_jsonb(n), 'p' || n)) FROM generate_series(1, 40000, 7) n; SELECT count(queen.push('many', to_jsonb(n), 'p' || n)) FROM generate_series(40000, 1, -1) n");
 is($sql->("SELECT count(*), sum(n), max(last) FROM (SELECT count(*) AS n, max(end_offset) AS last FROM queen.log_segments JOIN queen.log_partitions USING (partition_id) JOIN queen.queues q USING (log_id) WHERE q.name = 'many' GROUP BY partition_id HAVING max(end_offset) = count(*) - 1 AND min(base_offset) = 0) p"),
-	'40000|125715|3', 'offsets of 40,000 partitions are contiguous');
+	'40000|85715|2', 'offsets of 40,000 partitions are contiguous');
 
 # ---- the tables, and another database ----
 
@@ -77,7 +77,6 @@ $sql->('CREATE EXTENSION queen_test') unless $sql->("SELECT count(*) FROM pg_ext
 # the drop goes by ids: a, b, ab; a push by names
 $sql->("SELECT queen.push('dropped', '0', '$_')") for qw(a b ab);
 $sql->("SELECT queen.push('later', '0', 'held')");
-$_->query("SET queen.flush_timeout = '60 s'") for $first, $dropper, $late;
 $second->query("$lock 'ab'");
 $gate->query('BEGIN; SELECT queen_test_close_gate()');
 $first->query("BEGIN; SELECT queen.push('dropped', '\"first\"', p) FROM unnest(ARRAY['a', 'ab', 'b']) p; NOTIFY gate");

@@ -11,7 +11,6 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $seconds = $ENV{QUEEN_LOAD_SECONDS} // 10;
 # queen_test's callback comes behind the flush
 my $node = new_node('groups', preload => 'queen_test, queen', settings => "autovacuum_naptime = 1s\ndeadlock_timeout = 200ms\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
@@ -53,10 +52,18 @@ $sql->(q{
 			COMMIT;
 		END LOOP;
 	END $$;
+	CREATE VIEW messages AS
+	SELECT p AS partition, m.msg_offset, (m.message #>> '{}')::xid8 AS xid FROM generate_series(1, 4) n, concat('p', n) p, queen.peek('latest', p, 1, 100000) m;
+	-- each message with each subscription: was it skipped, and did a snapshot taken after the subscription see it?
+	CREATE VIEW outcomes AS
+	WITH m AS MATERIALIZED (TABLE messages)
+	SELECT m.msg_offset <= c.committed AS skipped, pg_visible_in_snapshot(m.xid, s.seen) AS seen
+	FROM subscribed s JOIN queen.log_groups g ON g.name = s.name JOIN queen.log_cursors c USING (group_id)
+	JOIN queen.log_partitions p USING (partition_id) JOIN m ON m.partition = p.name;
 	SELECT queen.push('latest', '""', 'p' || i), queen.push('churn', '""', 'p' || i) FROM generate_series(1, 4) i;
 });
 
-my $push = load($node, "-c 6 -j 1 -T $seconds",
+my $push = load($node, "-c 6 -j 1",
 	# a message says which transaction it is of; some take their time between their flush and their end
 	'push@6' => q{
 \set p random(1, 4)
@@ -73,14 +80,14 @@ SELECT queen.push('latest', to_jsonb(pg_current_xact_id()::text), 'p' || :p);
 SELECT queen_test_run_at_commit('DO ''BEGIN PERFORM pg_sleep(0.002); RAISE SQLSTATE ''''40001''''; END''');
 COMMIT;
 });
-my $subscribe = load($node, "-c 2 -j 1 -T $seconds -R 60", 'subscribe' => q{
+my $subscribe = load($node, "-c 2 -j 1 -R 60", 'subscribe' => q{
 \set n random(1, 1000000000)
 BEGIN;
 SELECT queen.subscribe('latest', 'g' || :client_id || '.' || :n, 'latest');
 INSERT INTO subscribed VALUES ('g' || :client_id || '.' || :n, pg_current_snapshot());
 COMMIT;
 });
-my $churn = load($node, "-c 6 -j 1 -T $seconds",
+my $churn = load($node, "-c 6 -j 1",
 	'churn@5' => q{
 \set g random(1, 3)
 \set what random(1, 16)
@@ -99,6 +106,10 @@ ROLLBACK;
 	'clean@1' => q{
 CALL clean();
 });
+load_until(sub {
+	$sql->(q{SELECT count(*) >= 3000 AND count(DISTINCT least(what, 11)) = 11 AND (SELECT count(*) >= 150 FROM subscribed) FROM churned WHERE answer = 'done'}) eq 't'
+	  && $sql->('SELECT count(*) > 100 AND EXISTS (SELECT FROM outcomes WHERE seen AND NOT skipped) FROM messages') eq 't';
+}, $push, $subscribe, $churn);
 finish_load($push, 'pushers');
 finish_load($subscribe, 'subscribers');
 finish_load($churn, 'everything that can be done to a group, by six at once');
@@ -106,21 +117,10 @@ finish_load($churn, 'everything that can be done to a group, by six at once');
 # ---- subscriptions at latest ----
 
 cmp_ok($sql->('SELECT count(*) FROM subscribed'), '>', 20, 'there were subscriptions');
-$sql->(q{
-	CREATE TABLE messages AS
-	SELECT p AS partition, m.msg_offset, (m.message #>> '{}')::xid8 AS xid FROM generate_series(1, 4) n, concat('p', n) p, queen.peek('latest', p, 1, 100000) m
-});
 cmp_ok($sql->('SELECT count(*) FROM messages'), '>', 100, 'and pushes');
-is($sql->(q{
-	SELECT count(*) FROM subscribed s JOIN queen.log_groups g ON g.name = s.name JOIN queen.log_cursors c USING (group_id)
-	JOIN queen.log_partitions p USING (partition_id) JOIN messages m ON m.partition = p.name
-	WHERE m.msg_offset <= c.committed AND NOT pg_visible_in_snapshot(m.xid, s.seen)}),
-	'0', 'none skips a message that a later snapshot does not see');
-cmp_ok($sql->(q{
-	SELECT count(*) FROM subscribed s JOIN queen.log_groups g ON g.name = s.name JOIN queen.log_cursors c USING (group_id)
-	JOIN queen.log_partitions p USING (partition_id)
-	WHERE c.committed < (SELECT max(m.msg_offset) FROM messages m WHERE m.partition = p.name AND pg_visible_in_snapshot(m.xid, s.seen))}),
-	'>', 0, 'and some stand before a push that ran');
+my ($wrongly, $before) = split /\|/, $sql->('SELECT count(*) FILTER (WHERE skipped AND NOT seen), count(*) FILTER (WHERE seen AND NOT skipped) FROM outcomes');
+is($wrongly, 0, 'none skips a message that a later snapshot does not see');
+cmp_ok($before, '>', 0, 'and some stand before a push that ran');
 
 # ---- groups that come and go ----
 
@@ -133,13 +133,7 @@ is($sql->(q{SELECT count(*) FROM churned WHERE answer = 'lost' AND what < 11}), 
 check_cursors($node);
 check_partitions($node);
 $sql->(q{SELECT queen.unsubscribe('churn', 'g' || i) FROM generate_series(1, 3) i});
-foreach my $try (1 .. 50)
-{
-	$sql->('CALL clean()');
-	last if $sql->('SELECT count(*) FROM queen.log_retired_groups') eq '0';
-	$sql->('SELECT pg_sleep(0.1)');
-}
-is($sql->('SELECT count(*) FROM queen.log_retired_groups'), '0', 'all that was retired is cleaned');
+wait_until(sub { $sql->('CALL clean(); SELECT count(*) FROM queen.log_retired_groups') eq '0' }, 'the clean-up of retired groups');
 is($sql->(q{SELECT count(*) FROM queen.log_consumers WHERE group_id NOT IN (SELECT group_id FROM queen.log_groups)}), '0', 'no cursor is left of a group that is gone');
 check_cursors($node);
 check_log($node);

@@ -10,13 +10,12 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $seconds = $ENV{QUEEN_LOAD_SECONDS} // 10;
 my $node = new_node('verify', settings => "autovacuum_naptime = 1s\ndeadlock_timeout = 200ms\nmax_prepared_transactions = 5\nqueen.partition_expiry = 1\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
 $sql->(q{
 	CREATE TABLE found (item text, object text, problem text, repaired boolean);
-	CREATE TABLE looks (at timestamptz);
+	CREATE TABLE looks (beside_prepared boolean);
 	CREATE TABLE answers (what text);
 	-- what runs into a queue or group that somebody else has just deleted tries no more
 	CREATE FUNCTION consume(q text, g text) RETURNS void LANGUAGE plpgsql AS $$
@@ -55,7 +54,7 @@ $sql->(q{
 	END $$;
 });
 
-my $push = load($node, "-c 4 -j 1 -T $seconds",
+my $push = load($node, "-c 4 -j 1",
 	'push@4' => q{
 \set q random(1, 3)
 \set p random(1, 4)
@@ -77,31 +76,30 @@ SELECT queen_test_fail_at_commit() WHERE random() < 0.5;
 ROLLBACK;
 });
 # partitions that are used once: they expire
-my $brief = load($node, "-c 1 -j 1 -T $seconds -R 50", 'brief' => q{
+my $brief = load($node, "-c 1 -j 1 -R 50", 'brief' => q{
 \set p random(1, 1000000)
 SELECT queen.push('brief', '1', 'p' || :p);
 });
-my $consume = load($node, "-c 3 -j 1 -T $seconds", 'consume' => q{
+my $consume = load($node, "-c 3 -j 1", 'consume' => q{
 \set q random(1, 3)
 \set g random(1, 3)
 SELECT consume('q' || :q, 'g' || :g);
 });
-my $change = load($node, "-c 2 -j 1 -T $seconds", 'change' => q{
+my $change = load($node, "-c 2 -j 1", 'change' => q{
 \set q random(1, 3)
 \set what random(1, 11)
 \set ms random(0, 20)
 SELECT change('q' || :q, :what);
 \sleep :ms ms
 });
-my $maintain = load($node, "-c 1 -j 1 -T $seconds", 'maintain' => q{
+my $maintain = load($node, "-c 1 -j 1", 'maintain' => q{
 CALL queen.maintain();
 });
-my $prepared = 0;
-my $verify = load($node, "-c 2 -j 1 -T $seconds",
+my $verify = load($node, "-c 2 -j 1",
 	'verify@3' => q{
 BEGIN;
+INSERT INTO looks SELECT EXISTS (SELECT FROM pg_prepared_xacts);
 INSERT INTO found SELECT * FROM queen.verify();
-INSERT INTO looks VALUES (now());
 COMMIT;
 },
 	# nor is there anything to mend
@@ -118,15 +116,23 @@ COMMIT;
 });
 # what is prepared brings no partition to life
 $sql->(q{SELECT queen.push('still', '0')});
-# pushes that were prepared, across everything; who drops their queue waits for them
-for (my $end = time + $seconds - 2; time < $end; sleep 1)
-{
-	next unless $node->psql('postgres', q{BEGIN; SELECT queen.push('still', '1'); PREPARE TRANSACTION 'still'}) == 0;
-	$prepared++;
-	$sql->('SELECT pg_sleep(0.2)');
-	$sql->(q{COMMIT PREPARED 'still'});
-	$sql->(q{SELECT queen.push('still', '0')});
-}
+# pushes that were prepared, across everything; while one is, nothing that was dropped is cleaned up
+my $prepare = load($node, '-c 1 -j 1', 'prepare' => q{
+BEGIN;
+SELECT queen.push('still', '1');
+PREPARE TRANSACTION 'still';
+\sleep 200 ms
+COMMIT PREPARED 'still';
+SELECT queen.push('still', '0');
+\sleep 600 ms
+});
+load_until(sub {
+	$sql->(q{
+		SELECT count(*) >= 100 AND bool_or(beside_prepared) AND (SELECT count(DISTINCT what) = 12 FROM answers)
+			AND (SELECT count(partition_id) >= 50 FROM queen.log_dropped)
+		FROM looks}) eq 't';
+}, $push, $brief, $consume, $change, $maintain, $verify, $prepare);
+finish_load($prepare, 'prepared pushes');
 finish_load($push, 'pushers');
 finish_load($brief, 'partitions that are used once');
 finish_load($consume, 'consumers');
@@ -136,7 +142,7 @@ finish_load($verify, 'verify');
 is($sql->('SELECT * FROM found LIMIT 10'), '', 'nothing is found that is not so');
 cmp_ok($sql->('SELECT count(*) FROM looks'), '>', 10, 'and it looked often');
 is($sql->('SELECT count(DISTINCT what) FROM answers'), '12', 'everything was done');
-cmp_ok($prepared, '>', 0, 'also beside a prepared push');
+is($sql->('SELECT bool_or(beside_prepared) FROM looks'), 't', 'also beside a prepared push');
 cmp_ok($sql->('SELECT count(partition_id) FROM queen.log_dropped'), '>', 0, 'and partitions that have expired');
 
 # What is left is as good.
