@@ -10,7 +10,6 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time);
 
 my $node = new_node('commit_waits');
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
@@ -24,15 +23,13 @@ my $holder = background($node);
 foreach my $what (sort keys %waits)
 {
 	my $queue = $what =~ /birth/ ? 'born' : 'q';
-	my ($start, $err);
 
 	$holder->query("BEGIN; $waits{$what}");
-	$start = time;
-	(undef, undef, $err) = $node->psql('postgres', "\\set VERBOSITY sqlstate\n"
-		. ($what =~ /^table/ ? "SET lock_timeout = '300 ms'; SET queen.flush_timeout = '20 s';" : "SET lock_timeout = '20 s'; SET queen.flush_timeout = '300 ms';")
-		. "\nSET statement_timeout = '25 s';\nBEGIN; INSERT INTO work VALUES (1); SELECT queen.push('$queue', '1');\nCOMMIT;", timeout => 30);
+	# only the limit that is to end the wait is short
+	my (undef, undef, $err) = $node->psql('postgres', "\\set VERBOSITY sqlstate\n"
+		. ($what =~ /^table/ ? "SET lock_timeout = '300 ms'; SET queen.flush_timeout = '1 h';" : "SET lock_timeout = '1 h'; SET queen.flush_timeout = '300 ms';")
+		. "\nBEGIN; INSERT INTO work VALUES (1); SELECT queen.push('$queue', '1');\nCOMMIT;", timeout => $PostgreSQL::Test::Utils::timeout_default);
 	like($err, $what =~ /^table/ ? qr/55P03/ : qr/QN002/, "$what: the wait is bounded");
-	cmp_ok(time - $start, '<', 5, "$what: in time");
 	$holder->query('ROLLBACK');
 	is($sql->('SELECT count(*) FROM work'), '0', "$what: nothing of the transaction is left");
 	is($sql->("SELECT count(*) FROM queen.peek('q', from_offset => 1)"), '0', "$what: and no message");

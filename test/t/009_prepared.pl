@@ -10,7 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('prepared', streaming => 1, settings => "max_prepared_transactions = 10\n");
+# no periodic walks: they would find what the hot-list has forgotten
+my $node = new_node('prepared', streaming => 1, settings => "max_prepared_transactions = 10\nqueen.hotlist_reseed_interval = 0\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $pop = sub { return $sql->(q{SELECT string_agg(msg_offset || ':' || message, ' ' ORDER BY msg_offset) FROM queen.pop('q', max_messages => 10, auto_ack => true)}) };
 my $peek = q{SELECT string_agg(msg_offset || ':' || message, ' ' ORDER BY msg_offset) FROM queen.peek('q')};
@@ -36,18 +37,15 @@ is($standby->safe_psql('postgres', $peek), '0:0', 'on a standby neither');
 $node->stop('immediate');
 $node->start;
 is($pop->(), '', 'nor after a crash');
-# nobody tells of a second phase: who waits behind it looks again within a quarter of a second
-my $again = sub { $sql->('SELECT pg_sleep(0.3)') };
+# Nobody tells of a second phase: the hot-list has to try the partition again by itself.
 $sql->("COMMIT PREPARED 'kept'");
-$again->();
 is($sql->('SELECT count(*) FROM work'), '1', 'its other work is committed with it');
-is($pop->(), '1:"kept" 2:"between"', 'committed: in its place, up to the next one');
+is(wait_until($pop, 'a delivery'), '1:"kept" 2:"between"', 'committed: in its place, up to the next one');
 is($pop->(), '', 'which is waited for');
 $node->wait_for_catchup($standby, 'replay', $node->lsn('insert'));
 is($standby->safe_psql('postgres', $peek), '0:0 1:"kept" 2:"between"', 'the same on the standby');
 $sql->("ROLLBACK PREPARED 'dropped'");
-$again->();
-is($pop->(), '4:"last"', 'rolled back: its hole is stepped over');
+is(wait_until($pop, 'a delivery'), '4:"last"', 'rolled back: its hole is stepped over');
 $node->wait_for_catchup($standby, 'replay', $node->lsn('insert'));
 is($standby->safe_psql('postgres', $peek), '0:0 1:"kept" 2:"between" 4:"last"', 'the same on the standby');
 
@@ -92,8 +90,9 @@ foreach my $function ('purge_queue', 'drop_queue')
 	$sql->(q{SELECT queen.push('r', '4', partition => 'short'); BEGIN; SELECT queen.push('r', '5', partition => 'short'); PREPARE TRANSACTION 'held'}) if $function eq 'purge_queue';
 }
 is($sql->(q{SELECT count(*) FROM queen.list_queues() WHERE queue = 'r'}), '0', 'drop_queue waits for it, too');
-$sql->('CALL queen.maintain()');
-is($sql->(q{SELECT count(*) FROM queen.log_partitions WHERE name = 'short'}) . $sql->('SELECT count(*) FROM queen.log_dropped'), '00', 'and nothing is left');
+# the clean-up waits for older snapshots, such as autovacuum's
+wait_until(sub { $sql->('CALL queen.maintain(); SELECT count(*) FROM queen.log_dropped') eq '0' }, 'the clean-up');
+is($sql->(q{SELECT count(*) FROM queen.log_partitions WHERE name = 'short'}), '0', 'and nothing is left');
 
 # ---- a standby is promoted while pushes are prepared and leases run ----
 
@@ -121,11 +120,9 @@ $there->(q{SELECT queen.push('q', '"new"')});
 $there->("COMMIT PREPARED 'second'");
 is($take->('default'), '', 'one that is committed before the first waits for it, and so does a new push');
 $there->("COMMIT PREPARED 'first'");
-$there->('SELECT pg_sleep(0.3)');
-is($take->('default'), '10:"first" 11:"behind" 12:"second"', 'all in the order of their pushes, up to the next');
+is(wait_until(sub { $take->('default') }, 'a delivery'), '10:"first" 11:"behind" 12:"second"', 'all in the order of their pushes, up to the next');
 $there->("ROLLBACK PREPARED 'third'");
-$there->('SELECT pg_sleep(0.3)');
-is($take->('default'), '14:"new"', 'a new push came behind all that were prepared');
+is(wait_until(sub { $take->('default') }, 'a delivery'), '14:"new"', 'a new push came behind all that were prepared');
 is($take->('late'), '10:"first" 11:"behind" 12:"second" 14:"new"', 'for each group');
 check_cursors($standby);
 check_partitions($standby);

@@ -78,7 +78,7 @@ foreach my $session ([ 'tb', 'B' ], [ 'tnil', 'nil' ], [ 'dba', 'nil' ])
 
 SKIP:
 {
-	skip 'pg_cron is not installed', 7 unless $has_cron;
+	skip 'not available: pg_cron', 7 unless $has_cron;
 	my @jobs = ([ 'ta', 'probe', 'A' ], [ 'tb', 'probe', 'B' ], [ 'dba', 'probe', 'nil' ], map { [ $_, 'definer', 'A' ] } qw(tb tnil dba));
 	my $schedule = sub { return "SELECT cron.schedule_in_database('$_[0]', '\@reboot', \$\$$_[2]\$\$, 'postgres', '$_[1]');" };
 
@@ -103,7 +103,7 @@ END { local $?; $pooler->kill_kill if $pooler }
 
 SKIP:
 {
-	skip 'QUEEN_PGBOUNCER does not name a pgbouncer', 7 unless $ENV{QUEEN_PGBOUNCER};
+	skip 'not available: pgbouncer', 7 unless $ENV{QUEEN_PGBOUNCER};
 	my $dir = PostgreSQL::Test::Utils::tempdir_short;
 	my ($host, $port) = ($node->host, $node->port);
 	my $set = sub { return "SELECT FROM set_config('queen.tenant', (SELECT tenant::text FROM tenants WHERE name = '$_[0]'), true);" };
@@ -123,10 +123,7 @@ SKIP:
 		default_pool_size = 1
 		INI
 	$pooler = IPC::Run::start([ $ENV{QUEEN_PGBOUNCER}, '-q', "$dir/ini" ]);
-	for (my $i = 0; $i < 1800 && !run_log([ 'pg_isready', '-h', $dir, '-p', $port, '-U', 'ta', '-d', 'postgres' ]); $i++)
-	{
-		select(undef, undef, undef, 0.1);
-	}
+	wait_until(sub { run_log([ 'pg_isready', '-h', $dir, '-p', $port, '-U', 'ta', '-d', 'postgres' ]) }, 'pgbouncer');
 	my @clients = ([ 'ta', '', 'probe', 'A' ], [ 'tb', '', 'probe', 'B' ], [ 'api', 'A', 'probe', 'A' ], [ 'api', 'B', 'probe', 'B' ],
 		[ 'api', 'B', 'definer', 'A' ], [ 'api', '', 'probe', 'nil' ]);
 	while (my ($i, $client) = each @clients)

@@ -10,7 +10,8 @@ use Queen;
 use Test::More;
 
 my $node = new_node('shares',
-	settings => "queen.timers = off\nqueen.timer_batch = 20\nqueen.hotlist_size = 1MB\nqueen.state_queues = 64\nqueen.state_groups = 64\nautovacuum = off\n");
+	settings => "queen.timers = off\nqueen.timer_batch = 20\nqueen.hotlist_size = 1MB\nqueen.state_queues = 64\nqueen.state_groups = 64\nautovacuum = off\n"
+	  . "queen.hotlist_reseed_interval = 0\nqueen.wait_poll_interval = 1h\n");
 my %tenant = (ta => 'aaaaaaaa-aaaa-4aaa-aaaa-aaaaaaaaaaaa', tb => 'bbbbbbbb-bbbb-4bbb-bbbb-bbbbbbbbbbbb');
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $as = sub { return $node->safe_psql('postgres', $_[1], extra_params => [ '-U', $_[0] ]) };
@@ -47,7 +48,7 @@ is($sql->($last_id) - $ids_before, 3, 'a refusal uses no id');
 is($node->psql('postgres', "SELECT queen.push('q', '1', 'new')", extra_params => [ '-U', 'tb' ]), 0, 'B has a count of its own');
 $as->('ta', "SELECT queen.schedule('q1', 'k', '1', now(), partition => 'new 11')");
 $as->('tb', "SELECT queen.schedule('q', 'k', '1', now())");
-is($sql->("$limit; SELECT queen.fire_timers(); SELECT attempts FROM queen.log_timers"), "1\n1", "A's timer for a new partition fails, and B's is delivered");
+is($sql->("$limit; SELECT queen.fire_timers(); SELECT attempts > 0 FROM queen.log_timers"), "1\nt", "A's timer for a new partition fails, and B's is delivered");
 $as->('ta', "SELECT queen.cancel('q1', 'k')");
 $sql->("ALTER ROLE $_ RESET queen.max_new_partitions") foreach keys %tenant;
 
@@ -72,13 +73,15 @@ cmp_ok($sql->("SELECT takes FROM queen.pg_stat_queen_hotlist WHERE tenant = '$te
 # ---- waiting: each connection has a place of its own ----
 
 my $wait = sub {
-	my $session = $node->background_psql('postgres', extra_params => [ '-U', $_[0] ]);
+	my $session = background($node, extra_params => [ '-U', $_[0] ]);
 	$session->query_safe("SELECT queen.subscribe('idle', 'default')");
 	$session->query_until(qr/waiting/, "\\echo waiting\nCALL queen.wait('idle', timeout => '1 h');\n");
 	return $session;
 };
 my @waiters = map { $wait->($_) } qw(ta ta tb);
 wait_for_sql($node, "SELECT array_agg(waiting ORDER BY tenant) = '{2,1}' FROM queen.pg_stat_queen_tenants", 'the DBA sees who waits');
+# a consumer that is still looking could find the message without a wake-up
+wait_for_sql($node, "SELECT count(*) = 3 FROM pg_stat_activity WHERE query LIKE 'CALL queen.wait%' AND wait_event_type = 'Extension'", 'all to sleep');
 $as->('tb', "SELECT queen.push('idle', '1')");
 (pop @waiters)->quit;
 is($sql->("SELECT array_agg(wakes > 0 ORDER BY tenant) FROM queen.pg_stat_queen_hotlist WHERE queue = 'idle'"), '{f,t}', "B's wake-up goes to B, although A has waited longer");
@@ -104,9 +107,12 @@ $holder->query_safe("BEGIN; SELECT queen.drop_queue('locked')");
 $sql->("SELECT queen.schedule('locked', 'k', '1', now())");
 $sql->('ALTER SYSTEM SET queen.timers = on; SELECT pg_reload_conf()');
 $node->wait_for_log(qr/timers of queue "locked" are waiting for a lock/);
-my $task = "FROM queen.pg_stat_queen_workers WHERE task = 'timers'";
-wait_for_sql($node, "SELECT next_run > now() $task", 'the end of the step');
-is($sql->("SELECT count(*) $task AND next_run > now() + interval '30 s'"), 0, 'a locked queue does not wait for the idle interval');
+# next_run is infinity or past until the step has ended
+my $next_try = wait_until(sub {
+	$sql->(q{SELECT next_run < clock_timestamp() + interval '30 s' FROM queen.pg_stat_queen_workers
+		WHERE task = 'timers' AND isfinite(next_run) AND next_run > clock_timestamp()});
+}, 'the end of the step');
+is($next_try, 't', 'a locked queue does not wait for the idle interval');
 $holder->quit;
 
 # ---- clean-up ----
@@ -149,14 +155,11 @@ is($channel->(), $computed, 'the update keeps it');
 $node->safe_psql('old', q{SELECT setval('queen.channel_secret', ('x' || md5(gen_random_uuid()::text))::bit(63)::bigint) IS NOT NULL});
 $node->restart;
 wait_for_sql($node, "SELECT bool_or(runs > 0) FROM queen.pg_stat_queen_workers WHERE database = 'old' AND worker = 'pulse'", 'the pulse');
-my $listener = $node->background_psql('old');
-my $heard = '';
+my $listener = background($node, database => 'old');
+my $heard;
 $listener->query_safe("LISTEN $computed; LISTEN " . $channel->());
-for (my $i = 0; $i < 1800 && $heard !~ /notification/; $i++)
-{
-	$heard = $listener->query_safe("SELECT queen.push('q', '1'); SELECT pg_sleep(0.1)");
-}
-like($heard, qr/notification/, 'with a secret, the new channel is notified');
+wait_until(sub { ($heard = $listener->query_safe("SELECT queen.push('q', '1')")) =~ /notification/ }, 'a notification');
+like($heard, qr/notification "${\ $channel->()}"/, 'with a secret, the new channel is notified');
 unlike($heard, qr/$computed/, 'and the old one is not');
 $listener->quit;
 

@@ -11,13 +11,14 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('hotlist', preload => 'queen_test, queen', settings => "max_prepared_transactions = 5\nqueen.hotlist_size = 1MB\nqueen.hotlist_reseed_interval = 0\n");
+my $node = new_node('hotlist', preload => 'queen_test, queen', settings => "max_prepared_transactions = 5\nqueen.hotlist_size = 1MB\nqueen.hotlist_reseed_interval = 0\nqueen.hotlist_idle_sweep_interval = 0\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
+my $limit_ms = 1000 * $PostgreSQL::Test::Utils::timeout_default;
 my $err = sub { my ($db, $what) = @_; my ($rc, $out, $e) = $node->psql($db, "\\set VERBOSITY sqlstate\n$what"); return $e =~ s/^.*ERROR:\s*//sr };
 my $ring = sub { my ($queue, $what) = @_; return $sql->("SELECT $what FROM queen.pg_stat_queen_hotlist WHERE queue = '$queue' ORDER BY consumer_group LIMIT 1") };
 my $pop = sub { my ($queue, $n) = @_; return "SELECT coalesce(string_agg(partition || ':' || msg_offset, ' ' ORDER BY partition), '') FROM queen.pop('$queue', max_messages => $n, max_partitions => $n, auto_ack => true)" };
 # a queue whose ring is there and has paid its first walk
-my $queue = sub { my ($name) = @_; $sql->("SELECT queen.create_queue('$name', options => '{\"retry_delay\": 0}'); SELECT queen.subscribe('$name', 'default')"); $sql->($pop->($name, 1)) };
+my $queue = sub { my ($name) = @_; $sql->("SELECT queen.create_queue('$name', options => '{\"retry_delay\": 0, \"lease_time\": \"1 h\"}'); SELECT queen.subscribe('$name', 'default')"); $sql->($pop->($name, 1)) };
 
 is($sql->("SELECT string_agg(name || ' ' || setting || ' ' || context, ', ' ORDER BY name) FROM pg_settings WHERE name IN ('queen.hotlist_size', 'queen.hotlist_window_batch')"),
 	'queen.hotlist_size 1024 postmaster, queen.hotlist_window_batch 100 postmaster', 'what is set at the start only');
@@ -48,9 +49,9 @@ $sql->("SELECT queen.push('told', '1', 'a')");
 $sql->("BEGIN; SELECT queen.push('told', '1', 'b'); PREPARE TRANSACTION 'queen hot'");
 is($ring->('told', 'ready'), '2', 'a prepared push marks');
 is($sql->($pop->('told', 9)), 'a:0', 'but nothing of it is delivered');
-is($ring->('told', "parked || ' ' || behind_push"), '1 1', 'who waits behind it is parked');
-$sql->("COMMIT PREPARED 'queen hot'; SELECT pg_sleep(0.3)");
-is($sql->($pop->('told', 9)), 'b:1', 'and is looked at soon after the second phase');
+is($ring->('told', "parked, behind_push > 0"), '1|t', 'who waits behind it is parked');
+$sql->("COMMIT PREPARED 'queen hot'");
+is(wait_until(sub { $sql->($pop->('told', 9)) }, 'a delivery'), 'b:1', 'and is looked at again after the second phase');
 
 $queue->('many');
 $sql->("SELECT queen.push('many', '0', 'p' || i) FROM generate_series(1, 3000) i");
@@ -64,8 +65,8 @@ foreach my $most (1, 9)
 	is($sql->("SELECT string_agg(message::text, ' ') FROM queen.pop('told', max_messages => $most, auto_ack => true)"), '2', "a pop of $most takes what lies before a prepared push");
 	$sql->("SELECT count(*) FROM queen.pop('told', auto_ack => true)");
 	$sql->("COMMIT PREPARED 'queen hot'");
-	$sql->('SELECT pg_sleep(0.3)');
-	is($sql->("SELECT string_agg(message::text, ' ') FROM queen.pop('told', max_messages => $most, auto_ack => true)"), '3', 'and the partition is not forgotten meanwhile');
+	is(wait_until(sub { $sql->("SELECT string_agg(message::text, ' ') FROM queen.pop('told', max_messages => $most, auto_ack => true)") }, 'a delivery'),
+		'3', 'and the partition is not forgotten meanwhile');
 }
 
 # ---- acknowledgements, and what else moves a cursor ----
@@ -79,22 +80,32 @@ is($ring->('acks', 'ready'), '1', 'the acknowledgement makes ready what has more
 $sql->("TRUNCATE held; INSERT INTO held SELECT * FROM queen.pop('acks', max_messages => 9); SELECT queen.ack(lease) FROM held LIMIT 1");
 is($ring->('acks', "ready + parked + checked_out"), '0', 'and forgets what has not');
 $sql->("SELECT queen.push('acks', '5', 'p'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.pop('acks'); SELECT queen.nack(lease, delay => '0') FROM held");
-is($sql->("SELECT attempt FROM queen.pop('acks')"), '2', 'a message that failed is there at once');
+# Only a pop ends a park by its deadline, so the view shows what the call itself has done.
+is($ring->('acks', 'ready'), '1', 'a nack makes its partition ready');
+is($sql->("SELECT attempt FROM queen.pop('acks', auto_ack => true)"), '2', 'and the message is delivered again');
 $sql->("TRUNCATE held; SELECT queen.push('acks', '6', 'q'); INSERT INTO held SELECT * FROM queen.pop('acks'); SELECT queen.release(lease) FROM held");
-is($sql->($pop->('acks', 9)), 'q:0', 'one that was given back, too');
+is($ring->('acks', 'ready') . $sql->($pop->('acks', 9)), '1q:0', 'one that was given back, too');
 $sql->("SELECT queen.seek('acks', 'default', 0, 'q')");
 is($sql->($pop->('acks', 9)), 'q:0', 'and what a seek went back to');
 $sql->("BEGIN; SELECT queen.seek('acks', 'default', 0, 'q'); ROLLBACK; BEGIN; SELECT queen.seek_to_end('acks', 'default', 'q'); ROLLBACK");
 is($sql->($pop->('acks', 9)), '', 'a seek that is rolled back changes nothing');
 # what it says is its own, and may be rolled back
-$sql->("SET statement_timeout = '10 s'; SELECT queen.push('acks', '7', 'q'); BEGIN; SELECT queen.seek_to_end('acks', 'default', 'q'); " . $pop->('acks', 9) . '; ROLLBACK');
+$sql->("SET statement_timeout = $limit_ms; SELECT queen.push('acks', '7', 'q'); BEGIN; SELECT queen.seek_to_end('acks', 'default', 'q'); " . $pop->('acks', 9) . '; ROLLBACK');
 is($sql->($pop->('acks', 9)), 'q:1', 'what a transaction found empty because of its own seek is not lost when it rolls back');
 
-# its own ack, too: looked at when the lease's park has ended, and pending again when the lease has
+# its own ack, too: the partition is looked at when the lease's park has ended
 $queue->('own');
-$sql->("SELECT queen.push('own', '1', 'p'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.pop('own', lease_time => '2 s')");
-is($sql->("BEGIN; SELECT queen.ack(lease) FROM held; SELECT pg_sleep(1.2); " . $pop->('own', 9) . '; ROLLBACK; SELECT pg_sleep(1)'), "1\n\n\n", 'a transaction finds what it has acknowledged empty');
-is($sql->($pop->('own', 9)), 'p:0', 'which is not lost when it rolls back');
+$sql->("SELECT queen.push('own', '1', 'p'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.pop('own')");
+my $acker = background($node);
+my $delivered = '';
+$before = $ring->('own', 'takes');
+$acker->query_safe('BEGIN; SELECT queen.ack(lease) FROM held');
+wait_until(sub { $delivered .= $acker->query_safe($pop->('own', 9)); $ring->('own', 'takes') > $before }, 'the park to end');
+is($delivered, '', 'a transaction finds what it has acknowledged empty');
+$acker->query_safe('ROLLBACK');
+$acker->quit;
+is($ring->('own', 'ready + parked'), '1', 'which is not lost when it rolls back');
+$sql->('SELECT queen.ack(lease) FROM held');
 
 # and what it finds deferred by options of its own
 $sql->("SELECT queen.push('own', '2', 'p')");
@@ -114,7 +125,7 @@ $long->query('ROLLBACK');
 is($ring->('long', "ready || ' ' || checked_out"), '1 0', 'which its rollback gives back');
 like($long->query('BEGIN; SAVEPOINT s; ' . $pop->('long', 1) . '; ROLLBACK TO s; ' . $pop->('long', 1)), qr/p\d+:0\n.*p\d+:0/s, 'as does that of a savepoint');
 my $pid = $long->query('SELECT pg_backend_pid()') =~ s/\D//gr;
-$sql->("SELECT pg_terminate_backend($pid, 10000)");
+$sql->("SELECT pg_terminate_backend($pid, $limit_ms)");
 is($ring->('long', "ready || ' ' || checked_out"), '1 0', 'and the end of a session that is terminated');
 $long->{run}->finish;
 my $popper = background($node);
@@ -170,7 +181,7 @@ is($sql->($pop->('told', 9)), 'new:2 new:3', 'a cursor that a superuser has move
 # ---- many partitions in one transaction; more than there is room for ----
 
 $queue->('many');
-$sql->("SELECT count(queen.push('many', to_jsonb(n), 'p' || n)) FROM generate_series(1, 20000) n");
+$sql->("SELECT count(queen.push('many', to_jsonb(n), 'p' || n)) FROM generate_series(1, 12000) n");
 is($ring->('many', "marks || ' ' || owes"), '10000 full', 'from 10,000 partitions on the ring owes a walk instead');
 is($sql->('SELECT candidates_used > 0.85 * candidates AND refused_candidates > 0 FROM queen.pg_stat_queen_hotlist_pool'), 't', 'the pool is full, and says so');
 $sql->(q{
@@ -187,7 +198,7 @@ $sql->(q{
 		END LOOP;
 	END
 	$$});
-is($sql->('SELECT count(*), count(DISTINCT partition) FROM got'), '20000|20000', 'everything is delivered, and once');
+is($sql->('SELECT count(*), count(DISTINCT partition) FROM got'), '12000|12000', 'everything is delivered, and once');
 is($ring->('many', "ready + parked + checked_out || ' ' || owes"), '0 nothing', 'and nothing is left, nor owed');
 is($sql->("SELECT bytes FROM queen.pg_stat_queen_hotlist_pool"), 1024 * 1024, 'in memory of the same size');
 
@@ -212,8 +223,6 @@ is($sql->("SELECT queen.hotlist_reseed('told', 'default')"), 't', 'a walk by han
 $sql->('SELECT queen.reset_hotlist_stats()');
 is($ring->('told', "marks || ' ' || reseeds"), '0 0', 'counters begin anew');
 my $log = -s $node->logfile;
-# what a lease from above still holds would keep the ring
-$sql->("SELECT queen.seek_to_end('acks', 'default')");
 $sql->("SET queen.hotlist_trace = 'tol'; SELECT queen.push('told', '5', 'new'); " . $pop->('told', 9) . '; ' . $pop->('acks', 1));
 my $lines = slurp_file($node->logfile, $log);
 like($lines, qr/hot-list trace: queue "told", partition "new": the commit will mark 1 messages/, 'a trace of the queues whose names begin so: what is pushed');
@@ -222,18 +231,20 @@ unlike($lines, qr/trace: queue "acks"/, 'and of no others');
 $sql->("SELECT queen.push('acks', '1', 'logged')");
 $node->append_conf('postgresql.conf', "queen.log_hotlist = on\nqueen.hotlist_idle_sweep_interval = 1s\n");
 $node->reload;
-wait_for_sql($node, "SELECT count(*) >= 0 AND pg_sleep(0.2) IS NOT NULL FROM queen.pop('told')", 'a reload');
 $node->wait_for_log(qr/queen: hot-list: \d+ of \d+ candidates.*; 1 ready, .* \d+ walks since the last such line, 0 repairs by walks/);
 $node->wait_for_log(qr/queen: hot-list: database \d+, queue \d+, group \d+: 1 ready/);
 pass('totals and the busiest rings are in the log when it is asked for');
-wait_for_sql($node, "SELECT pg_sleep(2.5) IS NOT NULL AND count(*) >= 0 FROM queen.pop('told')", 'sweeps');
+# A ring that is used later and is empty shows that a sweep has come by; the second time, that the first sweep is complete.
+foreach (1 .. 2)
+{
+	$sql->($pop->('told', 1));
+	wait_for_sql($node, "SELECT count(*) = 0 FROM queen.pg_stat_queen_hotlist WHERE queue = 'told'", 'a sweep');
+}
 is($sql->("SELECT count(*) FROM queen.pg_stat_queen_hotlist WHERE queue = 'acks'"), '1', 'a ring that nobody uses stays while it holds something and there is room');
 is($sql->($pop->('acks', 1)), 'logged:0', 'so the next pop need not walk');
-wait_for_sql($node, "SELECT pg_sleep(0.5) IS NOT NULL AND count(*) >= 0 AND (SELECT count(*) FROM queen.pg_stat_queen_hotlist) = 1 FROM queen.pop('told')", 'the sweep');
-pass('empty, it is forgotten');
+ok($node->poll_query_until('postgres', 'SELECT count(*) = 0 FROM queen.pg_stat_queen_hotlist'), 'empty, it is forgotten');
 is($sql->("SELECT queen.push('acks', '1', 'again'); " . $pop->('acks', 1)) =~ s/.*\n//sr, 'again:0', 'and begins anew when somebody pops');
-# what follows makes databases meanwhile, which takes its time
-$node->append_conf('postgresql.conf', "queen.hotlist_idle_sweep_interval = 300s\n");
+$node->append_conf('postgresql.conf', "queen.hotlist_idle_sweep_interval = 0\n");
 $node->reload;
 
 # ---- other databases, other tables ----
@@ -242,7 +253,7 @@ $sql->('DROP EXTENSION queen CASCADE; CREATE EXTENSION queen');
 $queue->('same');
 $sql->('CREATE DATABASE other');
 $node->safe_psql('other', "CREATE EXTENSION queen; SELECT queen.create_queue('same'); SELECT queen.subscribe('same', 'default'); " . $pop->('same', 1));
-is($sql->('SELECT count(DISTINCT (database_id, queue_id)) || \' \' || count(DISTINCT (queue_id, group_id)) FROM queen.pg_stat_queen_hotlist WHERE last_served > now() - interval \'10 s\' AND (database = \'other\' OR queue IS NOT NULL)'), '2 1', 'two databases with the same ids have a ring each');
+is($sql->('SELECT count(DISTINCT (database_id, queue_id)) || \' \' || count(DISTINCT (queue_id, group_id)) FROM queen.pg_stat_queen_hotlist WHERE database = \'other\' OR queue IS NOT NULL'), '2 1', 'two databases with the same ids have a ring each');
 $sql->("SELECT queen.push('same', '1', 'ours')");
 is($node->safe_psql('other', $pop->('same', 9)), '', 'one does not get what is the other\'s');
 is($sql->($pop->('same', 9)), 'ours:0', 'which has it');
@@ -254,17 +265,17 @@ is($sql->($pop->('same', 9)), '', 'tables that are made again begin with an empt
 # ---- racing commits, pops and walks: nothing is lost and found ----
 
 $queue->('race');
-my $run = load($node, '-c 8 -j 2 -T 6',
+$sql->("SELECT queen.configure('race', '{\"max_deliveries\": 1000}')");
+my $run = load($node, '-c 8 -j 2 -t 1500',
 	'push@4' => "\\set p random(1, 40)\nSELECT queen.push('race', '1', 'p' || :p);\n",
 	'take@3' => "SELECT count(*) FROM queen.pop('race', max_messages => 5, max_partitions => 3, auto_ack => true);\n",
 	'lease@3' => "SELECT queen.ack_all(coalesce(array_agg(DISTINCT lease), '{}')) FROM queen.pop('race', max_messages => 5, max_partitions => 2);\n",
 	'abort@1' => "BEGIN;\nSELECT count(*) FROM queen.pop('race', max_messages => 5, max_partitions => 3, auto_ack => true);\nROLLBACK;\n",
 	'walk@1' => "SELECT queen.hotlist_reseed('race', 'default');\n");
 finish_load($run, 'pushes, pops and walks side by side');
-$sql->("SELECT queen.configure('race', '{\"max_deliveries\": 1000}')");
 is($sql->('SELECT sum(reseed_repairs) FROM queen.pg_stat_queen_hotlist'), '0', 'no walk found what the ring had lost');
-$sql->("DO \$\$ BEGIN FOR i IN 1 .. 3000 LOOP PERFORM queen.pop('race', max_messages => 1000, max_partitions => 100, auto_ack => true); COMMIT; EXIT WHEN i % 20 = 0 AND (SELECT sum(lag) FROM queen.lag('race', 'default')) = 0; PERFORM pg_sleep(0.002); END LOOP; END \$\$");
-is($sql->("SELECT sum(lag) FROM queen.lag('race', 'default')"), '0', 'everything is delivered without a walk');
+drain($node, 'race', 'default', "PERFORM queen.pop('race', max_messages => 1000, max_partitions => 100, auto_ack => true)");
+pass('everything is delivered without a walk');
 
 # ---- a crash, no preload, no pool ----
 

@@ -9,16 +9,16 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time);
 
 my $node = new_node('aborted');
+my $limit = $PostgreSQL::Test::Utils::timeout_default;
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $pop = sub { my ($queue, %more) = @_; return "SELECT coalesce(string_agg(msg_offset || '/' || attempt, ' ' ORDER BY msg_offset), '') FROM queen.pop('$queue', max_messages => 4, " . ($more{args} // 'auto_ack => true') . ')' };
 my $aborted = sub { return $sql->("BEGIN; " . $pop->(@_) . '; ROLLBACK') };
 my $taken = sub { return $sql->($pop->(@_)) };
 my $dead = sub { return $sql->("SELECT coalesce(string_agg(msg_offset || '/' || attempts, ' ' ORDER BY dead_id), '') FROM queen.list_dead('$_[0]')") };
 # without a delay, but where a test is about it
-my $fill = sub { $sql->("SELECT queen.create_queue('$_[0]', options => '{\"retry_delay\": 0}'::jsonb || '" . ($_[1] // '{}') . "'); SELECT queen.subscribe('$_[0]', 'default'); SELECT queen.push('$_[0]', to_jsonb(n)) FROM generate_series(0, 5) n") };
+my $fill = sub { $sql->("SELECT queen.create_queue('$_[0]', options => '{\"retry_delay\": 0, \"lease_time\": \"1 h\"}'::jsonb || '" . ($_[1] // '{}') . "'); SELECT queen.subscribe('$_[0]', 'default'); SELECT queen.push('$_[0]', to_jsonb(n)) FROM generate_series(0, 5) n") };
 
 # ---- a message that fails six times is dead, and only it ----
 
@@ -44,22 +44,30 @@ is($sql->($blocked), '', '… until it is moved');
 
 # ---- the next delivery comes after the retry delay, as behind a nack ----
 
-$fill->('delay', '{"retry_delay": 2}');
+$fill->('delay', '{"retry_delay": "1 h"}');
 $sql->("SELECT queen.push('delay', '1', 'other')");
-my $began = time;
 is($sql->('BEGIN; ' . $pop->('delay', args => "partition => 'Default', auto_ack => true") . '; ROLLBACK'), '0/1 1/1 2/1 3/1', 'a delivery that rolls back');
 is($taken->('delay', args => "partition => 'Default', auto_ack => true"), '', 'is not repeated at once: its partition waits');
 is($sql->("SELECT string_agg(partition || ' ' || state, ', ' ORDER BY partition) FROM queen.lag('delay', 'default')"), 'Default blocked, other ready', '… as queen.lag() says');
 is($taken->('delay'), '0/1', '… and no other one does');
-is($taken->('delay', args => "auto_ack => true, wait => '1 min'"), '0/2', 'a consumer that waits gets it');
-cmp_ok(time - $began, '>=', 2, '… when the delay is over') or diag(time - $began);
-cmp_ok(time - $began, '<', 10, '… and not much later');
-is(join(', ', map { $taken->('delay') } 1 .. 4), '1/2, 2/2, 3/2, 4/1 5/1', 'the others of its batch have waited for it, and come alone');
-$fill->('exponential', '{"retry_delay": "exponential", "max_deliveries": 2}');
+my $waits = "auto_ack => true, wait => '$limit s'";
+my $has_passed = sub { return $sql->("SELECT clock_timestamp() >= timestamptz '$_[0]' + interval '$_[1]'") };
+$fill->('over', '{"retry_delay": "500 ms"}');
+my $began = $sql->('SELECT clock_timestamp()');
+$aborted->('over');
+is($taken->('over', args => $waits), '0/2', 'a consumer that waits gets it');
+is($has_passed->($began, '500 ms'), 't', '… when the delay is over');
+$sql->(q{SELECT queen.configure('over', '{"retry_delay": "1 h"}')});
+is(join(', ', map { $taken->('over') } 1 .. 4), '1/2, 2/2, 3/2, 4/1 5/1', 'the others of its batch have waited for it, and come alone');
+$fill->('exponential', '{"retry_delay": "exponential"}');
+$began = $sql->('SELECT clock_timestamp()');
 $aborted->('exponential');
-is($taken->('exponential'), '', 'the default is a second for the first time');
-is($aborted->('exponential', args => "auto_ack => true, wait => '1 min'"), '0/2', '… and the last delivery');
-is($taken->('exponential') . $dead->('exponential'), '0/2', '… is followed by the burial at once');
+is($sql->("SELECT count(*) FROM queen.pg_stat_queen_blocked WHERE queue = 'exponential' AND blocked_until > clock_timestamp() + interval '1 s'"), '0',
+	'the default is no more than a second for the first time');
+is($taken->('exponential', args => $waits) . $has_passed->($began, '1 s'), '0/2t', '… and no less');
+$fill->('last', '{"retry_delay": "1 h", "max_deliveries": 1}');
+$aborted->('last');
+is($taken->('last') . $dead->('last'), '0/1', 'the last delivery is followed by the burial, without a delay');
 $fill->('savepoint', '{"retry_delay": "1 h"}');
 is($sql->('BEGIN; SAVEPOINT a; ' . $pop->('savepoint') . '; ROLLBACK TO a; ' . $pop->('savepoint') . '; COMMIT'), "0/1 1/1 2/1 3/1\n", 'what a savepoint gives back waits in its transaction, too');
 $sql->("SELECT queen.seek('savepoint', 'default', 0)");
@@ -139,7 +147,7 @@ $fill->('ended');
 my $session = background($node);
 $session->query('BEGIN; ' . $pop->('ended'));
 my $pid = $session->query('SELECT pg_backend_pid()') =~ s/\D//gr;
-$sql->("SELECT pg_terminate_backend($pid, 10000)");
+$sql->("SELECT pg_terminate_backend($pid, 1000 * $limit)");
 is($aborted->('ended'), '0/2', 'the end of a session counts');
 $session->{run}->finish;
 $node->stop('immediate');

@@ -10,7 +10,6 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
 my $node = new_node('events', preload => 'queen_test, queen', streaming => 1, settings => "queen.hotlist_reseed_interval = 0\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
@@ -19,10 +18,11 @@ my $pop = sub { my ($queue, $group, $more) = @_; return "SELECT coalesce(string_
 # a queue whose groups have rings that have paid their first walk
 my $queue = sub {
 	my ($name, @groups) = @_;
-	$sql->("SELECT queen.create_queue('$name', options => '{\"retry_delay\": 0}')");
+	$sql->("SELECT queen.create_queue('$name', options => '{\"retry_delay\": 0, \"lease_time\": \"1 h\"}')");
 	foreach my $group (@groups ? @groups : 'default') { $sql->("SELECT queen.subscribe('$name', '$group')"); $sql->($pop->($name, $group)) }
 };
-my $until = sub { my ($query, $wanted) = @_; my $end = time + 10; my $got; do { $got = $sql->($query); sleep(0.02) if $got ne $wanted } while ($got ne $wanted && time < $end); return $got };
+my $next_delivery = sub { my ($name) = @_; return wait_until(sub { $sql->($pop->($name)) }, "a delivery from $name") };
+my $now = sub { return $sql->('SELECT extract(epoch FROM clock_timestamp())') };
 
 # ---- a push while a pop holds the partition that it has emptied ----
 
@@ -52,18 +52,23 @@ like($sql->($pop->('met')), qr/^c:\d$/, 'nor a transaction what it has pushed it
 
 $queue->('ends');
 $sql->("SELECT queen.push('ends', '1', 'a'); SELECT count(*) FROM queen.pop('ends', lease_time => '1 s')");
-is($sql->($pop->('ends')), '', 'a lease keeps others away');
-is($until->($pop->('ends'), 'a:0'), 'a:0', '… until it has ended, though nobody says so');
-$sql->("SELECT queen.push('ends', '2', 'a'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.pop('ends', lease_time => '1 h')");
+is($next_delivery->('ends'), 'a:0', 'the end of a lease is noticed, though nobody tells of it');
+my $began = $now->();
+$sql->("SELECT queen.push('ends', '2', 'a'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.pop('ends')");
 my $takes = $ring->('ends', 'takes');
-$sql->(join(';', ($pop->('ends')) x 30));
-cmp_ok($ring->('ends', 'takes') - $takes, '<=', 3, 'who is under a long lease is looked at seldom');
-my $began = time;
+is($sql->(join(';', ($pop->('ends')) x 300)) =~ s/\n//gr, '', 'until then it keeps others away');
+cmp_ok($ring->('ends', 'takes') - $takes, '<=', $now->() - $began + 1, 'who is under a long lease is looked at once a second at most');
+$began = $now->();
 $sql->("SELECT queen.nack(lease, delay => '400 ms') FROM held");
-is($until->($pop->('ends'), 'a:1'), 'a:1', 'a nacked message comes back');
-cmp_ok(time - $began, '>=', 0.4, '… not before its delay has passed');
-my (undef, undef, $error) = $node->psql('postgres', "SELECT queen.push('ends', '3', 'a'); SET statement_timeout = '200 ms'; SELECT count(*), pg_sleep(5) FROM queen.pop('ends', auto_ack => true)");
-like($error, qr/statement timeout/, 'a statement that has popped is cancelled');
+is($next_delivery->('ends'), 'a:1', 'a nacked message comes back');
+cmp_ok($now->() - $began, '>=', 0.4, '… not before its delay has passed');
+$sql->("SELECT queen.push('ends', '3', 'a')");
+$other->query_until(qr/popping/, "\\echo popping\nSELECT count(*), pg_sleep(3600) FROM queen.pop('ends', auto_ack => true);\n");
+wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'", 'the pop');
+is($ring->('ends', 'checked_out'), '1', 'a statement that has popped');
+$sql->("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
+is($other->query('\echo :LAST_ERROR_SQLSTATE'), '57014', '… is cancelled');
+$other->quit;
 is($sql->($pop->('ends')), 'a:2', '… and its candidate is there at once');
 
 # ---- groups do not clear what is each other's ----
@@ -88,17 +93,16 @@ $lose->();
 is($ring->('lost', "owes || ' ' || ready + parked + checked_out || ' ' || reseed_repairs"), 'nothing 0 0', 'a ring that does not know what it should');
 is($sql->($pop->('lost')), '', '… a pop believes');
 is($sql->('SET queen.hotlist = off; ' . $pop->('lost', 'default', "lease_time => '1 s'")), 'p2:0', '… and one that does not ask it gets it');
-sleep(1.05);
 my $log = -s $node->logfile;
 is($sql->("SELECT queen.hotlist_reseed('lost', 'default')"), 't', 'a walk');
 is($ring->('lost', "reseed_repairs || ' ' || ready"), '1 1', '… finds it, and counts it');
 like(slurp_file($node->logfile, $log), qr/LOG:  queen: the hot-list had lost partition \d+ of consumer group "default"/, '… and says so in the log');
-is($sql->($pop->('lost')), 'p2:0', '… and it is delivered');
+is($next_delivery->('lost'), 'p2:0', '… and it is delivered');
 $lose->();
 $node->append_conf('postgresql.conf', 'queen.hotlist_reseed_interval = 1s');
 $node->reload;
-is($until->($pop->('lost'), 'p2:0'), 'p2:0', 'the walks of queen.hotlist_reseed_interval find it, too');
-is($ring->('lost', 'reseed_repairs'), '2', '… and count it');
+is($next_delivery->('lost'), 'p2:0', 'the walks of queen.hotlist_reseed_interval find it, too');
+ok($node->poll_query_until('postgres', "SELECT reseed_repairs FROM queen.pg_stat_queen_hotlist WHERE queue = 'lost'", '2'), '… and count it');
 $node->append_conf('postgresql.conf', 'queen.hotlist_reseed_interval = 0');
 $node->reload;
 
@@ -111,10 +115,10 @@ $sql->('CREATE DATABASE twin TEMPLATE model');
 my $oid = $sql->("SELECT oid FROM pg_database WHERE datname = 'twin'");
 is($in->('twin', $pop->('q')), 'a:0', 'a copy of a database has what the original has');
 is($in->('twin', $pop->('q')), '', '… once');
-is($in->('model', $pop->('q', 'default', "lease_time => '1 s'")), 'a:0', '… as has the original');
+is($in->('model', 'BEGIN; ' . $pop->('q') . '; ROLLBACK'), 'a:0', '… as has the original');
 $sql->('DROP DATABASE twin');
 $sql->("CREATE DATABASE twin TEMPLATE model OID = $oid");
-is($in->('twin', $pop->('q')), 'a:0', 'one that takes the place, and the number, of another one does not take its ring') if $sql->("SELECT pg_sleep(1.05) IS NOT NULL") eq 't';
+is($in->('twin', $pop->('q')), 'a:0', 'one that takes the place, and the number, of another one does not take its ring');
 
 # ---- a standby that is promoted ----
 

@@ -85,22 +85,26 @@ is($changes->(), 'new', 'of tables that are made again nothing of before');
 
 $sql->("CREATE TABLE seen (partition_id bigint PRIMARY KEY); CREATE TABLE stop (); CREATE SEQUENCE births");
 my $follower = background($node);
+$follower->query_safe('SET test.position = ' . $end->());
 $follower->query_until(qr/began/, q{\echo began
 	DO $$
 	DECLARE
-		at bigint := (SELECT "position" FROM queen_test_changes(NULL));
+		at bigint := current_setting('test.position');
 		changed bigint[];
+		stopped boolean;
 	BEGIN
 		LOOP
+			-- before the feed is read, so that the last reading is complete
+			stopped := EXISTS (SELECT FROM stop);
 			SELECT max(c."position"), array_agg(c.partition_id) FILTER (WHERE c.partition_id IS NOT NULL) INTO at, changed FROM queen_test_changes(at) c;
 			INSERT INTO seen SELECT partition_id FROM queen.log_segments WHERE partition_id = ANY (changed) AND end_offset = 0;
-			EXIT WHEN changed IS NULL AND EXISTS (SELECT FROM pg_class WHERE relname = 'stopped');
+			EXIT WHEN changed IS NULL AND stopped;
 		END LOOP;
 	END $$;
 });
 my $load = load($node, '-c 4 -t 500', push => "SELECT queen.push('load', '1', 'p' || nextval('births'));\n");
 finish_load($load, 'a load');
-$sql->('ALTER TABLE stop RENAME TO stopped');
+$sql->('INSERT INTO stop DEFAULT VALUES');
 $follower->quit;
 is($sql->('SELECT count(*) FROM seen'), '2000', 'a follower has seen all of it');
 

@@ -5,14 +5,15 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use Clock;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('watch', preload => 'queen', settings => "queen.databases = 'nobody'\n");
+my $node = with_clock(sub { new_node('watch', preload => 'queen', settings => "queen.databases = 'nobody'\n") });
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
-my $watcher = $node->background_psql('postgres', on_error_stop => 0);
+my $watcher = background($node);
 
 # steps until the next one is not due at once: seconds until then, partitions known, with a time, walks, steps that it took
 my $steps = sub {
@@ -27,18 +28,20 @@ my $steps = sub {
 	}
 	return { next => $next / 1e6, partitions => $rest[0], queued => $rest[1], walks => $rest[2], walking => $rest[3], steps => $count };
 };
-my $segments = sub { return $sql->("SELECT coalesce(string_agg(q.name || '/' || p.name, ' ' ORDER BY 1), '') FROM queen.log_segments s JOIN queen.log_partitions p USING (partition_id) JOIN queen.queues q USING (log_id)") };
+my $segments = sub { return $sql->("SELECT coalesce(string_agg(q.name || '/' || p.name, ' ' ORDER BY q.name, p.name), '') FROM queen.log_segments s JOIN queen.log_partitions p USING (partition_id) JOIN queen.queues q USING (log_id)") };
 
-# until the feed has been read again: an interval of at most ten seconds
+# Take steps until something is so. The feed is read every ten seconds, so the clock advances by as much each time, but
+# never as far as the hourly walk, which would make up for anything that the watch has missed.
+my $ahead = 0;
 my $told = sub {
 	my ($what, $is_so) = @_;
-	my $seen = {};
+	my $seen;
 
-	for (my $i = 0; $i < 300 && !$is_so->($seen = $steps->()); $i++)
-	{
-		select(undef, undef, undef, 0.2);
-	}
-	ok($is_so->($seen), $what) or diag(explain($seen));
+	wait_until(sub {
+		set_clock($ahead += 10) if $ahead < 2400;
+		return $is_so->($seen = $steps->());
+	}, $what);
+	pass($what);
 	return $seen;
 };
 
@@ -84,14 +87,14 @@ is($seen->{partitions}, 5, 'three of one queue, one of each of two others');
 
 # ---- more than the feed holds ----
 
-$sql->("SELECT count(queen.push('many', to_jsonb(n), 'p' || n % 700)) FROM generate_series(1, 700) n") for 1 .. 100;
+$sql->("SELECT count(queen.push('many', to_jsonb(n), 'p' || n % 700)) FROM generate_series(1, 700) n;" x 95);
 $seen = $told->('a feed that has lost something owes a walk', sub { return $_[0]->{walks} == 4 && $_[0]->{walking} eq 'f' });
 is($seen->{partitions}, 705, 'which knows all');
 
 # ---- another incarnation ----
 
 $watcher->quit;
-$watcher = $node->background_psql('postgres', on_error_stop => 0);
+$watcher = background($node);
 is($steps->()->{partitions}, 705, 'another watcher begins anew');
 $sql->('DROP EXTENSION queen CASCADE; DROP EXTENSION IF EXISTS queen_test; CREATE EXTENSION queen; CREATE EXTENSION queen_test');
 $sql->("SELECT queen.push('q', '1')");

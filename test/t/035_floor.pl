@@ -9,11 +9,10 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
 my $node = new_node('floor', preload => 'queen', settings => "queen.databases = 'nobody'\nqueen.hotlist_reseed_interval = 3600\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
-my $keeper = $node->background_psql('postgres', on_error_stop => 0);
+my $keeper = background($node);
 my $step = sub { return $keeper->query_safe('SELECT queen_test_ring_floor_step()') / 1e6 };
 my $ring = sub { my ($queue, $what) = @_; return $sql->("SELECT $what FROM queen.pg_stat_queen_hotlist WHERE queue = '$queue' AND consumer_group = 'g'") };
 my $lose = sub {
@@ -35,9 +34,7 @@ is($sql->($pop->('q')), 'a c', 'so nobody is told of it');
 is($sql->($pop->('q')), '', 'not later either');
 
 $interval->('1 s');
-my $next = 0;
-my $end = time + $PostgreSQL::Test::Utils::timeout_default;
-while (time < $end && $ring->('q', 'ready') eq '0') { $next = $step->(); sleep(0.1) }
+wait_until(sub { $step->(); $ring->('q', 'ready') }, 'a walk');
 is($ring->('q', "ready || ' ' || reseed_repairs"), '1 1', 'the floor finds it and counts it');
 is($sql->($pop->('q')), 'b', 'and it is delivered');
 
@@ -45,41 +42,30 @@ is($sql->($pop->('q')), 'b', 'and it is delivered');
 
 $sql->("SELECT queen.push('q', to_jsonb(n), p) FROM unnest('{a,b,c}'::text[]) p, generate_series(1, 200) n");
 is($lose->('q', 'c'), 't', 'a busy ring forgets one');
-$end = time + $PostgreSQL::Test::Utils::timeout_default;
-my $turns = 0;
-while (time < $end && $ring->('q', 'reseed_repairs') eq '1')
-{
+wait_until(sub {
 	# the other two are ready at all times
 	$sql->("SELECT queen.push('q', '0', p) FROM unnest('{a,b}'::text[]) p; SELECT count(*) FROM queen.pop('q', 'g', 1, auto_ack => true)");
 	$step->();
-	$turns++;
-}
-is($ring->('q', 'reseed_repairs'), '2', 'its floor finds that as well') or diag("$turns turns");
+	return $ring->('q', 'reseed_repairs') > 1;
+}, 'a walk of the busy ring');
+is($ring->('q', 'reseed_repairs'), '2', 'its floor finds that as well');
 
 # ---- the share ----
 
-$sql->("SELECT count(queen.push('big', '1', 'p' || n)) FROM generate_series(1, 5000) n; SELECT queen.subscribe('big', 'g')");
+$sql->("SELECT count(queen.push('big', '1', 'p' || n)) FROM generate_series(1, 600) n; SELECT queen.subscribe('big', 'g')");
 $sql->($pop->('big', 1));
 my $walks = $ring->('big', 'reseeds');
-my $took = 0;
-$end = time + $PostgreSQL::Test::Utils::timeout_default;
-while (time < $end && $ring->('big', 'reseeds') eq $walks)
-{
-	my $began = time;
-	$next = $step->();
-	$took = time - $began;
-	sleep(0.1);
-}
-cmp_ok($ring->('big', 'reseeds'), '>', $walks, 'a large queue has its walk');
+my $next;
+wait_until(sub { $next = $step->(); $ring->('big', 'reseeds') > $walks }, 'a walk of the large queue');
 my $walk_took = $ring->('big', 'last_reseed_time') / 1000;
-cmp_ok($next, '>=', 99 * $walk_took, 'and the next one waits for ninety-nine times as long');
+cmp_ok($next, '>=', 99 * $walk_took, 'after a walk, the next one waits for ninety-nine times as long');
+# the keeper would pause after the walks of these, too
+$sql->("SELECT queen.drop_queue('big'), queen.drop_queue('q')");
 
 # ---- what is gone ----
 
-$interval->('1 s');
 $sql->("SELECT queen.subscribe('gone', 'g')");
 $sql->($pop->('gone'));
-$keeper->query_safe("SET statement_timeout = '60 s'");
 $sql->("SELECT queen.drop_queue('gone')");
 cmp_ok($step->(), '>', 0, 'a ring of a queue that is gone is no matter');
 
@@ -96,9 +82,11 @@ $node->reload;
 ok($node->poll_query_until('postgres', "SELECT sum(reseed_repairs) = 1 FROM queen.pg_stat_queen_hotlist WHERE queue = 'kept'"), 'and the keeper finds it, though nobody pops');
 is($sql->($pop->('kept')), 'a b', 'so it is delivered');
 
-# ---- after a restart: a walk that no single pop has the time for; QUEEN_PARTITIONS=500000 gives each pop a second ----
+# ---- after a restart: a walk that no single pop has the time for ----
 
-my $partitions = $ENV{QUEEN_PARTITIONS} // 30000;
+# from 20,000 on, recent pushes are tried first
+my $partitions = $ENV{QUEEN_PARTITIONS} // 20500;
+$sql->(q{SELECT queen.create_queue('wide', options => '{"retry_delay": 0, "max_deliveries": 1000}')});
 $sql->("SELECT count(queen.push('wide', '1', 'p' || n)) FROM generate_series(1, $partitions) n");
 # within the statement, which frees what the call has left
 my (undef, $bytes) = split /\|/, $sql->("SELECT queen.subscribe('wide', 'g', 'latest'), (SELECT sum(total_bytes) FROM pg_backend_memory_contexts)");
@@ -109,24 +97,32 @@ $sql->("SELECT count(queen.push('other', '1', 'p' || n)) FROM generate_series(1,
 $interval->('1 h');
 $node->restart;
 my $hasty = background($node);
-$hasty->query('SET statement_timeout = ' . ($ENV{QUEEN_PARTITIONS} ? 1000 : 20));
-my ($got, $pops, $began) = ('', 0, time);
-while ($got eq '' && time < $began + $PostgreSQL::Test::Utils::timeout_default / 2)
-{
-	$got = $hasty->query("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)");
-	$pops++;
-}
-is($got, '2', 'pops that are cancelled in it go on where the one before was');
-note(sprintf('%d pops, %.1f s', $pops, time - $began));
+# A walk searches the segments once for each partition.
+$hasty->query_safe(q{
+	CREATE FUNCTION hasty_pop(OUT message jsonb, OUT searches bigint) LANGUAGE plpgsql AS $$
+	DECLARE
+		indexes oid[] := ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = 'queen.log_segments'::regclass);
+		earlier bigint := (SELECT sum(pg_stat_get_xact_numscans(i)) FROM unnest(indexes) i);
+	BEGIN
+		SELECT m.message INTO message FROM queen.pop('wide', 'g', auto_ack => true) m;
+		SELECT sum(pg_stat_get_xact_numscans(i)) - earlier INTO searches FROM unnest(indexes) i;
+	END $$});
+# The timeout grows slowly, so that on any machine many pops have the time for a page before one has it for the whole walk.
+my $timeout = 1;
+my ($got, $searches) = split /\|/, wait_until(sub {
+	$timeout *= 1.25;
+	return scalar $hasty->query('SET statement_timeout = ' . int($timeout) . '; SELECT * FROM hasty_pop()');
+}, 'a pop that is not cancelled');
+note("the last pop made $searches searches within $timeout ms");
+is($got, '2', 'pops that are cancelled in it deliver in the end');
+cmp_ok($searches, '<', $partitions, '… because each goes on where the one before was');
 cmp_ok($ring->('wide', 'reseeds'), '<=', 1, '… and together they have walked no more than once');
 $hasty->quit;
 
 # too large for the gaps in earlier pages
 $sql->("SELECT queen.push('wide', '3', 'p1', jsonb_build_object('a', (SELECT string_agg(md5(n::text), '') FROM generate_series(1, 30) n)))");
 $node->restart;
-$began = time;
 is($sql->("SELECT message FROM queen.pop('wide', 'g', auto_ack => true)"), '3', 'a recent message is delivered by the first pop');
-note(sprintf('%.2f s', time - $began));
 is($ring->('wide', 'reseeds'), '0', '… before the walk');
 
 $node->stop;
