@@ -1,6 +1,6 @@
 # A dump of a server at work, restored: all that the snapshot of pg_dump saw is there, and all goes on from there, in a fresh
-# database, on a fresh server, and over an installation that was used and that its server still remembers. The dump is kept in
-# QUEEN_DUMPS/MAJOR, if that is set, for 022_restore under newer versions of PostgreSQL.
+# database, on a fresh server, and over an installation that was used and that its server still remembers. If QUEEN_DUMPS is
+# set, the dump is kept in QUEEN_DUMPS/MAJOR, and those that older versions of PostgreSQL have left there are restored as well.
 use strict;
 use warnings;
 
@@ -21,11 +21,8 @@ mkdir $backups;
 my $seen = fill_queues($source);
 dump_at_work($source, $seen, custom => [ '-Fc' ], directory => [ '-Fd', '-j2' ], plain => [ '--clean', '--if-exists' ],
 	nothing => [ '-Fc', '--exclude-table-data=queen.*' ]);
-if ($ENV{QUEEN_DUMPS})
-{
-	my $major = int($source->safe_psql('postgres', 'SHOW server_version_num') / 10000);
-	keep_dump($source, $seen, "$ENV{QUEEN_DUMPS}/$major", 'custom', 'plain');
-}
+my $major = int($source->safe_psql('postgres', 'SHOW server_version_num') / 10000);
+keep_dump($source, $seen, "$ENV{QUEEN_DUMPS}/$major", 'custom', 'plain') if $ENV{QUEEN_DUMPS};
 
 # ---- copies ----
 
@@ -51,7 +48,7 @@ foreach my $database ('cleaned', 'emptied')
 {
 	$other->safe_psql('postgres', "CREATE DATABASE $database");
 	$other->safe_psql($database, 'CREATE EXTENSION queen');
-	$used{$database} = $other->background_psql($database, on_error_stop => 0);
+	$used{$database} = background($other, database => $database);
 	$used{$database}->query(q{SELECT count(queen.push('busy', '0', 'p' || p)) FROM generate_series(1, 40) p}) for 1 .. 2;
 	$used{$database}->query(q{SELECT queen.pop('busy', max_partitions => 40)});
 }
@@ -63,6 +60,21 @@ $other->command_ok([ 'pg_restore', @other, '-d', 'emptied', '-n', 'public', '--s
 $other->command_ok([ 'pg_restore', @other, '-d', 'emptied', '--data-only', '--exit-on-error', "$backups/custom" ], 'over an emptied one, with --data-only');
 check_copy($other, 'emptied', $seen, $used{emptied});
 $_->quit foreach values %used;
+
+# ---- dumps of older versions of PostgreSQL, by this version's programs ----
+
+foreach my $from (grep { $_ < $major } map { m{/(\d+)$} } $ENV{QUEEN_DUMPS} ? glob("$ENV{QUEEN_DUMPS}/*") : ())
+{
+	my $dir = "$ENV{QUEEN_DUMPS}/$from";
+	my $kept = kept_dump($dir);
+
+	$other->safe_psql('postgres', "CREATE DATABASE from_$from; CREATE DATABASE plain_from_$from");
+	$other->command_ok([ 'pg_restore', @other, '-U', 'founder', '-d', "from_$from", '-j2', '--exit-on-error', "$dir/custom" ], "a dump of $from, by pg_restore of $major");
+	is(compare_catalogs($seen->{catalog}, catalog_of($other, "from_$from")), '', 'its catalogs say what those of an installation do');
+	check_copy($other, "from_$from", $kept);
+	$other->command_ok([ 'psql', '-X', '-q', '-v', 'ON_ERROR_STOP=1', @other, '-d', "plain_from_$from", '-f', "$dir/plain" ], "a plain dump of $from, by psql of $major");
+	check_copy($other, "plain_from_$from", $kept);
+}
 
 # ---- without the messages, and into another encoding ----
 

@@ -1,6 +1,6 @@
 # Dump.pm: a server with something of everything in its queues, dumped while it works, and the check that a copy of it goes on
-# from what the dump's snapshot saw. One check for all who restore: the test that made the dump, and one under another version
-# of PostgreSQL, which gets the dump and what is to be in it from a directory.
+# from what the dump's snapshot saw. One check for all who restore: the test that made the dump, and the same under a newer
+# version of PostgreSQL, which gets the dump and what is to be in it from a directory.
 package Dump;
 
 use strict;
@@ -13,7 +13,6 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(sleep);
 
 our @EXPORT = qw(dump_node fill_queues dump_at_work check_copy install_as_dumped keep_dump kept_dump);
 
@@ -50,12 +49,9 @@ sub fill_queues
 
 	# a partition that expired, and one whose beginning was deleted
 	$sql->(q{SELECT queen.create_queue('aged', options => '{"retention": "1 ms"}'); SELECT queen.push('aged', '0', 'gone')});
-	$sql->(q{SELECT pg_sleep(1.1)});
-	$sql->('CALL queen.maintain()');
-	$sql->("SET queen.partition_expiry = 1; CALL queen.maintain()");
+	wait_until(sub { $sql->('SET queen.partition_expiry = 1; CALL queen.maintain(); SELECT count(partition_id) FROM queen.log_dropped') }, 'the partition to expire');
 	$sql->(q{SELECT queen.push('aged', '0', 'begins late')});
-	$sql->('SELECT pg_sleep(0.05)');
-	$sql->('CALL queen.maintain()');
+	wait_until(sub { $sql->('CALL queen.maintain(); SELECT count(*) FROM queen.log_segments') eq '0' }, 'retention');
 	$sql->(q{SELECT queen.configure('aged', '{"retention": null}'); SELECT queen.push('aged', '1', 'begins late')});
 
 	$sql->(q{SELECT queen.create_queue('all', options => '{"lease_time": "2 h", "max_deliveries": 7, "retry_delay": "1 h", "compression": "zstd:3",
@@ -103,6 +99,7 @@ sub fill_queues
 		SELECT queen.enqueue('work', '"low"', 'low', headers => '{"é": 1}'), queen.enqueue('work', '"first"'), queen.enqueue('work', '"second"');
 		SELECT queen.enqueue('work', '"later"', 'low', '3 h', deliver_at => '2200-01-01')});
 	my $held = $sql->(q{SELECT message_id || ' ' || receipt FROM deliveries WHERE message = '"held"'});
+	wait_for_sql($node, q{SELECT state = 'ready' FROM queen.lag('groups', 'over')}, 'the short lease to end');
 	return { held => $held, lease => $lease, over => $over, original => $original };
 }
 
@@ -148,8 +145,8 @@ WITH t AS (DELETE FROM taken WHERE lease = nullif(':lease', '')::uuid RETURNING 
 COMMIT;
 SQL
 	$push =~ s/\\if :lost = 1/\\set rolls_back :lost = 1\n\\if :rolls_back/;
-	my @loads = (load($node, '-c 3 -R 150 -T 12 -D n=0', push => $push), load($node, '-c 1 -R 30 -T 12', auto => $auto), load($node, '-c 2 -R 40 -T 12', leases => $leases));
-	wait_for_sql($node, q{SELECT count(*) > 300 FROM sent}, 'the load to be on its way');
+	my @loads = (load($node, '-c 3 -R 150 -D n=0', push => $push), load($node, '-c 1 -R 30', auto => $auto), load($node, '-c 2 -R 40', leases => $leases));
+	wait_for_sql($node, q{SELECT count(*) > 100 AND (SELECT count(DISTINCT grp) = 2 FROM got) FROM sent}, 'the load to be on its way');
 
 	$seen->{tables} = $sql->(q{SELECT string_agg(c.oid::regclass::text, ' ' ORDER BY c.oid::regclass::text COLLATE "C") FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 		WHERE relkind = 'r' AND nspname IN ('queen', 'public')
@@ -179,8 +176,11 @@ SQL
 	chomp($seen->{at_most} = $snapshot->query($seen->{positions}));
 	$seen->{catalog} = catalog_of($node, 'postgres');
 	$seen->{shown} = $sql->($seen->{views});
+	my $sent = $snapshot->query('SELECT count(*) FROM sent');
 	$snapshot->query('COMMIT');
 	$snapshot->quit;
+	wait_for_sql($node, "SELECT count(*) > $sent FROM sent", 'the load to go on');
+	stop_load(@loads);
 	finish_load($_, 'load') foreach @loads;
 	is(join(' ', grep { /\|0\|/ } split /\n/, $seen->{dumped}), '', 'no table is empty');
 	isnt($sql->($seen->{contents}), $seen->{dumped}, 'and the load has gone on since');
@@ -283,16 +283,13 @@ sub check_copy
 
 	# clean-up, in the copy's own transactions; a partition waits an hour
 	$there->(q{UPDATE queen.log_dropped SET dropped_at = dropped_at - interval '2 hours'});
-	my $left = '';
-	for (1 .. 100) # an ANALYZE of autovacuum's holds a snapshot, too
-	{
-		last if $left eq '0';
-		sleep 0.2 if $left ne '';
-		$there->('CALL queen.maintain()');
-		$left = $there->('SELECT (SELECT count(*) FROM queen.log_dropped) + (SELECT count(*) FROM queen.log_retired_groups) + (SELECT count(*) FROM queen.log_starts WHERE log_start = 9223372036854775807)');
-	}
-	is($left, '0', "$database: what was gone is cleaned up");
-	is($there->(q{SELECT count(*) FROM queen.log_cursors c WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE g.group_id = c.group_id)}), '0', "$database: with its cursors");
+	# an ANALYZE of autovacuum's holds a snapshot, too
+	wait_until(sub {
+		$there->(q{CALL queen.maintain();
+			SELECT (SELECT count(*) FROM queen.log_dropped) + (SELECT count(*) FROM queen.log_retired_groups)
+				+ (SELECT count(*) FROM queen.log_starts WHERE log_start = 9223372036854775807)}) eq '0';
+	}, "$database: the clean-up");
+	is($there->(q{SELECT count(*) FROM queen.log_cursors c WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE g.group_id = c.group_id)}), '0', "$database: what was gone is cleaned up, with its cursors");
 	is($pop->('purged', 'default'), '0', "$database: a purged queue is new");
 
 	# what was under load
