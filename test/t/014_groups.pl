@@ -56,7 +56,10 @@ $sql->(q{
 	SELECT p AS partition, m.msg_offset, (m.message #>> '{}')::xid8 AS xid FROM generate_series(1, 4) n, concat('p', n) p, queen.peek('latest', p, 1, 100000) m;
 	-- each message with each subscription: was it skipped, and did a snapshot taken after the subscription see it?
 	CREATE VIEW outcomes AS
-	WITH m AS MATERIALIZED (TABLE messages)
+	WITH m AS MATERIALIZED (
+		-- later ones are neither skipped nor seen by any, and would only make the join large
+		SELECT * FROM messages WHERE xid < (SELECT max(pg_snapshot_xmax(seen)) FROM subscribed)
+			OR msg_offset <= (SELECT max(committed) FROM queen.log_cursors JOIN queen.log_groups USING (group_id) JOIN subscribed USING (name)))
 	SELECT m.msg_offset <= c.committed AS skipped, pg_visible_in_snapshot(m.xid, s.seen) AS seen
 	FROM subscribed s JOIN queen.log_groups g ON g.name = s.name JOIN queen.log_cursors c USING (group_id)
 	JOIN queen.log_partitions p USING (partition_id) JOIN m ON m.partition = p.name;
@@ -107,9 +110,10 @@ ROLLBACK;
 CALL clean();
 });
 load_until(sub {
-	$sql->(q{SELECT count(*) >= 3000 AND count(DISTINCT least(what, 11)) = 11 AND (SELECT count(*) >= 150 FROM subscribed) FROM churned WHERE answer = 'done'}) eq 't'
+	$sql->('SELECT count(*) >= 150 FROM subscribed') eq 't'
 	  && $sql->('SELECT count(*) > 100 AND EXISTS (SELECT FROM outcomes WHERE seen AND NOT skipped) FROM messages') eq 't';
-}, $push, $subscribe, $churn);
+}, $subscribe);
+load_until(sub { $sql->(q{SELECT count(*) >= 3000 AND count(DISTINCT least(what, 11)) = 11 FROM churned WHERE answer = 'done'}) eq 't' }, $push, $churn);
 finish_load($push, 'pushers');
 finish_load($subscribe, 'subscribers');
 finish_load($churn, 'everything that can be done to a group, by six at once');
