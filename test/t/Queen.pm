@@ -89,7 +89,7 @@ sub load
 	local $ENV{PGOPTIONS} = '-c client_min_messages=warning';
 	# stop_load's signal must not kill a pgbench that has yet to install its handler
 	local $SIG{ALRM} = 'IGNORE';
-	my $run = { out => '', err => '', started => time };
+	my $run = { out => '', err => '' };
 	$run->{h} = IPC::Run::start(\@command, '<', \undef, '>', \$run->{out}, '2>', \$run->{err});
 	return $run;
 }
