@@ -164,6 +164,7 @@ SELECT queue FROM listed('queues manual%');
 SELECT stored('queues manual', 'a new partition'), stored('queues manual');
 
 -- The state of the installation. (Whether the library is preloaded, and how many queues there are, differs; 040_workers looks at workers.)
+SET queen.flush_timeout = '10 s';
 SELECT item, CASE WHEN item <> 'queues' THEN state END AS state, CASE WHEN item <> 'version' THEN detail END AS detail, hint
 FROM queen.status() WHERE item NOT IN ('preload', 'workers', 'launcher', 'keeper', 'pulse', 'worker_slots', 'timers', 'cleaning', 'hotlist', 'state');
 SET queen.flush_timeout = 0;
