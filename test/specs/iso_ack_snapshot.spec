@@ -2,6 +2,7 @@
 setup
 {
 	CREATE EXTENSION queen;
+	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(1, 3) n;
 	CREATE TABLE work (what text);
 }

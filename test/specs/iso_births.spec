@@ -27,7 +27,6 @@ step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
 session s2
-setup	{ SET queen.flush_timeout = '60 s'; }
 step short2	{ SET queen.flush_timeout = '100 ms'; }
 step begin2	{ BEGIN; }
 step queue2	{ SELECT queen.push('new', '"s2"') IS NOT NULL AS pushed; }
@@ -60,14 +59,14 @@ step look
 }
 
 permutation close begin1 queue1 hold1 commit1 pop3 queue2 push3 open(commit1) look
-permutation close begin1 queue1 hold1 commit1 queue2 cancel(commit1) settle look open
+permutation close begin1 queue1 hold1 commit1 queue2(commit1) cancel(commit1) settle look open
 permutation close begin1 part1 hold1 commit1 part2 push3 open(commit1) look
-permutation close begin1 part1 hold1 commit1 part2 cancel(commit1) settle look open
+permutation close begin1 part1 hold1 commit1 part2(commit1) cancel(commit1) settle look open
 # made by create_queue in a transaction that stays open
 permutation begin1 create1 queue2 commit1 look
 permutation begin1 create1 queue2 rollback1 look
 permutation begin1 create1 create2 commit1 look
-permutation begin1 create1 short2 queue2 state2 done2 look commit1 queue2 look
-permutation close begin1 part1 hold1 commit1 short2 part2 done2 open(commit1) part2 look
+permutation begin1 create1 short2 queue2(*) state2(*) done2 look commit1 queue2 look
+permutation close begin1 part1 hold1 commit1 short2 part2(*) done2 open(commit1) part2 look
 # births go by name, whatever the order of the pushes: no deadlock with a transaction that has made "m" and pushes to "n…"
 permutation begin1 createm1 pushn1 begin2 pushnm2 commit2 commit1 lookn

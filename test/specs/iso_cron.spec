@@ -11,18 +11,17 @@ setup
 teardown { DROP EXTENSION queen; }
 
 session fire
-setup			{ SET statement_timeout = '60 s'; }
 step firebegin	{ BEGIN; SELECT queen.fire_timers() AS fired; }
 step fire		{ SELECT queen.fire_timers() AS fired; }
+# not launched before the step before it has ended
+step firedone	{ }
 step firecommit	{ COMMIT; }
 step fireback	{ ROLLBACK; }
 
 session fire2
-setup			{ SET statement_timeout = '60 s'; }
 step fire2		{ SELECT queen.fire_timers() AS fired; }
 
 session s1
-setup			{ SET statement_timeout = '60 s'; }
 step begin1		{ BEGIN; }
 step save1		{ SAVEPOINT s; }
 step back1		{ ROLLBACK TO s; }
@@ -39,14 +38,12 @@ step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
 session s2
-setup			{ SET statement_timeout = '60 s'; }
 step end2		{ SELECT queen.unschedule_cron('q', 'due'); }
 step same2		{ SELECT s.verdict FROM queen.schedule_cron('q', 'due', '@every 1h', '"same 2"') s; }
 step new2		{ SELECT s.verdict FROM queen.schedule_cron('q', 'new', '@every 1h', '"s2"') s; }
 step endnew2	{ SELECT queen.unschedule_cron('q', 'new'); }
 step drop2		{ SELECT queen.drop_queue('q'); }
 step past2		{ WITH m AS (UPDATE queen.log_timers SET deliver_at = deliver_at - interval '61 min', retry_at = NULL WHERE timer_key = E'\x01new' RETURNING deliver_at) UPDATE queen.log_timer_rules SET next_at = m.deliver_at, anchor_at = anchor_at - interval '61 min' FROM m WHERE timer_key = 'new'; }
-step sleep2		{ SELECT pg_sleep(1); }
 step again2		{ UPDATE queen.log_timers SET retry_at = now() - interval '1 s'; }
 # what waits, with its rule; half of a pair would have nulls
 step look		{ SELECT r.timer_key AS rule, r.cron, r.message, substr(t.timer_key, 2) AS waits_for, t.deliver_at = r.next_at AS agree, t.deliver_at > now() AS later FROM queen.log_timer_rules r FULL JOIN queen.log_timers t ON t.timer_key = E'\x01' || r.timer_key ORDER BY 1, 4; }
@@ -95,5 +92,5 @@ permutation begin1 other1 drop2 commit1 queues look
 permutation begin1 end1 drop2 commit1 queues look
 permutation begin1 drop1 same2 commit1 queues look
 # … and what came behind it: its queue is locked, so that it cannot be pushed, and all of it is as it was
-permutation begin1 drop1 new2 past2 fire(*) sleep2 look rollback1 again2 fire look log
-permutation begin1 drop1 new2 past2 fire(*) sleep2 look commit1 again2 fire look log
+permutation begin1 drop1 new2 past2 fire(*) firedone look rollback1 again2 fire look log
+permutation begin1 drop1 new2 past2 fire(*) firedone look commit1 again2 fire look log

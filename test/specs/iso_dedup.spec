@@ -4,8 +4,8 @@ setup
 {
 	CREATE EXTENSION queen;
 	CREATE EXTENSION queen_test;
-	SELECT queen.create_queue('q');
-	SELECT queen.create_queue('e', options => jsonb_build_object('dedup', 'error'));
+	SELECT queen.create_queue('q', options => jsonb_build_object('dedup_window', '1 h'));
+	SELECT queen.create_queue('e', options => jsonb_build_object('dedup', 'error', 'dedup_window', '1 h'));
 	SELECT count(queen.push(name, '0', dedup_key => 'old')) FROM (VALUES ('q'), ('e')) names(name);
 }
 teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
@@ -15,7 +15,7 @@ step close	{ BEGIN; SELECT queen_test_close_gate(); }
 step open	{ COMMIT; }
 step settle	{ SELECT 'cancelled' AS s1; }
 step cancel	{ SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE application_name LIKE '%/s1'; }
-step expire	{ UPDATE queen.log_txns SET pushed_at = pushed_at - interval '10 min'; }
+step expire	{ UPDATE queen.log_txns SET pushed_at = pushed_at - interval '2 h'; }
 
 session s1
 step begin1	{ BEGIN; }
@@ -32,7 +32,6 @@ step rollback1	{ ROLLBACK; }
 step die1	{ BEGIN; SELECT queen.nack(lease, dead => true) FROM queen.pop('q'); }
 
 session s2
-setup	{ SET queen.flush_timeout = '60 s'; }
 step short2	{ SET queen.flush_timeout = '100 ms'; }
 step begin2	{ BEGIN; }
 step rr2	{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 2 AS snapshot; }
@@ -50,6 +49,8 @@ teardown	{ RESET queen.flush_timeout; }
 
 session s3
 step log3	{ SELECT queue, msg_offset, message FROM (VALUES ('q'), ('e')) names(name), queen.peek(name) WHERE queue = name ORDER BY queue DESC, msg_offset; }
+# a preloaded queen does not reuse the offset of an aborted push
+step hole3	{ SELECT msg_offset - (msg_offset > 0 AND current_setting('shared_preload_libraries') ~ 'queen')::int AS msg_offset, message FROM queen.peek('q'); }
 step keys3	{ SELECT count(*) AS rows, count(DISTINCT (partition_id, key_hash)) AS keys FROM queen.log_txns; }
 step many3	{ SELECT count(*), count(DISTINCT message) FROM generate_series(0, 6) p, queen.peek('q', 'p' || p, max_messages => 1000); }
 step free3	{ SELECT queen.push('q', '"another key"', dedup_key => 'another') IS NOT NULL AS pushed; }
@@ -57,13 +58,13 @@ step free3	{ SELECT queen.push('q', '"another key"', dedup_key => 'another') IS 
 # a new key: whoever inserts it first has it when it commits …
 permutation close begin1 new1 hold1 commit1 new2 free3 open(commit1) log3 keys3
 # … and when it does not, the other one
-permutation close begin1 new1 hold1 commit1 new2 cancel(commit1) settle log3 keys3 open
+permutation close begin1 new1 hold1 commit1 new2(commit1) cancel(commit1) settle hole3 keys3 open
 # a bound for the wait
-permutation close begin1 new1 hold1 commit1 short2 new2 done2 open(commit1) log3
+permutation close begin1 new1 hold1 commit1 short2 new2(*) done2 open(commit1) log3
 # an expired key is taken over by one of two
 permutation expire close begin1 old1 hold1 commit1 old2 open(commit1) log3 keys3
-permutation expire close begin1 old1 hold1 commit1 old2 cancel(commit1) settle log3 keys3 open
-permutation expire close begin1 old1 hold1 commit1 short2 old2 done2 open(commit1) log3
+permutation expire close begin1 old1 hold1 commit1 old2(commit1) cancel(commit1) settle hole3 keys3 open
+permutation expire close begin1 old1 hold1 commit1 short2 old2(*) done2 open(commit1) log3
 # the calls of both came before either commit
 permutation expire begin1 begin2 old1 old2 commit1 commit2 log3 keys3
 permutation begin1 begin2 new1 new2 commit2 commit1 log3 keys3

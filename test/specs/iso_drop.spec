@@ -16,7 +16,6 @@ step locka	{ BEGIN; SELECT queen_test_lock_partition(partition_id) FROM queen.lo
 step unlock	{ COMMIT; }
 
 session s1
-setup	{ SET queen.flush_timeout = '60 s'; }
 step short1	{ SET queen.flush_timeout = '100 ms'; }
 step off1	{ SET queen.auto_create = off; }
 step begin1	{ BEGIN; }
@@ -90,7 +89,7 @@ permutation begin2 conf2 drop2 push1 commit2 look pop
 permutation begin2 drop2 push1 rollback2 look pop
 permutation begin2 purge2 push1 rollback2 look pop
 permutation begin2 drop2 off1 push1 commit2 look
-permutation begin2 drop2 short1 push1 done1 commit2 look
+permutation begin2 drop2 short1 push1(*) done1 commit2 look
 # a mere configuration holds up nobody
 permutation begin2 conf2 push1 rollback2 look
 # it has written to one partition when the drop comes, and to the next one after it: the drop waits, not the push

@@ -3,13 +3,15 @@
 setup
 {
 	CREATE EXTENSION queen;
-	DO $$ BEGIN PERFORM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0)); END $$;
+	-- a preloaded queen counts a delivery that was rolled back
+	CREATE FUNCTION counted() RETURNS int RETURN (current_setting('shared_preload_libraries') ~ 'queen')::int;
+	DO $$ BEGIN PERFORM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0, 'lease_time', '1 h')); END $$;
 	SELECT count(queen.push('q', to_jsonb(n), partition => 'p')) FROM generate_series(1, 2) n;
 	SELECT count(queen.push('q', '"x"', partition => 'x'));
 }
 # the group "known" has met partition x only
 setup { SELECT count(*) FROM queen.pop('q', 'known', partition => 'x', auto_ack => true); }
-teardown { DROP EXTENSION queen; }
+teardown { DROP FUNCTION counted; DROP EXTENSION queen; }
 
 session s1
 step begin1	{ BEGIN; }
@@ -25,12 +27,16 @@ session s2
 step pop2	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'known', partition => 'p'); }
 step auto2	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'known', partition => 'p', auto_ack => true); }
 step new2	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'new', partition => 'p'); }
+step repop2	{ SELECT msg_offset, message, attempt - counted() AS attempt FROM queen.pop('q', 'known', partition => 'p'); }
+step reauto2	{ SELECT msg_offset, message, attempt - counted() AS attempt FROM queen.pop('q', 'known', partition => 'p', auto_ack => true); }
+step renew2	{ SELECT msg_offset, message, attempt - counted() AS attempt FROM queen.pop('q', 'new', partition => 'p'); }
 step newx2	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'new', partition => 'x'); }
 
 session s3
 step begin3	{ BEGIN; }
 step pop3	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'known', partition => 'p'); }
 step new3	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'new', partition => 'p'); }
+step repop3	{ SELECT msg_offset, message, attempt - counted() AS attempt FROM queen.pop('q', 'known', partition => 'p'); }
 step commit3	{ COMMIT; }
 step rows
 {
@@ -39,12 +45,12 @@ step rows
 }
 
 permutation begin1 pop1 pop2 pop3 commit1 pop2 rows
-permutation begin1 pop1 pop2 pop3 rollback1 pop2 pop3 rows
+permutation begin1 pop1 pop2 pop3 rollback1 repop2 pop3 rows
 permutation begin1 beats1 pop2 commit1 pop2 rows
 permutation begin1 auto1 auto2 commit1 auto2 rows
-permutation begin1 auto1 auto2 rollback1 auto2 auto2 rows
+permutation begin1 auto1 auto2 rollback1 reauto2 reauto2 rows
 # the second loses to the first, and is itself the first for the third after a rollback
-permutation begin1 begin3 pop1 pop3 rollback1 pop3 pop2 commit3 pop2 rows
+permutation begin1 begin3 pop1 pop3 rollback1 repop3 pop2 commit3 pop2 rows
 # a new group: others of it get what the first has not taken, and the group stays when that rolls back
 permutation begin1 new1 new2 newx2 new3 commit1 new2 newx2 rows
-permutation begin1 new1 new2 newx2 rollback1 new2 newx2 rows
+permutation begin1 new1 new2 newx2 rollback1 renew2 newx2 rows

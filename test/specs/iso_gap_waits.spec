@@ -29,14 +29,21 @@ step late	{ SELECT msg_offset, message FROM queen.pop('q', 'late', 10, auto_ack 
 step fresh	{ SELECT msg_offset, message FROM queen.pop('q', 'fresh', 10, auto_ack => true); }
 step rr	{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1 AS snapshot; }
 step commit	{ COMMIT; }
+step reused
+{
+	SELECT reader, msg_offset - (msg_offset > 0 AND current_setting('shared_preload_libraries') ~ 'queen')::int AS msg_offset, message
+	FROM (SELECT 'late', * FROM queen.pop('q', 'late', 10, auto_ack => true)
+		UNION ALL SELECT 'fresh', * FROM queen.pop('q', 'fresh', 10, auto_ack => true)
+		UNION ALL SELECT 'peek', * FROM queen.peek('q')) m (reader);
+}
 step peek	{ SELECT msg_offset, message FROM queen.peek('q'); }
 
 permutation close low lowcommit high late fresh peek open(lowcommit) late fresh peek late fresh
 # at the tail: an answer "empty" would be wrong as well, but only the one after it counts
 permutation close low lowcommit late open(lowcommit) late
 permutation close low lowcommit high late cancel(lowcommit) settle late fresh peek open
-# the abort leaves a tail, which the next push uses again
-permutation close low lowcommit late cancel(lowcommit) settle late high late fresh peek open
+# the abort leaves a tail, which the next push uses again unless queen is preloaded
+permutation close low lowcommit late cancel(lowcommit) settle late high reused open
 # a reader whose transaction has an old snapshot looks with a new one
 permutation rr high peek commit
 permutation close low lowcommit rr high peek open(lowcommit) peek commit

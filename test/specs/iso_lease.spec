@@ -2,6 +2,7 @@
 setup
 {
 	CREATE EXTENSION queen;
+	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(1, 3) n;
 	CREATE TABLE leases (name text PRIMARY KEY, lease uuid);
 	CREATE FUNCTION take(who text, lease_time interval DEFAULT '1 h') RETURNS TABLE (off bigint, message jsonb, attempt int)
@@ -33,6 +34,8 @@ step part1	{ SELECT try('ack($1, 0)', 's1') AS ack; }
 step nack1	{ SELECT try('nack($1, delay => ''0'')', 's1') AS nack; }
 step extend1	{ SELECT try('extend($1) > now()', 's1') AS extend; }
 step release1	{ SELECT try('release($1)', 's1') AS release; }
+# not launched before the step before it has ended
+step done1	{ }
 step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
@@ -50,7 +53,6 @@ step beat	{ SELECT try('extend($1, ''1 h'') > now()', 's1') AS extend; }
 step beats	{ SELECT DISTINCT try('extend($1, ''1 h'') > now()', 's1') AS extend FROM generate_series(1, 40); }
 step commith	{ COMMIT; }
 step rollbackh	{ ROLLBACK; }
-step sleep	{ SELECT pg_sleep(1.2); }
 
 session admin
 step drop	{ SELECT queen.drop_queue('q'); }
@@ -71,7 +73,7 @@ permutation take1 beginh beat ack1 rollbackh row
 permutation take1 beginh beats ack1 commith row
 permutation take1 beginh beats begin1 part1 commith ack1 commit1 row
 # it waits no longer than its own lease
-permutation short1 beginh beat ack1 sleep commith ack1 row
+permutation short1 beginh beat ack1(*) done1 commith ack1 row
 # who only looks at a leased partition holds nothing: the owner does not wait
 permutation take1 begin2 take2 ack1 commit2
 # the other way round: a heartbeat meets an ack

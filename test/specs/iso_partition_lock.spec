@@ -13,7 +13,6 @@ step lockb	{ BEGIN; SELECT queen_test_lock_partition(partition_id) FROM queen.lo
 step unlock	{ COMMIT; }
 
 session s1
-setup	{ SET queen.flush_timeout = '60 s'; }
 step push1	{ SELECT count(queen.push('q', '"s1"', partition => p)) FROM unnest(ARRAY['b', 'a']) p; }
 step short1	{ SET queen.flush_timeout = '100 ms'; }
 # the client's own limits do not count at a commit
@@ -36,5 +35,5 @@ permutation locka pusha2 pushb3 pop unlock pop
 # waiting for b a transaction has written a, and given its lock back; its message is not passed
 permutation lockb push1 pusha2 pop unlock pop
 # the wait is bounded by flush_timeout alone
-permutation locka short1 push1 done1 unlock push1 pop
+permutation locka short1 push1(*) done1 unlock push1 pop
 permutation locka limits1 push1 sleep unlock pop

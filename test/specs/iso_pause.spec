@@ -2,6 +2,7 @@
 setup
 {
 	CREATE EXTENSION queen;
+	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(0, 5) n;
 	CREATE TABLE leases (lease uuid);
 }

@@ -3,12 +3,14 @@ setup
 {
 	CREATE EXTENSION queen;
 	CREATE EXTENSION queen_test;
-	DO $$ BEGIN PERFORM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0)); END $$;
+	-- a preloaded queen counts a delivery that was rolled back
+	CREATE FUNCTION counted() RETURNS int RETURN (current_setting('shared_preload_libraries') ~ 'queen')::int;
+	DO $$ BEGIN PERFORM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0, 'lease_time', '1 h')); END $$;
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(1, 4) n;
 }
 # the group and its cursor are there
 setup { SELECT count(*) FROM queen.pop('q', 'g', auto_ack => true); }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { DROP FUNCTION counted; DROP EXTENSION queen_test; DROP EXTENSION queen; }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }
@@ -30,17 +32,20 @@ step every1	{ SELECT n, m.msg_offset FROM generate_series(1, 5) n LEFT JOIN LATE
 session s2
 step pop2	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'g', 10); }
 step auto2	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'g', 10, auto_ack => true); }
+# after a rollback all three come again, or the first alone if it was counted
+step repop2	{ SELECT min(msg_offset), max(attempt) - counted() AS attempt, count(*) = 3 - 2 * counted() AS all_or_alone FROM queen.pop('q', 'g', 10); }
+step reauto2	{ SELECT min(msg_offset), max(attempt) - counted() AS attempt, count(*) = 3 - 2 * counted() AS all_or_alone FROM queen.pop('q', 'g', 10, auto_ack => true); }
 step other2	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'other', 10, auto_ack => true); }
 
 # one gets it, the other nothing; none waits
 permutation begin1 pop1 pop2 commit1 pop2
-permutation begin1 pop1 pop2 rollback1 pop2
+permutation begin1 pop1 pop2 rollback1 repop2
 permutation begin1 auto1 auto2 commit1 auto2
-permutation begin1 auto1 auto2 rollback1 auto2
+permutation begin1 auto1 auto2 rollback1 reauto2
 # groups do not know of each other
 permutation begin1 pop1 other2 commit1
 # a savepoint gives the lease back
-permutation begin1 sp1 pop1 pop2 to1 pop2 commit1
+permutation begin1 sp1 pop1 pop2 to1 repop2 commit1
 # twice in one transaction: own leases are skipped, own progress counts
 permutation begin1 pop1 pop1 commit1
 permutation begin1 auto1 auto1 pop1 commit1 pop2

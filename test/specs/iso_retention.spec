@@ -4,7 +4,7 @@ setup
 {
 	CREATE EXTENSION queen;
 	CREATE EXTENSION queen_test;
-	SELECT queen.create_queue('q', options => jsonb_build_object('completed_retention', 0));
+	SELECT queen.create_queue('q', options => jsonb_build_object('completed_retention', 0, 'lease_time', '1 h'));
 	SELECT queen.subscribe('q', 'g');
 }
 setup { SELECT queen.push('q', '0', partition => 'a') IS NOT NULL AS pushed; }
@@ -22,7 +22,6 @@ step lockseeks	{ BEGIN; SELECT queen_test_lock_seeks(partition_id) FROM queen.lo
 step unlock		{ COMMIT; }
 
 session s1
-setup			{ SET queen.flush_timeout = '60 s'; }
 step begin1		{ BEGIN; }
 step push1		{ SELECT queen.push('q', '"s1"', partition => 'a') IS NOT NULL AS pushed; }
 step hold1		{ NOTIFY gate; }
@@ -40,13 +39,11 @@ step commit2	{ COMMIT; }
 step rollback2	{ ROLLBACK; }
 
 session m
-setup			{ SET queen.partition_expiry = 1; SET queen.flush_timeout = '60 s'; }
 step short		{ SET queen.flush_timeout = '100 ms'; }
 step done		{ SELECT 'done' AS m; }
 step all		{ SELECT queen.configure('q', jsonb_build_object('retention', 0)) IS NULL AS failed; }
-step expiry		{ SELECT queen.configure('q', jsonb_build_object('group_expiry', 1)) IS NULL AS failed; }
 step idle		{ SELECT queen.configure('q', jsonb_build_object('group_expiry', 3600)) IS NULL AS failed; UPDATE queen.log_groups SET active_at = active_at - interval '2 h' WHERE name = 'h'; }
-step later		{ SELECT pg_sleep(1.1); }
+step later		{ SET queen.partition_expiry = 1; SELECT pg_sleep(1.1); }
 step maintain	{ CALL queen.maintain(); }
 step log		{ SELECT log_start, (SELECT string_agg(base_offset || '-' || end_offset, ' ' ORDER BY base_offset) FROM queen.log_segments) AS segments FROM (VALUES (1)) v LEFT JOIN queen.log_starts ON true; }
 step parts		{ SELECT name, log_start FROM queen.log_partitions FULL JOIN queen.log_starts USING (partition_id) ORDER BY partition_id; }
@@ -75,7 +72,7 @@ permutation latest2 pop maintain log
 permutation pop begin2 sub2 maintain log commit2 poph
 permutation pop begin2 sub2 maintain log rollback2 maintain log
 # an idle one does not
-permutation sub2 pop expiry later pop1 maintain log
+permutation sub2 pop idle pop1 maintain log
 # a completion that may be rolled back
 permutation begin pop maintain log end maintain log
 permutation pop begin pop maintain log end maintain log
@@ -88,7 +85,8 @@ permutation pop begin2 seek2 maintain log rollback2 maintain log
 permutation pop locka maintain sub2 unlock poph log
 permutation sub2 pop idle locka maintain poph1 unlock poph log
 # … none goes back: a seek waits until the deletion is decided, and begins where the log begins then
-permutation pop locka maintain seek2(maintain) unlock pop log
+# (of one segment, because a slow deletion of more would let the seek in between)
+permutation pop1 locka maintain seek2(maintain) unlock pop log
 # … and it is decided by where a seek has put its group; pushes wait for neither
 permutation pop lockseeks maintain push2 unlock log
 permutation pop lockseeks seek2 push1 unlock pop
@@ -104,11 +102,11 @@ permutation lease all locka maintain nack unlock pop log
 permutation close begin1 push1 hold1 commit1 push2 all maintain log peek open(commit1) peek maintain log
 permutation close begin1 push1 hold1 commit1 push2 all maintain cancel(commit1) settle maintain log open push2 peek
 # an append that waits behind the deletion begins where the log begins then
-permutation locka all maintain push2 unlock peek log
+permutation locka all maintain push2(maintain) unlock peek log
 # a partition that was empty for long goes; a push that has found it meets that, and makes a new one
 permutation all maintain later maintain parts push2 peek parts
-permutation all maintain later locka maintain push2 unlock peek parts
+permutation all maintain later locka maintain push2(maintain) unlock peek parts
 permutation all maintain later begin1 push1 maintain commit1 peek parts
 permutation all maintain close begin1 push1 hold1 commit1 later maintain parts open(commit1) peek
 # a partition that stays locked is left for the next time
-permutation locka all short maintain done unlock log maintain log
+permutation locka all short maintain(*) done unlock log maintain log

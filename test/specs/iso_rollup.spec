@@ -6,7 +6,7 @@ setup
 	SELECT queen.create_queue('q', 'work'), queen.create_queue('r', 'work');
 	CREATE FUNCTION put(n int, priority text DEFAULT 'medium') RETURNS bigint LANGUAGE sql AS
 		$$ SELECT count(*) FROM queen.enqueue_batch('q', to_jsonb(array_fill(1, ARRAY[n])), priority) $$;
-	CREATE FUNCTION take(n int) RETURNS bigint LANGUAGE sql AS $$ SELECT count(*) FROM queen.dequeue('q', n) $$;
+	CREATE FUNCTION take(n int) RETURNS bigint LANGUAGE sql AS $$ SELECT count(*) FROM queen.dequeue('q', n, '1 h') $$;
 	CREATE VIEW counted AS
 		SELECT priority, sum(ready_count) AS ready, sum(in_flight_count) AS in_flight, (SELECT count(*) FROM queen.rollup_drift()) AS wrong
 		FROM queen.queue_priority_state_shard GROUP BY priority ORDER BY priority;
@@ -16,12 +16,10 @@ teardown { DROP VIEW counted; DROP FUNCTION put, take; DROP EXTENSION queen_test
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }
 step open	{ COMMIT; }
-step settle	{ SELECT pg_sleep(1); }
 step counted	{ SELECT * FROM counted; }
 step kill	{ SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE application_name LIKE '%/s1'; }
 
 session s1
-setup		{ SET statement_timeout = '60 s'; SET queen.flush_timeout = '60 s'; }
 step begin1	{ BEGIN; }
 step put1	{ SELECT put(2); }
 step high1	{ SELECT put(1, 'high'); }
@@ -35,7 +33,6 @@ step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
 session s2
-setup		{ SET statement_timeout = '60 s'; SET queen.flush_timeout = '60 s'; }
 step short2	{ SET queen.flush_timeout = '100 ms'; }
 step begin2	{ BEGIN; }
 step rr2	{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1 AS snapshot; }
@@ -49,10 +46,12 @@ step all2	{ SELECT queen.rollup_rebuild(); }
 step truncate2	{ TRUNCATE queen.messages; }
 step collect2	{ SELECT queen.collect() IS NOT NULL AS collected; }
 step drift2	{ SELECT count(*) AS wrong FROM queen.rollup_drift(); }
+# not launched before the step before it has ended
+step done2	{ }
 step commit2	{ COMMIT; }
+teardown	{ RESET queen.flush_timeout; }
 
 session s3
-setup		{ SET statement_timeout = '60 s'; SET queen.flush_timeout = '60 s'; }
 step all3	{ SELECT put(1, 'high'), put(1), put(1, 'low'); }
 step begin3	{ BEGIN; }
 step put3	{ SELECT put(1); }
@@ -60,7 +59,6 @@ step hold3	{ NOTIFY gate; }
 step commit3	{ COMMIT; }
 
 session owner
-setup		{ SET statement_timeout = '60 s'; }
 step drift	{ UPDATE queen.queue_priority_state_shard SET ready_count = ready_count + 5; }
 
 # an open transaction holds up nobody, with whatever it has done
@@ -72,11 +70,11 @@ permutation put2 close begin1 put1 hold1 commit1 put2 open counted
 permutation put2 close begin1 put1 hold1 commit1 rr2 put2 commit2 open counted
 # … also while the row is being born …
 permutation close begin1 put1 hold1 commit1 put2 open counted
-permutation close begin1 put1 hold1 commit1 put2 kill open counted
+permutation close begin1 put1 hold1 commit1 put2(commit1) kill(commit1) open counted
 # … and nobody else
 permutation put2 close begin1 put1 hold1 commit1 high2 open counted
 # for so long, and no longer
-permutation put2 short2 close begin1 put1 hold1 commit1 put2 settle open counted
+permutation put2 short2 close begin1 put1 hold1 commit1 put2(*) done2 open counted
 # whatever the order of the calls, shards are locked in one order: s1 waits for s3 with what s2 wants, which has nothing yet that s1 will want
 permutation all3 close begin3 put3 hold3 commit3 begin1 high1 put1 low1 begin2 low2 high2 commit1 commit2 open counted
 # two that mend, one after the other, and beside who goes on

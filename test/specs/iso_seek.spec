@@ -4,6 +4,7 @@ setup
 {
 	CREATE EXTENSION queen;
 	CREATE EXTENSION queen_test;
+	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(0, 2) n;
 	SELECT queen.subscribe('q', 'g');
 	CREATE TABLE leases (lease uuid);

@@ -17,7 +17,6 @@ step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
 session s2
-setup	{ SET queen.flush_timeout = '60 s'; }
 step early2	{ SELECT queen.subscribe('q', 'g'); }
 step short2	{ SET queen.flush_timeout = '100 ms'; }
 step done2	{ SELECT 'done' AS s2; }
@@ -68,7 +67,7 @@ permutation begin1 latest1 early2 rollback1 rows
 permutation begin1 new1 new2 commit1 rows
 permutation begin1 new1 new2 rollback1 rows
 # … the wait has a bound
-permutation begin1 latest1 short2 early2 done2 commit1 rows
+permutation begin1 latest1 short2 early2(*) done2 commit1 rows
 # a pop does not wait for one that runs
 permutation begin1 latest1 pop commit1 high pop
 permutation begin1 latest1 pop rollback1 pop

@@ -3,6 +3,7 @@ setup
 {
 	CREATE EXTENSION queen;
 	CREATE EXTENSION queen_test;
+	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n), 'a')) FROM generate_series(0, 2) n;
 	SELECT count(queen.push('q', to_jsonb(n), 'b')) FROM generate_series(0, 2) n;
 	SELECT queen.subscribe('q', 'g');

@@ -16,45 +16,63 @@ setup
 	CREATE FUNCTION put(message text, priority text DEFAULT 'medium', ttl interval DEFAULT NULL) RETURNS bigint LANGUAGE sql AS
 		$$ SELECT count(queen.enqueue('q', to_jsonb(message), priority, ttl)) $$;
 	CREATE FUNCTION ack(whose text) RETURNS boolean LANGUAGE sql AS $$ SELECT queen.acknowledge(message_id, receipt) FROM held WHERE who = whose $$;
+	-- Take a message that is about to expire, with more time if it has expired first. Then wait for advisory lock 1.
+	CREATE PROCEDURE take_expiring(commits boolean) LANGUAGE plpgsql AS $$
+	DECLARE ttl interval := '1 s';
+	BEGIN
+		LOOP
+			PERFORM put('short', ttl => ttl);
+			COMMIT;
+			EXIT WHEN take('s1') = 'short';
+			DELETE FROM queen.messages;
+			ttl := ttl * 2;
+		END LOOP;
+		PERFORM pg_advisory_xact_lock(1);
+		IF NOT commits THEN
+			ROLLBACK;
+		END IF;
+	END $$;
 }
-teardown { DROP FUNCTION take, put, ack; DROP TABLE held; DROP EXTENSION queen; }
+teardown { DROP PROCEDURE take_expiring; DROP FUNCTION take, put, ack; DROP TABLE held; DROP EXTENSION queen; }
 
 session s1
-setup		{ SET statement_timeout = '60 s'; }
 step begin1	{ BEGIN; }
 step put1	{ SELECT put('early'); }
 step take1	{ SELECT take('s1'); }
 step take1s	{ SELECT take('s1', '1 s'); }
 step ack1	{ SELECT ack('s1'); }
 step reject1	{ SELECT queen.reject(message_id, receipt) FROM held WHERE who = 's1'; }
-step sleep1	{ SELECT pg_sleep(1); }
+step keep1	{ CALL take_expiring(true); }
+step undo1	{ CALL take_expiring(false); }
+step tell1	{ DO $$ BEGIN RAISE NOTICE 'both have begun'; END $$; }
 step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
 session s2
-setup		{ SET statement_timeout = '60 s'; }
 step put2	{ SELECT put('later'); }
-step put2s	{ SELECT put('short', ttl => '1 s'); }
 step puth	{ SELECT put('high', 'high'), put('low', 'low'), put('high too', 'high'); }
 step take2	{ SELECT take('s2'); }
 step take2all	{ SELECT take('s2', n => 10); }
 step twice2	{ SELECT queen.acknowledge_batch(ARRAY[message_id, message_id], ARRAY[receipt, receipt]) FROM held WHERE who = 's1'; }
 step ack2	{ SELECT ack('s2'); }
 step over2	{ SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL AS over FROM held WHERE who = 's2'; }
-step sleep2	{ SELECT pg_sleep(1.2); }
+step lapse2	{ SELECT pg_sleep_until(visible_at + interval '1 ms') FROM queen.messages; }
+step expire2	{ SELECT pg_sleep_until(expires_at + interval '1 ms') FROM queen.messages; }
+step month2	{ UPDATE queen.messages SET enqueued_at = enqueued_at - interval '30 d', expires_at = expires_at - interval '30 d', delivered_at = delivered_at - interval '30 d', visible_at = visible_at - interval '30 d'; }
 
 # a heartbeat of what s1 holds
 session beat
-setup		{ SET statement_timeout = '60 s'; }
 step beginh	{ BEGIN; }
 step longer	{ SELECT queen.change_visibility(message_id, receipt, '1 h') IS NOT NULL AS longer FROM held WHERE who = 's1'; }
 step over	{ SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL AS over FROM held WHERE who = 's1'; }
 step lockrow	{ SELECT count(*) FROM (SELECT FROM queen.messages FOR UPDATE) m; }
 step commith	{ COMMIT; }
+step tellh	{ DO $$ BEGIN RAISE NOTICE 'committing'; END $$; COMMIT; }
+step close	{ SELECT pg_advisory_lock(1); }
+step open	{ SELECT pg_advisory_unlock(1); }
 step rollbackh	{ ROLLBACK; }
 
 session admin
-setup		{ SET statement_timeout = '60 s'; }
 step begina	{ BEGIN; }
 step commita	{ COMMIT; }
 step rollbacka	{ ROLLBACK; }
@@ -64,6 +82,7 @@ step purge	{ SELECT queen.purge_queue('q'); }
 step rows	{ SELECT count(*) FROM queen.messages; }
 step dead	{ SELECT message, attempts FROM queen.list_dead('q'); }
 step short	{ SET queen.flush_timeout = '500 ms'; }
+step reset	{ RESET queen.flush_timeout; }
 step verify	{ SELECT item, problem FROM queen.verify(); }
 
 # two consumers, one message; it is there again when the first rolls back
@@ -73,7 +92,7 @@ permutation put2 begin1 take1 take2 commit1 take2 ack1 rows
 permutation put1 put2 begin1 take1 take2 rollback1 take1
 
 # a stale receipt removes nothing
-permutation put2 take1s sleep2 ack1 take2 ack1 reject1 ack2 ack2 rows
+permutation put2 take1s lapse2 ack1 take2 ack1 reject1 ack2 ack2 rows
 
 # ack against the end of its visibility: whoever holds the row is waited for, and then the time counts
 permutation put2 take1 beginh over ack1 commith take2 ack1 ack2
@@ -81,15 +100,16 @@ permutation put2 take1 beginh over ack1 rollbackh take2 rows
 permutation put2 take1 beginh longer ack1 commith rows
 permutation put2 take1 beginh longer twice2 commith rows
 permutation put2 take1 begin1 ack1 twice2 rollback1 rows
-permutation put2 take1s beginh lockrow ack1 sleep2 commith take2 ack2
+# (an ack that begins too late does not wait; the markers make it print the same)
+permutation put2 take1s beginh lockrow ack1(*, tellh notices 1) lapse2 tellh take2 ack2
 # one acks, the other acks the same
 permutation put2 take1 begin1 ack1 longer rollback1 ack1
 permutation put2 take1 begin1 ack1 longer commit1 rows
 
 # expiry against the cleaner: what is being taken is left, and what is in flight stays until its visibility ends
-permutation put2s begin1 take1 sleep2 clean commit1 clean rows ack1 rows
-permutation put2s begin1 take1 sleep2 clean rollback1 rows clean rows
-permutation put2s take1s sleep2 clean rows ack1
+permutation close keep1 expire2 clean open clean rows ack1 rows
+permutation close undo1 expire2 clean open rows clean rows
+permutation put2 take1 month2 clean rows ack1
 
 # an exhausted message hides nobody, whoever is just burying it
 permutation put1 take2 over2 take2 over2 put2 begin1 take1 take2all rollback1 dead take1 dead
@@ -107,8 +127,10 @@ permutation begin1 put1 drop commit1 take2 rows clean rows
 permutation begin1 put1 purge commit1 take2all put2 take2all verify
 permutation begin1 put1 drop rollback1 rows
 # … but not for long: who wants to enqueue stands behind it
-permutation begin1 put1 short purge put2 sleep1 commit1 take2all
-permutation begin1 put1 short drop put2 sleep1 commit1 take2all
+permutation begin1 put1 purge put2(purge) commit1 take2all
+# (the notice keeps the output the same if the timeout fires before the enqueue has begun)
+permutation begin1 put1 short purge(*, tell1 notices 1) put2(*, purge) tell1 reset commit1 take2all
+permutation begin1 put1 short drop(*, tell1 notices 1) put2(*, drop) tell1 reset commit1 take2all
 permutation put2 take2 purge ack2 clean rows verify
 permutation put1 begina drop put2 commita take2all rows
 permutation put1 begina drop put2 rollbacka take2all rows
