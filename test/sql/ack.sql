@@ -72,23 +72,21 @@ SELECT queen.ack(lease()), queen.ack_all(ARRAY[lease()]), queen.release(lease())
 
 -- Really over, by the clock.
 SELECT count(queen.push('ack clock', '1'));
-SELECT count(*) AS taken FROM (SELECT queen.pop('ack clock', lease_time => '1 s')) m;
-SELECT count(*) FROM queen.pop('ack clock');
-SELECT pg_sleep(1.05);
-SELECT msg_offset, attempt FROM queen.pop('ack clock');
+SELECT lease_until, ends_in(lease_until, '1 s') FROM queen.pop('ack clock', lease_time => '1 s') \gset
+SELECT :'ends_in' AS in_a_second, * FROM take_when_due('ack clock', :'lease_until');
 
 -- extend: from now, by the argument or the queue's, never sooner than it was.
-SELECT queen.create_queue('ack extend', options => '{"lease_time": "1 minute"}');
+SELECT queen.create_queue('ack extend', options => '{"lease_time": "2 hours"}');
 SELECT count(queen.push('ack extend', '1'));
 SELECT count(*) FROM take('ack extend');
-SELECT round(extract(epoch FROM queen.extend(lease(), '2 minutes') - clock_timestamp())) AS lease_seconds;
-SELECT round(extract(epoch FROM queen.extend(lease()) - clock_timestamp())) AS lease_seconds;
-SELECT round(extract(epoch FROM queen.extend(lease(), '1 s') - clock_timestamp())) AS lease_seconds;
-SELECT round(extract(epoch FROM queen.extend(lease(), '12 hours') - clock_timestamp())) AS lease_seconds;
-SELECT round(extract(epoch FROM lease_until - clock_timestamp())) AS lease_seconds FROM cursors WHERE queue = 'ack extend';
+SELECT queen.extend(lease(), '3 hours') AS extended, statement_timestamp() AS began \gset
+SELECT ends_in(:'extended', '3 hours', :'began');
+SELECT queen.extend(lease()) = :'extended' AS stays, queen.extend(lease(), '1 s') = :'extended' AS stays;
+SELECT queen.extend(lease(), '12 hours') AS extended, statement_timestamp() AS began \gset
+SELECT ends_in(:'extended', '12 hours', :'began'), lease_until = :'extended' AS stored FROM cursors WHERE queue = 'ack extend';
 -- One whose time is over but that nobody took is extended too.
 SELECT time_passes('ack extend');
-SELECT round(extract(epoch FROM queen.extend(lease()) - clock_timestamp())) AS lease_seconds;
+SELECT ends_in(queen.extend(lease()), '2 hours');
 SELECT count(*) FROM queen.pop('ack extend');
 SELECT queen.ack(lease());
 
@@ -194,9 +192,9 @@ SELECT count(*) FROM take('ack several', max_messages => 10, max_partitions => 1
 CREATE TABLE batch AS SELECT partition, lease FROM taken;
 SELECT queen.seek('ack several', 'default', 0, 'p2');
 SELECT attempt($$SELECT queen.ack_all(array_agg(lease)) FROM batch$$);
-SELECT queen.extend_all(array_agg(lease ORDER BY partition DESC), '1 h')
+SELECT queen.extend_all(array_agg(lease ORDER BY partition DESC), '3 h')
 	= array_agg(lease ORDER BY partition DESC) FILTER (WHERE partition <> 'p2') AS held_in_their_order FROM batch;
-SELECT partition, lease_until > now() + '50 min' AS extended FROM cursors WHERE queue = 'ack several' ORDER BY partition;
+SELECT partition, lease_until > now() + '2 h' AS extended FROM cursors WHERE queue = 'ack several' ORDER BY partition;
 SELECT queen.ack_all(queen.extend_all(array_agg(lease))) FROM batch;
 SELECT queen.extend_all(array_agg(lease)), queen.release_all(array_agg(lease)) FROM batch;
 SELECT count(queen.push('ack several', '2', 'p' || i)) FROM generate_series(1, 4) i;

@@ -51,8 +51,8 @@ SELECT count(queen.ack(lease)) FROM (SELECT DISTINCT lease FROM queen.pop('log',
 SELECT count(queen.nack(lease, dead => true)) FROM (SELECT DISTINCT lease FROM queen.pop('log', max_messages => 1)) p;
 SELECT count(*) FROM queen.pop('log', 'other', max_messages => 100, max_partitions => 10, auto_ack => true);
 SELECT count(queen.enqueue('work', to_jsonb(n))) FROM generate_series(7, 200) n;
-SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('work', 5);
-SELECT count(queen.reject(message_id, receipt, 'no')) FROM queen.dequeue('work', 5);
+SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('work', 5, '1 h');
+SELECT count(queen.reject(message_id, receipt, 'no')) FROM queen.dequeue('work', 5, '1 h');
 SELECT count(queen.schedule('log', 't' || n, '1', delay => '0')) FROM generate_series(1, 3) n;
 SELECT queen.fire_timers();
 BEGIN;
@@ -86,7 +86,7 @@ SELECT queen.nack(lease) FROM queen.pop('q');
 SELECT count(*) FROM queen.pop('q');
 SELECT queen.create_queue('jobs', kind => 'work', options => '{"max_delivery_attempts": 1}');
 SELECT count(queen.enqueue('jobs', '1'));
-SELECT queen.reject(message_id, receipt, 'no') FROM queen.dequeue('jobs');
+SELECT queen.reject(message_id, receipt, 'no') FROM queen.dequeue('jobs', 1, '1 h');
 SELECT count(*) FROM queen.dequeue('jobs');
 SELECT what, queue FROM heard LEFT JOIN queen.dead_letters USING (dead_id) ORDER BY id;
 SELECT message FROM queen.pop('alerts', max_messages => 10, auto_ack => true);
@@ -195,7 +195,7 @@ CREATE RULE tell AS ON UPDATE TO queen.messages DO ALSO NOTIFY changed;
 SELECT count(queen.enqueue('strict', '4'));
 SELECT message FROM queen.dequeue('strict');
 ALTER TABLE queen.messages DISABLE RULE tell;
-SELECT message_id, receipt FROM queen.dequeue('strict') \gset
+SELECT message_id, receipt FROM queen.dequeue('strict', 1, '1 h') \gset
 CREATE OR REPLACE RULE tell AS ON DELETE TO queen.messages DO ALSO NOTIFY changed;
 ALTER TABLE queen.messages ENABLE RULE tell;
 SELECT queen.acknowledge(:'message_id', :'receipt');

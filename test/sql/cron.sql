@@ -7,7 +7,6 @@
 SET queen.tenant = 'cccccccc-cccc-cccc-cccc-cccccccccccc';
 SET timezone = 'UTC';
 SET datestyle = ISO;
-SET statement_timeout = '60 s';
 
 CREATE FUNCTION rule(queue text, key text, cron text, message jsonb DEFAULT '1', timezone text DEFAULT 'UTC', misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL) RETURNS text LANGUAGE sql AS $$
 	SELECT s.verdict FROM queen.schedule_cron(rule.queue, key, rule.cron, rule.message, rule.timezone, rule.misfire, rule.partition, rule.headers) s
@@ -29,7 +28,7 @@ $$;
 -- What a queue's rules have pushed: of what they say of when, whether it is what the tables said.
 CREATE FUNCTION pushed(queue text, partition text DEFAULT 'Default') RETURNS TABLE (msg_offset bigint, message jsonb, headers jsonb, timer_key text, behind boolean, since interval) LANGUAGE sql AS $$
 	SELECT m.msg_offset, m.message, m.headers - 'queen_cron', m.headers -> 'queen_cron' ->> 'timer_key', (m.headers -> 'queen_cron' ->> 'next')::timestamptz > (m.headers -> 'queen_cron' ->> 'at')::timestamptz,
-		date_trunc('minute', m.enqueued_at - (m.headers -> 'queen_cron' ->> 'at')::timestamptz)
+		date_trunc('hour', m.enqueued_at - (m.headers -> 'queen_cron' ->> 'at')::timestamptz)
 	FROM queen.peek(pushed.queue, pushed.partition, max_messages => 1000) m
 $$;
 -- verify's own rows of this test.
@@ -38,10 +37,10 @@ CREATE FUNCTION problems() RETURNS TABLE (item text, object text, problem text, 
 $$;
 
 -- Schedule: neither the rule nor what waits of it needs the queue.
-SELECT rule('cron', 'a', '30 2 * * *', '"first"', 'europe/berlin', headers => '{"h": 1}');
+SELECT rule('cron', 'a', '30 2 29 2 *', '"first"', 'europe/berlin', headers => '{"h": 1}');
 SELECT count(*) FROM queen.list_queues();
 SELECT * FROM rules('cron');
-SELECT s.verdict, s.next_at - date_trunc('hour', clock_timestamp()) AS after FROM queen.schedule_cron('cron', 'b', '@hourly', '"b"') s;
+SELECT s.verdict, s.next_at - interval '1 h' IN (date_trunc('hour', now()), date_trunc('hour', clock_timestamp())) AS next_hour FROM queen.schedule_cron('cron', 'b', '@hourly', '"b"') s;
 SELECT encode(convert_to(timer_key, 'UTF8'), 'escape') AS timer_key, message, payload, headers FROM queen.log_timers WHERE queue = 'cron' ORDER BY 1;
 SELECT * FROM problems();
 -- A rule's key and a timer's are apart: neither shows, moves or takes back the other.
@@ -56,7 +55,7 @@ SELECT f.place, f.partition, f.msg_offset FROM queen.list_crons('cron') c, queen
 CREATE TABLE before AS SELECT * FROM queen.list_crons('cron');
 UPDATE queen.log_timer_rules SET next_at = next_at - interval '1 year' WHERE queue = 'cron' AND timer_key = 'b';
 UPDATE queen.log_timers SET deliver_at = deliver_at - interval '1 year' WHERE queue = 'cron' AND timer_key = E'\x01b';
-SELECT rule('cron', 'a', '30 2 * * *', '"second"', 'Europe/Berlin', 'skip', 'p'), rule('cron', 'b', '0 */1 * * *', '"b"');
+SELECT rule('cron', 'a', '30 2 29 2 *', '"second"', 'Europe/Berlin', 'skip', 'p'), rule('cron', 'b', '0 */1 * * *', '"b"');
 SELECT timer_key, n.next_at = b.next_at AS kept, b.next_at - n.next_at > interval '300 days' AS due_stays_due, n.created_at = b.created_at AS created_then, n.updated_at > b.updated_at AS updated, n.message_id <> b.message_id AS other_id
 FROM before b JOIN queen.list_crons('cron') n USING (timer_key) ORDER BY 1;
 SELECT timer_key, cron, timezone, misfire, partition, message, headers FROM rules('cron');
@@ -64,7 +63,7 @@ SELECT encode(convert_to(timer_key, 'UTF8'), 'escape') AS timer_key, partition F
 SELECT * FROM problems();
 -- … but no later than now says: the clock was ahead when that was told.
 UPDATE queen.log_timer_rules SET next_at = next_at + interval '1 year' WHERE queue = 'cron' AND timer_key = 'a';
-SELECT s.next_at = b.next_at AS as_before FROM before b, queen.schedule_cron('cron', 'a', '30 2 * * *', '"second"', 'Europe/Berlin') s WHERE b.timer_key = 'a';
+SELECT s.next_at = b.next_at AS as_before FROM before b, queen.schedule_cron('cron', 'a', '30 2 29 2 *', '"second"', 'Europe/Berlin') s WHERE b.timer_key = 'a';
 -- Another time or zone is another rule.
 SELECT s.next_at <> b.next_at AS other FROM before b, queen.schedule_cron('cron', 'a', '31 2 * * *', '"a"', 'Europe/Berlin') s WHERE b.timer_key = 'a';
 SELECT s.verdict, (s.next_at AT TIME ZONE 'America/New_York')::time AS local FROM queen.schedule_cron('cron', 'a', '31 2 * * *', '"a"', 'America/New_York') s;
@@ -76,8 +75,8 @@ SELECT next_at - date_trunc('second', created_at) AS after FROM queen.list_crons
 SELECT late_by('cron every', 'e', '-40 s');
 CREATE TABLE every AS SELECT * FROM queen.list_crons('cron every');
 SELECT s.verdict, s.next_at = e.next_at AS kept FROM every e, queen.schedule_cron('cron every', 'e', '@every 1m30s', '1') s;
-SELECT s.verdict, s.next_at BETWEEN clock_timestamp() + interval '98 s' AND clock_timestamp() + interval '100 s' AS anew FROM queen.schedule_cron('cron every', 'e', '@every 100s', '1') s;
-SELECT s.next_at BETWEEN clock_timestamp() + interval '88 s' AND clock_timestamp() + interval '90 s' AS and_back_anew FROM queen.schedule_cron('cron every', 'e', '@every 90s', '1') s;
+SELECT s.verdict, ends_in(s.next_at, '100 s', date_trunc('second', now())) AS anew FROM queen.schedule_cron('cron every', 'e', '@every 100s', '1') s;
+SELECT ends_in(s.next_at, '90 s', date_trunc('second', now())) AS and_back_anew FROM queen.schedule_cron('cron every', 'e', '@every 90s', '1') s;
 
 -- Look: by key in byte order, page by page.
 SELECT count(rule('cron list', k, '@hourly')) FROM unnest('{b,a,B,aa,"a b",ä,z}'::text[]) k;
@@ -116,7 +115,7 @@ COMMIT;
 
 -- Fire: the message, under the promised id, with the header; the next one waits.
 SELECT queen.drop_queue('cron'), queen.drop_queue('cron every'), queen.drop_queue('cron list');
-SELECT rule('cron fire', 'k "1"\', '@every 90s', '{"n": 1}', partition => 'p', headers => '{"h": "x", "queen_cron": 0}');
+SELECT rule('cron fire', 'k "1"\', '@every 90m', '{"n": 1}', partition => 'p', headers => '{"h": "x", "queen_cron": 0}');
 SELECT late_by('cron fire', 'k "1"\', '10 s');
 CREATE TABLE promised AS SELECT message_id, next_at FROM queen.list_crons('cron fire');
 SELECT queen.fire_timers();
@@ -129,9 +128,9 @@ SELECT * FROM rules('cron fire');
 SELECT queen.fire_timers();
 SELECT * FROM problems();
 -- What is pushed is the rule's, as it is by then.
-SELECT rule('cron fire', 'k "1"\', '@every 90s', '{"n": 2}', partition => 'q');
+SELECT rule('cron fire', 'k "1"\', '@every 90m', '{"n": 2}', partition => 'q');
 SELECT late_by('cron fire', 'k "1"\', '10 s');
-SELECT rule('cron fire', 'k "1"\', '@every 90s', '{"n": 3}', partition => 'q');
+SELECT rule('cron fire', 'k "1"\', '@every 90m', '{"n": 3}', partition => 'q');
 SELECT queen.fire_timers();
 SELECT * FROM pushed('cron fire', 'q');
 -- Rolled back: neither pushed nor moved on.
@@ -151,12 +150,15 @@ COMMIT;
 SELECT count(*) AS messages, (SELECT count(*) FROM queen.list_crons('cron fire')) AS rules, (SELECT count(*) FROM queen.log_timers WHERE queue = 'cron fire') AS waiting FROM pushed('cron fire', 'q');
 
 -- Missed: one message for all of it, and the next one in step; or none where more than a minute has passed.
-SELECT rule('cron missed', 'once', '@every 10m', '"once"'), rule('cron missed', 'skip', '@every 10m', '"skip"', misfire => 'skip'), rule('cron missed', 'skip soon', '@every 10m', '"skip soon"', misfire => 'skip');
+SELECT rule('cron missed', 'once', '@every 1h', '"once"'), rule('cron missed', 'skip', '@every 1h', '"skip"', misfire => 'skip'), rule('cron missed', 'skip soon', '@every 1h', '"skip soon"', misfire => 'skip');
 SELECT late_by('cron missed', 'once', '3 hours'), late_by('cron missed', 'skip', '61 s'), late_by('cron missed', 'skip soon', '50 s');
 CREATE TABLE missed AS SELECT * FROM queen.list_crons('cron missed');
 SELECT queen.fire_timers();
-SELECT message, timer_key, since FROM pushed('cron missed') ORDER BY timer_key;
-SELECT n.timer_key, n.waits, n.fired, c.next_at <= clock_timestamp() + interval '10 min' AS within, extract(epoch FROM c.next_at - m.next_at)::numeric % 600 AS out_of_step
+SELECT message, timer_key, since FROM pushed('cron missed') WHERE timer_key <> 'skip soon';
+-- On a slow machine the minute may be over for the third one, too.
+SELECT clock_timestamp() >= next_at + interval '1 min' AS too_late FROM missed WHERE timer_key = 'skip soon' \gset
+SELECT count(*) = 1 OR :'too_late' AS skip_soon_is_pushed FROM pushed('cron missed') WHERE message = '"skip soon"';
+SELECT n.timer_key, n.waits, n.fired OR (timer_key = 'skip soon' AND :'too_late') AS fired, c.next_at <= clock_timestamp() + interval '1 h' AS within, extract(epoch FROM c.next_at - m.next_at)::numeric % 3600 AS out_of_step
 FROM rules('cron missed') n JOIN queen.list_crons('cron missed') c USING (timer_key) JOIN missed m USING (timer_key) ORDER BY 1;
 SELECT queen.fire_timers();
 -- By the clock: what comes next is what would have come.
@@ -192,14 +194,15 @@ SELECT queen.drop_queue('cron zones');
 -- One that cannot be pushed: five attempts, then it is a dead letter, and the rule goes on.
 SET queen.auto_create = off;
 SET client_min_messages = error;
-SELECT rule('cron none', 'k', '@every 10m', '{"n": 1}', partition => 'p', headers => '{"h": 1}');
+SELECT rule('cron none', 'k', '@every 1h', '{"n": 1}', partition => 'p', headers => '{"h": 1}');
 SELECT late_by('cron none', 'k', '10 s');
 CREATE TABLE failing AS SELECT * FROM queen.list_crons('cron none');
+SELECT clock_timestamp() AS began \gset
 SELECT queen.fire_timers();
 SELECT timer_key, waits, fired, attempts, last_error FROM rules('cron none');
-SELECT retry_at - clock_timestamp() BETWEEN '-30 s' AND '1 s' AS in_a_second, next_at = (SELECT next_at FROM failing) AS as_before FROM queen.list_crons('cron none');
+SELECT ends_in(retry_at, '1 s', :'began') AS in_a_second, next_at = (SELECT next_at FROM failing) AS as_before FROM queen.list_crons('cron none');
 -- In back-off it is replaced as ever, with no attempt spent.
-SELECT rule('cron none', 'k', '@every 10m', '{"n": 2}', partition => 'p', headers => '{"h": 1}');
+SELECT rule('cron none', 'k', '@every 1h', '{"n": 2}', partition => 'p', headers => '{"h": 1}');
 SELECT timer_key, waits, attempts, last_error FROM rules('cron none');
 DO $$
 BEGIN
@@ -211,13 +214,14 @@ END $$;
 SELECT d.queue_id, d.partition, d.timer_key, d.message, d.headers - 'queen_cron' AS headers, d.headers -> 'queen_cron' ->> 'timer_key' AS rule, (d.headers -> 'queen_cron' ->> 'at')::timestamptz = f.next_at AS at, (d.headers -> 'queen_cron' ->> 'next')::timestamptz = c.next_at AS next, d.attempts, d.error
 FROM queen.dead_letters d, failing f, queen.list_crons('cron none') c WHERE d.queue = 'cron none';
 SELECT timer_key, waits, fired, attempts, last_error FROM rules('cron none');
-SELECT extract(epoch FROM c.next_at - f.next_at)::numeric % 600 AS out_of_step FROM queen.list_crons('cron none') c, failing f;
+SELECT extract(epoch FROM c.next_at - f.next_at)::numeric % 3600 AS out_of_step FROM queen.list_crons('cron none') c, failing f;
 SELECT * FROM problems();
 SELECT queen.create_queue('cron none'), queen.redrive('cron none');
 SELECT message, headers #- '{queen_redriven,message_id}' #- '{queen_cron,at}' #- '{queen_cron,next}' AS headers FROM queen.peek('cron none', 'p');
 RESET queen.auto_create;
 -- A rule that cannot be read, after a restore: tried each minute in the end, never buried; whoever schedules it anew mends it.
 UPDATE queen.log_timer_rules SET timezone = 'Nowhere/Else' WHERE queue = 'cron none';
+SELECT clock_timestamp() AS began \gset
 DO $$
 BEGIN
 	FOR n IN 1..8 LOOP
@@ -227,10 +231,10 @@ BEGIN
 	END LOOP;
 END $$;
 SELECT timer_key, timezone, attempts, last_error FROM rules('cron none');
-SELECT retry_at - clock_timestamp() BETWEEN '30 s' AND '1 min' AS in_a_minute FROM queen.log_timers WHERE queue = 'cron none';
+SELECT ends_in(retry_at, '1 min', :'began') AS in_a_minute FROM queen.log_timers WHERE queue = 'cron none';
 SELECT count(*) FROM queen.list_dead('cron none');
 SELECT * FROM problems();
-SELECT rule('cron none', 'k', '@every 10m', '{"n": 3}', partition => 'p');
+SELECT rule('cron none', 'k', '@every 1h', '{"n": 3}', partition => 'p');
 SELECT timer_key, timezone, waits, attempts, last_error FROM rules('cron none');
 SELECT queen.unschedule_cron('cron none', 'k'), queen.drop_queue('cron none');
 RESET client_min_messages;
@@ -247,7 +251,7 @@ ROLLBACK;
 SELECT (SELECT string_agg(timer_key, ' ') FROM queen.list_crons('cron drop 2')) AS rules, queen.drop_queue('cron drop 2'), (SELECT count(*) FROM queen.list_crons('cron drop 2')) AS rules;
 
 -- Names are a tenant's.
-SELECT rule('cron tenants', 'k', '@every 10m', '"c"');
+SELECT rule('cron tenants', 'k', '@every 1h', '"c"');
 SET queen.tenant = 'bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb';
 SELECT queen.unschedule_cron('cron tenants', 'k'), queen.next_timer('cron tenants'), (SELECT count(*) FROM queen.list_crons('cron tenants')) AS rules, queen.drop_queue('cron tenants');
 SELECT rule('cron tenants', 'k', '@daily', '"b"');
@@ -263,7 +267,7 @@ SELECT queen.drop_queue('cron tenants');
 SET queen.tenant = 'cccccccc-cccc-cccc-cccc-cccccccccccc';
 
 -- One of the two rows without the other, or saying something else. What can be right in one way only is mended.
-SELECT rule('cron verify', 'k', '@every 10m', '1', partition => 'p'), rule('cron verify', 'other', '@hourly');
+SELECT rule('cron verify', 'k', '@every 1h', '1', partition => 'p'), rule('cron verify', 'other', '@every 24h');
 SELECT late_by('cron verify', 'k', '10 s');
 DELETE FROM queen.log_timers WHERE queue = 'cron verify' AND timer_key = E'\x01k';
 DELETE FROM queen.log_timer_rules WHERE queue = 'cron verify' AND timer_key = 'other';
@@ -296,7 +300,7 @@ SELECT queen.fire_timers();
 SELECT (SELECT count(*) FROM queen.log_timers WHERE queue = 'cron verify') AS waiting, next_at FROM queen.list_crons('cron verify');
 SELECT headers -> 'queen_cron' -> 'next' AS next FROM queen.peek('cron verify', 'p') ORDER BY msg_offset DESC LIMIT 1;
 SELECT problem FROM problems();
-SELECT rule('cron verify', 'k', '@every 10m');
+SELECT rule('cron verify', 'k', '@every 1h');
 SELECT waits FROM rules('cron verify');
 SELECT queen.drop_queue('cron verify');
 
@@ -346,13 +350,14 @@ SELECT attempts(
 	$$SELECT queen.list_crons('bad', max_rows => NULL)$$);
 -- Zones whose names have digits are zones where the server's data has them.
 SELECT (s.next_at AT TIME ZONE 'UTC')::time AS next FROM queen.schedule_cron('bad', 'k', '0 0 * * *', '1', timezone => 'Etc/GMT+5') s;
+SELECT queen.drop_queue('bad');
 -- Names and keys up to their ends, of any character.
-SELECT rule(repeat('q', 255), repeat('k', 255), '@every 10m', partition => repeat('p', 255)), rule('q' || chr(8364), 'k''"\' || chr(128512), '@every 10m');
+SELECT rule(repeat('q', 255), repeat('k', 255), '@every 1h', partition => repeat('p', 255)), rule('q' || chr(8364), 'k''"\' || chr(128512), '@every 1h');
 SELECT late_by(repeat('q', 255), repeat('k', 255), '1 s'), late_by('q' || chr(8364), 'k''"\' || chr(128512), '1 s');
 SELECT queen.fire_timers();
 SELECT timer_key = 'k''"\' || chr(128512) AS its_key FROM pushed('q' || chr(8364));
 SELECT * FROM problems();
-SELECT queen.drop_queue(repeat('q', 255)), queen.drop_queue('q' || chr(8364)), queen.drop_queue('bad');
+SELECT queen.drop_queue(repeat('q', 255)), queen.drop_queue('q' || chr(8364));
 -- A rule of many bytes of rule, and a message out of line.
 SELECT rule('cron large', 'k', repeat('0,', 490) || '0 0 29 2 *', to_jsonb(repeat('x', 1000000)));
 SELECT late_by('cron large', 'k', '1 s');

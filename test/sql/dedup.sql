@@ -74,10 +74,10 @@ SELECT queen.push('e', '7', dedup_key => 'a');
 SELECT log_of('e'), keys_of('e');
 
 -- the window
-SELECT queen.configure('d', '{"dedup_window": "1 hour"}')->>'dedup_window' AS dedup_window;
-SELECT grow_older('d', '59 min');
+SELECT queen.configure('d', '{"dedup_window": "10 hours"}')->>'dedup_window' AS dedup_window;
+SELECT grow_older('d', '9 h');
 SELECT queen.push('d', '"too soon"', dedup_key => 'a') IS NOT NULL AS pushed;
-SELECT grow_older('d', '2 min');
+SELECT grow_older('d', '61 min');
 SELECT queen.push('d', '"late enough"', dedup_key => 'a') AS again \gset
 SELECT queen.push('d', '"dropped"', dedup_key => 'a') = :'again' AS taken_over;
 SELECT queen.push_batch('d', '["both", "dropped"]', dedup_keys => '["b", "b"]') IS NOT NULL AS pushed;

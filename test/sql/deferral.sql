@@ -17,19 +17,19 @@ CREATE FUNCTION pop_all(queue text, consumer_group text DEFAULT 'default') RETUR
 $$;
 
 -- delayed: a message no sooner than its time, and nothing that is too young in the batch of one that is not
-SELECT queen.create_queue('delayed', options => '{"delayed_processing": 60}');
+SELECT queen.create_queue('delayed', options => '{"delayed_processing": 216000}');
 SELECT push_it('delayed', '1');
 SELECT pop_all('delayed');
-SELECT grow_older('delayed', '30 s');
+SELECT grow_older('delayed', '30 h');
 SELECT push_it('delayed', '2');
-SELECT grow_older('delayed', '31 s');
+SELECT grow_older('delayed', '31 h');
 SELECT pop_all('delayed');
 SELECT pop_all('delayed');
 -- another partition does not wait for it
 SELECT push_it('delayed', '3', 'other');
-SELECT grow_older('delayed', '30 s');
+SELECT grow_older('delayed', '30 h');
 SELECT pop_all('delayed');
-SELECT grow_older('delayed', '30 s');
+SELECT grow_older('delayed', '30 h');
 SELECT pop_all('delayed');
 -- the option changes: what waits follows
 SELECT push_it('delayed', '4');
@@ -38,32 +38,32 @@ SELECT queen.configure('delayed', '{"delayed_processing": null}')->>'delayed_pro
 SELECT pop_all('delayed');
 
 -- window: a partition delivers when its first message is that old, however busy it is, and then all of it
-SELECT queen.create_queue('window', options => '{"window_buffer": "60 s"}');
+SELECT queen.create_queue('window', options => '{"window_buffer": "60 h"}');
 SELECT push_it('window', '1');
 SELECT pop_all('window');
-SELECT grow_older('window', '40 s');
+SELECT grow_older('window', '40 h');
 SELECT push_it('window', '2');
 SELECT pop_all('window');
-SELECT grow_older('window', '21 s');
+SELECT grow_older('window', '21 h');
 SELECT pop_all('window');
 SELECT pop_all('window');
 -- a group that met the partition while it was held has missed nothing
-SELECT queen.create_queue('held', options => '{"window_buffer": "60 s"}');
+SELECT queen.create_queue('held', options => '{"window_buffer": "60 h"}');
 SELECT push_it('held', '1');
 SELECT pop_all('held', 'late');
-SELECT grow_older('held', '61 s');
+SELECT grow_older('held', '61 h');
 SELECT push_it('held', '2');
 SELECT pop_all('held', 'late');
 -- what a batch has left waits no longer than the first message of it
 SELECT push_it('held', '3', 'many'), push_it('held', '4', 'many');
-SELECT grow_older('held', '61 s');
+SELECT grow_older('held', '61 h');
 SELECT push_it('held', '5', 'many');
 SELECT string_agg(message::text, ' ') FROM queen.pop('held', 'late', auto_ack => true);
 SELECT string_agg(message::text, ' ') FROM queen.pop('held', 'late', auto_ack => true);
 SELECT string_agg(message::text, ' ') FROM queen.pop('held', 'late', auto_ack => true);
 -- a retry of what was delivered is not deferred again
 SELECT push_it('window', '4');
-SELECT grow_older('window', '61 s');
+SELECT grow_older('window', '61 h');
 SELECT lease AS lease FROM queen.pop('window') \gset
 SELECT queen.nack(:'lease', delay => '0');
 SELECT pop_all('window');

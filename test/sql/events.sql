@@ -1,12 +1,25 @@
--- What has happened to queues is counted when it is committed. The same on a server where queen is not preloaded, which counts nothing: events.out;
--- events_1.out is of one that has it. Under load: test/t/063_events.pl.
+-- What has happened to queues is counted when it is committed. Under load: test/t/063_events.pl.
 \getenv inputdir PG_ABS_SRCDIR
 \set topic events
 \set helpers :inputdir /sql/helpers.inc
 \ir :helpers
-SET statement_timeout = '60 s';
 
 SELECT count(*) AS rows, bool_and(used <= places AND since <= now()) AS sane FROM queen.pg_stat_queen_events;
+
+-- Nothing is counted unless queen is preloaded (events_1.out).
+\if :preloaded
+\else
+SELECT count(queen.push('events off', '1')), count(queen.enqueue('events off work', '1'));
+SELECT queen.ack(lease) FROM queen.pop('events off');
+SELECT count(*) FROM queen.stat_events();
+SELECT queen.reset_state_stats('events off'), queen.reset_state_stats();
+SELECT queen.reset_state_stats('events nowhere');
+SELECT queen.collect() IS NOT NULL AS collected;
+SELECT kind, priority, num_nonnulls(added, added_bytes, delivered, redelivered, completed, rejected, dead_lettered, expirations, stats_reset)
+FROM queen.pg_stat_queen_queues WHERE queue LIKE 'events off%' ORDER BY queue, priority;
+SELECT consumer_group, num_nonnulls(delivered, redelivered, completed, rejected, dead_lettered, stats_reset) FROM queen.pg_stat_queen_groups WHERE queue = 'events off';
+\quit
+\endif
 
 -- Of queues of a name that begins so: group or priority, and what was counted.
 CREATE FUNCTION counted(prefix text) RETURNS SETOF text LANGUAGE sql AS $$
@@ -50,7 +63,7 @@ SELECT queen.redrive('events log');
 SELECT counted('events log') LIMIT 1;
 
 -- A work queue: by priority.
-SELECT queen.create_queue('events work', 'work', '{"retry_delay": 0, "max_delivery_attempts": 2}');
+SELECT queen.create_queue('events work', 'work', '{"retry_delay": 0, "max_delivery_attempts": 2, "visibility_timeout": "1 h"}');
 SELECT count(queen.enqueue('events work', '"123456789"', priority, headers => '{}')) FROM (VALUES ('high'), ('medium'), ('low')) p(priority);
 SELECT count(*) FROM queen.enqueue_batch('events work', '[1, 2, 3]', 'low');
 CREATE TABLE held AS SELECT message_id, receipt FROM queen.dequeue('events work', 3);

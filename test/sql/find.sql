@@ -5,7 +5,7 @@
 \ir :helpers
 
 CREATE FUNCTION found(queue text, id uuid, partition text DEFAULT NULL) RETURNS TABLE (place text, partition text, msg_offset bigint, consumer_group text, has_dead_id boolean, timely boolean) LANGUAGE sql AS $$
-	SELECT place, partition, msg_offset, consumer_group, dead_id IS NOT NULL, enqueued_at BETWEEN now() - interval '10 minutes' AND clock_timestamp()
+	SELECT place, partition, msg_offset, consumer_group, dead_id IS NOT NULL, enqueued_at BETWEEN now() - interval '1 day' AND clock_timestamp()
 	FROM queen.find(found.queue, id, found.partition)
 $$;
 CREATE TABLE pushed (n int, id uuid);

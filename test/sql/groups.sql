@@ -42,14 +42,14 @@ SELECT consumer_group, start_at IS NULL AS no_start, start_at = '-infinity' AS l
 -- Only latest has cursors: the others stand where they start.
 SELECT consumer_group, partition, committed, era, changes FROM cursors WHERE queue = 'groups' ORDER BY 1, 2;
 -- What each gets.
-SELECT g, (SELECT string_agg(partition || m.msg_offset, ' ') FROM queen.pop('groups', g, 100, max_partitions => 10) m) AS got
+SELECT g, (SELECT string_agg(partition || m.msg_offset, ' ') FROM queen.pop('groups', g, 100, max_partitions => 10, lease_time => '1 h') m) AS got
 FROM unnest(ARRAY['earliest', 'latest', 'time', 'before', 'after', 'long ago', 'now']) g;
 SELECT consumer_group, partition, committed FROM cursors WHERE queue = 'groups' AND consumer_group NOT IN ('latest', 'earliest', 'long ago') ORDER BY 1, 2;
 -- A partition that is born later: all of it, for each of them; a time lies before it.
 CALL push_each('groups', 'c', 2);
 CALL push_each('groups', 'b', 1);
 SELECT g, standing('groups', g) FROM unnest(ARRAY['earliest', 'latest', 'time', 'now']) g;
-SELECT g, (SELECT string_agg(partition || m.msg_offset, ' ') FROM queen.pop('groups', g, 100, max_partitions => 10) m) AS got FROM unnest(ARRAY['latest', 'now']) g;
+SELECT g, (SELECT string_agg(partition || m.msg_offset, ' ') FROM queen.pop('groups', g, 100, max_partitions => 10, lease_time => '1 h') m) AS got FROM unnest(ARRAY['latest', 'now']) g;
 
 -- A group that is there stays as it is, whatever start says.
 SELECT array_agg(group_id) AS before FROM group_ids WHERE queue = 'groups' \gset
@@ -106,7 +106,7 @@ SELECT count(queen.nack(lease, delay => '1 hour')) FROM queen.pop('groups states
 SELECT count(*) FROM queen.pop('groups states', 'g', 1, 'over');
 SELECT time_passes('groups states');
 UPDATE queen.log_cursors c SET blocked_until = c.blocked_until + interval '1 day' * 366 FROM cursors v WHERE v.queue = 'groups states' AND (v.partition_id, v.group_id) = (c.partition_id, c.group_id);
-SELECT count(*) FROM queen.pop('groups states', 'g', 1, 'leased');
+SELECT count(*) FROM queen.pop('groups states', 'g', 1, 'leased', lease_time => '1 h');
 SELECT * FROM unnest(string_to_array(standing('groups states', 'g'), ', '));
 SELECT consumer_group, partitions, lag, leased, blocked, oldest_at = pushed_at('groups states', 'ready', 2) AS oldest FROM queen.list_groups('groups states');
 SELECT bool_and(l.partition = p) AS in_order FROM queen.lag('groups states', 'g') WITH ORDINALITY l, unnest(ARRAY['idle', 'ready', 'leased', 'blocked', 'over']) WITH ORDINALITY n(p, i) WHERE i = l.ordinality;
@@ -148,13 +148,13 @@ SELECT attempts(
 	'SELECT queen.release(lease())',
 	$$SELECT * FROM queen.lag('groups gone', 'g')$$,
 	$$SELECT queen.seek_to_end('groups gone', 'g')$$);
-SELECT partition, msg_offset, attempt FROM queen.pop('groups gone', 'g', 10, max_partitions => 2);
+SELECT partition, msg_offset, attempt FROM queen.pop('groups gone', 'g', 10, max_partitions => 2, lease_time => '1 h');
 SELECT group_id > :old AS another FROM group_ids WHERE queue = 'groups gone' AND name = 'g';
 SELECT attempt('SELECT queen.ack(lease())');
 -- Its cursors are deleted piece by piece; nobody else's.
 CREATE PROCEDURE clean(of_queue text, steps int DEFAULT 1000000) LANGUAGE plpgsql AS $$
 DECLARE
-	stop timestamptz := clock_timestamp() + interval '1 minute';
+	stop timestamptz := clock_timestamp() + interval '10 minutes';
 BEGIN
 	-- statements of other tests that have begun before the unsubscription delay it
 	WHILE steps > 0 AND clock_timestamp() < stop AND EXISTS (SELECT FROM queen.log_retired_groups JOIN queen.queues USING (log_id) WHERE name = of_queue) LOOP
@@ -199,11 +199,11 @@ SELECT (SELECT count(*) FROM queen.log_cursors JOIN queen.log_partitions USING (
 -- The last pop, also one that found nothing, is noted when a minute has passed since the one that was noted.
 SELECT queen.subscribe('groups active', 'g');
 SELECT count(*) FROM queen.pop('groups active', 'g');
-SELECT active_at = created_at AS untouched FROM queen.list_groups('groups active');
-UPDATE queen.log_groups g SET active_at = g.active_at - interval '59 s' FROM group_ids v WHERE v.queue = 'groups active' AND g.group_id = v.group_id;
+SELECT active_at = created_at OR clock_timestamp() >= created_at + interval '1 min' AS untouched FROM queen.list_groups('groups active');
+UPDATE queen.log_groups g SET active_at = g.created_at - interval '59 s' FROM group_ids v WHERE v.queue = 'groups active' AND g.group_id = v.group_id;
 SELECT count(*) FROM queen.pop('groups active', 'g');
-SELECT active_at < created_at AS untouched FROM queen.list_groups('groups active');
-UPDATE queen.log_groups g SET active_at = g.active_at - interval '1 s' FROM group_ids v WHERE v.queue = 'groups active' AND g.group_id = v.group_id;
+SELECT active_at < created_at OR active_at >= created_at + interval '1 s' AS untouched_within_the_minute FROM queen.list_groups('groups active');
+UPDATE queen.log_groups g SET active_at = g.created_at - interval '1 min' FROM group_ids v WHERE v.queue = 'groups active' AND g.group_id = v.group_id;
 SELECT count(*) FROM queen.pop('groups active', 'g');
 SELECT active_at > created_at AS touched FROM queen.list_groups('groups active');
 UPDATE queen.log_groups g SET active_at = g.active_at - interval '1 day' FROM group_ids v WHERE v.queue = 'groups active' AND g.group_id = v.group_id;

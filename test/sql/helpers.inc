@@ -3,6 +3,9 @@
 -- search path, holds these helpers and whatever the test makes, so that tests run side by side in one database.
 --
 -- Nothing that differs from run to run is printed: ids and times are compared, or masked.
+--
+-- No result may depend on the speed of the machine. Whatever must not end lasts an hour or more, and a test ends it by
+-- moving the stored times. A computed time is compared with clock readings taken before and after it.
 \pset null '(null)'
 \set schema test_ :topic
 SET client_min_messages = warning;
@@ -59,7 +62,7 @@ $$;
 -- What the last take() took.
 CREATE TABLE taken (ordinality bigint, LIKE queen.message);
 
--- Take messages and keep them; answer them in the order in which they came.
+-- Take messages for an hour and keep them; answer them in the order in which they came.
 CREATE FUNCTION take(queue text, consumer_group text DEFAULT 'default', max_messages integer DEFAULT 1,
 	only_partition text DEFAULT NULL, max_partitions integer DEFAULT 1, auto_ack boolean DEFAULT false)
 RETURNS TABLE (partition text, msg_offset bigint, message jsonb, attempt integer) LANGUAGE plpgsql AS $$
@@ -70,7 +73,7 @@ BEGIN
 	SELECT m.ordinality, m.queue, m.partition, m.msg_offset, m.message_id, m.message, m.payload, m.headers, m.enqueued_at,
 		m.attempt, m.consumer_group, m.lease, m.lease_until
 	FROM queen.pop(take.queue, take.consumer_group, take.max_messages, take.only_partition, take.max_partitions,
-		auto_ack => take.auto_ack) WITH ORDINALITY m;
+		CASE WHEN NOT take.auto_ack THEN interval '1 hour' END, take.auto_ack) WITH ORDINALITY m;
 	RETURN QUERY SELECT t.partition, t.msg_offset, t.message, t.attempt FROM taken t ORDER BY t.ordinality;
 END
 $$;
@@ -96,4 +99,27 @@ CREATE FUNCTION time_passes(of_queue text) RETURNS void LANGUAGE sql AS $$
 	FROM cursors v
 	WHERE v.queue = of_queue AND (v.partition_id, v.group_id, v.era) = (c.partition_id, c.group_id, c.era)
 $$;
+
+-- Was this time computed by adding the duration to the clock, at some moment since "began"?
+CREATE FUNCTION ends_in(ends timestamptz, duration interval, began timestamptz DEFAULT statement_timestamp()) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN ends BETWEEN began + duration AND clock_timestamp() + duration;
+END
+$$;
+
+-- Poll until the queue delivers a message, and tell whether it came before its time.
+CREATE FUNCTION take_when_due(queue text, due timestamptz, OUT msg_offset bigint, OUT attempt integer, OUT early boolean)
+LANGUAGE plpgsql AS $$
+BEGIN
+	FOR i IN 1..6000 LOOP
+		SELECT t.msg_offset, t.attempt INTO msg_offset, attempt FROM take(queue) t;
+		EXIT WHEN FOUND;
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+	early := clock_timestamp() < due;
+END
+$$;
+
+SELECT current_setting('shared_preload_libraries') ~ 'queen' AS preloaded \gset
 \set ECHO all

@@ -4,16 +4,18 @@
 \set helpers :inputdir /sql/helpers.inc
 \ir :helpers
 
-CREATE FUNCTION blocked(of_queue text) RETURNS TABLE (partition text, consumer_group text, msg_offset bigint, reason text, attempts int, seconds numeric, error text)
+CREATE FUNCTION blocked(of_queue text) RETURNS TABLE (partition text, consumer_group text, msg_offset bigint, reason text, attempts int, hours numeric, error text)
 LANGUAGE sql AS $$
-	SELECT b.partition, b.consumer_group, b.msg_offset, b.reason, b.attempts, round(extract(epoch FROM b.blocked_until - clock_timestamp())), b.error
+	SELECT b.partition, b.consumer_group, b.msg_offset, b.reason, b.attempts, ceil(extract(epoch FROM b.blocked_until - clock_timestamp()) / 3600), b.error
 	FROM queen.pg_stat_queen_blocked b WHERE b.queue = of_queue ORDER BY 1, 2
 $$;
 
 -- With a delay: the partition delivers nothing to the group until it is over, and the view says so; others go on.
 SELECT count(queen.push('nack', to_jsonb(i), p)) FROM generate_series(0, 3) i, unnest(ARRAY['a', 'b']) p;
 SELECT msg_offset, attempt FROM take('nack', max_messages => 2, only_partition => 'a');
+SELECT clock_timestamp() AS began \gset
 SELECT queen.nack(lease(), delay => '1 hour', error => 'not today');
+SELECT ends_in(blocked_until, '1 hour', :'began') FROM queen.pg_stat_queen_blocked WHERE queue = 'nack';
 SELECT * FROM blocked('nack');
 SELECT count(*) FROM take('nack', only_partition => 'a');
 SELECT partition, msg_offset, attempt FROM take('nack', max_messages => 100, max_partitions => 100);
@@ -33,21 +35,21 @@ SELECT msg_offset, attempt FROM take('nack', max_messages => 100, only_partition
 -- By the clock.
 SELECT count(queen.push('nack clock', '0'));
 SELECT count(*) FROM take('nack clock');
+SELECT clock_timestamp() AS began \gset
 SELECT queen.nack(lease(), delay => '300 ms');
-SELECT count(*) FROM take('nack clock');
-SELECT pg_sleep(0.35);
-SELECT msg_offset, attempt FROM take('nack clock');
+SELECT blocked_until FROM cursors WHERE queue = 'nack clock' \gset
+SELECT ends_in(:'blocked_until', '300 ms', :'began'), t.* FROM take_when_due('nack clock', :'blocked_until') t;
 -- No delay, no block.
 SELECT queen.nack(lease(), delay => '0');
 SELECT * FROM blocked('nack clock');
 SELECT msg_offset, attempt FROM take('nack clock');
 -- The least and the greatest delay; a month counts as 30 days.
 SELECT queen.nack(lease(), delay => '365 days');
-SELECT (seconds / 86400)::int AS days FROM blocked('nack clock');
+SELECT (hours / 24)::int AS days FROM blocked('nack clock');
 SELECT time_passes('nack clock');
 SELECT msg_offset, attempt FROM take('nack clock');
 SELECT queen.nack(lease(), delay => '1 mon');
-SELECT (seconds / 86400)::int AS days FROM blocked('nack clock');
+SELECT (hours / 24)::int AS days FROM blocked('nack clock');
 SELECT time_passes('nack clock');
 SELECT msg_offset, attempt FROM take('nack clock');
 SELECT attempts(
@@ -59,7 +61,7 @@ SELECT attempts(
 SELECT queen.ack(lease());
 
 -- The queue's retry_delay: exponential by default, 1 s doubled up to 60 s; the delay of the call before it.
-CREATE FUNCTION delays(queue text) RETURNS TABLE (attempt int, seconds numeric) LANGUAGE plpgsql AS $$
+CREATE FUNCTION delays(queue text, VARIADIC expected float8[]) RETURNS TABLE (attempt int, seconds float8, as_expected boolean) LANGUAGE plpgsql AS $$
 DECLARE
 	m record;
 	begun timestamptz;
@@ -69,10 +71,10 @@ BEGIN
 		SELECT * INTO m FROM queen.pop(delays.queue);
 		begun := clock_timestamp();
 		EXIT WHEN queen.nack(m.lease) = 'dead';
-		SELECT b.blocked_until INTO until FROM queen.pg_stat_queen_blocked b WHERE b.queue = delays.queue;
+		SELECT c.blocked_until INTO STRICT until FROM cursors c WHERE c.queue = delays.queue;
 		attempt := m.attempt;
-		seconds := trim_scale(floor(extract(epoch FROM until - begun) * 2) / 2);
-		until := NULL;
+		seconds := expected[attempt];
+		as_expected := coalesce(ends_in(until, make_interval(secs => seconds), begun), seconds = 0);
 		RETURN NEXT;
 		PERFORM time_passes(delays.queue);
 	END LOOP;
@@ -81,9 +83,9 @@ $$;
 SELECT queen.create_queue('nack exponential', options => '{"max_deliveries": 10}'), queen.create_queue('nack fixed', options => '{"max_deliveries": 4, "retry_delay": 2.5}'),
 	queen.create_queue('nack none', options => '{"max_deliveries": 4, "retry_delay": "0"}');
 SELECT q, count(queen.push(q, '1')) FROM unnest(ARRAY['nack exponential', 'nack fixed', 'nack none']) q GROUP BY q ORDER BY q;
-SELECT * FROM delays('nack exponential');
-SELECT * FROM delays('nack fixed');
-SELECT * FROM delays('nack none');
+SELECT * FROM delays('nack exponential', 1, 2, 4, 8, 16, 32, 60, 60, 60);
+SELECT * FROM delays('nack fixed', 2.5, 2.5, 2.5);
+SELECT * FROM delays('nack none', 0, 0, 0);
 
 -- In the middle: completes what lies below, releases and uncounts what lies behind.
 SELECT count(queen.push('nack middle', to_jsonb(i))) FROM generate_series(0, 9) i;

@@ -4,7 +4,7 @@
 \set helpers :inputdir /sql/helpers.inc
 \ir :helpers
 
-SELECT queen.create_queue('pause', options => '{"retry_delay": 0}');
+SELECT queen.create_queue('pause', options => '{"retry_delay": 0, "lease_time": "1 h"}');
 SELECT count(queen.push('pause', to_jsonb(i))) FROM generate_series(0, 9) i;
 SELECT queen.subscribe('pause', g) FROM unnest(ARRAY['g', 'h']) g;
 -- A group: nothing for it, be it asked by name of a partition or not; the others go on.

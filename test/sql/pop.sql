@@ -1,4 +1,4 @@
--- pop: how much, from where, in which order, for whom; and what a transaction that took and pushed leaves.
+-- pop: how much, from where, in which order, for whom; and what a transaction that took and pushed leaves. Rollbacks: pop_rollback.
 \getenv inputdir PG_ABS_SRCDIR
 \set topic pop
 \set helpers :inputdir /sql/helpers.inc
@@ -7,7 +7,7 @@
 -- One message, or as many as there are up to max_messages, with what a consumer needs to know.
 SELECT count(queen.push('pop', to_jsonb(i), headers => jsonb_build_object('h', i))) FROM generate_series(0, 9) i;
 SELECT queue, partition, msg_offset, message, payload, headers, attempt, consumer_group, lease IS NOT NULL AS has_lease,
-	round(extract(epoch FROM lease_until - clock_timestamp())) AS lease_seconds
+	ends_in(lease_until, '30 s'), ends_in(queen.extend(lease, '1 h'), '1 h') AS extended
 FROM queen.pop('pop');
 -- The partition is under lease: nothing more of it until that ends, for this group; another group has its own position.
 SELECT count(*) FROM take('pop', max_messages => 5);
@@ -26,11 +26,11 @@ SELECT queen.ack(lease());
 -- The lease's time: the call's, the queue's, the default.
 SELECT queen.create_queue('pop lease', options => '{"lease_time": "2 minutes"}');
 SELECT count(queen.push('pop lease', '1', p)) FROM unnest(ARRAY['a', 'b', 'c', 'd']) p;
-SELECT partition, round(extract(epoch FROM lease_until - clock_timestamp())) AS lease_seconds FROM queen.pop('pop lease', partition => 'a');
-SELECT partition, round(extract(epoch FROM lease_until - clock_timestamp())) AS lease_seconds FROM queen.pop('pop lease', partition => 'b', lease_time => '1 s');
-SELECT partition, round(extract(epoch FROM lease_until - clock_timestamp())) AS lease_seconds FROM queen.pop('pop lease', partition => 'c', lease_time => '12 hours');
+SELECT partition, ends_in(lease_until, '2 minutes') FROM queen.pop('pop lease', partition => 'a');
+SELECT partition, ends_in(lease_until, '1 s') FROM queen.pop('pop lease', partition => 'b', lease_time => '1 s');
+SELECT partition, ends_in(lease_until, '12 hours') FROM queen.pop('pop lease', partition => 'c', lease_time => '12 hours');
 SELECT queen.configure('pop lease', '{"lease_time": 77}') ->> 'lease_time' AS lease_time;
-SELECT partition, round(extract(epoch FROM lease_until - clock_timestamp())) AS lease_seconds FROM queen.pop('pop lease', partition => 'd');
+SELECT partition, ends_in(lease_until, '77 s') FROM queen.pop('pop lease', partition => 'd');
 
 -- Several partitions: sorted by (partition, msg_offset), bytewise; one lease each; the budget counts messages of all.
 SELECT count(queen.push('pop several', to_jsonb(i), p)) FROM generate_series(0, 2) i, unnest(ARRAY['b', 'B', 'a', 'é', 'ab', '10', '9', ' ']) p;
@@ -45,7 +45,7 @@ SELECT count(*), count(DISTINCT partition) AS partitions FROM queen.pop('pop sev
 SELECT count(*), count(DISTINCT partition) AS partitions FROM queen.pop('pop several', 'partitions 3', 100, max_partitions => 3);
 SELECT count(*), count(DISTINCT partition) AS partitions FROM queen.pop('pop several', 'partitions 1', 100);
 -- Until nothing is left, one partition at a time.
-SELECT count(*), count(DISTINCT partition) AS partitions, max(msg_offset) FROM generate_series(1, 20) i, queen.pop('pop several', 'walk', 2 + i * 0);
+SELECT count(*), count(DISTINCT partition) AS partitions, max(msg_offset) FROM generate_series(1, 20) i, queen.pop('pop several', 'walk', 2 + i * 0, lease_time => '1 h');
 SELECT count(*) FROM queen.pop('pop several', 'walk');
 
 -- By partition: that one or none; max_partitions has no meaning then.
@@ -53,18 +53,10 @@ SELECT partition, msg_offset FROM take('pop several', 'pinned', 100, 'ab', 100);
 SELECT count(*) FROM take('pop several', 'pinned', 100, 'ab');
 SELECT count(*) FROM take('pop several', 'pinned', 100, 'AB');
 
--- What rolls back comes again at once in these.
-SELECT queen.create_queue(q, options => '{"retry_delay": 0}') FROM unnest(ARRAY['pop auto', 'pop rollback', 'pop push 2', 'pop work']) q;
-
 -- auto_ack: no lease, done with the commit.
 SELECT count(queen.push('pop auto', to_jsonb(i))) FROM generate_series(0, 5) i;
 SELECT msg_offset, message, attempt, lease, lease_until FROM queen.pop('pop auto', max_messages => 2, auto_ack => true);
 SELECT msg_offset FROM take('pop auto', max_messages => 2, auto_ack => true);
-BEGIN;
-SELECT msg_offset FROM take('pop auto', auto_ack => true);
-SELECT msg_offset FROM take('pop auto', auto_ack => true);
-SELECT count(*) FROM take('pop auto', auto_ack => true);
-ROLLBACK;
 SELECT msg_offset, attempt FROM take('pop auto', max_messages => 10, auto_ack => true);
 SELECT count(*) FROM take('pop auto');
 -- It respects a lease of the same group, and takes what is left of a lost one, alone and counted.
@@ -76,33 +68,6 @@ SELECT msg_offset, attempt FROM queen.pop('pop auto', max_messages => 10, auto_a
 SELECT attempt('SELECT queen.ack(lease())');
 SELECT msg_offset, attempt FROM queen.pop('pop auto', max_messages => 10, auto_ack => true);
 SELECT msg_offset, attempt FROM queen.pop('pop auto', max_messages => 10, auto_ack => true);
-
--- A pop that is rolled back took nothing: lease and position are as before. Its group stays.
-SELECT count(queen.push('pop rollback', to_jsonb(i))) FROM generate_series(0, 3) i;
-BEGIN;
-SELECT msg_offset, attempt FROM take('pop rollback', max_messages => 2);
-ROLLBACK;
-SELECT count(*) FROM queen.log_groups g JOIN queen.queues q USING (queue_id) WHERE q.name = 'pop rollback';
-SELECT msg_offset, attempt FROM take('pop rollback');
-SELECT queen.ack(lease());
-BEGIN;
-SELECT msg_offset FROM take('pop rollback', max_messages => 2);
-SELECT queen.ack(lease());
-SELECT msg_offset FROM take('pop rollback', max_messages => 2);
-ROLLBACK;
-BEGIN;
-SAVEPOINT s;
-SELECT msg_offset, attempt FROM take('pop rollback', max_messages => 1);
-ROLLBACK TO s;
-SELECT msg_offset, attempt FROM take('pop rollback', max_messages => 2);
-SAVEPOINT s;
-SELECT queen.ack(lease());
-ROLLBACK TO s;
-SELECT count(*) FROM queen.pop('pop rollback');
-SELECT queen.ack(lease());
-COMMIT;
-SELECT msg_offset, attempt FROM take('pop rollback', max_messages => 10);
-SELECT queen.ack(lease());
 
 -- Two pops in one transaction: the second meets the first one's lease, other partitions are open to it.
 SELECT count(queen.push('pop twice', to_jsonb(i), p)) FROM generate_series(0, 3) i, unnest(ARRAY['a', 'b']) p;
@@ -132,16 +97,8 @@ SELECT count(*) FROM queen.pop('pop push out');
 COMMIT;
 SELECT message FROM take('pop push');
 SELECT message FROM take('pop push out');
--- Rolled back: taken again, and nothing was pushed.
-SELECT count(queen.push('pop push 2', '"in"'));
-BEGIN;
-SELECT message, attempt FROM take('pop push 2');
-SELECT count(queen.push('pop push 2', '"out"'));
-SELECT queen.ack(lease());
-ROLLBACK;
-SELECT message, attempt FROM take('pop push 2', max_messages => 10);
-
 -- Exactly once in effect: the work's own rows, the push and the ack are one.
+SELECT queen.create_queue('pop work', options => '{"retry_delay": 0}');
 CREATE TABLE done (message jsonb);
 SELECT count(queen.push('pop work', to_jsonb(i))) FROM generate_series(1, 10) i;
 DO $$
@@ -192,14 +149,14 @@ SELECT msg_offset, attempt FROM take('pop hole', 'second', 2);
 -- Other shapes of a call.
 SELECT count(queen.push('pop shapes', to_jsonb(i))) FROM generate_series(0, 5) i;
 SELECT (p.m).msg_offset, (p.m).message FROM (SELECT queen.pop('pop shapes', 'list', 2) AS m) p;
-SELECT message FROM queen.pop('pop shapes', 'limit', 3) LIMIT 1;
+SELECT message FROM queen.pop('pop shapes', 'limit', 3, lease_time => '1 h') LIMIT 1;
 SELECT count(*) FROM queen.pop('pop shapes', 'limit', 3);
 PREPARE popping(text, text, int) AS SELECT msg_offset FROM queen.pop($1, $2, $3, auto_ack => true);
 EXECUTE popping('pop shapes', 'prepared', 2);
 EXECUTE popping('pop shapes', 'prepared', 3);
 EXECUTE popping('pop shapes', 'prepared', 100);
 BEGIN;
-DECLARE c CURSOR FOR SELECT msg_offset FROM queen.pop('pop shapes', 'cursor', 100);
+DECLARE c CURSOR FOR SELECT msg_offset FROM queen.pop('pop shapes', 'cursor', 100, lease_time => '1 h');
 FETCH 2 FROM c;
 MOVE ALL FROM c;
 COMMIT;

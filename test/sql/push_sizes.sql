@@ -36,7 +36,7 @@ SELECT msg_offset, message FROM queen.peek('sizes border', from_offset => 1998, 
 -- Ids: version 7, strictly increasing in a session, in the time of the push.
 SELECT count(*), count(DISTINCT id) AS distinct_ids, bool_and(id > previous) AS increasing, bool_and(substr(id::text, 15, 1) = '7') AS version_7,
 	bool_and(substr(id::text, 20, 1) IN ('8', '9', 'a', 'b')) AS variant,
-	bool_and(abs(extract(epoch FROM now()) * 1000 - ('x' || translate(left(id::text, 13), '-', ''))::bit(48)::bigint) < 600000) AS recent
+	bool_and(abs(extract(epoch FROM now()) * 1000 - ('x' || translate(left(id::text, 13), '-', ''))::bit(48)::bigint) < 3600000) AS recent
 FROM (SELECT id, coalesce(lag(id) OVER (ORDER BY i), '00000000-0000-0000-0000-000000000000') AS previous FROM pushed) p;
 
 -- Large messages: one of 3 MB is a segment of its own, between small ones.

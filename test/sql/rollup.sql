@@ -3,7 +3,6 @@
 \set topic rollup
 \set helpers :inputdir /sql/helpers.inc
 \ir :helpers
-SET statement_timeout = '60 s';
 
 -- "priority: ready/in flight" of a queue, and in how many rows; whether a recount says the same, of all queues.
 CREATE FUNCTION counted(queue text) RETURNS text LANGUAGE sql AS $$
@@ -18,7 +17,7 @@ CREATE FUNCTION drift() RETURNS SETOF text LANGUAGE sql AS $$
 $$;
 CREATE TABLE held (message jsonb, message_id uuid, receipt uuid);
 CREATE FUNCTION dequeued(queue text, n int DEFAULT 1) RETURNS bigint LANGUAGE sql AS $$
-	WITH d AS (INSERT INTO held SELECT message, message_id, receipt FROM queen.dequeue(dequeued.queue, n) RETURNING 1) SELECT count(*) FROM d
+	WITH d AS (INSERT INTO held SELECT message, message_id, receipt FROM queen.dequeue(dequeued.queue, n, '1 h') RETURNING 1) SELECT count(*) FROM d
 $$;
 CREATE FUNCTION acked(n int) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE gone bigint;

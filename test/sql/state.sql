@@ -3,20 +3,19 @@
 \set topic state
 \set helpers :inputdir /sql/helpers.inc
 \ir :helpers
-SET statement_timeout = '60 s';
 -- what other tests have left would decide by which way is gone
 TRUNCATE queen.messages;
 
--- A collection, and what the views show of a queue. Ages to the half minute.
+-- A collection, and what the views show of a queue. Ages in whole hours.
 CREATE FUNCTION collected() RETURNS text LANGUAGE sql AS $$ SELECT CASE WHEN queen.collect() > now() - interval '1 min' THEN 'collected' END $$;
 CREATE FUNCTION shown(of_queue text) RETURNS SETOF text LANGUAGE sql AS $$
 	SELECT format('%s %s: %s ready (%s again), %s in flight, %s blocked, %s exhausted, %s expired; oldest %s, %s; %s messages, %s dead, %s timers',
-		kind, coalesce(priority, '-'), ready, lapsed, in_flight, blocked, exhausted, expired, floor(oldest_ready_age / 30) * 30, floor(oldest_in_flight_age / 30) * 30,
+		kind, coalesce(priority, '-'), ready, lapsed, in_flight, blocked, exhausted, expired, floor(oldest_ready_age / 3600), floor(oldest_in_flight_age / 3600),
 		messages, dead, timers) FROM queen.pg_stat_queen_queues WHERE queue = of_queue
 $$;
 CREATE FUNCTION shown_groups(of_queue text) RETURNS SETOF text LANGUAGE sql AS $$
 	SELECT format('%s: %s ready, %s in flight, %s blocked; oldest %s, %s', consumer_group, ready, in_flight, blocked,
-		floor(oldest_ready_age / 30) * 30, floor(oldest_in_flight_age / 30) * 30)
+		floor(oldest_ready_age / 3600), floor(oldest_in_flight_age / 3600))
 	FROM queen.pg_stat_queen_groups WHERE queue = of_queue ORDER BY consumer_group
 $$;
 -- Work queues that are shown otherwise than they are counted.
@@ -35,7 +34,7 @@ CREATE FUNCTION later(of_queue text, by interval) RETURNS void LANGUAGE sql AS $
 $$;
 
 -- Nothing: a row for each priority all the same.
-SELECT queen.create_queue('state w', 'work', '{"max_delivery_attempts": 2, "retry_delay": 0, "visibility_timeout": 30}');
+SELECT queen.create_queue('state w', 'work', '{"max_delivery_attempts": 2, "retry_delay": 0, "visibility_timeout": 3600}');
 SELECT queen.create_queue('state l');
 SELECT collected();
 SELECT shown('state w');
@@ -45,15 +44,15 @@ SELECT bytes IS NULL, bytes = 0, priority IS NULL FROM queen.pg_stat_queen_queue
 -- All that a message can be: ready, ready again, in flight, rejected, exhausted, expired, expired in flight, expired under a receipt.
 SELECT count(queen.enqueue('state w', '1')) FROM generate_series(1, 20);
 SELECT count(*) FROM queen.dequeue('state w', 12);
-SELECT later('state w', '1 min');
+SELECT later('state w', '2 h');
 -- their last delivery, so each comes alone
 SELECT sum(n) FROM generate_series(1, 5), LATERAL (SELECT count(*) AS n FROM queen.dequeue('state w', 1) WHERE generate_series > 0) d;
-SELECT later('state w', '1 min');
-SELECT count(*) FROM queen.dequeue('state w', 1, '1 h');
-SELECT count(queen.enqueue('state w', '1', 'high', '10 s')) FROM generate_series(1, 7);
-SELECT count(*) FROM queen.dequeue('state w', 2, '5 s');
-SELECT count(*) FROM queen.dequeue('state w', 1, '1 h');
-SELECT later('state w', '1 min');
+SELECT later('state w', '2 h');
+SELECT count(*) FROM queen.dequeue('state w', 1, '6 h');
+SELECT count(queen.enqueue('state w', '1', 'high', '1 h')) FROM generate_series(1, 7);
+SELECT count(*) FROM queen.dequeue('state w', 2, '1 h');
+SELECT count(*) FROM queen.dequeue('state w', 1, '6 h');
+SELECT later('state w', '2 h');
 SELECT count(queen.enqueue('state w', '1', 'low')) FROM generate_series(1, 3);
 SELECT bool_and(queen.reject(message_id, receipt)) FROM queen.dequeue('state w', 1);
 SELECT collected();
@@ -73,7 +72,7 @@ SELECT count(queen.drop_queue('state many ' || i)) FROM generate_series(1, 20) i
 CREATE FUNCTION fill() RETURNS bigint LANGUAGE sql AS $$
 	SELECT count(*) FROM generate_series(1, 30) i, LATERAL queen.enqueue_batch('state deep', (SELECT jsonb_agg((SELECT string_agg(md5(i::text || j || k), '') FROM generate_series(1, 50) k)) FROM generate_series(1, 40) j))
 $$;
-SELECT queen.create_queue('state deep', 'work');
+SELECT queen.create_queue('state deep', 'work', '{"visibility_timeout": 3600}');
 SELECT fill();
 SELECT collected();
 SELECT shown('state w');
@@ -82,10 +81,10 @@ SELECT * FROM wrong();
 -- what is dead at the beginning of the indexes is no message
 SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('state deep', 700);
 SELECT count(*) FROM queen.dequeue('state deep', 100);
-SELECT later('state deep', '40 s');
+SELECT later('state deep', '80 min');
 SELECT collected();
 SELECT shown('state deep');
-SELECT later('state deep', '40 s');
+SELECT later('state deep', '80 min');
 SELECT collected();
 SELECT shown('state deep');
 SELECT * FROM wrong();
@@ -113,7 +112,7 @@ SELECT queen.subscribe('state l', 'late', 'latest');
 SELECT count(*) FROM take('state l', 'one', 4, 'p0');
 SELECT count(*) FROM take('state l', 'one', 4, 'p1', auto_ack => true);
 SELECT count(*) FROM take('state l', 'one', 4, 'p2');
-SELECT queen.nack(lease(), delay => '1 h');
+SELECT queen.nack(lease(), delay => '1 day');
 SELECT collected();
 SELECT shown_groups('state l');
 SELECT shown('state l');
@@ -175,7 +174,7 @@ ROLLBACK;
 
 -- Counts that are wrong: a collection fails, is counted, and leaves what was there.
 SELECT queen.reset_collector_stats();
-SELECT attempts, failures, stats_reset IS NULL, snapshot_age < 60, last_error FROM queen.pg_stat_queen_collector;
+SELECT attempts, failures, stats_reset IS NULL, snapshot_age < 3600, last_error FROM queen.pg_stat_queen_collector;
 SELECT sum(ready) AS ready, min(collected_at) AS collected_at FROM queen.pg_stat_queen_queues WHERE queue = 'state w' \gset was_
 SELECT queen.create_queue('state d', 'work');
 SELECT count(queen.enqueue('state d', '1', ttl => '1 s')) FROM generate_series(1, 3);
@@ -205,7 +204,7 @@ SELECT attempt('SELECT queen.collect()');
 SELECT queen.rollup_rebuild('state e');
 SELECT collected();
 SELECT count(queen.enqueue('state e', '1')) FROM generate_series(1, 3);
-SELECT count(*) FROM queen.dequeue('state e', 2);
+SELECT count(*) FROM queen.dequeue('state e', 2, '1 h');
 SELECT pg_temp.uncounted($$DELETE FROM queen.messages WHERE log_id = %s AND state = 'IN_FLIGHT'$$);
 SELECT attempt('SELECT queen.collect()');
 SELECT queen.rollup_rebuild('state e');
@@ -218,7 +217,7 @@ SELECT collected();
 -- of what was delivered; and by the indexes
 SELECT fill();
 SELECT count(*) FROM queen.dequeue('state deep', 5);
-SELECT later('state deep', '1 min');
+SELECT later('state deep', '2 h');
 UPDATE queen.queue_priority_state_shard s SET in_flight_count = 4 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name = 'state deep' AND in_flight_count = 5;
 SELECT attempt('SELECT queen.collect()');
 UPDATE queen.queue_priority_state_shard s SET in_flight_count = 5 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name = 'state deep' AND in_flight_count = 4;

@@ -11,7 +11,7 @@ CREATE FUNCTION verdict(queue text, key text, message jsonb, at interval DEFAULT
 $$;
 -- A timer without what differs from run to run.
 CREATE FUNCTION timer(queue text, key text) RETURNS TABLE (timer_key text, partition text, waits boolean, failed boolean, attempts int, last_error text, message jsonb, payload bytea, headers jsonb) LANGUAGE sql AS $$
-	SELECT timer_key, partition, deliver_at > clock_timestamp(), retry_at > clock_timestamp(), attempts, last_error, message, payload, headers FROM queen.peek_timer(timer.queue, timer.key)
+	SELECT timer_key, partition, deliver_at > clock_timestamp(), retry_at > updated_at, attempts, last_error, message, payload, headers FROM queen.peek_timer(timer.queue, timer.key)
 $$;
 -- As if what is due in that queue had become due one day ago, in the order in which it was.
 CREATE FUNCTION day_passes(of_queue text) RETURNS void LANGUAGE sql AS $$
@@ -24,10 +24,11 @@ SELECT count(*) FROM queen.list_queues();
 SELECT * FROM timer('timers', 'a');
 -- The same key again: all of it is new but created_at; keep leaves it.
 CREATE TABLE before AS SELECT * FROM queen.peek_timer('timers', 'a');
+SELECT clock_timestamp() AS began \gset
 SELECT s.verdict, s.message_id <> b.message_id AS new_id, s.message_id = p.message_id AS promised
 FROM before b, queen.schedule('timers', 'a', '"second"', delay => '2 hours', partition => 'p', headers => '{"h": 1}') s, LATERAL (SELECT s.message_id) p;
 SELECT * FROM timer('timers', 'a');
-SELECT b.created_at = p.created_at AS created_then, b.updated_at < p.updated_at AS updated, b.message_id <> p.message_id AS other_id, p.deliver_at - b.deliver_at BETWEEN '59 min' AND '61 min' AS later FROM before b, queen.peek_timer('timers', 'a') p;
+SELECT b.created_at = p.created_at AS created_then, b.updated_at < p.updated_at AS updated, b.message_id <> p.message_id AS other_id, ends_in(p.deliver_at, '2 hours', :'began') AS later FROM before b, queen.peek_timer('timers', 'a') p;
 SELECT s.verdict, s.message_id = p.message_id AS its_id FROM queen.peek_timer('timers', 'a') p, queen.schedule('timers', 'a', '"third"', delay => '-1 s', mode => 'keep') s;
 SELECT * FROM timer('timers', 'a');
 SELECT verdict('timers', 'b', '"new"', mode => 'keep');
@@ -36,7 +37,7 @@ SELECT s.verdict FROM queen.schedule('timers', 'c', '1', deliver_at => '2200-01-
 SELECT s.verdict FROM queen.schedule('timers', 'past', '1', deliver_at => '1999-01-01 00:00 UTC') s;
 SELECT s.verdict FROM queen.schedule('timers', 'month', '1', delay => '1 month') s;
 SELECT deliver_at AT TIME ZONE 'UTC' AS deliver_at FROM queen.list_timers('timers') WHERE timer_key IN ('c', 'past') ORDER BY timer_key;
-SELECT (deliver_at - '1 month'::interval)::date = (now() AT TIME ZONE current_setting('TimeZone'))::date AS a_month FROM queen.peek_timer('timers', 'month');
+SELECT ends_in(deliver_at, '1 month', :'began') AS a_month FROM queen.peek_timer('timers', 'month');
 
 -- Look: by key in byte order, page by page, one partition or another.
 SELECT timer_key, partition, attempts, last_error FROM queen.list_timers('timers');
@@ -86,12 +87,12 @@ CREATE TABLE promised AS SELECT s.* FROM queen.schedule('timers', 'now', '{"n": 
 SELECT place, partition, msg_offset FROM promised, queen.find('timers', message_id);
 SELECT queen.fire_timers();
 SELECT queue, partitions FROM queen.list_queues();
-SELECT m.message, m.headers, m.message_id = p.message_id AS promised, m.enqueued_at > now() - interval '1 minute' AS fresh FROM queen.peek('timers', 'p') m, promised p;
+SELECT m.message, m.headers, m.message_id = p.message_id AS promised, m.enqueued_at > :'began' AS fresh FROM queen.peek('timers', 'p') m, promised p;
 SELECT place, partition, msg_offset FROM promised, queen.find('timers', message_id);
 SELECT stored('timers');
 SELECT queen.cancel('timers', 'now'), queen.cancel('timers', 'past'), queen.count_timers('timers'), queen.fire_timers();
 -- In the order of their times in each partition, whatever the order in which they were scheduled.
-SELECT count(verdict('timers order', 'k' || n, to_jsonb(n), make_interval(secs => - (n * 7919 % 100)), partition => 'p' || n % 3)) FROM generate_series(0, 99) n;
+SELECT count(verdict('timers order', 'k' || n, to_jsonb(n), make_interval(hours => - (n * 7919 % 100)), partition => 'p' || n % 3)) FROM generate_series(0, 99) n;
 SELECT queen.fire_timers(10), queen.count_timers('timers order');
 SELECT queen.fire_timers(), queen.count_timers('timers order');
 SELECT bool_and(k > last) AS in_order, count(*) + 3 AS messages FROM (
@@ -159,24 +160,27 @@ SELECT queen.count_timers('timers drop 2'), queen.drop_queue('timers drop 2'), q
 
 -- A queue that cannot be made: each of its timers fails, five times, one second and twice that and so on; then it is a dead letter.
 SET queen.auto_create = off;
-SELECT verdict('timers none', 'a', '"a"', '-1 s'), verdict('timers none', 'b', '"b"', '-2 s', partition => 'p'), verdict('timers', 'well', '"well"', '0');
+SELECT verdict('timers none', 'a', '"a"', '-1 h'), verdict('timers none', 'b', '"b"', '-2 h', partition => 'p'), verdict('timers', 'well', '"well"', '0');
+SELECT clock_timestamp() AS began \gset
 SELECT queen.fire_timers();
 SELECT * FROM timer('timers none', 'a');
-SELECT round(extract(epoch FROM retry_at - updated_at)) AS after FROM queen.peek_timer('timers none', 'a');
+SELECT ends_in(retry_at, '1 s', :'began') FROM queen.peek_timer('timers none', 'a');
+-- It is left alone until then; a second might be over before we look.
+UPDATE queen.log_timers SET retry_at = retry_at + interval '1 h' WHERE queue = 'timers none';
 SELECT queen.fire_timers();
 -- In back-off it can be cancelled, and scheduled anew with no attempt spent.
 SELECT queen.cancel('timers none', 'b'), verdict('timers none', 'b', '"b"', '-1 day', partition => 'p');
 SELECT queen.fire_timers(), attempts FROM queen.peek_timer('timers none', 'b');
 SELECT verdict('timers none', 'b', '"b 2"', '-1 day', partition => 'p');
 SELECT * FROM timer('timers none', 'b');
-CREATE FUNCTION fail_once_more(queue text, key text) RETURNS TABLE (attempts int, after numeric) LANGUAGE sql AS $$
+CREATE FUNCTION fail_once_more(queue text, key text, delay interval DEFAULT NULL) RETURNS TABLE (attempts int, after_delay boolean) LANGUAGE sql AS $$
 	SELECT day_passes(fail_once_more.queue);
 	SELECT queen.fire_timers();
-	SELECT p.attempts, round(extract(epoch FROM p.retry_at - p.updated_at)) FROM queen.peek_timer(fail_once_more.queue, key) p
+	SELECT p.attempts, ends_in(p.retry_at, delay) FROM queen.peek_timer(fail_once_more.queue, key) p
 $$;
-SELECT * FROM fail_once_more('timers none', 'a');
-SELECT * FROM fail_once_more('timers none', 'a');
-SELECT * FROM fail_once_more('timers none', 'a');
+SELECT * FROM fail_once_more('timers none', 'a', '2 s');
+SELECT * FROM fail_once_more('timers none', 'a', '4 s');
+SELECT * FROM fail_once_more('timers none', 'a', '8 s');
 SELECT * FROM fail_once_more('timers none', 'a');
 SELECT timer_key, attempts FROM queen.list_timers('timers none');
 SELECT tenant = current_setting('queen.tenant')::uuid AS its_tenant, queue_id, queue, partition, timer_key, consumer_group, msg_offset, message, attempts, error FROM queen.dead_letters WHERE queue LIKE 'timers%' ORDER BY timer_key;
@@ -305,7 +309,7 @@ SELECT count(*) AS messages, count(DISTINCT message_id) AS distinct_messages FRO
 -- Turns come to an end where more queues have timers than a batch has rows, though few of them are due.
 SELECT count(verdict('timers far ' || n, 'k', '1', '30 days')) FROM generate_series(1, 1200) n;
 SELECT count(verdict('timers burst', 'k' || n, '1', '0')) FROM generate_series(1, 1100) n;
-SET statement_timeout = '60 s';
+SET statement_timeout = '10 min';
 SELECT queen.fire_timers(100000), queen.fire_timers(100000);
 RESET statement_timeout;
 SELECT count(*) FROM queen.peek('timers burst', max_messages => 10000);

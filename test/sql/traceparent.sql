@@ -15,7 +15,7 @@ SELECT count(*) FROM queen.push_batch('traced', '[9, 10]', headers => '[{"c": 3}
 SELECT verdict FROM queen.schedule('traced', 'later', '11', delay => '0 s');
 SELECT count(queen.enqueue('traced_work', '12')), count(queen.enqueue('traced_work', '13', delay => '1 ms'));
 -- a rule's messages have no operation that causes them
-SELECT verdict FROM queen.schedule_cron('traced', 'rule', '@daily', '14');
+SELECT verdict FROM queen.schedule_cron('traced', 'rule', '@every 24h', '14');
 
 -- the setting of the transaction that pushes counts, not that of the commit
 BEGIN;
@@ -31,7 +31,7 @@ SELECT pg_sleep(0.01);
 SELECT count(*) > 0 AS fired FROM queen.fire_timers();
 SELECT coalesce(message::text, payload::text) AS message, headers
 FROM queen.pop('traced', 'tracing', max_messages => 100, auto_ack => true) ORDER BY msg_offset;
-SELECT message, headers, queen.acknowledge(message_id, receipt) FROM queen.dequeue('traced_work', 10) ORDER BY message;
+SELECT message, headers, queen.acknowledge(message_id, receipt) FROM queen.dequeue('traced_work', 10, '1 h') ORDER BY message;
 SELECT headers FROM queen.list_crons('traced');
 
 -- what is no traceparent is refused where it is set

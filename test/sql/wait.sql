@@ -50,18 +50,21 @@ SELECT clock_timestamp() AS began \gset
 CALL queen.wait('wait other');
 CALL queen.wait('wait other');
 CALL queen.wait('wait other');
-SELECT clock_timestamp() - :'began'::timestamptz BETWEEN '1.9 s' AND '20 s' AS rests;
+SELECT clock_timestamp() - :'began'::timestamptz >= '2 s' AS rests;
 CALL queen.wait('wait other', timeout => '0');
 SELECT consumer_group FROM queen.list_groups('wait other');
 
 -- A work queue: it has no groups and no partitions.
-SELECT queen.create_queue('wait work', 'work', '{"visibility_timeout": 1}');
+SELECT queen.create_queue('wait work', 'work', '{"visibility_timeout": "1 h"}');
 CALL queen.wait('wait work', timeout => '10 ms');
 SELECT count(queen.enqueue('wait work', '1'));
 CALL queen.wait('wait work');
-SELECT message, attempt FROM queen.dequeue('wait work');
+SELECT message, attempt, message_id, receipt FROM queen.dequeue('wait work') \gset
+SELECT :message AS message, :attempt AS attempt;
 CALL queen.wait('wait work', timeout => '10 ms');
-CALL queen.wait('wait work');
+SELECT queen.change_visibility(:'message_id', :'receipt', '200 ms') AS visible_at \gset
+CALL queen.wait('wait work', timeout => '10 min');
+SELECT clock_timestamp() < :'visible_at' AS early;
 SELECT queen.pause('wait work');
 CALL queen.wait('wait work', timeout => '10 ms');
 SELECT queen.resume('wait work');
@@ -75,8 +78,11 @@ SELECT count(queen.push('wait', to_jsonb(i), 'p')) FROM generate_series(0, 9) i;
 CALL queen.wait('wait', 'g');
 CALL queen.wait('wait', 'g', partition => 'p');
 CALL queen.wait('wait', 'g', '10 ms', 'other');
+SELECT clock_timestamp() AS began \gset
 SELECT msg_offset FROM take('wait', 'g', 4);
-CALL queen.wait('wait', 'g', '10 ms');
+-- (The hot-list offers a leased partition again after a second.)
+CALL queen.wait('wait', 'g', '10 ms') \gset
+SELECT :'ready' AND clock_timestamp() - :'began' < '1 s' AS ready;
 CALL queen.wait('wait', 'g', '10 ms', 'p');
 CALL queen.wait('wait', 'default');
 SELECT queen.ack(lease());
@@ -95,11 +101,12 @@ CALL queen.wait('wait', 'g');
 
 -- What defers defers here: the time is waited for.
 SELECT count(*) FROM queen.pop('wait', 'g', max_messages => 100, auto_ack => true);
-SELECT queen.configure('wait', '{"delayed_processing": 0.2}') ->> 'delayed_processing' AS delay;
+SELECT queen.configure('wait', '{"delayed_processing": "1 h"}') ->> 'delayed_processing' AS delay;
 SELECT count(queen.push('wait', '"late"', 'p'));
 CALL queen.wait('wait', 'g', '10 ms', 'p');
-CALL queen.wait('wait', 'g', '10 s', 'p');
-SELECT message FROM queen.pop('wait', 'g', auto_ack => true);
+SELECT queen.configure('wait', '{"delayed_processing": 0.2}') ->> 'delayed_processing' AS delay;
+CALL queen.wait('wait', 'g', '10 min', 'p');
+SELECT message, statement_timestamp() < enqueued_at + interval '0.2 s' AS early FROM queen.pop('wait', 'g', auto_ack => true);
 SELECT queen.configure('wait', '{"delayed_processing": null}') ->> 'delayed_processing' AS delay;
 
 -- A pop that waits.
@@ -109,7 +116,7 @@ SELECT count(*) FROM queen.pop('wait', 'g', partition => 'p', wait => '10 ms');
 SELECT count(queen.push('wait', '"pop"', 'p'));
 SELECT message FROM take('wait', 'g');
 SELECT queen.nack(lease(), delay => '200 ms');
-SELECT message, attempt FROM queen.pop('wait', 'g', wait => '10 s', auto_ack => true);
+SELECT message, attempt FROM queen.pop('wait', 'g', wait => '10 min', auto_ack => true);
 -- In a transaction that has made queue and group itself.
 BEGIN;
 SELECT queen.create_queue('wait own');

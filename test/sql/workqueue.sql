@@ -3,18 +3,17 @@
 \set topic workqueue
 \set helpers :inputdir /sql/helpers.inc
 \ir :helpers
-SET statement_timeout = '60 s';
 
 -- What is delivered, in order: "message priority attempt"; receipts are kept by message.
 CREATE TABLE held (message jsonb, message_id uuid, receipt uuid, visible_until timestamptz, at timestamptz);
-CREATE FUNCTION dequeued(queue text, n int DEFAULT 1, visibility interval DEFAULT NULL) RETURNS text LANGUAGE plpgsql AS $$
+CREATE FUNCTION dequeued(queue text, n int DEFAULT 1, visibility interval DEFAULT '1 h') RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
 	d queen.delivery;
 	out text := '';
 BEGIN
 	FOR d IN SELECT * FROM queen.dequeue(dequeued.queue, n, dequeued.visibility) LOOP
 		DELETE FROM held h WHERE h.message_id = d.message_id;
-		INSERT INTO held VALUES (d.message, d.message_id, d.receipt, d.visible_until, clock_timestamp());
+		INSERT INTO held VALUES (d.message, d.message_id, d.receipt, d.visible_until, statement_timestamp());
 		out := concat_ws(' | ', nullif(out, ''), format('%s %s %s', d.message, d.priority, d.attempt));
 	END LOOP;
 	RETURN out;
@@ -31,7 +30,7 @@ CREATE FUNCTION counts(queue text) RETURNS text LANGUAGE sql AS $$
 $$;
 
 -- Kinds: each has its own functions, and says which those of the other are.
-SELECT queen.create_queue('work jobs', 'work', '{"visibility_timeout": "1 minute", "max_delivery_attempts": 3, "message_ttl": "1 hour", "retry_delay": 0}');
+SELECT queen.create_queue('work jobs', 'work', '{"visibility_timeout": "90 minutes", "max_delivery_attempts": 3, "message_ttl": "1 day", "retry_delay": 0}');
 SELECT queen.create_queue('work jobs', 'work');
 SELECT queen.create_queue('work log');
 SELECT kind, partitions, options FROM queen.list_queues() WHERE queue = 'work jobs';
@@ -96,18 +95,18 @@ SELECT attempts(
 	$$SELECT queen.change_visibility(gen_random_uuid(), gen_random_uuid(), '7 h')$$,
 	$$SELECT queen.acknowledge_batch(ARRAY[gen_random_uuid()], '{}')$$,
 	$$SELECT queen.acknowledge_batch(ARRAY[NULL]::uuid[], ARRAY[gen_random_uuid()])$$);
-SELECT queen.configure('work jobs', '{"visibility_timeout": "1 minute", "max_delivery_attempts": 3, "message_ttl": "1 hour"}');
+SELECT queen.configure('work jobs', '{"visibility_timeout": "90 minutes", "max_delivery_attempts": 3, "message_ttl": "1 day"}');
 
 -- Priorities, and first in first out within each; a message of the own transaction is there at once.
 SELECT count(queen.enqueue('work jobs', to_jsonb(p || n), p)) FROM unnest('{low,high,medium}'::text[]) p, generate_series(1, 2) n;
 BEGIN;
 SELECT count(queen.enqueue('work jobs', '"own"', 'high', headers => '{"h": 1}'));
 SELECT counts('work jobs');
-SELECT dequeued('work jobs', 4);
-SELECT dequeued('work jobs', 10);
+SELECT dequeued('work jobs', 4, NULL);
+SELECT dequeued('work jobs', 10, NULL);
 COMMIT;
 SELECT counts('work jobs');
-SELECT visible_until - at BETWEEN '55 s' AND '60 s' AS a_minute FROM held;
+SELECT ends_in(visible_until, '90 minutes', at) AS as_configured FROM held;
 SELECT dequeued('work jobs', 10);
 SELECT acked('"own"'), acked('"own"');
 SELECT count(*) FROM queen.acknowledge_batch((SELECT array_agg(message_id ORDER BY message_id) FROM held), (SELECT array_agg(receipt ORDER BY message_id) FROM held)) a WHERE a;
@@ -125,7 +124,7 @@ TRUNCATE held;
 SELECT count(*) FROM queen.enqueue_batch('work jobs', '["d", "e"]');
 SELECT dequeued('work jobs', 2);
 BEGIN;
-SELECT count(queen.change_visibility(message_id, receipt, '1 min')) FROM held;
+SELECT count(queen.change_visibility(message_id, receipt, '2 h')) FROM held;
 SELECT queen.acknowledge_batch(ARRAY[d.message_id, e.message_id, d.message_id, e.message_id, d.message_id], ARRAY[d.receipt, d.receipt, d.receipt, e.receipt, d.receipt])
 FROM held d, held e WHERE d.message = '"d"' AND e.message = '"e"';
 COMMIT;
@@ -151,7 +150,7 @@ SELECT count(queen.enqueue('work jobs', '"1"')), count(queen.enqueue('work jobs'
 SELECT dequeued('work jobs', 2);
 SELECT over('"1"'), over('"3"');
 SELECT dequeued('work jobs', 10);
-SELECT queen.change_visibility(message_id, receipt, '2 h') BETWEEN clock_timestamp() + '119 minutes' AND clock_timestamp() + '121 minutes' FROM held WHERE message = '"2"';
+SELECT ends_in(queen.change_visibility(message_id, receipt, '2 h'), '2 h') FROM held WHERE message = '"2"';
 -- 3 is in its last delivery after this, and so the only one of its call
 SELECT over('"1"'), over('"3"');
 SELECT dequeued('work jobs', 10);
@@ -167,7 +166,7 @@ SELECT message, priority, attempts, error, consumer_group, partition, msg_offset
 -- … a hundred by a call, or as many as it may deliver.
 SELECT queen.create_queue('work many', 'work', '{"max_delivery_attempts": 1}');
 SELECT count(*) FROM queen.enqueue_batch('work many', (SELECT jsonb_agg(n) FROM generate_series(1, 500) n));
-SELECT count(queen.change_visibility(message_id, receipt, '0')) FROM queen.dequeue('work many', 500);
+SELECT count(queen.change_visibility(message_id, receipt, '0')) FROM queen.dequeue('work many', 500, '1 h');
 SELECT count(queen.enqueue('work many', '"live"'));
 SELECT dequeued('work many', 10);
 SELECT exhausted FROM queen.count_messages('work many') WHERE priority = 'medium';
@@ -182,8 +181,9 @@ SELECT rejected('"4"');
 SELECT dequeued('work jobs', 10), rejected('"4"', 'third');
 SELECT message, attempts, error FROM queen.list_dead('work jobs') WHERE message = '"4"';
 SELECT queen.configure('work jobs', '{"retry_delay": "1 h"}') ->> 'retry_delay';
+SELECT clock_timestamp() AS began \gset
 SELECT rejected('"2"');
-SELECT visible_at > clock_timestamp() + '59 minutes' AS later FROM queen.messages WHERE message = '"2"';
+SELECT ends_in(visible_at, '1 h', :'began') AS later FROM queen.messages WHERE message = '"2"';
 SELECT dequeued('work jobs', 10), counts('work jobs');
 
 -- What has to come alone is passed by ten times at most, also by what has a higher priority: then a call begins with it.
@@ -216,12 +216,13 @@ SELECT queen.resume('work jobs');
 SELECT dequeued('work jobs', 10), acked('"p"');
 
 -- Expired: not delivered, and deleted, one that is in flight not before its visibility ends.
-SELECT count(*) FROM queen.enqueue_batch('work expiry', '["short", "held"]', ttl => '1 s');
-SELECT count(queen.enqueue('work expiry', '"long"', ttl => '1 h'));
-SELECT count(queen.change_visibility(message_id, receipt, '0')) FROM queen.dequeue('work expiry', 1);
+SELECT count(*) FROM queen.enqueue_batch('work expiry', '["short", "held"]', ttl => '1 h');
+SELECT count(queen.enqueue('work expiry', '"long"', ttl => '1 day'));
+SELECT count(queen.change_visibility(message_id, receipt, '0')) FROM queen.dequeue('work expiry', 1, '1 h');
 SELECT dequeued('work expiry', 1), dequeued('work expiry', 1);
 SELECT over('"short"');
-SELECT pg_sleep(1.1);
+UPDATE queen.messages m SET enqueued_at = enqueued_at - interval '1 h', expires_at = expires_at - interval '1 h'
+FROM queen.queues q WHERE q.log_id = m.log_id AND q.name = 'work expiry';
 SELECT counts('work expiry');
 SELECT dequeued('work expiry', 10), acked('"long"');
 CALL queen.maintain();
@@ -235,7 +236,7 @@ SELECT f.place, f.partition FROM queen.log_timers t, queen.find('work timers', t
 SELECT queen.fire_timers();
 SELECT verdict FROM queen.schedule('work timers', 'n', '"n"', delay => '0');
 SELECT queen.fire_timers();
-SELECT message, priority, headers, expires_at - enqueued_at AS ttl FROM queen.dequeue('work timers', 10);
+SELECT message, priority, headers, expires_at - enqueued_at AS ttl FROM queen.dequeue('work timers', 10, '1 h');
 SELECT attempts(
 	$$SELECT queen.schedule('work timers', 'p', '1', delay => '0', partition => 'p')$$,
 	$$SELECT queen.schedule('work timers', 'p', '1', delay => '0', partition => 'p', priority => 'low')$$,
@@ -244,7 +245,7 @@ SELECT attempts(
 	$$SELECT queen.schedule('work log', 'p', '1', delay => '0', ttl => '1 h')$$);
 -- a rule's messages, too
 SELECT verdict FROM queen.schedule_cron('work timers', 'r', '@every 1s', '"cron"');
-SELECT pg_sleep(1.1);
+SELECT pg_sleep_until(next_at + interval '1 ms') FROM queen.list_crons('work timers');
 SELECT queen.fire_timers() > 0;
 SELECT DISTINCT message, priority, headers ? 'queen_cron' AS of_rule FROM queen.dequeue('work timers', 10);
 SELECT queen.unschedule_cron('work timers', 'r');
@@ -341,10 +342,10 @@ SELECT dequeued('work back', 10), acked('"j"');
 
 -- A message of some megabytes, and one of many kilobytes that is taken again and again.
 SELECT count(queen.enqueue('work back', to_jsonb(repeat(md5('x'), 100000)), headers => jsonb_build_object('h', repeat('h', 100000))));
-SELECT length(message #>> '{}'), length(headers ->> 'h') FROM queen.dequeue('work back');
+SELECT length(message #>> '{}'), length(headers ->> 'h') FROM queen.dequeue('work back', 1, '1 h');
 SELECT count(queen.change_visibility(message_id, receipt, '0')), max(length(m.message #>> '{}'))
 FROM queen.messages m JOIN queen.queues q USING (log_id) WHERE q.name = 'work back';
-SELECT length(message #>> '{}'), queen.acknowledge(message_id, receipt) FROM queen.dequeue('work back');
+SELECT length(message #>> '{}'), queen.acknowledge(message_id, receipt) FROM queen.dequeue('work back', 1, '1 h');
 
 -- All of it is as the table's checks say, which direct writes do not ask.
 SELECT item, object, problem FROM queen.verify() WHERE item LIKE 'message%';
