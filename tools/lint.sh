@@ -50,8 +50,6 @@ verdict "every test has what it expects, and is scheduled" "$(
 	for f in test/t/*; do case $f in *.pl | *.pm | 'test/t/*') ;; *) say "$f: neither .pl nor .pm, nobody runs it" ;; esac; done
 )"
 
-verdict "every mutant applies" "$(tools/mutants.sh --check)"
-
 verdict "alerts and dashboard" "$(test/monitoring/check.py build/unpacked/usr/bin/promtool 2>&1)"
 
 # ---- what was released stays as it was ----

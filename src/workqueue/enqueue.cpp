@@ -6,7 +6,7 @@
 #include "log/names/quotas.h"
 #include "log/push/headers.h"
 #include "log/push/push_later.h"
-#include "log/push/push_message.h"
+#include "message/arguments.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/rights.h"

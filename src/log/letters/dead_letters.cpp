@@ -5,8 +5,6 @@
  */
 #include "log/letters/dead_letters.h"
 
-#include "log/push/dedup.h"
-#include "log/segments/messages.h"
 
 namespace queen
 {
@@ -22,58 +20,6 @@ dead_letter_insert(Datum *values, bool *nulls)
 	nulls[dead_col_dead_at] = false;
 	insert_row(table, dead_cols, values, nulls);
 	table_close(table, NoLock);
-}
-
-static void
-insert_letter(const DeadLetter *letter, const core::Frame *frame, TimestampTz enqueued_at)
-{
-	Datum values[dead_cols];
-	bool nulls[dead_cols] = {};
-	FrameDatums parts;
-
-	frame_datums(frame, &parts);
-	values[dead_col_tenant] = UUIDPGetDatum(&letter->queue->tenant);
-	values[dead_col_queue_id] = Int64GetDatum(letter->queue->queue_id);
-	values[dead_col_queue] = CStringGetTextDatum(letter->queue->name);
-	values[dead_col_kind] = CStringGetTextDatum("log");
-	values[dead_col_partition_id] = Int64GetDatum(letter->partition_id);
-	values[dead_col_partition] = CStringGetTextDatum(letter->partition);
-	values[dead_col_consumer_group] = CStringGetTextDatum(letter->consumer_group);
-	values[dead_col_msg_offset] = Int64GetDatum(letter->msg_offset);
-	values[dead_col_message_id] = parts.message_id;
-	values[dead_col_message] = parts.message;
-	nulls[dead_col_message] = parts.message_null;
-	values[dead_col_payload] = parts.payload;
-	nulls[dead_col_payload] = parts.payload_null;
-	values[dead_col_headers] = parts.headers;
-	nulls[dead_col_headers] = parts.headers_null;
-	values[dead_col_attempts] = Int32GetDatum(letter->attempts);
-	values[dead_col_error] = PointerGetDatum(letter->error);
-	nulls[dead_col_error] = letter->error == nullptr;
-	values[dead_col_enqueued_at] = TimestampTzGetDatum(enqueued_at);
-	nulls[dead_col_timer_key] = nulls[dead_col_priority] = true;
-	dead_letter_insert(values, nulls);
-}
-
-void
-dead_letter_bury(const DeadLetter *letter, const LogReader *reader)
-{
-	SegmentFrames frames;
-	core::Frame frame;
-	int64 offset;
-
-	segment_frames_open(&frames, reader, letter->msg_offset, letter->queue->name, letter->partition);
-	if (!segment_frames_next(&frames, &frame, &offset))
-	{
-		segment_frames_check(&frames);
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("no message at offset %lld of partition \"%s\"",
-																(long long) letter->msg_offset, letter->partition)));
-	}
-	insert_letter(letter, &frame, reader->created_at);
-	/* an older key has expired anyway */
-	if (reader->created_at > GetCurrentTimestamp() - letter->queue->options.dedup_window)
-		dedup_end(letter->partition_id, &frame.message_id);
-	segment_frames_close(&frames);
 }
 
 static bool

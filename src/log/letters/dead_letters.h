@@ -5,31 +5,12 @@
 #define QUEEN_LOG_LETTERS_DEAD_LETTERS_H
 
 #include "log/names/queues.h"
-#include "log/segments/log_reader.h"
 #include "server/errors.h"
 #include "server/pg.h"
 #include "server/table_access.h"
 
 namespace queen
 {
-
-/* A log queue's dead letter, without its message. */
-struct DeadLetter
-{
-	const QueueRow *queue;
-	int64 partition_id;
-	const char *partition;
-	const char *consumer_group;
-	int64 msg_offset;
-	int32 attempts;
-	text *error; /* may be null */
-};
-
-/*
- * Copy the message at letter->msg_offset, in the reader's current segment, to the dead letters, in the caller's
- * transaction. Raises; XX001 when the segment is corrupt.
- */
-void dead_letter_bury(const DeadLetter *letter, const LogReader *reader);
 
 /* Insert a dead letter of any kind. The caller sets all columns but dead_id and dead_at. */
 void dead_letter_insert(Datum *values, bool *nulls);

@@ -6,6 +6,7 @@
  */
 #include "log/names/groups.h"
 
+#include "server/settings.h"
 #include "log/names/event_counts.h"
 #include "log/names/find_or_create.h"
 #include "log/names/quotas.h"
@@ -404,6 +405,18 @@ raise_unknown_group(const char *queue, Name name)
 					errhint("Create it with queen.subscribe() or a first queen.pop(). "
 							"queen.list_groups() shows the existing ones.")));
 	pg_unreachable();
+}
+
+void
+check_group_limit(int64 queue_id)
+{
+	int count;
+
+	if (setting_max_groups == 0 || in_own_worker())
+		return;
+	(void) group_list(queue_id, nullptr, &count);
+	check_limit(count, setting_max_groups, "the queue has reached its maximum number of consumer groups",
+				"queen.max_groups");
 }
 
 } // namespace queen

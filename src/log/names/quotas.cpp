@@ -5,7 +5,6 @@
  */
 #include "log/names/quotas.h"
 
-#include "log/names/groups.h"
 #include "server/settings.h"
 #include "server/shared_cache.h"
 #include "server/uuids.h"
@@ -14,13 +13,13 @@ namespace queen
 {
 
 /* Workers of other extensions, such as pg_cron, run the statements of users. */
-static bool
+bool
 in_own_worker()
 {
 	return MyBgworkerEntry != nullptr && strcmp(MyBgworkerEntry->bgw_library_name, "queen") == 0;
 }
 
-static void
+void
 check_limit(int64 count, int limit, const char *reached, const char *setting)
 {
 	if (count >= limit)
@@ -69,18 +68,6 @@ reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind)
 	queue_table_open(&queues, RowExclusiveLock);
 	queue_ensure(&queues, tenant, queue, true, &row, kind);
 	queue_table_close(&queues);
-}
-
-void
-check_group_limit(int64 queue_id)
-{
-	int count;
-
-	if (setting_max_groups == 0 || in_own_worker())
-		return;
-	(void) group_list(queue_id, nullptr, &count);
-	check_limit(count, setting_max_groups, "the queue has reached its maximum number of consumer groups",
-				"queen.max_groups");
 }
 
 namespace

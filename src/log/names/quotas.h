@@ -18,8 +18,6 @@ int64 count_queues(const pg_uuid_t *tenant);
  * queen's own workers check nothing, because they do not have the settings of roles.
  */
 void check_queue_limit(const pg_uuid_t *tenant, Name queue);
-void check_group_limit(int64 queue_id);
-
 /* If there is a limit, create a timer's queue now, since the worker that fires the timer would not check it. */
 void reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind);
 
@@ -28,6 +26,9 @@ void check_partition_limit(const pg_uuid_t *tenant);
 
 /* Called once by _PG_init. */
 void limits_init();
+
+bool in_own_worker();
+void check_limit(int64 count, int limit, const char *reached, const char *setting);
 
 } // namespace queen
 

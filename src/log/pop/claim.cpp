@@ -5,7 +5,7 @@
  */
 #include "log/pop/claim.h"
 
-#include "log/letters/dead_letters.h"
+#include "log/pop/dead_letter.h"
 #include "log/names/event_counts.h"
 #include "log/names/known_partitions.h"
 #include "log/names/node.h"

@@ -21,17 +21,8 @@ namespace
 /* Of a cursor: partition and group. Of a work queue's message: its order and its negated log id. */
 using Key = CacheKey;
 
-struct Place
-{
-	int64 head;
-	int64 delivered_to;		/* messages after head, up to here, were delivered once more than the cursor says */
-	TimestampTz not_before; /* the next delivery of head */
-	int32 aborted;			/* deliveries of head */
-	uint16 reserved;		/* deliveries in open transactions, which prevent eviction */
-};
-
 /* 8,192 places in some 500 kB */
-using Failures = SharedCache<Place, 1024, 8>;
+using Failures = SharedCache<FailedHead, 1024, 8>;
 
 constinit std::atomic<uint64> *lost = nullptr; /* failures that found no place */
 
@@ -60,7 +51,7 @@ constinit uint32 new_messages = 0; /* the same: of work queues, with nothing cou
 
 /* Entries that are of no use any more, because their message has expired say, are only ever freed by eviction. */
 int64
-worth(const Place &place)
+worth(const FailedHead &place)
 {
 	return place.reserved > 0 ? PG_INT64_MAX : place.aborted;
 }
@@ -101,7 +92,7 @@ roll_back(const Note *note)
 	const int32 aborted = note->counted < PG_INT32_MAX ? note->counted + delivered : PG_INT32_MAX;
 	const TimestampTz not_before = GetCurrentTimestamp() + note->delay;
 	const auto record = [&](Failures::Entry &entry, uint64 = 0) {
-		Place *place = &entry.value;
+		FailedHead *place = &entry.value;
 
 		/* a later savepoint may have counted another head, or a seek forgotten this one */
 		if (place->head != note->head || place->aborted < note->counted)
@@ -189,8 +180,8 @@ failed_delivery_init()
 }
 
 /* Count the failures of a head, except those that this transaction has already written into the row (own). */
-static int32
-find_aborted(const Key *key, int64 head, bool own, Place *found)
+int32
+find_aborted(const Key *key, int64 head, bool own, FailedHead *found)
 {
 	const Note *last;
 
@@ -203,30 +194,10 @@ find_aborted(const Key *key, int64 head, bool own, Place *found)
 	return last != nullptr && last->head == head ? Max(found->aborted - last->counted, 0) : found->aborted;
 }
 
-int32
-failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor)
-{
-	const Key key = {tables, partition_id, group_id};
-	const int32 deliveries = cursor_deliveries(cursor, head);
-	Place place;
-	const int32 aborted = find_aborted(&key, head, own, &place);
-
-	if (aborted > 0)
-	{
-		cursor->blocked = true;
-		cursor->blocked_until = place.not_before;
-		cursor->delivered_to = Max(cursor->delivered_to, place.delivered_to);
-		cursor->attempt_offset = head;
-		if (pg_add_s32_overflow(deliveries, aborted, &cursor->attempts))
-			cursor->attempts = PG_INT32_MAX;
-	}
-	return aborted;
-}
-
 void
 failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
 {
-	Failures::each(tables, [&](const Key &key, const Place &place) {
+	Failures::each(tables, [&](const Key &key, const FailedHead &place) {
 		if (place.aborted > 0 && !is_of_message(&key))
 			fn(key.id, key.sub_id, place.head, arg);
 	});
@@ -278,7 +249,7 @@ int32
 failed_delivery_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before)
 {
 	const Key key = key_of_message(tables, log_id, order);
-	Place place;
+	FailedHead place;
 	const int32 aborted = find_aborted(&key, 0, own, &place);
 
 	*not_before = place.not_before;

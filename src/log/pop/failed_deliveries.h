@@ -9,7 +9,7 @@
 #ifndef QUEEN_LOG_POP_FAILED_DELIVERIES_H
 #define QUEEN_LOG_POP_FAILED_DELIVERIES_H
 
-#include "log/segments/cursors.h"
+#include "server/shared_cache.h"
 #include "server/pg.h"
 #include "server/xact.h"
 
@@ -19,13 +19,6 @@ namespace queen
 extern const TransactionParticipant failed_delivery_participant;
 
 void failed_delivery_init();
-
-/*
- * Add the head's failed deliveries to a cursor that was just read, and return their number. If there are any, the
- * cursor is blocked for the retry delay. own: this transaction wrote the cursor, so what it added then is left out. The
- * caller holds no lock yet; failures counted later are for the next claim.
- */
-int32 failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
 
 /* Call fn for each cursor of these tables with a head whose delivery has rolled back. No lock is held meanwhile. */
 void failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg);
@@ -56,6 +49,17 @@ void failed_delivery_excuse();
 
 /* Forget a cursor's failures after a seek. */
 void failed_delivery_forget(Oid tables, int64 partition_id, int64 group_id);
+
+struct FailedHead
+{
+	int64 head;
+	int64 delivered_to;		/* messages after head, up to here, were delivered once more than the cursor says */
+	TimestampTz not_before; /* the next delivery of head */
+	int32 aborted;			/* deliveries of head */
+	uint16 reserved;		/* deliveries in open transactions, which prevent eviction */
+};
+
+int32 find_aborted(const CacheKey *key, int64 head, bool own, FailedHead *found);
 
 } // namespace queen
 

@@ -3,7 +3,7 @@
  *
  * Raises. Locks: the cursor row of the lease. Runs in backends, in every isolation level.
  */
-#include "log/letters/dead_letters.h"
+#include "log/pop/dead_letter.h"
 #include "log/names/event_counts.h"
 #include "log/names/partitions.h"
 #include "log/names/queues.h"

@@ -20,71 +20,6 @@
 namespace queen
 {
 
-core::Uuid
-push_mint_id(uint64 ms)
-{
-	static constinit core::Uuid7Source message_ids{};
-	uint8 random[core::Uuid7Source::random_bytes] = {};
-
-	if (message_ids.needs_random(ms))
-		random_bytes(random, sizeof(random));
-	return message_ids.mint(ms, random);
-}
-
-Jsonb *
-push_messages_argument(FunctionCallInfo fcinfo, int argno, const char *single)
-{
-	Jsonb *messages;
-
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("messages");
-	messages = PG_GETARG_JSONB_P(argno);
-	if (!JB_ROOT_IS_ARRAY(messages) || JB_ROOT_IS_SCALAR(messages))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("messages must be a JSON array"),
-						errhint("Each of its elements is a message; %s takes a single one.", single)));
-	return messages;
-}
-
-JsonbIterator *
-elements_open(Jsonb *array)
-{
-	JsonbIterator *elements = JsonbIteratorInit(&array->root);
-	JsonbValue value;
-
-	(void) JsonbIteratorNext(&elements, &value, true);
-	return elements;
-}
-
-JsonbValue
-next_element(JsonbIterator **elements)
-{
-	JsonbValue value;
-
-	(void) JsonbIteratorNext(elements, &value, true);
-	return value;
-}
-
-void
-push_check_size(Size size, const Jsonb *headers)
-{
-	const Size headers_size = headers != nullptr ? VARSIZE_ANY_EXHDR(headers) : 0;
-
-	if (size + headers_size > core::frame_max_payload)
-		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-						errmsg("a message of %zu bytes is too large", size + headers_size),
-						errdetail("Messages can have up to %zu bytes, headers included.", core::frame_max_payload),
-						errhint("Store the content elsewhere and push a reference to it.")));
-}
-
-uint64
-push_ms()
-{
-	constexpr int64 epoch_difference_ms =
-		((int64) POSTGRES_EPOCH_JDATE - (int64) UNIX_EPOCH_JDATE) * SECS_PER_DAY * 1000;
-
-	return (uint64) (GetCurrentTimestamp() / 1000 + epoch_difference_ms);
-}
-
 bool
 push_check_kind(Name queue)
 {
@@ -145,38 +80,6 @@ push_write_through()
 	flush_pushes();
 	/* run the triggers of these rows; the earlier flush has run its own */
 	added_fire(false);
-}
-
-Jsonb *
-batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const char *what)
-{
-	Jsonb *keys;
-
-	if (!has_argument(fcinfo, argno))
-		return nullptr;
-	keys = PG_GETARG_JSONB_P(argno);
-	if (!JB_ROOT_IS_ARRAY(keys) || JB_ROOT_IS_SCALAR(keys))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%ss must be a JSON array", what),
-						errhint("Give a string or null for each message.")));
-	if (JB_ROOT_COUNT(keys) != messages)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%ss has %u elements for %u messages", what, JB_ROOT_COUNT(keys), messages),
-						errhint("Give a string or null for each message.")));
-	return keys;
-}
-
-bool
-batch_key_next(JsonbIterator **elements, uint32 i, Name *key, const char *what)
-{
-	JsonbValue value = next_element(elements);
-
-	if (value.type == jbvNull)
-		return false;
-	if (value.type != jbvString)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%ss element %u must be a string", what, i),
-						errhint("Give a string or null for each message.")));
-	*key = name_from_text(cstring_to_text_with_len(value.val.string.val, value.val.string.len), what);
-	return true;
 }
 
 } // namespace queen

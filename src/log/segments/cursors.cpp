@@ -5,6 +5,7 @@
  */
 #include "log/segments/cursors.h"
 
+#include "log/pop/failed_deliveries.h"
 #include "log/names/push_feed.h"
 #include "server/uuids.h"
 
@@ -242,6 +243,26 @@ cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *commi
 		}
 	}
 	return false;
+}
+
+int32
+failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor)
+{
+	const CacheKey key = {tables, partition_id, group_id};
+	const int32 deliveries = cursor_deliveries(cursor, head);
+	FailedHead place;
+	const int32 aborted = find_aborted(&key, head, own, &place);
+
+	if (aborted > 0)
+	{
+		cursor->blocked = true;
+		cursor->blocked_until = place.not_before;
+		cursor->delivered_to = Max(cursor->delivered_to, place.delivered_to);
+		cursor->attempt_offset = head;
+		if (pg_add_s32_overflow(deliveries, aborted, &cursor->attempts))
+			cursor->attempts = PG_INT32_MAX;
+	}
+	return aborted;
 }
 
 } // namespace queen

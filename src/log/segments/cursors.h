@@ -89,6 +89,13 @@ void cursor_uncount_delivery(Cursor *cursor);
  */
 bool cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *committed);
 
+/*
+ * Add the head's failed deliveries to a cursor that was just read, and return their number. If there are any, the
+ * cursor is blocked for the retry delay. own: this transaction wrote the cursor, so what it added then is left out. The
+ * caller holds no lock yet; failures counted later are for the next claim.
+ */
+int32 failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
+
 } // namespace queen
 
 #endif

@@ -1,0 +1,30 @@
+#ifndef QUEEN_LOG_POP_DEAD_LETTER_H
+#define QUEEN_LOG_POP_DEAD_LETTER_H
+
+#include "log/names/queues.h"
+#include "log/segments/log_reader.h"
+
+namespace queen
+{
+
+/* A log queue's dead letter, without its message. */
+struct DeadLetter
+{
+	const QueueRow *queue;
+	int64 partition_id;
+	const char *partition;
+	const char *consumer_group;
+	int64 msg_offset;
+	int32 attempts;
+	text *error; /* may be null */
+};
+
+/*
+ * Copy the message at letter->msg_offset, in the reader's current segment, to the dead letters, in the caller's
+ * transaction. Raises; XX001 when the segment is corrupt.
+ */
+void dead_letter_bury(const DeadLetter *letter, const LogReader *reader);
+
+} // namespace queen
+
+#endif
