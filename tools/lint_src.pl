@@ -17,10 +17,20 @@ my @rules = (
 sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(': ', @where); }
 
 # A file may include those of its own folder, and of the folders before it. The last one is src itself.
-my @order = (qw(core server hotlist log/names admission log/segments log/pending log/push log/letters log/pop
-	state workqueue timers upkeep erase admin monitor worker cluster), '');
+my @order = (qw(core server hotlist queue limits message timer_store log/catalog log/segments log/push log/pop
+	workqueue/counts workqueue wait timers upkeep erase admin monitor worker cluster), '');
 my %rank = map { $order[$_] => $_ } 0 .. $#order;
-sub folder_of { return $_[0] =~ m{^(log/[^/]+|[^/]+)/} ? $1 : ''; }
+sub folder_of { return $_[0] =~ m{^((?:log|workqueue)/[^/]+|[^/]+)/} ? $1 : ''; }
+
+# The two kinds of queue know nothing of each other; what both need lies in the folders before them.
+sub kind_of { return $_[0] =~ m{^(log|workqueue)(?:/|$)} ? $1 : undef; }
+sub may_include
+{
+	my ($from, $to) = @_;
+
+	return 0 if kind_of($from) && kind_of($to) && kind_of($from) ne kind_of($to);
+	return ($rank{$to} // @order) <= ($rank{$from} // @order);
+}
 
 # comments become blanks; strings too, unless they are to be kept
 sub strip
@@ -80,7 +90,7 @@ foreach my $file (@ARGV)
 		my $to = folder_of($name);
 		next if $to eq $folder;
 		if ($folder eq 'core') { found(1, "$file:$n", "\"$name\""); next; }
-		found(0, "$file:$n", "$folder must not know $to (\"$name\")") if ($rank{$to} // @order) > ($rank{$folder} // @order);
+		found(0, "$file:$n", "$folder must not know $to (\"$name\")") unless may_include($folder, $to);
 	}
 
 	$n = 0;

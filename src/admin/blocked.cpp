@@ -5,10 +5,10 @@
  * queues, with the latest snapshot: the statement's own may be older, and would show a cursor twice when its era moved
  * in this transaction.
  */
-#include "log/names/groups.h"
-#include "log/names/partitions.h"
-#include "log/names/queues.h"
-#include "log/pop/failed_deliveries.h"
+#include "log/catalog/groups.h"
+#include "log/catalog/partitions.h"
+#include "queue/queues.h"
+#include "message/failed_deliveries.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/tail_lock.h"

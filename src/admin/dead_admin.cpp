@@ -5,11 +5,11 @@
  * an erasure and locks the queue's row. list_dead also works on a standby.
  */
 #include "erase/erase_lock.h"
-#include "log/letters/dead_letters.h"
-#include "log/names/groups.h"
-#include "log/names/priorities.h"
-#include "log/names/queues.h"
-#include "log/pending/timer_rows.h"
+#include "message/dead_letters.h"
+#include "log/catalog/groups.h"
+#include "queue/priorities.h"
+#include "queue/queues.h"
+#include "timer_store/timer_rows.h"
 #include "log/push/push_message.h"
 #include "server/containers.h"
 #include "server/errors.h"

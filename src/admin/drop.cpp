@@ -4,14 +4,14 @@
  * Raises. Waits for and locks the rows of the queue, its groups, rules, timers and their dead letters. Locks each
  * partition briefly, and waits for the transactions that have written to the log.
  */
-#include "hotlist/journal.h"
-#include "log/letters/dead_letters.h"
-#include "log/names/event_counts.h"
-#include "log/names/groups.h"
-#include "log/names/log_lock.h"
-#include "log/names/partition_walk.h"
-#include "log/names/queues.h"
-#include "log/pending/timer_rules.h"
+#include "hotlist/xact_notes.h"
+#include "message/dead_letters.h"
+#include "queue/event_counts.h"
+#include "log/catalog/groups.h"
+#include "queue/drop_lock.h"
+#include "log/catalog/partition_walk.h"
+#include "queue/queues.h"
+#include "timer_store/timer_rules.h"
 #include "log/push/push_buffer.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"

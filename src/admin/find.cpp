@@ -4,10 +4,10 @@
  * Raises. Locks only tables, and works on a standby. Reads messages and dead letters with one snapshot.
  */
 #include "core/uuid7.h"
-#include "log/letters/dead_letters.h"
-#include "log/names/partition_walk.h"
-#include "log/names/queues.h"
-#include "log/pending/timer_rows.h"
+#include "message/dead_letters.h"
+#include "log/catalog/partition_walk.h"
+#include "queue/queues.h"
+#include "timer_store/timer_rows.h"
 #include "log/segments/positions.h"
 #include "server/errors.h"
 #include "server/result_rows.h"

@@ -4,10 +4,10 @@
  * Raises. Locks only tables, and works on a standby. Reads with one snapshot. Each partition and group costs one probe
  * for the cursor and, if it lags, two for a time.
  */
-#include "log/names/groups.h"
-#include "log/names/partition_walk.h"
-#include "log/names/queues.h"
-#include "log/pop/failed_deliveries.h"
+#include "log/catalog/groups.h"
+#include "log/catalog/partition_walk.h"
+#include "queue/queues.h"
+#include "message/failed_deliveries.h"
 #include "log/segments/positions.h"
 #include "server/errors.h"
 #include "server/result_rows.h"

@@ -3,8 +3,8 @@
  *
  * Raises. Waits for and locks the row of the queue or group.
  */
-#include "log/names/groups.h"
-#include "log/names/queues.h"
+#include "log/catalog/groups.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"

@@ -3,9 +3,9 @@
  *
  * Raises. Locks: a queue's row while its options change. Runs in backends.
  */
-#include "hotlist/journal.h"
-#include "log/names/partitions.h"
-#include "log/names/queues.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/partitions.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"

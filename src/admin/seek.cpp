@@ -4,12 +4,12 @@
  * Raises. Waits for and locks the group's cursors in partition order, and after each one briefly takes the partition's
  * seek lock. Works at every isolation level.
  */
-#include "admission/admission.h"
-#include "hotlist/journal.h"
-#include "log/names/groups.h"
-#include "log/names/partition_walk.h"
-#include "log/names/queues.h"
-#include "log/pop/failed_deliveries.h"
+#include "limits/admission.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/groups.h"
+#include "log/catalog/partition_walk.h"
+#include "queue/queues.h"
+#include "message/failed_deliveries.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/positions.h"
 #include "server/errors.h"

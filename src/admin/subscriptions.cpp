@@ -4,10 +4,10 @@
  * Raises. Locks the group's unique key (subscribe) or row (unsubscribe), and the keys of new cursors. Waits for
  * transactions that are creating the queue, or creating or changing the group.
  */
-#include "hotlist/journal.h"
-#include "log/names/groups.h"
-#include "log/names/partition_walk.h"
-#include "log/names/queues.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/groups.h"
+#include "log/catalog/partition_walk.h"
+#include "queue/queues.h"
 #include "log/segments/positions.h"
 #include "server/containers.h"
 #include "server/errors.h"

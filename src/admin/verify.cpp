@@ -4,8 +4,8 @@
  * Raises. A repair takes the locks of the protocol that it follows. Without repairs it works on a standby.
  */
 #include "core/uuid7.h"
-#include "log/names/groups.h"
-#include "log/names/queues.h"
+#include "log/catalog/groups.h"
+#include "queue/queues.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"

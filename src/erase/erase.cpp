@@ -5,7 +5,7 @@
  */
 #include "erase/erase_lock.h"
 #include "erase/erasure.h"
-#include "log/letters/dead_letters.h"
+#include "message/dead_letters.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "upkeep/dropped.h"

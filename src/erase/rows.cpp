@@ -4,9 +4,9 @@
  * Raises. Locks: the rows that a step deletes; it waits only for the first. Runs in backends.
  */
 #include "erase/erasure.h"
-#include "log/letters/dead_letters.h"
-#include "log/pending/timer_rules.h"
-#include "log/pending/timer_wakeup.h"
+#include "message/dead_letters.h"
+#include "timer_store/timer_rules.h"
+#include "timer_store/timer_wakeup.h"
 #include "server/uuids.h"
 #include "workqueue/message_rows.h"
 

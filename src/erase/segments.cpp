@@ -4,9 +4,9 @@
  * Raises. Locks: one partition, from a step's first update to its commit. Runs in backends.
  */
 #include "erase/erasure.h"
-#include "hotlist/journal.h"
-#include "log/names/groups.h"
-#include "log/names/partitions.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/groups.h"
+#include "log/catalog/partitions.h"
 #include "log/push/segment_builder.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/partition_lock.h"

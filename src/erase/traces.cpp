@@ -4,7 +4,7 @@
  * Raises. Locks: one cursor in each step, or rows of keys. Runs in backends.
  */
 #include "erase/erasure.h"
-#include "hotlist/journal.h"
+#include "hotlist/xact_notes.h"
 #include "log/push/dedup.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"

@@ -6,7 +6,7 @@
  */
 #include "hotlist/sweep.h"
 
-#include "server/attended.h"
+#include "server/keeper_presence.h"
 #include "server/settings.h"
 
 namespace queen

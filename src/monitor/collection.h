@@ -6,8 +6,8 @@
 #ifndef QUEEN_MONITOR_COLLECTION_H
 #define QUEEN_MONITOR_COLLECTION_H
 
-#include "log/names/priorities.h"
-#include "log/names/queues.h"
+#include "queue/priorities.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 
 namespace queen

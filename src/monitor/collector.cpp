@@ -9,7 +9,7 @@
 #include "monitor/ends_watch.h"
 #include "monitor/log_states.h"
 #include "monitor/side_counts.h"
-#include "monitor/snapshot.h"
+#include "monitor/published.h"
 #include "monitor/work_states.h"
 #include "server/relations.h"
 #include "server/settings.h"

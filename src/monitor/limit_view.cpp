@@ -3,8 +3,8 @@
  *
  * Raises. Locks: AccessShareLock on tables; the ledger's, briefly. Runs in backends; a standby's ledger is empty.
  */
-#include "admission/admission.h"
-#include "log/names/groups.h"
+#include "limits/admission.h"
+#include "log/catalog/groups.h"
 #include "server/result_rows.h"
 #include "workqueue/keys.h"
 #include "workqueue/message_rows.h"

@@ -8,8 +8,8 @@
  */
 #include "monitor/log_states.h"
 
-#include "log/names/groups.h"
-#include "log/names/push_feed.h"
+#include "log/catalog/groups.h"
+#include "log/catalog/push_feed.h"
 #include "log/segments/cursors.h"
 #include "log/segments/positions.h"
 #include "monitor/ends_watch.h"

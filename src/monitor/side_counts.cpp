@@ -5,8 +5,8 @@
  */
 #include "monitor/side_counts.h"
 
-#include "log/letters/dead_letters.h"
-#include "log/pending/timer_rows.h"
+#include "message/dead_letters.h"
+#include "timer_store/timer_rows.h"
 #include "server/relations.h"
 
 namespace queen

@@ -6,8 +6,8 @@
  *
  * Raises. Locks: those of snapshot.cpp and log/names/event_counts.cpp. Runs in backends, also on a standby.
  */
-#include "log/names/event_counts.h"
-#include "monitor/snapshot.h"
+#include "queue/event_counts.h"
+#include "monitor/published.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
 #include "server/settings.h"

@@ -7,8 +7,8 @@
  */
 #include "monitor/work_states.h"
 
-#include "state/drifted.h"
-#include "state/shard_rows.h"
+#include "workqueue/counts/repair_requests.h"
+#include "workqueue/counts/shard_rows.h"
 #include "workqueue/message_rows.h"
 
 namespace queen

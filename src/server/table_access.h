@@ -7,7 +7,7 @@
 #ifndef QUEEN_SERVER_TABLE_ACCESS_H
 #define QUEEN_SERVER_TABLE_ACCESS_H
 
-#include "server/added.h"
+#include "server/altered_tables.h"
 #include "server/index_scan.h"
 #include "server/pg.h"
 

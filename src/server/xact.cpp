@@ -10,7 +10,7 @@
  */
 #include "server/xact.h"
 
-#include "server/added.h"
+#include "server/altered_tables.h"
 
 namespace queen
 {

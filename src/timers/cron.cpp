@@ -4,9 +4,9 @@
  * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction; README.md describes the waits.
  * Runs in backends, list_crons also on a standby.
  */
-#include "log/names/quotas.h"
-#include "log/names/queues.h"
-#include "log/push/headers.h"
+#include "queue/quotas.h"
+#include "queue/queues.h"
+#include "message/headers.h"
 #include "log/push/push_message.h"
 #include "server/guards.h"
 #include "server/result_rows.h"

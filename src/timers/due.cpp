@@ -7,7 +7,7 @@
 
 #include "hotlist/pool.h"
 #include "server/containers.h"
-#include "timers/holds.h"
+#include "timers/locked_queues.h"
 #include "timers/timers.h"
 
 namespace queen

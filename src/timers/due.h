@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMERS_DUE_H
 #define QUEEN_TIMERS_DUE_H
 
-#include "log/pending/timer_rows.h"
+#include "timer_store/timer_rows.h"
 #include "server/pg.h"
 #include "server/xact.h"
 

@@ -5,7 +5,7 @@
  */
 #include "timers/failures.h"
 
-#include "log/letters/dead_letters.h"
+#include "message/dead_letters.h"
 #include "server/uuids.h"
 #include "timers/occurrences.h"
 

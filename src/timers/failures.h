@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMERS_FAILURES_H
 #define QUEEN_TIMERS_FAILURES_H
 
-#include "log/names/queues.h"
+#include "queue/queues.h"
 #include "timers/due.h"
 
 namespace queen

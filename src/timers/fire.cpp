@@ -8,8 +8,8 @@
 
 #include "hotlist/gates.h"
 #include "hotlist/pool.h"
-#include "log/names/queues.h"
-#include "log/pending/timer_wakeup.h"
+#include "queue/queues.h"
+#include "timer_store/timer_wakeup.h"
 #include "log/push/flush.h"
 #include "log/push/push_buffer.h"
 #include "server/containers.h"
@@ -20,7 +20,7 @@
 #include "timers/counts.h"
 #include "timers/due.h"
 #include "timers/failures.h"
-#include "timers/holds.h"
+#include "timers/locked_queues.h"
 #include "timers/occurrences.h"
 #include "workqueue/put.h"
 

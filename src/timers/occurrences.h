@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMERS_OCCURRENCES_H
 #define QUEEN_TIMERS_OCCURRENCES_H
 
-#include "log/pending/timer_rules.h"
+#include "timer_store/timer_rules.h"
 #include "timers/due.h"
 
 namespace queen

@@ -5,7 +5,7 @@
 #define QUEEN_TIMERS_RECURRENCE_H
 
 #include "core/cron.h"
-#include "log/pending/timer_rules.h"
+#include "timer_store/timer_rules.h"
 
 namespace queen
 {

@@ -3,9 +3,9 @@
  *
  * Raises. Locks: the timers' rows, to the end of the transaction; see README.md for who waits. Runs in backends.
  */
-#include "log/names/quotas.h"
-#include "log/push/headers.h"
-#include "log/push/push_later.h"
+#include "queue/quotas.h"
+#include "message/headers.h"
+#include "timer_store/delayed.h"
 #include "log/push/push_message.h"
 #include "server/guards.h"
 #include "server/result_rows.h"

@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMERS_TIMERS_H
 #define QUEEN_TIMERS_TIMERS_H
 
-#include "log/pending/timer_rows.h"
+#include "timer_store/timer_rows.h"
 #include "server/rights.h"
 
 namespace queen

@@ -3,8 +3,8 @@
  *
  * Raises. Locks: the rows that are deleted, without waiting. Runs in backends and workers.
  */
-#include "log/names/partitions.h"
-#include "log/names/queues.h"
+#include "log/catalog/partitions.h"
+#include "queue/queues.h"
 #include "log/push/dedup.h"
 #include "server/containers.h"
 #include "server/expired_rows.h"

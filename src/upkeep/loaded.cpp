@@ -7,13 +7,13 @@
  * Raises. Locks: queen.log_segments against appends, to the end of the transaction; keeps workers out to the end of the
  * session. Runs in backends.
  */
-#include "hotlist/journal.h"
-#include "log/names/push_feed.h"
-#include "log/pending/timer_wakeup.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/push_feed.h"
+#include "timer_store/timer_wakeup.h"
 #include "log/segments/tail_cache.h"
 #include "server/loading.h"
 #include "server/relations.h"
-#include "workqueue/claim_marks.h"
+#include "workqueue/scan_marks.h"
 
 namespace queen
 {

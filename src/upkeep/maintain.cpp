@@ -5,9 +5,9 @@
  */
 #include "upkeep/maintain.h"
 
-#include "log/letters/dead_letters.h"
-#include "log/names/partition_walk.h"
-#include "log/names/queues.h"
+#include "message/dead_letters.h"
+#include "log/catalog/partition_walk.h"
+#include "queue/queues.h"
 #include "log/push/dedup.h"
 #include "server/guards.h"
 #include "server/loading.h"
@@ -15,7 +15,7 @@
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
 #include "workqueue/cleaner.h"
-#include "workqueue/job_keys.h"
+#include "workqueue/dedup.h"
 
 namespace queen
 {

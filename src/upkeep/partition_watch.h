@@ -11,9 +11,9 @@
 #ifndef QUEEN_UPKEEP_PARTITION_WATCH_H
 #define QUEEN_UPKEEP_PARTITION_WATCH_H
 
-#include "log/names/partition_walk.h"
-#include "log/names/push_feed.h"
-#include "log/names/queues.h"
+#include "log/catalog/partition_walk.h"
+#include "log/catalog/push_feed.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 
 namespace queen

@@ -6,7 +6,7 @@
  */
 #include "upkeep/retention.h"
 
-#include "log/names/groups.h"
+#include "log/catalog/groups.h"
 #include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"

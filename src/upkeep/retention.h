@@ -4,8 +4,8 @@
 #ifndef QUEEN_UPKEEP_RETENTION_H
 #define QUEEN_UPKEEP_RETENTION_H
 
-#include "log/names/partitions.h"
-#include "log/names/queues.h"
+#include "log/catalog/partitions.h"
+#include "queue/queues.h"
 #include "server/pg.h"
 
 namespace queen

@@ -6,9 +6,9 @@
  */
 #include "upkeep/retired_groups.h"
 
-#include "hotlist/journal.h"
-#include "log/names/partition_walk.h"
-#include "log/names/queues.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/partition_walk.h"
+#include "queue/queues.h"
 #include "log/segments/cursors.h"
 #include "server/containers.h"
 

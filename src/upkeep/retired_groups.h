@@ -4,7 +4,7 @@
 #ifndef QUEEN_UPKEEP_RETIRED_GROUPS_H
 #define QUEEN_UPKEEP_RETIRED_GROUPS_H
 
-#include "log/names/groups.h"
+#include "log/catalog/groups.h"
 #include "server/pg.h"
 
 namespace queen

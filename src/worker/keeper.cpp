@@ -4,12 +4,12 @@
  * Raises in tasks. Locks: see the files that the tasks call. Runs in keepers.
  */
 #include "hotlist/sweep.h"
-#include "log/names/groups.h"
-#include "log/names/queues.h"
+#include "log/catalog/groups.h"
+#include "queue/queues.h"
 #include "log/pop/ring_floor.h"
 #include "monitor/collector.h"
 #include "server/settings.h"
-#include "state/drifted.h"
+#include "workqueue/counts/repair_requests.h"
 #include "timers/due.h"
 #include "timers/fire.h"
 #include "upkeep/maintain.h"

@@ -7,11 +7,11 @@
 #include "worker/loop.h"
 
 #include "hotlist/pool.h"
-#include "monitor/snapshot.h"
+#include "monitor/published.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/settings.h"
-#include "state/drifted.h"
+#include "workqueue/counts/repair_requests.h"
 
 namespace queen
 {

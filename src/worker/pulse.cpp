@@ -5,8 +5,8 @@
  */
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
-#include "log/names/notify.h"
-#include "log/pending/timer_wakeup.h"
+#include "queue/notify.h"
+#include "timer_store/timer_wakeup.h"
 #include "server/settings.h"
 #include "timers/fire.h"
 #include "worker/process.h"

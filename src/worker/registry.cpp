@@ -9,7 +9,7 @@
 #include <csignal>
 
 #include "hotlist/pool.h"
-#include "server/attended.h"
+#include "server/keeper_presence.h"
 #include "server/shared_memory.h"
 
 namespace queen

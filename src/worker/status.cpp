@@ -4,8 +4,8 @@
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
 #include "hotlist/pool.h"
-#include "log/names/quotas.h"
-#include "monitor/snapshot.h"
+#include "queue/quotas.h"
+#include "monitor/published.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/result_rows.h"

@@ -4,7 +4,7 @@
  * Raises. Locks: waits for the messages' rows, in the order of their ids, and holds them to the end of the transaction.
  * Runs in backends, at any isolation level.
  */
-#include "log/names/event_counts.h"
+#include "queue/event_counts.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"

@@ -5,9 +5,9 @@
  */
 #include "workqueue/bury.h"
 
-#include "log/letters/dead_letters.h"
-#include "log/names/event_counts.h"
-#include "workqueue/job_keys.h"
+#include "message/dead_letters.h"
+#include "queue/event_counts.h"
+#include "workqueue/dedup.h"
 
 namespace queen
 {

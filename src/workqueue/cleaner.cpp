@@ -5,9 +5,9 @@
  */
 #include "workqueue/cleaner.h"
 
-#include "log/names/event_counts.h"
-#include "log/names/queues.h"
-#include "state/shard_rows.h"
+#include "queue/event_counts.h"
+#include "queue/queues.h"
+#include "workqueue/counts/shard_rows.h"
 #include "workqueue/message_rows.h"
 
 namespace queen

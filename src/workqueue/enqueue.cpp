@@ -3,16 +3,16 @@
  *
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
-#include "log/names/quotas.h"
-#include "log/push/headers.h"
-#include "log/push/push_later.h"
+#include "queue/quotas.h"
+#include "message/headers.h"
+#include "timer_store/delayed.h"
 #include "message/arguments.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
-#include "workqueue/job_keys.h"
+#include "workqueue/dedup.h"
 #include "workqueue/keys.h"
 
 namespace queen

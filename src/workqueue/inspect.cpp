@@ -3,7 +3,7 @@
  *
  * Raises. Locks: only tables. Runs in backends, also on a standby.
  */
-#include "log/names/queues.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/result_rows.h"
 #include "server/rights.h"

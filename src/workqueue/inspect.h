@@ -5,7 +5,7 @@
 #define QUEEN_WORKQUEUE_INSPECT_H
 
 #include "core/types.h"
-#include "log/names/queues.h"
+#include "queue/queues.h"
 
 namespace queen
 {

@@ -5,8 +5,8 @@
  */
 #include "workqueue/message_rows.h"
 
-#include "state/rollup.h"
-#include "state/spread.h"
+#include "workqueue/counts/rollup.h"
+#include "workqueue/counts/shard_choice.h"
 
 namespace queen
 {

@@ -7,12 +7,12 @@
 #define QUEEN_WORKQUEUE_MESSAGE_ROWS_H
 
 #include "core/types.h"
-#include "log/names/priorities.h"
+#include "queue/priorities.h"
 #include "server/pg.h"
 #include "server/relations.h"
 #include "server/table_access.h"
-#include "workqueue/claim_marks.h"
-#include "admission/admission.h"
+#include "workqueue/scan_marks.h"
+#include "limits/admission.h"
 
 namespace queen
 {

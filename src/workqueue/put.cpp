@@ -6,11 +6,11 @@
  */
 #include "workqueue/put.h"
 
-#include "log/names/event_counts.h"
-#include "log/names/log_lock.h"
-#include "log/names/node.h"
+#include "queue/event_counts.h"
+#include "queue/drop_lock.h"
+#include "queue/node.h"
 #include "server/kept_array.h"
-#include "state/spread.h"
+#include "workqueue/counts/shard_choice.h"
 #include "workqueue/keys.h"
 
 namespace queen

@@ -4,7 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_PUT_H
 #define QUEEN_WORKQUEUE_PUT_H
 
-#include "log/names/queues.h"
+#include "queue/queues.h"
 #include "server/xact.h"
 #include "workqueue/message_rows.h"
 

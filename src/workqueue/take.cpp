@@ -5,13 +5,13 @@
  */
 #include "workqueue/take.h"
 
-#include "log/names/event_counts.h"
-#include "log/pop/failed_deliveries.h"
+#include "queue/event_counts.h"
+#include "message/failed_deliveries.h"
 #include "server/result_rows.h"
-#include "state/spread.h"
+#include "workqueue/counts/shard_choice.h"
 #include "workqueue/bury.h"
 #include "workqueue/receipts.h"
-#include "workqueue/turns.h"
+#include "workqueue/key_rotation.h"
 
 namespace queen
 {

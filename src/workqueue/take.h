@@ -4,7 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_TAKE_H
 #define QUEEN_WORKQUEUE_TAKE_H
 
-#include "log/names/queues.h"
+#include "queue/queues.h"
 #include "workqueue/message_rows.h"
 
 namespace queen

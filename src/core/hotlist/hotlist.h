@@ -9,8 +9,8 @@
  * The tables are authoritative. Listing a partition that has no work is harmless. Missing one that has work, while the
  * ring owes no walk, is a bug.
  */
-#ifndef QUEEN_CORE_HOTLIST_H
-#define QUEEN_CORE_HOTLIST_H
+#ifndef QUEEN_CORE_HOTLIST_HOTLIST_H
+#define QUEEN_CORE_HOTLIST_HOTLIST_H
 
 #include <cstddef>
 #include <cstdint>

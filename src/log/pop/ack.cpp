@@ -5,8 +5,8 @@
  */
 #include "log/pop/ack.h"
 
-#include "log/names/event_counts.h"
-#include "log/names/queues.h"
+#include "queue/event_counts.h"
+#include "queue/queues.h"
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
 #include "server/containers.h"

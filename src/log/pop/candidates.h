@@ -6,7 +6,7 @@
 #ifndef QUEEN_LOG_POP_CANDIDATES_H
 #define QUEEN_LOG_POP_CANDIDATES_H
 
-#include "log/names/partitions.h"
+#include "log/catalog/partitions.h"
 #include "log/pop/claim.h"
 
 namespace queen

@@ -6,10 +6,10 @@
 #include "log/pop/claim.h"
 
 #include "log/pop/dead_letter.h"
-#include "log/names/event_counts.h"
-#include "log/names/known_partitions.h"
-#include "log/names/node.h"
-#include "log/pop/failed_deliveries.h"
+#include "queue/event_counts.h"
+#include "log/catalog/partition_cache.h"
+#include "queue/node.h"
+#include "message/failed_deliveries.h"
 #include "server/settings.h"
 #include "server/uuids.h"
 

@@ -1,6 +1,6 @@
 #include "log/pop/dead_letter.h"
 
-#include "log/letters/dead_letters.h"
+#include "message/dead_letters.h"
 #include "log/push/dedup.h"
 #include "log/segments/messages.h"
 

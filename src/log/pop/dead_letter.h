@@ -1,7 +1,7 @@
 #ifndef QUEEN_LOG_POP_DEAD_LETTER_H
 #define QUEEN_LOG_POP_DEAD_LETTER_H
 
-#include "log/names/queues.h"
+#include "queue/queues.h"
 #include "log/segments/log_reader.h"
 
 namespace queen

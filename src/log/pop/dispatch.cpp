@@ -7,11 +7,11 @@
 
 #include "hotlist/notify_queue.h"
 #include "hotlist/sweep.h"
-#include "log/names/notify.h"
+#include "queue/notify.h"
 #include "log/pop/candidates.h"
 #include "log/pop/recent_pushes.h"
 #include "log/pop/ring_walk.h"
-#include "server/attended.h"
+#include "server/keeper_presence.h"
 #include "server/settings.h"
 
 namespace queen

@@ -4,7 +4,7 @@
 #ifndef QUEEN_LOG_POP_DISPATCH_H
 #define QUEEN_LOG_POP_DISPATCH_H
 
-#include "hotlist/journal.h"
+#include "hotlist/xact_notes.h"
 #include "log/pop/claim.h"
 
 namespace queen

@@ -3,7 +3,7 @@
  *
  * Raises. Locks: those of the tables and of the hot-list's pool.
  */
-#include "log/names/partitions.h"
+#include "log/catalog/partitions.h"
 #include "log/pop/ring_walk.h"
 #include "server/errors.h"
 #include "server/guards.h"

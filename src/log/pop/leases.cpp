@@ -5,7 +5,7 @@
  */
 #include "log/pop/leases.h"
 
-#include "hotlist/journal.h"
+#include "hotlist/xact_notes.h"
 #include "server/errors.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"

@@ -4,9 +4,9 @@
  * Raises. Locks: the cursor row of the lease. Runs in backends, in every isolation level.
  */
 #include "log/pop/dead_letter.h"
-#include "log/names/event_counts.h"
-#include "log/names/partitions.h"
-#include "log/names/queues.h"
+#include "queue/event_counts.h"
+#include "log/catalog/partitions.h"
+#include "queue/queues.h"
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/starts.h"

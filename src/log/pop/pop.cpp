@@ -4,7 +4,7 @@
  * Raises. Locks: cursor rows, without waiting (pop); none (peek). pop runs in backends, peek on a standby too.
  */
 #include "log/pop/dispatch.h"
-#include "log/pop/look.h"
+#include "log/pop/consumer.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"

@@ -5,7 +5,7 @@
  */
 #include "log/pop/recent_pushes.h"
 
-#include "log/names/partitions.h"
+#include "log/catalog/partitions.h"
 #include "log/segments/segment_rows.h"
 
 namespace queen

@@ -4,8 +4,8 @@
 #ifndef QUEEN_LOG_POP_RECENT_PUSHES_H
 #define QUEEN_LOG_POP_RECENT_PUSHES_H
 
-#include "hotlist/journal.h"
-#include "log/names/queues.h"
+#include "hotlist/xact_notes.h"
+#include "queue/queues.h"
 
 namespace queen
 {

@@ -10,7 +10,7 @@
 #include "log/pop/ring_walk.h"
 
 #include "hotlist/sweep.h"
-#include "log/names/partitions.h"
+#include "log/catalog/partitions.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"

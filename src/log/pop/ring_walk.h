@@ -4,9 +4,9 @@
 #ifndef QUEEN_LOG_POP_RING_WALK_H
 #define QUEEN_LOG_POP_RING_WALK_H
 
-#include "hotlist/journal.h"
-#include "log/names/groups.h"
-#include "log/names/queues.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/groups.h"
+#include "queue/queues.h"
 #include "server/pg.h"
 
 namespace queen

@@ -5,7 +5,7 @@
 #ifndef QUEEN_LOG_PUSH_APPEND_H
 #define QUEEN_LOG_PUSH_APPEND_H
 
-#include "log/names/queues.h"
+#include "queue/queues.h"
 #include "log/push/targets.h"
 #include "server/pg.h"
 #include "server/table_access.h"

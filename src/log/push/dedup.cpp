@@ -7,8 +7,8 @@
 #include "log/push/dedup.h"
 
 #include "core/key_hash.h"
-#include "log/names/partitions.h"
-#include "log/names/queues.h"
+#include "log/catalog/partitions.h"
+#include "queue/queues.h"
 #include "server/relations.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"

@@ -7,7 +7,7 @@
  */
 #include "log/push/flush.h"
 
-#include "log/names/node.h"
+#include "queue/node.h"
 #include "log/push/key_phase.h"
 #include "log/push/push_buffer.h"
 #include "log/push/pushed_partitions.h"

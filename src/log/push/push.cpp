@@ -5,10 +5,10 @@
  * Runs in backends.
  */
 #include "core/key_hash.h"
-#include "log/names/quotas.h"
+#include "queue/quotas.h"
 #include "log/push/dedup.h"
-#include "log/push/headers.h"
-#include "log/push/push_later.h"
+#include "message/headers.h"
+#include "timer_store/delayed.h"
 #include "log/push/push_message.h"
 #include "server/errors.h"
 #include "server/guards.h"

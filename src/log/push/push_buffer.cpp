@@ -5,7 +5,7 @@
  */
 #include "log/push/push_buffer.h"
 
-#include "log/names/node.h"
+#include "queue/node.h"
 #include "server/containers.h"
 #include "server/settings.h"
 

@@ -8,7 +8,7 @@
 
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
-#include "log/names/push_feed.h"
+#include "log/catalog/push_feed.h"
 #include "server/kept_array.h"
 
 namespace queen

@@ -5,7 +5,7 @@
  */
 #include "log/push/segment_builder.h"
 
-#include "log/names/event_counts.h"
+#include "queue/event_counts.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
 

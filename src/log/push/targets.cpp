@@ -6,9 +6,9 @@
  */
 #include "log/push/targets.h"
 
-#include "log/names/notify.h"
-#include "log/names/partitions.h"
-#include "log/names/queues.h"
+#include "queue/notify.h"
+#include "log/catalog/partitions.h"
+#include "queue/queues.h"
 #include "log/segments/starts.h"
 #include "server/relations.h"
 

@@ -5,8 +5,8 @@
  */
 #include "log/segments/cursors.h"
 
-#include "log/pop/failed_deliveries.h"
-#include "log/names/push_feed.h"
+#include "message/failed_deliveries.h"
+#include "log/catalog/push_feed.h"
 #include "server/uuids.h"
 
 namespace queen

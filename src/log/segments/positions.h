@@ -7,7 +7,7 @@
 #ifndef QUEEN_LOG_SEGMENTS_POSITIONS_H
 #define QUEEN_LOG_SEGMENTS_POSITIONS_H
 
-#include "log/names/groups.h"
+#include "log/catalog/groups.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "server/pg.h"

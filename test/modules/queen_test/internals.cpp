@@ -6,8 +6,8 @@
  */
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
-#include "log/names/notify.h"
-#include "log/names/push_feed.h"
+#include "queue/notify.h"
+#include "log/catalog/push_feed.h"
 #include "log/pop/ring_floor.h"
 #include "log/pop/ring_walk.h"
 #include "log/segments/partition_lock.h"
@@ -122,7 +122,7 @@ queen_option_rows(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 #define OPTION(name, kind, type, initial, least, most, storage, meaning) \
 	put_row(fcinfo, {#name, #kind, #type, least, most, meaning});
-#include "log/names/queue_options.inc"
+#include "queue/queue_options.inc"
 #undef OPTION
 	return (Datum) 0;
 }

@@ -1,0 +1,153 @@
+/*
+ * group_creator.cpp: creating a group in a background worker. See group_creator.h.
+ *
+ * Raises when the session is cancelled. Locks: the group's name while the worker runs. The worker locks what a
+ * subscription does, and waits a second at most. Runs in backends and in that worker.
+ */
+#include "log/catalog/group_creator.h"
+
+#include "log/catalog/groups.h"
+#include "server/locks.h"
+
+/* The function that the postmaster starts the worker with. */
+extern "C"
+{
+extern PGDLLEXPORT void queen_group_main(Datum arg);
+}
+
+namespace queen
+{
+
+namespace
+{
+
+/* Passed in bgw_extra. A group with a longer name is created without a worker. */
+struct Request
+{
+	int64 queue_id;
+	Oid database;
+	uint8 size;
+	char name[BGW_EXTRALEN - sizeof(int64) - sizeof(Oid) - sizeof(uint8)];
+};
+static_assert(sizeof(Request) == BGW_EXTRALEN);
+
+/* Override the settings of the database and the role, like the workers of src/worker. */
+void
+pin_settings()
+{
+	const auto pin = [](const char *name, const char *value) {
+		SetConfigOption(name, value, PGC_SUSET, PGC_S_OVERRIDE);
+	};
+
+	pin("search_path", "pg_catalog, pg_temp");
+	pin("default_transaction_isolation", "read committed");
+	pin("default_transaction_read_only", "off");
+	/* the requester's later commit flushes this one too */
+	pin("synchronous_commit", "off");
+	/* the requester may have locked the table, and is waiting for this process to exit */
+	pin("lock_timeout", "1s");
+}
+
+void
+create(const Request *request)
+{
+	QueueTable queues;
+	QueueRow queue;
+	GroupRow group;
+
+	/* the extension or the queue may not be committed yet */
+	if (!OidIsValid(get_extension_oid("queen", true)))
+		return;
+	queue_table_open(&queues, AccessShareLock);
+	if (queue_find_by_id(&queues, request->queue_id, &queue))
+		(void) group_find_or_subscribe(&queue.tenant, request->queue_id, {request->name, request->size}, &group);
+	queue_table_close(&queues);
+}
+
+/* Start the worker and wait for it to exit. If no slot is free, the caller's transaction creates the group. */
+void
+run_worker(const Request *request)
+{
+	BackgroundWorkerHandle *handle;
+	BackgroundWorker worker = {};
+
+	strlcpy(worker.bgw_name, "queen: new consumer group", sizeof(worker.bgw_name));
+	strlcpy(worker.bgw_type, "queen group", sizeof(worker.bgw_type));
+	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
+	strlcpy(worker.bgw_function_name, "queen_group_main", sizeof(worker.bgw_function_name));
+	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
+	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
+	worker.bgw_restart_time = BGW_NEVER_RESTART;
+	worker.bgw_notify_pid = MyProcPid;
+	memcpy(worker.bgw_extra, request, sizeof(*request));
+	if (RegisterDynamicBackgroundWorker(&worker, &handle))
+		(void) WaitForBackgroundWorkerShutdown(handle);
+	else
+		ereport(
+			WARNING,
+			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+			 errmsg("no background worker is free to create consumer group \"%.*s\"", (int) request->size,
+					request->name),
+			 errdetail("This transaction creates it: other consumers of the group wait for its end, and if it rolls "
+					   "back, the group does not exist and the failure is not counted."),
+			 errhint("Increase \"max_worker_processes\", or call queen.subscribe() before the first queen.pop().")));
+}
+
+LOCKTAG
+create_lock(const QueueRow *queue, Name name)
+{
+	const uint32 hash = hash_bytes((const unsigned char *) name.data, name.size);
+
+	return lock_tag(LockClass::create_group, (uint64) queue->queue_id << 32 | hash);
+}
+
+} // namespace
+
+void
+group_create_in_worker(const QueueRow *queue, Name name)
+{
+	const LOCKTAG tag = create_lock(queue, name);
+	Request request = {};
+	GroupRow group;
+
+	if (name.size > (int) sizeof(request.name))
+		return;
+	request.queue_id = queue->queue_id;
+	request.database = MyDatabaseId;
+	request.size = (uint8) name.size;
+	memcpy(request.name, name.data, (Size) name.size);
+	/* concurrent first pops need only one worker */
+	lock_wait(tag, ExclusiveLock);
+	if (!group_find(queue->queue_id, name, &group))
+		run_worker(&request);
+	lock_release(tag, ExclusiveLock);
+}
+
+void
+group_await_creation(const QueueRow *queue, Name name)
+{
+	const LOCKTAG tag = create_lock(queue, name);
+
+	lock_wait(tag, ShareLock);
+	lock_release(tag, ShareLock);
+}
+
+} // namespace queen
+
+void
+queen_group_main(Datum arg)
+{
+	using namespace queen;
+	Request request;
+
+	memcpy(&request, MyBgworkerEntry->bgw_extra, sizeof(request));
+	pqsignal(SIGTERM, die);
+	BackgroundWorkerUnblockSignals();
+	BackgroundWorkerInitializeConnectionByOid(request.database, InvalidOid, 0);
+	pin_settings();
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+	create(&request);
+	CommitTransactionCommand();
+	proc_exit(0);
+}

@@ -1,0 +1,161 @@
+/*
+ * partitions.cpp: rows of queen.log_partitions. See partitions.h.
+ *
+ * Raises. Locks, to the end of the transaction: the table, and a new row's unique key. Runs in backends and workers.
+ */
+#include "log/catalog/partitions.h"
+
+#include "hotlist/xact_notes.h"
+#include "queue/find_or_create.h"
+#include "queue/quotas.h"
+
+namespace queen
+{
+
+/* Columns of queen.log_partitions, from 0. */
+enum PartitionColumn : int
+{
+	col_partition_id,
+	col_log_id,
+	col_name,
+	col_created_at,
+	partition_cols,
+};
+
+void
+partition_table_open(PartitionTable *partitions, LOCKMODE mode)
+{
+	partitions->table = open_table(Table::log_partitions, mode);
+	partitions->by_name = open_index(partitions->table, {col_log_id + 1, col_name + 1}, mode);
+	partitions->by_log = open_index(partitions->table, {col_log_id + 1, col_partition_id + 1}, mode, false);
+	partitions->by_id = open_index(partitions->table, {col_partition_id + 1}, mode);
+}
+
+void
+partition_table_close(PartitionTable *partitions)
+{
+	index_close(partitions->by_id, NoLock);
+	index_close(partitions->by_log, NoLock);
+	index_close(partitions->by_name, NoLock);
+	table_close(partitions->table, NoLock);
+}
+
+static void
+row_from_slot(TupleTableSlot *slot, PartitionRow *row)
+{
+	slot_getallattrs(slot);
+	row->partition_id = DatumGetInt64(slot->tts_values[col_partition_id]);
+	row->name = TextDatumGetCString(slot->tts_values[col_name]);
+	row->log_id = DatumGetInt64(slot->tts_values[col_log_id]);
+	row->created_at = DatumGetTimestampTz(slot->tts_values[col_created_at]);
+	row->own = row_is_own(slot);
+}
+
+bool
+partition_find(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row)
+{
+	return find_row(partitions->table, partitions->by_name, {log_id, name},
+					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
+}
+
+bool
+partition_find_by_id(PartitionTable *partitions, int64 partition_id, PartitionRow *row)
+{
+	return find_row(partitions->table, partitions->by_id, {partition_id},
+					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
+}
+
+static bool
+insert_partition(PartitionTable *partitions, int64 log_id, Name name)
+{
+	Datum values[partition_cols] = {};
+	bool nulls[partition_cols] = {};
+	bool inserted;
+
+	values[col_partition_id] = Int64GetDatum(next_id(Sequence::partition_ids));
+	values[col_log_id] = Int64GetDatum(log_id);
+	values[col_name] = name_datum(name);
+	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
+	/* if another transaction was first, the caller finds its row */
+	inserted = insert_row_unless_exists(partitions->table, partition_cols, values, nulls);
+	journal_tell_all(gate_key(News::new_partition, own_tables(), log_id));
+	return inserted;
+}
+
+bool
+partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row)
+{
+	bool inserted = false;
+
+	while (!partition_find(partitions, log_id, name, row))
+		if (look_for_creation(partitions->table, partitions->by_name, log_id, name, true, "partition") ==
+			Creation::absent)
+		{
+			check_partition_limit(tenant);
+			inserted = insert_partition(partitions, log_id, name);
+		}
+	return inserted;
+}
+
+int
+partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last, Snapshot snapshot, PartitionRow *rows,
+			   int count)
+{
+	IndexScan scan;
+	int found = 0;
+
+	index_scan_open(&scan, partitions->table, partitions->by_log, snapshot);
+	index_scan_start(&scan, {log_id, {key_from, first}, {key_up_to, last}});
+	while (found < count && index_scan_next(&scan))
+		row_from_slot(scan.slot, &rows[found++]);
+	index_scan_close(&scan);
+	return found;
+}
+
+int64
+partition_count(PartitionTable *partitions, int64 log_id)
+{
+	return index_count_rows(partitions->table, partitions->by_log, {log_id});
+}
+
+bool
+partition_id_range(PartitionTable *partitions, int64 log_id, Snapshot snapshot, int64 *least, int64 *greatest)
+{
+	IndexScan scan;
+	bool found;
+
+	index_scan_open(&scan, partitions->table, partitions->by_log, snapshot);
+	found = index_scan_first(&scan, {log_id});
+	if (found)
+	{
+		*least = *greatest = slot_int8(scan.slot, col_partition_id);
+		index_scan_start(&scan);
+		if (index_scan_next(&scan, BackwardScanDirection))
+			*greatest = slot_int8(scan.slot, col_partition_id);
+	}
+	index_scan_close(&scan);
+	return found;
+}
+
+void
+partition_delete(int64 partition_id)
+{
+	PartitionTable partitions;
+	IndexScan scan;
+
+	partition_table_open(&partitions, RowExclusiveLock);
+	index_scan_open(&scan, partitions.table, partitions.by_id);
+	if (index_scan_first(&scan, {partition_id}))
+	{
+		ItemPointerData tid = scan.slot->tts_tid;
+		Relation queues = open_table(Table::queues, AccessShareLock);
+
+		invalidate_names(queues);
+		table_close(queues, NoLock);
+		delete_row(partitions.table, &tid);
+	}
+	index_scan_close(&scan);
+	partition_table_close(&partitions);
+}
+
+} // namespace queen

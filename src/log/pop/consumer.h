@@ -1,0 +1,82 @@
+/*
+ * consumer.h: finding a consumer's queue and group, testing for work without taking it, and choosing what to wait for.
+ *
+ * Raises. Locks: those of the tables, and of subscribing a group (groups.h).
+ */
+#ifndef QUEEN_LOG_POP_CONSUMER_H
+#define QUEEN_LOG_POP_CONSUMER_H
+
+#include "hotlist/xact_notes.h"
+#include "hotlist/waiting.h"
+#include "log/catalog/groups.h"
+#include "queue/queues.h"
+#include "log/pop/claim.h"
+
+namespace queen
+{
+
+/* The names that a consumer gave. */
+struct Consumer
+{
+	Name queue;
+	Name group;
+	const Name *partition; /* the only one, or null */
+	bool takes;			   /* it pops: a missing group is subscribed, and a work queue is an error */
+};
+
+enum class ConsumerFind
+{
+	no_queue,
+	running, /* another transaction subscribes the group */
+	there,
+	/* only without Consumer.takes: */
+	no_group,	/* group says what a first pop would subscribe */
+	work_queue, /* without groups */
+};
+
+/* What a consumer found, and what it waits for. */
+struct ConsumerPlace
+{
+	ConsumerFind find;
+	QueueRow queue;		 /* unless there is none */
+	GroupRow group;		 /* if it is there */
+	Admission admission; /* the same */
+	bool at_limit;
+	bool has_ring;
+	ServedRing ring;
+	WaitFor wait_for;
+};
+
+/* Find the queue and group, and check their limits. */
+void consumer_find(const Consumer *consumer, ConsumerPlace *place);
+
+/*
+ * Find the queue and group, and register for their news. After each new registration they are looked up again, so that
+ * no change is missed. A paused consumer waits for the queue's events only.
+ */
+void consumer_enter(const Consumer *consumer, ConsumerPlace *place);
+
+inline bool
+consumer_may_take(const ConsumerPlace *place)
+{
+	return place->find != ConsumerFind::no_queue && place->find != ConsumerFind::running && !place->queue.paused &&
+		   !place->group.paused && !place->at_limit;
+}
+
+/* When a waiting consumer must look again even without news: to keep its group from expiring, or for a limit. */
+inline core::hotlist::Micros
+consumer_look_due(const ConsumerPlace *place)
+{
+	const core::hotlist::Micros due =
+		place->group.expires > 0 ? hotlist_now() + USECS_PER_MINUTE : core::hotlist::never;
+	const core::hotlist::Micros retry = place->at_limit ? hotlist_time(admission_retry_at(&place->admission)) : due;
+
+	return Min(due, retry);
+}
+
+/* Test for work, given consumer_may_take. Walks if the ring owes a walk. */
+WaitLook consumer_look(const Consumer *consumer, const ConsumerPlace *place);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,304 @@
+/*
+ * failed_deliveries.cpp: deliveries whose transaction rolled back. See failed_deliveries.h.
+ *
+ * Raises for memory only, and never in a transaction callback. Locks: the spinlock of one cache set, briefly.
+ */
+#include "message/failed_deliveries.h"
+
+#include <atomic>
+
+#include "server/errors.h"
+#include "server/kept_array.h"
+#include "server/result_rows.h"
+#include "server/shared_cache.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Of a cursor: partition and group. Of a work queue's message: its order and its negated log id. */
+using Key = CacheKey;
+
+/* 8,192 places in some 500 kB */
+using Failures = SharedCache<FailedHead, 1024, 8>;
+
+constinit std::atomic<uint64> *lost = nullptr; /* failures that found no place */
+
+/* A delivery of this transaction. */
+struct Note
+{
+	Key key;
+	SubTransactionId sub;
+	int64 head;
+	int64 delivered_to; /* below head: none */
+	int64 delay;		/* from its rollback to the next one */
+	int32 counted;		/* failures of head that the cache has counted so far */
+	int32 written;		/* of these, the ones that this claim wrote into the cursor */
+	bool reserved;
+	bool spare; /* it gets no entry if it rolls back */
+};
+
+/* How many work queue messages one rollback may add, so that a large batch does not evict everything else. */
+constexpr uint32 most_messages = 1000;
+
+constexpr uint32 kept_notes = 64;
+constinit KeptArray<Note, kept_notes> notes = {};
+constinit bool excused = false;	   /* what is rolled back is no message's fault */
+constinit uint32 burials = 0;	   /* among the notes */
+constinit uint32 new_messages = 0; /* the same: of work queues, with nothing counted, and not spare */
+
+/* Entries that are of no use any more, because their message has expired say, are only ever freed by eviction. */
+int64
+worth(const FailedHead &place)
+{
+	return place.reserved > 0 ? PG_INT64_MAX : place.aborted;
+}
+
+void
+release(Failures::Entry &entry, bool reserved)
+{
+	if (reserved && entry.value.reserved > 0)
+		entry.value.reserved--;
+	if (entry.value.reserved == 0 && entry.value.aborted == 0)
+		entry = {};
+}
+
+/* Groups have no negative ids. */
+bool
+is_of_message(const Key *key)
+{
+	return key->sub_id < 0;
+}
+
+bool
+is_burial(const Note *note)
+{
+	return note->delivered_to < note->head;
+}
+
+bool
+is_new_message(const Note *note)
+{
+	return is_of_message(&note->key) && !note->reserved && !note->spare;
+}
+
+/* Count a failure. Notes are rolled back newest first, so the entry ends up with the head of the oldest. */
+void
+roll_back(const Note *note)
+{
+	const bool delivered = !is_burial(note) && !excused;
+	const int32 aborted = note->counted < PG_INT32_MAX ? note->counted + delivered : PG_INT32_MAX;
+	const TimestampTz not_before = GetCurrentTimestamp() + note->delay;
+	const auto record = [&](Failures::Entry &entry, uint64 = 0) {
+		FailedHead *place = &entry.value;
+
+		/* a later savepoint may have counted another head, or a seek forgotten this one */
+		if (place->head != note->head || place->aborted < note->counted)
+			place->aborted = note->counted;
+		place->head = note->head;
+		if (delivered)
+		{
+			place->aborted += place->aborted < PG_INT32_MAX;
+			place->delivered_to = Max(place->delivered_to, note->delivered_to);
+			place->not_before = not_before;
+		}
+		release(entry, note->reserved);
+	};
+
+	if (!note->spare && aborted == 0)
+		Failures::find(note->key, record);
+	else if (note->spare || (!Failures::insert(note->key, worth, aborted, record) && delivered))
+		lost->fetch_add(1, std::memory_order_relaxed);
+}
+
+/* After a commit, deduct the failures that are now in the row. */
+void
+settle(const Note *note)
+{
+	if (note->reserved)
+		Failures::find(note->key, [&](Failures::Entry &entry) {
+			if (entry.value.head == note->head)
+				entry.value.aborted = Max(entry.value.aborted - note->written, 0);
+			release(entry, true);
+		});
+}
+
+void
+ended(bool committed)
+{
+	while (notes.count > 0)
+	{
+		const Note *note = &notes.items[--notes.count];
+
+		if (committed)
+			settle(note);
+		else
+			roll_back(note);
+	}
+	burials = 0;
+	new_messages = 0;
+	excused = false;
+	kept_array_clear(&notes);
+}
+
+void
+sub_aborted(SubTransactionId self)
+{
+	while (const Note *note = kept_array_take(&notes, self))
+	{
+		burials -= is_burial(note);
+		new_messages -= is_new_message(note);
+		roll_back(note);
+	}
+	excused = false;
+}
+
+/* This transaction's last claim of the cursor, or null. */
+const Note *
+last_note(const Key *key)
+{
+	for (uint32 i = notes.count; i > 0; i--)
+		if (notes.items[i - 1].key == *key)
+			return &notes.items[i - 1];
+	return nullptr;
+}
+
+} // namespace
+
+const TransactionParticipant failed_delivery_participant = {
+	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
+
+void
+failed_delivery_init()
+{
+	static constinit const SharedPart part = {"queen lost failures", sizeof(*lost), nullptr, attach_to<lost>};
+
+	shared_memory_join(&part);
+	Failures::init("queen aborted deliveries");
+}
+
+/* Count the failures of a head, except those that this transaction has already written into the row (own). */
+int32
+find_aborted(const Key *key, int64 head, bool own, FailedHead *found)
+{
+	const Note *last;
+
+	*found = {};
+	Failures::find(*key, [&](const Failures::Entry &entry) {
+		if (entry.value.head == head)
+			*found = entry.value;
+	});
+	last = own && found->aborted > 0 ? last_note(key) : nullptr;
+	return last != nullptr && last->head == head ? Max(found->aborted - last->counted, 0) : found->aborted;
+}
+
+void
+failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
+{
+	Failures::each(tables, [&](const Key &key, const FailedHead &place) {
+		if (place.aborted > 0 && !is_of_message(&key))
+			fn(key.id, key.sub_id, place.head, arg);
+	});
+}
+
+bool
+failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id)
+{
+	const Key key = {tables, partition_id, group_id};
+	const Note *last = burials > 0 ? last_note(&key) : nullptr;
+
+	return last != nullptr && is_burial(last);
+}
+
+static void
+note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int64 delay)
+{
+	Note note = {key, GetCurrentSubTransactionId(), head, delivered_to, delay, written, written, false, false};
+
+	if (!Failures::exists())
+		return;
+	kept_array_reserve(&notes, 1);
+	Failures::find(key, [&](Failures::Entry &entry) {
+		note.reserved = entry.value.reserved < PG_UINT16_MAX;
+		entry.value.reserved += note.reserved;
+		if (entry.value.head == head)
+			note.counted = Max(note.counted, entry.value.aborted);
+	});
+	note.spare = is_new_message(&note) && new_messages == most_messages;
+	new_messages += is_new_message(&note);
+	burials += is_burial(&note);
+	notes.items[notes.count++] = note;
+}
+
+void
+failed_delivery_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
+					 int64 delay)
+{
+	note_delivery({tables, partition_id, group_id}, head, delivered_to, written, delay);
+}
+
+static Key
+key_of_message(Oid tables, int64 log_id, int64 order)
+{
+	return {tables, order, -log_id};
+}
+
+int32
+failed_delivery_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before)
+{
+	const Key key = key_of_message(tables, log_id, order);
+	FailedHead place;
+	const int32 aborted = find_aborted(&key, 0, own, &place);
+
+	*not_before = place.not_before;
+	return aborted;
+}
+
+void
+failed_delivery_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay)
+{
+	note_delivery(key_of_message(tables, log_id, order), 0, delivered ? 0 : -1, written, delay);
+}
+
+void
+failed_delivery_excuse()
+{
+	excused = true;
+}
+
+bool
+failed_delivery_message_buried()
+{
+	for (uint32 i = burials > 0 ? notes.count : 0; i > 0; i--)
+		if (is_of_message(&notes.items[i - 1].key) && is_burial(&notes.items[i - 1]))
+			return true;
+	return false;
+}
+
+void
+failed_delivery_forget(Oid tables, int64 partition_id, int64 group_id)
+{
+	Failures::find({tables, partition_id, group_id}, [](Failures::Entry &entry) {
+		entry.value.aborted = 0;
+		release(entry, false);
+	});
+}
+
+QUEEN_FUNCTION(queen_stat_aborted)
+
+/* queen.stat_aborted() returns record; null without shared memory */
+Datum
+queen_stat_aborted(PG_FUNCTION_ARGS)
+{
+	int64 used = 0;
+	int64 evicted = 0;
+
+	if (!Failures::exists())
+		PG_RETURN_NULL();
+	Failures::count(&used, &evicted);
+	return make_row(fcinfo, {count_cell(Failures::capacity), used, evicted, count_cell(lost->load())});
+}
+
+} // namespace queen

@@ -1,0 +1,66 @@
+/*
+ * failed_deliveries.h: deliveries whose transaction rolled back: how many, and when the next may be. A rollback leaves
+ * no trace in the cursor, so shared memory counts it until the next claim has written it there and committed.
+ *
+ * The cache has a fixed size, needs preloading, and is empty after a crash. A failure that gets no entry is not
+ * counted, which allows one delivery too many; pg_stat_queen_aborted shows how often. README.md has the rules of
+ * eviction.
+ */
+#ifndef QUEEN_MESSAGE_FAILED_DELIVERIES_H
+#define QUEEN_MESSAGE_FAILED_DELIVERIES_H
+
+#include "server/shared_cache.h"
+#include "server/pg.h"
+#include "server/xact.h"
+
+namespace queen
+{
+
+extern const TransactionParticipant failed_delivery_participant;
+
+void failed_delivery_init();
+
+/* Call fn for each cursor of these tables with a head whose delivery has rolled back. No lock is held meanwhile. */
+void failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg);
+
+/*
+ * Did this transaction's last claim of the cursor bury a message because of failures counted here? Then it must deliver
+ * no more: another failure would roll the burial back, and so on forever.
+ */
+bool failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id);
+
+/*
+ * Note that this transaction wrote the result of failed_delivery_add into the cursor, and delivered from head to
+ * delivered_to (nothing, if that is below head). delay is the time from a rollback to the next delivery.
+ */
+void failed_delivery_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
+						  int64 delay);
+
+/*
+ * The counterparts of _add, _note and _buried for a work queue's message, which has no batch. If it has failures,
+ * *not_before is the end of the retry delay. delivered is false for a burial.
+ */
+int32 failed_delivery_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before);
+void failed_delivery_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay);
+bool failed_delivery_message_buried();
+
+/* The error about to be raised is queen's fault: do not count the rollback against any message. */
+void failed_delivery_excuse();
+
+/* Forget a cursor's failures after a seek. */
+void failed_delivery_forget(Oid tables, int64 partition_id, int64 group_id);
+
+struct FailedHead
+{
+	int64 head;
+	int64 delivered_to;		/* messages after head, up to here, were delivered once more than the cursor says */
+	TimestampTz not_before; /* the next delivery of head */
+	int32 aborted;			/* deliveries of head */
+	uint16 reserved;		/* deliveries in open transactions, which prevent eviction */
+};
+
+int32 find_aborted(const CacheKey *key, int64 head, bool own, FailedHead *found);
+
+} // namespace queen
+
+#endif

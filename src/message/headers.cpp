@@ -1,0 +1,38 @@
+/*
+ * headers.cpp: the headers of a message. See headers.h.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#include "message/headers.h"
+
+#include "server/json.h"
+#include "server/settings.h"
+
+namespace queen
+{
+
+Jsonb *
+headers_argument(FunctionCallInfo fcinfo, int argno)
+{
+	Jsonb *headers;
+
+	if (PG_ARGISNULL(argno))
+		return nullptr;
+	headers = PG_GETARG_JSONB_P(argno);
+	if (!JB_ROOT_IS_OBJECT(headers))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("headers must be a JSON object"),
+						errhint("For example: '{\"trace\": \"abc\"}'.")));
+	return headers;
+}
+
+Jsonb *
+headers_traced(Jsonb *headers)
+{
+	const char *traceparent = setting_traceparent();
+
+	if (*traceparent == '\0' || jsonb_member(headers, "traceparent") != nullptr)
+		return headers;
+	return jsonb_with(headers, "traceparent", json_string(traceparent));
+}
+
+} // namespace queen

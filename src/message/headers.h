@@ -1,0 +1,20 @@
+/*
+ * headers.h: the headers of a message that is about to be stored.
+ */
+#ifndef QUEEN_MESSAGE_HEADERS_H
+#define QUEEN_MESSAGE_HEADERS_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* The headers argument: an object, or null when it is absent. 22023. */
+Jsonb *headers_argument(FunctionCallInfo fcinfo, int argno);
+
+/* Add the setting queen.traceparent to the headers, which may be null, unless they have a traceparent already. */
+Jsonb *headers_traced(Jsonb *headers);
+
+} // namespace queen
+
+#endif

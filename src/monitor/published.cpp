@@ -1,0 +1,365 @@
+/*
+ * published.cpp: the state of queues in shared memory. See snapshot.h; README.md says how databases share it.
+ *
+ * Raises for memory only. Locks: two LWLocks. A collector holds `filling` while it writes chunks that are not shown
+ * yet, and also `showing` for the swap. Readers share `showing` while they copy. Laid out in the postmaster; written
+ * by keepers and by queen.collect().
+ */
+#include "monitor/published.h"
+
+#include "server/settings.h"
+#include "server/shared_memory.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int chunk_rows = 64;
+
+int
+chunks_for(int rows)
+{
+	return (rows + chunk_rows - 1) / chunk_rows;
+}
+
+/* Rows in a list of chunks. */
+struct Chain
+{
+	int first;
+	int rows;
+};
+
+/* Twice as many chunks as may be shown, because a snapshot is written while the last one is still in use. */
+template <typename Row>
+struct Pool
+{
+	int quota; /* chunks that may be shown, less those in use */
+	int first_free;
+	int *next; /* of each chunk; all processes map the memory at the same address */
+	Row *rows;
+
+	static Size
+	size_for(int max_rows)
+	{
+		return MAXALIGN((sizeof(Row) * chunk_rows + sizeof(int)) * 2 * (Size) chunks_for(max_rows));
+	}
+
+	/* Does not touch the rows, so unused ones take no physical memory. */
+	void
+	lay_out(char *at, int max_rows)
+	{
+		quota = chunks_for(max_rows);
+		rows = (Row *) at;
+		next = (int *) (rows + 2 * quota * chunk_rows);
+		for (int i = 0; i < 2 * quota; i++)
+			next[i] = i + 1;
+	}
+
+	/* Store as many rows as will be within the quota once `replaced` is released. */
+	Chain
+	store(const Row *from, int count, Chain replaced)
+	{
+		const Chain chain = {first_free, Min(count, (quota + chunks_for(replaced.rows)) * chunk_rows)};
+
+		for (int done = 0; done < chain.rows; done += chunk_rows)
+		{
+			memcpy(rows + first_free * chunk_rows, from + done, sizeof(Row) * Min(chain.rows - done, chunk_rows));
+			first_free = next[first_free];
+			quota--;
+		}
+		return chain;
+	}
+
+	void
+	load(Chain chain, LocalArray<Row> *to) const
+	{
+		to->reserve(chain.rows);
+		to->count = chain.rows;
+		for (int done = 0, chunk = chain.first; done < chain.rows; done += chunk_rows, chunk = next[chunk])
+			memcpy(to->items + done, rows + chunk * chunk_rows, sizeof(Row) * Min(chain.rows - done, chunk_rows));
+	}
+
+	void
+	release(Chain chain)
+	{
+		for (int i = 0; i < chunks_for(chain.rows); i++)
+		{
+			const int chunk = chain.first;
+
+			chain.first = next[chunk];
+			next[chunk] = first_free;
+			first_free = chunk;
+			quota++;
+		}
+	}
+};
+
+/* A free slot is all zero. */
+struct Slot
+{
+	Oid database;
+	Oid tables;
+	Chain queues;
+	Chain groups;
+	CollectorRecord record;
+};
+
+/* The pools' chunks follow it. */
+struct Memory
+{
+	LWLockPadded showing;
+	LWLockPadded filling;
+	Pool<QueueState> queues;
+	Pool<GroupState> groups;
+	Slot slots[snapshot_most_databases];
+};
+
+constinit Memory *memory = nullptr;
+constinit bool is_private = false; /* it is this session's own, and needs no locks */
+
+Size
+measure()
+{
+	return MAXALIGN(sizeof(Memory)) + Pool<QueueState>::size_for(setting_state_queues) +
+		   Pool<GroupState>::size_for(setting_state_groups);
+}
+
+void
+lay_out(void *at)
+{
+	char *chunks = (char *) at + MAXALIGN(sizeof(Memory));
+
+	memory = (Memory *) memset(at, 0, sizeof(Memory));
+	memory->queues.lay_out(chunks, setting_state_queues);
+	memory->groups.lay_out(chunks + Pool<QueueState>::size_for(setting_state_queues), setting_state_groups);
+	if (!is_private)
+	{
+		const int tranche = LWLockNewTrancheId("queen_state");
+
+		LWLockInitialize(&memory->showing.lock, tranche);
+		LWLockInitialize(&memory->filling.lock, tranche);
+	}
+}
+
+void
+lock(LWLockPadded *padded, LWLockMode mode)
+{
+	if (!is_private)
+		(void) LWLockAcquire(&padded->lock, mode);
+}
+
+void
+unlock(LWLockPadded *padded)
+{
+	if (!is_private)
+		LWLockRelease(&padded->lock);
+}
+
+void
+lock_both()
+{
+	lock(&memory->filling, LW_EXCLUSIVE);
+	lock(&memory->showing, LW_EXCLUSIVE);
+}
+
+void
+unlock_both()
+{
+	unlock(&memory->showing);
+	unlock(&memory->filling);
+}
+
+Slot *
+find(Oid database)
+{
+	for (Slot &slot : memory->slots)
+		if (slot.database == database)
+			return &slot;
+	return nullptr;
+}
+
+/* Call use(slot) under `showing`, if this database has a slot. */
+template <typename Use>
+void
+with_own_slot(LWLockMode mode, Use use)
+{
+	if (memory == nullptr)
+		return;
+	lock(&memory->showing, mode);
+	if (Slot *slot = find(MyDatabaseId))
+		use(slot);
+	unlock(&memory->showing);
+}
+
+void
+release_rows(const Slot *slot)
+{
+	memory->queues.release(slot->queues);
+	memory->groups.release(slot->groups);
+}
+
+/* Take both locks, and return this database's slot; null if none is free. */
+Slot *
+lock_and_enter(Oid tables)
+{
+	Slot *slot;
+
+	if (memory == nullptr)
+	{
+		is_private = true;
+		lay_out(MemoryContextAllocHuge(TopMemoryContext, measure()));
+	}
+	lock_both();
+	slot = find(MyDatabaseId);
+	if (slot == nullptr)
+		slot = find(InvalidOid);
+	/* it is free, or the extension was recreated */
+	if (slot != nullptr && slot->tables != tables)
+	{
+		release_rows(slot);
+		*slot = {MyDatabaseId, tables};
+	}
+	return slot;
+}
+
+void
+count_attempt(CollectorRecord *record, const CollectorAttempt &attempt, bool failed)
+{
+	record->attempts++;
+	record->attempted = hotlist_now();
+	record->failing = failed;
+	record->last_attempt = GetCurrentTimestamp();
+	record->rest = attempt.rest;
+	record->last_took = record->attempted - attempt.began;
+	record->longest = Max(record->longest, record->last_took);
+	record->total += record->last_took;
+}
+
+} // namespace
+
+void
+snapshot_init()
+{
+	static constinit SharedPart part = {"queen state", 0, lay_out, attach_to<memory>, snapshot_forget, measure};
+
+	shared_memory_join(&part);
+}
+
+void
+snapshot_publish(const CollectorAttempt &attempt, const Collection *collection, int64 collected)
+{
+	Slot *slot = lock_and_enter(attempt.tables);
+
+	if (slot != nullptr && slot->record.collected <= collected)
+	{
+		int group_count = collection->groups.count;
+		Chain queues;
+		Chain groups;
+
+		unlock(&memory->showing);
+		queues = memory->queues.store(collection->queues.items, collection->queues.count, slot->queues);
+		/* the groups of queues that were left out come last */
+		while (group_count > 0 && collection->groups.items[group_count - 1].queue >= queues.rows)
+			group_count--;
+		groups = memory->groups.store(collection->groups.items, group_count, slot->groups);
+
+		lock(&memory->showing, LW_EXCLUSIVE);
+		release_rows(slot);
+		slot->queues = queues;
+		slot->groups = groups;
+		slot->record.collected = collected;
+		slot->record.collected_at = collection->now;
+		slot->record.queues = queues.rows;
+		slot->record.left_out_queues = collection->queues.count - queues.rows;
+		slot->record.left_out_groups = collection->groups.count - groups.rows;
+	}
+	if (slot != nullptr)
+		count_attempt(&slot->record, attempt, false);
+	unlock_both();
+}
+
+void
+snapshot_failed(const CollectorAttempt &attempt, const ErrorData *error)
+{
+	if (Slot *slot = lock_and_enter(attempt.tables))
+	{
+		CollectorRecord *record = &slot->record;
+		const char *message = error->message != nullptr ? error->message : "";
+		const int size = pg_mbcliplen(message, (int) strlen(message), (int) sizeof(record->last_message) - 2);
+
+		count_attempt(record, attempt, true);
+		record->failures++;
+		record->last_failure = record->last_attempt;
+		record->last_sqlstate = error->sqlerrcode;
+		strlcpy(record->last_message, message, (Size) size + 1);
+	}
+	unlock_both();
+}
+
+Collection
+snapshot_read(Oid tables)
+{
+	Collection copy = {};
+
+	/* allocates under the lock: if that fails, nothing has changed and the abort releases the lock */
+	with_own_slot(LW_SHARED, [&](const Slot *slot) {
+		if (slot->tables != tables)
+			return;
+		copy.now = slot->record.collected_at;
+		memory->queues.load(slot->queues, &copy.queues);
+		memory->groups.load(slot->groups, &copy.groups);
+	});
+	return copy;
+}
+
+bool
+snapshot_record(Oid tables, CollectorRecord *record)
+{
+	*record = {};
+	with_own_slot(LW_SHARED, [&](const Slot *slot) {
+		if (slot->tables == tables)
+			*record = slot->record;
+	});
+	return record->attempted != 0;
+}
+
+bool
+snapshot_has_place()
+{
+	bool found;
+
+	if (memory == nullptr)
+		return true;
+	lock(&memory->showing, LW_SHARED);
+	found = find(MyDatabaseId) != nullptr || find(InvalidOid) != nullptr;
+	unlock(&memory->showing);
+	return found;
+}
+
+void
+snapshot_reset_counts()
+{
+	with_own_slot(LW_EXCLUSIVE, [](Slot *slot) {
+		slot->record.attempts = slot->record.failures = 0;
+		slot->record.longest = slot->record.total = 0;
+		slot->record.stats_reset = GetCurrentTimestamp();
+	});
+}
+
+void
+snapshot_forget(Oid database)
+{
+	if (memory == nullptr)
+		return;
+	lock_both();
+	if (Slot *slot = find(database))
+	{
+		release_rows(slot);
+		*slot = {};
+	}
+	unlock_both();
+}
+
+} // namespace queen

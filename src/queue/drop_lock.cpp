@@ -1,0 +1,41 @@
+/*
+ * drop_lock.cpp: a heavyweight lock on the log of a work queue. See log_lock.h.
+ *
+ * Raises when a wait times out or is cancelled. Runs in backends and workers.
+ */
+#include "queue/drop_lock.h"
+
+#include "server/errors.h"
+#include "server/locks.h"
+
+namespace queen
+{
+
+bool
+log_lock_try_to_put(int64 log_id)
+{
+	return lock_try(lock_tag(LockClass::work_log, log_id), RowExclusiveLock);
+}
+
+void
+log_lock_to_put(int64 log_id, const char *queue)
+{
+	if (!lock_in_time(lock_tag(LockClass::work_log, log_id), RowExclusiveLock))
+		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not lock queue \"%s\"", queue),
+						errdetail("Waited %d ms for a transaction that drops or purges it (queen.flush_timeout).",
+								  setting_flush_timeout),
+						errhint("Try again.")));
+}
+
+void
+log_lock_to_drop(int64 log_id, const char *queue)
+{
+	/* new enqueues wait for this request, so it must not wait indefinitely for an open transaction */
+	if (!lock_in_time(lock_tag(LockClass::work_log, log_id), ExclusiveLock))
+		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("queue \"%s\" is still in use", queue),
+						errdetail("Waited %d ms for a transaction that has enqueued into it (queen.flush_timeout).",
+								  setting_flush_timeout),
+						errhint("Try again when it has ended; pg_locks shows its advisory lock.")));
+}
+
+} // namespace queen

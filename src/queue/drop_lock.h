@@ -1,0 +1,25 @@
+/*
+ * drop_lock.h: a heavyweight lock on a work queue's log, shared by enqueues and exclusive for a drop or purge.
+ *
+ * It is held to the end of the transaction. Waits last up to queen.flush_timeout, then raise QN002, naming `queue`.
+ */
+#ifndef QUEEN_QUEUE_DROP_LOCK_H
+#define QUEEN_QUEUE_DROP_LOCK_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* Block drops and purges. The caller must find the queue again afterwards. */
+void log_lock_to_put(int64 log_id, const char *queue);
+
+/* The same without waiting. Returns false if the queue is being dropped or purged. */
+bool log_lock_try_to_put(int64 log_id);
+
+/* Wait for all open transactions that have enqueued, and block new ones. */
+void log_lock_to_drop(int64 log_id, const char *queue);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,425 @@
+/*
+ * queue_options.cpp: a queue's options, from JSON and to JSON.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#include "queue/queue_options.h"
+
+#include "queue/queues.h"
+#include "server/json.h"
+
+namespace queen
+{
+
+namespace
+{
+
+enum class Kinds
+{
+	log,
+	work,
+	both,
+};
+
+enum class Type
+{
+	duration,
+	age,
+	backoff, /* the last of those that are stored as bigint */
+	integer,
+	limit,
+	codec,
+	boolean,
+	on_duplicate,
+	dedup_end,
+};
+
+constexpr const char *dedup_ends[] = {"delivered", "done", "window"};
+
+constexpr int in_jsonb = -1;
+
+/* Values of all types are handled as integers here. */
+struct Option
+{
+	const char *name;
+	Kinds kinds;
+	Type type;
+	int64 least;
+	int64 most;
+	int storage;
+	int64 (*get)(const QueueOptions *options);
+	void (*set)(QueueOptions *options, int64 value);
+};
+
+constexpr Option all_options[] = {
+#define OPTION(name, kinds, type, initial, least, most, storage, meaning) \
+	{#name,                                                               \
+	 Kinds::kinds,                                                        \
+	 Type::type,                                                          \
+	 least,                                                               \
+	 most,                                                                \
+	 storage,                                                             \
+	 [](const QueueOptions *options) { return (int64) options->name; },   \
+	 [](QueueOptions *options, int64 value) { options->name = (option_type::type) value; }},
+#include "queue/queue_options.inc"
+#undef OPTION
+};
+
+bool
+applies(const Option &option, QueueKind kind)
+{
+	return option.kinds != (kind == QueueKind::work ? Kinds::log : Kinds::work);
+}
+
+/* Not all options, while the tables are those of version 1.0. */
+bool
+can_store(const Option &option)
+{
+	return option.storage != in_jsonb || known_column_count(Table::queues) > queue_col_more_options;
+}
+
+const char *
+value_kind(const JsonbValue *value)
+{
+	switch (value->type)
+	{
+		case jbvNull:
+			return "null";
+		case jbvString:
+			return "a string";
+		case jbvNumeric:
+			return "a number";
+		case jbvBool:
+			return "a boolean";
+		default:
+			return "an object or array";
+	}
+}
+
+[[noreturn]] void
+raise_option_type(const char *option, const JsonbValue *value, const char *expected)
+{
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("option \"%s\" must be %s", option, expected),
+					errdetail("The value is %s.", value_kind(value))));
+	pg_unreachable();
+}
+
+double
+number_of(const JsonbValue *value)
+{
+	return DatumGetFloat8(DirectFunctionCall1(numeric_float8, NumericGetDatum(value->val.numeric)));
+}
+
+char *
+string_of(const JsonbValue *value)
+{
+	return pnstrdup(value->val.string.val, (Size) value->val.string.len);
+}
+
+void
+add_option_context(void *arg)
+{
+	errcontext("option \"%s\"", (const char *) arg);
+}
+
+/* A duration: a string that interval_in reads, or a number of seconds. Microseconds within [least, most]. */
+int64
+duration_option(const char *option, const JsonbValue *value, int64 least, int64 most)
+{
+	if (value->type == jbvNumeric)
+	{
+		double seconds = number_of(value);
+
+		if (!(seconds * USECS_PER_SEC >= (double) least && seconds * USECS_PER_SEC <= (double) most))
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					 errmsg("option \"%s\" value %.15g s is out of range", option, seconds),
+					 errhint("The value must be between %s and %s.", interval_text(least), interval_text(most))));
+		return (int64) std::rint(seconds * USECS_PER_SEC);
+	}
+	if (value->type == jbvString)
+	{
+		ErrorContextCallback context = {error_context_stack, add_option_context, const_cast<char *>(option)};
+		Interval *interval;
+		int64 result;
+
+		error_context_stack = &context;
+		interval = DatumGetIntervalP(DirectFunctionCall3(interval_in, CStringGetDatum(string_of(value)),
+														 ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
+		result = interval_in_range(interval, psprintf("option \"%s\" value", option), least, most);
+		error_context_stack = context.previous;
+		return result;
+	}
+	raise_option_type(option, value, "an interval as a string, or a number of seconds");
+}
+
+int32
+integer_option(const char *option, const JsonbValue *value, int32 least, int32 most)
+{
+	double number;
+
+	if (value->type != jbvNumeric)
+		raise_option_type(option, value, "an integer");
+	number = number_of(value);
+	if (!(number >= least && number <= most) || number != (double) (int32) number)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("option \"%s\" value %g is out of range", option, number),
+						errhint("The value must be an integer between %d and %d.", least, most)));
+	return (int32) number;
+}
+
+int32
+compression_option(const JsonbValue *value)
+{
+	char *text;
+
+	if (value->type != jbvString)
+		raise_option_type("compression", value, "\"none\", \"zstd\", or \"zstd:1\" to \"zstd:19\"");
+	text = string_of(value);
+	if (strcmp(text, "none") == 0)
+		return 0;
+	if (strcmp(text, "zstd") == 0)
+		return core::zstd_level_default;
+	if (strncmp(text, "zstd:", 5) == 0)
+	{
+		const char *digits = text + 5;
+		size_t length = strspn(digits, "0123456789");
+
+		if (length >= 1 && length <= 2 && digits[length] == '\0' && atoi(digits) >= core::zstd_level_min &&
+			atoi(digits) <= core::zstd_level_max)
+			return atoi(digits);
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for option \"compression\"", text),
+			 errhint("Valid values are \"none\", \"zstd\", and \"zstd:1\" to \"zstd:19\".")));
+	pg_unreachable();
+}
+
+/* Is a duplicate an error? Otherwise it is dropped. */
+bool
+dedup_option(const JsonbValue *value)
+{
+	char *text;
+
+	if (value->type != jbvString)
+		raise_option_type("dedup", value, "\"drop\" or \"error\"");
+	text = string_of(value);
+	if (strcmp(text, "drop") != 0 && strcmp(text, "error") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for option \"dedup\"", text),
+				 errhint("Valid values are \"drop\" and \"error\".")));
+	return text[0] == 'e';
+}
+
+int64
+dedup_until_option(const JsonbValue *value)
+{
+	if (value->type != jbvString)
+		raise_option_type("dedup_until", value, "\"delivered\", \"done\", or \"window\"");
+	for (int i = 0; i < (int) lengthof(dedup_ends); i++)
+		if (strcmp(string_of(value), dedup_ends[i]) == 0)
+			return i;
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("invalid value \"%s\" for option \"dedup_until\"", string_of(value)),
+					errhint("Valid values are \"delivered\", \"done\", and \"window\".")));
+	pg_unreachable();
+}
+
+/* What a value of -1 is called, if the option allows it. */
+const char *
+special_word(const Option &option)
+{
+	static_assert(option_off == -1 && retry_exponential == -1);
+	return option.type == Type::age || option.type == Type::limit ? "off"
+		   : option.type == Type::backoff						  ? "exponential"
+																  : nullptr;
+}
+
+int64
+parse(const Option &option, const JsonbValue *value)
+{
+	const char *word = special_word(option);
+
+	if (word != nullptr && value->type == jbvString && strcmp(string_of(value), word) == 0)
+		return -1;
+	switch (option.type)
+	{
+		case Type::dedup_end:
+			return dedup_until_option(value);
+		case Type::integer:
+		case Type::limit:
+			return integer_option(option.name, value, (int32) option.least, (int32) option.most);
+		case Type::codec:
+			return compression_option(value);
+		case Type::on_duplicate:
+			return dedup_option(value);
+		case Type::boolean:
+			if (value->type != jbvBool)
+				raise_option_type(option.name, value, "true or false");
+			return value->val.boolean;
+		default:
+			return duration_option(option.name, value, option.least, option.most);
+	}
+}
+
+const char *
+to_json(const Option &option, int64 value)
+{
+	const char *word = special_word(option);
+
+	if (word != nullptr && value == -1)
+		return json_string(word);
+	switch (option.type)
+	{
+		case Type::dedup_end:
+			return json_string(dedup_ends[(uint64) value % lengthof(dedup_ends)]);
+		case Type::integer:
+		case Type::limit:
+			return psprintf("%d", (int) value);
+		case Type::codec:
+			return json_string(value == 0 ? "none" : psprintf("zstd:%d", (int) value));
+		case Type::on_duplicate:
+			return json_string(value != 0 ? "error" : "drop");
+		case Type::boolean:
+			return value != 0 ? "true" : "false";
+		default:
+			return json_string(interval_text(value));
+	}
+}
+
+/* Booleans are stored as integers are, in a Datum. */
+Datum
+to_column(const Option &option, int64 value)
+{
+	if (option.type == Type::on_duplicate)
+		return CStringGetTextDatum(value != 0 ? "error" : "drop");
+	return option.type <= Type::backoff ? Int64GetDatum(value) : Int32GetDatum((int32) value);
+}
+
+int64
+from_column(const Option &option, Datum datum)
+{
+	if (option.type == Type::on_duplicate)
+		return strcmp(TextDatumGetCString(datum), "error") == 0;
+	return option.type <= Type::backoff ? DatumGetInt64(datum) : DatumGetInt32(datum);
+}
+
+Jsonb *
+more_options(const QueueRow *row)
+{
+	return row->nulls[queue_col_more_options] ? nullptr : DatumGetJsonbP(row->values[queue_col_more_options]);
+}
+
+const Option &
+find_option(const char *name, QueueKind kind)
+{
+	StringInfoData valid;
+
+	initStringInfo(&valid);
+	for (const Option &option : all_options)
+		if (applies(option, kind))
+		{
+			if (strcmp(option.name, name) == 0)
+				return option;
+			appendStringInfo(&valid, "%s%s", valid.len > 0 ? ", " : "", option.name);
+		}
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("unrecognized option \"%s\" of a %s queue", name, kind == QueueKind::work ? "work" : "log"),
+					errhint("Valid options are: %s.", valid.data)));
+	pg_unreachable();
+}
+
+/* A null restores the default. */
+void
+store(QueueRow *row, const Option &option, const JsonbValue *given)
+{
+	const bool null = given->type == jbvNull;
+	const int64 value = null ? 0 : parse(option, given);
+
+	if (option.storage != in_jsonb)
+	{
+		/* "exponential", "drop" and false are stored as null, as version 1.0 stores them */
+		const bool implied = option.type == Type::backoff
+								 ? value == retry_exponential
+								 : (option.type == Type::boolean || option.type == Type::on_duplicate) && value == 0;
+
+		row->values[queue_col_first_option + option.storage] = to_column(option, value);
+		row->nulls[queue_col_first_option + option.storage] = null || implied;
+		return;
+	}
+	if (!can_store(option))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("option \"%s\" needs version 1.1 of the extension", option.name),
+						errhint("Run ALTER EXTENSION queen UPDATE.")));
+	row->values[queue_col_more_options] =
+		JsonbPGetDatum(jsonb_with(more_options(row), option.name, null ? "null" : psprintf("%lld", (long long) value)));
+	row->nulls[queue_col_more_options] = false;
+}
+
+} // namespace
+
+void
+queue_options_read(QueueRow *row)
+{
+	Jsonb *more = more_options(row);
+
+	row->options = {};
+	for (const Option &option : all_options)
+	{
+		const int column = queue_col_first_option + option.storage;
+		const JsonbValue *member = option.storage == in_jsonb ? jsonb_member(more, option.name) : nullptr;
+
+		if (option.storage != in_jsonb && !row->nulls[column])
+			option.set(&row->options, from_column(option, row->values[column]));
+		else if (member != nullptr && member->type == jbvNumeric)
+			option.set(&row->options,
+					   DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(member->val.numeric))));
+	}
+}
+
+void
+queue_options_merge(QueueRow *row, Jsonb *changes)
+{
+	JsonbIterator *iterator = JsonbIteratorInit(&changes->root);
+	JsonbIteratorToken token;
+	JsonbValue value;
+	const char *name = "";
+
+	if (!JB_ROOT_IS_OBJECT(changes))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
+						errhint("For example: '{\"lease_time\": \"1 minute\"}'.")));
+	while ((token = JsonbIteratorNext(&iterator, &value, true)) != WJB_DONE)
+	{
+		if (token == WJB_KEY)
+			name = string_of(&value);
+		else if (token == WJB_VALUE)
+			store(row, find_option(name, row->kind), &value);
+	}
+}
+
+Datum
+queue_options_jsonb(const QueueRow *row)
+{
+	StringInfoData members;
+
+	initStringInfo(&members);
+	for (const Option &option : all_options)
+		if (applies(option, row->kind) && can_store(option))
+			appendStringInfo(&members, "%s\"%s\": %s", members.len > 0 ? ", " : "", option.name,
+							 to_json(option, option.get(&row->options)));
+	return jsonb_parse(psprintf("{%s}", members.data));
+}
+
+int64
+retry_delay_of(const QueueOptions *options, int32 attempts)
+{
+	constexpr int64 first = USECS_PER_SEC;
+	constexpr int64 most = USECS_PER_MINUTE;
+
+	if (options->retry_delay != retry_exponential)
+		return options->retry_delay;
+	/* 1, 2, 4 … 32, 60 s */
+	return attempts > 6 ? most : Min(first << Max(attempts - 1, 0), most);
+}
+
+} // namespace queen

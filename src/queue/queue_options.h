@@ -1,0 +1,87 @@
+/*
+ * queue_options.h: the options of a queue. queue_options.inc lists them.
+ */
+#ifndef QUEEN_QUEUE_QUEUE_OPTIONS_H
+#define QUEEN_QUEUE_QUEUE_OPTIONS_H
+
+#include "core/segment.h"
+#include "server/pg.h"
+#include "server/settings.h"
+
+namespace queen
+{
+
+inline constexpr int64 retry_exponential = -1;
+inline constexpr int64 option_off = -1;
+
+/* Each kind has its own SQL functions. */
+enum class QueueKind
+{
+	log,
+	work,
+};
+
+/* Bounds that also apply to arguments of functions. */
+inline constexpr int64 lease_time_least = USECS_PER_SEC;
+inline constexpr int64 lease_time_most = 12 * USECS_PER_HOUR;
+inline constexpr int64 dedup_window_most = 30 * USECS_PER_DAY;
+inline constexpr int64 retention_most = 3650 * USECS_PER_DAY;
+inline constexpr int64 delay_most = 365 * USECS_PER_DAY;
+inline constexpr int64 visibility_least = USECS_PER_SEC;
+inline constexpr int64 visibility_most = 6 * USECS_PER_HOUR;
+inline constexpr int32 delivery_attempts_most = 100;
+inline constexpr int64 ttl_least = USECS_PER_SEC;
+inline constexpr int64 ttl_most = 30 * USECS_PER_DAY;
+
+enum class OnDuplicate
+{
+	drop,
+	error,
+};
+
+enum class DedupUntil
+{
+	delivered,
+	done,
+	window,
+};
+
+/* The types of options, as the code sees them. */
+namespace option_type
+{
+using duration = int64; /* microseconds */
+using age = int64;		/* the same, or option_off */
+using backoff = int64;	/* the same, or retry_exponential */
+using integer = int32;
+using limit = int32; /* or option_off */
+using codec = int32; /* a level of zstd; 0 stores messages as they are */
+using boolean = bool;
+using on_duplicate = OnDuplicate;
+using dedup_end = DedupUntil;
+} // namespace option_type
+
+/* The options in force. */
+struct QueueOptions
+{
+#define OPTION(name, kind, type, initial, ...) option_type::type name = initial;
+#include "queue/queue_options.inc"
+#undef OPTION
+};
+
+struct QueueRow;
+
+/* Set row->options from the row's columns. */
+void queue_options_read(QueueRow *row);
+
+/* Merge a JSON object of options into the row's columns. Raises 22023 for an unknown name or an invalid value. */
+void queue_options_merge(QueueRow *row, Jsonb *changes);
+
+/* All options of the queue's kind, as a JSON object. */
+Datum queue_options_jsonb(const QueueRow *row);
+
+/* The delay before delivery number attempts + 1. */
+int64 retry_delay_of(const QueueOptions *options, int32 attempts);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,277 @@
+/*
+ * queues.cpp: rows of queen.queues. See queues.h.
+ *
+ * Raises. Locks, to the end of the transaction: the table, the unique key of a new queue, and the row of a changed or
+ * held one. Runs in backends and workers.
+ */
+#include "queue/queues.h"
+
+#include "hotlist/xact_notes.h"
+#include "queue/find_or_create.h"
+#include "queue/quotas.h"
+
+namespace queen
+{
+
+void
+queue_table_open(QueueTable *queues, LOCKMODE mode)
+{
+	queues->table = open_table(Table::queues, mode);
+	queues->by_name = open_index(queues->table, {queue_col_tenant + 1, queue_col_name + 1}, mode);
+	queues->by_id = open_index(queues->table, {queue_col_id + 1}, mode);
+	queues->by_log = open_index(queues->table, {queue_col_log_id + 1}, mode);
+}
+
+void
+queue_table_close(QueueTable *queues)
+{
+	index_close(queues->by_log, NoLock);
+	index_close(queues->by_id, NoLock);
+	index_close(queues->by_name, NoLock);
+	table_close(queues->table, NoLock);
+}
+
+void
+queue_row_from_slot(TupleTableSlot *slot, QueueRow *row)
+{
+	row->nulls[queue_col_more_options] = true;
+	copy_columns(slot, known_column_count(Table::queues), row->values, row->nulls);
+	row->tid = slot->tts_tid;
+	row->own = row_is_own(slot);
+	row->version = (int64) ((uint64) row_inserter(slot) << 32 | ItemPointerGetBlockNumber(&row->tid) << 10 |
+							ItemPointerGetOffsetNumber(&row->tid));
+	row->queue_id = DatumGetInt64(row->values[queue_col_id]);
+	row->log_id = DatumGetInt64(row->values[queue_col_log_id]);
+	row->tenant = *DatumGetUUIDP(row->values[queue_col_tenant]);
+	row->name = TextDatumGetCString(row->values[queue_col_name]);
+	row->kind =
+		strcmp(TextDatumGetCString(row->values[queue_col_kind]), "work") == 0 ? QueueKind::work : QueueKind::log;
+	row->created_at = DatumGetTimestampTz(row->values[queue_col_created_at]);
+	queue_options_read(row);
+	row->paused = DatumGetBool(row->values[queue_col_paused]);
+}
+
+static bool
+find_by(QueueTable *queues, Relation index, IndexKeys keys, QueueRow *row)
+{
+	return find_row(queues->table, index, keys, [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+}
+
+bool
+queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	return find_by(queues, queues->by_name, {tenant, name}, row);
+}
+
+bool
+queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row)
+{
+	return find_by(queues, queues->by_id, {queue_id}, row);
+}
+
+bool
+queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row)
+{
+	return find_by(queues, queues->by_log, {log_id}, row);
+}
+
+bool
+queue_find_from(QueueTable *queues, int64 queue_id, QueueRow *row)
+{
+	return find_by(queues, queues->by_id, {{key_from, queue_id}}, row);
+}
+
+void
+queues_each(Snapshot snapshot, void (*fn)(const QueueRow *row, void *arg), void *arg)
+{
+	table_each(Table::queues, snapshot, [&](TupleTableSlot *slot) {
+		QueueRow row;
+
+		queue_row_from_slot(slot, &row);
+		fn(&row, arg);
+	});
+}
+
+LogState
+queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId *changer)
+{
+	IndexScan scan;
+	QueueRow row;
+	LogState state = LogState::gone;
+
+	index_scan_open_dirty(&scan, queues->table, queues->by_id);
+	index_scan_start(&scan, {queue_id});
+	while (state != LogState::alive && index_scan_next(&scan))
+	{
+		if (slot_int8(scan.slot, queue_col_log_id) != log_id)
+			continue;
+		/* keep looking after a replaced version: a change of options leaves a newer one with the same log */
+		if (TransactionIdIsValid(scan.dirty.xmax) ||
+			(TransactionIdIsValid(scan.dirty.xmin) && row_is_replaced(scan.slot)))
+		{
+			state = LogState::changing;
+			*changer = TransactionIdIsValid(scan.dirty.xmax) ? scan.dirty.xmax : scan.dirty.xmin;
+		}
+		else
+			state = LogState::alive;
+	}
+	index_scan_close(&scan);
+	/* a dirty scan may miss a row that is being moved */
+	if (state == LogState::gone && queue_find_by_id(queues, queue_id, &row) && row.log_id == log_id)
+		state = LogState::alive;
+	return state;
+}
+
+void
+raise_unknown_queue(Name name)
+{
+	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", name_to_cstring(name)),
+					errhint("Create it with queen.create_queue(), or by a first push with queen.auto_create on.")));
+	pg_unreachable();
+}
+
+void
+queue_get(const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	QueueTable queues;
+
+	queue_table_open(&queues, AccessShareLock);
+	if (!queue_find(&queues, tenant, name, row))
+		raise_unknown_queue(name);
+	queue_table_close(&queues);
+}
+
+void
+queue_check_kind(const QueueRow *row, QueueKind kind, const char *hint)
+{
+	if (row->kind != kind)
+		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+						errmsg("queue \"%s\" is a %s queue", row->name, row->kind == QueueKind::work ? "work" : "log"),
+						errhint("%s", hint)));
+}
+
+void
+queue_get_log(const pg_uuid_t *tenant, Name name, const char *hint, QueueRow *row)
+{
+	queue_get(tenant, name, row);
+	queue_check_kind(row, QueueKind::log, hint);
+}
+
+static void
+insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind kind)
+{
+	Datum values[queue_cols] = {};
+	bool nulls[queue_cols];
+
+	memset(nulls, true, sizeof(nulls));
+	values[queue_col_id] = values[queue_col_log_id] = Int64GetDatum(next_id(Sequence::queue_ids));
+	values[queue_col_tenant] = UUIDPGetDatum(tenant);
+	values[queue_col_name] = name_datum(name);
+	values[queue_col_kind] = CStringGetTextDatum(kind == QueueKind::work ? "work" : "log");
+	values[queue_col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
+	values[queue_col_paused] = BoolGetDatum(false);
+	for (int i = queue_col_id; i <= queue_col_created_at; i++)
+		nulls[i] = false;
+	nulls[queue_col_paused] = false;
+	/* if another transaction was first, the caller finds its row */
+	(void) insert_row_unless_exists(queues->table, known_column_count(Table::queues), values, nulls);
+	journal_tell_event(gate_key_of_name(own_tables(), tenant, name.data, name.size));
+}
+
+void
+queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row, QueueKind kind)
+{
+	while (!queue_find(queues, tenant, name, row))
+	{
+		if (!may_create)
+			raise_unknown_queue(name);
+		if (look_for_creation(queues->table, queues->by_name, tenant, name, true, "queue") == Creation::absent)
+		{
+			check_queue_limit(tenant, name);
+			insert_queue(queues, tenant, name, kind);
+		}
+	}
+}
+
+/* Find a queue and lock its row, waiting if necessary. Returns false if there is none. */
+static bool
+lock_if_exists(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row,
+			   LockTupleMode mode = LockTupleExclusive)
+{
+	return find_and_lock_row(queues->table, queues->by_name, {tenant, name}, mode,
+							 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+}
+
+static void
+lock_by_name(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	if (!lock_if_exists(queues, tenant, name, row))
+		raise_unknown_queue(name);
+}
+
+void
+queue_tell(int64 queue_id)
+{
+	journal_tell_event(gate_key(News::queue_event, own_tables(), queue_id));
+}
+
+/* Write the values of a row that is locked. */
+static void
+write_locked(QueueTable *queues, QueueRow *row)
+{
+	invalidate_names(queues->table);
+	queue_tell(row->queue_id);
+	update_row(queues->table, row->tid, known_column_count(Table::queues), row->values, row->nulls);
+}
+
+void
+queue_configure(QueueTable *queues, const pg_uuid_t *tenant, Name name, Jsonb *options, QueueRow *row)
+{
+	lock_by_name(queues, tenant, name, row);
+	queue_options_merge(row, options);
+	write_locked(queues, row);
+	if (!queue_find(queues, tenant, name, row))
+		raise_unknown_queue(name);
+}
+
+bool
+queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused)
+{
+	QueueRow row;
+
+	lock_by_name(queues, tenant, name, &row);
+	if (row.paused == paused)
+		return false;
+	row.values[queue_col_paused] = BoolGetDatum(paused);
+	write_locked(queues, &row);
+	return true;
+}
+
+bool
+queue_hold(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	return lock_if_exists(queues, tenant, name, row, LockTupleKeyShare);
+}
+
+bool
+queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	if (!lock_if_exists(queues, tenant, name, row))
+		return false;
+	invalidate_names(queues->table);
+	queue_tell(row->queue_id);
+	delete_row(queues->table, &row->tid);
+	return true;
+}
+
+bool
+queue_renew_log(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	if (!lock_if_exists(queues, tenant, name, row))
+		return false;
+	row->values[queue_col_log_id] = Int64GetDatum(next_id(Sequence::queue_ids));
+	write_locked(queues, row);
+	return true;
+}
+
+} // namespace queen

@@ -1,0 +1,134 @@
+/*
+ * queues.h: rows of queen.queues.
+ */
+#ifndef QUEEN_QUEUE_QUEUES_H
+#define QUEEN_QUEUE_QUEUES_H
+
+#include "queue/queue_options.h"
+#include "server/errors.h"
+#include "server/pg.h"
+#include "server/relations.h"
+#include "server/table_access.h"
+
+namespace queen
+{
+
+/* Columns of queen.queues, from 0. */
+enum QueueColumn : int
+{
+	queue_col_id,
+	queue_col_log_id,
+	queue_col_tenant,
+	queue_col_name,
+	queue_col_kind,
+	queue_col_created_at,
+	queue_col_first_option, /* one for each option of version 1.0 */
+	queue_col_paused = queue_col_first_option + 16,
+	queue_col_more_options, /* all later options, as jsonb; since version 1.1 */
+	queue_cols,
+};
+
+struct QueueRow
+{
+	int64 queue_id;
+	int64 log_id; /* owns its partitions or messages; a purge replaces it */
+	QueueKind kind;
+	pg_uuid_t tenant;
+	char *name; /* palloc'ed */
+	TimestampTz created_at;
+	QueueOptions options;
+	bool paused;
+	ItemPointerData tid;
+	int64 version;			  /* differs between versions of the row; never 0 */
+	bool own;				  /* this transaction wrote it, and may still be rolled back */
+	Datum values[queue_cols]; /* copies: they outlive the scan */
+	bool nulls[queue_cols];
+};
+
+/* queen.queues with its indexes. */
+struct QueueTable
+{
+	Relation table;
+	Relation by_name;
+	Relation by_id;
+	Relation by_log;
+};
+
+void queue_table_open(QueueTable *queues, LOCKMODE mode);
+void queue_table_close(QueueTable *queues);
+
+/* Find by name or id with the latest snapshot. False when there is none. */
+bool queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row);
+bool queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row);
+
+/* The same for the first queue of any tenant whose id is at least queue_id. */
+bool queue_find_from(QueueTable *queues, int64 queue_id, QueueRow *row);
+
+/* Call fn for each queue of any tenant that the snapshot sees, in no order. */
+void queues_each(Snapshot snapshot, void (*fn)(const QueueRow *row, void *arg), void *arg);
+
+/* For a call that only reads the row: find it, or raise 42704. */
+void queue_get(const pg_uuid_t *tenant, Name name, QueueRow *row);
+
+/* The same, and raise 42809 with the hint unless it is a log queue. */
+void queue_get_log(const pg_uuid_t *tenant, Name name, const char *hint, QueueRow *row);
+
+/* Raise 42809 unless the queue is of this kind. hint says what to use for the other kind. */
+void queue_check_kind(const QueueRow *row, QueueKind kind, const char *hint);
+
+/* Hints for functions of log queues that are called on a work queue. */
+inline constexpr const char *hint_for_push =
+	"Put messages into a work queue with queen.enqueue() or queen.enqueue_batch().";
+inline constexpr const char *hint_for_pop =
+	"Take messages of a work queue with queen.dequeue(), which can also wait for them.";
+inline constexpr const char *hint_for_groups =
+	"A work queue has no consumer groups or partitions; queen.count_messages() says what is in it.";
+inline constexpr const char *hint_for_seek = "A work queue has no positions: acknowledged messages are deleted.";
+
+/* Does a queue still have a log? */
+enum class LogState
+{
+	alive,
+	changing, /* a running transaction drops or purges the queue */
+	gone,
+};
+
+/* Check cached ids with a dirty scan. If the log is changing, *changer is the transaction to wait for. */
+LogState queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId *changer);
+
+/* Copy a row of queen.queues out of a slot. */
+void queue_row_from_slot(TupleTableSlot *slot, QueueRow *row);
+
+/*
+ * Find a queue of any kind, or create one of this kind. Waits for a concurrent creation up to queen.flush_timeout
+ * (QN002). Raises 42704 if the queue is missing and may_create is false.
+ */
+void queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row,
+				  QueueKind kind = QueueKind::log);
+
+/* Merge options into a queue's, waiting for its row's lock, and return the new row. Raises 42704 if it is missing. */
+void queue_configure(QueueTable *queues, const pg_uuid_t *tenant, Name name, Jsonb *options, QueueRow *row);
+
+/* Pause or resume a queue, like queue_configure. Returns whether that changed anything. */
+bool queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused);
+
+/* Lock a queue's row FOR KEY SHARE, which blocks drop, purge and configure. Returns false if it is missing. */
+bool queue_hold(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+
+/*
+ * Delete a queue's row, or give the queue a new, empty log. Both wait for the row's lock, and leave the old ids in
+ * *row. They return false if the queue is missing.
+ */
+bool queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_renew_log(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+
+/* At the end of this transaction, tell the queue's waiters that its row or its groups may have changed. */
+void queue_tell(int64 queue_id);
+
+/* 42704: the queue does not exist. */
+[[noreturn]] void raise_unknown_queue(Name name);
+
+} // namespace queen
+
+#endif

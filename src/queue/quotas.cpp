@@ -1,0 +1,117 @@
+/*
+ * quotas.cpp: queen.max_queues, queen.max_groups and queen.max_new_partitions. See quotas.h.
+ *
+ * Raises. Locks: the tables, for reading. Runs in backends and workers.
+ */
+#include "queue/quotas.h"
+
+#include "server/settings.h"
+#include "server/shared_cache.h"
+#include "server/uuids.h"
+
+namespace queen
+{
+
+/* Workers of other extensions, such as pg_cron, run the statements of users. */
+bool
+in_own_worker()
+{
+	return MyBgworkerEntry != nullptr && strcmp(MyBgworkerEntry->bgw_library_name, "queen") == 0;
+}
+
+void
+check_limit(int64 count, int limit, const char *reached, const char *setting)
+{
+	if (count >= limit)
+		ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED), errmsg("%s", reached),
+						errdetail("The maximum is %d.", limit),
+						errhint("Remove one that is not needed, or have a superuser increase \"%s\".", setting)));
+}
+
+int64
+count_queues(const pg_uuid_t *tenant)
+{
+	QueueTable queues;
+	int64 count;
+
+	queue_table_open(&queues, AccessShareLock);
+	count = index_count_rows(queues.table, queues.by_name, {tenant});
+	queue_table_close(&queues);
+	return count;
+}
+
+void
+check_queue_limit(const pg_uuid_t *tenant, Name queue)
+{
+	QueueTable queues;
+	QueueRow row;
+	bool found;
+
+	if (setting_max_queues == 0 || in_own_worker())
+		return;
+	queue_table_open(&queues, AccessShareLock);
+	found = queue_find(&queues, tenant, queue, &row);
+	queue_table_close(&queues);
+	if (!found)
+		check_limit(count_queues(tenant), setting_max_queues, "the tenant has reached its maximum number of queues",
+					"queen.max_queues");
+}
+
+void
+reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind)
+{
+	QueueTable queues;
+	QueueRow row;
+
+	if (setting_max_queues == 0 || !setting_auto_create)
+		return;
+	queue_table_open(&queues, RowExclusiveLock);
+	queue_ensure(&queues, tenant, queue, true, &row, kind);
+	queue_table_close(&queues);
+}
+
+namespace
+{
+
+struct NewPartitions
+{
+	int64 hour;
+	int64 count;
+};
+
+using NewPartitionCounts = SharedCache<NewPartitions, 128, 8>;
+
+} // namespace
+
+void
+limits_init()
+{
+	NewPartitionCounts::init("queen new partitions");
+}
+
+void
+check_partition_limit(const pg_uuid_t *tenant)
+{
+	if (setting_max_new_partitions == 0)
+		return;
+
+	const int64 hour = (GetCurrentTimestamp() - PgStartTime) / USECS_PER_HOUR;
+	const CacheKey key = {own_tables(), (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0), 0};
+	const auto this_hour = [&](const NewPartitions &seen) { return seen.hour == hour ? seen.count : 0; };
+	bool allowed = true;
+
+	/* evicts the tenants that have created the fewest */
+	NewPartitionCounts::insert(key, this_hour, PG_INT64_MAX, [&](auto &entry, uint64) {
+		allowed = this_hour(entry.value) < setting_max_new_partitions;
+		entry.value = {hour, this_hour(entry.value) + allowed};
+	});
+	/* not class 53, which pauses the timers of all tenants */
+	if (!allowed)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+						errmsg("the tenant has reached its maximum number of new partitions per hour"),
+						errdetail("The maximum for tenant %s is %d.", uuid_text(tenant), setting_max_new_partitions),
+						errhint("Push to existing partitions, try again later, "
+								"or have a superuser increase \"queen.max_new_partitions\".")));
+}
+
+} // namespace queen

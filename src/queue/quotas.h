@@ -1,0 +1,35 @@
+/*
+ * quotas.h: limits on queues, groups and new partitions. They bound a tenant's use of what all tenants share: memory
+ * for statistics and the hot-list, and partition ids.
+ */
+#ifndef QUEEN_QUEUE_QUOTAS_H
+#define QUEEN_QUEUE_QUOTAS_H
+
+#include "queue/queues.h"
+
+namespace queen
+{
+
+/* How many queues a tenant has. */
+int64 count_queues(const pg_uuid_t *tenant);
+
+/*
+ * Raise 53400 if a new queue or group would exceed the limit. Concurrent transactions do not count each other's.
+ * queen's own workers check nothing, because they do not have the settings of roles.
+ */
+void check_queue_limit(const pg_uuid_t *tenant, Name queue);
+/* If there is a limit, create a timer's queue now, since the worker that fires the timer would not check it. */
+void reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind);
+
+/* Count a partition id that is about to be drawn, or raise 54000. Ids are never reused, so a rollback counts, too. */
+void check_partition_limit(const pg_uuid_t *tenant);
+
+/* Called once by _PG_init. */
+void limits_init();
+
+bool in_own_worker();
+void check_limit(int64 count, int limit, const char *reached, const char *setting);
+
+} // namespace queen
+
+#endif

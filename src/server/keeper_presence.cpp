@@ -1,0 +1,96 @@
+/*
+ * keeper_presence.cpp: which databases have a keeper. See attended.h.
+ *
+ * Raises only at server start. No locks: each slot has one writer at a time. Runs in every process.
+ */
+#include "server/keeper_presence.h"
+
+#include <atomic>
+
+#include "server/shared_memory.h"
+
+namespace queen
+{
+
+namespace
+{
+
+struct Board
+{
+	std::atomic<uint32> changes; /* incremented after each change of a slot */
+	int slots;
+	std::atomic<Oid> databases[FLEXIBLE_ARRAY_MEMBER];
+};
+static_assert(std::atomic<uint32>::is_always_lock_free);
+
+constinit Board *board = nullptr;
+using Wake = void (*)(Oid database);
+constinit Wake wake_keeper = nullptr;
+
+void
+lay_out(void *memory)
+{
+	Board *b = (Board *) memory;
+
+	b->changes.store(1, std::memory_order_relaxed);
+	b->slots = max_worker_processes;
+	for (int i = 0; i < b->slots; i++)
+		b->databases[i].store(InvalidOid, std::memory_order_relaxed);
+}
+
+Size
+measure()
+{
+	return offsetof(Board, databases) + sizeof(std::atomic<Oid>) * (Size) max_worker_processes;
+}
+
+} // namespace
+
+bool
+keeper_attends()
+{
+	static constinit uint32 seen = 0;
+	static constinit bool attended = false;
+	uint32 now;
+
+	if (board == nullptr)
+		return false;
+	now = board->changes.load(std::memory_order_acquire);
+	if (now == seen)
+		return attended;
+	attended = false;
+	for (int i = 0; i < board->slots && !attended; i++)
+		attended = board->databases[i].load(std::memory_order_relaxed) == MyDatabaseId;
+	seen = now;
+	return attended;
+}
+
+void
+attended_set(int slot, Oid database)
+{
+	board->databases[slot].store(database, std::memory_order_relaxed);
+	board->changes.fetch_add(1, std::memory_order_release);
+}
+
+void
+keeper_ring()
+{
+	if (wake_keeper != nullptr && keeper_attends())
+		wake_keeper(MyDatabaseId);
+}
+
+void
+attended_set_ring(void (*ring)(Oid database))
+{
+	wake_keeper = ring;
+}
+
+void
+attended_init()
+{
+	static constinit const SharedPart part = {"queen attended", 0, lay_out, attach_to<board>, nullptr, measure};
+
+	shared_memory_join(&part);
+}
+
+} // namespace queen

@@ -1,0 +1,172 @@
+/*
+ * keyed_rows.cpp: rows that are keyed by tenant, queue and a key. See named_rows.h.
+ *
+ * Raises. Locks: rows, to the end of the transaction, waiting as RowWait specifies. Runs in backends and workers.
+ */
+#include "timer_store/keyed_rows.h"
+
+#include "server/locks.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A transaction that fires timers locks its own id, so others can tell without shared memory. */
+bool
+is_firing(TransactionId xid)
+{
+	LOCKTAG tag;
+
+	if (!TransactionIdIsNormal(xid))
+		return false;
+	/* the lock is on the top-level transaction's id */
+	tag = lock_tag(LockClass::fire, SubTransGetTopmostTransaction(xid));
+	if (!lock_try(tag, ShareLock))
+		return true;
+	lock_release(tag, ShareLock);
+	return false;
+}
+
+/* Does a firing transaction hold the row that the slot has pinned? It may have locked it since the scan. */
+bool
+is_held_by_fire(TupleTableSlot *slot)
+{
+	const auto [xid, infomask] = row_holder(slot);
+	MultiXactMember *members;
+	bool firing = false;
+	int count;
+
+	if ((infomask & HEAP_XMAX_IS_MULTI) == 0)
+		return is_firing(xid);
+	/* one subtransaction may have locked the row, and another changed it */
+	count = GetMultiXactIdMembers(xid, &members, false, HEAP_XMAX_IS_LOCKED_ONLY(infomask));
+	for (int i = 0; i < count && !firing; i++)
+		firing = is_firing(members[i].xid);
+	return firing;
+}
+
+/* Wait for a running transaction that has inserted the row's name. */
+void
+wait_for_inserter(const NamedTable *table, const NamedRow *row)
+{
+	IndexScan scan;
+
+	index_scan_open_dirty(&scan, table->table, table->by_key);
+	if (index_scan_first(
+			&scan, {DatumGetUUIDP(row->values[0]), DatumGetTextPP(row->values[1]), DatumGetTextPP(row->values[2])}) &&
+		TransactionIdIsValid(scan.dirty.xmin))
+		wait_for_row_owner(&scan);
+	index_scan_close(&scan);
+}
+
+} // namespace
+
+void
+named_row_begin(const TimerName *name, NamedRow *row)
+{
+	*row = {};
+	memset(row->nulls, true, sizeof(row->nulls));
+	named_row_put(row, 0, UUIDPGetDatum(name->tenant));
+	named_row_put(row, 1, name_datum(name->queue));
+	named_row_put(row, 2, name_datum(name->key));
+}
+
+void
+named_scan_start(IndexScan *scan, const NamedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
+				 Name from)
+{
+	index_scan_open(scan, table->table, table->by_key, snapshot);
+	index_scan_set_keys(scan, {tenant, queue});
+	if (from.data != nullptr)
+		index_scan_add_key(scan, {key_from, from});
+	index_scan_start(scan);
+}
+
+Name
+named_row_key(TupleTableSlot *slot)
+{
+	const text *key = DatumGetTextPP(slot_datum(slot, 2));
+
+	return {VARDATA_ANY(key), (int) VARSIZE_ANY_EXHDR(key)};
+}
+
+void
+named_row_copy(const NamedTable *table, TupleTableSlot *slot, NamedRow *row)
+{
+	row->tid = slot->tts_tid;
+	copy_columns(slot, table->columns, row->values, row->nulls);
+}
+
+bool
+named_row_find(const NamedTable *table, const TimerName *name, Snapshot snapshot, NamedRow *row)
+{
+	IndexScan scan;
+	bool found;
+
+	index_scan_open(&scan, table->table, table->by_key, snapshot);
+	found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
+	if (found)
+		named_row_copy(table, scan.slot, row);
+	index_scan_close(&scan);
+	return found;
+}
+
+TimerLock
+named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, NamedRow *row)
+{
+	for (;;)
+	{
+		TM_Result result = TM_Deleted;
+		bool held = false;
+		IndexScan scan;
+		bool found;
+
+		CHECK_FOR_INTERRUPTS();
+		index_scan_open(&scan, table->table, table->by_key);
+		found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
+		if (found)
+		{
+			named_row_copy(table, scan.slot, row);
+			result = lock_row(table->table, &row->tid, scan.snapshot, false);
+			held = result == TM_WouldBlock &&
+				   (wait == RowWait::nobody || (wait == RowWait::users && is_held_by_fire(scan.slot)));
+			if (result == TM_WouldBlock && !held)
+				result = lock_row(table->table, &row->tid, scan.snapshot, true);
+		}
+		index_scan_close(&scan);
+		if (!found)
+			return TimerLock::absent;
+		if (held)
+			return TimerLock::held;
+		if (result == TM_Ok)
+			return TimerLock::locked;
+		/* the current command has changed it by SQL, which only the next command can see */
+		if (result == TM_SelfModified || result == TM_Invisible)
+			CommandCounterIncrement();
+	}
+}
+
+bool
+named_row_insert(const NamedTable *table, const NamedRow *row)
+{
+	if (insert_row_unless_exists(table->table, table->columns, row->values, row->nulls))
+		return true;
+	wait_for_inserter(table, row);
+	return false;
+}
+
+void
+named_row_update(const NamedTable *table, NamedRow *row)
+{
+	update_row(table->table, row->tid, table->columns, row->values, row->nulls);
+}
+
+void
+timer_fire_begin()
+{
+	lock_wait(lock_tag(LockClass::fire, GetTopTransactionId()), ExclusiveLock);
+}
+
+} // namespace queen

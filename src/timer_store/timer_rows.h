@@ -1,0 +1,108 @@
+/*
+ * timer_rows.h: rows of queen.log_timers, the messages that are not in a queue yet. src/timers fires them.
+ */
+#ifndef QUEEN_TIMER_STORE_TIMER_ROWS_H
+#define QUEEN_TIMER_STORE_TIMER_ROWS_H
+
+#include "core/types.h"
+#include "timer_store/keyed_rows.h"
+#include "server/pg.h"
+#include "server/relations.h"
+
+namespace queen
+{
+
+/* Columns of queen.log_timers, from 0. */
+enum TimerColumn : int
+{
+	timer_col_tenant,
+	timer_col_queue,
+	timer_col_key,
+	timer_col_partition,
+	timer_col_deliver_at,
+	timer_col_retry_at,
+	timer_col_visible_at,
+	timer_col_message_id,
+	timer_col_message,
+	timer_col_payload,
+	timer_col_headers,
+	timer_col_attempts,
+	timer_col_last_error,
+	timer_col_created_at,
+	timer_col_updated_at,
+	timer_col_priority,
+	timer_col_ttl,
+	timer_cols,
+};
+
+static_assert(timer_cols <= max_named_columns);
+
+struct TimerTable : NamedTable
+{
+	Relation by_time;
+	Relation by_queue; /* and time */
+};
+
+using TimerRow = NamedRow;
+
+/* The key of a rule's occurrence begins with this byte, which users cannot supply. All other keys sort after it. */
+inline constexpr char occurrence_mark = '\x01';
+inline constexpr Name first_timer_key = {"\x02", 1};
+
+inline bool
+is_occurrence(Name key)
+{
+	return key.data[0] == occurrence_mark;
+}
+
+/* Used when no partition is specified. */
+inline constexpr Name default_partition = {"Default", 7};
+
+inline bool
+is_default_partition(Name partition)
+{
+	return partition.size == default_partition.size &&
+		   memcmp(partition.data, default_partition.data, (Size) partition.size) == 0;
+}
+
+/* What a timer will push, and when. */
+struct TimerMessage
+{
+	core::Uuid id;
+	Name partition;
+	TimestampTz deliver_at;
+	bool raw;
+	Datum content;	/* jsonb, raw: bytea */
+	Jsonb *headers; /* may be null */
+	int16 priority; /* for a work queue; 0: the existing queue of either kind, or a new log queue */
+	int64 ttl;		/* in a work queue; 0: the queue's default */
+};
+
+/* A new row: no attempts, created now. */
+void timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row);
+
+void timer_table_open(TimerTable *timers, LOCKMODE mode);
+void timer_table_close(TimerTable *timers);
+
+/* Find a queue's timer by its message id. Scans all of them, unless the id is also the key. */
+bool timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue, const core::Uuid &id,
+						TimerRow *row);
+
+/* Like named_row_lock, and notes a wakeup for the end of the transaction. */
+TimerLock timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wait = RowWait::users);
+
+/* Like named_row_insert; computes visible_at. */
+bool timer_insert(TimerTable *timers, TimerRow *row);
+
+/* Update a locked row; computes visible_at. */
+void timer_update(TimerTable *timers, TimerRow *row);
+
+/* Delete a locked row. */
+void timer_delete(TimerTable *timers, TimerRow *row);
+
+/* Delete a queue's timers except occurrences, waiting for locks and following updates. Returns their number. */
+int64 timers_delete_of_queue(const pg_uuid_t *tenant, Name queue);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,228 @@
+/*
+ * timer_wakeup.cpp: waking the process that fires timers. See timer_wakeup.h.
+ *
+ * Raises only at server start. No locks, only atomics. The latch is found by a process number, which may have been
+ * reused; a spurious wakeup is harmless. Initialized in the postmaster; runs in every process that runs transactions.
+ */
+#include "timer_store/timer_wakeup.h"
+
+#include <atomic>
+
+#include "server/shared_memory.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A database's slot. Free while database is 0. */
+struct Slot
+{
+	std::atomic<uint32> database;
+	std::atomic<int32> process; /* its number, -1: none */
+	std::atomic<int64> told;	/* the earliest time reported since timer_wakeup_heard; DT_NOEND: none */
+	std::atomic<int64> sleeps_to;
+};
+static_assert(std::atomic<int64>::is_always_lock_free);
+
+constexpr int slot_count = 64;
+
+constinit Slot *slots = nullptr;
+constinit int own_slot = -1; /* where this database's slot was last found */
+constinit bool attending = false;
+
+/* The earliest time of each subtransaction, innermost last. An id above that of a running one is nested in it. */
+struct Noted
+{
+	SubTransactionId sub;
+	TimestampTz at;
+};
+
+constexpr int most_noted = 64;
+
+constinit Noted noted[most_noted] = {};
+constinit int noted_count = 0;
+
+void
+lay_out(void *memory)
+{
+	Slot *slot = (Slot *) CACHELINEALIGN(memory);
+
+	memset((void *) slot, 0, sizeof(Slot) * slot_count);
+	for (int i = 0; i < slot_count; i++)
+	{
+		slot[i].process.store(-1, std::memory_order_relaxed);
+		slot[i].told.store(DT_NOEND, std::memory_order_relaxed);
+	}
+}
+
+void
+attach(void *memory)
+{
+	slots = (Slot *) CACHELINEALIGN(memory);
+}
+
+Slot *
+slot_of_database()
+{
+	if (slots == nullptr)
+		return nullptr;
+	if (own_slot >= 0 && slots[own_slot].database.load(std::memory_order_acquire) == MyDatabaseId)
+		return &slots[own_slot];
+	for (int i = 0; i < slot_count; i++)
+		if (slots[i].database.load(std::memory_order_acquire) == MyDatabaseId)
+		{
+			own_slot = i;
+			return &slots[i];
+		}
+	return nullptr;
+}
+
+/* An atomic minimum. */
+void
+lower(std::atomic<int64> *time, int64 to)
+{
+	int64 before = time->load(std::memory_order_relaxed);
+
+	while (to < before && !time->compare_exchange_weak(before, to, std::memory_order_seq_cst))
+		;
+}
+
+void
+tell(TimestampTz at)
+{
+	Slot *slot = slot_of_database();
+	int32 process;
+
+	if (slot == nullptr)
+		return;
+	lower(&slot->told, at);
+	/* We write told and then read sleeps_to; the sleeper does the reverse, so one of us sees the other. */
+	if (at < slot->sleeps_to.load(std::memory_order_seq_cst) &&
+		(process = slot->process.load(std::memory_order_acquire)) >= 0)
+		SetLatch(&ProcGlobal->allProcs[process].procLatch);
+}
+
+void
+ended(bool committed)
+{
+	TimestampTz first = DT_NOEND;
+
+	for (int i = 0; i < noted_count; i++)
+		first = Min(first, noted[i].at);
+	if (noted_count > 0)
+		tell(first);
+	noted_count = 0;
+}
+
+void
+sub_committed(SubTransactionId self, SubTransactionId parent)
+{
+	const int last = noted_count - 1;
+
+	if (last < 0 || noted[last].sub != self)
+		return;
+	noted[last].sub = parent;
+	if (last > 0 && noted[last - 1].sub == parent)
+	{
+		noted[last - 1].at = Min(noted[last - 1].at, noted[last].at);
+		noted_count--;
+	}
+}
+
+/* Its row locks are released now, however long the enclosing transaction lasts. */
+void
+sub_aborted(SubTransactionId self)
+{
+	/* the last entry may cover subtransactions that did not fit */
+	if (noted_count == most_noted)
+		tell(noted[most_noted - 1].at);
+	while (noted_count > 0 && noted[noted_count - 1].sub >= self)
+		tell(noted[--noted_count].at);
+}
+
+void
+leave(int code, Datum arg)
+{
+	Slot *slot = &slots[DatumGetInt32(arg)];
+
+	slot->process.store(-1, std::memory_order_release);
+	slot->told.store(DT_NOEND, std::memory_order_relaxed);
+	slot->database.store(0, std::memory_order_release);
+}
+
+} // namespace
+
+const TransactionParticipant timer_wakeup_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
+
+void
+timer_wakeup_init()
+{
+	static constinit SharedPart part = {"queen timers", sizeof(Slot) * slot_count + PG_CACHE_LINE_SIZE, lay_out,
+										attach};
+
+	shared_memory_join(&part);
+}
+
+void
+timer_wakeup_note(TimestampTz at)
+{
+	const SubTransactionId self = GetCurrentSubTransactionId();
+
+	/* deeper subtransactions share the last entry, which every rollback to a savepoint then reports */
+	if (noted_count == most_noted || (noted_count > 0 && noted[noted_count - 1].sub == self))
+		noted[noted_count - 1].at = Min(noted[noted_count - 1].at, at);
+	else
+		noted[noted_count++] = {self, at};
+}
+
+bool
+timer_wakeup_attend()
+{
+	if (slots == nullptr || attending || slot_of_database() != nullptr)
+		return attending;
+	for (int i = 0; i < slot_count && !attending; i++)
+	{
+		uint32 nobody = 0;
+
+		if (!slots[i].database.compare_exchange_strong(nobody, MyDatabaseId, std::memory_order_acq_rel))
+			continue;
+		own_slot = i;
+		attending = true;
+		slots[i].sleeps_to.store(DT_NOEND, std::memory_order_relaxed);
+		slots[i].process.store(my_proc_number(), std::memory_order_release);
+		before_shmem_exit(leave, Int32GetDatum(i));
+	}
+	return attending;
+}
+
+bool
+timer_wakeup_attends()
+{
+	return attending;
+}
+
+TimestampTz
+timer_wakeup_heard()
+{
+	return attending ? slots[own_slot].told.exchange(DT_NOEND, std::memory_order_seq_cst) : (TimestampTz) DT_NOEND;
+}
+
+bool
+timer_wakeup_exists()
+{
+	return attending && slots[own_slot].told.load(std::memory_order_acquire) <
+							slots[own_slot].sleeps_to.load(std::memory_order_relaxed);
+}
+
+bool
+timer_wakeup_sleep(TimestampTz until)
+{
+	if (!attending)
+		return true;
+	slots[own_slot].sleeps_to.store(until, std::memory_order_seq_cst);
+	return slots[own_slot].told.load(std::memory_order_seq_cst) >= until;
+}
+
+} // namespace queen

@@ -1,0 +1,37 @@
+/*
+ * timer_wakeup.h: telling the process that fires timers that one is due sooner than it expects. Needs preload.
+ *
+ * A transaction that has inserted, changed or locked timers reports their earliest time when it ends, and when it rolls
+ * back to a savepoint. A rollback matters because the firing process may have skipped the locked rows.
+ */
+#ifndef QUEEN_TIMER_STORE_TIMER_WAKEUP_H
+#define QUEEN_TIMER_STORE_TIMER_WAKEUP_H
+
+#include "server/pg.h"
+#include "server/xact.h"
+
+namespace queen
+{
+
+extern const TransactionParticipant timer_wakeup_participant;
+
+/* Called once by _PG_init. */
+void timer_wakeup_init();
+
+/* This transaction touches a timer that is, or was, or will be due then. Never raises. */
+void timer_wakeup_note(TimestampTz at);
+
+/* For the firing process: take this database's slot until exit. False if there is none, or another process has it. */
+bool timer_wakeup_attend();
+bool timer_wakeup_attends(); /* does this process have the slot? */
+bool timer_wakeup_exists();	 /* was a time reported that is before its planned wakeup? */
+
+/* The earliest time reported since the last call, or DT_NOEND. Call it before taking a snapshot. */
+TimestampTz timer_wakeup_heard();
+
+/* Publish the planned wakeup. Returns false, and the caller must not sleep, if an earlier time has been reported. */
+bool timer_wakeup_sleep(TimestampTz until);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,55 @@
+/*
+ * locked_queues.h: queues whose timers are skipped for a while, because another transaction keeps the queue locked.
+ *
+ * A lock is not the timer's fault, so it costs no attempt and nothing is written. This process remembers the queue and
+ * retries a few such queues from time to time. Holds are hints: forgetting one only costs time.
+ */
+#ifndef QUEEN_TIMERS_LOCKED_QUEUES_H
+#define QUEEN_TIMERS_LOCKED_QUEUES_H
+
+#include "core/task_schedule.h"
+#include "server/errors.h"
+#include "server/pg.h"
+
+namespace queen
+{
+
+struct QueueKey
+{
+	pg_uuid_t tenant;
+	char name[max_name_bytes + 1]; /* padded with zeros */
+};
+
+enum class Hold
+{
+	none,
+	held,	/* skip it */
+	trying, /* it was held; this step tries it */
+};
+
+QueueKey queue_key(const pg_uuid_t *tenant, Name queue);
+
+/* Release all holds. */
+void holds_forget();
+
+/*
+ * Begin a step: release the queues that were tried and not held again, and choose a few to try now. Calls due for each
+ * of these with the earliest time that was skipped.
+ */
+void holds_begin(core::Micros now, void (*due)(TimestampTz earliest));
+
+/* When the next queue is to be tried, core::never if there is none. */
+core::Micros holds_next();
+
+/* The state of a queue. at is the visible_at of one of its timers, and is remembered if the queue is held. */
+Hold hold_of(const pg_uuid_t *tenant, Name queue, TimestampTz at);
+
+/*
+ * Hold a queue. earliest is the first visible_at among its undelivered timers. Unless it is known to be the locked one,
+ * it is retried at once, by itself. Returns true if it is known to be locked and had no hold before.
+ */
+bool hold(const QueueKey *queue, TimestampTz earliest, bool known, core::Micros now);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,209 @@
+/*
+ * rollup.cpp: changes to counts, noted by a transaction and written at its commit. See rollup.h.
+ *
+ * Noting raises for memory only, and the end of a transaction never. The flush raises; it locks rows of counts in key
+ * order, until the transaction ends. Runs in backends and workers.
+ */
+#include "workqueue/counts/rollup.h"
+
+#include "server/containers.h"
+#include "server/kept_array.h"
+#include "server/relations.h"
+#include "workqueue/counts/shard_rows.h"
+
+namespace queen
+{
+
+namespace
+{
+
+struct Note
+{
+	ShardCounts change;
+	Oid tables;
+	SubTransactionId sub;
+};
+
+constexpr uint32 kept_notes = 64;
+constinit KeptArray<Note, kept_notes> notes = {};
+
+/* This transaction has flushed, so only rollup_settle can write further notes. */
+constinit bool flushed = false;
+
+/* How many recent notes are searched for one of the same shard: enough for a queue or two. */
+constexpr uint32 search_depth = 3 * most_shards;
+
+int
+compare_notes(const void *left, const void *right)
+{
+	const Note *a = (const Note *) left;
+	const Note *b = (const Note *) right;
+
+	if (a->tables != b->tables)
+		return a->tables < b->tables ? -1 : 1;
+	return shard_order(&a->change, &b->change);
+}
+
+/* Sort notes, sum those of each shard, and drop sums of zero. Returns how many are left. Never raises. */
+uint32
+merge(Note *first, uint32 count)
+{
+	uint32 kept = 0;
+
+	qsort(first, count, sizeof(Note), compare_notes);
+	for (uint32 i = 0; i < count;)
+	{
+		Note sum = first[i];
+
+		while (++i < count && compare_notes(&sum, &first[i]) == 0)
+		{
+			sum.change.ready += first[i].change.ready;
+			sum.change.in_flight += first[i].change.in_flight;
+		}
+		if (sum.change.ready != 0 || sum.change.in_flight != 0)
+			first[kept++] = sum;
+	}
+	return kept;
+}
+
+/* Make room for one more note. Before growing, merge the notes of this subtransaction, which are the last ones. */
+void
+make_room(SubTransactionId sub)
+{
+	uint32 first = notes.count;
+
+	if (notes.count < notes.room)
+		return;
+	while (first > 0 && notes.items[first - 1].sub == sub)
+		first--;
+	if (first < notes.count)
+		notes.count = first + merge(&notes.items[first], notes.count - first);
+	/* keep a quarter free, or nearly every note would cause a sort */
+	kept_array_reserve(&notes, Max(notes.room / 4, (uint32) 1));
+}
+
+/* What the notes after this one add to the ready count of the same queue and priority. */
+int64
+ready_in_later_shards(const Note *note, uint32 count)
+{
+	int64 ready = 0;
+
+	for (uint32 i = 1; i < count && note[i].tables == note->tables && note[i].change.log_id == note->change.log_id &&
+					   note[i].change.priority == note->change.priority;
+		 i++)
+		ready += note[i].change.ready;
+	return ready;
+}
+
+void
+write_notes()
+{
+	const Note *note = notes.items;
+	uint32 count = merge(notes.items, notes.count);
+
+	notes.count = count;
+	while (count > 0)
+	{
+		const Oid tables = note->tables;
+		const bool dropped = tables_were_dropped(tables);
+		ShardWriter writer;
+
+		if (!dropped)
+			shard_writer_open(&writer, tables);
+		for (; count > 0 && note->tables == tables; note++, count--)
+			if (!dropped)
+				shard_writer_apply(&writer, &note->change, ready_in_later_shards(note, count));
+		if (!dropped)
+			shard_writer_close(&writer);
+	}
+	notes.count = 0;
+}
+
+void
+flush()
+{
+	flushed = true;
+	rollup_settle();
+}
+
+void
+ended(bool committed)
+{
+	flushed = false;
+	kept_array_clear(&notes);
+}
+
+} // namespace
+
+/* There is no prepare callback, because a transaction with notes cannot be prepared. */
+const TransactionParticipant rollup_participant = {
+	flush, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
+
+int
+shard_order(const void *left, const void *right)
+{
+	const auto *a = (const ShardCounts *) left;
+	const auto *b = (const ShardCounts *) right;
+
+	if (a->log_id != b->log_id)
+		return a->log_id < b->log_id ? -1 : 1;
+	return a->priority != b->priority ? a->priority - b->priority : a->shard - b->shard;
+}
+
+ShardCounts
+counts_of_message(TupleTableSlot *slot)
+{
+	const int16 shard = DatumGetInt16(slot_datum(slot, counted_col_shard));
+	const bool ready = slot_attisnull(slot, counted_col_visible_at + 1);
+
+	return {slot_int8(slot, counted_col_log_id), DatumGetInt16(slot_datum(slot, counted_col_priority)), shard, ready,
+			!ready};
+}
+
+void
+rollup_note(Oid tables, const ShardCounts &change)
+{
+	const SubTransactionId sub = GetCurrentSubTransactionId();
+
+	if (change.ready == 0 && change.in_flight == 0)
+		return;
+	for (uint32 i = notes.count; i > 0 && notes.count - i < search_depth; i--)
+	{
+		Note *note = &notes.items[i - 1];
+
+		if (note->sub != sub)
+			break;
+		if (note->tables == tables && shard_order(&note->change, &change) == 0)
+		{
+			note->change.ready += change.ready;
+			note->change.in_flight += change.in_flight;
+			return;
+		}
+	}
+	make_room(sub);
+	notes.items[notes.count++] = {change, tables, sub};
+	transaction_touched();
+}
+
+void
+rollup_settle()
+{
+	if (flushed && notes.count > 0)
+		write_notes();
+}
+
+void
+rollup_each(Oid tables, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
+{
+	LocalArray<ShardCounts> pending = {};
+
+	/* a copy, because fn may change the notes */
+	for (const Note &note : std::span(notes.items, notes.count))
+		if (note.tables == tables)
+			pending.append(note.change);
+	for (const ShardCounts &change : pending)
+		fn(&change, arg);
+	shard_rows_each(snapshot, fn, arg);
+}
+
+} // namespace queen

@@ -1,0 +1,31 @@
+/*
+ * shard_choice.h: how many shards a work queue's counts are spread over. README.md says when and why that grows.
+ *
+ * A hint, in shared memory of a fixed size; without preload each process has its own. Never raises. No locks.
+ */
+#ifndef QUEEN_WORKQUEUE_COUNTS_SHARD_CHOICE_H
+#define QUEEN_WORKQUEUE_COUNTS_SHARD_CHOICE_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* Part of the stored layout: a message's shard is always below this. README.md has the measurements. */
+inline constexpr int16 most_shards = 32;
+
+/* Called once by _PG_init. */
+void spread_init();
+
+/* The number of shards in use, a power of two. */
+int16 spread_of(Oid tables, int64 log_id);
+
+/* The shard in which this process counts its changes to a log. */
+int16 spread_draw(Oid tables, int64 log_id);
+
+/* The caller had to wait when the spread was `found`. Double it, unless another process has done so since. */
+void spread_widen(Oid tables, int64 log_id, int16 found);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,340 @@
+/*
+ * shard_rows.cpp: rows of counts. See shard_rows.h.
+ *
+ * Raises. Locks: the changed rows, until the transaction ends; waits are bounded. Runs in backends and workers.
+ */
+#include "workqueue/counts/shard_rows.h"
+
+#include "queue/priorities.h"
+#include "message/failed_deliveries.h"
+#include "server/errors.h"
+#include "server/settings.h"
+#include "server/timed_wait.h"
+#include "workqueue/counts/repair_requests.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Columns of queen.queue_priority_state_shard, from 0. */
+enum ShardColumn : int
+{
+	shard_col_log_id,
+	shard_col_priority,
+	shard_col_shard,
+	shard_col_era,
+	shard_col_changes,
+	shard_col_ready,
+	shard_col_in_flight,
+	shard_cols,
+};
+
+const EraTable shard_table = {Table::queue_priority_shards, Table::queue_priority_state_shard, 3, shard_cols};
+
+/* For error messages; palloc'ed. */
+const char *
+describe_log(int64 log_id)
+{
+	QueueRow queue;
+
+	return find_queue_of_log(log_id, &queue) ? psprintf("queue \"%s\"", queue.name)
+											 : psprintf("log %lld", (long long) log_id);
+}
+
+/* The transaction removes more messages than are counted. */
+[[noreturn]] void
+raise_drifted(Oid tables, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
+{
+	drifted_report(tables, change->log_id, DriftFinder::commit);
+	failed_delivery_excuse();
+	ereport(ERROR,
+			(errcode(errcode_counts_drifted),
+			 errmsg("the count of %s messages of %s would fall below zero", is_ready ? "ready" : "in-flight",
+					describe_log(change->log_id)),
+			 is_ready ? errdetail("The count for priority %d is %lld, and the transaction removes %lld.",
+								  change->priority, (long long) counted, (long long) taken)
+					  : errdetail("The count in shard %d of priority %d is %lld, and the transaction removes %lld.",
+								  change->shard, change->priority, (long long) counted, (long long) taken),
+			 errhint("A background worker repairs the counts. If none is running, call queen.rollup_rebuild(). "
+					 "Then try again.")));
+	pg_unreachable();
+}
+
+/* The sum of a priority's ready counts: the newest row of each shard, in the latest snapshot. */
+int64
+sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
+{
+	int64 shard = most_shards;
+	int64 sum = 0;
+	IndexScan scan;
+
+	index_scan_open(&scan, rows->state, rows->state_index);
+	while (shard > 0 && index_scan_first(&scan, {log_id, priority, {key_below, shard}}, BackwardScanDirection))
+	{
+		sum += slot_int8(scan.slot, shard_col_ready);
+		shard = slot_int8(scan.slot, shard_col_shard);
+	}
+	index_scan_close(&scan);
+	return sum;
+}
+
+/*
+ * How many messages of a priority this process may remove, within a second, before it checks the sum again. It is a
+ * fraction of the last sum, because other processes remove messages too: the fewer are left, the more checks.
+ */
+struct Credit
+{
+	Oid tables;
+	int16 priority;
+	int64 log_id;
+	int64 left;
+	TimestampTz until;
+};
+
+constexpr uint32 credit_count = 16;
+constexpr int64 credit_share = 2 * most_shards;
+constinit Credit credits[credit_count] = {};
+
+/*
+ * A ready message is subtracted in the consumer's shard, so that a transaction locks only one row. One shard's count
+ * may therefore be negative, but the sum may not. It is checked only if this shard's count goes below zero. `ready` is
+ * that count before the change; its row is locked or does not exist.
+ */
+void
+check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, int64 ready_later)
+{
+	Credit *credit = &credits[(uint64) (change->log_id * 4 + change->priority) % credit_count];
+	TimestampTz now;
+	int64 sum;
+
+	if (change->ready >= 0 || ready + change->ready >= 0)
+		return;
+	now = GetCurrentTimestamp();
+	if (credit->tables != writer->tables || credit->log_id != change->log_id || credit->priority != change->priority)
+		*credit = {writer->tables, change->priority, change->log_id, 0, 0};
+	if (credit->left < -change->ready || now >= credit->until || now < credit->until - USECS_PER_SEC)
+	{
+		sum = sum_ready(&writer->rows, change->log_id, change->priority) + ready_later;
+		if (sum + change->ready < 0)
+			raise_drifted(writer->tables, change, true, sum, -change->ready);
+		credit->left = (sum + change->ready) / credit_share;
+		credit->until = now + USECS_PER_SEC;
+		return;
+	}
+	credit->left += change->ready;
+}
+
+/* Wait for a row that is locked or being created, and widen the queue's spread. */
+template <typename Wait>
+void
+wait_bounded(ShardWriter *writer, Wait wait)
+{
+	const int64 log_id = writer->rows.keys[0];
+
+	spread_widen(writer->tables, log_id, writer->spread);
+	if (!within_flush_timeout(wait))
+		ereport(ERROR,
+				(errcode(errcode_flush_timeout), errmsg("could not lock the counts of %s", describe_log(log_id)),
+				 errdetail("Waited %d ms for a committing transaction (queen.flush_timeout).", setting_flush_timeout),
+				 errhint("Try again.")));
+}
+
+/* Check a change, and add it to the locked row or create the row. Returns false if another session is creating it. */
+bool
+write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, bool exists)
+{
+	EraHandle *rows = &writer->rows;
+	const int64 ready = exists ? DatumGetInt64(rows->values[shard_col_ready]) : 0;
+	const int64 in_flight = exists ? DatumGetInt64(rows->values[shard_col_in_flight]) : 0;
+
+	if (in_flight + change->in_flight < 0)
+		raise_drifted(writer->tables, change, false, in_flight, -change->in_flight);
+	check_ready(writer, change, ready, ready_later);
+	if (!exists && !era_create(rows))
+		return false;
+	rows->values[shard_col_ready] = Int64GetDatum(ready + change->ready);
+	rows->values[shard_col_in_flight] = Int64GetDatum(in_flight + change->in_flight);
+	rows->nulls[shard_col_ready] = rows->nulls[shard_col_in_flight] = false;
+	if (exists)
+		era_update(rows);
+	else
+		era_insert_state(rows);
+	return true;
+}
+
+/* Returns false if it must be retried with a newer snapshot. */
+bool
+apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapshot snapshot, int *stale)
+{
+	const auto wait_for_creation = [&] { era_wait_for_creator(&writer->rows); };
+	EraLock lock;
+
+	switch (era_seek(&writer->rows, {change->log_id, change->priority, change->shard}, snapshot))
+	{
+		case EraSeek::found:
+			lock = era_lock(&writer->rows, false);
+			if (lock == EraLock::locked)
+				wait_bounded(writer, [&] { lock = era_lock(&writer->rows, true); });
+			return lock == EraLock::ok && write_row(writer, change, ready_later, true);
+		case EraSeek::running:
+			wait_bounded(writer, wait_for_creation);
+			return false;
+		case EraSeek::stale:
+			/* stale twice means that the counts were deleted: start from zero, and let a recount correct them */
+			if (++*stale > 1 && !era_forget_identity(&writer->rows))
+				wait_bounded(writer, wait_for_creation);
+			return false;
+		case EraSeek::absent:
+			return write_row(writer, change, ready_later, false);
+	}
+	pg_unreachable();
+}
+
+struct Visitor
+{
+	void (*fn)(const ShardCounts *counts, void *arg);
+	void *arg;
+};
+
+void
+visit_row(const Datum *values, const bool *, void *arg)
+{
+	const Visitor *visitor = (const Visitor *) arg;
+	const ShardCounts counts = {DatumGetInt64(values[shard_col_log_id]),
+								(int16) DatumGetInt64(values[shard_col_priority]),
+								(int16) DatumGetInt64(values[shard_col_shard]), DatumGetInt64(values[shard_col_ready]),
+								DatumGetInt64(values[shard_col_in_flight])};
+
+	visitor->fn(&counts, visitor->arg);
+}
+
+EraSeek
+seek_latest(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	const EraSeek found = era_seek(rows, {log_id, priority, shard}, snapshot);
+
+	era_release_snapshot(rows);
+	UnregisterSnapshot(snapshot);
+	return found;
+}
+
+/* Does not wait: returns false if another transaction is writing the row. */
+bool
+delete_shard(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	const EraSeek found = era_seek(rows, {log_id, priority, shard}, snapshot);
+	bool done = found == EraSeek::absent;
+
+	if (found == EraSeek::found && era_lock(rows, false) == EraLock::ok)
+	{
+		era_delete(rows);
+		done = true;
+	}
+	era_release_snapshot(rows);
+	UnregisterSnapshot(snapshot);
+	return done;
+}
+
+} // namespace
+
+void
+shard_writer_open(ShardWriter *writer, Oid tables)
+{
+	era_open(&writer->rows, &shard_table);
+	writer->tables = tables;
+	writer->spread = 0;
+}
+
+void
+shard_writer_close(ShardWriter *writer)
+{
+	era_close(&writer->rows);
+}
+
+void
+shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later)
+{
+	bool done = false;
+	int stale = 0;
+
+	/* read it before the first wait, so that processes that wait together double it only once */
+	if (writer->spread == 0 || writer->spread_log != change->log_id)
+	{
+		writer->spread = spread_of(writer->tables, change->log_id);
+		writer->spread_log = change->log_id;
+	}
+	while (!done)
+	{
+		Snapshot snapshot;
+
+		CHECK_FOR_INTERRUPTS();
+		snapshot = register_latest_snapshot();
+		done = apply(writer, change, ready_later, snapshot, &stale);
+		era_release_snapshot(&writer->rows);
+		UnregisterSnapshot(snapshot);
+	}
+}
+
+void
+shard_rows_each(Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
+{
+	Visitor visitor = {fn, arg};
+	EraHandle rows;
+
+	era_open_to_read(&rows, &shard_table);
+	era_each(&rows, snapshot, visit_row, &visitor);
+	era_close(&rows);
+}
+
+bool
+shard_row_repair(int64 log_id, int16 priority, int16 shard, bool has_queue)
+{
+	EraHandle rows;
+	EraSeek found;
+	bool repaired = false;
+
+	era_open(&rows, &shard_table);
+	found = seek_latest(&rows, log_id, priority, shard);
+	/* if it was created just now, a newer snapshot sees its counts */
+	if (found == EraSeek::stale)
+		found = seek_latest(&rows, log_id, priority, shard);
+	if (found == EraSeek::stale)
+		repaired = era_forget_identity(&rows);
+	else if (found == EraSeek::found)
+		repaired = has_queue ? era_create(&rows) : delete_shard(&rows, log_id, priority, shard);
+	era_close(&rows);
+	CommandCounterIncrement();
+	return repaired;
+}
+
+bool
+shard_rows_delete(int64 log_id)
+{
+	EraHandle rows;
+	bool done = true;
+
+	era_open(&rows, &shard_table);
+	for (int16 priority = priority_low; done && priority <= priority_high; priority++)
+		for (int16 shard = 0; done && shard < most_shards; shard++)
+			done = delete_shard(&rows, log_id, priority, shard);
+	era_close(&rows);
+	return done;
+}
+
+bool
+find_queue_of_log(int64 log_id, QueueRow *queue)
+{
+	QueueTable queues;
+	bool found;
+
+	queue_table_open(&queues, AccessShareLock);
+	found = queue_find_by_log(&queues, log_id, queue);
+	queue_table_close(&queues);
+	return found;
+}
+
+} // namespace queen

@@ -1,0 +1,102 @@
+/*
+ * triggers.cpp: counts what SQL does to queen.messages. Only the triggers of sql/15_triggers.sql call it. The library
+ * itself writes the table without SQL, fires none of them, and notes its own changes.
+ *
+ * Raises. Locks: none beyond the statement's. Runs in backends and in logical replication workers.
+ */
+#include "server/index_scan.h"
+#include "workqueue/counts/rollup.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* sign is 1 to add the counts, and -1 to remove them. */
+void
+note(Oid tables, const ShardCounts &counts, int sign)
+{
+	rollup_note(tables, {counts.log_id, counts.priority, counts.shard, sign * counts.ready, sign * counts.in_flight});
+}
+
+/* All rows of a transition table. */
+void
+note_messages(Oid tables, Relation table, Tuplestorestate *rows, int sign)
+{
+	TupleTableSlot *slot;
+
+	if (rows == nullptr)
+		return;
+	slot = MakeSingleTupleTableSlot(RelationGetDescr(table), &TTSOpsMinimalTuple);
+	/* another trigger of the statement may have read it */
+	tuplestore_select_read_pointer(rows, 0);
+	tuplestore_rescan(rows);
+	while (tuplestore_gettupleslot(rows, true, false, slot))
+	{
+		CHECK_FOR_INTERRUPTS();
+		note(tables, counts_of_message(slot), sign);
+	}
+	ExecDropSingleTupleTableSlot(slot);
+}
+
+/* Remove all counts. Because of TRUNCATE's lock, no other transaction can have uncommitted changes. */
+void
+note_truncate(Oid tables)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	const auto subtract = [](const ShardCounts *counts, void *arg) { note(*(Oid *) arg, *counts, -1); };
+
+	rollup_each(tables, snapshot, subtract, &tables);
+	UnregisterSnapshot(snapshot);
+}
+
+void
+check_caller(FunctionCallInfo fcinfo)
+{
+	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
+	bool ours = CALLED_AS_TRIGGER(fcinfo) && TRIGGER_FIRED_AFTER(trigger->tg_event);
+
+	if (ours)
+	{
+		Relation messages = open_table(Table::messages, AccessShareLock);
+
+		ours = RelationGetRelid(messages) == RelationGetRelid(trigger->tg_relation);
+		table_close(messages, NoLock);
+	}
+	if (!ours)
+		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+						errmsg("queen.counted() can only be called by triggers of queen.messages")));
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_counted)
+
+/* queen.counted(): after each statement; on a replica after each row, as apply workers fire no statement triggers */
+Datum
+queen_counted(PG_FUNCTION_ARGS)
+{
+	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
+	Oid tables;
+
+	check_caller(fcinfo);
+	tables = own_tables();
+	if (TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event))
+		note_truncate(tables);
+	else if (TRIGGER_FIRED_FOR_STATEMENT(trigger->tg_event))
+	{
+		note_messages(tables, trigger->tg_relation, trigger->tg_oldtable, -1);
+		note_messages(tables, trigger->tg_relation, trigger->tg_newtable, 1);
+	}
+	else
+	{
+		note(tables, counts_of_message(trigger->tg_trigslot), TRIGGER_FIRED_BY_INSERT(trigger->tg_event) ? 1 : -1);
+		if (TRIGGER_FIRED_BY_UPDATE(trigger->tg_event))
+			note(tables, counts_of_message(trigger->tg_newslot), 1);
+	}
+	rollup_settle();
+	return (Datum) 0;
+}
+
+} // namespace queen

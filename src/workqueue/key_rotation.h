@@ -1,0 +1,48 @@
+/*
+ * key_rotation.h: choosing the key whose turn it is, among the new messages of one priority. All functions raise.
+ */
+#ifndef QUEEN_WORKQUEUE_KEY_ROTATION_H
+#define QUEEN_WORKQUEUE_KEY_ROTATION_H
+
+#include "limits/admission.h"
+#include "workqueue/message_rows.h"
+
+namespace queen
+{
+
+/* The state of one call. */
+struct Turns
+{
+	struct Visited
+	{
+		int64 key;
+		int64 left = core::mark_bottom;
+	};
+
+	MessageTable *messages;
+	const Admission *admission;
+	MarkedScan any;				/* its mark says whether any message has a key */
+	bool takes;					/* false: the call only looks, and uses up no turn */
+	bool by_index;				/* the ledger does not know all keys */
+	LocalHash<Visited> visited; /* by_index: replaces the ledger's marks */
+	bool lapping;				/* the last turn delivered nothing */
+	int64 lap_start;			/* the first key of that run of turns */
+	bool no_keys;				/* none is left */
+	ledger::Turn turn;
+};
+
+/* Returns false if no message has a key. Otherwise turns_close must follow. */
+bool turns_open(Turns *turns, MessageTable *messages, const Admission *admission, int16 priority, bool takes);
+
+/* Set turns->turn. Returns false when all keys have had a turn since the last delivery. */
+bool turns_next(Turns *turns);
+
+/* End the turn, whose scan has left no message of the key below this order. */
+void turns_end(Turns *turns, bool delivered, int64 left);
+
+/* refused: the last turn met a limit of the whole queue before it could deliver. */
+void turns_close(Turns *turns, bool refused);
+
+} // namespace queen
+
+#endif

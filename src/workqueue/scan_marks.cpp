@@ -1,0 +1,395 @@
+/*
+ * scan_marks.cpp: where scans start, skipped messages, and wakeups. See claim_marks.h and README.md.
+ *
+ * Notes raise only for memory, and the participant never does. Locks: briefly, the spinlock of a set of marks, and
+ * those of the gates. Initialized in the postmaster; runs in every process that runs transactions.
+ */
+#include "workqueue/scan_marks.h"
+
+#include "hotlist/gates.h"
+#include "server/kept_array.h"
+#include "server/shared_cache.h"
+#include "limits/shared_ledger.h"
+#include "queue/priorities.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A queue's oldest skipped message, and the number of calls that have skipped any. */
+struct Passed
+{
+	PassedBy by;
+	uint32 times;
+};
+
+constexpr uint32 most_passes = 10;
+constexpr Passed nothing_passed = {passed_none, 0};
+
+struct Place
+{
+	core::LowMark mark;
+	Passed passed; /* of a queue */
+};
+
+/* 12,288 marks in about 2.5 MB, enough for 1,365 queues */
+using Marks = SharedCache<Place, 1536, 8>;
+
+constinit Passed passed_here = nothing_passed; /* used without shared memory */
+
+/* What a sub-transaction has done to an index. */
+struct Note
+{
+	MarkKey key;
+	SubTransactionId sub;
+	int64 queue_id;
+	int64 inserted; /* the least key */
+	int64 taken;	/* the same */
+	uint32 ready;	/* messages that are available at once after a commit */
+	uint32 back;	/* the same after a rollback */
+};
+
+/* If merging cannot free a quarter of these, the transaction's end forgets all marks and wakes all waiters. */
+constexpr uint32 most_notes = 10000;
+constexpr uint32 kept_notes = 64;
+constinit KeptArray<Note, kept_notes> notes = {};
+constinit uint32 merge_at = kept_notes; /* notes */
+constinit Oid overrun = InvalidOid;		/* the tables for which notes are incomplete */
+
+bool
+is_same_mark(const MarkKey *a, const MarkKey *b)
+{
+	return a->log_id == b->log_id && a->priority == b->priority && a->index == b->index && a->tables == b->tables;
+}
+
+bool
+is_same(const MarkKey *a, const MarkKey *b)
+{
+	return is_same_mark(a, b) && a->key_hash == b->key_hash;
+}
+
+CacheKey
+cache_key(const MarkKey *key)
+{
+	return {key->tables, key->log_id, key->priority * 8 + (int) key->index};
+}
+
+/* Call visit(place) under its lock, if the key has a place. */
+template <typename Visit>
+void
+find_place(const MarkKey *key, Visit visit)
+{
+	Marks::find(cache_key(key), [&](Marks::Entry &entry) { visit(entry.value); });
+}
+
+/* The same, creating the place if necessary. */
+template <typename Visit>
+void
+get_place(const MarkKey *key, Visit visit)
+{
+	Marks::insert(cache_key(key), [&](Marks::Entry &entry, uint64 serial) {
+		if (serial != 0)
+		{
+			entry.value.passed = nothing_passed;
+			core::mark_begin(entry.value.mark, serial);
+		}
+		visit(entry.value);
+	});
+}
+
+/* Lower the mark first, because woken waiters start from it. */
+void
+apply_note(const Note *note, bool committed)
+{
+	claim_mark_lower(&note->key, committed ? note->inserted : note->taken);
+	if (note->queue_id != 0 && gates_bucket_waiters())
+	{
+		const uint32 ready = committed ? note->ready : note->back;
+
+		if (ready > 0)
+			gates_tell(gate_key(News::queue, note->key.tables, note->queue_id), ready);
+	}
+}
+
+void
+apply_overrun()
+{
+	if (overrun == InvalidOid)
+		return;
+	with_ledger([](ledger::Ledger &data) { ledger::forget_keys(data, MyDatabaseId); });
+	Marks::forget(MyDatabaseId, overrun);
+	gates_tell_everybody();
+}
+
+void
+ended(bool committed)
+{
+	for (uint32 i = 0; i < notes.count; i++)
+		apply_note(&notes.items[i], committed);
+	apply_overrun();
+	overrun = InvalidOid;
+	merge_at = kept_notes;
+	kept_array_clear(&notes);
+}
+
+void
+sub_aborted(SubTransactionId self)
+{
+	while (const Note *note = kept_array_take(&notes, self))
+		apply_note(note, false);
+	/* changes without a note may belong to this subtransaction */
+	apply_overrun();
+}
+
+/* The key under which a queue's skipped message is remembered. */
+MarkKey
+queue_key(Oid tables, int64 log_id)
+{
+	return {tables, log_id, 0, MarkedIndex::none};
+}
+
+bool
+is_of_queue(const PassedBy *by, const MarkKey *queue)
+{
+	return by->key.tables == queue->tables && by->key.log_id == queue->log_id;
+}
+
+void
+note_passed(Passed *passed, const PassedBy *by)
+{
+	if (by->enqueued_at < passed->by.enqueued_at)
+		passed->by = *by;
+	passed->times++;
+}
+
+bool
+take_if_due(Passed *passed, PassedBy *due)
+{
+	if (passed->times < most_passes)
+		return false;
+	*due = passed->by;
+	*passed = nothing_passed;
+	return true;
+}
+
+/* The least key that this transaction has inserted. */
+int64
+least_own(const MarkKey *key)
+{
+	int64 least = core::mark_nothing;
+
+	for (uint32 i = 0; i < notes.count; i++)
+		if (is_same_mark(&notes.items[i].key, key))
+			least = Min(least, notes.items[i].inserted);
+	return least;
+}
+
+int
+compare_notes(const void *a, const void *b)
+{
+	const MarkKey *left = &((const Note *) a)->key;
+	const MarkKey *right = &((const Note *) b)->key;
+
+	if (left->log_id != right->log_id)
+		return left->log_id < right->log_id ? -1 : 1;
+	if (left->priority != right->priority)
+		return left->priority - right->priority;
+	if (left->index != right->index)
+		return (int) left->index - (int) right->index;
+	if (left->key_hash != right->key_hash)
+		return left->key_hash < right->key_hash ? -1 : 1;
+	return left->tables < right->tables ? -1 : left->tables > right->tables;
+}
+
+/*
+ * A released savepoint leaves its notes to its parent, which may have notes for the same keys. Merge them within each
+ * subtransaction, whose notes are adjacent.
+ */
+void
+merge_notes()
+{
+	uint32 kept = 0;
+	uint32 end;
+
+	for (uint32 first = 0; first < notes.count; first = end)
+	{
+		const uint32 kept_first = kept;
+
+		for (end = first + 1; end < notes.count && notes.items[end].sub == notes.items[first].sub; end++)
+			;
+		qsort(&notes.items[first], end - first, sizeof(Note), compare_notes);
+		for (uint32 i = first; i < end; i++)
+		{
+			const Note note = notes.items[i];
+			Note *same = kept > kept_first ? &notes.items[kept - 1] : nullptr;
+
+			if (same == nullptr || !is_same(&same->key, &note.key))
+			{
+				notes.items[kept++] = note;
+				continue;
+			}
+			/* the cleaner notes no queue */
+			if (same->queue_id == 0)
+				same->queue_id = note.queue_id;
+			same->inserted = Min(same->inserted, note.inserted);
+			same->taken = Min(same->taken, note.taken);
+			same->ready += note.ready;
+			same->back += note.back;
+		}
+	}
+	notes.count = kept;
+}
+
+/* Find or create the note for a key. Returns null if there are too many. */
+Note *
+note_of(const MarkKey *key, int64 queue_id)
+{
+	constexpr uint32 look_back = 16;
+	const SubTransactionId sub = GetCurrentSubTransactionId();
+
+	for (uint32 i = notes.count; i > 0 && i + look_back > notes.count; i--)
+		if (notes.items[i - 1].sub == sub && is_same(&notes.items[i - 1].key, key))
+			return &notes.items[i - 1];
+	if (notes.count >= merge_at && overrun == InvalidOid)
+	{
+		merge_notes();
+		merge_at = Min(Max(notes.count * 2, kept_notes), most_notes);
+		if (notes.count > most_notes / 4 * 3)
+			overrun = key->tables;
+	}
+	/* overrun is set, so the note is not needed */
+	if (notes.count >= merge_at)
+		return nullptr;
+	kept_array_reserve(&notes, 1);
+	notes.items[notes.count] = {*key, sub, queue_id, core::mark_nothing, core::mark_nothing, 0, 0};
+	return &notes.items[notes.count++];
+}
+
+} // namespace
+
+const TransactionParticipant claim_marks_participant = {
+	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
+
+void
+claim_marks_init()
+{
+	Marks::init("queen claim marks");
+}
+
+void
+marked_scan_begin(MarkedScan *scan, const MarkKey *key)
+{
+	*scan = {};
+	scan->key = *key;
+	scan->began = GetCurrentTimestamp();
+	scan->from = core::mark_bottom;
+	scan->marked = Marks::exists() && overrun == InvalidOid;
+	if (!scan->marked)
+		return;
+	get_place(key, [&](Place &place) { scan->ticket = core::mark_ticket(place.mark, scan->began); });
+	scan->from = Min(scan->ticket.from, least_own(key));
+}
+
+int64
+marked_scan_peek(const MarkKey *key)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	int64 from = core::mark_bottom;
+
+	if (!Marks::exists() || overrun != InvalidOid)
+		return from;
+	find_place(key, [&](const Place &place) { from = core::mark_peek(place.mark, now); });
+	return Min(from, least_own(key));
+}
+
+int64
+claim_mark(const MarkKey *key)
+{
+	int64 mark = core::mark_bottom;
+
+	find_place(key, [&](const Place &place) { mark = place.mark.mark; });
+	return mark;
+}
+
+void
+claim_mark_lower(const MarkKey *key, int64 at)
+{
+	if (at == core::mark_nothing)
+		return;
+	if (key->key_hash != 0)
+		find_scope(scope_id(key->tables, key->log_id), [&](ledger::Ledger &data, ledger::Scope &scope) {
+			(void) ledger::tell(data, scope, key->priority - priority_low, key->key_hash, at);
+		});
+	find_place(key, [&](Place &place) { core::mark_tell(place.mark, at); });
+}
+
+bool
+claim_has_inserted(const MarkKey *key)
+{
+	return least_own(key) != core::mark_nothing;
+}
+
+void
+marked_scan_end(const MarkedScan *scan, int64 left)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	const int64 to_first = (scan->reached != 0 ? scan->reached : now) - scan->began;
+
+	if (scan->marked)
+		find_place(&scan->key, [&](Place &place) { core::mark_raise(place.mark, scan->ticket, left, now, to_first); });
+}
+
+bool
+passed_by_due(Oid tables, int64 log_id, PassedBy *due)
+{
+	const MarkKey key = queue_key(tables, log_id);
+	bool is_due = is_of_queue(&passed_here.by, &key) && take_if_due(&passed_here, due);
+
+	find_place(&key, [&](Place &place) { is_due = take_if_due(&place.passed, due); });
+	return is_due;
+}
+
+void
+passed_by_note(const PassedBy *by)
+{
+	const MarkKey key = queue_key(by->key.tables, by->key.log_id);
+
+	if (!Marks::exists())
+	{
+		if (!is_of_queue(&passed_here.by, &key))
+			passed_here = nothing_passed;
+		note_passed(&passed_here, by);
+	}
+	else
+		get_place(&key, [&](Place &place) { note_passed(&place.passed, by); });
+}
+
+void
+claim_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count)
+{
+	if (Note *note = note_of(key, queue_id))
+	{
+		note->inserted = Min(note->inserted, at);
+		note->ready += count;
+	}
+}
+
+void
+claim_note_taken(const MarkKey *key, int64 at, int64 queue_id)
+{
+	if (Note *note = note_of(key, queue_id))
+	{
+		note->taken = Min(note->taken, at);
+		note->back++;
+	}
+}
+
+void
+claim_note_all(Oid tables)
+{
+	overrun = tables;
+}
+
+} // namespace queen
