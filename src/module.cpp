@@ -1,35 +1,35 @@
 /*
  * module.cpp: the library's entry point. Runs once in each process that loads it. Raises if a setting's name is taken.
  */
-#include "limits/admission.h"
 #include "hotlist/gates.h"
-#include "hotlist/xact_notes.h"
 #include "hotlist/pool.h"
-#include "queue/event_counts.h"
-#include "queue/quotas.h"
-#include "queue/node.h"
+#include "hotlist/xact_notes.h"
+#include "limits/admission.h"
 #include "log/catalog/push_feed.h"
-#include "timer_store/timer_wakeup.h"
-#include "message/failed_deliveries.h"
 #include "log/push/flush.h"
 #include "log/segments/tail_cache.h"
 #include "log/segments/tail_lock.h"
+#include "message/failed_deliveries.h"
 #include "monitor/published.h"
+#include "queue/event_counts.h"
+#include "queue/node.h"
+#include "queue/quotas.h"
 #include "server/keeper_presence.h"
 #include "server/relations.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/xact.h"
-#include "workqueue/counts/repair_requests.h"
-#include "workqueue/counts/rollup.h"
-#include "workqueue/counts/shard_choice.h"
+#include "timer_store/timer_wakeup.h"
 #include "timers/counts.h"
 #include "timers/due.h"
 #include "worker/events.h"
 #include "worker/launcher.h"
 #include "worker/registry.h"
-#include "workqueue/scan_marks.h"
+#include "workqueue/counts/repair_requests.h"
+#include "workqueue/counts/rollup.h"
+#include "workqueue/counts/shard_choice.h"
 #include "workqueue/put.h"
+#include "workqueue/scan_marks.h"
 
 extern "C"
 {
@@ -45,30 +45,30 @@ _PG_init(void)
 	queen::node_init();
 	queen::TailCache::init("queen tails");
 	queen::tail_lock_init();
-	queen::limits_init();
+	queen::quotas_init();
 	queen::pool_init();
 	queen::gates_init();
 	queen::failed_delivery_init();
 	queen::push_feed_init();
 	queen::event_counts_init();
-	queen::spread_init();
-	queen::drifted_init();
-	queen::snapshot_init();
-	queen::claim_marks_init();
+	queen::shard_choice_init();
+	queen::repair_requests_init();
+	queen::published_init();
+	queen::scan_marks_init();
 	queen::ledger_init();
 	queen::timer_wakeup_init();
 	queen::timer_counts_init();
-	queen::attended_init();
+	queen::keeper_presence_init();
 	queen::registry_init();
 	queen::transaction_init();
 	queen::transaction_join(queen::TransactionStage::log_push, &queen::push_participant);
 	queen::transaction_join(queen::TransactionStage::log_cursors, &queen::cursor_changes_participant);
 	queen::transaction_join(queen::TransactionStage::failed_deliveries, &queen::failed_delivery_participant);
 	queen::transaction_join(queen::TransactionStage::admission, &queen::admission_participant);
-	queen::transaction_join(queen::TransactionStage::hotlist, &queen::journal_participant);
+	queen::transaction_join(queen::TransactionStage::hotlist, &queen::xact_notes_participant);
 	queen::transaction_join(queen::TransactionStage::waiting, &queen::waiting_participant);
 	queen::transaction_join(queen::TransactionStage::work_put, &queen::put_participant);
-	queen::transaction_join(queen::TransactionStage::work_marks, &queen::claim_marks_participant);
+	queen::transaction_join(queen::TransactionStage::work_marks, &queen::scan_marks_participant);
 	queen::transaction_join(queen::TransactionStage::timer_wakeup, &queen::timer_wakeup_participant);
 	queen::transaction_join(queen::TransactionStage::timers_due, &queen::due_participant);
 	queen::transaction_join(queen::TransactionStage::timer_counts, &queen::timer_counts_participant);

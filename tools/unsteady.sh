@@ -10,7 +10,7 @@
 [ $# -gt 0 ] || die "usage: tools/unsteady.sh COMMAND…"
 
 # A server is ours if its data directory is below this one.
-dir=$(mktemp -d "$TMPDIR/u.XXX")
+dir=$(mktemp -d "$TMPDIR/u.XXXX")
 chmod 1777 "$dir"
 export TMPDIR=$dir QUEEN_TMPDIR=$dir
 

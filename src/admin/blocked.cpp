@@ -7,11 +7,11 @@
  */
 #include "log/catalog/groups.h"
 #include "log/catalog/partitions.h"
-#include "queue/queues.h"
-#include "message/failed_deliveries.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/tail_lock.h"
+#include "message/failed_deliveries.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 #include "server/result_rows.h"
 #include "workqueue/message_rows.h"
@@ -73,7 +73,7 @@ find_block(SegmentTable *segments, int64 partition_id, int64 group_id, Transacti
 
 			if (TransactionIdIsValid(holder))
 				block = {"open transaction", head, SubTransGetTopmostTransaction(holder)};
-			else if (failed_delivery_add(RelationGetRelid(segments->table), partition_id, group_id, head, false,
+			else if (cursor_add_failures(RelationGetRelid(segments->table), partition_id, group_id, head, false,
 										 cursor) > 0 &&
 					 cursor->blocked_until > now)
 				block = {"retry delay", head, InvalidTransactionId};
@@ -91,7 +91,7 @@ find_block(SegmentTable *segments, int64 partition_id, int64 group_id, Transacti
 }
 
 /* A call under way. */
-struct Report
+struct BlockedReport
 {
 	FunctionCallInfo fcinfo;
 	TimestampTz now;
@@ -104,7 +104,7 @@ struct Report
 
 /* Add a row if the cursor is blocked. */
 void
-report_cursor(Report *report, int64 partition_id, int64 group_id, TransactionId holder, Cursor *cursor)
+report_cursor(BlockedReport *report, int64 partition_id, int64 group_id, TransactionId holder, Cursor *cursor)
 {
 	const Block block = find_block(&report->segments, partition_id, group_id, holder, cursor, report->now);
 	const bool has_xid = TransactionIdIsValid(block.xid);
@@ -143,7 +143,7 @@ scan_table(Table which, Snapshot snapshot, Visit visit)
 void
 report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
 {
-	Report *report = (Report *) arg;
+	BlockedReport *report = (BlockedReport *) arg;
 	Cursor cursor;
 
 	cursor.committed = head - 1;
@@ -155,7 +155,7 @@ report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
 void
 report_append(int64 partition_id, TransactionId holder, void *arg)
 {
-	Report *report = (Report *) arg;
+	BlockedReport *report = (BlockedReport *) arg;
 	PartitionRow partition;
 	QueueRow queue;
 
@@ -180,7 +180,7 @@ struct JobHolderEntry
 
 /* One row for each work queue and transaction that has taken, completed or locked some of its messages. */
 void
-report_jobs(Report *report)
+report_jobs(BlockedReport *report)
 {
 	LocalHash<JobHolderEntry, JobHolder> reported = {};
 
@@ -215,7 +215,7 @@ QUEEN_FUNCTION(queen_stat_blocked)
 Datum
 queen_stat_blocked(PG_FUNCTION_ARGS)
 {
-	Report report = {fcinfo};
+	BlockedReport report = {fcinfo};
 	SnapshotData dirty;
 
 	InitMaterializedSRF(fcinfo, 0);
@@ -232,7 +232,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 		cursor_read_slot(slot, keys, &cursor);
 		report_cursor(&report, keys[0], keys[1], holder_of(slot), &cursor);
 	});
-	failed_delivery_each(own_tables(), report_failed, &report);
+	failed_delivery_each(own_install_id(), report_failed, &report);
 	era_close(&report.cursors);
 	report_jobs(&report);
 	UnregisterSnapshot(report.snapshot);

@@ -5,12 +5,11 @@
  * an erasure and locks the queue's row. list_dead also works on a standby.
  */
 #include "erase/erase_lock.h"
-#include "message/dead_letters.h"
 #include "log/catalog/groups.h"
+#include "log/push/push_message.h"
+#include "message/dead_letters.h"
 #include "queue/priorities.h"
 #include "queue/queues.h"
-#include "timer_store/timer_rows.h"
-#include "log/push/push_message.h"
 #include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -19,6 +18,7 @@
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "timer_store/timer_rows.h"
 #include "workqueue/put.h"
 
 namespace queen
@@ -249,15 +249,15 @@ push_again(DeadScan *scan, PutTarget *work, const Letter *letters, int count, bo
 							   addressed);
 	if (work != nullptr)
 	{
-		const WorkMessage message = {push_mint_id(push_ms()), letters[0].priority, 0, raw, content, headers};
+		const WorkMessage message = {message_id_mint(message_id_time()), letters[0].priority, 0, raw, content, headers};
 
-		push_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(content)), headers);
+		message_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(content)), headers);
 		put_message(work, &message);
 	}
 	else
-		push_message(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), push_ms(), raw, headers,
-					 VARDATA_ANY(DatumGetPointer(content)), VARSIZE_ANY_EXHDR(DatumGetPointer(content)), nullptr,
-					 addressed);
+		push_message(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), message_id_time(), raw,
+					 headers, VARDATA_ANY(DatumGetPointer(content)), VARSIZE_ANY_EXHDR(DatumGetPointer(content)),
+					 nullptr, addressed);
 	ExecClearTuple(slot);
 }
 

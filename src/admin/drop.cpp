@@ -5,24 +5,24 @@
  * partition briefly, and waits for the transactions that have written to the log.
  */
 #include "hotlist/xact_notes.h"
-#include "message/dead_letters.h"
-#include "queue/event_counts.h"
 #include "log/catalog/groups.h"
-#include "queue/drop_lock.h"
 #include "log/catalog/partition_walk.h"
-#include "queue/queues.h"
-#include "timer_store/timer_rules.h"
 #include "log/push/push_buffer.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/positions.h"
 #include "log/segments/segment_rows.h"
+#include "message/dead_letters.h"
+#include "queue/drop_lock.h"
+#include "queue/event_counts.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"
+#include "timer_store/timer_rules.h"
 #include "upkeep/dropped.h"
 
 namespace queen
@@ -136,7 +136,7 @@ wait_for_writers(const QueueRow *queue)
 
 	if (queue->kind == QueueKind::work)
 	{
-		log_lock_to_drop(queue->log_id, queue->name);
+		drop_lock_exclusive(queue->log_id, queue->name);
 		return;
 	}
 	pass_partitions(queue);
@@ -214,9 +214,9 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 		wait_for_writers(&queue);
 		group_delete_all(queue.queue_id);
 		dropped_file_log(&queue, true);
-		event_note_queue_gone(own_tables(), queue.queue_id);
-		journal_changes();
-		journal_forget_queue(own_tables(), queue.queue_id);
+		event_note_queue_gone(own_install_id(), queue.queue_id);
+		xact_notes_set_changed();
+		xact_notes_forget_queue(own_install_id(), queue.queue_id);
 	}
 	/* even a missing queue may have dead timers, and pushes in our buffer */
 	waiting += dead_letters_delete_of_no_queue(setting_tenant(), name);
@@ -244,8 +244,8 @@ queen_purge_queue(PG_FUNCTION_ARGS)
 		continue_offsets(&queue);
 		group_renew_all(queue.queue_id);
 		dropped_file_log(&queue, false);
-		journal_changes();
-		journal_forget_queue(own_tables(), queue.queue_id);
+		xact_notes_set_changed();
+		xact_notes_forget_queue(own_install_id(), queue.queue_id);
 	}
 	push_buffer_void(setting_tenant(), name);
 	return BoolGetDatum(found);

@@ -4,16 +4,16 @@
  * Raises. Locks only tables, and works on a standby. Reads messages and dead letters with one snapshot.
  */
 #include "core/uuid7.h"
-#include "message/dead_letters.h"
 #include "log/catalog/partition_walk.h"
-#include "queue/queues.h"
-#include "timer_store/timer_rows.h"
 #include "log/segments/positions.h"
+#include "message/dead_letters.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "timer_store/timer_rows.h"
 #include "workqueue/inspect.h"
 
 namespace queen

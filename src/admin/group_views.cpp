@@ -6,9 +6,9 @@
  */
 #include "log/catalog/groups.h"
 #include "log/catalog/partition_walk.h"
-#include "queue/queues.h"
-#include "message/failed_deliveries.h"
 #include "log/segments/positions.h"
+#include "message/failed_deliveries.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
@@ -20,7 +20,7 @@ namespace queen
 namespace
 {
 
-enum class State
+enum class CursorState
 {
 	idle,
 	ready,
@@ -31,14 +31,14 @@ enum class State
 constexpr const char *state_names[] = {"idle", "ready", "leased", "blocked"};
 
 /* A group's position in a partition. */
-struct Standing
+struct GroupStanding
 {
 	bool has_cursor;
 	int64 committed;
 	int64 lag;
 	bool lagging;
 	TimestampTz oldest_at; /* of the first message that is not completed, when lagging */
-	State state;
+	CursorState state;
 };
 
 /* What a call reads from. */
@@ -75,10 +75,10 @@ view_close(View *view)
 	UnregisterSnapshot(view->snapshot);
 }
 
-Standing
+GroupStanding
 stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow *group)
 {
-	Standing standing = {};
+	GroupStanding standing = {};
 	Cursor cursor;
 
 	standing.has_cursor = era_seek(&view->cursors, {partition_id, group->group_id}, view->snapshot) == EraSeek::found;
@@ -95,13 +95,14 @@ stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow 
 														  view->snapshot, &standing.oldest_at);
 	/* a delivery that rolled back has left nothing in the cursor */
 	if (standing.lagging)
-		(void) failed_delivery_add(own_tables(), partition_id, group->group_id, standing.committed + 1, false, &cursor);
+		(void) cursor_add_failures(own_install_id(), partition_id, group->group_id, standing.committed + 1, false,
+								   &cursor);
 	if (cursor.leased && cursor.lease_until > view->now)
-		standing.state = State::leased;
+		standing.state = CursorState::leased;
 	else if (cursor.blocked && cursor.blocked_until > view->now)
-		standing.state = State::blocked;
+		standing.state = CursorState::blocked;
 	else
-		standing.state = standing.lagging ? State::ready : State::idle;
+		standing.state = standing.lagging ? CursorState::ready : CursorState::idle;
 	return standing;
 }
 
@@ -117,12 +118,12 @@ struct GroupSums
 };
 
 void
-add_standing(GroupSums *sums, const Standing *standing)
+add_standing(GroupSums *sums, const GroupStanding *standing)
 {
 	sums->partitions += standing->has_cursor ? 1 : 0;
 	sums->lag += standing->lag;
-	sums->leased += standing->state == State::leased ? 1 : 0;
-	sums->blocked += standing->state == State::blocked ? 1 : 0;
+	sums->leased += standing->state == CursorState::leased ? 1 : 0;
+	sums->blocked += standing->state == CursorState::blocked ? 1 : 0;
 	if (standing->lagging && (!sums->lagging || standing->oldest_at < sums->oldest_at))
 		sums->oldest_at = standing->oldest_at;
 	sums->lagging = sums->lagging || standing->lagging;
@@ -157,7 +158,7 @@ queen_list_groups(PG_FUNCTION_ARGS)
 		log_ends(&view.positions, partition->partition_id, view.snapshot, &ends);
 		for (int i = 0; i < count; i++)
 		{
-			Standing standing = stand(&view, partition->partition_id, &ends, &groups[i]);
+			GroupStanding standing = stand(&view, partition->partition_id, &ends, &groups[i]);
 
 			add_standing(&sums[i], &standing);
 		}
@@ -189,7 +190,7 @@ queen_lag(PG_FUNCTION_ARGS)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		PartitionEnds ends;
-		Standing standing;
+		GroupStanding standing;
 
 		MemoryContextReset(per_row);
 		log_ends(&view.positions, partition->partition_id, view.snapshot, &ends);

@@ -4,10 +4,10 @@
  *
  * Raises. Locks: RowExclusiveLock on the table that is written. Runs in backends.
  */
-#include "timer_store/timer_wakeup.h"
 #include "server/guards.h"
 #include "server/relations.h"
 #include "server/table_access.h"
+#include "timer_store/timer_wakeup.h"
 
 namespace queen
 {

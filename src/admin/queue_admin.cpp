@@ -63,7 +63,7 @@ queen_create_queue(PG_FUNCTION_ARGS)
 	if (!JB_ROOT_IS_OBJECT(options) || JB_ROOT_COUNT(options) > 0)
 	{
 		queue_configure(&queues, setting_tenant(), name, options, &row);
-		journal_changes();
+		xact_notes_set_changed();
 	}
 	queue_table_close(&queues);
 	PG_RETURN_VOID();
@@ -83,8 +83,8 @@ queen_configure(PG_FUNCTION_ARGS)
 		raise_null_argument("options");
 	queue_table_open(&queues, RowExclusiveLock);
 	queue_configure(&queues, setting_tenant(), name, PG_GETARG_JSONB_P(1), &row);
-	journal_changes();
-	journal_owe_queue(own_tables(), row.queue_id);
+	xact_notes_set_changed();
+	xact_notes_owe_queue(own_install_id(), row.queue_id);
 	queue_table_close(&queues);
 	return queue_options_jsonb(&row);
 }

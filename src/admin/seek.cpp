@@ -4,14 +4,14 @@
  * Raises. Waits for and locks the group's cursors in partition order, and after each one briefly takes the partition's
  * seek lock. Works at every isolation level.
  */
-#include "limits/admission.h"
 #include "hotlist/xact_notes.h"
+#include "limits/admission.h"
 #include "log/catalog/groups.h"
 #include "log/catalog/partition_walk.h"
-#include "queue/queues.h"
-#include "message/failed_deliveries.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/positions.h"
+#include "message/failed_deliveries.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"
@@ -105,9 +105,9 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	else
 		era_update(&seek->cursors);
 	partition_seek_unlock(partition_id);
-	admission_release(scope_id(own_tables(), seek->queue_id, seek->group_id), seek->queue_id, partition_id);
-	failed_delivery_forget(own_tables(), partition_id, seek->group_id);
-	journal_pending(own_tables(), seek->queue_id, seek->group_id, partition_id);
+	admission_release(scope_id(own_install_id(), seek->queue_id, seek->group_id), seek->queue_id, partition_id);
+	failed_delivery_forget(own_install_id(), partition_id, seek->group_id);
+	xact_notes_pending(own_install_id(), seek->queue_id, seek->group_id, partition_id);
 }
 
 /* Read the arguments queue, consumer_group and partition, and move the cursors. */
@@ -129,7 +129,7 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 	queue_get_log(setting_tenant(), queue_name, hint_for_seek, &queue);
 	if (!group_find(queue.queue_id, group_name, &group))
 		raise_unknown_group(queue.name, group_name);
-	journal_changes();
+	xact_notes_set_changed();
 	seek->queue_id = queue.queue_id;
 	seek->group_id = group.group_id;
 	seek->queue = queue.name;

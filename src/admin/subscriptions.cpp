@@ -7,8 +7,8 @@
 #include "hotlist/xact_notes.h"
 #include "log/catalog/groups.h"
 #include "log/catalog/partition_walk.h"
-#include "queue/queues.h"
 #include "log/segments/positions.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -23,7 +23,7 @@ namespace
 {
 
 /* Where a subscription starts. */
-struct Start
+struct SubscriptionStart
 {
 	bool latest;
 	bool has_time;
@@ -36,10 +36,10 @@ add_start_hint(void *)
 	errhint("Valid values are earliest, latest, and a timestamp.");
 }
 
-Start
+SubscriptionStart
 start_argument(FunctionCallInfo fcinfo, int argno)
 {
-	Start start = {};
+	SubscriptionStart start = {};
 	ErrorContextCallback context = {error_context_stack, add_start_hint, nullptr};
 	char *given;
 
@@ -115,7 +115,7 @@ queen_subscribe(PG_FUNCTION_ARGS)
 {
 	Name queue_name;
 	Name group_name;
-	Start start;
+	SubscriptionStart start;
 	QueueTable queues;
 	QueueRow queue;
 	GroupRow group;
@@ -136,7 +136,7 @@ queen_subscribe(PG_FUNCTION_ARGS)
 	/* without the lock, a concurrent drop would miss the new group */
 	while (!queue_hold(&queues, setting_tenant(), queue_name, &queue));
 	queue_table_close(&queues);
-	journal_changes();
+	xact_notes_set_changed();
 	/* an existing group keeps its position: only a seek moves it */
 	if (!group_subscribe(setting_tenant(), queue.queue_id, group_name, start.has_time ? &start.at : nullptr, expires,
 						 &group))

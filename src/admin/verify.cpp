@@ -5,10 +5,10 @@
  */
 #include "core/uuid7.h"
 #include "log/catalog/groups.h"
-#include "queue/queues.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"

@@ -180,7 +180,7 @@ event_table_lay_out(void *memory, std::uint32_t slots) noexcept
 std::uint32_t
 event_hash(const EventObject &object) noexcept
 {
-	std::uint64_t hash = (std::uint64_t{object.database} << 32) ^ object.tables;
+	std::uint64_t hash = (std::uint64_t{object.database} << 32) ^ object.install_id;
 
 	for (const std::uint64_t part : {static_cast<std::uint64_t>(object.queue_id), static_cast<std::uint64_t>(object.id),
 									 static_cast<std::uint64_t>(object.scope)})
@@ -230,14 +230,14 @@ event_take(EventTable &table, const EventObject &object, EventCounts *taken) noe
 }
 
 void
-event_reset(EventTable &table, std::uint32_t database, std::uint32_t tables, std::int64_t queue_id,
+event_reset(EventTable &table, std::uint32_t database, std::uint32_t install_id, std::int64_t queue_id,
 			std::int64_t now) noexcept
 {
 	for (std::uint32_t i = 0; i < table.touched; i++)
 	{
 		Slot *slot = &table.slots[i];
 
-		if (slot->object.database != database || slot->object.tables != tables ||
+		if (slot->object.database != database || slot->object.install_id != install_id ||
 			(queue_id != 0 && slot->object.queue_id != queue_id))
 			continue;
 		clear(slot);
@@ -254,14 +254,14 @@ event_forget_database(EventTable &table, std::uint32_t database) noexcept
 }
 
 bool
-event_read(const EventTable &table, std::uint32_t database, std::uint32_t tables, std::uint32_t *at,
+event_read(const EventTable &table, std::uint32_t database, std::uint32_t install_id, std::uint32_t *at,
 		   EventCounts *found) noexcept
 {
 	while (*at < table.touched)
 	{
 		const Slot *slot = &table.slots[(*at)++];
 
-		if (slot->object.database != database || slot->object.tables != tables)
+		if (slot->object.database != database || slot->object.install_id != install_id)
 			continue;
 		*found = counts_of(*slot);
 		return true;

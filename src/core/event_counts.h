@@ -25,7 +25,7 @@ enum class EventScope : std::uint32_t
 struct EventObject
 {
 	std::uint32_t database; /* 0: a free slot */
-	std::uint32_t tables;
+	std::uint32_t install_id;
 	EventScope scope;
 	std::int64_t queue_id;
 	std::int64_t id;
@@ -88,7 +88,7 @@ void event_add(EventTable &table, const EventObject &object, const EventAmounts 
 bool event_take(EventTable &table, const EventObject &object, EventCounts *taken) noexcept;
 
 /* Zero the counts of a queue and its groups, or for queue_id 0 those of all queues of a database's tables. */
-void event_reset(EventTable &table, std::uint32_t database, std::uint32_t tables, std::int64_t queue_id,
+void event_reset(EventTable &table, std::uint32_t database, std::uint32_t install_id, std::int64_t queue_id,
 				 std::int64_t now) noexcept;
 
 /* Free all slots of a database. */
@@ -98,7 +98,7 @@ void event_forget_database(EventTable &table, std::uint32_t database) noexcept;
  * Read the next object of a database's tables and advance *at, which starts at 0. Returns false at the end. Shared
  * lock. No object is returned twice; one that is added or removed between calls may be missed.
  */
-bool event_read(const EventTable &table, std::uint32_t database, std::uint32_t tables, std::uint32_t *at,
+bool event_read(const EventTable &table, std::uint32_t database, std::uint32_t install_id, std::uint32_t *at,
 				EventCounts *found) noexcept;
 
 /* Read an object's counts. Returns false if it has no slot. Shared lock. */

@@ -37,7 +37,7 @@ feed_append(Feed &feed, std::span<const Change> changes) noexcept
 }
 
 FeedRead
-feed_read(const Feed &feed, std::uint32_t database, std::uint32_t tables, std::uint64_t &position,
+feed_read(const Feed &feed, std::uint32_t database, std::uint32_t install_id, std::uint64_t &position,
 		  std::span<Change> out) noexcept
 {
 	const Change *ring = reinterpret_cast<const Change *>(&feed + 1);
@@ -55,7 +55,7 @@ feed_read(const Feed &feed, std::uint32_t database, std::uint32_t tables, std::u
 	{
 		const Change &change = ring[position++ & (feed.capacity - 1)];
 
-		if (change.database == database && change.tables == tables)
+		if (change.database == database && change.install_id == install_id)
 			out[read.count++] = change;
 	}
 	return read;

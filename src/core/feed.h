@@ -19,7 +19,7 @@ struct Change
 {
 	/* the database's oid, and an oid that identifies this installation of the extension's tables */
 	std::uint32_t database;
-	std::uint32_t tables;
+	std::uint32_t install_id;
 	std::int64_t queue_id;
 	std::int64_t partition_id; /* 0: many, or unknown */
 
@@ -59,7 +59,7 @@ struct FeedRead
 inline constexpr std::uint32_t feed_max_scanned = 1024;
 
 /* Read the changes of one database's tables, and advance the position past all that were scanned. */
-FeedRead feed_read(const Feed &feed, std::uint32_t database, std::uint32_t tables, std::uint64_t &position,
+FeedRead feed_read(const Feed &feed, std::uint32_t database, std::uint32_t install_id, std::uint64_t &position,
 				   std::span<Change> out) noexcept;
 
 } // namespace queen::core

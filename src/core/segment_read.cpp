@@ -34,7 +34,7 @@ entry_valid(const BlockEntry &entry) noexcept
  * Consumes bytes from a block. After missing or invalid data, ok is false and all further results are empty or zero, so
  * the caller needs to check only once.
  */
-struct Cursor
+struct ByteReader
 {
 	ByteView left;
 	bool ok = true;
@@ -236,7 +236,7 @@ SegmentReader::next(Frame &frame) noexcept
 	if (block_frames_ == 0 && load_block() != Status::ok)
 		return status_;
 
-	Cursor cursor{block_};
+	ByteReader cursor{block_};
 	const std::uint8_t flags = cursor.take_byte();
 	Uuid id = previous_id_;
 

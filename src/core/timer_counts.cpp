@@ -27,7 +27,7 @@ hash_of(const TimerQueue &queue) noexcept
 bool
 is_same(const TimerQueue &a, const TimerQueue &b) noexcept
 {
-	return a.database == b.database && a.tables == b.tables && a.tenant == b.tenant && a.size == b.size &&
+	return a.database == b.database && a.install_id == b.install_id && a.tenant == b.tenant && a.size == b.size &&
 		   std::memcmp(a.name, b.name, a.size) == 0;
 }
 

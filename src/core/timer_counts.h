@@ -40,7 +40,7 @@ inline constexpr std::uint32_t max_queue_name = 255;
 struct TimerQueue
 {
 	std::uint32_t database; /* 0: a free slot */
-	std::uint32_t tables;
+	std::uint32_t install_id;
 	Uuid tenant;
 	std::uint8_t size;
 	char name[max_queue_name];

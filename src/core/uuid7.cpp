@@ -18,25 +18,25 @@ constexpr std::uint64_t version = 7;
 constexpr std::uint64_t variant = 2;
 
 /* An id's fields, except version and variant. The counter is high * 2^62 + low. */
-struct Parts
+struct Uuid7Fields
 {
 	std::uint64_t millis;
 	std::uint64_t high;
 	std::uint64_t low;
 };
 
-Parts
+Uuid7Fields
 split(const Uuid &id) noexcept
 {
 	const auto first = load_be<std::uint64_t>(id.bytes);
 	const auto second = load_be<std::uint64_t>(id.bytes + 8);
 
-	return Parts{first >> 16, first & high_mask, second & low_mask};
+	return Uuid7Fields{first >> 16, first & high_mask, second & low_mask};
 }
 
 /* Bits beyond a field's width are dropped. */
 Uuid
-join(const Parts &parts) noexcept
+join(const Uuid7Fields &parts) noexcept
 {
 	Uuid id;
 
@@ -66,7 +66,7 @@ Uuid7Source::mint(std::uint64_t now_ms, std::span<const std::uint8_t, random_byt
 	{
 		const std::uint8_t *bytes = random.data();
 
-		last_ = join(Parts{now_ms, load_be<std::uint16_t>(bytes), load_be<std::uint64_t>(bytes + 2)});
+		last_ = join(Uuid7Fields{now_ms, load_be<std::uint16_t>(bytes), load_be<std::uint64_t>(bytes + 2)});
 		started_ = true;
 	}
 	else
@@ -89,7 +89,7 @@ uuid7_follows(const Uuid &a, const Uuid &b) noexcept
 Uuid
 uuid7_next(const Uuid &a) noexcept
 {
-	Parts parts = split(a);
+	Uuid7Fields parts = split(a);
 
 	parts.low = (parts.low + 1) & low_mask;
 	if (parts.low == 0)

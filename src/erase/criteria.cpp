@@ -29,7 +29,7 @@ enum Argument : int
 };
 
 /* The parts of a message; 0 for those that it lacks. */
-struct Parts
+struct MessageParts
 {
 	Datum id;
 	Datum partition;
@@ -139,7 +139,7 @@ is_redriven_from(const IdSet *ids, Datum headers)
 }
 
 bool
-meets_ids(const IdSet *ids, const Parts *parts)
+meets_ids(const IdSet *ids, const MessageParts *parts)
 {
 	return ids->table == nullptr || (parts->id != 0 && ids->find(uuid_from_datum(parts->id)) != nullptr) ||
 		   is_redriven_from(ids, parts->headers);
@@ -175,7 +175,7 @@ bool
 match(const Criteria *criteria, Read read)
 {
 	MemoryContext caller = MemoryContextSwitchTo(criteria->per_message);
-	const Parts parts = read();
+	const MessageParts parts = read();
 	const bool result =
 		meets_name(criteria->partition, parts.partition) && meets_containment(criteria->key, parts.headers) &&
 		meets_ids(&criteria->ids, &parts) && meets_containment(criteria->headers, parts.headers) &&
@@ -230,7 +230,7 @@ criteria_match_frame(const Criteria *criteria, const char *partition, const core
 		FrameDatums datums;
 
 		frame_datums(frame, &datums);
-		return Parts{datums.message_id, CStringGetTextDatum(partition), datums.message, datums.headers};
+		return MessageParts{datums.message_id, CStringGetTextDatum(partition), datums.message, datums.headers};
 	});
 }
 
@@ -240,7 +240,8 @@ criteria_match_row(const Criteria *criteria, const PartColumns *columns, const D
 	auto part = [&](int column) { return column == no_column || nulls[column] ? (Datum) 0 : values[column]; };
 
 	return match(criteria, [&] {
-		return Parts{part(columns->id), part(columns->partition), part(columns->message), part(columns->headers)};
+		return MessageParts{part(columns->id), part(columns->partition), part(columns->message),
+							part(columns->headers)};
 	});
 }
 

@@ -5,9 +5,9 @@
  */
 #include "erase/erasure.h"
 #include "message/dead_letters.h"
+#include "server/uuids.h"
 #include "timer_store/timer_rules.h"
 #include "timer_store/timer_wakeup.h"
-#include "server/uuids.h"
 #include "workqueue/message_rows.h"
 
 namespace queen
@@ -64,7 +64,7 @@ delete_timer(Erasure *erasure, EraseStep *step, TimerTable *timers, const TimerN
 {
 	TimerRow timer;
 	const TimerLock lock =
-		named_row_lock(timers, name, step->changes == 0 ? RowWait::everybody : RowWait::nobody, &timer);
+		keyed_row_lock(timers, name, step->changes == 0 ? RowWait::everybody : RowWait::nobody, &timer);
 
 	if (lock != TimerLock::locked)
 		return lock == TimerLock::absent;
@@ -127,7 +127,7 @@ named_step(Erasure *erasure, EraseStep *step, Rows *table, const PartColumns *co
 					 from->len > 0 ? Name{from->data, from->len} : first_timer_key);
 	while (!more && index_scan_next(&scan))
 	{
-		const TimerName name = {&erasure->tenant, erasure->queue, named_row_key(scan.slot)};
+		const TimerName name = {&erasure->tenant, erasure->queue, keyed_row_key(scan.slot)};
 
 		resetStringInfo(from);
 		appendBinaryStringInfo(from, name.key.data, name.key.size);

@@ -25,7 +25,7 @@ constexpr Size most_bytes = 4 * 1024 * 1024;
 constexpr int most_ids = 1000 * 1000;
 
 /* The pass over one partition. */
-struct Pass
+struct ErasePass
 {
 	Erasure *erasure;
 	int64 queue_id;
@@ -56,7 +56,7 @@ copy_of(core::ByteView bytes, MemoryContext context)
 }
 
 void
-note_id(Pass *pass, const core::Uuid &id)
+note_id(ErasePass *pass, const core::Uuid &id)
 {
 	if (pass->id_count++ == 0)
 		pass->ids.create("queen erased ids", pass->context);
@@ -65,7 +65,7 @@ note_id(Pass *pass, const core::Uuid &id)
 
 /* Encode the slot's segment without the selected messages, if it has any. Adds its decoded size to *bytes. */
 Rewrite
-prepare(Pass *pass, TupleTableSlot *slot, Size *bytes)
+prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
 {
 	const Erasure *erasure = pass->erasure;
 	Rewrite rewrite = {slot->tts_tid};
@@ -105,17 +105,17 @@ prepare(Pass *pass, TupleTableSlot *slot, Size *bytes)
 
 /* A pop's dirty scan may miss both versions of a segment, and report the partition as empty. */
 void
-tell_groups(const Pass *pass, Snapshot snapshot)
+tell_groups(const ErasePass *pass, Snapshot snapshot)
 {
 	int count;
 	const GroupRow *groups = group_list(pass->queue_id, snapshot, &count);
 
 	for (int i = 0; i < count; i++)
-		journal_pending(own_tables(), pass->queue_id, groups[i].group_id, pass->partition_id);
+		xact_notes_pending(own_install_id(), pass->queue_id, groups[i].group_id, pass->partition_id);
 }
 
 void
-store(Pass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrites)
+store(ErasePass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrites)
 {
 	const bool nulls[segment_cols] = {};
 
@@ -136,7 +136,7 @@ store(Pass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrites)
 }
 
 void
-rewrite_step(Pass *pass, EraseStep *step)
+rewrite_step(ErasePass *pass, EraseStep *step)
 {
 	LocalArray<Rewrite> rewrites = {};
 	IndexScan scan;
@@ -167,7 +167,7 @@ rewrite_step(Pass *pass, EraseStep *step)
 
 /* Move the pass to the next partition that the criteria allow. Returns false if there is none. */
 bool
-next_partition(Pass *pass, int64 log_id)
+next_partition(ErasePass *pass, int64 log_id)
 {
 	const char *only = pass->erasure->criteria.partition;
 	PartitionTable partitions;
@@ -201,7 +201,7 @@ next_partition(Pass *pass, int64 log_id)
 void
 erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id)
 {
-	Pass pass = {erasure, queue_id};
+	ErasePass pass = {erasure, queue_id};
 
 	pass.last = -1;
 	pass.context = CurrentMemoryContext;

@@ -104,7 +104,7 @@ erase_errors(Erasure *erasure, int64 partition_id, int64 queue_id)
 		found = next_group(&cursors, partition_id, &group_id);
 		if (found)
 		{
-			journal_pending(own_tables(), queue_id, group_id, partition_id);
+			xact_notes_pending(own_install_id(), queue_id, group_id, partition_id);
 			clear_cursor(&cursors, partition_id, group_id);
 		}
 		era_close(&cursors);

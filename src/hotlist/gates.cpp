@@ -6,6 +6,7 @@
  */
 #include "hotlist/gates_memory.h"
 
+#include "server/clock.h"
 #include "server/shared_memory.h"
 
 namespace queen
@@ -167,7 +168,7 @@ int32
 tell_locked(uint32 number, uint64 key, uint32 ready, hot::Micros interval, ToWake *to_wake)
 {
 	SharedGate *gate = &memory.gates[number];
-	const hot::Micros now = hotlist_now();
+	const hot::Micros now = monotonic_now();
 
 	take_due(gate, core::gate_promise(gate->counts, choose(gate, key, ready), now, interval), to_wake);
 	return flag_gate(number);
@@ -201,28 +202,28 @@ gates_exist()
 }
 
 uint64
-gate_key(News news, Oid tables, int64 id, int64 partition_id)
+gate_key(News news, Oid install_id, int64 id, int64 partition_id)
 {
 	const struct
 	{
 		uint32 news;
 		Oid database;
-		Oid tables;
+		Oid install_id;
 		uint32 zero;
 		int64 id;
 		int64 partition_id;
-	} what = {(uint32) news, MyDatabaseId, tables, 0, id, partition_id};
+	} what = {(uint32) news, MyDatabaseId, install_id, 0, id, partition_id};
 
 	return hash_bytes_extended((const unsigned char *) &what, sizeof(what), 0) | 1;
 }
 
 uint64
-gate_key_of_name(Oid tables, const pg_uuid_t *tenant, const char *name, int size)
+gate_key_of_name(Oid install_id, const pg_uuid_t *tenant, const char *name, int size)
 {
 	const uint64 hash =
 		hash_bytes_extended((const unsigned char *) name, size, hash_bytes_extended(tenant->data, UUID_LEN, 0));
 
-	return gate_key(News::new_queue, tables, (int64) hash);
+	return gate_key(News::new_queue, install_id, (int64) hash);
 }
 
 bool

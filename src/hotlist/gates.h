@@ -32,14 +32,14 @@ enum class News : uint32
 	partition,	   /* a partition may have work */
 	queue,		   /* any partition of a queue may; for waiters without a ring */
 	new_partition, /* partitions of a log were created */
-	place,		   /* a limit of a consumer group may allow a delivery */
+	permit,		   /* a limit of a consumer group may allow a delivery */
 	queue_event,   /* a queue's row or groups changed */
 	new_queue,	   /* a queue of that name was created */
 };
 
-/* Returns a key in this database, never 0. tables identifies the installation (own_tables). */
-uint64 gate_key(News news, Oid tables, int64 id, int64 partition_id = 0);
-uint64 gate_key_of_name(Oid tables, const pg_uuid_t *tenant, const char *name, int size);
+/* Returns a key in this database, never 0. */
+uint64 gate_key(News news, Oid install_id, int64 id, int64 partition_id = 0);
+uint64 gate_key_of_name(Oid install_id, const pg_uuid_t *tenant, const char *name, int size);
 
 /* Work is awaited at a ring or, if ring.id is 0, under a key. A key of 0 means none. */
 struct WaitFor
@@ -74,7 +74,7 @@ enum class Leave
 void gates_leave(Leave why);
 
 /*
- * Sleep until the time until, or until woken but at least until rest; both are times of hotlist_now(). Returns true if
+ * Sleep until the time until, or until woken but at least until rest; both are times of monotonic_now(). Returns true if
  * woken. The client is still connected on return.
  */
 bool gates_sleep(core::hotlist::Micros until, core::hotlist::Micros rest);

@@ -19,7 +19,7 @@ namespace
 {
 
 /* Precedes the pool in memory. */
-struct Head
+struct PoolHeader
 {
 	std::atomic<uint64> fallbacks[(int) Fallback::count];
 	HotlistUpkeep upkeep;
@@ -27,9 +27,9 @@ struct Head
 static_assert(std::atomic<uint64>::is_always_lock_free);
 
 constexpr Size head_size = 256;
-static_assert(sizeof(Head) <= head_size && head_size % PG_CACHE_LINE_SIZE == 0);
+static_assert(sizeof(PoolHeader) <= head_size && head_size % PG_CACHE_LINE_SIZE == 0);
 
-constinit Head *head = nullptr;
+constinit PoolHeader *head = nullptr;
 constinit hot::Hotlist the_hotlist = {};
 constinit int tranche_being_laid_out = 0;
 
@@ -74,7 +74,7 @@ lay_out(void *memory)
 void
 attach(void *memory)
 {
-	head = (Head *) CACHELINEALIGN(memory);
+	head = (PoolHeader *) CACHELINEALIGN(memory);
 	if (!hot::attach(pool_of(memory), &lock_calls, &the_hotlist))
 		the_hotlist = {};
 }
@@ -83,7 +83,7 @@ void
 forget_database(Oid database)
 {
 	if (the_hotlist.pool != nullptr)
-		(void) hot::forget_tables(the_hotlist, database, 0);
+		(void) hot::forget_install(the_hotlist, database, 0);
 }
 
 } // namespace
@@ -111,26 +111,6 @@ hotlist_rings()
 	return setting_hotlist_size == 0 ? 0 : hot::ring_places_of(pool_size(), &lock_calls, &options);
 }
 
-hot::Micros
-hotlist_now()
-{
-	instr_time now;
-
-	INSTR_TIME_SET_CURRENT(now);
-	return (hot::Micros) INSTR_TIME_GET_MICROSEC(now);
-}
-
-hot::Micros
-hotlist_time(TimestampTz at)
-{
-	hot::Micros in;
-
-	if (TIMESTAMP_IS_NOEND(at) || pg_sub_s64_overflow(at, GetCurrentTimestamp(), &in) ||
-		pg_add_s64_overflow(in, hotlist_now(), &in))
-		return hot::never;
-	return in;
-}
-
 hot::Owner
 hotlist_owner()
 {
@@ -144,15 +124,15 @@ hotlist_owner_alive(hot::Owner owner) noexcept
 }
 
 hot::QueueKey
-hotlist_queue_key(Oid tables, int64 queue_id)
+hotlist_queue_key(Oid install_id, int64 queue_id)
 {
-	return {MyDatabaseId, tables, queue_id};
+	return {MyDatabaseId, install_id, queue_id};
 }
 
 hot::RingKey
-hotlist_ring_key(Oid tables, int64 queue_id, int64 group_id)
+hotlist_ring_key(Oid install_id, int64 queue_id, int64 group_id)
 {
-	return {hotlist_queue_key(tables, queue_id), group_id};
+	return {hotlist_queue_key(install_id, queue_id), group_id};
 }
 
 void

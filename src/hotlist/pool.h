@@ -32,19 +32,13 @@ inline constexpr uint32 hotlist_most_taken = 64;
 /* The listener for candidates that become ready. */
 const core::hotlist::Listener &hotlist_listener();
 
-/* The pool's monotonic clock, in microseconds. */
-core::hotlist::Micros hotlist_now();
-
-/* Convert a timestamp to the pool's clock. */
-core::hotlist::Micros hotlist_time(TimestampTz at);
-
 /* This transaction as the owner of check-outs, and whether an owner's transaction still runs. */
 core::hotlist::Owner hotlist_owner();
 bool hotlist_owner_alive(core::hotlist::Owner owner) noexcept;
 
-/* Keys in this database. tables identifies the installation (own_tables). */
-core::hotlist::QueueKey hotlist_queue_key(Oid tables, int64 queue_id);
-core::hotlist::RingKey hotlist_ring_key(Oid tables, int64 queue_id, int64 group_id);
+/* Keys in this database. */
+core::hotlist::QueueKey hotlist_queue_key(Oid install_id, int64 queue_id);
+core::hotlist::RingKey hotlist_ring_key(Oid install_id, int64 queue_id, int64 group_id);
 
 /* Why a pop that names no partition read the tables instead of a ring. */
 enum class Fallback : int

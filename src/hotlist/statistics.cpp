@@ -4,6 +4,7 @@
  * Raises. Locks: the pool's, in the core, for a ring's oldest candidate. Runs in backends, also on a standby.
  */
 #include "hotlist/gates.h"
+#include "server/clock.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
 
@@ -38,22 +39,22 @@ owes_name(hot::Owes owes)
 Cell
 time_cell(hot::Micros at)
 {
-	return null_if(at == 0, GetCurrentTimestamp() - (hotlist_now() - at));
+	return null_if(at == 0, GetCurrentTimestamp() - (monotonic_now() - at));
 }
 
 void
-put_ring(FunctionCallInfo fcinfo, const hot::RingStatistics *ring, Oid tables)
+put_ring(FunctionCallInfo fcinfo, const hot::RingStatistics *ring, Oid install_id)
 {
 	using enum core::Verdict;
 	const auto verdicts = [&](core::Verdict verdict) { return count_cell(ring->verdicts[(int) verdict]); };
-	const double oldest_age = (double) Max(hotlist_now() - ring->oldest_ready, 0) / (double) USECS_PER_SEC;
+	const double oldest_age = (double) Max(monotonic_now() - ring->oldest_ready, 0) / (double) USECS_PER_SEC;
 	GateStatistics gate;
 
 	gate_statistics(ring->ring.index, &gate);
 	put_row(fcinfo, {(int64) ring->key.queue.database,
 					 ring->key.queue.queue_id,
 					 ring->key.group_id,
-					 ring->key.queue.database == MyDatabaseId && ring->key.queue.tables == tables,
+					 ring->key.queue.database == MyDatabaseId && ring->key.queue.install_id == install_id,
 					 count_cell(ring->ready),
 					 count_cell(ring->parked),
 					 count_cell(ring->checked_out),
@@ -92,7 +93,7 @@ QUEEN_FUNCTION(queen_reset_hotlist)
 Datum
 queen_stat_hotlist(PG_FUNCTION_ARGS)
 {
-	const Oid tables = own_tables();
+	const Oid install_id = own_install_id();
 
 	InitMaterializedSRF(fcinfo, 0);
 	for (uint32 i = 0; hotlist_exists() && i < hot::ring_places(hotlist()); i++)
@@ -101,7 +102,7 @@ queen_stat_hotlist(PG_FUNCTION_ARGS)
 
 		CHECK_FOR_INTERRUPTS();
 		if (hot::ring_statistics(hotlist(), i, &ring))
-			put_ring(fcinfo, &ring, tables);
+			put_ring(fcinfo, &ring, install_id);
 	}
 	return (Datum) 0;
 }

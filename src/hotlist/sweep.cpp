@@ -6,6 +6,7 @@
  */
 #include "hotlist/sweep.h"
 
+#include "server/clock.h"
 #include "server/keeper_presence.h"
 #include "server/settings.h"
 
@@ -24,7 +25,7 @@ template <typename Job>
 hot::Micros
 run_if_due(std::atomic<int64> *last, hot::Micros interval, Job job)
 {
-	const hot::Micros now = hotlist_now();
+	const hot::Micros now = monotonic_now();
 	int64 before = last->load(std::memory_order_relaxed);
 
 	if (now - before >= interval && last->compare_exchange_strong(before, now, std::memory_order_relaxed))
@@ -124,7 +125,7 @@ hotlist_upkeep(NameRing name_ring)
 		return hot::never;
 	if (sweep_interval > 0)
 		next_sweep = run_if_due(&hotlist_upkeep_state()->swept_at, sweep_interval,
-								[](hot::Micros) { (void) hot::sweep(hotlist(), hotlist_now()); });
+								[](hot::Micros) { (void) hot::sweep(hotlist(), monotonic_now()); });
 	if (setting_log_hotlist)
 		next_log = run_if_due(&hotlist_upkeep_state()->logged_at, log_interval,
 							  [&](hot::Micros elapsed) { log_busiest(elapsed, name_ring); });
@@ -140,7 +141,7 @@ hotlist_floor()
 hot::Micros
 hotlist_serving_floor()
 {
-	return keeper_attends() ? 0 : hotlist_floor();
+	return keeper_is_present() ? 0 : hotlist_floor();
 }
 
 } // namespace queen

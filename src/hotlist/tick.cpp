@@ -5,6 +5,7 @@
  * and gates_tick run in pulses, the rest in every process.
  */
 #include "hotlist/gates_memory.h"
+#include "server/clock.h"
 
 namespace queen
 {
@@ -239,7 +240,7 @@ gates_tick()
 	for (int i = 0; i < tries; i++)
 	{
 		const uint32 flags = place->flags.load();
-		const hot::Micros now = hotlist_now();
+		const hot::Micros now = monotonic_now();
 		bool drains = false;
 
 		next = tick_flagged(place, now);

@@ -6,6 +6,7 @@
  */
 #include "hotlist/gates_memory.h"
 #include "server/client.h"
+#include "server/clock.h"
 
 namespace queen
 {
@@ -92,7 +93,7 @@ leave(int side, Leave why)
 	}
 	promises += wakes;
 	for (; wakes > 0; wakes--)
-		take_due(gate, core::gate_answer(gate->counts, hotlist_now()), &to_wake);
+		take_due(gate, core::gate_answer(gate->counts, monotonic_now()), &to_wake);
 	if (why == Leave::served && promises > 0)
 		promises--;
 	/* pass on what was promised to this process */
@@ -194,7 +195,7 @@ gates_answer()
 			continue;
 		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
 		for (; sides[side].held_wakes > 0; sides[side].held_wakes--)
-			take_due(&memory.gates[number], core::gate_answer(memory.gates[number].counts, hotlist_now()), &to_wake);
+			take_due(&memory.gates[number], core::gate_answer(memory.gates[number].counts, monotonic_now()), &to_wake);
 		unlock_and_wake(number, &to_wake);
 	}
 }
@@ -212,7 +213,7 @@ gates_sleep(hot::Micros until, hot::Micros rest)
 {
 	constexpr hot::Micros longest = USECS_PER_DAY;
 
-	for (hot::Micros now = hotlist_now(); now < until; now = hotlist_now())
+	for (hot::Micros now = monotonic_now(); now < until; now = monotonic_now())
 	{
 		const bool told = gates_told_work() || gates_told_event();
 		const hot::Micros end = Min(told ? Min(rest, until) : until, now + longest);

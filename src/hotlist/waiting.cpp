@@ -7,6 +7,7 @@
 #include "hotlist/waiting.h"
 
 #include "hotlist/sweep.h"
+#include "server/clock.h"
 #include "server/relations.h"
 #include "server/settings.h"
 
@@ -30,7 +31,7 @@ constexpr hot::Micros first_poll_divisor = 10;
 WaitLook
 look_and_time(const WaitCalls *calls, MemoryContext per_look, hot::Micros *rest)
 {
-	const hot::Micros began = hotlist_now();
+	const hot::Micros began = monotonic_now();
 	MemoryContext caller;
 	WaitLook found;
 	hot::Micros now;
@@ -39,7 +40,7 @@ look_and_time(const WaitCalls *calls, MemoryContext per_look, hot::Micros *rest)
 	caller = MemoryContextSwitchTo(per_look);
 	found = calls->look(calls->arg);
 	MemoryContextSwitchTo(caller);
-	now = hotlist_now();
+	now = monotonic_now();
 	*rest = found.ring.id == 0 ? now + look_share * (now - began) : now;
 	return found;
 }
@@ -50,7 +51,7 @@ needs_look(const WaitCalls *calls, WaitLook *found, uint64 generation, bool even
 {
 	/* only here does a waiter learn that the extension was dropped or the queue replaced */
 	AcceptInvalidationMessages();
-	if (event || found->ring.id == 0 || names_generation() != generation || hotlist_now() >= found->until)
+	if (event || found->ring.id == 0 || names_generation() != generation || monotonic_now() >= found->until)
 		return true;
 
 	const RingNews news = ring_news(found->ring);
@@ -65,7 +66,7 @@ RingNews
 ring_news(hot::RingRef ring)
 {
 	const hot::Micros interval = hotlist_serving_floor();
-	const hot::Micros now = hotlist_now();
+	const hot::Micros now = monotonic_now();
 	constexpr uint32 most_drained = 64;
 
 	if (!hot::ring_is(hotlist(), ring))
@@ -82,7 +83,7 @@ ring_news(hot::RingRef ring)
 bool
 wait_for_work(const WaitCalls *calls, int64 timeout)
 {
-	const hot::Micros deadline = hotlist_now() + timeout;
+	const hot::Micros deadline = monotonic_now() + timeout;
 	MemoryContext per_look = AllocSetContextCreate(CurrentMemoryContext, "queen wait", ALLOCSET_DEFAULT_SIZES);
 	const hot::Micros max_delay = (hot::Micros) setting_wait_poll_interval * 1000;
 	const hot::Micros min_delay = max_delay / first_poll_divisor;
@@ -91,9 +92,9 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 	WaitLook found = look_and_time(calls, per_look, &rest);
 	uint64 generation = names_generation();
 
-	while (!found.ready && hotlist_now() < deadline)
+	while (!found.ready && monotonic_now() < deadline)
 	{
-		const hot::Micros now = hotlist_now();
+		const hot::Micros now = monotonic_now();
 		const hot::Micros poll = Max(now + delay, rest);
 		bool event;
 

@@ -1,11 +1,12 @@
 /*
- * xact_notes.cpp: this transaction's check-outs and pending updates of the hot-list. See journal.h and README.md.
+ * xact_notes.cpp: this transaction's check-outs and pending updates of the hot-list. See xact_notes.h and README.md.
  *
  * Adding a note raises for memory. The participant's functions never raise, allocate or read a catalog; they take
  * LWLocks of the pool and the gates, each for a bounded number of steps. Runs in every process that runs transactions.
  */
 #include "hotlist/xact_notes.h"
 
+#include "server/clock.h"
 #include "server/kept_array.h"
 
 namespace queen
@@ -16,7 +17,7 @@ namespace hot = core::hotlist;
 namespace
 {
 
-enum class Kind : uint8
+enum class HotlistNoteKind : uint8
 {
 	nothing, /* settled, or folded into a later note */
 	held,	 /* checked out by a call that has not ended */
@@ -34,9 +35,9 @@ enum class Kind : uint8
 	tell_everybody,
 };
 
-struct Note
+struct HotlistNote
 {
-	Kind kind;
+	HotlistNoteKind kind;
 	SubTransactionId sub;
 	hot::RingKey key;
 	hot::RingRef ring;
@@ -50,7 +51,7 @@ constexpr uint32 many_notes = 10000;
 constexpr uint32 most_notes = many_notes + 1000;
 constexpr uint32 kept_notes = 256; /* room that stays between transactions */
 
-constinit KeptArray<Note, kept_notes> notes = {};
+constinit KeptArray<HotlistNote, kept_notes> notes = {};
 constinit uint32 compact_at = kept_notes;
 constinit bool changed = false;
 
@@ -61,14 +62,14 @@ compact()
 	uint32 left = 0;
 
 	for (uint32 i = 0; i < notes.count; i++)
-		if (notes.items[i].kind != Kind::nothing)
+		if (notes.items[i].kind != HotlistNoteKind::nothing)
 			notes.items[left++] = notes.items[i];
 	notes.count = left;
 	compact_at = Max(kept_notes, left * 2);
 }
 
-Note *
-add(Kind kind, const hot::RingKey &key)
+HotlistNote *
+add(HotlistNoteKind kind, const hot::RingKey &key)
 {
 	kept_array_reserve(&notes, 1);
 	notes.items[notes.count] = {kind, GetCurrentSubTransactionId(), key};
@@ -77,18 +78,19 @@ add(Kind kind, const hot::RingKey &key)
 
 /* Note that a walk is owed, unless a recent note says so. In a full journal, all rings of the tables owe one. */
 void
-owe(Kind kind, const hot::RingKey &key)
+owe(HotlistNoteKind kind, const hot::RingKey &key)
 {
 	constexpr uint32 look_back = 16;
 
 	if (notes.count >= most_notes)
-		kind = Kind::owe_all;
+		kind = HotlistNoteKind::owe_all;
 	for (uint32 i = 0; i < look_back && i < notes.count; i++)
 	{
-		const Note *note = &notes.items[notes.count - 1 - i];
+		const HotlistNote *note = &notes.items[notes.count - 1 - i];
 
 		if (note->kind == kind && note->sub == GetCurrentSubTransactionId() &&
-			(note->key == key || (kind == Kind::owe_all && note->key.queue.tables == key.queue.tables)))
+			(note->key == key ||
+			 (kind == HotlistNoteKind::owe_all && note->key.queue.install_id == key.queue.install_id)))
 			return;
 	}
 	(void) add(kind, key);
@@ -96,25 +98,25 @@ owe(Kind kind, const hot::RingKey &key)
 
 /* Note a wake. Consecutive wakes for one key in one sub-transaction are merged. */
 void
-tell(Kind kind, uint64 gate)
+tell(HotlistNoteKind kind, uint64 gate)
 {
 	if (notes.count > 0 && notes.items[notes.count - 1].kind == kind && notes.items[notes.count - 1].gate == gate &&
 		notes.items[notes.count - 1].sub == GetCurrentSubTransactionId())
 		return;
 	if (notes.count >= many_notes)
-		owe(Kind::tell_everybody, {});
+		owe(HotlistNoteKind::tell_everybody, {});
 	else
 		add(kind, {})->gate = gate;
 }
 
 void
-note_partition(Kind kind, const hot::RingKey &key, int64 partition_id, uint64 lease_number = 0)
+note_partition(HotlistNoteKind kind, const hot::RingKey &key, int64 partition_id, uint64 lease_number = 0)
 {
-	if (notes.count >= many_notes && kind == Kind::pending)
-		owe(Kind::owe_group, key);
+	if (notes.count >= many_notes && kind == HotlistNoteKind::pending)
+		owe(HotlistNoteKind::owe_group, key);
 	else if (notes.count < many_notes)
 	{
-		Note *note = add(kind, key);
+		HotlistNote *note = add(kind, key);
 
 		note->taken.partition_id = partition_id;
 		note->outcome.lease_number = lease_number;
@@ -129,45 +131,45 @@ enabled()
 
 /* Wake the processes that wait, without a ring, for the note's subject. */
 void
-tell_gates(const Note *note)
+tell_gates(const HotlistNote *note)
 {
-	const Oid tables = note->key.queue.tables;
+	const Oid install_id = note->key.queue.install_id;
 	const int64 queue_id = note->key.queue.queue_id;
 
 	switch (note->kind)
 	{
-		case Kind::tell_event:
+		case HotlistNoteKind::tell_event:
 			gates_tell_event(note->gate);
 			break;
-		case Kind::tell_all:
+		case HotlistNoteKind::tell_all:
 			gates_tell_all(note->gate);
 			break;
-		case Kind::owe_queue:
+		case HotlistNoteKind::owe_queue:
 			if (gates_bucket_waiters())
-				gates_tell_all(gate_key(News::queue, tables, queue_id));
-			gates_tell_event(gate_key(News::queue_event, tables, queue_id));
+				gates_tell_all(gate_key(News::queue, install_id, queue_id));
+			gates_tell_event(gate_key(News::queue_event, install_id, queue_id));
 			break;
-		case Kind::owe_all:
-		case Kind::tell_everybody:
+		case HotlistNoteKind::owe_all:
+		case HotlistNoteKind::tell_everybody:
 			gates_tell_everybody();
 			break;
-		case Kind::at_end:
-		case Kind::acknowledged:
-		case Kind::pending:
-		case Kind::touched:
+		case HotlistNoteKind::at_end:
+		case HotlistNoteKind::acknowledged:
+		case HotlistNoteKind::pending:
+		case HotlistNoteKind::touched:
 			if (!gates_bucket_waiters())
 				break;
-			gates_tell(gate_key(News::partition, tables, queue_id, note->taken.partition_id), 1);
-			gates_tell(gate_key(News::queue, tables, queue_id), 1);
+			gates_tell(gate_key(News::partition, install_id, queue_id, note->taken.partition_id), 1);
+			gates_tell(gate_key(News::queue, install_id, queue_id), 1);
 			break;
-		case Kind::owe_group:
+		case HotlistNoteKind::owe_group:
 			if (gates_bucket_waiters())
-				gates_tell_all(gate_key(News::queue, tables, queue_id));
+				gates_tell_all(gate_key(News::queue, install_id, queue_id));
 			break;
-		case Kind::forget_group:
-		case Kind::forget_queue:
+		case HotlistNoteKind::forget_group:
+		case HotlistNoteKind::forget_queue:
 			/* a waiter woken by the earlier event may have created a ring that was just forgotten */
-			gates_tell_event(gate_key(News::queue_event, tables, queue_id));
+			gates_tell_event(gate_key(News::queue_event, install_id, queue_id));
 			break;
 		default:
 			break;
@@ -175,13 +177,13 @@ tell_gates(const Note *note)
 }
 
 void
-give_back(const Note *note)
+give_back(const HotlistNote *note)
 {
-	(void) hot::check_in(hotlist(), note->ring, note->taken, {.reached = true}, hotlist_now(), hotlist_listener());
+	(void) hot::check_in(hotlist(), note->ring, note->taken, {.reached = true}, monotonic_now(), hotlist_listener());
 }
 
 void
-play_committed(const Note *note, hot::Micros now)
+play_committed(const HotlistNote *note, hot::Micros now)
 {
 	const hot::Hotlist &list = hotlist();
 	const hot::Listener &listener = hotlist_listener();
@@ -189,56 +191,56 @@ play_committed(const Note *note, hot::Micros now)
 
 	switch (note->kind)
 	{
-		case Kind::held:
+		case HotlistNoteKind::held:
 			give_back(note);
 			break;
-		case Kind::at_end:
+		case HotlistNoteKind::at_end:
 			(void) hot::check_in(list, note->ring, note->taken, note->outcome, now, listener);
 			break;
-		case Kind::acknowledged:
+		case HotlistNoteKind::acknowledged:
 			hot::promote(list, note->key, partition_id, note->outcome.lease_number, now, listener);
 			break;
-		case Kind::pending:
+		case HotlistNoteKind::pending:
 			(void) hot::mark_ring(list, note->key, partition_id, now, listener);
 			break;
-		case Kind::touched:
+		case HotlistNoteKind::touched:
 			hot::unpark(list, note->key, partition_id, now, listener);
 			break;
-		case Kind::owe_group:
+		case HotlistNoteKind::owe_group:
 			hot::owe_ring(list, note->key, listener);
 			break;
-		case Kind::owe_queue:
+		case HotlistNoteKind::owe_queue:
 			hot::owe_queue(list, note->key.queue, listener);
 			break;
-		case Kind::owe_all:
-			hot::owe_tables(list, note->key.queue.database, note->key.queue.tables, listener);
+		case HotlistNoteKind::owe_all:
+			hot::owe_install(list, note->key.queue.database, note->key.queue.install_id, listener);
 			break;
-		case Kind::forget_group:
+		case HotlistNoteKind::forget_group:
 			hot::forget_ring(list, note->key);
 			break;
-		case Kind::forget_queue:
+		case HotlistNoteKind::forget_queue:
 			hot::forget_queue(list, note->key.queue);
 			break;
-		case Kind::nothing:
-		case Kind::tell_all:
-		case Kind::tell_event:
-		case Kind::tell_everybody:
+		case HotlistNoteKind::nothing:
+		case HotlistNoteKind::tell_all:
+		case HotlistNoteKind::tell_event:
+		case HotlistNoteKind::tell_everybody:
 			break;
 	}
 }
 
 void
-play_aborted(const Note *note, hot::Micros now)
+play_aborted(const HotlistNote *note, hot::Micros now)
 {
 	switch (note->kind)
 	{
-		case Kind::held:
-		case Kind::at_end:
+		case HotlistNoteKind::held:
+		case HotlistNoteKind::at_end:
 			give_back(note);
 			break;
-		case Kind::acknowledged:
-		case Kind::pending:
-		case Kind::touched:
+		case HotlistNoteKind::acknowledged:
+		case HotlistNoteKind::pending:
+		case HotlistNoteKind::touched:
 			hot::unpark(hotlist(), note->key, note->taken.partition_id, now, hotlist_listener());
 			break;
 		default:
@@ -248,7 +250,7 @@ play_aborted(const Note *note, hot::Micros now)
 
 /* An abort wakes waiters too, because they may have skipped rows that this transaction had locked. */
 void
-play(const Note *note, bool committed, hot::Micros now)
+play(const HotlistNote *note, bool committed, hot::Micros now)
 {
 	if (hotlist_exists() && committed)
 		play_committed(note, now);
@@ -260,7 +262,7 @@ play(const Note *note, bool committed, hot::Micros now)
 void
 ended(bool committed)
 {
-	const hot::Micros now = notes.count > 0 ? hotlist_now() : 0;
+	const hot::Micros now = notes.count > 0 ? monotonic_now() : 0;
 
 	for (uint32 i = 0; i < notes.count; i++)
 		play(&notes.items[i], committed, now);
@@ -274,19 +276,19 @@ ended(bool committed)
 void
 sub_aborted(SubTransactionId self)
 {
-	const hot::Micros now = notes.count > 0 ? hotlist_now() : 0;
+	const hot::Micros now = notes.count > 0 ? monotonic_now() : 0;
 
-	while (const Note *note = kept_array_take(&notes, self))
+	while (const HotlistNote *note = kept_array_take(&notes, self))
 		play(note, false, now);
 }
 
 } // namespace
 
-const TransactionParticipant journal_participant = {
+const TransactionParticipant xact_notes_participant = {
 	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
 
 uint32
-journal_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers)
+xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers)
 {
 	hot::Taken taken[hotlist_most_taken];
 	const SubTransactionId sub = GetCurrentSubTransactionId();
@@ -294,17 +296,17 @@ journal_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *num
 
 	kept_array_reserve(&notes, most);
 	/* nothing may raise until the candidates are noted */
-	got = hot::take(hotlist(), served->ring, most, want, hotlist_now(), hotlist_owner(), taken, hotlist_listener());
+	got = hot::take(hotlist(), served->ring, most, want, monotonic_now(), hotlist_owner(), taken, hotlist_listener());
 	for (uint32 i = 0; i < got; i++)
 	{
-		notes.items[notes.count] = {Kind::held, sub, served->key, served->ring, taken[i]};
+		notes.items[notes.count] = {HotlistNoteKind::held, sub, served->key, served->ring, taken[i]};
 		numbers[i] = notes.count++;
 	}
 	return got;
 }
 
 NoteNumber
-journal_begin_call()
+xact_notes_begin_call()
 {
 	if (notes.count >= compact_at)
 		compact();
@@ -312,120 +314,121 @@ journal_begin_call()
 }
 
 int64
-journal_partition(NoteNumber number)
+xact_notes_partition(NoteNumber number)
 {
 	return notes.items[number].taken.partition_id;
 }
 
 void
-journal_settle(NoteNumber number, const hot::Outcome &outcome)
+xact_notes_settle(NoteNumber number, const hot::Outcome &outcome)
 {
-	Note *note = &notes.items[number];
+	HotlistNote *note = &notes.items[number];
 
-	note->kind = Kind::nothing;
-	(void) hot::check_in(hotlist(), note->ring, note->taken, outcome, hotlist_now(), hotlist_listener());
+	note->kind = HotlistNoteKind::nothing;
+	(void) hot::check_in(hotlist(), note->ring, note->taken, outcome, monotonic_now(), hotlist_listener());
 	gates_parked();
 }
 
 void
-journal_settle_at_end(NoteNumber number, const hot::Outcome &outcome)
+xact_notes_settle_at_end(NoteNumber number, const hot::Outcome &outcome)
 {
-	const Note held = notes.items[number];
-	Note *note;
+	const HotlistNote held = notes.items[number];
+	HotlistNote *note;
 
 	if (notes.count >= many_notes)
 	{
-		journal_settle(number, {.verdict = core::Verdict::locked});
+		xact_notes_settle(number, {.verdict = core::Verdict::locked});
 		return;
 	}
 	/* append, so that it is played after earlier acknowledgements */
-	note = add(Kind::at_end, held.key);
+	note = add(HotlistNoteKind::at_end, held.key);
 	note->ring = held.ring;
 	note->taken = held.taken;
 	note->outcome = outcome;
-	notes.items[number].kind = Kind::nothing;
+	notes.items[number].kind = HotlistNoteKind::nothing;
 }
 
 bool
-journal_next_own(const ServedRing *served, NoteNumber *number)
+xact_notes_next_own(const ServedRing *served, NoteNumber *number)
 {
 	for (; *number < notes.count; (*number)++)
-		if (notes.items[*number].kind == Kind::at_end && notes.items[*number].ring.id == served->ring.id)
+		if (notes.items[*number].kind == HotlistNoteKind::at_end && notes.items[*number].ring.id == served->ring.id)
 			return true;
 	return false;
 }
 
 void
-journal_acknowledged(Oid tables, int64 queue_id, int64 group_id, int64 partition_id, uint64 number)
+xact_notes_acknowledged(Oid install_id, int64 queue_id, int64 group_id, int64 partition_id, uint64 number)
 {
 	if (enabled())
-		note_partition(Kind::acknowledged, hotlist_ring_key(tables, queue_id, group_id), partition_id, number);
+		note_partition(HotlistNoteKind::acknowledged, hotlist_ring_key(install_id, queue_id, group_id), partition_id,
+					   number);
 }
 
 void
-journal_pending(Oid tables, int64 queue_id, int64 group_id, int64 partition_id)
+xact_notes_pending(Oid install_id, int64 queue_id, int64 group_id, int64 partition_id)
 {
 	if (enabled())
-		note_partition(Kind::pending, hotlist_ring_key(tables, queue_id, group_id), partition_id);
+		note_partition(HotlistNoteKind::pending, hotlist_ring_key(install_id, queue_id, group_id), partition_id);
 }
 
 void
-journal_touched(Oid tables, int64 queue_id, int64 group_id, int64 partition_id)
+xact_notes_touched(Oid install_id, int64 queue_id, int64 group_id, int64 partition_id)
 {
 	if (enabled())
-		note_partition(Kind::touched, hotlist_ring_key(tables, queue_id, group_id), partition_id);
+		note_partition(HotlistNoteKind::touched, hotlist_ring_key(install_id, queue_id, group_id), partition_id);
 }
 
 void
-journal_owe_queue(Oid tables, int64 queue_id)
+xact_notes_owe_queue(Oid install_id, int64 queue_id)
 {
 	if (enabled())
-		owe(Kind::owe_queue, hotlist_ring_key(tables, queue_id, 0));
+		owe(HotlistNoteKind::owe_queue, hotlist_ring_key(install_id, queue_id, 0));
 }
 
 void
-journal_owe_all(Oid tables)
+xact_notes_owe_all(Oid install_id)
 {
 	if (enabled())
-		owe(Kind::owe_all, hotlist_ring_key(tables, 0, 0));
+		owe(HotlistNoteKind::owe_all, hotlist_ring_key(install_id, 0, 0));
 }
 
 void
-journal_forget_group(Oid tables, int64 queue_id, int64 group_id)
+xact_notes_forget_group(Oid install_id, int64 queue_id, int64 group_id)
 {
 	if (enabled())
-		(void) add(Kind::forget_group, hotlist_ring_key(tables, queue_id, group_id));
+		(void) add(HotlistNoteKind::forget_group, hotlist_ring_key(install_id, queue_id, group_id));
 }
 
 void
-journal_forget_queue(Oid tables, int64 queue_id)
+xact_notes_forget_queue(Oid install_id, int64 queue_id)
 {
 	if (enabled())
-		(void) add(Kind::forget_queue, hotlist_ring_key(tables, queue_id, 0));
+		(void) add(HotlistNoteKind::forget_queue, hotlist_ring_key(install_id, queue_id, 0));
 }
 
 void
-journal_tell_all(uint64 work)
+xact_notes_tell_all(uint64 work)
 {
 	if (gates_exist())
-		tell(Kind::tell_all, work);
+		tell(HotlistNoteKind::tell_all, work);
 }
 
 void
-journal_tell_event(uint64 event)
+xact_notes_tell_event(uint64 event)
 {
 	if (gates_exist())
-		tell(Kind::tell_event, event);
+		tell(HotlistNoteKind::tell_event, event);
 }
 
 void
-journal_changes()
+xact_notes_set_changed()
 {
 	changed = true;
 }
 
 bool
-journal_has_changed()
+xact_notes_has_changed()
 {
 	return changed;
 }

@@ -7,6 +7,7 @@
 #include "limits/admission.h"
 
 #include "hotlist/gates.h"
+#include "server/clock.h"
 #include "server/kept_array.h"
 #include "server/locks.h"
 #include "server/relations.h"
@@ -24,8 +25,8 @@ using ledger::Scope;
 /* Makes the next call load the scope. */
 constexpr int64 outdated = -1;
 
-/* A place that this transaction has pinned; without a pin, a load that its end outdates. */
-struct Note
+/* A permit that this transaction has pinned; without a pin, a load that its end outdates. */
+struct PermitNote
 {
 	ledger::ScopeId scope;
 	int64 queue_id;
@@ -35,9 +36,9 @@ struct Note
 	bool too_soon;	   /* the committed lease ends while a refused consumer sleeps */
 };
 
-constinit KeptArray<Note, 16> notes = {};
+constinit KeptArray<PermitNote, 16> notes = {};
 
-/* Room must be reserved before the place is pinned. */
+/* Room must be reserved before the permit is pinned. */
 void
 note_pin(const ledger::ScopeId &scope, int64 queue_id, const ledger::Pin &pin, TimestampTz until)
 {
@@ -54,7 +55,7 @@ wake(const ledger::ScopeId &scope, int64 queue_id)
 	if (scope.group_id != 0)
 		gates_tell_all(admission_gate(scope));
 	else
-		gates_tell(gate_key(News::queue, scope.tables, queue_id), 1);
+		gates_tell(gate_key(News::queue, scope.install_id, queue_id), 1);
 }
 
 /* End the notes from first on. One lock covers all, since a release may have paid for a later delivery. */
@@ -66,7 +67,7 @@ unpin_from(uint32 first, bool committed)
 	with_ledger([&](Ledger &data) {
 		for (uint32 i = notes.count; i-- > first;)
 		{
-			Note *note = &notes.items[i];
+			PermitNote *note = &notes.items[i];
 			Scope *scope = ledger::scope_find(data, note->scope);
 
 			if (scope != nullptr && note->pin.tick != 0)
@@ -110,9 +111,9 @@ hash_of(const ledger::ScopeId &scope)
 }
 
 volatile bool &
-has_places(const ledger::ScopeId &scope)
+has_permits(const ledger::ScopeId &scope)
 {
-	return shared_ledger->has_places[hash_of(scope) % lengthof(shared_ledger->has_places)];
+	return shared_ledger->has_permits[hash_of(scope) % lengthof(shared_ledger->has_permits)];
 }
 
 enum class LoadDue
@@ -169,7 +170,7 @@ load(const Admission *admission, const QueueRow *queue, ReadLeases read_leases)
 {
 	ledger::Load found = {0, admission->limits, queue->version, {}, {}};
 	const bool current = is_current(queue);
-	const core::Micros began = hotlist_now();
+	const core::Micros began = monotonic_now();
 	bool first = false;
 	bool changed = false;
 
@@ -178,17 +179,17 @@ load(const Admission *admission, const QueueRow *queue, ReadLeases read_leases)
 		changed = scope.version != found.version && scope.version != outdated;
 		if ((current || first) && load_due(scope, found.version, now) != LoadDue::no)
 			found.tick = ledger::load_begin(data, scope);
-		if (found.limits.count_places())
-			has_places(admission->scope) = true;
+		if (found.limits.count_permits())
+			has_permits(admission->scope) = true;
 	});
 	if (found.tick == 0)
 		return;
-	if (found.limits.count_places())
+	if (found.limits.count_permits())
 	{
 		const Leases leases = possible_leases(admission->scope, read_leases);
 
 		found.leases = {leases.items, (Size) leases.count};
-		/* we may have ended leases before they had places */
+		/* we may have ended leases before they had permits */
 		kept_array_reserve(&notes, 1);
 		if (changed && TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			notes.items[notes.count++] = {admission->scope, queue->queue_id, GetCurrentSubTransactionId(), {}, 0};
@@ -210,9 +211,9 @@ reported(Refusal why)
 {
 	static constinit core::Micros next_warning = 0;
 
-	if (why == Refusal::memory && hotlist_now() >= next_warning)
+	if (why == Refusal::memory && monotonic_now() >= next_warning)
 	{
-		next_warning = hotlist_now() + USECS_PER_MINUTE;
+		next_warning = monotonic_now() + USECS_PER_MINUTE;
 		ereport(WARNING, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 						  errmsg("deliveries are postponed because the shared memory for limits is full"),
 						  errhint("Increase queen.limits_size.")));
@@ -241,9 +242,9 @@ admission_open(Admission *admission, const QueueRow *queue, int64 group_id, Read
 
 	*admission = {};
 	admission->limits = limits_of(&queue->options);
-	admission->limited = admission->limits.count_places() || admission->limits.count_rates();
+	admission->limited = admission->limits.count_permits() || admission->limits.count_rates();
 	admission->scope =
-		scope_id(own_tables(), queue->kind == QueueKind::work ? queue->log_id : queue->queue_id, group_id);
+		scope_id(own_install_id(), queue->kind == QueueKind::work ? queue->log_id : queue->queue_id, group_id);
 	admission->queue_id = queue->queue_id;
 	if (!admission->limited)
 		return;
@@ -306,7 +307,7 @@ admission_retry_at(const Admission *admission)
 uint64
 admission_gate(const ledger::ScopeId &scope)
 {
-	return gate_key(News::place, scope.tables, scope.id, scope.group_id);
+	return gate_key(News::permit, scope.install_id, scope.id, scope.group_id);
 }
 
 Refusal
@@ -336,7 +337,7 @@ admission_end(Admission *admission, int64 delivered, TimestampTz until)
 	if (admission->pin.tick != 0)
 	{
 		/* it is the last note, unless a user's trigger has called queen */
-		Note *note = &notes.items[notes.count - 1];
+		PermitNote *note = &notes.items[notes.count - 1];
 
 		while (note->pin.tick != admission->pin.tick)
 			note--;
@@ -366,7 +367,7 @@ admission_extend(Admission *admission, int64 id, int64 key, bool own, TimestampT
 	ledger::Pin pin = {MyProcPid, id, key};
 	Refusal why = Refusal::memory;
 
-	if (!admission->limits.count_places())
+	if (!admission->limits.count_permits())
 		return true;
 	kept_array_reserve(&notes, 1);
 	enter_scope(admission->scope,
@@ -380,7 +381,7 @@ admission_release(const ledger::ScopeId &scope, int64 queue_id, int64 id)
 {
 	ledger::Pin pin = {MyProcPid, id};
 
-	if (shared_ledger == nullptr || !has_places(scope))
+	if (shared_ledger == nullptr || !has_permits(scope))
 		return;
 	kept_array_reserve(&notes, 1);
 	find_scope(scope, [&](Ledger &data, Scope &found) { ledger::release(data, found, pin); });

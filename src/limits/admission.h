@@ -48,12 +48,12 @@ void admission_close(Admission *admission);
 Refusal admission_check(const Admission *admission, int64 key = ledger::no_key);
 
 /*
- * When a lease or a delivery stops counting next, or DT_NOEND. A waiter is woken if a place is released before that, or
+ * When a lease or a delivery stops counting next, or DT_NOEND. A waiter is woken if a permit is released before that, or
  * gets a lease that ends before that.
  */
 TimestampTz admission_retry_at(const Admission *admission);
 
-/* The gate at which consumers of a group wait for a place. Those of a work queue wait at its usual gate. */
+/* The gate at which consumers of a group wait for a permit. Those of a work queue wait at its usual gate. */
 uint64 admission_gate(const ledger::ScopeId &scope);
 
 /*
@@ -65,7 +65,7 @@ void admission_end(Admission *admission, int64 delivered, TimestampTz until);
 
 /*
  * Ask before changing the end of a lease whose row is locked; own means that this transaction wrote the row. Returns
- * false if the lease has expired and its place is taken.
+ * false if the lease has expired and its permit is taken.
  */
 bool admission_extend(Admission *admission, int64 id, int64 key, bool own, TimestampTz was, TimestampTz until);
 

@@ -1,11 +1,11 @@
 /*
- * shared_ledger.cpp: the ledger's shared memory. See ledger.h.
+ * shared_ledger.cpp: the ledger's shared memory. See shared_ledger.h.
  *
  * Never raises. Initialized in the postmaster.
  */
 #include "limits/shared_ledger.h"
 
-#include "hotlist/pool.h"
+#include "server/clock.h"
 #include "server/settings.h"
 #include "server/shared_memory.h"
 
@@ -47,7 +47,7 @@ ledger_init()
 ledger::Now
 ledger_now()
 {
-	return {GetCurrentTimestamp(), hotlist_now()};
+	return {GetCurrentTimestamp(), monotonic_now()};
 }
 
 } // namespace queen

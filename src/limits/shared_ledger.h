@@ -20,7 +20,7 @@ struct SharedLedger
 	ledger::Ledger *data;
 	core::Micros next_check; /* of any scope against the tables */
 	/* By a hash of the scope, and never cleared: queues that have never had a limit need not take the lock. */
-	bool has_places[16384];
+	bool has_permits[16384];
 };
 
 extern SharedLedger *shared_ledger;
@@ -32,9 +32,9 @@ ledger::Now ledger_now();
 
 /* A work queue is identified by its log_id and group 0, a consumer group by its queue_id and group_id. */
 inline ledger::ScopeId
-scope_id(Oid tables, int64 id, int64 group_id = 0)
+scope_id(Oid install_id, int64 id, int64 group_id = 0)
 {
-	return {MyDatabaseId, tables, id, group_id};
+	return {MyDatabaseId, install_id, id, group_id};
 }
 
 /* Call visit(ledger). */

@@ -1,3 +1,6 @@
+/*
+ * arguments.cpp: the ids, sizes and batches of messages. See arguments.h.
+ */
 #include "message/arguments.h"
 
 #include "core/segment.h"
@@ -8,7 +11,7 @@ namespace queen
 {
 
 uint64
-push_ms()
+message_id_time()
 {
 	constexpr int64 epoch_difference_ms =
 		((int64) POSTGRES_EPOCH_JDATE - (int64) UNIX_EPOCH_JDATE) * SECS_PER_DAY * 1000;
@@ -17,7 +20,7 @@ push_ms()
 }
 
 core::Uuid
-push_mint_id(uint64 ms)
+message_id_mint(uint64 ms)
 {
 	static constinit core::Uuid7Source message_ids{};
 	uint8 random[core::Uuid7Source::random_bytes] = {};
@@ -28,7 +31,7 @@ push_mint_id(uint64 ms)
 }
 
 Jsonb *
-push_messages_argument(FunctionCallInfo fcinfo, int argno, const char *single)
+messages_argument(FunctionCallInfo fcinfo, int argno, const char *single)
 {
 	Jsonb *messages;
 
@@ -52,7 +55,7 @@ elements_open(Jsonb *array)
 }
 
 JsonbValue
-next_element(JsonbIterator **elements)
+elements_next(JsonbIterator **elements)
 {
 	JsonbValue value;
 
@@ -81,7 +84,7 @@ batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const c
 bool
 batch_key_next(JsonbIterator **elements, uint32 i, Name *key, const char *what)
 {
-	JsonbValue value = next_element(elements);
+	JsonbValue value = elements_next(elements);
 
 	if (value.type == jbvNull)
 		return false;
@@ -93,7 +96,7 @@ batch_key_next(JsonbIterator **elements, uint32 i, Name *key, const char *what)
 }
 
 void
-push_check_size(Size size, const Jsonb *headers)
+message_check_size(Size size, const Jsonb *headers)
 {
 	const Size headers_size = headers != nullptr ? VARSIZE_ANY_EXHDR(headers) : 0;
 

@@ -1,3 +1,8 @@
+/*
+ * arguments.h: the ids, sizes and batches of messages, as push, enqueue and schedule take them.
+ *
+ * All of these raise. No locks.
+ */
 #ifndef QUEEN_MESSAGE_ARGUMENTS_H
 #define QUEEN_MESSAGE_ARGUMENTS_H
 
@@ -8,17 +13,17 @@ namespace queen
 {
 
 /* The time for a message's id: Unix time in milliseconds. */
-uint64 push_ms();
+uint64 message_id_time();
 
 /* A new message id. */
-core::Uuid push_mint_id(uint64 ms);
+core::Uuid message_id_mint(uint64 ms);
 
 /* The argument messages: a JSON array. 22004, 22023; single: the function for a single message. */
-Jsonb *push_messages_argument(FunctionCallInfo fcinfo, int argno, const char *single);
+Jsonb *messages_argument(FunctionCallInfo fcinfo, int argno, const char *single);
 
 /* Walk the elements of a JSON array; the caller knows that there is a next one. */
 JsonbIterator *elements_open(Jsonb *array);
-JsonbValue next_element(JsonbIterator **elements);
+JsonbValue elements_next(JsonbIterator **elements);
 
 /* An argument of a batch: an array with a string or null for each message, or null. what names one element. */
 Jsonb *batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const char *what = "dedup_key");
@@ -27,7 +32,7 @@ Jsonb *batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, 
 bool batch_key_next(JsonbIterator **elements, uint32 i, Name *key, const char *what = "dedup_key");
 
 /* 54000 when a message of that size is too large with its headers, which may be null. */
-void push_check_size(Size size, const Jsonb *headers);
+void message_check_size(Size size, const Jsonb *headers);
 
 } // namespace queen
 

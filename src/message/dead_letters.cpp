@@ -5,7 +5,6 @@
  */
 #include "message/dead_letters.h"
 
-
 namespace queen
 {
 

@@ -21,13 +21,13 @@ namespace
 /* Of a cursor: partition and group. Of a work queue's message: its order and its negated log id. */
 using Key = CacheKey;
 
-/* 8,192 places in some 500 kB */
+/* 8,192 entries in some 500 kB */
 using Failures = SharedCache<FailedHead, 1024, 8>;
 
-constinit std::atomic<uint64> *lost = nullptr; /* failures that found no place */
+constinit std::atomic<uint64> *lost = nullptr; /* failures that found no entry */
 
 /* A delivery of this transaction. */
-struct Note
+struct DeliveryNote
 {
 	Key key;
 	SubTransactionId sub;
@@ -44,16 +44,16 @@ struct Note
 constexpr uint32 most_messages = 1000;
 
 constexpr uint32 kept_notes = 64;
-constinit KeptArray<Note, kept_notes> notes = {};
+constinit KeptArray<DeliveryNote, kept_notes> notes = {};
 constinit bool excused = false;	   /* what is rolled back is no message's fault */
 constinit uint32 burials = 0;	   /* among the notes */
 constinit uint32 new_messages = 0; /* the same: of work queues, with nothing counted, and not spare */
 
 /* Entries that are of no use any more, because their message has expired say, are only ever freed by eviction. */
 int64
-worth(const FailedHead &place)
+worth(const FailedHead &failed)
 {
-	return place.reserved > 0 ? PG_INT64_MAX : place.aborted;
+	return failed.reserved > 0 ? PG_INT64_MAX : failed.aborted;
 }
 
 void
@@ -73,36 +73,36 @@ is_of_message(const Key *key)
 }
 
 bool
-is_burial(const Note *note)
+is_burial(const DeliveryNote *note)
 {
 	return note->delivered_to < note->head;
 }
 
 bool
-is_new_message(const Note *note)
+is_new_message(const DeliveryNote *note)
 {
 	return is_of_message(&note->key) && !note->reserved && !note->spare;
 }
 
 /* Count a failure. Notes are rolled back newest first, so the entry ends up with the head of the oldest. */
 void
-roll_back(const Note *note)
+roll_back(const DeliveryNote *note)
 {
 	const bool delivered = !is_burial(note) && !excused;
 	const int32 aborted = note->counted < PG_INT32_MAX ? note->counted + delivered : PG_INT32_MAX;
 	const TimestampTz not_before = GetCurrentTimestamp() + note->delay;
 	const auto record = [&](Failures::Entry &entry, uint64 = 0) {
-		FailedHead *place = &entry.value;
+		FailedHead *failed = &entry.value;
 
 		/* a later savepoint may have counted another head, or a seek forgotten this one */
-		if (place->head != note->head || place->aborted < note->counted)
-			place->aborted = note->counted;
-		place->head = note->head;
+		if (failed->head != note->head || failed->aborted < note->counted)
+			failed->aborted = note->counted;
+		failed->head = note->head;
 		if (delivered)
 		{
-			place->aborted += place->aborted < PG_INT32_MAX;
-			place->delivered_to = Max(place->delivered_to, note->delivered_to);
-			place->not_before = not_before;
+			failed->aborted += failed->aborted < PG_INT32_MAX;
+			failed->delivered_to = Max(failed->delivered_to, note->delivered_to);
+			failed->not_before = not_before;
 		}
 		release(entry, note->reserved);
 	};
@@ -115,7 +115,7 @@ roll_back(const Note *note)
 
 /* After a commit, deduct the failures that are now in the row. */
 void
-settle(const Note *note)
+settle(const DeliveryNote *note)
 {
 	if (note->reserved)
 		Failures::find(note->key, [&](Failures::Entry &entry) {
@@ -130,7 +130,7 @@ ended(bool committed)
 {
 	while (notes.count > 0)
 	{
-		const Note *note = &notes.items[--notes.count];
+		const DeliveryNote *note = &notes.items[--notes.count];
 
 		if (committed)
 			settle(note);
@@ -146,7 +146,7 @@ ended(bool committed)
 void
 sub_aborted(SubTransactionId self)
 {
-	while (const Note *note = kept_array_take(&notes, self))
+	while (const DeliveryNote *note = kept_array_take(&notes, self))
 	{
 		burials -= is_burial(note);
 		new_messages -= is_new_message(note);
@@ -156,7 +156,7 @@ sub_aborted(SubTransactionId self)
 }
 
 /* This transaction's last claim of the cursor, or null. */
-const Note *
+const DeliveryNote *
 last_note(const Key *key)
 {
 	for (uint32 i = notes.count; i > 0; i--)
@@ -179,11 +179,10 @@ failed_delivery_init()
 	Failures::init("queen aborted deliveries");
 }
 
-/* Count the failures of a head, except those that this transaction has already written into the row (own). */
 int32
-find_aborted(const Key *key, int64 head, bool own, FailedHead *found)
+failed_delivery_count(const Key *key, int64 head, bool own, FailedHead *found)
 {
-	const Note *last;
+	const DeliveryNote *last;
 
 	*found = {};
 	Failures::find(*key, [&](const Failures::Entry &entry) {
@@ -195,19 +194,19 @@ find_aborted(const Key *key, int64 head, bool own, FailedHead *found)
 }
 
 void
-failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
+failed_delivery_each(Oid install_id, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
 {
-	Failures::each(tables, [&](const Key &key, const FailedHead &place) {
-		if (place.aborted > 0 && !is_of_message(&key))
-			fn(key.id, key.sub_id, place.head, arg);
+	Failures::each(install_id, [&](const Key &key, const FailedHead &failed) {
+		if (failed.aborted > 0 && !is_of_message(&key))
+			fn(key.id, key.sub_id, failed.head, arg);
 	});
 }
 
 bool
-failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id)
+failed_delivery_buried(Oid install_id, int64 partition_id, int64 group_id)
 {
-	const Key key = {tables, partition_id, group_id};
-	const Note *last = burials > 0 ? last_note(&key) : nullptr;
+	const Key key = {install_id, partition_id, group_id};
+	const DeliveryNote *last = burials > 0 ? last_note(&key) : nullptr;
 
 	return last != nullptr && is_burial(last);
 }
@@ -215,7 +214,7 @@ failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id)
 static void
 note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int64 delay)
 {
-	Note note = {key, GetCurrentSubTransactionId(), head, delivered_to, delay, written, written, false, false};
+	DeliveryNote note = {key, GetCurrentSubTransactionId(), head, delivered_to, delay, written, written, false, false};
 
 	if (!Failures::exists())
 		return;
@@ -233,33 +232,33 @@ note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int
 }
 
 void
-failed_delivery_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
+failed_delivery_note(Oid install_id, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
 					 int64 delay)
 {
-	note_delivery({tables, partition_id, group_id}, head, delivered_to, written, delay);
+	note_delivery({install_id, partition_id, group_id}, head, delivered_to, written, delay);
 }
 
 static Key
-key_of_message(Oid tables, int64 log_id, int64 order)
+key_of_message(Oid install_id, int64 log_id, int64 order)
 {
-	return {tables, order, -log_id};
+	return {install_id, order, -log_id};
 }
 
 int32
-failed_delivery_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before)
+failed_delivery_message(Oid install_id, int64 log_id, int64 order, bool own, TimestampTz *not_before)
 {
-	const Key key = key_of_message(tables, log_id, order);
-	FailedHead place;
-	const int32 aborted = find_aborted(&key, 0, own, &place);
+	const Key key = key_of_message(install_id, log_id, order);
+	FailedHead failed;
+	const int32 aborted = failed_delivery_count(&key, 0, own, &failed);
 
-	*not_before = place.not_before;
+	*not_before = failed.not_before;
 	return aborted;
 }
 
 void
-failed_delivery_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay)
+failed_delivery_message_note(Oid install_id, int64 log_id, int64 order, bool delivered, int32 written, int64 delay)
 {
-	note_delivery(key_of_message(tables, log_id, order), 0, delivered ? 0 : -1, written, delay);
+	note_delivery(key_of_message(install_id, log_id, order), 0, delivered ? 0 : -1, written, delay);
 }
 
 void
@@ -278,9 +277,9 @@ failed_delivery_message_buried()
 }
 
 void
-failed_delivery_forget(Oid tables, int64 partition_id, int64 group_id)
+failed_delivery_forget(Oid install_id, int64 partition_id, int64 group_id)
 {
-	Failures::find({tables, partition_id, group_id}, [](Failures::Entry &entry) {
+	Failures::find({install_id, partition_id, group_id}, [](Failures::Entry &entry) {
 		entry.value.aborted = 0;
 		release(entry, false);
 	});

@@ -9,8 +9,8 @@
 #ifndef QUEEN_MESSAGE_FAILED_DELIVERIES_H
 #define QUEEN_MESSAGE_FAILED_DELIVERIES_H
 
-#include "server/shared_cache.h"
 #include "server/pg.h"
+#include "server/shared_cache.h"
 #include "server/xact.h"
 
 namespace queen
@@ -18,38 +18,7 @@ namespace queen
 
 extern const TransactionParticipant failed_delivery_participant;
 
-void failed_delivery_init();
-
-/* Call fn for each cursor of these tables with a head whose delivery has rolled back. No lock is held meanwhile. */
-void failed_delivery_each(Oid tables, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg);
-
-/*
- * Did this transaction's last claim of the cursor bury a message because of failures counted here? Then it must deliver
- * no more: another failure would roll the burial back, and so on forever.
- */
-bool failed_delivery_buried(Oid tables, int64 partition_id, int64 group_id);
-
-/*
- * Note that this transaction wrote the result of failed_delivery_add into the cursor, and delivered from head to
- * delivered_to (nothing, if that is below head). delay is the time from a rollback to the next delivery.
- */
-void failed_delivery_note(Oid tables, int64 partition_id, int64 group_id, int64 head, int64 delivered_to, int32 written,
-						  int64 delay);
-
-/*
- * The counterparts of _add, _note and _buried for a work queue's message, which has no batch. If it has failures,
- * *not_before is the end of the retry delay. delivered is false for a burial.
- */
-int32 failed_delivery_message(Oid tables, int64 log_id, int64 order, bool own, TimestampTz *not_before);
-void failed_delivery_message_note(Oid tables, int64 log_id, int64 order, bool delivered, int32 written, int64 delay);
-bool failed_delivery_message_buried();
-
-/* The error about to be raised is queen's fault: do not count the rollback against any message. */
-void failed_delivery_excuse();
-
-/* Forget a cursor's failures after a seek. */
-void failed_delivery_forget(Oid tables, int64 partition_id, int64 group_id);
-
+/* What is known of the message that a cursor delivers next, or of a work queue's message. */
 struct FailedHead
 {
 	int64 head;
@@ -59,7 +28,46 @@ struct FailedHead
 	uint16 reserved;		/* deliveries in open transactions, which prevent eviction */
 };
 
-int32 find_aborted(const CacheKey *key, int64 head, bool own, FailedHead *found);
+/* Called once by _PG_init. */
+void failed_delivery_init();
+
+/*
+ * Count the failed deliveries of a cursor's head. own: this transaction wrote the cursor, so the failures that it added
+ * to the row then are left out.
+ */
+int32 failed_delivery_count(const CacheKey *cursor, int64 head, bool own, FailedHead *found);
+
+/* Call fn for each cursor of these tables with a head whose delivery has rolled back. No lock is held meanwhile. */
+void failed_delivery_each(Oid install_id, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg),
+						  void *arg);
+
+/*
+ * Did this transaction's last claim of the cursor bury a message because of failures counted here? Then it must deliver
+ * no more: another failure would roll the burial back, and so on forever.
+ */
+bool failed_delivery_buried(Oid install_id, int64 partition_id, int64 group_id);
+
+/*
+ * Note that this transaction wrote the result of failed_delivery_count into the cursor, and delivered from head to
+ * delivered_to (nothing, if that is below head). delay is the time from a rollback to the next delivery.
+ */
+void failed_delivery_note(Oid install_id, int64 partition_id, int64 group_id, int64 head, int64 delivered_to,
+						  int32 written, int64 delay);
+
+/*
+ * The counterparts of _count, _note and _buried for a work queue's message, which has no batch. If it has failures,
+ * *not_before is the end of the retry delay. delivered is false for a burial.
+ */
+int32 failed_delivery_message(Oid install_id, int64 log_id, int64 order, bool own, TimestampTz *not_before);
+void failed_delivery_message_note(Oid install_id, int64 log_id, int64 order, bool delivered, int32 written,
+								  int64 delay);
+bool failed_delivery_message_buried();
+
+/* The error about to be raised is queen's fault: do not count the rollback against any message. */
+void failed_delivery_excuse();
+
+/* Forget a cursor's failures after a seek. */
+void failed_delivery_forget(Oid install_id, int64 partition_id, int64 group_id);
 
 } // namespace queen
 

@@ -1,7 +1,7 @@
 /*
  * collection.h: the state of all queues and groups of a database.
  *
- * The collector's parts fill these rows in place, snapshot.cpp stores them as they are, and the views read them.
+ * The collector's parts fill these rows in place, published.cpp stores them as they are, and the views read them.
  */
 #ifndef QUEEN_MONITOR_COLLECTION_H
 #define QUEEN_MONITOR_COLLECTION_H

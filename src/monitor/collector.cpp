@@ -1,16 +1,17 @@
 /*
  * collector.cpp: collecting the state of all queues, and queen.collect(). README.md describes a collection.
  *
- * Raises. Locks: AccessShareLock on tables, then those of snapshot.cpp. Runs in the keeper and in backends, also on a
+ * Raises. Locks: AccessShareLock on tables, then those of published.cpp. Runs in the keeper and in backends, also on a
  * standby.
  */
 #include "monitor/collector.h"
 
 #include "monitor/ends_watch.h"
 #include "monitor/log_states.h"
-#include "monitor/side_counts.h"
 #include "monitor/published.h"
+#include "monitor/side_counts.h"
 #include "monitor/work_states.h"
+#include "server/clock.h"
 #include "server/relations.h"
 #include "server/settings.h"
 
@@ -35,14 +36,14 @@ processor_time()
 }
 
 /* Both clocks at the start of a collection. */
-struct Start
+struct CollectionStart
 {
-	int64 at = hotlist_now();
+	int64 at = monotonic_now();
 	int64 used = processor_time();
 };
 
 int64
-rest_after(const Start &start)
+rest_after(const CollectionStart &start)
 {
 	return (processor_time() - start.used) * (collect_share - 1);
 }
@@ -60,7 +61,7 @@ add_queue(const QueueRow *row, void *collection)
 
 /* A session leaves no work for later collections, and the keeper need not rest after it. */
 void
-run(bool in_session, const Start &start)
+run(bool in_session, const CollectionStart &start)
 {
 	Collection collection = {};
 	Snapshot snapshot;
@@ -75,14 +76,14 @@ run(bool in_session, const Start &start)
 	snapshot = register_latest_snapshot();
 	/* after it, so that nothing it sees was written in the future */
 	collection.now = GetCurrentTimestamp();
-	collected = hotlist_now();
+	collected = monotonic_now();
 	queues_each(snapshot, add_queue, &collection);
 	collection.queues.sort_by(&QueueState::queue_id);
 	work_states_collect(&collection, snapshot);
 	log_states_collect(&collection, snapshot);
 	side_counts_collect(&collection, snapshot, in_session);
 	UnregisterSnapshot(snapshot);
-	snapshot_publish({own_tables(), start.at, in_session ? 0 : rest_after(start)}, &collection, collected);
+	publish_collection({own_install_id(), start.at, in_session ? 0 : rest_after(start)}, &collection, collected);
 }
 
 } // namespace
@@ -90,9 +91,9 @@ run(bool in_session, const Start &start)
 void
 collect()
 {
-	const Start start = {};
+	const CollectionStart start = {};
 	const MemoryContext caller = CurrentMemoryContext;
-	const Oid tables = own_tables();
+	const Oid install_id = own_install_id();
 
 	PG_TRY();
 	{
@@ -104,7 +105,7 @@ collect()
 
 		MemoryContextSwitchTo(caller);
 		error = CopyErrorData();
-		snapshot_failed({tables, start.at, rest_after(start)}, error);
+		published_failure({install_id, start.at, rest_after(start)}, error);
 		FreeErrorData(error);
 		PG_RE_THROW();
 	}
@@ -128,10 +129,10 @@ collect_due()
 	if (interval == 0)
 		return -1;
 	/* without a slot, the result could not be stored */
-	if (!snapshot_record(own_tables(), &record))
-		return snapshot_has_place() ? 0 : interval;
+	if (!published_record(own_install_id(), &record))
+		return published_has_slot() ? 0 : interval;
 	/* also after a failure, and in the next keeper, which has other work too */
-	return Max(record.attempted + Max(interval, record.rest) - hotlist_now(), 0);
+	return Max(record.attempted + Max(interval, record.rest) - monotonic_now(), 0);
 }
 
 QUEEN_FUNCTION(queen_collect)
@@ -140,7 +141,7 @@ QUEEN_FUNCTION(queen_collect)
 Datum
 queen_collect(PG_FUNCTION_ARGS)
 {
-	const Start start = {};
+	const CollectionStart start = {};
 	CollectorRecord record;
 
 	PreventCommandIfParallelMode("queen.collect()");
@@ -150,10 +151,10 @@ queen_collect(PG_FUNCTION_ARGS)
 						errmsg("cannot execute queen.collect() in a transaction that has modified data"),
 						errdetail("Others would see changes that may be rolled back."),
 						errhint("Call it in a transaction of its own.")));
-	if (!snapshot_has_place())
+	if (!published_has_slot())
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED), errmsg("too many databases with queue statistics"),
-				 errdetail("Statistics are kept for up to %d databases.", snapshot_most_databases),
+				 errdetail("Statistics are kept for up to %d databases.", published_most_databases),
 				 errhint("Drop the extension where it is not used, or leave such a database out of "
 						 "queen.databases.")));
 	/* nothing keeps a session's caches up to date, and a failed call may have left some */
@@ -162,7 +163,7 @@ queen_collect(PG_FUNCTION_ARGS)
 	run(true, start);
 	log_states_forget();
 	side_counts_forget();
-	(void) snapshot_record(own_tables(), &record);
+	(void) published_record(own_install_id(), &record);
 	PG_RETURN_TIMESTAMPTZ(record.collected_at);
 }
 

@@ -23,7 +23,7 @@ struct Waiting
 	TimestampTz since = DT_NOEND;
 };
 
-struct Report
+struct LimitReport
 {
 	FunctionCallInfo fcinfo;
 	QueueTable queues;
@@ -45,7 +45,7 @@ add_message(Waiting *waiting, TupleTableSlot *slot)
 
 /* Retries are not indexed by key. The first ones suffice, since dequeues move further refused ones to the keys' index. */
 void
-read_retries(Report *report, const QueueRow *queue)
+read_retries(LimitReport *report, const QueueRow *queue)
 {
 	constexpr int most = 1000;
 	const TimestampTz now = GetCurrentTimestamp();
@@ -55,9 +55,9 @@ read_retries(Report *report, const QueueRow *queue)
 	message_scan_open(&scan, &report->messages, MarkedIndex::in_flight, nullptr);
 	for (int16 priority = priority_low; priority <= priority_high; priority++)
 	{
-		const MarkKey key = {report->messages.tables, queue->log_id, priority, MarkedIndex::in_flight};
+		const MarkKey key = {report->messages.install_id, queue->log_id, priority, MarkedIndex::in_flight};
 
-		message_scan_start_until(&scan, key.index, key.log_id, priority, claim_mark(&key), now);
+		message_scan_start_until(&scan, key.index, key.log_id, priority, scan_mark(&key), now);
 		for (int i = 0; i < most && index_scan_next(&scan); i++)
 			if (!slot_attisnull(scan.slot, message_col_key_hash + 1))
 				add_message(report->retries.enter(slot_int8(scan.slot, message_col_key_hash)), scan.slot);
@@ -67,7 +67,7 @@ read_retries(Report *report, const QueueRow *queue)
 
 /* The name's data is null if no message of the key waits. */
 Waiting
-find_waiting(Report *report, const QueueRow *queue, int64 key)
+find_waiting(LimitReport *report, const QueueRow *queue, int64 key)
 {
 	IndexScan scan;
 
@@ -86,26 +86,26 @@ find_waiting(Report *report, const QueueRow *queue, int64 key)
 }
 
 void
-report_scope(Report *report, const QueueRow *queue, const char *group, const ledger::ScopeId &id)
+report_scope(LimitReport *report, const QueueRow *queue, const char *group, const ledger::ScopeId &id)
 {
 	const ledger::Limits limits = limits_of(&queue->options);
 	int64 key = ledger::no_key;
 
-	if (!limits.count_places() && !limits.count_rates())
+	if (!limits.count_permits() && !limits.count_rates())
 		return;
 	do
 	{
 		const ledger::Limit &limit = key == ledger::no_key ? limits.total : limits.per_key;
 		ledger::Standing standing = {};
 		bool known = false;
-		bool has_places = false;
+		bool has_permits = false;
 		Waiting waiting = {key};
 
 		CHECK_FOR_INTERRUPTS();
 		find_scope(id, [&](ledger::Ledger &data, ledger::Scope &scope) {
 			ledger::expire(data, scope, ledger_now());
 			known = scope.version != 0 || scope.too_large;
-			has_places = known && limits.count_places() && scope.limits.count_places();
+			has_permits = known && limits.count_permits() && scope.limits.count_permits();
 			if (known)
 				standing = ledger::standing(data, scope, limits, key);
 		});
@@ -115,7 +115,7 @@ report_scope(Report *report, const QueueRow *queue, const char *group, const led
 			put_row(report->fcinfo,
 					{&queue->tenant, queue->name, group,
 					 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
-					 limit_names[(int) standing.refusal], null_if(!has_places, standing.usage.in_flight),
+					 limit_names[(int) standing.refusal], null_if(!has_permits, standing.usage.in_flight),
 					 null_if(!known || limit.rate == 0, standing.usage.delivered),
 					 null_if(waiting.since == DT_NOEND, waiting.since)});
 		key = standing.next_key;
@@ -127,17 +127,17 @@ void
 report_queue(const QueueRow *queue, void *report)
 {
 	if (queue->kind == QueueKind::work)
-		report_scope((Report *) report, queue, nullptr, scope_id(own_tables(), queue->log_id));
+		report_scope((LimitReport *) report, queue, nullptr, scope_id(own_install_id(), queue->log_id));
 }
 
 void
 report_group(const GroupRow *group, void *arg)
 {
-	Report *report = (Report *) arg;
+	LimitReport *report = (LimitReport *) arg;
 	QueueRow queue;
 
 	if (queue_find_by_id(&report->queues, group->queue_id, &queue))
-		report_scope(report, &queue, group->name, scope_id(own_tables(), queue.queue_id, group->group_id));
+		report_scope(report, &queue, group->name, scope_id(own_install_id(), queue.queue_id, group->group_id));
 }
 
 } // namespace
@@ -147,7 +147,7 @@ QUEEN_FUNCTION(queen_stat_limits)
 Datum
 queen_stat_limits(PG_FUNCTION_ARGS)
 {
-	Report report = {fcinfo};
+	LimitReport report = {fcinfo};
 	Snapshot snapshot;
 
 	InitMaterializedSRF(fcinfo, 0);

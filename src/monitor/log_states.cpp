@@ -20,16 +20,16 @@ namespace queen
 namespace
 {
 
-struct PairKey
+struct CachedSeeksKey
 {
 	int64 partition_id;
 	int64 group_id;
 };
 
 /* Cached seeks of a group in a partition. */
-struct Pair
+struct CachedSeeks
 {
-	PairKey key;
+	CachedSeeksKey key;
 	int64 offset;
 	TimestampTz next_at; /* when the message after that offset was pushed; 0: unknown */
 	bool has_start;
@@ -60,7 +60,7 @@ struct Result
 struct Cache
 {
 	MemoryContext context;
-	LocalHash<Pair, PairKey> pairs;
+	LocalHash<CachedSeeks, CachedSeeksKey> pairs;
 	uint64 cursor_changes; /* before the snapshot */
 	/* of the last pass */
 	uint32 pass;
@@ -89,7 +89,7 @@ struct Log
 	const Group *groups;
 };
 
-struct Pass
+struct LogStatePass
 {
 	Snapshot snapshot;
 	TimestampTz now;
@@ -103,10 +103,10 @@ struct Pass
 
 /* ---- a group in a partition ---- */
 
-Pair *
+CachedSeeks *
 pair_of(const Group *group, const WatchedEnds *ends)
 {
-	Pair *pair = cache.pairs.enter({ends->partition_id, group->group_id});
+	CachedSeeks *pair = cache.pairs.enter({ends->partition_id, group->group_id});
 
 	pair->pass = cache.pass;
 	return pair;
@@ -114,9 +114,9 @@ pair_of(const Group *group, const WatchedEnds *ends)
 
 /* When the first message after an offset was pushed; DT_NOEND if there is none. */
 TimestampTz
-time_after(Pass *pass, const Group *group, const WatchedEnds *ends, int64 offset)
+time_after(LogStatePass *pass, const Group *group, const WatchedEnds *ends, int64 offset)
 {
-	Pair *pair;
+	CachedSeeks *pair;
 
 	if (offset >= ends->last)
 		return DT_NOEND;
@@ -135,7 +135,7 @@ time_after(Pass *pass, const Group *group, const WatchedEnds *ends, int64 offset
 }
 
 void
-add_lag(Pass *pass, const Group *group, const WatchedEnds *ends, const Cursor *cursor)
+add_lag(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const Cursor *cursor)
 {
 	Gauges *gauges = &group->state->gauges;
 	/* messages that retention deleted before the group reached them do not count */
@@ -168,10 +168,10 @@ add_lag(Pass *pass, const Group *group, const WatchedEnds *ends, const Cursor *c
 
 /* The offset after which a group without a cursor begins. The partition is not empty. */
 int64
-start_in(Pass *pass, const Group *group, const WatchedEnds *ends)
+start_in(LogStatePass *pass, const Group *group, const WatchedEnds *ends)
 {
 	const PartitionEnds known = {ends->first, ends->last, true, ends->last_at};
-	Pair *pair;
+	CachedSeeks *pair;
 
 	if (!group->row->has_start || (ends->first_at != 0 && ends->first_at >= group->row->start_at))
 		return ends->first - 1;
@@ -190,7 +190,7 @@ start_in(Pass *pass, const Group *group, const WatchedEnds *ends)
 void
 add_cursor(const Datum *values, const bool *nulls, void *arg)
 {
-	Pass *pass = (Pass *) arg;
+	LogStatePass *pass = (LogStatePass *) arg;
 	int64 keys[2];
 	Cursor cursor;
 	WatchedEnds *ends;
@@ -211,7 +211,7 @@ add_cursor(const Datum *values, const bool *nulls, void *arg)
 }
 
 bool
-has_cursor(Pass *pass, const Group *group, const WatchedEnds *ends)
+has_cursor(LogStatePass *pass, const Group *group, const WatchedEnds *ends)
 {
 	bool found;
 
@@ -224,7 +224,7 @@ has_cursor(Pass *pass, const Group *group, const WatchedEnds *ends)
 
 /* Count a partition's messages for its queue, and for the groups that have no cursor in it. */
 void
-add_partition(Pass *pass, const WatchedEnds *ends)
+add_partition(LogStatePass *pass, const WatchedEnds *ends)
 {
 	const Log *log = pass->logs.find(ends->log_id);
 	const int64 messages = ends->last - ends->first + 1;
@@ -265,7 +265,7 @@ add_to_queue(Gauges *queue, const Gauges &group)
 }
 
 void
-run_pass(Pass *pass, Collection *collection)
+run_pass(LogStatePass *pass, Collection *collection)
 {
 	SegmentTable segments;
 
@@ -280,7 +280,7 @@ run_pass(Pass *pass, Collection *collection)
 	segment_table_close(&segments);
 	for (const GroupState &group : collection->groups)
 		add_to_queue(&collection->queues.items[group.queue].gauges[0], group.gauges);
-	cache.pairs.each([](const Pair *pair) {
+	cache.pairs.each([](const CachedSeeks *pair) {
 		if (pair->pass != cache.pass)
 			cache.pairs.remove(pair->key);
 	});
@@ -294,7 +294,7 @@ add_to_hash(uint64 hash, std::initializer_list<int64> ids)
 
 /* Add the groups to the collection, and index them and the log queues. Returns Inputs.names. */
 uint64
-list_groups(Pass *pass, Collection *collection)
+list_groups(LogStatePass *pass, Collection *collection)
 {
 	const auto append = [](const GroupRow *row, void *array) { ((LocalArray<GroupRow> *) array)->append(*row); };
 	LocalArray<GroupRow> rows = {};
@@ -332,7 +332,7 @@ list_groups(Pass *pass, Collection *collection)
 }
 
 void
-save_results(const Pass *pass, const Collection *collection, Inputs inputs)
+save_results(const LogStatePass *pass, const Collection *collection, Inputs inputs)
 {
 	/* in case of an error on the way */
 	cache.valid_until = DT_NOBEGIN;
@@ -345,7 +345,7 @@ save_results(const Pass *pass, const Collection *collection, Inputs inputs)
 }
 
 void
-restore_results(Pass *pass)
+restore_results(LogStatePass *pass)
 {
 	for (const Result &saved : cache.logs)
 		if (const Log *log = pass->logs.find(saved.id))
@@ -374,7 +374,7 @@ log_states_read()
 void
 log_states_collect(Collection *collection, Snapshot snapshot)
 {
-	Pass pass = {snapshot, collection->now, DT_NOEND};
+	LogStatePass pass = {snapshot, collection->now, DT_NOEND};
 	Inputs inputs = {cache.cursor_changes};
 
 	if (cache.pairs.table == nullptr)

@@ -1,5 +1,5 @@
 /*
- * published.cpp: the state of queues in shared memory. See snapshot.h; README.md says how databases share it.
+ * published.cpp: the state of queues in shared memory. See published.h; README.md says how databases share it.
  *
  * Raises for memory only. Locks: two LWLocks. A collector holds `filling` while it writes chunks that are not shown
  * yet, and also `showing` for the swap. Readers share `showing` while they copy. Laid out in the postmaster; written
@@ -7,6 +7,7 @@
  */
 #include "monitor/published.h"
 
+#include "server/clock.h"
 #include "server/settings.h"
 #include "server/shared_memory.h"
 
@@ -33,7 +34,7 @@ struct Chain
 
 /* Twice as many chunks as may be shown, because a snapshot is written while the last one is still in use. */
 template <typename Row>
-struct Pool
+struct RowPool
 {
 	int quota; /* chunks that may be shown, less those in use */
 	int first_free;
@@ -97,43 +98,43 @@ struct Pool
 };
 
 /* A free slot is all zero. */
-struct Slot
+struct PublishedSlot
 {
 	Oid database;
-	Oid tables;
+	Oid install_id;
 	Chain queues;
 	Chain groups;
 	CollectorRecord record;
 };
 
 /* The pools' chunks follow it. */
-struct Memory
+struct PublishedShared
 {
 	LWLockPadded showing;
 	LWLockPadded filling;
-	Pool<QueueState> queues;
-	Pool<GroupState> groups;
-	Slot slots[snapshot_most_databases];
+	RowPool<QueueState> queues;
+	RowPool<GroupState> groups;
+	PublishedSlot slots[published_most_databases];
 };
 
-constinit Memory *memory = nullptr;
+constinit PublishedShared *memory = nullptr;
 constinit bool is_private = false; /* it is this session's own, and needs no locks */
 
 Size
 measure()
 {
-	return MAXALIGN(sizeof(Memory)) + Pool<QueueState>::size_for(setting_state_queues) +
-		   Pool<GroupState>::size_for(setting_state_groups);
+	return MAXALIGN(sizeof(PublishedShared)) + RowPool<QueueState>::size_for(setting_state_queues) +
+		   RowPool<GroupState>::size_for(setting_state_groups);
 }
 
 void
 lay_out(void *at)
 {
-	char *chunks = (char *) at + MAXALIGN(sizeof(Memory));
+	char *chunks = (char *) at + MAXALIGN(sizeof(PublishedShared));
 
-	memory = (Memory *) memset(at, 0, sizeof(Memory));
+	memory = (PublishedShared *) memset(at, 0, sizeof(PublishedShared));
 	memory->queues.lay_out(chunks, setting_state_queues);
-	memory->groups.lay_out(chunks + Pool<QueueState>::size_for(setting_state_queues), setting_state_groups);
+	memory->groups.lay_out(chunks + RowPool<QueueState>::size_for(setting_state_queues), setting_state_groups);
 	if (!is_private)
 	{
 		const int tranche = LWLockNewTrancheId("queen_state");
@@ -171,10 +172,10 @@ unlock_both()
 	unlock(&memory->filling);
 }
 
-Slot *
+PublishedSlot *
 find(Oid database)
 {
-	for (Slot &slot : memory->slots)
+	for (PublishedSlot &slot : memory->slots)
 		if (slot.database == database)
 			return &slot;
 	return nullptr;
@@ -188,23 +189,23 @@ with_own_slot(LWLockMode mode, Use use)
 	if (memory == nullptr)
 		return;
 	lock(&memory->showing, mode);
-	if (Slot *slot = find(MyDatabaseId))
+	if (PublishedSlot *slot = find(MyDatabaseId))
 		use(slot);
 	unlock(&memory->showing);
 }
 
 void
-release_rows(const Slot *slot)
+release_rows(const PublishedSlot *slot)
 {
 	memory->queues.release(slot->queues);
 	memory->groups.release(slot->groups);
 }
 
 /* Take both locks, and return this database's slot; null if none is free. */
-Slot *
-lock_and_enter(Oid tables)
+PublishedSlot *
+lock_and_enter(Oid install_id)
 {
-	Slot *slot;
+	PublishedSlot *slot;
 
 	if (memory == nullptr)
 	{
@@ -216,10 +217,10 @@ lock_and_enter(Oid tables)
 	if (slot == nullptr)
 		slot = find(InvalidOid);
 	/* it is free, or the extension was recreated */
-	if (slot != nullptr && slot->tables != tables)
+	if (slot != nullptr && slot->install_id != install_id)
 	{
 		release_rows(slot);
-		*slot = {MyDatabaseId, tables};
+		*slot = {MyDatabaseId, install_id};
 	}
 	return slot;
 }
@@ -228,7 +229,7 @@ void
 count_attempt(CollectorRecord *record, const CollectorAttempt &attempt, bool failed)
 {
 	record->attempts++;
-	record->attempted = hotlist_now();
+	record->attempted = monotonic_now();
 	record->failing = failed;
 	record->last_attempt = GetCurrentTimestamp();
 	record->rest = attempt.rest;
@@ -240,17 +241,17 @@ count_attempt(CollectorRecord *record, const CollectorAttempt &attempt, bool fai
 } // namespace
 
 void
-snapshot_init()
+published_init()
 {
-	static constinit SharedPart part = {"queen state", 0, lay_out, attach_to<memory>, snapshot_forget, measure};
+	static constinit SharedPart part = {"queen state", 0, lay_out, attach_to<memory>, published_forget, measure};
 
 	shared_memory_join(&part);
 }
 
 void
-snapshot_publish(const CollectorAttempt &attempt, const Collection *collection, int64 collected)
+publish_collection(const CollectorAttempt &attempt, const Collection *collection, int64 collected)
 {
-	Slot *slot = lock_and_enter(attempt.tables);
+	PublishedSlot *slot = lock_and_enter(attempt.install_id);
 
 	if (slot != nullptr && slot->record.collected <= collected)
 	{
@@ -281,9 +282,9 @@ snapshot_publish(const CollectorAttempt &attempt, const Collection *collection, 
 }
 
 void
-snapshot_failed(const CollectorAttempt &attempt, const ErrorData *error)
+published_failure(const CollectorAttempt &attempt, const ErrorData *error)
 {
-	if (Slot *slot = lock_and_enter(attempt.tables))
+	if (PublishedSlot *slot = lock_and_enter(attempt.install_id))
 	{
 		CollectorRecord *record = &slot->record;
 		const char *message = error->message != nullptr ? error->message : "";
@@ -299,13 +300,13 @@ snapshot_failed(const CollectorAttempt &attempt, const ErrorData *error)
 }
 
 Collection
-snapshot_read(Oid tables)
+published_collection(Oid install_id)
 {
 	Collection copy = {};
 
 	/* allocates under the lock: if that fails, nothing has changed and the abort releases the lock */
-	with_own_slot(LW_SHARED, [&](const Slot *slot) {
-		if (slot->tables != tables)
+	with_own_slot(LW_SHARED, [&](const PublishedSlot *slot) {
+		if (slot->install_id != install_id)
 			return;
 		copy.now = slot->record.collected_at;
 		memory->queues.load(slot->queues, &copy.queues);
@@ -315,18 +316,18 @@ snapshot_read(Oid tables)
 }
 
 bool
-snapshot_record(Oid tables, CollectorRecord *record)
+published_record(Oid install_id, CollectorRecord *record)
 {
 	*record = {};
-	with_own_slot(LW_SHARED, [&](const Slot *slot) {
-		if (slot->tables == tables)
+	with_own_slot(LW_SHARED, [&](const PublishedSlot *slot) {
+		if (slot->install_id == install_id)
 			*record = slot->record;
 	});
 	return record->attempted != 0;
 }
 
 bool
-snapshot_has_place()
+published_has_slot()
 {
 	bool found;
 
@@ -339,9 +340,9 @@ snapshot_has_place()
 }
 
 void
-snapshot_reset_counts()
+published_reset_counts()
 {
-	with_own_slot(LW_EXCLUSIVE, [](Slot *slot) {
+	with_own_slot(LW_EXCLUSIVE, [](PublishedSlot *slot) {
 		slot->record.attempts = slot->record.failures = 0;
 		slot->record.longest = slot->record.total = 0;
 		slot->record.stats_reset = GetCurrentTimestamp();
@@ -349,12 +350,12 @@ snapshot_reset_counts()
 }
 
 void
-snapshot_forget(Oid database)
+published_forget(Oid database)
 {
 	if (memory == nullptr)
 		return;
 	lock_both();
-	if (Slot *slot = find(database))
+	if (PublishedSlot *slot = find(database))
 	{
 		release_rows(slot);
 		*slot = {};

@@ -2,7 +2,7 @@
  * published.h: the last collection of each database, in shared memory of a fixed size.
  *
  * Only collectors write, and readers copy. Without preload the memory is the session's own, and holds the result of its
- * last queen.collect(). tables is own_tables().
+ * last queen.collect(). install_id is own_install_id().
  */
 #ifndef QUEEN_MONITOR_PUBLISHED_H
 #define QUEEN_MONITOR_PUBLISHED_H
@@ -13,16 +13,16 @@
 namespace queen
 {
 
-inline constexpr int snapshot_most_databases = 64;
+inline constexpr int published_most_databases = 64;
 
 /*
  * The history of a database's collections. Durations are microseconds, and a time of 0 means never. The wall clock may
- * be set back, so waits, comparisons and ages use hotlist_now().
+ * be set back, so waits, comparisons and ages use monotonic_now().
  */
 struct CollectorRecord
 {
-	int64 attempted; /* last_attempt by hotlist_now() */
-	int64 collected; /* collected_at by hotlist_now() */
+	int64 attempted; /* last_attempt by monotonic_now() */
+	int64 collected; /* collected_at by monotonic_now() */
 	bool failing;	 /* the last attempt failed */
 	int64 attempts;
 	int64 failures;
@@ -43,37 +43,37 @@ struct CollectorRecord
 
 struct CollectorAttempt
 {
-	Oid tables;
-	int64 began; /* by hotlist_now() */
+	Oid install_id;
+	int64 began; /* by monotonic_now() */
 	int64 rest;
 };
 
 /* Called once by _PG_init. */
-void snapshot_init();
+void published_init();
 
 /*
  * Replace this database's snapshot, unless that is newer than `collected`. Queues that do not fit are left out, the
  * newest first. Raises only without preload, for memory, before it changes anything.
  */
-void snapshot_publish(const CollectorAttempt &attempt, const Collection *collection, int64 collected);
+void publish_collection(const CollectorAttempt &attempt, const Collection *collection, int64 collected);
 
-/* Record a failure; the last snapshot stays. Raises like snapshot_publish. */
-void snapshot_failed(const CollectorAttempt &attempt, const ErrorData *error);
+/* Record a failure; the last snapshot stays. Raises like publish_collection. */
+void published_failure(const CollectorAttempt &attempt, const ErrorData *error);
 
 /* A palloc'ed copy of this database's snapshot; empty if there is none. Raises for memory only. */
-Collection snapshot_read(Oid tables);
+Collection published_collection(Oid install_id);
 
 /* Returns false, and zeros, if no collection was attempted. Never raises. */
-bool snapshot_record(Oid tables, CollectorRecord *record);
+bool published_record(Oid install_id, CollectorRecord *record);
 
 /* Does this database have a slot, or is one free? Never raises. */
-bool snapshot_has_place();
+bool published_has_slot();
 
 /* Reset the counters in this database's record. Never raises. */
-void snapshot_reset_counts();
+void published_reset_counts();
 
 /* Free the slot of a database that no longer has a collector. Never raises. */
-void snapshot_forget(Oid database);
+void published_forget(Oid database);
 
 } // namespace queen
 

@@ -6,8 +6,8 @@
 #include "monitor/side_counts.h"
 
 #include "message/dead_letters.h"
-#include "timer_store/timer_rows.h"
 #include "server/relations.h"
+#include "timer_store/timer_rows.h"
 
 namespace queen
 {
@@ -20,16 +20,16 @@ constexpr BlockNumber max_blocks = 4096;
 constexpr int64 max_rows = 20000;
 
 /* A queue's id, or else its name: a timer's queue need not exist. */
-struct QueueKey
+struct SideCountsKey
 {
 	int64 queue_id;
 	pg_uuid_t tenant;
 	uint64 name_hash[2];
 };
 
-struct Counts
+struct SideCounts
 {
-	QueueKey key;
+	SideCountsKey key;
 	int64 count[priority_count];
 };
 
@@ -42,8 +42,8 @@ struct Counter
 	int queue_column;
 	int queue_id_column; /* -1: none */
 	int priority_column;
-	LocalHash<Counts, QueueKey> counted; /* by the last complete pass */
-	LocalHash<Counts, QueueKey> counting;
+	LocalHash<SideCounts, SideCountsKey> counted; /* by the last complete pass */
+	LocalHash<SideCounts, SideCountsKey> counting;
 	BlockNumber next;
 };
 
@@ -52,7 +52,7 @@ constinit Counter counters[] = {
 	{&QueueGauges::timers, Table::log_timers, timer_col_tenant, timer_col_queue, -1, timer_col_priority},
 };
 
-QueueKey
+SideCountsKey
 key_of_name(const pg_uuid_t *tenant, Name name)
 {
 	const auto *bytes = (const unsigned char *) name.data;
@@ -65,7 +65,7 @@ key_of_name(const pg_uuid_t *tenant, Name name)
 void
 count_row(Counter *counter, TupleTableSlot *slot)
 {
-	QueueKey key = {counter->queue_id_column < 0 ? dead_of_no_queue : slot_int8(slot, counter->queue_id_column)};
+	SideCountsKey key = {counter->queue_id_column < 0 ? dead_of_no_queue : slot_int8(slot, counter->queue_id_column)};
 	bool isnull;
 	int16 priority = DatumGetInt16(slot_getattr(slot, counter->priority_column + 1, &isnull));
 
@@ -137,10 +137,10 @@ advance(Counter *counter, Snapshot snapshot, bool whole)
 }
 
 void
-add_to_queue(QueueState *queue, const QueueKey &key)
+add_to_queue(QueueState *queue, const SideCountsKey &key)
 {
 	for (const Counter &counter : counters)
-		if (const Counts *counts = counter.counted.find(key))
+		if (const SideCounts *counts = counter.counted.find(key))
 			for (int i = 0; i < priority_count; i++)
 				queue->gauges[queue->kind == QueueKind::work ? i : 0].*counter.gauge += counts->count[i];
 }

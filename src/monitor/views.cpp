@@ -4,10 +4,11 @@
  * A row lists its values in the order of the SQL function's columns. Add columns at the end, because the library also
  * serves the functions of older versions.
  *
- * Raises. Locks: those of snapshot.cpp and log/names/event_counts.cpp. Runs in backends, also on a standby.
+ * Raises. Locks: those of published.cpp and log/names/event_counts.cpp. Runs in backends, also on a standby.
  */
-#include "queue/event_counts.h"
 #include "monitor/published.h"
+#include "queue/event_counts.h"
+#include "server/clock.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
@@ -72,9 +73,9 @@ QUEEN_FUNCTION(queen_reset_state_stats)
 Datum
 queen_stat_queues(PG_FUNCTION_ARGS)
 {
-	const Oid tables = own_tables();
+	const Oid install_id = own_install_id();
 	const EventCountsState counting = event_counts_state();
-	const Collection state = snapshot_read(tables);
+	const Collection state = published_collection(install_id);
 
 	InitMaterializedSRF(fcinfo, 0);
 	for (const QueueState &queue : state.queues)
@@ -87,7 +88,7 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 		{
 			const QueueGauges &gauges = queue.gauges[priority - priority_low];
 			const EventCells events =
-				events_of(counting, {MyDatabaseId, tables, scope, queue.queue_id, work ? priority : 0});
+				events_of(counting, {MyDatabaseId, install_id, scope, queue.queue_id, work ? priority : 0});
 
 			put_row(fcinfo, {&queue.tenant,
 							 queue.name,
@@ -126,9 +127,9 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 Datum
 queen_stat_groups(PG_FUNCTION_ARGS)
 {
-	const Oid tables = own_tables();
+	const Oid install_id = own_install_id();
 	const EventCountsState counting = event_counts_state();
-	const Collection state = snapshot_read(tables);
+	const Collection state = published_collection(install_id);
 
 	InitMaterializedSRF(fcinfo, 0);
 	for (const GroupState &group : state.groups)
@@ -136,7 +137,7 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 		const QueueState &queue = state.queues.items[group.queue];
 		const Gauges &gauges = group.gauges;
 		const EventCells events =
-			events_of(counting, {MyDatabaseId, tables, EventScope::group, queue.queue_id, group.group_id});
+			events_of(counting, {MyDatabaseId, install_id, EventScope::group, queue.queue_id, group.group_id});
 
 		CHECK_FOR_INTERRUPTS();
 		put_row(fcinfo, {&queue.tenant, queue.name, group.name, queue.queue_id, group.group_id,
@@ -154,10 +155,10 @@ queen_stat_collector(PG_FUNCTION_ARGS)
 {
 	CollectorRecord record;
 
-	(void) snapshot_record(own_tables(), &record);
+	(void) published_record(own_install_id(), &record);
 	return make_row(fcinfo, {record.attempts, record.failures, time_or_null(record.last_attempt),
 							 time_or_null(record.collected_at),
-							 null_if(record.collected_at == 0, age(record.collected, hotlist_now())),
+							 null_if(record.collected_at == 0, age(record.collected, monotonic_now())),
 							 null_if(record.last_attempt == 0, milliseconds(record.last_took)),
 							 milliseconds(record.longest), milliseconds(record.total), record.queues,
 							 record.left_out_queues, record.left_out_groups, time_or_null(record.last_failure),
@@ -169,7 +170,7 @@ queen_stat_collector(PG_FUNCTION_ARGS)
 Datum
 queen_reset_collector(PG_FUNCTION_ARGS)
 {
-	snapshot_reset_counts();
+	published_reset_counts();
 	PG_RETURN_VOID();
 }
 
@@ -178,7 +179,7 @@ Datum
 queen_stat_events(PG_FUNCTION_ARGS)
 {
 	InitMaterializedSRF(fcinfo, 0);
-	for (const core::EventCounts &counts : event_counts_read(own_tables()))
+	for (const core::EventCounts &counts : event_counts_read(own_install_id()))
 	{
 		const core::EventObject &object = counts.object;
 		const EventCells events = {counts};
@@ -213,7 +214,7 @@ queen_reset_state_stats(PG_FUNCTION_ARGS)
 
 	if (!PG_ARGISNULL(0))
 		queue_get(setting_tenant(), name_argument(fcinfo, 0, "queue"), &queue);
-	if (!event_counts_reset(own_tables(), queue.queue_id, now))
+	if (!event_counts_reset(own_install_id(), queue.queue_id, now))
 		PG_RETURN_NULL();
 	PG_RETURN_TIMESTAMPTZ(now);
 }

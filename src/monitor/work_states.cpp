@@ -45,7 +45,7 @@ struct Floors
 };
 
 /* One priority of a queue. */
-struct Lane
+struct PriorityTally
 {
 	const QueueState *queue;
 	int16 priority;
@@ -58,10 +58,10 @@ struct Lane
 struct WorkQueue
 {
 	int64 log_id;
-	Lane lanes[priority_count];
+	PriorityTally lanes[priority_count];
 };
 
-struct Pass
+struct WorkStatePass
 {
 	Snapshot snapshot;
 	TimestampTz now;
@@ -93,7 +93,7 @@ first_from(const LocalArray<WorkQueue> &queues, int64 log_id)
 }
 
 /* Null for a dropped or purged log, whose rows are deleted later, and for an invalid priority written by SQL. */
-Lane *
+PriorityTally *
 lane_of(const LocalArray<WorkQueue> &queues, int64 log_id, int16 priority)
 {
 	const int i = first_from(queues, log_id);
@@ -105,18 +105,18 @@ lane_of(const LocalArray<WorkQueue> &queues, int64 log_id, int16 priority)
 
 template <typename Visit>
 void
-each_lane(const Pass *pass, Visit visit)
+each_lane(const WorkStatePass *pass, Visit visit)
 {
 	for (WorkQueue &queue : pass->queues)
 	{
 		CHECK_FOR_INTERRUPTS();
-		for (Lane &lane : queue.lanes)
+		for (PriorityTally &lane : queue.lanes)
 			visit(&lane);
 	}
 }
 
 void
-count_message(Lane *lane, TupleTableSlot *slot, TimestampTz now)
+count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 {
 	const bool delivered = !slot_attisnull(slot, message_col_visible_at + 1);
 	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
@@ -145,7 +145,7 @@ count_message(Lane *lane, TupleTableSlot *slot, TimestampTz now)
 /* What a slow collection, and each one after it, leaves for the next. */
 struct SavedFloors
 {
-	Oid tables;			 /* InvalidOid: there are none */
+	Oid install_id;		 /* InvalidOid: there are none */
 	TransactionId until; /* once the horizon is here, a scan from the bottom can remove the dead index entries */
 	TimestampTz expiry;
 	LocalArray<WorkQueue> queues; /* only log_id and floors stay valid */
@@ -154,9 +154,9 @@ struct SavedFloors
 constinit SavedFloors saved = {};
 
 void
-load_floors(Pass *pass)
+load_floors(WorkStatePass *pass)
 {
-	pass->from_floors = saved.tables == pass->messages.tables &&
+	pass->from_floors = saved.install_id == pass->messages.install_id &&
 						TransactionIdPrecedes(GetOldestNonRemovableTransactionId(pass->messages.table), saved.until);
 	pass->expiry_floor = pass->from_floors ? saved.expiry : DT_NOBEGIN;
 	if (!pass->from_floors)
@@ -166,23 +166,23 @@ load_floors(Pass *pass)
 		saved = {};
 		return;
 	}
-	each_lane(pass, [](Lane *lane) {
-		const MarkKey key = {saved.tables, lane->queue->log_id, lane->priority, MarkedIndex::in_flight};
+	each_lane(pass, [](PriorityTally *lane) {
+		const MarkKey key = {saved.install_id, lane->queue->log_id, lane->priority, MarkedIndex::in_flight};
 
-		if (const Lane *before = lane_of(saved.queues, lane->queue->log_id, lane->priority))
+		if (const PriorityTally *before = lane_of(saved.queues, lane->queue->log_id, lane->priority))
 			lane->floors = before->floors;
-		lane->floors.in_flight = claim_mark(&key);
+		lane->floors.in_flight = scan_mark(&key);
 	});
 }
 
 void
-save_floors(const Pass *pass)
+save_floors(const WorkStatePass *pass)
 {
 	saved.queues.reserve(pass->queues.count, TopMemoryContext);
 	saved.queues.count = 0;
 	for (const WorkQueue &queue : pass->queues)
 		saved.queues.append(queue);
-	saved.tables = pass->messages.tables;
+	saved.install_id = pass->messages.install_id;
 	saved.expiry = pass->expiry_floor;
 	if (!pass->from_floors)
 		saved.until = XidFromFullTransactionId(ReadNextFullTransactionId());
@@ -192,7 +192,7 @@ save_floors(const Pass *pass)
 
 /* Count the expired messages that scan_lapsed will not see. One index serves all queues. */
 void
-scan_expired(Pass *pass)
+scan_expired(WorkStatePass *pass)
 {
 	IndexScan scan;
 
@@ -202,7 +202,7 @@ scan_expired(Pass *pass)
 	while (index_scan_next(&scan))
 	{
 		MessageRow row;
-		Lane *lane;
+		PriorityTally *lane;
 
 		message_row_read(scan.slot, &row);
 		pass->expiry_floor = Min(pass->expiry_floor, row.expires_at);
@@ -217,7 +217,7 @@ scan_expired(Pass *pass)
 
 /* Count the messages whose visibility timeout has ended. */
 void
-scan_lapsed(Pass *pass, Lane *lane)
+scan_lapsed(WorkStatePass *pass, PriorityTally *lane)
 {
 	IndexScan *scan = &pass->in_flight;
 
@@ -232,7 +232,7 @@ scan_lapsed(Pass *pass, Lane *lane)
 
 /* The first message in a range of orders that was never delivered and has not expired, even if it is being dequeued. */
 bool
-find_oldest_ready(Pass *pass, Lane *lane, int64 *floor, int64 last)
+find_oldest_ready(WorkStatePass *pass, PriorityTally *lane, int64 *floor, int64 last)
 {
 	IndexScan *scan = &pass->ready;
 
@@ -254,7 +254,7 @@ find_oldest_ready(Pass *pass, Lane *lane, int64 *floor, int64 last)
  * and stopping at their number avoids most entries of completed messages.
  */
 bool
-find_oldest_in_flight(Pass *pass, Lane *lane)
+find_oldest_in_flight(WorkStatePass *pass, PriorityTally *lane)
 {
 	IndexScan *scan = &pass->in_flight;
 	Gauges *gauges = lane->gauges;
@@ -269,7 +269,7 @@ find_oldest_in_flight(Pass *pass, Lane *lane)
 
 /* Seeks only where something is counted, so ten thousand empty queues cost no more than their rows of counts. */
 void
-scan_lane(Pass *pass, Lane *lane)
+scan_lane(WorkStatePass *pass, PriorityTally *lane)
 {
 	const int64 unexpired = lane->ready.stored - lane->ready.seen;
 	Gauges *gauges = lane->gauges;
@@ -292,7 +292,7 @@ scan_lane(Pass *pass, Lane *lane)
 }
 
 void
-probe_tally(IndexScan *scan, MarkedIndex index, const Lane &lane, Tally *tally)
+probe_tally(IndexScan *scan, MarkedIndex index, const PriorityTally &lane, Tally *tally)
 {
 	if (tally->stored != 0 || tally->seen != 0)
 		return;
@@ -302,14 +302,14 @@ probe_tally(IndexScan *scan, MarkedIndex index, const Lane &lane, Tally *tally)
 
 /* Messages written with triggers disabled may exist where none are counted. Check a few queues, in rotation. */
 void
-probe(Pass *pass)
+probe(WorkStatePass *pass)
 {
 	const int count = pass->queues.count;
 	int at = first_from(pass->queues, next_probed);
 
 	for (int n = Min(count, max_probed); n > 0; n--)
 	{
-		for (Lane &lane : pass->queues.items[at++ % count].lanes)
+		for (PriorityTally &lane : pass->queues.items[at++ % count].lanes)
 		{
 			probe_tally(&pass->ready, MarkedIndex::ready, lane, &lane.ready);
 			probe_tally(&pass->in_flight, MarkedIndex::in_flight, lane, &lane.in_flight);
@@ -320,7 +320,7 @@ probe(Pass *pass)
 }
 
 void
-scan_indexes(Pass *pass)
+scan_indexes(WorkStatePass *pass)
 {
 	const TimestampTz began = GetCurrentTimestamp();
 
@@ -328,7 +328,7 @@ scan_indexes(Pass *pass)
 	message_scan_open(&pass->in_flight, &pass->messages, MarkedIndex::in_flight, pass->snapshot);
 	load_floors(pass);
 	scan_expired(pass);
-	each_lane(pass, [&](Lane *lane) { scan_lane(pass, lane); });
+	each_lane(pass, [&](PriorityTally *lane) { scan_lane(pass, lane); });
 	if (!pass->from_floors)
 		probe(pass);
 	index_scan_close(&pass->in_flight);
@@ -341,12 +341,12 @@ scan_indexes(Pass *pass)
 
 /* With many shallow queues there would be about as many seeks as messages. */
 bool
-table_is_cheaper(const Pass *pass)
+table_is_cheaper(const WorkStatePass *pass)
 {
 	int64 messages = 0;
 	int64 seeks = 0;
 
-	each_lane(pass, [&](const Lane *lane) {
+	each_lane(pass, [&](const PriorityTally *lane) {
 		messages += lane->gauges->messages;
 		seeks += (lane->ready.stored != 0) + 2 * (lane->in_flight.stored != 0);
 	});
@@ -354,11 +354,11 @@ table_is_cheaper(const Pass *pass)
 }
 
 void
-scan_table(const Pass *pass)
+scan_table(const WorkStatePass *pass)
 {
-	Lane *last = nullptr;
+	PriorityTally *last = nullptr;
 
-	each_lane(pass, [](Lane *lane) { lane->ready.seen_all = lane->in_flight.seen_all = true; });
+	each_lane(pass, [](PriorityTally *lane) { lane->ready.seen_all = lane->in_flight.seen_all = true; });
 	table_each(Table::messages, pass->snapshot, [&](TupleTableSlot *slot) {
 		slot_getsomeattrs(slot, message_col_attempts + 1);
 
@@ -377,7 +377,7 @@ scan_table(const Pass *pass)
 void
 add_shard(const ShardCounts *counts, void *pass)
 {
-	if (Lane *lane = lane_of(((const Pass *) pass)->queues, counts->log_id, counts->priority))
+	if (PriorityTally *lane = lane_of(((const WorkStatePass *) pass)->queues, counts->log_id, counts->priority))
 	{
 		lane->ready.stored += counts->ready;
 		lane->in_flight.stored += counts->in_flight;
@@ -387,11 +387,11 @@ add_shard(const ShardCounts *counts, void *pass)
 
 /* A wrong count is never clamped: the views would be wrong, and nobody would know. */
 void
-check_tally(const Lane *lane, const Tally &tally, const char *state)
+check_tally(const PriorityTally *lane, const Tally &tally, const char *state)
 {
 	if (tally.seen_all ? tally.stored == tally.seen : tally.stored >= tally.seen)
 		return;
-	drifted_report(own_tables(), lane->queue->log_id, DriftFinder::collection);
+	repair_request_add(own_install_id(), lane->queue->log_id, DriftFinder::collection);
 	ereport(ERROR,
 			(errcode(errcode_state_drifted),
 			 errmsg("could not collect the state of queue \"%s\": its count of %s messages is wrong", lane->queue->name,
@@ -406,7 +406,7 @@ check_tally(const Lane *lane, const Tally &tally, const char *state)
 void
 work_states_collect(Collection *collection, Snapshot snapshot)
 {
-	Pass pass = {snapshot, collection->now};
+	WorkStatePass pass = {snapshot, collection->now};
 
 	for (QueueState &state : collection->queues)
 		if (state.kind == QueueKind::work)
@@ -426,7 +426,7 @@ work_states_collect(Collection *collection, Snapshot snapshot)
 	else
 		scan_indexes(&pass);
 	message_table_close(&pass.messages);
-	each_lane(&pass, [](const Lane *lane) {
+	each_lane(&pass, [](const PriorityTally *lane) {
 		check_tally(lane, lane->ready, "ready");
 		check_tally(lane, lane->in_flight, "in-flight");
 	});

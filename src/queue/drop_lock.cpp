@@ -1,5 +1,5 @@
 /*
- * drop_lock.cpp: a heavyweight lock on the log of a work queue. See log_lock.h.
+ * drop_lock.cpp: a heavyweight lock on the log of a work queue. See drop_lock.h.
  *
  * Raises when a wait times out or is cancelled. Runs in backends and workers.
  */
@@ -12,13 +12,13 @@ namespace queen
 {
 
 bool
-log_lock_try_to_put(int64 log_id)
+drop_lock_try_shared(int64 log_id)
 {
 	return lock_try(lock_tag(LockClass::work_log, log_id), RowExclusiveLock);
 }
 
 void
-log_lock_to_put(int64 log_id, const char *queue)
+drop_lock_shared(int64 log_id, const char *queue)
 {
 	if (!lock_in_time(lock_tag(LockClass::work_log, log_id), RowExclusiveLock))
 		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not lock queue \"%s\"", queue),
@@ -28,7 +28,7 @@ log_lock_to_put(int64 log_id, const char *queue)
 }
 
 void
-log_lock_to_drop(int64 log_id, const char *queue)
+drop_lock_exclusive(int64 log_id, const char *queue)
 {
 	/* new enqueues wait for this request, so it must not wait indefinitely for an open transaction */
 	if (!lock_in_time(lock_tag(LockClass::work_log, log_id), ExclusiveLock))

@@ -12,13 +12,13 @@ namespace queen
 {
 
 /* Block drops and purges. The caller must find the queue again afterwards. */
-void log_lock_to_put(int64 log_id, const char *queue);
+void drop_lock_shared(int64 log_id, const char *queue);
 
 /* The same without waiting. Returns false if the queue is being dropped or purged. */
-bool log_lock_try_to_put(int64 log_id);
+bool drop_lock_try_shared(int64 log_id);
 
 /* Wait for all open transactions that have enqueued, and block new ones. */
-void log_lock_to_drop(int64 log_id, const char *queue);
+void drop_lock_exclusive(int64 log_id, const char *queue);
 
 } // namespace queen
 

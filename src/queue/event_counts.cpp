@@ -22,7 +22,7 @@ namespace
 /* Objects are spread over tables by hash, so that creating or removing one rarely blocks others. A power of two. */
 constexpr uint32 table_count = 16;
 
-struct Head
+struct EventCountsHeader
 {
 	LWLockPadded locks[table_count];
 	int tranche;
@@ -30,12 +30,12 @@ struct Head
 	TimestampTz since;
 	std::atomic<uint64> lost;
 };
-constexpr Size head_size = CACHELINEALIGN(sizeof(Head));
+constexpr Size head_size = CACHELINEALIGN(sizeof(EventCountsHeader));
 
-constinit Head *head = nullptr;
+constinit EventCountsHeader *head = nullptr;
 
 /* What a transaction has done to an object. */
-struct Note
+struct EventNote
 {
 	core::EventObject object;
 	SubTransactionId sub;
@@ -57,7 +57,7 @@ struct Removal
 constexpr uint32 kept_notes = 16;
 constexpr uint32 max_notes = kept_notes * 1024;
 constexpr uint32 kept_removals = 4;
-constinit KeptArray<Note, kept_notes> notes = {};
+constinit KeptArray<EventNote, kept_notes> notes = {};
 constinit KeptArray<Removal, kept_removals> removals = {};
 constinit bool full = false;
 constinit uint64 lost = 0;
@@ -106,7 +106,7 @@ void
 lay_out(void *memory)
 {
 	memset(memory, 0, head_size);
-	head = (Head *) memory;
+	head = (EventCountsHeader *) memory;
 	head->tranche = LWLockNewTrancheId("queen_event_counts");
 	head->since = GetCurrentTimestamp();
 	head->slots = slots_per_table();
@@ -187,8 +187,8 @@ sub_aborted(SubTransactionId self)
 int
 compare_notes(const void *left, const void *right)
 {
-	const Note *a = (const Note *) left;
-	const Note *b = (const Note *) right;
+	const EventNote *a = (const EventNote *) left;
+	const EventNote *b = (const EventNote *) right;
 	const auto order = a->sub != b->sub ? a->sub <=> b->sub : a->object <=> b->object;
 
 	return std::is_gt(order) - std::is_lt(order);
@@ -200,7 +200,7 @@ merge()
 {
 	uint32 kept = 0;
 
-	qsort(notes.items, notes.count, sizeof(Note), compare_notes);
+	qsort(notes.items, notes.count, sizeof(EventNote), compare_notes);
 	for (uint32 i = 0; i < notes.count; i++)
 	{
 		if (kept > 0 && compare_notes(&notes.items[kept - 1], &notes.items[i]) == 0)
@@ -271,57 +271,57 @@ event_counts_init()
 }
 
 void
-event_note_log(Oid tables, int64 queue_id, Event event, uint64 amount)
+event_note_log(Oid install_id, int64 queue_id, Event event, uint64 amount)
 {
-	note({MyDatabaseId, tables, EventScope::log, queue_id, 0}, event, amount);
+	note({MyDatabaseId, install_id, EventScope::log, queue_id, 0}, event, amount);
 }
 
 void
-event_note_group(Oid tables, int64 queue_id, int64 group_id, Event event, uint64 amount)
+event_note_group(Oid install_id, int64 queue_id, int64 group_id, Event event, uint64 amount)
 {
-	event_note_log(tables, queue_id, event, amount);
-	note({MyDatabaseId, tables, EventScope::group, queue_id, group_id}, event, amount);
+	event_note_log(install_id, queue_id, event, amount);
+	note({MyDatabaseId, install_id, EventScope::group, queue_id, group_id}, event, amount);
 }
 
 void
-event_note_work(Oid tables, int64 queue_id, int16 priority, Event event, uint64 amount)
+event_note_work(Oid install_id, int64 queue_id, int16 priority, Event event, uint64 amount)
 {
-	note({MyDatabaseId, tables, EventScope::work, queue_id, priority}, event, amount);
+	note({MyDatabaseId, install_id, EventScope::work, queue_id, priority}, event, amount);
 }
 
 void
-event_note_queue_gone(Oid tables, int64 queue_id)
+event_note_queue_gone(Oid install_id, int64 queue_id)
 {
-	note_removal({MyDatabaseId, tables, EventScope::log, queue_id, 0}, 0);
+	note_removal({MyDatabaseId, install_id, EventScope::log, queue_id, 0}, 0);
 	for (int64 priority = 1; priority <= priority_count; priority++)
-		note_removal({MyDatabaseId, tables, EventScope::work, queue_id, priority}, 0);
+		note_removal({MyDatabaseId, install_id, EventScope::work, queue_id, priority}, 0);
 }
 
 void
-event_note_group_gone(Oid tables, int64 queue_id, int64 group_id)
+event_note_group_gone(Oid install_id, int64 queue_id, int64 group_id)
 {
-	note_removal({MyDatabaseId, tables, EventScope::group, queue_id, group_id}, 0);
+	note_removal({MyDatabaseId, install_id, EventScope::group, queue_id, group_id}, 0);
 }
 
 void
-event_note_group_renewed(Oid tables, int64 queue_id, int64 group_id, int64 new_id)
+event_note_group_renewed(Oid install_id, int64 queue_id, int64 group_id, int64 new_id)
 {
-	note_removal({MyDatabaseId, tables, EventScope::group, queue_id, group_id}, new_id);
+	note_removal({MyDatabaseId, install_id, EventScope::group, queue_id, group_id}, new_id);
 }
 
 bool
-event_counts_reset(Oid tables, int64 queue_id, TimestampTz now)
+event_counts_reset(Oid install_id, int64 queue_id, TimestampTz now)
 {
 	if (head == nullptr)
 		return false;
 	for (uint32 i = 0; i < table_count; i++)
 		with_table(i, LW_EXCLUSIVE,
-				   [&](auto &table) { core::event_reset(table, MyDatabaseId, tables, queue_id, now); });
+				   [&](auto &table) { core::event_reset(table, MyDatabaseId, install_id, queue_id, now); });
 	return true;
 }
 
 std::span<core::EventCounts>
-event_counts_read(Oid tables)
+event_counts_read(Oid install_id)
 {
 	/* allocate outside the locks, with some room for objects that appear meanwhile */
 	const Size room = head != nullptr ? (Size) event_counts_state().used + 256 : 0;
@@ -332,7 +332,7 @@ event_counts_read(Oid tables)
 		with_table(i, LW_SHARED, [&](auto &table) {
 			uint32 at = 0;
 
-			while (count < room && core::event_read(table, MyDatabaseId, tables, &at, &all[count]))
+			while (count < room && core::event_read(table, MyDatabaseId, install_id, &at, &all[count]))
 				count++;
 		});
 	return {all, count};

@@ -3,7 +3,7 @@
  * (core/event_counts), so it needs preload. src/monitor/README.md says what is counted.
  *
  * Events are noted as they happen and counted at commit; a rollback, even to a savepoint, discards them. Noting raises
- * for memory only. tables is own_tables().
+ * for memory only. install_id is own_install_id().
  */
 #ifndef QUEEN_QUEUE_EVENT_COUNTS_H
 #define QUEEN_QUEUE_EVENT_COUNTS_H
@@ -24,22 +24,22 @@ extern const TransactionParticipant event_counts_participant;
 void event_counts_init();
 
 /* Note an event of a log queue, of a group (which counts for its queue too), or of one priority of a work queue. */
-void event_note_log(Oid tables, int64 queue_id, Event event, uint64 amount);
-void event_note_group(Oid tables, int64 queue_id, int64 group_id, Event event, uint64 amount);
-void event_note_work(Oid tables, int64 queue_id, int16 priority, Event event, uint64 amount);
+void event_note_log(Oid install_id, int64 queue_id, Event event, uint64 amount);
+void event_note_group(Oid install_id, int64 queue_id, int64 group_id, Event event, uint64 amount);
+void event_note_work(Oid install_id, int64 queue_id, int16 priority, Event event, uint64 amount);
 
 /* Remove the counts of a queue (not of its groups), or of a group, when this transaction commits. */
-void event_note_queue_gone(Oid tables, int64 queue_id);
-void event_note_group_gone(Oid tables, int64 queue_id, int64 group_id);
+void event_note_queue_gone(Oid install_id, int64 queue_id);
+void event_note_group_gone(Oid install_id, int64 queue_id, int64 group_id);
 
 /* The group has a new id, and keeps its counts. */
-void event_note_group_renewed(Oid tables, int64 queue_id, int64 group_id, int64 new_id);
+void event_note_group_renewed(Oid install_id, int64 queue_id, int64 group_id, int64 new_id);
 
 /* Zero the counts of a queue and its groups (0: all queues) at once. False without shared memory. Never raises. */
-bool event_counts_reset(Oid tables, int64 queue_id, TimestampTz now);
+bool event_counts_reset(Oid install_id, int64 queue_id, TimestampTz now);
 
 /* All counts of this database's tables, palloc'ed; none without shared memory. Raises for memory only. */
-std::span<core::EventCounts> event_counts_read(Oid tables);
+std::span<core::EventCounts> event_counts_read(Oid install_id);
 
 /* Returns false if the object has no counts. Never raises. */
 bool event_counts_find(const core::EventObject &object, core::EventCounts *found);

@@ -9,6 +9,7 @@
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
 #include "queue/queues.h"
+#include "server/clock.h"
 #include "server/rights.h"
 #include "server/sequences.h"
 #include "server/settings.h"
@@ -110,7 +111,7 @@ notify_flagged()
 hot::Micros
 notify_tick()
 {
-	const hot::Micros now = hotlist_now();
+	const hot::Micros now = monotonic_now();
 	const hot::Micros due = last_sent + (hot::Micros) setting_wake_interval * 1000;
 
 	if (!notify_pending())
@@ -120,7 +121,7 @@ notify_tick()
 	StartTransactionCommand();
 	notify_flagged();
 	CommitTransactionCommand();
-	last_sent = hotlist_now();
+	last_sent = monotonic_now();
 	return hot::never;
 }
 

@@ -175,7 +175,7 @@ insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind k
 	nulls[queue_col_paused] = false;
 	/* if another transaction was first, the caller finds its row */
 	(void) insert_row_unless_exists(queues->table, known_column_count(Table::queues), values, nulls);
-	journal_tell_event(gate_key_of_name(own_tables(), tenant, name.data, name.size));
+	xact_notes_tell_event(gate_key_of_name(own_install_id(), tenant, name.data, name.size));
 }
 
 void
@@ -187,7 +187,7 @@ queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_cr
 			raise_unknown_queue(name);
 		if (look_for_creation(queues->table, queues->by_name, tenant, name, true, "queue") == Creation::absent)
 		{
-			check_queue_limit(tenant, name);
+			quota_check_queues(tenant, name);
 			insert_queue(queues, tenant, name, kind);
 		}
 	}
@@ -212,7 +212,7 @@ lock_by_name(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *r
 void
 queue_tell(int64 queue_id)
 {
-	journal_tell_event(gate_key(News::queue_event, own_tables(), queue_id));
+	xact_notes_tell_event(gate_key(News::queue_event, own_install_id(), queue_id));
 }
 
 /* Write the values of a row that is locked. */

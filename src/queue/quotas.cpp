@@ -14,13 +14,13 @@ namespace queen
 
 /* Workers of other extensions, such as pg_cron, run the statements of users. */
 bool
-in_own_worker()
+quota_exempt()
 {
 	return MyBgworkerEntry != nullptr && strcmp(MyBgworkerEntry->bgw_library_name, "queen") == 0;
 }
 
 void
-check_limit(int64 count, int limit, const char *reached, const char *setting)
+quota_check(int64 count, int limit, const char *reached, const char *setting)
 {
 	if (count >= limit)
 		ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED), errmsg("%s", reached),
@@ -41,19 +41,19 @@ count_queues(const pg_uuid_t *tenant)
 }
 
 void
-check_queue_limit(const pg_uuid_t *tenant, Name queue)
+quota_check_queues(const pg_uuid_t *tenant, Name queue)
 {
 	QueueTable queues;
 	QueueRow row;
 	bool found;
 
-	if (setting_max_queues == 0 || in_own_worker())
+	if (setting_max_queues == 0 || quota_exempt())
 		return;
 	queue_table_open(&queues, AccessShareLock);
 	found = queue_find(&queues, tenant, queue, &row);
 	queue_table_close(&queues);
 	if (!found)
-		check_limit(count_queues(tenant), setting_max_queues, "the tenant has reached its maximum number of queues",
+		quota_check(count_queues(tenant), setting_max_queues, "the tenant has reached its maximum number of queues",
 					"queen.max_queues");
 }
 
@@ -84,19 +84,19 @@ using NewPartitionCounts = SharedCache<NewPartitions, 128, 8>;
 } // namespace
 
 void
-limits_init()
+quotas_init()
 {
 	NewPartitionCounts::init("queen new partitions");
 }
 
 void
-check_partition_limit(const pg_uuid_t *tenant)
+quota_check_partitions(const pg_uuid_t *tenant)
 {
 	if (setting_max_new_partitions == 0)
 		return;
 
 	const int64 hour = (GetCurrentTimestamp() - PgStartTime) / USECS_PER_HOUR;
-	const CacheKey key = {own_tables(), (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0), 0};
+	const CacheKey key = {own_install_id(), (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0), 0};
 	const auto this_hour = [&](const NewPartitions &seen) { return seen.hour == hour ? seen.count : 0; };
 	bool allowed = true;
 

@@ -17,7 +17,7 @@ namespace queen
 {
 
 /* The state of a writer of an altered table. */
-struct Added
+struct AlteredTable
 {
 	Relation table;
 	EState *estate;
@@ -28,23 +28,23 @@ struct Added
 };
 
 /* Removes the extension's triggers from rri. Raises 0A000 for a trigger that cannot be run. */
-Added *added_open(Relation table, EState *estate, ResultRelInfo *rri, int columns);
-void added_close(Added *added);
+AlteredTable *altered_open(Relation table, EState *estate, ResultRelInfo *rri, int columns);
+void altered_close(AlteredTable *altered);
 
 /*
  * Call these around a change of a row that is new or locked by this transaction. The "before" functions handle
  * defaults, triggers, generated columns and checks. If a trigger suppresses the change, they return false for dead
  * letters and raise for other tables. recheck is the result of ExecInsertIndexTuples.
  */
-bool added_before_insert(Added *added, TupleTableSlot *slot);
-void added_after_insert(Added *added, TupleTableSlot *slot, List *recheck);
-bool added_before_update(Added *added, ItemPointer tid, TupleTableSlot *slot);
-void added_after_update(Added *added, ItemPointer tid, TupleTableSlot *slot, List *recheck);
-bool added_before_delete(Added *added, ItemPointer tid);
-void added_after_delete(Added *added, ItemPointer tid);
+bool altered_before_insert(AlteredTable *altered, TupleTableSlot *slot);
+void altered_after_insert(AlteredTable *altered, TupleTableSlot *slot, List *recheck);
+bool altered_before_update(AlteredTable *altered, ItemPointer tid, TupleTableSlot *slot);
+void altered_after_update(AlteredTable *altered, ItemPointer tid, TupleTableSlot *slot, List *recheck);
+bool altered_before_delete(AlteredTable *altered, ItemPointer tid);
+void altered_after_delete(AlteredTable *altered, ItemPointer tid);
 
 /* At PRE_COMMIT or PRE_PREPARE, fire the triggers that a flush queued; the server has fired the others. Raises. */
-void added_fire(bool prepare);
+void altered_fire(bool prepare);
 
 } // namespace queen
 

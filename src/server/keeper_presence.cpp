@@ -1,5 +1,5 @@
 /*
- * keeper_presence.cpp: which databases have a keeper. See attended.h.
+ * keeper_presence.cpp: which databases have a keeper. See keeper_presence.h.
  *
  * Raises only at server start. No locks: each slot has one writer at a time. Runs in every process.
  */
@@ -47,7 +47,7 @@ measure()
 } // namespace
 
 bool
-keeper_attends()
+keeper_is_present()
 {
 	static constinit uint32 seen = 0;
 	static constinit bool attended = false;
@@ -66,27 +66,27 @@ keeper_attends()
 }
 
 void
-attended_set(int slot, Oid database)
+keeper_presence_set(int slot, Oid database)
 {
 	board->databases[slot].store(database, std::memory_order_relaxed);
 	board->changes.fetch_add(1, std::memory_order_release);
 }
 
 void
-keeper_ring()
+keeper_wake()
 {
-	if (wake_keeper != nullptr && keeper_attends())
+	if (wake_keeper != nullptr && keeper_is_present())
 		wake_keeper(MyDatabaseId);
 }
 
 void
-attended_set_ring(void (*ring)(Oid database))
+keeper_presence_set_waker(void (*ring)(Oid database))
 {
 	wake_keeper = ring;
 }
 
 void
-attended_init()
+keeper_presence_init()
 {
 	static constinit const SharedPart part = {"queen attended", 0, lay_out, attach_to<board>, nullptr, measure};
 

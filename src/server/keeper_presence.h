@@ -1,7 +1,7 @@
 /*
  * keeper_presence.h: does this database have a keeper? If so, backends leave shared chores to it, and can wake it.
  *
- * In shared memory, so it needs preload. Only attended_init raises.
+ * In shared memory, so it needs preload. Only keeper_presence_init raises.
  */
 #ifndef QUEEN_SERVER_KEEPER_PRESENCE_H
 #define QUEEN_SERVER_KEEPER_PRESENCE_H
@@ -12,19 +12,19 @@ namespace queen
 {
 
 /* Costs two loads, unless a keeper has started or exited since the last call. */
-bool keeper_attends();
+bool keeper_is_present();
 
 /* A keeper has started, or exited (InvalidOid). slot is its index among the workers, below max_worker_processes. */
-void attended_set(int slot, Oid database);
+void keeper_presence_set(int slot, Oid database);
 
 /* Wake the keeper of this database, if there is one. */
-void keeper_ring();
+void keeper_wake();
 
 /* src/worker supplies the function that wakes a keeper. */
-void attended_set_ring(void (*ring)(Oid database));
+void keeper_presence_set_waker(void (*ring)(Oid database));
 
 /* Called once by _PG_init. */
-void attended_init();
+void keeper_presence_init();
 
 } // namespace queen
 

@@ -124,7 +124,7 @@ columns_of(int table)
 
 /*
  * Our arrays are as long as our column enums. Columns that users added after those are ignored, and filled by
- * added.cpp. If one of ours is missing or dropped, the library does not match the tables.
+ * altered_tables.cpp. If one of ours is missing or dropped, the library does not match the tables.
  */
 void
 check_columns(Table table, Relation rel)
@@ -461,7 +461,7 @@ lock_for_push()
 }
 
 Oid
-own_tables()
+own_install_id()
 {
 	require_oids();
 	return oids[(int) Table::log_segments];
@@ -486,12 +486,12 @@ invalidate_names(Relation queues)
 }
 
 bool
-tables_were_dropped(Oid tables)
+install_was_dropped(Oid install_id)
 {
-	if (load_oids() && tables == oids[(int) Table::log_segments])
+	if (load_oids() && install_id == oids[(int) Table::log_segments])
 		return false;
 	/* renamed, for example: pushed messages must not be lost silently */
-	if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(tables)))
+	if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(install_id)))
 		raise_missing();
 	return true;
 }

@@ -89,7 +89,7 @@ enum class ExtensionLock
 };
 ExtensionLock try_lock_extension();
 
-/* Lock the tables and sequences that a flush of pushes needs. Returns own_tables(). */
+/* Lock the tables and sequences that a flush of pushes needs. Returns own_install_id(). */
 Oid lock_for_push();
 
 /* Call when a transaction or savepoint has ended, which may have released those locks. Never raises. */
@@ -105,13 +105,13 @@ uint64 names_generation();
 void invalidate_names(Relation queues);
 
 /* An OID that identifies this installation's tables. It changes if the extension is dropped and created again. */
-Oid own_tables();
+Oid own_install_id();
 
 /*
  * Has this transaction dropped, and perhaps recreated, the tables that lock_for_push locked? No other can have. Raises
  * if they are missing for another reason.
  */
-bool tables_were_dropped(Oid tables);
+bool install_was_dropped(Oid install_id);
 
 /*
  * Open the btree whose key is exactly these columns, ascending, in the columns' collations, without a predicate; unique

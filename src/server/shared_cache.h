@@ -15,7 +15,7 @@ namespace queen
 /* Within the current database. */
 struct CacheKey
 {
-	Oid tables; /* own_tables(): ids start over when the extension is created again */
+	Oid install_id; /* own_install_id(): ids start over when the extension is created again */
 	int64 id;
 	int64 sub_id;
 
@@ -32,7 +32,7 @@ class SharedCache
 	struct Entry
 	{
 		Oid database; /* invalid: the entry is free; a callback may free it with "entry = {}" */
-		Oid tables;
+		Oid install_id;
 		int64 id;
 		int64 sub_id;
 		Value value;
@@ -88,7 +88,7 @@ class SharedCache
 	/* Call visit(key, value) with a copy of each entry of these tables. This callback runs without a lock, and may raise. */
 	template <typename Visit>
 	static void
-	each(Oid tables, Visit visit)
+	each(Oid install_id, Visit visit)
 	{
 		for (uint32 i = 0; exists() && i < set_count; i++)
 		{
@@ -98,20 +98,20 @@ class SharedCache
 			memcpy(entries, memory->sets[i].entries, sizeof(entries));
 			SpinLockRelease(&memory->sets[i].lock);
 			for (const Entry &entry : entries)
-				if (entry.database == MyDatabaseId && entry.tables == tables)
-					visit(CacheKey{tables, entry.id, entry.sub_id}, entry.value);
+				if (entry.database == MyDatabaseId && entry.install_id == install_id)
+					visit(CacheKey{install_id, entry.id, entry.sub_id}, entry.value);
 		}
 	}
 
 	/* Free the entries of a database's tables; of all of them if tables is invalid. */
 	static void
-	forget(Oid database, Oid tables)
+	forget(Oid database, Oid install_id)
 	{
 		for (uint32 i = 0; exists() && i < set_count; i++)
 		{
 			SpinLockAcquire(&memory->sets[i].lock);
 			for (Entry &entry : memory->sets[i].entries)
-				if (entry.database == database && (entry.tables == tables || !OidIsValid(tables)))
+				if (entry.database == database && (entry.install_id == install_id || !OidIsValid(install_id)))
 					entry = {};
 			SpinLockRelease(&memory->sets[i].lock);
 		}
@@ -190,10 +190,10 @@ class SharedCache
 
 		if (!exists())
 			return false;
-		set = &memory->sets[hash_combine(hash, hash_combine(key.tables, MyDatabaseId)) % set_count];
+		set = &memory->sets[hash_combine(hash, hash_combine(key.install_id, MyDatabaseId)) % set_count];
 		SpinLockAcquire(&set->lock);
 		for (Entry &entry : set->entries)
-			if (entry.id == key.id && entry.sub_id == key.sub_id && entry.tables == key.tables &&
+			if (entry.id == key.id && entry.sub_id == key.sub_id && entry.install_id == key.install_id &&
 				entry.database == MyDatabaseId)
 			{
 				found = &entry;
@@ -201,7 +201,7 @@ class SharedCache
 			}
 		if (found == nullptr && (found = room(set)) != nullptr)
 		{
-			*found = {MyDatabaseId, key.tables, key.id, key.sub_id, {}};
+			*found = {MyDatabaseId, key.install_id, key.id, key.sub_id, {}};
 			serial = ++set->inserted;
 		}
 		if (found != nullptr)

@@ -153,15 +153,15 @@ table_writer_open(TableWriter *writer, Relation table, int columns, bool specula
 	InitResultRelInfo(writer->rri, table, 0, nullptr, 0);
 	ExecOpenIndices(writer->rri, speculative);
 	writer->slot = table_slot_create(table, nullptr);
-	writer->added = table_is_altered(table) ? added_open(table, writer->estate, writer->rri, columns) : nullptr;
+	writer->altered = table_is_altered(table) ? altered_open(table, writer->estate, writer->rri, columns) : nullptr;
 	writer->arbiters = speculative ? find_arbiters(writer->rri) : NIL;
 }
 
 void
 table_writer_close(TableWriter *writer)
 {
-	if (writer->added != nullptr)
-		added_close(writer->added);
+	if (writer->altered != nullptr)
+		altered_close(writer->altered);
 	ExecCloseIndices(writer->rri);
 	ExecDropSingleTupleTableSlot(writer->slot);
 	FreeExecutorState(writer->estate);
@@ -186,7 +186,7 @@ fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, 
 	TupleDesc desc = slot->tts_tupleDescriptor;
 
 	/* in an altered table, a trigger may still fill the column */
-	if (writer->added == nullptr)
+	if (writer->altered == nullptr)
 		check_not_null(writer, nulls);
 	ExecClearTuple(slot);
 	memcpy(slot->tts_values, values, sizeof(Datum) * (size_t) writer->columns);
@@ -205,15 +205,15 @@ insert_index_entries(TableWriter *writer, TupleTableSlot *slot)
 {
 	List *recheck = ExecInsertIndexTuples(writer->rri, writer->estate, 0, slot, NIL, nullptr);
 
-	if (writer->added != nullptr)
-		added_after_insert(writer->added, slot, recheck);
+	if (writer->altered != nullptr)
+		altered_after_insert(writer->altered, slot, recheck);
 }
 
 void
 table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls)
 {
 	fill_slot(writer, writer->slot, values, nulls);
-	if (writer->added == nullptr || added_before_insert(writer->added, writer->slot))
+	if (writer->altered == nullptr || altered_before_insert(writer->altered, writer->slot))
 	{
 		simple_table_tuple_insert(writer->table, writer->slot);
 		insert_index_entries(writer, writer->slot);
@@ -239,8 +239,8 @@ table_writer_add(TableWriter *writer, RowBatch *batch, const Datum *values, cons
 	}
 	slot = batch->slots[batch->count++];
 	fill_slot(writer, slot, values, nulls);
-	if (writer->added != nullptr)
-		(void) added_before_insert(writer->added, slot);
+	if (writer->altered != nullptr)
+		(void) altered_before_insert(writer->altered, slot);
 	ExecMaterializeSlot(slot);
 	batch->bytes += ExecFetchSlotHeapTuple(slot, false, &should_free)->t_len;
 }
@@ -279,16 +279,16 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 	uint32 token;
 
 	fill_slot(writer, writer->slot, values, nulls);
-	if (writer->added != nullptr)
-		(void) added_before_insert(writer->added, writer->slot);
+	if (writer->altered != nullptr)
+		(void) altered_before_insert(writer->altered, writer->slot);
 	token = SpeculativeInsertionLockAcquire(xid);
 	table_tuple_insert_speculative(writer->table, writer->slot, GetCurrentCommandId(true), 0, nullptr, token);
 	recheck = ExecInsertIndexTuples(writer->rri, writer->estate, EIIT_NO_DUPE_ERROR, writer->slot, writer->arbiters,
 									&conflict);
 	table_tuple_complete_speculative(writer->table, writer->slot, token, !conflict);
 	SpeculativeInsertionLockRelease(xid);
-	if (writer->added != nullptr && !conflict)
-		added_after_insert(writer->added, writer->slot, recheck);
+	if (writer->altered != nullptr && !conflict)
+		altered_after_insert(writer->altered, writer->slot, recheck);
 	ResetPerTupleExprContext(writer->estate);
 	return !conflict;
 }
@@ -307,8 +307,8 @@ update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes whic
 		recheck =
 			ExecInsertIndexTuples(writer->rri, writer->estate, which == TU_Summarizing ? EIIT_ONLY_SUMMARIZING : 0,
 								  writer->slot, NIL, nullptr);
-	if (writer->added != nullptr)
-		added_after_update(writer->added, tid, writer->slot, recheck);
+	if (writer->altered != nullptr)
+		altered_after_update(writer->altered, tid, writer->slot, recheck);
 }
 
 /* Update a row that this transaction has locked. */
@@ -317,7 +317,7 @@ update_locked(TableWriter *writer, ItemPointer tid)
 {
 	TU_UpdateIndexes which = TU_None;
 
-	if (writer->added != nullptr && !added_before_update(writer->added, tid, writer->slot))
+	if (writer->altered != nullptr && !altered_before_update(writer->altered, tid, writer->slot))
 		return;
 	simple_table_tuple_update(writer->table, tid, writer->slot, InvalidSnapshot, &which);
 	update_index_entries(writer, tid, which);
@@ -365,7 +365,7 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 	TM_Result result;
 
 	fill_slot(writer, writer->slot, values, nulls);
-	if (writer->added != nullptr)
+	if (writer->altered != nullptr)
 	{
 		/* lock the row before its triggers run */
 		result = lock_row(writer->table, tid, SnapshotAny, false);
@@ -420,22 +420,22 @@ update_row(Relation table, ItemPointerData tid, int columns, const Datum *values
 
 /* Delete from an altered table. False if the row has changed, is locked (without wait), or a trigger keeps it. */
 static bool
-delete_with_added(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
+delete_from_altered(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
 {
 	EState *estate = CreateExecutorState();
 	ResultRelInfo *rri = makeNode(ResultRelInfo);
-	Added *added;
+	AlteredTable *altered;
 	bool deleted;
 
 	InitResultRelInfo(rri, table, 0, nullptr, 0);
-	added = added_open(table, estate, rri, 0);
-	deleted = lock_row(table, tid, snapshot, wait) == TM_Ok && added_before_delete(added, tid);
+	altered = altered_open(table, estate, rri, 0);
+	deleted = lock_row(table, tid, snapshot, wait) == TM_Ok && altered_before_delete(altered, tid);
 	if (deleted)
 	{
 		simple_table_tuple_delete(table, tid, snapshot);
-		added_after_delete(added, tid);
+		altered_after_delete(altered, tid);
 	}
-	added_close(added);
+	altered_close(altered);
 	FreeExecutorState(estate);
 	return deleted;
 }
@@ -444,7 +444,7 @@ void
 delete_row_seen(Relation table, ItemPointer tid, Snapshot snapshot)
 {
 	if (table_is_altered(table))
-		(void) delete_with_added(table, tid, snapshot, true);
+		(void) delete_from_altered(table, tid, snapshot, true);
 	else
 		simple_table_tuple_delete(table, tid, snapshot);
 }
@@ -462,7 +462,7 @@ try_delete(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
 	TM_FailureData failure;
 
 	if (table_is_altered(table))
-		return delete_with_added(table, tid, snapshot, wait);
+		return delete_from_altered(table, tid, snapshot, wait);
 
 	const TM_Result result =
 		table_tuple_delete(table, tid, GetCurrentCommandId(true), 0, snapshot, InvalidSnapshot, wait, &failure);

@@ -56,15 +56,15 @@ bool row_is_taken(TupleTableSlot *slot);
 /* Does a snapshot other than the one of its scan see the row in the slot? */
 bool row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot);
 
-/* Inserts and updates rows of one table, maintaining its indexes and what users have added to it (added.h). */
+/* Inserts and updates rows of one table, maintaining its indexes and what users have added to it (altered_tables.h). */
 struct TableWriter
 {
 	Relation table;
 	int columns; /* the length of the caller's arrays */
 	EState *estate;
 	ResultRelInfo *rri;
-	Added *added;	/* null: nothing */
-	List *arbiters; /* unique indexes of the extension, when there are others, too */
+	AlteredTable *altered; /* null: nothing */
+	List *arbiters;		   /* unique indexes of the extension, when there are others, too */
 	TupleTableSlot *slot;
 };
 

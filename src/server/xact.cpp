@@ -49,7 +49,7 @@ flush_all()
 {
 	begin_flush();
 	call_all(&TransactionParticipant::flush);
-	added_fire(false);
+	altered_fire(false);
 }
 
 void
@@ -73,7 +73,7 @@ prepare_all()
 						errhint("Commit it in one phase.")));
 	begin_flush();
 	call_all(&TransactionParticipant::prepare);
-	added_fire(true);
+	altered_fire(true);
 }
 
 } // namespace

@@ -1,5 +1,5 @@
 /*
- * delayed.cpp: a push whose message is to be delivered later. See push_later.h.
+ * delayed.cpp: a push whose message is to be delivered later. See timer_insert_delayed.h.
  *
  * Raises. Locks: the timer's row, which is new. Runs in backends.
  */
@@ -36,7 +36,7 @@ deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg)
 }
 
 void
-push_later(Name queue, const TimerMessage *message)
+timer_insert_delayed(Name queue, const TimerMessage *message)
 {
 	const char *key = uuid_text(message->id);
 	const TimerName name = {setting_tenant(), queue, name_from_cstring(key)};

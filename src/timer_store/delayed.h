@@ -1,11 +1,11 @@
 /*
- * delayed.h: a push whose message is to be delivered later: it becomes a timer with a key of its own.
+ * delayed.h: a message that is pushed or enqueued for later: it becomes a timer with a key of its own.
  */
 #ifndef QUEEN_TIMER_STORE_DELAYED_H
 #define QUEEN_TIMER_STORE_DELAYED_H
 
-#include "timer_store/timer_rows.h"
 #include "server/pg.h"
+#include "timer_store/timer_rows.h"
 
 namespace queen
 {
@@ -14,7 +14,7 @@ namespace queen
 TimestampTz deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg);
 
 /* Insert the message as a timer whose key is its id as text. */
-void push_later(Name queue, const TimerMessage *message);
+void timer_insert_delayed(Name queue, const TimerMessage *message);
 
 } // namespace queen
 

@@ -1,5 +1,5 @@
 /*
- * keyed_rows.cpp: rows that are keyed by tenant, queue and a key. See named_rows.h.
+ * keyed_rows.cpp: rows that are keyed by tenant, queue and a key. See keyed_rows.h.
  *
  * Raises. Locks: rows, to the end of the transaction, waiting as RowWait specifies. Runs in backends and workers.
  */
@@ -49,7 +49,7 @@ is_held_by_fire(TupleTableSlot *slot)
 
 /* Wait for a running transaction that has inserted the row's name. */
 void
-wait_for_inserter(const NamedTable *table, const NamedRow *row)
+wait_for_inserter(const KeyedTable *table, const KeyedRow *row)
 {
 	IndexScan scan;
 
@@ -64,17 +64,17 @@ wait_for_inserter(const NamedTable *table, const NamedRow *row)
 } // namespace
 
 void
-named_row_begin(const TimerName *name, NamedRow *row)
+keyed_row_begin(const TimerName *name, KeyedRow *row)
 {
 	*row = {};
 	memset(row->nulls, true, sizeof(row->nulls));
-	named_row_put(row, 0, UUIDPGetDatum(name->tenant));
-	named_row_put(row, 1, name_datum(name->queue));
-	named_row_put(row, 2, name_datum(name->key));
+	keyed_row_put(row, 0, UUIDPGetDatum(name->tenant));
+	keyed_row_put(row, 1, name_datum(name->queue));
+	keyed_row_put(row, 2, name_datum(name->key));
 }
 
 void
-named_scan_start(IndexScan *scan, const NamedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
+named_scan_start(IndexScan *scan, const KeyedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
 				 Name from)
 {
 	index_scan_open(scan, table->table, table->by_key, snapshot);
@@ -85,7 +85,7 @@ named_scan_start(IndexScan *scan, const NamedTable *table, Snapshot snapshot, co
 }
 
 Name
-named_row_key(TupleTableSlot *slot)
+keyed_row_key(TupleTableSlot *slot)
 {
 	const text *key = DatumGetTextPP(slot_datum(slot, 2));
 
@@ -93,14 +93,14 @@ named_row_key(TupleTableSlot *slot)
 }
 
 void
-named_row_copy(const NamedTable *table, TupleTableSlot *slot, NamedRow *row)
+keyed_row_copy(const KeyedTable *table, TupleTableSlot *slot, KeyedRow *row)
 {
 	row->tid = slot->tts_tid;
 	copy_columns(slot, table->columns, row->values, row->nulls);
 }
 
 bool
-named_row_find(const NamedTable *table, const TimerName *name, Snapshot snapshot, NamedRow *row)
+keyed_row_find(const KeyedTable *table, const TimerName *name, Snapshot snapshot, KeyedRow *row)
 {
 	IndexScan scan;
 	bool found;
@@ -108,13 +108,13 @@ named_row_find(const NamedTable *table, const TimerName *name, Snapshot snapshot
 	index_scan_open(&scan, table->table, table->by_key, snapshot);
 	found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
 	if (found)
-		named_row_copy(table, scan.slot, row);
+		keyed_row_copy(table, scan.slot, row);
 	index_scan_close(&scan);
 	return found;
 }
 
 TimerLock
-named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, NamedRow *row)
+keyed_row_lock(const KeyedTable *table, const TimerName *name, RowWait wait, KeyedRow *row)
 {
 	for (;;)
 	{
@@ -128,7 +128,7 @@ named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, Nam
 		found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
 		if (found)
 		{
-			named_row_copy(table, scan.slot, row);
+			keyed_row_copy(table, scan.slot, row);
 			result = lock_row(table->table, &row->tid, scan.snapshot, false);
 			held = result == TM_WouldBlock &&
 				   (wait == RowWait::nobody || (wait == RowWait::users && is_held_by_fire(scan.slot)));
@@ -149,7 +149,7 @@ named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, Nam
 }
 
 bool
-named_row_insert(const NamedTable *table, const NamedRow *row)
+keyed_row_insert(const KeyedTable *table, const KeyedRow *row)
 {
 	if (insert_row_unless_exists(table->table, table->columns, row->values, row->nulls))
 		return true;
@@ -158,7 +158,7 @@ named_row_insert(const NamedTable *table, const NamedRow *row)
 }
 
 void
-named_row_update(const NamedTable *table, NamedRow *row)
+keyed_row_update(const KeyedTable *table, KeyedRow *row)
 {
 	update_row(table->table, row->tid, table->columns, row->values, row->nulls);
 }

@@ -15,7 +15,7 @@ namespace queen
 inline constexpr int max_named_columns = 17;
 
 /* The first three columns are the key, by_key is the index on them. */
-struct NamedTable
+struct KeyedTable
 {
 	Relation table;
 	Relation by_key;
@@ -30,7 +30,7 @@ struct TimerName
 };
 
 /* A row's columns, copied. */
-struct NamedRow
+struct KeyedRow
 {
 	ItemPointerData tid;
 	Datum values[max_named_columns];
@@ -38,27 +38,27 @@ struct NamedRow
 };
 
 inline void
-named_row_put(NamedRow *row, int column, Datum value)
+keyed_row_put(KeyedRow *row, int column, Datum value)
 {
 	row->values[column] = value;
 	row->nulls[column] = false;
 }
 
 /* Initialize a row with its key; the other columns are null. */
-void named_row_begin(const TimerName *name, NamedRow *row);
+void keyed_row_begin(const TimerName *name, KeyedRow *row);
 
 /* Open a scan of a queue's rows in key order, starting at from, or at the first if from.data is null. */
-void named_scan_start(IndexScan *scan, const NamedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
+void named_scan_start(IndexScan *scan, const KeyedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
 					  Name from);
 
 /* The key of the row in a scan's slot. */
-Name named_row_key(TupleTableSlot *slot);
+Name keyed_row_key(TupleTableSlot *slot);
 
 /* The row of a scan's slot, copied to the current memory context. */
-void named_row_copy(const NamedTable *table, TupleTableSlot *slot, NamedRow *row);
+void keyed_row_copy(const KeyedTable *table, TupleTableSlot *slot, KeyedRow *row);
 
 /* Find by name with a registered snapshot. */
-bool named_row_find(const NamedTable *table, const TimerName *name, Snapshot snapshot, NamedRow *row);
+bool keyed_row_find(const KeyedTable *table, const TimerName *name, Snapshot snapshot, KeyedRow *row);
 
 enum class TimerLock
 {
@@ -76,13 +76,13 @@ enum class RowWait
 };
 
 /* Find and lock the latest version of a row, at any isolation level. */
-TimerLock named_row_lock(const NamedTable *table, const TimerName *name, RowWait wait, NamedRow *row);
+TimerLock keyed_row_lock(const KeyedTable *table, const TimerName *name, RowWait wait, KeyedRow *row);
 
 /* Insert a row. If its name is taken, waits for a running inserter and returns false; the caller then retries. */
-bool named_row_insert(const NamedTable *table, const NamedRow *row);
+bool keyed_row_insert(const KeyedTable *table, const KeyedRow *row);
 
 /* Update a locked row. */
-void named_row_update(const NamedTable *table, NamedRow *row);
+void keyed_row_update(const KeyedTable *table, KeyedRow *row);
 
 /* Mark this transaction as firing timers, until it ends. RowWait::users does not wait for its rows. */
 void timer_fire_begin();

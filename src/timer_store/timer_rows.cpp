@@ -1,13 +1,13 @@
 /*
  * timer_rows.cpp: rows of queen.log_timers. See timer_rows.h.
  *
- * Raises. Locks: rows, to the end of the transaction, as named_rows.h says. Runs in backends and workers.
+ * Raises. Locks: rows, to the end of the transaction, as keyed_rows.h says. Runs in backends and workers.
  */
 #include "timer_store/timer_rows.h"
 
 #include "queue/node.h"
-#include "timer_store/timer_wakeup.h"
 #include "server/uuids.h"
+#include "timer_store/timer_wakeup.h"
 
 namespace queen
 {
@@ -23,7 +23,7 @@ set_visible_at(TimerRow *row)
 
 	if (!row->nulls[timer_col_retry_at])
 		at = Max(at, DatumGetTimestampTz(row->values[timer_col_retry_at]));
-	named_row_put(row, timer_col_visible_at, TimestampTzGetDatum(at));
+	keyed_row_put(row, timer_col_visible_at, TimestampTzGetDatum(at));
 	timer_wakeup_note(at);
 }
 
@@ -33,10 +33,10 @@ void
 timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	auto put = [row](TimerColumn column, Datum value) { named_row_put(row, column, value); };
+	auto put = [row](TimerColumn column, Datum value) { keyed_row_put(row, column, value); };
 
 	node_check_bucket(name->queue, message->partition);
-	named_row_begin(name, row);
+	keyed_row_begin(name, row);
 	put(timer_col_partition, name_datum(message->partition));
 	put(timer_col_deliver_at, TimestampTzGetDatum(message->deliver_at));
 	put(timer_col_message_id, uuid_to_datum(message->id));
@@ -82,7 +82,7 @@ timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue
 	Snapshot snapshot = register_latest_snapshot();
 	bool found;
 
-	found = named_row_find(timers, &by_id, snapshot, row) && uuid_from_datum(row->values[timer_col_message_id]) == id;
+	found = keyed_row_find(timers, &by_id, snapshot, row) && uuid_from_datum(row->values[timer_col_message_id]) == id;
 	if (!found)
 	{
 		IndexScan scan;
@@ -91,7 +91,7 @@ timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue
 		while (!found && index_scan_next(&scan))
 			found = uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)) == id;
 		if (found)
-			named_row_copy(timers, scan.slot, row);
+			keyed_row_copy(timers, scan.slot, row);
 		index_scan_close(&scan);
 	}
 	UnregisterSnapshot(snapshot);
@@ -101,7 +101,7 @@ timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue
 TimerLock
 timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wait)
 {
-	const TimerLock lock = named_row_lock(timers, name, wait, row);
+	const TimerLock lock = keyed_row_lock(timers, name, wait, row);
 
 	/* The firing process may skip the row while we hold it, even if we roll back. It alone waits for nobody. */
 	if (lock == TimerLock::locked && wait != RowWait::nobody)
@@ -113,14 +113,14 @@ bool
 timer_insert(TimerTable *timers, TimerRow *row)
 {
 	set_visible_at(row);
-	return named_row_insert(timers, row);
+	return keyed_row_insert(timers, row);
 }
 
 void
 timer_update(TimerTable *timers, TimerRow *row)
 {
 	set_visible_at(row);
-	named_row_update(timers, row);
+	keyed_row_update(timers, row);
 }
 
 void
@@ -143,7 +143,7 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 	while (index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName name = {tenant, queue, named_row_key(scan.slot)};
+		const TimerName name = {tenant, queue, keyed_row_key(scan.slot)};
 		ItemPointerData tid = scan.slot->tts_tid;
 		TimerRow row;
 

@@ -5,9 +5,9 @@
 #define QUEEN_TIMER_STORE_TIMER_ROWS_H
 
 #include "core/types.h"
-#include "timer_store/keyed_rows.h"
 #include "server/pg.h"
 #include "server/relations.h"
+#include "timer_store/keyed_rows.h"
 
 namespace queen
 {
@@ -37,13 +37,13 @@ enum TimerColumn : int
 
 static_assert(timer_cols <= max_named_columns);
 
-struct TimerTable : NamedTable
+struct TimerTable : KeyedTable
 {
 	Relation by_time;
 	Relation by_queue; /* and time */
 };
 
-using TimerRow = NamedRow;
+using TimerRow = KeyedRow;
 
 /* The key of a rule's occurrence begins with this byte, which users cannot supply. All other keys sort after it. */
 inline constexpr char occurrence_mark = '\x01';
@@ -88,10 +88,10 @@ void timer_table_close(TimerTable *timers);
 bool timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue, const core::Uuid &id,
 						TimerRow *row);
 
-/* Like named_row_lock, and notes a wakeup for the end of the transaction. */
+/* Like keyed_row_lock, and notes a wakeup for the end of the transaction. */
 TimerLock timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wait = RowWait::users);
 
-/* Like named_row_insert; computes visible_at. */
+/* Like keyed_row_insert; computes visible_at. */
 bool timer_insert(TimerTable *timers, TimerRow *row);
 
 /* Update a locked row; computes visible_at. */

@@ -38,7 +38,7 @@ occurrence_name(const TimerName *rule)
 TimerLock
 rule_lock(RuleTable *rules, const TimerName *name, RuleRow *row, RowWait wait)
 {
-	const TimerLock lock = named_row_lock(rules, name, wait, row);
+	const TimerLock lock = keyed_row_lock(rules, name, wait, row);
 
 	/* As in timer_lock, the occurrence may be skipped. It is due at next_at, or later if its push has failed. */
 	if (lock == TimerLock::locked && wait != RowWait::nobody && !row->nulls[rule_col_next_at])
@@ -62,7 +62,7 @@ rules_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 	while (index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName name = {tenant, queue, named_row_key(scan.slot)};
+		const TimerName name = {tenant, queue, keyed_row_key(scan.slot)};
 		const TimerName occurrence = occurrence_name(&name);
 		RuleRow rule;
 		TimerRow timer;

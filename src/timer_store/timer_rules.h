@@ -30,8 +30,8 @@ enum RuleColumn : int
 };
 static_assert(rule_cols <= max_named_columns);
 
-using RuleTable = NamedTable;
-using RuleRow = NamedRow;
+using RuleTable = KeyedTable;
+using RuleRow = KeyedRow;
 
 void rule_table_open(RuleTable *rules, LOCKMODE mode);
 void rule_table_close(RuleTable *rules);
@@ -39,7 +39,7 @@ void rule_table_close(RuleTable *rules);
 /* The timer that is the rule's occurrence. */
 TimerName occurrence_name(const TimerName *rule);
 
-/* Like named_row_lock, and notes a wakeup for the rule's occurrence. */
+/* Like keyed_row_lock, and notes a wakeup for the rule's occurrence. */
 TimerLock rule_lock(RuleTable *rules, const TimerName *name, RuleRow *row, RowWait wait);
 
 /* Delete a queue's rules and their occurrences, waiting for locks. Returns the number of rules. */

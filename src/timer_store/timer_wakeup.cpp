@@ -17,7 +17,7 @@ namespace
 {
 
 /* A database's slot. Free while database is 0. */
-struct Slot
+struct WakeupSlot
 {
 	std::atomic<uint32> database;
 	std::atomic<int32> process; /* its number, -1: none */
@@ -28,7 +28,7 @@ static_assert(std::atomic<int64>::is_always_lock_free);
 
 constexpr int slot_count = 64;
 
-constinit Slot *slots = nullptr;
+constinit WakeupSlot *slots = nullptr;
 constinit int own_slot = -1; /* where this database's slot was last found */
 constinit bool attending = false;
 
@@ -47,9 +47,9 @@ constinit int noted_count = 0;
 void
 lay_out(void *memory)
 {
-	Slot *slot = (Slot *) CACHELINEALIGN(memory);
+	WakeupSlot *slot = (WakeupSlot *) CACHELINEALIGN(memory);
 
-	memset((void *) slot, 0, sizeof(Slot) * slot_count);
+	memset((void *) slot, 0, sizeof(WakeupSlot) * slot_count);
 	for (int i = 0; i < slot_count; i++)
 	{
 		slot[i].process.store(-1, std::memory_order_relaxed);
@@ -60,10 +60,10 @@ lay_out(void *memory)
 void
 attach(void *memory)
 {
-	slots = (Slot *) CACHELINEALIGN(memory);
+	slots = (WakeupSlot *) CACHELINEALIGN(memory);
 }
 
-Slot *
+WakeupSlot *
 slot_of_database()
 {
 	if (slots == nullptr)
@@ -92,7 +92,7 @@ lower(std::atomic<int64> *time, int64 to)
 void
 tell(TimestampTz at)
 {
-	Slot *slot = slot_of_database();
+	WakeupSlot *slot = slot_of_database();
 	int32 process;
 
 	if (slot == nullptr)
@@ -145,7 +145,7 @@ sub_aborted(SubTransactionId self)
 void
 leave(int code, Datum arg)
 {
-	Slot *slot = &slots[DatumGetInt32(arg)];
+	WakeupSlot *slot = &slots[DatumGetInt32(arg)];
 
 	slot->process.store(-1, std::memory_order_release);
 	slot->told.store(DT_NOEND, std::memory_order_relaxed);
@@ -159,7 +159,7 @@ const TransactionParticipant timer_wakeup_participant = {nullptr, nullptr, ended
 void
 timer_wakeup_init()
 {
-	static constinit SharedPart part = {"queen timers", sizeof(Slot) * slot_count + PG_CACHE_LINE_SIZE, lay_out,
+	static constinit SharedPart part = {"queen timers", sizeof(WakeupSlot) * slot_count + PG_CACHE_LINE_SIZE, lay_out,
 										attach};
 
 	shared_memory_join(&part);

@@ -21,7 +21,7 @@ namespace
 /* About 500 kB. */
 constexpr int slot_count = 512;
 
-struct Memory
+struct TimerCountsShared
 {
 	LWLockPadded lock;
 	uint64 clock;
@@ -29,12 +29,12 @@ struct Memory
 	core::TimerCounts slots[slot_count];
 };
 
-constinit Memory *shared = nullptr;
+constinit TimerCountsShared *shared = nullptr;
 
 /* The outcome of some timers of one queue. A list in the transaction's memory, newest first. */
-struct Note
+struct TimerEndNote
 {
-	Note *next;
+	TimerEndNote *next;
 	SubTransactionId sub; /* in which it was noted; not updated when a savepoint is released */
 	core::TimerQueue queue;
 	TimerEnd end;
@@ -42,7 +42,7 @@ struct Note
 	TimestampTz due[FLEXIBLE_ARRAY_MEMBER];
 };
 
-constinit Note *notes = nullptr;
+constinit TimerEndNote *notes = nullptr;
 
 core::TimerCountsTable
 table()
@@ -53,8 +53,8 @@ table()
 void
 lay_out(void *memory)
 {
-	memset(memory, 0, sizeof(Memory));
-	LWLockInitialize(&((Memory *) memory)->lock.lock, LWLockNewTrancheId("queen_timer_counts"));
+	memset(memory, 0, sizeof(TimerCountsShared));
+	LWLockInitialize(&((TimerCountsShared *) memory)->lock.lock, LWLockNewTrancheId("queen_timer_counts"));
 }
 
 void
@@ -66,7 +66,7 @@ forget_database(Oid database)
 }
 
 void
-write(const Note *note, TimestampTz now)
+write(const TimerEndNote *note, TimestampTz now)
 {
 	core::TimerCounts *counts = core::timer_counts_of(table(), note->queue);
 
@@ -99,7 +99,7 @@ write(const Note *note, TimestampTz now)
 void
 ended(bool committed)
 {
-	const Note *note = notes;
+	const TimerEndNote *note = notes;
 
 	notes = nullptr;
 	if (note == nullptr || !committed)
@@ -142,7 +142,7 @@ const TransactionParticipant timer_counts_participant = {.ended = ended, .sub_ab
 void
 timer_counts_init()
 {
-	static constinit SharedPart part = {"queen timer counts", sizeof(Memory), lay_out, attach_to<shared>,
+	static constinit SharedPart part = {"queen timer counts", sizeof(TimerCountsShared), lay_out, attach_to<shared>,
 										forget_database};
 
 	shared_memory_join(&part);
@@ -157,16 +157,16 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 		return;
 	for (int first = 0; first < count; first = last)
 	{
-		Note *note;
+		TimerEndNote *note;
 
 		last = first + 1;
 		while (last < count && same_queue(timers[first], timers[last]))
 			last++;
 		if (timers[first].queue.size > (int) core::max_queue_name)
 			continue;
-		note = (Note *) MemoryContextAlloc(TopTransactionContext,
-										   offsetof(Note, due) + sizeof(TimestampTz) * (Size) (last - first));
-		note->queue = {MyDatabaseId, own_tables()};
+		note = (TimerEndNote *) MemoryContextAlloc(
+			TopTransactionContext, offsetof(TimerEndNote, due) + sizeof(TimestampTz) * (Size) (last - first));
+		note->queue = {MyDatabaseId, own_install_id()};
 		note->queue.tenant = uuid_from_datum(UUIDPGetDatum(&timers[first].tenant));
 		note->queue.size = (uint8) timers[first].queue.size;
 		memcpy(note->queue.name, timers[first].queue.data, (Size) timers[first].queue.size);
@@ -189,19 +189,19 @@ queen_stat_timers(PG_FUNCTION_ARGS)
 {
 	core::TimerCounts *copy;
 	int64 evicted;
-	Oid tables;
+	Oid install_id;
 
 	InitMaterializedSRF(fcinfo, 0);
 	if (shared == nullptr)
 		return (Datum) 0;
-	tables = own_tables();
+	install_id = own_install_id();
 	copy = (core::TimerCounts *) palloc(sizeof(shared->slots));
 	LWLockAcquire(&shared->lock.lock, LW_SHARED);
 	memcpy(copy, shared->slots, sizeof(shared->slots));
 	evicted = (int64) shared->evicted;
 	LWLockRelease(&shared->lock.lock);
 	for (const core::TimerCounts &counts : std::span(copy, slot_count))
-		if (counts.queue.database == MyDatabaseId && counts.queue.tables == tables)
+		if (counts.queue.database == MyDatabaseId && counts.queue.install_id == install_id)
 			put_row(fcinfo,
 					{datum_cell(uuid_to_datum(counts.queue.tenant)), Name{counts.queue.name, counts.queue.size},
 					 count_cell(counts.fired), count_cell(counts.failed), count_cell(counts.dead),

@@ -4,10 +4,10 @@
  * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction; README.md describes the waits.
  * Runs in backends, list_crons also on a standby.
  */
-#include "queue/quotas.h"
-#include "queue/queues.h"
-#include "message/headers.h"
 #include "log/push/push_message.h"
+#include "message/headers.h"
+#include "queue/queues.h"
+#include "queue/quotas.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
@@ -25,7 +25,7 @@ namespace
 constexpr int64 max_rows = 100000;
 
 /* A rule and its occurrence. */
-struct Pair
+struct CronRows
 {
 	RuleTable rules;
 	TimerTable timers;
@@ -37,7 +37,7 @@ struct Pair
 };
 
 void
-pair_open(Pair *pair, const TimerName *name)
+pair_open(CronRows *pair, const TimerName *name)
 {
 	timer_table_open(&pair->timers, RowExclusiveLock);
 	rule_table_open(&pair->rules, RowExclusiveLock);
@@ -46,7 +46,7 @@ pair_open(Pair *pair, const TimerName *name)
 }
 
 void
-pair_close(Pair *pair)
+pair_close(CronRows *pair)
 {
 	rule_table_close(&pair->rules);
 	timer_table_close(&pair->timers);
@@ -54,7 +54,7 @@ pair_close(Pair *pair)
 
 /* Lock both rows. Returns held if a fire has either of them, otherwise the result for the rule. */
 TimerLock
-pair_lock(Pair *pair)
+pair_lock(CronRows *pair)
 {
 	const TimerLock rule = rule_lock(&pair->rules, &pair->name, &pair->rule, RowWait::users);
 	TimerLock timer;
@@ -88,13 +88,13 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	Name partition;
 	Name timezone;
 
-	named_row_begin(name, row);
+	keyed_row_begin(name, row);
 	if (PG_ARGISNULL(2))
 		raise_null_argument("cron");
 	if (PG_ARGISNULL(3))
 		raise_null_argument("message");
 	timezone = name_argument(fcinfo, 4, "timezone");
-	named_row_put(row, rule_col_misfire, PointerGetDatum(misfire_argument(fcinfo, 5)));
+	keyed_row_put(row, rule_col_misfire, PointerGetDatum(misfire_argument(fcinfo, 5)));
 	partition = name_argument(fcinfo, 6, "partition");
 	headers = headers_with_key_argument(headers_argument(fcinfo, 7), fcinfo, 8);
 	if (has_argument(fcinfo, 8))
@@ -106,16 +106,16 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 		queue_check_kind(&queue, QueueKind::work, "Leave out key, which is for work queues.");
 	}
 	recurrence_arguments(PG_GETARG_TEXT_PP(2), timezone, now, recurrence);
-	named_row_put(row, rule_col_cron, PG_GETARG_DATUM(2));
+	keyed_row_put(row, rule_col_cron, PG_GETARG_DATUM(2));
 	/* as the server's data spells it */
-	named_row_put(row, rule_col_timezone, CStringGetTextDatum(pg_get_timezone_name(recurrence->zone)));
-	named_row_put(row, rule_col_partition, name_datum(partition));
-	named_row_put(row, rule_col_message, JsonbPGetDatum(PG_GETARG_JSONB_P(3)));
+	keyed_row_put(row, rule_col_timezone, CStringGetTextDatum(pg_get_timezone_name(recurrence->zone)));
+	keyed_row_put(row, rule_col_partition, name_datum(partition));
+	keyed_row_put(row, rule_col_message, JsonbPGetDatum(PG_GETARG_JSONB_P(3)));
 	if (headers != nullptr)
-		named_row_put(row, rule_col_headers, JsonbPGetDatum(headers));
-	named_row_put(row, rule_col_anchor_at, TimestampTzGetDatum(now));
-	named_row_put(row, rule_col_created_at, TimestampTzGetDatum(now));
-	named_row_put(row, rule_col_updated_at, TimestampTzGetDatum(now));
+		keyed_row_put(row, rule_col_headers, JsonbPGetDatum(headers));
+	keyed_row_put(row, rule_col_anchor_at, TimestampTzGetDatum(now));
+	keyed_row_put(row, rule_col_created_at, TimestampTzGetDatum(now));
+	keyed_row_put(row, rule_col_updated_at, TimestampTzGetDatum(now));
 }
 
 /* The message must fit with its future headers, whose times may be a few digits longer. */
@@ -124,8 +124,8 @@ check_size(const RuleRow *row, TimestampTz next)
 {
 	constexpr Size digits = 16;
 
-	push_check_size(VARSIZE_ANY_EXHDR(DatumGetJsonbP(row->values[rule_col_message])) + digits,
-					occurrence_headers(row, next, next));
+	message_check_size(VARSIZE_ANY_EXHDR(DatumGetJsonbP(row->values[rule_col_message])) + digits,
+					   occurrence_headers(row, next, next));
 }
 
 /*
@@ -150,20 +150,20 @@ keep_phase(const RuleRow *old, RuleRow *row, const Recurrence *recurrence, Times
 
 /* Insert or update the rule and its occurrence. Returns false after a concurrent insert. */
 bool
-pair_write(Pair *pair, RuleRow *row, bool exists, TimestampTz next)
+pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 {
 	TimerRow timer;
 
-	named_row_put(row, rule_col_next_at, TimestampTzGetDatum(next));
+	keyed_row_put(row, rule_col_next_at, TimestampTzGetDatum(next));
 	if (exists)
 	{
 		row->tid = pair->rule.tid;
 		row->values[rule_col_created_at] = pair->rule.values[rule_col_created_at];
 		row->values[rule_col_last_at] = pair->rule.values[rule_col_last_at];
 		row->nulls[rule_col_last_at] = pair->rule.nulls[rule_col_last_at];
-		named_row_update(&pair->rules, row);
+		keyed_row_update(&pair->rules, row);
 	}
-	else if (!named_row_insert(&pair->rules, row))
+	else if (!keyed_row_insert(&pair->rules, row))
 		return false;
 	occurrence_fill(row, next, &timer);
 	if (!pair->has_timer)
@@ -174,7 +174,7 @@ pair_write(Pair *pair, RuleRow *row, bool exists, TimestampTz next)
 }
 
 TimerVerdict
-schedule(Pair *pair, RuleRow *row, const Recurrence *recurrence, TimestampTz first, TimestampTz *next)
+schedule(CronRows *pair, RuleRow *row, const Recurrence *recurrence, TimestampTz first, TimestampTz *next)
 {
 	const RuleRow fresh = *row;
 
@@ -226,7 +226,7 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 	TimerVerdict verdict;
 	TimerName name;
 	RuleRow row;
-	Pair pair;
+	CronRows pair;
 
 	guard_write("queen.schedule_cron()");
 	name = timer_name_arguments(fcinfo, Right::producer);
@@ -251,7 +251,7 @@ queen_unschedule_cron(PG_FUNCTION_ARGS)
 {
 	TimerLock lock;
 	TimerName name;
-	Pair pair;
+	CronRows pair;
 
 	guard_write("queen.unschedule_cron()");
 	name = timer_name_arguments(fcinfo, Right::producer);
@@ -288,16 +288,16 @@ queen_list_crons(PG_FUNCTION_ARGS)
 	while (left > 0 && index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName name = {setting_tenant(), queue, named_row_key(scan.slot)};
+		const TimerName name = {setting_tenant(), queue, keyed_row_key(scan.slot)};
 		const TimerName occurrence = occurrence_name(&name);
 		RuleRow rule;
 		TimerRow timer;
 
 		if (after.data == nullptr || name_order(name.key, after) != 0)
 		{
-			named_row_copy(&rules, scan.slot, &rule);
-			if (!named_row_find(&timers, &occurrence, snapshot, &timer))
-				named_row_begin(&occurrence, &timer);
+			keyed_row_copy(&rules, scan.slot, &rule);
+			if (!keyed_row_find(&timers, &occurrence, snapshot, &timer))
+				keyed_row_begin(&occurrence, &timer);
 			put_rule(fcinfo, &rule, &timer);
 			left--;
 		}
@@ -324,7 +324,7 @@ queen_verify_mend_rule(PG_FUNCTION_ARGS)
 	bool repaired = false;
 	TimerName name;
 	TimerLock lock;
-	Pair pair;
+	CronRows pair;
 
 	guard_write("queen.verify(repair => true)");
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1) || PG_ARGISNULL(2))

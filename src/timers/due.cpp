@@ -5,7 +5,7 @@
  */
 #include "timers/due.h"
 
-#include "hotlist/pool.h"
+#include "server/clock.h"
 #include "server/containers.h"
 #include "timers/locked_queues.h"
 #include "timers/timers.h"
@@ -28,16 +28,16 @@ constexpr TimerMark bottom = {DT_NOBEGIN, {}};
 
 struct QueueMark
 {
-	QueueKey key;
+	TimerQueueKey key;
 	TimerMark mark = bottom;
 };
 
 /* Where a tenant's next turn begins. */
-struct Turn
+struct TenantTurn
 {
 	pg_uuid_t tenant;
-	QueueKey after; /* an empty name: at its first queue */
-	int wraps;		/* how often its last queue was passed since one of them had something due */
+	TimerQueueKey after; /* an empty name: at its first queue */
+	int wraps;			 /* how often its last queue was passed since one of them had something due */
 };
 
 /* What this process knows of one incarnation of the table. */
@@ -49,9 +49,9 @@ struct Known
 	bool backlog;			/* more than a batch was due, so queues take turns */
 	bool was_full;			/* in a backlog: the last turns filled their batch */
 	TimestampTz next;		/* in a backlog: the earliest future time that turns have seen */
-	LocalHash<QueueMark, QueueKey> queues;
+	LocalHash<QueueMark, TimerQueueKey> queues;
 	TimestampTz furthest; /* no queue's mark is later */
-	LocalHash<Turn, pg_uuid_t> turns;
+	LocalHash<TenantTurn, pg_uuid_t> turns;
 	pg_uuid_t tenant; /* had the last turn, if in_round */
 	bool in_round;
 	int busy;		 /* tenants of this round that had something due, or may have */
@@ -75,7 +75,7 @@ mark_of(TupleTableSlot *slot)
 }
 
 /* Scans (…, visible_at, message_id) after a mark: first the rest of the mark's instant, then later times. */
-struct MarkedScan
+struct DueScan
 {
 	IndexScan scan;
 	int prefix; /* keys before the time */
@@ -84,7 +84,7 @@ struct MarkedScan
 };
 
 void
-start_later(MarkedScan *marked)
+start_later(DueScan *marked)
 {
 	marked->in_instant = false;
 	marked->scan.nkeys = marked->prefix;
@@ -95,7 +95,7 @@ start_later(MarkedScan *marked)
 
 /* The scan is open and has its prefix's keys. */
 void
-marked_scan_start(MarkedScan *marked, const TimerMark *mark)
+marked_scan_start(DueScan *marked, const TimerMark *mark)
 {
 	marked->prefix = marked->scan.nkeys;
 	marked->mark = *mark;
@@ -111,7 +111,7 @@ marked_scan_start(MarkedScan *marked, const TimerMark *mark)
 }
 
 bool
-marked_scan_next(MarkedScan *marked)
+marked_scan_next(DueScan *marked)
 {
 	if (index_scan_next(&marked->scan))
 		return true;
@@ -166,12 +166,12 @@ add(Collector *collector, TupleTableSlot *slot, const TimerMark *mark)
 	DueTimer *timer = &collector->batch->timers[collector->batch->count];
 	const Size size = size_of(slot);
 	bool isnull;
-	Hold held;
+	QueueHold held;
 
 	timer->tenant = *DatumGetUUIDP(slot_datum(slot, timer_col_tenant));
 	timer->queue = copy_name(slot, timer_col_queue);
-	held = hold_of(&timer->tenant, timer->queue, mark->at);
-	if (held == Hold::held)
+	held = locked_queue_state(&timer->tenant, timer->queue, mark->at);
+	if (held == QueueHold::held)
 		return false;
 	collector->batch->count++;
 	timer->tid = slot->tts_tid;
@@ -180,7 +180,7 @@ add(Collector *collector, TupleTableSlot *slot, const TimerMark *mark)
 	timer->deliver_at = slot_int8(slot, timer_col_deliver_at);
 	timer->mark = *mark;
 	(void) slot_getattr(slot, timer_col_retry_at + 1, &isnull);
-	timer->rank = held == Hold::trying ? DueRank::trying : isnull ? DueRank::fresh : DueRank::postponed;
+	timer->rank = held == QueueHold::trying ? DueRank::trying : isnull ? DueRank::fresh : DueRank::postponed;
 	timer->priority = DatumGetInt16(slot_getattr(slot, timer_col_priority + 1, &isnull));
 	if (isnull)
 		timer->priority = 0;
@@ -254,7 +254,7 @@ collect_oldest(Collector *collector)
 	TimerMark low = known.low;
 	bool any = false;
 	int skipped = 0;
-	MarkedScan marked = {};
+	DueScan marked = {};
 
 	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_time, collector->snapshot);
 	marked_scan_start(&marked, &known.low);
@@ -311,7 +311,7 @@ next_tenant(IndexScan *scan)
  * drained under an old snapshot may begin with a hundred thousand dead entries.
  */
 bool
-next_queue(IndexScan *scan, const QueueKey *after, QueueKey *found)
+next_queue(IndexScan *scan, const TimerQueueKey *after, TimerQueueKey *found)
 {
 	const text *name = cstring_to_text(after->name);
 
@@ -329,10 +329,10 @@ next_queue(IndexScan *scan, const QueueKey *after, QueueKey *found)
 
 /* Collect up to quota due timers of a queue. Returns their number. */
 int
-collect_of_queue(Collector *collector, const QueueKey *key, int quota)
+collect_of_queue(Collector *collector, const TimerQueueKey *key, int quota)
 {
 	QueueMark *entry = known.queues.enter(*key);
-	MarkedScan marked = {};
+	DueScan marked = {};
 	int count = 0;
 
 	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_queue, collector->snapshot);
@@ -370,15 +370,15 @@ forget_queues()
  * timer of each. Returns true once all its queues have been visited, possibly over several turns.
  */
 bool
-collect_first(Collector *collector, IndexScan *scan, QueueKey *queues, int *count)
+collect_first(Collector *collector, IndexScan *scan, TimerQueueKey *queues, int *count)
 {
-	Turn *turn = known.turns.enter(known.tenant);
-	QueueKey first = {};
+	TenantTurn *turn = known.turns.enter(known.tenant);
+	TimerQueueKey first = {};
 
 	turn->after.tenant = known.tenant;
 	while (collector->looks > 0 && !is_full(collector))
 	{
-		QueueKey found;
+		TimerQueueKey found;
 
 		CHECK_FOR_INTERRUPTS();
 		if (!next_queue(scan, &turn->after, &found))
@@ -409,7 +409,7 @@ collect_first(Collector *collector, IndexScan *scan, QueueKey *queues, int *coun
  * space for max_looks keys.
  */
 bool
-collect_of_tenant(Collector *collector, IndexScan *scan, QueueKey *queues)
+collect_of_tenant(Collector *collector, IndexScan *scan, TimerQueueKey *queues)
 {
 	int count = 0;
 
@@ -433,7 +433,7 @@ collect_of_tenant(Collector *collector, IndexScan *scan, QueueKey *queues)
 bool
 collect_by_turns(Collector *collector)
 {
-	QueueKey *queues = (QueueKey *) palloc(sizeof(QueueKey) * (Size) max_looks);
+	TimerQueueKey *queues = (TimerQueueKey *) palloc(sizeof(TimerQueueKey) * (Size) max_looks);
 	const int rows = collector->rows;
 	bool done = false;
 	IndexScan scan;
@@ -470,7 +470,7 @@ reset_known(Oid table)
 	known.queues.destroy();
 	known.turns.destroy();
 	if (known.table != table)
-		holds_forget();
+		locked_queues_forget();
 	known = {};
 	known.queues.create("queen timer queues", TopMemoryContext);
 	known.turns.create("queen timer turns", TopMemoryContext);
@@ -538,12 +538,12 @@ void
 due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Size bytes, DueBatch *batch)
 {
 	Collector collector = {batch, timers, snapshot, now, Min(rows, max_batch_rows), bytes, max_looks};
-	const core::Micros began = hotlist_now();
+	const core::Micros began = monotonic_now();
 	bool turns;
 
 	if (known.table != RelationGetRelid(timers->table) || known.in_doubt)
 		reset_known(RelationGetRelid(timers->table));
-	holds_begin(began, due_lower);
+	locked_queues_begin(began, due_lower);
 	known.taking = true;
 	*batch = {};
 	batch->next = DT_NOEND;
@@ -565,7 +565,7 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 		{
 			known.next = DT_NOEND;
 			known.in_round = false;
-			known.turns.each([](const Turn *turn) { known.turns.remove(turn->tenant); });
+			known.turns.each([](const TenantTurn *turn) { known.turns.remove(turn->tenant); });
 			turns = true;
 		}
 		else
@@ -587,7 +587,7 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 	batch->complete &= !known.backlog;
 	if (began >= known.bottom_at)
 	{
-		const core::Micros ended = hotlist_now();
+		const core::Micros ended = monotonic_now();
 
 		known.bottom_at = ended + Max(bottom_interval, (ended - began) * bottom_share);
 	}

@@ -4,9 +4,9 @@
 #ifndef QUEEN_TIMERS_DUE_H
 #define QUEEN_TIMERS_DUE_H
 
-#include "timer_store/timer_rows.h"
 #include "server/pg.h"
 #include "server/xact.h"
+#include "timer_store/timer_rows.h"
 
 namespace queen
 {
@@ -23,7 +23,7 @@ enum class DueRank
 {
 	fresh,
 	postponed, /* it failed before, or another one for its destination did */
-	trying,	   /* its queue was held: holds.h */
+	trying,	   /* its queue was held: locked_queues.h */
 };
 
 /* A timer that is due. Everything it points to is in the memory context in which it was collected. */

@@ -146,7 +146,7 @@ timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
 		return false;
 	attempts = DatumGetInt32(row.values[timer_col_attempts]) + permanent;
 	row.values[timer_col_attempts] = Int32GetDatum(attempts);
-	named_row_put(&row, timer_col_last_error, CStringGetTextDatum(psprintf("%s: %s", sqlstate, error->message)));
+	keyed_row_put(&row, timer_col_last_error, CStringGetTextDatum(psprintf("%s: %s", sqlstate, error->message)));
 	if (attempts >= max_attempts && bury(timers, timer, &row))
 		return true;
 	if (attempts == max_attempts && permanent)
@@ -156,7 +156,7 @@ timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
 						  errhint("It will be tried again. queen.schedule_cron() replaces the rule.")));
 	if (permanent)
 		delay = Min(first_delay << Min(attempts - 1, 6), max_delay);
-	named_row_put(&row, timer_col_retry_at, TimestampTzGetDatum(now + delay));
+	keyed_row_put(&row, timer_col_retry_at, TimestampTzGetDatum(now + delay));
 	timer_update(timers, &row);
 	return false;
 }

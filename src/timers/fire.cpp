@@ -7,16 +7,16 @@
 #include "timers/fire.h"
 
 #include "hotlist/gates.h"
-#include "hotlist/pool.h"
-#include "queue/queues.h"
-#include "timer_store/timer_wakeup.h"
 #include "log/push/flush.h"
 #include "log/push/push_buffer.h"
+#include "queue/queues.h"
+#include "server/clock.h"
 #include "server/containers.h"
 #include "server/guards.h"
 #include "server/loading.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "timer_store/timer_wakeup.h"
 #include "timers/counts.h"
 #include "timers/due.h"
 #include "timers/failures.h"
@@ -58,7 +58,7 @@ struct Firing
 /* The state of one attempt to deliver. */
 struct Delivery
 {
-	Oid tables;				  /* from lock_for_push */
+	Oid install_id;			  /* from lock_for_push */
 	MemoryContext context;	  /* outlives the attempt */
 	const DueTimer *queue_of; /* a timer of the current queue, or null */
 	QueueKind kind;			  /* of that queue */
@@ -179,7 +179,7 @@ push_timer(Delivery *delivery, const DueTimer *timer, const TimerMessage *messag
 		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("queue \"%s\" is a log queue", timer->queue.data),
 						errdetail("The timer has a priority, so it was meant for a work queue.")));
 	plain = PG_DETOAST_DATUM_PACKED(message->content);
-	push_buffer_add(push_buffer_partition(delivery->tables, &timer->tenant, timer->queue, timer->partition),
+	push_buffer_add(push_buffer_partition(delivery->install_id, &timer->tenant, timer->queue, timer->partition),
 					&message->id, message->raw, message->headers, VARDATA_ANY(plain), VARSIZE_ANY_EXHDR(plain),
 					nullptr);
 	return VARSIZE_ANY_EXHDR(plain);
@@ -316,12 +316,12 @@ void
 hold_part(TimerSpan part, const ErrorData *error)
 {
 	part.each_run(same_queue, [&](TimerSpan run) {
-		const QueueKey key = queue_key(&run.timers->tenant, run.timers->queue);
+		const TimerQueueKey key = queue_key(&run.timers->tenant, run.timers->queue);
 		TimestampTz earliest = DT_NOEND;
 
 		for (const DueTimer &timer : run)
 			earliest = Min(earliest, timer.mark.at);
-		if (hold(&key, earliest, error != nullptr, hotlist_now()) && error != nullptr)
+		if (locked_queue_hold(&key, earliest, error != nullptr, monotonic_now()) && error != nullptr)
 			ereport(LOG, (errmsg("queen: timers of queue \"%s\" are waiting for a lock", key.name),
 						  errdetail("%s: %s", unpack_sql_state(error->sqlerrcode), error->message)));
 	});
@@ -331,7 +331,7 @@ hold_part(TimerSpan part, const ErrorData *error)
 void
 fire_part(Firing *firing, TimerSpan part, int wait)
 {
-	const core::Micros began = hotlist_now();
+	const core::Micros began = monotonic_now();
 	ErrorData *error;
 	Failure failure;
 	int split = 0;
@@ -350,7 +350,7 @@ fire_part(Firing *firing, TimerSpan part, int wait)
 	{
 		const bool one_queue = same_queue(part.begin(), part.end() - 1);
 
-		firing->lost += hotlist_now() - began;
+		firing->lost += monotonic_now() - began;
 		if (!one_queue && firing->lost < max_lost)
 			split = split_point(part, same_queue);
 		else
@@ -381,11 +381,11 @@ try_queue(Firing *firing, TimerSpan part)
 	const TimerSpan rest = {first + 1, part.count - 1};
 
 	fire_part(firing, {first, 1}, later_wait);
-	if (rest.count > 0 && hold_of(&first->tenant, first->queue, first->mark.at) != Hold::held)
+	if (rest.count > 0 && locked_queue_state(&first->tenant, first->queue, first->mark.at) != QueueHold::held)
 		fire_part(firing, rest, later_wait);
 	/* if it is held again, the hold must remember the earliest of these */
 	for (const DueTimer &timer : rest)
-		(void) hold_of(&timer.tenant, timer.queue, timer.mark.at);
+		(void) locked_queue_state(&timer.tenant, timer.queue, timer.mark.at);
 }
 
 void
@@ -477,7 +477,7 @@ create_queues(Firing *firing, TimestampTz overdue)
 	queue_table_open(&queues, AccessShareLock);
 	for (int i = 0; i < count; i++)
 	{
-		const core::Micros began = hotlist_now();
+		const core::Micros began = monotonic_now();
 		DueTimer *timer = wanted[i];
 		const ErrorData *error;
 
@@ -496,7 +496,7 @@ create_queues(Firing *firing, TimestampTz overdue)
 		else
 		{
 			if (failure_of(error->sqlerrcode) == Failure::conflict)
-				firing->lost += hotlist_now() - began;
+				firing->lost += monotonic_now() - began;
 			missing.append({*timer, error});
 		}
 	}
@@ -574,9 +574,9 @@ fire_step(int64 most, FireStep *step)
 		}
 	}
 	/* last, because this step may have found a queue locked */
-	retry_at = holds_next();
+	retry_at = locked_queues_next();
 	if (retry_at != core::never)
-		step->next = Min(step->next, GetCurrentTimestamp() + (retry_at - hotlist_now()));
+		step->next = Min(step->next, GetCurrentTimestamp() + (retry_at - monotonic_now()));
 	UnregisterSnapshot(firing.snapshot);
 	timer_table_close(&firing.timers);
 }
@@ -602,7 +602,7 @@ queen_fire_timers(PG_FUNCTION_ARGS)
 				(errmsg("a session is loading rows into queen's tables; no timers are delivered until it ends")));
 		return Int64GetDatum(0);
 	}
-	holds_forget();
+	locked_queues_forget();
 	due_from_bottom();
 	caller = MemoryContextSwitchTo(per_step);
 	do

@@ -61,7 +61,7 @@ queen_peek_timer(PG_FUNCTION_ARGS)
 
 	InitMaterializedSRF(fcinfo, 0);
 	each_timer(name.queue, name.key, [&](TupleTableSlot *slot) {
-		if (name_order(named_row_key(slot), name.key) == 0)
+		if (name_order(keyed_row_key(slot), name.key) == 0)
 			put_timer(fcinfo, slot);
 		return false;
 	});
@@ -79,7 +79,7 @@ queen_list_timers(PG_FUNCTION_ARGS)
 
 	InitMaterializedSRF(fcinfo, 0);
 	each_timer(queue, after, [&](TupleTableSlot *slot) {
-		if (has_after && name_order(named_row_key(slot), after) == 0)
+		if (has_after && name_order(keyed_row_key(slot), after) == 0)
 			return true;
 		put_timer(fcinfo, slot);
 		return --left > 0;
@@ -96,7 +96,7 @@ queen_count_timers(PG_FUNCTION_ARGS)
 	int64 count = 0;
 
 	each_timer(queue, prefix, [&](TupleTableSlot *slot) {
-		const bool matches = PG_ARGISNULL(1) || key_starts_with(named_row_key(slot), prefix);
+		const bool matches = PG_ARGISNULL(1) || key_starts_with(keyed_row_key(slot), prefix);
 
 		count += matches;
 		return matches;

@@ -1,5 +1,5 @@
 /*
- * locked_queues.cpp: queues that another transaction keeps locked. See holds.h.
+ * locked_queues.cpp: queues that another transaction keeps locked. See locked_queues.h.
  *
  * Raises for memory only. Takes no locks. Its state is local to the process. Runs in the pulse and in fire_timers().
  */
@@ -23,14 +23,14 @@ constexpr long max_holds = 10000;
 
 struct HeldQueue
 {
-	QueueKey key;
+	TimerQueueKey key;
 	core::Micros until;
 	TimestampTz earliest = DT_NOEND; /* visible_at of the skipped timers */
 	int doublings;
 	bool trying;
 };
 
-constinit LocalHash<HeldQueue, QueueKey> holds = {};
+constinit LocalHash<HeldQueue, TimerQueueKey> holds = {};
 
 int64
 hold_count()
@@ -53,10 +53,10 @@ next_to_try()
 
 } // namespace
 
-QueueKey
+TimerQueueKey
 queue_key(const pg_uuid_t *tenant, Name queue)
 {
-	QueueKey key = {};
+	TimerQueueKey key = {};
 
 	key.tenant = *tenant;
 	memcpy(key.name, queue.data, (Size) Min(queue.size, max_name_bytes));
@@ -64,13 +64,13 @@ queue_key(const pg_uuid_t *tenant, Name queue)
 }
 
 void
-holds_forget()
+locked_queues_forget()
 {
 	holds.destroy();
 }
 
 void
-holds_begin(core::Micros now, void (*due)(TimestampTz earliest))
+locked_queues_begin(core::Micros now, void (*due)(TimestampTz earliest))
 {
 	if (hold_count() == 0)
 		return;
@@ -90,28 +90,28 @@ holds_begin(core::Micros now, void (*due)(TimestampTz earliest))
 }
 
 core::Micros
-holds_next()
+locked_queues_next()
 {
 	const HeldQueue *next = hold_count() > 0 ? next_to_try() : nullptr;
 
 	return next == nullptr ? core::never : next->until;
 }
 
-Hold
-hold_of(const pg_uuid_t *tenant, Name queue, TimestampTz at)
+QueueHold
+locked_queue_state(const pg_uuid_t *tenant, Name queue, TimestampTz at)
 {
 	HeldQueue *found = hold_count() > 0 ? holds.find(queue_key(tenant, queue)) : nullptr;
 
 	if (found == nullptr)
-		return Hold::none;
+		return QueueHold::none;
 	if (found->trying)
-		return Hold::trying;
+		return QueueHold::trying;
 	found->earliest = Min(found->earliest, at);
-	return Hold::held;
+	return QueueHold::held;
 }
 
 bool
-hold(const QueueKey *queue, TimestampTz earliest, bool known, core::Micros now)
+locked_queue_hold(const TimerQueueKey *queue, TimestampTz earliest, bool known, core::Micros now)
 {
 	HeldQueue *held;
 	bool found;

@@ -14,41 +14,41 @@
 namespace queen
 {
 
-struct QueueKey
+struct TimerQueueKey
 {
 	pg_uuid_t tenant;
 	char name[max_name_bytes + 1]; /* padded with zeros */
 };
 
-enum class Hold
+enum class QueueHold
 {
 	none,
 	held,	/* skip it */
 	trying, /* it was held; this step tries it */
 };
 
-QueueKey queue_key(const pg_uuid_t *tenant, Name queue);
+TimerQueueKey queue_key(const pg_uuid_t *tenant, Name queue);
 
 /* Release all holds. */
-void holds_forget();
+void locked_queues_forget();
 
 /*
  * Begin a step: release the queues that were tried and not held again, and choose a few to try now. Calls due for each
  * of these with the earliest time that was skipped.
  */
-void holds_begin(core::Micros now, void (*due)(TimestampTz earliest));
+void locked_queues_begin(core::Micros now, void (*due)(TimestampTz earliest));
 
 /* When the next queue is to be tried, core::never if there is none. */
-core::Micros holds_next();
+core::Micros locked_queues_next();
 
 /* The state of a queue. at is the visible_at of one of its timers, and is remembered if the queue is held. */
-Hold hold_of(const pg_uuid_t *tenant, Name queue, TimestampTz at);
+QueueHold locked_queue_state(const pg_uuid_t *tenant, Name queue, TimestampTz at);
 
 /*
  * Hold a queue. earliest is the first visible_at among its undelivered timers. Unless it is known to be the locked one,
  * it is retried at once, by itself. Returns true if it is known to be locked and had no hold before.
  */
-bool hold(const QueueKey *queue, TimestampTz earliest, bool known, core::Micros now);
+bool locked_queue_hold(const TimerQueueKey *queue, TimestampTz earliest, bool known, core::Micros now);
 
 } // namespace queen
 

@@ -109,7 +109,8 @@ occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row)
 	const TimerName rule_name = {DatumGetUUIDP(rule->values[rule_col_tenant]),
 								 stored_name(rule->values[rule_col_queue]), stored_name(rule->values[rule_col_key])};
 	const TimerName name = occurrence_name(&rule_name);
-	const TimerMessage message = {push_mint_id(push_ms()), stored_name(rule->values[rule_col_partition]), at};
+	const TimerMessage message = {message_id_mint(message_id_time()), stored_name(rule->values[rule_col_partition]),
+								  at};
 
 	timer_row_fill(&name, &message, row);
 }
@@ -130,11 +131,11 @@ occurrence_renew(TimerTable *timers, Occurrence *occurrence, bool pushed)
 							errmsg("the next message of a cron rule of queue \"%s\" already exists",
 								   TextDatumGetCString(rule->values[rule_col_queue]))));
 	}
-	named_row_put(rule, rule_col_next_at, TimestampTzGetDatum(occurrence->next));
+	keyed_row_put(rule, rule_col_next_at, TimestampTzGetDatum(occurrence->next));
 	rule->nulls[rule_col_next_at] = occurrence->next == DT_NOEND;
 	if (pushed)
-		named_row_put(rule, rule_col_last_at, TimestampTzGetDatum(occurrence->at));
-	named_row_update(&occurrence->rules, rule);
+		keyed_row_put(rule, rule_col_last_at, TimestampTzGetDatum(occurrence->at));
+	keyed_row_update(&occurrence->rules, rule);
 }
 
 OccurrenceEnd

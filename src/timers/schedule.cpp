@@ -3,14 +3,14 @@
  *
  * Raises. Locks: the timers' rows, to the end of the transaction; see README.md for who waits. Runs in backends.
  */
-#include "queue/quotas.h"
-#include "message/headers.h"
-#include "timer_store/delayed.h"
 #include "log/push/push_message.h"
+#include "message/headers.h"
+#include "queue/quotas.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "timer_store/delayed.h"
 #include "timers/timers.h"
 #include "workqueue/keys.h"
 #include "workqueue/put.h"
@@ -156,9 +156,9 @@ queen_schedule(PG_FUNCTION_ARGS)
 	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log);
 	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 8)), fcinfo, 10);
 	mode = mode_argument(fcinfo, 9);
-	push_check_size(VARSIZE_ANY_EXHDR(PG_GETARG_JSONB_P(2)), message.headers);
+	message_check_size(VARSIZE_ANY_EXHDR(PG_GETARG_JSONB_P(2)), message.headers);
 	message.content = JsonbPGetDatum(PG_GETARG_JSONB_P(2));
-	message.id = push_mint_id(push_ms());
+	message.id = message_id_mint(message_id_time());
 	verdict = schedule(&name, &message, mode);
 	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));
 }
@@ -204,7 +204,7 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 	while (index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName found = {setting_tenant(), queue, named_row_key(scan.slot)};
+		const TimerName found = {setting_tenant(), queue, keyed_row_key(scan.slot)};
 		const bool matches = key_starts_with(found.key, prefix);
 		TimerRow row;
 

@@ -4,8 +4,8 @@
 #ifndef QUEEN_TIMERS_TIMERS_H
 #define QUEEN_TIMERS_TIMERS_H
 
-#include "timer_store/timer_rows.h"
 #include "server/rights.h"
+#include "timer_store/timer_rows.h"
 
 namespace queen
 {

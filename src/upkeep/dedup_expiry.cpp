@@ -4,8 +4,8 @@
  * Raises. Locks: the rows that are deleted, without waiting. Runs in backends and workers.
  */
 #include "log/catalog/partitions.h"
-#include "queue/queues.h"
 #include "log/push/dedup.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 #include "server/expired_rows.h"
 

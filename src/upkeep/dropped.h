@@ -5,8 +5,8 @@
 #define QUEEN_UPKEEP_DROPPED_H
 
 #include "log/catalog/partitions.h"
-#include "queue/queues.h"
 #include "log/segments/starts.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 #include "server/pg.h"
 

@@ -9,10 +9,10 @@
  */
 #include "hotlist/xact_notes.h"
 #include "log/catalog/push_feed.h"
-#include "timer_store/timer_wakeup.h"
 #include "log/segments/tail_cache.h"
 #include "server/loading.h"
 #include "server/relations.h"
+#include "timer_store/timer_wakeup.h"
 #include "workqueue/scan_marks.h"
 
 namespace queen
@@ -70,21 +70,21 @@ queen_loaded(PG_FUNCTION_ARGS)
 	}
 	if (is_on("messages"))
 	{
-		claim_note_all(own_tables());
+		scan_mark_note_all(own_install_id());
 		return (Datum) 0;
 	}
-	journal_owe_all(own_tables());
+	xact_notes_owe_all(own_install_id());
 	cursor_change_note();
 	if (is_on("log_groups") || is_on("log_cursors"))
 		return (Datum) 0;
-	if (RelationGetRelid(trigger->tg_relation) == own_tables())
+	if (RelationGetRelid(trigger->tg_relation) == own_install_id())
 	{
 		if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event))
 			check_encoding();
 		/* block appends until we end, so that no tail is cached that ignores these rows */
-		LockRelationOid(own_tables(), ShareRowExclusiveLock);
+		LockRelationOid(own_install_id(), ShareRowExclusiveLock);
 	}
-	TailCache::forget(MyDatabaseId, own_tables());
+	TailCache::forget(MyDatabaseId, own_install_id());
 	queues = open_table(Table::queues, AccessShareLock);
 	invalidate_names(queues);
 	table_close(queues, NoLock);

@@ -5,10 +5,10 @@
  */
 #include "upkeep/maintain.h"
 
-#include "message/dead_letters.h"
 #include "log/catalog/partition_walk.h"
-#include "queue/queues.h"
 #include "log/push/dedup.h"
+#include "message/dead_letters.h"
+#include "queue/queues.h"
 #include "server/guards.h"
 #include "server/loading.h"
 #include "upkeep/dropped.h"
@@ -168,7 +168,7 @@ maintain_step(MaintainPass *pass)
 			more = dedup_expire_step(&pass->block);
 			break;
 		case MaintainPhase::job_keys:
-			more = !tables_are_of_1_0() && job_keys_expire_step(&pass->block);
+			more = !tables_are_of_1_0() && work_dedup_expire_step(&pass->block);
 			break;
 		case MaintainPhase::rates:
 			more = !tables_are_of_1_0() && rate_rows_expire_step(&pass->block);

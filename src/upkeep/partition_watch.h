@@ -27,7 +27,7 @@ struct PartitionWatch
 	static constexpr int queues_per_partition = 16; /* passing so many queues costs as much as one partition */
 
 	MemoryContext context; /* the user's data may live here, too */
-	Oid tables;			   /* own_tables() when the watch was started */
+	Oid install_id;		   /* own_install_id() when the watch was started */
 	LocalHash<Entry> partitions;
 	uint64 feed_position;
 
@@ -53,9 +53,9 @@ struct PartitionWatch
 	void
 	ensure_started(SetUp set_up)
 	{
-		const Oid current = own_tables();
+		const Oid current = own_install_id();
 
-		if (tables == current)
+		if (install_id == current)
 			return;
 		forget();
 		context = AllocSetContextCreate(TopMemoryContext, "queen partition watch", ALLOCSET_DEFAULT_SIZES);
@@ -65,7 +65,7 @@ struct PartitionWatch
 		walk_needed = true;
 		set_up();
 		/* last, so that the next call starts over after an error */
-		tables = current;
+		install_id = current;
 	}
 
 	/*
@@ -84,7 +84,7 @@ struct PartitionWatch
 		/* bounded, by about as many changes as the feed holds */
 		for (int reads = 0; reads < 64 && push_feed_exists() && feed_position != push_feed_end(); reads++)
 		{
-			walk_needed |= !push_feed_read(tables, &feed_position, changes, lengthof(changes), &count);
+			walk_needed |= !push_feed_read(install_id, &feed_position, changes, lengthof(changes), &count);
 			for (const core::Change &change : std::span(changes, count))
 			{
 				if (change.partition_id == 0)

@@ -49,7 +49,7 @@ struct WatchedTenant
 	int64 round; /* of its last partition in the line */
 };
 
-struct Schedule
+struct RetentionSchedule
 {
 	LocalHash<WatchedQueue> queues;
 	LocalHash<WatchedTenant> tenants;
@@ -67,7 +67,7 @@ struct Schedule
 };
 
 constinit PartitionWatch<WatchedPartition> watch = {};
-constinit Schedule schedule = {};
+constinit RetentionSchedule schedule = {};
 
 /* The server's macro for this does not compile as C++. */
 WatchedPartition *
@@ -308,7 +308,7 @@ void
 retention_watch_state(RetentionWatchState *state)
 {
 	*state = {};
-	if (watch.tables != InvalidOid)
+	if (watch.install_id != InvalidOid)
 		*state = {hash_get_num_entries(watch.partitions.table), schedule.queued, watch.walk, watch.walking};
 }
 

@@ -8,8 +8,8 @@
 
 #include "hotlist/xact_notes.h"
 #include "log/catalog/partition_walk.h"
-#include "queue/queues.h"
 #include "log/segments/cursors.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 
 namespace queen
@@ -152,8 +152,8 @@ group_retire(const GroupRow *group)
 	QueueTable queues;
 	QueueRow queue;
 
-	journal_changes();
-	journal_forget_group(own_tables(), group->queue_id, group->group_id);
+	xact_notes_set_changed();
+	xact_notes_forget_group(own_install_id(), group->queue_id, group->group_id);
 	queue_table_open(&queues, AccessShareLock);
 	/* read log_id now: a purge that we waited for has changed it, and a later one waits for us */
 	if (queue_find_by_id(&queues, group->queue_id, &queue))

@@ -5,6 +5,7 @@
  */
 #include "log/pop/consumer.h"
 #include "server/client.h"
+#include "server/clock.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
@@ -32,7 +33,7 @@ look_at_work_queue(const QueueRow *queue)
 	TimestampTz until;
 	const bool ready = take_has_work(queue, &until);
 
-	return {ready, hotlist_time(until), {}};
+	return {ready, monotonic_time(until), {}};
 }
 
 WaitLook
@@ -40,27 +41,27 @@ look(void *arg)
 {
 	Wait *wait = (Wait *) arg;
 	WaitLook found = {false, hot::never, {}};
-	ConsumerPlace place;
+	ConsumerState state;
 
 	guard_take("queen.wait()");
-	consumer_enter(&wait->consumer, &place);
-	if (place.find == ConsumerFind::there)
-		group_touch(&place.group);
-	if (place.find == ConsumerFind::work_queue && wait->consumer.partition != nullptr)
+	consumer_enter(&wait->consumer, &state);
+	if (state.find == ConsumerFind::there)
+		group_touch(&state.group);
+	if (state.find == ConsumerFind::work_queue && wait->consumer.partition != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("work queue \"%s\" has no partitions", place.queue.name),
+						errmsg("work queue \"%s\" has no partitions", state.queue.name),
 						errhint("Leave out the argument partition.")));
-	if (consumer_may_take(&place))
-		found = place.find == ConsumerFind::work_queue ? look_at_work_queue(&place.queue)
-													   : consumer_look(&wait->consumer, &place);
-	if (place.find == ConsumerFind::there)
-		found.until = Min(found.until, consumer_look_due(&place));
-	found.limited = place.admission.limited;
+	if (consumer_may_take(&state))
+		found = state.find == ConsumerFind::work_queue ? look_at_work_queue(&state.queue)
+													   : consumer_look(&wait->consumer, &state);
+	if (state.find == ConsumerFind::there)
+		found.until = Min(found.until, consumer_look_due(&state));
+	found.limited = state.admission.limited;
 	wait->no_group = 0;
-	if (place.find == ConsumerFind::no_group)
+	if (state.find == ConsumerFind::no_group)
 		wait->no_group =
-			gate_key_of_name(own_tables(), &place.queue.tenant, place.group.name, (int) strlen(place.group.name)) ^
-			(uint64) place.queue.queue_id;
+			gate_key_of_name(own_install_id(), &state.queue.tenant, state.group.name, (int) strlen(state.group.name)) ^
+			(uint64) state.queue.queue_id;
 	return found;
 }
 
@@ -103,10 +104,10 @@ rest_without_group(const Wait *wait, hot::Micros deadline)
 								 name_to_cstring(wait->consumer.group)),
 						  errhint("Pass the consumer_group that queen.pop() is called with.")));
 	}
-	for (hot::Micros now = hotlist_now(); last.at != 0 && now < Min(last.at + rest, deadline); now = hotlist_now())
+	for (hot::Micros now = monotonic_now(); last.at != 0 && now < Min(last.at + rest, deadline); now = monotonic_now())
 		client_sleep((long) ((Min(last.at + rest, deadline) - now + 999) / 1000),
 					 named_wait_event("QueenWait", &sleep_event));
-	last.at = hotlist_now();
+	last.at = monotonic_now();
 }
 
 } // namespace
@@ -117,7 +118,7 @@ QUEEN_FUNCTION(queen_wait)
 Datum
 queen_wait(PG_FUNCTION_ARGS)
 {
-	const hot::Micros began = hotlist_now();
+	const hot::Micros began = monotonic_now();
 	Wait wait = {};
 	WaitCalls calls = {look_and_commit, &wait, true, {}};
 	Name partition;

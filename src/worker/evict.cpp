@@ -6,7 +6,7 @@
  */
 #include "worker/evict.h"
 
-#include "hotlist/pool.h"
+#include "server/clock.h"
 #include "server/locks.h"
 #include "worker/registry.h"
 
@@ -33,7 +33,7 @@ void
 evict_workers(Oid database)
 {
 	static constinit uint32 known_wait_event = 0;
-	const core::Micros began = hotlist_now();
+	const core::Micros began = monotonic_now();
 	core::Micros waited = 0;
 
 	/* shared, because several sessions may copy one template */
@@ -45,7 +45,7 @@ evict_workers(Oid database)
 			registry_terminate(database);
 		(void) ConditionVariableTimedSleep(registry_gone(), recheck_interval,
 										   named_wait_event("QueenWorkersLeave", &known_wait_event));
-		waited = hotlist_now() - began;
+		waited = monotonic_now() - began;
 	}
 	(void) ConditionVariableCancelSleep();
 }

@@ -5,17 +5,18 @@
  */
 #include "hotlist/sweep.h"
 #include "log/catalog/groups.h"
-#include "queue/queues.h"
 #include "log/pop/ring_floor.h"
 #include "monitor/collector.h"
+#include "queue/queues.h"
+#include "server/clock.h"
 #include "server/settings.h"
-#include "workqueue/counts/repair_requests.h"
 #include "timers/due.h"
 #include "timers/fire.h"
 #include "upkeep/maintain.h"
 #include "upkeep/retention_watch.h"
 #include "worker/process.h"
 #include "workqueue/cleaner.h"
+#include "workqueue/counts/repair_requests.h"
 
 namespace queen
 {
@@ -33,7 +34,7 @@ seconds(int count)
 core::Micros
 after(int64 delay)
 {
-	return delay == 0 ? 0 : hotlist_now() + delay;
+	return delay == 0 ? 0 : monotonic_now() + delay;
 }
 
 /* Apply retention to partitions as they become due. */
@@ -75,7 +76,7 @@ step(Passes *passes, core::Micros now)
 		passes->due = now + interval;
 	}
 	passes->under_way = maintain_step(&passes->pass);
-	passes->took += hotlist_now() - now;
+	passes->took += monotonic_now() - now;
 	if (passes->under_way)
 		return 0;
 	passes->due = Max(passes->due, now + passes->took * passes->share);
@@ -146,9 +147,9 @@ expire_messages(core::Micros now)
 core::Micros
 repair_counts(core::Micros now)
 {
-	const bool repaired = drifted_repair_step();
+	const bool repaired = repair_request_step();
 
-	if (!drifted_waits())
+	if (!repair_request_pending())
 		return core::never;
 	/* counts that other transactions are using must wait for them */
 	return repaired ? 0 : now + seconds(1);
@@ -182,7 +183,7 @@ name_ring(const core::hotlist::RingKey &key, StringInfo out)
 	if (key.queue.database != MyDatabaseId)
 		return;
 	StartTransactionCommand();
-	if (try_lock_extension() == ExtensionLock::locked && key.queue.tables == own_tables())
+	if (try_lock_extension() == ExtensionLock::locked && key.queue.install_id == own_install_id())
 	{
 		queue_table_open(&queues, AccessShareLock);
 		if (queue_find_by_id(&queues, key.queue.queue_id, &queue) && group_find_by_id(key.group_id, &group))
@@ -225,7 +226,7 @@ constexpr Task tasks[] = {
 	{"keys", TaskNeeds::tables, false, nullptr, expire_keys},
 	{"messages", TaskNeeds::tables, false, nullptr, expire_messages},
 	/* before the state, which fails on wrong counts */
-	{"counts", TaskNeeds::tables, false, drifted_waits, repair_counts},
+	{"counts", TaskNeeds::tables, false, repair_request_pending, repair_counts},
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
 	{"stand-in", TaskNeeds::tables, false, pulse_has_no_slot, stand_in},
 };

@@ -8,6 +8,7 @@
 
 #include "hotlist/pool.h"
 #include "monitor/published.h"
+#include "server/clock.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/settings.h"
@@ -37,7 +38,7 @@ struct Loop
 
 constinit Loop loop = {};
 
-enum class Outcome
+enum class TaskOutcome
 {
 	done,
 	deferred, /* a session may be dropping the extension, or is loading its tables */
@@ -58,8 +59,8 @@ leave()
 	/* stop showing state that will not be refreshed, and free its memory and that of pending repairs */
 	if (loop.kind == WorkerKind::keeper)
 	{
-		snapshot_forget(MyDatabaseId);
-		drifted_forget(MyDatabaseId);
+		published_forget(MyDatabaseId);
+		repair_requests_forget(MyDatabaseId);
 	}
 	registry_set_state(WorkerState::leaving);
 	proc_exit(0);
@@ -81,10 +82,10 @@ until(core::Micros at, core::Micros now)
 /* ---- a task ---- */
 
 /* Call a task in the transaction that it needs. May raise. */
-Outcome
+TaskOutcome
 run_step(const Task *task, core::Micros *next)
 {
-	const core::Micros now = hotlist_now();
+	const core::Micros now = monotonic_now();
 
 	if (task->needs != TaskNeeds::nothing)
 	{
@@ -98,14 +99,14 @@ run_step(const Task *task, core::Micros *next)
 		if (locked != ExtensionLock::locked || !loading_hold_off())
 		{
 			CommitTransactionCommand();
-			return locked == ExtensionLock::missing ? Outcome::gone : Outcome::deferred;
+			return locked == ExtensionLock::missing ? TaskOutcome::gone : TaskOutcome::deferred;
 		}
 	}
 	MemoryContextSwitchTo(loop.per_run);
 	*next = task->run(now);
 	if (task->needs != TaskNeeds::nothing)
 		CommitTransactionCommand();
-	return Outcome::done;
+	return TaskOutcome::done;
 }
 
 /* Log and record a task's error, and release everything that the task held. */
@@ -141,10 +142,10 @@ add_context(void *arg)
 }
 
 /* Run a task, catching its errors. */
-Outcome
+TaskOutcome
 attempt(const Task *task, TaskResult *result)
 {
-	volatile Outcome outcome = Outcome::done;
+	volatile TaskOutcome outcome = TaskOutcome::done;
 	char activity[NAMEDATALEN * 2];
 
 	(void) snprintf(activity, sizeof(activity), "queen %s: %s", worker_name(loop.kind), task->name);
@@ -160,7 +161,7 @@ attempt(const Task *task, TaskResult *result)
 	PG_CATCH();
 	{
 		recover(result);
-		outcome = Outcome::failed;
+		outcome = TaskOutcome::failed;
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(loop.own);
@@ -173,32 +174,32 @@ void
 run_task(uint32 number)
 {
 	const TimestampTz began = GetCurrentTimestamp();
-	const core::Micros began_at = hotlist_now();
+	const core::Micros began_at = monotonic_now();
 	const uint64 looks = registry_looks();
 	TaskResult result = {};
-	const Outcome outcome = attempt(&loop.tasks[number], &result);
-	const core::Micros now = hotlist_now();
+	const TaskOutcome outcome = attempt(&loop.tasks[number], &result);
+	const core::Micros now = monotonic_now();
 
 	switch (outcome)
 	{
-		case Outcome::done:
+		case TaskOutcome::done:
 			core::schedule_ran(&loop.schedule, number, result.next, now);
 			registry_task_ran((int) number, began, now - began_at, until(loop.scheduled[number].due, now));
 			break;
-		case Outcome::deferred:
+		case TaskOutcome::deferred:
 			core::schedule_deferred(&loop.schedule, number, now + busy_retry);
 			registry_task_next((int) number, busy_retry);
 			break;
-		case Outcome::gone:
+		case TaskOutcome::gone:
 			leave_without_extension(looks);
-		case Outcome::failed:
+		case TaskOutcome::failed:
 			core::schedule_failed(&loop.schedule, number, now);
 			registry_task_failed((int) number, began, now - began_at, until(loop.scheduled[number].due, now),
 								 result.sqlstate, result.message);
 			break;
 	}
 	pgstat_report_stat(false);
-	if (outcome == Outcome::failed && loop.tasks[number].ends)
+	if (outcome == TaskOutcome::failed && loop.tasks[number].ends)
 	{
 		ereport(LOG, (errmsg("queen %s is exiting after an error in task \"%s\"", worker_name(loop.kind),
 							 loop.tasks[number].name),
@@ -225,7 +226,7 @@ look_for_extension()
 					   [](core::Micros) { return core::never; }};
 	TaskResult result;
 
-	if (looks != loop.looks && attempt(&look, &result) == Outcome::gone)
+	if (looks != loop.looks && attempt(&look, &result) == TaskOutcome::gone)
 		leave_without_extension(looks);
 	/* if the check was deferred, the dropping transaction asks again when it ends */
 	loop.looks = looks;
@@ -234,7 +235,7 @@ look_for_extension()
 void
 ring_tasks(bool all)
 {
-	const core::Micros now = hotlist_now();
+	const core::Micros now = monotonic_now();
 
 	for (uint32 i = 0; i < loop.tasks.size(); i++)
 		if (all || (loop.tasks[i].on_wake != nullptr && loop.tasks[i].on_wake()))
@@ -257,7 +258,7 @@ sleep_until_due()
 {
 	/* a lock wait in a task may have reset the latch that a message set */
 	const bool told = registry_rung() != loop.rung || ConfigReloadPending;
-	const core::Micros in = told ? 0 : until(core::schedule_sleep_until(loop.schedule), hotlist_now());
+	const core::Micros in = told ? 0 : until(core::schedule_sleep_until(loop.schedule), monotonic_now());
 	const int flags = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | (in == core::never ? 0 : WL_TIMEOUT);
 	/* round up, because waking a fraction of a millisecond early would waste an iteration */
 	const long timeout = in == core::never ? -1L : (long) Min((in + 999) / 1000, (core::Micros) INT_MAX);
@@ -299,14 +300,14 @@ loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks)
 	loop.looks = looks;
 	loop.wait_event = named_wait_event(wait_events[(int) kind], &known_wait_event);
 	MemoryContextSwitchTo(loop.own);
-	core::schedule_begin(&loop.schedule, {loop.scheduled, tasks.size()}, hotlist_now());
+	core::schedule_begin(&loop.schedule, {loop.scheduled, tasks.size()}, monotonic_now());
 	for (size_t i = 0; i < tasks.size(); i++)
 		registry_name_task((int) i, tasks[i].name);
 	pgstat_report_activity(STATE_IDLE, nullptr);
 	handle_messages();
 	for (;;)
 	{
-		const uint32 task = core::schedule_next(loop.schedule, hotlist_now());
+		const uint32 task = core::schedule_next(loop.schedule, monotonic_now());
 
 		if (task < tasks.size())
 			run_task(task);

@@ -22,7 +22,7 @@ enum class TaskNeeds
 
 /*
  * run does one bounded step, with at most one transaction, in a memory context that is reset afterwards. It returns
- * when to run next: a time of hotlist_now(), core::never, or 0 for right after the other tasks that are due.
+ * when to run next: a time of monotonic_now(), core::never, or 0 for right after the other tasks that are due.
  */
 struct Task
 {

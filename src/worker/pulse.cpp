@@ -6,8 +6,9 @@
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
 #include "queue/notify.h"
-#include "timer_store/timer_wakeup.h"
+#include "server/clock.h"
 #include "server/settings.h"
+#include "timer_store/timer_wakeup.h"
 #include "timers/fire.h"
 #include "worker/process.h"
 
@@ -58,7 +59,7 @@ fire(core::Micros)
 	{
 		/* timers announced meanwhile are seen after the pause */
 		(void) timer_wakeup_sleep(DT_NOBEGIN);
-		return hotlist_now() + paused_again;
+		return monotonic_now() + paused_again;
 	}
 	if (step.more)
 		until = now;
@@ -69,7 +70,7 @@ fire(core::Micros)
 	/* a timer was announced since the step began */
 	if (!timer_wakeup_sleep(until))
 		until = now;
-	return until <= now ? 0 : hotlist_now() + (until - now);
+	return until <= now ? 0 : monotonic_now() + (until - now);
 }
 
 void

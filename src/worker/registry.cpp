@@ -8,7 +8,7 @@
 
 #include <csignal>
 
-#include "hotlist/pool.h"
+#include "server/clock.h"
 #include "server/keeper_presence.h"
 #include "server/shared_memory.h"
 
@@ -93,7 +93,7 @@ set_state(ProcessRecord *process, WorkerState state)
 {
 	process->state = state;
 	process->since = GetCurrentTimestamp();
-	process->changed = hotlist_now();
+	process->changed = monotonic_now();
 }
 
 void
@@ -113,8 +113,8 @@ set_own_state(WorkerState state)
 	if (my_entry == nullptr)
 		return;
 	if (my_record == &my_entry->processes[(int) WorkerKind::keeper])
-		attended_set((int) (my_entry - registry->entries),
-					 state == WorkerState::running ? my_entry->database : InvalidOid);
+		keeper_presence_set((int) (my_entry - registry->entries),
+							state == WorkerState::running ? my_entry->database : InvalidOid);
 	ring(&registry->launcher);
 }
 
@@ -122,7 +122,7 @@ void
 count_failure(ProcessRecord *process)
 {
 	process->failures++;
-	process->rest_until = hotlist_now() + core::back_off(process->failures);
+	process->rest_until = monotonic_now() + core::back_off(process->failures);
 }
 
 /* Convert a delay to a timestamp. */
@@ -201,7 +201,7 @@ process_state(const RegistryEntry *entry, const ProcessRecord *process)
 		return "evicted";
 	if (process->no_slot)
 		return "no slot";
-	return process->rest_until > hotlist_now() ? "resting" : "absent";
+	return process->rest_until > monotonic_now() ? "resting" : "absent";
 }
 
 bool
@@ -339,7 +339,8 @@ queen_process_exit(int code, Datum)
 	if (my_record == nullptr || my_record->pid != MyProcPid)
 		return;
 	lock(LW_EXCLUSIVE);
-	if (code == 0 || (my_record->state == WorkerState::running && hotlist_now() - my_record->changed >= healthy_after))
+	if (code == 0 ||
+		(my_record->state == WorkerState::running && monotonic_now() - my_record->changed >= healthy_after))
 		my_record->failures = 0;
 	my_record->pid = 0;
 	if (code != 0)
@@ -545,7 +546,7 @@ registry_init()
 	static constinit const SharedPart part = {"queen workers", 0, lay_out, attach, nullptr, measure};
 
 	shared_memory_join(&part);
-	attended_set_ring(ring_keeper);
+	keeper_presence_set_waker(ring_keeper);
 }
 
 } // namespace queen

@@ -58,7 +58,7 @@ struct ProcessRecord
 	int procno;
 	uint64 rung;			 /* number of messages sent to it */
 	TimestampTz since;		 /* when the state last changed */
-	core::Micros changed;	 /* the same, as hotlist_now() */
+	core::Micros changed;	 /* the same, as monotonic_now() */
 	uint32 failures;		 /* in a row */
 	core::Micros rest_until; /* no launch before */
 	int task_count;

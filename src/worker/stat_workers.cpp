@@ -3,7 +3,7 @@
  *
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
-#include "hotlist/pool.h"
+#include "server/clock.h"
 #include "server/result_rows.h"
 #include "worker/registry.h"
 
@@ -43,7 +43,7 @@ valid_message(const char *message)
 void
 put_process(FunctionCallInfo fcinfo, WorkerKind kind, const RegistryEntry *entry, const ProcessRecord *process)
 {
-	const core::Micros rest = process->rest_until - hotlist_now();
+	const core::Micros rest = process->rest_until - monotonic_now();
 	const Cell database = entry == nullptr ? nullptr : Cell((int64) entry->database);
 	const Cell pid = null_if(process->pid == 0, process->pid);
 	const Cell next_start = null_if(process->state != WorkerState::absent || rest <= 0, GetCurrentTimestamp() + rest);

@@ -4,8 +4,8 @@
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
 #include "hotlist/pool.h"
-#include "queue/quotas.h"
 #include "monitor/published.h"
+#include "queue/quotas.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
@@ -183,15 +183,15 @@ put_state(FunctionCallInfo fcinfo)
 	CollectorRecord record;
 	int64 left_out;
 
-	(void) snapshot_record(own_tables(), &record);
+	(void) published_record(own_install_id(), &record);
 	left_out = record.left_out_queues + record.left_out_groups;
 	if (record.failing)
 		put_row(fcinfo,
 				{"state", "failing", detail, "pg_stat_queen_collector and the server's log say why, and since when."});
-	else if (!snapshot_has_place())
-		put_row(fcinfo,
-				{"state", "no room", psprintf("Statistics are kept for at most %d databases.", snapshot_most_databases),
-				 "Drop the extension where it is not used, or leave such a database out of queen.databases."});
+	else if (!published_has_slot())
+		put_row(fcinfo, {"state", "no room",
+						 psprintf("Statistics are kept for at most %d databases.", published_most_databases),
+						 "Drop the extension where it is not used, or leave such a database out of queen.databases."});
 	else if (left_out > 0)
 		put_row(fcinfo, {"state", "incomplete",
 						 psprintf("%lld queues and %lld groups are left out.", (long long) record.left_out_queues,

@@ -28,7 +28,7 @@ uuid_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 void
 note_event(const ReceiptReader *reader, Event event)
 {
-	event_note_work(reader->messages.tables, reader->queue.queue_id, reader->row.priority, event, 1);
+	event_note_work(reader->messages.install_id, reader->queue.queue_id, reader->row.priority, event, 1);
 }
 
 /* Delete the message if the receipt is valid. */
@@ -95,7 +95,7 @@ requeue(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *rec
 }
 
 /* An element of a batch. */
-struct Pair
+struct ReceiptPair
 {
 	const pg_uuid_t *message_id;
 	const pg_uuid_t *receipt;
@@ -105,8 +105,8 @@ struct Pair
 int
 compare_pairs(const void *a, const void *b)
 {
-	const Pair *left = (const Pair *) a;
-	const Pair *right = (const Pair *) b;
+	const ReceiptPair *left = (const ReceiptPair *) a;
+	const ReceiptPair *right = (const ReceiptPair *) b;
 	const int order = memcmp(left->message_id, right->message_id, UUID_LEN);
 
 	return order != 0 ? order : left->at - right->at;
@@ -152,7 +152,7 @@ for_batch(FunctionCallInfo fcinfo, Action action)
 	ReceiptReader reader;
 	Datum *message_ids;
 	Datum *receipts;
-	Pair *pairs;
+	ReceiptPair *pairs;
 	bool *done;
 	int count;
 
@@ -162,12 +162,12 @@ for_batch(FunctionCallInfo fcinfo, Action action)
 						errmsg("message_ids and receipts have different numbers of elements"),
 						errhint("Give the receipt of each message, in the same order.")));
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
-	pairs = (Pair *) palloc_extended(sizeof(Pair) * (Size) Max(count, 1), MCXT_ALLOC_HUGE);
+	pairs = (ReceiptPair *) palloc_extended(sizeof(ReceiptPair) * (Size) Max(count, 1), MCXT_ALLOC_HUGE);
 	done = (bool *) palloc((Size) Max(count, 1));
 	for (int i = 0; i < count; i++)
 		pairs[i] = {DatumGetUUIDP(message_ids[i]), DatumGetUUIDP(receipts[i]), i};
 	/* lock in one order, so that batches that share messages cannot deadlock */
-	qsort(pairs, (Size) count, sizeof(Pair), compare_pairs);
+	qsort(pairs, (Size) count, sizeof(ReceiptPair), compare_pairs);
 	receipt_reader_open(&reader);
 	for (int i = 0; i < count; i++)
 	{

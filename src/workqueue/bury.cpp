@@ -44,8 +44,8 @@ message_bury(const MessageTable *messages, const QueueRow *queue, const MessageR
 	put(dead_col_kind, CStringGetTextDatum("work"));
 	put(dead_col_attempts, Int32GetDatum(attempts));
 	dead_letter_insert(values, nulls);
-	job_key_note_death(queue, row->values[message_col_id]);
-	event_note_work(messages->tables, queue->queue_id, row->priority, Event::dead, 1);
+	work_dedup_note_death(queue, row->values[message_col_id]);
+	event_note_work(messages->install_id, queue->queue_id, row->priority, Event::dead, 1);
 }
 
 } // namespace queen

@@ -22,7 +22,7 @@ constexpr int most_looks = 10 * most_rows;
 constexpr int64 step_time = 50 * 1000; /* microseconds */
 
 /* The position of this process's expiry pass. */
-struct Pass
+struct ExpiryPass
 {
 	MarkedScan marked;
 	TimestampTz now; /* what expires later is for the next pass */
@@ -31,7 +31,7 @@ struct Pass
 	TimestampTz next; /* when more messages can be deleted */
 };
 
-constinit Pass pass = {};
+constinit ExpiryPass pass = {};
 
 /* A message that a step has deleted. */
 struct Expired
@@ -53,7 +53,7 @@ compare_expired(const void *left, const void *right)
 
 /* Count the events. A purged log has no queue to count them for. */
 void
-note_expired(Oid tables, Expired *expired, int count)
+note_expired(Oid install_id, Expired *expired, int count)
 {
 	int64 log_id = 0;
 	QueueTable queues;
@@ -68,7 +68,7 @@ note_expired(Oid tables, Expired *expired, int count)
 			found = queue_find_by_log(&queues, expired[i].log_id, &queue);
 		log_id = expired[i].log_id;
 		if (found)
-			event_note_work(tables, queue.queue_id, expired[i].priority, Event::expired, 1);
+			event_note_work(install_id, queue.queue_id, expired[i].priority, Event::expired, 1);
 	}
 	queue_table_close(&queues);
 }
@@ -90,7 +90,7 @@ messages_expire_step(bool first, TimestampTz *next)
 	message_table_open(&messages, RowExclusiveLock);
 	if (first)
 	{
-		const MarkKey key = {messages.tables, 0, 0, MarkedIndex::expiry};
+		const MarkKey key = {messages.install_id, 0, 0, MarkedIndex::expiry};
 
 		pass = {};
 		/* before the snapshot */
@@ -135,7 +135,7 @@ messages_expire_step(bool first, TimestampTz *next)
 	PopActiveSnapshot();
 	UnregisterSnapshot(snapshot);
 	if (count > 0)
-		note_expired(messages.tables, expired, count);
+		note_expired(messages.install_id, expired, count);
 	message_table_close(&messages);
 	if (!more)
 		marked_scan_end(&pass.marked, pass.left);
@@ -152,7 +152,7 @@ namespace
  */
 struct Deletion
 {
-	Oid tables;
+	Oid install_id;
 	int64 log_id;
 	MarkedIndex index;
 	int16 priority;
@@ -210,7 +210,7 @@ bool
 delete_of_state(MessageTable *messages, MarkedIndex index, TimestampTz end, int *most)
 {
 	if (deletion.index != index)
-		deletion = {deletion.tables, deletion.log_id, index, priority_high, core::mark_bottom};
+		deletion = {deletion.install_id, deletion.log_id, index, priority_high, core::mark_bottom};
 	for (;;)
 	{
 		if (!delete_from_place(messages, end, most))
@@ -236,8 +236,8 @@ messages_delete_log(int64 log_id, TimestampTz end, int *most)
 	bool done;
 
 	message_table_open(&messages, RowExclusiveLock);
-	if (deletion.log_id != log_id || deletion.tables != messages.tables)
-		deletion = {messages.tables, log_id, MarkedIndex::ready, priority_high, core::mark_bottom};
+	if (deletion.log_id != log_id || deletion.install_id != messages.install_id)
+		deletion = {messages.install_id, log_id, MarkedIndex::ready, priority_high, core::mark_bottom};
 	done = (deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, MarkedIndex::ready, end, most)) &&
 		   delete_of_state(&messages, MarkedIndex::in_flight, end, most);
 	if (done)
@@ -247,7 +247,7 @@ messages_delete_log(int64 log_id, TimestampTz end, int *most)
 		done = is_none_left(&messages, MarkedIndex::ready, log_id);
 	}
 	if (done)
-		admission_retire(scope_id(messages.tables, log_id));
+		admission_retire(scope_id(messages.install_id, log_id));
 	message_table_close(&messages);
 	/* no transaction is changing its messages, so none has a pending change of its counts */
 	return done && shard_rows_delete(log_id);

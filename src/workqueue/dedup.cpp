@@ -1,5 +1,5 @@
 /*
- * dedup.cpp: deduplication in work queues. See job_keys.h.
+ * dedup.cpp: deduplication in work queues. See dedup.h.
  *
  * A key's row names the last message that was added with it. Consumers never touch that row: a producer looks up what
  * has become of the message.
@@ -9,12 +9,12 @@
  */
 #include "workqueue/dedup.h"
 
-#include "timer_store/timer_rows.h"
+#include "message/failed_deliveries.h"
 #include "server/expired_rows.h"
 #include "server/timed_wait.h"
 #include "server/uuids.h"
+#include "timer_store/timer_rows.h"
 #include "workqueue/keys.h"
-#include "message/failed_deliveries.h"
 
 namespace queen
 {
@@ -125,8 +125,8 @@ lock_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier)
 		TimestampTz unused;
 
 		message_row_read(scan.slot, row);
-		earlier->rollbacks =
-			failed_delivery_message(target->messages.tables, row->log_id, row->order, row_is_own(scan.slot), &unused);
+		earlier->rollbacks = failed_delivery_message(target->messages.install_id, row->log_id, row->order,
+													 row_is_own(scan.slot), &unused);
 		if (message_is_leased(row, now))
 			fate = Fate::running;
 		else if (row->attempts + earlier->rollbacks >= target->queue.options.max_delivery_attempts)
@@ -209,7 +209,7 @@ duplicate_job_argument(FunctionCallInfo fcinfo, int argno)
 }
 
 bool
-job_key_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message)
+work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message)
 {
 	Relation table = open_table(Table::job_keys, RowExclusiveLock);
 	const Datum values[cols] = {Int64GetDatum(target->queue.log_id),
@@ -244,7 +244,7 @@ job_key_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessag
 }
 
 void
-job_key_note_death(const QueueRow *queue, Datum message_id)
+work_dedup_note_death(const QueueRow *queue, Datum message_id)
 {
 	if (queue->options.dedup_until != DedupUntil::window)
 		return;
@@ -259,7 +259,7 @@ job_key_note_death(const QueueRow *queue, Datum message_id)
 }
 
 bool
-job_keys_expire_step(BlockNumber *next)
+work_dedup_expire_step(BlockNumber *next)
 {
 	constexpr BlockNumber blocks = 32; /* each row costs index lookups */
 	MessageTable messages;

@@ -23,13 +23,13 @@ DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
  * Give a dedup_key to a message that the caller then adds. For a duplicate that is dropped, returns false and sets
  * message->id to the earlier message's. Waits up to queen.flush_timeout for another producer of the key (QN002).
  */
-bool job_key_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
+bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
 
 /* End the window of a dead message's key, by a row under the message's id: its dead letter may be deleted sooner. */
-void job_key_note_death(const QueueRow *queue, Datum message_id);
+void work_dedup_note_death(const QueueRow *queue, Datum message_id);
 
 /* Delete keys that no longer reject anything, as sweep_step does. */
-bool job_keys_expire_step(BlockNumber *next);
+bool work_dedup_expire_step(BlockNumber *next);
 
 } // namespace queen
 

@@ -4,6 +4,7 @@
  * Raises. Locks: see take.cpp. Runs in backends.
  */
 #include "hotlist/waiting.h"
+#include "server/clock.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
@@ -47,7 +48,7 @@ find_queue(Name name, QueueRow *row)
 bool
 enter(Name name, QueueRow *row)
 {
-	const Oid tables = own_tables();
+	const Oid install_id = own_install_id();
 	WaitFor what;
 	bool found;
 
@@ -57,23 +58,23 @@ enter(Name name, QueueRow *row)
 		what = {};
 		found = find_queue(name, row);
 		if (!found)
-			what.event = gate_key_of_name(tables, setting_tenant(), name.data, name.size);
+			what.event = gate_key_of_name(install_id, setting_tenant(), name.data, name.size);
 		else
 		{
-			what.event = gate_key(News::queue_event, tables, row->queue_id);
+			what.event = gate_key(News::queue_event, install_id, row->queue_id);
 			if (!row->paused)
-				what.work = gate_key(News::queue, tables, row->queue_id);
+				what.work = gate_key(News::queue, install_id, row->queue_id);
 		}
 	} while (gates_enter(&what));
 	return found;
 }
 
-Taken
+TakeResult
 take(Dequeue *dequeue, const QueueRow *queue)
 {
 	const int64 visibility = dequeue->visibility != 0 ? dequeue->visibility : queue->options.visibility_timeout;
 
-	return queue->paused ? Taken{} : take_messages(dequeue->fcinfo, queue, dequeue->most, visibility);
+	return queue->paused ? TakeResult{} : take_messages(dequeue->fcinfo, queue, dequeue->most, visibility);
 }
 
 WaitLook
@@ -85,10 +86,10 @@ look(void *arg)
 
 	if (enter(dequeue->queue, &queue))
 	{
-		const Taken taken = take(dequeue, &queue);
+		const TakeResult taken = take(dequeue, &queue);
 
-		found.ready = taken.count > 0 || taken.buried;
-		found.until = hotlist_time(taken.until);
+		found.ready = taken.count > 0 || taken.must_commit;
+		found.until = monotonic_time(taken.until);
 	}
 	return found;
 }

@@ -3,15 +3,15 @@
  *
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
-#include "queue/quotas.h"
-#include "message/headers.h"
-#include "timer_store/delayed.h"
 #include "message/arguments.h"
+#include "message/headers.h"
+#include "queue/quotas.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "timer_store/delayed.h"
 #include "workqueue/dedup.h"
 #include "workqueue/keys.h"
 
@@ -40,7 +40,7 @@ enqueue_later(Name name, const WorkMessage *message, TimestampTz deliver_at)
 	later.headers = message->headers;
 	later.priority = message->priority;
 	later.ttl = message->ttl;
-	push_later(name, &later);
+	timer_insert_delayed(name, &later);
 }
 
 static JsonbIterator *
@@ -71,9 +71,9 @@ queen_enqueue(PG_FUNCTION_ARGS)
 	message.ttl = ttl_argument(fcinfo, 3);
 	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 4)), fcinfo, 7);
 	content = PG_GETARG_JSONB_P(1);
-	push_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
+	message_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
 	message.content = JsonbPGetDatum(content);
-	message.id = push_mint_id(push_ms());
+	message.id = message_id_mint(message_id_time());
 
 	const bool later = !PG_ARGISNULL(5) || !PG_ARGISNULL(6);
 	const TimestampTz deliver_at = later ? deliver_at_argument(fcinfo, 6, 5) : 0;
@@ -84,7 +84,7 @@ queen_enqueue(PG_FUNCTION_ARGS)
 	{
 		put_open(&target, setting_tenant(), queue, setting_auto_create);
 		if (has_argument(fcinfo, 8))
-			add = job_key_claim(&target, name_argument(fcinfo, 8, "dedup_key"), action, &message);
+			add = work_dedup_claim(&target, name_argument(fcinfo, 8, "dedup_key"), action, &message);
 		if (add && !later)
 			put_message(&target, &message);
 		put_close(&target);
@@ -98,7 +98,7 @@ queen_enqueue(PG_FUNCTION_ARGS)
 Datum
 queen_enqueue_batch(PG_FUNCTION_ARGS)
 {
-	const uint64 ms = push_ms(); /* read the clock once for the batch */
+	const uint64 ms = message_id_time(); /* read the clock once for the batch */
 	MemoryContext per_message;
 	JsonbIterator *elements;
 	WorkMessage message = {};
@@ -109,7 +109,7 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 
 	guard_write("queen.enqueue_batch()");
 	queue = queue_argument(fcinfo, Right::producer);
-	messages = push_messages_argument(fcinfo, 1, "queen.enqueue()");
+	messages = messages_argument(fcinfo, 1, "queen.enqueue()");
 	count = JB_ROOT_COUNT(messages);
 	message.priority = priority_argument(fcinfo, 2);
 	message.ttl = ttl_argument(fcinfo, 3);
@@ -125,19 +125,19 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 	per_message = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue_batch", ALLOCSET_DEFAULT_SIZES);
 	for (uint32 i = 0; i < count; i++)
 	{
-		JsonbValue value = next_element(&elements);
+		JsonbValue value = elements_next(&elements);
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
 		Jsonb *content = JsonbValueToJsonb(&value);
 		Name key;
 
 		message.headers =
 			keys != nullptr && batch_key_next(&keys, i, &key, "key") ? headers_with_key(nullptr, key) : headers;
-		push_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
+		message_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
 		message.content = JsonbPGetDatum(content);
-		message.id = push_mint_id(ms);
+		message.id = message_id_mint(ms);
 		message.order = 0;
 		if (dedup_keys == nullptr || !batch_key_next(&dedup_keys, i, &key) ||
-			job_key_claim(&target, key, action, &message))
+			work_dedup_claim(&target, key, action, &message))
 			put_message(&target, &message);
 		put_row(fcinfo, {(const pg_uuid_t *) message.id.bytes});
 		MemoryContextSwitchTo(caller);

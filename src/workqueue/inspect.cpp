@@ -17,7 +17,7 @@ namespace queen
 namespace
 {
 
-struct Counts
+struct InspectedCounts
 {
 	int64 ready;
 	int64 in_flight;
@@ -27,7 +27,7 @@ struct Counts
 };
 
 void
-count_row(Counts *counts, const MessageRow *row, int32 limit, TimestampTz now)
+count_row(InspectedCounts *counts, const MessageRow *row, int32 limit, TimestampTz now)
 {
 	if (row->in_flight && row->visible_at > now)
 		counts->in_flight++;
@@ -42,11 +42,11 @@ count_row(Counts *counts, const MessageRow *row, int32 limit, TimestampTz now)
 	}
 }
 
-Counts
+InspectedCounts
 count_in_priority(const MessageTable *messages, const QueueRow *queue, int16 priority, Snapshot snapshot,
 				  TimestampTz now)
 {
-	Counts counts = {0, 0, 0, 0, DT_NOEND};
+	InspectedCounts counts = {0, 0, 0, 0, DT_NOEND};
 
 	for (MarkedIndex index : {MarkedIndex::ready, MarkedIndex::in_flight})
 	{
@@ -107,7 +107,7 @@ queen_count_messages(PG_FUNCTION_ARGS)
 	snapshot = register_latest_snapshot();
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
 	{
-		const Counts counts = count_in_priority(&messages, &queue, priority, snapshot, now);
+		const InspectedCounts counts = count_in_priority(&messages, &queue, priority, snapshot, now);
 
 		put_row(fcinfo, {priority_text(priority), counts.ready, counts.in_flight, counts.exhausted, counts.expired,
 						 null_if(counts.oldest_at == DT_NOEND, counts.oldest_at)});

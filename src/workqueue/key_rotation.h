@@ -11,7 +11,7 @@ namespace queen
 {
 
 /* The state of one call. */
-struct Turns
+struct KeyRotation
 {
 	struct Visited
 	{
@@ -31,17 +31,18 @@ struct Turns
 	ledger::Turn turn;
 };
 
-/* Returns false if no message has a key. Otherwise turns_close must follow. */
-bool turns_open(Turns *turns, MessageTable *messages, const Admission *admission, int16 priority, bool takes);
+/* Returns false if no message has a key. Otherwise key_rotation_close must follow. */
+bool key_rotation_open(KeyRotation *rotation, MessageTable *messages, const Admission *admission, int16 priority,
+					   bool takes);
 
 /* Set turns->turn. Returns false when all keys have had a turn since the last delivery. */
-bool turns_next(Turns *turns);
+bool key_rotation_next(KeyRotation *rotation);
 
 /* End the turn, whose scan has left no message of the key below this order. */
-void turns_end(Turns *turns, bool delivered, int64 left);
+void key_rotation_end(KeyRotation *rotation, bool delivered, int64 left);
 
 /* refused: the last turn met a limit of the whole queue before it could deliver. */
-void turns_close(Turns *turns, bool refused);
+void key_rotation_close(KeyRotation *rotation, bool refused);
 
 } // namespace queen
 

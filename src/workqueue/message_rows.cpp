@@ -22,7 +22,7 @@ static_assert(message_col_log_id == counted_col_log_id && message_col_order == c
 void
 count(const MessageTable *messages, const MessageRow *row, int ready, int in_flight)
 {
-	rollup_note(messages->tables,
+	rollup_note(messages->install_id,
 				{row->log_id, row->priority, DatumGetInt16(row->values[message_col_shard]), ready, in_flight});
 }
 
@@ -41,7 +41,8 @@ count_delete(const MessageTable *messages, const MessageRow *row)
 	if (row->in_flight)
 		count(messages, row, 0, -1);
 	else
-		rollup_note(messages->tables, {row->log_id, row->priority, spread_draw(messages->tables, row->log_id), -1, 0});
+		rollup_note(messages->install_id,
+					{row->log_id, row->priority, shard_choice_draw(messages->install_id, row->log_id), -1, 0});
 }
 
 /*
@@ -52,11 +53,11 @@ void
 note_gone(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 {
 	const MarkKey key = message_mark(messages, row);
-	const MarkKey expiry = {messages->tables, 0, 0, MarkedIndex::expiry};
+	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
-	claim_note_taken(&key, message_key(row), queue_id);
+	scan_mark_note_taken(&key, message_key(row), queue_id);
 	/* the cleaner's mark also rises past locked rows */
-	claim_note_taken(&expiry, row->expires_at, 0);
+	scan_mark_note_taken(&expiry, row->expires_at, 0);
 }
 
 /* Note the row's new key. count is 1 if the message is available at once. */
@@ -65,14 +66,14 @@ note_there(const MessageTable *messages, const MessageRow *row, int64 queue_id, 
 {
 	const MarkKey key = message_mark(messages, row);
 
-	claim_note_inserted(&key, message_key(row), queue_id, count);
+	scan_mark_note_inserted(&key, message_key(row), queue_id, count);
 }
 
 void
 note_lease_ended(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 {
 	if (row->in_flight)
-		admission_release(scope_id(messages->tables, row->log_id), queue_id, row->order);
+		admission_release(scope_id(messages->install_id, row->log_id), queue_id, row->order);
 }
 
 void
@@ -141,7 +142,7 @@ key_messages(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority)
 void
 message_table_open(MessageTable *messages, LOCKMODE mode)
 {
-	messages->tables = own_tables();
+	messages->install_id = own_install_id();
 	messages->table = open_table(Table::messages, mode);
 	messages->by_id = open_index(messages->table, {message_col_id + 1}, mode);
 	messages->ready =
@@ -224,8 +225,9 @@ MarkKey
 message_mark(const MessageTable *messages, const MessageRow *row)
 {
 	if (!row->in_flight && row->key_hash != 0)
-		return {messages->tables, row->log_id, row->priority, MarkedIndex::keyed, row->key_hash};
-	return {messages->tables, row->log_id, row->priority, row->in_flight ? MarkedIndex::in_flight : MarkedIndex::ready};
+		return {messages->install_id, row->log_id, row->priority, MarkedIndex::keyed, row->key_hash};
+	return {messages->install_id, row->log_id, row->priority,
+			row->in_flight ? MarkedIndex::in_flight : MarkedIndex::ready};
 }
 
 int64
@@ -237,7 +239,7 @@ message_key(const MessageRow *row)
 void
 message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 {
-	const MarkKey expiry = {messages->tables, 0, 0, MarkedIndex::expiry};
+	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
 	row->in_flight = false;
 	row->attempts = 0;
@@ -251,7 +253,7 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 	table_writer_add(writer_of(messages), &messages->batch, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);
 	count(messages, row, 1, 0);
-	claim_note_inserted(&expiry, row->expires_at, 0, 0);
+	scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
 }
 
 bool

@@ -1,18 +1,18 @@
 /*
  * message_rows.h: the one place that inserts, locks, updates and deletes rows of queen.messages. See README.md.
  *
- * All of these raise. Each change is noted for the end of the transaction (claim_marks.h, state/rollup.h).
+ * All of these raise. Each change is noted for the end of the transaction (scan_marks.h, state/rollup.h).
  */
 #ifndef QUEEN_WORKQUEUE_MESSAGE_ROWS_H
 #define QUEEN_WORKQUEUE_MESSAGE_ROWS_H
 
 #include "core/types.h"
+#include "limits/admission.h"
 #include "queue/priorities.h"
 #include "server/pg.h"
 #include "server/relations.h"
 #include "server/table_access.h"
 #include "workqueue/scan_marks.h"
-#include "limits/admission.h"
 
 namespace queen
 {
@@ -49,7 +49,7 @@ inline constexpr int64 keyed_orders = INT64CONST(1) << 62;
 /* The table, its indexes, and what changes rows. */
 struct MessageTable
 {
-	Oid tables; /* which incarnation: own_tables */
+	Oid install_id; /* which incarnation: own_install_id */
 	Relation table;
 	Relation by_id;
 	Relation ready;

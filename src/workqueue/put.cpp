@@ -6,8 +6,8 @@
  */
 #include "workqueue/put.h"
 
-#include "queue/event_counts.h"
 #include "queue/drop_lock.h"
+#include "queue/event_counts.h"
 #include "queue/node.h"
 #include "server/kept_array.h"
 #include "workqueue/counts/shard_choice.h"
@@ -20,7 +20,7 @@ namespace
 {
 
 /* A log that this transaction has locked, and the shard that counts its new messages. */
-struct Note
+struct LockedLog
 {
 	int64 log_id;
 	SubTransactionId sub;
@@ -30,9 +30,9 @@ struct Note
 /* For further logs, each call takes the lock and draws a shard again. */
 constexpr uint32 most_notes = 1000;
 constexpr uint32 kept_notes = 16;
-constinit KeptArray<Note, kept_notes> notes = {};
+constinit KeptArray<LockedLog, kept_notes> notes = {};
 
-const Note *
+const LockedLog *
 note_of(int64 log_id)
 {
 	for (uint32 i = notes.count; i > 0; i--)
@@ -52,7 +52,7 @@ int16
 lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 {
 	QueueTable queues;
-	const Note *note;
+	const LockedLog *note;
 	int16 shard;
 
 	queue_table_open(&queues, RowExclusiveLock);
@@ -67,7 +67,7 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 		note = note_of(log_id);
 		if (note != nullptr)
 			break;
-		log_lock_to_put(log_id, queue->name);
+		drop_lock_shared(log_id, queue->name);
 		/* we may have waited for a drop or purge */
 		queue_ensure(&queues, tenant, name, may_create, queue, QueueKind::work);
 		if (queue->log_id == log_id)
@@ -76,7 +76,7 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 	queue_table_close(&queues);
 	if (note != nullptr)
 		return note->shard;
-	shard = spread_draw(own_tables(), queue->log_id);
+	shard = shard_choice_draw(own_install_id(), queue->log_id);
 	if (notes.count < most_notes)
 	{
 		kept_array_reserve(&notes, 1);
@@ -133,8 +133,8 @@ put_message(PutTarget *target, const WorkMessage *message)
 	row.values[message_col_headers] = PointerGetDatum(message->headers);
 	row.nulls[message_col_headers] = message->headers == nullptr;
 	message_insert(&target->messages, &row, target->queue.queue_id);
-	event_note_work(target->messages.tables, target->queue.queue_id, row.priority, Event::added, 1);
-	event_note_work(target->messages.tables, target->queue.queue_id, row.priority, Event::bytes,
+	event_note_work(target->messages.install_id, target->queue.queue_id, row.priority, Event::added, 1);
+	event_note_work(target->messages.install_id, target->queue.queue_id, row.priority, Event::bytes,
 					toast_raw_datum_size(message->content) - VARHDRSZ +
 						(message->headers != nullptr ? VARSIZE_ANY_EXHDR(message->headers) : 0));
 }

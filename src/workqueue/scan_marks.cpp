@@ -1,5 +1,5 @@
 /*
- * scan_marks.cpp: where scans start, skipped messages, and wakeups. See claim_marks.h and README.md.
+ * scan_marks.cpp: where scans start, skipped messages, and wakeups. See scan_marks.h and README.md.
  *
  * Notes raise only for memory, and the participant never does. Locks: briefly, the spinlock of a set of marks, and
  * those of the gates. Initialized in the postmaster; runs in every process that runs transactions.
@@ -7,10 +7,10 @@
 #include "workqueue/scan_marks.h"
 
 #include "hotlist/gates.h"
-#include "server/kept_array.h"
-#include "server/shared_cache.h"
 #include "limits/shared_ledger.h"
 #include "queue/priorities.h"
+#include "server/kept_array.h"
+#include "server/shared_cache.h"
 
 namespace queen
 {
@@ -28,19 +28,19 @@ struct Passed
 constexpr uint32 most_passes = 10;
 constexpr Passed nothing_passed = {passed_none, 0};
 
-struct Place
+struct MarkEntry
 {
 	core::LowMark mark;
 	Passed passed; /* of a queue */
 };
 
 /* 12,288 marks in about 2.5 MB, enough for 1,365 queues */
-using Marks = SharedCache<Place, 1536, 8>;
+using Marks = SharedCache<MarkEntry, 1536, 8>;
 
 constinit Passed passed_here = nothing_passed; /* used without shared memory */
 
 /* What a sub-transaction has done to an index. */
-struct Note
+struct MarkNote
 {
 	MarkKey key;
 	SubTransactionId sub;
@@ -54,14 +54,15 @@ struct Note
 /* If merging cannot free a quarter of these, the transaction's end forgets all marks and wakes all waiters. */
 constexpr uint32 most_notes = 10000;
 constexpr uint32 kept_notes = 64;
-constinit KeptArray<Note, kept_notes> notes = {};
+constinit KeptArray<MarkNote, kept_notes> notes = {};
 constinit uint32 merge_at = kept_notes; /* notes */
 constinit Oid overrun = InvalidOid;		/* the tables for which notes are incomplete */
 
 bool
 is_same_mark(const MarkKey *a, const MarkKey *b)
 {
-	return a->log_id == b->log_id && a->priority == b->priority && a->index == b->index && a->tables == b->tables;
+	return a->log_id == b->log_id && a->priority == b->priority && a->index == b->index &&
+		   a->install_id == b->install_id;
 }
 
 bool
@@ -73,7 +74,7 @@ is_same(const MarkKey *a, const MarkKey *b)
 CacheKey
 cache_key(const MarkKey *key)
 {
-	return {key->tables, key->log_id, key->priority * 8 + (int) key->index};
+	return {key->install_id, key->log_id, key->priority * 8 + (int) key->index};
 }
 
 /* Call visit(place) under its lock, if the key has a place. */
@@ -101,15 +102,15 @@ get_place(const MarkKey *key, Visit visit)
 
 /* Lower the mark first, because woken waiters start from it. */
 void
-apply_note(const Note *note, bool committed)
+apply_note(const MarkNote *note, bool committed)
 {
-	claim_mark_lower(&note->key, committed ? note->inserted : note->taken);
+	scan_mark_lower(&note->key, committed ? note->inserted : note->taken);
 	if (note->queue_id != 0 && gates_bucket_waiters())
 	{
 		const uint32 ready = committed ? note->ready : note->back;
 
 		if (ready > 0)
-			gates_tell(gate_key(News::queue, note->key.tables, note->queue_id), ready);
+			gates_tell(gate_key(News::queue, note->key.install_id, note->queue_id), ready);
 	}
 }
 
@@ -137,7 +138,7 @@ ended(bool committed)
 void
 sub_aborted(SubTransactionId self)
 {
-	while (const Note *note = kept_array_take(&notes, self))
+	while (const MarkNote *note = kept_array_take(&notes, self))
 		apply_note(note, false);
 	/* changes without a note may belong to this subtransaction */
 	apply_overrun();
@@ -145,15 +146,15 @@ sub_aborted(SubTransactionId self)
 
 /* The key under which a queue's skipped message is remembered. */
 MarkKey
-queue_key(Oid tables, int64 log_id)
+queue_key(Oid install_id, int64 log_id)
 {
-	return {tables, log_id, 0, MarkedIndex::none};
+	return {install_id, log_id, 0, MarkedIndex::none};
 }
 
 bool
 is_of_queue(const PassedBy *by, const MarkKey *queue)
 {
-	return by->key.tables == queue->tables && by->key.log_id == queue->log_id;
+	return by->key.install_id == queue->install_id && by->key.log_id == queue->log_id;
 }
 
 void
@@ -189,8 +190,8 @@ least_own(const MarkKey *key)
 int
 compare_notes(const void *a, const void *b)
 {
-	const MarkKey *left = &((const Note *) a)->key;
-	const MarkKey *right = &((const Note *) b)->key;
+	const MarkKey *left = &((const MarkNote *) a)->key;
+	const MarkKey *right = &((const MarkNote *) b)->key;
 
 	if (left->log_id != right->log_id)
 		return left->log_id < right->log_id ? -1 : 1;
@@ -200,7 +201,7 @@ compare_notes(const void *a, const void *b)
 		return (int) left->index - (int) right->index;
 	if (left->key_hash != right->key_hash)
 		return left->key_hash < right->key_hash ? -1 : 1;
-	return left->tables < right->tables ? -1 : left->tables > right->tables;
+	return left->install_id < right->install_id ? -1 : left->install_id > right->install_id;
 }
 
 /*
@@ -219,11 +220,11 @@ merge_notes()
 
 		for (end = first + 1; end < notes.count && notes.items[end].sub == notes.items[first].sub; end++)
 			;
-		qsort(&notes.items[first], end - first, sizeof(Note), compare_notes);
+		qsort(&notes.items[first], end - first, sizeof(MarkNote), compare_notes);
 		for (uint32 i = first; i < end; i++)
 		{
-			const Note note = notes.items[i];
-			Note *same = kept > kept_first ? &notes.items[kept - 1] : nullptr;
+			const MarkNote note = notes.items[i];
+			MarkNote *same = kept > kept_first ? &notes.items[kept - 1] : nullptr;
 
 			if (same == nullptr || !is_same(&same->key, &note.key))
 			{
@@ -243,7 +244,7 @@ merge_notes()
 }
 
 /* Find or create the note for a key. Returns null if there are too many. */
-Note *
+MarkNote *
 note_of(const MarkKey *key, int64 queue_id)
 {
 	constexpr uint32 look_back = 16;
@@ -257,7 +258,7 @@ note_of(const MarkKey *key, int64 queue_id)
 		merge_notes();
 		merge_at = Min(Max(notes.count * 2, kept_notes), most_notes);
 		if (notes.count > most_notes / 4 * 3)
-			overrun = key->tables;
+			overrun = key->install_id;
 	}
 	/* overrun is set, so the note is not needed */
 	if (notes.count >= merge_at)
@@ -269,11 +270,11 @@ note_of(const MarkKey *key, int64 queue_id)
 
 } // namespace
 
-const TransactionParticipant claim_marks_participant = {
+const TransactionParticipant scan_marks_participant = {
 	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
 
 void
-claim_marks_init()
+scan_marks_init()
 {
 	Marks::init("queen claim marks");
 }
@@ -288,7 +289,7 @@ marked_scan_begin(MarkedScan *scan, const MarkKey *key)
 	scan->marked = Marks::exists() && overrun == InvalidOid;
 	if (!scan->marked)
 		return;
-	get_place(key, [&](Place &place) { scan->ticket = core::mark_ticket(place.mark, scan->began); });
+	get_place(key, [&](MarkEntry &marks_entry) { scan->ticket = core::mark_ticket(marks_entry.mark, scan->began); });
 	scan->from = Min(scan->ticket.from, least_own(key));
 }
 
@@ -300,33 +301,33 @@ marked_scan_peek(const MarkKey *key)
 
 	if (!Marks::exists() || overrun != InvalidOid)
 		return from;
-	find_place(key, [&](const Place &place) { from = core::mark_peek(place.mark, now); });
+	find_place(key, [&](const MarkEntry &marks_entry) { from = core::mark_peek(marks_entry.mark, now); });
 	return Min(from, least_own(key));
 }
 
 int64
-claim_mark(const MarkKey *key)
+scan_mark(const MarkKey *key)
 {
 	int64 mark = core::mark_bottom;
 
-	find_place(key, [&](const Place &place) { mark = place.mark.mark; });
+	find_place(key, [&](const MarkEntry &marks_entry) { mark = marks_entry.mark.mark; });
 	return mark;
 }
 
 void
-claim_mark_lower(const MarkKey *key, int64 at)
+scan_mark_lower(const MarkKey *key, int64 at)
 {
 	if (at == core::mark_nothing)
 		return;
 	if (key->key_hash != 0)
-		find_scope(scope_id(key->tables, key->log_id), [&](ledger::Ledger &data, ledger::Scope &scope) {
+		find_scope(scope_id(key->install_id, key->log_id), [&](ledger::Ledger &data, ledger::Scope &scope) {
 			(void) ledger::tell(data, scope, key->priority - priority_low, key->key_hash, at);
 		});
-	find_place(key, [&](Place &place) { core::mark_tell(place.mark, at); });
+	find_place(key, [&](MarkEntry &marks_entry) { core::mark_tell(marks_entry.mark, at); });
 }
 
 bool
-claim_has_inserted(const MarkKey *key)
+scan_mark_has_inserted(const MarkKey *key)
 {
 	return least_own(key) != core::mark_nothing;
 }
@@ -338,23 +339,25 @@ marked_scan_end(const MarkedScan *scan, int64 left)
 	const int64 to_first = (scan->reached != 0 ? scan->reached : now) - scan->began;
 
 	if (scan->marked)
-		find_place(&scan->key, [&](Place &place) { core::mark_raise(place.mark, scan->ticket, left, now, to_first); });
+		find_place(&scan->key, [&](MarkEntry &marks_entry) {
+			core::mark_raise(marks_entry.mark, scan->ticket, left, now, to_first);
+		});
 }
 
 bool
-passed_by_due(Oid tables, int64 log_id, PassedBy *due)
+passed_by_due(Oid install_id, int64 log_id, PassedBy *due)
 {
-	const MarkKey key = queue_key(tables, log_id);
+	const MarkKey key = queue_key(install_id, log_id);
 	bool is_due = is_of_queue(&passed_here.by, &key) && take_if_due(&passed_here, due);
 
-	find_place(&key, [&](Place &place) { is_due = take_if_due(&place.passed, due); });
+	find_place(&key, [&](MarkEntry &marks_entry) { is_due = take_if_due(&marks_entry.passed, due); });
 	return is_due;
 }
 
 void
 passed_by_note(const PassedBy *by)
 {
-	const MarkKey key = queue_key(by->key.tables, by->key.log_id);
+	const MarkKey key = queue_key(by->key.install_id, by->key.log_id);
 
 	if (!Marks::exists())
 	{
@@ -363,13 +366,13 @@ passed_by_note(const PassedBy *by)
 		note_passed(&passed_here, by);
 	}
 	else
-		get_place(&key, [&](Place &place) { note_passed(&place.passed, by); });
+		get_place(&key, [&](MarkEntry &marks_entry) { note_passed(&marks_entry.passed, by); });
 }
 
 void
-claim_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count)
+scan_mark_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count)
 {
-	if (Note *note = note_of(key, queue_id))
+	if (MarkNote *note = note_of(key, queue_id))
 	{
 		note->inserted = Min(note->inserted, at);
 		note->ready += count;
@@ -377,9 +380,9 @@ claim_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count)
 }
 
 void
-claim_note_taken(const MarkKey *key, int64 at, int64 queue_id)
+scan_mark_note_taken(const MarkKey *key, int64 at, int64 queue_id)
 {
-	if (Note *note = note_of(key, queue_id))
+	if (MarkNote *note = note_of(key, queue_id))
 	{
 		note->taken = Min(note->taken, at);
 		note->back++;
@@ -387,9 +390,9 @@ claim_note_taken(const MarkKey *key, int64 at, int64 queue_id)
 }
 
 void
-claim_note_all(Oid tables)
+scan_mark_note_all(Oid install_id)
 {
-	overrun = tables;
+	overrun = install_id;
 }
 
 } // namespace queen

@@ -2,7 +2,7 @@
  * scan_marks.h: where scans for messages start. A transaction's end lowers these marks and wakes waiters.
  *
  * Marks follow core/low_mark.h, and live in shared memory of fixed size. Without preloading, or after a mark is
- * evicted, scans start at the bottom. Only the claim_note functions raise, and only for memory.
+ * evicted, scans start at the bottom. Only the scan_mark_note functions raise, and only for memory.
  */
 #ifndef QUEEN_WORKQUEUE_SCAN_MARKS_H
 #define QUEEN_WORKQUEUE_SCAN_MARKS_H
@@ -14,10 +14,10 @@
 namespace queen
 {
 
-extern const TransactionParticipant claim_marks_participant;
+extern const TransactionParticipant scan_marks_participant;
 
 /* Called once by _PG_init. */
-void claim_marks_init();
+void scan_marks_init();
 
 /* An index whose scans have marks, and its keys. */
 enum class MarkedIndex : uint8
@@ -31,7 +31,7 @@ enum class MarkedIndex : uint8
 
 struct MarkKey
 {
-	Oid tables; /* own_tables */
+	Oid install_id; /* own_install_id */
 	int64 log_id;
 	int16 priority;
 	MarkedIndex index;
@@ -66,13 +66,13 @@ marked_scan_reached(MarkedScan *scan)
 void marked_scan_end(const MarkedScan *scan, int64 left);
 
 /* The mark itself, for readers. Messages that running transactions are taking may lie below it. */
-int64 claim_mark(const MarkKey *key);
+int64 scan_mark(const MarkKey *key);
 
 /* Report a key that is visible. */
-void claim_mark_lower(const MarkKey *key, int64 at);
+void scan_mark_lower(const MarkKey *key, int64 at);
 
 /* Has this transaction put a message under the mark? */
-bool claim_has_inserted(const MarkKey *key);
+bool scan_mark_has_inserted(const MarkKey *key);
 
 /*
  * A message that must be delivered alone, and was skipped by a call that had already taken others. Each queue remembers
@@ -88,19 +88,19 @@ struct PassedBy
 inline constexpr PassedBy passed_none = {{}, 0, DT_NOEND};
 
 /* Have so many calls skipped messages that this one must start with the oldest? If so, return and forget it. */
-bool passed_by_due(Oid tables, int64 log_id, PassedBy *due);
+bool passed_by_due(Oid install_id, int64 log_id, PassedBy *due);
 
 /* Record that a call has skipped a message. */
 void passed_by_note(const PassedBy *passed);
 
 /* This transaction has put a message at a key. Its commit wakes count waiters of the queue. */
-void claim_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count);
+void scan_mark_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count);
 
 /* This transaction is removing a message from a key, where a rollback will restore it. */
-void claim_note_taken(const MarkKey *key, int64 at, int64 queue_id);
+void scan_mark_note_taken(const MarkKey *key, int64 at, int64 queue_id);
 
 /* Forget all marks when this transaction ends, because SQL has written the table. */
-void claim_note_all(Oid tables);
+void scan_mark_note_all(Oid install_id);
 
 } // namespace queen
 

@@ -5,13 +5,13 @@
  */
 #include "workqueue/take.h"
 
-#include "queue/event_counts.h"
 #include "message/failed_deliveries.h"
+#include "queue/event_counts.h"
 #include "server/result_rows.h"
-#include "workqueue/counts/shard_choice.h"
 #include "workqueue/bury.h"
-#include "workqueue/receipts.h"
+#include "workqueue/counts/shard_choice.h"
 #include "workqueue/key_rotation.h"
+#include "workqueue/receipts.h"
 
 namespace queen
 {
@@ -39,7 +39,7 @@ struct Take
 	int64 most;
 	int64 visibility;
 	TimestampTz now = GetCurrentTimestamp();
-	Taken taken;
+	TakeResult taken;
 	MessageTable messages;
 	int16 shard; /* counts the messages that this process has in flight */
 	int64 burials;
@@ -53,7 +53,7 @@ struct Take
 static_assert(core::mark_nothing == DT_NOEND && core::mark_bottom == DT_NOBEGIN);
 
 /* What a scan did with a row. */
-enum class Outcome
+enum class RowOutcome
 {
 	gone,	 /* taken, buried, locked or expired: the mark may pass it */
 	left,	 /* for a later call */
@@ -68,37 +68,37 @@ is_done(const Take *take)
 }
 
 /* Skip a message that must be delivered alone. A later call will start with it. */
-Outcome
+RowOutcome
 pass_by(Take *take, const MessageRow *row)
 {
 	const TimestampTz enqueued_at = DatumGetTimestampTz(row->values[message_col_enqueued_at]);
 
 	if (enqueued_at < take->passed.enqueued_at)
 		take->passed = {message_mark(&take->messages, row), message_key(row), enqueued_at};
-	return Outcome::left;
+	return RowOutcome::left;
 }
 
 /* Move a message that has no attempts left to the dead letters. */
-Outcome
+RowOutcome
 bury(Take *take, const MessageRow *row, int32 deliveries, int32 aborted, Snapshot snapshot)
 {
 	if (aborted == 0 && take->burials == Max(most_burials, take->most))
-		return Outcome::left;
+		return RowOutcome::left;
 	/* after rollbacks, bury it alone: failing deliveries in the same call would undo the burial again and again */
 	if (aborted != 0 && take->taken.count > 0)
 		return pass_by(take, row);
 	if (!message_delete_unless_locked(&take->messages, row, snapshot, take->queue->queue_id))
-		return Outcome::gone;
+		return RowOutcome::gone;
 	message_bury(&take->messages, take->queue, row, deliveries);
 	if (aborted == 0)
 	{
 		take->burials++;
-		return Outcome::gone;
+		return RowOutcome::gone;
 	}
-	failed_delivery_message_note(take->messages.tables, row->log_id, row->order, false, aborted, 0);
-	take->taken.buried = true;
+	failed_delivery_message_note(take->messages.install_id, row->log_id, row->order, false, aborted, 0);
+	take->taken.must_commit = true;
 	take->alone = true;
-	return Outcome::gone;
+	return RowOutcome::gone;
 }
 
 /* Return a row of type queen.delivery. */
@@ -120,7 +120,7 @@ is_refused(Take *take, Refusal why)
 	return why != Refusal::none;
 }
 
-Outcome
+RowOutcome
 take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 {
 	const QueueOptions *options = &take->queue->options;
@@ -136,23 +136,23 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	bool written;
 
 	if (row_is_taken(slot))
-		return Outcome::gone;
+		return RowOutcome::gone;
 	message_row_read(slot, &before);
 	if (before.expires_at <= take->now)
-		return Outcome::gone;
+		return RowOutcome::gone;
 	aborted =
-		failed_delivery_message(take->messages.tables, before.log_id, before.order, row_is_own(slot), &not_before);
+		failed_delivery_message(take->messages.install_id, before.log_id, before.order, row_is_own(slot), &not_before);
 	if (aborted > 0 && not_before > take->now)
 	{
 		take->taken.until = Min(take->taken.until, not_before);
-		return Outcome::later;
+		return RowOutcome::later;
 	}
 	if (take->fcinfo == nullptr)
 	{
 		if (is_refused(take, admission_check(&take->admission, before.key_hash)))
-			return Outcome::refused;
+			return RowOutcome::refused;
 		take->taken.count++;
-		return Outcome::left;
+		return RowOutcome::left;
 	}
 	deliveries = before.attempts + aborted;
 	if (deliveries >= limit)
@@ -162,7 +162,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (alone && take->taken.count > 0)
 		return pass_by(take, &before);
 	if (is_refused(take, admission_begin(&take->admission, before.order, before.key_hash, &one)))
-		return Outcome::refused;
+		return RowOutcome::refused;
 
 	row = before;
 	receipt_mint(&receipt);
@@ -178,35 +178,35 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	written = message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id);
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
-		return Outcome::gone;
+		return RowOutcome::gone;
 	/* the last attempt has no retry delay, since only a burial follows */
-	failed_delivery_message_note(take->messages.tables, row.log_id, row.order, true, aborted,
+	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
 								 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
-	event_note_work(take->messages.tables, take->queue->queue_id, row.priority, Event::delivered, 1);
-	event_note_work(take->messages.tables, take->queue->queue_id, row.priority, Event::redelivered,
+	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::delivered, 1);
+	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered,
 					deliveries > 0 ? 1 : 0);
 	put_delivery(take, &row);
 	take->taken.count++;
 	take->alone = alone;
-	return Outcome::gone;
+	return RowOutcome::gone;
 }
 
 /* Make a retry READY again, so that it waits for its key's turn. A waiting call returns, to commit that. */
-Outcome
+RowOutcome
 line_up(Take *take, TupleTableSlot *slot)
 {
 	MessageRow before;
 
-	take->taken.buried = true;
+	take->taken.must_commit = true;
 	if (take->fcinfo == nullptr)
-		return Outcome::left;
+		return RowOutcome::left;
 	message_row_read(slot, &before);
 
 	MessageRow row = before;
 
 	row.in_flight = false;
 	(void) message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id);
-	return Outcome::gone;
+	return RowOutcome::gone;
 }
 
 void
@@ -242,7 +242,7 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 	{
 		const int64 key = slot_int8(rows.slot, in_flight ? message_col_visible_at : message_col_order);
 		MemoryContext caller;
-		Outcome outcome;
+		RowOutcome outcome;
 
 		marked_scan_reached(marked);
 		if (key > last)
@@ -251,7 +251,7 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 		{
 			left = Min(left, key);
 			/* make a waiting call return, so that its burials can be committed */
-			take->taken.buried = true;
+			take->taken.must_commit = true;
 			break;
 		}
 		if (in_flight && key > take->now)
@@ -262,14 +262,14 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 		}
 		caller = MemoryContextSwitchTo(take->per_row);
 		outcome = take_row(take, rows.slot, snapshot);
-		if (outcome == Outcome::refused && !take->at_limit && ++refused > most_refused)
+		if (outcome == RowOutcome::refused && !take->at_limit && ++refused > most_refused)
 			outcome = line_up(take, rows.slot);
-		if (outcome != Outcome::gone)
+		if (outcome != RowOutcome::gone)
 			left = Min(left, key);
-		count_left += outcome == Outcome::left;
+		count_left += outcome == RowOutcome::left;
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(take->per_row);
-		if (is_done(take) || take->taken.count == most || (keyed && outcome == Outcome::refused))
+		if (is_done(take) || take->taken.count == most || (keyed && outcome == RowOutcome::refused))
 		{
 			/* later rows may have the same visible_at; a key without more messages needs no further turn */
 			if (!keyed || index_scan_next(&rows))
@@ -294,7 +294,7 @@ is_idle(const Take *take, MarkedIndex index, int64 from)
 void
 take_from_index(Take *take, int16 priority, MarkedIndex index, bool only_one = false)
 {
-	const MarkKey key = {take->messages.tables, take->queue->log_id, priority, index};
+	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, index};
 	MarkedScan marked;
 
 	if (is_done(take))
@@ -312,43 +312,43 @@ void
 take_in_turns(Take *take, int16 priority)
 {
 	bool keyless = true; /* there may be some */
-	Turns turns;
+	KeyRotation rotation;
 
 	if (is_done(take))
 		return;
-	if (!turns_open(&turns, &take->messages, &take->admission, priority, take->fcinfo != nullptr))
+	if (!key_rotation_open(&rotation, &take->messages, &take->admission, priority, take->fcinfo != nullptr))
 		return take_from_index(take, priority, MarkedIndex::ready);
-	while (!is_done(take) && turns_next(&turns))
+	while (!is_done(take) && key_rotation_next(&rotation))
 	{
 		const int64 before = take->taken.count;
-		MarkedScan of_key = {turns.any.key, false, {}, turns.turn.from};
+		MarkedScan of_key = {rotation.any.key, false, {}, rotation.turn.from};
 		int64 left = core::mark_nothing;
 
-		of_key.key.key_hash = turns.turn.key;
-		if (turns.turn.key != ledger::no_key)
-			left = scan(take, &of_key, core::mark_nothing, keyless || !turns.turn.only);
+		of_key.key.key_hash = rotation.turn.key;
+		if (rotation.turn.key != ledger::no_key)
+			left = scan(take, &of_key, core::mark_nothing, keyless || !rotation.turn.only);
 		else if (keyless)
 		{
-			take_from_index(take, priority, MarkedIndex::ready, !turns.turn.only);
+			take_from_index(take, priority, MarkedIndex::ready, !rotation.turn.only);
 			keyless = take->taken.count > before;
 		}
-		turns_end(&turns, take->taken.count > before, left);
-		if (!turns.lapping && !is_done(take))
+		key_rotation_end(&rotation, take->taken.count > before, left);
+		if (!rotation.lapping && !is_done(take))
 			(void) is_refused(take, admission_check(&take->admission));
 	}
-	turns_close(&turns, take->at_limit && turns.lapping);
+	key_rotation_close(&rotation, take->at_limit && rotation.lapping);
 }
 
 /* Do the marks show that there is no work? Then the table need not be opened. */
 bool
-is_empty(Take *take, Oid tables)
+is_empty(Take *take, Oid install_id)
 {
 	TimestampTz until = DT_NOEND;
 
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
 		for (MarkedIndex index : {MarkedIndex::in_flight, MarkedIndex::ready, MarkedIndex::keyed})
 		{
-			const MarkKey key = {tables, take->queue->log_id, priority, index};
+			const MarkKey key = {install_id, take->queue->log_id, priority, index};
 			const int64 from = marked_scan_peek(&key);
 
 			if (!is_idle(take, index, from) && (index != MarkedIndex::keyed || !tables_are_of_1_0()))
@@ -376,14 +376,14 @@ take_in_order(Take *take)
 {
 	PassedBy due;
 
-	if (is_empty(take, own_tables()))
+	if (is_empty(take, own_install_id()))
 		return;
 	message_table_open(&take->messages, RowExclusiveLock);
 	work_admission_open(&take->admission, take->queue);
 	take->now = GetCurrentTimestamp();
 	take->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen take", ALLOCSET_DEFAULT_SIZES);
 	if (!is_refused(take, admission_check(&take->admission)) && take->fcinfo != nullptr &&
-		passed_by_due(take->messages.tables, take->queue->log_id, &due))
+		passed_by_due(take->messages.install_id, take->queue->log_id, &due))
 		take_passed_by(take, &due);
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
 	{
@@ -405,15 +405,15 @@ take_in_order(Take *take)
 
 } // namespace
 
-Taken
+TakeResult
 take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility)
 {
 	Take take = {fcinfo, queue, most, visibility};
 
-	take.shard = spread_draw(own_tables(), queue->log_id);
+	take.shard = shard_choice_draw(own_install_id(), queue->log_id);
 	/* a failing delivery would undo an uncommitted burial */
-	take.taken.buried = failed_delivery_message_buried();
-	if (!take.taken.buried)
+	take.taken.must_commit = failed_delivery_message_buried();
+	if (!take.taken.must_commit)
 		take_in_order(&take);
 	return take.taken;
 }
@@ -425,7 +425,7 @@ take_has_work(const QueueRow *queue, TimestampTz *until)
 
 	take_in_order(&take);
 	*until = take.taken.until;
-	return take.taken.count > 0 || take.taken.buried;
+	return take.taken.count > 0 || take.taken.must_commit;
 }
 
 } // namespace queen

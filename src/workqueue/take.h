@@ -10,17 +10,17 @@
 namespace queen
 {
 
-struct Taken
+struct TakeResult
 {
 	int64 count = 0;
-	bool buried = false;		  /* this transaction buried or moved messages: commit, and call again */
+	bool must_commit = false;	  /* commit, then call again: messages were buried or moved */
 	TimestampTz until = DT_NOEND; /* when the next hidden message that was seen becomes available */
 };
 
 /* Hide up to most messages for visibility microseconds, and add them to fcinfo's result, a set of queen.delivery. */
-Taken take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility);
+TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility);
 
-/* Would take_messages take or bury anything? If not, sets *until as in Taken. */
+/* Would take_messages take or bury anything? If not, sets *until as in TakeResult. */
 bool take_has_work(const QueueRow *queue, TimestampTz *until);
 
 } // namespace queen

@@ -19,13 +19,13 @@ namespace
 using namespace core;
 
 constexpr std::uint32_t database = 5;
-constexpr std::uint32_t tables = 16400;
+constexpr std::uint32_t install_id = 16400;
 
 EventObject
 object(std::int64_t queue_id, std::int64_t id = 0, EventScope scope = EventScope::log,
-	   std::uint32_t of_database = database, std::uint32_t of_tables = tables)
+	   std::uint32_t of_database = database, std::uint32_t of_install = install_id)
 {
-	return {of_database, of_tables, scope, queue_id, id};
+	return {of_database, of_install, scope, queue_id, id};
 }
 
 EventAmounts
@@ -67,7 +67,7 @@ class Table
 	{
 		EventCounts found;
 
-		for (std::uint32_t at = 0; event_read(*table_, of.database, of.tables, &at, &found);)
+		for (std::uint32_t at = 0; event_read(*table_, of.database, of.install_id, &at, &found);)
 			if (found.object == of)
 				return static_cast<std::int64_t>(found.amounts.of[static_cast<std::uint32_t>(event)]);
 		return -1;
@@ -78,7 +78,7 @@ class Table
 	{
 		EventCounts found;
 
-		for (std::uint32_t at = 0; event_read(*table_, of.database, of.tables, &at, &found);)
+		for (std::uint32_t at = 0; event_read(*table_, of.database, of.install_id, &at, &found);)
 			if (found.object == of)
 				return found.since;
 		return -1;
@@ -109,7 +109,7 @@ TEST(EventCounts, AnObjectIsItsDatabaseTablesScopeQueueAndId)
 											  object(1, 0, EventScope::group),
 											  object(1, 0, EventScope::work),
 											  object(1, 0, EventScope::log, database + 1),
-											  object(1, 0, EventScope::log, database, tables + 1)};
+											  object(1, 0, EventScope::log, database, install_id + 1)};
 
 	for (std::size_t i = 0; i < objects.size(); i++)
 	{
@@ -204,13 +204,13 @@ TEST(EventCounts, ResetIsOfAQueueWithItsGroupsOrOfAll)
 
 	for (const EventObject &of : {object(1), group, object(2), elsewhere})
 		t.add(of, 5, 10);
-	event_reset(*t, database, tables, 1, 20);
+	event_reset(*t, database, install_id, 1, 20);
 	EXPECT_EQ(t.of(object(1)), 0);
 	EXPECT_EQ(t.of(group), 0);
 	EXPECT_EQ(t.since(group), 20);
 	EXPECT_EQ(t.of(object(2)), 5);
 	EXPECT_EQ(t.since(object(2)), 10);
-	event_reset(*t, database, tables, 0, 30);
+	event_reset(*t, database, install_id, 0, 30);
 	EXPECT_EQ(t.of(object(2)), 0);
 	EXPECT_EQ(t.since(object(2)), 30);
 	EXPECT_EQ(t.of(elsewhere), 5);
@@ -331,7 +331,7 @@ TEST(EventCounts, ManyCountAtOnceAndNothingIsLost)
 					const std::shared_lock shared(lock);
 					EventCounts found;
 
-					for (std::uint32_t at = 0; event_read(*t, database, tables, &at, &found);)
+					for (std::uint32_t at = 0; event_read(*t, database, install_id, &at, &found);)
 						ASSERT_LE(found.amounts.of[0], std::uint64_t{threads} * rounds);
 				}
 			}

@@ -16,7 +16,7 @@ namespace
 {
 
 constexpr std::uint32_t database = 5;
-constexpr std::uint32_t tables = 16400;
+constexpr std::uint32_t install_id = 16400;
 
 /* A feed in memory of exactly its size, which was full of rubbish before. */
 class TestFeed
@@ -35,12 +35,12 @@ class TestFeed
 
 	void
 	append(std::int64_t first, std::int64_t last, std::uint32_t of_database = database,
-		   std::uint32_t of_tables = tables)
+		   std::uint32_t of_install = install_id)
 	{
 		std::vector<Change> changes;
 
 		for (std::int64_t i = first; i <= last; i++)
-			changes.push_back({of_database, of_tables, 1, i});
+			changes.push_back({of_database, of_install, 1, i});
 		core::feed_append(*feed_, changes);
 	}
 
@@ -60,7 +60,7 @@ struct Reader
 	read(const core::Feed &feed)
 	{
 		std::vector<Change> out(room);
-		const core::FeedRead read = core::feed_read(feed, database, tables, position, out);
+		const core::FeedRead read = core::feed_read(feed, database, install_id, position, out);
 		std::vector<std::int64_t> partitions;
 
 		overrun = read.overrun;
@@ -99,7 +99,7 @@ TEST(Feed, OthersTablesAreLeftOut)
 
 	feed.append(1, 1);
 	feed.append(2, 2, database + 1);
-	feed.append(3, 3, database, tables + 1);
+	feed.append(3, 3, database, install_id + 1);
 	feed.append(4, 4);
 	EXPECT_EQ(reader.read(*feed), (Partitions{1, 4}));
 	EXPECT_EQ(reader.position, 4u);
@@ -225,7 +225,7 @@ TEST(Feed, ManyAtOnce)
 				std::vector<Change> changes;
 
 				for (std::size_t n = 0; n < count && i <= each; n++, i++)
-					changes.push_back({database, tables, w, i});
+					changes.push_back({database, install_id, w, i});
 				const std::unique_lock hold(lock);
 				core::feed_append(*feed, changes);
 			}
@@ -244,7 +244,7 @@ TEST(Feed, ManyAtOnce)
 				core::FeedRead read;
 				{
 					const std::shared_lock hold(lock);
-					read = core::feed_read(*feed, database, tables, position, out);
+					read = core::feed_read(*feed, database, install_id, position, out);
 				}
 				if (read.overrun)
 				{

@@ -299,7 +299,7 @@ struct Transaction
 	Deferral options;
 	int drops_group = -1, drops_queue = -1;
 	int births_group_of = -1;
-	bool drops_tables = false;
+	bool drops_install = false;
 };
 
 struct Prepared
@@ -408,7 +408,7 @@ class Model
 
   private:
 	/* hotlist_model_database.cpp */
-	int add_queue(std::uint32_t database, std::uint32_t tables, std::int64_t id);
+	int add_queue(std::uint32_t database, std::uint32_t install_id, std::int64_t id);
 	int add_group(int queue, bool latest);
 	bool pending(const Group &group, int part) const;
 	Micros claimable_since(const Group &group, int part) const; /* never: it is not */
@@ -486,7 +486,7 @@ class Model
 	void call_end_walk(Session &session, bool whole, std::int64_t stopped_at);
 	void call_forget(int group);
 	void call_forget_queue(int queue);
-	void call_forget_tables(std::uint32_t database, std::uint32_t tables);
+	void call_forget_install(std::uint32_t database, std::uint32_t install_id);
 	void gone(Group &group);
 	int survivors();
 	void listen();

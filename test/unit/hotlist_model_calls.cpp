@@ -275,19 +275,19 @@ Model::call_forget_queue(int q)
 }
 
 void
-Model::call_forget_tables(std::uint32_t database, std::uint32_t tables)
+Model::call_forget_install(std::uint32_t database, std::uint32_t install_id)
 {
 	std::uint32_t expected = 0;
 
-	record("forget tables", database, tables);
+	record("forget tables", database, install_id);
 	for (Group &group : groups_)
 		if (group.ring.exists && group.key.queue.database == database &&
-			(tables == 0 || group.key.queue.tables == tables))
+			(install_id == 0 || group.key.queue.install_id == install_id))
 		{
 			gone(group);
 			expected++;
 		}
-	if (core::hotlist::forget_tables(*pool_, database, tables) != expected || survivors() != 0)
+	if (core::hotlist::forget_install(*pool_, database, install_id) != expected || survivors() != 0)
 		broken("contract", "forgot other rings than those of the tables");
 }
 

@@ -18,11 +18,11 @@ constexpr std::size_t log_kept = 24;
 } // namespace
 
 int
-Model::add_queue(std::uint32_t database, std::uint32_t tables, std::int64_t id)
+Model::add_queue(std::uint32_t database, std::uint32_t install_id, std::int64_t id)
 {
 	Queue queue;
 
-	queue.key = {database, tables, id};
+	queue.key = {database, install_id, id};
 	/* the same ids in all databases, and in all incarnations of a queue */
 	for (int i = 0; i < shape_.parts; i++)
 		queue.parts.push_back({.id = id * 1000 + i * 7 + 1, .log = {}});

@@ -276,7 +276,7 @@ Model::plan_changes(Session &session)
 	else if (kind < 80 && shape_.drops && queues_.size() < queues_made)
 	{
 		tx.drops_queue = draw_queue();
-		tx.drops_tables = dice_.chance(30);
+		tx.drops_install = dice_.chance(30);
 	}
 	else
 		return;

@@ -177,9 +177,9 @@ Model::after_commit(Session &session)
 	const QueueKey dropped = queues_[tx.drops_queue].key;
 
 	for (std::size_t q = 0, n = queues_.size(); q < n; q++)
-		if (queues_[q].live &&
-			(tx.drops_tables ? queues_[q].key.database == dropped.database && queues_[q].key.tables == dropped.tables
-							 : static_cast<int>(q) == tx.drops_queue))
+		if (queues_[q].live && (tx.drops_install ? queues_[q].key.database == dropped.database &&
+													   queues_[q].key.install_id == dropped.install_id
+												 : static_cast<int>(q) == tx.drops_queue))
 		{
 			const QueueKey key = queues_[q].key;
 
@@ -187,8 +187,8 @@ Model::after_commit(Session &session)
 			for (const int g : queues_[q].groups)
 				groups_[g].live = false;
 			/* what is made again has other keys, though parts of them are what they were */
-			add_group(add_queue(key.database, key.tables + tx.drops_tables * 10,
-								tx.drops_tables ? key.queue_id : static_cast<std::int64_t>(queues_.size()) + 1),
+			add_group(add_queue(key.database, key.install_id + tx.drops_install * 10,
+								tx.drops_install ? key.queue_id : static_cast<std::int64_t>(queues_.size()) + 1),
 					  false);
 		}
 }
@@ -406,8 +406,8 @@ Model::perform(Session &session, const Step &step)
 		case Do::forget:
 			if (tx.drops_group >= 0)
 				call_forget(tx.drops_group);
-			else if (tx.drops_tables)
-				call_forget_tables(queues_[tx.drops_queue].key.database, queues_[tx.drops_queue].key.tables);
+			else if (tx.drops_install)
+				call_forget_install(queues_[tx.drops_queue].key.database, queues_[tx.drops_queue].key.install_id);
 			else
 				call_forget_queue(tx.drops_queue);
 			break;

@@ -262,9 +262,9 @@ TEST_F(HotlistRings, OfAQueueAndOfTablesAreForgottenTogether)
 	hot::forget_queue(pool, key.queue);
 	for (std::size_t i = 0; i < std::size(keys); i++)
 		EXPECT_EQ(hot::ring_find(pool, keys[i], &found), i >= 3) << i;
-	EXPECT_EQ(hot::forget_tables(pool, 1, 2), 1U);
-	EXPECT_EQ(hot::forget_tables(pool, 1, 0), 2U);
-	EXPECT_EQ(hot::forget_tables(pool, 1, 0), 0U);
+	EXPECT_EQ(hot::forget_install(pool, 1, 2), 1U);
+	EXPECT_EQ(hot::forget_install(pool, 1, 0), 2U);
+	EXPECT_EQ(hot::forget_install(pool, 1, 0), 0U);
 	EXPECT_TRUE(hot::ring_find(pool, keys[6], &found));
 	EXPECT_EQ(all().rings_used, 1U);
 	hot::forget_queue(pool, {7, 2, 3});

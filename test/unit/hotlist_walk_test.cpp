@@ -209,9 +209,9 @@ TEST_F(HotlistWalk, DebtsOfAQueueAndOfTables)
 	EXPECT_EQ(who_owes(), (std::vector<bool>{true, false, false, false, false}));
 	hot::owe_queue(pool, key.queue, told.listener());
 	EXPECT_EQ(who_owes(), (std::vector<bool>{true, true, false, false, false}));
-	hot::owe_tables(pool, 1, 2, told.listener());
+	hot::owe_install(pool, 1, 2, told.listener());
 	EXPECT_EQ(who_owes(), (std::vector<bool>{true, true, true, false, false}));
-	hot::owe_tables(pool, 1, 0, told.listener());
+	hot::owe_install(pool, 1, 0, told.listener());
 	EXPECT_EQ(who_owes(), (std::vector<bool>{true, true, true, true, false}));
 }
 

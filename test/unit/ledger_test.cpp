@@ -82,7 +82,7 @@ struct Fixture
 };
 
 /* Sessions take, extend and complete messages. As in the server, a transaction ends before its callback runs. */
-struct PlaceModel : Fixture
+struct PermitModel : Fixture
 {
 	static constexpr Limits limits = {{4, 0, 0}, {2, 0, 0}};
 	static constexpr int row_count = 12;
@@ -230,14 +230,14 @@ struct PlaceModel : Fixture
 	}
 };
 
-TEST(Ledger, NoLimitIsExceededAndNoPlaceLost)
+TEST(Ledger, NoLimitIsExceededAndNoPermitLost)
 {
 	for (unsigned seed = 1; seed <= 10; seed++)
 	{
-		PlaceModel model;
+		PermitModel model;
 
 		model.random.seed(seed);
-		model.set_limits(PlaceModel::limits);
+		model.set_limits(PermitModel::limits);
 		for (int step = 0; step < 5000; step++)
 		{
 			ASSERT_NO_FATAL_FAILURE(model.step()) << seed << " " << step;
@@ -248,14 +248,14 @@ TEST(Ledger, NoLimitIsExceededAndNoPlaceLost)
 				<< seed << " " << step;
 		}
 		EXPECT_GT(model.delivered, 300);
-		for (PlaceModel::Session &session : model.sessions)
+		for (PermitModel::Session &session : model.sessions)
 			model.undo(session, 0, false);
-		model.set_limits(PlaceModel::limits);
+		model.set_limits(PermitModel::limits);
 		EXPECT_EQ(model.ledger.entries.size(), 0U);
 	}
 }
 
-TEST(Ledger, ALeaseThatTheClockRevivesNeedsAFreePlace)
+TEST(Ledger, ALeaseThatTheClockRevivesNeedsAFreePermit)
 {
 	Fixture f;
 	Pin first = {1, 1, no_key, 0, false};
@@ -337,7 +337,7 @@ TEST(Ledger, OnlyALeaseThatEndsBeforeARefusedConsumerLooksAgainWakesIt)
 	EXPECT_TRUE(ends_before_awaited(f.ledger, f.scope(), 3));
 }
 
-TEST(Ledger, ARetiredScopeKeepsOnlyPinnedPlaces)
+TEST(Ledger, ARetiredScopeKeepsOnlyPinnedPermits)
 {
 	Fixture f;
 	Pin pins[2] = {{1, 1, 7, 0, false}, {2, 2, 8, 0, false}};

@@ -72,12 +72,12 @@ struct Table
 	}
 
 	TimerCounts *
-	of(const std::string &name, std::uint32_t database = 1, std::uint32_t tables = 2, std::uint8_t tenant = 3)
+	of(const std::string &name, std::uint32_t database = 1, std::uint32_t install_id = 2, std::uint8_t tenant = 3)
 	{
 		TimerQueue queue{};
 
 		queue.database = database;
-		queue.tables = tables;
+		queue.install_id = install_id;
 		queue.tenant.bytes[15] = tenant;
 		queue.size = static_cast<std::uint8_t>(name.size());
 		std::memcpy(queue.name, name.data(), name.size());

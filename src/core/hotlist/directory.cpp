@@ -362,12 +362,12 @@ forget_queue(const Hotlist &hotlist, const QueueKey &key) noexcept
 }
 
 std::uint32_t
-forget_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables) noexcept
+forget_install(const Hotlist &hotlist, std::uint32_t database, std::uint32_t install_id) noexcept
 {
 	std::uint32_t count = 0;
 
 	for_each_ring(hotlist, [&](const RingKey &key, RingRef ring) {
-		if (is_of(key, database, tables) && forget(hotlist, key, ring))
+		if (is_of(key, database, install_id) && forget(hotlist, key, ring))
 			count++;
 	});
 	return count;

@@ -11,9 +11,9 @@ namespace queen::core::hotlist
 
 /* Does the key belong to this database and these tables (0: any)? */
 inline bool
-is_of(const RingKey &key, std::uint32_t database, std::uint32_t tables) noexcept
+is_of(const RingKey &key, std::uint32_t database, std::uint32_t install_id) noexcept
 {
-	return key.queue.database == database && (tables == 0 || key.queue.tables == tables);
+	return key.queue.database == database && (install_id == 0 || key.queue.install_id == install_id);
 }
 
 /* Resolve a reference; null if the ring is gone. Takes no lock, so the ring may be forgotten at any time. */

@@ -66,7 +66,7 @@ struct PoolOptions
 struct QueueKey
 {
 	std::uint32_t database;
-	std::uint32_t tables;
+	std::uint32_t install_id;
 	std::int64_t queue_id;
 
 	friend bool operator==(const QueueKey &, const QueueKey &) noexcept = default;
@@ -181,7 +181,7 @@ void ring_defer(const Hotlist &hotlist, RingRef ring, const Deferral &deferral) 
 void forget_ring(const Hotlist &hotlist, const RingKey &key) noexcept;
 void forget_queue(const Hotlist &hotlist, const QueueKey &key) noexcept;
 /* If tables is 0, forgets all rings of the database. Returns the number forgotten. */
-std::uint32_t forget_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables) noexcept;
+std::uint32_t forget_install(const Hotlist &hotlist, std::uint32_t database, std::uint32_t install_id) noexcept;
 
 /*
  * Forget the rings unused since the last sweep, and reclaim their slots. Rings with candidates are kept while the pool
@@ -221,8 +221,8 @@ void unpark(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_i
 void owe_ring(const Hotlist &hotlist, const RingKey &key, const Listener &listener) noexcept;
 void owe_queue(const Hotlist &hotlist, const QueueKey &key, const Listener &listener) noexcept;
 /* If tables is 0, applies to the whole database. */
-void owe_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables,
-				const Listener &listener) noexcept;
+void owe_install(const Hotlist &hotlist, std::uint32_t database, std::uint32_t install_id,
+				 const Listener &listener) noexcept;
 
 /* ---- serving ---- */
 

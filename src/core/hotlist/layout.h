@@ -366,7 +366,7 @@ inline QueuePlace
 queue_place(const QueueKey &key) noexcept
 {
 	const std::uint64_t hash =
-		mix(mix(std::uint64_t{key.database} << 32 | key.tables) ^ static_cast<std::uint64_t>(key.queue_id));
+		mix(mix(std::uint64_t{key.database} << 32 | key.install_id) ^ static_cast<std::uint64_t>(key.queue_id));
 
 	return {static_cast<std::uint32_t>(hash) % directories, hash};
 }

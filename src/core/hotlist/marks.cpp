@@ -419,12 +419,12 @@ owe_queue(const Hotlist &hotlist, const QueueKey &key, const Listener &listener)
 }
 
 void
-owe_tables(const Hotlist &hotlist, std::uint32_t database, std::uint32_t tables, const Listener &listener) noexcept
+owe_install(const Hotlist &hotlist, std::uint32_t database, std::uint32_t install_id, const Listener &listener) noexcept
 {
 	News news(listener);
 
 	for_each_ring(hotlist, [&](const RingKey &key, RingRef ring) {
-		if (is_of(key, database, tables))
+		if (is_of(key, database, install_id))
 			owe(hotlist, ring.index, &news);
 	});
 	news_tell(hotlist, &news);

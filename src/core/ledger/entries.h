@@ -12,11 +12,11 @@ namespace queen::core::ledger
 /* The kinds of entries, with their major and minor ids and their values. */
 enum Kind : int
 {
-	kind_place,		 /* id; place */
-	kind_deadline,	 /* the end of a counted place's lease (never while it is pinned), id */
+	kind_permit,	 /* id; permit */
+	kind_deadline,	 /* the end of a counted permit's lease (never while it is pinned), id */
 	kind_key_usage,	 /* key; usage */
-	kind_freed,		 /* owner, id of a place that it has released */
-	kind_credit,	 /* owner, key or no_key for all keys; usage.in_flight counts these places */
+	kind_freed,		 /* owner, id of a permit that it has released */
+	kind_credit,	 /* owner, key or no_key for all keys; usage.in_flight counts these permits */
 	kind_recent,	 /* time; usage.delivered */
 	kind_key_recent, /* time, key; usage.delivered */
 	kind_ready,		 /* lane, key; mark */

@@ -1,5 +1,5 @@
 /*
- * ledger.h: what is in flight, what was delivered recently, and whose turn it is. src/admission/README.md explains it.
+ * ledger.h: what is in flight, what was delivered recently, and whose turn it is. src/limits/README.md explains it.
  *
  * The caller supplies the memory and the time, and holds one lock during each call. Nothing here waits.
  */
@@ -43,7 +43,7 @@ struct Limits
 	Limit per_key;
 
 	bool
-	count_places() const noexcept
+	count_permits() const noexcept
 	{
 		return total.in_flight > 0 || per_key.in_flight > 0;
 	}
@@ -88,7 +88,7 @@ struct Lane
 struct ScopeId
 {
 	std::uint32_t database;
-	std::uint32_t tables;
+	std::uint32_t install_id;
 	Int id;
 	Int group_id;
 
@@ -114,13 +114,13 @@ struct Scope
 };
 
 /* A message or partition in flight. */
-struct Place
+struct Permit
 {
 	Int key;
 	Micros until;	   /* the end of the committed lease */
 	Int set_by;		   /* the tick of the pin that set it */
 	Int changed;	   /* the tick of the last unpin */
-	std::int32_t pins; /* by running transactions; a pinned place does not expire */
+	std::int32_t pins; /* by running transactions; a pinned permit does not expire */
 	bool counted;	   /* false: it has expired during a load, which must not restore it */
 };
 
@@ -144,7 +144,7 @@ struct EntryId
 
 union EntryValue
 {
-	Place place;
+	Permit permit;
 	KeyMark mark;
 	Usage usage;
 };
@@ -169,9 +169,9 @@ Scope *scope_enter(Ledger &ledger, const ScopeId &id, Now now) noexcept;
 /* Remove a database's scopes. No transaction may be using them. */
 void forget_database(Ledger &ledger, std::uint32_t database) noexcept;
 
-/* ---- places.cpp ---- */
+/* ---- permits.cpp ---- */
 
-/* A transaction's change of a place. Each one must be passed to unpin, in reverse order after a rollback. */
+/* A transaction's change of a permit. Each one must be passed to unpin, in reverse order after a rollback. */
 struct Pin
 {
 	Int owner; /* the transaction */
@@ -184,22 +184,22 @@ struct Pin
 /* Which limit refuses one more delivery to this owner? */
 Refusal refusal(const Ledger &ledger, Scope &scope, Int owner, Int key) noexcept;
 
-/* Pin a place for a delivery, and count up to *messages towards the rates. Lowers *messages to what is allowed. */
+/* Pin a permit for a delivery, and count up to *messages towards the rates. Lowers *messages to what is allowed. */
 Refusal admit(Ledger &ledger, Scope &scope, Pin &pin, Int *messages, Now now) noexcept;
 
 /* Uncount messages that were admitted at that time but not delivered. */
 void refund(Ledger &ledger, Scope &scope, Int key, Int messages, Micros admitted_at) noexcept;
 
-/* Pin a place to extend a lease that ends at until. An expired one needs a free place, unless the owner wrote it. */
+/* Pin a permit to extend a lease that ends at until. An expired one needs a free permit, unless the owner wrote it. */
 Refusal keep(Ledger &ledger, Scope &scope, Pin &pin, Micros until, bool own, Now now) noexcept;
 
-/* Pin a place that the commit will free. Its owner may reuse it at once, since a rollback undoes both changes. */
+/* Pin a permit that the commit will free. Its owner may reuse it at once, since a rollback undoes both changes. */
 void release(Ledger &ledger, Scope &scope, Pin &pin) noexcept;
 
-/* Unpark the keys whose places the owner may reuse; others may have parked them. */
+/* Unpark the keys whose permits the owner may reuse; others may have parked them. */
 void unpark_released(Ledger &ledger, const Scope &scope, Int owner) noexcept;
 
-/* End a change. A commit sets the end of the lease; 0 frees the place. */
+/* End a change. A commit sets the end of the lease; 0 frees the permit. */
 void unpin(Ledger &ledger, Scope &scope, const Pin &pin, bool committed, Micros until) noexcept;
 
 /* Remove the leases and deliveries that no longer count. */
@@ -211,10 +211,10 @@ Micros next_expiry(const Ledger &ledger, const Scope &scope, Now now) noexcept;
 /* The same for a consumer that will sleep so long. A lease that is committed meanwhile may end sooner. */
 Micros await_expiry(const Ledger &ledger, Scope &scope, Now now) noexcept;
 
-/* After unpin: would a refused consumer sleep past the end of this place's lease? */
+/* After unpin: would a refused consumer sleep past the end of this permit's lease? */
 bool ends_before_awaited(const Ledger &ledger, const Scope &scope, Int id) noexcept;
 
-/* Remove everything but pinned places. For a scope that will deliver no more. */
+/* Remove everything but pinned permits. For a scope that will deliver no more. */
 void retire(Ledger &ledger, Scope &scope) noexcept;
 
 /* For monitoring: the state of a key, or with no_key of the scope, under limits that may not be loaded yet. */
@@ -253,7 +253,7 @@ struct Load
 /* Call before reading the tables. Loads of one scope must not overlap, but need not end. */
 Int load_begin(Ledger &ledger, Scope &scope) noexcept;
 
-/* Make the places agree with what was read, except for those that have changed meanwhile. */
+/* Make the permits agree with what was read, except for those that have changed meanwhile. */
 void load_end(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept;
 
 /* Let the keys of a scope take turns whatever its limits say, until a call that has limits loads it again. */

@@ -98,50 +98,50 @@ interval_of(const Scope &scope, Kind kind) noexcept
 	return kind == kind_recent ? scope.limits.total.interval : scope.limits.per_key.interval;
 }
 
-/* ---- places ---- */
+/* ---- permits ---- */
 
 EntryId
 deadline_id(const Scope &scope, const Entry *entry) noexcept
 {
-	const Place &place = entry->value.place;
+	const Permit &permit = entry->value.permit;
 
-	return entry_id(scope, kind_deadline, place.pins > 0 ? never : place.until, entry->key.major);
+	return entry_id(scope, kind_deadline, permit.pins > 0 ? never : permit.until, entry->key.major);
 }
 
-/* Call change(place), and keep its deadline in step. The place is counted afterwards. */
+/* Call change(permit), and keep its deadline in step. The permit is counted afterwards. */
 template <typename Change>
 void
-change_place(Ledger &ledger, Scope &scope, Int id, Int key, Change change) noexcept
+change_permit(Ledger &ledger, Scope &scope, Int id, Int key, Change change) noexcept
 {
-	Entry *entry = entry_find(ledger, scope, kind_place, id);
+	Entry *entry = entry_find(ledger, scope, kind_permit, id);
 
 	if (entry == nullptr)
-		entry = entry_add(ledger, scope, entry_id(scope, kind_place, id), {.place = {}});
+		entry = entry_add(ledger, scope, entry_id(scope, kind_permit, id), {.permit = {}});
 
-	Place &place = entry->value.place;
+	Permit &permit = entry->value.permit;
 
-	if (place.counted)
+	if (permit.counted)
 		entry_remove(ledger, scope, ledger.entries.find(deadline_id(scope, entry)));
 	else
 	{
-		place.key = key;
-		place.counted = true;
+		permit.key = key;
+		permit.counted = true;
 		scope.usage.in_flight++;
 		count_key(ledger, scope, key, {1, 0});
 	}
-	change(place);
+	change(permit);
 	entry_add(ledger, scope, deadline_id(scope, entry), {});
 }
 
-const Place *
-counted_place(const Ledger &ledger, const Scope &scope, Int id) noexcept
+const Permit *
+counted_permit(const Ledger &ledger, const Scope &scope, Int id) noexcept
 {
-	const Entry *entry = entry_find(ledger, scope, kind_place, id);
+	const Entry *entry = entry_find(ledger, scope, kind_permit, id);
 
-	return entry != nullptr && entry->value.place.counted ? &entry->value.place : nullptr;
+	return entry != nullptr && entry->value.permit.counted ? &entry->value.permit : nullptr;
 }
 
-/* Set whether the owner may reuse the place; returns the old state. Without room, it must wait for its commit. */
+/* Set whether the owner may reuse the permit; returns the old state. Without room, it must wait for its commit. */
 bool
 set_freed(Ledger &ledger, Scope &scope, const Pin &pin, bool freed) noexcept
 {
@@ -162,17 +162,17 @@ set_freed(Ledger &ledger, Scope &scope, const Pin &pin, bool freed) noexcept
 }
 
 void
-pin_place(Ledger &ledger, Scope &scope, Pin &pin, bool freed) noexcept
+pin_permit(Ledger &ledger, Scope &scope, Pin &pin, bool freed) noexcept
 {
-	change_place(ledger, scope, pin.id, pin.key, [&](Place &place) {
-		place.pins++;
-		pin.key = place.key;
+	change_permit(ledger, scope, pin.id, pin.key, [&](Permit &permit) {
+		permit.pins++;
+		pin.key = permit.key;
 	});
 	pin.tick = ++ledger.tick;
 	pin.was_freed = set_freed(ledger, scope, pin, freed);
 }
 
-/* Is there no place for the owner, with so many in use? */
+/* Is there no permit for the owner, with so many in use? */
 bool
 is_full(const Ledger &ledger, const Scope &scope, Int owner, Int key, Int in_flight) noexcept
 {
@@ -200,11 +200,11 @@ is_out_of_memory(const Ledger &ledger, const Scope &scope) noexcept
 	return scope.version == 0 || scope.too_large || !has_room(ledger, scope);
 }
 
-/* A place that is counted already does not need a second one. */
+/* A permit that is counted already does not need a second one. */
 Refusal
-place_refusal(const Ledger &ledger, const Scope &scope, const Pin &pin) noexcept
+permit_refusal(const Ledger &ledger, const Scope &scope, const Pin &pin) noexcept
 {
-	const Int itself = counted_place(ledger, scope, pin.id) != nullptr &&
+	const Int itself = counted_permit(ledger, scope, pin.id) != nullptr &&
 					   entry_find(ledger, scope, kind_freed, pin.owner, pin.id) == nullptr;
 
 	if (is_out_of_memory(ledger, scope))
@@ -224,12 +224,12 @@ noted(Scope &scope, Refusal why) noexcept
 	return why;
 }
 
-/* Call visit(entry) for each place. It may remove that entry. */
+/* Call visit(entry) for each permit. It may remove that entry. */
 template <typename Visit>
 void
-each_place(const Ledger &ledger, const Scope &scope, Visit visit) noexcept
+each_permit(const Ledger &ledger, const Scope &scope, Visit visit) noexcept
 {
-	for (Int id = INT64_MIN; Entry *entry = entry_from(ledger, scope, kind_place, id);)
+	for (Int id = INT64_MIN; Entry *entry = entry_from(ledger, scope, kind_permit, id);)
 	{
 		id = entry->key.major + 1;
 		visit(entry);
@@ -239,27 +239,27 @@ each_place(const Ledger &ledger, const Scope &scope, Visit visit) noexcept
 bool
 load_leases(Ledger &ledger, Scope &scope, const Load &load) noexcept
 {
-	const auto is_settled = [&](const Place &place) { return place.pins == 0 && place.changed < load.tick; };
+	const auto is_settled = [&](const Permit &permit) { return permit.pins == 0 && permit.changed < load.tick; };
 	bool fits = true;
 
-	each_place(ledger, scope, [&](Entry *entry) {
-		if (entry->value.place.counted && is_settled(entry->value.place))
-			change_place(ledger, scope, entry->key.major, no_key, [](Place &place) { place.until = 0; });
+	each_permit(ledger, scope, [&](Entry *entry) {
+		if (entry->value.permit.counted && is_settled(entry->value.permit))
+			change_permit(ledger, scope, entry->key.major, no_key, [](Permit &permit) { permit.until = 0; });
 	});
 	for (const StoredLease &lease : load.leases)
 	{
-		const Entry *entry = entry_find(ledger, scope, kind_place, lease.id);
+		const Entry *entry = entry_find(ledger, scope, kind_permit, lease.id);
 
-		if (entry != nullptr && !is_settled(entry->value.place))
+		if (entry != nullptr && !is_settled(entry->value.permit))
 			continue;
-		if (counted_place(ledger, scope, lease.id) == nullptr && !has_room(ledger, scope))
+		if (counted_permit(ledger, scope, lease.id) == nullptr && !has_room(ledger, scope))
 			fits = false;
 		else
-			change_place(ledger, scope, lease.id, lease.key,
-						 [&](Place &place) { place.until = std::max(place.until, lease.until); });
+			change_permit(ledger, scope, lease.id, lease.key,
+						  [&](Permit &permit) { permit.until = std::max(permit.until, lease.until); });
 	}
-	each_place(ledger, scope, [&](Entry *entry) {
-		if (!entry->value.place.counted)
+	each_permit(ledger, scope, [&](Entry *entry) {
+		if (!entry->value.permit.counted)
 			entry_remove(ledger, scope, entry);
 	});
 	return fits;
@@ -328,14 +328,14 @@ admit(Ledger &ledger, Scope &scope, Pin &pin, Int *messages, Now now) noexcept
 	const Int key_left = pin.key == no_key ? left : rate_left(scope.limits.per_key, key_usage(ledger, scope, pin.key));
 	const Refusal why = left <= 0		? Refusal::rate
 						: key_left <= 0 ? Refusal::key_rate
-										: place_refusal(ledger, scope, pin);
+										: permit_refusal(ledger, scope, pin);
 
 	if (why != Refusal::none)
 		return noted(scope, why);
 	*messages = std::min({*messages, left, key_left});
 	count_delivery(ledger, scope, pin.key, *messages, now.steady);
-	if (scope.limits.count_places())
-		pin_place(ledger, scope, pin, false);
+	if (scope.limits.count_permits())
+		pin_permit(ledger, scope, pin, false);
 	return why;
 }
 
@@ -348,20 +348,20 @@ refund(Ledger &ledger, Scope &scope, Int key, Int messages, Micros admitted_at) 
 Refusal
 keep(Ledger &ledger, Scope &scope, Pin &pin, Micros until, bool own, Now now) noexcept
 {
-	const Place *place = counted_place(ledger, scope, pin.id);
-	const bool holds = place != nullptr && (own || until > now.wall);
-	const Refusal why = holds ? Refusal::none : place_refusal(ledger, scope, pin);
+	const Permit *permit = counted_permit(ledger, scope, pin.id);
+	const bool holds = permit != nullptr && (own || until > now.wall);
+	const Refusal why = holds ? Refusal::none : permit_refusal(ledger, scope, pin);
 
 	if (why == Refusal::none)
-		pin_place(ledger, scope, pin, false);
+		pin_permit(ledger, scope, pin, false);
 	return noted(scope, why);
 }
 
 void
 release(Ledger &ledger, Scope &scope, Pin &pin) noexcept
 {
-	if (counted_place(ledger, scope, pin.id) != nullptr)
-		pin_place(ledger, scope, pin, true);
+	if (counted_permit(ledger, scope, pin.id) != nullptr)
+		pin_permit(ledger, scope, pin, true);
 }
 
 void
@@ -380,14 +380,14 @@ void
 unpin(Ledger &ledger, Scope &scope, const Pin &pin, bool committed, Micros until) noexcept
 {
 	(void) set_freed(ledger, scope, pin, !committed && pin.was_freed);
-	change_place(ledger, scope, pin.id, pin.key, [&](Place &place) {
-		place.pins--;
-		place.changed = ++ledger.tick;
+	change_permit(ledger, scope, pin.id, pin.key, [&](Permit &permit) {
+		permit.pins--;
+		permit.changed = ++ledger.tick;
 		/* a transaction is visible before it gets here, so the row's next writer may have been faster */
-		if (committed && pin.tick > place.set_by)
+		if (committed && pin.tick > permit.set_by)
 		{
-			place.until = until;
-			place.set_by = pin.tick;
+			permit.until = until;
+			permit.set_by = pin.tick;
 		}
 	});
 }
@@ -402,13 +402,13 @@ expire(Ledger &ledger, Scope &scope, Now now) noexcept
 		if (first->key.major > now.wall)
 			break;
 
-		Entry *entry = entry_find(ledger, scope, kind_place, first->key.minor);
+		Entry *entry = entry_find(ledger, scope, kind_permit, first->key.minor);
 
 		entry_remove(ledger, scope, first);
 		scope.usage.in_flight--;
-		count_key(ledger, scope, entry->value.place.key, {-1, 0});
-		entry->value.place.counted = false;
-		entry->value.place.until = 0;
+		count_key(ledger, scope, entry->value.permit.key, {-1, 0});
+		entry->value.permit.counted = false;
+		entry->value.permit.until = 0;
 		if (scope.loading == 0)
 			entry_remove(ledger, scope, entry);
 	}
@@ -440,9 +440,9 @@ await_expiry(const Ledger &ledger, Scope &scope, Now now) noexcept
 bool
 ends_before_awaited(const Ledger &ledger, const Scope &scope, Int id) noexcept
 {
-	const Place *place = scope.awaited != 0 ? counted_place(ledger, scope, id) : nullptr;
+	const Permit *permit = scope.awaited != 0 ? counted_permit(ledger, scope, id) : nullptr;
 
-	return place != nullptr && place->pins == 0 && place->until != 0 && place->until < scope.awaited;
+	return permit != nullptr && permit->pins == 0 && permit->until != 0 && permit->until < scope.awaited;
 }
 
 void

@@ -41,10 +41,10 @@ sweep(Ledger &ledger, Now now) noexcept
 		return;
 	expire(ledger, scope, now);
 	drop_keys(ledger, scope, Lane::unknown);
-	/* an abandoned load may have left places that do not count */
+	/* an abandoned load may have left permits that do not count */
 	if (scope.loading != 0 && scope.usage.in_flight == 0)
 	{
-		entries_clear(ledger, scope, kind_place);
+		entries_clear(ledger, scope, kind_permit);
 		scope.loading = 0;
 	}
 	if (scope.entries == 0)

@@ -6,12 +6,12 @@
  */
 #include "log/catalog/groups.h"
 
-#include "server/settings.h"
 #include "queue/event_counts.h"
 #include "queue/find_or_create.h"
-#include "queue/quotas.h"
 #include "queue/queues.h"
+#include "queue/quotas.h"
 #include "server/containers.h"
+#include "server/settings.h"
 
 namespace queen
 {
@@ -120,7 +120,7 @@ insert_group(Relation table, const pg_uuid_t *tenant, int64 queue_id, Name name,
 	bool nulls[group_cols] = {};
 	bool created;
 
-	check_group_limit(queue_id);
+	group_check_quota(queue_id);
 	values[col_group_id] = Int64GetDatum(unused_group_id());
 	values[col_tenant] = UUIDPGetDatum(tenant);
 	values[col_queue_id] = Int64GetDatum(queue_id);
@@ -195,7 +195,7 @@ void
 delete_locked(Relation table, LockedGroup *locked)
 {
 	delete_row(table, &locked->tid);
-	event_note_group_gone(own_tables(), locked->row.queue_id, locked->row.group_id);
+	event_note_group_gone(own_install_id(), locked->row.queue_id, locked->row.group_id);
 }
 
 /* Lock a group and call change(table, locked), unless it was active after `since` or its row is already locked. */
@@ -392,7 +392,7 @@ group_renew_all(int64 queue_id)
 		const int64 new_id = unused_group_id();
 
 		locked->values[col_group_id] = Int64GetDatum(new_id);
-		event_note_group_renewed(own_tables(), queue_id, locked->row.group_id, new_id);
+		event_note_group_renewed(own_install_id(), queue_id, locked->row.group_id, new_id);
 		table_writer_update(writer, &locked->tid, locked->values, locked->nulls);
 	});
 }
@@ -408,14 +408,14 @@ raise_unknown_group(const char *queue, Name name)
 }
 
 void
-check_group_limit(int64 queue_id)
+group_check_quota(int64 queue_id)
 {
 	int count;
 
-	if (setting_max_groups == 0 || in_own_worker())
+	if (setting_max_groups == 0 || quota_exempt())
 		return;
 	(void) group_list(queue_id, nullptr, &count);
-	check_limit(count, setting_max_groups, "the queue has reached its maximum number of consumer groups",
+	quota_check(count, setting_max_groups, "the queue has reached its maximum number of consumer groups",
 				"queen.max_groups");
 }
 

@@ -80,7 +80,8 @@ void group_renew_all(int64 queue_id);
 /* 42704: the queue has no such group. */
 [[noreturn]] void raise_unknown_group(const char *queue, Name name);
 
-void check_group_limit(int64 queue_id);
+/* Raise 53400 if a new group would exceed queen.max_groups. */
+void group_check_quota(int64 queue_id);
 
 } // namespace queen
 

@@ -1,5 +1,5 @@
 /*
- * partition_cache.cpp: a backend's cache of partition names. See known_partitions.h.
+ * partition_cache.cpp: a backend's cache of partition names. See partition_cache.h.
  *
  * Raises for memory only. No locks. Runs in backends.
  */
@@ -13,24 +13,24 @@ namespace queen
 namespace
 {
 
-struct Entry
+struct CachedPartition
 {
 	int64 partition_id; /* 0: none */
-	Oid tables;
+	Oid install_id;
 	char *name;
 };
 
 /* Direct-mapped. */
 constexpr uint32 entry_count = 8192;
 
-constinit Entry entries[entry_count] = {};
+constinit CachedPartition entries[entry_count] = {};
 constinit MemoryContext context = nullptr;
 constinit uint64 generation_of_entries = 0;
 
-Entry *
-entry_of(Oid tables, int64 partition_id)
+CachedPartition *
+entry_of(Oid install_id, int64 partition_id)
 {
-	return &entries[hash_combine(murmurhash32((uint32) partition_id), tables) % entry_count];
+	return &entries[hash_combine(murmurhash32((uint32) partition_id), install_id) % entry_count];
 }
 
 void
@@ -48,18 +48,18 @@ refresh()
 } // namespace
 
 const char *
-known_partition_find(Oid tables, int64 partition_id)
+partition_cache_find(Oid install_id, int64 partition_id)
 {
-	const Entry *entry = entry_of(tables, partition_id);
+	const CachedPartition *entry = entry_of(install_id, partition_id);
 
 	refresh();
-	return entry->partition_id == partition_id && entry->tables == tables ? entry->name : nullptr;
+	return entry->partition_id == partition_id && entry->install_id == install_id ? entry->name : nullptr;
 }
 
 void
-known_partition_put(Oid tables, int64 partition_id, const char *name, uint64 generation)
+partition_cache_put(Oid install_id, int64 partition_id, const char *name, uint64 generation)
 {
-	Entry *entry = entry_of(tables, partition_id);
+	CachedPartition *entry = entry_of(install_id, partition_id);
 	char *copy;
 
 	refresh();
@@ -68,7 +68,7 @@ known_partition_put(Oid tables, int64 partition_id, const char *name, uint64 gen
 	copy = MemoryContextStrdup(context, name);
 	if (entry->partition_id != 0)
 		pfree(entry->name);
-	*entry = {partition_id, tables, copy};
+	*entry = {partition_id, install_id, copy};
 }
 
 } // namespace queen

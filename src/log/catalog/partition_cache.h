@@ -13,10 +13,10 @@ namespace queen
 {
 
 /* Returns the name, valid until the next call of either function, or null. */
-const char *known_partition_find(Oid tables, int64 partition_id);
+const char *partition_cache_find(Oid install_id, int64 partition_id);
 
 /* Cache the name of a committed partition. generation is names_generation() from before its row was read. */
-void known_partition_put(Oid tables, int64 partition_id, const char *name, uint64 generation);
+void partition_cache_put(Oid install_id, int64 partition_id, const char *name, uint64 generation);
 
 } // namespace queen
 

@@ -78,7 +78,7 @@ insert_partition(PartitionTable *partitions, int64 log_id, Name name)
 	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 	/* if another transaction was first, the caller finds its row */
 	inserted = insert_row_unless_exists(partitions->table, partition_cols, values, nulls);
-	journal_tell_all(gate_key(News::new_partition, own_tables(), log_id));
+	xact_notes_tell_all(gate_key(News::new_partition, own_install_id(), log_id));
 	return inserted;
 }
 
@@ -91,7 +91,7 @@ partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_
 		if (look_for_creation(partitions->table, partitions->by_name, log_id, name, true, "partition") ==
 			Creation::absent)
 		{
-			check_partition_limit(tenant);
+			quota_check_partitions(tenant);
 			inserted = insert_partition(partitions, log_id, name);
 		}
 	return inserted;

@@ -16,7 +16,7 @@ namespace
 {
 
 /* The feed follows it in memory. */
-struct Head
+struct PushFeedHeader
 {
 	LWLockPadded lock;
 	/* in its own cache line, because every commit that writes a cursor increments it */
@@ -33,19 +33,19 @@ constexpr uint32 max_per_lock = 256;
 constexpr int64 min_read_interval = 50 * 1000;
 constexpr int64 max_read_interval = 10 * USECS_PER_SEC;
 
-constinit Head *head = nullptr;
+constinit PushFeedHeader *head = nullptr;
 constinit bool cursor_written = false; /* by this transaction */
 
 core::Feed *
-feed_of(Head *h)
+feed_of(PushFeedHeader *h)
 {
-	return (core::Feed *) ((char *) h + MAXALIGN(sizeof(Head)));
+	return (core::Feed *) ((char *) h + MAXALIGN(sizeof(PushFeedHeader)));
 }
 
 void
 lay_out(void *memory)
 {
-	Head *h = (Head *) CACHELINEALIGN(memory);
+	PushFeedHeader *h = (PushFeedHeader *) CACHELINEALIGN(memory);
 
 	LWLockInitialize(&h->lock.lock, LWLockNewTrancheId("queen_changes"));
 	pg_atomic_init_u64(&h->cursor_changes, 0);
@@ -55,7 +55,7 @@ lay_out(void *memory)
 void
 attach(void *memory)
 {
-	head = (Head *) CACHELINEALIGN(memory);
+	head = (PushFeedHeader *) CACHELINEALIGN(memory);
 }
 
 void
@@ -75,7 +75,7 @@ push_feed_init()
 {
 	static constinit SharedPart part = {"queen changes", 0, lay_out, attach, nullptr, nullptr};
 
-	part.size = PG_CACHE_LINE_SIZE + MAXALIGN(sizeof(Head)) + core::feed_size(capacity);
+	part.size = PG_CACHE_LINE_SIZE + MAXALIGN(sizeof(PushFeedHeader)) + core::feed_size(capacity);
 	shared_memory_join(&part);
 }
 
@@ -107,14 +107,14 @@ push_feed_end()
 }
 
 bool
-push_feed_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count)
+push_feed_read(Oid install_id, uint64 *position, core::Change *out, uint32 room, uint32 *count)
 {
 	core::FeedRead read = {};
 
 	if (*position != push_feed_end())
 	{
 		LWLockAcquire(&head->lock.lock, LW_SHARED);
-		read = core::feed_read(*feed_of(head), MyDatabaseId, tables, *position, {out, room});
+		read = core::feed_read(*feed_of(head), MyDatabaseId, install_id, *position, {out, room});
 		LWLockRelease(&head->lock.lock);
 	}
 	*count = read.count;

@@ -29,11 +29,11 @@ void push_feed_append(const core::Change *changes, uint32 count);
 uint64 push_feed_end();
 
 /*
- * Read up to `room` changes of this database's tables (own_tables()), and advance the position. More may follow until
+ * Read up to `room` changes of this database's tables (own_install_id()), and advance the position. More may follow until
  * it equals push_feed_end(). Returns false if changes were lost: the position is then at the end, and the caller must
  * read all partitions.
  */
-bool push_feed_read(Oid tables, uint64 *position, core::Change *out, uint32 room, uint32 *count);
+bool push_feed_read(Oid install_id, uint64 *position, core::Change *out, uint32 room, uint32 *count);
 
 /* The microseconds within which to read again, after a read that advanced the position by this much. */
 int64 push_feed_read_interval(uint64 advanced);

@@ -5,10 +5,10 @@
  */
 #include "log/pop/ack.h"
 
-#include "queue/event_counts.h"
-#include "queue/queues.h"
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
+#include "queue/event_counts.h"
+#include "queue/queues.h"
 #include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -61,7 +61,8 @@ complete(const pg_uuid_t *lease, bool all, int64 up_to)
 				cursor_complete_lease(cursor);
 			lease_store(&held);
 			lease_tell(&held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
-			event_note_group(own_tables(), held.group.queue_id, held.group.group_id, Event::completed, (uint64) count);
+			event_note_group(own_install_id(), held.group.queue_id, held.group.group_id, Event::completed,
+							 (uint64) count);
 		}
 	}
 	lease_close(&held);

@@ -5,11 +5,11 @@
  */
 #include "log/pop/claim.h"
 
-#include "log/pop/dead_letter.h"
-#include "queue/event_counts.h"
 #include "log/catalog/partition_cache.h"
-#include "queue/node.h"
+#include "log/pop/bury.h"
 #include "message/failed_deliveries.h"
+#include "queue/event_counts.h"
+#include "queue/node.h"
 #include "server/settings.h"
 #include "server/uuids.h"
 
@@ -19,7 +19,7 @@ namespace queen
 namespace
 {
 
-enum class Look
+enum class ClaimStep
 {
 	take,	 /* nothing stands in the way so far */
 	give_up, /* the candidate has its verdict */
@@ -42,14 +42,14 @@ struct Claim
 	int32 aborted;	  /* of these, the ones that rolled back and are not in the cursor's row */
 };
 
-Look
+ClaimStep
 give_up(Claim *claim, Verdict verdict)
 {
 	claim->candidate->verdict = verdict;
-	return Look::give_up;
+	return ClaimStep::give_up;
 }
 
-Look
+ClaimStep
 not_before(Claim *claim, Verdict verdict, TimestampTz until)
 {
 	claim->candidate->until = until;
@@ -57,7 +57,7 @@ not_before(Claim *claim, Verdict verdict, TimestampTz until)
 }
 
 /* The group has no cursor in this partition yet, so it is at its starting point. */
-Look
+ClaimStep
 look_at_start(Claim *claim, Snapshot snapshot)
 {
 	ClaimTables *tables = claim->tables;
@@ -77,11 +77,11 @@ look_at_start(Claim *claim, Snapshot snapshot)
 		log_surely_empty_after(&tables->segments, partition_id, ends.last))
 		return give_up(claim, Verdict::empty);
 	claim->cursor.committed = group_start_in(&tables->positions, partition_id, group, &ends, snapshot, true);
-	return Look::take;
+	return ClaimStep::take;
 }
 
 /* Read the cursor and decide from it alone whether the partition is available. */
-Look
+ClaimStep
 look_at_cursor(Claim *claim, Snapshot snapshot)
 {
 	TimestampTz now;
@@ -94,7 +94,7 @@ look_at_cursor(Claim *claim, Snapshot snapshot)
 		case EraSeek::running:
 			return give_up(claim, Verdict::locked);
 		case EraSeek::stale:
-			return Look::again;
+			return ClaimStep::again;
 		case EraSeek::absent:
 			return look_at_start(claim, snapshot);
 		case EraSeek::found:
@@ -111,7 +111,7 @@ look_at_cursor(Claim *claim, Snapshot snapshot)
 		return not_before(claim, Verdict::leased, claim->cursor.lease_until);
 	if (claim->cursor.blocked && claim->cursor.blocked_until > now)
 		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
-	return Look::take;
+	return ClaimStep::take;
 }
 
 /* Until when the queue's options defer the reader's current segment. */
@@ -170,7 +170,7 @@ find_head(Claim *claim)
 }
 
 /* Can the head, which is in the reader's current segment, be taken now? */
-Look
+ClaimStep
 look_at_head(Claim *claim)
 {
 	Candidate *candidate = claim->candidate;
@@ -182,23 +182,23 @@ look_at_head(Claim *claim)
 	/* the head must not inherit the error of a message that is gone */
 	if (claim->cursor.attempt_offset < claim->head)
 		claim->cursor.last_error = nullptr;
-	claim->aborted = failed_delivery_add(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
+	claim->aborted = cursor_add_failures(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
 										 claim->request->group->group_id, claim->head, candidate->own, &claim->cursor);
 	claim->deliveries = cursor_deliveries(&claim->cursor, claim->head);
 	if (claim->aborted > 0 && claim->cursor.blocked_until > GetCurrentTimestamp())
 		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
 	if (claim->deliveries == 0 || claim->first_of_call)
-		return Look::take;
+		return ClaimStep::take;
 	candidate->alone = true;
 	return give_up(claim, Verdict::none);
 }
 
 /* Find the head, or at least messages to skip. Leaves the reader open only if it returns Look::take. */
-Look
+ClaimStep
 look_at_log(Claim *claim)
 {
 	const Candidate *candidate = claim->candidate;
-	Look look = Look::take;
+	ClaimStep look = ClaimStep::take;
 	ReadResult result;
 
 	claim->head = claim->passed = -1;
@@ -213,13 +213,13 @@ look_at_log(Claim *claim)
 		look = give_up(claim, Verdict::behind_push);
 	else if (claim->passed < 0)
 		look = give_up(claim, Verdict::empty);
-	if (look != Look::take)
+	if (look != ClaimStep::take)
 		log_reader_close(&claim->reader);
 	return look;
 }
 
 /* Look up the candidate's name if it has none. A deleted partition is empty. */
-Look
+ClaimStep
 find_name(Claim *claim)
 {
 	ClaimTables *tables = claim->tables;
@@ -230,12 +230,12 @@ find_name(Claim *claim)
 	PartitionRow partition;
 
 	if (candidate->name != nullptr)
-		return Look::take;
-	known = known_partition_find(own, candidate->partition_id);
+		return ClaimStep::take;
+	known = partition_cache_find(own, candidate->partition_id);
 	if (known != nullptr)
 	{
 		candidate->name = pstrdup(known);
-		return Look::take;
+		return ClaimStep::take;
 	}
 	if (!tables->partitions_open)
 		partition_table_open(&tables->partitions, AccessShareLock);
@@ -245,12 +245,12 @@ find_name(Claim *claim)
 		return give_up(claim, Verdict::empty);
 	candidate->name = partition.name;
 	if (!partition.own)
-		known_partition_put(own, candidate->partition_id, partition.name, generation);
-	return Look::take;
+		partition_cache_put(own, candidate->partition_id, partition.name, generation);
+	return ClaimStep::take;
 }
 
 /* A node delivers nothing from a bucket that is moving. The move may be cancelled, so the partition is tried again. */
-Look
+ClaimStep
 look_at_bucket(Claim *claim)
 {
 	constexpr int64 retry = USECS_PER_SEC / 4;
@@ -259,27 +259,27 @@ look_at_bucket(Claim *claim)
 	BucketState state;
 
 	if (!is_node())
-		return Look::take;
-	if (find_name(claim) != Look::take)
-		return Look::give_up;
+		return ClaimStep::take;
+	if (find_name(claim) != ClaimStep::take)
+		return ClaimStep::give_up;
 	partition = claim->candidate->name;
 	state = node_bucket_state(name_from_cstring(queue), name_from_cstring(partition));
-	return state == BucketState::open ? Look::take
+	return state == BucketState::open ? ClaimStep::take
 									  : not_before(claim, Verdict::deferred, GetCurrentTimestamp() + retry);
 }
 
 /* Lock the cursor, or begin to create it, without waiting. */
-Look
+ClaimStep
 lock_cursor(Claim *claim)
 {
 	if (claim->is_new)
-		return era_create(&claim->tables->cursors) ? Look::take : give_up(claim, Verdict::locked);
+		return era_create(&claim->tables->cursors) ? ClaimStep::take : give_up(claim, Verdict::locked);
 	switch (era_lock(&claim->tables->cursors, false))
 	{
 		case EraLock::ok:
-			return Look::take;
+			return ClaimStep::take;
 		case EraLock::changed:
-			return Look::again;
+			return ClaimStep::again;
 		case EraLock::locked:
 			break;
 	}
@@ -338,7 +338,7 @@ void
 bury_head(Claim *claim)
 {
 	const ClaimRequest *request = claim->request;
-	DeadLetter letter = {
+	LogBurial letter = {
 		request->queue,	  claim->candidate->partition_id, claim->candidate->name, request->group->name, claim->head,
 		claim->deliveries};
 
@@ -350,7 +350,7 @@ bury_head(Claim *claim)
 	/* it may have been erased before we locked the cursor; from now on, queen.erase waits for us */
 	if (log_count_messages(&claim->tables->segments, letter.partition_id, claim->head, claim->head) > 0)
 	{
-		dead_letter_bury(&letter, &claim->reader);
+		log_bury(&letter, &claim->reader);
 		note_event(claim, Event::dead, 1);
 	}
 	skip_to(claim, claim->head);
@@ -509,23 +509,23 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 }
 
 /* Take the head that look_at_log found, and close its reader. */
-Look
+ClaimStep
 claim_head(Claim *claim, int64 budget, MessageSink *sink)
 {
 	Candidate *candidate = claim->candidate;
-	Look look = find_name(claim);
+	ClaimStep look = find_name(claim);
 	bool admitted = false;
 
-	if (look == Look::take)
+	if (look == ClaimStep::take)
 		look = look_at_bucket(claim);
-	if (look == Look::take)
+	if (look == ClaimStep::take)
 	{
 		admitted = admission_begin(claim->request->admission, candidate->partition_id, ledger::no_key, &budget) ==
 				   Refusal::none;
 		candidate->refused = !admitted;
 		look = admitted ? lock_cursor(claim) : give_up(claim, Verdict::none);
 	}
-	if (look == Look::take)
+	if (look == ClaimStep::take)
 	{
 		/* skipped messages would otherwise count as lag and never be deleted */
 		if (claim->head < 0)
@@ -551,13 +551,13 @@ with_cursor(Claim *claim, Proceed proceed)
 	for (int i = 0; i < tries; i++)
 	{
 		Snapshot snapshot = register_latest_snapshot();
-		Look look = look_at_cursor(claim, snapshot);
+		ClaimStep look = look_at_cursor(claim, snapshot);
 
-		if (look == Look::take)
+		if (look == ClaimStep::take)
 			look = proceed();
 		era_release_snapshot(&claim->tables->cursors);
 		UnregisterSnapshot(snapshot);
-		if (look != Look::again)
+		if (look != ClaimStep::again)
 			return;
 	}
 	claim->candidate->verdict = Verdict::locked;
@@ -593,8 +593,9 @@ claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, 
 {
 	Claim claim = {tables, request, candidate, first_of_call};
 
-	with_cursor(&claim,
-				[&] { return look_at_log(&claim) == Look::take ? claim_head(&claim, budget, sink) : Look::give_up; });
+	with_cursor(&claim, [&] {
+		return look_at_log(&claim) == ClaimStep::take ? claim_head(&claim, budget, sink) : ClaimStep::give_up;
+	});
 }
 
 void
@@ -605,12 +606,12 @@ claim_look(ClaimTables *tables, const ClaimRequest *request, Candidate *candidat
 	with_cursor(&claim, [&] {
 		if (!claim.is_new && row_is_locked(tables->cursors.scan.slot))
 			return give_up(&claim, Verdict::locked);
-		if (look_at_log(&claim) != Look::take)
-			return Look::give_up;
+		if (look_at_log(&claim) != ClaimStep::take)
+			return ClaimStep::give_up;
 		log_reader_close(&claim.reader);
-		if (look_at_bucket(&claim) == Look::take)
+		if (look_at_bucket(&claim) == ClaimStep::take)
 			candidate->verdict = Verdict::took;
-		return Look::give_up;
+		return ClaimStep::give_up;
 	});
 }
 

@@ -7,15 +7,15 @@
 #define QUEEN_LOG_POP_CLAIM_H
 
 #include "core/hotlist/verdict.h"
+#include "limits/admission.h"
 #include "log/catalog/groups.h"
 #include "log/catalog/partitions.h"
-#include "queue/queues.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/messages.h"
 #include "log/segments/positions.h"
+#include "queue/queues.h"
 #include "server/pg.h"
-#include "limits/admission.h"
 
 namespace queen
 {

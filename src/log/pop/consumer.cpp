@@ -1,16 +1,17 @@
 /*
- * consumer.cpp: finding a consumer's queue and group, and testing for work. See look.h.
+ * consumer.cpp: finding a consumer's queue and group, and testing for work. See consumer.h.
  */
 #include "log/pop/consumer.h"
 
 #include "log/catalog/group_creator.h"
-#include "queue/quotas.h"
 #include "log/pop/candidates.h"
 #include "log/pop/dispatch.h"
+#include "log/pop/leases.h"
 #include "log/pop/ring_walk.h"
+#include "queue/quotas.h"
+#include "server/clock.h"
 #include "server/relations.h"
 #include "server/settings.h"
-#include "log/pop/leases.h"
 
 namespace queen
 {
@@ -31,7 +32,7 @@ find_group(const Consumer *consumer, const QueueRow *queue, GroupRow *group)
 	/* also when it has been created and deleted meanwhile */
 	if (found == GroupFind::absent && consumer->takes)
 	{
-		check_group_limit(queue->queue_id);
+		group_check_quota(queue->queue_id);
 		if (!queue->own)
 			group_create_in_worker(queue, consumer->group);
 		found = group_find_or_subscribe(tenant, queue->queue_id, consumer->group, group);
@@ -86,13 +87,13 @@ find_names(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 }
 
 void
-consumer_find(const Consumer *consumer, ConsumerPlace *place)
+consumer_find(const Consumer *consumer, ConsumerState *state)
 {
-	place->find = find_names(consumer, &place->queue, &place->group);
-	place->admission = {};
-	if (place->find == ConsumerFind::there)
-		group_admission_open(&place->admission, &place->queue, place->group.group_id);
-	place->at_limit = admission_check(&place->admission) != Refusal::none;
+	state->find = find_names(consumer, &state->queue, &state->group);
+	state->admission = {};
+	if (state->find == ConsumerFind::there)
+		group_admission_open(&state->admission, &state->queue, state->group.group_id);
+	state->at_limit = admission_check(&state->admission) != Refusal::none;
 }
 
 namespace
@@ -110,50 +111,51 @@ partition_news(const QueueRow *queue, Name name)
 	found = partition_find(&partitions, queue->log_id, name, &row);
 	partition_table_close(&partitions);
 	if (found)
-		return gate_key(News::partition, own_tables(), queue->queue_id, row.partition_id);
-	return gate_key(News::new_partition, own_tables(), queue->log_id);
+		return gate_key(News::partition, own_install_id(), queue->queue_id, row.partition_id);
+	return gate_key(News::new_partition, own_install_id(), queue->log_id);
 }
 
 void
-find_place(const Consumer *consumer, ConsumerPlace *place)
+find_place(const Consumer *consumer, ConsumerState *state)
 {
-	const Oid tables = own_tables();
+	const Oid install_id = own_install_id();
 	Fallback why;
 
-	place->has_ring = false;
-	place->wait_for = {};
-	consumer_find(consumer, place);
-	if (place->find == ConsumerFind::no_queue)
+	state->has_ring = false;
+	state->wait_for = {};
+	consumer_find(consumer, state);
+	if (state->find == ConsumerFind::no_queue)
 	{
-		place->wait_for.event = gate_key_of_name(tables, setting_tenant(), consumer->queue.data, consumer->queue.size);
+		state->wait_for.event =
+			gate_key_of_name(install_id, setting_tenant(), consumer->queue.data, consumer->queue.size);
 		return;
 	}
-	place->wait_for.event = gate_key(News::queue_event, tables, place->queue.queue_id);
-	if (place->at_limit)
-		place->wait_for.work = admission_gate(place->admission.scope);
-	if (!consumer_may_take(place))
+	state->wait_for.event = gate_key(News::queue_event, install_id, state->queue.queue_id);
+	if (state->at_limit)
+		state->wait_for.work = admission_gate(state->admission.scope);
+	if (!consumer_may_take(state))
 		return;
 	if (consumer->partition != nullptr)
-		place->wait_for.work = partition_news(&place->queue, *consumer->partition);
-	else if (place->find == ConsumerFind::there && group_ring(&place->queue, &place->group, &place->ring, &why))
+		state->wait_for.work = partition_news(&state->queue, *consumer->partition);
+	else if (state->find == ConsumerFind::there && group_ring(&state->queue, &state->group, &state->ring, &why))
 	{
-		place->has_ring = true;
-		place->wait_for.ring = place->ring.ring;
+		state->has_ring = true;
+		state->wait_for.ring = state->ring.ring;
 	}
 	else
-		place->wait_for.work = gate_key(News::queue, tables, place->queue.queue_id);
+		state->wait_for.work = gate_key(News::queue, install_id, state->queue.queue_id);
 }
 
 /* Test the named partition, or all partitions until one has work. */
 WaitLook
-look_by_tables(const Consumer *consumer, const ConsumerPlace *place)
+look_by_tables(const Consumer *consumer, const ConsumerState *state)
 {
-	const ClaimRequest request = {&place->queue, &place->group, place->queue.options.lease_time, false};
+	const ClaimRequest request = {&state->queue, &state->group, state->queue.options.lease_time, false};
 	WaitLook found = {false, hot::never, {}};
 	ClaimTables tables;
 
 	claim_tables_open(&tables);
-	each_candidate(place->queue.log_id, consumer->partition, 0, [&](Candidate *candidate) {
+	each_candidate(state->queue.log_id, consumer->partition, 0, [&](Candidate *candidate) {
 		CHECK_FOR_INTERRUPTS();
 		claim_look(&tables, &request, candidate);
 		found.ready = candidate->verdict == Verdict::took;
@@ -167,36 +169,36 @@ look_by_tables(const Consumer *consumer, const ConsumerPlace *place)
 } // namespace
 
 void
-consumer_enter(const Consumer *consumer, ConsumerPlace *place)
+consumer_enter(const Consumer *consumer, ConsumerState *state)
 {
 	do
 	{
 		CHECK_FOR_INTERRUPTS();
-		find_place(consumer, place);
-	} while (gates_enter(&place->wait_for));
+		find_place(consumer, state);
+	} while (gates_enter(&state->wait_for));
 }
 
 WaitLook
-consumer_look(const Consumer *consumer, const ConsumerPlace *place)
+consumer_look(const Consumer *consumer, const ConsumerState *state)
 {
 	WaitLook found = {false, hot::never, {}};
 
-	if (!place->has_ring)
-		return look_by_tables(consumer, place);
+	if (!state->has_ring)
+		return look_by_tables(consumer, state);
 	for (int walks = 0;; walks++)
 	{
-		const RingNews news = ring_news(place->ring.ring);
+		const RingNews news = ring_news(state->ring.ring);
 
 		if (news != RingNews::look)
-			return {news == RingNews::ready, hot::never, place->ring.ring};
+			return {news == RingNews::ready, hot::never, state->ring.ring};
 		/* another session's walk wakes us when it ends; if our own was not enough, use the tables */
-		if (walks > 0 || hot::owes(hotlist(), place->ring.ring, hotlist_now(), 0) == hot::Owes::full)
+		if (walks > 0 || hot::owes(hotlist(), state->ring.ring, monotonic_now(), 0) == hot::Owes::full)
 			break;
-		if (!ring_walk(&place->queue, &place->group, &place->ring))
-			return {false, hot::never, place->ring.ring};
+		if (!ring_walk(&state->queue, &state->group, &state->ring))
+			return {false, hot::never, state->ring.ring};
 	}
-	found = look_by_tables(consumer, place);
-	found.ring = place->ring.ring;
+	found = look_by_tables(consumer, state);
+	found.ring = state->ring.ring;
 	return found;
 }
 

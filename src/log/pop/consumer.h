@@ -6,11 +6,12 @@
 #ifndef QUEEN_LOG_POP_CONSUMER_H
 #define QUEEN_LOG_POP_CONSUMER_H
 
-#include "hotlist/xact_notes.h"
 #include "hotlist/waiting.h"
+#include "hotlist/xact_notes.h"
 #include "log/catalog/groups.h"
-#include "queue/queues.h"
 #include "log/pop/claim.h"
+#include "queue/queues.h"
+#include "server/clock.h"
 
 namespace queen
 {
@@ -35,7 +36,7 @@ enum class ConsumerFind
 };
 
 /* What a consumer found, and what it waits for. */
-struct ConsumerPlace
+struct ConsumerState
 {
 	ConsumerFind find;
 	QueueRow queue;		 /* unless there is none */
@@ -48,34 +49,34 @@ struct ConsumerPlace
 };
 
 /* Find the queue and group, and check their limits. */
-void consumer_find(const Consumer *consumer, ConsumerPlace *place);
+void consumer_find(const Consumer *consumer, ConsumerState *state);
 
 /*
  * Find the queue and group, and register for their news. After each new registration they are looked up again, so that
  * no change is missed. A paused consumer waits for the queue's events only.
  */
-void consumer_enter(const Consumer *consumer, ConsumerPlace *place);
+void consumer_enter(const Consumer *consumer, ConsumerState *state);
 
 inline bool
-consumer_may_take(const ConsumerPlace *place)
+consumer_may_take(const ConsumerState *state)
 {
-	return place->find != ConsumerFind::no_queue && place->find != ConsumerFind::running && !place->queue.paused &&
-		   !place->group.paused && !place->at_limit;
+	return state->find != ConsumerFind::no_queue && state->find != ConsumerFind::running && !state->queue.paused &&
+		   !state->group.paused && !state->at_limit;
 }
 
 /* When a waiting consumer must look again even without news: to keep its group from expiring, or for a limit. */
 inline core::hotlist::Micros
-consumer_look_due(const ConsumerPlace *place)
+consumer_look_due(const ConsumerState *state)
 {
 	const core::hotlist::Micros due =
-		place->group.expires > 0 ? hotlist_now() + USECS_PER_MINUTE : core::hotlist::never;
-	const core::hotlist::Micros retry = place->at_limit ? hotlist_time(admission_retry_at(&place->admission)) : due;
+		state->group.expires > 0 ? monotonic_now() + USECS_PER_MINUTE : core::hotlist::never;
+	const core::hotlist::Micros retry = state->at_limit ? monotonic_time(admission_retry_at(&state->admission)) : due;
 
 	return Min(due, retry);
 }
 
 /* Test for work, given consumer_may_take. Walks if the ring owes a walk. */
-WaitLook consumer_look(const Consumer *consumer, const ConsumerPlace *place);
+WaitLook consumer_look(const Consumer *consumer, const ConsumerState *state);
 
 } // namespace queen
 

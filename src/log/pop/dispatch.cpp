@@ -7,10 +7,11 @@
 
 #include "hotlist/notify_queue.h"
 #include "hotlist/sweep.h"
-#include "queue/notify.h"
 #include "log/pop/candidates.h"
 #include "log/pop/recent_pushes.h"
 #include "log/pop/ring_walk.h"
+#include "queue/notify.h"
+#include "server/clock.h"
 #include "server/keeper_presence.h"
 #include "server/settings.h"
 
@@ -29,7 +30,7 @@ struct Serving
 	const ServeLimits *limits;
 	MessageSink *sink;
 	ClaimTables tables;
-	Oid own_tables;
+	Oid own_install_id;
 	int64 budget;	  /* messages left */
 	int64 partitions; /* taken */
 	bool done;
@@ -124,7 +125,7 @@ serve_by_walk(Serving *serving)
 	each_candidate(request->queue->log_id, partition, first, [&](Candidate *candidate) {
 		try_candidate(serving, candidate);
 		if (candidate->verdict == Verdict::took)
-			journal_touched(serving->own_tables, queue_id, group_id, candidate->partition_id);
+			xact_notes_touched(serving->own_install_id, queue_id, group_id, candidate->partition_id);
 		if (candidate->alone)
 			passed_head = {queue_id, group_id, candidate->partition_id, candidate->verdict == Verdict::none};
 		return !serving->done;
@@ -141,7 +142,7 @@ outcome_of(const Serving *serving, const Candidate *candidate)
 
 	outcome.verdict = candidate->verdict;
 	/* pops run in READ COMMITTED, and the claim took its snapshot after the candidate left the ring */
-	outcome.may_clear = !journal_has_changed();
+	outcome.may_clear = !xact_notes_has_changed();
 	switch (candidate->verdict)
 	{
 		case Verdict::took:
@@ -149,13 +150,13 @@ outcome_of(const Serving *serving, const Candidate *candidate)
 			outcome.drained = candidate->drained;
 			if (outcome.lease)
 			{
-				outcome.until = hotlist_time(candidate->until);
+				outcome.until = monotonic_time(candidate->until);
 				outcome.lease_number = candidate->lease_number;
 			}
 			break;
 		case Verdict::leased:
 		case Verdict::deferred:
-			outcome.until = hotlist_time(candidate->until);
+			outcome.until = monotonic_time(candidate->until);
 			outcome.waiting = candidate->waiting;
 			break;
 		default:
@@ -170,16 +171,16 @@ settle(const Serving *serving, NoteNumber note, const Candidate *candidate)
 	hot::Outcome outcome = outcome_of(serving, candidate);
 
 	if (candidate->verdict == Verdict::took)
-		journal_settle_at_end(note, outcome);
-	else if (candidate->own || journal_has_changed())
+		xact_notes_settle_at_end(note, outcome);
+	else if (candidate->own || xact_notes_has_changed())
 	{
 		/* the verdict rests on our own changes; if they roll back, there may be work, or a shorter wait */
 		outcome = {};
 		outcome.reached = true;
-		journal_settle_at_end(note, outcome);
+		xact_notes_settle_at_end(note, outcome);
 	}
 	else
-		journal_settle(note, outcome);
+		xact_notes_settle(note, outcome);
 }
 
 /*
@@ -189,9 +190,9 @@ settle(const Serving *serving, NoteNumber note, const Candidate *candidate)
 void
 serve_own(Serving *serving, const ServedRing *served, NoteNumber end)
 {
-	for (NoteNumber note = 0; !serving->done && journal_next_own(served, &note) && note < end; note++)
+	for (NoteNumber note = 0; !serving->done && xact_notes_next_own(served, &note) && note < end; note++)
 	{
-		Candidate candidate = {journal_partition(note)};
+		Candidate candidate = {xact_notes_partition(note)};
 
 		try_candidate(serving, &candidate);
 		if (candidate.verdict == Verdict::empty)
@@ -200,7 +201,7 @@ serve_own(Serving *serving, const ServedRing *served, NoteNumber end)
 			candidate.drained = true;
 		}
 		if (candidate.verdict == Verdict::took)
-			journal_settle_at_end(note, outcome_of(serving, &candidate));
+			xact_notes_settle_at_end(note, outcome_of(serving, &candidate));
 	}
 }
 
@@ -218,7 +219,7 @@ serve_acked(Serving *serving)
 			continue;
 		try_candidate(serving, &candidate);
 		if (candidate.verdict == Verdict::took)
-			journal_touched(serving->own_tables, group->queue_id, group->group_id, candidate.partition_id);
+			xact_notes_touched(serving->own_install_id, group->queue_id, group->group_id, candidate.partition_id);
 	}
 }
 
@@ -230,13 +231,13 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 	NoteNumber notes[hotlist_most_taken];
 	uint32 count;
 
-	while (!serving->done && (count = journal_take(served, most, (uint64) serving->budget, notes)) > 0)
+	while (!serving->done && (count = xact_notes_take(served, most, (uint64) serving->budget, notes)) > 0)
 	{
 		for (uint32 i = 0; i < count; i++)
 		{
 			Candidate candidate = {};
 
-			candidate.partition_id = journal_partition(notes[i]);
+			candidate.partition_id = xact_notes_partition(notes[i]);
 			candidate.likely = true;
 			if (!serving->done)
 				try_candidate(serving, &candidate);
@@ -251,7 +252,7 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 
 				/* too many heads await redelivery; the next pop starts with the ones we kept */
 				tried.reached = true;
-				journal_settle(notes[i], tried);
+				xact_notes_settle(notes[i], tried);
 				serving->done = true;
 			}
 		}
@@ -267,7 +268,7 @@ serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left,
 	while (!serving->done)
 	{
 		const int looked_at = serving->looked_at;
-		const hot::Owes owes = hot::owes(hotlist(), served->ring, hotlist_now(), interval);
+		const hot::Owes owes = hot::owes(hotlist(), served->ring, monotonic_now(), interval);
 
 		if (owes == hot::Owes::nothing)
 			return true;
@@ -283,7 +284,7 @@ serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left,
 		}
 		serve_ready(serving, served, left, left_count);
 		if (serving->looked_at == looked_at &&
-			hot::owes(hotlist(), served->ring, hotlist_now(), 0) != hot::Owes::nothing)
+			hot::owes(hotlist(), served->ring, monotonic_now(), 0) != hot::Owes::nothing)
 		{
 			/* what the walk found did not fit into the ring */
 			count_fallback(Fallback::full);
@@ -298,12 +299,12 @@ bool
 serve_by_ring(Serving *serving, const ServedRing *served)
 {
 	const hot::Micros interval = hotlist_serving_floor();
-	const NoteNumber own_end = journal_begin_call();
+	const NoteNumber own_end = xact_notes_begin_call();
 	NoteNumber left[hotlist_most_taken];
 	uint32 left_count = 0;
 	bool served_all = true;
 
-	if (hot::overdue(hotlist(), served->ring, hotlist_now(), interval))
+	if (hot::overdue(hotlist(), served->ring, monotonic_now(), interval))
 		(void) ring_walk(serving->request->queue, serving->request->group, served);
 	serve_ready(serving, served, left, &left_count);
 	/* only with a floor, which walks in the end even if pops never run out of work */
@@ -320,7 +321,7 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 	serve_acked(serving);
 	/* put them back at the front of the ring, in order */
 	while (left_count > 0)
-		journal_settle(left[--left_count], {});
+		xact_notes_settle(left[--left_count], {});
 	return served_all;
 }
 
@@ -331,16 +332,16 @@ candidate_until(const Candidate *candidate)
 {
 	/* the next look waits for a place */
 	if (candidate->refused)
-		return hotlist_now();
+		return monotonic_now();
 	switch (candidate->verdict)
 	{
 		case Verdict::leased:
 		case Verdict::deferred:
-			return hotlist_time(candidate->until);
+			return monotonic_time(candidate->until);
 		case Verdict::locked:
-			return hotlist_now() + hot::locked_park;
+			return monotonic_now() + hot::locked_park;
 		case Verdict::behind_push:
-			return hotlist_now() + hot::behind_push_park;
+			return monotonic_now() + hot::behind_push_park;
 		case Verdict::none:
 		case Verdict::took:
 		case Verdict::empty:
@@ -362,7 +363,7 @@ group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fal
 		*why = Fallback::off;
 		return false;
 	}
-	served->key = hotlist_ring_key(own_tables(), queue->queue_id, group->group_id);
+	served->key = hotlist_ring_key(own_install_id(), queue->queue_id, group->group_id);
 	if (!hot::ring_find(hotlist(), served->key, &served->ring))
 	{
 		if (group->own || queue->own)
@@ -370,7 +371,7 @@ group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fal
 			*why = Fallback::uncommitted;
 			return false;
 		}
-		if (hot::ring_register(hotlist(), served->key, hotlist_now(), &served->ring) == hot::Registered::full)
+		if (hot::ring_register(hotlist(), served->key, monotonic_now(), &served->ring) == hot::Registered::full)
 		{
 			*why = Fallback::full;
 			return false;
@@ -396,7 +397,7 @@ serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink,
 
 	serving.until = hot::never;
 	serving.budget = limits->messages;
-	serving.own_tables = own_tables();
+	serving.own_install_id = own_install_id();
 	claim_tables_open(&serving.tables);
 	by_ring = limits->partition == nullptr && group_ring(request->queue, request->group, &served, &why);
 	if (why != Fallback::count)
@@ -408,7 +409,7 @@ serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink,
 	if (serving.partitions == 0)
 		segment_frames_check(&serving.tables.damage);
 	claim_tables_close(&serving.tables);
-	if (!keeper_attends())
+	if (!keeper_is_present())
 		(void) hotlist_upkeep();
 	if (setting_hotlist_traces(request->queue->name, (int) strlen(request->queue->name)))
 		ereport(

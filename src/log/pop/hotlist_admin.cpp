@@ -5,6 +5,7 @@
  */
 #include "log/catalog/partitions.h"
 #include "log/pop/ring_walk.h"
+#include "server/clock.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
@@ -45,7 +46,7 @@ ask(FunctionCallInfo fcinfo, Right right, Asked *asked)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("the hot-list is not available"),
 			 errhint(
 				 "Add queen to shared_preload_libraries, set queen.hotlist_size above 0, and restart the server.")));
-	asked->served.key = hotlist_ring_key(own_tables(), asked->queue.queue_id, asked->group.group_id);
+	asked->served.key = hotlist_ring_key(own_install_id(), asked->queue.queue_id, asked->group.group_id);
 	asked->has_ring = hot::ring_find(hotlist(), asked->served.key, &asked->served.ring);
 }
 
@@ -69,7 +70,7 @@ queen_hotlist_candidates(PG_FUNCTION_ARGS)
 	if (!asked.has_ring || asked.queue.paused || asked.group.paused)
 		return (Datum) 0;
 	/* a pop would do that first */
-	(void) hot::drain(hotlist(), most_candidates, hotlist_now(), hotlist_listener());
+	(void) hot::drain(hotlist(), most_candidates, monotonic_now(), hotlist_listener());
 	taken = (hot::Taken *) palloc(sizeof(hot::Taken) * k);
 	count = hot::candidates(hotlist(), asked.served.ring, k, taken);
 	partition_table_open(&partitions, AccessShareLock);
@@ -79,7 +80,7 @@ queen_hotlist_candidates(PG_FUNCTION_ARGS)
 		const bool found = partition_find_by_id(&partitions, taken[i].partition_id, &partition);
 
 		put_row(fcinfo, {taken[i].partition_id, found ? partition.name : nullptr,
-						 (double) Max(hotlist_now() - taken[i].ready_since, 0) / (double) USECS_PER_SEC});
+						 (double) Max(monotonic_now() - taken[i].ready_since, 0) / (double) USECS_PER_SEC});
 	}
 	partition_table_close(&partitions);
 	return (Datum) 0;
@@ -95,7 +96,7 @@ queen_hotlist_reseed(PG_FUNCTION_ARGS)
 	ask(fcinfo, Right::admin, &asked);
 	if (!asked.has_ring &&
 		(asked.group.own || asked.queue.own ||
-		 hot::ring_register(hotlist(), asked.served.key, hotlist_now(), &asked.served.ring) == hot::Registered::full))
+		 hot::ring_register(hotlist(), asked.served.key, monotonic_now(), &asked.served.ring) == hot::Registered::full))
 		return BoolGetDatum(false);
 	return BoolGetDatum(ring_walk(&asked.queue, &asked.group, &asked.served));
 }

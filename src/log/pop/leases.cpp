@@ -199,7 +199,7 @@ lease_store(HeldLease *held)
 	cursor_store(&held->cursors, &held->cursor);
 	era_update(&held->cursors);
 	if (!held->cursor.leased)
-		admission_release(scope_id(own_tables(), held->group.queue_id, held->group.group_id), held->group.queue_id,
+		admission_release(scope_id(own_install_id(), held->group.queue_id, held->group.group_id), held->group.queue_id,
 						  held->partition_id);
 }
 
@@ -212,13 +212,13 @@ lease_tell(const HeldLease *held, LeaseNews news)
 	switch (news)
 	{
 		case LeaseNews::acknowledged:
-			journal_acknowledged(own_tables(), queue_id, group_id, held->partition_id, held->number);
+			xact_notes_acknowledged(own_install_id(), queue_id, group_id, held->partition_id, held->number);
 			break;
 		case LeaseNews::pending:
-			journal_pending(own_tables(), queue_id, group_id, held->partition_id);
+			xact_notes_pending(own_install_id(), queue_id, group_id, held->partition_id);
 			break;
 		case LeaseNews::changed:
-			journal_touched(own_tables(), queue_id, group_id, held->partition_id);
+			xact_notes_touched(own_install_id(), queue_id, group_id, held->partition_id);
 			break;
 	}
 }

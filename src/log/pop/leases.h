@@ -4,10 +4,10 @@
 #ifndef QUEEN_LOG_POP_LEASES_H
 #define QUEEN_LOG_POP_LEASES_H
 
+#include "limits/admission.h"
 #include "log/catalog/groups.h"
 #include "log/segments/cursors.h"
 #include "server/pg.h"
-#include "limits/admission.h"
 
 namespace queen
 {

@@ -3,13 +3,13 @@
  *
  * Raises. Locks: the cursor row of the lease. Runs in backends, in every isolation level.
  */
-#include "log/pop/dead_letter.h"
-#include "queue/event_counts.h"
 #include "log/catalog/partitions.h"
-#include "queue/queues.h"
+#include "log/pop/bury.h"
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/starts.h"
+#include "queue/event_counts.h"
+#include "queue/queues.h"
 #include "server/errors.h"
 #include "server/guards.h"
 
@@ -110,17 +110,17 @@ bury(const HeldLease *held, const QueueRow *queue, const LogReader *reader, int6
 {
 	PartitionTable partitions;
 	PartitionRow partition;
-	DeadLetter letter = {queue, held->partition_id, nullptr, held->group.name, offset, held->cursor.attempts, error};
+	LogBurial letter = {queue, held->partition_id, nullptr, held->group.name, offset, held->cursor.attempts, error};
 
 	partition_table_open(&partitions, AccessShareLock);
 	if (!partition_find_by_id(&partitions, held->partition_id, &partition))
 		partition.name = psprintf("%lld", (long long) held->partition_id);
 	partition_table_close(&partitions);
 	letter.partition = partition.name;
-	dead_letter_bury(&letter, reader);
+	log_bury(&letter, reader);
 }
 
-enum class Outcome
+enum class NackOutcome
 {
 	retry,
 	dead,
@@ -131,23 +131,23 @@ constexpr const char *outcome_names[] = {"retry", "dead", "gone"};
 
 /* completed: messages below the one that failed. */
 void
-note_events(const HeldLease *held, Outcome outcome, int64 completed)
+note_events(const HeldLease *held, NackOutcome outcome, int64 completed)
 {
-	const Oid tables = own_tables();
+	const Oid install_id = own_install_id();
 	const int64 queue_id = held->group.queue_id;
 	const int64 group_id = held->group.group_id;
 
-	event_note_group(tables, queue_id, group_id, Event::completed, (uint64) completed);
-	event_note_group(tables, queue_id, group_id, Event::rejected, outcome != Outcome::gone ? 1 : 0);
-	event_note_group(tables, queue_id, group_id, Event::dead, outcome == Outcome::dead ? 1 : 0);
+	event_note_group(install_id, queue_id, group_id, Event::completed, (uint64) completed);
+	event_note_group(install_id, queue_id, group_id, Event::rejected, outcome != NackOutcome::gone ? 1 : 0);
+	event_note_group(install_id, queue_id, group_id, Event::dead, outcome == NackOutcome::dead ? 1 : 0);
 }
 
 /* The message failed: the lease ends. */
-Outcome
+NackOutcome
 fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 {
 	Cursor *cursor = &held->cursor;
-	Outcome outcome = Outcome::retry;
+	NackOutcome outcome = NackOutcome::retry;
 	SegmentTable segments;
 	QueueTable queues;
 	QueueRow queue;
@@ -161,17 +161,17 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 	queue_table_close(&queues);
 	segment_table_open(&segments);
 	if (!find_message(held, args, &reader, &segments, &offset))
-		outcome = Outcome::gone;
+		outcome = NackOutcome::gone;
 	if (!args->first)
 		completed = log_count_messages(&segments, held->partition_id, first_under_lease(cursor), offset - 1);
 
 	cursor_fail(cursor, offset);
-	if (outcome == Outcome::retry && (args->dead || cursor->attempts >= queue.options.max_deliveries))
+	if (outcome == NackOutcome::retry && (args->dead || cursor->attempts >= queue.options.max_deliveries))
 	{
-		outcome = Outcome::dead;
+		outcome = NackOutcome::dead;
 		bury(held, &queue, &reader, offset, args->error != nullptr ? args->error : cursor->last_error);
 	}
-	if (outcome == Outcome::retry)
+	if (outcome == NackOutcome::retry)
 	{
 		int64 delay = args->own_delay ? args->delay : retry_delay_of(&queue.options, cursor->attempts);
 
@@ -206,7 +206,7 @@ queen_nack(PG_FUNCTION_ARGS)
 	const pg_uuid_t *lease;
 	NackArguments args;
 	HeldLease held;
-	Outcome outcome;
+	NackOutcome outcome;
 
 	guard_write("queen.nack()");
 	lease = lease_argument(fcinfo, 0);

@@ -3,13 +3,14 @@
  *
  * Raises. Locks: cursor rows, without waiting (pop); none (peek). pop runs in backends, peek on a standby too.
  */
-#include "log/pop/dispatch.h"
+#include "log/pop/ack.h"
 #include "log/pop/consumer.h"
+#include "log/pop/dispatch.h"
+#include "server/clock.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"
-#include "log/pop/ack.h"
 
 namespace queen
 {
@@ -30,7 +31,7 @@ struct Pop
 	bool auto_ack;
 	int64 wait;
 	MessageSink *sink;
-	ConsumerPlace place;
+	ConsumerState state;
 	core::hotlist::Micros until;
 };
 
@@ -68,17 +69,17 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 bool
 take(Pop *pop)
 {
-	ConsumerPlace *place = &pop->place;
-	ClaimRequest request = {&place->queue, &place->group,
-							pop->lease_time != 0 ? pop->lease_time : place->queue.options.lease_time, pop->auto_ack,
-							&place->admission};
+	ConsumerState *state = &pop->state;
+	ClaimRequest request = {&state->queue, &state->group,
+							pop->lease_time != 0 ? pop->lease_time : state->queue.options.lease_time, pop->auto_ack,
+							&state->admission};
 	bool served;
 
 	/* an empty pop counts as activity, too */
-	if (place->find == ConsumerFind::there)
-		group_touch(&place->group);
-	served = consumer_may_take(place) && serve(&request, &pop->limits, pop->sink, &pop->until);
-	admission_close(&place->admission);
+	if (state->find == ConsumerFind::there)
+		group_touch(&state->group);
+	served = consumer_may_take(state) && serve(&request, &pop->limits, pop->sink, &pop->until);
+	admission_close(&state->admission);
 	return served;
 }
 
@@ -89,17 +90,17 @@ look(void *arg)
 	WaitLook found = {false, core::hotlist::never, {}};
 
 	pop->until = core::hotlist::never;
-	consumer_enter(&pop->consumer, &pop->place);
+	consumer_enter(&pop->consumer, &pop->state);
 	found.ready = take(pop);
 	/* a ring keeps the deadlines of its candidates */
-	if (pop->place.has_ring)
-		found.ring = pop->place.ring.ring;
+	if (pop->state.has_ring)
+		found.ring = pop->state.ring.ring;
 	else
 		found.until = pop->until;
-	found.until = Min(found.until, consumer_look_due(&pop->place));
+	found.until = Min(found.until, consumer_look_due(&pop->state));
 	/* another consumer took the last place: look again, to wait for one */
-	if (!found.ready && !pop->place.at_limit && admission_check(&pop->place.admission) != Refusal::none)
-		found.until = hotlist_now();
+	if (!found.ready && !pop->state.at_limit && admission_check(&pop->state.admission) != Refusal::none)
+		found.until = monotonic_now();
 	return found;
 }
 
@@ -133,7 +134,7 @@ queen_pop(PG_FUNCTION_ARGS)
 	}
 	else
 	{
-		consumer_find(&pop.consumer, &pop.place);
+		consumer_find(&pop.consumer, &pop.state);
 		(void) take(&pop);
 	}
 	message_sink_close(&sink);

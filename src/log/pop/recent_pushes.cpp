@@ -7,6 +7,7 @@
 
 #include "log/catalog/partitions.h"
 #include "log/segments/segment_rows.h"
+#include "server/clock.h"
 
 namespace queen
 {
@@ -38,7 +39,7 @@ mark_last_segments(PartitionTable *partitions, int64 log_id, const ServedRing *s
 
 		if (partition_find_by_id(partitions, slot_int8(slot, segment_col_partition_id), &row) && row.log_id == log_id)
 			marked |=
-				core::hotlist::mark_ring(hotlist(), served->key, row.partition_id, hotlist_now(), hotlist_listener());
+				core::hotlist::mark_ring(hotlist(), served->key, row.partition_id, monotonic_now(), hotlist_listener());
 	}
 	table_endscan(scan);
 	ExecDropSingleTupleTableSlot(slot);

@@ -7,6 +7,7 @@
 
 #include "hotlist/sweep.h"
 #include "log/pop/ring_walk.h"
+#include "server/clock.h"
 #include "server/relations.h"
 #include "server/settings.h"
 
@@ -26,7 +27,7 @@ constexpr int64 look_again = USECS_PER_SEC;
 
 /* Find the ring of these tables whose walk is due first. Returns when, or `never`. */
 hot::Micros
-first_due(Oid tables, hot::Micros interval, ServedRing *first)
+first_due(Oid install_id, hot::Micros interval, ServedRing *first)
 {
 	hot::Micros due = hot::never;
 
@@ -36,7 +37,7 @@ first_due(Oid tables, hot::Micros interval, ServedRing *first)
 		hot::Micros at;
 
 		if (!hot::ring_key(hotlist(), i, &served.key, &served.ring) || served.key.queue.database != MyDatabaseId ||
-			served.key.queue.tables != tables)
+			served.key.queue.install_id != install_id)
 			continue;
 		at = hot::floor_due(hotlist(), served.ring, interval);
 		/* a walk is useless while the pool is full: pops use the tables until there is room */
@@ -72,19 +73,19 @@ int64
 ring_floor_step()
 {
 	const hot::Micros interval = hotlist_floor();
-	const hot::Micros began = hotlist_exists() ? hotlist_now() : 0;
+	const hot::Micros began = hotlist_exists() ? monotonic_now() : 0;
 	ServedRing first = {};
 	hot::Micros due;
 
 	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;
-	due = first_due(own_tables(), interval, &first);
+	due = first_due(own_install_id(), interval, &first);
 	/* a ring created from now on is due no sooner than one interval from now */
 	if (due > began)
 		return due == hot::never ? interval : Min(due - began, interval);
 	if (!walk_for(&first))
 		return look_again;
-	return (hotlist_now() - began) * walk_share;
+	return (monotonic_now() - began) * walk_share;
 }
 
 } // namespace queen

@@ -14,6 +14,7 @@
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"
+#include "server/clock.h"
 
 namespace queen
 {
@@ -161,7 +162,7 @@ name_to_ring(Walk *walk, WalkedRing *walked, int64 partition_id, const TailLook 
 							 (long long) partition_id, walked->group.name),
 					  errhint("It was found by the reseed walk. Please report this with the server's log.")));
 	}
-	if (hot::reseed_row(hotlist(), &walked->ticket, partition_id, hotlist_now(), hotlist_owner_alive) ==
+	if (hot::reseed_row(hotlist(), &walked->ticket, partition_id, monotonic_now(), hotlist_owner_alive) ==
 		hot::Reseeded::full)
 	{
 		if (walked->dropped++ == 0)
@@ -220,7 +221,7 @@ add_ring(Walk *walk, const GroupRow *group, hot::RingRef ring)
 
 	*walked = {};
 	walked->group = *group;
-	if (!hot::reseed_begin(hotlist(), ring, hotlist_now(), hotlist_owner(), hotlist_owner_alive, &walked->ticket))
+	if (!hot::reseed_begin(hotlist(), ring, monotonic_now(), hotlist_owner(), hotlist_owner_alive, &walked->ticket))
 		return false;
 	walk->ring_count++;
 	return true;
@@ -254,9 +255,9 @@ add_other_rings(Walk *walk, const QueueRow *queue, int64 own_group)
 		hot::RingRef ring;
 
 		if (groups[i].group_id == own_group ||
-			!hot::ring_find(hotlist(), hotlist_ring_key(own_tables(), queue->queue_id, groups[i].group_id), &ring))
+			!hot::ring_find(hotlist(), hotlist_ring_key(own_install_id(), queue->queue_id, groups[i].group_id), &ring))
 			continue;
-		switch (hot::owes(hotlist(), ring, hotlist_now(), interval))
+		switch (hot::owes(hotlist(), ring, monotonic_now(), interval))
 		{
 			case hot::Owes::walk:
 			case hot::Owes::floor:
@@ -306,7 +307,7 @@ ring_walk(const QueueRow *queue, const GroupRow *group, const ServedRing *served
 		const bool whole = all && walked->dropped == 0;
 
 		hot::reseed_end(hotlist(), walked->ticket, whole, whole ? 0 : walked->first_dropped, walked->repairs,
-						hotlist_now(), hotlist_listener());
+						monotonic_now(), hotlist_listener());
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(context);

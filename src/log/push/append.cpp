@@ -92,7 +92,7 @@ close_search(Appender *appender)
 bool
 is_plain(const TableWriter *writer)
 {
-	return writer->added == nullptr && writer->table->rd_rel->relam == HEAP_TABLE_AM_OID &&
+	return writer->altered == nullptr && writer->table->rd_rel->relam == HEAP_TABLE_AM_OID &&
 		   writer->rri->ri_NumIndices == 1 && writer->rri->ri_IndexRelationDescs[0]->rd_index->indisprimary;
 }
 
@@ -126,7 +126,7 @@ enum class Held
 
 /* Exclude other appends, and fetch the tail if it is cached. light: the tail lock is enough in that case. */
 Held
-lock_for_append(Oid tables, int64 partition_id, bool light, Tail *tail)
+lock_for_append(Oid install_id, int64 partition_id, bool light, Tail *tail)
 {
 	bool cached;
 
@@ -134,13 +134,13 @@ lock_for_append(Oid tables, int64 partition_id, bool light, Tail *tail)
 	{
 		if (!tail_lock(partition_id))
 			return Held::nothing;
-		if (tail_find(tables, partition_id, tail))
+		if (tail_find(install_id, partition_id, tail))
 			return Held::tail;
 		tail_unlock();
 	}
 	if (!partition_lock_for_append(partition_id) || !tail_lock(partition_id))
 		return Held::nothing;
-	cached = tail_find(tables, partition_id, tail);
+	cached = tail_find(install_id, partition_id, tail);
 	if (cached && light)
 	{
 		/* taking the tail out would send more appends to the partition's lock, whose queue would never drain */
@@ -148,7 +148,7 @@ lock_for_append(Oid tables, int64 partition_id, bool light, Tail *tail)
 		return Held::tail;
 	}
 	if (cached)
-		tail_forget(tables, partition_id);
+		tail_forget(install_id, partition_id);
 	tail_unlock();
 	return cached ? Held::partition_with_tail : Held::partition;
 }
@@ -203,7 +203,7 @@ Append
 append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datum blob, bool known,
 			   TransactionId *changer)
 {
-	const Oid tables = RelationGetRelid(appender->segments);
+	const Oid install_id = RelationGetRelid(appender->segments);
 	const int64 partition_id = target->known.partition_id;
 	const Size size = VARSIZE(DatumGetPointer(blob));
 	const bool light = TailCache::exists() && appender->plain && size <= most_under_tail_lock;
@@ -217,7 +217,7 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		lock_toast(appender);
 	/* the transaction id is taken before the lock: less to do under it */
 	(void) GetCurrentTransactionId();
-	held = lock_for_append(tables, partition_id, light, &tail);
+	held = lock_for_append(install_id, partition_id, light, &tail);
 	if (held == Held::nothing)
 		raise_partition_locked(name_to_cstring(target->buffered->name), name_to_cstring(target->buffered->queue->name));
 
@@ -248,8 +248,8 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		tail.base += count;
 		/* a drop waits for us, but may have passed this partition: later appends must check for it, too */
 		if (log == LogState::alive)
-			tail_put(tables, partition_id, &tail);
-		pushed_partitions_note(tables, target->known.queue_id, partition_id, count, target->known.channel);
+			tail_put(install_id, partition_id, &tail);
+		pushed_partitions_note(install_id, target->known.queue_id, partition_id, count, target->known.channel);
 		result = Append::done;
 	}
 	unlock_after_append(partition_id, held);

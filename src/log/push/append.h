@@ -5,8 +5,8 @@
 #ifndef QUEEN_LOG_PUSH_APPEND_H
 #define QUEEN_LOG_PUSH_APPEND_H
 
-#include "queue/queues.h"
 #include "log/push/targets.h"
+#include "queue/queues.h"
 #include "server/pg.h"
 #include "server/table_access.h"
 

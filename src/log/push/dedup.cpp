@@ -94,7 +94,7 @@ take_over(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int
 }
 
 /* The state of a key in a dirty snapshot. */
-enum class Look
+enum class DedupKeyState
 {
 	free,	 /* nobody has it */
 	running, /* we have waited for a transaction to end: check again */
@@ -102,12 +102,12 @@ enum class Look
 	taken, /* but its message may have died */
 };
 
-Look
+DedupKeyState
 look(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 window, const char *queue_name,
 	 const char *partition_name, KeyOwner *owner)
 {
 	IndexScan scan;
-	Look result = Look::free;
+	DedupKeyState result = DedupKeyState::free;
 
 	index_scan_open_dirty(&scan, dedup->table, dedup->index);
 	if (index_scan_first(&scan, {partition_id, key_hash}))
@@ -117,10 +117,10 @@ look(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 wi
 		{
 			if (!within_flush_timeout([&] { wait_for_row_owner(&scan); }))
 				raise_key_locked(queue_name, partition_name);
-			result = Look::running;
+			result = DedupKeyState::running;
 		}
 		else
-			result = within(owner, window) ? Look::taken : Look::expired;
+			result = within(owner, window) ? DedupKeyState::taken : DedupKeyState::expired;
 	}
 	index_scan_close(&scan);
 	return result;
@@ -172,17 +172,17 @@ dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, co
 		values[txn_col_pushed_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 		switch (look(dedup, partition_id, key_hash, window, queue_name, partition_name, owner))
 		{
-			case Look::taken:
+			case DedupKeyState::taken:
 				if (!owner_has_died(dedup, partition_id, owner))
 					return false;
 				[[fallthrough]];
-			case Look::expired:
+			case DedupKeyState::expired:
 				if (take_over(dedup, partition_id, key_hash, window, values, nulls, queue_name, partition_name))
 					return true;
 				break;
-			case Look::running:
+			case DedupKeyState::running:
 				break;
-			case Look::free:
+			case DedupKeyState::free:
 				/* The unique index catches a concurrent insertion, and a moving row that the dirty scan missed. */
 				if (table_writer_insert_unless_exists(&dedup->writer, values, nulls))
 					return true;

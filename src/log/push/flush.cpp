@@ -7,13 +7,13 @@
  */
 #include "log/push/flush.h"
 
-#include "queue/node.h"
 #include "log/push/key_phase.h"
 #include "log/push/push_buffer.h"
 #include "log/push/pushed_partitions.h"
 #include "log/push/segment_builder.h"
 #include "log/push/targets.h"
 #include "log/segments/tail_lock.h"
+#include "queue/node.h"
 #include "server/relations.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
@@ -31,7 +31,7 @@ drop_void(BufferedPartition **sorted, int count)
 	int left = 0;
 
 	for (int i = 0; i < count; i++)
-		if (!tables_were_dropped(sorted[i]->queue->tables))
+		if (!install_was_dropped(sorted[i]->queue->install_id))
 			sorted[left++] = sorted[i];
 	return left;
 }

@@ -14,10 +14,10 @@ namespace
 {
 
 /* The names follow: the queue's, then the partition's. */
-struct Entry
+struct KnownNameEntry
 {
 	uint32 hash;
-	Oid tables;
+	Oid install_id;
 	pg_uuid_t tenant;
 	int queue_size;
 	int name_size;
@@ -28,24 +28,25 @@ struct Entry
 constexpr uint32 sets = 2048;
 constexpr uint32 ways = 4;
 
-constinit Entry *entries[sets][ways] = {};
+constinit KnownNameEntry *entries[sets][ways] = {};
 constinit MemoryContext context = nullptr;
 constinit uint64 generation_of_entries = 0;
 
-Entry **
+KnownNameEntry **
 set_of(const BufferedPartition *names)
 {
 	return entries[names->hash % sets];
 }
 
 bool
-is_entry(const Entry *entry, const BufferedPartition *names)
+is_entry(const KnownNameEntry *entry, const BufferedPartition *names)
 {
 	const BufferedQueue *queue = names->queue;
 	const char *text = (const char *) (entry + 1);
 
-	return entry->hash == names->hash && entry->tables == queue->tables && entry->queue_size == queue->name.size &&
-		   entry->name_size == names->name.size && memcmp(&entry->tenant, &queue->tenant, UUID_LEN) == 0 &&
+	return entry->hash == names->hash && entry->install_id == queue->install_id &&
+		   entry->queue_size == queue->name.size && entry->name_size == names->name.size &&
+		   memcmp(&entry->tenant, &queue->tenant, UUID_LEN) == 0 &&
 		   memcmp(text, queue->name.data, (Size) queue->name.size) == 0 &&
 		   memcmp(text + queue->name.size, names->name.data, (Size) names->name.size) == 0;
 }
@@ -68,7 +69,7 @@ refresh()
 bool
 known_name_find(const BufferedPartition *names, KnownName *known)
 {
-	Entry *const *set = set_of(names);
+	KnownNameEntry *const *set = set_of(names);
 
 	refresh();
 	for (uint32 i = 0; i < ways; i++)
@@ -86,8 +87,8 @@ known_name_put(const BufferedPartition *names, const KnownName *known, uint64 ge
 	static constinit uint32 victim = 0;
 	const BufferedQueue *queue = names->queue;
 	const Size size = (Size) queue->name.size + (Size) names->name.size;
-	Entry **set = set_of(names);
-	Entry *made;
+	KnownNameEntry **set = set_of(names);
+	KnownNameEntry *made;
 	char *text;
 	uint32 way = 0;
 
@@ -99,8 +100,8 @@ known_name_put(const BufferedPartition *names, const KnownName *known, uint64 ge
 		way++;
 	if (way == ways)
 		way = victim++ % ways;
-	made = (Entry *) MemoryContextAlloc(context, sizeof(Entry) + size);
-	*made = {names->hash, queue->tables, queue->tenant, queue->name.size, names->name.size, *known};
+	made = (KnownNameEntry *) MemoryContextAlloc(context, sizeof(KnownNameEntry) + size);
+	*made = {names->hash, queue->install_id, queue->tenant, queue->name.size, names->name.size, *known};
 	text = (char *) (made + 1);
 	memcpy(text, queue->name.data, (Size) queue->name.size);
 	memcpy(text + queue->name.size, names->name.data, (Size) names->name.size);

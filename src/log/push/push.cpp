@@ -5,17 +5,17 @@
  * Runs in backends.
  */
 #include "core/key_hash.h"
-#include "queue/quotas.h"
 #include "log/push/dedup.h"
-#include "message/headers.h"
-#include "timer_store/delayed.h"
 #include "log/push/push_message.h"
+#include "message/headers.h"
+#include "queue/quotas.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "server/uuids.h"
+#include "timer_store/delayed.h"
 
 namespace queen
 {
@@ -62,9 +62,9 @@ add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content
 	message.raw = raw;
 	message.content = content;
 	message.headers = headers;
-	push_check_size(size, headers);
-	message.id = push_mint_id(push_ms());
-	push_later(queue, &message);
+	message_check_size(size, headers);
+	message.id = message_id_mint(message_id_time());
+	timer_insert_delayed(queue, &message);
 	return message.id;
 }
 
@@ -108,7 +108,7 @@ add_single(FunctionCallInfo fcinfo, int key_arg, BufferedPartition *target, bool
 	bool duplicate;
 
 	if (PG_ARGISNULL(key_arg))
-		return push_message(target, push_ms(), raw, headers, payload, size, nullptr);
+		return push_message(target, message_id_time(), raw, headers, payload, size, nullptr);
 	key = name_argument(fcinfo, key_arg, "dedup_key");
 	key_hash = hash_of(key);
 	dedup_reader_open(&reader, &target->queue->tenant, target->queue->name, target->name);
@@ -116,7 +116,7 @@ add_single(FunctionCallInfo fcinfo, int key_arg, BufferedPartition *target, bool
 	dedup_reader_close(&reader);
 	if (duplicate)
 		return owner.message_id;
-	return push_message(target, push_ms(), raw, headers, payload, size, &key_hash);
+	return push_message(target, message_id_time(), raw, headers, payload, size, &key_hash);
 }
 
 /* push and push_bytes (raw), which differ only in the type of their second argument. */
@@ -176,7 +176,7 @@ batch_headers_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, bool
 Jsonb *
 own_headers(JsonbIterator **elements, uint32 i)
 {
-	JsonbValue value = next_element(elements);
+	JsonbValue value = elements_next(elements);
 	Jsonb *own;
 
 	if (value.type == jbvNull)
@@ -223,10 +223,10 @@ queen_push_batch(PG_FUNCTION_ARGS)
 	DedupReader reader;
 	bool one_each;
 	uint32 count;
-	const uint64 ms = push_ms(); /* read the clock once for the whole batch */
+	const uint64 ms = message_id_time(); /* read the clock once for the whole batch */
 
 	guard_push("queen.push_batch()");
-	messages = push_messages_argument(fcinfo, 1, "queen.push()");
+	messages = messages_argument(fcinfo, 1, "queen.push()");
 	count = JB_ROOT_COUNT(messages);
 	headers = batch_headers_argument(fcinfo, 3, count, &one_each);
 	keys = batch_keys_argument(fcinfo, 4, count);
@@ -241,7 +241,7 @@ queen_push_batch(PG_FUNCTION_ARGS)
 	per_message = AllocSetContextCreate(CurrentMemoryContext, "queen push_batch", ALLOCSET_DEFAULT_SIZES);
 	for (uint32 i = 0; i < count; i++)
 	{
-		JsonbValue value = next_element(&elements);
+		JsonbValue value = elements_next(&elements);
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
 		core::ByteView message = jsonb_content(&value);
 		const Jsonb *message_headers = one_each ? own_headers(&headers_elements, i) : headers;

@@ -178,25 +178,25 @@ make_entry(Size size, Name *name)
 }
 
 bool
-is_queue(const BufferedQueue *queue, Oid tables, const pg_uuid_t *tenant, Name name)
+is_queue(const BufferedQueue *queue, Oid install_id, const pg_uuid_t *tenant, Name name)
 {
-	return queue->tables == tables && memcmp(&queue->tenant, tenant, sizeof(*tenant)) == 0 &&
+	return queue->install_id == install_id && memcmp(&queue->tenant, tenant, sizeof(*tenant)) == 0 &&
 		   same_name(queue->name, name);
 }
 
 QueueEntry *
-find_queue(Oid tables, const pg_uuid_t *tenant, Name name)
+find_queue(Oid install_id, const pg_uuid_t *tenant, Name name)
 {
-	const uint32 scope = hash_combine(tables, hash_bytes(tenant->data, UUID_LEN));
+	const uint32 scope = hash_combine(install_id, hash_bytes(tenant->data, UUID_LEN));
 	const uint32 hash = hash_name(scope, name);
 	QueueEntry *made;
 
 	for (NameEntry *entry = name_chain(&buffer.queues, hash); entry != nullptr; entry = entry->next)
-		if (entry->hash == hash && is_queue(&((QueueEntry *) entry)->queue, tables, tenant, name))
+		if (entry->hash == hash && is_queue(&((QueueEntry *) entry)->queue, install_id, tenant, name))
 			return (QueueEntry *) entry;
 	name_table_room(&buffer.queues);
 	made = (QueueEntry *) make_entry(sizeof(QueueEntry), &name);
-	made->queue = {tables, *tenant, name, false, false, 0};
+	made->queue = {install_id, *tenant, name, false, false, 0};
 	name_table_add(&buffer.queues, &made->entry, hash);
 	return made;
 }
@@ -334,7 +334,7 @@ note_savepoint()
 } // namespace
 
 BufferedPartition *
-push_buffer_partition(Oid tables, const pg_uuid_t *tenant, Name queue_name, Name name)
+push_buffer_partition(Oid install_id, const pg_uuid_t *tenant, Name queue_name, Name name)
 {
 	QueueEntry *queue = buffer.last_queue;
 	PartitionEntry *made;
@@ -342,8 +342,8 @@ push_buffer_partition(Oid tables, const pg_uuid_t *tenant, Name queue_name, Name
 
 	node_note_work(tenant, queue_name);
 	open_buffer();
-	if (queue == nullptr || !is_queue(&queue->queue, tables, tenant, queue_name))
-		queue = find_queue(tables, tenant, queue_name);
+	if (queue == nullptr || !is_queue(&queue->queue, install_id, tenant, queue_name))
+		queue = find_queue(install_id, tenant, queue_name);
 	buffer.last_queue = queue;
 	queue->queue.may_create |= setting_auto_create;
 	hash = hash_name(queue->entry.hash, name);
@@ -415,7 +415,7 @@ push_buffer_void(const pg_uuid_t *tenant, Name name)
 			BufferedQueue *queue = &((QueueEntry *) entry)->queue;
 			VoidRecord *record;
 
-			if (!is_queue(queue, queue->tables, tenant, name))
+			if (!is_queue(queue, queue->install_id, tenant, name))
 				continue;
 			record = (VoidRecord *) MemoryContextAlloc(context, sizeof(VoidRecord));
 			*record = {buffer.voided, queue, queue->void_below, id};

@@ -18,7 +18,7 @@ namespace queen
 
 struct BufferedQueue
 {
-	Oid tables; /* the incarnation of the tables that it was pushed to, see lock_for_push */
+	Oid install_id; /* the incarnation of the tables that it was pushed to, see lock_for_push */
 	pg_uuid_t tenant;
 	Name name;
 	bool may_create;   /* queen.auto_create was on at a push */
@@ -51,7 +51,7 @@ struct BufferedFrame
 };
 
 /* Find or add the partition's entry. May raise for memory. */
-BufferedPartition *push_buffer_partition(Oid tables, const pg_uuid_t *tenant, Name queue, Name partition);
+BufferedPartition *push_buffer_partition(Oid install_id, const pg_uuid_t *tenant, Name queue, Name partition);
 
 /*
  * Add a message, copying its headers and payload. headers and key_hash (of its dedup_key) may be null. An addressed

@@ -6,16 +6,16 @@
 #include "log/push/push_message.h"
 
 #include "core/uuid7.h"
-#include "queue/quotas.h"
-#include "queue/node.h"
-#include "queue/queues.h"
 #include "log/push/flush.h"
 #include "log/push/known_names.h"
+#include "queue/node.h"
+#include "queue/queues.h"
+#include "queue/quotas.h"
 #include "server/altered_tables.h"
 #include "server/relations.h"
 #include "server/settings.h"
-#include "server/xact.h"
 #include "server/uuids.h"
+#include "server/xact.h"
 
 namespace queen
 {
@@ -32,7 +32,7 @@ push_check_kind(Name queue)
 	if (found)
 		queue_check_kind(&row, QueueKind::log, hint_for_push);
 	queue_table_close(&queues);
-	check_queue_limit(setting_tenant(), queue);
+	quota_check_queues(setting_tenant(), queue);
 	return found;
 }
 
@@ -41,15 +41,15 @@ push_target(Name queue, Name partition)
 {
 	BufferedPartition *target;
 	KnownName known;
-	Oid tables;
+	Oid install_id;
 
 	/*
 	 * Lock all that the flush will need now. Then only this transaction can drop the tables before the flush, and a
 	 * waiting DROP EXTENSION cannot cause a deadlock.
 	 */
-	tables = lock_for_push();
+	install_id = lock_for_push();
 	node_check_bucket(queue, partition);
-	target = push_buffer_partition(tables, setting_tenant(), queue, partition);
+	target = push_buffer_partition(install_id, setting_tenant(), queue, partition);
 	/* Report a work queue, or a missing queue with auto_create off, in this call. The flush checks again. */
 	if (!(target->queue->looked && setting_auto_create) && !known_name_find(target, &known))
 	{
@@ -66,8 +66,8 @@ push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *header
 {
 	core::Uuid id;
 
-	push_check_size(size, headers);
-	id = push_mint_id(ms);
+	message_check_size(size, headers);
+	id = message_id_mint(ms);
 	push_buffer_add(target, &id, raw, headers, payload, size, key_hash, addressed);
 	return id;
 }
@@ -79,7 +79,7 @@ push_write_through()
 		return;
 	flush_pushes();
 	/* run the triggers of these rows; the earlier flush has run its own */
-	added_fire(false);
+	altered_fire(false);
 }
 
 } // namespace queen

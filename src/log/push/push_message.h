@@ -6,8 +6,8 @@
 #ifndef QUEEN_LOG_PUSH_PUSH_MESSAGE_H
 #define QUEEN_LOG_PUSH_PUSH_MESSAGE_H
 
-#include "message/arguments.h"
 #include "log/push/push_buffer.h"
+#include "message/arguments.h"
 
 namespace queen
 {

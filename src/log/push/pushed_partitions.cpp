@@ -9,6 +9,7 @@
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
 #include "log/catalog/push_feed.h"
+#include "server/clock.h"
 #include "server/kept_array.h"
 
 namespace queen
@@ -22,7 +23,7 @@ namespace
 /* Consecutive partitions of one queue. */
 struct Run
 {
-	Oid tables;
+	Oid install_id;
 	int64 queue_id;
 	uint32 first; /* of the marks */
 	uint32 count;
@@ -46,7 +47,7 @@ has_listeners()
 void
 tell_hotlist(const Run *run, hot::Micros now)
 {
-	const hot::QueueKey key = hotlist_queue_key(run->tables, run->queue_id);
+	const hot::QueueKey key = hotlist_queue_key(run->install_id, run->queue_id);
 
 	if (run->count > 0)
 		(void) hot::mark(hotlist(), key, {marks.items + run->first, run->count}, now, hotlist_listener());
@@ -61,11 +62,12 @@ tell_gates(const Run *run)
 	if (!gates_bucket_waiters())
 		return;
 	for (uint32 i = 0; i < run->count; i++)
-		gates_tell(gate_key(News::partition, run->tables, run->queue_id, marks.items[run->first + i].partition_id), 1);
+		gates_tell(gate_key(News::partition, run->install_id, run->queue_id, marks.items[run->first + i].partition_id),
+				   1);
 	if (run->more)
 		gates_tell_everybody();
 	else
-		gates_tell(gate_key(News::queue, run->tables, run->queue_id), run->count);
+		gates_tell(gate_key(News::queue, run->install_id, run->queue_id), run->count);
 }
 
 void
@@ -77,7 +79,7 @@ tell_feed(const Run *run)
 
 	for (uint32 i = 0; i < run->count; i++)
 	{
-		changes[count++] = {MyDatabaseId, run->tables, run->queue_id, marks.items[run->first + i].partition_id};
+		changes[count++] = {MyDatabaseId, run->install_id, run->queue_id, marks.items[run->first + i].partition_id};
 		if (count == at_once)
 		{
 			push_feed_append(changes, count);
@@ -85,7 +87,7 @@ tell_feed(const Run *run)
 		}
 	}
 	if (run->more)
-		changes[count++] = {MyDatabaseId, run->tables, run->queue_id, 0};
+		changes[count++] = {MyDatabaseId, run->install_id, run->queue_id, 0};
 	push_feed_append(changes, count);
 }
 
@@ -101,16 +103,16 @@ pushed_partitions_reserve()
 }
 
 void
-pushed_partitions_note(Oid tables, int64 queue_id, int64 partition_id, uint32 messages, uint64 channel)
+pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint32 messages, uint64 channel)
 {
 	Run *run = runs.count > 0 ? &runs.items[runs.count - 1] : nullptr;
 
 	if (!has_listeners())
 		return;
-	if (run == nullptr || run->queue_id != queue_id || run->tables != tables)
+	if (run == nullptr || run->queue_id != queue_id || run->install_id != install_id)
 	{
 		run = &runs.items[runs.count++];
-		*run = {tables, queue_id, marks.count, 0, channel, false};
+		*run = {install_id, queue_id, marks.count, 0, channel, false};
 	}
 	/* one partition's segments follow each other */
 	if (run->count > 0 && marks.items[marks.count - 1].partition_id == partition_id)
@@ -127,7 +129,7 @@ pushed_partitions_note(Oid tables, int64 queue_id, int64 partition_id, uint32 me
 void
 pushed_partitions_tell(bool stays)
 {
-	const hot::Micros now = runs.count > 0 ? hotlist_now() : 0;
+	const hot::Micros now = runs.count > 0 ? monotonic_now() : 0;
 
 	for (uint32 i = 0; i < runs.count; i++)
 	{

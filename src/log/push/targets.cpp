@@ -6,10 +6,10 @@
  */
 #include "log/push/targets.h"
 
-#include "queue/notify.h"
 #include "log/catalog/partitions.h"
-#include "queue/queues.h"
 #include "log/segments/starts.h"
+#include "queue/notify.h"
+#include "queue/queues.h"
 #include "server/relations.h"
 
 namespace queen

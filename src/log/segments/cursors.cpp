@@ -5,8 +5,8 @@
  */
 #include "log/segments/cursors.h"
 
-#include "message/failed_deliveries.h"
 #include "log/catalog/push_feed.h"
+#include "message/failed_deliveries.h"
 #include "server/uuids.h"
 
 namespace queen
@@ -246,18 +246,18 @@ cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *commi
 }
 
 int32
-failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor)
+cursor_add_failures(Oid install_id, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor)
 {
-	const CacheKey key = {tables, partition_id, group_id};
+	const CacheKey key = {install_id, partition_id, group_id};
 	const int32 deliveries = cursor_deliveries(cursor, head);
-	FailedHead place;
-	const int32 aborted = find_aborted(&key, head, own, &place);
+	FailedHead failed;
+	const int32 aborted = failed_delivery_count(&key, head, own, &failed);
 
 	if (aborted > 0)
 	{
 		cursor->blocked = true;
-		cursor->blocked_until = place.not_before;
-		cursor->delivered_to = Max(cursor->delivered_to, place.delivered_to);
+		cursor->blocked_until = failed.not_before;
+		cursor->delivered_to = Max(cursor->delivered_to, failed.delivered_to);
 		cursor->attempt_offset = head;
 		if (pg_add_s32_overflow(deliveries, aborted, &cursor->attempts))
 			cursor->attempts = PG_INT32_MAX;

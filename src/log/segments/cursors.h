@@ -94,7 +94,7 @@ bool cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *
  * cursor is blocked for the retry delay. own: this transaction wrote the cursor, so what it added then is left out. The
  * caller holds no lock yet; failures counted later are for the next claim.
  */
-int32 failed_delivery_add(Oid tables, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
+int32 cursor_add_failures(Oid install_id, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
 
 } // namespace queen
 

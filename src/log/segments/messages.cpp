@@ -15,7 +15,7 @@ namespace
 {
 
 /* Columns of type queen.message, from 0. */
-enum MessageColumn : int
+enum LogMessageColumn : int
 {
 	col_queue,
 	col_partition,

@@ -27,7 +27,7 @@ partition_lock(int64 partition_id)
 	if (!partition_lock_for_append(partition_id))
 		return false;
 
-	const Oid tables = own_tables(); /* may read catalogs, so not under the tail lock */
+	const Oid install_id = own_install_id(); /* may read catalogs, so not under the tail lock */
 
 	/* even if no tail is cached: an append may be using one that has been evicted */
 	if (!tail_lock(partition_id))
@@ -35,7 +35,7 @@ partition_lock(int64 partition_id)
 		partition_unlock(partition_id);
 		return false;
 	}
-	tail_forget(tables, partition_id);
+	tail_forget(install_id, partition_id);
 	tail_unlock();
 	return true;
 }

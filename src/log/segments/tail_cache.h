@@ -23,23 +23,23 @@ struct Tail
 /* 1.5 MB: the tails of some 30,000 partitions */
 using TailCache = SharedCache<Tail, 8192, 4>;
 
-/* tables is own_tables(). */
+/* install_id is own_install_id(). */
 inline bool
-tail_find(Oid tables, int64 partition_id, Tail *tail)
+tail_find(Oid install_id, int64 partition_id, Tail *tail)
 {
-	return TailCache::find({tables, partition_id, 0}, [&](const auto &entry) { *tail = entry.value; });
+	return TailCache::find({install_id, partition_id, 0}, [&](const auto &entry) { *tail = entry.value; });
 }
 
 inline void
-tail_put(Oid tables, int64 partition_id, const Tail *tail)
+tail_put(Oid install_id, int64 partition_id, const Tail *tail)
 {
-	TailCache::insert({tables, partition_id, 0}, [&](auto &entry, uint64) { entry.value = *tail; });
+	TailCache::insert({install_id, partition_id, 0}, [&](auto &entry, uint64) { entry.value = *tail; });
 }
 
 inline void
-tail_forget(Oid tables, int64 partition_id)
+tail_forget(Oid install_id, int64 partition_id)
 {
-	TailCache::find({tables, partition_id, 0}, [](auto &entry) { entry = {}; });
+	TailCache::find({install_id, partition_id, 0}, [](auto &entry) { entry = {}; });
 }
 
 } // namespace queen

@@ -92,7 +92,7 @@ measure(int64 log_id)
 		add_messages(&recount, messages, counted_col_order + 1, "READY", snapshot);
 		add_messages(&recount, messages, counted_col_visible_at + 1, "IN_FLIGHT", snapshot);
 	}
-	rollup_each(own_tables(), snapshot, subtract, &recount);
+	rollup_each(own_install_id(), snapshot, subtract, &recount);
 	UnregisterSnapshot(snapshot);
 	table_close(messages, NoLock);
 
@@ -124,7 +124,7 @@ lock_for_repair(int64 log_id, LOCKMODE mode, bool wait)
 	return true;
 }
 
-enum class Hold
+enum class RecountLock
 {
 	held,
 	gone, /* it no longer belongs to a queue */
@@ -132,19 +132,19 @@ enum class Hold
 };
 
 /* Keep a log from being dropped or purged. */
-Hold
+RecountLock
 hold_log(int64 log_id, bool wait)
 {
 	QueueRow queue;
 
 	if (!find_queue_of_log(log_id, &queue))
-		return Hold::gone;
+		return RecountLock::gone;
 	if (wait)
-		log_lock_to_put(log_id, queue.name);
-	else if (!log_lock_try_to_put(log_id))
-		return Hold::busy;
+		drop_lock_shared(log_id, queue.name);
+	else if (!drop_lock_try_shared(log_id))
+		return RecountLock::busy;
 	/* the lock's previous holder may have dropped it */
-	return find_queue_of_log(log_id, &queue) ? Hold::held : Hold::gone;
+	return find_queue_of_log(log_id, &queue) ? RecountLock::held : RecountLock::gone;
 }
 
 } // namespace
@@ -153,7 +153,7 @@ bool
 recount_repair(int64 log_id, bool wait, int64 *repaired)
 {
 	int64 last = 0;
-	Hold hold = Hold::gone;
+	RecountLock hold = RecountLock::gone;
 
 	*repaired = 0;
 	/* two sessions that measured the same drift would both add it */
@@ -165,15 +165,15 @@ recount_repair(int64 log_id, bool wait, int64 *repaired)
 		if (drift.log_id != last)
 			hold = hold_log(drift.log_id, wait);
 		last = drift.log_id;
-		if (hold == Hold::busy)
+		if (hold == RecountLock::busy)
 			break;
-		if (hold == Hold::gone)
+		if (hold == RecountLock::gone)
 			continue;
-		rollup_note(own_tables(), drift);
+		rollup_note(own_install_id(), drift);
 		++*repaired;
 	}
 	rollup_settle();
-	return hold != Hold::busy;
+	return hold != RecountLock::busy;
 }
 
 QUEEN_FUNCTION(queen_rollup_drift)
@@ -242,7 +242,7 @@ queen_rollup_mend(PG_FUNCTION_ARGS)
 			call->fn_extra = last = (LastRepair *) MemoryContextAlloc(call->fn_mcxt, sizeof(LastRepair));
 		*last = now;
 	}
-	PG_RETURN_BOOL(hold_log(PG_GETARG_INT64(0), true) == Hold::held);
+	PG_RETURN_BOOL(hold_log(PG_GETARG_INT64(0), true) == RecountLock::held);
 }
 
 /* queen.rollup_mend_row(log_id bigint, priority bigint, shard bigint) returns boolean: part of queen.verify() */
@@ -261,7 +261,7 @@ queen_rollup_mend_row(PG_FUNCTION_ARGS)
 		PG_RETURN_BOOL(false);
 	log_id = PG_GETARG_INT64(0);
 	PG_RETURN_BOOL(shard_row_repair(log_id, (int16) PG_GETARG_INT64(1), (int16) PG_GETARG_INT64(2),
-									hold_log(log_id, true) == Hold::held));
+									hold_log(log_id, true) == RecountLock::held));
 }
 
 } // namespace queen

@@ -1,5 +1,5 @@
 /*
- * repair_requests.cpp: queues whose counts are wrong, and queen.stat_rollup(). See drifted.h.
+ * repair_requests.cpp: queues whose counts are wrong, and queen.stat_rollup(). See repair_requests.h.
  *
  * Only the keeper's task and the SQL function raise. Locks: one LWLock, briefly. Laid out in the postmaster; backends
  * report, and keepers repair.
@@ -25,10 +25,10 @@ namespace
 constexpr int max_reports = 64;
 
 /* Stays until the keeper has seen that the counts are right. A free slot is all zero. */
-struct Report
+struct RepairRequest
 {
 	Oid database;
-	Oid tables;
+	Oid install_id;
 	int64 log_id;
 	uint64 reported;   /* the last time, by Memory.clock */
 	uint64 turn;	   /* its position in the keeper's line, by the same clock */
@@ -46,38 +46,38 @@ struct Totals
 	TimestampTz last_rebuild;
 };
 
-struct Memory
+struct RepairRequestsShared
 {
 	LWLockPadded lock;
 	uint64 clock;
-	Report reports[max_reports];
+	RepairRequest reports[max_reports];
 	Totals totals;
 };
 
-constinit Memory *shared = nullptr;
+constinit RepairRequestsShared *shared = nullptr;
 
 void
 lay_out(void *memory)
 {
-	memset(memory, 0, sizeof(Memory));
-	LWLockInitialize(&((Memory *) memory)->lock.lock, LWLockNewTrancheId("queen_drifted"));
+	memset(memory, 0, sizeof(RepairRequestsShared));
+	LWLockInitialize(&((RepairRequestsShared *) memory)->lock.lock, LWLockNewTrancheId("queen_drifted"));
 }
 
 bool
-is_for(const Report *report, Oid database, Oid tables, int64 log_id)
+is_for(const RepairRequest *report, Oid database, Oid install_id, int64 log_id)
 {
-	return report->database == database && report->tables == tables && report->log_id == log_id;
+	return report->database == database && report->install_id == install_id && report->log_id == log_id;
 }
 
 /* Move this database's first report to the end of the line. Returns false once each has had its turn in this round. */
 bool
-take_next(Report *taken, uint64 *round_began)
+take_next(RepairRequest *taken, uint64 *round_began)
 {
-	Report *next = nullptr;
+	RepairRequest *next = nullptr;
 
 	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
 	*round_began = Min(*round_began, shared->clock);
-	for (Report &report : shared->reports)
+	for (RepairRequest &report : shared->reports)
 		if (report.database == MyDatabaseId && report.turn <= *round_began &&
 			(next == nullptr || report.turn < next->turn))
 			next = &report;
@@ -92,11 +92,11 @@ take_next(Report *taken, uint64 *round_began)
 
 /* Record an attempt. If it found nothing to repair, free the slot, unless the queue was reported again meanwhile. */
 void
-settle(const Report *taken, int64 repaired)
+settle(const RepairRequest *taken, int64 repaired)
 {
 	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	for (Report &report : shared->reports)
-		if (is_for(&report, taken->database, taken->tables, taken->log_id))
+	for (RepairRequest &report : shared->reports)
+		if (is_for(&report, taken->database, taken->install_id, taken->log_id))
 		{
 			report.unconfirmed = repaired;
 			if (repaired == 0 && report.reported == taken->reported)
@@ -113,10 +113,10 @@ settle(const Report *taken, int64 repaired)
 
 /* Returns false if another session is repairing, dropping or purging the queue. */
 bool
-repair(Report *report)
+repair(RepairRequest *report)
 {
 	QueueRow queue;
-	const bool found = report->tables == own_tables() && find_queue_of_log(report->log_id, &queue);
+	const bool found = report->install_id == own_install_id() && find_queue_of_log(report->log_id, &queue);
 	int64 repaired = 0;
 
 	if (found && !recount_repair(report->log_id, false, &repaired))
@@ -139,18 +139,19 @@ repair(Report *report)
 } // namespace
 
 void
-drifted_init()
+repair_requests_init()
 {
-	static constinit SharedPart part = {"queen drifted", sizeof(Memory), lay_out, attach_to<shared>, drifted_forget};
+	static constinit SharedPart part = {"queen drifted", sizeof(RepairRequestsShared), lay_out, attach_to<shared>,
+										repair_requests_forget};
 
 	shared_memory_join(&part);
 }
 
 void
-drifted_report(Oid tables, int64 log_id, DriftFinder finder)
+repair_request_add(Oid install_id, int64 log_id, DriftFinder finder)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	Report *slot = nullptr;
+	RepairRequest *slot = nullptr;
 
 	if (shared == nullptr)
 		return;
@@ -160,9 +161,9 @@ drifted_report(Oid tables, int64 log_id, DriftFinder finder)
 		shared->totals.failures++;
 		shared->totals.last_failure = now;
 	}
-	for (Report &report : shared->reports)
+	for (RepairRequest &report : shared->reports)
 	{
-		if (is_for(&report, MyDatabaseId, tables, log_id))
+		if (is_for(&report, MyDatabaseId, install_id, log_id))
 		{
 			slot = &report;
 			break;
@@ -170,16 +171,16 @@ drifted_report(Oid tables, int64 log_id, DriftFinder finder)
 		if (slot == nullptr || report.reported < slot->reported)
 			slot = &report;
 	}
-	if (!is_for(slot, MyDatabaseId, tables, log_id))
-		*slot = {MyDatabaseId, tables, log_id, 0, ++shared->clock, 0, finder};
+	if (!is_for(slot, MyDatabaseId, install_id, log_id))
+		*slot = {MyDatabaseId, install_id, log_id, 0, ++shared->clock, 0, finder};
 	slot->finder = finder;
 	slot->reported = ++shared->clock;
 	LWLockRelease(&shared->lock.lock);
-	keeper_ring();
+	keeper_wake();
 }
 
 bool
-drifted_waits()
+repair_request_pending()
 {
 	bool found = false;
 
@@ -193,22 +194,22 @@ drifted_waits()
 }
 
 void
-drifted_forget(Oid database)
+repair_requests_forget(Oid database)
 {
 	if (shared == nullptr)
 		return;
 	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	for (Report &report : shared->reports)
+	for (RepairRequest &report : shared->reports)
 		if (report.database == database)
 			report = {};
 	LWLockRelease(&shared->lock.lock);
 }
 
 bool
-drifted_repair_step()
+repair_request_step()
 {
 	uint64 round_began = PG_UINT64_MAX;
-	Report report;
+	RepairRequest report;
 
 	while (shared != nullptr && take_next(&report, &round_began))
 		if (repair(&report))

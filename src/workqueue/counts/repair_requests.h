@@ -12,7 +12,7 @@ namespace queen
 {
 
 /* Called once by _PG_init. */
-void drifted_init();
+void repair_requests_init();
 
 /* What has failed on the counts. */
 enum class DriftFinder : uint8
@@ -22,19 +22,19 @@ enum class DriftFinder : uint8
 };
 
 /* Report a log's counts as wrong, and wake the keeper. Never raises. */
-void drifted_report(Oid tables, int64 log_id, DriftFinder finder);
+void repair_request_add(Oid install_id, int64 log_id, DriftFinder finder);
 
 /* Does this database have a report? Never raises. */
-bool drifted_waits();
+bool repair_request_pending();
 
 /*
  * The keeper's task: repair the counts of one reported queue. Commit after it. Skips queues that are being repaired,
  * dropped or purged, and returns false if there is no other. Raises; that queue is then retried after the others.
  */
-bool drifted_repair_step();
+bool repair_request_step();
 
 /* Drop the reports of a database that no longer has a keeper. Never raises. */
-void drifted_forget(Oid database);
+void repair_requests_forget(Oid database);
 
 } // namespace queen
 

@@ -17,15 +17,15 @@ namespace queen
 namespace
 {
 
-struct Note
+struct RollupNote
 {
 	ShardCounts change;
-	Oid tables;
+	Oid install_id;
 	SubTransactionId sub;
 };
 
 constexpr uint32 kept_notes = 64;
-constinit KeptArray<Note, kept_notes> notes = {};
+constinit KeptArray<RollupNote, kept_notes> notes = {};
 
 /* This transaction has flushed, so only rollup_settle can write further notes. */
 constinit bool flushed = false;
@@ -36,24 +36,24 @@ constexpr uint32 search_depth = 3 * most_shards;
 int
 compare_notes(const void *left, const void *right)
 {
-	const Note *a = (const Note *) left;
-	const Note *b = (const Note *) right;
+	const RollupNote *a = (const RollupNote *) left;
+	const RollupNote *b = (const RollupNote *) right;
 
-	if (a->tables != b->tables)
-		return a->tables < b->tables ? -1 : 1;
+	if (a->install_id != b->install_id)
+		return a->install_id < b->install_id ? -1 : 1;
 	return shard_order(&a->change, &b->change);
 }
 
 /* Sort notes, sum those of each shard, and drop sums of zero. Returns how many are left. Never raises. */
 uint32
-merge(Note *first, uint32 count)
+merge(RollupNote *first, uint32 count)
 {
 	uint32 kept = 0;
 
-	qsort(first, count, sizeof(Note), compare_notes);
+	qsort(first, count, sizeof(RollupNote), compare_notes);
 	for (uint32 i = 0; i < count;)
 	{
-		Note sum = first[i];
+		RollupNote sum = first[i];
 
 		while (++i < count && compare_notes(&sum, &first[i]) == 0)
 		{
@@ -84,12 +84,12 @@ make_room(SubTransactionId sub)
 
 /* What the notes after this one add to the ready count of the same queue and priority. */
 int64
-ready_in_later_shards(const Note *note, uint32 count)
+ready_in_later_shards(const RollupNote *note, uint32 count)
 {
 	int64 ready = 0;
 
-	for (uint32 i = 1; i < count && note[i].tables == note->tables && note[i].change.log_id == note->change.log_id &&
-					   note[i].change.priority == note->change.priority;
+	for (uint32 i = 1; i < count && note[i].install_id == note->install_id &&
+					   note[i].change.log_id == note->change.log_id && note[i].change.priority == note->change.priority;
 		 i++)
 		ready += note[i].change.ready;
 	return ready;
@@ -98,19 +98,19 @@ ready_in_later_shards(const Note *note, uint32 count)
 void
 write_notes()
 {
-	const Note *note = notes.items;
+	const RollupNote *note = notes.items;
 	uint32 count = merge(notes.items, notes.count);
 
 	notes.count = count;
 	while (count > 0)
 	{
-		const Oid tables = note->tables;
-		const bool dropped = tables_were_dropped(tables);
+		const Oid install_id = note->install_id;
+		const bool dropped = install_was_dropped(install_id);
 		ShardWriter writer;
 
 		if (!dropped)
-			shard_writer_open(&writer, tables);
-		for (; count > 0 && note->tables == tables; note++, count--)
+			shard_writer_open(&writer, install_id);
+		for (; count > 0 && note->install_id == install_id; note++, count--)
 			if (!dropped)
 				shard_writer_apply(&writer, &note->change, ready_in_later_shards(note, count));
 		if (!dropped)
@@ -161,7 +161,7 @@ counts_of_message(TupleTableSlot *slot)
 }
 
 void
-rollup_note(Oid tables, const ShardCounts &change)
+rollup_note(Oid install_id, const ShardCounts &change)
 {
 	const SubTransactionId sub = GetCurrentSubTransactionId();
 
@@ -169,11 +169,11 @@ rollup_note(Oid tables, const ShardCounts &change)
 		return;
 	for (uint32 i = notes.count; i > 0 && notes.count - i < search_depth; i--)
 	{
-		Note *note = &notes.items[i - 1];
+		RollupNote *note = &notes.items[i - 1];
 
 		if (note->sub != sub)
 			break;
-		if (note->tables == tables && shard_order(&note->change, &change) == 0)
+		if (note->install_id == install_id && shard_order(&note->change, &change) == 0)
 		{
 			note->change.ready += change.ready;
 			note->change.in_flight += change.in_flight;
@@ -181,7 +181,7 @@ rollup_note(Oid tables, const ShardCounts &change)
 		}
 	}
 	make_room(sub);
-	notes.items[notes.count++] = {change, tables, sub};
+	notes.items[notes.count++] = {change, install_id, sub};
 	transaction_touched();
 }
 
@@ -193,13 +193,13 @@ rollup_settle()
 }
 
 void
-rollup_each(Oid tables, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
+rollup_each(Oid install_id, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
 {
 	LocalArray<ShardCounts> pending = {};
 
 	/* a copy, because fn may change the notes */
-	for (const Note &note : std::span(notes.items, notes.count))
-		if (note.tables == tables)
+	for (const RollupNote &note : std::span(notes.items, notes.count))
+		if (note.install_id == install_id)
 			pending.append(note.change);
 	for (const ShardCounts &change : pending)
 		fn(&change, arg);

@@ -32,8 +32,8 @@ struct ShardCounts
 	int64 in_flight;
 };
 
-/* Note a change. tables is own_tables(). Raises for memory only. */
-void rollup_note(Oid tables, const ShardCounts &change);
+/* Note a change. install_id is own_install_id(). Raises for memory only. */
+void rollup_note(Oid install_id, const ShardCounts &change);
 
 /* Call after noting: writes the notes at once if this transaction has already flushed. Raises as a commit does. */
 void rollup_settle();
@@ -42,7 +42,7 @@ void rollup_settle();
  * Call fn for this transaction's unwritten notes and for the stored counts. Together they describe the messages that
  * the snapshot sees. fn may add notes. Raises.
  */
-void rollup_each(Oid tables, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg);
+void rollup_each(Oid install_id, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg);
 
 /* What a row of queen.messages contributes to the counts. */
 ShardCounts counts_of_message(TupleTableSlot *slot);

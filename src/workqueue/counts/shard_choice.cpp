@@ -1,5 +1,5 @@
 /*
- * shard_choice.cpp: how many shards counts are spread over. See spread.h.
+ * shard_choice.cpp: how many shards counts are spread over. See shard_choice.h.
  *
  * Never raises. No locks: a slot is one atomic word. Laid out in the postmaster; runs in every process.
  */
@@ -40,9 +40,9 @@ lay_out(void *memory)
 }
 
 uint64
-hash_of(Oid tables, int64 log_id)
+hash_of(Oid install_id, int64 log_id)
 {
-	const uint64 key[] = {(uint64) MyDatabaseId << 32 | tables, (uint64) log_id};
+	const uint64 key[] = {(uint64) MyDatabaseId << 32 | install_id, (uint64) log_id};
 
 	return hash_bytes_extended((const unsigned char *) key, sizeof(key), 0) | (exponent_bits + 1);
 }
@@ -68,7 +68,7 @@ spread_in(uint64 slot)
 } // namespace
 
 void
-spread_init()
+shard_choice_init()
 {
 	static constinit SharedPart part = {"queen spread of counts", sizeof(Bucket) * bucket_count, lay_out,
 										attach_to<shared>};
@@ -78,9 +78,9 @@ spread_init()
 }
 
 int16
-spread_of(Oid tables, int64 log_id)
+shard_choice_width(Oid install_id, int64 log_id)
 {
-	const uint64 hash = hash_of(tables, log_id);
+	const uint64 hash = hash_of(install_id, log_id);
 
 	for (pg_atomic_uint64 &slot : bucket_of(hash)->slots)
 	{
@@ -93,16 +93,16 @@ spread_of(Oid tables, int64 log_id)
 }
 
 int16
-spread_draw(Oid tables, int64 log_id)
+shard_choice_draw(Oid install_id, int64 log_id)
 {
 	/* not at random: two of eight processes would then collide at every other commit */
-	return (int16) (my_proc_number() % spread_of(tables, log_id));
+	return (int16) (my_proc_number() % shard_choice_width(install_id, log_id));
 }
 
 void
-spread_widen(Oid tables, int64 log_id, int16 found)
+shard_choice_widen(Oid install_id, int64 log_id, int16 found)
 {
-	const uint64 hash = hash_of(tables, log_id);
+	const uint64 hash = hash_of(install_id, log_id);
 	Bucket *bucket = bucket_of(hash);
 	pg_atomic_uint64 *slot = &bucket->slots[0];
 	uint64 seen = pg_atomic_read_u64(slot);

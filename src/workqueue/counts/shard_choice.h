@@ -15,16 +15,16 @@ namespace queen
 inline constexpr int16 most_shards = 32;
 
 /* Called once by _PG_init. */
-void spread_init();
+void shard_choice_init();
 
 /* The number of shards in use, a power of two. */
-int16 spread_of(Oid tables, int64 log_id);
+int16 shard_choice_width(Oid install_id, int64 log_id);
 
 /* The shard in which this process counts its changes to a log. */
-int16 spread_draw(Oid tables, int64 log_id);
+int16 shard_choice_draw(Oid install_id, int64 log_id);
 
 /* The caller had to wait when the spread was `found`. Double it, unless another process has done so since. */
-void spread_widen(Oid tables, int64 log_id, int16 found);
+void shard_choice_widen(Oid install_id, int64 log_id, int16 found);
 
 } // namespace queen
 

@@ -5,8 +5,8 @@
  */
 #include "workqueue/counts/shard_rows.h"
 
-#include "queue/priorities.h"
 #include "message/failed_deliveries.h"
+#include "queue/priorities.h"
 #include "server/errors.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
@@ -45,9 +45,9 @@ describe_log(int64 log_id)
 
 /* The transaction removes more messages than are counted. */
 [[noreturn]] void
-raise_drifted(Oid tables, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
+raise_drifted(Oid install_id, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
 {
-	drifted_report(tables, change->log_id, DriftFinder::commit);
+	repair_request_add(install_id, change->log_id, DriftFinder::commit);
 	failed_delivery_excuse();
 	ereport(ERROR,
 			(errcode(errcode_counts_drifted),
@@ -86,7 +86,7 @@ sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
  */
 struct Credit
 {
-	Oid tables;
+	Oid install_id;
 	int16 priority;
 	int64 log_id;
 	int64 left;
@@ -112,13 +112,14 @@ check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, i
 	if (change->ready >= 0 || ready + change->ready >= 0)
 		return;
 	now = GetCurrentTimestamp();
-	if (credit->tables != writer->tables || credit->log_id != change->log_id || credit->priority != change->priority)
-		*credit = {writer->tables, change->priority, change->log_id, 0, 0};
+	if (credit->install_id != writer->install_id || credit->log_id != change->log_id ||
+		credit->priority != change->priority)
+		*credit = {writer->install_id, change->priority, change->log_id, 0, 0};
 	if (credit->left < -change->ready || now >= credit->until || now < credit->until - USECS_PER_SEC)
 	{
 		sum = sum_ready(&writer->rows, change->log_id, change->priority) + ready_later;
 		if (sum + change->ready < 0)
-			raise_drifted(writer->tables, change, true, sum, -change->ready);
+			raise_drifted(writer->install_id, change, true, sum, -change->ready);
 		credit->left = (sum + change->ready) / credit_share;
 		credit->until = now + USECS_PER_SEC;
 		return;
@@ -133,7 +134,7 @@ wait_bounded(ShardWriter *writer, Wait wait)
 {
 	const int64 log_id = writer->rows.keys[0];
 
-	spread_widen(writer->tables, log_id, writer->spread);
+	shard_choice_widen(writer->install_id, log_id, writer->spread);
 	if (!within_flush_timeout(wait))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout), errmsg("could not lock the counts of %s", describe_log(log_id)),
@@ -150,7 +151,7 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 	const int64 in_flight = exists ? DatumGetInt64(rows->values[shard_col_in_flight]) : 0;
 
 	if (in_flight + change->in_flight < 0)
-		raise_drifted(writer->tables, change, false, in_flight, -change->in_flight);
+		raise_drifted(writer->install_id, change, false, in_flight, -change->in_flight);
 	check_ready(writer, change, ready, ready_later);
 	if (!exists && !era_create(rows))
 		return false;
@@ -242,10 +243,10 @@ delete_shard(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
 } // namespace
 
 void
-shard_writer_open(ShardWriter *writer, Oid tables)
+shard_writer_open(ShardWriter *writer, Oid install_id)
 {
 	era_open(&writer->rows, &shard_table);
-	writer->tables = tables;
+	writer->install_id = install_id;
 	writer->spread = 0;
 }
 
@@ -264,7 +265,7 @@ shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_l
 	/* read it before the first wait, so that processes that wait together double it only once */
 	if (writer->spread == 0 || writer->spread_log != change->log_id)
 	{
-		writer->spread = spread_of(writer->tables, change->log_id);
+		writer->spread = shard_choice_width(writer->install_id, change->log_id);
 		writer->spread_log = change->log_id;
 	}
 	while (!done)

@@ -17,12 +17,12 @@ namespace queen
 struct ShardWriter
 {
 	EraHandle rows;
-	Oid tables;
+	Oid install_id;
 	int64 spread_log; /* the log that is being written, and its spread before the first wait */
 	int16 spread;
 };
 
-void shard_writer_open(ShardWriter *writer, Oid tables);
+void shard_writer_open(ShardWriter *writer, Oid install_id);
 void shard_writer_close(ShardWriter *writer);
 
 /*

@@ -15,14 +15,15 @@ namespace
 
 /* sign is 1 to add the counts, and -1 to remove them. */
 void
-note(Oid tables, const ShardCounts &counts, int sign)
+note(Oid install_id, const ShardCounts &counts, int sign)
 {
-	rollup_note(tables, {counts.log_id, counts.priority, counts.shard, sign * counts.ready, sign * counts.in_flight});
+	rollup_note(install_id,
+				{counts.log_id, counts.priority, counts.shard, sign * counts.ready, sign * counts.in_flight});
 }
 
 /* All rows of a transition table. */
 void
-note_messages(Oid tables, Relation table, Tuplestorestate *rows, int sign)
+note_messages(Oid install_id, Relation table, Tuplestorestate *rows, int sign)
 {
 	TupleTableSlot *slot;
 
@@ -35,19 +36,19 @@ note_messages(Oid tables, Relation table, Tuplestorestate *rows, int sign)
 	while (tuplestore_gettupleslot(rows, true, false, slot))
 	{
 		CHECK_FOR_INTERRUPTS();
-		note(tables, counts_of_message(slot), sign);
+		note(install_id, counts_of_message(slot), sign);
 	}
 	ExecDropSingleTupleTableSlot(slot);
 }
 
 /* Remove all counts. Because of TRUNCATE's lock, no other transaction can have uncommitted changes. */
 void
-note_truncate(Oid tables)
+note_truncate(Oid install_id)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	const auto subtract = [](const ShardCounts *counts, void *arg) { note(*(Oid *) arg, *counts, -1); };
 
-	rollup_each(tables, snapshot, subtract, &tables);
+	rollup_each(install_id, snapshot, subtract, &install_id);
 	UnregisterSnapshot(snapshot);
 }
 
@@ -78,22 +79,22 @@ Datum
 queen_counted(PG_FUNCTION_ARGS)
 {
 	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
-	Oid tables;
+	Oid install_id;
 
 	check_caller(fcinfo);
-	tables = own_tables();
+	install_id = own_install_id();
 	if (TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event))
-		note_truncate(tables);
+		note_truncate(install_id);
 	else if (TRIGGER_FIRED_FOR_STATEMENT(trigger->tg_event))
 	{
-		note_messages(tables, trigger->tg_relation, trigger->tg_oldtable, -1);
-		note_messages(tables, trigger->tg_relation, trigger->tg_newtable, 1);
+		note_messages(install_id, trigger->tg_relation, trigger->tg_oldtable, -1);
+		note_messages(install_id, trigger->tg_relation, trigger->tg_newtable, 1);
 	}
 	else
 	{
-		note(tables, counts_of_message(trigger->tg_trigslot), TRIGGER_FIRED_BY_INSERT(trigger->tg_event) ? 1 : -1);
+		note(install_id, counts_of_message(trigger->tg_trigslot), TRIGGER_FIRED_BY_INSERT(trigger->tg_event) ? 1 : -1);
 		if (TRIGGER_FIRED_BY_UPDATE(trigger->tg_event))
-			note(tables, counts_of_message(trigger->tg_newslot), 1);
+			note(install_id, counts_of_message(trigger->tg_newslot), 1);
 	}
 	rollup_settle();
 	return (Datum) 0;

@@ -6,11 +6,12 @@
  */
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
-#include "queue/notify.h"
 #include "log/catalog/push_feed.h"
 #include "log/pop/ring_floor.h"
 #include "log/pop/ring_walk.h"
 #include "log/segments/partition_lock.h"
+#include "queue/notify.h"
+#include "server/clock.h"
 #include "server/guards.h"
 #include "server/locks.h"
 #include "server/result_rows.h"
@@ -52,11 +53,11 @@ queen_false_clear(PG_FUNCTION_ARGS)
 	uint32 count;
 	bool cleared = false;
 
-	served.key = hotlist_ring_key(own_tables(), PG_GETARG_INT64(0), PG_GETARG_INT64(1));
+	served.key = hotlist_ring_key(own_install_id(), PG_GETARG_INT64(0), PG_GETARG_INT64(1));
 	if (!hotlist_exists() || !hot::ring_find(hotlist(), served.key, &served.ring))
 		return BoolGetDatum(false);
-	count = hot::take(hotlist(), served.ring, hotlist_most_taken, PG_UINT32_MAX, hotlist_now(), hotlist_owner(), taken,
-					  hotlist_listener());
+	count = hot::take(hotlist(), served.ring, hotlist_most_taken, PG_UINT32_MAX, monotonic_now(), hotlist_owner(),
+					  taken, hotlist_listener());
 	for (uint32 i = 0; i < count; i++)
 	{
 		hot::Outcome outcome;
@@ -67,7 +68,7 @@ queen_false_clear(PG_FUNCTION_ARGS)
 			outcome.may_clear = true;
 			cleared = true;
 		}
-		(void) hot::check_in(hotlist(), served.ring, taken[i], outcome, hotlist_now(), hotlist_listener());
+		(void) hot::check_in(hotlist(), served.ring, taken[i], outcome, monotonic_now(), hotlist_listener());
 	}
 	return BoolGetDatum(cleared);
 }
@@ -76,11 +77,11 @@ QUEEN_FUNCTION(queen_attend)
 Datum
 queen_attend(PG_FUNCTION_ARGS)
 {
-	const hot::Micros end = hotlist_now() + (hot::Micros) PG_GETARG_INT32(0) * 1000;
+	const hot::Micros end = monotonic_now() + (hot::Micros) PG_GETARG_INT32(0) * 1000;
 	int32 ticks = 0;
 
 	gates_attend();
-	for (hot::Micros now = hotlist_now(); now < end; now = hotlist_now(), ticks++)
+	for (hot::Micros now = monotonic_now(); now < end; now = monotonic_now(), ticks++)
 	{
 		const hot::Micros next = Min(gates_tick(), end);
 
@@ -156,7 +157,7 @@ queen_changes(PG_FUNCTION_ARGS)
 	else
 	{
 		position = (uint64) PG_GETARG_INT64(0);
-		whole = push_feed_read(own_tables(), &position, out, lengthof(out), &count);
+		whole = push_feed_read(own_install_id(), &position, out, lengthof(out), &count);
 	}
 	InitMaterializedSRF(fcinfo, 0);
 	for (uint32 i = 0; i < count; i++)

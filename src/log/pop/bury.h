@@ -1,14 +1,17 @@
-#ifndef QUEEN_LOG_POP_DEAD_LETTER_H
-#define QUEEN_LOG_POP_DEAD_LETTER_H
+/*
+ * bury.h: making a message of a segment a dead letter.
+ */
+#ifndef QUEEN_LOG_POP_BURY_H
+#define QUEEN_LOG_POP_BURY_H
 
-#include "queue/queues.h"
 #include "log/segments/log_reader.h"
+#include "queue/queues.h"
 
 namespace queen
 {
 
 /* A log queue's dead letter, without its message. */
-struct DeadLetter
+struct LogBurial
 {
 	const QueueRow *queue;
 	int64 partition_id;
@@ -23,7 +26,7 @@ struct DeadLetter
  * Copy the message at letter->msg_offset, in the reader's current segment, to the dead letters, in the caller's
  * transaction. Raises; XX001 when the segment is corrupt.
  */
-void dead_letter_bury(const DeadLetter *letter, const LogReader *reader);
+void log_bury(const LogBurial *letter, const LogReader *reader);
 
 } // namespace queen
 

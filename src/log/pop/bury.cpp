@@ -1,14 +1,17 @@
-#include "log/pop/dead_letter.h"
+/*
+ * bury.cpp: making a message of a segment a dead letter. See bury.h.
+ */
+#include "log/pop/bury.h"
 
-#include "message/dead_letters.h"
 #include "log/push/dedup.h"
 #include "log/segments/messages.h"
+#include "message/dead_letters.h"
 
 namespace queen
 {
 
 static void
-insert_letter(const DeadLetter *letter, const core::Frame *frame, TimestampTz enqueued_at)
+insert_letter(const LogBurial *letter, const core::Frame *frame, TimestampTz enqueued_at)
 {
 	Datum values[dead_cols];
 	bool nulls[dead_cols] = {};
@@ -39,7 +42,7 @@ insert_letter(const DeadLetter *letter, const core::Frame *frame, TimestampTz en
 }
 
 void
-dead_letter_bury(const DeadLetter *letter, const LogReader *reader)
+log_bury(const LogBurial *letter, const LogReader *reader)
 {
 	SegmentFrames frames;
 	core::Frame frame;
