@@ -1,0 +1,45 @@
+# parts.sh: runs the parts of a long job and adds up their results; to be sourced.
+#
+#   part NAME COMMAND…   shows its output and counts its last line "N passed, N failed". A part without that line has failed.
+#   parts_report         prints the failures, a table, the skips and the total, and returns the verdict
+#
+# The only skip that is no failure is a line with "SKIPPED, not available: WHAT", for what this machine cannot get.
+# shellcheck shell=bash
+
+parts_passed=0 parts_failed=0 parts_table='' parts_faults='' parts_skips=''
+
+# The most telling lines of a failed part's log: its own summary, else its failed tests, else its end.
+part_faults() {
+	sed -n '/^Failed:$/,/^[0-9]* passed, /{//d; /./p;}' "$1" | grep . || grep -A 3 '^not ok' "$1" || tail -n 5 "$1"
+}
+
+part() {
+	local name=$1 start=$SECONDS passed=0 failed=1 rc log result skips forbidden
+	shift
+	log=$(mktemp)
+	echo "######## $name"
+	if (set -o pipefail && "$@" 2>&1 | tee "$log"); then rc=0; else rc=$?; fi
+
+	result=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$log" | tail -n 1) || true
+	[ -z "$result" ] || read -r passed _ failed _ <<<"$result"
+	skips=$(grep -ao 'SKIPPED, not available: .*' "$log") || true
+	forbidden=$(grep -a SKIPPED "$log" | grep -av 'SKIPPED, not available: ') || true
+	if [ "$failed" = 0 ] && { [ "$rc" != 0 ] || [ -n "$forbidden" ]; }; then failed=1; fi
+
+	parts_passed=$((parts_passed + passed)) parts_failed=$((parts_failed + failed))
+	parts_table+=$(printf '%-34s %5d passed, %3d failed %6d s' "$name" "$passed" "$failed" $((SECONDS - start)))$'\n'
+	[ -z "$skips" ] || parts_skips+=$skips$'\n'
+	[ "$failed" = 0 ] || parts_faults+=$name$'\n'${forbidden:+$forbidden$'\n'}$(part_faults "$log" | sed -n '1,60s/^/    /p')$'\n'
+	rm -f "$log"
+}
+
+parts_report() {
+	echo
+	[ -z "$parts_faults" ] || printf 'Failed:\n%s\n' "$parts_faults"
+	printf '%s' "$parts_table"
+	echo "$((SECONDS / 60)) minutes in all"
+	printf '%s' "$parts_skips" | sort -u
+	echo
+	echo "$parts_passed passed, $parts_failed failed"
+	[ "$parts_failed" = 0 ] && [ "$parts_passed$parts_skips" != 0 ] # a job that did nothing has not passed
+}
