@@ -9,7 +9,6 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(sleep);
 use Workers;
 
 my $node = new_node('workers', settings => "max_prepared_transactions = 5\nmax_worker_processes = 32\nrestart_after_crash = on\n");
@@ -21,17 +20,17 @@ my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf(
 come($node, 'postgres', 'created without a restart');
 is($sql->("SELECT string_agg(item || ' ' || state, ', ') FROM queen.status() WHERE hint IS NULL AND item IN ('launcher', 'keeper', 'pulse', 'worker_slots')"),
 	'launcher running, keeper running, pulse running, worker_slots enough', 'queen.status() says so');
-is($sql->("SELECT string_agg(application_name, ', ' ORDER BY application_name) FROM pg_stat_activity WHERE backend_type LIKE 'queen %' AND state = 'idle'"),
-	'queen keeper, queen launcher, queen pulse', 'they are idle, and say who they are');
-is($sql->("SELECT count(*) FROM pg_stat_activity a WHERE backend_type LIKE 'queen %' AND (backend_xmin IS NOT NULL OR backend_xid IS NOT NULL OR EXISTS (SELECT FROM pg_locks l WHERE l.pid = a.pid))"), '0', 'without a snapshot or a lock');
-$node->restart;
+ok($node->poll_query_until('postgres', "SELECT string_agg(application_name, ', ' ORDER BY application_name) FROM pg_stat_activity WHERE backend_type LIKE 'queen %' AND state = 'idle'",
+	'queen keeper, queen launcher, queen pulse'), 'they are idle, and say who they are');
+ok($node->poll_query_until('postgres', "SELECT count(*) = 0 FROM pg_stat_activity a WHERE backend_type LIKE 'queen %' AND (backend_xmin IS NOT NULL OR backend_xid IS NOT NULL OR EXISTS (SELECT FROM pg_locks l WHERE l.pid = a.pid))"), 'without a snapshot or a lock');
+# no periodic task may make up for a message that is missing
+restart_with_stopped_clock($node);
 come($node, 'postgres', 'a restart');
 
 $sql->('CREATE DATABASE app; CREATE DATABASE "Other one"');
 nobody($node, 'app', 'a database without it has none');
 $sql->('BEGIN; CREATE EXTENSION queen; ROLLBACK', 'app');
 $sql->('BEGIN; SAVEPOINT s; CREATE EXTENSION queen; ROLLBACK TO s; CREATE EXTENSION queen; ROLLBACK', 'app');
-sleep 0.5;
 nobody($node, 'app', 'nor when its creation is rolled back');
 $sql->('BEGIN; SAVEPOINT s; CREATE EXTENSION queen; RELEASE s; COMMIT', 'app');
 come($node, 'app', 'created in a savepoint');
@@ -81,6 +80,8 @@ come($node, 'app', 'a PREPARE that was refused, and one of another extension');
 
 # ---- work, while somebody is about to drop the extension, and behind ----
 
+$node->restart;
+come($node, $_, 'with a clock that runs') foreach 'postgres', 'app';
 my $runs = sub { my ($task, $database) = @_; return $sql->("SELECT runs FROM queen.pg_stat_queen_workers WHERE task = '$task' AND database = '$database'") };
 my $runs_on = sub {
 	my ($task, $database, $what) = @_;
@@ -89,7 +90,7 @@ my $runs_on = sub {
 };
 
 $sql->(q{SELECT queen.create_queue('old', options => '{"retention": 0}'); SELECT queen.push('old', '1')});
-sleep 0.5;
+run_tasks($node, 'postgres');
 is($sql->('SELECT count(*) FROM queen.log_segments'), '1', 'queen.maintain_interval = 0: nothing is cleaned up');
 $set->("queen.maintain_interval = '1 s'");
 ok($node->poll_query_until('postgres', 'SELECT count(*) = 0 FROM queen.log_segments'), 'the keeper cleans up, in time');
@@ -97,9 +98,16 @@ my $dropper = background($node);
 my $pids = pids($node, 'postgres');
 $runs_on->('clean-up', 'postgres', 'and goes on');
 $dropper->query('BEGIN; DROP EXTENSION queen_test; DROP EXTENSION queen');
-my $held = $sql->("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'");
-sleep 1.5;
-is($held . $sql->("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"), '00', 'nobody waits for an open DROP EXTENSION');
+# A task that is put off gets a new time. The first change may stem from a run before the drop, the second cannot.
+foreach my $task (('clean-up', 'timers') x 2)
+{
+	my $query = "SELECT next_run FROM queen.pg_stat_queen_workers WHERE task = '$task' AND database = 'postgres'";
+	my $next = $sql->($query, 'app');
+
+	$sql->('SELECT pg_reload_conf()', 'app');
+	wait_until(sub { $sql->($query, 'app') ne $next }, "task $task to be put off");
+}
+is($sql->("SELECT count(*) FROM pg_stat_activity WHERE backend_type LIKE 'queen %' AND wait_event_type = 'Lock'"), '0', 'nobody waits for an open DROP EXTENSION');
 $dropper->query('ROLLBACK');
 is(pids($node, 'postgres'), $pids, 'a drop that takes long and is rolled back: they stay');
 $runs_on->('clean-up', 'postgres', 'and work again');
@@ -114,23 +122,25 @@ ok($node->poll_query_until('postgres', "SELECT count(*) = 0 FROM queen.pg_stat_q
 
 # ---- errors: counted, logged, a rest, and on ----
 
+my $before_errors = $sql->('SELECT now()');
 $sql->('ALTER TABLE queen.log_dropped RENAME TO hidden');
-ok($node->poll_query_until('postgres', "SELECT errors >= 2 AND last_sqlstate = '42P01' AND last_error ~ 'queen.log_dropped. of extension queen does not exist' AND last_error_at > now() - interval '1 min' FROM queen.pg_stat_queen_workers WHERE task = 'clean-up' AND database = 'postgres'"), 'an error of a task is counted, with what it says');
+ok($node->poll_query_until('postgres', "SELECT errors >= 2 AND last_sqlstate = '42P01' AND last_error ~ 'queen.log_dropped. of extension queen does not exist' AND last_error_at >= '$before_errors' FROM queen.pg_stat_queen_workers WHERE task = 'clean-up' AND database = 'postgres'"), 'an error of a task is counted, with what it says');
 is(pids($node, 'postgres'), $pids, 'and ends no process');
-like($sql->("SELECT next_run - last_run FROM queen.pg_stat_queen_workers WHERE task = 'clean-up' AND database = 'postgres'"), qr/^00:00:0[1-9]/, 'the task rests');
+ok($node->poll_query_until('postgres', "SELECT last_error_at >= last_run AND next_run >= last_run + interval '1 s' FROM queen.pg_stat_queen_workers WHERE task = 'clean-up' AND database = 'postgres'"), 'the task rests');
+$runs_on->('clean-up', 'app', 'other databases go on meanwhile');
 $sql->('ALTER TABLE queen.hidden RENAME TO log_dropped');
-my $errors = $sql->("SELECT errors FROM queen.pg_stat_queen_workers WHERE task = 'clean-up' AND database = 'postgres'");
-$runs_on->('clean-up', 'postgres', 'and runs again');
-cmp_ok($sql->("SELECT max(runs) FROM queen.pg_stat_queen_workers WHERE task = 'clean-up' AND database = 'app'"), '>', 0, 'other databases go on meanwhile');
+$runs_on->('clean-up', 'postgres', 'and the task runs again');
 
 # ---- ends that nobody meant ----
 
+$sql->('ALTER SYSTEM RESET queen.maintain_interval');
+run_tasks($node, 'postgres');
 foreach my $worker ('keeper', 'pulse', 'launcher')
 {
 	my $pid = $sql->("SELECT pid FROM pg_stat_activity WHERE backend_type = 'queen $worker' AND coalesce(datname, 'postgres') = 'postgres'");
 
 	$sql->("SELECT pg_cancel_backend($pid)");
-	sleep 0.2;
+	run_tasks($node, 'postgres');
 	is($sql->("SELECT count(*) FROM pg_stat_activity WHERE pid = $pid"), '1', "$worker: a cancel ends nothing");
 	$sql->("SELECT pg_terminate_backend($pid)");
 	ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'queen $worker' AND coalesce(datname, 'postgres') = 'postgres' AND pid <> $pid"), "$worker: terminated, another comes");
@@ -138,32 +148,33 @@ foreach my $worker ('keeper', 'pulse', 'launcher')
 }
 # a launcher that comes anew knows whom it finds, and has not forgotten how to start others
 $pids = pids($node, 'postgres');
-$sql->("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'queen launcher'");
+run_tasks($node);
+my $launcher = wait_until(sub { $sql->("SELECT pid FROM pg_stat_activity WHERE backend_type = 'queen launcher' AND wait_event_type = 'Extension'") }, 'the launcher to sleep');
+# it exits only when the extension is there, so its successor cannot come earlier
+suspend($launcher);
+$sql->("SELECT pg_terminate_backend($launcher)");
 $sql->('CREATE DATABASE late');
 $sql->('CREATE EXTENSION queen', 'late');
-come($node, 'late', 'created while there is no launcher', 10);
+kill 'CONT', $launcher;
+come($node, 'late', 'created while there is no launcher');
 is(pids($node, 'postgres'), $pids, 'those that were there stay');
 my $victim = background($node);
 my $pid = $victim->query('SELECT pg_backend_pid()');
 kill 'KILL', $pid;
 $victim->{run}->kill_kill;
-my $again = 0;
-for (1 .. 200)
-{
-	$again = slurp_file($node->logfile) =~ /reinitializing/ && !system('pg_isready', '-q', '-h', $node->host, '-p', $node->port);
-	last if $again;
-	sleep 0.1;
-}
-ok($again, 'the server starts anew after a crash');
-come($node, $_, 'after a crash', 10) foreach 'postgres', 'app', 'Other one', 'late';
+$node->wait_for_log(qr/reinitializing/);
+ok($node->poll_query_until('postgres', 'SELECT true'), 'the server starts anew after a crash');
+come($node, $_, 'after a crash') foreach 'postgres', 'app', 'Other one', 'late';
 
 # ---- which databases ----
 
+restart_with_stopped_clock($node);
+come($node, $_, 'before any is named') foreach 'postgres', 'Other one', 'late';
 $pids = pids($node, 'Other one');
 $set->(q{queen.databases = 'app, "Other one"'});
 go($node, $_, 'not named in queen.databases') foreach 'postgres', 'late';
-is($sql->("SELECT item || ' ' || state || ' ' || (hint ~ 'queen.databases') FROM queen.status() WHERE item = 'keeper'"), 'keeper absent true', 'queen.status() says what it may be');
-is(pids($node, 'Other one'), $pids, 'who is named stays');
+ok($node->poll_query_until('postgres', "SELECT item || ' ' || state || ' ' || (hint ~ 'queen.databases') FROM queen.status() WHERE item = 'keeper'", 'keeper absent true'), 'queen.status() says what it may be');
+same($node, 'Other one', $pids, 'named in queen.databases');
 my (undef, undef, $err) = $node->psql('postgres', q{ALTER SYSTEM SET queen.databases = 'a,,b'});
 like($err, qr/invalid value for parameter "queen.databases"/, 'what is no list is refused');
 $set->(q{queen.databases = ''});
@@ -174,7 +185,14 @@ $node->stop;
 
 # ---- pg_upgrade's mode ----
 
-system_or_bail('pg_ctl', '-D', $node->data_dir, '-l', $node->logfile, '-w', '-o', '-b', 'start');
-is($node->safe_psql('postgres', "SELECT count(*) FROM pg_stat_activity WHERE backend_type LIKE 'queen %'"), '0', 'none in a binary upgrade');
-system_or_bail('pg_ctl', '-D', $node->data_dir, '-m', 'fast', '-w', 'stop');
+# The launcher is registered before the server accepts connections, or never.
+foreach my $mode ([ '', 1, 'an ordinary start registers the launcher' ], [ '-b', 0, 'a binary upgrade does not' ])
+{
+	my ($option, $expected, $what) = @$mode;
+	my $offset = -s $node->logfile;
+
+	system_or_bail('pg_ctl', '-D', $node->data_dir, '-l', $node->logfile, '-t', $PostgreSQL::Test::Utils::timeout_default, '-o', "$option -c log_min_messages=debug1", 'start');
+	system_or_bail('pg_ctl', '-D', $node->data_dir, '-m', 'fast', '-t', $PostgreSQL::Test::Utils::timeout_default, 'stop');
+	is(scalar(() = slurp_file($node->logfile, $offset) =~ /registering background worker "queen launcher"/g), $expected, $what);
+}
 done_testing();

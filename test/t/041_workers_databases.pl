@@ -9,12 +9,13 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(sleep);
 use Workers;
 
 my $node = new_node('databases', streaming => 1, settings => "max_worker_processes = 32\n");
 my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres', $what) };
 
+# Neither the launcher's periodic scan nor an eviction's timeout may make up for a message that is missing.
+restart_with_stopped_clock($node);
 $sql->('CREATE DATABASE app');
 $sql->("CREATE EXTENSION queen; SELECT queen.push('q', '1')", 'app');
 come($node, 'app', 'a database with the extension');
@@ -38,14 +39,14 @@ $sql->('DROP TABLESPACE elsewhere');
 quickly($node, 'postgres', 'DROP DATABASE renamed', 'DROP DATABASE');
 nobody($node, 'renamed', 'nothing is left of them');
 quickly($node, 'postgres', 'DROP DATABASE own WITH (FORCE)', 'DROP DATABASE … FORCE');
-is($sql->("SELECT count(*) FROM queen.pg_stat_queen_workers WHERE database_id IS NOT NULL AND database IS NULL"), '0', 'no entry of a database that is gone');
+ok($node->poll_query_until('postgres', "SELECT count(*) = 0 FROM queen.pg_stat_queen_workers WHERE database_id IS NOT NULL AND database IS NULL"), 'no entry of a database that is gone');
 
 # a database that others copy at the same time
 my @copies = map { $node->background_psql('postgres', on_error_stop => 0) } 1 .. 3;
 $copies[$_]->query_until(qr/go/, "\\echo go\nCREATE DATABASE many$_ TEMPLATE app;\n") foreach 0 .. 2;
 $_->quit foreach @copies;
 is($sql->("SELECT count(*) FROM pg_database WHERE datname ~ 'many'"), '3', 'copies beside each other');
-come($node, $_, 'copied beside others', 20) foreach 'app', 'many0', 'many1', 'many2';
+come($node, $_, 'copied beside others') foreach 'app', 'many0', 'many1', 'many2';
 foreach my $n (0 .. 2)
 {
 	quickly($node, 'postgres', "DROP DATABASE many$n", "drop $n beside workers of other databases");
@@ -97,7 +98,7 @@ $sql->('ALTER DATABASE app IS_TEMPLATE true');
 go($node, 'app', 'a template');
 quickly($node, 'postgres', 'CREATE DATABASE from_template TEMPLATE app', 'a database from a template with the extension');
 come($node, 'from_template', 'made from a template');
-is(pids($node, 'app'), '', 'the template has none');
+nobody($node, 'app', 'the template has none');
 $sql->('ALTER DATABASE app IS_TEMPLATE false');
 come($node, 'app', 'no template any more');
 $sql->('ALTER DATABASE app ALLOW_CONNECTIONS false');
@@ -123,7 +124,7 @@ is($standby->safe_psql('postgres', "SELECT count(*) FROM pg_stat_activity WHERE 
 check_worker_log($node, qr/is being accessed by other users|FATAL:  .*terminating walsender/);
 $node->stop;
 $standby->promote;
-come($standby, $_, 'promoted', 10) foreach 'postgres', 'app', 'replayed';
+come($standby, $_, 'promoted') foreach 'postgres', 'app', 'replayed';
 quickly($standby, 'postgres', 'DROP DATABASE replayed', 'DROP DATABASE there');
 check_worker_log($standby, qr/FATAL:  .*(?:could not (?:connect|receive|send)|terminating walreceiver)/);
 $standby->stop;
@@ -135,8 +136,8 @@ come($small, 'postgres', 'there is room for one database');
 $small->safe_psql('postgres', 'CREATE DATABASE second');
 $small->safe_psql('second', 'CREATE EXTENSION queen');
 ok($small->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.pg_stat_queen_workers WHERE database = 'second' AND worker = 'keeper' AND state = 'no slot' AND next_start IS NOT NULL AND failures >= 2"), 'who has no slot is shown, and tried again');
-is($small->safe_psql('second', "SELECT string_agg(item || ' ' || state || ' ' || (hint ~ 'max_worker_processes'), ', ') FROM queen.status() WHERE item IN ('keeper', 'worker_slots')"),
-	'keeper no slot true, worker_slots exhausted true', 'queen.status() says what to do');
+ok($small->poll_query_until('second', "SELECT string_agg(item || ' ' || state || ' ' || (hint ~ 'max_worker_processes'), ', ') FROM queen.status() WHERE item IN ('keeper', 'worker_slots')",
+	'keeper no slot true, worker_slots exhausted true'), 'queen.status() says what to do');
 my $lines = () = slurp_file($small->logfile) =~ /no slot for a background worker/g;
 is($lines, 1, 'one line in the log');
 is($small->safe_psql('second', "SELECT count(queen.push('q', '1')); SELECT count(*) FROM queen.pop('q')"), "1\n1", 'the queue works without');
@@ -144,7 +145,7 @@ quickly($small, 'postgres', 'CREATE DATABASE third TEMPLATE second', 'a copy of 
 $small->safe_psql('postgres', 'DROP DATABASE third');
 $small->safe_psql('postgres', "ALTER SYSTEM SET queen.databases = second");
 $small->safe_psql('postgres', 'SELECT pg_reload_conf()');
-come($small, 'second', 'room is made', 70);
+come($small, 'second', 'room is made');
 check_worker_log($small);
 $small->stop;
 done_testing();

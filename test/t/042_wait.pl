@@ -10,47 +10,74 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
+use Workers;
 
-my $node = new_node('wait', preload => 'queen_test, queen', settings => "max_connections = 320\nqueen.hotlist_reseed_interval = 0\nqueen.wait_poll_interval = 1h\nmax_prepared_transactions = 5\nqueen.databases = 'none'\n");
+my $node = new_node('wait', preload => 'queen_test, queen', settings => "queen.hotlist_reseed_interval = 0\nqueen.wait_poll_interval = 1h\nmax_prepared_transactions = 5\nqueen.databases = 'none'\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $ring = sub { my ($queue, $what) = @_; return $sql->("SELECT $what FROM queen.pg_stat_queen_hotlist WHERE queue = '$queue' AND consumer_group = 'default'") };
-my $asleep = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%waiter%' AND wait_event_type = 'Extension' AND pid <> pg_backend_pid()";
+my $asleep = "wait_event_type = 'Extension'";
+my $sessions = 0;
 
-# Sessions that wait, each with what it will have said. More: settings that each begins with.
-sub waiters
+# A session that runs statements, with what it will have said. More: settings that it begins with.
+sub session
 {
-	my ($count, $statement, $more) = @_;
-	my @waiters;
+	my ($more, @statements) = @_;
+	my $w = { out => '', err => '', name => 'session ' . ++$sessions };
 
-	foreach my $n (1 .. $count)
-	{
-		my $w = { out => '', err => '' };
-		local $ENV{PGOPTIONS} = $more // '';
-		$w->{h} = IPC::Run::start([ 'psql', '-qXAt', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '-c', "$statement /* waiter */" ], '<', \undef, '>', \$w->{out}, '2>', \$w->{err});
-		push @waiters, $w;
-	}
-	my $query = "$asleep AND query LIKE '%' || \$q\$$statement\$q\$ || '%'";
-	my $end = time + 30;
-	my $got;
-
-	sleep(0.02) while ($got = $sql->($query)) != $count && time < $end;
-	$got == $count or die "timed out: $got sleepers of $statement: " . join(' ', map { over($_); $_->{out} . $_->{err} } @waiters[0 .. ($#waiters > 3 ? 3 : $#waiters)]);
-	return @waiters;
+	local $ENV{PGOPTIONS} = $more // '';
+	local $ENV{PGAPPNAME} = $w->{name};
+	$w->{h} = IPC::Run::start([ 'psql', '-qXAt', '-h', $node->host, '-p', $node->port, '-d', 'postgres', map { ('-c', $_) } @statements ], '<', \undef, '>', \$w->{out}, '2>', \$w->{err});
+	return $w;
 }
 # Has its session ended? A harness whose process is gone dies when it is pumped.
 sub over { my ($w) = @_; eval { $w->{h}->pump_nb if $w->{h}->pumpable }; return !$w->{h}->pumpable }
+
+# Wait until sessions sleep, and note their processes.
+sub until_asleep
+{
+	my @waiters = @_;
+
+	wait_until(sub {
+		my %pids = split /[|\n]/, $sql->("SELECT application_name, pid FROM pg_stat_activity WHERE $asleep AND application_name LIKE 'session %'");
+
+		over($_) and die "it has not waited: $_->{out}$_->{err}" foreach @waiters;
+		return !grep { !($_->{pid} = $pids{ $_->{name} }) } @waiters;
+	}, 'sessions to sleep');
+	return @waiters;
+}
+sub waiters { my ($count, $statement, $more) = @_; return until_asleep(map { session($more, $statement) } 1 .. $count) }
 sub run { my ($queue, $more) = @_; return (waiters(1, "CALL queen.wait('$queue', timeout => '1 h'" . ($more // '') . ')'))[0] }
 
-# A waiter wakes by what is done, says so, and in much less than the hour that it would have slept.
+# Interrupt the sleep of a session, and wait until it sleeps again or has ended. It has then acted on all that it was told before.
+sub catch_up
+{
+	my ($w) = @_;
+	my $offset = -s $node->logfile;
+
+	$sql->("SELECT pg_log_backend_memory_contexts($w->{pid})");
+	wait_until(sub {
+		over($w) || slurp_file($node->logfile, $offset) =~ /logging memory contexts of PID $w->{pid}\b/ && $sql->("SELECT count(*) FROM pg_stat_activity WHERE pid = $w->{pid} AND $asleep")
+	}, 'a session to sleep again');
+}
+
+# A session that is the pulse for so many milliseconds, or until end_pulse.
+sub pulse { return (waiters(1, "SELECT queen_test_attend($_[0])"))[0] }
+sub end_pulse
+{
+	my ($pulse) = @_;
+
+	$sql->("SELECT pg_terminate_backend($pulse->{pid})");
+	$pulse->{h}->finish;
+	wait_until(sub { !kill 0, $pulse->{pid} }, 'the pulse to exit');
+}
+
+# A waiter wakes by what is done, and says so.
 sub wakes
 {
 	my ($what, $waiter, $does, $answer) = @_;
-	my $end = time + 60;
 
-	ref $does ? $does->() : $sql->($does);
-	sleep(0.005) while !over($waiter) && time < $end;
-	if (!over($waiter)) { $waiter->{h}->kill_kill; return ok(0, "$what: it sleeps on") }
+	ref $does ? $does->() : $sql->($does) if defined $does;
+	wait_until(sub { over($waiter) }, $what);
 	$waiter->{h}->finish;
 	is($waiter->{out} =~ s/\s+$//r, $answer // 't', $what) or diag($waiter->{err});
 }
@@ -60,20 +87,22 @@ sub sleeps
 	my ($what, $waiter, $does) = @_;
 
 	$sql->($does);
-	sleep(0.1);
+	catch_up($waiter);
 	ok(!over($waiter) && $waiter->{out} eq '', $what) or diag($waiter->{out} . $waiter->{err});
 }
 my $empty = sub { my ($queue) = @_; $sql->("SELECT count(*) FROM queen.pop('$queue', max_messages => 1000, max_partitions => 1000, auto_ack => true);" x 4) };
 my $lease = sub { return $sql->("SELECT lease FROM queen.pop('$_[0]', lease_time => '1 h')") };
 
+# A ring offers a leased partition again after a second, which would end a wait before its cause.
+restart_with_stopped_clock($node);
 $sql->("SELECT queen.create_queue(q, options => '{\"retry_delay\": 0}'), queen.subscribe(q, 'default') FROM unnest('{a,b,h}'::text[]) q; SELECT queen.push('a', '1', 'p')");
 $empty->('a');
 
 # ---- what a waiter holds ----
 
 my ($w) = waiters(1, "CALL queen.wait('a', timeout => '1 h')");
-is($sql->("SELECT coalesce(backend_xmin::text, 'none') || ' ' || coalesce(backend_xid::text, 'none') || ' ' || state FROM pg_stat_activity WHERE query LIKE '%waiter%' AND pid <> pg_backend_pid()"), 'none none active', 'who waits holds neither a snapshot nor a transaction id');
-is($sql->("SELECT string_agg(locktype, ' ') FROM pg_locks WHERE pid = (SELECT pid FROM pg_stat_activity WHERE query LIKE '%waiter%' AND pid <> pg_backend_pid())"), 'virtualxid', '… nor a lock');
+is($sql->("SELECT coalesce(backend_xmin::text, 'none') || ' ' || coalesce(backend_xid::text, 'none') || ' ' || state FROM pg_stat_activity WHERE pid = $w->{pid}"), 'none none active', 'who waits holds neither a snapshot nor a transaction id');
+is($sql->("SELECT string_agg(locktype, ' ') FROM pg_locks WHERE pid = $w->{pid}"), 'virtualxid', '… nor a lock');
 is($ring->('a', 'waiting'), '1', '… and is seen');
 wakes('a push wakes it', $w, "SELECT queen.push('a', '1', 'p')");
 is($ring->('a', "waiting || ' ' || ready"), '0 1', '… and it has taken nothing');
@@ -121,7 +150,7 @@ foreach my $where ('a ring', 'a partition', 'no ring: the hot-list is off')
 		$other->query("SELECT msg_offset FROM queen.pop('a', auto_ack => true)");
 		# a look meets the locked row and looks again soon; at a ring it is told
 		my ($waiter) = waiters(1, "CALL queen.wait('a', timeout => '1 h'" . ($where =~ /partition/ ? ", partition => 'p'" : '') . ')', $where =~ /off/ ? '-c queen.hotlist=off' : '');
-		wakes("$where: the $end of who had taken it wakes", $waiter, sub { $other->query($end) });
+		wakes("$where: the $end of who had taken it wakes", $waiter, sub { $other->query($end); advance_clock(1) if $where ne 'a ring' });
 		$other->quit;
 		$empty->('a');
 	}
@@ -160,9 +189,11 @@ $empty->('b');
 
 # ---- work queues ----
 
-$sql->("SELECT queen.create_queue('w', 'work')");
+$node->restart;
+$empty->('a');
+$sql->("SELECT queen.create_queue('w', 'work', '{\"visibility_timeout\": \"1 h\"}')");
 $w = run('w');
-is($sql->("SELECT coalesce(backend_xmin::text, 'none') || ' ' || coalesce(backend_xid::text, 'none') FROM pg_stat_activity WHERE query LIKE '%waiter%' AND pid <> pg_backend_pid()"), 'none none', 'who waits at a work queue holds neither a snapshot nor a transaction id');
+is($sql->("SELECT coalesce(backend_xmin::text, 'none') || ' ' || coalesce(backend_xid::text, 'none') FROM pg_stat_activity WHERE pid = $w->{pid}"), 'none none', 'who waits at a work queue holds neither a snapshot nor a transaction id');
 wakes('an enqueue wakes it', $w, "SELECT queen.enqueue('w', '1')");
 my $worker = background($node);
 $worker->query('BEGIN');
@@ -175,7 +206,6 @@ $sql->("SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('w')");
 
 $sql->("SELECT queen.push('a', '1', 'p'); SELECT queen.pause('a')");
 $w = run('a');
-my $before = $sql->("SELECT xact_commit FROM pg_stat_database WHERE datname = 'postgres'");
 sleeps('a push does not wake who waits at a paused queue', $w, "SELECT queen.push('a', '1', 'p2')");
 is($ring->('a', 'waiting'), '0', '… nor does it stand at the ring, where it would spin');
 wakes('… a resume does', $w, "SELECT queen.resume('a')");
@@ -188,93 +218,56 @@ $empty->('a');
 
 # ---- deadlines: by the pulse, and by who knows them ----
 
-my $pulse = background($node);
-$pulse->query_until(qr/attending/, "\\echo attending\nSELECT queen_test_attend(30000);\n");
-$sql->("SELECT queen.push('a', '1', 'p'); SELECT count(*) FROM queen.pop('a', lease_time => '1 s')");
-wakes('a lease that ends by itself, by the pulse', run('a'), 'SELECT 1');
-$empty->('a');
-$sql->("SELECT queen.push('a', '1', 'p'); SELECT count(*) FROM queen.pop('a', lease_time => '1 s')");
-wakes('… at a partition without it', run('a', ", partition => 'p'"), 'SELECT 1');
-$sql->("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE '%queen_test_attend%' AND pid <> pg_backend_pid()");
-$pulse->quit;
-sleep(0.05) while $sql->("SELECT count(*) FROM queen.pop('a', auto_ack => true)") eq '0';
-$empty->('a');
+# The lease may end before anybody sees the waiter asleep, so one session takes it and waits.
+my $short_lease = "DO \$\$ BEGIN PERFORM queen.pop('a', lease_time => '1 s'); END \$\$";
+my $pulse = pulse(3_600_000);
+$sql->("SELECT queen.push('a', '1', 'p')");
+wakes('a lease that ends by itself, by the pulse', session('', $short_lease, "CALL queen.wait('a', timeout => '1 h')"));
+end_pulse($pulse);
+my $take = sub { wait_until(sub { $sql->("SELECT count(*) FROM queen.pop('a', auto_ack => true)") }, 'the message of the lease'); $empty->('a') };
+$take->();
+$sql->("SELECT queen.push('a', '1', 'p')");
+wakes('… at a partition without it', session('', $short_lease, "CALL queen.wait('a', timeout => '1 h', partition => 'p')"));
+$take->();
 
 # ---- how many ----
 
-my @crowd = waiters(200, "CALL queen.wait('h', timeout => '1 h')");
-is($ring->('h', 'waiting'), '200', '200 wait');
+# Waiters are woken in the order in which they came, and each has passed on what it must before its client ends. So when enough of them have gone, the
+# ring's counters are final.
+my @crowd = (waiters(39, "CALL queen.wait('h', timeout => '1 h')"), run('h'));
+my $left_after = sub { my ($gone) = @_; wait_until(sub { (grep { over($_) } @crowd) >= $gone }, "$gone waiters to go"); return $ring->('h', 'waiting') };
+is($ring->('h', 'waiting'), '40', '40 wait');
 my $wakes = $ring->('h', 'wakes');
-my $count_gone = sub { my $gone = 0; foreach (@crowd) { $gone++ if over($_) } return $gone };
-my $settles = sub { my ($n) = @_; my $end = time + 30; sleep(0.02) while $count_gone->() < $n && time < $end; sleep(0.3); return $count_gone->() };
 $sql->("SELECT queen.push('h', '1', 'p')");
-is($settles->(1), 1, 'one message: one of them wakes');
+is($left_after->(1), 39, 'one message: one of them wakes');
 is($ring->('h', 'wakes') - $wakes, 1, '… and no other was woken in vain');
 $empty->('h');
 $sql->("SELECT queen.push('h', '1', 'p' || n) FROM generate_series(1, 10) n");
-is($settles->(11), 11, 'ten partitions: ten');
+is($left_after->(11), 29, 'ten partitions: ten');
 $empty->('h');
 # who is woken and ends before it looks: a stopped process is told, cannot answer, and the next is told when it dies
-my $pids = sub { return split /\n/, $sql->("SELECT pid FROM pg_stat_activity WHERE query LIKE '%waiter%' AND query LIKE '%''h''%' AND pid <> pg_backend_pid() ORDER BY backend_start") };
-my @pids = $pids->();
-kill 'STOP', @pids;
+my @pids = map { $_->{pid} } grep { !over($_) } @crowd;
+suspend(@pids);
 $sql->("SELECT queen.push('h', '1', 'p')");
-sleep(0.3);
-my $left = $ring->('h', 'waiting');
-is($left, 188, 'one that cannot run is woken');
+is($ring->('h', 'waiting'), 28, 'one that cannot run is woken');
 # all that are stopped are told to end: whoever had the wake gives it to the next, to the last one who lives
 my $survivor = pop @pids;
-$sql->("SELECT pg_terminate_backend($_)") foreach @pids;
+$sql->(join(';', map { "SELECT pg_terminate_backend($_)" } @pids));
 kill 'CONT', @pids, $survivor;
-is($settles->(200), 200, 'when those that were woken are terminated, it comes to the last');
+is($left_after->(40), 0, 'when those that were woken are terminated, it comes to the last');
 is(scalar(grep { $_->{out} =~ /^t/ } @crowd), 12, '… who is told that there is work');
 $empty->('h');
 $_->{h}->finish foreach @crowd;
 
 # ---- two at once, one of them cancelled ----
 
-@crowd = waiters(2, "CALL queen.wait('h', timeout => '1 h')");
-@pids = $pids->();
-kill 'STOP', $pids[0];
+@crowd = (run('h'), run('h'));
+suspend($crowd[0]{pid});
 $sql->("SELECT queen.push('h', '1', 'p')");
-sleep(0.2);
-$sql->("SELECT pg_cancel_backend($pids[0])");
-kill 'CONT', $pids[0];
-is($settles->(2), 2, 'one is woken and cancelled: the other one wakes');
-is(join(' ', sort map { $_->{out} =~ /^t/ ? 'ready' : $_->{err} =~ /canceling/ ? 'cancelled' : $_->{out} . $_->{err} } @crowd), 'cancelled ready', '… and says so');
-$_->{h}->finish foreach @crowd;
-$empty->('h');
-
-# ---- while a wake has no answer, the others come with the tick, the next news, or the answer ----
-
-$node->append_conf('postgresql.conf', "queen.wake_interval = 1s\n");
-$node->reload;
-sleep(0.2);
-@crowd = waiters(3, "CALL queen.wait('h', timeout => '1 h')");
-@pids = $pids->();
-kill 'STOP', $pids[0];
-$sql->("SELECT queen.push('h', '1', 'p1')");
-$sql->("SELECT queen.push('h', '1', 'p2')");
-sleep(0.3);
-is($count_gone->(), 0, 'while a wake has no answer nobody else is woken');
-kill 'CONT', $pids[0];
-is($settles->(2), 2, '… and with the answer who is due is');
-$empty->('h');
-@crowd = (@crowd, waiters(2, "CALL queen.wait('h', timeout => '30 min')"));
-@pids = $pids->();
-kill 'STOP', $pids[0];
-$sql->("SELECT queen.push('h', '1', 'p1')");
-$pulse = background($node);
-$pulse->query_until(qr/attending/, "\\echo attending\nSELECT queen_test_attend(10000);\n");
-$sql->("SELECT queen.push('h', '1', 'p2')");
-my $since = time;
-is($settles->(3), 3, '… or with the pulse\'s tick, when the interval is over');
-kill 'CONT', $pids[0];
-is($settles->(4), 4, '… and who was late finds work, too');
-$sql->("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE '%queen_test_attend%' AND pid <> pg_backend_pid()");
-$pulse->quit;
-$empty->('h');
-wakes('the last one is there still', over($crowd[-1]) ? $crowd[-2] : $crowd[-1], "SELECT queen.push('h', '1', 'p')");
+$sql->("SELECT pg_cancel_backend($crowd[0]{pid})");
+kill 'CONT', $crowd[0]{pid};
+is($left_after->(2), 0, 'one is woken and cancelled: the other one wakes');
+is(join(' ', map { $_->{out} =~ /^t/ ? 'ready' : $_->{err} =~ /canceling/ ? 'cancelled' : $_->{out} . $_->{err} } @crowd), 'cancelled ready', '… and says so');
 $_->{h}->finish foreach @crowd;
 $empty->('h');
 
@@ -295,6 +288,34 @@ $node->command_fails_like([ 'pgbench', '-n', '-M', 'extended', '-t', '1', '-f', 
 append_to_file("$script.alone", "CALL queen.wait('a', timeout => '0');\n");
 $node->command_ok([ 'pgbench', '-n', '-M', 'prepared', '-t', '2', '-f', "$script.alone", 'postgres' ], '… alone it runs, prepared too');
 
+# ---- while a wake has no answer, the others come with the tick, the next news, or the answer ----
+
+$node->append_conf('postgresql.conf', "queen.wake_interval = 1s\n");
+restart_with_stopped_clock($node);
+$empty->($_) foreach 'a', 'h';
+@crowd = map { run('h') } 1 .. 3;
+suspend($crowd[0]{pid});
+$sql->("SELECT queen.push('h', '1', 'p1'); SELECT queen.push('h', '1', 'p2')");
+is($ring->('h', 'waiting'), 2, 'while a wake has no answer nobody else is woken');
+kill 'CONT', $crowd[0]{pid};
+is($left_after->(2), 1, '… and with the answer who is due is');
+$empty->('h');
+push @crowd, run('h'), run('h');
+$pulse = pulse(3_600_000);
+suspend($crowd[2]{pid});
+$sql->("SELECT queen.push('h', '1', 'p1'); SELECT queen.push('h', '1', 'p2')");
+catch_up($pulse);
+is($ring->('h', 'waiting'), 2, 'the pulse wakes nobody within the interval');
+advance_clock(1);
+is($left_after->(3), 1, '… but who is due when it is over');
+kill 'CONT', $crowd[2]{pid};
+is($left_after->(4), 1, '… and who was late finds work, too');
+end_pulse($pulse);
+$empty->('h');
+wakes('the last one is there still', $crowd[-1], "SELECT queen.push('h', '1', 'p')");
+$_->{h}->finish foreach @crowd;
+$empty->('h');
+
 # ---- NOTIFY: by the pulse, once for many pushes ----
 
 $sql->("SELECT queen.configure('a', '{\"notify\": true}')");
@@ -303,11 +324,12 @@ $sql->('CREATE DATABASE other');
 isnt($node->safe_psql('other', "CREATE EXTENSION queen; SELECT queen.notify_channel('a')"), $channel, 'nobody can tell the channel by the names of tenant and queue');
 my $listener = background($node);
 $listener->query("LISTEN $channel");
-$pulse = background($node);
-$pulse->query_until(qr/attending/, "\\echo attending\nSELECT queen_test_attend(1000);\n");
-$sql->("SELECT 1") until $sql->("SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%queen_test_attend%' AND wait_event_type = 'Extension'") eq '1';
-$sql->("SELECT queen.push('a', '1', 'p')"), $sql->("SELECT queen.push('h', '1', 'p')") for 1 .. 5;
-$pulse->quit;
+# the clock is still stopped; this pulse commits its notifications when its second is over
+$pulse = pulse(1000);
+$sql->("SELECT queen.push('a', '1', 'p'); SELECT queen.push('h', '1', 'p');" x 5);
+catch_up($pulse);
+advance_clock(1);
+wait_until(sub { over($pulse) }, 'the pulse to end');
 my $heard = $listener->query("SELECT 'heard'");
 is(() = $heard =~ /Asynchronous notification "$channel"/g, 1, 'who listens is told once');
 unlike($heard, qr/notification "(?!$channel)/, '… of queues with the option only');
@@ -331,9 +353,7 @@ foreach my $size ('1MB', '0')
 
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''\n");
 $node->restart;
-$w = { out => '', err => '' };
-$w->{h} = IPC::Run::start([ 'psql', '-qXAt', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '-c', "LOAD 'queen'", '-c', 'SET queen.wait_poll_interval = 100', '-c', "CALL queen.wait('f9', timeout => '1 h') /* waiter */" ], '<', \undef, '>', \$w->{out}, '2>', \$w->{err});
-$node->poll_query_until('postgres', $asleep, '1') or die;
+($w) = until_asleep(session('', "LOAD 'queen'", 'SET queen.wait_poll_interval = 100', "CALL queen.wait('f9', timeout => '1 h')"));
 wakes('without preload it looks', $w, "SELECT queen.push('f9', '1')");
 
 check_log($node);

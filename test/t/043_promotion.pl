@@ -9,7 +9,6 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(sleep);
 
 my $primary = new_node('primary', streaming => 1, settings => "queen.hotlist_reseed_interval = 1\n");
 $primary->safe_psql('postgres', q{SELECT queen.create_queue('q', options => '{"completed_retention": "off"}'), queen.subscribe('q', 'g'); CREATE TABLE got (partition text, msg_offset bigint, message_id uuid, server text)});
@@ -23,16 +22,16 @@ wait_for_sql($primary, "SELECT count(*) = 1 FROM pg_stat_replication WHERE sync_
 
 my $workers = "SELECT string_agg(worker || ' ' || state, ', ' ORDER BY worker) FROM (SELECT DISTINCT worker, state FROM queen.pg_stat_queen_workers WHERE database = 'postgres') w";
 my $run = sub {
-	my ($node, $seconds) = @_;
+	my ($node) = @_;
 	my $name = $node->name;
 
 	return (
-		load($node, "-c 3 -j 1 -T $seconds --max-tries=1", push => "\\set p random(1, 20)\nSELECT queen.push('q', '1', 'p' || :p);\n"),
-		load($node, "-c 4 -j 1 -T $seconds", pop => "CALL queen.wait('q', 'g', '1 s');\nINSERT INTO got SELECT partition, msg_offset, message_id, '$name' FROM queen.pop('q', 'g', 20, max_partitions => 5, auto_ack => true);\n"));
+		load($node, "-c 3 -j 1 -T 3600 --max-tries=1", push => "\\set p random(1, 20)\nSELECT queen.push('q', '1', 'p' || :p);\n"),
+		load($node, "-c 4 -j 1 -T 3600", pop => "CALL queen.wait('q', 'g', '1 s');\nINSERT INTO got SELECT partition, msg_offset, message_id, '$name' FROM queen.pop('q', 'g', 20, max_partitions => 5, auto_ack => true);\n"));
 };
 
 is($standby->safe_psql('postgres', 'SELECT count(pid) FROM queen.pg_stat_queen_workers'), '0', 'a standby has no workers');
-my @loads = $run->($primary, 60);
+my @loads = $run->($primary);
 wait_for_sql($primary, 'SELECT count(*) > 500 FROM got', 'messages to be delivered');
 $primary->stop('immediate');
 $_->{h}->finish foreach @loads;
@@ -43,15 +42,21 @@ my $before = $standby->safe_psql('postgres', 'SELECT count(*) FROM got');
 cmp_ok($before, '>', 500, 'what was delivered is there');
 $standby->safe_psql('postgres', "ALTER SYSTEM SET synchronous_standby_names = ''");
 $standby->reload;
-@loads = $run->($standby, 5);
-finish_load($loads[0], 'pushes go on');
-finish_load($loads[1], 'and consumers');
-cmp_ok($standby->safe_psql('postgres', "SELECT count(*) FROM got WHERE server = 'standby'"), '>', 100, 'the new primary delivers');
+my $stored = 'SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments';
+my $inherited = $standby->safe_psql('postgres', $stored);
+@loads = $run->($standby);
+ok($standby->poll_query_until('postgres', "SELECT ($stored) > $inherited + 1000"), 'the new primary takes messages');
+ok($standby->poll_query_until('postgres', "SELECT count(*) > 1000 FROM got WHERE server = 'standby'"), 'and delivers');
+# pgbench ends as if its time were up
+$_->{h}->signal('ALRM') foreach @loads;
+finish_load($loads[0], 'no push has failed');
+finish_load($loads[1], 'nor has a consumer');
 wait_for_sql($standby, "SELECT runs > 1 FROM queen.pg_stat_queen_workers WHERE database = 'postgres' AND task = 'floor'", 'floors to be walked there');
 
-1 while $standby->safe_psql('postgres', "WITH p AS (SELECT * FROM queen.pop('q', 'g', 1000, max_partitions => 100, auto_ack => true)), i AS (INSERT INTO got SELECT partition, msg_offset, message_id, 'end' FROM p RETURNING 1) SELECT count(*) FROM i") > 0;
+wait_until(sub { $standby->safe_psql('postgres', "INSERT INTO got SELECT partition, msg_offset, message_id, 'end' FROM queen.pop('q', 'g', 1000, max_partitions => 100, auto_ack => true);
+	SELECT lag FROM queen.list_groups('q')") == 0 }, 'the rest to be delivered');
 is($standby->safe_psql('postgres', 'SELECT count(*) - count(DISTINCT (partition, msg_offset)) FROM got'), '0', 'nothing that was acknowledged came again');
-is($standby->safe_psql('postgres', 'SELECT count(DISTINCT message_id) FROM got'), $standby->safe_psql('postgres', 'SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments'), 'and everything was delivered');
+is($standby->safe_psql('postgres', 'SELECT count(DISTINCT message_id) FROM got'), $standby->safe_psql('postgres', $stored), 'and everything was delivered');
 is($standby->safe_psql('postgres', 'SELECT count(*) FROM queen.verify()'), '0', 'the tables agree');
 is($standby->safe_psql('postgres', 'SELECT coalesce(sum(reseed_repairs), 0) FROM queen.pg_stat_queen_hotlist'), '0', 'the hot-list lost nothing');
 check_partitions($standby);

@@ -1,4 +1,4 @@
-# Consumers whose client dies while they wait: they take nothing, and leave at once.
+# Consumers whose client dies while they wait: they take nothing, and leave without being woken.
 use strict;
 use warnings;
 
@@ -8,6 +8,7 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
+use Workers;
 
 # no session looks again by itself, and no lease ends
 my $node = new_node('clients', settings => "max_connections = 250\nqueen.wait_poll_interval = '1h'\nqueen.databases = 'none'\n");
@@ -40,7 +41,7 @@ foreach my $name (sort keys %takes)
 	# a session that is stopped finds both when it goes on: the message and the end of its client
 	my @clients = waiters(5, $wait);
 	my @pids = split /\n/, $sql->("SELECT pid $asleep");
-	kill 'STOP', @pids;
+	suspend(@pids);
 	kill_all(@clients);
 	$sql->($push);
 	kill 'CONT', @pids;
@@ -61,11 +62,11 @@ my @crowd = waiters(200, "SELECT * FROM queen.pop('log', 'g', wait => '1 h')");
 $living->query_until(qr/ready/, <<'SQL');
 \echo ready
 SET queen.hotlist_trace = 'log';
-CREATE TABLE late (late interval);
+CREATE TABLE got (message jsonb);
 CREATE PROCEDURE consume(n int) LANGUAGE plpgsql AS $$
 BEGIN
 	WHILE n > 0 LOOP
-		INSERT INTO late SELECT clock_timestamp() - (message #>> '{}')::timestamptz FROM queen.pop('log', 'g', auto_ack => true, wait => '1 h');
+		INSERT INTO got SELECT message FROM queen.pop('log', 'g', auto_ack => true, wait => '1 h');
 		n := n - (FOUND)::int;
 		COMMIT;
 	END LOOP;
@@ -74,9 +75,8 @@ CALL consume(100);
 SQL
 wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND query LIKE 'CALL consume%'", 'the consumer to wait');
 kill_all(@crowd);
-$sql->(join('; ', map { "SELECT queen.push('log', to_jsonb(clock_timestamp()), 'late$_')" } 1 .. 100));
-ok($node->poll_query_until('postgres', 'SELECT count(*) = 100 FROM late'), 'every message is delivered beside 200 clients that are killed');
-note('the latest after ' . $sql->('SELECT max(late) FROM late'));
+$sql->(join('; ', map { "SELECT queen.push('log', '$_', 'p$_')" } 1 .. 100));
+ok($node->poll_query_until('postgres', 'SELECT count(*) = 100 FROM got'), 'every message is delivered beside 200 clients that are killed');
 like(slurp_file($node->logfile), qr/hot-list trace: queue "log": woke a waiting consumer/, 'a trace shows the wakes');
 $living->quit;
 

@@ -1,5 +1,5 @@
-# The shortest worker there is: pop and work in one transaction, then wait. Several of them, a service that is down for three seconds, and a message
-# that always fails: nothing is lost or done twice, the one message alone is dead in the end, and nobody spins.
+# The shortest worker there is: pop and work in one transaction, then wait. Several of them, a service that fails twice for each partition, and a
+# message that always fails: nothing is lost or done twice, the one message alone is dead in the end, and nobody spins.
 use strict;
 use warnings;
 
@@ -9,7 +9,6 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
 my $node = new_node('worker', settings => "queen.databases = 'postgres'\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
@@ -17,14 +16,11 @@ my ($workers, $partitions, $messages) = (6, 20, 400);
 
 $sql->(<<'SQL');
 CREATE TABLE done (id int PRIMARY KEY, part int, at timestamptz DEFAULT clock_timestamp()); -- twice would be an error
-CREATE TABLE service (down boolean);
-INSERT INTO service VALUES (false);
-CREATE SEQUENCE calls;		-- no rollback takes back what these say
-CREATE SEQUENCE outages;
+-- No rollback takes back what a sequence has counted. Partition 0 has the poison instead of an outage.
+DO $$ BEGIN FOR part IN 1 .. 19 LOOP EXECUTE format('CREATE SEQUENCE tries_%s', part); END LOOP; END $$;
 CREATE FUNCTION work(message jsonb) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-	IF (SELECT down FROM service) THEN
-		PERFORM nextval('outages');
+	IF (CASE WHEN message @> '{"outage": true}' THEN nextval('tries_' || (message ->> 'part')) <= 2 END) THEN
 		RAISE EXCEPTION 'the service is down';
 	ELSIF message ? 'poison' THEN
 		RAISE EXCEPTION 'cannot work on this';
@@ -33,18 +29,14 @@ BEGIN
 END $$;
 SQL
 
-# Each session runs this until it is told to end.
+# Each session runs this until it is terminated.
 my $round = <<'SQL';
 \set idle false
 BEGIN;
-SELECT count(*) = 0 AS idle, nextval('calls') > 0 AS called FROM (SELECT work(message) FROM queen.pop('jobs', 'workers', max_messages => 100, auto_ack => true) OFFSET 0) w \gset
+SELECT count(*) = 0 AS idle FROM (SELECT work(message) FROM queen.pop('jobs', 'workers', max_messages => 100, auto_ack => true) OFFSET 0) w \gset
 COMMIT;
 \if :idle
-CALL queen.wait('jobs', 'workers', timeout => '10 s');
-\endif
-SELECT to_regclass('enough') IS NOT NULL AS enough \gset
-\if :enough
-\q
+CALL queen.wait('jobs', 'workers', timeout => '1 h');
 \endif
 SQL
 my $script = PostgreSQL::Test::Utils::tempdir . '/worker.sql';
@@ -53,34 +45,31 @@ my @workers = map { { h => IPC::Run::start([ 'psql', '-qXAt', '-h', $node->host,
 
 sub push_some
 {
-	my ($from, $to) = @_;
-	$sql->("SELECT count(queen.push('jobs', jsonb_build_object('id', n, 'part', n % $partitions), 'p' || n % $partitions)) FROM generate_series($from, $to) n");
+	my ($from, $to, $outage) = @_;
+	$sql->("SELECT count(queen.push('jobs', jsonb_build_object('id', n, 'part', n % $partitions, 'outage', $outage AND n % $partitions > 0), 'p' || n % $partitions))
+		FROM generate_series($from, $to) n");
 }
-my $value = sub { return $sql->("SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM $_[0]") };
 
-push_some(1, $messages / 2);
+$sql->(q{SELECT queen.create_queue('jobs', options => '{"max_deliveries": 3}')});
+push_some(1, $messages / 2, 'false');
 $sql->("SELECT queen.push('jobs', '{\"poison\": true}', 'p0')");
-sleep(0.5);
-$sql->('UPDATE service SET down = true');
-push_some($messages / 2 + 1, $messages);
-sleep(3);
-$sql->('UPDATE service SET down = false');
-cmp_ok($value->('outages'), '<=', 4 * $partitions, 'three seconds without the service: each partition was tried a few times');
-is($sql->("SELECT count(*) FROM queen.list_dead('jobs')"), '0', '… and nothing has died of it');
+wait_for_sql($node, "SELECT count(*) = $messages / 2 FROM done", 'the first half is worked on');
+my $outage = $sql->('SELECT now()');
+push_some($messages / 2 + 1, $messages, 'true');
 
 my $dead = "SELECT count(*) FROM queen.list_dead('jobs')";
 wait_for_sql($node, "SELECT count(*) = $messages FROM done", 'all messages are worked on');
 wait_for_sql($node, "SELECT ($dead) = 1", 'the message that always fails is dead');
-is($sql->("SELECT attempts FROM queen.list_dead('jobs')"), '5', '… after max_deliveries');
+is($sql->("SELECT attempts FROM queen.list_dead('jobs')"), '3', '… after max_deliveries');
 is($sql->("SELECT message FROM queen.list_dead('jobs')"), '{"poison": true}', '… and it alone');
+is($sql->("SELECT min(at) >= timestamptz '$outage' + interval '3 s' FROM done WHERE id > $messages / 2 AND part > 0"), 't',
+	'a partition is tried again no sooner than after one second, and then after two');
 is($sql->('SELECT count(*) FROM (SELECT id, lag(id) OVER (PARTITION BY part ORDER BY at) AS before FROM done) d WHERE before > id'), '0', 'each partition was worked on in its order');
 
-# nothing to do: they sleep
-my $calls = $value->('calls');
-sleep(3);
-cmp_ok($value->('calls') - $calls, '<=', $workers, 'who has nothing to do sleeps');
-$sql->('CREATE TABLE enough ()');
-push_some($messages + 1, $messages + $partitions);
+# a worker that spins would not be found asleep, or only in a new call each time
+my $asleep = "FROM pg_stat_activity WHERE query LIKE 'CALL queen.wait%' AND wait_event_type = 'Extension'";
+ok($node->poll_query_until('postgres', "SELECT count(*) = $workers $asleep AND query_start < now() - interval '1 s'"), 'who has nothing to do sleeps');
+$sql->("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE 'CALL queen.wait%'");
 foreach (@workers) { $_->{h}->finish }
 
 check_cursors($node);

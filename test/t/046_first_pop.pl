@@ -29,26 +29,38 @@ $sql->("SELECT queen.push('open', to_jsonb(n), 'p' || n) FROM generate_series(1,
 my $first = background($node);
 $first->query('BEGIN');
 like($first->query("SELECT message FROM queen.pop('open', 'new', auto_ack => true)"), qr/[123]/, 'a transaction that does not end takes a message as a new group');
-is($sql->("SELECT count(*) FROM queen.pop('open', 'new', max_messages => 10, max_partitions => 10, auto_ack => true)"), '2', '… and another consumer all others, at once');
+is($sql->("SELECT count(*) FROM queen.pop('open', 'new', max_messages => 10, max_partitions => 10, auto_ack => true)"), '2', '… and another consumer all others meanwhile');
 $first->query('ROLLBACK');
 is($sql->("SELECT attempt FROM queen.pop('open', 'new', auto_ack => true)"), '2', '… and then what was given back');
 $first->quit;
 
 # fifty that come at once make one group, and none of them waits for another's work
 $sql->("SELECT queen.push('open', to_jsonb(n), 'q' || n) FROM generate_series(1, 50) n");
-my $load = load($node, '-c 50 -j 2 -t 1', crowd => "BEGIN;\nSELECT count(*) FROM queen.pop('open', 'crowd', auto_ack => true);\nSELECT pg_sleep(1);\nCOMMIT;\n");
+my $gate = background($node);
+my $until_blocked = sub { wait_for_sql($node, "SELECT count(*) = $_[0] FROM pg_locks WHERE NOT granted AND $_[1]", $_[2]) };
+my $at_gate = "locktype = 'advisory' AND (classid, objid, objsubid) = (0, 1, 1)";
+$gate->query('SELECT pg_advisory_lock(1)');
+my $load = load($node, '-c 50 -j 2 -t 1', crowd => "BEGIN;\nSELECT count(*) FROM queen.pop('open', 'crowd', auto_ack => true);\nSELECT pg_advisory_xact_lock_shared(1);\nCOMMIT;\n");
+$until_blocked->(50, $at_gate, 'all fifty to have popped before one commits');
+$gate->query('SELECT pg_advisory_unlock(1)');
 finish_load($load, 'fifty consumers of a new group at once');
 is($sql->("SELECT count(*) FROM queen.log_groups WHERE name = 'crowd'"), '1', '… make one group');
-cmp_ok($sql->("SELECT 53 - count(*) FROM queen.pop('open', 'crowd', max_messages => 100, max_partitions => 100, auto_ack => true)"), '>=', 25, '… and most of them got something');
+is($sql->("SELECT 53 - count(*) FROM queen.pop('open', 'crowd', max_messages => 100, max_partitions => 100, auto_ack => true)"), '50', '… and each of them got something');
 
 # one that comes while the group is being created waits for that, and gets something
 $sql->(<<'SQL');
-CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN PERFORM pg_sleep(1); RETURN NULL; END$$;
+CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS $$BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END$$;
 CREATE TRIGGER linger AFTER INSERT ON queen.log_groups FOR EACH ROW EXECUTE FUNCTION linger();
 SQL
+$gate->query('SELECT pg_advisory_lock(1)');
 $load = load($node, '-c 1 -t 1', first => "SELECT count(*) FROM queen.pop('open', 'slow', auto_ack => true);\n");
-$node->poll_query_until('postgres', "SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'queen group' AND wait_event = 'PgSleep'");
-is($sql->("SELECT count(*) FROM queen.pop('open', 'slow', auto_ack => true)"), '1', 'a pop while the group is being created');
+$until_blocked->(1, $at_gate, 'the group to be half created');
+my $second = background($node);
+$second->query_until(qr/popping/, "\\echo popping\nSELECT count(*) AS got FROM queen.pop('open', 'slow', auto_ack => true) \\gset\n");
+$until_blocked->(2, 'true', 'the second pop to wait');
+$gate->quit;
+is($second->query('SELECT :got'), '1', 'a pop while the group is being created');
+$second->quit;
 finish_load($load, '… by the first one');
 $sql->('DROP TRIGGER linger ON queen.log_groups');
 

@@ -11,36 +11,39 @@ use Test::More;
 use Workers;
 
 my $node = new_node('status', settings => "queen.maintain_interval = 60\n");
-my $status = sub {
-	return $node->safe_psql('postgres', "SELECT string_agg(concat_ws(' ', item, state, substring(hint FROM '(?:queen\\.|max_)\\w+')), ', ') FROM queen.status()
-		WHERE item IN ('launcher', 'worker_slots', 'timers', 'cleaning', 'hotlist')");
+# Polls, because a worker without a slot is "starting" for a moment whenever the launcher tries again.
+my $says = sub {
+	my ($expected, $what) = @_;
+
+	ok($node->poll_query_until('postgres', "SELECT string_agg(concat_ws(' ', item, state, substring(hint FROM '(?:queen\\.|max_)\\w+')), ', ') FROM queen.status()
+		WHERE item IN ('launcher', 'worker_slots', 'timers', 'cleaning', 'hotlist')", $expected), $what);
 };
 
 come($node, 'postgres', 'the workers');
-is($status->(), 'launcher running, worker_slots enough', 'all is on');
+$says->('launcher running, worker_slots enough', 'all is on');
 like(($node->psql('postgres', 'ALTER SCHEMA queen RENAME TO mq'))[2], qr/cannot rename schema "queen"/, 'the schema keeps its name');
 
 $node->safe_psql('postgres', q{SELECT queen.subscribe('orders', 'billing'); SELECT queen.pop('orders', 'billing'); SELECT queen.push('orders', '1');
 	ALTER SYSTEM SET queen.log_hotlist = on; SELECT pg_reload_conf()});
-$node->wait_for_log(qr/hot-list: database/);
+$node->wait_for_log(qr/hot-list: database.*\(queue /s);
 like(slurp_file($node->logfile), qr/ walks a second\n.*: 1 ready, [^\n]* \(queue "orders", group "billing"\)/s, "the hot-list's log has a rate and names");
 
 $node->append_conf('postgresql.conf', "queen.timers = off\nqueen.maintain_interval = 0\nqueen.hotlist_size = 0\n");
 $node->restart;
 come($node, 'postgres', 'the workers');
-is($status->(), 'launcher running, worker_slots enough, timers off queen.timers, cleaning off queen.maintain_interval, hotlist off queen.hotlist_size',
+$says->('launcher running, worker_slots enough, timers off queen.timers, cleaning off queen.maintain_interval, hotlist off queen.hotlist_size',
 	'what is switched off is named, with its setting');
 
 $node->append_conf('postgresql.conf', "queen.timers = on\nqueen.maintain_interval = 60\nqueen.hotlist_size = 64MB\nqueen.hotlist = off\n");
 $node->restart;
 come($node, 'postgres', 'the workers');
-is($status->(), 'launcher running, worker_slots enough, hotlist off queen.hotlist', 'the hot-list has two switches');
+$says->('launcher running, worker_slots enough, hotlist off queen.hotlist', 'the hot-list has two switches');
 
 # room for the three of them, and for no other
 $node->append_conf('postgresql.conf', "queen.hotlist = on\nmax_worker_processes = 3\nmax_logical_replication_workers = 0\n");
 $node->restart;
 come($node, 'postgres', 'the workers');
-is($status->(), 'launcher running, worker_slots exhausted max_worker_processes', 'all slots are taken');
+$says->('launcher running, worker_slots exhausted max_worker_processes', 'all slots are taken');
 
 # the launcher and a keeper, and no pulse
 $node->append_conf('postgresql.conf', "max_worker_processes = 2\n");
@@ -56,12 +59,12 @@ ok($node->poll_query_until('postgres', "SELECT state = 'slow' FROM queen.status(
 $node->append_conf('postgresql.conf', "max_worker_processes = 1\n");
 $node->restart;
 ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.status() WHERE item = 'keeper' AND state = 'no slot'"), 'no slot for the keeper');
-is($status->(), 'launcher running, worker_slots exhausted max_worker_processes, timers stopped max_worker_processes', 'timers stand still for want of a slot');
+$says->('launcher running, worker_slots exhausted max_worker_processes, timers stopped max_worker_processes', 'timers stand still for want of a slot');
 
 # not even the launcher: nobody counts who waits
 $node->append_conf('postgresql.conf', "max_worker_processes = 0\n");
 $node->restart;
-is($status->(), 'launcher no slot max_worker_processes, worker_slots exhausted max_worker_processes, timers stopped max_worker_processes', 'no slot for the launcher');
+$says->('launcher no slot max_worker_processes, worker_slots exhausted max_worker_processes, timers stopped max_worker_processes', 'no slot for the launcher');
 
 $node->stop;
 done_testing;

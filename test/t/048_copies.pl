@@ -32,22 +32,28 @@ $node->command_ok(\@by_owner, '… but a member of pg_read_all_data may');
 
 # ---- while it is loaded ----
 
+# the pulse never looks by itself
+restart_with_stopped_clock($node);
 $sql->('CREATE DATABASE loaded');
 $sql->('CREATE EXTENSION queen', 'loaded');
 $databases->('loaded');
 come($node, 'loaded', 'a database that is restored');
-my $next = "(SELECT next_run FROM queen.pg_stat_queen_workers WHERE database = 'loaded' AND task = 'timers')";
-ok($node->poll_query_until('postgres', "SELECT $next > now() + interval '30 s'"), 'its pulse rests, since there is no timer');
-my $rests_until = $sql->("SELECT $next");
+my $task = "FROM queen.pg_stat_queen_workers WHERE database = 'loaded' AND task = 'timers'";
+ok($node->poll_query_until('postgres', "SELECT next_run > last_run + interval '30 s' $task"), 'its pulse rests, since there is no timer');
+my $rests_until = $sql->("SELECT next_run $task");
 my $restore = $node->background_psql('loaded', on_error_stop => 0);
+my $restore_pid = $restore->query('SELECT pg_backend_pid()');
 $restore->query("\\i $timers");
-ok($node->poll_query_until('postgres', "SELECT $next < '$rests_until'"), 'it is told of those that are loaded');
+ok($node->poll_query_until('postgres', "SELECT next_run <> '$rests_until' $task"), 'it is told of those that are loaded');
 is($sql->($waiting, 'loaded'), '3', '… and fires none as long as the session may load more');
 like($sql->("SELECT string_agg(item || ' ' || state, ', ') FROM queen.status()", 'loaded'), qr/workers waiting/, '… which queen.status() says');
 is($node->safe_psql('loaded', 'SELECT queen.fire_timers()'), '0', '… nor does queen.fire_timers()');
 $restore->quit;
+wait_until(sub { !kill 0, $restore_pid }, 'the session to end');
+# a task that was put off is tried again after a second
+advance_clock(1);
 ok($node->poll_query_until('loaded', 'SELECT count(*) = 0 FROM queen.log_timers'), 'they fire when it has ended');
-is($sql->("SELECT count(*) FROM queen.peek('later', max_messages => 10) WHERE enqueued_at < '$rests_until'", 'loaded'), '3', '… and not when the pulse would have looked by itself');
+is($sql->("SELECT count(*) FROM queen.peek('later', max_messages => 10)", 'loaded'), '3', '… each of them once');
 
 # ---- a copy that is to stay quiet ----
 

@@ -8,12 +8,76 @@ use Exporter 'import';
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
-use Time::HiRes qw(time sleep);
 
-our @EXPORT = qw(workers pids come go nobody quickly same check_worker_log);
+our @EXPORT = qw(workers pids come go nobody quickly same run_tasks check_worker_log restart_with_stopped_clock advance_clock suspend);
 
-# How long anything may take that is to happen at once, on a machine that does much else.
-my $at_once = 4;
+my $clock_dir;
+my $clock = 1_000_000;
+
+# Restart a server with a monotonic clock that moves only by advance_clock. No interval of queen ends then, so what still happens was caused by a
+# message, and not by a periodic check. The wall clock runs on. After the next restart, the server has the real clock.
+sub restart_with_stopped_clock
+{
+	my ($node) = @_;
+
+	if (!defined $clock_dir)
+	{
+		$clock_dir = PostgreSQL::Test::Utils::tempdir;
+		append_to_file("$clock_dir/clock.c", <<'C');
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+int clock_gettime(clockid_t id, struct timespec *now)
+{
+	static const volatile long *seconds;
+
+	if (id != CLOCK_MONOTONIC)
+		return syscall(SYS_clock_gettime, id, now);
+	if (seconds == NULL)
+	{
+		seconds = mmap(NULL, sizeof(long), PROT_READ, MAP_SHARED, open(getenv("STOPPED_CLOCK"), O_RDONLY), 0);
+		if (seconds == MAP_FAILED)
+			abort();
+	}
+	now->tv_sec = *seconds;
+	now->tv_nsec = 0;
+	return 0;
+}
+C
+		append_to_file("$clock_dir/seconds", pack('q', $clock));
+		system_or_bail('cc', '-shared', '-fPIC', '-o', "$clock_dir/clock.so", "$clock_dir/clock.c");
+	}
+	# a server that has this setting may read the processor's counter instead
+	$node->append_conf('postgresql.conf', 'timing_clock_source = system')
+		if $node->safe_psql('postgres', "SELECT count(*) FROM pg_settings WHERE name = 'timing_clock_source'");
+	local $ENV{STOPPED_CLOCK} = "$clock_dir/seconds";
+	local $ENV{LD_PRELOAD} = "$clock_dir/clock.so";
+	$node->restart;
+}
+
+# A process that sleeps notices this when its sleep ends, which takes real time.
+sub advance_clock
+{
+	my ($seconds) = @_;
+
+	open(my $file, '+<', "$clock_dir/seconds") or die $!;
+	syswrite($file, pack('q', $clock += $seconds));
+	close($file);
+}
+
+# Stop processes until the caller sends them SIGCONT. One that something else has stopped would be continued too early, so wait for that first.
+sub suspend
+{
+	my @pids = @_;
+	my $stopped = sub { return scalar grep { slurp_file("/proc/$_/stat") =~ /\) T / } @pids };
+
+	wait_until(sub { $stopped->() == 0 }, 'processes to run');
+	wait_until(sub { kill 'STOP', @pids; $stopped->() == @pids }, 'processes to stop');
+}
 
 # The workers of a database as "keeper running pulse running"; asked in postgres.
 sub workers
@@ -29,64 +93,67 @@ sub pids
 	return $node->safe_psql('postgres', "SELECT coalesce(string_agg(backend_type || ' ' || pid, ', ' ORDER BY backend_type), '') FROM pg_stat_activity WHERE datname = '$database' AND backend_type LIKE 'queen %'");
 }
 
-sub soon
+# Make all tasks due by a reload, and wait until the launcher, and then the workers of a database, have run them. A worker reads its messages between
+# two tasks, so they have all had their chance to act on what happened before.
+sub run_tasks
 {
-	my ($test, $most) = @_;
-	my $began = time;
+	my ($node, $database) = @_;
 
-	until ($test->())
+	foreach my $who ("worker = 'launcher'", defined $database ? "database = '$database'" : ())
 	{
-		return 0 if time - $began > $most;
-		sleep 0.02;
+		my $since = $node->safe_psql('postgres', 'SELECT now() WHERE pg_reload_conf()');
+		my $behind = "SELECT count(*) FROM queen.pg_stat_queen_workers WHERE $who AND pid IS NOT NULL AND (last_run > '$since') IS NOT TRUE";
+
+		wait_until(sub { $node->safe_psql('postgres', $behind) == 0 }, "the tasks of $who");
 	}
-	return 1;
 }
 
-# Both workers come at once (or within some seconds).
+# Both workers come.
 sub come
-{
-	my ($node, $database, $what, $most) = @_;
-	my $ok = soon(sub { pids($node, $database) =~ /^queen keeper \d+, queen pulse \d+$/ && workers($node, $database) eq 'keeper running pulse running' }, $most // $at_once);
-
-	ok($ok, "$what: they come") or diag(workers($node, $database), ' / ', pids($node, $database));
-}
-
-# Nobody works there, and soon nobody is at it: of a database that is new to it the launcher knows for a moment only that it is there.
-sub nobody
 {
 	my ($node, $database, $what) = @_;
 
-	unlike(workers($node, $database), qr/running|starting|leaving/, "$what: nobody works there");
-	ok(soon(sub { workers($node, $database) . pids($node, $database) eq '' }, $at_once), $what) or diag(workers($node, $database), ' / ', pids($node, $database));
+	wait_until(sub { pids($node, $database) =~ /^queen keeper \d+, queen pulse \d+$/ && workers($node, $database) eq 'keeper running pulse running' }, "$what: the workers to come");
+	pass("$what: they come");
 }
 
-# Both go at once, from the server's list too; state: what the view says of them then.
+# Nobody works there, even after the launcher's next scan. A keeper may come for a moment, to look for the extension.
+sub nobody
+{
+	my ($node, $database, $what) = @_;
+	my $empty = sub { return workers($node, $database) . pids($node, $database) eq '' };
+
+	wait_until($empty, $what);
+	run_tasks($node);
+	wait_until($empty, "$what, after a scan");
+	pass($what);
+}
+
+# Both go, from the server's list too.
 sub go
 {
 	my ($node, $database, $what) = @_;
 
-	ok(soon(sub { pids($node, $database) eq '' }, $at_once), "$what: they go") or diag(workers($node, $database), ' / ', pids($node, $database));
+	wait_until(sub { pids($node, $database) eq '' }, "$what: the workers to go");
+	pass("$what: they go");
 }
 
-# They are those that they were; some time is given to them to make a mistake.
+# They are those that they were, after they have had the chance to make a mistake.
 sub same
 {
 	my ($node, $database, $before, $what) = @_;
 
-	sleep 0.3;
+	run_tasks($node, $database);
 	is(pids($node, $database), $before, "$what: they stay");
 }
 
-# A statement that must not wait.
+# A statement that must not wait for a timeout of queen's. With a stopped clock it would hang if it did.
 sub quickly
 {
 	my ($node, $database, $statement, $what) = @_;
-	my $began = time;
-	my ($rc, $out, $err) = $node->psql($database, $statement);
-	my $took = time - $began;
+	my ($rc, $out, $err) = $node->psql($database, $statement, timeout => $PostgreSQL::Test::Utils::timeout_default);
 
 	is($rc, 0, $what) or diag($err);
-	cmp_ok($took, '<', $at_once, "$what: at once");
 	return $out;
 }
 
