@@ -10,10 +10,10 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('repack', settings => "autovacuum = off\nqueen.maintain_interval = 1\n");
+my $node = new_node('repack', settings => "autovacuum = off\nqueen.maintain_interval = 1\nqueen.flush_timeout = 0\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
-plan skip_all => 'pg_repack is not installed' unless $sql->(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'pg_repack'});
+plan skip_all => 'not available: pg_repack' unless $sql->(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'pg_repack'});
 
 # enough for a copy that lasts
 $sql->(q{
@@ -26,9 +26,10 @@ $sql->(q{
 	SELECT count(*) FROM queen.pop('many', max_messages => 1000, max_partitions => 1000);
 	SELECT count(queen.enqueue('idle', to_jsonb(i))) FROM generate_series(1, 5000) i;
 	SELECT count(queen.schedule('later', 'k' || i, '1', delay => '1 day')) FROM generate_series(1, 5000) i;
-	SELECT queen.create_queue('live', options => '{"completed_retention": 0}'), queen.subscribe('live', 'default'), queen.create_queue('work', 'work');
+	SELECT queen.create_queue('live', options => '{"completed_retention": 0}'), queen.subscribe('live', 'default'),
+		queen.create_queue('work', 'work', '{"visibility_timeout": "1 h"}');
 });
-my $load = load($node, '-c 4 -j 1 -R 100 -T 1800',
+my $load = load($node, '-c 4 -j 1 -R 100 -T 86400',
 	'push@6' => q{
 BEGIN;
 INSERT INTO pushed DEFAULT VALUES RETURNING n \gset
@@ -63,24 +64,17 @@ foreach my $table ((@tables) x ($ENV{QUEEN_REPACKS} // 1))
 {
 	my $file = $sql->("SELECT pg_relation_filenode('$table')");
 
-	run_log([ 'pg_repack', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '--no-kill-backend', '--no-analyze', '-t', $table ]);
+	run_log([ 'pg_repack', '-h', $node->host, '-p', $node->port, '-d', 'postgres', '--no-kill-backend', '--wait-timeout', $PostgreSQL::Test::Utils::timeout_default, '--no-analyze', '-t', $table ]);
 	isnt($sql->("SELECT pg_relation_filenode('$table')"), $file, "pg_repack of $table");
 }
 # as when its time is up
 $load->{h}->signal('ALRM');
 finish_load($load, 'queues work beside it');
-$sql->(q{
-	DO $$
-	DECLARE
-		n bigint := 1;
-	BEGIN
-		WHILE n > 0 LOOP
-			WITH p AS (INSERT INTO got SELECT 'log', message::bigint FROM queen.pop('live', max_messages => 1000, max_partitions => 10, auto_ack => true) RETURNING 1),
-				d AS (INSERT INTO got SELECT 'work', message::bigint FROM queen.dequeue('work', 1000) d WHERE queen.acknowledge(d.message_id, d.receipt) RETURNING 1)
-			SELECT (SELECT count(*) FROM p) + (SELECT count(*) FROM d) INTO n;
-		END LOOP;
-	END $$;
-});
+wait_until(sub { $sql->(q{
+	INSERT INTO got SELECT 'log', message::bigint FROM queen.pop('live', max_messages => 1000, max_partitions => 1000, auto_ack => true);
+	INSERT INTO got SELECT 'work', message::bigint FROM queen.dequeue('work', 1000) d WHERE queen.acknowledge(d.message_id, d.receipt);
+	SELECT (SELECT lag FROM queen.list_groups('live')) + (SELECT sum(ready + in_flight) FROM queen.count_messages('work'));
+}) == 0 }, 'the last messages');
 wait_for_sql($node, q{SELECT queen.count_timers('live timers') = 0}, 'the last timers');
 my ($pushed, $buried) = map { $sql->("SELECT count(*) FROM $_") } qw(pushed buried);
 note("$pushed messages, jobs and timers each, $buried dead letters");

@@ -4,12 +4,13 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use Clock;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('beside', settings => "autovacuum = off\nqueen.databases = 'none'\n");
+my $node = new_node('beside', settings => "autovacuum = off\nqueen.databases = 'none'\nqueen.wait_poll_interval = 1h\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
 # ---- ids: what a crash takes back of a sequence was never drawn ----
@@ -36,7 +37,7 @@ is(scalar(grep { $ids[$_] <= $ids[ $_ - 1 ] } 1 .. $#ids), 0, 'ids ascend over c
 
 SKIP:
 {
-	skip 'postgres_fdw is not installed', 6 unless $sql->(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'postgres_fdw'});
+	skip 'not available: postgres_fdw', 6 unless $sql->(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'postgres_fdw'});
 	my ($host, $port) = ($node->host, $node->port);
 
 	$node->safe_psql('postgres', 'CREATE DATABASE remote');
@@ -68,15 +69,18 @@ SKIP:
 
 # ---- a wait is no long transaction ----
 
+with_clock(sub { $node->restart });
 {
-	my $timeout = $node->pg_version >= 17 ? "SET transaction_timeout = '500 ms';" : '';
+	my $timeout = $node->pg_version >= 17 ? "SET transaction_timeout = '1 h';" : '';
 	my $waiter = background($node);
+	my $pid = $waiter->query('SELECT pg_backend_pid()');
 
 	$waiter->query_until(qr/waiting/, "$timeout\\echo waiting\nCALL queen.wait('nothing', timeout => '1 h');\n\\echo 'it is over'\n");
 	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE query LIKE 'CALL queen.wait(%' AND wait_event_type = 'Extension'", 'the waiter to sleep');
 	is($sql->("SELECT xact_start FROM pg_stat_activity WHERE query LIKE 'CALL queen.wait(%'"), '', 'who waits has no transaction that ages');
-	# longer than the timeout
-	$sql->('SELECT pg_sleep(1)') if $timeout ne '';
+	# on SIGALRM a backend fires the timeouts that are over by the wall clock
+	set_clock(2 * 3600);
+	kill 'ALRM', $pid;
 	$sql->("SELECT queen.push('nothing', '1')");
 	$waiter->query_until(qr/it is over/, '');
 	is($waiter->query("SELECT xact_start = now() FROM pg_stat_activity WHERE pid = pg_backend_pid()"), 't', '… and goes on in the same session');

@@ -11,7 +11,7 @@ use Queen;
 use Test::More;
 
 my $publisher = new_node('publisher', streaming => 'logical', settings => "queen.maintain_interval = 60\n");
-my $subscriber = new_node('subscriber', streaming => 'logical');
+my $subscriber = new_node('subscriber', streaming => 'logical', settings => "wal_retrieve_retry_interval = 100ms\n");
 my $there = sub { return $publisher->safe_psql('postgres', $_[0]) };
 my $here = sub { return $subscriber->safe_psql('postgres', $_[0]) };
 my $comes = sub { ok($subscriber->poll_query_until('postgres', "SELECT count(*) = $_[0] FROM orders"), $_[1]) };
