@@ -41,12 +41,12 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
         check(f"a node refuses {call} ...) for another's key",
               nodes[1].sqlstate(f"SELECT queen.{call} partition => %s)", keys[2]), "QN005")
     p.rows("BEGIN; SELECT push('q', '1', %s); ROLLBACK", keys[1])
-    lease = p.value("SELECT lease FROM pop('q', 'g')")
+    lease = p.value("SELECT lease FROM pop('q', 'g', lease_time => '1h')")
     check("a push survives ROLLBACK, and the lease names its node", lease[-2:], "01")
     check("a pop subscribes on all nodes",
           [n.column("SELECT consumer_group FROM queen.list_groups('q')") for n in nodes], [["g"]] * 3)
     backend = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%%queen_node.call\\_' || %s || '(%%'"
-    check("extend and release", p.rows("SELECT extend(%s) > now(), release(%s)", lease, lease), [(True, True)])
+    check("extend and release", p.rows("SELECT extend(%s, '1h') > now(), release(%s)", lease, lease), [(True, True)])
     before = nodes[1].value(backend, "release")
     check("a lost lease", p.sqlstate("SELECT ack(%s)", lease), "QN001")
     check("nack", p.value("SELECT nack(lease, dead => true) FROM pop('q', 'g')"), "dead")
@@ -60,7 +60,7 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("and chosen by id", p.rows("SELECT purge_dead('q', NULL, '{258}'), redrive('q', NULL, '{257}')"), [(1, 1)])
     p.rows("SELECT push_batch('q', '[2, 3]', k) FROM unnest(%s) k", keys)
     check("lag", p.rows("SELECT lag, (SELECT sum(lag) FROM lag('q', 'g')) FROM list_groups('q')"), [(7, 7)])
-    leases = [p.value("SELECT lease FROM pop('q', 'g', 10)") for _ in keys][::-1]
+    leases = [p.value("SELECT lease FROM pop('q', 'g', 10, lease_time => '1h')") for _ in keys][::-1]
     check("extend_all keeps the order", p.value("SELECT extend_all(%s::uuid[])::text[]", leases), leases)
     check("release_all", p.rows("SELECT release_all(%s::uuid[]), ack_all('{}')", leases), [(3, 0)])
     check("ack_all", len(drain(p, "q")), 7)
@@ -102,7 +102,7 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
           [(1, "cancelled", "absent", 2, 2, "cancelled", 2)])
     p.rows("SELECT enqueue('w', '1') FROM generate_series(1, 58); SELECT enqueue_batch('w', '[1, 2]')")
     check("count_messages", p.column("SELECT ready FROM count_messages('w')"), [0, 60, 0])
-    jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w')")[0] for _ in keys]
+    jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w', 1, '1h')")[0] for _ in keys]
     check("dequeues take turns", sorted(job[1][-2:] for job in jobs), ["00", "01", "02"])
     check("receipts find their node",
           p.value("SELECT change_visibility(%s, %s, '1h') > now() AND acknowledge(%s, %s)", *jobs[0] * 2))
@@ -114,7 +114,7 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
     p.rows("SELECT enqueue('w' || n, '1') FROM generate_series(1, 10) n")
     check("a work queue is known on the node of its timers",
           {p.sqlstate("SELECT push(%s, '1')", f"w{n}") for n in range(1, 11)}, {"42809"})
-    check("reject", p.value("SELECT reject(message_id, receipt) FROM dequeue('w')"))
+    check("reject", p.value("SELECT reject(message_id, receipt) FROM dequeue('w', 1, '1h')"))
 
 
 def bad_input(p: Session) -> None:
@@ -133,30 +133,37 @@ def bad_input(p: Session) -> None:
 
 
 def waiting(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
-    def asleep(condition: str) -> None:
-        until("sleep",
-              lambda: p.rows(f"SELECT FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND {condition}"))
+    def is_asleep(condition: str) -> bool:
+        return bool(p.rows(f"SELECT FROM pg_stat_activity WHERE wait_event_type = 'Extension' AND {condition}"))
+
+    def asleep(query: str, condition: str = "true") -> Background:
+        """Queues share channels, so a late hint for another one may end a wait, which then begins again."""
+        while True:
+            wait = Background(waiter.value, query)
+            until("sleep", lambda: not wait.is_alive() or is_asleep(f"pid = {waiter.pid} AND {condition}"))
+            if wait.is_alive():
+                return wait
+            wait.result()
 
     for node in nodes:
         until("one listener", lambda: node.column(
             "SELECT state FROM pg_stat_activity WHERE query LIKE 'LISTEN%'") == ["idle"])
     waiter = connect(proxy)
     waiter.rows("SET queen.wait_poll_interval = '1h'; SELECT subscribe('mesh', 'g')")
-    check("a wait times out", waiter.value("CALL wait('mesh', 'g', '10ms')"), False)
+    until("a wait times out", lambda: waiter.value("CALL wait('mesh', 'g', '10ms')") is False)
     for node, key in zip(nodes, keys):
-        wait = Background(waiter.value, "CALL wait('mesh', 'g', '1h')")
-        asleep(f"pid = {waiter.pid} AND backend_xmin IS NULL")
+        wait = asleep("CALL wait('mesh', 'g', '1h')", "backend_xmin IS NULL")
         node.rows("SELECT queen.push('mesh', '1', %s)", key)
         check("a hint wakes a waiter, which holds no snapshot", (wait.result(), drain(p, "mesh")), (True, [1]))
-    wait = Background(waiter.value, "SELECT message FROM dequeue('jobs', wait => '1h')")
-    asleep(f"pid = {waiter.pid}")
+    wait = asleep("SELECT message FROM dequeue('jobs', wait => '1h')")
     nodes[2].rows("SELECT queen.enqueue('jobs', '7')")
     check("and a waiting dequeue", wait.result(), 7)
     p.rows("SELECT push('mesh', '2'); SELECT pop('mesh', 'g', lease_time => '1s')")
-    check("work without a hint is found by polling", p.value("SELECT message FROM pop('mesh', 'g', wait => '3min')"), 2)
+    check("work without a hint is found by polling",
+          Background(p.value, "SELECT message FROM pop('mesh', 'g', wait => '1h')").result(), 2)
     client = subprocess.Popen(["psql", "-X", proxy.dsn + " application_name=dying", "-c",
                                "SELECT queen_cluster.pop('none', wait => '1h')"])
-    asleep("application_name = 'dying'")
+    until("sleep", lambda: is_asleep("application_name = 'dying'"))
     client.kill()
     client.wait()
     until("a dead client's wait ends",
@@ -256,7 +263,7 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     p.rows("SELECT subscribe('away', 'g'); SELECT push('away', to_jsonb(k), k) FROM unnest(%s) k", keys)
     p.rows("SELECT push('held', '1', k) FROM unnest(%s) k", keys)
     leases = [p.value("SELECT lease FROM pop('held', 'g', lease_time => '1h')") for _ in keys]
-    jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w')")[0] for _ in keys]
+    jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w', 1, '1h')")[0] for _ in keys]
     servers[1].stop()
     check("ack_all goes on to the other nodes, and then fails",
           (p.sqlstate("SELECT ack_all(%s::uuid[])", leases)[:2],

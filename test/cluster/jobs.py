@@ -1,7 +1,7 @@
 """Keys, limits, duplicates, requeue, pop's ack and erase: through a proxy, and across a move. calls.py runs this."""
 import json
 
-from servers import Session, check, until
+from servers import PATIENCE, Session, check, until
 
 
 class Queue:
@@ -18,8 +18,9 @@ class Queue:
 
     def move(self) -> None:
         source = self.home()
-        self.mover.rows("SELECT queen_proxy.move_buckets(%s, %s, ARRAY[bucket(%s)], '0')",
-                        source, (source + 1) % 3, self.name)
+        state = self.mover.move("SELECT queen_proxy.move_buckets(%s, %s, ARRAY[bucket(%s)], '0')",
+                                source, (source + 1) % 3, self.name)
+        assert state == "00000", state
 
     def enqueue(self, message: int, arguments: str) -> str:
         return str(self.p.value(f"SELECT enqueue(%s, '{message}', {arguments})", self.name))
@@ -109,7 +110,7 @@ def pop_with_ack(p: Session, keys: list[str]) -> None:
     q = Queue(p, "next", "log")
     p.rows("SELECT push('next', '1', k) FROM unnest(%s) k", keys)
     leases = [p.value("SELECT lease FROM pop('next', lease_time => '1h')") for _ in keys]
-    p.rows("SET statement_timeout = '2min'")
+    p.rows("SET statement_timeout = %s", f"{PATIENCE}s")
     check("pop completes leases of all nodes, and then does not wait",
           (p.sqlstate("SELECT pop('next', wait => '1h', ack => %s::uuid[])", leases),
            p.value("SELECT lag FROM list_groups('next')")), ("00000", 0))
@@ -144,7 +145,8 @@ def with_grants(p: Session, role: Session) -> None:
     q = Queue(p, "own jobs", max_in_flight_per_key=1)
     role.rows("SELECT enqueue('own jobs', '1', key => 'a', dedup_key => 'x'), push_batch('own log', '[1, 2]')")
     for call in ("requeue(message_id, receipt)", "requeue_batch(ARRAY[message_id], ARRAY[receipt])"):
-        check(f"a consumer may {call}", role.value(f"SELECT {call} FROM dequeue(%s) WHERE attempt = 1", q.name))
+        check(f"a consumer may {call}",
+              role.value(f"SELECT {call} FROM dequeue(%s, 1, '1h') WHERE attempt = 1", q.name))
     check("and pop with ack",
           role.value("SELECT message FROM pop('own log', ack => ARRAY(SELECT lease FROM pop('own log')))"), 2)
 

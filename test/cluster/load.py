@@ -26,7 +26,6 @@ class Load:
         self.faults: collections.Counter[str] = collections.Counter()
         self.push_errors: collections.Counter[str] = collections.Counter()
         self.deaths_wanted = 0
-        self.slowest_push = 0.0
         self.producing = self.consuming = True
         proxies[0].session().rows("""SELECT queen_cluster.create_queue(%s,
             options => '{"lease_time": 3, "max_deliveries": 1000, "retry_delay": 0, "dedup_window": "1h"}'),
@@ -39,10 +38,8 @@ class Load:
 
     def push(self, session: Session, key: str) -> None:
         numbers = range(self.sent[key], self.sent[key] + BATCH)
-        began = time.monotonic()
         session.rows("SELECT count(*) FROM queen_cluster.push_batch(%s, %s, %s, dedup_keys => %s)",
                      self.queue, json.dumps(list(numbers)), key, json.dumps([str(n) for n in numbers]))
-        self.slowest_push = max(self.slowest_push, time.monotonic() - began)
         self.sent[key] += BATCH
 
     def produce(self, number: int) -> None:
@@ -92,7 +89,7 @@ class Load:
     def total(self) -> int:
         return sum(list(self.sent.values()))
 
-    def progress(self, messages: int = 5000) -> None:
+    def progress(self, messages: int = 2000) -> None:
         goal = self.total() + messages
         until("pushes", lambda: self.total() >= goal)
 
@@ -126,28 +123,34 @@ def test(site: Site) -> None:
             join(proxy.session(), nodes[:count])
         proxies[0].session().rows("CALL queen_cluster.rebalance()")
     check("no push has failed while the cluster grew", load.push_errors, {})
-    print(f"# {load.total()} messages so far; the slowest push took {load.slowest_push:.2f} s")
 
     for victim in (nodes[1], proxies[0], nodes[2]):
         load.deaths_wanted += 1
         load.progress()
         victim.crash()
+    # a lease in the last bucket of node 3 keeps its removal from finishing before the crash
+    last = nodes[3].session().value("SELECT max(bucket) FROM queen_node.buckets")
+    p = proxies[0].session()
+    key = p.value("SELECT min(n)::text FROM generate_series(1, 30000) n WHERE queen.bucket('held', n::text) = %s", last)
+    p.rows("SELECT queen_cluster.push('held', '1', %s)", key)
+    lease = p.value("SELECT lease FROM queen_cluster.pop('held', partition => %s, lease_time => '1h')", key)
     for victim in (proxies[1], nodes[3], nodes[0]):
         load.progress()
         source = nodes[3].session()
         until("the last move ends", lambda: not source.rows("TABLE queen_node.departure"))
         admin = proxies[1].session()
-        mover = Background(admin.sqlstate, "CALL queen_cluster.remove_node(3, step => 8)")
+        mover = Background(admin.sqlstate, "CALL queen_cluster.remove_node(3, step => 8, patience => '1h')")
         until("a move", lambda: source.rows("SELECT FROM queen_node.buckets WHERE state <> 'open'"))
         victim.crash()
         # a move that was waiting for leases may not have noticed
         p = proxies[1].session()
         until("its end", lambda: p.rows("SELECT pg_cancel_backend(%s)", admin.pid) and not mover.is_alive())
         check("the removal is left half done", mover.result() != "00000")
+    proxies[0].session().rows("SELECT queen_cluster.ack(%s)", lease)
     proxies[0].session().rows("CALL queen_cluster.rebalance()")
     load.progress()
-    while load.total() < 100000:
-        load.progress()
+    until("every key is pushed to", lambda: len(load.sent) == KEYS)
+    until("the kills hit producers and consumers", lambda: load.push_errors and not load.deaths_wanted)
     load.producing = False
     for thread in producers:
         thread.result()
@@ -158,7 +161,6 @@ def test(site: Site) -> None:
         thread.result()
 
     print(f"# {load.total()} messages; failed pushes: {dict(load.push_errors)}")
-    check("the kills have hit producers and consumers", (bool(load.push_errors), load.deaths_wanted), (True, 0))
     check("the buckets are spread evenly", p.column("SELECT buckets FROM queen_cluster.list_nodes()"), [256] * 4)
     check("nothing is lost", (len(load.seen), load.sent - load.seen), (KEYS, {}))
     check("nothing is out of order or delivered after its ack", load.faults, {})

@@ -2,7 +2,7 @@
 import uuid
 
 from mishaps import mishaps
-from servers import PROXY, Background, Server, Session, Site, check, join, run_test, until
+from servers import PATIENCE, PROXY, Background, Server, Session, Site, check, join, run_test, until
 
 STATE = """
     SELECT l::text FROM queen_cluster.lag('q', 'g') l
@@ -44,8 +44,10 @@ def interruptions(p: Session, nodes: list[Server], state: list[str]) -> None:
     for done in range(1, len(STEPS) + 1):
         names = {"source": source, "target": 1 - source, "move": f"'{uuid.uuid4()}'", "buckets": f"ARRAY[{bucket}]"}
         for step in STEPS[:done]:
-            p.rows("SELECT FROM queen_proxy." + step.format(**names))
+            assert p.move("SELECT FROM queen_proxy." + step.format(**names)) == "00000", step
         node.rows("UPDATE queen_node.departure SET touched_at = now() - interval '1 min'")
+        if done > 1:    # the worker does this every two seconds, and once shows that
+            p.rows("SELECT queen_proxy.settle_abandoned_moves()")
         until("the worker ends the move", lambda: not node.rows("SELECT FROM queen_node.departure"))
         check(f"a move that dies after step {done} leaves one owner",
               owner(nodes, bucket), [1 - source if done == len(STEPS) else source])
@@ -77,12 +79,21 @@ def leases_and_transactions(proxy: Server, p: Session, nodes: list[Server]) -> N
     check("a draining bucket gives no leases", p.rows("SELECT queen_cluster.pop('l', 'other')"), [])
     check("a move waits for a lease", (p.value("SELECT queen_cluster.ack(%s)", lease), running.result()), (1, "00000"))
     lease = p.value("SELECT lease FROM queen_cluster.pop('l', lease_time => '1h')")
-    p.rows("SELECT queen_cluster.push('fires', '3', 'l', delay => '2s')")
-    mover.rows(move, 1 - source, source, "0")
-    check("but not beyond its patience", p.sqlstate("SELECT queen_cluster.ack(%s)", lease), "QN001")
-    check("the message is redelivered", p.rows("SELECT message, attempt FROM queen_cluster.pop('l')"), [(2, 2)])
-    check("a timer fires after its move",
-          p.column("SELECT message FROM queen_cluster.pop('fires', 'g', 9, wait => '3min')"), [3])
+    # the timer cannot fire before it has moved
+    old = nodes[1 - source].session()
+    old.rows("ALTER SYSTEM SET queen.timers = off")
+    old.rows("SELECT pg_reload_conf()")
+    until("reload", lambda: old.value("SHOW queen.timers") == "off")
+    p.rows("SELECT queen_cluster.push('fires', '3', 'l', delay => '1s')")
+    check("a move without patience", mover.move(move, 1 - source, source, "0"), "00000")
+    old.rows("ALTER SYSTEM RESET queen.timers")
+    old.rows("SELECT pg_reload_conf()")
+    check("does not wait for a lease", p.sqlstate("SELECT queen_cluster.ack(%s)", lease), "QN001")
+    # these leases are acknowledged, or later moves would wait for them
+    check("the message is redelivered",
+          p.rows("SELECT message, attempt, queen_cluster.ack(lease) FROM queen_cluster.pop('l')"), [(2, 2, 1)])
+    check("a timer fires after its move", p.rows("""SELECT message, queen_cluster.ack(lease)
+        FROM queen_cluster.pop('fires', 'g', 9, wait => %s)""", f"{PATIENCE}s"), [(3, 1)])
 
 
 def passwords(proxy: Server, node: Server) -> None:
@@ -147,7 +158,7 @@ def test(site: Site) -> None:
     p.rows("""SELECT queen_proxy.begin_departure(1, %s, 0, buckets) FROM queen_proxy.read_map(1);
         SELECT queen_proxy.catch_up(%s, 1, 0, '1min'); SELECT queen_proxy.end_departure(1, %s, false)""", *[move] * 3)
     # deletes the copies, of whose end the target has not heard
-    p.rows("CALL queen_cluster.rebalance(patience => '0')")
+    check("rebalance after a move that was given up", p.move("CALL queen_cluster.rebalance(patience => '0')"), "00000")
     check("verify", [node.session().rows("SELECT * FROM queen.verify()") for node in nodes], [[], []])
 
     restore(site, nodes[1])
@@ -160,8 +171,8 @@ def test(site: Site) -> None:
     check("a proxy without workers forwards when called", p.value("SELECT queen_cluster.forward_outbox()"), 1)
 
     stale.rows("SELECT queen.enqueue('w', '1')")
-    check("a node with jobs is not removed", p.sqlstate("CALL queen_cluster.remove_node(0, 1024, '0')"), "55006")
-    p.rows("SELECT queen_cluster.acknowledge(message_id, receipt) FROM queen_cluster.dequeue('w')")
+    check("a node with jobs is not removed", p.move("CALL queen_cluster.remove_node(0, 1024, '0')"), "55006")
+    p.rows("SELECT queen_cluster.acknowledge(message_id, receipt) FROM queen_cluster.dequeue('w', 1, '1h')")
     p.rows("CALL queen_cluster.remove_node(0)")
     check("remove_node", p.rows("SELECT node, buckets FROM queen_cluster.list_nodes()"), [(1, 1024)])
     check("has lost nothing", p.column(STATE), state)

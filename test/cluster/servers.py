@@ -88,6 +88,17 @@ class Session:
             return str(error.pgcode)
         return "00000"
 
+    def move(self, query: str, *arguments: object) -> str:
+        """Runs a move that has no patience, again if a background worker's transaction was in its way."""
+        states = []
+
+        def is_decided() -> bool:
+            states.append(self.sqlstate(query, *arguments))
+            return states[-1] != "55P03"
+
+        until(query, is_decided)
+        return states[-1]
+
 
 class Server:
     def __init__(self, site: "Site", port: int) -> None:
@@ -182,7 +193,7 @@ def open_site() -> Iterator[Site]:
 
 def run_test(test: Callable[[Site], None]) -> None:
     if not has_plproxy():
-        print("1..0 # SKIP PL/Proxy is not installed for this version of PostgreSQL")
+        print("1..0 # SKIP not available: PL/Proxy")
         return
     with open_site() as site:
         test(site)
