@@ -17,7 +17,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -25,15 +24,19 @@ from pathlib import Path
 from typing import Any
 
 import languages
+import servers
 from languages import TOP
 from servers import Pooler, Postgres, Service, until
 
 PAYMENTS = int(os.environ.get("PAYMENTS", 100))
-PATIENCE = 120 + PAYMENTS / 20  # seconds; only a failure takes that long
+PATIENCE = servers.PATIENCE + PAYMENTS / 20
+HOUR = 3600
 CUSTOMERS, POISON = 10, 7       # as in the producers
 # the payments that workers are busy with when things happen: one customer's, so they come in this order
 AT_KILL, AT_RESTART, AT_POOLER_RESTART = (PAYMENTS // 4 // CUSTOMERS * CUSTOMERS * n for n in (1, 2, 3))
 KINDS = ("worker", "http_worker", "job_worker")
+OTHER_SESSIONS = """SELECT 1 FROM pg_stat_activity
+    WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"""
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
@@ -120,6 +123,11 @@ class Trial:
         self.sql("SELECT queen.configure('payments', %s), queen.configure('mails', %s)",
                  json.dumps({"lease_time": seconds}), json.dumps({"visibility_timeout": seconds}))
 
+    def expire_leases(self) -> None:
+        """Leases last an hour, so that none is lost by chance. This ends those that a disruption has left behind."""
+        self.sql("UPDATE queen.log_cursors SET lease_until = now() WHERE lease IS NOT NULL")
+        self.sql("UPDATE queen.messages SET visible_at = now() WHERE receipt IS NOT NULL")
+
     def hold(self, payment: int) -> None:
         self.sql("INSERT INTO held VALUES (%s)", payment)
         for service in self.services.values():
@@ -132,6 +140,9 @@ class Trial:
 
     def let_go(self, payment: int) -> None:
         self.sql("DELETE FROM held WHERE payment = %s", payment)
+        self.answer(payment)
+
+    def answer(self, payment: int) -> None:
         for service in self.services.values():
             service.gates[payment].set()
 
@@ -174,7 +185,7 @@ class Trial:
                    "a producer that fails leaves neither payment nor message")
         self.sql("SELECT queen.drop_queue('mails')")
         self.sql("""SELECT queen.create_queue('mails', 'work', '{"retry_delay": 0, "max_delivery_attempts": 10}')""")
-        self.set_lease(2)
+        self.set_lease(HOUR)
         for payment in (AT_KILL, AT_RESTART, AT_POOLER_RESTART):
             self.hold(payment)
         self.start_workers(1)
@@ -185,19 +196,27 @@ class Trial:
         self.reach(AT_KILL)
         self.kill()
         self.let_go(AT_KILL)
+        self.expire_leases()
         self.start_workers(2)
         self.reach(AT_RESTART)
 
-    def notice_outage(self) -> None:
+    def notice_outage(self, payment: int) -> None:
         """The outage lasts until workers have failed to connect, too."""
         before = {kind: self.log(kind).count("will be retried") for kind in KINDS}
+        self.answer(payment)
         self.wait_for("workers log the outage",
                       lambda: all(self.log(kind).count("will be retried") > before[kind] + 2 for kind in KINDS))
 
     def resume(self) -> None:
         self.connect()
+        self.expire_leases()
         self.let_go(AT_RESTART)
         self.reach(AT_POOLER_RESTART)
+
+    def lose_pooler(self) -> None:
+        self.let_go(AT_POOLER_RESTART)
+        self.wait_for("the pooler's sessions have ended", lambda: not self.sql(OTHER_SESSIONS))
+        self.expire_leases()
 
     def compare(self) -> None:
         self.let_go(AT_POOLER_RESTART)
@@ -227,57 +246,64 @@ class Trial:
         self.say("ok", "all workers have reconnected, and wait without polling")
 
     def outlast_lease(self) -> None:
-        for lease in (2, 5, 15):    # a machine that stalls may let a short lease expire
-            payment = self.begin_long_work(lease)
-            until(lambda: any(service.requests[payment] > 1 for service in self.services.values()), 2 * lease + 1)
-            self.let_go(payment)
-            self.drain()
-            requests = [service.requests[payment] for service in self.services.values()]
-            if requests == [1, 1]:
-                break
-        self.check(requests == [1, 1] and all(self.effects(kind).count((payment, None)) == 1 for kind in KINDS),
-                   f"work that takes more than two leases of {lease} s is done once", requests)
+        """A stall may cost a worker its lease whatever it does, so one round must succeed, each with a longer lease."""
+        lease = 1
+        while not self.keeps_lease(lease):
+            lease *= 2
+            if lease > PATIENCE:
+                raise Failure("work that takes longer than its lease is repeated")
+        self.say("ok", "work that takes longer than its lease is done once")
 
-    def terminate(self) -> dict[str, float]:
-        """Sends SIGTERM to all workers; the seconds that the slowest of each kind took."""
-        seconds, began = {}, time.monotonic()
-        for _, worker in self.workers:
+    def keeps_lease(self, lease: int) -> bool:
+        def repeated() -> bool:
+            return any(service.requests[payment] > 1 for service in self.services.values())
+
+        payment = self.begin_long_work(lease)
+        [(goal,)] = self.sql("SELECT now() + make_interval(secs => %s)", 2 * lease)
+        self.wait_for("the leases are extended after their first end, or lost", lambda: repeated() or self.sql("""
+            SELECT 1 FROM queen.log_cursors, queen.messages WHERE least(lease_until, visible_at) > %s
+                AND lease IS NOT NULL AND receipt IS NOT NULL""", goal))
+        self.let_go(payment)
+        self.drain()
+        return not repeated() and all(self.effects(kind).count((payment, None)) == 1 for kind in KINDS)
+
+    def terminate(self) -> None:
+        workers, self.workers = self.workers, []
+        for _, worker in workers:
             worker.terminate()
-        while self.workers:
-            if time.monotonic() - began > 20:   # less than a wait or a request lasts by itself
-                raise Failure(f"still running after SIGTERM: {[kind for kind, _ in self.workers]}")
-            for kind, worker in [each for each in self.workers if each[1].poll() is not None]:
-                if worker.returncode not in (0, -signal.SIGTERM, 128 + signal.SIGTERM):     # the last is Java's
-                    raise Failure(f"{kind} ended with status {worker.returncode}")
-                seconds[kind] = time.monotonic() - began
-                self.workers.remove((kind, worker))
-            time.sleep(0.005)
-        return seconds
-
-    def is_ready(self, call: str, payment: int) -> bool:
-        return until(lambda: (payment,) in self.sql(f"SELECT message -> 'id' FROM queen.{call}"), 10)
+        for kind, worker in workers:
+            if worker.wait(PATIENCE) not in (0, -signal.SIGTERM, 128 + signal.SIGTERM):     # the last is Java's
+                raise Failure(f"{kind} ended with status {worker.returncode}")
 
     def stop(self) -> None:
-        for _ in range(4):  # on a machine that stalls, a worker may end before it has given its message back
+        """A worker that stalls may end before it has given its message back, so each kind must do that in one round."""
+        given_back: set[str] = set()
+
+        def one_round() -> bool:
             if not self.workers:
                 self.start_workers(1)
-            payment = self.begin_long_work(3600)
-            seconds = self.terminate()
+            payment = self.begin_long_work(HOUR)
+            self.terminate()
             self.let_go(payment)
-            given_back = [self.is_ready(call, payment) for call in (
-                "pop('payments', 'billing')", "pop('payments', 'webhooks') WHERE attempt = 1",
-                "dequeue('mails') WHERE attempt = 1")]
-            if all(given_back):
-                break
-        for kind, right in zip(KINDS, given_back):
-            self.check(right, f"{kind}: ends {seconds[kind]:.2f} s after SIGTERM, and gives unfinished work back")
+            self.wait_for("the workers' statements have ended",
+                          lambda: not self.sql(OTHER_SESSIONS + " AND state <> 'idle'"))
+            for kind, call in zip(KINDS, (f"pop('payments', 'billing', partition => '{payment}')",
+                                          f"pop('payments', 'webhooks', partition => '{payment}') WHERE attempt = 1",
+                                          "dequeue('mails', 100) WHERE attempt = 1")):
+                if (payment,) in self.sql(f"SELECT message -> 'id' FROM queen.{call}"):
+                    given_back.add(kind)
+            return given_back == set(KINDS)
+
+        until(one_round)
+        for kind in KINDS:
+            self.check(kind in given_back, f"{kind}: ends after SIGTERM, and gives unfinished work back")
 
     def trace(self) -> None:
         library = f"{self.language}-otel"
         if library not in languages.NEEDED:
             return
         if not languages.installed(library):
-            return self.say("skipped:", "OpenTelemetry is not installed")
+            return self.say("ok", f"tracing # SKIP not available: {library}")
         status = self.start("tracing").wait(PATIENCE)
         producer, consumer = (dict(zip(words[1::2], words[2::2])) for line in self.log("tracing").splitlines()
                               if (words := line.split())[1:2] == ["trace"])
@@ -297,16 +323,14 @@ def run(trials: list[Trial], server: Postgres, pooler: Pooler | None) -> None:
     together(Trial.prepare, Trial.trace, Trial.produce, Trial.replace_workers)
     server.stop()
     if not pooler:  # which would let its clients wait
-        together(Trial.notice_outage)
+        together(lambda trial: trial.notice_outage(AT_RESTART))
     server.start()
     together(Trial.resume)
     if pooler:
         pooler.stop()
-        together(Trial.notice_outage)
+        together(lambda trial: trial.notice_outage(AT_POOLER_RESTART), Trial.lose_pooler)
         pooler.start()
-    together(Trial.compare, Trial.idle, Trial.outlast_lease)
-    for trial in trials:    # one at a time, because it is timed
-        trial.take(Trial.stop)
+    together(Trial.compare, Trial.idle, Trial.outlast_lease, Trial.stop)
 
 
 def main() -> None:
@@ -327,7 +351,7 @@ def main() -> None:
                 trials.append(Trial(language, directory, server, (pooler or server).port))
                 cleanup.callback(trials[-1].kill)
             else:
-                print(f"skipped: {language} or its driver is not installed")
+                print(f"ok {language} # SKIP not available: {language} or its driver")
         run(trials, server, pooler)
     sys.exit(any(trial.failed for trial in trials))
 

@@ -14,9 +14,10 @@ from collections.abc import Callable
 from languages import TOP
 
 AS_USER = f"{TOP}/tools/as_user.sh"
+PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))   # seconds; only a test that hangs takes that long
 
 
-def until(condition: Callable[[], object], seconds: float) -> bool:
+def until(condition: Callable[[], object], seconds: float = PATIENCE) -> bool:
     end = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > end:
@@ -40,11 +41,11 @@ class Postgres:
         self.start()
 
     def pg_ctl(self, *arguments: str) -> None:
-        subprocess.run([AS_USER, "pg_ctl", "-s", "-t", "300", "-D", os.environ["QUEEN_SERVER_DATA"], *arguments],
-                       cwd="/", check=True)
+        subprocess.run([AS_USER, "pg_ctl", "-s", "-t", str(PATIENCE), "-D", os.environ["QUEEN_SERVER_DATA"],
+                        *arguments], cwd="/", check=True)
 
     def start(self) -> None:
-        # no test here cuts the power, and a busy disk would let short leases expire
+        # no test here cuts the power
         self.pg_ctl("-l", os.environ["QUEEN_SERVER_LOG"], "-o", f"-h 127.0.0.1 -p {self.port} -c fsync=off", "start")
 
     def stop(self) -> None:
@@ -81,7 +82,7 @@ ignore_startup_parameters = extra_float_digits
 
     def start(self) -> None:
         self.process = subprocess.Popen([AS_USER, "./pgbouncer", "-q", "pgbouncer.ini"], cwd=self.directory)
-        if not until(self.listens, 60):
+        if not until(self.listens):
             raise RuntimeError("pgbouncer does not start")
 
     def stop(self) -> None:
