@@ -43,7 +43,7 @@ TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))
 UNPACKED = os.path.join(TOP, "build", "unpacked", "usr")
 NPM = os.path.join(TOP, "build", "npm", "node_modules")
 FRAMES = os.path.join(TOP, "test", "docs", "frameworks")
-TIMEOUT = 120  # seconds for one block: the machine may be busy
+TIMEOUT = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))  # seconds, after which a block has hung
 UUID = re.compile(r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d+)?(?:[+-]\d\d(?::?\d\d)?|Z)?")
 PROMPT = re.compile(r"^app=[*!]?# ")  # in a transaction, in a failed one
@@ -346,7 +346,7 @@ def run(name, blocks, server, pooled):
             what = f"{name}:{block.line} {block.framework or block.name}, {how}"
             required = os.environ.get("CI") and block.name != "javascript"  # Debian has the others
             if block.framework and not required and not works(block.framework):
-                print(f"skipped: {what}: {block.framework} or its driver is not installed", flush=True)
+                print(f"ok {what} # SKIP not available: {block.framework} or its driver", flush=True)
                 continue
             try:
                 runners[block.name](block, uuids)

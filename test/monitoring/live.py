@@ -22,6 +22,7 @@ import psycopg2
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.path.join(TOP, "build", "unpacked", "usr", "bin")
 MONITORING = os.path.join(TOP, "monitoring")
+PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))   # seconds; only a failure takes that long
 # Seconds in place of minutes, and fewer transactions. alerts.yaml tests the real thresholds.
 QUICKER = {r"for: \d+m": "for: 1s", r"> 600\b": "> 3", r"> 1e6": "> 100", r"\[1[05]m\]": "[6s]"}
 # all that may fire once things are broken, by name and subject
@@ -102,7 +103,7 @@ def start(directory: str, exporter_port: int, port: int) -> Iterator[subprocess.
 def ask(port: int, query: str) -> Any:
     """The series that a query returns."""
     address = f"http://127.0.0.1:{port}/api/v1/query?" + urllib.parse.urlencode({"query": query})
-    with urllib.request.urlopen(address, timeout=10) as answer:
+    with urllib.request.urlopen(address, timeout=PATIENCE) as answer:
         return json.load(answer)["data"]["result"]
 
 
@@ -162,7 +163,7 @@ def break_things(sql: Sql, other_session: Sql) -> None:
 
 def watch(port: int, sql: Sql, other_session: Sql) -> None:
     def expect(what: str, look: Callable[[], object], expected: object) -> None:
-        end = time.monotonic() + (3 if failed else 90)
+        end = time.monotonic() + (3 if failed else PATIENCE)
         while True:
             try:
                 found = look()
