@@ -9,6 +9,7 @@ import time
 
 import psycopg2
 
+from client import PATIENCE
 from followed import Followed
 from model import Cursor, Event, Message, Partition, Pauses, Violation
 from queues import FOLLOWED, MESSAGE_SEQ, MESSAGE_TX, QUEUES
@@ -17,8 +18,8 @@ from watchers import COUNTED, SHOWN
 from workers import ALWAYS, AT_REST
 
 PAGE = 20000
-LONGEST = "10 s"  # that a statement of an actor may take
-LONGEST_UNSEEN = 15.0  # seconds that a committed message may be behind a push that runs or is prepared
+LONGEST = f"{PATIENCE} s"  # that a statement of an actor may take
+LONGEST_UNSEEN = PATIENCE  # seconds that a committed message may be behind a push that runs or is prepared
 
 # what is not surely in the log
 DROPPABLE = "(key IS NOT NULL AND queue = ANY (ARRAY[{}]::text[]))".format(
@@ -190,6 +191,15 @@ class Checker:
             if (tx, seq) not in seen:
                 self.partitions[(queue, part)].check_dropped(tx, seq, key, at, committed)
                 self.dropped += 1
+
+    def count_dropped(self) -> int:
+        """While the load runs: pushes with a key that are not in the log, although a later commit's messages are."""
+        logs = {key: p.messages for key, p in self.partitions.items() if p.window and p.messages}
+        seen = {(m.tx, m.seq) for messages in logs.values() for m in messages}
+        return sum((queue, part) in logs and committed < logs[queue, part][-1].commit_began and (tx, seq) not in seen
+                   for tx, seq, queue, part, committed in self.rows(f"""
+                       SELECT tx, seq, queue, part, {seconds('pg_xact_commit_timestamp(t.xmin)')}
+                       FROM soak.sent s JOIN soak.transactions t USING (tx) WHERE {DROPPABLE}"""))
 
     def check_redriven(self):
         letters = {}

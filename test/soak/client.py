@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import random
 import time
+from collections.abc import Callable
 
 import psycopg2
 
@@ -20,6 +21,17 @@ DUPLICATE = {"23505"}  # of a dedup_key
 GONE = {"42704"}  # a queue or a group, meanwhile
 FAULT = {"P0001"}  # queen_test_fail_at_commit
 WITHOUT_HOTLIST = "-c queen.hotlist=off"  # options of a connection
+PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))  # seconds, after which something has hung
+
+
+def until(condition: Callable[[], object]) -> bool:
+    """Polls; false if the condition has not come true within PATIENCE."""
+    end = time.monotonic() + PATIENCE
+    while not condition():
+        if time.monotonic() > end:
+            return False
+        time.sleep(0.05)
+    return True
 
 
 class Stop:

@@ -112,8 +112,8 @@ CREATE TABLE soak.redrives (
 	answer     bigint  NOT NULL
 );
 
--- How long reading a view of the state took, in microseconds.
+-- Each look at a view of the state.
 CREATE TABLE soak.looks (
 	view       text    NOT NULL,
-	us         bigint  NOT NULL
+	rows       bigint  NOT NULL
 );

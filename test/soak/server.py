@@ -4,9 +4,10 @@ id."""
 import os
 import signal
 import subprocess
-import time
 
 import psycopg2
+
+from client import PATIENCE, until
 
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 DATA = os.environ["QUEEN_SERVER_DATA"]
@@ -39,6 +40,11 @@ def kill(pids: list, how: signal.Signals):
             pass
 
 
+def wait_until_gone(pid: int) -> None:
+    if not until(lambda: not os.path.exists(f"/proc/{pid}")):
+        raise RuntimeError(f"process {pid} does not end")
+
+
 def power_cut():
     """kill -9 of all processes at once, as seen from the disk: nobody gets to say or to write anything."""
     pid = postmaster()
@@ -51,8 +57,7 @@ def immediate():
     """Children are told to leave at once, as an impatient administrator does."""
     pid = postmaster()
     kill([pid], signal.SIGQUIT)
-    while os.path.exists(f"/proc/{pid}"):
-        time.sleep(0.02)
+    wait_until_gone(pid)
     start()
 
 
@@ -64,25 +69,26 @@ def backend_killed(rng):
             ORDER BY state = 'active' DESC""")
         pids = [row[0] for row in cursor.fetchall()]
     if pids:
-        kill([pids[int(len(pids) * rng.random() ** 3)]], signal.SIGKILL)
+        pid = pids[int(len(pids) * rng.random() ** 3)]
+        kill([pid], signal.SIGKILL)
+        wait_until_gone(pid)  # until then the postmaster accepts connections as if all were well
 
 
 def start():
     """Processes of the killed server may still hold its shared memory for a moment: try again."""
-    for _ in range(300):
-        done = subprocess.run(
-            [os.path.join(TOP, "tools/as_user.sh"), "pg_ctl", "-D", DATA, "-l", LOG, "-w", "-t", "300", "start"],
-            cwd=os.path.dirname(DATA), capture_output=True, check=False)
-        if done.returncode == 0:
-            return
-        time.sleep(0.1)
-    raise RuntimeError(f"the server does not start again: {done.stderr.decode()}")
+    command = [os.path.join(TOP, "tools/as_user.sh"), "pg_ctl", "-D", DATA, "-l", LOG, "-t", str(PATIENCE), "start"]
+    if not until(lambda: subprocess.run(command, cwd=os.path.dirname(DATA), capture_output=True).returncode == 0):
+        raise RuntimeError(f"the server does not start again; see {LOG}")
+
+
+def is_up() -> bool:
+    try:
+        psycopg2.connect(application_name="soak-quiet-wait").close()
+    except psycopg2.OperationalError:
+        return False
+    return True
 
 
 def wait_until_up():
-    while True:
-        try:
-            psycopg2.connect(application_name="soak-quiet-wait").close()
-            return
-        except psycopg2.OperationalError:
-            time.sleep(0.05)
+    if not until(is_up):
+        raise RuntimeError("the server does not accept connections")

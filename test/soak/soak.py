@@ -17,7 +17,7 @@ import psycopg2
 import server
 from admins import ARE_PAUSED, Configurer, Dropper, Pauser, Redriver
 from checker import REST, STRUCTURE, Checker
-from client import WITHOUT_HOTLIST, Stop
+from client import PATIENCE, WITHOUT_HOTLIST, Stop, until
 from consumers import (DELIVERED, AckConsumer, AutoConsumer, Latecomer, LossyConsumer, NackConsumer, SeekConsumer,
                        Seeker, Steady)
 from disturbers import Ballast, Interrupter, Keeper, Maintenance, Snapshot, Walker
@@ -121,19 +121,13 @@ class Company:
 
     def dismiss(self):
         self.settings.stop.set()
-        until = time.monotonic() + 20
-        # what is prepared keeps REINDEX CONCURRENTLY waiting; its own session may be at it
-        while (any(process is not None and process.is_alive() for _, _, process in self.places)
-               and time.monotonic() < until):
-            commit_prepared()
-            time.sleep(0.1)
-        for kind, _, process in self.places:
-            if process is not None:
-                process.join(max(0.1, until - time.monotonic()))
-                if process.is_alive():
-                    process.kill()
-                    process.join()
-                    raise Violation("unexpected", f"actor {kind.role} does not end: something waits for ever")
+
+        def remaining() -> list[str]:
+            commit_prepared()  # what is prepared keeps REINDEX CONCURRENTLY waiting; its own session may be at it
+            return [kind.role for kind, _, process in self.places if process is not None and process.is_alive()]
+
+        if not until(lambda: not remaining()):
+            raise Violation("unexpected", f"actors {remaining()} do not end: something waits for ever")
 
 
 def sql(query: str, *args) -> list:
@@ -151,6 +145,8 @@ def set_up():
     Cursor.exact = "queen" not in re.split(r"[, ]+", preloaded)
     with open(os.path.join(HERE, "schema.sql"), encoding="utf-8") as file:
         sql(file.read())
+    # a commit that waits for ever is reported as stuck
+    sql(f"ALTER DATABASE {os.environ['PGDATABASE']} SET queen.flush_timeout = 0")
     for name, queue in QUEUES.items():
         sql("SELECT queen.create_queue(%s, options => %s)", name, json.dumps(queue.options))
         if queue.trimmed:
@@ -170,14 +166,18 @@ def keep_partitions(queue: str, count: int):
         INSERT INTO soak.transactions VALUES (0, 'main')""", queue, queue, count)
 
 
-def check_until_stopped(settings: Settings):
-    """The checker's process: its violation is its exit."""
+def check_until_stopped(settings: Settings, enough: Stop):
+    """The checker's process: its violation is its exit. It sets enough when the load has met all that it must."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     checker = Checker(settings)
+    demand = Demand(settings)
     while not settings.stop.wait(settings.check_every):
         try:
             checker.run()
             tell(checker)
+            if not enough.is_set() and demand.is_met(
+                    checker.figures() | counted() | {"duplicates dropped": checker.count_dropped()}):
+                enough.set()
         except psycopg2.Error as error:
             if error.pgcode is not None and not error.pgcode.startswith(("57P", "08")):
                 report(Violation("unexpected", f"{error.pgcode} {error} in the checker"))
@@ -203,25 +203,35 @@ def report(violation: Violation):
     print(f"VIOLATION {violation}", flush=True)
 
 
+RUNNING_SINCE = """
+    SELECT FROM pg_stat_activity WHERE state = 'active' AND query_start < %s
+        AND application_name LIKE 'soak-%%' AND application_name NOT LIKE 'soak-quiet-%%'"""
+
+
 def run_load(settings: Settings, rng: random.Random) -> dict:
     company = Company(settings, rng)
-    checker = ACTORS.Process(target=check_until_stopped, args=(settings,), daemon=True)
+    enough = Stop()
+    checker = ACTORS.Process(target=check_until_stopped, args=(settings, enough), daemon=True)
     checker.start()
     crashes = []
     end = time.monotonic() + settings.seconds
-    latest = end + settings.seconds  # on a machine that is busy with something else recovery takes its time
     next_crash = time.monotonic() + settings.kill_every
+    crash_wanted = None  # since when, by the server's clock
 
-    def is_short(crashes: list, company: Company) -> bool:
-        return len(crashes) < settings.least_crashes or company.killed < NEEDED["clients killed"] * settings.seconds
+    # The load runs on until enough has happened. Crashes do not, or no pass of the checker might reach its end.
+    def may_crash() -> bool:
+        return time.monotonic() < end or len(crashes) < settings.least_crashes
 
     try:
-        while checker.is_alive() and (time.monotonic() < end or (
-                is_short(crashes, company) and time.monotonic() < latest)):
+        while checker.is_alive() and (may_crash() or not enough.is_set() or company.killed < KILLS * settings.seconds):
             company.fill()
             time.sleep(0.2 + rng.random() * 0.4)
             company.kill_one()
-            if next_crash < time.monotonic():
+            if crash_wanted is None and next_crash < time.monotonic() and may_crash():
+                ((crash_wanted,),) = sql("SELECT now()")
+            # a crash must not rescue a statement that hangs
+            if crash_wanted is not None and not sql(RUNNING_SINCE, crash_wanted):
+                crash_wanted = None
                 kinds = ("power cut", "power cut", "backend", "immediate")
                 how = rng.choice(kinds) if len(crashes) > 1 else "power cut"
                 crashes.append(how)
@@ -269,8 +279,8 @@ def leave_hotlist_alone(settings: Settings):
                         f"its ring holds {held} and owes nothing")
     sql("ALTER SYSTEM SET queen.hotlist_reseed_interval = 0")
     sql("SELECT pg_reload_conf()")
-    while sql("SHOW queen.hotlist_reseed_interval") != [("0",)]:
-        time.sleep(0.01)
+    if not until(lambda: sql("SHOW queen.hotlist_reseed_interval") == [("0",)]):
+        raise Violation("unexpected", "the server does not reload its settings")
 
 
 def drain(settings: Settings):
@@ -298,24 +308,25 @@ def drain(settings: Settings):
 def fire_all():
     """The rule ends, and what is still a timer enters its queue; by hand where no worker does it."""
     sql("SELECT queen.unschedule_cron(%s, %s)", *RULE)
-    until = time.monotonic() + 60
-    while sql("SELECT FROM queen.log_timers"):
+
+    def fired() -> bool:
         if Cursor.exact:
             sql("SELECT queen.fire_timers()")
-        if time.monotonic() > until:
-            raise Violation("drained", "timers are not fired")
-        time.sleep(0.1)
+        return not sql("SELECT FROM queen.log_timers")
+
+    if not until(fired):
+        raise Violation("drained", "timers are not fired")
 
 
 def work_off():
     """What is left in work queues is done; what has expired is deleted."""
-    until = time.monotonic() + 60
     # what clients that were killed have left running has messages in its hands
-    while sql("""
+    if not until(lambda: not sql("""
             SELECT FROM pg_stat_activity
-            WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid()"""):
-        time.sleep(0.01)
-    while sql("SELECT FROM queen.messages"):
+            WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid()""")):
+        raise Violation("stuck", "a transaction of a client that is gone does not end")
+
+    def emptied() -> bool:
         for name in QUEUES_OF_WORK:
             (dead,) = sql(DEAD_OF_WORK)
             # a call that moves one to the dead letters may give nothing
@@ -326,18 +337,18 @@ def work_off():
                 raise Violation("drained",
                                 f"a dequeue overlooks {overlooked} messages of {name} that were never delivered")
         sql("CALL queen.maintain()")
-        if time.monotonic() > until:
-            raise Violation("drained", "messages stay in a work queue")
-        time.sleep(0.1)
+        return not sql("SELECT FROM queen.messages")
+
+    if not until(emptied):
+        raise Violation("drained", "messages stay in a work queue")
 
 
 def drain_group(cursor, queue: str, group: str):
-    progress = time.monotonic()
-    while True:
+    def deliver() -> bool:
         cursor.execute(DELIVERED, (0, "auto", queue, group, 1000, 100, True))
-        if cursor.rowcount > 0:
-            progress = time.monotonic()
-            continue
+        return bool(cursor.rowcount > 0)
+
+    def left() -> int:
         # nothing now: a lease runs, a nacked head waits, or the call moved a message to the dead letters
         cursor.execute("""
             SELECT count(*) FROM queen.queues q JOIN queen.log_partitions p USING (log_id)
@@ -345,12 +356,12 @@ def drain_group(cursor, queue: str, group: str):
             WHERE q.name = %s AND g.name = %s AND coalesce(c.committed, -1) <
                 (SELECT max(end_offset) FROM queen.log_segments s WHERE s.partition_id = p.partition_id)""",
                        (queue, group))
-        left = cursor.fetchone()[0]
-        if left == 0:
-            return
-        if time.monotonic() > progress + 60:
+        return int(cursor.fetchone()[0])
+
+    while deliver() or left() > 0:
+        if not until(lambda: deliver() or left() == 0):
             raise Violation("drained",
-                            f"group {group} of {queue} gets nothing, and is not at the end of {left} partitions")
+                            f"group {group} of {queue} gets nothing, and is not at the end of {left()} partitions")
 
 
 def check_log():
@@ -377,27 +388,45 @@ def check_at_rest(settings: Settings) -> dict:
     return checker.figures()
 
 
-# What a soak must have met, or it has shown nothing: least counts for every second of it.
+# What a soak must have met, or it has shown nothing: least counts for every second that was asked for.
 NEEDED = {
     "messages": 20, "completed": 20, "commits": 20, "failures": 1, "deleted": 1, "duplicates dropped": 0.2,
     "holes": 0.05, "redelivered": 0.2, "dead": 0.05, "lost leases": 0.05, "seeks": 0.1, "redriven": 0.05,
     "pauses": 0.2, "drops": 0.1, "purges": 0.1, "razed delivered": 1, "razed gone": 1, "mayfly delivered": 1,
-    "aged gone": 0.5, "partitions expired": 0.2, "clients killed": 0.2, "timers fired": 5, "ticks": 0.2, "enqueued": 10,
+    "aged gone": 0.5, "partitions expired": 0.2, "timers fired": 5, "ticks": 0.2, "enqueued": 10,
     "dequeued again": 0.5, "acknowledged": 5, "dead in work queues": 0.05, "looks at views": 3,
     "collections since the last crash": 0.1}
+KILLS = 0.2  # of clients, likewise
 
 
-def check_load(settings: Settings, figures: dict):
-    for what, rate in NEEDED.items():
-        if figures[what] < rate * settings.seconds:
-            raise Violation("load", f"only {figures[what]} {what} in {settings.seconds:.0f} s")
-    uses = [figures[what] for what in ("marks", "candidates", "cleared", "walks")]
-    if settings.hotlist != "off" and not Cursor.exact and 0 in uses:
-        raise Violation("load", "the hot-list was not used")
-    if settings.small_pool and figures["not fitting"] == 0:
-        raise Violation("load", "the hot-list was never full")
-    if figures["crashes"] < settings.least_crashes:
-        raise Violation("load", f"only {figures['crashes']} crashes of the server")
+def counted() -> dict[str, int]:
+    figures: dict[str, int] = {}
+    for names, query in ((("timers fired", "ticks"), FIRED), (FIGURE_NAMES, FIGURES), (LOOK_NAMES, LOOKS),
+                         (COLLECTED_NAMES, COLLECTED)):
+        figures |= dict(zip(names, sql(query)[0]))
+    return figures
+
+
+class Demand:
+    """What the load has yet to meet. It may take any time for that, as long as it gets closer."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.lacking = {what: rate * settings.seconds for what, rate in NEEDED.items()}
+        if settings.hotlist != "off" and not Cursor.exact:
+            self.lacking |= dict.fromkeys(("marks", "candidates", "cleared", "walks"), 1)
+        if settings.small_pool:
+            self.lacking["not fitting"] = 1
+        self.most = dict.fromkeys(self.lacking, 0)  # crashes reset some figures
+        self.progress = time.monotonic()
+
+    def is_met(self, figures: dict[str, int]) -> bool:
+        for what in self.lacking:
+            if figures[what] > self.most[what]:
+                self.most[what], self.progress = figures[what], time.monotonic()
+        self.lacking = {what: least for what, least in self.lacking.items() if self.most[what] < least}
+        if self.lacking and time.monotonic() > self.progress + PATIENCE:
+            raise Violation("load", "no more than " + ", ".join(f"{self.most[what]} {what}" for what in self.lacking))
+        return not self.lacking
 
 
 def keep_evidence():
@@ -405,7 +434,7 @@ def keep_evidence():
     shutil.copy(server.LOG, os.path.join(EVIDENCE, "server.log"))
     try:
         server.wait_until_up()
-        subprocess.run(["pg_dump", "-Fc", "-f", os.path.join(EVIDENCE, "database.dump")], check=False, timeout=120)
+        subprocess.run(["pg_dump", "-Fc", "-f", os.path.join(EVIDENCE, "database.dump")], timeout=PATIENCE)
     except subprocess.TimeoutExpired:
         pass
     print(f"evidence: {EVIDENCE}: violations, server.log, database.dump, clients/")
@@ -437,11 +466,7 @@ def main() -> int:
         last.connect()
         last.hotlist_figures()
         drain(settings)
-        figures = check_at_rest(settings) | counts | last.hotlist_figures()
-        for names, query in ((("timers fired", "ticks"), FIRED), (FIGURE_NAMES, FIGURES), (LOOK_NAMES, LOOKS),
-                             (COLLECTED_NAMES, COLLECTED)):
-            figures |= dict(zip(names, sql(query)[0]))
-        check_load(settings, figures)
+        figures = check_at_rest(settings) | counts | last.hotlist_figures() | counted()
     except Violation as violation:
         if violation.invariant:
             report(violation)

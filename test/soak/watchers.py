@@ -20,29 +20,21 @@ SHOWN = {
             SELECT sum(dead) AS dead, sum(timers) AS timers, sum(in_flight) AS in_flight, sum(blocked) AS blocked,
                 coalesce(sum(messages) FILTER (WHERE kind = 'work'), 0) AS work
             FROM queen.pg_stat_queen_queues WHERE collected_at <= c.at) s"""}
-LOOKS = """
-    SELECT count(*), coalesce(percentile_disc(0.5) WITHIN GROUP (ORDER BY us), 0),
-        coalesce(percentile_disc(0.99) WITHIN GROUP (ORDER BY us), 0), coalesce(max(us), 0)
-    FROM soak.looks"""
-LOOK_NAMES = ("looks at views", "µs a look (median)", "µs (99 %)", "µs (most)")
+LOOKS = "SELECT count(*) FROM soak.looks"
+LOOK_NAMES = ("looks at views",)
 COLLECTED = "SELECT attempts, failures FROM queen.pg_stat_queen_collector"
 COLLECTED_NAMES = ("collections since the last crash", "failed")
 
 
 class Watcher(Actor):
-    """Reads the views as a monitoring system does, and says how long each took, by the server's clock."""
+    """Reads the views as a monitoring system does."""
 
     role = "watcher"
     victim = False
 
     def step(self):
         for view in VIEWS:
-            self.do(f"""
-                INSERT INTO soak.looks (view, us)
-                SELECT %s, extract(epoch FROM clock_timestamp() - l.began) * 1000000
-                FROM (SELECT clock_timestamp() AS began OFFSET 0) l,
-                    LATERAL (SELECT count(*) AS rows FROM queen.{view} WHERE l.began IS NOT NULL OFFSET 0) v
-                WHERE v.rows >= 0""", view)
+            self.do(f"INSERT INTO soak.looks SELECT %s, count(*) FROM queen.{view}", view)
             self.pause(0.03)
 
 

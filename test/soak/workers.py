@@ -41,7 +41,8 @@ FINISHED = """
         SELECT 0, 'take', queue, message_id, receipt, attempt, visible_until, expires_at FROM taken RETURNING id),
     counted AS MATERIALIZED (SELECT max(id) AS most FROM written)
     INSERT INTO soak.work (tx, kind, queue, message_id, receipt, answer)
-    SELECT 0, 'acknowledge', queue, message_id, receipt, answer FROM done, counted WHERE most > 0 RETURNING answer"""
+    SELECT 0, CASE WHEN answer THEN 'acknowledge' ELSE 'too late' END, queue, message_id, receipt, answer
+    FROM done, counted WHERE most > 0 RETURNING answer"""
 DEAD_OF_WORK = "SELECT count(*) FROM queen.dead_letters WHERE kind = 'work'"
 READY = """
     SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id)
