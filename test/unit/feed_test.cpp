@@ -238,6 +238,9 @@ TEST(Feed, ManyAtOnce)
 			bool lost = false;
 			std::uint64_t position = 0;
 
+			/* this reader begins when the feed has wrapped around */
+			while (r == 2 && writing == writers)
+				std::this_thread::yield();
 			for (bool last = false; !last || position < core::feed_end(*feed);)
 			{
 				last = writing == 0;
@@ -262,7 +265,7 @@ TEST(Feed, ManyAtOnce)
 					s = out[i].partition_id;
 				}
 				if (r == 2)
-					std::this_thread::sleep_for(std::chrono::microseconds(200));
+					std::this_thread::yield();
 			}
 			for (const std::int64_t s : seen)
 				ASSERT_TRUE(s == each || (lost && s == -1));

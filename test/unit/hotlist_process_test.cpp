@@ -1,6 +1,6 @@
 /*
  * hotlist_process_test.cpp: several processes, each with the pool mapped at another address, mark, take, claim, check in, promote, walk and
- * drain at the same time. What was produced and consumed is counted beside the pool; every tenth of a second all of them pause, and
+ * drain at the same time. What was produced and consumed is counted beside the pool; every few thousand calls all of them pause, and
  * then every ring that owes nothing must hold whatever is not consumed.
  *
  * A process that is killed is killed between two calls: within one, the server would begin anew with all of its memory.
@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <atomic>
 #include <cstdlib>
-#include <ctime>
 #include <random>
 #include <vector>
 
@@ -79,17 +78,16 @@ struct Shared
 	std::atomic<std::uint64_t> leases;
 	std::atomic<std::uint64_t> reclaimed;
 	std::atomic<std::uint64_t> lost; /* leases that ran out before they were acknowledged */
+	std::atomic<Micros> time;
 };
 
 Shared *shared;
 
+/* Time passes by being read, so that the machine's speed does not matter. */
 Micros
 now()
 {
-	timespec at;
-
-	clock_gettime(CLOCK_MONOTONIC, &at);
-	return at.tv_sec * 1'000'000 + at.tv_nsec / 1000;
+	return 100'000'000 + shared->time.fetch_add(1, std::memory_order_relaxed);
 }
 
 bool
@@ -401,9 +399,20 @@ class HotlistProcesses : public ::testing::Test
 		return 0;
 	}
 
+	/* Wait until a worker has made so many more calls. */
+	static void
+	let_run(const Worker &worker, std::uint64_t count)
+	{
+		for (const std::uint64_t goal = worker.calls + count; worker.calls < goal;)
+			usleep(100);
+	}
+
+	/* Each worker runs first, so none is still in the previous pause. */
 	void
 	pause_all()
 	{
+		for (int i = 0; i < worker_count; i++)
+			let_run(shared->workers[i], 5000);
 		shared->paused = 0;
 		shared->pause = 1;
 		while (shared->paused < worker_count)
@@ -461,7 +470,7 @@ class HotlistProcesses : public ::testing::Test
 			while (now() < end && left(group) > 0)
 			{
 				if (actor.pop(group) == 0)
-					usleep(1000);
+					shared->time += 1000;
 				actor.acknowledge(true);
 			}
 			EXPECT_EQ(left(group), 0U) << "group " << group;
@@ -502,15 +511,14 @@ TEST_F(HotlistProcesses, NothingProducedIsLost)
 
 	for (int i = 0; i < worker_count; i++)
 		start(i);
-	for (int round = 0; round < rounds && !HasFatalFailure(); round++)
+	for (int round = 0; round < 100 * rounds && looked < rounds && !HasFatalFailure(); round++)
 	{
-		usleep(100'000);
 		pause_all();
 		look(&looked);
 		shared->pause = 0;
 	}
 	stop_all();
-	EXPECT_GT(looked, static_cast<std::uint64_t>(rounds) / 2) << "the rings owed walks most of the time";
+	EXPECT_GT(looked, static_cast<std::uint64_t>(rounds) / 2) << "the rings owed walks all the time";
 	EXPECT_GT(calls(), 1000U);
 	consume_rest(false);
 }
@@ -530,7 +538,7 @@ TEST_F(HotlistProcesses, WhoeverIsKilledIsWalkedOver)
 		/* until it is met between two calls, with candidates in its hands */
 		for (int tries = 0; tries < 1000; tries++)
 		{
-			usleep(static_cast<useconds_t>(500 + tries));
+			let_run(worker, 10);
 			kill(pids_[victim], SIGSTOP);
 			waitpid(pids_[victim], nullptr, WUNTRACED);
 			if (worker.unsafe == 0 && worker.holding > 0)
@@ -544,7 +552,6 @@ TEST_F(HotlistProcesses, WhoeverIsKilledIsWalkedOver)
 			}
 			kill(pids_[victim], SIGCONT);
 		}
-		usleep(20'000);
 		pause_all();
 		look(&looked);
 		shared->pause = 0;
