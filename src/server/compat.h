@@ -100,23 +100,7 @@ index_beginscan(Relation heap, Relation index, Snapshot snapshot, IndexScanInstr
 #endif
 }
 
-/* options of updates and deletes */
-inline TM_Result
-table_tuple_update(Relation rel, ItemPointer tid, TupleTableSlot *slot, CommandId cid, uint32, Snapshot snapshot,
-				   Snapshot crosscheck, bool wait, TM_FailureData *failure, LockTupleMode *mode,
-				   TU_UpdateIndexes *update_indexes)
-{
-#if PG_VERSION_NUM >= 160000
-	return ::table_tuple_update(rel, tid, slot, cid, snapshot, crosscheck, wait, failure, mode, update_indexes);
-#else
-	bool all = false;
-	const TM_Result result = ::table_tuple_update(rel, tid, slot, cid, snapshot, crosscheck, wait, failure, mode, &all);
-
-	*update_indexes = all ? TU_All : TU_None;
-	return result;
-#endif
-}
-
+/* options of deletes */
 inline TM_Result
 table_tuple_delete(Relation rel, ItemPointer tid, CommandId cid, uint32, Snapshot snapshot, Snapshot crosscheck,
 				   bool wait, TM_FailureData *failure)

@@ -93,6 +93,7 @@ row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot)
 RowOwner
 dirty_row_owner(const SnapshotData *dirty, TupleTableSlot *slot)
 {
+	Assert(dirty->snapshot_type == SNAPSHOT_DIRTY);
 	/* the dirty snapshot reports no xmin for rows of our own transaction */
 	return TransactionIdIsValid(dirty->xmin) || row_is_own(slot) ? RowOwner::running : RowOwner::committed;
 }
@@ -332,56 +333,16 @@ table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *values, c
 	CommandCounterIncrement();
 }
 
-/*
- * An update that gives up if another transaction holds the row. In versions 15 to 19 the heap can be told not to wait,
- * and then returns TM_BeingModified for any lock, before changing anything. But the server never does that, and an
- * assertion rejects it, so builds with assertions lock the row first. Always doing so would cost 56 bytes of WAL a row.
- */
-static TM_Result
-update_nowait(Relation table, ItemPointer tid, TupleTableSlot *slot, TU_UpdateIndexes *which)
-{
-	const CommandId cid = GetCurrentCommandId(true);
-	TM_FailureData failure;
-	LockTupleMode mode;
-#ifdef USE_ASSERT_CHECKING
-	constexpr bool wait = true;
-	TupleTableSlot *locked = table_slot_create(table, nullptr);
-	const TM_Result result =
-		table_tuple_lock(table, tid, SnapshotAny, locked, cid, LockTupleExclusive, LockWaitSkip, 0, &failure);
-
-	ExecDropSingleTupleTableSlot(locked);
-	if (result != TM_Ok)
-		return result;
-#else
-	constexpr bool wait = false;
-#endif
-	return table_tuple_update(table, tid, slot, cid, 0, InvalidSnapshot, InvalidSnapshot, wait, &failure, &mode, which);
-}
-
 bool
 table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls)
 {
-	TU_UpdateIndexes which = TU_None;
-	TM_Result result;
-
+	/* the heap's update must be allowed to wait, so lock the row first, as SELECT FOR UPDATE SKIP LOCKED does */
+	if (lock_row(writer->table, tid, SnapshotAny, false) != TM_Ok)
+		return false;
 	fill_slot(writer, writer->slot, values, nulls);
-	if (writer->altered != nullptr)
-	{
-		/* lock the row before its triggers run */
-		result = lock_row(writer->table, tid, SnapshotAny, false);
-		if (result == TM_Ok)
-			update_locked(writer, tid);
-	}
-	else
-	{
-		result = update_nowait(writer->table, tid, writer->slot, &which);
-		if (result == TM_Ok)
-			update_index_entries(writer, tid, which);
-		else if (result == TM_BeingModified && (result = lock_row(writer->table, tid, SnapshotAny, false)) == TM_Ok)
-			update_locked(writer, tid); /* the lock was our own */
-	}
+	update_locked(writer, tid);
 	ResetPerTupleExprContext(writer->estate);
-	return result == TM_Ok;
+	return true;
 }
 
 void
@@ -461,6 +422,7 @@ try_delete(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
 {
 	TM_FailureData failure;
 
+	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
 	if (table_is_altered(table))
 		return delete_from_altered(table, tid, snapshot, wait);
 
@@ -534,6 +496,7 @@ lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait, LockTupl
 	TM_FailureData failure;
 	TM_Result result;
 
+	Assert(!wait || INTERRUPTS_CAN_BE_PROCESSED()); /* so no LWLock is held */
 	result = table_tuple_lock(table, tid, snapshot, slot, GetCurrentCommandId(false), mode,
 							  wait ? LockWaitBlock : LockWaitSkip, 0, &failure);
 	ExecDropSingleTupleTableSlot(slot);
@@ -548,6 +511,7 @@ wait_for_row_owner(IndexScan *scan)
 	const TransactionId owner = inserted ? dirty->xmin : dirty->xmax;
 	ItemPointerData tid = scan->slot->tts_tid;
 
+	Assert(dirty->snapshot_type == SNAPSHOT_DIRTY && INTERRUPTS_CAN_BE_PROCESSED());
 	/* hold no pins, which would block VACUUM */
 	ExecClearTuple(scan->slot);
 	index_endscan(scan->desc);
