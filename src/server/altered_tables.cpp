@@ -287,6 +287,7 @@ altered_after_delete(AlteredTable *altered, ItemPointer tid)
 void
 altered_fire(bool prepare)
 {
+	Assert(transaction_flushing());
 	if (!written_in_flush)
 		return;
 	CommandCounterIncrement();

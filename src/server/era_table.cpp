@@ -136,6 +136,7 @@ seek(EraHandle *handle, const int64 *keys, Snapshot snapshot)
 {
 	const EraTable *def = handle->def;
 
+	Assert(snapshot == nullptr || IsMVCCSnapshot(snapshot));
 	for (int i = 0; i < def->nkeys; i++)
 		handle->keys[i] = keys[i];
 	era_release_snapshot(handle);
@@ -221,8 +222,11 @@ EraLock
 era_lock(EraHandle *handle, bool wait)
 {
 	ItemPointerData tid = handle->tid;
-	TM_Result result = lock_row(handle->state, &tid, handle->scan.snapshot, wait);
+	TM_Result result;
 
+	/* the snapshot keeps the version that was read from being pruned */
+	Assert(handle->scan_open && IsMVCCSnapshot(handle->scan.snapshot));
+	result = lock_row(handle->state, &tid, handle->scan.snapshot, wait);
 	switch (result)
 	{
 		case TM_Ok:
@@ -314,6 +318,7 @@ era_insert_state(EraHandle *handle)
 {
 	const EraTable *def = handle->def;
 
+	Assert(handle->identity_writer_open); /* only the creator of the identity inserts the first state */
 	for (int i = 0; i < def->nkeys; i++)
 	{
 		handle->values[i] = Int64GetDatum(handle->keys[i]);

@@ -27,6 +27,7 @@ kept_array_reserve(KeptArray<T, kept> *array, uint32 more)
 {
 	uint32 wanted = Max(kept, array->room);
 
+	Assert(IsTransactionState() && array->count <= array->room);
 	if (array->count + more <= array->room)
 		return;
 	while (wanted < array->count + more)
@@ -56,6 +57,7 @@ template <typename T, uint32 kept>
 void
 kept_array_reparent(KeptArray<T, kept> *array, SubTransactionId self, SubTransactionId parent)
 {
+	Assert(parent < self);
 	for (uint32 i = array->count; i > 0 && array->items[i - 1].sub == self; i--)
 		array->items[i - 1].sub = parent;
 }
@@ -65,6 +67,8 @@ template <typename T, uint32 kept>
 T *
 kept_array_take(KeptArray<T, kept> *array, SubTransactionId self)
 {
+	/* the items of inner savepoints were removed, or handed to this one */
+	Assert(array->count == 0 || array->items[array->count - 1].sub <= self);
 	if (array->count == 0 || array->items[array->count - 1].sub != self)
 		return nullptr;
 	return &array->items[--array->count];

@@ -38,6 +38,7 @@ lock_tag(LockClass lock_class, uint64 id, Oid database = MyDatabaseId)
 inline void
 lock_wait(const LOCKTAG &tag, LOCKMODE mode)
 {
+	Assert(INTERRUPTS_CAN_BE_PROCESSED()); /* so no LWLock is held, and no COMMIT or ABORT callback runs */
 	(void) LockAcquire(&tag, mode, false, false);
 }
 

@@ -18,6 +18,7 @@ run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), 
 		respect_lock_timeout && saved_timeout > 0 && (timeout_ms == 0 || saved_timeout < timeout_ms);
 	volatile bool in_time = true;
 
+	Assert(timeout_ms >= 0 && INTERRUPTS_CAN_BE_PROCESSED());
 	if (!theirs_is_less)
 		LockTimeout = timeout_ms;
 	PG_TRY();

@@ -147,12 +147,14 @@ transaction_init()
 void
 transaction_join(TransactionStage stage, const TransactionParticipant *participant)
 {
+	Assert(participants[(int) stage] == nullptr || participants[(int) stage] == participant);
 	participants[(int) stage] = participant;
 }
 
 void
 transaction_flush_first()
 {
+	Assert(IsTransactionState());
 	if (first_portal != nullptr || flushing)
 		return;
 	/* a name that no user's cursor would have */
