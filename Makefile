@@ -6,6 +6,8 @@
 #                              after "make install-for-tests" and "make -C test/modules/queen_test install"
 #   make demo check bench soak on a private copy of the server, as root or not; install what is missing with apt first
 #   make check-all             check, and what developers run besides: linters, sanitizers, fuzzing, second passes, the soak
+#   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
+#   make check-release         every suite on every version, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
 #   make deb dist              a Debian package for each PostgreSQL that is here; an archive for PGXN
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
@@ -18,7 +20,7 @@
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="push hotlist wake idle held_snapshot retention timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
-script_goals := demo check check-all check-versions deb dist bench bench-core soak lint tidy format unit reference help
+script_goals := demo check check-all check-assert check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
 
 ifneq ($(filter $(script_goals),$(MAKECMDGOALS)),)
 
@@ -32,6 +34,12 @@ check:
 
 check-all:
 	@tools/check.sh --all
+
+check-assert:
+	@tools/check_assert.sh
+
+check-release:
+	@tools/release.sh
 
 deb:
 	@tools/deb.sh

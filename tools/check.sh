@@ -8,12 +8,14 @@
 #   SUITES="regress tap"   only these of: lint python clang build symbols tidy unit model asan tsan fuzz demo regress isolation
 #                          regress_hotlist isolation_hotlist tap tap_more tap_long docs examples examples_pooled monitoring soak
 #   WITHOUT="tidy soak"    all that the option selects, except these
-#   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t; alone, it picks the suites too
+#   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t, where the number is enough; alone, it picks
+#                          the suites too. A name that selects no test is an error.
+#   VALGRIND=1             the servers of the regression, isolation and TAP tests run under valgrind (tools/check_assert.sh)
 #   FUZZ_SECONDS=20        how long to fuzz              PROVE_JOBS=4   TAP files at a time
 #   SOAK_SECONDS=16        how long to soak              SEED=1         what the soak draws from (tools/soak.sh)
-#   SUITE_TIMEOUT=1200     seconds until a suite of the server is stopped and has failed
+#   SUITE_TIMEOUT=2400     seconds until a suite of the server is stopped and has failed
 #   KEEP=1                 keep the temporary directory that the servers ran in
-#   QUEEN_DUMPS=DIR        021_dump leaves its dump in DIR/MAJOR; 022_restore restores those of older versions that are there
+#   QUEEN_DUMPS=DIR        021_dump leaves its dump in DIR/MAJOR, and restores those of older versions that are there
 #
 # On a Debian other than 12 everything runs but what clang-format and clang-tidy 14 judge: another version's findings are not
 # ours (lint says that it skips the layout, tidy counts nothing). One expected/NAME.out serves all versions of the server: a
@@ -23,6 +25,9 @@
 # of PostgreSQL (tools/tree.sh) and a copy of test/, so neither the system's server is touched nor must that user be able
 # to read the checkout. What they leave (logs, diffs) is in build/check afterwards. Whatever the tests say, a server log
 # that tells of a crash fails the run.
+#
+# A test may be skipped only with the reason "not available: WHAT": what it needs cannot be installed, or this version of the server
+# lacks it. The last lines list those. Any other skip is a failure.
 #
 # Where tests lie: test/sql/NAME.sql with expected/NAME.out; test/specs/NAME.spec with expected/NAME.out (as
 # pg_isolation_regress wants it, so the names of both differ); test/t/NNN_name.pl; test/unit; test/demo; test/docs; test/modules/queen_test.
@@ -70,19 +75,53 @@ about() {
 	esac
 }
 
+# selects WORD NAME: does this word of TESTS mean that test?
+selects() {
+	local word=${1##*/}
+	[[ ${word%.*} == "$2" || ($word == [0-9][0-9][0-9] && $2 == "$word"_*) ]]
+}
+
 # picked FILES…: the names of those files that TESTS asks for
 picked() {
-	local n
+	local n word
 	for n in $(names "$@"); do
-		case " ${TESTS:-$n} " in *" $n "* | *" $n.sql "* | *" $n.spec "* | *" $n.pl "* | *"/$n.pl "*) say "$n" ;; esac
+		for word in ${TESTS:-$n}; do
+			! selects "$word" "$n" || { say "$n" && break; }
+		done
 	done
+}
+
+# These take longest and begin first, so that none of them is left alone at the end.
+first="082 080 040 042 021 045 014 060 034 035"
+# These are for developers: half of all TAP tests' time.
+long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082"
+# These would make "make check" too slow, but depend on the version of PostgreSQL.
+more="009 014 015 016 017 018 031 032 033 034 035 040 042 060 091 092"
+tap_files() { # SUITE
+	local f is n
+	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do
+		is=tap
+		case " $long " in *" $(basename "$f" | cut -c1-3) "*) is=tap_long ;; esac
+		case " $more " in *" $(basename "$f" | cut -c1-3) "*) is=tap_more ;; esac
+		[ "$is" != "$1" ] || say "$f"
+	done
+}
+
+# files_of SUITE: its tests, if they can be chosen by name
+files_of() {
+	case $1 in
+		regress*) printf '%s\n' test/sql/*.sql ;;
+		isolation*) printf '%s\n' test/specs/*.spec ;;
+		tap*) tap_files "$1" ;;
+	esac
 }
 
 if [ -n "${TESTS:-}" ] && [ -z "${SUITES:-}" ]; then
 	SUITES=build
-	[ -z "$(picked test/sql/*.sql)" ] || SUITES+=" regress regress_hotlist"
-	[ -z "$(picked test/specs/*.spec)" ] || SUITES+=" isolation isolation_hotlist"
-	[ -z "$(picked test/t/*.pl)" ] || SUITES+=" tap tap_more tap_long"
+	for s in $known; do
+		# shellcheck disable=SC2046 # a list
+		[ -z "$(picked $(files_of "$s"))" ] || SUITES+=" $s"
+	done
 fi
 : "${SUITES:=$chosen}"
 suites=
@@ -92,8 +131,13 @@ done
 for s in $SUITES; do
 	case " $suites " in *" $s "*) ;; *) die "no such suite: $s" ;; esac
 done
+for word in ${TESTS:-}; do
+	# shellcheck disable=SC2046 # a list
+	[ -n "$(TESTS=$word picked $(for s in $suites; do files_of "$s"; done))" ] ||
+		die "TESTS: \"$word\" names no test in test/sql, test/specs or test/t that belongs to the chosen suites"
+done
 
-sets=build
+sets=build skips=''
 case $suites in *lint* | *tidy* | *python* | *monitoring*) sets+=" lint" ;; esac
 case $suites in *unit* | *model* | *tap* | *demo* | *monitoring*) sets+=" test" ;; esac
 case $suites in *clang* | *asan* | *tsan* | *fuzz*) sets+=" sanitizers" ;; esac
@@ -101,7 +145,7 @@ case $suites in *docs* | *examples*) sets+=" docs" ;; esac
 case ${CI:+$suites} in *docs* | *examples*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
 # shellcheck disable=SC2086 # a list
 tools/need.sh $sets
-case $sets in *examples*) tools/need_npm.sh || say "check.sh: SKIPPED what needs packages of npm" ;; esac
+case $sets in *examples*) tools/need_npm.sh || skips+="SKIPPED, not available: the packages of npm"$'\n' ;; esac
 started=$SECONDS
 
 # ---- the directory that servers run in ----
@@ -137,19 +181,34 @@ trap finish EXIT
 trap 'exit 130' INT TERM
 
 as=$TOP/tools/as_user.sh
+# The copy's postgres becomes a script. What initdb runs is none of ours, and would take minutes.
+under_valgrind() {
+	local suppressions
+	suppressions=$(pg --bindir)/../valgrind.supp
+	[ -e "$suppressions" ] || die "VALGRIND needs the server of \"make check-assert\""
+	mv "$bin/postgres" "$bin/postgres.real"
+	cat >"$bin/postgres" <<-SCRIPT
+		#!/bin/sh
+		case " \$* " in *" --boot "* | *" --single "* | *" --check "* | *" -V "* | *" -C "*) exec "$bin/postgres.real" "\$@" ;; esac
+		exec valgrind --quiet --leak-check=no --num-callers=30 --suppressions="$suppressions" --vgdb=no \\
+			--error-markers=VALGRINDERROR-BEGIN,VALGRINDERROR-END "$bin/postgres.real" "\$@"
+	SCRIPT
+	chmod 755 "$bin/postgres"
+}
 tree() { # built once, when the first suite needs it; the test files go along
 	[ -f "$run/bin" ] || { tools/tree.sh "$run/tree" >"$run/bin.tmp" && mkdir -p "$run/src" && cp -RL test docs "$run/src/" && chmod -R a+rX "$run/src" && mv "$run/bin.tmp" "$run/bin"; }
 	bin=$(cat "$run/bin")
+	[ -z "${VALGRIND:-}" ] || [ -e "$bin/postgres.real" ] || under_valgrind
 	[ "$(id -u)" != 0 ] || chown "$("$as" --name)" "$run/tree$(pg --sharedir)/extension" # 020_upgrade adds scripts of its own
 	pgxs=$(cd "$(dirname "$(pg --pgxs)")/.." && pwd)
 	export RUN_PATH=$bin RUN_HOME=$run/out
-	export PGISOLATIONTIMEOUT=${PGISOLATIONTIMEOUT:-60} # seconds for one step; a hang is a failure, and soon
+	export PGISOLATIONTIMEOUT=${PGISOLATIONTIMEOUT:-180} # seconds for one step; only a hang should reach it
 }
 # as_server_user DIR COMMAND…: as the servers' user, in DIR, not longer than SUITE_TIMEOUT
 as_server_user() {
 	local dir=$1
 	shift
-	(cd "$dir" && exec timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" "$as" "$@")
+	(cd "$dir" && exec timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" "$as" "$@")
 }
 
 # ---- the suites: each prints, and returns zero if all is well ----
@@ -161,10 +220,7 @@ suite_clang() { CXX=clang++ mk -s && say "ok clang++ builds"; }
 suite_build() { mk -s && say "ok $(head -c 60 build/flags | cut -d' ' -f1) builds"; }
 suite_symbols() { tools/symbols.sh; }
 
-unit() {
-	[ -f test/unit/Makefile ] || { say "no tests yet"; return 0; }
-	mk -s -C test/unit "$@"
-}
+unit() { mk -s -C test/unit "$@"; }
 suite_unit() { QUEEN_MODEL_STEPS=${QUEEN_MODEL_STEPS:-3000000} unit check; }
 suite_model() { unit check FILTER='HotlistModel*'; }
 suite_asan() { unit check-asan; }
@@ -174,13 +230,12 @@ suite_fuzz() { unit fuzz "SECONDS=${FUZZ_SECONDS:-20}" && say "ok fuzz"; }
 
 # pg_regress_suite PROGRAM SUITE FILES…
 pg_regress_suite() {
-	local program=$1 suite=$2 kind=${2%_hotlist} conf=() tests
+	local program=$1 suite=$2 kind=${2%_hotlist} conf=("--temp-config=$run/src/test/regress.conf") tests
 	shift 2
 	tests=$(picked "$@")
-	[ -n "$tests" ] || { say "no tests yet"; return 0; }
+	[ -n "$tests" ] || { say "none of TESTS is here"; return 0; }
 	tree
-	[ ! -f test/regress.conf ] || conf=("--temp-config=$run/src/test/regress.conf")
-	[ "$suite" = "$kind" ] || conf=("--temp-config=$run/src/test/hotlist.conf")
+	[ "$suite" = "$kind" ] || conf+=("--temp-config=$run/src/test/hotlist.conf")
 	# shellcheck disable=SC2086 # a list
 	if [ -z "${TESTS:-}" ] && [ -f "test/$kind.schedule" ]; then set -- "--schedule=$run/src/test/$kind.schedule"; else set -- $tests; fi
 	local dir=$run/out/$suite rc=0
@@ -195,28 +250,12 @@ suite_isolation() { pg_regress_suite isolation/pg_isolation_regress isolation te
 suite_regress_hotlist() { pg_regress_suite regress/pg_regress regress_hotlist test/sql/*.sql; }
 suite_isolation_hotlist() { pg_regress_suite isolation/pg_isolation_regress isolation_hotlist test/specs/*.spec; }
 
-# These take longest and begin first, so that none of them is left alone at the end.
-first="082 080 040 042 021 045 014 060 034 035"
-# These are for developers: half of all TAP tests' time.
-long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082"
-# These would make "make check" too slow, but depend on the version of PostgreSQL.
-more="009 014 015 016 017 018 031 032 033 034 035 040 042 060 091 092"
-tap_files() { # SUITE
-	local f is n
-	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do
-		is=tap
-		case " $long " in *" $(basename "$f" | cut -c1-3) "*) is=tap_long ;; esac
-		case " $more " in *" $(basename "$f" | cut -c1-3) "*) is=tap_more ;; esac
-		[ "$is" != "$1" ] || say "$f"
-	done
-}
-
 # tap SUITE FILE…: those of them that TESTS asks for
 tap() {
 	local tests dir=$run/out/$1 rc=0
 	shift
 	tests=$(picked "$@")
-	[ -n "$tests" ] || { say "no tests yet"; return 0; }
+	[ -n "$tests" ] || { say "none of TESTS is here"; return 0; }
 	tree
 	as_server_user "$run/out" mkdir -p "$dir"
 	local perl=$pgxs/test/perl # a build without TAP tests has none; Debian's of another version serve as well
@@ -228,7 +267,7 @@ tap() {
 	local pooler=build/unpacked/usr/sbin/pgbouncer
 	[ ! -x "$pooler" ] || { cp "$pooler" "$run/" && export QUEEN_PGBOUNCER=$run/${pooler##*/}; }
 	local dumps=${QUEEN_DUMPS:-}
-	if [ -n "$dumps" ] && [[ $tests =~ _dump|_restore ]]; then
+	if [ -n "$dumps" ] && [[ $tests =~ _dump ]]; then
 		mkdir -p "$dumps"
 		rm -rf "${dumps:?}/$PG_MAJOR"
 		as_server_user "$run/out" mkdir dumps
@@ -254,14 +293,14 @@ suite_tap_long() { tap tap_long $(tap_files tap_long); }
 
 suite_demo() { /usr/bin/python3 -B test/demo/source_test.py; }
 
-suite_docs() { timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/with_server.sh test/docs/run.sh; }
+suite_docs() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/docs/run.sh; }
 
-suite_examples() { timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/with_server.sh test/examples/run.py; }
-suite_examples_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/with_server.sh test/examples/run.py --pooled; }
+suite_examples() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py; }
+suite_examples_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py --pooled; }
 
-suite_monitoring() { timeout --kill-after=30 300 tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
+suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
 
-suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-16} timeout --kill-after=30 "${SUITE_TIMEOUT:-1200}" tools/soak.sh; }
+suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-16} timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/soak.sh; }
 
 # ---- counting ----
 
@@ -318,6 +357,14 @@ broken() {
 	esac
 }
 
+# skipped LOG SUITE: the reason of each skip, after the test's name
+skipped() {
+	case $2 in
+		tap*) (cd "$run/out/$2/tmp_check/log" && grep -aHiE '(ok [0-9]+|1\.\.0) # skip' regress_log_*) 2>/dev/null ;;
+		*) grep -aE '^ok .* # SKIP|^\[  SKIPPED \] [A-Za-z]' "$1" ;;
+	esac | sed -E 's/^regress_log_([^:]*):.*# skip */\1: /I; s/^ok (.*) # SKIP */\1: /' | sort -u || true
+}
+
 total_passed=0 total_failed=0 table='' faults=''
 record() { # name passed failed seconds
 	total_passed=$((total_passed + $2)) total_failed=$((total_failed + $3))
@@ -330,10 +377,16 @@ run_suite() (
 	"suite_$1"
 )
 judge() { # suite exit-status seconds
-	local log=$out/$1.log p f
+	local log=$out/$1.log p f skip
 	read -r p f < <(set +e; count "$log" "$1")
-	if [ "$2" = 0 ] && [ "$p" = 0 ] && ! grep -qE '^(no tests yet|skipped: |Result: NOTESTS)' "$log"; then p=1; fi # it ran, and does not count
+	if [ "$2" = 0 ] && [ "$p" = 0 ] && ! grep -qE '^(none of TESTS|skipped: |Result: NOTESTS)' "$log"; then p=1; fi # it ran, and does not count
 	if [ "$2" != 0 ] && [ "$f" = 0 ]; then f=1; fi
+	while read -r skip; do
+		case $skip in
+			*"not available: "*) skips+="SKIPPED, not available: ${skip#*not available: } ($1, ${skip%%: *})"$'\n' ;;
+			*) f=$((f + 1)) faults+="$1: skipped without need: $skip"$'\n' ;;
+		esac
+	done < <(skipped "$log" "$1")
 	record "$1" "$p" "$f" "$3"
 	if [ "$f" != 0 ]; then faults+="$1: build/check/$1.log"$'\n'$(broken "$log" "$1" | cut -c 1-200 | head -n 40 | sed 's/^/    /')$'\n'; fi
 	[ "$f" = 0 ]
@@ -383,11 +436,11 @@ logs=$(find "$out" -mindepth 2 -name '*.log' | wc -l)
 if [ "$logs" -gt 0 ]; then
 	say "==== logs"
 	hits=$(find "$out" -mindepth 2 -name '*.log' -exec \
-		grep -HnE 'PANIC: |was terminated by signal (6|11)|TRAP:|still waiting for backend with PID [0-9]+ to accept ProcSignalBarrier' {} + || true)
+		grep -HnE 'PANIC: |was terminated by signal (6|11)|TRAP:|VALGRINDERROR-BEGIN|still waiting for backend with PID [0-9]+ to accept ProcSignalBarrier' {} + || true)
 	if [ -n "$hits" ]; then
 		say "${hits//$TOP\//}"
 		record logs 0 1 0
-		faults+="logs: a server crashed; see the lines after \"==== logs\""$'\n'
+		faults+="logs: a server crashed, or valgrind found a fault; see the lines after \"==== logs\""$'\n'
 	else
 		say "$logs server and client logs, no crash in them"
 		record logs 1 0 0
@@ -397,6 +450,7 @@ fi
 say
 say "${table%$'\n'}"
 say "$((SECONDS - started)) seconds in all; the whole output of each suite is in build/check"
+if [ -n "$skips" ]; then say && say "${skips%$'\n'}"; fi
 if [ -n "$faults" ]; then say && say "Failed:" && say "${faults%$'\n'}"; fi
 say
 say "$total_passed passed, $total_failed failed"

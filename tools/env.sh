@@ -2,7 +2,7 @@
 #
 # Sets: TOP (the checkout), PG_CONFIG and PG_MAJOR (which server), TMPDIR (where servers can run), JOBS, CLANG_VERSION,
 # DEBIAN_MIRROR, CACHE (what takes long to make, and outlives the checkout).
-# Functions: say, die, mk, pg, names, our_clang, verdict.
+# Functions: say, die, copy_checkout, mk, pg, names, our_clang, verdict.
 # shellcheck shell=bash disable=SC2034
 set -euo pipefail
 umask 022 # what root builds, an unprivileged server reads
@@ -63,6 +63,17 @@ else
 	PG_CONFIG=/usr/lib/postgresql/$PG_MAJOR/bin/pg_config
 fi
 export PG_MAJOR PG_CONFIG
+
+# copy_checkout DIR: the project's files as they are here, new ones included, with their times
+copy_checkout() {
+	mkdir -p "$1"
+	if [ -e "$TOP/.git" ]; then
+		git -C "$TOP" -c safe.directory="$TOP" ls-files -z --cached --others --exclude-standard |
+			tar -C "$TOP" -c --null --ignore-failed-read -T - 2>/dev/null
+	else
+		tar -C "$TOP" -c --exclude=./build --exclude='*.so' .
+	fi | tar -x -C "$1"
+}
 
 # make without the outer make's flags (a jobserver that we are no part of), with the choices that matter
 mk() {
