@@ -184,6 +184,8 @@ take_letters(DeadScan *scan, int64 most)
 	{
 		Letter letter = letter_of(scan->slot);
 
+		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
+		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);
 		if (!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
 			continue;
 		letters.append(letter);

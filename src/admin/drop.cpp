@@ -63,6 +63,7 @@ any_is_left(Suspects *suspects)
 void
 add_writer(Writers *writers, TransactionId xid)
 {
+	Assert(!TransactionIdIsCurrentTransactionId(xid));
 	for (const TransactionId known : *writers)
 		if (known == xid)
 			return;
@@ -134,6 +135,8 @@ wait_for_writers(const QueueRow *queue)
 	PartitionWalk walk;
 	const PartitionRow *partition;
 
+	/* the queue's row has been changed already */
+	Assert(TransactionIdIsValid(GetTopTransactionIdIfAny()));
 	if (queue->kind == QueueKind::work)
 	{
 		drop_lock_exclusive(queue->log_id, queue->name);

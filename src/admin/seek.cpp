@@ -99,6 +99,7 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 		target = log_before_time(&seek->positions, partition_id, &ends, seek->at, snapshot);
 	cursor_move(&cursor, log_settled(&seek->positions, partition_id, &ends, target, snapshot));
 	UnregisterSnapshot(snapshot);
+	Assert(holds_seek_lock(partition_id));
 	cursor_store(&seek->cursors, &cursor);
 	if (is_new)
 		era_insert_state(&seek->cursors);

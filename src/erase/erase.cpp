@@ -9,6 +9,7 @@
 #include "server/rights.h"
 #include "server/settings.h"
 #include "upkeep/dropped.h"
+#include "queue/held_locks.h"
 
 namespace queen
 {
@@ -70,6 +71,7 @@ erase_everywhere(Erasure *erasure)
 {
 	LocalArray<Target> targets = {};
 
+	Assert(holds_lock(erase_lock_tag(&erasure->tenant, erasure->queue), ExclusiveLock));
 	erase_rules(erasure);
 	erase_timers(erasure);
 	/* only now, since a timer may have created the queue */

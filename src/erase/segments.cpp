@@ -130,6 +130,7 @@ store(ErasePass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrite
 			pass->next = DatumGetInt64(rewrite.values[segment_col_base_offset]);
 			return;
 		}
+		Assert(holds_partition_lock(pass->partition_id));
 		update_row(scan->table, rewrite.tid, segment_cols, rewrite.values, nulls);
 		pass->erasure->erased += rewrite.erased;
 	}

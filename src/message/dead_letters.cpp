@@ -3,6 +3,8 @@
  *
  * Raises. Locks: the table, and the rows that it deletes.
  */
+#include <algorithm>
+
 #include "message/dead_letters.h"
 
 namespace queen
@@ -72,6 +74,7 @@ stream_start(DeadScan *scan, DeadStream *stream, StrategyNumber how, int64 dead_
 void
 dead_scan_open(DeadScan *scan, const DeadChoice *choice, LOCKMODE mode)
 {
+	Assert(!choice->has_ids || std::is_sorted(choice->ids, choice->ids + choice->id_count));
 	*scan = {};
 	scan->choice = choice;
 	scan->table = open_table(Table::dead_letters, mode);

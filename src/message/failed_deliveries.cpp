@@ -148,6 +148,8 @@ sub_aborted(SubTransactionId self)
 {
 	while (const DeliveryNote *note = kept_array_take(&notes, self))
 	{
+		Assert(burials > 0 || !is_burial(note));
+		Assert(new_messages > 0 || !is_new_message(note));
 		burials -= is_burial(note);
 		new_messages -= is_new_message(note);
 		roll_back(note);
@@ -228,6 +230,9 @@ note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int
 	note.spare = is_new_message(&note) && new_messages == most_messages;
 	new_messages += is_new_message(&note);
 	burials += is_burial(&note);
+	Assert(new_messages <= most_messages);
+	/* a rollback takes its notes from the end */
+	Assert(notes.count == 0 || notes.items[notes.count - 1].sub <= note.sub);
 	notes.items[notes.count++] = note;
 }
 

@@ -243,6 +243,9 @@ note(const core::EventObject &object, Event event, uint64 amount)
 			lost++;
 			return;
 		}
+		Assert(notes.count < notes.room);
+		/* a rollback takes its notes from the end */
+		Assert(notes.count == 0 || notes.items[notes.count - 1].sub <= sub);
 		*hint = notes.count++;
 		notes.items[*hint] = {object, sub, {}};
 	}

@@ -163,6 +163,7 @@ insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind k
 	Datum values[queue_cols] = {};
 	bool nulls[queue_cols];
 
+	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
 	memset(nulls, true, sizeof(nulls));
 	values[queue_col_id] = values[queue_col_log_id] = Int64GetDatum(next_id(Sequence::queue_ids));
 	values[queue_col_tenant] = UUIDPGetDatum(tenant);
@@ -219,6 +220,7 @@ queue_tell(int64 queue_id)
 static void
 write_locked(QueueTable *queues, QueueRow *row)
 {
+	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
 	invalidate_names(queues->table);
 	queue_tell(row->queue_id);
 	update_row(queues->table, row->tid, known_column_count(Table::queues), row->values, row->nulls);
@@ -258,6 +260,7 @@ queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *r
 {
 	if (!lock_if_exists(queues, tenant, name, row))
 		return false;
+	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
 	invalidate_names(queues->table);
 	queue_tell(row->queue_id);
 	delete_row(queues->table, &row->tid);

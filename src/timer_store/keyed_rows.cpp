@@ -95,6 +95,7 @@ keyed_row_key(TupleTableSlot *slot)
 void
 keyed_row_copy(const KeyedTable *table, TupleTableSlot *slot, KeyedRow *row)
 {
+	Assert(table->columns <= max_named_columns);
 	row->tid = slot->tts_tid;
 	copy_columns(slot, table->columns, row->values, row->nulls);
 }
@@ -151,6 +152,8 @@ keyed_row_lock(const KeyedTable *table, const TimerName *name, RowWait wait, Key
 bool
 keyed_row_insert(const KeyedTable *table, const KeyedRow *row)
 {
+	Assert(CheckRelationLockedByMe(table->table, RowExclusiveLock, true));
+	Assert(!row->nulls[0] && !row->nulls[1] && !row->nulls[2]);
 	if (insert_row_unless_exists(table->table, table->columns, row->values, row->nulls))
 		return true;
 	wait_for_inserter(table, row);
@@ -160,6 +163,7 @@ keyed_row_insert(const KeyedTable *table, const KeyedRow *row)
 void
 keyed_row_update(const KeyedTable *table, KeyedRow *row)
 {
+	Assert(CheckRelationLockedByMe(table->table, RowExclusiveLock, true));
 	update_row(table->table, row->tid, table->columns, row->values, row->nulls);
 }
 

@@ -170,6 +170,7 @@ timer_wakeup_note(TimestampTz at)
 {
 	const SubTransactionId self = GetCurrentSubTransactionId();
 
+	Assert(noted_count == 0 || noted[noted_count - 1].sub <= self);
 	/* deeper subtransactions share the last entry, which every rollback to a savepoint then reports */
 	if (noted_count == most_noted || (noted_count > 0 && noted[noted_count - 1].sub == self))
 		noted[noted_count - 1].at = Min(noted[noted_count - 1].at, at);
@@ -221,6 +222,7 @@ timer_wakeup_sleep(TimestampTz until)
 {
 	if (!attending)
 		return true;
+	Assert(slots[own_slot].process.load(std::memory_order_relaxed) == my_proc_number());
 	slots[own_slot].sleeps_to.store(until, std::memory_order_seq_cst);
 	return slots[own_slot].told.load(std::memory_order_seq_cst) >= until;
 }

@@ -55,6 +55,7 @@ insert_entry(int64 log_id, int64 partition_id, int64 queue_id, const QueueRow *o
 	const bool nulls[dropped_cols] = {false, log_id == 0,	   partition_id == 0, queue_id == 0,
 									  false, owner == nullptr, owner == nullptr};
 
+	Assert(partition_id == 0 || (log_id == 0 && holds_partition_lock(partition_id)));
 	insert_row(table, known_column_count(Table::log_dropped), values, nulls);
 	table_close(table, NoLock);
 }

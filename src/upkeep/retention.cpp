@@ -6,6 +6,8 @@
  */
 #include "upkeep/retention.h"
 
+#include <algorithm>
+
 #include "log/catalog/groups.h"
 #include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
@@ -49,6 +51,7 @@ ask_these(GroupLimit *limit, EraHandle *cursors, int64 partition_id, const Group
 {
 	const int before = limit->count;
 
+	Assert(std::is_sorted(limit->asked, limit->asked + before));
 	limit->asked = (int64 *) repalloc_huge(limit->asked, sizeof(int64) * (Size) (before + count + 1));
 	for (int i = 0; i < count; i++)
 	{
@@ -142,6 +145,9 @@ find_due(Relation segments, Relation index, int64 partition_id, const RetentionR
 {
 	IndexScan scan;
 
+	Assert(holds_partition_lock(partition_id));
+	/* or a seek could move a cursor back below the groups' limit */
+	Assert(rules->completed <= rules->old || holds_seek_lock(partition_id));
 	due->tids = (ItemPointerData *) palloc(sizeof(ItemPointerData) * max_rows);
 	index_scan_open_dirty(&scan, segments, index);
 	index_scan_start(&scan, {partition_id, {key_from, due->start.offset}});

@@ -87,6 +87,7 @@ delete_cursors(int64 log_id, int64 group_id, int64 *next)
 	partition_walk_open(&walk, log_id, *next, snapshot);
 	while ((partition = partition_walk_next(&walk)) != nullptr && count < step_partitions && deleted)
 	{
+		Assert(partition->partition_id >= *next);
 		deleted = delete_cursor(&cursors, partition->partition_id, group_id);
 		if (deleted)
 		{

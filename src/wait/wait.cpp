@@ -74,6 +74,7 @@ look_and_commit(void *arg)
 	found = look(arg);
 	SPI_commit();
 	/* SPI_commit has started a new transaction, which is idle while we sleep */
+	Assert(!ActiveSnapshotSet() && !TransactionIdIsValid(GetTopTransactionIdIfAny()));
 	transaction_clock_stop();
 	return found;
 }

@@ -110,6 +110,8 @@ group_create_in_worker(const QueueRow *queue, Name name)
 	Request request = {};
 	GroupRow group;
 
+	/* the worker could not see a queue that is not committed */
+	Assert(!queue->own);
 	if (name.size > (int) sizeof(request.name))
 		return;
 	request.queue_id = queue->queue_id;

@@ -120,6 +120,7 @@ insert_group(Relation table, const pg_uuid_t *tenant, int64 queue_id, Name name,
 	bool nulls[group_cols] = {};
 	bool created;
 
+	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
 	group_check_quota(queue_id);
 	values[col_group_id] = Int64GetDatum(unused_group_id());
 	values[col_tenant] = UUIDPGetDatum(tenant);
@@ -187,6 +188,7 @@ lock_by_name(Relation table, Relation index, int64 queue_id, Name name, LockedGr
 void
 update_locked(Relation table, LockedGroup *locked, GroupColumn column, Datum value)
 {
+	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
 	locked->values[column] = value;
 	update_row(table, locked->tid, known_column_count(Table::log_groups), locked->values, locked->nulls);
 }
@@ -342,6 +344,7 @@ group_delete_expired(const GroupRow *group, TimestampTz now)
 {
 	const TimestampTz since = now - touch_interval - group->expires;
 
+	Assert(group->expires > 0);
 	return change_if_idle(group->group_id, since, [](Relation table, LockedGroup *locked) {
 		queue_tell(locked->row.queue_id);
 		delete_locked(table, locked);

@@ -63,6 +63,7 @@ partition_cache_put(Oid install_id, int64 partition_id, const char *name, uint64
 	char *copy;
 
 	refresh();
+	Assert(generation <= generation_of_entries);
 	if (generation != generation_of_entries)
 		return;
 	copy = MemoryContextStrdup(context, name);

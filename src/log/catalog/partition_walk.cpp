@@ -37,6 +37,7 @@ const PartitionRow *
 partition_walk_next(PartitionWalk *walk)
 {
 	CHECK_FOR_INTERRUPTS();
+	Assert(walk->at <= walk->count && walk->count <= partition_walk_page_size);
 	if (walk->at == walk->count && walk->next <= walk->last)
 	{
 		MemoryContext caller;

@@ -8,6 +8,7 @@
 #include "hotlist/xact_notes.h"
 #include "queue/find_or_create.h"
 #include "queue/quotas.h"
+#include "queue/held_locks.h"
 
 namespace queen
 {
@@ -72,6 +73,7 @@ insert_partition(PartitionTable *partitions, int64 log_id, Name name)
 	bool nulls[partition_cols] = {};
 	bool inserted;
 
+	Assert(CheckRelationLockedByMe(partitions->table, RowExclusiveLock, true));
 	values[col_partition_id] = Int64GetDatum(next_id(Sequence::partition_ids));
 	values[col_log_id] = Int64GetDatum(log_id);
 	values[col_name] = name_datum(name);
@@ -143,6 +145,7 @@ partition_delete(int64 partition_id)
 	PartitionTable partitions;
 	IndexScan scan;
 
+	Assert(holds_lock(lock_tag(LockClass::append, partition_id), ExclusiveLock));
 	partition_table_open(&partitions, RowExclusiveLock);
 	index_scan_open(&scan, partitions.table, partitions.by_id);
 	if (index_scan_first(&scan, {partition_id}))

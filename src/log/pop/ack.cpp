@@ -59,6 +59,7 @@ complete(const pg_uuid_t *lease, bool all, int64 up_to)
 			cursor_advance(cursor, left > 0 ? up_to : cursor->batch_end);
 			if (left == 0)
 				cursor_complete_lease(cursor);
+			Assert(cursor->leased ? cursor->committed < cursor->batch_end : cursor->committed == cursor->batch_end);
 			lease_store(&held);
 			lease_tell(&held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
 			event_note_group(own_install_id(), held.group.queue_id, held.group.group_id, Event::completed,

@@ -48,6 +48,7 @@ log_bury(const LogBurial *letter, const LogReader *reader)
 	core::Frame frame;
 	int64 offset;
 
+	Assert(letter->msg_offset >= reader->base);
 	segment_frames_open(&frames, reader, letter->msg_offset, letter->queue->name, letter->partition);
 	if (!segment_frames_next(&frames, &frame, &offset))
 	{

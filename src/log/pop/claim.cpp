@@ -176,6 +176,7 @@ look_at_head(Claim *claim)
 	Candidate *candidate = claim->candidate;
 	const TimestampTz until = head_deferred_until(claim);
 
+	Assert(claim->reader.base <= claim->head && claim->head <= claim->reader.end);
 	/* a group's start is stored with it, so a partition that is deferred before it has a cursor loses nothing */
 	if (until > GetCurrentTimestamp())
 		return not_before(claim, Verdict::deferred, until);
@@ -342,6 +343,7 @@ bury_head(Claim *claim)
 		request->queue,	  claim->candidate->partition_id, claim->candidate->name, request->group->name, claim->head,
 		claim->deliveries};
 
+	Assert(claim->deliveries == 0 || claim->first_of_call);
 	letter.error = claim->cursor.attempt_offset == claim->head ? claim->cursor.last_error : nullptr;
 	if (letter.error == nullptr)
 		letter.error = cstring_to_text(claim->deliveries == 1
@@ -451,6 +453,9 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 	core::Uuid lease = {};
 	int64 last;
 
+	/* a redelivery is the only message of its call, and the last one is followed by a burial */
+	Assert(claim->deliveries == 0 || claim->first_of_call);
+	Assert(claim->deliveries < request->queue->options.max_deliveries);
 	candidate->alone = claim->deliveries > 0;
 	origin.queue = request->queue->name;
 	origin.partition = candidate->name;
@@ -479,6 +484,7 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 		return;
 	}
 
+	Assert(cursor->committed < claim->head && claim->head <= last);
 	cursor->blocked = false;
 	cursor->leased = !request->auto_ack;
 	if (request->auto_ack)
@@ -593,6 +599,7 @@ claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, 
 {
 	Claim claim = {tables, request, candidate, first_of_call};
 
+	Assert(budget > 0);
 	with_cursor(&claim, [&] {
 		return look_at_log(&claim) == ClaimStep::take ? claim_head(&claim, budget, sink) : ClaimStep::give_up;
 	});

@@ -90,6 +90,7 @@ void
 consumer_find(const Consumer *consumer, ConsumerState *state)
 {
 	state->find = find_names(consumer, &state->queue, &state->group);
+	Assert(!consumer->takes || (state->find != ConsumerFind::no_group && state->find != ConsumerFind::work_queue));
 	state->admission = {};
 	if (state->find == ConsumerFind::there)
 		group_admission_open(&state->admission, &state->queue, state->group.group_id);
@@ -183,6 +184,7 @@ consumer_look(const Consumer *consumer, const ConsumerState *state)
 {
 	WaitLook found = {false, hot::never, {}};
 
+	Assert(consumer_may_take(state) && state->queue.kind == QueueKind::log);
 	if (!state->has_ring)
 		return look_by_tables(consumer, state);
 	for (int walks = 0;; walks++)

@@ -95,6 +95,7 @@ report(const Candidate *candidate)
 void
 try_candidate(Serving *serving, Candidate *candidate)
 {
+	Assert(!serving->done);
 	claim_partition(&serving->tables, serving->request, serving->budget, serving->partitions == 0, candidate,
 					serving->sink);
 	serving->looked_at++;
@@ -105,6 +106,7 @@ try_candidate(Serving *serving, Candidate *candidate)
 		serving->partitions++;
 		serving->done = candidate->alone || serving->budget == 0 || serving->partitions == serving->limits->partitions;
 	}
+	Assert(serving->budget >= 0 && serving->partitions <= serving->limits->partitions);
 	serving->done |= candidate->refused;
 	serving->passed |= candidate->verdict == Verdict::took && candidate->messages == 0;
 	report(candidate);
@@ -233,6 +235,7 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 
 	while (!serving->done && (count = xact_notes_take(served, most, (uint64) serving->budget, notes)) > 0)
 	{
+		Assert(count <= most);
 		for (uint32 i = 0; i < count; i++)
 		{
 			Candidate candidate = {};
@@ -395,6 +398,9 @@ serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink,
 	Fallback why = Fallback::count;
 	bool by_ring;
 
+	Assert(!IsolationUsesXactSnapshot());
+	Assert(request->queue->kind == QueueKind::log);
+	Assert(!request->queue->paused && !request->group->paused);
 	serving.until = hot::never;
 	serving.budget = limits->messages;
 	serving.own_install_id = own_install_id();

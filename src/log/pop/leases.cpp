@@ -41,6 +41,7 @@ lock_in_lease_time(HeldLease *held, const pg_uuid_t *lease, bool raise)
 {
 	EraLock result = era_lock(&held->cursors, false);
 
+	Assert(held->cursor.leased);
 	if (result == EraLock::locked && raise)
 	{
 		const int64 left = (held->cursor.lease_until - GetCurrentTimestamp()) / 1000;
@@ -196,6 +197,7 @@ lease_try(HeldLease *held, const pg_uuid_t *lease)
 void
 lease_store(HeldLease *held)
 {
+	Assert(held->lost == nullptr);
 	cursor_store(&held->cursors, &held->cursor);
 	era_update(&held->cursors);
 	if (!held->cursor.leased)
@@ -209,6 +211,7 @@ lease_tell(const HeldLease *held, LeaseNews news)
 	const int64 queue_id = held->group.queue_id;
 	const int64 group_id = held->group.group_id;
 
+	Assert(held->cursor.leased == (news == LeaseNews::changed));
 	switch (news)
 	{
 		case LeaseNews::acknowledged:

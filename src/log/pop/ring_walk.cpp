@@ -200,6 +200,7 @@ walk_range(Walk *walk, int64 log_id, int64 first, int64 last)
 			const int64 partition_id = walk->rows[i].partition_id;
 			const TailLook tail = look_at_tail(walk, partition_id);
 
+			Assert(first <= partition_id && partition_id <= last);
 			for (int r = 0; r < walk->ring_count; r++)
 				name_to_ring(walk, &walk->rings[r], partition_id, &tail);
 			first = partition_id + 1;
@@ -219,6 +220,7 @@ add_ring(Walk *walk, const GroupRow *group, hot::RingRef ring)
 {
 	WalkedRing *walked = &walk->rings[walk->ring_count];
 
+	Assert(walk->ring_count < most_tickets);
 	*walked = {};
 	walked->group = *group;
 	if (!hot::reseed_begin(hotlist(), ring, monotonic_now(), hotlist_owner(), hotlist_owner_alive, &walked->ticket))

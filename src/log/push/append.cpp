@@ -32,6 +32,7 @@ search_newest(Appender *appender, int64 partition_id)
 	Tail floor = {0, DT_NOBEGIN};
 	IndexScan *scan = &appender->tail;
 
+	Assert(holds_partition_lock(partition_id));
 	index_scan_set_keys(scan, {partition_id});
 	if (index_scan_newest(scan, &cache, partition_id, 0, segment_col_base_offset + 1))
 	{
@@ -52,6 +53,7 @@ raise_to_log_start(Appender *appender, int64 partition_id, Tail *floor)
 	Snapshot snapshot = register_latest_snapshot();
 	LogStart start;
 
+	Assert(holds_partition_lock(partition_id));
 	index_scan_set_snapshot(&appender->start, snapshot);
 	log_start_find(&appender->start, partition_id, &start);
 	floor->base = Max(floor->base, start.offset);
@@ -65,6 +67,8 @@ open_search(Appender *appender)
 {
 	MemoryContext caller = MemoryContextSwitchTo(appender->context);
 
+	/* opening a table may wait for its lock */
+	Assert(!holds_any_tail_lock());
 	appender->starts = open_table(Table::log_starts, RowExclusiveLock);
 	appender->starts_index = open_index(appender->starts, {start_col_partition_id + 1}, AccessShareLock);
 	appender->segments_index =
@@ -104,6 +108,7 @@ lock_toast(Appender *appender)
 	Relation toast;
 	List *indexes;
 
+	Assert(!holds_any_tail_lock());
 	if (appender->toast_locked || !OidIsValid(toast_id))
 		return;
 	toast = table_open(toast_id, RowExclusiveLock);
@@ -194,6 +199,7 @@ appender_close(Appender *appender)
 static LogState
 look_for_drop(Appender *appender, const FlushTarget *target, const Tail *tail, TransactionId *changer)
 {
+	Assert(holds_partition_lock(target->known.partition_id));
 	if (tail->base == log_start_deleted)
 		return LogState::gone;
 	return queue_log_state(&appender->queues, target->known.queue_id, target->known.log_id, changer);
@@ -212,6 +218,8 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 	Tail tail = {};
 	Held held;
 
+	Assert(count > 0 && count <= core::segment_max_frames);
+	Assert(ActiveSnapshotSet());
 	pushed_partitions_reserve();
 	if (light && size > never_toasted)
 		lock_toast(appender);
@@ -243,6 +251,9 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		values[segment_col_end_offset] = Int64GetDatum(tail.base + count - 1);
 		values[segment_col_created_at] = TimestampTzGetDatum(tail.created_at);
 		values[segment_col_blob] = blob;
+		Assert(held == Held::tail ? holds_tail_lock(partition_id) : holds_partition_lock(partition_id));
+		/* user code must not run under the tail lock */
+		Assert(appender->plain || !holds_any_tail_lock());
 		table_writer_insert(&appender->writer, values, nulls);
 		/* not reached if the insertion fails: the row is then never visible, and the tail does not advance */
 		tail.base += count;
@@ -253,6 +264,7 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		result = Append::done;
 	}
 	unlock_after_append(partition_id, held);
+	Assert(!holds_any_tail_lock());
 	return result;
 }
 

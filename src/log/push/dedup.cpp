@@ -163,6 +163,7 @@ dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, co
 	const bool nulls[txn_cols] = {};
 	Datum values[txn_cols];
 
+	Assert(window > 0);
 	values[txn_col_partition_id] = Int64GetDatum(partition_id);
 	values[txn_col_key_hash] = uuid_to_datum(*key_hash);
 	values[txn_col_message_id] = uuid_to_datum(*message_id);

@@ -108,6 +108,8 @@ flush_memory(BufferedPartition **sorted, int count, bool preparing)
 			frames[--left] = f;
 		for (uint64 n = 0; n < counts[i]; n++)
 		{
+			/* offsets follow the order of the pushes */
+			Assert(n == 0 || frames[n - 1]->number < frames[n]->number);
 			if (keyed && key_phase_is_duplicate(&keys, frames[n]->number))
 				continue;
 			segment_builder_room(&builder, &targets[i], &frames[n]->frame);
@@ -148,6 +150,7 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 	StoredFrame head;
 	RowSort sort;
 
+	Assert(push_buffer_last() == nullptr && file->count == push_buffer_count());
 	sort.open<2>(BYTEAOID);
 	if (keyed)
 		key_phase_open(&keys, push_buffer_count());
@@ -158,6 +161,8 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 		Size size = sizeof(head) + head.headers_size + head.payload_size;
 		struct varlena *stored = (struct varlena *) MemoryContextAllocHuge(per_frame, VARHDRSZ + size);
 
+		Assert(head.partition < push_buffer_partitions());
+		Assert(keyed || !head.keyed);
 		CHECK_FOR_INTERRUPTS();
 		SET_VARSIZE(stored, VARHDRSZ + size);
 		memcpy(VARDATA(stored), &head, sizeof(head));

@@ -66,6 +66,7 @@ frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, c
 void
 frame_file_cut(FrameFile *file, FilePosition end, uint64 count)
 {
+	Assert(count <= file->count);
 	file->end = end;
 	file->count = count;
 	file->at_end = false;
@@ -82,6 +83,7 @@ frame_file_rewind(FrameFile *file)
 bool
 frame_file_next(FrameFile *file, StoredFrame *head)
 {
+	Assert(file->read <= file->count);
 	if (file->read == file->count)
 		return false;
 	buffile_read_exact(file->file, head, sizeof(*head));

@@ -38,6 +38,7 @@ key_phase_add(KeyPhase *phase, int rank, const core::Uuid *key_hash, const core:
 {
 	int64 halves[2];
 
+	Assert(rank >= 0);
 	memcpy(halves, key_hash->bytes, sizeof(halves));
 	phase->sort.put({Int64GetDatum(rank), Int64GetDatum(halves[0]), Int64GetDatum(halves[1]),
 					 Int64GetDatum((int64) frame), PointerGetDatum(message_id->bytes)});

@@ -93,6 +93,7 @@ known_name_put(const BufferedPartition *names, const KnownName *known, uint64 ge
 	uint32 way = 0;
 
 	refresh();
+	Assert(generation <= generation_of_entries);
 	/* rows read before an invalidation may be stale */
 	if (generation != generation_of_entries)
 		return;

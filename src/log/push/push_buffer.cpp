@@ -161,6 +161,7 @@ name_table_add(NameTable *table, NameEntry *entry, uint32 hash)
 {
 	NameEntry **bucket = &table->buckets[hash & (table->size - 1)];
 
+	Assert(table->count < table->size);
 	*entry = {*bucket, hash};
 	*bucket = entry;
 	table->count++;
@@ -261,6 +262,8 @@ drop_last()
 {
 	BufferedFrame *frame = buffer.last;
 
+	Assert(frame->number == buffer.count - 1);
+	Assert(frame->partition->last == frame && frame->partition->count > 0);
 	frame->partition->last = frame->previous_of_partition;
 	frame->partition->count--;
 	buffer.last = frame->previous;
@@ -281,6 +284,8 @@ spill()
 
 	for (BufferedFrame *f = buffer.last; f != nullptr; f = f->previous)
 		frames[--i] = f;
+	/* memory holds exactly the frames after the file's count */
+	Assert(i == 0);
 	while (savepoint < buffer.savepoints.count && buffer.savepoints.items[savepoint].count < before.count)
 		savepoint++;
 	PG_TRY();
@@ -313,6 +318,7 @@ spill()
 		frames[i - 1]->partition->count = 0;
 		pfree(frames[i - 1]);
 	}
+	Assert(buffer.file.count == buffer.count);
 	pfree(frames);
 	buffer.last = nullptr;
 	buffer.bytes = 0;
@@ -327,6 +333,7 @@ note_savepoint()
 
 	if (id == TopSubTransactionId || (n > 0 && buffer.savepoints.items[n - 1].id == id))
 		return;
+	Assert(n == 0 || (buffer.savepoints.items[n - 1].id < id && buffer.savepoints.items[n - 1].count <= buffer.count));
 	buffer.savepoints.reserve(16, context);
 	buffer.savepoints.append({id, buffer.count, buffer.keyed, buffer.file.end});
 }
@@ -369,6 +376,7 @@ push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, co
 	BufferedFrame *frame;
 	uint8 *bytes;
 
+	Assert(!addressed || headers != nullptr);
 	note_savepoint();
 	frame = (BufferedFrame *) MemoryContextAlloc(context, sizeof(BufferedFrame) + headers_size + payload_size);
 	bytes = (uint8 *) (frame + 1);
@@ -463,6 +471,7 @@ push_buffer_sorted(int *count)
 	for (uint32 i = 0; i < table->size; i++)
 		for (NameEntry *entry = table->buckets[i]; entry != nullptr; entry = entry->next)
 			sorted[n++] = &((PartitionEntry *) entry)->partition;
+	Assert((uint32) n == table->count);
 	qsort(sorted, (size_t) n, sizeof(BufferedPartition *), compare_partitions);
 	*count = n;
 	return sorted;
@@ -529,6 +538,7 @@ push_buffer_sub_aborted(SubTransactionId self)
 		drop_last();
 	if (buffer.count > buffer.savepoints.items[n - 1].count)
 	{
+		Assert(buffer.count == buffer.file.count && buffer.bytes == 0);
 		frame_file_cut(&buffer.file, buffer.savepoints.items[n - 1].position, buffer.savepoints.items[n - 1].count);
 		buffer.count = buffer.file.count;
 	}

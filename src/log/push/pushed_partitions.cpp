@@ -109,6 +109,8 @@ pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint3
 
 	if (!has_listeners())
 		return;
+	/* pushed_partitions_reserve has made room */
+	Assert(runs.count < runs.room && marks.count < marks.room);
 	if (run == nullptr || run->queue_id != queue_id || run->install_id != install_id)
 	{
 		run = &runs.items[runs.count++];

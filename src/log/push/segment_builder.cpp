@@ -71,6 +71,9 @@ append_somewhere(SegmentBuilder *builder, Datum blob)
 				target_resolve_again(target, builder->preparing);
 				break;
 			case Append::changing:
+				/* a drop waits for those who have written to its log, so they must not wait for it */
+				Assert(!known);
+				Assert(TransactionIdIsValid(changer) && !TransactionIdIsCurrentTransactionId(changer));
 				if (!within_flush_timeout([&] { XactLockTableWait(changer, nullptr, nullptr, XLTW_None); }))
 					ereport(ERROR,
 							(errcode(errcode_flush_timeout),
@@ -119,6 +122,7 @@ segment_blob(std::span<const core::Frame> frames, int level)
 	if (status != core::Status::ok)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not encode a segment: %s", core::status_name(status))));
+	Assert(size <= bound);
 	SET_VARSIZE(blob, VARHDRSZ + size);
 	return PointerGetDatum(blob);
 }
@@ -154,6 +158,9 @@ segment_builder_room(SegmentBuilder *builder, FlushTarget *target, const core::F
 void
 segment_builder_add(SegmentBuilder *builder, const core::Frame *frame)
 {
+	Assert(builder->count < core::segment_max_frames);
+	/* an addressed message is alone in its segment */
+	Assert(builder->count == 0 || (!frame->addressed && !builder->frames[0].addressed));
 	builder->frames[builder->count++] = *frame;
 	builder->raw += core::frame_raw_bound(*frame);
 	builder->content += frame->payload.size() + frame->headers.size();

@@ -8,6 +8,7 @@
 #include "log/catalog/push_feed.h"
 #include "message/failed_deliveries.h"
 #include "server/uuids.h"
+#include "log/segments/partition_lock.h"
 
 namespace queen
 {
@@ -173,6 +174,7 @@ cursor_deliveries(const Cursor *cursor, int64 offset)
 void
 cursor_complete_lease(Cursor *cursor)
 {
+	Assert(cursor->leased);
 	cursor->leased = false;
 	cursor->has_last_lease = true;
 	cursor->last_lease = cursor->lease;
@@ -195,6 +197,8 @@ cursor_fail(Cursor *cursor, int64 offset)
 {
 	const int32 deliveries = cursor_deliveries(cursor, offset);
 
+	Assert(cursor->leased);
+	Assert(cursor->committed < offset && offset <= cursor->batch_end);
 	/* delivered_to equals batch_end only if this batch set it, and then counts only this delivery */
 	if (cursor->delivered_to == cursor->batch_end)
 		cursor->delivered_to = offset;
@@ -208,6 +212,7 @@ cursor_uncount_delivery(Cursor *cursor)
 {
 	const bool head_is_left = cursor->attempt_offset > cursor->committed;
 
+	Assert(cursor->leased);
 	if (head_is_left && cursor->attempts > 1)
 	{
 		cursor->attempts--;
@@ -232,6 +237,7 @@ cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *commi
 {
 	int64 least = PG_INT64_MAX;
 
+	Assert(holds_seek_lock(partition_id));
 	/* no version was visited if the one found was replaced and committed meanwhile: retry */
 	while (era_each_version(handle, {partition_id, group_id}, take_least, &least))
 	{

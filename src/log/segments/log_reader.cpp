@@ -74,6 +74,7 @@ look_into_gap(LogReader *reader, int64 limit)
 	IndexScan scan;
 	Gap gap = Gap::permanent;
 
+	Assert(reader->want < limit);
 	index_scan_open_dirty(&scan, reader->segments->table, reader->segments->index);
 	index_scan_start(&scan,
 					 {reader->partition_id, {key_below, limit}, {key_above, reader->want - core::segment_max_frames}});

@@ -11,6 +11,7 @@
 #include "server/locks.h"
 #include "server/relations.h"
 #include "server/settings.h"
+#include "queue/held_locks.h"
 
 namespace queen
 {
@@ -18,6 +19,8 @@ namespace queen
 bool
 partition_lock_for_append(int64 partition_id)
 {
+	/* the deadlock detector does not see the tail lock, so it is taken last */
+	Assert(!holds_any_tail_lock());
 	return lock_in_time(lock_tag(LockClass::append, partition_id), ExclusiveLock);
 }
 
@@ -43,19 +46,34 @@ partition_lock(int64 partition_id)
 void
 partition_unlock(int64 partition_id)
 {
+	Assert(holds_partition_lock(partition_id));
 	lock_release(lock_tag(LockClass::append, partition_id), ExclusiveLock);
 }
 
 bool
 partition_seek_lock(int64 partition_id)
 {
+	Assert(!holds_any_tail_lock());
 	return lock_in_time(lock_tag(LockClass::seek, partition_id), ExclusiveLock);
 }
 
 void
 partition_seek_unlock(int64 partition_id)
 {
+	Assert(holds_seek_lock(partition_id));
 	lock_release(lock_tag(LockClass::seek, partition_id), ExclusiveLock);
+}
+
+bool
+holds_partition_lock(int64 partition_id)
+{
+	return holds_lock(lock_tag(LockClass::append, partition_id), ExclusiveLock);
+}
+
+bool
+holds_seek_lock(int64 partition_id)
+{
+	return holds_lock(lock_tag(LockClass::seek, partition_id), ExclusiveLock);
 }
 
 void

@@ -25,6 +25,10 @@ void partition_unlock(int64 partition_id);
 bool partition_seek_lock(int64 partition_id);
 void partition_seek_unlock(int64 partition_id);
 
+/* For assertions: does this process hold the partition's lock, or its seek lock? */
+bool holds_partition_lock(int64 partition_id);
+bool holds_seek_lock(int64 partition_id);
+
 /* Raise QN002 for a timeout on either lock, or on the tail lock. */
 [[noreturn]] void raise_partition_locked(const char *partition, const char *queue);
 

@@ -62,6 +62,8 @@ first_unsettled(const LogPositions *positions, int64 partition_id, int64 first, 
 	int64 result = to + 1;
 	CursorWalk cursors;
 
+	Assert(IsMVCCSnapshot(snapshot));
+	Assert(first <= to);
 	cursor_walk_open(&cursors, positions->cursors, partition_id, snapshot);
 	if (!cursor_walk_passed(&cursors, to))
 	{

@@ -6,6 +6,7 @@
 #include "log/segments/starts.h"
 
 #include "server/relations.h"
+#include "log/segments/partition_lock.h"
 
 namespace queen
 {
@@ -40,6 +41,8 @@ log_start_write(int64 partition_id, const LogStart *start)
 	Datum values[start_cols];
 	bool nulls[start_cols] = {};
 
+	/* only the first row of a new partition is written without the lock */
+	Assert(!start->stored || holds_partition_lock(partition_id));
 	values[start_col_partition_id] = Int64GetDatum(partition_id);
 	values[start_col_log_start] = Int64GetDatum(start->offset);
 	values[start_col_last_created_at] = TimestampTzGetDatum(start->last_created_at);

@@ -9,6 +9,8 @@
 #define QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
 
 #include "server/shared_cache.h"
+#include "log/segments/partition_lock.h"
+#include "log/segments/tail_lock.h"
 
 namespace queen
 {
@@ -27,18 +29,21 @@ using TailCache = SharedCache<Tail, 8192, 4>;
 inline bool
 tail_find(Oid install_id, int64 partition_id, Tail *tail)
 {
+	Assert(holds_tail_lock(partition_id));
 	return TailCache::find({install_id, partition_id, 0}, [&](const auto &entry) { *tail = entry.value; });
 }
 
 inline void
 tail_put(Oid install_id, int64 partition_id, const Tail *tail)
 {
+	Assert(holds_tail_lock(partition_id) || holds_partition_lock(partition_id));
 	TailCache::insert({install_id, partition_id, 0}, [&](auto &entry, uint64) { entry.value = *tail; });
 }
 
 inline void
 tail_forget(Oid install_id, int64 partition_id)
 {
+	Assert(holds_tail_lock(partition_id));
 	TailCache::find({install_id, partition_id, 0}, [](auto &entry) { entry = {}; });
 }
 

@@ -181,6 +181,18 @@ tail_unlock()
 		SetLatch(wake);
 }
 
+bool
+holds_tail_lock(int64 partition_id)
+{
+	return buckets == nullptr || (my_bucket != nullptr && my_request()->partition_id == partition_id);
+}
+
+bool
+holds_any_tail_lock()
+{
+	return my_bucket != nullptr;
+}
+
 void
 tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, void *arg), void *arg)
 {

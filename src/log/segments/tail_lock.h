@@ -24,6 +24,10 @@ bool tail_lock(int64 partition_id);
 /* Release the lock or stop waiting for it, if necessary. Every abort calls this. Never raises, allocates or waits. */
 void tail_unlock();
 
+/* For assertions: does this process hold this partition's lock (without preload, always), or that of any partition? */
+bool holds_tail_lock(int64 partition_id);
+bool holds_any_tail_lock();
+
 /* Call visit for each lock in this database for which a process has waited unusually long. holder may be invalid. */
 void tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, void *arg), void *arg);
 
