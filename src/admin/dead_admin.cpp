@@ -4,6 +4,8 @@
  * Raises. purge_dead and redrive wait for and lock the rows that they delete, in dead_id order; redrive first waits for
  * an erasure and locks the queue's row. list_dead also works on a standby.
  */
+#include <algorithm>
+
 #include "erase/erase_lock.h"
 #include "log/catalog/groups.h"
 #include "log/push/push_message.h"
@@ -28,15 +30,6 @@ namespace
 {
 
 constexpr int64 most_rows = 100000;
-
-int
-compare_ids(const void *a, const void *b)
-{
-	const int64 left = *(const int64 *) a;
-	const int64 right = *(const int64 *) b;
-
-	return left < right ? -1 : left > right;
-}
 
 /* Read the arguments queue, consumer_group and dead_ids; null means any. Does not set queue_id. */
 DeadChoice
@@ -66,10 +59,8 @@ choice_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 			raise_null_argument("an element of dead_ids");
 		ids[i] = DatumGetInt64(elements[i]);
 	}
-	qsort(ids, (Size) count, sizeof(int64), compare_ids);
-	for (int i = 0; i < count; i++)
-		if (i == 0 || ids[i] != ids[i - 1])
-			ids[choice.id_count++] = ids[i];
+	std::sort(ids, ids + count);
+	choice.id_count = (int) (std::unique(ids, ids + count) - ids);
 	choice.ids = ids;
 	return choice;
 }
@@ -114,19 +105,17 @@ struct Letter
 	int16 priority;	 /* of a work queue, 0: none */
 };
 
-/* Sort in push order, which also brings the letters of one message together. */
-int
-compare_letters(const void *a, const void *b)
+/* Push order, which also brings the letters of one message together. */
+bool
+letter_precedes(const Letter &a, const Letter &b)
 {
-	const Letter *left = (const Letter *) a;
-	const Letter *right = (const Letter *) b;
-	int order = strcmp(left->partition, right->partition);
-
-	if (order == 0)
-		order = compare_ids(&left->msg_offset, &right->msg_offset);
-	if (order == 0)
-		order = memcmp(left->message_id.bytes, right->message_id.bytes, sizeof(left->message_id.bytes));
-	return order != 0 ? order : compare_ids(&left->dead_id, &right->dead_id);
+	if (const int order = strcmp(a.partition, b.partition); order != 0)
+		return order < 0;
+	if (a.msg_offset != b.msg_offset)
+		return a.msg_offset < b.msg_offset;
+	if (const int order = memcmp(a.message_id.bytes, b.message_id.bytes, UUID_LEN); order != 0)
+		return order < 0;
+	return a.dead_id < b.dead_id;
 }
 
 bool
@@ -292,8 +281,7 @@ push_all(DeadScan *scan, const QueueRow *queue, Letter *letters, int count, bool
 
 	if (work != nullptr)
 		put_open(work, &queue->tenant, scan->choice->queue, false);
-	if (count > 1)
-		qsort(letters, (Size) count, sizeof(Letter), compare_letters);
+	std::sort(letters, letters + count, letter_precedes);
 	for (int i = 0; i < count; i = next)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_message);

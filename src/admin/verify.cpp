@@ -69,13 +69,9 @@ repair_cursor(int64 partition_id, int64 group_id)
 bool
 repair_groups(int64 queue_id)
 {
-	QueueTable queues;
 	QueueRow queue;
-	bool found;
+	const bool found = queue_find_by_id(queue_id, &queue);
 
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find_by_id(&queues, queue_id, &queue);
-	queue_table_close(&queues);
 	if (!found)
 		group_delete_all(queue_id);
 	return !found;

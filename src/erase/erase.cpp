@@ -25,25 +25,13 @@ struct Target
 	bool may_be_work;
 };
 
-bool
-find_queue(const Erasure *erasure, QueueRow *queue)
-{
-	QueueTable queues;
-	bool found;
-
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find(&queues, &erasure->tenant, erasure->queue, queue);
-	queue_table_close(&queues);
-	return found;
-}
-
 /* A criterion for the other kind of queue would silently select nothing. */
 void
 check_kind(const Erasure *erasure)
 {
 	QueueRow queue;
 
-	if (!find_queue(erasure, &queue))
+	if (!queue_find(&erasure->tenant, erasure->queue, &queue))
 		return;
 	if (erasure->criteria.partition != nullptr)
 		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions; select its messages by key.");
@@ -57,7 +45,7 @@ find_targets(Erasure *erasure, LocalArray<Target> *targets)
 {
 	QueueRow queue;
 
-	if (find_queue(erasure, &queue))
+	if (queue_find(&erasure->tenant, erasure->queue, &queue))
 	{
 		targets->append({queue.log_id, queue.queue_id, queue.kind == QueueKind::work});
 		erasure->compression = (int) queue.options.compression;

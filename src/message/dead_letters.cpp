@@ -194,13 +194,7 @@ dead_letters_any(const DeadChoice *choice, QueueKind *kind)
 bool
 dead_queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	QueueTable queues;
-	bool found;
-
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find(&queues, tenant, name, row);
-	queue_table_close(&queues);
-	if (found)
+	if (queue_find(tenant, name, row))
 		return true;
 	if (!dead_letters_wait_for(tenant, name))
 		raise_unknown_queue(name);

@@ -6,6 +6,7 @@
  */
 #include "queue/event_counts.h"
 
+#include <algorithm>
 #include <atomic>
 
 #include "queue/priorities.h"
@@ -184,26 +185,19 @@ sub_aborted(SubTransactionId self)
 	kept_array_sub_aborted<removals>(self);
 }
 
-int
-compare_notes(const void *left, const void *right)
-{
-	const EventNote *a = (const EventNote *) left;
-	const EventNote *b = (const EventNote *) right;
-	const auto order = a->sub != b->sub ? a->sub <=> b->sub : a->object <=> b->object;
-
-	return std::is_gt(order) - std::is_lt(order);
-}
-
 /* Merge the notes of each object within a subtransaction. Subtransaction ids stay in ascending order. */
 void
 merge()
 {
 	uint32 kept = 0;
 
-	qsort(notes.items, notes.count, sizeof(EventNote), compare_notes);
+	std::sort(notes.items, notes.items + notes.count, [](const EventNote &a, const EventNote &b) {
+		return a.sub != b.sub ? a.sub < b.sub : a.object < b.object;
+	});
 	for (uint32 i = 0; i < notes.count; i++)
 	{
-		if (kept > 0 && compare_notes(&notes.items[kept - 1], &notes.items[i]) == 0)
+		if (kept > 0 && notes.items[kept - 1].sub == notes.items[i].sub &&
+			notes.items[kept - 1].object == notes.items[i].object)
 			for (uint32 kind = 0; kind < core::event_kinds; kind++)
 				notes.items[kept - 1].amounts.of[kind] += notes.items[i].amounts.of[kind];
 		else

@@ -75,10 +75,40 @@ queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row)
 	return find_by(queues, queues->by_log, {log_id}, row);
 }
 
-bool
-queue_find_from(QueueTable *queues, int64 queue_id, QueueRow *row)
+static bool
+open_and_find(Relation QueueTable::*index, IndexKeys keys, QueueRow *row)
 {
-	return find_by(queues, queues->by_id, {{key_from, queue_id}}, row);
+	QueueTable queues;
+	bool found;
+
+	queue_table_open(&queues, AccessShareLock);
+	found = find_by(&queues, queues.*index, keys, row);
+	queue_table_close(&queues);
+	return found;
+}
+
+bool
+queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	return open_and_find(&QueueTable::by_name, {tenant, name}, row);
+}
+
+bool
+queue_find_by_id(int64 queue_id, QueueRow *row)
+{
+	return open_and_find(&QueueTable::by_id, {queue_id}, row);
+}
+
+bool
+queue_find_by_log(int64 log_id, QueueRow *row)
+{
+	return open_and_find(&QueueTable::by_log, {log_id}, row);
+}
+
+bool
+queue_find_from(int64 queue_id, QueueRow *row)
+{
+	return open_and_find(&QueueTable::by_id, {{key_from, queue_id}}, row);
 }
 
 void
@@ -133,12 +163,8 @@ raise_unknown_queue(Name name)
 void
 queue_get(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	QueueTable queues;
-
-	queue_table_open(&queues, AccessShareLock);
-	if (!queue_find(&queues, tenant, name, row))
+	if (!queue_find(tenant, name, row))
 		raise_unknown_queue(name);
-	queue_table_close(&queues);
 }
 
 void

@@ -62,8 +62,13 @@ bool queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow
 bool queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row);
 bool queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row);
 
+/* The same for a single lookup: these open and close the table themselves. */
+bool queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_find_by_id(int64 queue_id, QueueRow *row);
+bool queue_find_by_log(int64 log_id, QueueRow *row);
+
 /* The same for the first queue of any tenant whose id is at least queue_id. */
-bool queue_find_from(QueueTable *queues, int64 queue_id, QueueRow *row);
+bool queue_find_from(int64 queue_id, QueueRow *row);
 
 /* Call fn for each queue of any tenant that the snapshot sees, in no order. */
 void queues_each(Snapshot snapshot, void (*fn)(const QueueRow *row, void *arg), void *arg);

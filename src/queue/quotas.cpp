@@ -43,16 +43,11 @@ count_queues(const pg_uuid_t *tenant)
 void
 quota_check_queues(const pg_uuid_t *tenant, Name queue)
 {
-	QueueTable queues;
 	QueueRow row;
-	bool found;
 
 	if (setting_max_queues == 0 || quota_exempt())
 		return;
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find(&queues, tenant, queue, &row);
-	queue_table_close(&queues);
-	if (!found)
+	if (!queue_find(tenant, queue, &row))
 		quota_check(count_queues(tenant), setting_max_queues, "the tenant has reached its maximum number of queues",
 					"queen.max_queues");
 }

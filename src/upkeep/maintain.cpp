@@ -66,14 +66,9 @@ next_phase(MaintainPass *pass)
 bool
 segments_step(MaintainPass *pass)
 {
-	QueueTable queues;
 	QueueRow queue;
-	bool found;
 
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find_from(&queues, pass->id, &queue);
-	queue_table_close(&queues);
-	if (!found)
+	if (!queue_find_from(pass->id, &queue))
 		return false;
 	if (queue.queue_id != pass->id)
 		pass->partition_id = 0;
@@ -94,9 +89,7 @@ segments_step(MaintainPass *pass)
 bool
 dead_letters_step(MaintainPass *pass)
 {
-	QueueTable queues;
 	QueueRow queue;
-	bool known;
 
 	if (pass->id == dead_of_no_queue)
 	{
@@ -112,10 +105,7 @@ dead_letters_step(MaintainPass *pass)
 		pass->round_end = pass->last_unfinished;
 		pass->first_unfinished = 0;
 	}
-	queue_table_open(&queues, AccessShareLock);
-	known = queue_find_by_id(&queues, pass->id, &queue);
-	queue_table_close(&queues);
-	if (known && queue.options.dead_retention != option_off &&
+	if (queue_find_by_id(pass->id, &queue) && queue.options.dead_retention != option_off &&
 		dead_letters_expire_step(pass->id, pass->began - queue.options.dead_retention))
 	{
 		if (pass->first_unfinished == 0)

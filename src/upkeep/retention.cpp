@@ -35,15 +35,6 @@ struct GroupLimit
 	int count;
 };
 
-int
-compare_ids(const void *left, const void *right)
-{
-	const int64 a = *(const int64 *) left;
-	const int64 b = *(const int64 *) right;
-
-	return a < b ? -1 : a > b;
-}
-
 /* Lower the limit for each of these groups that is neither idle nor accounted for. */
 void
 ask_these(GroupLimit *limit, EraHandle *cursors, int64 partition_id, const GroupRow *groups, int count,
@@ -57,8 +48,7 @@ ask_these(GroupLimit *limit, EraHandle *cursors, int64 partition_id, const Group
 	{
 		int64 committed;
 
-		if (groups[i].active_at < idle ||
-			bsearch(&groups[i].group_id, limit->asked, (size_t) before, sizeof(int64), compare_ids) != nullptr)
+		if (groups[i].active_at < idle || std::binary_search(limit->asked, limit->asked + before, groups[i].group_id))
 			continue;
 		if (cursor_least(cursors, partition_id, groups[i].group_id, &committed))
 			limit->completed = Min(limit->completed, committed);
@@ -67,7 +57,7 @@ ask_these(GroupLimit *limit, EraHandle *cursors, int64 partition_id, const Group
 		limit->asked[limit->count++] = groups[i].group_id;
 	}
 	if (limit->count > before)
-		qsort(limit->asked, (size_t) limit->count, sizeof(int64), compare_ids);
+		std::sort(limit->asked, limit->asked + limit->count);
 }
 
 /*

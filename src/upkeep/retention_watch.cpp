@@ -135,15 +135,12 @@ const WatchedQueue *
 queue_of(int64 queue_id)
 {
 	WatchedQueue queue = {queue_id, PG_INT64_MAX, 0};
-	QueueTable queues;
 	QueueRow row;
 
 	if (const WatchedQueue *known = schedule.queues.find(queue_id))
 		return known;
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find_by_id(&queues, queue_id, &row))
+	if (queue_find_by_id(queue_id, &row))
 		queue = {queue_id, retention_age(&row.options), (int64) hash_bytes_extended(row.tenant.data, UUID_LEN, 0)};
-	queue_table_close(&queues);
 	return &(*schedule.queues.enter(queue_id) = queue);
 }
 

@@ -150,16 +150,13 @@ retired_group_file(int64 log_id, int64 group_id)
 void
 group_retire(const GroupRow *group)
 {
-	QueueTable queues;
 	QueueRow queue;
 
 	xact_notes_set_changed();
 	xact_notes_forget_group(own_install_id(), group->queue_id, group->group_id);
-	queue_table_open(&queues, AccessShareLock);
 	/* read log_id now: a purge that we waited for has changed it, and a later one waits for us */
-	if (queue_find_by_id(&queues, group->queue_id, &queue))
+	if (queue_find_by_id(group->queue_id, &queue))
 		(void) retired_group_file(queue.log_id, group->group_id);
-	queue_table_close(&queues);
 }
 
 bool

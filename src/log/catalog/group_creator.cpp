@@ -51,17 +51,14 @@ pin_settings()
 void
 create(const Request *request)
 {
-	QueueTable queues;
 	QueueRow queue;
 	GroupRow group;
 
 	/* the extension or the queue may not be committed yet */
 	if (!OidIsValid(get_extension_oid("queen", true)))
 		return;
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find_by_id(&queues, request->queue_id, &queue))
+	if (queue_find_by_id(request->queue_id, &queue))
 		(void) group_find_or_subscribe(&queue.tenant, request->queue_id, {request->name, request->size}, &group);
-	queue_table_close(&queues);
 }
 
 /* Start the worker and wait for it to exit. If no slot is free, the caller's transaction creates the group. */

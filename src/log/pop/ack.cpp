@@ -5,6 +5,9 @@
  */
 #include "log/pop/ack.h"
 
+#include <algorithm>
+#include <tuple>
+
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
 #include "queue/event_counts.h"
@@ -78,19 +81,6 @@ struct ListedLease
 	int at; /* in the argument */
 };
 
-int
-compare_leases(const void *left, const void *right)
-{
-	const ListedLease *a = (const ListedLease *) left;
-	const ListedLease *b = (const ListedLease *) right;
-
-	if (a->token.partition_id != b->token.partition_id)
-		return a->token.partition_id < b->token.partition_id ? -1 : 1;
-	if (a->token.group_id != b->token.group_id)
-		return a->token.group_id < b->token.group_id ? -1 : 1;
-	return a->at - b->at;
-}
-
 /* Returns the leases in locking order, so that two calls that share partitions cannot deadlock. */
 LocalArray<ListedLease>
 leases_argument(FunctionCallInfo fcinfo, int argno = 0, const char *what = "leases")
@@ -110,7 +100,10 @@ leases_argument(FunctionCallInfo fcinfo, int argno = 0, const char *what = "leas
 			raise_null_argument(psprintf("an element of %s", what));
 		listed.append({DatumGetUUIDP(leases[i]), lease_unpack(DatumGetUUIDP(leases[i])), i});
 	}
-	qsort(listed.items, (size_t) count, sizeof(ListedLease), compare_leases);
+	std::sort(listed.begin(), listed.end(), [](const ListedLease &a, const ListedLease &b) {
+		return std::tie(a.token.partition_id, a.token.group_id, a.at) <
+			   std::tie(b.token.partition_id, b.token.group_id, b.at);
+	});
 	return listed;
 }
 
@@ -120,14 +113,11 @@ extend(FunctionCallInfo fcinfo, HeldLease *held)
 {
 	const TimestampTz was = held->cursor.lease_until;
 	Admission admission = {};
-	QueueTable queues;
 	QueueRow queue = {};
 	int64 time;
 
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find_by_id(&queues, held->group.queue_id, &queue))
+	if (queue_find_by_id(held->group.queue_id, &queue))
 		group_admission_open(&admission, &queue, held->group.group_id);
-	queue_table_close(&queues);
 	time = PG_ARGISNULL(1)
 			   ? queue.options.lease_time
 			   : interval_in_range(PG_GETARG_INTERVAL_P(1), "lease_time", lease_time_least, lease_time_most);

@@ -149,16 +149,13 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 	Cursor *cursor = &held->cursor;
 	NackOutcome outcome = NackOutcome::retry;
 	SegmentTable segments;
-	QueueTable queues;
 	QueueRow queue;
 	LogReader reader;
 	int64 offset;
 	int64 completed = 0;
 
-	queue_table_open(&queues, AccessShareLock);
-	if (!queue_find_by_id(&queues, held->group.queue_id, &queue))
+	if (!queue_find_by_id(held->group.queue_id, &queue))
 		raise_lost(lease, "Its queue was dropped.");
-	queue_table_close(&queues);
 	segment_table_open(&segments);
 	if (!find_message(held, args, &reader, &segments, &offset))
 		outcome = NackOutcome::gone;

@@ -53,15 +53,11 @@ first_due(Oid install_id, hot::Micros interval, ServedRing *first)
 bool
 walk_for(const ServedRing *served)
 {
-	QueueTable queues;
 	QueueRow queue;
 	GroupRow group;
-	bool known;
 
-	queue_table_open(&queues, AccessShareLock);
-	known = queue_find_by_id(&queues, served->key.queue.queue_id, &queue);
-	queue_table_close(&queues);
-	if (known && group_find_by_id(served->key.group_id, &group) && group.queue_id == queue.queue_id)
+	if (queue_find_by_id(served->key.queue.queue_id, &queue) && group_find_by_id(served->key.group_id, &group) &&
+		group.queue_id == queue.queue_id)
 		return ring_walk(&queue, &group, served);
 	hot::forget_ring(hotlist(), served->key);
 	return true;

@@ -5,6 +5,8 @@
  */
 #include "log/push/push_buffer.h"
 
+#include <algorithm>
+
 #include "queue/node.h"
 #include "server/containers.h"
 #include "server/settings.h"
@@ -210,18 +212,16 @@ compare_names(Name a, Name b)
 	return common != 0 ? common : a.size - b.size;
 }
 
-int
-compare_partitions(const void *left, const void *right)
+bool
+partition_precedes(const BufferedPartition *a, const BufferedPartition *b)
 {
-	const BufferedPartition *a = *(const BufferedPartition *const *) left;
-	const BufferedPartition *b = *(const BufferedPartition *const *) right;
 	int result = memcmp(a->queue->tenant.data, b->queue->tenant.data, UUID_LEN);
 
 	if (result == 0)
 		result = compare_names(a->queue->name, b->queue->name);
 	if (result == 0)
 		result = compare_names(a->name, b->name);
-	return result;
+	return result < 0;
 }
 
 void
@@ -472,7 +472,7 @@ push_buffer_sorted(int *count)
 		for (NameEntry *entry = table->buckets[i]; entry != nullptr; entry = entry->next)
 			sorted[n++] = &((PartitionEntry *) entry)->partition;
 	Assert((uint32) n == table->count);
-	qsort(sorted, (size_t) n, sizeof(BufferedPartition *), compare_partitions);
+	std::sort(sorted, sorted + n, partition_precedes);
 	*count = n;
 	return sorted;
 }

@@ -23,15 +23,11 @@ namespace queen
 bool
 push_check_kind(Name queue)
 {
-	QueueTable queues;
 	QueueRow row;
-	bool found;
+	const bool found = queue_find(setting_tenant(), queue, &row);
 
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find(&queues, setting_tenant(), queue, &row);
 	if (found)
 		queue_check_kind(&row, QueueKind::log, hint_for_push);
-	queue_table_close(&queues);
 	quota_check_queues(setting_tenant(), queue);
 	return found;
 }
