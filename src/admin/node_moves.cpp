@@ -16,7 +16,7 @@ QUEEN_FUNCTION(queen_node_changed)
 QUEEN_FUNCTION(queen_node_insert_row)
 QUEEN_FUNCTION(queen_node_wait_for_lockers)
 
-/* queen_node.changed(): the trigger of the tables that log/names/node.cpp caches */
+/* queen_node.changed(): the trigger of the tables that queue/node.cpp caches */
 Datum
 queen_node_changed(PG_FUNCTION_ARGS)
 {

@@ -33,7 +33,7 @@ struct DeliveryNote
 	SubTransactionId sub;
 	int64 head;
 	int64 delivered_to; /* below head: none */
-	int64 delay;		/* from its rollback to the next one */
+	int64 delay;		/* time from its rollback to the next delivery */
 	int32 counted;		/* failures of head that the cache has counted so far */
 	int32 written;		/* of these, the ones that this claim wrote into the cursor */
 	bool reserved;
@@ -46,8 +46,8 @@ constexpr uint32 most_messages = 1000;
 constexpr uint32 kept_notes = 64;
 constinit KeptArray<DeliveryNote, kept_notes> notes = {};
 constinit bool excused = false;	   /* what is rolled back is no message's fault */
-constinit uint32 burials = 0;	   /* among the notes */
-constinit uint32 new_messages = 0; /* the same: of work queues, with nothing counted, and not spare */
+constinit uint32 burials = 0;	   /* number of notes that are burials */
+constinit uint32 new_messages = 0; /* number of notes for which is_new_message holds */
 
 /* Entries that are of no use any more, because their message has expired say, are only ever freed by eviction. */
 int64

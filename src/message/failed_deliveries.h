@@ -37,7 +37,7 @@ void failed_delivery_init();
  */
 int32 failed_delivery_count(const CacheKey *cursor, int64 head, bool own, FailedHead *found);
 
-/* Call fn for each cursor of these tables with a head whose delivery has rolled back. No lock is held meanwhile. */
+/* Call fn for each cursor of this installation with a head whose delivery has rolled back. No lock is held meanwhile. */
 void failed_delivery_each(Oid install_id, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg),
 						  void *arg);
 

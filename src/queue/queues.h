@@ -67,7 +67,7 @@ bool queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row);
 bool queue_find_by_id(int64 queue_id, QueueRow *row);
 bool queue_find_by_log(int64 log_id, QueueRow *row);
 
-/* The same for the first queue of any tenant whose id is at least queue_id. */
+/* Likewise, find the first queue of any tenant whose id is at least queue_id. */
 bool queue_find_from(int64 queue_id, QueueRow *row);
 
 /* Call fn for each queue of any tenant that the snapshot sees, in no order. */

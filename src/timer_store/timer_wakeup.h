@@ -18,7 +18,7 @@ extern const TransactionParticipant timer_wakeup_participant;
 /* Called once by _PG_init. */
 void timer_wakeup_init();
 
-/* This transaction touches a timer that is, or was, or will be due then. Never raises. */
+/* Note that this transaction writes or locks a timer that is due at this time. Never raises. */
 void timer_wakeup_note(TimestampTz at);
 
 /* For the firing process: take this database's slot until exit. False if there is none, or another process has it. */

@@ -30,7 +30,7 @@ enum DroppedColumn : int
 };
 
 constexpr int step_rows = 1000;
-constexpr int max_looks = 1000;		   /* at entries that have to wait, in one step */
+constexpr int max_looks = 1000;		   /* one step passes this many entries that have to wait */
 constexpr int64 step_time = 50 * 1000; /* microseconds */
 constexpr int64 partition_grace = USECS_PER_HOUR;
 

@@ -216,7 +216,7 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 	}
 	log_start_read(partition_id, &due.start);
 	if (asks)
-		/* groups that were created, or became active, since */
+		/* ask the groups that were created, or became active, since we first asked */
 		ask_groups(&limit, queue, partition_id, rules->idle);
 	stop_at = GetCurrentTimestamp() + max_time / 2;
 	find_due(segments, index, partition_id, rules, &limit, stop_at, &due);

@@ -151,7 +151,7 @@ queen_wait(PG_FUNCTION_ARGS)
 
 QUEEN_FUNCTION(queen_node_has_work)
 
-/* queen_node.has_work(queue, consumer_group, partition) returns boolean: one look of queen.wait(), for a proxy */
+/* queen_node.has_work(queue, consumer_group, partition) returns boolean: one check of queen.wait(), for a proxy */
 Datum
 queen_node_has_work(PG_FUNCTION_ARGS)
 {

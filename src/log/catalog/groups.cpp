@@ -96,7 +96,7 @@ is_retired(int64 group_id)
 	return found;
 }
 
-/* The sequence cycles. */
+/* The sequence cycles, so skip ids that a live or retired group still has. */
 int64
 unused_group_id()
 {

@@ -20,7 +20,7 @@ struct CachedPartition
 	char *name;
 };
 
-/* Direct-mapped. */
+/* A partition has one possible entry, and evicts whatever is there. */
 constexpr uint32 entry_count = 8192;
 
 constinit CachedPartition entries[entry_count] = {};

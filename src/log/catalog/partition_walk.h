@@ -20,10 +20,10 @@ struct PartitionWalk
 	int64 log_id;
 	int64 next; /* what is left to read: [next, last] */
 	int64 last;
-	int count; /* of the page */
+	int count; /* number of rows in the current page */
 	int at;
 	PartitionRow rows[partition_walk_page_size];
-	MemoryContext page; /* the names of rows */
+	MemoryContext page; /* holds the names in rows */
 };
 
 /* Walk the partitions that a snapshot, registered or dirty, sees, from an id on. */

@@ -107,7 +107,7 @@ leases_argument(FunctionCallInfo fcinfo, int argno = 0, const char *what = "leas
 	return listed;
 }
 
-/* Never shortens the lease. Returns false if it has expired and lost its place under max_in_flight. */
+/* Never shortens the lease. Returns false if it has expired and lost its permit under max_in_flight. */
 bool
 extend(FunctionCallInfo fcinfo, HeldLease *held)
 {

@@ -1,5 +1,7 @@
 /*
  * bury.cpp: making a message of a segment a dead letter. See bury.h.
+ *
+ * Raises. Locks: the tables that it writes; the caller has locked the cursor. Runs in backends.
  */
 #include "log/pop/bury.h"
 

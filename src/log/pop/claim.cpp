@@ -194,7 +194,7 @@ look_at_head(Claim *claim)
 	return give_up(claim, Verdict::none);
 }
 
-/* Find the head, or at least messages to skip. Leaves the reader open only if it returns Look::take. */
+/* Find the head, or at least messages to skip. Leaves the reader open only if it returns ClaimStep::take. */
 ClaimStep
 look_at_log(Claim *claim)
 {

@@ -39,9 +39,9 @@ enum class ConsumerFind
 struct ConsumerState
 {
 	ConsumerFind find;
-	QueueRow queue;		 /* unless there is none */
-	GroupRow group;		 /* if it is there */
-	Admission admission; /* the same */
+	QueueRow queue;		 /* valid unless find is no_queue */
+	GroupRow group;		 /* the stored row if find is there */
+	Admission admission; /* open only if find is there */
 	bool at_limit;
 	bool has_ring;
 	ServedRing ring;

@@ -32,10 +32,10 @@ struct Serving
 	ClaimTables tables;
 	Oid own_install_id;
 	int64 budget;	  /* messages left */
-	int64 partitions; /* taken */
+	int64 partitions; /* number of partitions taken so far */
 	bool done;
 	bool passed;   /* a cursor was moved, and nothing delivered */
-	int looked_at; /* candidates, for the trace */
+	int looked_at; /* number of candidates tried */
 	hot::Micros until;
 };
 
@@ -333,7 +333,7 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 hot::Micros
 candidate_until(const Candidate *candidate)
 {
-	/* the next look waits for a place */
+	/* check again at once: that check finds the group at its limit, and waits for a permit */
 	if (candidate->refused)
 		return monotonic_now();
 	switch (candidate->verdict)

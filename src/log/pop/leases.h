@@ -43,7 +43,7 @@ LeaseState lease_open(HeldLease *held, const pg_uuid_t *lease);
 /* The same, but does not raise for a lost lease. */
 LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease);
 
-/* Write held->cursor. If the lease has ended, the commit frees its place under max_in_flight. */
+/* Write held->cursor. If the lease has ended, the commit frees its permit under max_in_flight. */
 void lease_store(HeldLease *held);
 
 /* What the hot-list is told when the transaction commits. */

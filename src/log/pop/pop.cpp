@@ -98,7 +98,7 @@ look(void *arg)
 	else
 		found.until = pop->until;
 	found.until = Min(found.until, consumer_look_due(&pop->state));
-	/* another consumer took the last place: look again, to wait for one */
+	/* another consumer took the last permit: check again at once, which then waits for a permit */
 	if (!found.ready && !pop->state.at_limit && admission_check(&pop->state.admission) != Refusal::none)
 		found.until = monotonic_now();
 	return found;

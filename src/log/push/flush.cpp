@@ -253,7 +253,7 @@ sub_aborted(SubTransactionId self)
 {
 	tail_unlock();
 	push_buffer_sub_aborted(self);
-	/* they may have been taken since the savepoint */
+	/* the rollback has released the table locks if they were taken since the savepoint */
 	forget_push_locks();
 }
 

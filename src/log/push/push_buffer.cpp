@@ -83,7 +83,7 @@ struct Buffer
 {
 	NameTable queues;
 	NameTable partitions;
-	QueueEntry *last_queue; /* of the last push: mostly the next one's too */
+	QueueEntry *last_queue; /* the last push went there, and the next usually does, too */
 	BufferedFrame *last;	/* in memory */
 	uint64 count;			/* in memory and in the file */
 	Size bytes;				/* in memory */

@@ -18,7 +18,7 @@ namespace queen
 
 struct BufferedQueue
 {
-	Oid install_id; /* the incarnation of the tables that it was pushed to, see lock_for_push */
+	Oid install_id; /* the installation that it was pushed to; see lock_for_push */
 	pg_uuid_t tenant;
 	Name name;
 	bool may_create;   /* queen.auto_create was on at a push */
@@ -32,7 +32,7 @@ struct BufferedPartition
 {
 	BufferedQueue *queue;
 	Name name;
-	uint32 hash;		 /* of all its names, and the tables */
+	uint32 hash;		 /* of the install_id, the tenant and both names */
 	uint32 number;		 /* identifies it in the file */
 	BufferedFrame *last; /* the newest frame in memory, linked back to the oldest there */
 	uint32 count;		 /* of frames in memory */

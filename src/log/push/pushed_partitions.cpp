@@ -25,7 +25,7 @@ struct Run
 {
 	Oid install_id;
 	int64 queue_id;
-	uint32 first; /* of the marks */
+	uint32 first; /* index of its first partition in marks */
 	uint32 count;
 	uint64 channel;
 	bool more; /* some partitions did not fit: the queue is reported as a whole, and its rings owe a walk */
@@ -143,7 +143,7 @@ pushed_partitions_tell(bool stays)
 		if (stays && push_feed_exists())
 			tell_feed(&runs.items[i]);
 	}
-	/* in case a queue defers delivery */
+	/* if a queue defers delivery, the marks have parked partitions until a later time */
 	if (runs.count > 0)
 		gates_parked();
 	kept_array_clear(&marks);

@@ -12,7 +12,7 @@ namespace queen
 /* Call before appending a segment, so that pushed_partitions_note cannot fail. Raises for memory. */
 void pushed_partitions_reserve();
 
-/* Record an append. tables: own_install_id(); channel: the one to notify, or 0. Never raises. */
+/* Record an append. install_id is own_install_id(); channel is the one to notify, or 0. Never raises. */
 void pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint32 messages, uint64 channel);
 
 /*

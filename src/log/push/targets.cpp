@@ -34,7 +34,7 @@ struct Resolver
 	QueueTable queues;
 	PartitionTable partitions;
 	const BufferedQueue *last;
-	QueueRow row; /* of last */
+	QueueRow row; /* the row of the queue that was resolved last */
 	bool preparing;
 };
 
