@@ -38,5 +38,10 @@ queen_cxx_is_clang = $(eval queen_cxx_is_clang := $(findstring clang,$(shell $(C
 override CXXFLAGS := $(call queen_accepted,$(call queen_joined,$(CXXFLAGS))) $(queen_cxxflags)
 override CPPFLAGS := $(call queen_joined,$(CPPFLAGS))
 
+# src/core cannot see the server's pg_config.h, so it is told whether the server has assertions.
+ifneq ($(shell grep -s '^.define USE_ASSERT_CHECKING' '$(includedir_server)/pg_config.h'),)
+override CPPFLAGS += -DQUEEN_ASSERTIONS -UNDEBUG
+endif
+
 queen_server_cppflags = $(patsubst -I%,-isystem%,$(filter-out -I. -I./ -I$(srcdir),$(CPPFLAGS))) -idirafter $(here)/mk/include
 queen_core_cppflags = $(filter-out -I% -isystem%,$(CPPFLAGS))

@@ -3,6 +3,8 @@
  */
 #include "core/feed.h"
 
+#include "core/assertion.h"
+
 namespace queen::core
 {
 
@@ -20,6 +22,7 @@ feed_lay_out(void *memory, std::uint32_t capacity) noexcept
 {
 	Feed *feed = static_cast<Feed *>(memory);
 
+	QUEEN_ASSERT(capacity > 0 && (capacity & (capacity - 1)) == 0);
 	feed->end.store(0, std::memory_order_relaxed);
 	feed->capacity = capacity;
 	return feed;

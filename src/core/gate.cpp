@@ -28,6 +28,7 @@ wake_due(Gate &gate, std::int64_t now) noexcept
 std::uint32_t
 gate_promise(Gate &gate, std::uint32_t more, std::int64_t now, std::int64_t interval) noexcept
 {
+	QUEEN_ASSERT(more <= gate.waiting - gate.due);
 	gate.due += more;
 	return gate_tick(gate, now, interval);
 }
@@ -35,6 +36,7 @@ gate_promise(Gate &gate, std::uint32_t more, std::int64_t now, std::int64_t inte
 std::uint32_t
 gate_answer(Gate &gate, std::int64_t now) noexcept
 {
+	QUEEN_ASSERT(gate.woken > 0);
 	gate.woken--;
 	return gate.woken == 0 ? wake_due(gate, now) : 0;
 }

@@ -9,6 +9,8 @@
 
 #include <cstdint>
 
+#include "core/assertion.h"
+
 namespace queen::core
 {
 
@@ -31,6 +33,7 @@ gate_enter(Gate &gate) noexcept
 inline void
 gate_leave(Gate &gate, bool due) noexcept
 {
+	QUEEN_ASSERT(due ? gate.due > 0 : gate.waiting > gate.due);
 	gate.waiting--;
 	gate.due -= due ? 1 : 0;
 }
@@ -39,6 +42,7 @@ gate_leave(Gate &gate, bool due) noexcept
 inline std::uint32_t
 gate_room(const Gate &gate, std::uint32_t ready) noexcept
 {
+	QUEEN_ASSERT(gate.due <= gate.waiting);
 	return ready < gate.waiting - gate.due ? ready : gate.waiting - gate.due;
 }
 

@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include "core/assertion.h"
+
 namespace queen::core
 {
 
@@ -79,6 +81,7 @@ mark_raise(LowMark &mark, const MarkTicket &ticket, std::int64_t left, Micros no
 {
 	if (mark.serial != ticket.serial)
 		return;
+	QUEEN_ASSERT(ticket.window <= mark.window);
 	mark.took = std::max(now - ticket.at, mark.took - mark.took / 16);
 	if (ticket.bottom)
 		mark.bottom_at = now + std::max(bottom_interval, std::min(reached, bottom_interval) * bottom_share);

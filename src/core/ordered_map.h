@@ -9,6 +9,8 @@
 
 #include <cstdint>
 
+#include "core/assertion.h"
+
 namespace queen::core
 {
 
@@ -77,6 +79,8 @@ class OrderedMap
 		std::uint32_t *link = &root;
 		std::uint32_t *side[2] = {&node.child[0], &node.child[1]};
 
+		QUEEN_ASSERT(room() > 0);
+		QUEEN_ASSERT(find(key) == nullptr);
 		if (first_free != 0)
 			first_free = node.child[0];
 		node = {key, {}, value};
@@ -104,6 +108,7 @@ class OrderedMap
 		std::uint32_t rest[2] = {node->child[0], node->child[1]};
 		std::uint32_t *link = &root;
 
+		QUEEN_ASSERT(find(node->key) == node);
 		while (*link != number)
 			link = &at(*link).child[at(*link).key < node->key];
 		/* merge its subtrees */

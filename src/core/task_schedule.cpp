@@ -5,6 +5,8 @@
  */
 #include "core/task_schedule.h"
 
+#include "core/assertion.h"
+
 namespace queen::core
 {
 
@@ -70,6 +72,7 @@ schedule_sleep_until(const Schedule &schedule) noexcept
 void
 schedule_ran(Schedule *schedule, std::uint32_t task, Micros next, Micros now) noexcept
 {
+	QUEEN_ASSERT(task < schedule->tasks.size());
 	schedule->tasks[task] = {next > now ? next : now, 0};
 	schedule->last = task;
 	schedule->errors_in_row = 0;
@@ -89,6 +92,7 @@ schedule_failed(Schedule *schedule, std::uint32_t task, Micros now) noexcept
 void
 schedule_deferred(Schedule *schedule, std::uint32_t task, Micros next) noexcept
 {
+	QUEEN_ASSERT(task < schedule->tasks.size());
 	schedule->tasks[task].due = next;
 	schedule->last = task;
 }

@@ -24,6 +24,12 @@ constexpr uint32 everybody = PG_UINT32_MAX;
 
 constinit GatesMemory &memory = gates_memory;
 
+[[maybe_unused]] bool
+is_locked(const SharedGate *gate)
+{
+	return LWLockHeldByMeInMode(gate_lock((uint32) (gate - memory.gates)), LW_EXCLUSIVE);
+}
+
 /* Mark up to ready waiters for a key as due, oldest first. Returns how many. */
 uint32
 choose(SharedGate *gate, uint64 key, uint32 ready)
@@ -107,6 +113,8 @@ list_add(SharedGate *gate, Waiter *waiter)
 {
 	const uint32 link = (uint32) (waiter - memory.waiters) + 1;
 
+	Assert(is_locked(gate));
+	Assert(!waiter->listed);
 	core::gate_enter(gate->counts);
 	waiter->next = 0;
 	waiter->previous = gate->last;
@@ -123,6 +131,8 @@ list_add(SharedGate *gate, Waiter *waiter)
 void
 list_remove(SharedGate *gate, Waiter *waiter)
 {
+	Assert(is_locked(gate));
+	Assert(waiter->listed);
 	if (waiter->previous != 0)
 		memory.waiters[waiter->previous - 1].next = waiter->next;
 	else
@@ -137,6 +147,8 @@ list_remove(SharedGate *gate, Waiter *waiter)
 void
 publish(SharedGate *gate)
 {
+	Assert(is_locked(gate));
+	Assert((gate->first == 0) == (gate->counts.waiting == 0));
 	gate->waiting.store(gate->counts.waiting, std::memory_order_relaxed);
 }
 
@@ -161,6 +173,8 @@ take_due(SharedGate *gate, uint32 count, ToWake *to_wake)
 		}
 		link = next;
 	}
+	/* the counts and the list agree on how many are due */
+	Assert(count == 0);
 	publish(gate);
 }
 
@@ -170,6 +184,7 @@ tell_locked(uint32 number, uint64 key, uint32 ready, hot::Micros interval, ToWak
 	SharedGate *gate = &memory.gates[number];
 	const hot::Micros now = monotonic_now();
 
+	Assert(is_locked(gate));
 	take_due(gate, core::gate_promise(gate->counts, choose(gate, key, ready), now, interval), to_wake);
 	return flag_gate(number);
 }
@@ -274,6 +289,7 @@ gates_ring_ready(void *, uint32 ring_index, uint32 ready) noexcept
 {
 	const uint64 channel = memory.gates[ring_index].channel.load(std::memory_order_relaxed);
 
+	Assert(ring_index < memory.head->rings);
 	tell(ring_index, any_key, ready, wake_interval());
 	if (channel != 0)
 		notify_flag(channel);

@@ -25,6 +25,7 @@ put(uint64 channel)
 {
 	FlaggedChannel *unused = nullptr;
 
+	Assert(LWLockHeldByMeInMode(&memory.head->channels_lock.lock, LW_EXCLUSIVE));
 	for (uint32 i = 0; i < probes; i++)
 	{
 		FlaggedChannel *place = &memory.head->channels[(channel + i) % notify_room];

@@ -39,6 +39,7 @@ place_find_or_create()
 {
 	uint32 unused = 0;
 
+	Assert(LWLockHeldByMeInMode(&memory.head->databases_lock.lock, LW_EXCLUSIVE));
 	for (uint32 i = 1; i <= places; i++)
 	{
 		const DatabasePlace *place = place_of(i);
@@ -83,6 +84,8 @@ push_flagged(DatabasePlace *place, uint32 number)
 {
 	SharedGate *gate = &memory.gates[number];
 
+	Assert(LWLockHeldByMeInMode(gate_lock(number), LW_EXCLUSIVE));
+	Assert(!gate->flagged && gate->counts.due > 0);
 	gate->flagged = true;
 	gate->next_flagged = place->flagged.load(std::memory_order_relaxed);
 	while (!place->flagged.compare_exchange_weak(gate->next_flagged, number + 1))
@@ -103,6 +106,7 @@ tick_flagged(DatabasePlace *place, hot::Micros now)
 		ToWake to_wake = {};
 
 		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
+		Assert(gate->flagged);
 		link = gate->next_flagged;
 		gate->flagged = false;
 		take_due(gate, core::gate_tick(gate->counts, now, wake_interval()), &to_wake);
@@ -148,6 +152,7 @@ place_leave(uint32 place, bool at_ring)
 		memory.head->ring_waiters.fetch_sub(1);
 	if (place == 0)
 		return;
+	Assert(is_mine(place) && place_of(place)->waiting.load() > 0);
 	if (at_ring)
 		place_of(place)->at_rings.fetch_sub(1);
 	place_of(place)->waiting.fetch_sub(1);
@@ -159,6 +164,7 @@ flag_gate(uint32 number)
 	SharedGate *gate = &memory.gates[number];
 	DatabasePlace *place;
 
+	Assert(LWLockHeldByMeInMode(gate_lock(number), LW_EXCLUSIVE));
 	if (gate->counts.due == 0 || gate->place == 0 || gate->flagged)
 		return 0;
 	place = place_of(gate->place);

@@ -51,6 +51,8 @@ enter(int side, uint32 number, uint64 key)
 	SharedGate *gate = &memory.gates[number];
 	Waiter *waiter = my_waiter(side);
 
+	Assert(sides[side].gate == 0);
+	Assert(side == side_work || !at_ring);
 	sides[side] = {number + 1, key, 0, side == side_work ? place_enter(at_ring) : 0};
 	if (auto *counter = counter_of(side, number))
 		counter->fetch_add(1);
@@ -83,6 +85,8 @@ leave(int side, Leave why)
 		return;
 	sides[side] = {};
 	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
+	/* only a wake takes a waiter off the list */
+	Assert(waiter->listed == (waiter->told.load(std::memory_order_relaxed) == 0));
 	wakes = mine.held_wakes + waiter->told.load(std::memory_order_relaxed);
 	waiter->told.store(0, std::memory_order_relaxed);
 	if (waiter->listed)
@@ -213,6 +217,8 @@ gates_sleep(hot::Micros until, hot::Micros rest)
 {
 	constexpr hot::Micros longest = USECS_PER_DAY;
 
+	/* an LWLock would hold off interrupts */
+	Assert(InterruptHoldoffCount == 0);
 	for (hot::Micros now = monotonic_now(); now < until; now = monotonic_now())
 	{
 		const bool told = gates_told_work() || gates_told_event();

@@ -294,9 +294,13 @@ xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *
 	const SubTransactionId sub = GetCurrentSubTransactionId();
 	uint32 got;
 
+	Assert(most <= hotlist_most_taken);
+	/* the end of the transaction gives back what is not settled */
+	Assert(IsTransactionState());
 	kept_array_reserve(&notes, most);
 	/* nothing may raise until the candidates are noted */
 	got = hot::take(hotlist(), served->ring, most, want, monotonic_now(), hotlist_owner(), taken, hotlist_listener());
+	Assert(got <= most);
 	for (uint32 i = 0; i < got; i++)
 	{
 		notes.items[notes.count] = {HotlistNoteKind::held, sub, served->key, served->ring, taken[i]};

@@ -42,6 +42,9 @@ constinit KeptArray<PermitNote, 16> notes = {};
 void
 note_pin(const ledger::ScopeId &scope, int64 queue_id, const ledger::Pin &pin, TimestampTz until)
 {
+	Assert(notes.count < notes.room);
+	/* only the end of a transaction unpins */
+	Assert(IsTransactionState());
 	if (pin.tick != 0)
 		notes.items[notes.count++] = {scope, queue_id, GetCurrentSubTransactionId(), pin, until};
 }
@@ -62,6 +65,7 @@ wake(const ledger::ScopeId &scope, int64 queue_id)
 void
 unpin_from(uint32 first, bool committed)
 {
+	Assert(first <= notes.count);
 	if (first == notes.count)
 		return;
 	with_ledger([&](Ledger &data) {
@@ -174,6 +178,7 @@ load(const Admission *admission, const QueueRow *queue, ReadLeases read_leases)
 	bool first = false;
 	bool changed = false;
 
+	Assert(admission->limited);
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
 		first = scope.version == 0;
 		changed = scope.version != found.version && scope.version != outdated;
@@ -340,7 +345,10 @@ admission_end(Admission *admission, int64 delivered, TimestampTz until)
 		PermitNote *note = &notes.items[notes.count - 1];
 
 		while (note->pin.tick != admission->pin.tick)
+		{
+			Assert(note > notes.items);
 			note--;
+		}
 		note->until = until;
 		if (delivered == 0 && note == &notes.items[notes.count - 1])
 			unpin_from(notes.count - 1, false);

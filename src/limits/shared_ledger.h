@@ -44,6 +44,7 @@ with_ledger(Visit visit)
 {
 	if (shared_ledger == nullptr)
 		return;
+	Assert(!LWLockHeldByMe(&shared_ledger->lock));
 	LWLockAcquire(&shared_ledger->lock, LW_EXCLUSIVE);
 	visit(*shared_ledger->data);
 	LWLockRelease(&shared_ledger->lock);

@@ -158,9 +158,16 @@ unlock(LWLockPadded *padded)
 		LWLockRelease(&padded->lock);
 }
 
+[[maybe_unused]] bool
+is_exclusive(LWLockPadded *padded)
+{
+	return is_private || LWLockHeldByMeInMode(&padded->lock, LW_EXCLUSIVE);
+}
+
 void
 lock_both()
 {
+	Assert(is_private || !LWLockHeldByMe(&memory->showing.lock));
 	lock(&memory->filling, LW_EXCLUSIVE);
 	lock(&memory->showing, LW_EXCLUSIVE);
 }
@@ -175,6 +182,7 @@ unlock_both()
 PublishedSlot *
 find(Oid database)
 {
+	Assert(is_private || LWLockHeldByMe(&memory->showing.lock));
 	for (PublishedSlot &slot : memory->slots)
 		if (slot.database == database)
 			return &slot;
@@ -197,8 +205,10 @@ with_own_slot(LWLockMode mode, Use use)
 void
 release_rows(const PublishedSlot *slot)
 {
+	Assert(is_exclusive(&memory->filling) && is_exclusive(&memory->showing));
 	memory->queues.release(slot->queues);
 	memory->groups.release(slot->groups);
+	Assert(memory->queues.quota >= 0 && memory->groups.quota >= 0);
 }
 
 /* Take both locks, and return this database's slot; null if none is free. */
@@ -228,6 +238,7 @@ lock_and_enter(Oid install_id)
 void
 count_attempt(CollectorRecord *record, const CollectorAttempt &attempt, bool failed)
 {
+	Assert(is_exclusive(&memory->showing));
 	record->attempts++;
 	record->attempted = monotonic_now();
 	record->failing = failed;

@@ -168,6 +168,7 @@ add(Collector *collector, TupleTableSlot *slot, const TimerMark *mark)
 	bool isnull;
 	QueueHold held;
 
+	Assert(collector->batch->count < collector->rows && collector->bytes > 0);
 	timer->tenant = *DatumGetUUIDP(slot_datum(slot, timer_col_tenant));
 	timer->queue = copy_name(slot, timer_col_queue);
 	held = locked_queue_state(&timer->tenant, timer->queue, mark->at);
@@ -335,6 +336,7 @@ collect_of_queue(Collector *collector, const TimerQueueKey *key, int quota)
 	DueScan marked = {};
 	int count = 0;
 
+	Assert(quota > 0);
 	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_queue, collector->snapshot);
 	index_scan_set_keys(&marked.scan, {&key->tenant, name_from_cstring(key->name)});
 	marked_scan_start(&marked, &entry->mark);
@@ -397,6 +399,7 @@ collect_first(Collector *collector, IndexScan *scan, TimerQueueKey *queues, int 
 		turn->after = found;
 		if (collect_of_queue(collector, &found, 1) > 0)
 		{
+			Assert(*count < max_looks);
 			queues[(*count)++] = found;
 			turn->wraps = 0;
 		}
@@ -541,6 +544,8 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 	const core::Micros began = monotonic_now();
 	bool turns;
 
+	Assert(rows > 0 && bytes > 0);
+	Assert(snapshot->regd_count > 0);
 	if (known.table != RelationGetRelid(timers->table) || known.in_doubt)
 		reset_known(RelationGetRelid(timers->table));
 	locked_queues_begin(began, due_lower);

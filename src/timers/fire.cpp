@@ -74,6 +74,8 @@ attempt(Firing *firing, TimerSpan part, void (*action)(Firing *, TimerSpan))
 	ErrorData *volatile error = nullptr;
 	const int flush_timeout = setting_flush_timeout;
 
+	/* a timeout of 0 would wait forever */
+	Assert(firing->wait > 0);
 	BeginInternalSubTransaction(nullptr);
 	setting_flush_timeout = flush_timeout == 0 ? firing->wait : Min(firing->wait, flush_timeout);
 	MemoryContextSwitchTo(context);
@@ -208,6 +210,7 @@ deliver(Firing *firing, TimerSpan part)
 	Size rule_bytes = 0;
 	bool more = false;
 
+	Assert(IsSubTransaction());
 	for (DueTimer &timer : part)
 	{
 		TimerMessage message;
@@ -249,6 +252,7 @@ deliver(Firing *firing, TimerSpan part)
 	ExecDropSingleTupleTableSlot(slot);
 	leave_queue(&delivery);
 	flush_pushes();
+	Assert(fired + dropped <= part.count);
 	timer_counts_note(taken, fired, TimerEnd::fired);
 	timer_counts_note(taken + part.count - dropped, dropped, TimerEnd::dropped);
 	pfree(taken);
@@ -265,6 +269,7 @@ split_point(TimerSpan part, bool (*same)(const DueTimer *, const DueTimer *))
 {
 	const int middle = part.count / 2;
 
+	Assert(part.count > 1);
 	for (int away = 0; away < part.count; away++)
 		for (int at : {middle - away, middle + away})
 			if (at > 0 && at < part.count && !same(&part.timers[at - 1], &part.timers[at]))
@@ -336,6 +341,7 @@ fire_part(Firing *firing, TimerSpan part, int wait)
 	Failure failure;
 	int split = 0;
 
+	Assert(part.count > 0);
 	if (firing->step->paused)
 	{
 		give_back(part);
@@ -380,6 +386,7 @@ try_queue(Firing *firing, TimerSpan part)
 	DueTimer *first = part.timers;
 	const TimerSpan rest = {first + 1, part.count - 1};
 
+	Assert(first->rank == DueRank::trying && same_queue(first, part.end() - 1));
 	fire_part(firing, {first, 1}, later_wait);
 	if (rest.count > 0 && locked_queue_state(&first->tenant, first->queue, first->mark.at) != QueueHold::held)
 		fire_part(firing, rest, later_wait);
@@ -542,6 +549,7 @@ fire_step(int64 most, FireStep *step)
 	core::Micros retry_at;
 	Firing firing = {step};
 
+	Assert(IsTransactionState());
 	*step = {};
 	if (push_buffer_count() > 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_TRANSACTION_STATE),

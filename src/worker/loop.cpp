@@ -87,6 +87,7 @@ run_step(const Task *task, core::Micros *next)
 {
 	const core::Micros now = monotonic_now();
 
+	Assert(!IsTransactionOrTransactionBlock());
 	if (task->needs != TaskNeeds::nothing)
 	{
 		SetCurrentStatementStartTimestamp();
@@ -264,6 +265,9 @@ sleep_until_due()
 	const long timeout = in == core::never ? -1L : (long) Min((in + 999) / 1000, (core::Micros) INT_MAX);
 	int events;
 
+	/* a sleeping process holds no transaction, snapshot or LWLock */
+	Assert(!IsTransactionOrTransactionBlock() && !ActiveSnapshotSet());
+	Assert(InterruptHoldoffCount == 0);
 	if (timeout != 0)
 		pgstat_report_stat(true);
 	events = WaitLatch(MyLatch, flags, timeout, loop.wait_event);

@@ -43,6 +43,7 @@ constinit RegistryEntry *my_entry = nullptr;
 void
 lock(LWLockMode mode)
 {
+	Assert(!LWLockHeldByMe(&registry->lock.lock));
 	LWLockAcquire(&registry->lock.lock, mode);
 }
 
@@ -67,6 +68,7 @@ read_locked(const T &field)
 RegistryEntry *
 find(Oid database)
 {
+	Assert(LWLockHeldByMe(&registry->lock.lock));
 	for (int i = 0; i < registry->places; i++)
 		if (registry->entries[i].database == database)
 			return &registry->entries[i];
@@ -76,6 +78,7 @@ find(Oid database)
 void
 ring(ProcessRecord *process)
 {
+	Assert(LWLockHeldByMeInMode(&registry->lock.lock, LW_EXCLUSIVE));
 	process->rung++;
 	if (process->pid != 0)
 		SetLatch(&ProcGlobal->allProcs[process->procno].procLatch);
@@ -91,6 +94,7 @@ ring_workers(RegistryEntry *entry)
 void
 set_state(ProcessRecord *process, WorkerState state)
 {
+	Assert(LWLockHeldByMeInMode(&registry->lock.lock, LW_EXCLUSIVE));
 	process->state = state;
 	process->since = GetCurrentTimestamp();
 	process->changed = monotonic_now();
@@ -99,6 +103,8 @@ set_state(ProcessRecord *process, WorkerState state)
 void
 claim(ProcessRecord *process)
 {
+	Assert(LWLockHeldByMeInMode(&registry->lock.lock, LW_EXCLUSIVE));
+	Assert(my_record == nullptr);
 	process->pid = MyProcPid;
 	process->procno = my_proc_number();
 	process->task_count = 0;
@@ -219,6 +225,7 @@ registry_places()
 bool
 registry_entry(int place, RegistryEntry *entry)
 {
+	Assert(place >= 0 && place < registry->places);
 	*entry = read_locked(registry->entries[place]);
 	return OidIsValid(entry->database);
 }
@@ -281,6 +288,8 @@ registry_launch(int place, WorkerKind kind)
 	uint64 number;
 
 	lock(LW_EXCLUSIVE);
+	/* a database has at most one process of each kind */
+	Assert(process->state == WorkerState::absent);
 	entry->evicted = false;
 	number = ++registry->launches;
 	if (kind == WorkerKind::keeper)
@@ -389,6 +398,8 @@ void
 registry_set_state(WorkerState state)
 {
 	lock(LW_EXCLUSIVE);
+	/* from starting to running to leaving; only the exit makes it absent */
+	Assert(my_record->pid == MyProcPid && state > my_record->state);
 	set_own_state(state);
 	unlock();
 }
@@ -429,6 +440,7 @@ registry_rung()
 void
 registry_name_task(int task, const char *name)
 {
+	Assert(task < most_tasks);
 	lock(LW_EXCLUSIVE);
 	my_record->tasks[task] = {};
 	strlcpy(my_record->tasks[task].name, name, sizeof(my_record->tasks[task].name));
@@ -441,6 +453,7 @@ registry_task_ran(int task, TimestampTz began, int64 took, core::Micros next_in)
 {
 	TaskRecord *record = &my_record->tasks[task];
 
+	Assert(task < my_record->task_count);
 	lock(LW_EXCLUSIVE);
 	record->runs++;
 	record->last_run = began;

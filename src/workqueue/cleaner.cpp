@@ -125,6 +125,7 @@ messages_expire_step(bool first, TimestampTz *next)
 		until = row.in_flight ? Max(row.expires_at, row.visible_at) : row.expires_at;
 		if (until <= pass.now && message_delete_unless_locked(&messages, &row, snapshot, 0))
 		{
+			Assert(count < most_rows);
 			expired[count++] = {row.log_id, row.priority};
 			continue;
 		}
@@ -209,6 +210,7 @@ delete_from_place(MessageTable *messages, TimestampTz end, int *most)
 bool
 delete_of_state(MessageTable *messages, MarkedIndex index, TimestampTz end, int *most)
 {
+	Assert(index == MarkedIndex::ready || index == MarkedIndex::in_flight);
 	if (deletion.index != index)
 		deletion = {deletion.install_id, deletion.log_id, index, priority_high, core::mark_bottom};
 	for (;;)

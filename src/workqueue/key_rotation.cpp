@@ -124,6 +124,8 @@ advance(const KeyRotation *rotation, int64 &cursor, int64 after)
 void
 next_by_ledger(KeyRotation *rotation)
 {
+	/* the ledger knows nothing of uncommitted keys, or of the turns that were taken by the index */
+	Assert(!rotation->by_index);
 	rotation->by_index = true;
 	enter_scope(rotation->admission->scope, [&](Ledger &data, Scope &scope, ledger::Now) {
 		Lane &lane = scope.lanes[lane_of(rotation)];
@@ -165,6 +167,7 @@ key_rotation_open(KeyRotation *rotation, MessageTable *messages, const Admission
 	const MarkKey key = {messages->install_id, admission->scope.id, priority, MarkedIndex::keyed};
 	Lane::State state = Lane::unknown;
 
+	Assert(priority >= priority_low && priority <= priority_high);
 	if (tables_are_of_1_0() || marked_scan_peek(&key) == core::mark_nothing)
 		return false;
 	*rotation = {messages, admission, {}, takes};

@@ -55,6 +55,7 @@ note_gone(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 	const MarkKey key = message_mark(messages, row);
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
+	Assert(messages->writing);
 	scan_mark_note_taken(&key, message_key(row), queue_id);
 	/* the cleaner's mark also rises past locked rows */
 	scan_mark_note_taken(&expiry, row->expires_at, 0);
@@ -104,6 +105,7 @@ read_leases(const ledger::ScopeId &scope, Snapshot snapshot, Leases *leases)
 TableWriter *
 writer_of(MessageTable *messages)
 {
+	Assert(messages->writing);
 	if (!messages->has_writer)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(messages->context);
@@ -130,6 +132,7 @@ fill_state(MessageRow *row)
 void
 key_messages(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority)
 {
+	Assert(index != MarkedIndex::none);
 	index_scan_set_keys(scan, {});
 	if (index != MarkedIndex::expiry)
 		index_scan_add_key(scan, log_id);
@@ -259,6 +262,7 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 bool
 message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id)
 {
+	Assert(row->log_id == before->log_id && row->priority == before->priority);
 	fill_state(row);
 	note_gone(messages, before, queue_id);
 	if (!table_writer_update_unless_locked(writer_of(messages), &row->tid, row->values, row->nulls))
@@ -271,6 +275,7 @@ message_update_unless_locked(MessageTable *messages, const MessageRow *before, M
 void
 message_update(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id, bool now)
 {
+	Assert(row->log_id == before->log_id && row->priority == before->priority);
 	fill_state(row);
 	note_gone(messages, before, queue_id);
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);

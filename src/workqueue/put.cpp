@@ -108,6 +108,8 @@ put_message(PutTarget *target, const WorkMessage *message)
 	const MessageColumn content = message->raw ? message_col_payload : message_col_message;
 	MessageRow row = {};
 
+	Assert(target->queue.kind == QueueKind::work);
+	Assert(target->shard >= 0 && target->shard < most_shards);
 	if (target->orders == 0)
 	{
 		target->next_order = next_id(Sequence::message_orders);

@@ -250,6 +250,7 @@ note_of(const MarkKey *key, int64 queue_id)
 	constexpr uint32 look_back = 16;
 	const SubTransactionId sub = GetCurrentSubTransactionId();
 
+	Assert(key->index != MarkedIndex::none);
 	for (uint32 i = notes.count; i > 0 && i + look_back > notes.count; i--)
 		if (notes.items[i - 1].sub == sub && is_same(&notes.items[i - 1].key, key))
 			return &notes.items[i - 1];
@@ -263,6 +264,7 @@ note_of(const MarkKey *key, int64 queue_id)
 	/* overrun is set, so the note is not needed */
 	if (notes.count >= merge_at)
 		return nullptr;
+	Assert(notes.count < most_notes);
 	kept_array_reserve(&notes, 1);
 	notes.items[notes.count] = {*key, sub, queue_id, core::mark_nothing, core::mark_nothing, 0, 0};
 	return &notes.items[notes.count++];
@@ -282,6 +284,8 @@ scan_marks_init()
 void
 marked_scan_begin(MarkedScan *scan, const MarkKey *key)
 {
+	/* the marks of single keys are in the ledger */
+	Assert(key->index != MarkedIndex::none && key->key_hash == 0);
 	*scan = {};
 	scan->key = *key;
 	scan->began = GetCurrentTimestamp();
@@ -317,6 +321,7 @@ scan_mark(const MarkKey *key)
 void
 scan_mark_lower(const MarkKey *key, int64 at)
 {
+	Assert(key->key_hash == 0 || key->index == MarkedIndex::keyed);
 	if (at == core::mark_nothing)
 		return;
 	if (key->key_hash != 0)
@@ -359,6 +364,7 @@ passed_by_note(const PassedBy *by)
 {
 	const MarkKey key = queue_key(by->key.install_id, by->key.log_id);
 
+	Assert(by->enqueued_at != DT_NOEND);
 	if (!Marks::exists())
 	{
 		if (!is_of_queue(&passed_here.by, &key))

@@ -82,6 +82,8 @@ pass_by(Take *take, const MessageRow *row)
 RowOutcome
 bury(Take *take, const MessageRow *row, int32 deliveries, int32 aborted, Snapshot snapshot)
 {
+	Assert(take->fcinfo != nullptr);
+	Assert(take->burials <= Max(most_burials, take->most));
 	if (aborted == 0 && take->burials == Max(most_burials, take->most))
 		return RowOutcome::left;
 	/* after rollbacks, bury it alone: failing deliveries in the same call would undo the burial again and again */
@@ -135,6 +137,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	bool alone;
 	bool written;
 
+	Assert(!is_done(take));
 	if (row_is_taken(slot))
 		return RowOutcome::gone;
 	message_row_read(slot, &before);
@@ -188,6 +191,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	put_delivery(take, &row);
 	take->taken.count++;
 	take->alone = alone;
+	Assert(!alone || take->taken.count == 1);
 	return RowOutcome::gone;
 }
 
@@ -390,6 +394,7 @@ take_in_order(Take *take)
 		take_from_index(take, priority, MarkedIndex::in_flight);
 		take_in_turns(take, priority);
 	}
+	Assert(take->taken.count <= take->most);
 	if (take->passed.enqueued_at != DT_NOEND)
 		passed_by_note(&take->passed);
 	if (take->taken.count == 0)
@@ -410,6 +415,8 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 
 {
 	Take take = {fcinfo, queue, most, visibility};
 
+	Assert(most > 0);
+	Assert(!IsolationUsesXactSnapshot());
 	take.shard = shard_choice_draw(own_install_id(), queue->log_id);
 	/* a failing delivery would undo an uncommitted burial */
 	take.taken.must_commit = failed_delivery_message_buried();

@@ -3,7 +3,7 @@
 #   make -C test/unit check          build and run; also looks at the symbols that the core needs
 #   make -C test/unit check-asan     with AddressSanitizer and UndefinedBehaviorSanitizer
 #   make -C test/unit check-tsan     with ThreadSanitizer
-#   make -C test/unit check-symbols  the core's objects need libzstd and the C library's memory functions, nothing else
+#   make -C test/unit check-symbols  the core's objects need libzstd and the C library's memory functions and assert, nothing else
 #   make -C test/unit fuzz           clang only; runs for SECONDS (30) on a copy of test/fuzz/corpus
 #   make -C test/unit corpus         writes the seeds of test/fuzz/corpus again
 #
@@ -19,7 +19,7 @@ NM ?= nm
 
 warnings := -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wvla -Wundef -Wmissing-declarations \
 	$(if $(filter-out 0,$(WERROR)),-Werror)
-common := -std=gnu++20 -g -I$(root)/src -I$(root)/test/fuzz -pthread $(warnings)
+common := -std=gnu++20 -g -DQUEEN_ASSERTIONS -I$(root)/src -I$(root)/test/fuzz -pthread $(warnings)
 core_only := -fno-exceptions -fno-rtti -fvisibility=hidden -fPIC
 
 flags_plain := -O2
@@ -91,7 +91,7 @@ $(dir)/fuzz/%.o: $(root)/test/fuzz/%.cpp $(root)/test/unit/Makefile
 	$(compiler) $(common) $(flags_$(kind)) -MMD -MP -c -o $@ $<
 
 # What the core may need from others; anything else, libstdc++ first, is an error.
-allowed := _ZN5queen4core|ZSTD_|mem(cpy|move|set|cmp)$$|_GLOBAL_OFFSET_TABLE_$$|__stack_chk_fail$$
+allowed := _ZN5queen4core|ZSTD_|mem(cpy|move|set|cmp)$$|_GLOBAL_OFFSET_TABLE_$$|__stack_chk_fail$$|__assert_fail$$
 
 symbols: $(core_objects)
 	@$(NM) -u $^ | sed -n 's/^ *U //p' | sort -u | grep -vE '^($(allowed))' >$(dir)/symbols; \

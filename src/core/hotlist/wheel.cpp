@@ -6,6 +6,8 @@
  */
 #include "core/hotlist/slots.h"
 
+#include "core/assertion.h"
+
 namespace queen::core::hotlist
 {
 
@@ -201,6 +203,7 @@ news_add(News *news, std::uint32_t ring_index) noexcept
 			news->ready[i - 1]++;
 			return;
 		}
+	QUEEN_ASSERT(news->count < News::room);
 	news->ring[news->count] = ring_index;
 	news->ready[news->count] = 1;
 	news->count++;

@@ -4,6 +4,7 @@
 #ifndef QUEEN_CORE_LEDGER_ENTRIES_H
 #define QUEEN_CORE_LEDGER_ENTRIES_H
 
+#include "core/assertion.h"
 #include "core/ledger/ledger.h"
 
 namespace queen::core::ledger
@@ -66,6 +67,7 @@ has_room(const Ledger &ledger, const Scope &scope) noexcept
 inline Entry *
 entry_add(Ledger &ledger, Scope &scope, const EntryId &id, const EntryValue &value) noexcept
 {
+	QUEEN_ASSERT(id.prefix / kind_count == scope.number);
 	scope.entries++;
 	return ledger.entries.insert(id, value);
 }
@@ -73,6 +75,7 @@ entry_add(Ledger &ledger, Scope &scope, const EntryId &id, const EntryValue &val
 inline void
 entry_remove(Ledger &ledger, Scope &scope, Entry *entry) noexcept
 {
+	QUEEN_ASSERT(scope.entries > 0 && entry->key.prefix / kind_count == scope.number);
 	scope.entries--;
 	ledger.entries.erase(entry);
 }
@@ -96,6 +99,7 @@ entries_clear(Ledger &ledger, Scope &scope, Kind kind) noexcept
 inline void
 unpark(Ledger &ledger, const Scope &scope, Entry *parked) noexcept
 {
+	QUEEN_ASSERT(parked->key.prefix % kind_count == kind_parked);
 	entry_move(ledger, parked, entry_id(scope, kind_ready, parked->key.major, parked->key.minor));
 }
 

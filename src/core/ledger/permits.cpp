@@ -29,6 +29,7 @@ add_usage(Ledger &ledger, Scope &scope, const EntryId &id, Usage change) noexcep
 		entry = entry_add(ledger, scope, id, {.usage = {}});
 	entry->value.usage.in_flight += change.in_flight;
 	entry->value.usage.delivered += change.delivered;
+	QUEEN_ASSERT(entry->value.usage.in_flight >= 0);
 	if (entry->value.usage.in_flight == 0 && entry->value.usage.delivered == 0)
 		entry_remove(ledger, scope, entry);
 }
@@ -124,6 +125,7 @@ change_permit(Ledger &ledger, Scope &scope, Int id, Int key, Change change) noex
 		entry_remove(ledger, scope, ledger.entries.find(deadline_id(scope, entry)));
 	else
 	{
+		QUEEN_ASSERT(permit.pins == 0);
 		permit.key = key;
 		permit.counted = true;
 		scope.usage.in_flight++;
@@ -379,8 +381,10 @@ unpark_released(Ledger &ledger, const Scope &scope, Int owner) noexcept
 void
 unpin(Ledger &ledger, Scope &scope, const Pin &pin, bool committed, Micros until) noexcept
 {
+	QUEEN_ASSERT(pin.tick != 0 && pin.tick <= ledger.tick);
 	(void) set_freed(ledger, scope, pin, !committed && pin.was_freed);
 	change_permit(ledger, scope, pin.id, pin.key, [&](Permit &permit) {
+		QUEEN_ASSERT(permit.pins > 0);
 		permit.pins--;
 		permit.changed = ++ledger.tick;
 		/* a transaction is visible before it gets here, so the row's next writer may have been faster */
@@ -404,6 +408,8 @@ expire(Ledger &ledger, Scope &scope, Now now) noexcept
 
 		Entry *entry = entry_find(ledger, scope, kind_permit, first->key.minor);
 
+		QUEEN_ASSERT(entry->value.permit.counted && entry->value.permit.pins == 0);
+		QUEEN_ASSERT(scope.usage.in_flight > 0);
 		entry_remove(ledger, scope, first);
 		scope.usage.in_flight--;
 		count_key(ledger, scope, entry->value.permit.key, {-1, 0});

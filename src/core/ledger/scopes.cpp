@@ -60,6 +60,7 @@ create(void *memory, std::size_t size) noexcept
 	auto *ledger = static_cast<Ledger *>(memory);
 	auto *first_scope = reinterpret_cast<ScopeNode *>(ledger + 1);
 
+	QUEEN_ASSERT(size >= sizeof(Ledger));
 	*ledger = {};
 	ledger->scopes.init(first_scope, static_cast<std::uint32_t>(scopes));
 	ledger->entries.init(reinterpret_cast<Entry *>(first_scope + scopes),

@@ -43,6 +43,7 @@ next_turn(Ledger &ledger, Scope &scope, int lane, Int after, Int owner) noexcept
 	Turn turn = {no_key, mark_bottom, ++ledger.tick, false};
 	Entry *entry;
 
+	QUEEN_ASSERT(scope.lanes[lane].state == Lane::complete);
 	while ((entry = key_after(ledger, scope, kind_ready, lane, after)) != nullptr && !scope.lifted &&
 		   key_refusal(ledger, scope, owner, entry->key.minor) != Refusal::none)
 	{
@@ -64,6 +65,7 @@ end_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noe
 {
 	Entry *entry = find_key(ledger, scope, lane, turn.key);
 
+	QUEEN_ASSERT(turn.tick > 0 && turn.tick <= ledger.tick);
 	if (entry == nullptr)
 		return;
 

@@ -119,6 +119,7 @@ repair(RepairRequest *report)
 	const bool found = report->install_id == own_install_id() && find_queue_of_log(report->log_id, &queue);
 	int64 repaired = 0;
 
+	Assert(report->database == MyDatabaseId);
 	if (found && !recount_repair(report->log_id, false, &repaired))
 		return false;
 	if (!found)

@@ -101,6 +101,7 @@ write_notes()
 	const RollupNote *note = notes.items;
 	uint32 count = merge(notes.items, notes.count);
 
+	Assert(flushed);
 	notes.count = count;
 	while (count > 0)
 	{
@@ -165,6 +166,7 @@ rollup_note(Oid install_id, const ShardCounts &change)
 {
 	const SubTransactionId sub = GetCurrentSubTransactionId();
 
+	Assert(IsTransactionState());
 	if (change.ready == 0 && change.in_flight == 0)
 		return;
 	for (uint32 i = notes.count; i > 0 && notes.count - i < search_depth; i--)
@@ -181,6 +183,7 @@ rollup_note(Oid install_id, const ShardCounts &change)
 		}
 	}
 	make_room(sub);
+	Assert(notes.count < notes.room);
 	notes.items[notes.count++] = {change, install_id, sub};
 	transaction_touched();
 }

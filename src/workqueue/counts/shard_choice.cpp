@@ -108,6 +108,7 @@ shard_choice_widen(Oid install_id, int64 log_id, int16 found)
 	uint64 seen = pg_atomic_read_u64(slot);
 	uint64 exponent = 1;
 
+	Assert(found > 0 && found <= most_shards && (found & (found - 1)) == 0);
 	if (found == most_shards)
 		return;
 	while (1 << exponent <= found)

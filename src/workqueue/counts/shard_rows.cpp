@@ -134,6 +134,7 @@ wait_bounded(ShardWriter *writer, Wait wait)
 {
 	const int64 log_id = writer->rows.keys[0];
 
+	Assert(writer->spread_log == log_id);
 	shard_choice_widen(writer->install_id, log_id, writer->spread);
 	if (!within_flush_timeout(wait))
 		ereport(ERROR,
@@ -262,6 +263,8 @@ shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_l
 	bool done = false;
 	int stale = 0;
 
+	/* earlier, the row would stay locked while the transaction is open */
+	Assert(transaction_flushing());
 	/* read it before the first wait, so that processes that wait together double it only once */
 	if (writer->spread == 0 || writer->spread_log != change->log_id)
 	{
