@@ -5,6 +5,8 @@
  */
 #include "timers/due.h"
 
+#include <algorithm>
+
 #include "server/clock.h"
 #include "server/containers.h"
 #include "timers/locked_queues.h"
@@ -190,26 +192,14 @@ add(Collector *collector, TupleTableSlot *slot, const TimerMark *mark)
 	return true;
 }
 
-int
-compare_destinations(const void *a, const void *b)
+bool
+by_destination(const DueTimer &left, const DueTimer &right)
 {
-	const DueTimer *left = (const DueTimer *) a;
-	const DueTimer *right = (const DueTimer *) b;
-	int order = due_queue_order(left, right);
+	int order = due_queue_order(&left, &right);
 
 	if (order == 0)
-		order = name_order(left->partition, right->partition);
-	if (order == 0)
-		order = is_below(&left->mark, &right->mark) ? -1 : 1;
-	return order;
-}
-
-int
-compare_due(const void *a, const void *b)
-{
-	const int order = (int) ((const DueTimer *) a)->rank - (int) ((const DueTimer *) b)->rank;
-
-	return order != 0 ? order : compare_destinations(a, b);
+		order = name_order(left.partition, right.partition);
+	return order != 0 ? order < 0 : is_below(&left.mark, &right.mark);
 }
 
 /* All timers of a destination get its highest rank, so that a postponed one keeps its place among them. */
@@ -222,7 +212,7 @@ sort_batch(DueBatch *batch)
 		any_postponed |= timer.rank == DueRank::postponed;
 	if (any_postponed)
 	{
-		qsort(batch->timers, (size_t) batch->count, sizeof(DueTimer), compare_destinations);
+		std::sort(batch->begin(), batch->end(), by_destination);
 		batch->each_run(same_destination, [](TimerSpan run) {
 			DueRank rank = DueRank::fresh;
 
@@ -232,7 +222,9 @@ sort_batch(DueBatch *batch)
 				timer.rank = rank;
 		});
 	}
-	qsort(batch->timers, (size_t) batch->count, sizeof(DueTimer), compare_due);
+	std::sort(batch->begin(), batch->end(), [](const DueTimer &left, const DueTimer &right) {
+		return left.rank != right.rank ? left.rank < right.rank : by_destination(left, right);
+	});
 }
 
 /* The highest mark before a time. */

@@ -6,6 +6,8 @@
  */
 #include "timers/fire.h"
 
+#include <algorithm>
+
 #include "hotlist/gates.h"
 #include "log/push/flush.h"
 #include "log/push/push_buffer.h"
@@ -478,9 +480,8 @@ create_queues(Firing *firing, TimestampTz overdue)
 		if (!is_overdue(run.timers, overdue))
 			wanted[count++] = run.timers;
 	});
-	qsort(wanted, (size_t) count, sizeof(DueTimer *), [](const void *left, const void *right) {
-		return due_queue_order(*(DueTimer *const *) left, *(DueTimer *const *) right);
-	});
+	std::sort(wanted, wanted + count,
+			  [](const DueTimer *left, const DueTimer *right) { return due_queue_order(left, right) < 0; });
 	queue_table_open(&queues, AccessShareLock);
 	for (int i = 0; i < count; i++)
 	{

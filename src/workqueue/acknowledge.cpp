@@ -4,6 +4,8 @@
  * Raises. Locks: waits for the messages' rows, in the order of their ids, and holds them to the end of the transaction.
  * Runs in backends, at any isolation level.
  */
+#include <algorithm>
+
 #include "queue/event_counts.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -103,16 +105,6 @@ struct ReceiptPair
 };
 
 int
-compare_pairs(const void *a, const void *b)
-{
-	const ReceiptPair *left = (const ReceiptPair *) a;
-	const ReceiptPair *right = (const ReceiptPair *) b;
-	const int order = memcmp(left->message_id, right->message_id, UUID_LEN);
-
-	return order != 0 ? order : left->at - right->at;
-}
-
-int
 uuids_argument(FunctionCallInfo fcinfo, int argno, const char *what, Datum **elements)
 {
 	bool *nulls;
@@ -167,7 +159,11 @@ for_batch(FunctionCallInfo fcinfo, Action action)
 	for (int i = 0; i < count; i++)
 		pairs[i] = {DatumGetUUIDP(message_ids[i]), DatumGetUUIDP(receipts[i]), i};
 	/* lock in one order, so that batches that share messages cannot deadlock */
-	qsort(pairs, (Size) count, sizeof(ReceiptPair), compare_pairs);
+	std::sort(pairs, pairs + count, [](const ReceiptPair &a, const ReceiptPair &b) {
+		const int order = memcmp(a.message_id, b.message_id, UUID_LEN);
+
+		return order != 0 ? order < 0 : a.at < b.at;
+	});
 	receipt_reader_open(&reader);
 	for (int i = 0; i < count; i++)
 	{

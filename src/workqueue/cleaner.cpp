@@ -5,6 +5,9 @@
  */
 #include "workqueue/cleaner.h"
 
+#include <algorithm>
+#include <tuple>
+
 #include "queue/event_counts.h"
 #include "queue/queues.h"
 #include "workqueue/counts/shard_rows.h"
@@ -40,17 +43,6 @@ struct Expired
 	int16 priority;
 };
 
-int
-compare_expired(const void *left, const void *right)
-{
-	const Expired *a = (const Expired *) left;
-	const Expired *b = (const Expired *) right;
-
-	if (a->log_id != b->log_id)
-		return a->log_id < b->log_id ? -1 : 1;
-	return a->priority - b->priority;
-}
-
 /* Count the events. A purged log has no queue to count them for. */
 void
 note_expired(Oid install_id, Expired *expired, int count)
@@ -61,7 +53,9 @@ note_expired(Oid install_id, Expired *expired, int count)
 	bool found = false;
 
 	queue_table_open(&queues, AccessShareLock);
-	qsort(expired, (Size) count, sizeof(Expired), compare_expired);
+	std::sort(expired, expired + count, [](const Expired &a, const Expired &b) {
+		return std::tie(a.log_id, a.priority) < std::tie(b.log_id, b.priority);
+	});
 	for (int i = 0; i < count; i++)
 	{
 		if (expired[i].log_id != log_id)

@@ -6,6 +6,9 @@
  */
 #include "workqueue/scan_marks.h"
 
+#include <algorithm>
+#include <tuple>
+
 #include "hotlist/gates.h"
 #include "limits/shared_ledger.h"
 #include "queue/priorities.h"
@@ -187,21 +190,11 @@ least_own(const MarkKey *key)
 	return least;
 }
 
-int
-compare_notes(const void *a, const void *b)
+bool
+is_before(const MarkKey &a, const MarkKey &b)
 {
-	const MarkKey *left = &((const MarkNote *) a)->key;
-	const MarkKey *right = &((const MarkNote *) b)->key;
-
-	if (left->log_id != right->log_id)
-		return left->log_id < right->log_id ? -1 : 1;
-	if (left->priority != right->priority)
-		return left->priority - right->priority;
-	if (left->index != right->index)
-		return (int) left->index - (int) right->index;
-	if (left->key_hash != right->key_hash)
-		return left->key_hash < right->key_hash ? -1 : 1;
-	return left->install_id < right->install_id ? -1 : left->install_id > right->install_id;
+	return std::tie(a.log_id, a.priority, a.index, a.key_hash, a.install_id) <
+		   std::tie(b.log_id, b.priority, b.index, b.key_hash, b.install_id);
 }
 
 /*
@@ -220,7 +213,8 @@ merge_notes()
 
 		for (end = first + 1; end < notes.count && notes.items[end].sub == notes.items[first].sub; end++)
 			;
-		qsort(&notes.items[first], end - first, sizeof(MarkNote), compare_notes);
+		std::sort(notes.items + first, notes.items + end,
+				  [](const MarkNote &a, const MarkNote &b) { return is_before(a.key, b.key); });
 		for (uint32 i = first; i < end; i++)
 		{
 			const MarkNote note = notes.items[i];

@@ -9,6 +9,8 @@
  */
 #include "workqueue/counts/recount.h"
 
+#include <algorithm>
+
 #include "queue/drop_lock.h"
 #include "queue/priorities.h"
 #include "server/containers.h"
@@ -103,8 +105,8 @@ measure(int64 log_id)
 			wrong.append({key.log_id, (int16) key.priority, (int16) key.shard, drift->ready, drift->in_flight});
 	});
 	recount.drifts.destroy();
-	if (wrong.count > 1)
-		qsort(wrong.items, (size_t) wrong.count, sizeof(ShardCounts), shard_order);
+	std::sort(wrong.begin(), wrong.end(),
+			  [](const ShardCounts &a, const ShardCounts &b) { return shard_key(a) < shard_key(b); });
 	return wrong;
 }
 

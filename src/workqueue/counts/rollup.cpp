@@ -6,6 +6,8 @@
  */
 #include "workqueue/counts/rollup.h"
 
+#include <algorithm>
+
 #include "server/containers.h"
 #include "server/kept_array.h"
 #include "server/relations.h"
@@ -33,15 +35,10 @@ constinit bool flushed = false;
 /* How many recent notes are searched for one of the same shard: enough for a queue or two. */
 constexpr uint32 search_depth = 3 * most_shards;
 
-int
-compare_notes(const void *left, const void *right)
+auto
+note_key(const RollupNote &note)
 {
-	const RollupNote *a = (const RollupNote *) left;
-	const RollupNote *b = (const RollupNote *) right;
-
-	if (a->install_id != b->install_id)
-		return a->install_id < b->install_id ? -1 : 1;
-	return shard_order(&a->change, &b->change);
+	return std::pair(note.install_id, shard_key(note.change));
 }
 
 /* Sort notes, sum those of each shard, and drop sums of zero. Returns how many are left. Never raises. */
@@ -50,12 +47,12 @@ merge(RollupNote *first, uint32 count)
 {
 	uint32 kept = 0;
 
-	qsort(first, count, sizeof(RollupNote), compare_notes);
+	std::sort(first, first + count, [](const RollupNote &a, const RollupNote &b) { return note_key(a) < note_key(b); });
 	for (uint32 i = 0; i < count;)
 	{
 		RollupNote sum = first[i];
 
-		while (++i < count && compare_notes(&sum, &first[i]) == 0)
+		while (++i < count && note_key(sum) == note_key(first[i]))
 		{
 			sum.change.ready += first[i].change.ready;
 			sum.change.in_flight += first[i].change.in_flight;
@@ -140,17 +137,6 @@ ended(bool committed)
 const TransactionParticipant rollup_participant = {
 	flush, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
 
-int
-shard_order(const void *left, const void *right)
-{
-	const auto *a = (const ShardCounts *) left;
-	const auto *b = (const ShardCounts *) right;
-
-	if (a->log_id != b->log_id)
-		return a->log_id < b->log_id ? -1 : 1;
-	return a->priority != b->priority ? a->priority - b->priority : a->shard - b->shard;
-}
-
 ShardCounts
 counts_of_message(TupleTableSlot *slot)
 {
@@ -175,7 +161,7 @@ rollup_note(Oid install_id, const ShardCounts &change)
 
 		if (note->sub != sub)
 			break;
-		if (note->install_id == install_id && shard_order(&note->change, &change) == 0)
+		if (note->install_id == install_id && shard_key(note->change) == shard_key(change))
 		{
 			note->change.ready += change.ready;
 			note->change.in_flight += change.in_flight;

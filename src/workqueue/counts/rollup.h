@@ -6,6 +6,8 @@
 #ifndef QUEEN_WORKQUEUE_COUNTS_ROLLUP_H
 #define QUEEN_WORKQUEUE_COUNTS_ROLLUP_H
 
+#include <tuple>
+
 #include "server/pg.h"
 #include "server/xact.h"
 
@@ -47,8 +49,12 @@ void rollup_each(Oid install_id, Snapshot snapshot, void (*fn)(const ShardCounts
 /* What a row of queen.messages contributes to the counts. */
 ShardCounts counts_of_message(TupleTableSlot *slot);
 
-/* Compares two ShardCounts, for qsort, in the order in which shards are locked. Never raises. */
-int shard_order(const void *left, const void *right);
+/* Shards are locked in the order of this key. */
+inline std::tuple<int64, int16, int16>
+shard_key(const ShardCounts &counts)
+{
+	return {counts.log_id, counts.priority, counts.shard};
+}
 
 } // namespace queen
 
