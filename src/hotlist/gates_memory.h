@@ -39,7 +39,7 @@ struct SharedGate
 	uint32 first; /* links */
 	uint32 last;
 	std::atomic<uint32> waiting; /* copy of counts.waiting, read without the lock */
-	uint32 place;				 /* the waiters' database, index + 1; 0: none */
+	uint32 database_slot;		 /* the waiters' database, index + 1; 0: none */
 	uint32 next_flagged;		 /* link; the holder of the list writes it */
 	bool flagged;
 	std::atomic<uint64> wakes;
@@ -47,7 +47,7 @@ struct SharedGate
 };
 
 /* A database that has waiters or a pulse. */
-struct DatabasePlace
+struct DatabaseSlot
 {
 	std::atomic<uint32> database; /* 0: unused. Changed under databases_lock */
 	std::atomic<uint32> waiting;  /* at gates of work */
@@ -67,7 +67,7 @@ struct FlaggedChannel
 	Oid database; /* invalid: none */
 };
 
-constexpr uint32 places = 128;
+constexpr uint32 database_slots = 128;
 
 struct GatesHead
 {
@@ -77,7 +77,7 @@ struct GatesHead
 	std::atomic<uint32> ring_waiters;
 	LWLockPadded databases_lock;
 	LWLockPadded locks[gate_locks];
-	DatabasePlace databases[places];
+	DatabaseSlot databases[database_slots];
 	LWLockPadded channels_lock;
 	FlaggedChannel channels[notify_room];
 };
@@ -133,12 +133,12 @@ int32 tell_locked(uint32 number, uint64 key, uint32 ready, core::hotlist::Micros
 /* Under the gate's lock, move count due waiters to to_wake. core/gate.h has already accounted for them. */
 void take_due(SharedGate *gate, uint32 count, ToWake *to_wake);
 
-/* Count a waiter in this database's place, which pins it. Creates the place if needed; returns 0 if none is free. */
-uint32 place_enter(bool at_ring);
-void place_leave(uint32 place, bool at_ring);
+/* Count a waiter in this database's slot, which pins it. Creates the slot if needed; returns 0 if none is free. */
+uint32 database_slot_enter(bool at_ring);
+void database_slot_leave(uint32 slot, bool at_ring);
 
-/* This database's place, or null. It is not pinned: if it is reassigned, another pulse is woken needlessly. */
-DatabasePlace *place_find();
+/* This database's slot, or null. It is not pinned: if it is reassigned, another pulse is woken needlessly. */
+DatabaseSlot *database_slot_find();
 
 /* Under the gate's lock, hand the gate to its pulse if it has due waiters. Returns the pulse for unlock_and_wake. */
 int32 flag_gate(uint32 gate);

@@ -28,12 +28,12 @@ put(uint64 channel)
 	Assert(LWLockHeldByMeInMode(&memory.head->channels_lock.lock, LW_EXCLUSIVE));
 	for (uint32 i = 0; i < probes; i++)
 	{
-		FlaggedChannel *place = &memory.head->channels[(channel + i) % notify_room];
+		FlaggedChannel *flagged = &memory.head->channels[(channel + i) % notify_room];
 
-		if (place->database == MyDatabaseId && place->channel == channel)
+		if (flagged->database == MyDatabaseId && flagged->channel == channel)
 			return true;
-		if (unused == nullptr && place->database == InvalidOid)
-			unused = place;
+		if (unused == nullptr && flagged->database == InvalidOid)
+			unused = flagged;
 	}
 	if (unused != nullptr)
 		*unused = {channel, MyDatabaseId};
@@ -45,18 +45,18 @@ put(uint64 channel)
 void
 notify_flag(uint64 channel)
 {
-	DatabasePlace *place = place_find();
-	const int32 pulse = place == nullptr ? 0 : place->pulse.load(std::memory_order_relaxed);
+	DatabaseSlot *slot = database_slot_find();
+	const int32 pulse = slot == nullptr ? 0 : slot->pulse.load(std::memory_order_relaxed);
 
 	/* no pulse would take it, and one that starts later does not notify for earlier work */
 	if (pulse == 0)
 		return;
 	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
 	if (!put(channel))
-		place->channels_overrun.store(1, std::memory_order_relaxed);
+		slot->channels_overrun.store(1, std::memory_order_relaxed);
 	LWLockRelease(&memory.head->channels_lock.lock);
 	/* only the first flag since notify_take wakes the pulse */
-	if (place->channels_flagged.exchange(1) == 0)
+	if (slot->channels_flagged.exchange(1) == 0)
 		wake_process(pulse - 1);
 }
 
@@ -70,23 +70,23 @@ notify_ring(uint32 ring_index, uint64 channel)
 bool
 notify_pending()
 {
-	const DatabasePlace *place = place_find();
+	const DatabaseSlot *slot = database_slot_find();
 
-	return place != nullptr && place->channels_flagged.load() != 0;
+	return slot != nullptr && slot->channels_flagged.load() != 0;
 }
 
 uint32
 notify_take(uint64 *channels, bool *overrun)
 {
-	DatabasePlace *place = place_find();
+	DatabaseSlot *slot = database_slot_find();
 	LWLock *lock = &memory.head->channels_lock.lock;
 	uint32 count = 0;
 
 	*overrun = false;
-	if (place == nullptr)
+	if (slot == nullptr)
 		return 0;
 	/* from here on, a new flag wakes the pulse again */
-	place->channels_flagged.store(0);
+	slot->channels_flagged.store(0);
 	LWLockAcquire(lock, LW_EXCLUSIVE);
 	for (FlaggedChannel &flagged : memory.head->channels)
 		if (flagged.database == MyDatabaseId)
@@ -94,7 +94,7 @@ notify_take(uint64 *channels, bool *overrun)
 			channels[count++] = flagged.channel;
 			flagged = {};
 		}
-	*overrun = place->channels_overrun.exchange(0) != 0;
+	*overrun = slot->channels_overrun.exchange(0) != 0;
 	LWLockRelease(lock);
 	return count;
 }

@@ -22,7 +22,7 @@ struct Side
 	uint32 gate; /* index + 1; 0: nothing */
 	uint64 key;
 	uint32 held_wakes; /* seen, but not answered yet */
-	uint32 place;
+	uint32 database_slot;
 };
 constinit Side sides[wait_sides] = {};
 constinit uint32 sleep_event = 0;
@@ -53,14 +53,14 @@ enter(int side, uint32 number, uint64 key)
 
 	Assert(sides[side].gate == 0);
 	Assert(side == side_work || !at_ring);
-	sides[side] = {number + 1, key, 0, side == side_work ? place_enter(at_ring) : 0};
+	sides[side] = {number + 1, key, 0, side == side_work ? database_slot_enter(at_ring) : 0};
 	if (auto *counter = counter_of(side, number))
 		counter->fetch_add(1);
 	waiter->key = key;
 	waiter->told.store(0, std::memory_order_relaxed);
 	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
-	if (sides[side].place != 0)
-		gate->place = sides[side].place;
+	if (sides[side].database_slot != 0)
+		gate->database_slot = sides[side].database_slot;
 	list_add(gate, waiter);
 	LWLockRelease(gate_lock(number));
 	/* pairs with the waker's fence between publishing work and checking for waiters */
@@ -106,7 +106,7 @@ leave(int side, Leave why)
 	publish(gate);
 	unlock_and_wake(number, &to_wake, pulse);
 	if (side == side_work)
-		place_leave(mine.place, number < memory.head->rings);
+		database_slot_leave(mine.database_slot, number < memory.head->rings);
 	if (auto *counter = counter_of(side, number))
 		counter->fetch_sub(1);
 }

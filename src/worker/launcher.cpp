@@ -35,15 +35,15 @@ struct Wanted
 /* databases where a keeper found no extension, and that were not poked since */
 constinit List *without_extension = NIL;
 
-/* the handles of this launcher's launches, by place and kind */
+/* the handles of this launcher's launches, by registry entry and kind */
 constinit BackgroundWorkerHandle **handles = nullptr;
 
 constinit bool logged_no_slot = false;
 
 BackgroundWorkerHandle **
-handle_of(int place, WorkerKind kind)
+handle_of(int index, WorkerKind kind)
 {
-	return &handles[place * kinds_of_database + (int) kind];
+	return &handles[index * kinds_of_database + (int) kind];
 }
 
 void
@@ -140,10 +140,10 @@ describe_worker(WorkerKind kind)
 
 /* Ask the postmaster for a worker and keep the handle. Returns false if there is no free slot. */
 bool
-register_worker(int place, WorkerKind kind, const Wanted *database, uint64 number)
+register_worker(int index, WorkerKind kind, const Wanted *database, uint64 number)
 {
-	const Launch launch = {database->database, place, kind, number};
-	BackgroundWorkerHandle **handle = handle_of(place, kind);
+	const Launch launch = {database->database, index, kind, number};
+	BackgroundWorkerHandle **handle = handle_of(index, kind);
 	BackgroundWorkerHandle *fresh = nullptr;
 	BackgroundWorker worker = describe_worker(kind);
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
@@ -165,7 +165,7 @@ register_worker(int place, WorkerKind kind, const Wanted *database, uint64 numbe
 
 /* Start a worker, unless a session is about to drop, copy, rename or move the database. */
 void
-launch(int place, WorkerKind kind, const Wanted *database)
+launch(int index, WorkerKind kind, const Wanted *database)
 {
 	if (!may_launch(database->database))
 		return; /* that transaction pokes us when it ends */
@@ -173,11 +173,11 @@ launch(int place, WorkerKind kind, const Wanted *database)
 	AcceptInvalidationMessages();
 	if (SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(database->database)))
 	{
-		const uint64 number = registry_launch(place, kind);
-		const bool no_slot = !register_worker(place, kind, database, number);
+		const uint64 number = registry_launch(index, kind);
+		const bool no_slot = !register_worker(index, kind, database, number);
 
 		if (no_slot)
-			registry_launch_failed(place, kind, number, true);
+			registry_launch_failed(index, kind, number, true);
 		if (no_slot && !logged_no_slot)
 			ereport(
 				LOG,
@@ -191,35 +191,35 @@ launch(int place, WorkerKind kind, const Wanted *database)
 
 /* Check on a worker that was launched but has not started. Returns when to check again. */
 core::Micros
-check_launch(int place, WorkerKind kind, const ProcessRecord *process, core::Micros now)
+check_launch(int index, WorkerKind kind, const ProcessRecord *process, core::Micros now)
 {
-	BackgroundWorkerHandle *handle = *handle_of(place, kind);
+	BackgroundWorkerHandle *handle = *handle_of(index, kind);
 	pid_t pid;
 
 	if (handle != nullptr)
 	{
 		if (GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
-			registry_launch_failed(place, kind, process->launch, false);
+			registry_launch_failed(index, kind, process->launch, false);
 		return now + launch_poll_interval;
 	}
 	if (now >= process->changed + launch_timeout)
-		registry_launch_failed(place, kind, process->launch, false);
+		registry_launch_failed(index, kind, process->launch, false);
 	return process->changed + launch_timeout;
 }
 
 /* Launch a worker if it is absent and its back-off is over. Returns when to check again. */
 core::Micros
-ensure_worker(int place, WorkerKind kind, const Wanted *database, const RegistryEntry *entry, core::Micros now)
+ensure_worker(int index, WorkerKind kind, const Wanted *database, const RegistryEntry *entry, core::Micros now)
 {
 	const ProcessRecord *process = &entry->processes[(int) kind];
 
 	if (process->state == WorkerState::starting && process->pid == 0)
-		return check_launch(place, kind, process, now);
+		return check_launch(index, kind, process, now);
 	if (process->state != WorkerState::absent)
 		return core::never;
 	if (now < process->rest_until)
 		return process->rest_until;
-	launch(place, kind, database);
+	launch(index, kind, database);
 	return core::never;
 }
 
@@ -249,18 +249,18 @@ dismiss_unwanted(const LocalArray<Wanted> &wanted)
 	ListCell *cell;
 	RegistryEntry entry;
 
-	for (int place = 0; place < registry_places(); place++)
+	for (int index = 0; index < registry_capacity(); index++)
 	{
-		if (!registry_entry(place, &entry))
+		if (!registry_entry(index, &entry))
 			continue;
 		const bool is_wanted = contains(wanted, entry.database);
 
 		if (entry.no_extension)
 			remember_no_extension(entry.database);
 		if (all_absent(&entry) && (!is_wanted || entry.no_extension))
-			registry_free(place);
+			registry_free(index);
 		else if (entry.dismissed == is_wanted)
-			registry_dismiss(place, !is_wanted);
+			registry_dismiss(index, !is_wanted);
 	}
 	/* the oid may be reused */
 	foreach (cell, without_extension)
@@ -274,9 +274,9 @@ starting_keepers()
 	RegistryEntry entry;
 	int starting = 0;
 
-	for (int place = 0; place < registry_places(); place++)
+	for (int index = 0; index < registry_capacity(); index++)
 		starting +=
-			registry_entry(place, &entry) && entry.processes[(int) WorkerKind::keeper].state == WorkerState::starting;
+			registry_entry(index, &entry) && entry.processes[(int) WorkerKind::keeper].state == WorkerState::starting;
 	return starting;
 }
 
@@ -295,7 +295,7 @@ reconcile(core::Micros now)
 	for (const Wanted *database = wanted.begin(); database != wanted.end(); database++)
 	{
 		RegistryEntry entry;
-		int place;
+		int index;
 
 		CHECK_FOR_INTERRUPTS();
 		if (list_member_oid(without_extension, database->database))
@@ -303,15 +303,15 @@ reconcile(core::Micros now)
 		/* each starting keeper wakes us when it is done */
 		if (!registry_entry_of(database->database, &entry) && starting >= most_starting)
 			continue;
-		place = registry_admit(database->database);
-		if (place < 0 || !registry_entry(place, &entry) || entry.dismissed)
+		index = registry_admit(database->database);
+		if (index < 0 || !registry_entry(index, &entry) || entry.dismissed)
 			continue;
 		if (entry.processes[(int) WorkerKind::keeper].state == WorkerState::absent)
 			starting++;
-		next = Min(next, ensure_worker(place, WorkerKind::keeper, database, &entry, now));
+		next = Min(next, ensure_worker(index, WorkerKind::keeper, database, &entry, now));
 		if (entry.processes[(int) WorkerKind::keeper].state == WorkerState::running)
-			next = Min(next, ensure_worker(place, WorkerKind::pulse, database, &entry, now));
-		if (registry_entry(place, &entry))
+			next = Min(next, ensure_worker(index, WorkerKind::pulse, database, &entry, now));
+		if (registry_entry(index, &entry))
 			for (const ProcessRecord &process : entry.processes)
 				if (process.state == WorkerState::absent && process.rest_until > now)
 					next = Min(next, process.rest_until);
@@ -352,6 +352,6 @@ queen_launcher_main(Datum)
 	pgstat_report_appname(MyBgworkerEntry->bgw_type);
 	loop_pin_settings();
 	handles = (BackgroundWorkerHandle **) MemoryContextAllocZero(
-		TopMemoryContext, sizeof(BackgroundWorkerHandle *) * (Size) (registry_places() * kinds_of_database));
+		TopMemoryContext, sizeof(BackgroundWorkerHandle *) * (Size) (registry_capacity() * kinds_of_database));
 	loop_run(WorkerKind::launcher, tasks, 0);
 }

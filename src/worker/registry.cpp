@@ -23,7 +23,7 @@ constexpr core::Micros healthy_after = 60 * USECS_PER_SEC;
 
 struct Registry
 {
-	int places;
+	int capacity;
 	LWLockPadded lock;
 	ConditionVariable gone;
 	uint64 launches;
@@ -69,7 +69,7 @@ RegistryEntry *
 find(Oid database)
 {
 	Assert(LWLockHeldByMe(&registry->lock.lock));
-	for (int i = 0; i < registry->places; i++)
+	for (int i = 0; i < registry->capacity; i++)
 		if (registry->entries[i].database == database)
 			return &registry->entries[i];
 	return nullptr;
@@ -175,7 +175,7 @@ lay_out(void *memory)
 	Registry *r = (Registry *) CACHELINEALIGN(memory);
 
 	memset((void *) r, 0, measure() - PG_CACHE_LINE_SIZE);
-	r->places = max_worker_processes;
+	r->capacity = max_worker_processes;
 	LWLockInitialize(&r->lock.lock, LWLockNewTrancheId("queen_workers"));
 	ConditionVariableInit(&r->gone);
 }
@@ -217,16 +217,16 @@ registry_exists()
 }
 
 int
-registry_places()
+registry_capacity()
 {
-	return registry->places;
+	return registry->capacity;
 }
 
 bool
-registry_entry(int place, RegistryEntry *entry)
+registry_entry(int index, RegistryEntry *entry)
 {
-	Assert(place >= 0 && place < registry->places);
-	*entry = read_locked(registry->entries[place]);
+	Assert(index >= 0 && index < registry->capacity);
+	*entry = read_locked(registry->entries[index]);
 	return OidIsValid(entry->database);
 }
 
@@ -262,17 +262,17 @@ registry_admit(Oid database)
 }
 
 void
-registry_free(int place)
+registry_free(int index)
 {
 	lock(LW_EXCLUSIVE);
-	registry->entries[place] = {};
+	registry->entries[index] = {};
 	unlock();
 }
 
 void
-registry_dismiss(int place, bool dismissed)
+registry_dismiss(int index, bool dismissed)
 {
-	RegistryEntry *entry = &registry->entries[place];
+	RegistryEntry *entry = &registry->entries[index];
 
 	lock(LW_EXCLUSIVE);
 	entry->dismissed = dismissed;
@@ -281,9 +281,9 @@ registry_dismiss(int place, bool dismissed)
 }
 
 uint64
-registry_launch(int place, WorkerKind kind)
+registry_launch(int index, WorkerKind kind)
 {
-	RegistryEntry *entry = &registry->entries[place];
+	RegistryEntry *entry = &registry->entries[index];
 	ProcessRecord *process = &entry->processes[(int) kind];
 	uint64 number;
 
@@ -304,9 +304,9 @@ registry_launch(int place, WorkerKind kind)
 }
 
 void
-registry_launch_failed(int place, WorkerKind kind, uint64 launch, bool no_slot)
+registry_launch_failed(int index, WorkerKind kind, uint64 launch, bool no_slot)
 {
-	ProcessRecord *process = &registry->entries[place].processes[(int) kind];
+	ProcessRecord *process = &registry->entries[index].processes[(int) kind];
 
 	lock(LW_EXCLUSIVE);
 	if (process->launch == launch && process->state == WorkerState::starting && process->pid == 0)
@@ -314,7 +314,7 @@ registry_launch_failed(int place, WorkerKind kind, uint64 launch, bool no_slot)
 		process->launch = ++registry->launches; /* so that a late worker's claim fails */
 		process->no_slot = no_slot;
 		/* the keeper stands in for a pulse without a slot */
-		ring(&registry->entries[place].processes[(int) WorkerKind::keeper]);
+		ring(&registry->entries[index].processes[(int) WorkerKind::keeper]);
 		set_state(process, WorkerState::absent);
 		count_failure(process);
 	}
@@ -364,7 +364,7 @@ queen_process_exit(int code, Datum)
 bool
 registry_claim(const Launch *launch)
 {
-	RegistryEntry *entry = &registry->entries[launch->place];
+	RegistryEntry *entry = &registry->entries[launch->index];
 	ProcessRecord *process = &entry->processes[(int) launch->kind];
 	bool claimed;
 

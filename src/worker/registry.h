@@ -68,7 +68,7 @@ struct ProcessRecord
 /* A database that has a worker or is waiting for one. */
 struct RegistryEntry
 {
-	Oid database; /* InvalidOid: the place is free */
+	Oid database; /* InvalidOid: the entry is free */
 	bool evicted;
 	bool dismissed;
 	bool no_extension; /* reported by a worker */
@@ -80,7 +80,7 @@ struct RegistryEntry
 struct Launch
 {
 	Oid database;
-	int place;
+	int index;
 	WorkerKind kind;
 	uint64 number;
 };
@@ -90,23 +90,23 @@ static_assert(sizeof(Launch) <= BGW_EXTRALEN);
 const char *process_state(const RegistryEntry *entry, const ProcessRecord *process);
 
 bool registry_exists();
-int registry_places();
+int registry_capacity();
 
 /* Copy a record. Return false if there is no such entry. */
-bool registry_entry(int place, RegistryEntry *entry);
+bool registry_entry(int index, RegistryEntry *entry);
 bool registry_entry_of(Oid database, RegistryEntry *entry);
 void registry_launcher(ProcessRecord *process);
 
 /* ---- the launcher ---- */
 
-/* Find or add a database's entry. Returns its place, or -1 if the registry is full. */
+/* Find or add a database's entry. Returns its index, or -1 if the registry is full. */
 int registry_admit(Oid database);
-void registry_free(int place);
-void registry_dismiss(int place, bool dismissed);
+void registry_free(int index);
+void registry_dismiss(int index, bool dismissed);
 /* Begin a launch, which ends an eviction, and return its number. The caller holds the lock of evict.h. */
-uint64 registry_launch(int place, WorkerKind kind);
+uint64 registry_launch(int index, WorkerKind kind);
 /* Record a failed launch, unless the worker has started after all. */
-void registry_launch_failed(int place, WorkerKind kind, uint64 launch, bool no_slot);
+void registry_launch_failed(int index, WorkerKind kind, uint64 launch, bool no_slot);
 /* Take the databases poked since the last call and return their number. *all: every database was poked. */
 inline constexpr int most_pokes = 32;
 int registry_take_pokes(Oid *databases, bool *all);

@@ -78,8 +78,8 @@ queen_stat_workers(PG_FUNCTION_ARGS)
 		return (Datum) 0;
 	registry_launcher(&launcher);
 	put_process(fcinfo, WorkerKind::launcher, nullptr, &launcher);
-	for (int place = 0; place < registry_places(); place++)
-		if (registry_entry(place, &entry))
+	for (int index = 0; index < registry_capacity(); index++)
+		if (registry_entry(index, &entry))
 			for (int kind = 0; kind < kinds_of_database; kind++)
 				put_process(fcinfo, (WorkerKind) kind, &entry, &entry.processes[kind]);
 	return (Datum) 0;

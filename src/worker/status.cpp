@@ -73,8 +73,8 @@ waiting_for_slots()
 	RegistryEntry entry;
 	int waiting = 0;
 
-	for (int place = 0; place < registry_places(); place++)
-		if (registry_entry(place, &entry))
+	for (int index = 0; index < registry_capacity(); index++)
+		if (registry_entry(index, &entry))
 			for (const ProcessRecord &process : entry.processes)
 				waiting += process.state == WorkerState::absent && process.no_slot;
 	return waiting;

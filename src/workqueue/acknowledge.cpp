@@ -68,7 +68,7 @@ hide(ReceiptReader *reader, MessageRow row, TimestampTz until, bool now)
 
 /* A receipt that has just expired, or was revived by a clock set back, may have lost its place under a limit. */
 bool
-keep_place(ReceiptReader *reader, TimestampTz until)
+keep_permit(ReceiptReader *reader, TimestampTz until)
 {
 	Admission admission;
 
@@ -243,7 +243,7 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	if (found)
 	{
 		until = hidden_until(&reader.row, visibility);
-		found = visibility == 0 || keep_place(&reader, until);
+		found = visibility == 0 || keep_permit(&reader, until);
 		if (found)
 			hide(&reader, reader.row, until, visibility == 0);
 	}

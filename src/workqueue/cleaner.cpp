@@ -174,7 +174,7 @@ is_none_left(MessageTable *messages, MarkedIndex index, int64 log_id)
 
 /* Delete the rest of the current index and priority. Returns false if it stopped early. */
 bool
-delete_from_place(MessageTable *messages, TimestampTz end, int *most)
+delete_from_position(MessageTable *messages, TimestampTz end, int *most)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
@@ -209,7 +209,7 @@ delete_of_state(MessageTable *messages, MarkedIndex index, TimestampTz end, int 
 		deletion = {deletion.install_id, deletion.log_id, index, priority_high, core::mark_bottom};
 	for (;;)
 	{
-		if (!delete_from_place(messages, end, most))
+		if (!delete_from_position(messages, end, most))
 			return false;
 		if (deletion.priority == priority_low)
 			break;

@@ -80,18 +80,18 @@ cache_key(const MarkKey *key)
 	return {key->install_id, key->log_id, key->priority * 8 + (int) key->index};
 }
 
-/* Call visit(place) under its lock, if the key has a place. */
+/* Call visit(entry) under its lock, if the key has an entry. */
 template <typename Visit>
 void
-find_place(const MarkKey *key, Visit visit)
+find_entry(const MarkKey *key, Visit visit)
 {
 	Marks::find(cache_key(key), [&](Marks::Entry &entry) { visit(entry.value); });
 }
 
-/* The same, creating the place if necessary. */
+/* The same, creating the entry if necessary. */
 template <typename Visit>
 void
-get_place(const MarkKey *key, Visit visit)
+find_or_create_entry(const MarkKey *key, Visit visit)
 {
 	Marks::insert(cache_key(key), [&](Marks::Entry &entry, uint64 serial) {
 		if (serial != 0)
@@ -287,7 +287,7 @@ marked_scan_begin(MarkedScan *scan, const MarkKey *key)
 	scan->marked = Marks::exists() && overrun == InvalidOid;
 	if (!scan->marked)
 		return;
-	get_place(key, [&](MarkEntry &marks_entry) { scan->ticket = core::mark_ticket(marks_entry.mark, scan->began); });
+	find_or_create_entry(key, [&](MarkEntry &found) { scan->ticket = core::mark_ticket(found.mark, scan->began); });
 	scan->from = Min(scan->ticket.from, least_own(key));
 }
 
@@ -299,7 +299,7 @@ marked_scan_peek(const MarkKey *key)
 
 	if (!Marks::exists() || overrun != InvalidOid)
 		return from;
-	find_place(key, [&](const MarkEntry &marks_entry) { from = core::mark_peek(marks_entry.mark, now); });
+	find_entry(key, [&](const MarkEntry &found) { from = core::mark_peek(found.mark, now); });
 	return Min(from, least_own(key));
 }
 
@@ -308,7 +308,7 @@ scan_mark(const MarkKey *key)
 {
 	int64 mark = core::mark_bottom;
 
-	find_place(key, [&](const MarkEntry &marks_entry) { mark = marks_entry.mark.mark; });
+	find_entry(key, [&](const MarkEntry &found) { mark = found.mark.mark; });
 	return mark;
 }
 
@@ -322,7 +322,7 @@ scan_mark_lower(const MarkKey *key, int64 at)
 		find_scope(scope_id(key->install_id, key->log_id), [&](ledger::Ledger &data, ledger::Scope &scope) {
 			(void) ledger::tell(data, scope, key->priority - priority_low, key->key_hash, at);
 		});
-	find_place(key, [&](MarkEntry &marks_entry) { core::mark_tell(marks_entry.mark, at); });
+	find_entry(key, [&](MarkEntry &found) { core::mark_tell(found.mark, at); });
 }
 
 bool
@@ -338,9 +338,8 @@ marked_scan_end(const MarkedScan *scan, int64 left)
 	const int64 to_first = (scan->reached != 0 ? scan->reached : now) - scan->began;
 
 	if (scan->marked)
-		find_place(&scan->key, [&](MarkEntry &marks_entry) {
-			core::mark_raise(marks_entry.mark, scan->ticket, left, now, to_first);
-		});
+		find_entry(&scan->key,
+				   [&](MarkEntry &found) { core::mark_raise(found.mark, scan->ticket, left, now, to_first); });
 }
 
 bool
@@ -349,7 +348,7 @@ passed_by_due(Oid install_id, int64 log_id, PassedBy *due)
 	const MarkKey key = queue_key(install_id, log_id);
 	bool is_due = is_of_queue(&passed_here.by, &key) && take_if_due(&passed_here, due);
 
-	find_place(&key, [&](MarkEntry &marks_entry) { is_due = take_if_due(&marks_entry.passed, due); });
+	find_entry(&key, [&](MarkEntry &found) { is_due = take_if_due(&found.passed, due); });
 	return is_due;
 }
 
@@ -366,7 +365,7 @@ passed_by_note(const PassedBy *by)
 		note_passed(&passed_here, by);
 	}
 	else
-		get_place(&key, [&](MarkEntry &marks_entry) { note_passed(&marks_entry.passed, by); });
+		find_or_create_entry(&key, [&](MarkEntry &found) { note_passed(&found.passed, by); });
 }
 
 void

@@ -57,19 +57,19 @@ place_put(const Hotlist &hotlist, std::uint32_t index) noexcept
 } // namespace
 
 std::uint32_t &
-ring_head(const Hotlist &hotlist, const QueuePlace &place, std::int64_t group_id) noexcept
+ring_head(const Hotlist &hotlist, const QueueHash &hashed, std::int64_t group_id) noexcept
 {
 	const Pool *pool = hotlist.pool;
-	const std::uint64_t hash = mix(place.hash ^ static_cast<std::uint64_t>(group_id));
+	const std::uint64_t hash = mix(hashed.hash ^ static_cast<std::uint64_t>(group_id));
 
 	return at<std::uint32_t>(
-		pool, pool->ring_heads)[place.directory * pool->directory_buckets + (hash >> 32) % pool->directory_buckets];
+		pool, pool->ring_heads)[hashed.directory * pool->directory_buckets + (hash >> 32) % pool->directory_buckets];
 }
 
 bool
-ring_look_up(const Hotlist &hotlist, const QueuePlace &place, const RingKey &key, RingRef *ring) noexcept
+ring_look_up(const Hotlist &hotlist, const QueueHash &hashed, const RingKey &key, RingRef *ring) noexcept
 {
-	for (std::uint32_t link = ring_head(hotlist, place, key.group_id); link != 0;
+	for (std::uint32_t link = ring_head(hotlist, hashed, key.group_id); link != 0;
 		 link = ring_at(hotlist, link - 1).ring_link)
 		if (ring_at(hotlist, link - 1).key == key)
 		{
@@ -181,17 +181,17 @@ open_lanes(const Hotlist &hotlist, std::uint32_t index, std::uint64_t id) noexce
 bool
 forget(const Hotlist &hotlist, const RingKey &key, RingRef ring) noexcept
 {
-	const QueuePlace place = queue_place(key.queue);
+	const QueueHash hashed = queue_hash(key.queue);
 	RingRef there;
 	bool gone = false;
 
-	hotlist.locks->exclusive(directory_lock(hotlist, place.directory));
-	if (ring_look_up(hotlist, place, key, &there) && there.id == ring.id)
+	hotlist.locks->exclusive(directory_lock(hotlist, hashed.directory));
+	if (ring_look_up(hotlist, hashed, key, &there) && there.id == ring.id)
 	{
-		ring_forget(hotlist, place, there);
+		ring_forget(hotlist, hashed, there);
 		gone = true;
 	}
-	hotlist.locks->release(directory_lock(hotlist, place.directory));
+	hotlist.locks->release(directory_lock(hotlist, hashed.directory));
 	return gone;
 }
 
@@ -228,12 +228,12 @@ evict(const Hotlist &hotlist) noexcept
 } // namespace
 
 void
-ring_forget(const Hotlist &hotlist, const QueuePlace &place, RingRef ring) noexcept
+ring_forget(const Hotlist &hotlist, const QueueHash &hashed, RingRef ring) noexcept
 {
 	Ring &gone = ring_at(hotlist, ring.index);
 
-	unlink(hotlist, &queue_head(hotlist, place), ring.index + 1, &Ring::queue_link);
-	unlink(hotlist, &ring_head(hotlist, place, gone.key.group_id), ring.index + 1, &Ring::ring_link);
+	unlink(hotlist, &queue_head(hotlist, hashed), ring.index + 1, &Ring::queue_link);
+	unlink(hotlist, &ring_head(hotlist, hashed, gone.key.group_id), ring.index + 1, &Ring::ring_link);
 	gone.id.store(0, memory_order_release);
 	for (std::uint32_t s = 0; s < hotlist.pool->shards; s++)
 	{
@@ -256,15 +256,15 @@ ring_forget(const Hotlist &hotlist, const QueuePlace &place, RingRef ring) noexc
 Registered
 ring_register(const Hotlist &hotlist, const RingKey &key, Micros now, RingRef *ring) noexcept
 {
-	const QueuePlace place = queue_place(key.queue);
+	const QueueHash hashed = queue_hash(key.queue);
 	constexpr int tries = 4;
 
 	for (int i = 0; i < tries; i++)
 	{
 		std::uint32_t index = 0;
 
-		hotlist.locks->exclusive(directory_lock(hotlist, place.directory));
-		const bool found = ring_look_up(hotlist, place, key, ring);
+		hotlist.locks->exclusive(directory_lock(hotlist, hashed.directory));
+		const bool found = ring_look_up(hotlist, hashed, key, ring);
 		const bool made = !found && place_get(hotlist, &index);
 		if (made)
 		{
@@ -273,15 +273,15 @@ ring_register(const Hotlist &hotlist, const RingKey &key, Micros now, RingRef *r
 
 			*ring = {index, number << ring_index_bits | index};
 			begin_ring(hotlist, index, key, now);
-			added.queue_link = queue_head(hotlist, place);
-			queue_head(hotlist, place) = index + 1;
-			added.ring_link = ring_head(hotlist, place, key.group_id);
-			ring_head(hotlist, place, key.group_id) = index + 1;
+			added.queue_link = queue_head(hotlist, hashed);
+			queue_head(hotlist, hashed) = index + 1;
+			added.ring_link = ring_head(hotlist, hashed, key.group_id);
+			ring_head(hotlist, hashed, key.group_id) = index + 1;
 			added.id.store(ring->id, memory_order_release);
 			open_lanes(hotlist, index, ring->id);
 			hotlist.pool->rings_used.fetch_add(1, memory_order_relaxed);
 		}
-		hotlist.locks->release(directory_lock(hotlist, place.directory));
+		hotlist.locks->release(directory_lock(hotlist, hashed.directory));
 		if (found || made)
 			return found ? Registered::found : Registered::created;
 		if (!evict(hotlist))
@@ -294,11 +294,11 @@ ring_register(const Hotlist &hotlist, const RingKey &key, Micros now, RingRef *r
 bool
 ring_find(const Hotlist &hotlist, const RingKey &key, RingRef *ring) noexcept
 {
-	const QueuePlace place = queue_place(key.queue);
+	const QueueHash hashed = queue_hash(key.queue);
 
-	hotlist.locks->shared(directory_lock(hotlist, place.directory));
-	const bool found = ring_look_up(hotlist, place, key, ring);
-	hotlist.locks->release(directory_lock(hotlist, place.directory));
+	hotlist.locks->shared(directory_lock(hotlist, hashed.directory));
+	const bool found = ring_look_up(hotlist, hashed, key, ring);
+	hotlist.locks->release(directory_lock(hotlist, hashed.directory));
 	return found;
 }
 
@@ -334,31 +334,31 @@ ring_defer(const Hotlist &hotlist, RingRef reference, const Deferral &deferral) 
 void
 forget_ring(const Hotlist &hotlist, const RingKey &key) noexcept
 {
-	const QueuePlace place = queue_place(key.queue);
+	const QueueHash hashed = queue_hash(key.queue);
 	RingRef ring;
 
-	hotlist.locks->exclusive(directory_lock(hotlist, place.directory));
-	if (ring_look_up(hotlist, place, key, &ring))
-		ring_forget(hotlist, place, ring);
-	hotlist.locks->release(directory_lock(hotlist, place.directory));
+	hotlist.locks->exclusive(directory_lock(hotlist, hashed.directory));
+	if (ring_look_up(hotlist, hashed, key, &ring))
+		ring_forget(hotlist, hashed, ring);
+	hotlist.locks->release(directory_lock(hotlist, hashed.directory));
 }
 
 void
 forget_queue(const Hotlist &hotlist, const QueueKey &key) noexcept
 {
-	const QueuePlace place = queue_place(key);
+	const QueueHash hashed = queue_hash(key);
 
-	hotlist.locks->exclusive(directory_lock(hotlist, place.directory));
-	for (std::uint32_t link = queue_head(hotlist, place); link != 0;)
+	hotlist.locks->exclusive(directory_lock(hotlist, hashed.directory));
+	for (std::uint32_t link = queue_head(hotlist, hashed); link != 0;)
 	{
 		const Ring &ring = ring_at(hotlist, link - 1);
 		const std::uint32_t next = ring.queue_link;
 
 		if (ring.key.queue == key)
-			ring_forget(hotlist, place, {link - 1, ring.id.load(memory_order_relaxed)});
+			ring_forget(hotlist, hashed, {link - 1, ring.id.load(memory_order_relaxed)});
 		link = next;
 	}
-	hotlist.locks->release(directory_lock(hotlist, place.directory));
+	hotlist.locks->release(directory_lock(hotlist, hashed.directory));
 }
 
 std::uint32_t

@@ -64,13 +64,13 @@ for_each_ring(const Hotlist &hotlist, Visit visit) noexcept
 void ring_reset_counters(Ring &ring) noexcept;
 
 /* The head of a ring's hash chain. The caller holds the directory lock. */
-std::uint32_t &ring_head(const Hotlist &hotlist, const QueuePlace &place, std::int64_t group_id) noexcept;
+std::uint32_t &ring_head(const Hotlist &hotlist, const QueueHash &hashed, std::int64_t group_id) noexcept;
 
 /* Find a ring by key. The caller holds the directory lock. */
-bool ring_look_up(const Hotlist &hotlist, const QueuePlace &place, const RingKey &key, RingRef *ring) noexcept;
+bool ring_look_up(const Hotlist &hotlist, const QueueHash &hashed, const RingKey &key, RingRef *ring) noexcept;
 
 /* Forget an existing ring. The caller holds the directory lock exclusively. */
-void ring_forget(const Hotlist &hotlist, const QueuePlace &place, RingRef ring) noexcept;
+void ring_forget(const Hotlist &hotlist, const QueueHash &hashed, RingRef ring) noexcept;
 
 } // namespace queen::core::hotlist
 

@@ -356,14 +356,14 @@ raise_to(Counter &counter, std::uint64_t value) noexcept
 }
 
 /* The queue's directory, and its chain there. */
-struct QueuePlace
+struct QueueHash
 {
 	std::uint32_t directory;
 	std::uint64_t hash;
 };
 
-inline QueuePlace
-queue_place(const QueueKey &key) noexcept
+inline QueueHash
+queue_hash(const QueueKey &key) noexcept
 {
 	const std::uint64_t hash =
 		mix(mix(std::uint64_t{key.database} << 32 | key.install_id) ^ static_cast<std::uint64_t>(key.queue_id));
@@ -373,13 +373,13 @@ queue_place(const QueueKey &key) noexcept
 
 /* The head of the hash chain that contains a queue's rings. The caller holds the directory lock. */
 inline std::uint32_t &
-queue_head(const Hotlist &hotlist, const QueuePlace &place) noexcept
+queue_head(const Hotlist &hotlist, const QueueHash &hashed) noexcept
 {
 	const Pool *pool = hotlist.pool;
 
 	return at<std::uint32_t>(
 		pool,
-		pool->queue_heads)[place.directory * pool->directory_buckets + (place.hash >> 32) % pool->directory_buckets];
+		pool->queue_heads)[hashed.directory * pool->directory_buckets + (hashed.hash >> 32) % pool->directory_buckets];
 }
 
 } // namespace queen::core::hotlist

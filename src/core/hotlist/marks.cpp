@@ -203,14 +203,14 @@ prefetch_chunk(const Hotlist &hotlist, std::uint32_t link, const Chunk &chunk) n
 std::uint32_t
 mark_chunk(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> marks, Micros now, News *news) noexcept
 {
-	const QueuePlace place = queue_place(queue);
+	const QueueHash hashed = queue_hash(queue);
 	std::uint32_t rings = 0;
 	Chunk chunk;
 
 	chunk.marks = marks;
 	sort_by_shard(hotlist, &chunk);
-	hotlist.locks->shared(directory_lock(hotlist, place.directory));
-	const std::uint32_t link = first_ring(hotlist, queue, queue_head(hotlist, place));
+	hotlist.locks->shared(directory_lock(hotlist, hashed.directory));
+	const std::uint32_t link = first_ring(hotlist, queue, queue_head(hotlist, hashed));
 	if (link != 0)
 	{
 		prefetch_chunk(hotlist, link, chunk);
@@ -221,7 +221,7 @@ mark_chunk(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> 
 			rings = mark_shard(hotlist, queue, link, chunk, from, to, now, news);
 		}
 	}
-	hotlist.locks->release(directory_lock(hotlist, place.directory));
+	hotlist.locks->release(directory_lock(hotlist, hashed.directory));
 	return rings;
 }
 
@@ -230,13 +230,13 @@ template <typename Visit>
 void
 for_each_ring_of(const Hotlist &hotlist, const QueueKey &queue, Visit visit) noexcept
 {
-	const QueuePlace place = queue_place(queue);
+	const QueueHash hashed = queue_hash(queue);
 
-	hotlist.locks->shared(directory_lock(hotlist, place.directory));
-	for (std::uint32_t link = queue_head(hotlist, place); link != 0; link = ring_at(hotlist, link - 1).queue_link)
+	hotlist.locks->shared(directory_lock(hotlist, hashed.directory));
+	for (std::uint32_t link = queue_head(hotlist, hashed); link != 0; link = ring_at(hotlist, link - 1).queue_link)
 		if (ring_at(hotlist, link - 1).key.queue == queue)
 			visit(link - 1);
-	hotlist.locks->release(directory_lock(hotlist, place.directory));
+	hotlist.locks->release(directory_lock(hotlist, hashed.directory));
 }
 
 } // namespace
