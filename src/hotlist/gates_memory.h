@@ -36,11 +36,11 @@ struct Waiter
 struct SharedGate
 {
 	core::Gate counts;
-	uint32 first; /* links */
+	uint32 first; /* links to the oldest and the newest waiter */
 	uint32 last;
 	std::atomic<uint32> waiting; /* copy of counts.waiting, read without the lock */
 	uint32 database_slot;		 /* the waiters' database, index + 1; 0: none */
-	uint32 next_flagged;		 /* link; the holder of the list writes it */
+	uint32 next_flagged;		 /* link to the next gate on the database's stack of flagged gates */
 	bool flagged;
 	std::atomic<uint64> wakes;
 	std::atomic<uint64> channel; /* to be notified when candidates become ready at the ring; 0: none */
@@ -51,7 +51,7 @@ struct DatabaseSlot
 {
 	std::atomic<uint32> database; /* 0: unused. Changed under databases_lock */
 	std::atomic<uint32> waiting;  /* at gates of work */
-	std::atomic<uint32> at_rings; /* of these */
+	std::atomic<uint32> at_rings; /* how many of those wait at a ring */
 	std::atomic<int32> pulse;	  /* process number + 1 */
 	std::atomic<int64> sleeps_until;
 	std::atomic<uint32> flagged; /* gates with due waiters: a stack, link */
@@ -72,7 +72,7 @@ constexpr uint32 database_slots = 128;
 struct GatesHead
 {
 	uint32 rings;
-	std::atomic<uint32> bucket_waiters; /* for work */
+	std::atomic<uint32> bucket_waiters; /* processes that wait for work in a bucket */
 	std::atomic<uint32> event_waiters;
 	std::atomic<uint32> ring_waiters;
 	LWLockPadded databases_lock;

@@ -45,7 +45,7 @@ enum class Fallback : int
 {
 	off,		 /* queen.hotlist */
 	uncommitted, /* the queue or the group is this transaction's own */
-	full,		 /* no place for the ring */
+	full,		 /* no room for the ring */
 	cold,		 /* another session walks for it, and nothing is ready */
 	count,
 };

@@ -76,7 +76,7 @@ add(HotlistNoteKind kind, const hot::RingKey &key)
 	return &notes.items[notes.count++];
 }
 
-/* Note that a walk is owed, unless a recent note says so. In a full journal, all rings of the tables owe one. */
+/* Note that a walk is owed, unless a recent note says so. Past most_notes, all rings of the installation owe one. */
 void
 owe(HotlistNoteKind kind, const hot::RingKey &key)
 {

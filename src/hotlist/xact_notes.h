@@ -66,7 +66,7 @@ void xact_notes_owe_all(Oid install_id);
 void xact_notes_forget_group(Oid install_id, int64 queue_id, int64 group_id);
 void xact_notes_forget_queue(Oid install_id, int64 queue_id);
 
-/* At commit or abort, wake all waiters for a key (gates.h). A full journal wakes the waiters of all buckets. */
+/* At commit or abort, wake all waiters for a key (gates.h). With too many notes, all buckets are woken. */
 void xact_notes_tell_all(uint64 work);
 void xact_notes_tell_event(uint64 event);
 

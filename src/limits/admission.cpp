@@ -25,14 +25,14 @@ using ledger::Scope;
 /* Makes the next call load the scope. */
 constexpr int64 outdated = -1;
 
-/* A permit that this transaction has pinned; without a pin, a load that its end outdates. */
+/* A permit that this transaction has pinned. A note without a pin makes the transaction's end outdate the scope. */
 struct PermitNote
 {
 	ledger::ScopeId scope;
 	int64 queue_id;
 	SubTransactionId sub;
 	ledger::Pin pin;
-	TimestampTz until; /* after the commit */
+	TimestampTz until; /* the end of the lease if the transaction commits */
 	bool too_soon;	   /* the committed lease ends while a refused consumer sleeps */
 };
 

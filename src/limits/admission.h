@@ -28,7 +28,7 @@ struct Admission
 	ledger::ScopeId scope;
 	ledger::Limits limits;
 	int64 queue_id;
-	Deliveries deliveries; /* to be stored */
+	Deliveries deliveries; /* admission_close stores these in queen.recent_deliveries */
 	/* the last admission */
 	ledger::Pin pin;
 	int64 messages;

@@ -18,7 +18,7 @@ struct SharedLedger
 {
 	LWLock lock;
 	ledger::Ledger *data;
-	core::Micros next_check; /* of any scope against the tables */
+	core::Micros next_check; /* no scope is checked against the tables before this time */
 	/* By a hash of the scope, and never cleared: queues that have never had a limit need not take the lock. */
 	bool has_permits[16384];
 };

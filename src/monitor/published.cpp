@@ -32,7 +32,7 @@ struct Chain
 	int rows;
 };
 
-/* Twice as many chunks as may be shown, because a snapshot is written while the last one is still in use. */
+/* Twice as many chunks as may be shown, because a collection is written while the last one is still in use. */
 template <typename Row>
 struct RowPool
 {

@@ -33,7 +33,7 @@ struct CollectorRecord
 	int64 last_took;
 	int64 longest;
 	int64 total;
-	int64 queues; /* in the snapshot */
+	int64 queues; /* in the published collection */
 	int64 left_out_queues;
 	int64 left_out_groups;
 	int last_sqlstate;
@@ -52,15 +52,15 @@ struct CollectorAttempt
 void published_init();
 
 /*
- * Replace this database's snapshot, unless that is newer than `collected`. Queues that do not fit are left out, the
+ * Replace this database's collection, unless that is newer than `collected`. Queues that do not fit are left out, the
  * newest first. Raises only without preload, for memory, before it changes anything.
  */
 void publish_collection(const CollectorAttempt &attempt, const Collection *collection, int64 collected);
 
-/* Record a failure; the last snapshot stays. Raises like publish_collection. */
+/* Record a failure; the last collection stays. Raises like publish_collection. */
 void published_failure(const CollectorAttempt &attempt, const ErrorData *error);
 
-/* A palloc'ed copy of this database's snapshot; empty if there is none. Raises for memory only. */
+/* A palloc'ed copy of this database's collection; empty if there is none. Raises for memory only. */
 Collection published_collection(Oid install_id);
 
 /* Returns false, and zeros, if no collection was attempted. Never raises. */

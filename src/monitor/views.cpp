@@ -4,7 +4,7 @@
  * A row lists its values in the order of the SQL function's columns. Add columns at the end, because the library also
  * serves the functions of older versions.
  *
- * Raises. Locks: those of published.cpp and log/names/event_counts.cpp. Runs in backends, also on a standby.
+ * Raises. Locks: those of published.cpp and queue/event_counts.cpp. Runs in backends, also on a standby.
  */
 #include "monitor/published.h"
 #include "queue/event_counts.h"

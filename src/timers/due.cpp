@@ -22,7 +22,7 @@ namespace
 constexpr core::Micros bottom_interval = 5'000'000;
 constexpr core::Micros bottom_share = 50;
 constexpr int max_batch_rows = 10000;
-constexpr long max_marks = 4 * max_batch_rows; /* of queues */
+constexpr long max_marks = 4 * max_batch_rows; /* the most queues that have a mark of their own */
 /* Queues visited for one batch: even one with nothing due costs a few index descents. */
 constexpr int max_looks = 1000;
 
@@ -80,7 +80,7 @@ mark_of(TupleTableSlot *slot)
 struct DueScan
 {
 	IndexScan scan;
-	int prefix; /* keys before the time */
+	int prefix; /* number of scan keys that precede visible_at */
 	TimerMark mark;
 	bool in_instant;
 };
@@ -151,8 +151,8 @@ struct Collector
 	Snapshot snapshot;
 	TimestampTz now;
 	int rows;
-	Size bytes; /* left */
-	int looks;	/* left */
+	Size bytes; /* how many more bytes of messages fit in the batch */
+	int looks;	/* how many more queues may be visited */
 };
 
 bool

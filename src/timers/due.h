@@ -11,7 +11,7 @@
 namespace queen
 {
 
-/* A place in the order of (visible_at, message_id). */
+/* A position in the order of (visible_at, message_id). */
 struct TimerMark
 {
 	TimestampTz at;

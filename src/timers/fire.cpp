@@ -556,7 +556,7 @@ fire_step(int64 most, FireStep *step)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_TRANSACTION_STATE),
 						errmsg("cannot deliver timers after a push in the same transaction"),
 						errhint("Call queen.fire_timers() in a transaction of its own.")));
-	/* before the snapshot */
+	/* read the reported time before the snapshot, so that the snapshot sees the timers behind it */
 	woken_for = timer_wakeup_heard();
 	if (woken_for != DT_NOEND)
 		due_lower(woken_for);

@@ -111,7 +111,7 @@ claim(ProcessRecord *process)
 	my_record = process;
 }
 
-/* Change this process's state. A database is attended while its keeper is running. */
+/* Change this process's state. Other folders see a keeper as present while it is running. */
 void
 set_own_state(WorkerState state)
 {

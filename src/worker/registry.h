@@ -59,8 +59,8 @@ struct ProcessRecord
 	uint64 rung;			 /* number of messages sent to it */
 	TimestampTz since;		 /* when the state last changed */
 	core::Micros changed;	 /* the same, as monotonic_now() */
-	uint32 failures;		 /* in a row */
-	core::Micros rest_until; /* no launch before */
+	uint32 failures;		 /* consecutive failed launches and exits */
+	core::Micros rest_until; /* it is not launched again before this time */
 	int task_count;
 	TaskRecord tasks[most_tasks];
 };

@@ -66,7 +66,7 @@ hide(ReceiptReader *reader, MessageRow row, TimestampTz until, bool now)
 	message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, now);
 }
 
-/* A receipt that has just expired, or was revived by a clock set back, may have lost its place under a limit. */
+/* A receipt that has just expired, or was revived by a clock set back, may have lost its permit. */
 bool
 keep_permit(ReceiptReader *reader, TimestampTz until)
 {
@@ -101,7 +101,7 @@ struct ReceiptPair
 {
 	const pg_uuid_t *message_id;
 	const pg_uuid_t *receipt;
-	int at; /* in the arguments */
+	int at; /* its index in the call's arrays */
 };
 
 int

@@ -87,7 +87,7 @@ messages_expire_step(bool first, TimestampTz *next)
 		const MarkKey key = {messages.install_id, 0, 0, MarkedIndex::expiry};
 
 		pass = {};
-		/* before the snapshot */
+		/* the ticket must precede the snapshot, or the mark could pass a row that commits in between */
 		marked_scan_begin(&pass.marked, &key);
 		pass.from = pass.marked.from;
 		pass.left = core::mark_nothing;

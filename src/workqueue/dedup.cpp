@@ -177,7 +177,7 @@ meet_earlier(PutTarget *target, Earlier *earlier, DuplicateJob action, WorkMessa
 			message_delete(&target->messages, &earlier->row, target->queue.queue_id);
 			/*
 			 * Keep the position, or a message that is replaced often would never reach the front. But rollbacks and
-			 * places under limits are counted by the order, and must not pass to a different job.
+			 * permits are counted by the order, and must not pass to a different job.
 			 */
 			if (fate == Fate::waiting && earlier->row.key_hash == key_hash_of(key_of(message->headers)))
 				message->order = earlier->row.order;

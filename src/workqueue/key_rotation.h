@@ -27,7 +27,7 @@ struct KeyRotation
 	LocalHash<Visited> visited; /* by_index: replaces the ledger's marks */
 	bool lapping;				/* the last turn delivered nothing */
 	int64 lap_start;			/* the first key of that run of turns */
-	bool no_keys;				/* none is left */
+	bool no_keys;				/* no message with a key is left */
 	ledger::Turn turn;
 };
 
@@ -35,7 +35,7 @@ struct KeyRotation
 bool key_rotation_open(KeyRotation *rotation, MessageTable *messages, const Admission *admission, int16 priority,
 					   bool takes);
 
-/* Set turns->turn. Returns false when all keys have had a turn since the last delivery. */
+/* Set rotation->turn. Returns false when all keys have had a turn since the last delivery. */
 bool key_rotation_next(KeyRotation *rotation);
 
 /* End the turn, whose scan has left no message of the key below this order. */

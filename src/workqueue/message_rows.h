@@ -1,7 +1,7 @@
 /*
  * message_rows.h: the one place that inserts, locks, updates and deletes rows of queen.messages. See README.md.
  *
- * All of these raise. Each change is noted for the end of the transaction (scan_marks.h, state/rollup.h).
+ * All of these raise. Each change is noted for the end of the transaction (scan_marks.h, counts/rollup.h).
  */
 #ifndef QUEEN_WORKQUEUE_MESSAGE_ROWS_H
 #define QUEEN_WORKQUEUE_MESSAGE_ROWS_H
@@ -49,7 +49,7 @@ inline constexpr int64 keyed_orders = INT64CONST(1) << 62;
 /* The table, its indexes, and what changes rows. */
 struct MessageTable
 {
-	Oid install_id; /* which incarnation: own_install_id */
+	Oid install_id; /* own_install_id() when the table was opened */
 	Relation table;
 	Relation by_id;
 	Relation ready;
@@ -74,7 +74,7 @@ struct MessageRow
 	int32 attempts;
 	bool in_flight;
 	TimestampTz expires_at;
-	TimestampTz visible_at; /* in flight */
+	TimestampTz visible_at; /* 0 unless it is in flight */
 	Datum values[message_cols];
 	bool nulls[message_cols];
 };

@@ -34,7 +34,7 @@ constexpr Passed nothing_passed = {passed_none, 0};
 struct MarkEntry
 {
 	core::LowMark mark;
-	Passed passed; /* of a queue */
+	Passed passed; /* used only in a queue's entry: see queue_key */
 };
 
 /* 12,288 marks in about 2.5 MB, enough for 1,365 queues */
@@ -48,8 +48,8 @@ struct MarkNote
 	MarkKey key;
 	SubTransactionId sub;
 	int64 queue_id;
-	int64 inserted; /* the least key */
-	int64 taken;	/* the same */
+	int64 inserted; /* the least key that it has added */
+	int64 taken;	/* the least key that it has removed */
 	uint32 ready;	/* messages that are available at once after a commit */
 	uint32 back;	/* the same after a rollback */
 };
@@ -58,8 +58,8 @@ struct MarkNote
 constexpr uint32 most_notes = 10000;
 constexpr uint32 kept_notes = 64;
 constinit KeptArray<MarkNote, kept_notes> notes = {};
-constinit uint32 merge_at = kept_notes; /* notes */
-constinit Oid overrun = InvalidOid;		/* the tables for which notes are incomplete */
+constinit uint32 merge_at = kept_notes; /* merge the notes when there are this many */
+constinit Oid overrun = InvalidOid;		/* the install_id for which notes are incomplete */
 
 bool
 is_same_mark(const MarkKey *a, const MarkKey *b)

@@ -68,7 +68,7 @@ void marked_scan_end(const MarkedScan *scan, int64 left);
 /* The mark itself, for readers. Messages that running transactions are taking may lie below it. */
 int64 scan_mark(const MarkKey *key);
 
-/* Report a key that is visible. */
+/* Lower the mark to a key whose row is visible. */
 void scan_mark_lower(const MarkKey *key, int64 at);
 
 /* Has this transaction put a message under the mark? */

@@ -30,7 +30,7 @@ struct RepairRequest
 	Oid database;
 	Oid install_id;
 	int64 log_id;
-	uint64 reported;   /* the last time, by Memory.clock */
+	uint64 reported;   /* when it was last reported, by RepairRequestsShared.clock */
 	uint64 turn;	   /* its position in the keeper's line, by the same clock */
 	int64 unconfirmed; /* counts that the last attempt repaired, if it committed */
 	DriftFinder finder;
