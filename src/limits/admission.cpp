@@ -142,14 +142,9 @@ load_due(const Scope &scope, int64 version, Now now)
 bool
 is_current(const QueueRow *queue)
 {
-	QueueTable queues;
 	QueueRow now;
-	bool current;
 
-	queue_table_open(&queues, AccessShareLock);
-	current = !queue_find_by_id(&queues, queue->queue_id, &now) || now.version == queue->version;
-	queue_table_close(&queues);
-	return current;
+	return !queue_find_by_id(queue->queue_id, &now) || now.version == queue->version;
 }
 
 /* The leases that exist, whichever transactions commit. Only the second snapshot sees those that ours has ended. */

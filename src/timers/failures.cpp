@@ -118,13 +118,10 @@ QueueOfTimer
 timer_queue(const DueTimer *timer)
 {
 	QueueOfTimer result = {0, timer->priority != 0 ? QueueKind::work : QueueKind::log};
-	QueueTable queues;
 	QueueRow queue;
 
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find(&queues, &timer->tenant, timer->queue, &queue))
+	if (queue_find(&timer->tenant, timer->queue, &queue))
 		result = {queue.queue_id, queue.kind};
-	queue_table_close(&queues);
 	return result;
 }
 

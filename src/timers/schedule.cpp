@@ -49,7 +49,6 @@ void
 work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_arg, Name name, TimerMessage *message)
 {
 	const bool partitioned = !is_default_partition(message->partition);
-	QueueTable queues;
 	QueueRow queue;
 
 	message->ttl = ttl_argument(fcinfo, ttl_arg);
@@ -59,15 +58,13 @@ work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_a
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("partition cannot be combined with priority, ttl, or key"),
 						errhint("Work queues have priorities, log queues have partitions.")));
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find(&queues, setting_tenant(), name, &queue))
+	if (queue_find(setting_tenant(), name, &queue))
 	{
 		if (message->priority != 0)
 			queue_check_kind(&queue, QueueKind::work, "Leave out priority, ttl, and key, which are for work queues.");
 		else if (partitioned)
 			queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	}
-	queue_table_close(&queues);
 }
 
 /* Insert or replace a timer. If the old one is kept, message->id becomes its id. */

@@ -176,7 +176,6 @@ void
 name_ring(const core::hotlist::RingKey &key, StringInfo out)
 {
 	MemoryContext caller = CurrentMemoryContext;
-	QueueTable queues;
 	QueueRow queue;
 	GroupRow group;
 
@@ -185,10 +184,8 @@ name_ring(const core::hotlist::RingKey &key, StringInfo out)
 	StartTransactionCommand();
 	if (try_lock_extension() == ExtensionLock::locked && key.queue.install_id == own_install_id())
 	{
-		queue_table_open(&queues, AccessShareLock);
-		if (queue_find_by_id(&queues, key.queue.queue_id, &queue) && group_find_by_id(key.group_id, &group))
+		if (queue_find_by_id(key.queue.queue_id, &queue) && group_find_by_id(key.group_id, &group))
 			appendStringInfo(out, " (queue \"%s\", group \"%s\")", queue.name, group.name);
-		queue_table_close(&queues);
 	}
 	CommitTransactionCommand();
 	MemoryContextSwitchTo(caller);

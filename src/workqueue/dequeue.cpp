@@ -33,12 +33,8 @@ struct Dequeue
 bool
 find_queue(Name name, QueueRow *row)
 {
-	QueueTable queues;
-	bool found;
+	const bool found = queue_find(setting_tenant(), name, row);
 
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find(&queues, setting_tenant(), name, row);
-	queue_table_close(&queues);
 	if (found)
 		queue_check_kind(row, QueueKind::work, "Take messages of a log queue with queen.pop().");
 	return found;

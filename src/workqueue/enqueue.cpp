@@ -23,15 +23,12 @@ static void
 enqueue_later(Name name, const WorkMessage *message, TimestampTz deliver_at)
 {
 	TimerMessage later = {};
-	QueueTable queues;
 	QueueRow queue;
 
 	/* a missing queue is created when the timer fires */
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_find(&queues, setting_tenant(), name, &queue))
+	if (queue_find(setting_tenant(), name, &queue))
 		queue_check_kind(&queue, QueueKind::work,
 						 "Put messages into a log queue with queen.push() or queen.push_batch().");
-	queue_table_close(&queues);
 	reserve_queue(setting_tenant(), name, QueueKind::work);
 	later.id = message->id;
 	later.partition = default_partition;

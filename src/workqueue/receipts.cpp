@@ -32,14 +32,8 @@ is_valid(const MessageRow *row, const pg_uuid_t *receipt)
 static bool
 find_queue(ReceiptReader *reader)
 {
-	QueueTable queues;
-
 	if (!reader->has_queue || reader->queue.log_id != reader->row.log_id)
-	{
-		queue_table_open(&queues, AccessShareLock);
-		reader->has_queue = queue_find_by_log(&queues, reader->row.log_id, &reader->queue);
-		queue_table_close(&queues);
-	}
+		reader->has_queue = queue_find_by_log(reader->row.log_id, &reader->queue);
 	return reader->has_queue && memcmp(&reader->queue.tenant, setting_tenant(), UUID_LEN) == 0;
 }
 

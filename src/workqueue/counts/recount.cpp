@@ -139,14 +139,14 @@ hold_log(int64 log_id, bool wait)
 {
 	QueueRow queue;
 
-	if (!find_queue_of_log(log_id, &queue))
+	if (!queue_find_by_log(log_id, &queue))
 		return RecountLock::gone;
 	if (wait)
 		drop_lock_shared(log_id, queue.name);
 	else if (!drop_lock_try_shared(log_id))
 		return RecountLock::busy;
 	/* the lock's previous holder may have dropped it */
-	return find_queue_of_log(log_id, &queue) ? RecountLock::held : RecountLock::gone;
+	return queue_find_by_log(log_id, &queue) ? RecountLock::held : RecountLock::gone;
 }
 
 } // namespace

@@ -116,7 +116,7 @@ bool
 repair(RepairRequest *report)
 {
 	QueueRow queue;
-	const bool found = report->install_id == own_install_id() && find_queue_of_log(report->log_id, &queue);
+	const bool found = report->install_id == own_install_id() && queue_find_by_log(report->log_id, &queue);
 	int64 repaired = 0;
 
 	Assert(report->database == MyDatabaseId);

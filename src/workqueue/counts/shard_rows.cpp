@@ -39,7 +39,7 @@ describe_log(int64 log_id)
 {
 	QueueRow queue;
 
-	return find_queue_of_log(log_id, &queue) ? psprintf("queue \"%s\"", queue.name)
+	return queue_find_by_log(log_id, &queue) ? psprintf("queue \"%s\"", queue.name)
 											 : psprintf("log %lld", (long long) log_id);
 }
 
@@ -327,18 +327,6 @@ shard_rows_delete(int64 log_id)
 			done = delete_shard(&rows, log_id, priority, shard);
 	era_close(&rows);
 	return done;
-}
-
-bool
-find_queue_of_log(int64 log_id, QueueRow *queue)
-{
-	QueueTable queues;
-	bool found;
-
-	queue_table_open(&queues, AccessShareLock);
-	found = queue_find_by_log(&queues, log_id, queue);
-	queue_table_close(&queues);
-	return found;
 }
 
 } // namespace queen

@@ -45,9 +45,6 @@ bool shard_row_repair(int64 log_id, int16 priority, int16 shard, bool has_queue)
 /* Delete the counts of a log that has no messages and can get none. Returns false if a row is locked: retry later. */
 bool shard_rows_delete(int64 log_id);
 
-/* The queue that a log belongs to, in the latest snapshot. */
-bool find_queue_of_log(int64 log_id, QueueRow *queue);
-
 } // namespace queen
 
 #endif
