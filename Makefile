@@ -143,10 +143,11 @@ SQL_FILES = sql/00_header.sql \
 
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" $(here)/queen.control)
 install_script := queen--$(version).sql
-updates := $(patsubst $(here)/%,%,$(wildcard $(here)/sql/upgrade/queen--*.sql))
-update_script := $(notdir $(filter %--$(version).sql,$(updates)))
+update_script := $(notdir $(wildcard $(here)/sql/upgrade/queen--*.sql))
+# Released scripts are installed too: updates pass through them, and CREATE EXTENSION may name their version.
+released := $(filter-out %/$(install_script) %/queen_cluster--$(version).sql,$(wildcard $(here)/sql/released/*.sql))
 DATA_built = $(install_script) $(update_script)
-DATA = $(filter-out sql/upgrade/$(update_script),$(updates)) $(patsubst $(here)/%,%,$(wildcard $(here)/monitoring/*))
+DATA = $(patsubst $(here)/%,%,$(released) $(wildcard $(here)/monitoring/*))
 
 sources := $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/*.cpp $(here)/src/*/*.cpp $(here)/src/*/*/*.cpp))
 OBJS = $(sources:%.cpp=build/obj/%.o)
@@ -162,7 +163,7 @@ cluster_script := build/queen_cluster--$(version).sql
 cluster_sql := $(sort $(wildcard $(here)/cluster/sql/*.sql))
 cluster_objs := $(patsubst $(here)/cluster/src/%.cpp,build/obj/cluster/%.o,$(wildcard $(here)/cluster/src/*.cpp))
 cluster_library = queen_cluster$(DLSUFFIX)
-DATA += cluster/queen_cluster.control
+DATA += cluster/queen_cluster.control $(patsubst $(here)/%,%,$(wildcard $(here)/sql/upgrade/queen_cluster--*.sql))
 DATA_built += $(cluster_script)
 
 EXTRA_CLEAN = build $(cluster_library)
@@ -249,6 +250,7 @@ install-for-tests: install build/queen_for_tests.so
 
 # for tools/lint.sh and tools/tidy.sh
 print-install-script: $(install_script) ; @echo '$<'
+print-cluster-script: $(cluster_script) ; @echo '$<'
 print-core-compile: ; @echo '$(subst ','\'',$(compile_core))'
 print-server-compile: ; @echo '$(subst ','\'',$(compile_server))'
 
@@ -268,6 +270,6 @@ sql-list:
 	@:
 
 FORCE:
-.PHONY: FORCE sql-list print-install-script print-core-compile print-server-compile
+.PHONY: FORCE sql-list print-install-script print-cluster-script print-core-compile print-server-compile
 
 endif

@@ -4,8 +4,7 @@
 # DIR (default build/pgNN) gets the same layout below it as the server has below /, for example
 # DIR/usr/lib/postgresql/15/{bin,lib} and DIR/usr/share/postgresql/15: a server finds its files relative to the real
 # path of its binary. So the programs are copied and everything else is a link, and nothing outside DIR is written.
-# Whatever was built by "make" goes in by "make install DESTDIR=DIR"; so does test/modules/queen_test, if it is there, and the
-# install scripts of older versions.
+# Whatever was built by "make" goes in by "make install DESTDIR=DIR"; so does test/modules/queen_test, if it is there.
 # Prints the directory of the programs; its pg_config knows the rest.
 #
 # PG_PRIVATE=1: the server is there for the tests only, so the extension goes into it, and DIR has links to its directories. Some
@@ -44,9 +43,6 @@ fi
 
 install_into() { mk -s "$@" install "DESTDIR=$dir" >/dev/null; }
 install_into -C "$TOP" install-for-tests
-for f in "$TOP"/sql/released/queen--*.sql; do # what updates are tested from
-	[ ! -e "$f" ] || install -m 644 "$f" "$dir$share/extension/"
-done
 module=$TOP/test/modules/queen_test
 if [ -f "$module/Makefile" ]; then
 	mk -s -C "$module" clean >/dev/null # small, and nothing there knows which compiler and server it was built for

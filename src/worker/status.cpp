@@ -227,7 +227,7 @@ Datum
 queen_status(PG_FUNCTION_ARGS)
 {
 	InitMaterializedSRF(fcinfo, 0);
-	put_row(fcinfo, {"version", "1.1", psprintf("built for PostgreSQL %s", PG_MAJORVERSION), nullptr});
+	put_row(fcinfo, {"version", "1.2", psprintf("built for PostgreSQL %s", PG_MAJORVERSION), nullptr});
 	put_row(fcinfo,
 			{"preload", setting_preloaded() ? "on" : "off",
 			 setting_preloaded() ? "The library is in shared_preload_libraries."
