@@ -207,6 +207,13 @@ build/obj/%.o: $(here)/src/%.cpp $(pch_inputs) | $(pch).gch
 	@mkdir -p $(@D)
 	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
 
+# Only one file knows the version, so that raising it recompiles nothing else.
+version_flag = -DQUEEN_VERSION=$(version)
+version_object = build/obj/server/catalog_version.o
+$(version_object): $(here)/src/server/catalog_version.cpp $(here)/queen.control $(pch_inputs) | $(pch).gch
+	@mkdir -p $(@D)
+	$(compile_server) $(version_flag) -include $(pch) -MMD -MP -c -o $@ $<
+
 -include $(OBJS:.o=.d)
 
 # ---- queen_cluster ----
@@ -217,7 +224,7 @@ build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch_inputs) | $(pch).gch
 
 -include $(cluster_objs:.o=.d)
 
-$(cluster_library): $(cluster_objs) build/obj/server/client.o build/obj/server/errors.o
+$(cluster_library): $(cluster_objs) build/obj/server/client.o build/obj/server/errors.o $(version_object)
 	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(libpq)
 
 $(cluster_script): $(cluster_sql)
@@ -252,7 +259,7 @@ install-for-tests: install build/queen_for_tests.so
 print-install-script: $(install_script) ; @echo '$<'
 print-cluster-script: $(cluster_script) ; @echo '$<'
 print-core-compile: ; @echo '$(subst ','\'',$(compile_core))'
-print-server-compile: ; @echo '$(subst ','\'',$(compile_server))'
+print-server-compile: ; @echo '$(subst ','\'',$(compile_server)) $(version_flag)'
 
 # ---- the install script ----
 

@@ -4,6 +4,7 @@
  * Raises. Locks: those of the functions that it calls. queen_cluster_wake_forwarder runs in backends.
  */
 #include "hints.h"
+#include "version_check.h"
 #include "worker.h"
 
 namespace queen::cluster
@@ -48,6 +49,7 @@ QUEEN_FUNCTION(queen_cluster_wake_forwarder)
 Datum
 queen_cluster_wake_forwarder(PG_FUNCTION_ARGS)
 {
+	check_version();
 	hints_send(outbox_channel, 0);
 	PG_RETURN_VOID();
 }

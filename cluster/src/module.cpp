@@ -3,6 +3,7 @@
  * workers for each proxy database. Raises for a malformed setting. No locks.
  */
 #include "hints.h"
+#include "version_check.h"
 #include "worker.h"
 
 extern "C"
@@ -16,6 +17,7 @@ _PG_init(void)
 	static constinit char *databases = nullptr;
 	List *names = NIL;
 
+	queen::cluster::version_check_init();
 	if (!process_shared_preload_libraries_in_progress)
 		return;
 	DefineCustomStringVariable("queen_cluster.databases", "Lists the databases of this server that are proxies.",

@@ -6,6 +6,7 @@
  */
 #include "core/bucket.h"
 #include "server/errors.h"
+#include "version_check.h"
 
 namespace queen::cluster
 {
@@ -46,6 +47,7 @@ QUEEN_FUNCTION(queen_cluster_recall)
 Datum
 queen_cluster_remember(PG_FUNCTION_ARGS)
 {
+	check_version();
 	*cell_argument(fcinfo) = PG_ARGISNULL(2) ? Cell{} : Cell{PG_GETARG_INT64(2), true};
 	PG_RETURN_VOID();
 }
@@ -54,8 +56,10 @@ queen_cluster_remember(PG_FUNCTION_ARGS)
 Datum
 queen_cluster_recall(PG_FUNCTION_ARGS)
 {
-	const Cell *cell = cell_argument(fcinfo);
+	const Cell *cell;
 
+	check_version();
+	cell = cell_argument(fcinfo);
 	if (!cell->is_set)
 		PG_RETURN_NULL();
 	PG_RETURN_INT64(cell->value);

@@ -6,6 +6,7 @@
 #include "hints.h"
 #include "server/client.h"
 #include "server/errors.h"
+#include "version_check.h"
 
 namespace queen::cluster
 {
@@ -56,6 +57,7 @@ wait_for_work(FunctionCallInfo fcinfo, bool commit)
 	int channel;
 	bool ready;
 
+	check_version();
 	if (PG_ARGISNULL(2))
 		raise_null_argument("timeout");
 	deadline = GetCurrentTimestamp() + interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, USECS_PER_DAY);

@@ -5,6 +5,8 @@
  */
 #include "worker.h"
 
+#include "server/catalog_version.h"
+
 namespace queen::cluster
 {
 
@@ -53,8 +55,9 @@ worker_query(const char *query)
 	(void) SPI_execute(
 		"SELECT set_config('role', pg_get_userbyid(extowner), true) FROM pg_extension WHERE extname = 'queen_cluster'",
 		false, 0);
-	if (SPI_processed > 0)
-		(void) SPI_execute(query, false, 0);
+	if (SPI_processed == 0 || log_newer_catalog())
+		return 0;
+	(void) SPI_execute(query, false, 0);
 	return SPI_processed;
 }
 

@@ -17,7 +17,7 @@ void worker_start();
 
 /*
  * Begin a transaction and run a query as the extension's owner. Returns the number of rows in SPI_tuptable, 0 if the
- * database does not have the extension. worker_commit must follow.
+ * database does not have the extension, or has a newer one than this library. worker_commit must follow.
  */
 uint64 worker_query(const char *query);
 void worker_commit();

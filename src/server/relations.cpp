@@ -5,6 +5,7 @@
  */
 #include "server/relations.h"
 
+#include "server/catalog_version.h"
 #include "server/sequences.h"
 
 namespace queen
@@ -82,7 +83,7 @@ is_since_1_1(int name)
 	return name >= (int) Table::job_keys && name < table_count;
 }
 
-/* Fill the cache; false when any of the relations is missing. */
+/* Fill the cache; false when any of the relations is missing, or the extension is newer than the library. */
 bool
 load_oids()
 {
@@ -94,6 +95,8 @@ load_oids()
 	do
 	{
 		seen = invalidations;
+		if (describe_newer_catalog() != nullptr)
+			return false;
 		schema = get_namespace_oid("queen", true);
 		if (!OidIsValid(schema))
 			return false;
@@ -227,6 +230,7 @@ raise_missing()
 {
 	const char *name = extension_schema();
 
+	refuse_newer_catalog();
 	if (name != nullptr && strcmp(name, "queen") != 0)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
@@ -426,6 +430,8 @@ try_lock_extension()
 		CHECK_FOR_INTERRUPTS();
 		if (!OidIsValid(get_extension_oid("queen", true)))
 			return ExtensionLock::missing;
+		if (!oids_valid && log_newer_catalog())
+			return ExtensionLock::busy;
 		require_oids();
 		if (!ConditionalLockRelationOid(oids[table_count + (int) Sequence::queue_ids], AccessShareLock))
 			return ExtensionLock::busy;

@@ -6,6 +6,7 @@
 #include "hotlist/pool.h"
 #include "monitor/published.h"
 #include "queue/quotas.h"
+#include "server/catalog_version.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
@@ -226,8 +227,15 @@ QUEEN_FUNCTION(queen_status)
 Datum
 queen_status(PG_FUNCTION_ARGS)
 {
+	const char *newer = describe_newer_catalog();
+
 	InitMaterializedSRF(fcinfo, 0);
-	put_row(fcinfo, {"version", "1.2", psprintf("built for PostgreSQL %s", PG_MAJORVERSION), nullptr});
+	put_row(fcinfo, {"version", library_version(), psprintf("built for PostgreSQL %s", PG_MAJORVERSION), nullptr});
+	if (newer != nullptr)
+	{
+		put_row(fcinfo, {"library", "too old", newer, newer_catalog_hint});
+		return (Datum) 0;
+	}
 	put_row(fcinfo,
 			{"preload", setting_preloaded() ? "on" : "off",
 			 setting_preloaded() ? "The library is in shared_preload_libraries."
