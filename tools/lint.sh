@@ -56,17 +56,31 @@ verdict "alerts and dashboard" "$(test/monitoring/check.py build/unpacked/usr/bi
 
 verdict "released scripts are frozen" "$(
 	sums=sql/released/SHA256SUMS
-	for f in sql/released/queen--*.sql sql/upgrade/queen--*.sql; do
-		target=${f##*--} # an update to a version that is not released may still change
-		if [ -e "$f" ] && [ -e "sql/released/queen--$target" ]; then
-			grep -qsx "$(sha256sum "$f")" "$sums" || say "$f: not as $sums has it"
-		fi
+	for f in sql/released/*.sql; do
+		grep -qsxF "$(sha256sum "$f")" "$sums" || say "$f: not as $sums has it"
 	done
-	[ ! -e "$sums" ] || sha256sum --quiet -c "$sums" 2>&1 || true
-	if script=$(mk -s print-install-script) && [ -e "sql/released/$script" ]; then
-		cmp "$script" "sql/released/$script" 2>&1 || say "a change of sql/ after a release needs a new default_version and an update script"
-	fi
+	sha256sum --quiet -c "$sums" 2>&1 || true
+	for script in $(mk -s print-install-script print-cluster-script); do
+		[ ! -e "sql/released/${script##*/}" ] || cmp "$script" "sql/released/${script##*/}" 2>&1 ||
+			say "a change of the SQL after a release needs a new default_version and an update script"
+	done
+	for f in sql/upgrade/*.sql; do
+		[ ! -e "sql/released/queen--${f##*--}" ] || say "$f: updates to a released version, so it belongs in sql/released"
+	done
 )"
+
+verdict "all files name the version of queen.control" "$(
+	version=$(sed -nE "s/^default_version = '(.*)'$/\1/p" queen.control)
+	has() { grep -qF "$2" "$1" || say "$1: no $2"; }
+	has cluster/queen_cluster.control "default_version = '$version'"
+	has META.json "\"version\": \"$version."
+	has META.json "\"file\": \"queen--$version.sql\""
+	has debian/changelog "queen ($version."
+	has docs/reference.md "of queen, version $version."
+	has docs/getting-started.md "queen_$version."
+)"
+
+perl tools/lint_sql.pl --self-test || failed=1
 
 # ---- every header compiles alone; those of the core where no header of the server can be found ----
 

@@ -1,18 +1,96 @@
 #!/usr/bin/env perl
-# lint_sql.pl FILE…: what every install script must keep to.
+# lint_sql.pl FILE…: what every install script must keep to, and every update script that is not yet released.
+# lint_sql.pl --self-test: tries the rules for update scripts on the samples at the end of this file.
 #
 # Each rule prints "ok NAME" or "not ok NAME" and its findings.
 use strict;
 use warnings;
 
-my @rules = ('sql: functions that are not in C pin search_path', 'sql: no right is granted to PUBLIC');
+my @rules = (
+	'sql: functions that are not in C pin search_path',
+	'sql: no right is granted to PUBLIC',
+	'sql: no update script writes a system catalog',
+	'sql: no update script drops, renames or moves a released function',
+	'sql: every update script makes open sessions check the version');
 my %findings;
 sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(': ', @where); }
+
+my $invalidation = 'ALTER TABLE queen.queues ALTER queue_id RESET (n_distinct_inherited);';
+
+# What a script may execute: no comments, but the contents of bodies and strings. Lines keep their numbers.
+sub executable_text
+{
+	my ($text) = @_;
+	my $string = qr/\b[Ee]'(?:[^'\\]|''|\\.)*+'|'(?:[^']|'')*+'/s;
+	my $dollars = qr/(?<tag>\$(?:[A-Za-z_]\w*)?\$)(?<body>.*?)\k<tag>/s;
+
+	$text =~ s{(?<prose>--[^\n]*|/\*.*?\*/|\bCOMMENT\s+ON\s[^;']*?\bIS\s+$string)|(?<string>$string)|$dollars}{
+		my %part = %+;
+		defined $part{prose} ? ' ' . $part{prose} =~ s/[^\n]//gr
+			: "'" . executable_text($part{body} // $part{string} =~ s/^[Ee]?'|'\z//gr =~ s/''/'/gr =~ s/\\[nrt]/ /gr) . "'"
+	}gsexi;
+	return $text;
+}
+
+# The statements of an update script that break a rule, as [rule, line, words]. This catches mistakes: a name that is
+# computed at run time can still hide one.
+sub check_update
+{
+	my $text = executable_text(@_);
+	my $catalog = qr/(?:pg_catalog\s*\.\s*[\w%]+|pg_(?!temp\b)\w+)/i;
+	my $write = qr/\b(?:INSERT\s+INTO|UPDATE|DELETE\s+FROM|MERGE\s+INTO|COPY|TRUNCATE(?:\s+TABLE)?(?:\s+[\w.\s*]+,)*)\s*(?:\bONLY\b)?[\s(]*/i;
+	my $routine = qr/(?:FUNCTION|PROCEDURE|ROUTINE|AGGREGATE)/i;
+	my $temporary = qr/pg_temp\.\w+\s*(?:\([^()]*\))?/i;
+	my @patterns = (
+		[ 2, qr/$write\b$catalog/ ],
+		[ 2, qr/$write(?:%|'\s*\|\|)[^;]*'$catalog'/ ], # the table is an argument of format(), or is appended
+		[ 3, qr/\bDROP\s+$routine\b(?!\s+(?:IF\s+EXISTS\s+)?$temporary(?:\s*,\s*$temporary)*\s*;)/i ],
+		[ 3, qr/\bDROP\s+(?:OWNED\b|%|'\s*\|\|)/i ],
+		[ 3, qr/\bDROP\b[^;]*?(?<!\bDELETE\s)(?<!\bUPDATE\s)\bCASCADE\b/i ],
+		[ 3, qr/\bALTER\s+EXTENSION\s+\S+\s+DROP\b/i ],
+		[ 3, qr/\bALTER\b[^;]*?\bRENAME\b/i ],
+		[ 3, qr/\bALTER\s+(?:$routine\b|EXTENSION\b|%)[^;]*?\bSET\s+SCHEMA\b/i ]);
+	my @found;
+
+	$text =~ tr/"//d;
+	$text =~ s/'(\s*)\|\|(\s*)'/"$1$2" =~ s{[^\n]}{}gr/ge; # join the pieces of a string
+	foreach my $pattern (@patterns)
+	{
+		while ($text =~ /$pattern->[1]/g)
+		{
+			my ($before, $words) = ($`, $&);
+			push @found, [ $pattern->[0], 1 + ($before =~ tr/\n//), $words =~ s/\s+/ /gr ];
+		}
+	}
+	push @found, [ 4, 1, "missing: $invalidation" ] unless $text =~ /^\Q$invalidation\E/m;
+	return @found;
+}
+
+if ("@ARGV" eq '--self-test')
+{
+	my %rule_of = (good => '', catalog => 2, function => 3);
+
+	@ARGV = ();
+	@rules = ('sql: the rules for update scripts judge their samples correctly');
+	while (my $sample = <DATA>)
+	{
+		my ($kind, $sql) = $sample =~ /^(\w+)\s+(.*)/ or next;
+		my %broken = map { $_->[0] => 1 } check_update("$invalidation\n" . $sql =~ s/<NL>/\n/gr);
+
+		found(0, "not judged \"$kind\"", $sql) if join(' ', sort keys %broken) ne $rule_of{$kind};
+	}
+	found(0, 'a script without the invalidation passes') unless grep { $_->[0] == 4 } check_update("-- $invalidation\n");
+}
 
 foreach my $file (@ARGV)
 {
 	open my $in, '<', $file or die "$file: $!";
 	my $text = do { local $/; <$in> };
+
+	if ($file =~ /--[^\/]+--[^\/]+$/ && $file !~ m{(?:^|/)sql/released/})
+	{
+		found($_->[0], "$file:$_->[1]", $_->[2]) foreach check_update($text);
+	}
 
 	# a procedure that commits cannot have a SET clause
 	my %commits = map { $_ => 1 } $text =~ /^CREATE PROCEDURE ([\w.]+)[^;\$]*\$\$[^\$]*\bCOMMIT;/mg;
@@ -60,3 +138,43 @@ foreach my $rule (@rules)
 	$failed = 1 if @what;
 }
 exit $failed;
+
+__DATA__
+catalog   UPDATE pg_proc SET pronargs = 2;
+catalog   update only<NL>"pg_catalog"."pg_proc" p set pronargs = 2;
+catalog   INSERT INTO pg_catalog.pg_depend VALUES (1);
+catalog   WITH gone AS (DELETE /* why */ FROM pg_init_privs RETURNING 1) SELECT 1;
+catalog   MERGE INTO pg_class c USING t ON true WHEN MATCHED THEN DO NOTHING;
+catalog   TRUNCATE pg_description;
+catalog   TRUNCATE TABLE queen.job_keys, pg_description;
+catalog   COPY pg_enum FROM stdin;
+catalog   DO $$ BEGIN -- it's needed<NL>DELETE FROM pg_shdepend; END $$;
+catalog   DO $x$ BEGIN EXECUTE 'UPDATE pg_proc SET prosrc = ''f'''; END $x$;
+catalog   DO $$ BEGIN EXECUTE 'UPDATE ' || 'pg_proc SET prosrc = 1'; END $$;
+catalog   DO $$ BEGIN EXECUTE E'UPDATE\npg_proc SET prosrc = 1'; END $$;
+catalog   DO $$ BEGIN EXECUTE format('DELETE FROM %I', 'pg_depend'); END $$;
+catalog   DO $$ BEGIN EXECUTE format($f$DELETE FROM pg_catalog.%I$f$, name); END $$;
+catalog   SELECT '--'; UPDATE pg_proc SET pronargs = 2;
+
+function  DROP FUNCTION queen.pop;
+function  drop procedure if exists queen.erase;
+function  DROP ROUTINE pg_temp.helper(), queen.release(uuid);
+function  DO $$ BEGIN EXECUTE format('DROP FUNCTION %s', f); END $$;
+function  DO $$ BEGIN EXECUTE format('DROP %s %s', kind, name); END $$;
+function  ALTER EXTENSION queen DROP FUNCTION queen.release(uuid);
+function  ALTER EXTENSION queen_cluster DROP VIEW queen_cluster.v;
+function  ALTER FUNCTION queen.release(uuid) RENAME TO give_back;
+function  ALTER SCHEMA queen_proxy RENAME TO other;
+function  ALTER ROUTINE queen.release(uuid)<NL>SET SCHEMA public;
+function  DROP TYPE queen.message CASCADE;
+function  DROP OWNED BY somebody;
+
+good      -- UPDATE pg_proc, then DROP FUNCTION queen.pop
+good      COMMENT ON FUNCTION queen.f() IS 'Does not UPDATE pg_proc; nor DROP FUNCTION.';
+good      UPDATE queen.queues SET name = relname FROM pg_class;
+good      INSERT INTO pg_temp.seen SELECT oid FROM pg_proc FOR UPDATE;
+good      SELECT pg_catalog.pg_extension_config_dump('queen.job_keys', '');
+good      DROP FUNCTION pg_temp.helper(integer, text);
+good      DROP INDEX queen.old_idx; REVOKE ALL ON FUNCTION queen.f FROM PUBLIC CASCADE;
+good      ALTER TABLE queen.t DROP CONSTRAINT c, ADD FOREIGN KEY (a) REFERENCES queen.u ON DELETE CASCADE;
+good      CREATE OR REPLACE FUNCTION queen.f() RETURNS integer RETURN 1;
