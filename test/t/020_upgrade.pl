@@ -1,8 +1,8 @@
 # Updates: whatever version an installation began with, ALTER EXTENSION queen UPDATE ends in what a fresh install of the
 # newest makes, with what the queues held; and a library that meets another version's tables says so.
 #
-# The released versions come from sql/released (install scripts as they were) and sql/upgrade; tools/tree.sh puts them
-# where the server finds them. Beside them an older version is made here from today's script: the test of the test.
+# The released versions come from sql/released, which "make install" installs. Beside them an older version is made here
+# from today's script, to test the test, and a newer one, which the library must refuse.
 use strict;
 use warnings;
 
@@ -78,6 +78,15 @@ is(compare_catalogs($fresh, catalog_of($node, 'fresh')), '', 'and nothing where 
 
 # ---- an update: from a version to the newest, with queues in use ----
 
+# What a release offered and a fresh install lacks. Version 1.1 added arguments to functions of 1.0; no later one may.
+sub lost_interface
+{
+	my ($database, $extension, $version) = @_;
+	my @interfaces = map { interface_of($node, $_, $extension, by_name => $version eq '1.0') } $database, 'fresh';
+
+	return join("\n", grep { /^-/ } split /\n/, compare_catalogs(@interfaces));
+}
+
 # What is used is in every version's interface.
 sub check_update
 {
@@ -86,7 +95,7 @@ sub check_update
 
 	$node->safe_psql('postgres', "CREATE DATABASE $database");
 	$node->safe_psql($database, "CREATE EXTENSION queen VERSION '$version'");
-	my $session = $node->background_psql($database, on_error_stop => 0);
+	my $session = background($node, database => $database);
 	if ($refused)
 	{
 		my ($rc, $out, $err) = $node->psql($database, q{SELECT queen.push('q', '1')});
@@ -96,8 +105,17 @@ sub check_update
 	}
 	else
 	{
-		$session->query(q{SELECT count(queen.push('q', to_jsonb(n), 'p')) FROM generate_series(1, 3) n});
-		$session->query(q{CREATE TABLE leased AS SELECT lease FROM queen.pop('q', 'g', max_messages => 2)});
+		is(lost_interface($database, 'queen', $version), '', "$what: functions, arguments and columns are unchanged in $newest");
+		$session->query_safe(q{
+			SELECT count(queen.push('q', to_jsonb(n), 'p')) FROM generate_series(1, 3) n;
+			CREATE TABLE leased AS SELECT lease FROM queen.pop('q', 'g', max_messages => 2, lease_time => '1 h');
+			SELECT count(*) FROM queen.enqueue_batch('jobs', '[1, 2]');
+			CREATE TABLE taken AS SELECT * FROM queen.dequeue('jobs', 1, '1 h');
+			SELECT queen.schedule('timed', 'later', '7', delay => '1 h'), queen.schedule_cron('rules', 'yearly', '0 0 1 1 *', '8');
+			SELECT queen.schedule('timed', 'now', '6', delay => '0')});
+		is(wait_until(sub { $node->safe_psql($database, q{SELECT message FROM queen.pop('timed', 'g', auto_ack => true)}) }, 'the timer to fire'),
+			'6', "$what: the library and its workers serve the tables before the update");
+		$session->query_safe(q{SELECT queen.enqueue('keyed', '1', dedup_key => 'k')}) if $version ne '1.0';
 	}
 
 	$node->safe_psql($database, 'ALTER EXTENSION queen UPDATE');
@@ -110,6 +128,16 @@ sub check_update
 		is($node->safe_psql($database, 'SELECT queen.ack(lease) FROM (SELECT DISTINCT lease FROM leased) l'), '2', "$what: a lease from before goes on");
 		is($node->safe_psql($database, q{SELECT string_agg(message::text, ' ') FROM queen.pop('q', 'g', max_messages => 10)}), '3 4 5',
 			"$what: and so do the messages");
+		is($node->safe_psql($database, q{
+				SELECT queen.acknowledge(message_id, receipt) FROM taken;
+				SELECT message FROM queen.dequeue('jobs', 10);
+				SELECT message FROM queen.peek_timer('timed', 'later');
+				SELECT count(*) FROM queen.list_crons('rules');
+				SELECT count(*) FROM queen.verify()}) =~ s/\n/, /gr,
+			't, 2, 7, 1, 0', "$what: and receipts, jobs, timers and cron rules");
+		is($node->safe_psql($database, q{SELECT queen.enqueue('keyed', '2', dedup_key => 'k') \gset
+				SELECT message FROM queen.dequeue('keyed', 10)}),
+			'1', "$what: and the dedup keys of jobs") if $version ne '1.0';
 	}
 	else
 	{
@@ -126,9 +154,31 @@ my @updates = split /\n/, $node->safe_psql('postgres', qq{
 is($node->safe_psql('postgres', q{SELECT string_agg(version, ' ') FROM pg_available_extension_versions WHERE name = 'queen' AND version <> '} . $newest . q{'
 		AND NOT EXISTS (SELECT FROM pg_extension_update_paths('queen') WHERE source = version AND target = '} . $newest . q{' AND path IS NOT NULL)}),
 	'', "every release has update scripts to $newest");
+is("@updates[0, 1]", '1.0 1.1', 'the released versions are installed');
 foreach my $version (@updates)
 {
 	check_update($version, 'from_' . ($version =~ s/\W/_/gr), 0);
+}
+
+# ---- the same for queen_cluster ----
+
+my $has_plproxy = $node->safe_psql('postgres', q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
+SKIP:
+{
+	my @versions = grep { $_ ne '1.0' } @updates;
+
+	skip 'not available: PL/Proxy', 2 * @versions unless $has_plproxy;
+	$node->safe_psql('fresh', 'CREATE EXTENSION queen_cluster CASCADE');
+	foreach my $version (@versions)
+	{
+		$node->safe_psql('postgres', 'CREATE DATABASE proxy');
+		$node->safe_psql('proxy', "CREATE EXTENSION queen VERSION '$version'; CREATE EXTENSION queen_cluster VERSION '$version' CASCADE");
+		is(lost_interface('proxy', 'queen_cluster', $version), '', "queen_cluster from $version: functions, arguments and columns are unchanged in $newest");
+		$node->safe_psql('proxy', 'ALTER EXTENSION queen UPDATE; ALTER EXTENSION queen_cluster UPDATE');
+		is(compare_catalogs(map { catalog_of($node, $_, 'queen_cluster') } 'fresh', 'proxy'),
+			'', "queen_cluster from $version: an update makes what a fresh install makes");
+		$node->safe_psql('postgres', 'DROP DATABASE proxy');
+	}
 }
 
 # ---- a backup of a released version can be restored with the newest ----
@@ -169,14 +219,14 @@ $node->safe_psql('busy', q{CREATE EXTENSION queen VERSION '1.0'; SELECT queen.cr
 my $configure = q{SELECT o ->> 'window_batch', o ->> 'max_deliveries' FROM queen.configure('q', '{"window_batch": 7}') o};
 like(($node->psql('busy', $configure))[2], qr/option "window_batch" needs version 1.1 of the extension\nHINT:  Run ALTER EXTENSION queen UPDATE/,
 	'a new option is refused before the update');
-my $consumer = $node->background_psql('busy');
-my $updater = $node->background_psql('busy');
+my $consumer = background($node, database => 'busy');
+my $updater = background($node, database => 'busy');
 $consumer->query_safe(q{CREATE VIEW next AS SELECT * FROM queen.pop('q', 'g', auto_ack => true);
 	CREATE FUNCTION add() RETURNS uuid RETURN queen.enqueue('jobs', '3');
 	PREPARE take AS SELECT count(*) FROM queen.dequeue('jobs', 9); PREPARE add AS SELECT queen.enqueue('jobs', '4') IS NULL; EXECUTE take; EXECUTE add});
 $consumer->query_safe(q{BEGIN; SELECT queen.ack(lease) FROM leased; SELECT queen.cancel('q', 'a timer')});
 $updater->query_until(qr/sent/, "\\echo sent\nALTER EXTENSION queen UPDATE;\n");
-$node->poll_query_until('busy', 'SELECT count(*) > 0 FROM pg_locks WHERE NOT granted');
+wait_for_sql($node, q{SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'ALTER EXTENSION%' AND wait_event_type = 'Lock'}, 'the update to wait');
 $consumer->query_safe(q{SELECT queen.push('q', '2'); COMMIT});
 is($updater->query_safe($configure), '7|9', 'the update does not deadlock with an ack and a push, and keeps the options');
 is($consumer->query_safe(q{SELECT options ->> 'window_batch' FROM queen.list_queues() WHERE queue = 'q'}), '7', 'a session from before sees the new option');
@@ -252,4 +302,86 @@ is(scalar(split /\n/, $found), 2, 'and nothing else');
 unlink map { "$scripts/$_" } keys %made;
 check_log($node);
 $node->stop;
+
+# ---- an extension that is newer than the library ----
+
+# later by number, but earlier as text: 1.10 for 1.2
+my $newer = $newest =~ s/^(\d+)\.(\d+).*/"$1.1" . '0' x length($2)/er;
+my $primary = new_node('newer', streaming => 1, preload => 'queen, queen_cluster', settings => "queen_cluster.databases = postgres\nmax_worker_processes = 12");
+$primary->backup('backup');
+my $standby = PostgreSQL::Test::Cluster->new('standby');
+$standby->init_from_backup($primary, 'backup', has_streaming => 1);
+$standby->start;
+
+# The error of a statement in an open session, as SQLSTATE and message.
+sub error_of
+{
+	my ($session, $statement) = @_;
+	my $error = $session->query("$statement \\gset\n\\echo :SQLSTATE :LAST_ERROR_MESSAGE");
+
+	$session->{stderr} = '';
+	return $error;
+}
+
+# Update an extension beyond the library. workers: their types, as a pattern; calls: the first must only read.
+sub check_newer
+{
+	my ($extension, $workers, $worker_count, @calls) = @_;
+	my $message = qq{extension "$extension" has version $newer, but the loaded library has the older version $newest};
+	my $activity = "FROM pg_stat_activity WHERE datname = 'postgres' AND backend_type ~ '$workers'";
+	my $file = "$scripts/$extension--$newest--$newer.sql";
+
+	# of all that an update may do, only what each must
+	my ($invalidation) = slurp_file("$scripts/$extension--1.1--1.2.sql") =~ /^(ALTER TABLE queen\.queues .*\n)/m or die 'no invalidation';
+	append_to_file($file, $invalidation);
+
+	wait_for_sql($primary, "SELECT count(*) = $worker_count $activity", 'the workers to start');
+	my $pids = $primary->safe_psql('postgres', "SELECT pid $activity ORDER BY 1");
+	my ($session, $reader) = map { background($_) } $primary, $standby;
+	$session->query_safe($_) foreach @calls, @calls; # again, because creating a queue invalidates the cache
+	$primary->wait_for_catchup($standby);
+	$reader->query_safe($calls[0]);
+
+	my $log_offset = -s $primary->logfile;
+	$primary->safe_psql('postgres', "ALTER EXTENSION $extension UPDATE TO '$newer'");
+	unlink $file;
+	is(error_of($session, $_), "55000 $message", "newer $extension: an open session is refused: $_") foreach @calls;
+	$primary->wait_for_catchup($standby);
+	is(error_of($reader, $calls[0]), "55000 $message", "newer $extension: so is one on a standby");
+	like(($primary->psql('postgres', $calls[0]))[2], qr/ERROR:  \Q$message\E\nHINT:  Install the newer version/, "newer $extension: so is a new session, with a hint");
+	like($session->query_safe(q{SELECT state, detail FROM queen.status() WHERE item = 'library'}),
+		qr/^too old\|Extension $extension has version \Q$newer\E /, "newer $extension: status() says why");
+
+	# a reload makes all tasks due
+	my $logged = sub { scalar(() = slurp_file($primary->logfile, $log_offset) =~ /LOG:  \Q$message\E/g) };
+	$primary->reload;
+	wait_until(sub { $logged->() >= $worker_count }, 'the workers to notice');
+	foreach (1 .. 2)
+	{
+		my $since = $primary->safe_psql('postgres', 'SELECT now()');
+		wait_for_sql($primary, "SELECT bool_and(state_change > '$since') $activity", 'the workers to look again');
+	}
+	is($logged->(), $worker_count, "newer $extension: each worker logs it once");
+	is($primary->safe_psql('postgres', "SELECT pid $activity ORDER BY 1"), $pids, "newer $extension: no worker exits");
+	is($primary->safe_psql('postgres', q{SELECT count(*) FROM queen.stat_workers() WHERE last_sqlstate = '55000'}), '0', "newer $extension: no task fails");
+
+	$primary->command_like([ 'pg_dump', '-h', $primary->host, '-p', $primary->port, 'postgres' ], qr/^COPY queen\.log_segments /m, "newer $extension: pg_dump works");
+	$session->query_safe("SET client_min_messages = warning; DROP EXTENSION $extension CASCADE; CREATE EXTENSION $extension");
+	like(error_of($session, $calls[0]), qr/^00000/, "newer $extension: it can be dropped and created again");
+	$_->quit foreach $session, $reader;
+}
+
+my @calls = (q{SELECT count(*) FROM queen.list_queues()}, q{SELECT queen.push('q', '1')}, q{SELECT count(*) FROM queen.pop('q', 'g', auto_ack => true)},
+	q{SELECT queen.enqueue('jobs', '1')}, q{SELECT count(*) FROM queen.dequeue('jobs')}, q{SELECT queen.schedule('q', 'later', '1', delay => '1 h')});
+check_newer('queen', '^queen (keeper|pulse)', 2, @calls);
+SKIP:
+{
+	skip 'not available: PL/Proxy', 1 unless $has_plproxy;
+	$primary->safe_psql('postgres', 'CREATE EXTENSION queen_cluster CASCADE');
+	$primary->restart; # workers that have logged one refusal may not log the next
+	check_newer('queen_cluster', '^queen.*(keeper|pulse|listener|forwarder)', 4, q{SELECT queen_proxy.map_is_complete()}, $calls[1]);
+}
+
+check_log($primary);
+$_->stop foreach $standby, $primary;
 done_testing;

@@ -1,4 +1,4 @@
-# Catalog.pm: everything that the catalogs say of an installed queen, as lines that two databases of one server can be
+# Catalog.pm: everything that the catalogs say of an installed queen or queen_cluster, as lines that two databases of one server can be
 # compared by. No oid, no order of creation: a fresh install and an update must come to the same lines.
 package Catalog;
 
@@ -8,7 +8,7 @@ use warnings;
 use Exporter 'import';
 use Test::More;
 
-our @EXPORT = qw(catalog_of catalog_query compare_catalogs);
+our @EXPORT = qw(catalog_of catalog_query compare_catalogs interface_of);
 
 # An acl as its entries, sorted; none is what the default says.
 sub acl
@@ -38,12 +38,13 @@ my $schema_remarks = remarks('pg_namespace', 'n.oid');
 # Not the stamp that minor releases of 15 to 17 leave among a column's options.
 my $attribute_options = "(SELECT array_agg(o ORDER BY o) FROM unnest(attoptions) o WHERE o NOT LIKE 'pg_attver=%')";
 
+my %schemas = (queen => '{queen}', queen_cluster => '{queen_cluster, queen_proxy, queen_node}');
+
 # One column, sorted. The search path is empty, so that every name is said with its schema.
 my $query = qq{
-	WITH extension AS (SELECT * FROM pg_extension WHERE extname = 'queen'),
 	member AS (SELECT classid, objid FROM pg_depend, extension e
 		WHERE deptype = 'e' AND refclassid = 'pg_extension'::regclass AND refobjid = e.oid),
-	relation AS (SELECT c.* FROM pg_class c WHERE c.relnamespace = 'queen'::regnamespace
+	relation AS (SELECT c.* FROM pg_class c WHERE c.relnamespace IN (TABLE own_schema)
 		OR c.oid IN (SELECT objid FROM member WHERE classid = 'pg_class'::regclass)),
 	line AS (
 	SELECT format('extension: version %s schema %s owner %s relocatable %s comment %L', extversion, extnamespace::regnamespace,
@@ -54,16 +55,16 @@ my $query = qq{
 	SELECT format('member: %s', pg_describe_object(classid, objid, 0)) FROM member
 	UNION ALL
 	SELECT format('schema: %s owner %s acl %s %s', nspname, nspowner::regrole, $schema_acl, $schema_remarks)
-		FROM pg_namespace n WHERE nspname = 'queen'
+		FROM pg_namespace n WHERE n.oid IN (TABLE own_schema)
 	UNION ALL
-	SELECT format('default acl: %s %s', defaclobjtype, defaclacl) FROM pg_default_acl WHERE defaclnamespace = 'queen'::regnamespace
+	SELECT format('default acl: %s %s', defaclobjtype, defaclacl) FROM pg_default_acl WHERE defaclnamespace IN (TABLE own_schema)
 	UNION ALL
 	SELECT format('function: %s %s owner %s acl %s %s', p.oid::regprocedure, pg_get_functiondef(p.oid), proowner::regrole, $function_acl,
-		$function_remarks) FROM pg_proc p WHERE pronamespace = 'queen'::regnamespace AND prokind IN ('f', 'p', 'w')
+		$function_remarks) FROM pg_proc p WHERE pronamespace IN (TABLE own_schema) AND prokind IN ('f', 'p', 'w')
 	UNION ALL
 	SELECT format('type: %s kind %s category %s owner %s acl %s labels %s %s', t.oid::regtype, typtype, typcategory, typowner::regrole, $type_acl,
 		(SELECT array_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid), $type_remarks)
-		FROM pg_type t WHERE typnamespace = 'queen'::regnamespace
+		FROM pg_type t WHERE typnamespace IN (TABLE own_schema)
 	UNION ALL
 	SELECT format('relation: %s kind %s persistence %s access method %s tablespace %s options %s toast options %s replica identity %s row security %s %s owner %s acl %s %s',
 		c.oid::regclass, relkind, relpersistence, (SELECT amname FROM pg_am WHERE oid = relam), reltablespace, reloptions,
@@ -95,13 +96,40 @@ my $query = qq{
 # The statements that print it, for a transaction of the caller's.
 sub catalog_query
 {
-	return "SET LOCAL search_path = ''; $query;";
+	my $extension = shift // 'queen';
+
+	return qq{SET LOCAL search_path = '';
+		WITH extension AS (SELECT * FROM pg_extension WHERE extname = '$extension'),
+		own_schema AS (SELECT unnest('$schemas{$extension}'::regnamespace[])::oid), $query;};
 }
 
 sub catalog_of
 {
-	my ($node, $database) = @_;
-	return $node->safe_psql($database, 'BEGIN; ' . catalog_query() . ' COMMIT;');
+	my ($node, $database, $extension) = @_;
+	return $node->safe_psql($database, 'BEGIN; ' . catalog_query($extension) . ' COMMIT;');
+}
+
+# What callers rely on: each function, argument, result column, and column of a view or type, with its position. A later
+# version may only add lines. With by_name, functions are named without their argument types, and so may gain arguments.
+sub interface_of
+{
+	my ($node, $database, $extension, %options) = @_;
+	my $name = $options{by_name} ? 'p.proname::text' : 'p.oid::regprocedure::text';
+
+	return $node->safe_psql($database, qq{
+		SET search_path = '';
+		WITH routine AS (SELECT $name AS name, p.* FROM pg_proc p WHERE pronamespace = ANY ('$schemas{$extension}'::regnamespace[])),
+		parameter AS (
+			SELECT r.name, a.*, pg_get_function_arg_default(r.oid, a.n::int) AS fallback, coalesce(a.mode, 'i') IN ('o', 't') AS is_result
+			FROM routine r, unnest(coalesce(proallargtypes, proargtypes::oid[]), proargmodes, proargnames) WITH ORDINALITY a (type, mode, label, n))
+		SELECT format('function: %s kind %s returns %s set %s', name, prokind, prorettype::regtype, proretset) FROM routine
+		UNION ALL
+		SELECT format('%s: %s %s %s %s mode %s default %s', CASE WHEN is_result THEN 'result' ELSE 'argument' END, name,
+			row_number() OVER (PARTITION BY name, is_result ORDER BY n), label, type::regtype, coalesce(mode, 'i'), fallback) FROM parameter
+		UNION ALL
+		SELECT format('column: %s %s %s %s', c.oid::regclass, attnum, attname, format_type(atttypid, atttypmod))
+		FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+		WHERE relnamespace = ANY ('$schemas{$extension}'::regnamespace[]) AND relkind IN ('v', 'c') AND attnum > 0});
 }
 
 # What only one of two has, a line each: "- " of the first, "+ " of the second.
