@@ -18,7 +18,7 @@
 #   QUEEN_DUMPS=DIR        021_dump leaves its dump in DIR/MAJOR, and restores those of older versions that are there
 #
 # On a Debian other than 12 everything runs but what clang-format and clang-tidy 14 judge: another version's findings are not
-# ours (lint says that it skips the layout, tidy counts nothing). One expected/NAME.out serves all versions of the server: a
+# ours (the last lines say so). One expected/NAME.out serves all versions of the server: a
 # test prints nothing that differs between them.
 #
 # Servers run as an unprivileged user (tools/as_user.sh) in a temporary directory with a short path, on a relocated copy
@@ -311,7 +311,7 @@ count() {
 	local log=$1 p f failed_tests
 	case $2 in
 		lint | python | symbols | tidy | build | clang | fuzz | demo | docs | examples | examples_pooled | monitoring | soak)
-			p=$(grep -c '^ok ' "$log") f=$(grep -c '^not ok ' "$log")
+			p=$(grep '^ok ' "$log" | grep -vc ' # SKIP') f=$(grep -c '^not ok ' "$log")
 			;;
 		unit | model | asan | tsan)
 			p=$(sed -n 's/^\[  PASSED  \] \([0-9]*\) tests\{0,1\}\..*/\1/p' "$log" | sum)
@@ -379,7 +379,7 @@ run_suite() (
 judge() { # suite exit-status seconds
 	local log=$out/$1.log p f skip
 	read -r p f < <(set +e; count "$log" "$1")
-	if [ "$2" = 0 ] && [ "$p" = 0 ] && ! grep -qE '^(none of TESTS|skipped: |Result: NOTESTS)' "$log"; then p=1; fi # it ran, and does not count
+	if [ "$2" = 0 ] && [ "$p" = 0 ] && ! grep -qE '^(none of TESTS|Result: NOTESTS)| # SKIP' "$log"; then p=1; fi # it ran, and does not count
 	if [ "$2" != 0 ] && [ "$f" = 0 ]; then f=1; fi
 	while read -r skip; do
 		case $skip in

@@ -108,7 +108,7 @@ if ! skip format; then
 	elif [ -n "${CI:-}" ] && ! command -v clang-format >/dev/null; then
 		verdict "clang-format" "clang-format is not installed"
 	else
-		say "(no clang-format $CLANG_VERSION here: skipped)"
+		say "ok clang-format # SKIP not available: clang-format $CLANG_VERSION"
 	fi
 fi
 verdict "links between documents lead somewhere" "$(
@@ -126,7 +126,7 @@ if shellcheck --version 2>/dev/null | grep -q '^version: 0\.9\.'; then
 elif [ -n "${CI:-}" ] && ! command -v shellcheck >/dev/null; then
 	verdict "shellcheck" "shellcheck is not installed"
 else
-	say "(no shellcheck 0.9 here: skipped)"
+	say "ok shellcheck # SKIP not available: shellcheck 0.9"
 fi
 
 exit "$failed"

@@ -13,7 +13,7 @@ check() {
 	if ! found=$("${run[@]}" --version 2>&1); then
 		verdict "$program" "it is not installed: tools/need.sh lint"
 	elif ! grep -qE "^(mypy )?${version//./\\.}\." <<<"$found"; then
-		say "skipped: this is not $program $version"
+		say "ok $program # SKIP not available: $program $version"
 	elif found=$("${run[@]}" "$@" 2>&1); then
 		verdict "$program" ""
 	else

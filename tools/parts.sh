@@ -1,6 +1,7 @@
 # parts.sh: runs the parts of a long job and adds up their results; to be sourced.
 #
 #   part NAME COMMAND…   shows its output and counts its last line "N passed, N failed". A part without that line has failed.
+#                        PART_SECONDS replaces the time, for a part that has run in the background
 #   parts_report         prints the failures, a table, the skips and the total, and returns the verdict
 #
 # The only skip that is no failure is a line with "SKIPPED, not available: WHAT", for what this machine cannot get.
@@ -27,7 +28,7 @@ part() {
 	if [ "$failed" = 0 ] && { [ "$rc" != 0 ] || [ -n "$forbidden" ]; }; then failed=1; fi
 
 	parts_passed=$((parts_passed + passed)) parts_failed=$((parts_failed + failed))
-	parts_table+=$(printf '%-34s %5d passed, %3d failed %6d s' "$name" "$passed" "$failed" $((SECONDS - start)))$'\n'
+	parts_table+=$(printf '%-34s %5d passed, %3d failed %6d s' "$name" "$passed" "$failed" "${PART_SECONDS:-$((SECONDS - start))}")$'\n'
 	[ -z "$skips" ] || parts_skips+=$skips$'\n'
 	[ "$failed" = 0 ] || parts_faults+=$name$'\n'${forbidden:+$forbidden$'\n'}$(part_faults "$log" | sed -n '1,60s/^/    /p')$'\n'
 	rm -f "$log"

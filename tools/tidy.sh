@@ -5,9 +5,8 @@
 cd "$TOP"
 
 command -v clang-tidy >/dev/null || die "clang-tidy is not installed: tools/need.sh lint"
-our_clang clang-tidy || { say "skipped: this is not clang-tidy $CLANG_VERSION"; exit 0; }
+our_clang clang-tidy || { say "ok tidy # SKIP not available: clang-tidy $CLANG_VERSION"; exit 0; }
 if [ $# -eq 0 ]; then mapfile -t files < <(find src cluster -name '*.cpp' | sort); else files=("$@"); fi
-[ ${#files[@]} -gt 0 ] || { say "no tests yet"; exit 0; }
 
 mkdir -p build/tidy
 core=$(CXX=clang++ WERROR='' mk -s print-core-compile) server=$(CXX=clang++ WERROR='' mk -s print-server-compile)

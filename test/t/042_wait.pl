@@ -8,6 +8,7 @@ use FindBin;
 use lib $FindBin::RealBin;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
+use Clock;
 use Queen;
 use Test::More;
 use Workers;
@@ -150,7 +151,7 @@ foreach my $where ('a ring', 'a partition', 'no ring: the hot-list is off')
 		$other->query("SELECT msg_offset FROM queen.pop('a', auto_ack => true)");
 		# a look meets the locked row and looks again soon; at a ring it is told
 		my ($waiter) = waiters(1, "CALL queen.wait('a', timeout => '1 h'" . ($where =~ /partition/ ? ", partition => 'p'" : '') . ')', $where =~ /off/ ? '-c queen.hotlist=off' : '');
-		wakes("$where: the $end of who had taken it wakes", $waiter, sub { $other->query($end); advance_clock(1) if $where ne 'a ring' });
+		wakes("$where: the $end of who had taken it wakes", $waiter, sub { $other->query($end); advance_clock(1, 'monotonic') if $where ne 'a ring' });
 		$other->quit;
 		$empty->('a');
 	}
@@ -306,7 +307,7 @@ suspend($crowd[2]{pid});
 $sql->("SELECT queen.push('h', '1', 'p1'); SELECT queen.push('h', '1', 'p2')");
 catch_up($pulse);
 is($ring->('h', 'waiting'), 2, 'the pulse wakes nobody within the interval');
-advance_clock(1);
+advance_clock(1, 'monotonic');
 is($left_after->(3), 1, '… but who is due when it is over');
 kill 'CONT', $crowd[2]{pid};
 is($left_after->(4), 1, '… and who was late finds work, too');
@@ -328,7 +329,7 @@ $listener->query("LISTEN $channel");
 $pulse = pulse(1000);
 $sql->("SELECT queen.push('a', '1', 'p'); SELECT queen.push('h', '1', 'p');" x 5);
 catch_up($pulse);
-advance_clock(1);
+advance_clock(1, 'monotonic');
 wait_until(sub { over($pulse) }, 'the pulse to end');
 my $heard = $listener->query("SELECT 'heard'");
 is(() = $heard =~ /Asynchronous notification "$channel"/g, 1, 'who listens is told once');

@@ -6,6 +6,7 @@ use FindBin;
 use lib $FindBin::RealBin;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
+use Clock;
 use Queen;
 use Test::More;
 use Workers;
@@ -51,7 +52,7 @@ is($node->safe_psql('loaded', 'SELECT queen.fire_timers()'), '0', '… nor does 
 $restore->quit;
 wait_until(sub { !kill 0, $restore_pid }, 'the session to end');
 # a task that was put off is tried again after a second
-advance_clock(1);
+advance_clock(1, 'monotonic');
 ok($node->poll_query_until('loaded', 'SELECT count(*) = 0 FROM queen.log_timers'), 'they fire when it has ended');
 is($sql->("SELECT count(*) FROM queen.peek('later', max_messages => 10)", 'loaded'), '3', '… each of them once');
 

@@ -4,15 +4,13 @@ package Workers;
 use strict;
 use warnings;
 
+use Clock;
 use Exporter 'import';
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-our @EXPORT = qw(workers pids come go nobody quickly same run_tasks check_worker_log restart_with_stopped_clock advance_clock suspend);
-
-my $clock_dir;
-my $clock = 1_000_000;
+our @EXPORT = qw(workers pids come go nobody quickly same run_tasks check_worker_log restart_with_stopped_clock suspend);
 
 # Restart a server with a monotonic clock that moves only by advance_clock. No interval of queen ends then, so what still happens was caused by a
 # message, and not by a periodic check. The wall clock runs on. After the next restart, the server has the real clock.
@@ -20,53 +18,9 @@ sub restart_with_stopped_clock
 {
 	my ($node) = @_;
 
-	if (!defined $clock_dir)
-	{
-		$clock_dir = PostgreSQL::Test::Utils::tempdir;
-		append_to_file("$clock_dir/clock.c", <<'C');
-#include <fcntl.h>
-#include <stdlib.h>
-#include <sys/mman.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-
-int clock_gettime(clockid_t id, struct timespec *now)
-{
-	static const volatile long *seconds;
-
-	if (id != CLOCK_MONOTONIC)
-		return syscall(SYS_clock_gettime, id, now);
-	if (seconds == NULL)
-	{
-		seconds = mmap(NULL, sizeof(long), PROT_READ, MAP_SHARED, open(getenv("STOPPED_CLOCK"), O_RDONLY), 0);
-		if (seconds == MAP_FAILED)
-			abort();
-	}
-	now->tv_sec = *seconds;
-	now->tv_nsec = 0;
-	return 0;
-}
-C
-		append_to_file("$clock_dir/seconds", pack('q', $clock));
-		system_or_bail('cc', '-shared', '-fPIC', '-o', "$clock_dir/clock.so", "$clock_dir/clock.c");
-	}
-	# a server that has this setting may read the processor's counter instead
-	$node->append_conf('postgresql.conf', 'timing_clock_source = system')
-		if $node->safe_psql('postgres', "SELECT count(*) FROM pg_settings WHERE name = 'timing_clock_source'");
-	local $ENV{STOPPED_CLOCK} = "$clock_dir/seconds";
-	local $ENV{LD_PRELOAD} = "$clock_dir/clock.so";
-	$node->restart;
-}
-
-# A process that sleeps notices this when its sleep ends, which takes real time.
-sub advance_clock
-{
-	my ($seconds) = @_;
-
-	open(my $file, '+<', "$clock_dir/seconds") or die $!;
-	syswrite($file, pack('q', $clock += $seconds));
-	close($file);
+	$node->append_conf('postgresql.conf', clock_settings());
+	with_clock(sub { $node->restart });
+	stop_clock('monotonic');
 }
 
 # Stop processes until the caller sends them SIGCONT. One that something else has stopped would be continued too early, so wait for that first.
