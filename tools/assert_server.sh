@@ -79,8 +79,9 @@ if [ "$(cat "$prefix/options" 2>/dev/null)" != "${options[*]}" ]; then
 	[ "$rc" = 0 ] || { tail -n 30 "$prefix.log" >&2; die "failed; the whole output is in $prefix.log"; }
 fi
 for extension in "${!extensions[@]}"; do
-	[ ! -e "$prefix/share/postgresql/extension/$extension.control" ] || continue
+	[ ! -e "$prefix/tried-$extension" ] || continue
 	logged build_extension "${extensions[$extension]}"
+	touch "$prefix/tried-$extension"
 	[ "$rc" = 0 ] || say "assert_server.sh: $extension cannot be installed, see $prefix.log; the tests that need it are skipped" >&2
 done
 say "$prefix/bin/pg_config"
