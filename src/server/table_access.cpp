@@ -201,6 +201,24 @@ fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, 
 }
 
 /* After an insertion. */
+/*
+ * Every change of a heap goes through here. One that may touch TOAST data needs a snapshot, or VACUUM could remove that
+ * data meanwhile; workers, procedures that have committed and the flush may have none.
+ */
+template <typename Write>
+static void
+write_heap(Relation table, Write write)
+{
+	const bool push = OidIsValid(table->rd_rel->reltoastrelid) && !HaveRegisteredOrActiveSnapshot();
+
+	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
+	if (push)
+		PushActiveSnapshot(GetTransactionSnapshot());
+	write();
+	if (push)
+		PopActiveSnapshot();
+}
+
 static void
 insert_index_entries(TableWriter *writer, TupleTableSlot *slot)
 {
@@ -216,7 +234,7 @@ table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls)
 	fill_slot(writer, writer->slot, values, nulls);
 	if (writer->altered == nullptr || altered_before_insert(writer->altered, writer->slot))
 	{
-		simple_table_tuple_insert(writer->table, writer->slot);
+		write_heap(writer->table, [&] { simple_table_tuple_insert(writer->table, writer->slot); });
 		insert_index_entries(writer, writer->slot);
 	}
 	ResetPerTupleExprContext(writer->estate);
@@ -250,9 +268,11 @@ void
 table_writer_flush(TableWriter *writer, RowBatch *batch)
 {
 	if (batch->count == 1)
-		simple_table_tuple_insert(writer->table, batch->slots[0]);
+		write_heap(writer->table, [&] { simple_table_tuple_insert(writer->table, batch->slots[0]); });
 	else if (batch->count > 1)
-		table_multi_insert(writer->table, batch->slots, batch->count, GetCurrentCommandId(true), 0, nullptr);
+		write_heap(writer->table, [&] {
+			table_multi_insert(writer->table, batch->slots, batch->count, GetCurrentCommandId(true), 0, nullptr);
+		});
 	for (int i = 0; i < batch->count; i++)
 	{
 		insert_index_entries(writer, batch->slots[i]);
@@ -283,7 +303,9 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 	if (writer->altered != nullptr)
 		(void) altered_before_insert(writer->altered, writer->slot);
 	token = SpeculativeInsertionLockAcquire(xid);
-	table_tuple_insert_speculative(writer->table, writer->slot, GetCurrentCommandId(true), 0, nullptr, token);
+	write_heap(writer->table, [&] {
+		table_tuple_insert_speculative(writer->table, writer->slot, GetCurrentCommandId(true), 0, nullptr, token);
+	});
 	recheck = ExecInsertIndexTuples(writer->rri, writer->estate, EIIT_NO_DUPE_ERROR, writer->slot, writer->arbiters,
 									&conflict);
 	table_tuple_complete_speculative(writer->table, writer->slot, token, !conflict);
@@ -320,7 +342,8 @@ update_locked(TableWriter *writer, ItemPointer tid)
 
 	if (writer->altered != nullptr && !altered_before_update(writer->altered, tid, writer->slot))
 		return;
-	simple_table_tuple_update(writer->table, tid, writer->slot, InvalidSnapshot, &which);
+	write_heap(writer->table,
+			   [&] { simple_table_tuple_update(writer->table, tid, writer->slot, InvalidSnapshot, &which); });
 	update_index_entries(writer, tid, which);
 }
 
@@ -393,7 +416,7 @@ delete_from_altered(Relation table, ItemPointer tid, Snapshot snapshot, bool wai
 	deleted = lock_row(table, tid, snapshot, wait) == TM_Ok && altered_before_delete(altered, tid);
 	if (deleted)
 	{
-		simple_table_tuple_delete(table, tid, snapshot);
+		write_heap(table, [&] { simple_table_tuple_delete(table, tid, snapshot); });
 		altered_after_delete(altered, tid);
 	}
 	altered_close(altered);
@@ -407,7 +430,7 @@ delete_row_seen(Relation table, ItemPointer tid, Snapshot snapshot)
 	if (table_is_altered(table))
 		(void) delete_from_altered(table, tid, snapshot, true);
 	else
-		simple_table_tuple_delete(table, tid, snapshot);
+		write_heap(table, [&] { simple_table_tuple_delete(table, tid, snapshot); });
 }
 
 void
@@ -421,18 +444,20 @@ static bool
 try_delete(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
 {
 	TM_FailureData failure;
+	TM_Result result;
 
-	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
 	if (table_is_altered(table))
 		return delete_from_altered(table, tid, snapshot, wait);
 
-	const TM_Result result =
-		table_tuple_delete(table, tid, GetCurrentCommandId(true), 0, snapshot, InvalidSnapshot, wait, &failure);
+	write_heap(table, [&] {
+		result =
+			table_tuple_delete(table, tid, GetCurrentCommandId(true), 0, snapshot, InvalidSnapshot, wait, &failure);
+	});
 
 	/* the lock may be our own */
 	if (result != TM_BeingModified || lock_row(table, tid, SnapshotAny, false) != TM_Ok)
 		return result == TM_Ok;
-	simple_table_tuple_delete(table, tid, snapshot);
+	write_heap(table, [&] { simple_table_tuple_delete(table, tid, snapshot); });
 	return true;
 }
 

@@ -146,10 +146,7 @@ queen_group_main(Datum arg)
 	pin_settings();
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
-	/* whoever writes to a table that can have TOAST data needs a snapshot */
-	PushActiveSnapshot(GetTransactionSnapshot());
 	create(&request);
-	PopActiveSnapshot();
 	CommitTransactionCommand();
 	proc_exit(0);
 }
