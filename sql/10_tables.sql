@@ -19,7 +19,7 @@ CREATE SEQUENCE queen.channel_secret AS bigint MINVALUE 0;
 SELECT pg_catalog.setval('queen.channel_secret', ('x' || pg_catalog.md5(pg_catalog.gen_random_uuid()::text))::bit(63)::bigint);
 
 -- One row a queue. Its partitions, or messages, belong to log_id, which a purge replaces. Options that are null have their default
--- (src/log/names/queue_options.inc), -1 is off; durations are microseconds.
+-- (src/queue/queue_options.inc), -1 is off; durations are microseconds.
 CREATE TABLE queen.queues (
 	queue_id        bigint      NOT NULL PRIMARY KEY,
 	log_id          bigint      NOT NULL,
@@ -330,7 +330,7 @@ CREATE TABLE queen.recent_deliveries (
 ) WITH (vacuum_truncate = off);
 SELECT pg_catalog.pg_extension_config_dump('queen.recent_deliveries', '');
 
--- How many messages of a work queue are ready and in flight, by priority and shard: src/state/README.md. An era table (src/server/era_table.README.md):
+-- How many messages of a work queue are ready and in flight, by priority and shard: src/workqueue/counts/README.md. An era table (src/server/era_table.README.md):
 -- this row says that the counts of a shard exist …
 CREATE TABLE queen.queue_priority_shards (
 	log_id          bigint      NOT NULL,

@@ -12,9 +12,11 @@ verdict "queen.so exports entry points only" "$(nm -D --defined-only queen.so | 
 verdict "the stable interface of libzstd only" "$(grep -rn ZSTD_STATIC_LINKING_ONLY src mk Makefile || true)"
 
 objects=$(find build/obj/core -name '*.o' 2>/dev/null | sort)
+asserts='|__assert_fail'
+! grep -q QUEEN_ASSERTIONS build/flags || asserts=''
 # shellcheck disable=SC2086 # lists
 verdict "core: no heap, no exception, no libstdc++" "$([ -z "$objects" ] || nm -A -u $objects | awk '{ print $1, $NF }' |
-	grep -E ' (_Zn|_Zd|_ZSt|_ZNSt|_ZNKSt|_ZTI|_ZTV|__cxa_|__gxx_|_Unwind_|malloc|calloc|realloc|free|abort|__assert_fail)' || true)"
+	grep -E " (_Zn|_Zd|_ZSt|_ZNSt|_ZNKSt|_ZTI|_ZTV|__cxa_|__gxx_|_Unwind_|malloc|calloc|realloc|free|abort$asserts)" || true)"
 
 verdict "no constructor runs at dlopen" "$(for o in $(find build/obj -name '*.o' | sort); do
 	! objdump -h "$o" | grep -qE '\.(init_array|ctors|fini_array|dtors)' || say "$o"

@@ -1,6 +1,6 @@
 -- A node: what it owns, and what proxies ask it beyond queen's own functions.
 
--- src/log/names/node.cpp reads the first two columns of these two tables.
+-- src/queue/node.cpp reads the first two columns of these two tables.
 CREATE TABLE queen_node.membership (
 	number          integer     PRIMARY KEY,
 	epoch           bigint      NOT NULL,   -- counts the hand-overs of buckets, in both directions

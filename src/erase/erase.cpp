@@ -6,10 +6,10 @@
 #include "erase/erase_lock.h"
 #include "erase/erasure.h"
 #include "message/dead_letters.h"
+#include "server/locks.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "upkeep/dropped.h"
-#include "queue/held_locks.h"
 
 namespace queen
 {

@@ -173,7 +173,7 @@ load(const Admission *admission, const QueueRow *queue, ReadLeases read_leases)
 	bool first = false;
 	bool changed = false;
 
-	Assert(admission->limited);
+	Assert(admission->limited && holds_lock(lock_tag(LockClass::limits, hash_of(admission->scope)), ExclusiveLock));
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
 		first = scope.version == 0;
 		changed = scope.version != found.version && scope.version != outdated;

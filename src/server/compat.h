@@ -202,6 +202,17 @@ transaction_has_ended(TransactionId xid)
 #endif
 }
 
+/* Does this process hold a lock, in exactly this mode? 17 added the flag to accept a stronger one. */
+inline bool
+holds_lock(const LOCKTAG &tag, LOCKMODE mode)
+{
+#if PG_VERSION_NUM >= 170000
+	return LockHeldByMe(&tag, mode, false);
+#else
+	return LockHeldByMe(&tag, mode);
+#endif
+}
+
 /* 16 made one function of those that ask for an owner */
 inline bool
 owns_database(Oid database)

@@ -34,13 +34,6 @@ constexpr int max_looks = 1000;		   /* one step passes this many entries that ha
 constexpr int64 step_time = 50 * 1000; /* microseconds */
 constexpr int64 partition_grace = USECS_PER_HOUR;
 
-/* What a step may still spend. */
-struct Budget
-{
-	int rows;
-	TimestampTz end;
-};
-
 void
 insert_entry(int64 log_id, int64 partition_id, int64 queue_id, const QueueRow *owner = nullptr)
 {
@@ -82,7 +75,7 @@ row_exists(Table which, std::initializer_list<AttrNumber> columns, int64 key)
  * row is locked or uncommitted: a consumer may have found the queue before its drop committed.
  */
 bool
-delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, Budget *budget)
+delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, StepBudget *budget)
 {
 	Relation table = open_table(which, RowExclusiveLock);
 	Relation index = open_index(table, columns, RowExclusiveLock, false);
@@ -97,10 +90,10 @@ delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, B
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
-		if (budget->rows <= 0 || GetCurrentTimestamp() >= budget->end)
+		if (!budget->allows_row())
 			done = false;
 		else if (delete_row_unless_kept(table, &tid, scan.snapshot, &kept))
-			budget->rows--;
+			budget->deleted++;
 		else
 			done = kept > 0; /* a row that is still referenced does not hold up the others */
 	}
@@ -114,7 +107,7 @@ delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, B
 
 /* Delete all rows of a partition. */
 bool
-clean_partition(int64 partition_id, Budget *budget)
+clean_partition(int64 partition_id, StepBudget *budget)
 {
 	return delete_rows(Table::log_segments, {1, 2}, partition_id, budget) &&
 		   delete_rows(Table::log_txns, {1, 2}, partition_id, budget) &&
@@ -126,7 +119,7 @@ clean_partition(int64 partition_id, Budget *budget)
 
 /* Resumes at partition *next: starting over would scan all the dead rows that an old snapshot retains. */
 bool
-clean_log(int64 log_id, int64 *next, Budget *budget)
+clean_log(int64 log_id, int64 *next, StepBudget *budget)
 {
 	for (;;)
 	{
@@ -149,13 +142,12 @@ clean_log(int64 log_id, int64 *next, Budget *budget)
 	if (!delete_rows(Table::log_starts, {1}, log_start_of_new(log_id), budget))
 		return false;
 	/* a commit that began before the drop may still be creating a partition */
-	return messages_delete_log(log_id, budget->end, &budget->rows) &&
-		   !row_exists(Table::log_partitions, {2, 1}, log_id);
+	return messages_delete_log(log_id, budget) && !row_exists(Table::log_partitions, {2, 1}, log_id);
 }
 
 /* Delete the rows that belong to the queue rather than its log. */
 bool
-clean_queue(int64 queue_id, Budget *budget)
+clean_queue(int64 queue_id, StepBudget *budget)
 {
 	return delete_rows(Table::log_groups, {3, 4}, queue_id, budget) &&
 		   delete_rows(Table::dead_letters, {3, 1}, queue_id, budget);
@@ -177,7 +169,7 @@ is_unreachable(Relation table, TupleTableSlot *slot)
 bool
 clean_entry(Relation table, IndexScan *scan, int64 *next_partition)
 {
-	Budget budget = {step_rows, GetCurrentTimestamp() + step_time};
+	StepBudget budget = {step_rows, GetCurrentTimestamp() + step_time};
 	ItemPointerData tid = scan->slot->tts_tid;
 	const Datum *values = scan->slot->tts_values;
 	const bool *nulls = scan->slot->tts_isnull;
@@ -193,7 +185,7 @@ clean_entry(Relation table, IndexScan *scan, int64 *next_partition)
 			   (nulls[col_queue_id] || clean_queue(DatumGetInt64(values[col_queue_id]), &budget));
 	if (done)
 		delete_row(table, &tid);
-	return done || budget.rows < step_rows;
+	return done || budget.deleted > 0;
 }
 
 } // namespace

@@ -174,7 +174,7 @@ is_none_left(MessageTable *messages, MarkedIndex index, int64 log_id)
 
 /* Delete the rest of the current index and priority. Returns false if it stopped early. */
 bool
-delete_from_position(MessageTable *messages, TimestampTz end, int *most)
+delete_from_position(MessageTable *messages, StepBudget *budget)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
@@ -189,9 +189,8 @@ delete_from_position(MessageTable *messages, TimestampTz end, int *most)
 
 		message_row_read(scan.slot, &row);
 		deletion.from = message_key(&row);
-		done =
-			*most > 0 && GetCurrentTimestamp() < end && delete_row_unless_locked(messages->table, &row.tid, snapshot);
-		*most -= done;
+		done = budget->allows_row() && delete_row_unless_locked(messages->table, &row.tid, snapshot);
+		budget->deleted += done;
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
@@ -202,14 +201,14 @@ delete_from_position(MessageTable *messages, TimestampTz end, int *most)
 
 /* Delete the messages in one state. Returns false if some remain. */
 bool
-delete_of_state(MessageTable *messages, MarkedIndex index, TimestampTz end, int *most)
+delete_of_state(MessageTable *messages, MarkedIndex index, StepBudget *budget)
 {
 	Assert(index == MarkedIndex::ready || index == MarkedIndex::in_flight);
 	if (deletion.index != index)
 		deletion = {deletion.install_id, deletion.log_id, index, priority_high, core::mark_bottom};
 	for (;;)
 	{
-		if (!delete_from_position(messages, end, most))
+		if (!delete_from_position(messages, budget))
 			return false;
 		if (deletion.priority == priority_low)
 			break;
@@ -226,7 +225,7 @@ delete_of_state(MessageTable *messages, MarkedIndex index, TimestampTz end, int 
 } // namespace
 
 bool
-messages_delete_log(int64 log_id, TimestampTz end, int *most)
+messages_delete_log(int64 log_id, StepBudget *budget)
 {
 	MessageTable messages;
 	bool done;
@@ -234,8 +233,8 @@ messages_delete_log(int64 log_id, TimestampTz end, int *most)
 	message_table_open(&messages, RowExclusiveLock);
 	if (deletion.log_id != log_id || deletion.install_id != messages.install_id)
 		deletion = {messages.install_id, log_id, MarkedIndex::ready, priority_high, core::mark_bottom};
-	done = (deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, MarkedIndex::ready, end, most)) &&
-		   delete_of_state(&messages, MarkedIndex::in_flight, end, most);
+	done = (deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, MarkedIndex::ready, budget)) &&
+		   delete_of_state(&messages, MarkedIndex::in_flight, budget);
 	if (done)
 	{
 		deletion = {};

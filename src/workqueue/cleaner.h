@@ -4,7 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_CLEANER_H
 #define QUEEN_WORKQUEUE_CLEANER_H
 
-#include "server/pg.h"
+#include "server/step_budget.h"
 
 namespace queen
 {
@@ -15,8 +15,8 @@ namespace queen
  */
 bool messages_expire_step(bool first, TimestampTz *next);
 
-/* Delete up to *most messages of a dropped log, until the time end, and lower *most. Returns true if none are left. */
-bool messages_delete_log(int64 log_id, TimestampTz end, int *most);
+/* Delete messages of a dropped log, as far as the budget allows. Returns true if none are left. */
+bool messages_delete_log(int64 log_id, StepBudget *budget);
 
 } // namespace queen
 

@@ -8,7 +8,7 @@
 #include "hotlist/xact_notes.h"
 #include "queue/find_or_create.h"
 #include "queue/quotas.h"
-#include "queue/held_locks.h"
+#include "server/locks.h"
 
 namespace queen
 {

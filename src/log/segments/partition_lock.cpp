@@ -11,7 +11,6 @@
 #include "server/locks.h"
 #include "server/relations.h"
 #include "server/settings.h"
-#include "queue/held_locks.h"
 
 namespace queen
 {
