@@ -3,8 +3,10 @@
 #   part NAME COMMAND…   shows its output and counts its last line "N passed, N failed". A part without that line has failed.
 #                        PART_SECONDS replaces the time, for a part that has run in the background
 #   parts_report         prints the failures, a table, the skips and the total, and returns the verdict
+#   counted COMMAND…     for a command that prints "ok …" and "not ok …" lines: adds the last line
 #
 # The only skip that is no failure is a line with "SKIPPED, not available: WHAT", for what this machine cannot get.
+# A command that can do nothing at all prints that line and exits with 77.
 # shellcheck shell=bash
 
 parts_passed=0 parts_failed=0 parts_table='' parts_faults='' parts_skips=''
@@ -25,6 +27,7 @@ part() {
 	[ -z "$result" ] || read -r passed _ failed _ <<<"$result"
 	skips=$(grep -ao 'SKIPPED, not available: .*' "$log") || true
 	forbidden=$(grep -a SKIPPED "$log" | grep -av 'SKIPPED, not available: ') || true
+	if [ "$rc" = 77 ] && [ -n "$skips" ] && [ -z "$result" ]; then failed=0 rc=0; fi
 	if [ "$failed" = 0 ] && { [ "$rc" != 0 ] || [ -n "$forbidden" ]; }; then failed=1; fi
 
 	parts_passed=$((parts_passed + passed)) parts_failed=$((parts_failed + failed))
@@ -44,3 +47,16 @@ parts_report() {
 	echo "$parts_passed passed, $parts_failed failed"
 	[ "$parts_failed" = 0 ] && [ "$parts_passed$parts_skips" != 0 ] # a job that did nothing has not passed
 }
+
+counted() (
+	set -o pipefail
+	{ "$@" 2>&1 || echo "not ok $1 ended with status $?"; } | {
+		passed=0 failed=0
+		while IFS= read -r line; do
+			printf '%s\n' "$line"
+			case $line in 'ok '*) passed=$((passed + 1)) ;; 'not ok '*) failed=$((failed + 1)) ;; esac
+		done
+		echo "$passed passed, $failed failed"
+		[ "$failed" = 0 ]
+	}
+)
