@@ -1,6 +1,7 @@
 # check.sh: what the scripts have in common that run in a fresh system; to be sourced there, as root.
 # shellcheck shell=bash
 set -u
+export LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 find_major() { major=$(pg_lsclusters -h | awk 'NR == 1 { print $1 }'); }
 ! command -v pg_lsclusters >/dev/null || find_major
@@ -12,6 +13,8 @@ check() {
 	if out=$("$@" 2>&1); then echo "ok $name"; else echo "not ok $name" && printf '%s\n' "$out" | tail -n 40 | sed 's/^/    /'; fi
 }
 not() { ! "$@"; }
+# as_user USER COMMANDS: in that user's home
+as_user() { setpriv --reuid="$1" --regid="$1" --init-groups env -u HOME bash -ec "export HOME=~; cd; $2"; }
 as_postgres() { (cd /tmp && setpriv --reuid=postgres --regid=postgres --init-groups env HOME=/var/lib/postgresql "$@"); }
 # sql DATABASE COMMAND: its rows
 sql() { as_postgres psql -X -q -A -t -v ON_ERROR_STOP=1 -d "$1" -c "$2"; }

@@ -1,115 +1,86 @@
 #!/usr/bin/env bash
-# run.sh [PART…]: installs queen on fresh systems as its users do, each without a checkout. Root only; "package" if no part is named.
+# run.sh [PART…]: installs queen on fresh systems (tools/fresh.sh) as its users do, each without a checkout.
 #
-#   package   the Debian package: install, configure, the main job, remove
-#   upgrade   the package of version 1.0 is replaced by this one with queues in use, preloaded and not
+#   package   the Debian package: install, configure, the main job, remove. This is the default.
+#   upgrade   the package of each earlier release is replaced by this one with queues in use, preloaded and not
 #   archive   the PGXN archive, by pgxnclient
 #   git       git clone, make, sudo make install
-#   all       these four;  --ci: what CI runs, which is the first
+#   all       these four
 #
-# SUITE=trixie and the like: another Debian than this machine's, for archive and git. Prints "ok …" and "not ok …"; the last
-# line is "N passed, N failed". Where no fresh system can be made it says SKIPPED and why, which is no failure.
+# SUITE=trixie and the like: another Debian than this machine's, for archive and git. The output is that of tools/parts.sh.
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
-. test/package/fresh.sh
+. tools/parts.sh
+unset PG_MAJOR PG_CONFIG # this machine's
 
-parts=("$@")
-[ ${#parts[@]} -gt 0 ] && [ "${parts[*]}" != --ci ] || parts=(package)
-[ "${parts[*]}" != all ] || parts=(package upgrade archive git)
-log=$(mktemp)
-trap 'remove_systems; rm -f "$log"' EXIT
+declare -A commit_of=([1.0]=154046b [1.1]=3cf8575)
 
-# checked NAME COMMAND…: a step on this machine
-checked() {
-	local name=$1 out
-	shift
-	if out=$("$@" 2>&1); then say "ok $name"; else say "not ok $name" && tail -n 40 <<<"$out" | cut -c 1-200 | sed 's/^/    /' && return 1; fi
+case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git ;; esac
+for name; do [[ $name =~ ^(package|upgrade|archive|git)$ ]] || die "no such part: $name"; done
+suite=${SUITE:-$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")}
+tools/fresh.sh --possible --suite="$suite"
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+trap 'exit 130' INT TERM
+srv=$work/srv
+mkdir "$srv"
+cp -R test/package "$srv/test"
+
+# on_fresh_system INSTALL COMMAND: "apt-get install INSTALL" with a network, then COMMAND without one, so its ports are its own
+install="LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive apt-get -y -q --no-install-recommends install"
+on_fresh_system() { tools/fresh.sh --suite="$suite" --srv="$srv" --limit=7200 --online="apt-get -q update && $install $1" "$2"; }
+
+# make_deb CHECKOUT NAME: the package for the newest PostgreSQL goes to /srv/NAME, once; prints its path there
+make_deb() {
+	[ -d "$srv/$2" ] || { "$1/tools/deb.sh" >&2 && mkdir "$srv/$2" &&
+		cp "$(find "$1/build/deb" -name 'postgresql-*-queen_*.deb' | sort -V | tail -n 1)" "$srv/$2/"; } || return
+	say "/srv/$2/$(ls "$srv/$2")"
 }
 
-# put FILE…: into the system, with the scripts of this directory
-put() {
-	mkdir -p "$system/srv/test"
-	cp test/package/*.* "$system/srv/test/"
-	[ $# = 0 ] || cp "$@" "$system/srv/"
-	chmod -R a+rX "$system/srv"
-}
-
-# the newest version's, without debug information
-package_in() { find "$1" -name 'postgresql-*-queen_*.deb' | sort -V | tail -n 1; }
-
-part_package() {
-	checked "make deb" tools/deb.sh || return 0
-	if tools/need.sh lintian; then
-		checked "lintian finds no error" lintian --fail-on error --allow-root build/deb/*.changes || true
-	else
-		say "SKIPPED lintian: it cannot be installed"
-	fi
+test_package() {
 	local deb
-	deb=$(package_in build/deb)
-	make_system
-	put "$deb"
-	download "/srv/${deb##*/}"
-	offline "/srv/test/package.sh /srv/${deb##*/}"
-}
-
-# The package of version 1.0, of the files of its release and today's debian/
-old_release=154046b
-build_old() {
-	local old=$1
-	mkdir -p "$old/examples" && git archive "$old_release" | tar -x -C "$old" && cp -R debian "$old/" && cp tools/deb.sh "$old/tools/" &&
-		sed -i '1,/^ -- /d' "$old/debian/changelog" && "$old/tools/deb.sh"
-}
-
-part_upgrade() {
-	local deb old_deb
-	if ! git cat-file -e "$old_release^{commit}" 2>/dev/null; then
-		say "SKIPPED upgrade: this checkout has no commit $old_release"
-		return
+	deb=$(make_deb . new) || return
+	if ! tools/need.sh lintian; then
+		say "SKIPPED, not available: lintian"
+	elif lintian --fail-on error --allow-root build/deb/*.changes; then
+		say "ok lintian finds no error"
+	else
+		say "not ok lintian finds no error"
 	fi
-	checked "make deb of 1.0" build_old "$systems/old" || return 0
-	[ -n "$(package_in build/deb)" ] || checked "make deb" tools/deb.sh || return 0
-	deb=$(package_in build/deb) old_deb=$(package_in "$systems/old/build/deb")
-	make_system
-	put "$deb" "$old_deb"
-	download "/srv/${old_deb##*/}" python3-psycopg2
-	offline "/srv/test/upgrade.sh /srv/${old_deb##*/} /srv/${deb##*/}"
+	on_fresh_system "--download-only $deb" "/srv/test/package.sh $deb"
 }
 
-# with_compiler PACKAGE…: a system that has what the documents want for a build, and a server
-with_compiler() {
-	make_system
-	online "apt-get -y -q --no-install-recommends install g++ make libzstd-dev libxxhash-dev libpq-dev sudo postgresql-common $* &&
-		v=\$(/usr/share/postgresql-common/supported-versions | tail -n 1) &&
-		apt-get -y -q --no-install-recommends install postgresql-\$v postgresql-server-dev-\$v" >"$system/root/apt.log" 2>&1 ||
-		{ cat "$system/root/apt.log"; die "cannot install a compiler and a server"; }
+# test_upgrade VERSION. Release 1.0 had no packaging: it gets that of 1.1, without the later entry of the changelog.
+test_upgrade() {
+	local old=$work/$1 new_deb old_deb
+	git cat-file -e "${commit_of[$1]}^{commit}" 2>/dev/null || { say "SKIPPED, not available: the commit of release $1" && return; }
+	mkdir -p "$old/examples" && git archive "${commit_of[$1]}" | tar -x -C "$old" &&
+		{ [ "$1" != 1.0 ] || git archive "${commit_of[1.1]}" debian tools/deb.sh | tar -x -C "$old"; } &&
+		sed -i "/^queen ($1\./,\$!d" "$old/debian/changelog" &&
+		old_deb=$(make_deb "$old" "$1") && new_deb=$(make_deb . new) &&
+		on_fresh_system "--download-only $old_deb python3-psycopg2" "/srv/test/upgrade.sh $old_deb $new_deb"
 }
 
-part_archive() {
-	checked "make dist" tools/dist.sh || return 0
-	with_compiler pgxnclient
+# what the documents want for a build, and a server
+compiler="g++ make libzstd-dev libxxhash-dev libpq-dev sudo postgresql-common &&
+	v=\$(/usr/share/postgresql-common/supported-versions | tail -n 1) && $install postgresql-\$v postgresql-server-dev-\$v"
+
+test_archive() {
 	local archive
-	archive=$(find build -maxdepth 1 -name 'queen-*.zip' | sort -V | tail -n 1)
-	put "$archive"
-	offline "/srv/test/source.sh archive /srv/${archive##*/}"
+	tools/dist.sh && archive=$(find build -maxdepth 1 -name 'queen-*.zip' | sort -V | tail -n 1) && cp "$archive" "$srv/" &&
+		on_fresh_system "pgxnclient $compiler" "/srv/test/source.sh archive /srv/${archive##*/}"
 }
 
-part_git() {
-	with_compiler
-	git clone -q --bare --no-hardlinks "$TOP" "$system/srv/queen.git"
-	put
-	offline "/srv/test/source.sh git file:///srv/queen.git"
+test_git() {
+	git clone -q --bare --no-hardlinks "$TOP" "$srv/queen.git" && on_fresh_system "$compiler" "/srv/test/source.sh git file:///srv/queen.git"
 }
 
-for part in "${parts[@]}"; do
-	case $part in package | upgrade | archive | git) ;; *) die "no such part: $part" ;; esac
-	say "# ---- $part"
-	if ! reason=$(tools/fresh.sh --possible --suite="$suite" 2>&1); then
-		say "SKIPPED $part: $reason"
-		continue
+for name; do
+	if [ "$name" = upgrade ]; then
+		for from in $(printf '%s\n' "${!commit_of[@]}" | sort -V); do part "upgrade from $from" counted test_upgrade "$from"; done
+	else
+		part "$name" counted "test_$name"
 	fi
-	"part_$part" 2>&1 | tee -a "$log" || say "not ok $part ended early" | tee -a "$log"
 done
-
-passed=$(grep -c '^ok ' "$log" || true) failures=$(grep -c '^not ok ' "$log" || true)
-say "$passed passed, $failures failed"
-[ "$failures" = 0 ]
+parts_report

@@ -7,19 +7,18 @@ config=$(echo /usr/lib/postgresql/*/bin/pg_config)
 
 useradd -m -s /bin/bash dev
 echo 'dev ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/dev
-as_dev() { setpriv --reuid=dev --regid=dev --init-groups env HOME=/home/dev bash -euc "cd; $1"; }
 
 case $how in
 	archive)
-		check "pgxn install" as_dev "pgxn install --sudo sudo --pg_config $config $source"
+		check "pgxn install" as_user dev "pgxn install --sudo sudo --pg_config $config $source"
 		;;
 	git)
 		chown -R dev "${source#file://}" # git reads no other user's repository
-		check "git clone" as_dev "git clone -q $source queen"
-		check "make" as_dev "cd queen && make -j2"
-		check "sudo make install" as_dev "cd queen && sudo make install"
-		check "sudo make uninstall takes it away" as_dev "cd queen && sudo make uninstall && ! ls /usr/share/postgresql/*/extension/queen* && sudo make install"
-		check "nothing of root's is left in the checkout" as_dev "cd queen && make clean && [ -z \"\$(git status --porcelain --ignored)\" ]"
+		check "git clone" as_user dev "git clone -q $source queen"
+		check "make" as_user dev "cd queen && make -j2"
+		check "sudo make install" as_user dev "cd queen && sudo make install"
+		check "sudo make uninstall takes it away" as_user dev "cd queen && sudo make uninstall && ! ls /usr/share/postgresql/*/extension/queen* && sudo make install"
+		check "nothing of root's is left in the checkout" as_user dev "cd queen && make clean && [ -z \"\$(git status --porcelain --ignored)\" ]"
 		rm -rf /home/dev/queen
 		;;
 esac
