@@ -4,6 +4,7 @@
 Each producer numbers the messages of its own partition and notes them in the transaction that pushes them; each
 consumer notes what it got in the transaction that acknowledges it. So a lost connection leaves no doubt about what was
 committed, and every message must have been taken once, in its order. Any other error is a failure and is printed.
+No lease runs out, however slow the machine: a consumer that loses its connection acknowledges on the next one.
 """
 import os
 import random
@@ -16,15 +17,16 @@ from psycopg2.extras import Json
 
 PRODUCERS = 4
 GROUPS = {"leases": 2, "at once": 2}  # consumers of each
-DSN = f"dbname={sys.argv[1]}"
+DSN = f"dbname={sys.argv[1]} application_name=load"
+PATIENCE = 600  # seconds until missing messages count as lost
 
 failures = []
 lost = 0
-done = threading.Event()  # the producers have ended
+done = threading.Event()  # the producers have ended, and the groups have caught up
 
 
 def stopped():
-    return os.path.exists("/tmp/stop")
+    return failures or os.path.exists("/tmp/stop")
 
 
 def connection_lost(error):
@@ -54,6 +56,7 @@ def worker(name, ended, work):
                 lost += 1
             else:
                 failures.append(f"{name}: {e.pgcode} {e}")
+                return
             time.sleep(0.2)
 
 
@@ -82,24 +85,33 @@ def consumer(group):
         note(cur, group, rows)
         return rows
 
+    held = []
+
     def leases(cur):
-        cur.execute("SELECT partition, message, lease "
-                    "FROM queen.pop('load', %s, max_messages => 20, lease_time => '3 s')", [group])
-        rows = cur.fetchall()
-        cur.connection.commit()
-        if rows:
-            note(cur, group, [row[:2] for row in rows])
-            cur.execute("SELECT queen.ack(%s)", [rows[0][2]])
+        nonlocal held
+        in_doubt = bool(held)  # the connection was lost: the pop, or the acknowledgement, may have committed or not
+        if not in_doubt:
+            cur.execute("SELECT partition, message, lease "
+                        "FROM queen.pop('load', %s, max_messages => 20, lease_time => '1 h')", [group])
+            held = cur.fetchall()
+            cur.connection.commit()
+        try:
+            if held:
+                cur.execute("SELECT queen.ack(%s)", [held[0][2]])
+                if cur.fetchone()[0]:
+                    note(cur, group, [row[:2] for row in held])
+                cur.connection.commit()
+        except psycopg2.Error as e:
+            if not (in_doubt and e.pgcode == "QN001"):
+                raise
+            cur.connection.rollback()
+        rows, held = held, []
         return rows
 
-    idle = 0
-
     def ended(rows):
-        nonlocal idle
-        idle = 0 if rows or not done.is_set() else idle + 1
         if not rows:
             time.sleep(0.02)
-        return idle > 200  # longer than a lease
+        return done.is_set() and not rows
 
     worker(group, ended, leases if group == "leases" else at_once)
 
@@ -110,20 +122,28 @@ def main():
         cur.execute("""
             CREATE TABLE sent (partition text, n int, PRIMARY KEY (partition, n));
             CREATE TABLE received (id bigserial PRIMARY KEY, consumer_group text, partition text, n int)""")
+    conn.close()
     producers = [threading.Thread(target=producer, args=[f"p{i}"]) for i in range(PRODUCERS)]
     consumers = [threading.Thread(target=consumer, args=[g]) for g, count in GROUPS.items() for _ in range(count)]
     for t in producers + consumers:
         t.start()
     for t in producers:
         t.join()
-    done.set()
-    for t in consumers:
-        t.join()
 
     conn = psycopg2.connect(DSN)
-    with conn, conn.cursor() as cur:
+    conn.autocommit = True
+    with conn.cursor() as cur:
         cur.execute("SELECT count(*) FROM sent")
         sent = cur.fetchone()[0]
+        deadline = time.monotonic() + PATIENCE
+        while not failures and time.monotonic() < deadline:
+            cur.execute("SELECT count(*) FROM received")
+            if cur.fetchone()[0] >= sent * len(GROUPS):
+                break
+            time.sleep(0.1)
+        done.set()
+        for t in consumers:
+            t.join()
         print(f"{sent} messages, {lost} connections lost, {len(failures)} transactions failed")
         for group in GROUPS:
             cur.execute("""

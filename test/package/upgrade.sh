@@ -3,50 +3,60 @@
 # and every message is delivered once, in its order. Once with queen preloaded, once without.
 . "$(dirname "$0")/check.sh"
 old=$1 new=$2
+version_of() { dpkg-deb -f "$1" Version | cut -d. -f1,2; }
+from=$(version_of "$old") to=$(version_of "$new")
 
-load_start() {
-	rm -f /tmp/stop
-	as_postgres python3 "${0%/*}/load.py" "$1" >/tmp/load.log 2>&1 &
-	load=$!
-	sleep 5
+# await QUERY: until it is true. The limit only ends a hang.
+await() {
+	local end=$((SECONDS + 600))
+	until is t "$database" "$1" >/dev/null; do
+		if [ "$SECONDS" -ge "$end" ] || ! kill -0 "$load"; then is t "$database" "$1"; return; fi
+		sleep 0.2
+	done
 }
-load_end() { touch /tmp/stop && wait "$load"; }
-library() { sql "$1" "SELECT state FROM queen.status() WHERE item = 'version'"; }
-extension() { sql "$1" "SELECT extversion FROM pg_extension WHERE extname = 'queen'"; }
-versions() { echo "# $1: library $(library "$2"), extension $(extension "$2")"; }
 
-check "1.0 installs" install_package "$old" python3-psycopg2
+# Until every session of the load is new, and so has the library of the moment, and then both groups have got new messages.
+load_goes_on() {
+	local now last
+	now=$(sql "$database" 'SELECT now()') &&
+		await "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'load' AND backend_start < '$now'" &&
+		await "SELECT count(*) > 0 FROM sent WHERE partition = 'p0'" &&
+		last=$(sql "$database" "SELECT max(n) FROM sent WHERE partition = 'p0'") &&
+		await "SELECT count(DISTINCT consumer_group) = 2 FROM received WHERE partition = 'p0' AND n > $last + 100"
+}
+
+# step NAME COMMAND…: under load
+step() {
+	check "$from, $way: $1" "${@:2}"
+	check "$from, $way: … and the load goes on" load_goes_on
+}
+switch_to() { install_package --allow-downgrades "$1" && find_major && restart; }
+
+check "$from installs" install_package "$old" python3-psycopg2
 find_major
 
 for way in preloaded "not preloaded"; do
-	if [ "$way" = preloaded ]; then preload; else no_preload; fi
-	check "$way: the server starts with 1.0" restart
 	database=${way// /_}
-	check "$way: a database with 1.0" eval "sql postgres 'CREATE DATABASE $database' && sql $database 'CREATE EXTENSION queen'"
-	load_start "$database"
-	versions "$way, before" "$database"
+	if [ "$way" = preloaded ]; then preload; else no_preload; fi
+	check "$from, $way: the server starts" switch_to "$old"
+	sql postgres "CREATE DATABASE $database"
+	check "$from, $way: CREATE EXTENSION" sql "$database" "CREATE EXTENSION queen VERSION '$from'"
+	rm -f /tmp/stop
+	as_postgres python3 "$here/load.py" "$database" >/tmp/load.log 2>&1 &
+	load=$!
+	check "$from, $way: the load runs" load_goes_on
 
-	check "$way: the new package installs under load" install_package "$new"
-	sleep 5
-	versions "$way, new files" "$database"
+	step "the package of $to installs" install_package "$new"
 	if [ "$way" = preloaded ]; then
-		check "$way: the server restarts" restart
-		sleep 5
-		# shellcheck disable=SC2016 # eval expands them
-		check "$way: until the update, the old package may come back" eval 'install_package --allow-downgrades "$old" && restart'
-		sleep 3
-		versions "$way, back" "$database"
-		# shellcheck disable=SC2016
-		check "$way: and the new one again" eval 'install_package "$new" && restart'
-		sleep 3
-		versions "$way, restarted" "$database"
+		step "the server restarts" restart
+		step "until the update, the old package may come back" switch_to "$old"
+		step "and the new one again" switch_to "$new"
 	fi
-	check "$way: ALTER EXTENSION queen UPDATE under load" sql "$database" 'ALTER EXTENSION queen UPDATE'
-	sleep 5
-	versions "$way, updated" "$database"
-	load_end
-	check "$way: no transaction failed, every message came once and in order" [ "$?" = 0 ]
-	sed 's/^/# /' /tmp/load.log
+	step "ALTER EXTENSION queen UPDATE" sql "$database" 'ALTER EXTENSION queen UPDATE'
+	check "$from, $way: the extension is $to" is "$to" "$database" "SELECT extversion FROM pg_extension WHERE extname = 'queen'"
 
-	[ "$way" != preloaded ] || check "1.0 comes back, for the second way" install_package --allow-downgrades "$old"
+	touch /tmp/stop
+	wait "$load"
+	check "$from, $way: no transaction failed, every message came once and in order" [ "$?" = 0 ]
+	sed 's/^/# /' /tmp/load.log
 done
