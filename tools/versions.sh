@@ -1,111 +1,91 @@
 #!/usr/bin/env bash
-# versions.sh [--skips-pass] [VERSION…]: the tests on every PostgreSQL from 15 to 19; all of them if none is named. The last line is
-# "N passed, N failed"; the exit status says the same.
+# versions.sh [--build] [VERSION…]: queen on PostgreSQL 15 to 19, or on the versions named. Warnings are errors.
 #
-# 15 (bookworm), 17 (trixie), 18 (sid) and 19 (experimental) each run on a fresh system of their own (tools/fresh.sh: root, debootstrap,
-# some minutes), with that system's g++ and clang++. No Debian has 16: its server comes from conda-forge by micromamba, and is
-# tried here, in a copy of the checkout. All get the files as they are here, warnings being errors, one after the other.
-# SUITES, TESTS and the others of tools/check.sh are passed on. The output of each is in build/versions. One that takes longer than
-# VERSION_TIMEOUT seconds (1800) has failed.
+# Runs every suite that depends on the server, or what SUITES and TESTS select, within VERSION_TIMEOUT seconds (7200) a version.
+# Each version gets a fresh Debian (tools/fresh.sh). No Debian has 16: it comes from conda-forge, and runs in a copy of the checkout.
+# Each leaves the dump of test 021_dump in QUEEN_DUMPS, a directory below build, and the newer ones restore it.
 #
-# Each leaves the dump of a server at work to the newer ones after it, which restore it (tests 021_dump and 022_restore); one that
-# leaves none has failed. QUEEN_DUMPS names a directory below build that may have dumps of other versions already.
+# --build only compiles and links both libraries, on this machine, for 16 to 19 by default. It needs no root and no server of
+# these versions, just their headers. They are kept in QUEEN_CACHE/headers-VERSION; delete that to get newer ones.
 #
-# A version that could not be tried (no root, no network, a package that is not there) has failed; with --skips-pass (CI, which
-# may run where nothing of this is possible) it is reported, and not counted.
+# The output is that of tools/parts.sh.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
+. tools/parts.sh
 
-skips_pass='' versions=()
-for arg in "$@"; do
-	case $arg in
-		--skips-pass) skips_pass=1 ;;
-		15 | 16 | 17 | 18 | 19) versions+=("$arg") ;;
-		*) die "no such version: $arg" ;;
-	esac
-done
-[ ${#versions[@]} -gt 0 ] || versions=(15 16 17 18 19)
-declare -A suite_of=([15]=bookworm [16]=conda-forge [17]=trixie [18]=sid [19]=experimental)
+declare -A source_of=([15]=bookworm [16]=conda-forge [17]=trixie [18]=sid [19]=experimental)
+build='' versions=(15 16 17 18 19)
+if [ "${1:-}" = --build ]; then build=1 versions=(16 17 18 19) && shift; fi
+[ $# = 0 ] || versions=("$@")
+for v in "${versions[@]}"; do [ -n "${source_of[$v]:-}" ] || die "no such version: $v"; done
 
-# what "make check" runs, unless the caller says
-[ -n "${SUITES:-}${TESTS:-}" ] || SUITES="build unit demo regress isolation tap tap_more tap_long docs"
-export SUITES="${SUITES:-}" WERROR=1
+export WERROR=1
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+trap 'exit 130' INT TERM
+chmod 755 "$work"
+mkdir "$work/queen"
+tar -c --exclude=./build --exclude=./.git --exclude='./*.so' . | tar -x -C "$work/queen"
 
-if [ -z "${QUEEN_DUMPS:-}" ]; then
-	export QUEEN_DUMPS=build/versions/dumps
-	rm -rf "$QUEEN_DUMPS"
+# fetch WHAT COMMAND…: says SKIPPED if it fails
+fetch() {
+	"${@:2}" >"$work/log" 2>&1 </dev/null || { say "SKIPPED, not available: $1 ($(tail -n 1 "$work/log"))" && return 77; }
+}
+conda() { micromamba create -y -q -p "$work/$1" -c conda-forge "postgresql=$1" "libpq=$1" "${@:2}"; }
+
+# debian VERSION: unpacks the headers. apt gets lists of its own, so the machine's stay as they are.
+debian() (
+	apt=(apt-get -q -o Dir::Etc::SourceList="$work/$1/sources.list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$work/$1/lists"
+		-o Dir::State::status=/dev/null -o Dir::Cache="$work/$1/cache" -o Acquire::Languages=none -o APT::Sandbox::User="$(id -un)")
+	mkdir -p "$work/$1"/{lists,cache/archives}/partial && cd "$work/$1" &&
+		say "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $DEBIAN_MIRROR ${source_of[$1]} main" >sources.list &&
+		"${apt[@]}" update && "${apt[@]}" download "postgresql-server-dev-$1" libpq-dev &&
+		dpkg -x postgresql-server-dev-*.deb . && dpkg -x libpq-dev_*.deb . && mv usr/include .
+)
+
+headers() {
+	if [ "${source_of[$1]}" = conda-forge ]; then conda "$1" --no-deps; else debian "$1"; fi &&
+		mkdir -p "$CACHE" && cp -RL "$work/$1/include" "$CACHE/headers-$1.$$" && mv -T "$CACHE/headers-$1.$$" "$CACHE/headers-$1"
+}
+
+# compile VERSION: this machine's PGXS, with that version's headers
+compile() {
+	local headers=$CACHE/headers-$1 server client core
+	[ -d "$headers" ] || fetch "the headers of PostgreSQL $1" headers "$1" || return
+	server=$(find "$headers" -path '*/server/postgres.h' -printf %h) client=$(find "$headers" -name libpq-fe.h -printf '%h' -quit)
+	# src/core sees no header of the server, so the objects of the first version serve all
+	mapfile -t core < <(cd "$work/queen" && find . -path './build/obj/core/*.o' -printf '--old-file=%P\n')
+	if grep "^#define PG_MAJORVERSION_NUM $1\$" "$server/pg_config.h" >/dev/null &&
+		mk -s -C "$work/queen" "${core[@]}" PG_CXXFLAGS='-O0 -g0' PG_CPPFLAGS=-U_FORTIFY_SOURCE \
+			includedir_server="$server" includedir_internal="$server" includedir="$client" queen.so queen_cluster.so; then
+		say "ok queen and queen_cluster build for PostgreSQL $(sed -n 's/^#define PG_VERSION "\([^ "]*\).*/\1/p' "$server/pg_config.h")"
+		say "1 passed, 0 failed"
+	else
+		say "not ok queen and queen_cluster build for PostgreSQL $1"
+		return 1
+	fi
+}
+
+check() {
+	local limit=${VERSION_TIMEOUT:-7200}
+	if [ "${source_of[$1]}" = conda-forge ]; then
+		fetch "PostgreSQL $1 of conda-forge" conda "$1" &&
+			PG_PRIVATE=1 PG_CONFIG=$work/$1/bin/pg_config QUEEN_DUMPS=$TOP/$QUEEN_DUMPS \
+				timeout --kill-after=30 "$limit" "$work/queen/tools/check.sh" --all
+	else
+		PG_MAJOR=$1 tools/fresh.sh --suite="${source_of[$1]}" --worktree --carry="$QUEEN_DUMPS" --limit="$limit" "tools/check.sh --all"
+	fi || return
+	[ -n "${SUITES:-}${TESTS:-}" ] || [ -d "$QUEEN_DUMPS/$1" ] || { say "not ok PostgreSQL $1 has left no dump" && return 1; }
+}
+
+if [ -n "$build" ]; then
+	tools/need.sh build
+	for v in "${versions[@]}"; do part "PostgreSQL $v, build" compile "$v"; done
+else
+	export WITHOUT="lint python clang tidy model asan tsan fuzz ${WITHOUT:-}"
+	if [ -z "${QUEEN_DUMPS:-}" ]; then export QUEEN_DUMPS=build/versions/dumps && rm -rf "$QUEEN_DUMPS"; fi
+	mkdir -p build/versions "$QUEEN_DUMPS"
+	logged() { check "$1" 2>&1 | tee "build/versions/$1.log"; }
+	for v in "${versions[@]}"; do part "PostgreSQL $v on ${source_of[$v]}" logged "$v"; done
 fi
-mkdir -p build/versions "$QUEEN_DUMPS"
-leaves_dump=''
-[ -n "${TESTS:-}" ] || case " $SUITES " in *" tap "*) leaves_dump=1 ;; esac
-
-# conda_forge VERSION: the tests in a copy of the checkout, on a server of their own that conda-forge has built
-conda_forge() {
-	local dir rc=0
-	dir=$(mktemp -d /var/tmp/queen-conda.XXXXXX)
-	chmod 755 "$dir"
-	mkdir "$dir/queen"
-	git -c safe.directory="$TOP" ls-files -z --cached --others --exclude-standard | { xargs -0 ls -d 2>/dev/null || true; } | tar -c -T - | tar -x -C "$dir/queen"
-	if micromamba create -y -q -p "$dir/server" -c conda-forge "postgresql=$1" >"$dir/log" 2>&1; then
-		env PG_PRIVATE=1 PG_CONFIG="$dir/server/bin/pg_config" QUEEN_DUMPS="$TOP/$QUEEN_DUMPS" \
-			timeout --kill-after=30 "${VERSION_TIMEOUT:-1800}" "$dir/queen/tools/check.sh" || rc=$?
-	else
-		tail -n 5 "$dir/log"
-		say "need.sh: failed: micromamba create"
-	fi
-	rm -rf "$dir"
-	return "$rc"
-}
-
-# possible VERSION: prints what keeps this machine from it
-possible() {
-	if [ "${suite_of[$1]}" != conda-forge ]; then
-		tools/fresh.sh --possible --suite="${suite_of[$1]}" 2>&1
-	elif ! command -v micromamba; then
-		say "micromamba is not installed" && return 1
-	fi
-}
-
-# run VERSION
-run() {
-	if [ "${suite_of[$1]}" = conda-forge ]; then
-		conda_forge "$1"
-	else
-		PG_MAJOR=$1 tools/fresh.sh --suite="${suite_of[$1]}" --worktree --carry="$QUEEN_DUMPS" --limit="${VERSION_TIMEOUT:-1800}" check
-	fi
-}
-
-passed=0 failures=0 table=''
-for v in "${versions[@]}"; do
-	suite=${suite_of[$v]} log=build/versions/$v.log start=$SECONDS skipped=''
-	say "versions.sh: ==== PostgreSQL $v on $suite, dumps at hand: $(names "$QUEEN_DUMPS"/* | tr '\n' ' ')"
-	if ! skipped=$(possible "$v"); then
-		skipped=${skipped:-no reason was given}
-	else
-		skipped=''
-		run "$v" 2>&1 | tee "$log" || true
-		result=$(grep -E '^[0-9]+ passed, [0-9]+ failed$' "$log" | tail -n 1) || result=
-		if [ -z "$result" ] && grep -q '^need.sh: failed: ' "$log"; then
-			skipped="its packages cannot be installed"
-		elif [ -z "$result" ]; then
-			result="0 passed, 1 failed" # it ended before it could say
-		fi
-	fi
-	if [ -n "$skipped" ]; then
-		table+="PostgreSQL $v on $suite: SKIPPED, $skipped"$'\n'
-		[ -n "$skips_pass" ] || failures=$((failures + 1))
-		continue
-	fi
-	read -r p _ f _ <<<"$result"
-	if [ -n "$leaves_dump" ] && [ ! -d "$QUEEN_DUMPS/$v" ]; then
-		say "versions.sh: PostgreSQL $v has left no dump" | tee -a "$log"
-		f=$((f + 1))
-	fi
-	passed=$((passed + p)) failures=$((failures + f))
-	table+=$(printf 'PostgreSQL %s on %-12s %5d passed, %3d failed %6d s' "$v" "$suite" "$p" "$f" $((SECONDS - start)))$'\n'
-done
-
-say
-say "${table%$'\n'}"
-say "$passed passed, $failures failed"
-[ "$failures" = 0 ]
+parts_report
