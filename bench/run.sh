@@ -21,14 +21,13 @@ for bench in ${BENCHES:-push hotlist wake idle held_snapshot retention timers wo
 		workqueue) printf '## Work queues\n\n' ;;
 		state) printf '## The state of queues\n\n' ;;
 		cluster) printf '## Several servers\n\n' ;;
-		timer_storage) printf '## Storage of timers\n\n' ;;
-		settings) printf '## Default settings\n\n' ;;
 		wide) printf '## Very many partitions\n\n' ;;
 		keys) printf '## Keys in work queues\n\n' ;;
 		rights) printf '## Rights for single queues\n\n' ;;
 		long_run) printf '## A long run\n\n' ;;
 		peers) printf '## Against pgmq and PgQ\n\n' ;;
 		node_peers) printf '## From Node, against pg-boss and graphile-worker\n\n' ;;
+		*) echo "run.sh: no such benchmark: $bench" >&2 && exit 1 ;;
 	esac
 	"./$bench.sh"
 	echo

@@ -1,23 +1,23 @@
 #!/usr/bin/env bash
 # state.sh: the state of queues: what reading and collecting it costs, and what keeping it up to date costs whoever changes a message.
 #
-#   PARTS="read shallow logs held rollup"  which; "shards" too: each number of shards is built for it
+#   PARTS="read shallow logs held rollup"  which
 #   BACKLOGS="10000 1000000"   messages of one queue        QUEUES=10000 DEPTH=10   shallow queues
 #   PARTITIONS="1000 100000"   of one log, with a group     MINUTE=60, HELD_CLIENTS=4: as for bench/held_snapshot.sh
-#   SHARDS="1 8 32 64"         REPS, SECONDS_EACH, SYNC: see bench/common.sh
+#   REPS, SECONDS_EACH, SYNC: see bench/common.sh
 #   a quick look: BENCHES=state REPS=1 SECONDS_EACH=2 SYNC=off MINUTE=4 make bench
 #
 # read: the view's rows of a queue against count(*) of its table, vacuumed, all by prepared statements; a collection by the backlog. A tenth of the messages is in
 # flight. Reading the view costs a client hardly more than SELECT 1, so the quotient is of what it takes in the server: a loop of PL/pgSQL, whose own part is in it. shallow: a collection of many queues against counting their messages by queue, priority and state, with the oldest of each, by one process. logs: a collection by
 # the keeper, when nothing has happened and while a client pushes and pops. Times of collections are what pg_stat_queen_collector says: the median of 5 × REPS.
 #
-# rollup, shards: the checkout is copied, what is measured is taken out by sed, and built; servers of the
-# variants run in turn, each made anew for each repetition: 8 clients on one queue, in the ways of bench/state_load.sh.
+# rollup: against a copy of the checkout that is built without the counts. The two servers take turns, each made anew for
+# each repetition: 8 clients on one queue, in the ways of bench/state_load.sh.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
 parts=${PARTS:-read shallow logs held rollup} backlogs=${BACKLOGS:-10000 1000000} partitions=${PARTITIONS:-1000 100000}
-queues=${QUEUES:-10000} depth=${DEPTH:-10} minute=${MINUTE:-60} clients=${HELD_CLIENTS:-4} shards=${SHARDS:-1 8 32 64}
+queues=${QUEUES:-10000} depth=${DEPTH:-10} minute=${MINUTE:-60} clients=${HELD_CLIENTS:-4}
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
 holder=
@@ -201,53 +201,27 @@ if has_part held; then
 	echo
 fi
 
-# ---- variants ----
-
-# variant NAME SED FILE…: a copy of the checkout, changed and built
-variant() {
-	local to=$dir/$1 script=$2
-	shift 2
-	mkdir "$to"
-	(cd "$top" && tar -cf - --exclude=./.git --exclude=./build --exclude='./*.so' .) | tar -xf - -C "$to"
-	(cd "$to" && sed -i "$script" "$@" && env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL make -s) >"$dir/build" 2>&1 || { cat "$dir/build" >&2; die "a variant does not build"; }
+# in_checkout DIR WAY SYNC: messages/s, on a new server of that checkout
+in_checkout() {
+	env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL -u PGHOST -u PGPORT -u PGUSER -u PGDATABASE SECONDS_EACH="$each" "$1/tools/with_server.sh" \
+		-c shared_buffers=1GB -c max_wal_size=8GB -c queen.collect_interval=0 bench/state_load.sh "$2" "$3"
 }
-# in_variant NAME WAY SYNC: messages/s, on a server of its own
-in_variant() {
-	(cd "$dir/$1" && env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL -u PGHOST -u PGPORT -u PGUSER -u PGDATABASE SECONDS_EACH="$each" tools/with_server.sh -c shared_buffers=1GB -c max_wal_size=8GB \
-		-c queen.collect_interval=0 bench/state_load.sh "$2" "$3")
-}
-compare() { # NAME…
-	local name way sync n
+if has_part rollup; then
+	mkdir "$dir/uncounted"
+	tar -c -C "$top" --exclude=./.git --exclude=./build --exclude='./*.so' . | tar -x -C "$dir/uncounted"
+	rollup=src/workqueue/counts/rollup.cpp
+	sed '/^rollup_note(/,/^}/s/^{/{\n\tif (most_shards > 0)\n\t\treturn;/' "$top/$rollup" >"$dir/uncounted/$rollup"
+	! cmp -s "$top/$rollup" "$dir/uncounted/$rollup" || die "no rollup_note in $rollup"
+	head_row "8 clients, one queue" "synchronous_commit" "with counts, messages/s" "without" "with / without" "range"
 	for sync in $syncs; do
-		forget
-		for ((n = 0; n < reps; n++)); do
-			for way in $load_ways; do
-				for name in "$@"; do note "$way.$name" "$(in_variant "$name" "$way" "$sync")"; done
-			done
-		done
 		for way in $load_ways; do
-			cells=()
-			for name in "$@"; do cells+=("$(median "$way.$name")"); done
-			row "$way" "$sync" "${cells[@]}" "$(quotient "${cells[0]}" "${cells[1]}" 2)"
+			forget
+			for ((n = 0; n < reps; n++)); do
+				note counted "$(in_checkout "$top" "$way" "$sync")"
+				note uncounted "$(in_checkout "$dir/uncounted" "$way" "$sync")"
+			done
+			row "$way" "$sync" "$(compared counted uncounted)"
 		done
 	done
 	echo
-}
-if has_part rollup; then
-	variant counted '' Makefile
-	# what is noted is forgotten at once
-	variant uncounted '/^rollup_note(/,/^}/s/^{/{\n\tif (most_shards > 0)\n\t\treturn;/' src/state/rollup.cpp
-	head_row "8 clients, one queue" "synchronous_commit" "with counts, messages/s" "without" "with / without"
-	compare counted uncounted
-fi
-if has_part shards; then
-	names=()
-	for count in $shards; do
-		variant "shards$count" "s/most_shards = 32/most_shards = $count/; s/static_assert(most_shards == 1 << 5 && exponent_bits >= 5);//; s/BETWEEN 0 AND 31/BETWEEN 0 AND 63/
-			/^spread_of(/,/^}/s/^{/{\n\tif (most_shards > 0)\n\t\treturn most_shards;/" src/state/spread.h src/state/spread.cpp sql/10_tables.sql
-		names+=("shards$count")
-	done
-	# shellcheck disable=SC2046,SC2086 # lists
-	head_row "8 clients, one queue, messages/s" "synchronous_commit" $(printf '%s_shards ' $shards) "first / second"
-	compare "${names[@]}"
 fi
