@@ -30,6 +30,12 @@ use_database() {
 	execute 'CREATE EXTENSION queen'
 }
 
+restart_server() {
+	local as_user
+	as_user=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../tools/as_user.sh")
+	(cd / && "$as_user" "$(command -v pg_ctl)" -D "$QUEEN_SERVER_DATA" -l "$QUEEN_SERVER_LOG" -m fast -w -t 600 restart >/dev/null) || die "no restart"
+}
+
 queen_megabytes() { answer "SELECT sum(pg_total_relation_size(oid))::bigint >> 20 FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r'"; }
 
 # ---- input: 100 messages of some 200 bytes, no two alike ----

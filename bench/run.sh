@@ -12,7 +12,7 @@ for bench in ${BENCHES:-push hotlist wake idle held_snapshot retention timers wo
 	case $bench in
 		push) printf '## Commits with pushes against bare INSERTs\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
-		wake) printf '## From a push to a waiting consumer, %s pushers, one partition\n\n' "${PUSHERS:-8}" ;;
+		wake) printf '## From a push to a waiting consumer\n\n' ;;
 		idle) printf '## Nothing happens, and %s consumers wait\n\n' "${WAITERS:-100}" ;;
 		full_pool) printf '## More pending partitions than the hot-list holds\n\n' ;;
 		held_snapshot) printf '## A held snapshot: push + pop + ack a second, 10 partitions, %s clients\n\n' "${HELD_CLIENTS:-4}" ;;

@@ -5,7 +5,8 @@
 #          in turn; the largest number also while another session holds a snapshot from before they were scheduled, and in the end once beside
 #          QUEUES (1000) queues with a timer each that is due next year
 #   late   how late timers are at RATE (1000) a second for SECONDS_EACH, and what the server costs when it does nothing for as long: alone, and
-#          beside as many timers as the largest number that are due next year
+#          beside as many timers as the largest number that are due next year; beside LOCKED (100) queues with due timers that an open
+#          transaction has purged; and how late RULES (100) cron rules of one second are
 #   reach  WAITS (200) timers of two seconds, ten a second, each with a consumer that waits: how long behind its time it has the message
 # PARTS="drain late reach" picks.
 # shellcheck disable=SC2154 # common.sh sets them
@@ -23,9 +24,9 @@ fires() { # on or off: and wait until the pulse knows
 	sleep 1
 }
 
-# hold: a snapshot, until release
+# hold [SQL]: a snapshot, or the locks of SQL, until release
 hold() {
-	psql -qX -c 'BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM pg_class; SELECT pg_sleep(100000)' >/dev/null 2>&1 &
+	psql -qX -c "${1:-BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM pg_class}; SELECT pg_sleep(100000)" >/dev/null 2>&1 &
 	sleep 1
 }
 release() { # psql's end does not end its query
@@ -52,7 +53,10 @@ late() {
 	answer "SELECT count(queen.schedule('steady', 'k' || i, (SELECT message FROM messages WHERE messages.n = 1 + i % 100), deliver_at => now() + interval '5 s' + i * interval '1 s' / $rate, partition => 'p' || i % 100)) FROM generate_series(1, $rate * $each) i" >/dev/null
 	answer 'SELECT queen.reset_timer_stats()' >/dev/null
 	until [ "$(answer "SELECT queen.next_timer('steady') IS NULL")" = t ]; do sleep 1; done
-	answer "SELECT format('%s | %s | %s', round(late_p50::numeric, 1), round(late_p99::numeric, 1), round(late_max::numeric, 1)) FROM queen.pg_stat_queen_timers WHERE queue = 'steady'"
+	lateness_of steady
+}
+lateness_of() {
+	answer "SELECT format('%s | %s | %s', round(late_p50::numeric, 1), round(late_p99::numeric, 1), round(late_max::numeric, 1)) FROM queen.pg_stat_queen_timers WHERE queue = '$1'"
 }
 
 # rest: processor time of a server that does nothing, in thousandths of a core
@@ -86,6 +90,20 @@ lateness() {
 	head_row "late by ms, at $rate/s" 'p50' 'p99' 'most' 'nothing happens: ‰ of a core'
 	alone=$(late)
 	row alone "$alone" "$(rest)"
+
+	local locked="generate_series(1, ${LOCKED:-100}) i" rules="generate_series(1, ${RULES:-100}) i"
+	execute "SELECT queen.create_queue('locked' || i) FROM $locked"
+	hold "BEGIN; SELECT queen.purge_queue('locked' || i) FROM $locked"
+	execute "SELECT queen.schedule('locked' || i, 'k', '1', delay => '5 s') FROM $locked" # due with the first of the others
+	beside=$(late)
+	row "beside ${LOCKED:-100} locked queues" "$beside" "$(rest)"
+	release
+	execute "SELECT queen.drop_queue('locked' || i) FROM $locked"
+
+	execute "SELECT queen.create_queue('cron')" "SELECT queen.schedule_cron('cron', 'k' || i, '@every 1s', '1') FROM $rules" "SELECT pg_sleep($each + 1)"
+	row "${RULES:-100} cron rules, each once a second" "$(lateness_of cron)" ""
+	execute "SELECT queen.drop_queue('cron')"
+
 	answer "SELECT count(queen.schedule('far', 'k' || i, '1', delay => '1 year')) FROM generate_series(1, $most) i" >/dev/null
 	answer 'VACUUM ANALYZE queen.log_timers' >/dev/null
 	answer 'CHECKPOINT' >/dev/null

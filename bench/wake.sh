@@ -6,10 +6,13 @@
 # when its wait returned. Counted are messages whose push began while somebody waited; what came while the consumer was at its pop is waited for by nobody.
 # Against it: how long the bare INSERTs took, from sending to the answer, without what pgbench was late by itself. REPS times; the table shows medians
 # of the runs. Run it by "make bench"; BENCHES=wake, RATES, PUSHERS, CONSUMERS, SYNC="on off", REPS=3, SECONDS_EACH=5 by default.
+#
+# Another table has the calls that wait by themselves: WAITS (100) single messages each, from just before their COMMIT, or COMMIT PREPARED,
+# to the return of the call. PARTS="calls load" picks.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-rates=${RATES:-100 1000} pushers=${PUSHERS:-8} consumers=${CONSUMERS:-1}
+rates=${RATES:-100 1000} pushers=${PUSHERS:-8} consumers=${CONSUMERS:-1} waits=${WAITS:-100} parts=${PARTS:-calls load}
 
 psql -qX -v ON_ERROR_STOP=1 >/dev/null <<'SQL'
 SELECT queen.create_queue('wake'), queen.subscribe('wake', 'g');
@@ -25,7 +28,37 @@ SQL
 # percentile P of the numbers that are read, in milliseconds with two digits; – without any
 percentile() { sort -g | awk -v p="$1" '{ v[NR] = $1 } END { if (NR) printf "%.2f\n", v[int((NR - 1) * p / 100) + 1]; else print "–" }'; }
 
-head_row synchronous_commit "messages/s" waits "wake p50" p99 "bare commit p50" p99 "more, p50" p99
+# waiting NAME TAKE PUT END PAUSE: each message is put, and after up to PAUSE seconds ended; the consumer has twice that to wait again
+waiting() {
+	local i clock='(extract(epoch FROM clock_timestamp()) * 1e6)::bigint' consumer
+	for ((i = 0; i < waits; i++)); do echo "SELECT $clock FROM $2;"; done | psql -qXAt -v ON_ERROR_STOP=1 >"$dir/taken" &
+	consumer=$!
+	for ((i = 0; i < waits; i++)); do
+		echo "SELECT FROM pg_sleep(2 * $5) \\g /dev/null"
+		echo "BEGIN \\; $3 \\g /dev/null"
+		echo "SELECT $clock FROM pg_sleep(random() * $5); $4;"
+	done | psql -qXAt -v ON_ERROR_STOP=1 >"$dir/ended"
+	wait "$consumer"
+	[ "$(wc -l <"$dir/taken")" = "$waits" ] || die "$1: not all of $waits came"
+	# shellcheck disable=SC2046 # three cells
+	row "$1" $(paste "$dir/taken" "$dir/ended" | awk '{ print $1 - $2 }' | percentiles 50 99 99.999)
+}
+
+if [[ " $parts " == *" calls "* ]]; then
+	execute "ALTER SYSTEM SET max_prepared_transactions = 1"
+	restart_server
+	execute "SELECT queen.create_queue('calls'), queen.create_queue('jobs', 'work')" "SELECT queen.push('calls', '0')" \
+		"SELECT queen.pop('calls', auto_ack => true)" # a prepared push needs its partition to exist
+	pop="queen.pop('calls', wait => '60 s', auto_ack => true)" push="SELECT queen.push('calls', '1')"
+	head_row "from the commit to the return of, ms" p50 p99 most
+	waiting "a waiting pop" "$pop" "$push" COMMIT 0.02
+	waiting "a waiting dequeue" "queen.dequeue('jobs', visibility => '1 h', wait => '60 s')" "SELECT queen.enqueue('jobs', '1')" COMMIT 0.02
+	waiting "a waiting pop, after COMMIT PREPARED" "$pop" "$push \\; PREPARE TRANSACTION 'wake'" "COMMIT PREPARED 'wake'" 0.25
+	echo
+fi
+[[ " $parts " == *" load "* ]] || exit 0
+
+head_row synchronous_commit "messages/s of $pushers pushers" waits "wake p50" p99 "bare commit p50" p99 "more, p50" p99
 for sync in $syncs; do
 	for rate in $rates; do
 		forget

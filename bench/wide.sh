@@ -25,7 +25,7 @@ milliseconds() { date +%s%3N; }
 # first_delivery GROUP: restarts the server; prints the milliseconds from then until a pop has returned a message
 first_delivery() {
 	local began taken=0
-	(cd / && "$tools/as_user.sh" "$(command -v pg_ctl)" -D "$QUEEN_SERVER_DATA" -l "$QUEEN_SERVER_LOG" -m fast -w -t 600 restart >/dev/null) || die "no restart"
+	restart_server
 	began=$(milliseconds)
 	until [ "$taken" = 1 ]; do
 		[ $(($(milliseconds) - began)) -lt 300000 ] || die "no delivery to group $1"
@@ -34,7 +34,7 @@ first_delivery() {
 	echo $(($(milliseconds) - began))
 }
 
-tools=$(cd "$(dirname "$0")/../tools" && pwd) parts=${PARTS:-seek restart}
+parts=${PARTS:-seek restart}
 head_row call partitions 'processor time, s' 'per partition, µs' 'memory, MB'
 for width in ${WIDTHS:-50000 500000}; do
 	use_database wide
