@@ -53,6 +53,10 @@ compile() {
 	local headers=$CACHE/headers-$1 server client core
 	[ -d "$headers" ] || fetch "the headers of PostgreSQL $1" headers "$1" || return
 	server=$(find "$headers" -path '*/server/postgres.h' -printf %h) client=$(find "$headers" -name libpq-fe.h -printf '%h' -quit)
+	# They were configured for a newer libc, which has strlcpy. Where this one has not, port.h must declare it.
+	if grep -q '^#define HAVE_DECL_STRLCPY 0' "$(pg --includedir-server)/pg_config.h"; then
+		sed -i -E 's/^(#define HAVE_DECL_STRL(CPY|CAT)) 1/\1 0/' "$server/pg_config.h"
+	fi
 	# src/core sees no header of the server, so the objects of the first version serve all
 	mapfile -t core < <(cd "$work/queen" && find . -path './build/obj/core/*.o' -printf '--old-file=%P\n')
 	if grep "^#define PG_MAJORVERSION_NUM $1\$" "$server/pg_config.h" >/dev/null &&
