@@ -1,4 +1,4 @@
--- The state of queues: what is counted when messages of work queues change. src/state/README.md.
+-- The state of queues: what is counted when messages of work queues change. src/workqueue/counts/README.md.
 
 CREATE FUNCTION queen.rollup_rebuild(queue text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_rollup_rebuild';

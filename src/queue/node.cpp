@@ -252,6 +252,8 @@ queen_node_tenant(PG_FUNCTION_ARGS)
 {
 	/* called right before PL/Proxy, which must know of a node that the caller has just seen being added */
 	AcceptInvalidationMessages();
+	/* a routed call may open none of our tables, and must still refuse a newer catalog */
+	(void) own_install_id();
 	return datumCopy(UUIDPGetDatum(setting_tenant(PG_GETARG_BOOL(0))), false, UUID_LEN);
 }
 
