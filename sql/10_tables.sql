@@ -2,7 +2,7 @@
 -- The tenant is part of every name's key; what is keyed by the id of a queue, partition or group belongs to its tenant.
 --
 -- Column numbers and types are mirrored in src/ (enums beside each reader): change both.
--- Figures beside storage settings are from bench/settings.sh, 2026-12-25, unless they name another; a vacuum is of 20,000 dead rows.
+-- Figures beside storage settings were measured on 2 cores; a vacuum is of 20,000 dead rows.
 
 -- Ids fit the bits that a lease token gives them (src/core/lease_token.h): exhaustion is an error, not a wrong token. Group ids are reused, because
 -- a subscription that is rolled back uses one up.
@@ -224,7 +224,7 @@ CREATE TABLE queen.log_timers (
 -- can resume even among a million timers with the same time.
 CREATE INDEX log_timers_visible_at_idx ON queen.log_timers (visible_at, message_id);
 CREATE INDEX log_timers_queue_visible_at_idx ON queen.log_timers (tenant, queue, visible_at, message_id);
--- Each setting with its figure (bench/timer_storage.sh, 2026-11-30, 2 cores, other work beside it; bench/defaults.md):
+-- Each setting with its figure (200,000 timers, 2 cores):
 --   fillfactor stays 100: a timer that is moved or put off changes an indexed column, so none of it is ever HOT, and room on the page buys
 --     nothing; at 70 timers were scheduled at 0.87, moved at 0.84, fired at 0.68 of the rate, in 1.08 of the space;
 --   no cost delay: at 5,000 timers/s autovacuum was at the table 0.4 % of the time, with the server's 2 ms 2.5 %, for the same 0.3 % of the

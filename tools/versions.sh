@@ -24,8 +24,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 chmod 755 "$work"
-mkdir "$work/queen"
-tar -c --exclude=./build --exclude=./.git --exclude='./*.so' . | tar -x -C "$work/queen"
+copy_checkout "$work/queen"
 
 # fetch WHAT COMMAND…: says SKIPPED if it fails
 fetch() {

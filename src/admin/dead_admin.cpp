@@ -401,7 +401,10 @@ queen_redrive(PG_FUNCTION_ARGS)
 		raise_null_argument("to_group_only");
 	to_group_only = PG_NARGS() > 4 && PG_GETARG_BOOL(4);
 	lock_wait(erase_lock_tag(choice.tenant, choice.queue), ShareLock);
-	/* after a concurrent drop, our pushes would recreate the queue */
+	/*
+	 * After a concurrent drop, our pushes would recreate the queue. Holding it before any letter also avoids a deadlock
+	 * with a session that has created it and then redrives.
+	 */
 	if (!hold_queue(&choice, &queue))
 		return Int64GetDatum(0);
 	dead_scan_open(&scan, &choice, RowExclusiveLock);

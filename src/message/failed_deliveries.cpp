@@ -49,7 +49,10 @@ constinit bool excused = false;	   /* what is rolled back is no message's fault 
 constinit uint32 burials = 0;	   /* number of notes that are burials */
 constinit uint32 new_messages = 0; /* number of notes for which is_new_message holds */
 
-/* Entries that are of no use any more, because their message has expired say, are only ever freed by eviction. */
+/*
+ * Low counts are evicted first, or a message that keeps failing beside many others would never become a dead letter.
+ * Eviction is also the only thing that frees the entry of a message that has expired.
+ */
 int64
 worth(const FailedHead &failed)
 {

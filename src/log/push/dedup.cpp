@@ -185,6 +185,7 @@ dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, co
 				break;
 			case DedupKeyState::free:
 				/* The unique index catches a concurrent insertion, and a moving row that the dirty scan missed. */
+				/* a plain insert would wait for a concurrent pusher without a limit, and then raise 23505 */
 				if (table_writer_insert_unless_exists(&dedup->writer, values, nulls))
 					return true;
 				break;
