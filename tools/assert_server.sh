@@ -40,7 +40,7 @@ enter() {
 	local suite
 	mkdir -p "$work/$1/source"
 	cd "$work/$1"
-	for suite in sid stable; do # sid's files come and go
+	for suite in sid testing stable; do # sid's files come and go
 		compgen -G './*.orig.tar.*' >/dev/null || sources "$suite" source --download-only "$1" || true
 	done
 	tar -xf ./*.orig.tar.*[z2] -C source --strip-components=1
@@ -81,7 +81,8 @@ fi
 for extension in "${!extensions[@]}"; do
 	[ ! -e "$prefix/tried-$extension" ] || continue
 	logged build_extension "${extensions[$extension]}"
-	touch "$prefix/tried-$extension"
+	# a download is worth another try, a compilation is not
+	[ ! -e "$work/${extensions[$extension]}/source/Makefile" ] || touch "$prefix/tried-$extension"
 	[ "$rc" = 0 ] || say "assert_server.sh: $extension cannot be installed, see $prefix.log; the tests that need it are skipped" >&2
 done
 say "$prefix/bin/pg_config"

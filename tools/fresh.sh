@@ -19,7 +19,7 @@ major=${PG_MAJOR:-}
 PG_MAJOR=$major # the caller's choice, not what this machine has
 cd "$TOP"
 
-passed=(PG_MAJOR SUITES WITHOUT TESTS FUZZ_SECONDS PROVE_JOBS SUITE_TIMEOUT LINT_SKIP WERROR CXX JOBS QUEEN_LOAD_SECONDS QUEEN_DUMPS
+passed=(CI PG_MAJOR SUITES WITHOUT TESTS FUZZ_SECONDS PROVE_JOBS SUITE_TIMEOUT LINT_SKIP WERROR CXX JOBS QUEEN_LOAD_SECONDS QUEEN_DUMPS
 	http_proxy https_proxy)
 
 user=root home=/root suite=bookworm limit=0 worktree='' objects='' srv='' carry='' online='' keep='' base='' possible='' goals=()

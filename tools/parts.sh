@@ -6,10 +6,11 @@
 #   counted COMMAND…     for a command that prints "ok …" and "not ok …" lines: adds the last line
 #
 # The only skip that is no failure is a line with "SKIPPED, not available: WHAT", for what this machine cannot get.
-# A command that can do nothing at all prints that line and exits with 77.
+# A command that can do nothing at all prints that line and exits with 77. That is a failure too, unless the caller has set
+# parts_optional: a release is not tested by a matrix with holes.
 # shellcheck shell=bash
 
-parts_passed=0 parts_failed=0 parts_table='' parts_faults='' parts_skips=''
+parts_optional='' parts_passed=0 parts_failed=0 parts_table='' parts_faults='' parts_skips=''
 
 # The most telling lines of a failed part's log: its own summary, else its failed tests, else its end.
 part_faults() {
@@ -27,7 +28,7 @@ part() {
 	[ -z "$result" ] || read -r passed _ failed _ <<<"$result"
 	skips=$(grep -ao 'SKIPPED, not available: .*' "$log") || true
 	forbidden=$(grep -a SKIPPED "$log" | grep -av 'SKIPPED, not available: ') || true
-	if [ "$rc" = 77 ] && [ -n "$skips" ] && [ -z "$result" ]; then failed=0 rc=0; fi
+	if [ -n "$parts_optional" ] && [ "$rc" = 77 ] && [ -n "$skips" ] && [ -z "$result" ]; then failed=0 rc=0; fi
 	if [ "$failed" = 0 ] && { [ "$rc" != 0 ] || [ -n "$forbidden" ]; }; then failed=1; fi
 
 	parts_passed=$((parts_passed + passed)) parts_failed=$((parts_failed + failed))
@@ -45,7 +46,7 @@ parts_report() {
 	printf '%s' "$parts_skips" | sort -u
 	echo
 	echo "$parts_passed passed, $parts_failed failed"
-	[ "$parts_failed" = 0 ] && [ "$parts_passed$parts_skips" != 0 ] # a job that did nothing has not passed
+	[ "$parts_failed" = 0 ] && [ "$parts_passed$parts_optional" != 0 ] # a job that did nothing has not passed
 }
 
 counted() (

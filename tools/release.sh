@@ -8,7 +8,7 @@
 #   packages         the package, upgrades, the archive and git (test/package/run.sh)
 #   readme           README.md typed on a fresh system (test/docs/typed.sh)
 #
-# The output is that of tools/parts.sh. Nothing is skipped, except what this machine cannot get.
+# The output is that of tools/parts.sh. A part that cannot run here has failed.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 . tools/parts.sh
@@ -19,6 +19,7 @@ chosen=${PARTS:-$known}
 
 # What narrows a run down must not reach the parts, nor the choice of this machine's server.
 unset PARTS SUITES TESTS WITHOUT MAKEFLAGS MFLAGS MAKELEVEL PG_CONFIG PG_MAJOR
+export CI=true # installs the languages of all examples
 dumps=build/versions/dumps
 rm -rf "$dumps"
 [ "$(id -u)" != 0 ] || tools/need.sh versions || true # the parts report what is missing

@@ -78,11 +78,12 @@ check() {
 	else
 		PG_MAJOR=$1 tools/fresh.sh --suite="${source_of[$1]}" --worktree --carry="$QUEEN_DUMPS" --limit="$limit" "tools/check.sh --all"
 	fi || return
-	[ -n "${SUITES:-}${TESTS:-}" ] || [ -d "$QUEEN_DUMPS/$1" ] || { say "not ok PostgreSQL $1 has left no dump" && return 1; }
+	[ -n "${TESTS:-}" ] || [[ " ${SUITES:-tap} " != *" tap "* ]] || [ -d "$QUEEN_DUMPS/$1" ] || { say "not ok PostgreSQL $1 has left no dump" && return 1; }
 }
 
 if [ -n "$build" ]; then
 	tools/need.sh build
+	parts_optional=1 # CI may run where the headers cannot be fetched
 	for v in "${versions[@]}"; do part "PostgreSQL $v, build" compile "$v"; done
 else
 	export WITHOUT="lint python clang tidy model asan tsan fuzz ${WITHOUT:-}"

@@ -200,7 +200,6 @@ fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, 
 	ExecStoreVirtualTuple(slot);
 }
 
-/* After an insertion. */
 /*
  * Every change of a heap goes through here. One that may touch TOAST data needs a snapshot, or VACUUM could remove that
  * data meanwhile; workers, procedures that have committed and the flush may have none.
@@ -219,6 +218,7 @@ write_heap(Relation table, Write write)
 		PopActiveSnapshot();
 }
 
+/* After an insertion. */
 static void
 insert_index_entries(TableWriter *writer, TupleTableSlot *slot)
 {

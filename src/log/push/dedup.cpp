@@ -184,8 +184,10 @@ dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, co
 			case DedupKeyState::running:
 				break;
 			case DedupKeyState::free:
-				/* The unique index catches a concurrent insertion, and a moving row that the dirty scan missed. */
-				/* a plain insert would wait for a concurrent pusher without a limit, and then raise 23505 */
+				/*
+				 * The unique index catches a concurrent insertion, and a moving row that the dirty scan missed. A plain
+				 * insert would wait for that transaction without a limit, and then raise 23505.
+				 */
 				if (table_writer_insert_unless_exists(&dedup->writer, values, nulls))
 					return true;
 				break;
