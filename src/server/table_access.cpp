@@ -201,14 +201,15 @@ fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, 
 }
 
 /*
- * Every change of a heap goes through here. One that may touch TOAST data needs a snapshot, or VACUUM could remove that
- * data meanwhile; workers, procedures that have committed and the flush may have none.
+ * Every change of a heap goes through here. The heap expects a snapshot: it keeps VACUUM from removing TOAST data that
+ * is in use, and gives a failed speculative insertion its horizon. Workers, procedures that have committed and the
+ * flush may have none.
  */
 template <typename Write>
 static void
 write_heap(Relation table, Write write)
 {
-	const bool push = OidIsValid(table->rd_rel->reltoastrelid) && !HaveRegisteredOrActiveSnapshot();
+	const bool push = !HaveRegisteredOrActiveSnapshot();
 
 	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
 	if (push)
@@ -305,10 +306,10 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 	token = SpeculativeInsertionLockAcquire(xid);
 	write_heap(writer->table, [&] {
 		table_tuple_insert_speculative(writer->table, writer->slot, GetCurrentCommandId(true), 0, nullptr, token);
+		recheck = ExecInsertIndexTuples(writer->rri, writer->estate, EIIT_NO_DUPE_ERROR, writer->slot, writer->arbiters,
+										&conflict);
+		table_tuple_complete_speculative(writer->table, writer->slot, token, !conflict);
 	});
-	recheck = ExecInsertIndexTuples(writer->rri, writer->estate, EIIT_NO_DUPE_ERROR, writer->slot, writer->arbiters,
-									&conflict);
-	table_tuple_complete_speculative(writer->table, writer->slot, token, !conflict);
 	SpeculativeInsertionLockRelease(xid);
 	if (writer->altered != nullptr && !conflict)
 		altered_after_insert(writer->altered, writer->slot, recheck);

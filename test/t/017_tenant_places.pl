@@ -68,7 +68,8 @@ foreach my $session ([ 'tb', 'B' ], [ 'tnil', 'nil' ], [ 'dba', 'nil' ])
 {
 	my ($role, $own) = @$session;
 
-	$sql->(join('', map { "BEGIN; SET LOCAL test.probe = '$role$_'; $places[$_][1]; COMMIT;\n" } 0 .. $#places), $role);
+	# implicit transactions, because the server's assertions reject a deferred trigger that catches errors in an explicit COMMIT
+	$sql->(join('', map { "SET LOCAL test.probe = '$role$_'; $places[$_][1]" =~ s/;/\\;/gr . ";\n" } 0 .. $#places), $role);
 	while (my ($i, $place) = each @places)
 	{
 		my $tenant = $place->[2] // $own;

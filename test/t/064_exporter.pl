@@ -62,6 +62,8 @@ my ($port, $out, $exporter);
 # newer ones query the sizes of all tables themselves, and wait if one is locked: docs/monitoring.md
 my ($help, $also) = run_command([ $program, '--help' ]);
 my @no_sizes = "$help$also" =~ /collector\.stat_user_tables/ ? '--no-collector.stat_user_tables' : ();
+# older ones ask for columns that PostgreSQL 17 has moved
+my @no_bgwriter = "$help$also" =~ /collector\.bgwriter/ ? '--no-collector.bgwriter' : ();
 
 sub start_exporter
 {
@@ -73,7 +75,7 @@ sub start_exporter
 	$port = PostgreSQL::Test::Cluster::get_free_port();
 	$out = '';
 	$exporter = IPC::Run::start(
-		[ $program, "--extend.query-path=$file", "--web.listen-address=127.0.0.1:$port", '--disable-default-metrics', '--disable-settings-metrics', @no_sizes ],
+		[ $program, "--extend.query-path=$file", "--web.listen-address=127.0.0.1:$port", '--disable-default-metrics', '--disable-settings-metrics', @no_sizes, @no_bgwriter ],
 		'<', \undef, '>', \$out, '2>', \$out);
 }
 END { $exporter->kill_kill if defined $exporter; }

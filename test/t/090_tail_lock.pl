@@ -150,14 +150,15 @@ for my $action (qw(cancel terminate))
 	all_succeed($action, '0 1', $waiter);
 }
 
-# a push from another library's commit callback is written at once, here in a subtransaction
+# a push from another library's commit callback is written at once, here in a subtransaction; without BEGIN, because
+# the server's assertions reject a rollback to a savepoint during an explicit COMMIT
 obstruct('caught');
-$holder = start('BEGIN', push_to('savepoint'), qq{SELECT queen_test_run_at_commit(\$q\$ DO \$\$ BEGIN
+$holder = start(push_to('savepoint') . qq{, queen_test_run_at_commit(\$q\$ DO \$\$ BEGIN
 		$impatient;
 		PERFORM queen.push('caught', '1');
 	EXCEPTION WHEN SQLSTATE 'QN002' THEN
 		PERFORM queen.push('savepoint', '1');
-	END \$\$ \$q\$)}, 'COMMIT');
+	END \$\$ \$q\$)});
 all_succeed('savepoint', '0 1', $holder);
 resume();
 
