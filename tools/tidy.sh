@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # tidy.sh [FILE…]: clang-tidy over src/ and cluster/, all cores at a time. A file whose text, headers and rules are as they were when it
-# last passed is not looked at again (build/tidy keeps the sums). Prints "ok NAME" or "not ok NAME" and the findings.
+# last passed is not looked at again (QUEEN_CACHE/tidy keeps the sums). Prints "ok NAME" or "not ok NAME" and the findings.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
@@ -8,29 +8,30 @@ command -v clang-tidy >/dev/null || die "clang-tidy is not installed: tools/need
 our_clang clang-tidy || { say "ok tidy # SKIP not available: clang-tidy $CLANG_VERSION"; exit 0; }
 if [ $# -eq 0 ]; then mapfile -t files < <(find src cluster -name '*.cpp' | sort); else files=("$@"); fi
 
-mkdir -p build/tidy
+passed=$CACHE/tidy
+mkdir -p "$passed"
+find "$passed" -type f -mtime +30 -delete
 core=$(CXX=clang++ WERROR='' mk -s print-core-compile) server=$(CXX=clang++ WERROR='' mk -s print-server-compile)
 libpq=$(pg --includedir)
 tidy() {
-	local file=$1 flags=$server sum stamp findings
+	local file=$1 flags=$server sum findings
 	case $file in src/core/*) flags=$core ;; cluster/*) flags+=" -idirafter $libpq" ;; esac
-	stamp=build/tidy/${file//\//_}
 	# shellcheck disable=SC2086 # a command with its options
-	sum=$({ cat .clang-tidy && echo "$flags" && $flags -E "$file"; } 2>/dev/null | sha256sum)
-	if [ "$sum" = "$(cat "$stamp" 2>/dev/null)" ]; then
+	sum=$({ cat .clang-tidy && echo "$flags" && $flags -E -C "$file"; } 2>/dev/null | sha256sum | cut -d" " -f1)
+	if [ -e "$passed/$sum" ]; then
 		echo "ok tidy $file"
 		return
 	fi
 	# shellcheck disable=SC2086
 	if findings=$(clang-tidy --quiet --warnings-as-errors='*' "$file" -- ${flags#* } 2>/dev/null) && [ -z "$findings" ]; then
-		echo "$sum" >"$stamp"
+		touch "$passed/$sum"
 		echo "ok tidy $file"
 	else
 		printf 'not ok tidy %s\n%s\n' "$file" "$findings"
 		return 1
 	fi
 }
-export core server libpq
+export core server libpq passed
 export -f tidy
 rc=0
 printf '%s\n' "${files[@]}" | xargs -P "$JOBS" -I{} bash -c 'tidy {}' || rc=1
