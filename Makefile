@@ -190,15 +190,16 @@ build/obj/core/%.o: $(here)/src/core/%.cpp build/flags
 	@mkdir -p $(@D)
 	$(compile_core) -MMD -MP -c -o $@ $<
 
-# Parsing the server's headers is most of the work for each file, so they are precompiled.
+# Parsing these headers is most of the work for each file, so they are precompiled.
 pch = build/obj/precompiled.h
+pch_text = printf '\#include <%s>\n' algorithm atomic bit string_view tuple server/pg.h
 pch_inputs = build/flags $(here)/src/server/pg.h $(here)/src/server/compat.h
 
 # Rewritten when the compiler or any header changes. Times of files do not tell: packages install theirs with old ones.
 $(pch): FORCE
 	@mkdir -p $(@D)
-	@line="#include \"server/pg.h\" // $$({ $(CXX) --version; $(compile_server) -E -P -dD -x c++ '$(here)/src/server/pg.h'; } | cksum)"; \
-		echo "$$line" | cmp -s - $@ || echo "$$line" >$@
+	@{ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile_server) -E -P -dD -x c++ -; } | cksum; } >$@.new
+	@cmp -s $@.new $@ || mv $@.new $@
 
 $(pch).gch: $(pch) $(pch_inputs)
 	$(compile_server) -x c++-header -c -o $@ $<

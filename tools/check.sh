@@ -216,7 +216,7 @@ as_server_user() {
 suite_lint() { tools/lint.sh; }
 suite_python() { tools/lint_python.sh; }
 suite_tidy() { tools/tidy.sh; }
-suite_clang() { CXX=clang++ mk -s && say "ok clang++ builds"; }
+suite_clang() { CXX=clang++ mk -s "${unoptimized[@]}" && say "ok clang++ builds"; }
 suite_build() { mk -s && say "ok $(head -c 60 build/flags | cut -d' ' -f1) builds"; }
 suite_symbols() { tools/symbols.sh; }
 

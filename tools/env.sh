@@ -84,6 +84,9 @@ mk() {
 	env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL -u SUITES -u TESTS ${MK_WRAP:-} make --no-print-directory -j"$JOBS" "${vars[@]}" "$@"
 }
 
+# for mk, where a build only has to show that the code compiles
+unoptimized=(PG_CXXFLAGS='-O0 -g0' PG_CPPFLAGS=-U_FORTIFY_SOURCE)
+
 # pg --bindir
 pg() { "$PG_CONFIG" "$@"; }
 

@@ -88,6 +88,8 @@ if ! skip headers; then
 	core=$(mk -s print-core-compile) server=$(mk -s print-server-compile)
 	compile_alone() { # the first line of what the compiler says
 		local flags=$server
+		# clang-tidy proves it of a header that its own source file includes first
+		[[ $(grep -s -m 1 '^#include' "${1%.h}.cpp") != *\""${1#*src/}"\" ]] || return 0
 		case $1 in src/core/*) flags=$core ;; esac
 		# shellcheck disable=SC2086 # a command with its options
 		if ! msg=$($flags -fsyntax-only -x c++ -include "$1" /dev/null 2>&1); then

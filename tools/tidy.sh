@@ -22,8 +22,9 @@ tidy() {
 		echo "ok tidy $file"
 		return
 	fi
+	# The checks walk the standard library's templates too, unless these are parsed only when they are used.
 	# shellcheck disable=SC2086
-	if findings=$(clang-tidy --quiet --warnings-as-errors='*' "$file" -- ${flags#* } 2>/dev/null) && [ -z "$findings" ]; then
+	if findings=$(clang-tidy --quiet --warnings-as-errors='*' "$file" -- ${flags#* } -fdelayed-template-parsing 2>/dev/null) && [ -z "$findings" ]; then
 		touch "$passed/$sum"
 		echo "ok tidy $file"
 	else

@@ -59,7 +59,7 @@ compile() {
 	# src/core sees no header of the server, so the objects of the first version serve all
 	mapfile -t core < <(cd "$work/queen" && find . -path './build/obj/core/*.o' -printf '--old-file=%P\n')
 	if grep "^#define PG_MAJORVERSION_NUM $1\$" "$server/pg_config.h" >/dev/null &&
-		mk -s -C "$work/queen" "${core[@]}" PG_CXXFLAGS='-O0 -g0' PG_CPPFLAGS=-U_FORTIFY_SOURCE \
+		mk -s -C "$work/queen" "${core[@]}" "${unoptimized[@]}" \
 			includedir_server="$server" includedir_internal="$server" includedir="$client" queen.so queen_cluster.so; then
 		say "ok queen and queen_cluster build for PostgreSQL $(sed -n 's/^#define PG_VERSION "\([^ "]*\).*/\1/p' "$server/pg_config.h")"
 		say "1 passed, 0 failed"

@@ -30,6 +30,11 @@ flags_fuzz := -O2 -fno-omit-frame-pointer -fsanitize=fuzzer-no-link,address,unde
 core := $(patsubst $(root)/src/core/%,%,$(wildcard $(root)/src/core/*.cpp $(root)/src/core/*/*.cpp))
 tests := $(notdir $(wildcard $(root)/test/unit/*.cpp))
 
+# ThreadSanitizer has nothing to say of a test without threads.
+ifeq ($(kind),tsan)
+tests := $(filter-out %_test.cpp hotlist_model_%,$(tests)) $(shell grep -l std::thread $(filter %_test.cpp,$(tests)))
+endif
+
 # Objects of each kind and compiler have a directory of their own, so they never mix.
 kind_dir = $(BUILD)/$(1)-$(notdir $(firstword $(if $(filter fuzz,$(1)),$(FUZZ_CXX),$(CXX))))
 
@@ -68,7 +73,7 @@ $(dir)/core/%.o: $(root)/src/core/%.cpp $(root)/test/unit/Makefile
 	$(compiler) $(common) $(core_only) $(flags_$(kind)) -MMD -MP -c -o $@ $<
 
 # Compiling the tests takes far longer than running them, except for the hot-list's model.
-compile_test = $(compiler) $(common) $(flags_$(kind)) -g1 -Og
+compile_test = $(compiler) $(common) $(flags_$(kind)) -g1 $(if $(filter plain,$(kind)),-Og,-O0)
 pch := $(dir)/test/precompiled.h
 
 headers = printf '\#include <%s>\n' gtest/gtest.h algorithm random thread

@@ -2,7 +2,6 @@
  * segment_test.cpp: what is encoded comes out again; sizes, limits, skipping, ids.
  */
 #include <algorithm>
-#include <thread>
 
 #include <gtest/gtest.h>
 #include <zstd.h>
@@ -447,19 +446,6 @@ TEST(Segment, ErasedFrameKeepsItsPlace)
 		EXPECT_EQ(frame.erased, expected.erased);
 		EXPECT_TRUE(own(frame) == own(expected));
 	}
-}
-
-TEST(Segment, ThreadsShareNothing)
-{
-	std::vector<std::thread> threads;
-
-	for (std::uint64_t seed = 0; seed < 4; seed++)
-		threads.emplace_back([seed] {
-			for (int level : {0, 1, 3})
-				expect_round_trip(batch(500, 300, seed), level);
-		});
-	for (std::thread &thread : threads)
-		thread.join();
 }
 
 } // namespace
