@@ -10,7 +10,8 @@
 #   WITHOUT="tidy soak"    all that the option selects, except these
 #   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t, where the number is enough; alone, it picks
 #                          the suites too. A name that selects no test is an error.
-#   VALGRIND=1             the servers of the regression, isolation and TAP tests run under valgrind (tools/check_assert.sh)
+#   VALGRIND=1             the servers of the regression, isolation and TAP tests run under valgrind (tools/check_assert.sh);
+#                          VALGRIND_OPTS=--track-origins=yes says more about a fault
 #   FUZZ_SECONDS=20        how long to fuzz              PROVE_JOBS=4   TAP files at a time
 #   SOAK_SECONDS=16        how long to soak              SEED=1         what the soak draws from (tools/soak.sh)
 #   SUITE_TIMEOUT=2400     seconds until a suite of the server is stopped and has failed
@@ -190,7 +191,7 @@ under_valgrind() {
 	cat >"$bin/postgres" <<-SCRIPT
 		#!/bin/sh
 		case " \$* " in *" --boot "* | *" --single "* | *" --check "* | *" -V "* | *" -C "*) exec "$bin/postgres.real" "\$@" ;; esac
-		exec valgrind --quiet --leak-check=no --num-callers=30 --suppressions="$suppressions" --vgdb=no \\
+		exec valgrind --quiet --leak-check=no --num-callers=30 ${VALGRIND_OPTS:---keep-stacktraces=none} --suppressions="$suppressions" --vgdb=no \\
 			--error-markers=VALGRINDERROR-BEGIN,VALGRINDERROR-END "$bin/postgres.real" "\$@"
 	SCRIPT
 	chmod 755 "$bin/postgres"

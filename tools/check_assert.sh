@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # check_assert.sh: the regression, isolation and TAP tests, preloaded too, on a PostgreSQL with assertions (tools/assert_server.sh).
 #
-# SUITES, TESTS and the other options of tools/check.sh select. VALGRIND=1 runs the servers under valgrind, some thirty times
+# SUITES, TESTS and the other options of tools/check.sh select. VALGRIND=1 runs the servers under valgrind, some fifty times
 # slower. It works in a copy of the checkout, build/assert, so that the objects for the usual server stay as they are.
 . "$(dirname "$0")/env.sh"
 
