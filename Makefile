@@ -268,8 +268,9 @@ $(install_script): $(wildcard $(SQL_FILES:%=$(here)/%)) $(here)/Makefile | sql-l
 	@for f in $(SQL_FILES); do echo; echo "-- $$f"; cat "$(here)/$$f" || exit 1; done >$@.tmp && mv $@.tmp $@
 
 # What an update has in common with an install is written once.
-$(update_script): %: $(here)/sql/upgrade/% $(install_script) $(here)/tools/update_script.awk
-	@awk -v install=$(install_script) -f '$(here)/tools/update_script.awk' '$<' >$@.tmp && mv $@.tmp $@
+update_parts = $(sort $(wildcard $(here)/sql/upgrade/$(version)/*.sql))
+$(update_script): %: $(here)/sql/upgrade/% $(update_parts) $(install_script) $(here)/tools/update_script.awk
+	@awk -v install=$(install_script) -f '$(here)/tools/update_script.awk' '$<' $(update_parts) >$@.tmp && mv $@.tmp $@
 
 sql_present = $(patsubst $(here)/%,%,$(wildcard $(here)/sql/*.sql))
 sql-list:

@@ -1,4 +1,4 @@
-# update_script.awk -v install=FILE UPDATE: the script that ALTER EXTENSION queen UPDATE runs, with what stands in the install script already.
+# update_script.awk -v install=FILE UPDATE PART…: the script that ALTER EXTENSION queen UPDATE runs, with what stands in the install script already.
 #
 # A line "-- as installed: NAME" becomes the function of that name, as the install script creates it. All comments of the install script
 # come last.
