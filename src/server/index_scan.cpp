@@ -108,11 +108,21 @@ index_scan_start(IndexScan *scan, IndexKeys keys)
 	index_scan_start(scan);
 }
 
+static bool
+seeks_one_row(const IndexScan *scan)
+{
+	const Form_pg_index index = scan->index->rd_index;
+
+	return index->indisunique && scan->nkeys == index->indnkeyatts && IsMVCCSnapshot(scan->snapshot) &&
+		   scan->keys[scan->nkeys - 1].sk_strategy == BTEqualStrategyNumber;
+}
+
 bool
 index_scan_first(IndexScan *scan, IndexKeys keys, ScanDirection direction)
 {
 	index_scan_start(scan, keys);
-	return index_scan_next(scan, direction);
+	/* a row's versions are in the order of their positions, so the one that is visible tends to be the last */
+	return index_scan_next(scan, seeks_one_row(scan) ? BackwardScanDirection : direction);
 }
 
 void

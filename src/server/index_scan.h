@@ -90,7 +90,7 @@ void index_scan_add_key(IndexScan *scan, IndexKey key);
 void index_scan_start(IndexScan *scan);
 void index_scan_start(IndexScan *scan, IndexKeys keys);
 
-/* Start over and fetch the first row. */
+/* Start over and fetch the first row. A whole unique key finds its row without visiting all the older versions. */
 bool index_scan_first(IndexScan *scan, IndexKeys keys, ScanDirection direction = ForwardScanDirection);
 
 /* Switch to another registered snapshot; index_scan_start must follow. */

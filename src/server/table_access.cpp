@@ -317,6 +317,50 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 	return !conflict;
 }
 
+static bool
+has_same_key(const TableWriter *writer, ItemPointer tid, Relation index)
+{
+	TupleTableSlot *old = table_slot_create(writer->table, nullptr);
+	bool same = table_tuple_fetch_row_version(writer->table, tid, SnapshotAny, old);
+
+	for (int i = 0; same && i < index->rd_index->indnkeyatts; i++)
+	{
+		const int column = index->rd_index->indkey.values[i] - 1;
+		const FormData_pg_attribute *attribute = TupleDescAttr(old->tts_tupleDescriptor, column);
+
+		same = datum_image_eq(slot_datum(old, column), slot_datum(writer->slot, column), attribute->attbyval,
+							  attribute->attlen);
+	}
+	ExecDropSingleTupleTableSlot(old);
+	return same;
+}
+
+/*
+ * If an update has kept the primary key, insert its entry without the check of uniqueness, which visits every version
+ * that a snapshot holds. Returns the index that is done then. The new entry must follow the old one: a concurrent check
+ * of the same key reads them in that order, so it cannot miss both.
+ */
+static IndexInfo *
+insert_kept_key(TableWriter *writer, ItemPointer tid)
+{
+	if (ItemPointerCompare(tid, &writer->slot->tts_tid) > 0)
+		return nullptr;
+	for (int i = 0; i < writer->rri->ri_NumIndices; i++)
+	{
+		Relation index = writer->rri->ri_IndexRelationDescs[i];
+		IndexInfo *info = writer->rri->ri_IndexRelationInfo[i];
+		Datum values[INDEX_MAX_KEYS];
+		bool nulls[INDEX_MAX_KEYS];
+
+		if (!index->rd_index->indisprimary || !info->ii_ReadyForInserts || !has_same_key(writer, tid, index))
+			continue;
+		FormIndexDatum(info, writer->slot, writer->estate, values, nulls);
+		(void) index_insert(index, values, nulls, &writer->slot->tts_tid, writer->table, UNIQUE_CHECK_NO, true, info);
+		return info;
+	}
+	return nullptr;
+}
+
 /*
  * A heap-only tuple is found through its predecessor's index entries, so only summarizing indexes may need new ones. In
  * any other index, its entry would later point to whichever row reuses its line pointer.
@@ -324,13 +368,18 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 static void
 update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which)
 {
+	IndexInfo *done = which == TU_All ? insert_kept_key(writer, tid) : nullptr;
 	List *recheck = NIL;
 
+	if (done != nullptr)
+		done->ii_ReadyForInserts = false;
 	/* not flagged as an update: bottom-up deletion on each full page would cost more than everything else */
 	if (which != TU_None)
 		recheck =
 			ExecInsertIndexTuples(writer->rri, writer->estate, which == TU_Summarizing ? EIIT_ONLY_SUMMARIZING : 0,
 								  writer->slot, NIL, nullptr);
+	if (done != nullptr)
+		done->ii_ReadyForInserts = true;
 	if (writer->altered != nullptr)
 		altered_after_update(writer->altered, tid, writer->slot, recheck);
 }
