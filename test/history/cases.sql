@@ -1,0 +1,159 @@
+-- Operations that change one row, or reuse one key, again and again. Their cost must not depend on how often that has
+-- happened, even if the old row versions cannot be removed. bench/history.sh times them, and counts
+-- their pages. They need queen.timers = off, so that the measured session fires the timers.
+CREATE SCHEMA history;
+
+-- The statements are PL/pgSQL. They can use the queue's name q, the number of steps n, the step's number i, and a record r.
+CREATE TABLE history.cases (
+	id              serial,
+	name            text PRIMARY KEY,
+	kind            text NOT NULL,
+	options         jsonb NOT NULL DEFAULT '{}',
+	setup           text NOT NULL DEFAULT '',
+	aside           text NOT NULL DEFAULT '',       -- runs before each step, and is not measured
+	step            text NOT NULL,                  -- in one transaction, COMMIT is left out
+	needs_commits   boolean NOT NULL DEFAULT false
+);
+
+\set complete 'PERFORM queen.acknowledge(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;'
+\set one_job 'PERFORM queen.enqueue(q, ''1'');'
+\set one_message 'PERFORM queen.push(q, ''1''); PERFORM queen.subscribe(q, ''default'');'
+\set backlog 'FOR i IN 1..n LOOP PERFORM queen.push(q, ''1''); COMMIT; END LOOP; PERFORM queen.subscribe(q, ''default'');'
+
+INSERT INTO history.cases (name, kind, options, setup, step) VALUES
+('jobs without a key', 'work', '{}', '', :'one_job' || 'COMMIT;' || :'complete'),
+('jobs of one key', 'work', '{}', '', $$PERFORM queen.enqueue(q, '1', key => 'k'); COMMIT;$$ || :'complete'),
+('jobs of one key, in-flight limit', 'work', '{"max_in_flight_per_key": 1}', '',
+	$$PERFORM queen.enqueue(q, '1', key => 'k'); COMMIT;$$ || :'complete'),
+('jobs of one key, rate limit', 'work', '{"rate_limit_per_key": 1000000, "rate_interval_per_key": "1 day"}', '',
+	$$PERFORM queen.enqueue(q, '1', key => 'k'); COMMIT;$$ || :'complete'),
+('backlog of many keys, in-flight limit', 'work', '{"max_in_flight_per_key": 1}',
+	$$PERFORM queen.enqueue(q, '1', key => 'k' || k) FROM generate_series(1, n) k;$$, :'complete'),
+('job dedup_key, completed', 'work', '{}', '', $$PERFORM queen.enqueue(q, '1', dedup_key => 'k'); COMMIT;$$ || :'complete'),
+('job dedup_key, dropped', 'work', '{}', '', $$PERFORM queen.enqueue(q, '1', dedup_key => 'k');$$),
+('job dedup_key, dropped for a timer', 'work', '{}', '', $$PERFORM queen.enqueue(q, '1', dedup_key => 'k', delay => '1 h');$$),
+('job dedup_key, dropped with an earlier time', 'work', '{}', '',
+	$$PERFORM queen.enqueue(q, '1', dedup_key => 'k', delay => interval '2 days' - i * interval '1 s');$$),
+('job dedup_key, replaced', 'work', '{}', '', $$PERFORM queen.enqueue(q, '1', dedup_key => 'k', on_duplicate => 'replace');$$),
+('job dedup_key, replaced and delayed', 'work', '{}', '',
+	$$PERFORM queen.enqueue(q, '1', dedup_key => 'k', on_duplicate => 'replace', delay => '1 h');$$),
+('job dedup_key, dead', 'work', '{"max_delivery_attempts": 1, "dedup_until": "window"}', '',
+	$$PERFORM queen.enqueue(q, '1', dedup_key => 'k'); COMMIT;
+	PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
+('heartbeats of one job', 'work', '{}', :'one_job' || $$SELECT * INTO r FROM queen.dequeue(q, 1, '1 h');$$,
+	$$ASSERT queen.change_visibility(r.message_id, r.receipt, '1 h') IS NOT NULL;$$),
+('one job requeued', 'work', '{}', :'one_job', $$PERFORM queen.requeue(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
+('retries of one job', 'work', '{"retry_delay": 0, "max_delivery_attempts": 100}', '',
+	$$IF i % 100 = 1 THEN PERFORM queen.enqueue(q, '1'); END IF;
+	PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
+('one job redriven', 'work', '{"max_delivery_attempts": 1}', :'one_job',
+	$$PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT; ASSERT queen.redrive(q) = 1;$$),
+('one timer rescheduled', 'log', '{}', '', $$PERFORM queen.schedule(q, 'k', '1', delay => '1 h');$$),
+('one timer scheduled and cancelled', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 'k', '1', delay => '1 h'); COMMIT; ASSERT queen.cancel(q, 'k') = 'cancelled';$$),
+('one timer scheduled and fired', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 'k', '1', delay => '0'); COMMIT; ASSERT queen.fire_timers() = 1;$$),
+('timers of different keys fired', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 'k' || i, '1', delay => '0'); COMMIT; ASSERT queen.fire_timers() = 1;$$),
+('one cron rule declared', 'log', '{}', '', $$PERFORM queen.schedule_cron(q, 'k', '@yearly', '1');$$),
+('one cron rule changed', 'log', '{}', '', $$PERFORM queen.schedule_cron(q, 'k', '@every ' || 10000 + i || 's', '1');$$),
+('push dedup_key, dropped', 'log', '{}', '', $$PERFORM queen.push(q, '1', dedup_key => 'k');$$),
+('push dedup_key, expired', 'log', '{"dedup_window": "1 microsecond"}', '', $$PERFORM queen.push(q, '1', dedup_key => 'k');$$),
+('one partition popped', 'log', '{}', :'backlog', $$PERFORM queen.ack(lease) FROM queen.pop(q); ASSERT FOUND;$$),
+('one partition popped, rate limit', 'log', '{"rate_limit": 1000000, "rate_interval": "1 day", "max_in_flight": 5}', :'backlog',
+	$$PERFORM queen.ack(lease) FROM queen.pop(q); ASSERT FOUND;$$),
+('heartbeats of one lease', 'log', '{}', :'one_message' || $$COMMIT; SELECT * INTO r FROM queen.pop(q, lease_time => '1 h');$$,
+	$$PERFORM queen.extend(r.lease, '1 h');$$),
+('one lease released', 'log', '{}', :'one_message', $$PERFORM queen.release(lease) FROM queen.pop(q); ASSERT FOUND;$$),
+('retries of one message', 'log', '{"retry_delay": 0, "max_deliveries": 1000}', :'backlog',
+	$$PERFORM queen.nack(lease) FROM queen.pop(q); ASSERT FOUND;$$),
+('one group moved', 'log', '{}', :'one_message', $$PERFORM queen.seek(q, 'default', i % 2, 'Default');$$),
+('one group subscribed while it exists', 'log', '{}', '', $$PERFORM queen.subscribe(q, 'default', expires => '1 h');$$),
+('one group subscribed and unsubscribed', 'log', '{}', '',
+	$$PERFORM queen.subscribe(q, 'default'); COMMIT; ASSERT queen.unsubscribe(q, 'default');$$),
+('one group paused and resumed', 'log', '{}', :'one_message',
+	$$ASSERT queen.pause(q, 'default'); COMMIT; ASSERT queen.resume(q, 'default');$$),
+('one queue paused and resumed', 'work', '{}', '', $$ASSERT queen.pause(q); COMMIT; ASSERT queen.resume(q);$$),
+('one queue declared', 'work', '{}', '', $$PERFORM queen.create_queue(q, 'work', '{"max_in_flight": 5}');$$),
+('one queue configured', 'work', '{}', '', $$PERFORM queen.configure(q, jsonb_build_object('max_in_flight', i));$$),
+('one queue purged', 'work', '{}', '', :'one_job' || $$COMMIT; ASSERT queen.purge_queue(q);$$);
+
+INSERT INTO history.cases (name, kind, options, setup, step, needs_commits) VALUES
+('one partition pushed and popped', 'log', '{}', '',
+	$$PERFORM queen.push(q, '1'); COMMIT; PERFORM queen.ack(lease) FROM queen.pop(q); ASSERT FOUND;$$, true),
+('push dedup_key, dead', 'log', '{}', '',
+	$$PERFORM queen.push(q, '1', dedup_key => 'k'); COMMIT; PERFORM queen.nack(lease, dead => true) FROM queen.pop(q); ASSERT FOUND;$$, true);
+
+-- What moves a stored time stands for the passing of that time.
+INSERT INTO history.cases (name, kind, options, setup, aside, step, needs_commits) VALUES
+('one partition under retention', 'log', '{"retention": "1 microsecond"}', :'one_message', 'CALL queen.maintain();',
+	$$PERFORM queen.push(q, '1'); COMMIT; PERFORM queen.pop(q, auto_ack => true); ASSERT FOUND;$$, true),
+('retention of one partition', 'log', '{"retention": "1 microsecond"}', '', $$PERFORM queen.push(q, '1');$$, 'CALL queen.maintain();', true),
+('occurrences of one cron rule', 'log', '{}', $$PERFORM queen.schedule_cron(q, 'k', '@yearly', '1');$$,
+	$$UPDATE queen.log_timers SET deliver_at = clock_timestamp() WHERE queue = q;$$, $$ASSERT queen.fire_timers() = 1;$$, false),
+('activity of one group', 'log', '{}', :'backlog',
+	$$UPDATE queen.log_groups g SET active_at = active_at - interval '2 minutes' FROM queen.queues u WHERE u.name = q AND u.queue_id = g.queue_id;$$,
+	$$PERFORM queen.pop(q, auto_ack => true); ASSERT FOUND;$$, false);
+
+-- With these rows the indexes have two levels from the start, so that a small run does not read fewer pages for that reason.
+DO $$
+BEGIN
+	FOR i IN 1..500 LOOP
+		PERFORM queen.push('ballast', '1', dedup_key => 'k' || i), queen.schedule('ballast', 'k' || i, '1', delay => '1 year'),
+			queen.enqueue('ballast jobs', '1', key => 'k' || i, dedup_key => 'k' || i);
+		COMMIT;
+	END LOOP;
+END $$;
+
+CREATE TABLE history.costs (
+	name            text NOT NULL,
+	one_transaction boolean NOT NULL,
+	steps           integer NOT NULL,
+	pages           numeric NOT NULL,       -- for each step
+	microseconds    numeric NOT NULL
+);
+
+-- The pages of queen's tables and indexes that this session has asked for. The count is not reset during a statement.
+CREATE FUNCTION history.pages(relations oid[]) RETURNS numeric LANGUAGE sql
+RETURN (SELECT sum(pg_stat_get_xact_blocks_fetched(r)) FROM unnest(relations) r);
+
+-- The processor time of this session, which other processes hardly affect; elapsed time where Linux does not tell.
+CREATE FUNCTION history.microseconds() RETURNS numeric LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM pg_sleep(0.000001); -- the kernel updates the figure when the process leaves the processor
+	RETURN coalesce(split_part(pg_read_file('/proc/self/schedstat', 0, 100, true), ' ', 1)::numeric / 1000,
+		extract(epoch FROM clock_timestamp()) * 1e6);
+END $$;
+
+-- A statement that runs a case on a new queue, and adds a row to history.costs. The last commit is measured, too.
+CREATE FUNCTION history.run(c history.cases, steps integer, one_transaction boolean) RETURNS text LANGUAGE sql
+BEGIN ATOMIC
+SELECT format($run$
+	DO $do$
+	DECLARE
+		q text := gen_random_uuid();
+		n integer := %s;
+		r record;
+		relations oid[] := ARRAY(SELECT oid FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'i'));
+		pages numeric := 0;
+		microseconds numeric := 0;
+	BEGIN
+		PERFORM queen.create_queue(q, %L, %L);
+		%s
+		COMMIT;
+		%s
+		FOR i IN 1..n LOOP
+			%s
+		END LOOP;
+		COMMIT;
+		%s
+		INSERT INTO history.costs VALUES (%L, %L, n, pages / n, microseconds / n);
+		PERFORM queen.drop_queue(q);
+	END $do$ $run$,
+	steps, c.kind, c.options, c.setup, resume,
+	replace(CASE WHEN c.aside <> '' THEN suspend || c.aside || 'COMMIT;' || resume ELSE '' END || c.step || 'COMMIT;',
+		'COMMIT;', CASE WHEN one_transaction THEN '' ELSE 'COMMIT;' END),
+	suspend, c.name, one_transaction)
+FROM (VALUES ('pages := pages - history.pages(relations); microseconds := microseconds - history.microseconds();',
+	'microseconds := microseconds + history.microseconds(); pages := pages + history.pages(relations);')) meter (resume, suspend);
+END;
