@@ -2,7 +2,7 @@
 #
 # Sets: TOP (the checkout), PG_CONFIG and PG_MAJOR (which server), TMPDIR (where servers can run), JOBS, CLANG_VERSION,
 # DEBIAN_MIRROR, CACHE (what takes long to make, and outlives the checkout).
-# Functions: say, die, copy_checkout, mk, pg, names, our_clang, verdict.
+# Functions: say, die, copy_checkout, unpack_from, mk, pg, names, our_clang, verdict.
 # shellcheck shell=bash disable=SC2034
 set -euo pipefail
 umask 022 # what root builds, an unprivileged server reads
@@ -74,6 +74,22 @@ copy_checkout() {
 		tar -C "$TOP" -c --exclude=./build --exclude='*.so' .
 	fi | tar -x -C "$1"
 }
+
+# unpack_from SUITE DIR PATTERN PACKAGE…: unpacks packages of any release of Debian, and those of their dependencies that
+# match. apt gets lists of its own, so the machine's stay as they are, and root is not needed.
+unpack_from() (
+	suite=$1 dir=$2 pattern=$3
+	shift 3
+	own=(-q -o Dir::Etc::SourceList="$dir/apt/sources.list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$dir/apt/lists"
+		-o Dir::State::status=/dev/null -o Dir::Cache="$dir/apt/cache" -o Acquire::Languages=none -o APT::Sandbox::User="$(id -un)")
+	mkdir -p "$dir"/apt/{lists,cache/archives}/partial && cd "$dir/apt" &&
+		say "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $DEBIAN_MIRROR $suite main" >sources.list &&
+		apt-get "${own[@]}" update || return
+	mapfile -t needed < <(apt-cache "${own[@]}" depends --recurse --important "$@" | grep -E "$pattern")
+	apt-get "${own[@]}" download "$@" "${needed[@]}" || return
+	for package in ./*.deb; do dpkg -x "$package" "$dir" || return; done
+	rm -r "$dir/apt"
+)
 
 # make without the outer make's flags (a jobserver that we are no part of), with the choices that matter
 mk() {

@@ -190,7 +190,7 @@ for part in "${missing[@]}"; do
 		flake8) packages+=(python3-flake8) ;;
 		ruby) packages+=(ruby ruby-pg) ;;
 		php) packages+=(php-cli php-pgsql php-curl) ;;
-		go) packages+=(golang-go golang-github-jackc-pgx-v4-dev) ;;
+		go) slowly "unpacking Go and pgx 5" "$TOP/tools/need_go.sh" || say "need.sh: pgx 5 cannot be had ($(tail -n 1 "$log")); the examples in Go are skipped" ;;
 		go-otel) packages+=(golang-opentelemetry-otel-dev) ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		django | sqlalchemy) packages+=("python3-$part" python3-psycopg2) ;;
@@ -282,6 +282,6 @@ if [ ${#downloads[@]} -gt 0 ]; then
 fi
 
 for part in "${missing[@]}"; do
-	[[ $part =~ ^(plproxy|pgq3|repack|cron)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
+	[[ $part =~ ^(plproxy|pgq3|repack|cron|go)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
 done
 say "need.sh: done in $((SECONDS - start)) s"

@@ -31,16 +31,7 @@ fetch() {
 	"${@:2}" >"$work/log" 2>&1 </dev/null || { say "SKIPPED, not available: $1 ($(tail -n 1 "$work/log"))" && return 77; }
 }
 conda() { micromamba create -y -q -p "$work/$1" -c conda-forge "postgresql=$1" "libpq=$1" "${@:2}"; }
-
-# debian VERSION: unpacks the headers. apt gets lists of its own, so the machine's stay as they are.
-debian() (
-	apt=(apt-get -q -o Dir::Etc::SourceList="$work/$1/sources.list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$work/$1/lists"
-		-o Dir::State::status=/dev/null -o Dir::Cache="$work/$1/cache" -o Acquire::Languages=none -o APT::Sandbox::User="$(id -un)")
-	mkdir -p "$work/$1"/{lists,cache/archives}/partial && cd "$work/$1" &&
-		say "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $DEBIAN_MIRROR ${source_of[$1]} main" >sources.list &&
-		"${apt[@]}" update && "${apt[@]}" download "postgresql-server-dev-$1" libpq-dev &&
-		dpkg -x postgresql-server-dev-*.deb . && dpkg -x libpq-dev_*.deb . && mv usr/include .
-)
+debian() { unpack_from "${source_of[$1]}" "$work/$1" '^libpq-dev$' "postgresql-server-dev-$1" libpq-dev && mv "$work/$1/usr/include" "$work/$1"; }
 
 headers() {
 	if [ "${source_of[$1]}" = conda-forge ]; then conda "$1" --no-deps; else debian "$1"; fi &&

@@ -7,7 +7,8 @@ TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))
 BUILT = f"{TOP}/build/examples"
 JDBC = "/usr/share/java/postgresql.jar"
 QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")   # a dozen of them have to start
-GOPATH = "/usr/share/gocode"
+GO = f"{TOP}/build/go"  # see tools/need_go.sh
+OTEL_GOPATH = "/usr/share/gocode"
 NPM = f"{TOP}/build/npm/node_modules"
 NODE_PATH = f"{TOP}/build/unpacked/usr/share/nodejs:{NPM}"
 LANGUAGES = ("python", "node", "ruby", "php", "go", "java")
@@ -15,10 +16,10 @@ LANGUAGES = ("python", "node", "ruby", "php", "go", "java")
 NEEDED = {
     "ruby": ["/usr/bin/ruby", "-rpg", "-e", ""],
     "php": ["/usr/bin/php", "-r", "exit(count(array_diff(['pdo_pgsql', 'pcntl', 'curl'], get_loaded_extensions())));"],
-    "go": ["test", "-x", "/usr/bin/go", "-a", "-d", f"{GOPATH}/src/github.com/jackc/pgx/v4"],
+    "go": ["test", "-x", f"{GO}/usr/bin/go"],
     "java": ["test", "-x", "/usr/bin/javac", "-a", "-f", JDBC],
     "node-otel": ["test", "-d", f"{NPM}/@opentelemetry/sdk-trace-node"],
-    "go-otel": ["test", "-d", f"{GOPATH}/src/go.opentelemetry.io/otel/sdk/trace"],
+    "go-otel": ["test", "-d", f"{OTEL_GOPATH}/src/go.opentelemetry.io/otel/sdk/trace"],
 }
 
 
@@ -33,9 +34,10 @@ def build(language: str) -> None:
     os.makedirs(BUILT, exist_ok=True)
     if language == "go":    # Debian's packages of Go libraries are found in GOPATH mode
         names = [name for name in os.listdir(f"{TOP}/examples/go") if name != "tracing" or installed("go-otel")]
-        subprocess.run(["/usr/bin/go", "build", "-buildvcs=false", "-o", f"{BUILT}/", *(f"./{name}" for name in names)],
+        subprocess.run([f"{GO}/usr/bin/go", "build", "-o", f"{BUILT}/", *(f"./{name}" for name in names)],
                        cwd=f"{TOP}/examples/go", check=True,
-                       env={**os.environ, "GO111MODULE": "off", "GOPATH": GOPATH, "GOCACHE": f"{BUILT}/cache"})
+                       env={**os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0", "GOFLAGS": "-buildvcs=false",
+                            "GOPATH": f"{GO}/usr/share/gocode:{OTEL_GOPATH}", "GOCACHE": f"{GO}/cache"})
     elif language == "java":
         subprocess.run(["/usr/bin/javac", "-d", BUILT, *glob.glob("*.java", root_dir=f"{TOP}/examples/java")],
                        cwd=f"{TOP}/examples/java", check=True)

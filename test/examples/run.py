@@ -235,6 +235,9 @@ class Trial:
         dead = self.sql("SELECT q, message -> 'id' FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)")
         self.check(sorted(dead) == [("mails", POISON), ("payments", POISON), ("payments", POISON)],
                    "only the payment that always fails is a dead letter", dead)
+        errors = self.sql("""SELECT error FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)
+            WHERE consumer_group IS DISTINCT FROM 'billing'""")
+        self.check(all("422" in error for error, in errors), "with the worker's error, whatever bytes it has", errors)
         self.check('"amount"' in self.log("worker") and all(
             any("422" in line.partition("failed:")[2] for line in self.log(kind).splitlines())
             for kind in self.services), "the logs say why it failed")
@@ -347,7 +350,8 @@ def main() -> None:
             cleanup.callback(pooler.stop)
         trials = []
         for language in chosen:
-            if os.environ.get("CI") or languages.installed(language):
+            # CI has all of its own Debian's drivers, but may be unable to reach the release that has pgx 5
+            if (os.environ.get("CI") and language != "go") or languages.installed(language):
                 trials.append(Trial(language, directory, server, (pooler or server).port))
                 cleanup.callback(trials[-1].kill)
             else:

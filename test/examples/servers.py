@@ -125,6 +125,8 @@ class Request(http.server.BaseHTTPRequestHandler):
         if valid:
             with self.server.lock:
                 self.server.by_key.setdefault(self.headers["Idempotency-Key"], (payment, self.headers["traceparent"]))
-        self.send_response_only(204 if valid else 422)
+        # Go puts the reason into its error, and PostgreSQL stores neither of these bytes in a text
+        is_go = self.headers.get("User-Agent", "").startswith("Go")
+        self.send_response_only(204 if valid else 422, "No \0 amount \xff" if is_go and not valid else None)
         self.send_header("Connection", "close")
         self.end_headers()

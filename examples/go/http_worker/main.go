@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jackc/pgx/v4"
+	"github.com/jackc/pgx/v5"
 )
 
 const take = `SELECT message_id, lease, message::text, coalesce(headers ->> 'traceparent', ''),
@@ -44,6 +44,11 @@ func handle(ctx context.Context, key, message, traceparent string) error {
 	return nil
 }
 
+// storable is the error's text without what PostgreSQL refuses in a text: NUL, and bytes that are not UTF-8.
+func storable(err error) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(err.Error(), "\x00", "\uFFFD"), "\uFFFD")
+}
+
 // work handles a message and extends its lease meanwhile, or waits for one.
 func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 	var id, lease, message, traceparent string
@@ -67,7 +72,7 @@ func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 		case err := <-done:
 			if err != nil {
 				log.Print(id, " failed: ", err)
-				return run("SELECT queen.nack($1, error => $2)", lease, err.Error())
+				return run("SELECT queen.nack($1, error => $2)", lease, storable(err))
 			}
 			return run("SELECT queen.ack($1)", lease)
 		case <-time.After(200 * time.Millisecond):
@@ -92,7 +97,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	config.PreferSimpleProtocol = true // for poolers
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // no named prepared statements, for poolers
 	ctx := context.Background()
 	stopping, _ := signal.NotifyContext(ctx, syscall.SIGTERM)
 	go func() { // whatever is unfinished half a second after SIGTERM is redelivered

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jackc/pgx/v4"
+	"github.com/jackc/pgx/v5"
 )
 
 const take = `SELECT message_id, receipt, message::text, coalesce(headers ->> 'traceparent', ''),
@@ -44,6 +44,11 @@ func handle(ctx context.Context, key, message, traceparent string) error {
 	return nil
 }
 
+// storable is the error's text without what PostgreSQL refuses in a text: NUL, and bytes that are not UTF-8.
+func storable(err error) string {
+	return strings.ToValidUTF8(strings.ReplaceAll(err.Error(), "\x00", "\uFFFD"), "\uFFFD")
+}
+
 // work handles a job and keeps it hidden from other workers meanwhile, or waits for one.
 func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 	var id, receipt, message, traceparent string
@@ -70,7 +75,7 @@ func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 		case err := <-done:
 			if err != nil {
 				log.Print(id, " failed: ", err)
-				return run("SELECT queen.reject($1, $2, $3)", err.Error())
+				return run("SELECT queen.reject($1, $2, $3)", storable(err))
 			}
 			// the record and the acknowledgement are committed together
 			return run("INSERT INTO mails SELECT ($3::jsonb ->> 'id')::bigint WHERE queen.acknowledge($1, $2)", message)
@@ -97,7 +102,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	config.PreferSimpleProtocol = true // for poolers
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // no named prepared statements, for poolers
 	ctx := context.Background()
 	stopping, _ := signal.NotifyContext(ctx, syscall.SIGTERM)
 	go func() { // whatever is unfinished half a second after SIGTERM is redelivered

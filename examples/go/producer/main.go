@@ -9,7 +9,7 @@ import (
 	"os"
 	"strconv"
 
-	"github.com/jackc/pgx/v4"
+	"github.com/jackc/pgx/v5"
 )
 
 type payment struct {
@@ -23,7 +23,7 @@ func pay(ctx context.Context, conn *pgx.Conn, p payment, customer, traceparent s
 	if err != nil {
 		return err
 	}
-	return conn.BeginFunc(ctx, func(tx pgx.Tx) error {
+	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SELECT set_config('queen.traceparent', $1, true)", traceparent); err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	config.PreferSimpleProtocol = true // for poolers
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // no named prepared statements, for poolers
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		log.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log"
 
-	"github.com/jackc/pgx/v4"
+	"github.com/jackc/pgx/v5"
 	"go.opentelemetry.io/otel/propagation"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
@@ -49,13 +49,13 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	config.PreferSimpleProtocol = true // for poolers
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // no named prepared statements, for poolers
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err == nil {
-		err = conn.BeginFunc(ctx, func(tx pgx.Tx) error { return produce(ctx, tx) })
+		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return produce(ctx, tx) })
 	}
 	if err == nil {
-		err = conn.BeginFunc(ctx, func(tx pgx.Tx) error { return consume(ctx, tx) })
+		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return consume(ctx, tx) })
 	}
 	if err != nil {
 		log.Fatal(err)

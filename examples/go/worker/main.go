@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jackc/pgx/v4"
+	"github.com/jackc/pgx/v5"
 )
 
 const pop = `SELECT message, headers ->> 'traceparent'
@@ -30,7 +30,7 @@ func handle(ctx context.Context, tx pgx.Tx, p payment) error {
 // work takes messages and handles them in one transaction, or waits for some.
 func work(ctx context.Context, conn *pgx.Conn) error {
 	var payments []payment
-	err := conn.BeginFunc(ctx, func(tx pgx.Tx) error {
+	err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		rows, _ := tx.Query(ctx, pop) // rows.Err reports a failure
 		for rows.Next() {
 			var p payment
@@ -60,7 +60,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	config.PreferSimpleProtocol = true // for poolers
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // no named prepared statements, for poolers
 	ctx := context.Background()
 	stopping, _ := signal.NotifyContext(ctx, syscall.SIGTERM)
 	go func() { // whatever is unfinished half a second after SIGTERM is redelivered
