@@ -82,17 +82,35 @@ index_scan_set_keys(IndexScan *scan, IndexKeys keys)
 		index_scan_add_key(scan, key);
 }
 
+/*
+ * The snapshot for the access method. It takes predicate locks for any MVCC snapshot, so a lookup gets one that returns
+ * all versions that are not dead yet, and index_scan_next picks the visible ones.
+ */
+static Snapshot
+snapshot_to_fetch(const IndexScan *scan)
+{
+	static constinit SnapshotData not_dead = {};
+
+	if (!IsolationIsSerializable() || !IsMVCCSnapshot(scan->snapshot) ||
+		(scan->own_snapshot == nullptr && !table_is_open_to_write(scan->table)))
+		return scan->snapshot;
+	InitNonVacuumableSnapshot(not_dead, GlobalVisTestFor(scan->table));
+	return &not_dead;
+}
+
 void
 index_scan_start(IndexScan *scan)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->context);
+	Snapshot snapshot = snapshot_to_fetch(scan);
 
 	if (scan->desc == nullptr || scan->desc->numberOfKeys != scan->nkeys)
 	{
 		if (scan->desc != nullptr)
 			index_endscan(scan->desc);
-		scan->desc = index_beginscan(scan->table, scan->index, scan->snapshot, nullptr, scan->nkeys, 0, SO_NONE);
+		scan->desc = index_beginscan(scan->table, scan->index, snapshot, nullptr, scan->nkeys, 0, SO_NONE);
 	}
+	scan->desc->xs_snapshot = snapshot;
 	/* the access method makes room for entries when it starts */
 	scan->desc->xs_want_itup = scan->entries;
 	/* a dead entry serves as well as a live one, and whole pages of them may follow */
@@ -139,10 +157,14 @@ index_scan_next(IndexScan *scan, ScanDirection direction)
 	MemoryContext caller;
 	bool found;
 
-	CHECK_FOR_INTERRUPTS();
-	caller = MemoryContextSwitchTo(scan->context);
-	found = index_getnext_slot(scan->desc, direction, scan->slot);
-	MemoryContextSwitchTo(caller);
+	do
+	{
+		CHECK_FOR_INTERRUPTS();
+		caller = MemoryContextSwitchTo(scan->context);
+		found = index_getnext_slot(scan->desc, direction, scan->slot);
+		MemoryContextSwitchTo(caller);
+	} while (found && scan->desc->xs_snapshot != scan->snapshot &&
+			 !table_tuple_satisfies_snapshot(scan->table, scan->slot, scan->snapshot));
 	return found;
 }
 

@@ -3,6 +3,10 @@
  *
  * No plan can change for the worse, and search_path has no effect. The caller checks what SQL would: see guards.h.
  * All of these raise. Scans are plain structs, which an abort cleans up (resource owner, memory context).
+ *
+ * Under SERIALIZABLE, a lookup takes no predicate locks, like the check of INSERT ... ON CONFLICT: row locks and unique
+ * indexes order the writers. A scan is a lookup if it takes its own snapshot, or if its table was opened for writing. A
+ * function that reports rows to its caller therefore opens the table for reading, and passes a snapshot.
  */
 #ifndef QUEEN_SERVER_INDEX_SCAN_H
 #define QUEEN_SERVER_INDEX_SCAN_H

@@ -98,12 +98,23 @@ dirty_row_owner(const SnapshotData *dirty, TupleTableSlot *slot)
 	return TransactionIdIsValid(dirty->xmin) || row_is_own(slot) ? RowOwner::running : RowOwner::committed;
 }
 
+static bool
+has_same_columns(Relation a, Relation b)
+{
+	bool same = a->rd_index->indnkeyatts == b->rd_index->indnkeyatts;
+
+	for (int i = 0; same && i < a->rd_index->indnkeyatts; i++)
+		same = a->rd_index->indkey.values[i] == b->rd_index->indkey.values[i] &&
+			   a->rd_indcollation[i] == b->rd_indcollation[i] && a->rd_opfamily[i] == b->rd_opfamily[i];
+	return same;
+}
+
 /* Is it one of the extension's, or a copy of one, which REINDEX CONCURRENTLY builds beside it under another name? */
 static bool
 is_own_unique_index(const ResultRelInfo *rri, Relation index)
 {
-	const int keys = index->rd_index->indnkeyatts;
-
+	if (!index->rd_index->indisunique)
+		return false;
 	if (index->rd_index->indisprimary || is_own_constraint(RelationGetRelationName(index)))
 		return true;
 	if (!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, nullptr) ||
@@ -115,32 +126,22 @@ is_own_unique_index(const ResultRelInfo *rri, Relation index)
 
 		if ((own->rd_index->indisprimary ||
 			 (own->rd_index->indisunique && is_own_constraint(RelationGetRelationName(own)))) &&
-			own->rd_index->indnkeyatts == keys &&
-			memcmp(own->rd_index->indkey.values, index->rd_index->indkey.values, sizeof(int16) * (Size) keys) == 0)
+			has_same_columns(own, index))
 			return true;
 	}
 	return false;
 }
 
-/* Only a conflict in our own unique indexes means that the row exists. NIL (all indexes) if there are no others. */
+/* Only a conflict in our own unique indexes means that the row exists. Users' constraints raise their errors. */
 static List *
 find_arbiters(const ResultRelInfo *rri)
 {
 	List *own = NIL;
-	bool others = false;
 
 	for (int i = 0; i < rri->ri_NumIndices; i++)
-	{
-		Relation index = rri->ri_IndexRelationDescs[i];
-
-		if (!index->rd_index->indisunique)
-			continue;
-		if (is_own_unique_index(rri, index))
-			own = lappend_oid(own, RelationGetRelid(index));
-		else
-			others = true;
-	}
-	return others ? own : NIL;
+		if (is_own_unique_index(rri, rri->ri_IndexRelationDescs[i]))
+			own = lappend_oid(own, RelationGetRelid(rri->ri_IndexRelationDescs[i]));
+	return own;
 }
 
 void
@@ -292,6 +293,34 @@ row_batch_close(RowBatch *batch)
 	*batch = {};
 }
 
+/* The caller will look for the row by the key that it passed, and would insert it again and again. */
+static void
+refuse_changed_key(const TableWriter *writer, const Datum *values, const bool *nulls)
+{
+	slot_getallattrs(writer->slot);
+	for (int i = 0; i < writer->rri->ri_NumIndices; i++)
+	{
+		Relation index = writer->rri->ri_IndexRelationDescs[i];
+
+		if (!list_member_oid(writer->arbiters, RelationGetRelid(index)))
+			continue;
+		for (int key = 0; key < index->rd_index->indnkeyatts; key++)
+		{
+			const int column = index->rd_index->indkey.values[key] - 1;
+			const FormData_pg_attribute *attribute = TupleDescAttr(RelationGetDescr(writer->table), column);
+
+			Assert(column >= 0 && column < writer->columns);
+			if (nulls[column] != writer->slot->tts_isnull[column] ||
+				(!nulls[column] && !datum_image_eq(values[column], writer->slot->tts_values[column],
+												   attribute->attbyval, attribute->attlen)))
+				ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+								errmsg("a trigger of table \"%s\" changed column \"%s\", by which queen finds the row",
+									   RelationGetRelationName(writer->table), NameStr(attribute->attname)),
+								errhint("Make the BEFORE trigger leave the column as it is, or drop it.")));
+		}
+	}
+}
+
 bool
 table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, const bool *nulls)
 {
@@ -302,7 +331,10 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 
 	fill_slot(writer, writer->slot, values, nulls);
 	if (writer->altered != nullptr)
+	{
 		(void) altered_before_insert(writer->altered, writer->slot);
+		refuse_changed_key(writer, values, nulls);
+	}
 	token = SpeculativeInsertionLockAcquire(xid);
 	write_heap(writer->table, [&] {
 		table_tuple_insert_speculative(writer->table, writer->slot, GetCurrentCommandId(true), 0, nullptr, token);

@@ -64,7 +64,7 @@ struct TableWriter
 	EState *estate;
 	ResultRelInfo *rri;
 	AlteredTable *altered; /* null: nothing */
-	List *arbiters;		   /* unique indexes of the extension, when there are others, too */
+	List *arbiters;		   /* the unique indexes of the extension */
 	TupleTableSlot *slot;
 };
 

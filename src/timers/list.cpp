@@ -110,15 +110,17 @@ queen_next_timer(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	TimestampTz at = DT_NOEND;
+	Snapshot snapshot = register_latest_snapshot();
 	TimerTable timers;
 	IndexScan scan;
 
 	timer_table_open(&timers, AccessShareLock);
-	index_scan_open(&scan, timers.table, timers.by_queue);
+	index_scan_open(&scan, timers.table, timers.by_queue, snapshot);
 	if (index_scan_first(&scan, {setting_tenant(), queue}))
 		at = slot_int8(scan.slot, timer_col_visible_at);
 	index_scan_close(&scan);
 	timer_table_close(&timers);
+	UnregisterSnapshot(snapshot);
 	if (at == DT_NOEND)
 		PG_RETURN_NULL();
 	return TimestampTzGetDatum(at);
