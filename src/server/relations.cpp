@@ -68,6 +68,7 @@ enum class Altered : int8
 	yes,
 };
 constinit Altered altered[table_count] = {};
+constinit bool open_to_write[table_count] = {};
 constinit bool oids_valid = false;
 constinit bool version_1_0 = false;
 constinit uint64 loads = 0; /* of the oids */
@@ -313,6 +314,7 @@ open_table(Table table, LOCKMODE mode)
 			/* the lock may have waited for ALTER EXTENSION queen UPDATE */
 			require_oids();
 			check_columns(table, rel);
+			open_to_write[(int) table] = mode >= RowExclusiveLock;
 			return rel;
 		}
 		/* dropped between the lookup and the lock; if that invalidated the cache, it may have been recreated */
@@ -325,6 +327,15 @@ bool
 is_table(Relation rel, Table table)
 {
 	return RelationGetRelid(rel) == oids[(int) table];
+}
+
+bool
+table_is_open_to_write(Relation rel)
+{
+	for (int table = 0; table < table_count; table++)
+		if (is_table(rel, (Table) table))
+			return open_to_write[table];
+	return false;
 }
 
 bool
@@ -363,7 +374,14 @@ added_columns()
 bool
 is_own_trigger(Relation rel, const Trigger *trigger)
 {
-	return get_func_namespace(trigger->tgfoid) == RelationGetNamespace(rel);
+	const Oid function = trigger->tgfoid;
+	const char *name;
+
+	if (get_func_namespace(function) != RelationGetNamespace(rel))
+		return false;
+	/* users may keep their functions in our schema */
+	name = get_func_name(function);
+	return strcmp(name, "loaded") == 0 || strcmp(name, "counted") == 0;
 }
 
 bool

@@ -53,6 +53,9 @@ void relations_init();
 /* Open and lock a table. Close it with table_close(rel, NoLock). */
 Relation open_table(Table table, LOCKMODE mode);
 
+/* Did the last open_table of this table lock it for writing? Never raises. */
+bool table_is_open_to_write(Relation rel);
+
 /* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. */
 bool tables_are_of_1_0();
 
