@@ -283,6 +283,7 @@ CREATE TABLE queen.messages (
 	headers         jsonb,
 	last_error      text        COLLATE "C",
 	key_hash        bigint,                 -- of the header queen_key
+	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
 	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload) = 1 AND jsonb_typeof(headers) = 'object'),
@@ -307,7 +308,7 @@ ALTER TABLE queen.messages SET (
 	toast.autovacuum_vacuum_cost_delay = 0
 );
 
--- The last message that was enqueued with each dedup_key.
+-- The last message that was enqueued with each dedup_key, and notes about such messages (src/workqueue/job_notes.h).
 CREATE TABLE queen.job_keys (
 	log_id          bigint      NOT NULL,
 	key_hash        uuid        NOT NULL,   -- XXH3, 128 bits, of the dedup_key

@@ -17,7 +17,7 @@ Arguments:
   deliver_at: keeps the message as such a timer until this time
   key: whose message it is, such as a customer. Keys take turns and can have limits. It is delivered as the header queen_key
   dedup_key: makes later messages with the same dedup_key duplicates, for as long as the queue''s dedup_until says
-  on_duplicate: "drop" returns the id of the earlier message; "replace" adds this one, and deletes the earlier one unless a consumer has it; "error" raises 23505
+  on_duplicate: "drop" returns the id of the earlier message, which gets the higher priority, the earlier start and the later expiry of the two; "replace" adds this one, and the earlier one is not delivered again; "error" raises 23505
 
 Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue, or has used the same dedup_key (QN002). Errors: 42809 for a log queue, 42704 if the queue does not exist and queen.auto_create is off.';
 
@@ -82,4 +82,4 @@ COMMENT ON FUNCTION queen.count_messages(text) IS
 
 - ready counts the messages that can be taken, and oldest_at is when the oldest of them was enqueued.
 - in_flight counts those that are delivered but not completed, or are waiting for a retry.
-- exhausted counts those that will become dead letters, and "expired" those that will be deleted.';
+- exhausted counts those that will become dead letters, and "expired" those whose time to live has ended.';

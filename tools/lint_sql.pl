@@ -87,9 +87,11 @@ foreach my $file (@ARGV)
 	open my $in, '<', $file or die "$file: $!";
 	my $text = do { local $/; <$in> };
 
-	if ($file =~ /--[^\/]+--[^\/]+$/ && $file !~ m{(?:^|/)sql/released/})
+	if ($file =~ m{(?:^|/)sql/upgrade/})
 	{
-		found($_->[0], "$file:$_->[1]", $_->[2]) foreach check_update($text);
+		my $is_part = $file !~ /--/; # the script that it is appended to has the invalidation
+
+		found($_->[0], "$file:$_->[1]", $_->[2]) foreach check_update($is_part ? "$text\n$invalidation" : $text);
 	}
 
 	# a procedure that commits cannot have a SET clause

@@ -5,6 +5,9 @@
  */
 #include "queue/queue_options.h"
 
+#include <algorithm>
+#include <string_view>
+
 #include "queue/queues.h"
 #include "server/json.h"
 
@@ -32,9 +35,12 @@ enum class Type
 	boolean,
 	on_duplicate,
 	dedup_end,
+	expiry_end,
 };
 
+constexpr const char *on_duplicates[] = {"drop", "error"};
 constexpr const char *dedup_ends[] = {"delivered", "done", "window"};
+constexpr const char *expiry_ends[] = {"delete", "dead"};
 
 constexpr int in_jsonb = -1;
 
@@ -195,33 +201,26 @@ compression_option(const JsonbValue *value)
 	pg_unreachable();
 }
 
-/* Is a duplicate an error? Otherwise it is dropped. */
-bool
-dedup_option(const JsonbValue *value)
-{
-	char *text;
-
-	if (value->type != jbvString)
-		raise_option_type("dedup", value, "\"drop\" or \"error\"");
-	text = string_of(value);
-	if (strcmp(text, "drop") != 0 && strcmp(text, "error") != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for option \"dedup\"", text),
-				 errhint("Valid values are \"drop\" and \"error\".")));
-	return text[0] == 'e';
-}
-
+/* The position of a word among the valid ones. */
 int64
-dedup_until_option(const JsonbValue *value)
+word_option(const char *option, const JsonbValue *value, std::span<const char *const> words)
 {
+	const auto listed = [&](const char *conjunction) {
+		const char *list = "";
+
+		for (Size i = 0; i + 1 < words.size(); i++)
+			list = psprintf("%s\"%s\"%s ", list, words[i], words.size() > 2 ? "," : "");
+		return psprintf("%s%s \"%s\"", list, conjunction, words.back());
+	};
+
 	if (value->type != jbvString)
-		raise_option_type("dedup_until", value, "\"delivered\", \"done\", or \"window\"");
-	for (int i = 0; i < (int) lengthof(dedup_ends); i++)
-		if (strcmp(string_of(value), dedup_ends[i]) == 0)
-			return i;
+		raise_option_type(option, value, listed("or"));
+	for (Size i = 0; i < words.size(); i++)
+		if (strcmp(string_of(value), words[i]) == 0)
+			return (int64) i;
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("invalid value \"%s\" for option \"dedup_until\"", string_of(value)),
-					errhint("Valid values are \"delivered\", \"done\", and \"window\".")));
+					errmsg("invalid value \"%s\" for option \"%s\"", string_of(value), option),
+					errhint("Valid values are %s.", listed("and"))));
 	pg_unreachable();
 }
 
@@ -245,14 +244,16 @@ parse(const Option &option, const JsonbValue *value)
 	switch (option.type)
 	{
 		case Type::dedup_end:
-			return dedup_until_option(value);
+			return word_option(option.name, value, dedup_ends);
+		case Type::expiry_end:
+			return word_option(option.name, value, expiry_ends);
 		case Type::integer:
 		case Type::limit:
 			return integer_option(option.name, value, (int32) option.least, (int32) option.most);
 		case Type::codec:
 			return compression_option(value);
 		case Type::on_duplicate:
-			return dedup_option(value);
+			return word_option(option.name, value, on_duplicates);
 		case Type::boolean:
 			if (value->type != jbvBool)
 				raise_option_type(option.name, value, "true or false");
@@ -273,6 +274,8 @@ to_json(const Option &option, int64 value)
 	{
 		case Type::dedup_end:
 			return json_string(dedup_ends[(uint64) value % lengthof(dedup_ends)]);
+		case Type::expiry_end:
+			return json_string(expiry_ends[value != 0]);
 		case Type::integer:
 		case Type::limit:
 			return psprintf("%d", (int) value);
@@ -408,6 +411,16 @@ queue_options_jsonb(const QueueRow *row)
 			appendStringInfo(&members, "%s\"%s\": %s", members.len > 0 ? ", " : "", option.name,
 							 to_json(option, option.get(&row->options)));
 	return jsonb_parse(psprintf("{%s}", members.data));
+}
+
+bool
+queue_has_message_ttl(const QueueRow *row)
+{
+	constexpr int storage = std::ranges::find_if(all_options, [](const Option &option) {
+								return std::string_view(option.name) == "message_ttl";
+							})->storage;
+
+	return !row->nulls[queue_col_first_option + storage];
 }
 
 int64

@@ -31,6 +31,7 @@ inline constexpr int64 visibility_least = USECS_PER_SEC;
 inline constexpr int64 visibility_most = 6 * USECS_PER_HOUR;
 inline constexpr int32 delivery_attempts_most = 100;
 inline constexpr int64 ttl_least = USECS_PER_SEC;
+inline constexpr int64 ttl_default = 7 * USECS_PER_DAY;
 inline constexpr int64 ttl_most = 30 * USECS_PER_DAY;
 
 enum class OnDuplicate
@@ -46,6 +47,12 @@ enum class DedupUntil
 	window,
 };
 
+enum class OnExpiry
+{
+	remove,
+	dead,
+};
+
 /* The types of options, as the code sees them. */
 namespace option_type
 {
@@ -58,6 +65,7 @@ using codec = int32; /* a level of zstd; 0 stores messages as they are */
 using boolean = bool;
 using on_duplicate = OnDuplicate;
 using dedup_end = DedupUntil;
+using expiry_end = OnExpiry;
 } // namespace option_type
 
 /* The options in force. */
@@ -78,6 +86,9 @@ void queue_options_merge(QueueRow *row, Jsonb *changes);
 
 /* All options of the queue's kind, as a JSON object. */
 Datum queue_options_jsonb(const QueueRow *row);
+
+/* Was message_ttl set, even to its default? */
+bool queue_has_message_ttl(const QueueRow *row);
 
 /* The delay before delivery number attempts + 1. */
 int64 retry_delay_of(const QueueOptions *options, int32 attempts);

@@ -65,6 +65,28 @@ keeper_is_present()
 	return attended;
 }
 
+int
+worker_slots_taken()
+{
+	int taken = 0;
+
+	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
+	{
+		const PGPROC *process = &ProcGlobal->allProcs[i];
+
+		/* a process that has gone may leave its pid */
+		taken += (const void *) process->procgloballist == (const void *) &ProcGlobal->bgworkerFreeProcs &&
+				 process->pid != 0 && BackendPidGetProc(process->pid) == process;
+	}
+	return taken;
+}
+
+bool
+keeper_lacks_slot()
+{
+	return board != nullptr && !keeper_is_present() && worker_slots_taken() >= max_worker_processes;
+}
+
 void
 keeper_presence_set(int slot, Oid database)
 {

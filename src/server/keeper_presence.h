@@ -14,6 +14,12 @@ namespace queen
 /* Costs two loads, unless a keeper has started or exited since the last call. */
 bool keeper_is_present();
 
+/* Background workers that run, of all kinds. */
+int worker_slots_taken();
+
+/* Is queen preloaded, but no keeper can start here because max_worker_processes is reached? */
+bool keeper_lacks_slot();
+
 /* A keeper has started, or exited (InvalidOid). slot is its index among the workers, below max_worker_processes. */
 void keeper_presence_set(int slot, Oid database);
 

@@ -47,7 +47,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 14, 17, 4, 7, 4, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 14, 18, 4, 7, 4, 7};
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -71,6 +71,7 @@ constinit Altered altered[table_count] = {};
 constinit bool open_to_write[table_count] = {};
 constinit bool oids_valid = false;
 constinit bool version_1_0 = false;
+constinit bool has_ttl_chosen = false;
 constinit uint64 loads = 0; /* of the oids */
 constinit uint64 invalidations = 0;
 constinit uint64 names_changed = 1;
@@ -108,6 +109,8 @@ load_oids()
 				return false;
 		}
 		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
+		/* if users had added columns before the update, ours follows theirs and stays null */
+		has_ttl_chosen = get_attnum(oids[(int) Table::messages], "ttl_chosen") == known_columns[(int) Table::messages];
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
 	memset(altered, 0, sizeof(altered));
@@ -121,9 +124,10 @@ columns_of(int table)
 {
 	if (version_1_0 && table == (int) Table::log_dropped)
 		return known_columns[table] - 2;
+	if (table == (int) Table::messages)
+		return known_columns[table] - version_1_0 - !has_ttl_chosen;
 	/* version 1.1 added a column to each of these */
-	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups ||
-												   table == (int) Table::messages));
+	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups));
 }
 
 /*

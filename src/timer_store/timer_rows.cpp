@@ -6,6 +6,8 @@
 #include "timer_store/timer_rows.h"
 
 #include "queue/node.h"
+#include "server/keeper_presence.h"
+#include "server/settings.h"
 #include "server/uuids.h"
 #include "timer_store/timer_wakeup.h"
 
@@ -27,6 +29,20 @@ set_visible_at(TimerRow *row)
 	timer_wakeup_note(at);
 }
 
+/* Once in a session, so that a busy producer does not flood the log. */
+void
+warn_if_unattended()
+{
+	static constinit bool warned = false;
+
+	if (warned || !setting_timers || !keeper_lacks_slot())
+		return;
+	warned = true;
+	ereport(WARNING, (errcode(ERRCODE_WARNING), errmsg("no background worker delivers timers in this database"),
+					  errdetail("The message is stored, but all %d worker slots are taken.", max_worker_processes),
+					  errhint("Increase max_worker_processes, or call queen.fire_timers() regularly.")));
+}
+
 } // namespace
 
 void
@@ -36,6 +52,7 @@ timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row
 	auto put = [row](TimerColumn column, Datum value) { keyed_row_put(row, column, value); };
 
 	node_check_bucket(name->queue, message->partition);
+	warn_if_unattended();
 	keyed_row_begin(name, row);
 	put(timer_col_partition, name_datum(message->partition));
 	put(timer_col_deliver_at, TimestampTzGetDatum(message->deliver_at));
@@ -51,6 +68,20 @@ timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row
 	put(timer_col_attempts, Int32GetDatum(0));
 	put(timer_col_created_at, TimestampTzGetDatum(now));
 	put(timer_col_updated_at, TimestampTzGetDatum(now));
+}
+
+void
+timer_message_read(const Datum *values, const bool *nulls, TimerMessage *message)
+{
+	message->id = uuid_from_datum(values[timer_col_message_id]);
+	message->deliver_at = DatumGetTimestampTz(values[timer_col_deliver_at]);
+	message->raw = nulls[timer_col_message];
+	if (message->raw && nulls[timer_col_payload])
+		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("timer has no message")));
+	message->content = values[message->raw ? timer_col_payload : timer_col_message];
+	message->headers = nulls[timer_col_headers] ? nullptr : DatumGetJsonbP(values[timer_col_headers]);
+	message->priority = nulls[timer_col_priority] ? (int16) 0 : DatumGetInt16(values[timer_col_priority]);
+	message->ttl = nulls[timer_col_ttl] ? 0 : DatumGetInt64(values[timer_col_ttl]);
 }
 
 void

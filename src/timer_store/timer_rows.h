@@ -81,6 +81,9 @@ struct TimerMessage
 /* A new row: no attempts, created now. */
 void timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row);
 
+/* The reverse, except for the partition. Not for an occurrence. XX001 if there is no content. */
+void timer_message_read(const Datum *values, const bool *nulls, TimerMessage *message);
+
 void timer_table_open(TimerTable *timers, LOCKMODE mode);
 void timer_table_close(TimerTable *timers);
 

@@ -87,6 +87,7 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	Jsonb *headers;
 	Name partition;
 	Name timezone;
+	QueueRow queue;
 
 	keyed_row_begin(name, row);
 	if (PG_ARGISNULL(2))
@@ -99,12 +100,12 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	headers = headers_with_key_argument(headers_argument(fcinfo, 7), fcinfo, 8);
 	if (has_argument(fcinfo, 8))
 	{
-		QueueRow queue;
-
 		/* a rule would create a missing queue as a log queue */
 		queue_get(name->tenant, name->queue, &queue);
 		queue_check_kind(&queue, QueueKind::work, "Leave out key, which is for work queues.");
 	}
+	if (!is_default_partition(partition) && queue_find(name->tenant, name->queue, &queue))
+		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	recurrence_arguments(PG_GETARG_TEXT_PP(2), timezone, now, recurrence);
 	keyed_row_put(row, rule_col_cron, PG_GETARG_DATUM(2));
 	/* as the server's data spells it */

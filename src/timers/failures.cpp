@@ -8,6 +8,7 @@
 #include "message/dead_letters.h"
 #include "server/uuids.h"
 #include "timers/occurrences.h"
+#include "workqueue/ending.h"
 
 namespace queen
 {
@@ -76,6 +77,7 @@ bury(TimerTable *timers, const DueTimer *timer, TimerRow *row)
 	if (!is_occurrence(timer->key))
 	{
 		insert_letter(timer, row, nullptr);
+		job_end_delayed(row);
 		timer_delete(timers, row);
 		return true;
 	}

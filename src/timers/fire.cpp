@@ -24,6 +24,7 @@
 #include "timers/failures.h"
 #include "timers/locked_queues.h"
 #include "timers/occurrences.h"
+#include "workqueue/ending.h"
 #include "workqueue/put.h"
 
 namespace queen
@@ -112,29 +113,6 @@ note_taken(const DueTimer *timer)
 {
 	if (!timer_wakeup_attends())
 		timer_wakeup_note(timer->mark.at);
-}
-
-/* The message of a row. */
-void
-row_message(TupleTableSlot *slot, TimerMessage *message)
-{
-	bool isnull;
-	bool no_headers;
-	const Datum headers = slot_getattr(slot, timer_col_headers + 1, &no_headers);
-
-	message->id = uuid_from_datum(slot_getattr(slot, timer_col_message_id + 1, &isnull));
-	message->content = slot_getattr(slot, timer_col_message + 1, &message->raw);
-	if (message->raw)
-		message->content = slot_getattr(slot, timer_col_payload + 1, &isnull);
-	if (message->raw && isnull)
-		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("timer has no message")));
-	message->priority = DatumGetInt16(slot_getattr(slot, timer_col_priority + 1, &isnull));
-	if (isnull)
-		message->priority = 0;
-	message->ttl = DatumGetInt64(slot_getattr(slot, timer_col_ttl + 1, &isnull));
-	if (isnull)
-		message->ttl = 0;
-	message->headers = no_headers ? nullptr : DatumGetJsonbP(headers);
 }
 
 void
@@ -244,7 +222,8 @@ deliver(Firing *firing, TimerSpan part)
 				 delete_row_unless_locked(firing->timers.table, &timer.tid, firing->snapshot))
 		{
 			note_taken(&timer);
-			row_message(slot, &message);
+			slot_getallattrs(slot);
+			timer_message_read(slot->tts_values, slot->tts_isnull, &message);
 			(void) push_timer(&delivery, &timer, &message);
 			taken[fired++] = timer;
 		}
@@ -419,17 +398,33 @@ is_overdue(const DueTimer *timer, TimestampTz before)
 	return timer->deliver_at < before && !is_occurrence(timer->key);
 }
 
-/* Create a timer's queue: a log queue, unless one of its timers in the batch has a priority. */
+/* Does one of a queue's next timers, due or not, have a priority? */
+bool
+is_meant_for_work(const Firing *firing, const DueTimer *timer)
+{
+	constexpr int most_timers = 1000;
+	IndexScan scan;
+	bool work = false;
+
+	for (const DueTimer &due : firing->batch)
+		work |= due.priority != 0 && same_queue(&due, timer);
+	if (work || !is_default_partition(timer->partition))
+		return work;
+	index_scan_open(&scan, firing->timers.table, firing->timers.by_queue, firing->snapshot);
+	index_scan_start(&scan, {&timer->tenant, timer->queue});
+	for (int seen = 0; !work && seen < most_timers && index_scan_next(&scan); seen++)
+		work = !slot_attisnull(scan.slot, timer_col_priority + 1);
+	index_scan_close(&scan);
+	return work;
+}
+
 void
 create_queue(Firing *firing, TimerSpan one)
 {
-	QueueKind kind = QueueKind::log;
+	const QueueKind kind = is_meant_for_work(firing, one.timers) ? QueueKind::work : QueueKind::log;
 	QueueTable queues;
 	QueueRow queue;
 
-	for (const DueTimer &timer : firing->batch)
-		if (timer.priority != 0 && same_queue(&timer, one.timers))
-			kind = QueueKind::work;
 	queue_table_open(&queues, RowExclusiveLock);
 	queue_ensure(&queues, &one.timers->tenant, one.timers->queue, setting_auto_create, &queue, kind);
 	queue_table_close(&queues);
@@ -521,11 +516,15 @@ drop_overdue(Firing *firing, TimestampTz before)
 	for (int i = 0; i < firing->batch.count; i++)
 	{
 		DueTimer *timer = &firing->batch.timers[i];
+		const TimerName name = {&timer->tenant, timer->queue, timer->key};
+		TimerRow row;
 
 		if (!is_overdue(timer, before))
 			firing->batch.timers[left++] = *timer;
-		else if (delete_row_unless_locked(firing->timers.table, &timer->tid, firing->snapshot))
+		else if (keyed_row_find(&firing->timers, &name, firing->snapshot, &row) &&
+				 delete_row_unless_locked(firing->timers.table, &timer->tid, firing->snapshot))
 		{
+			job_end_delayed(&row);
 			firing->step->dropped++;
 			timer_counts_note(timer, 1, TimerEnd::dropped);
 			ereport(LOG, (errmsg("queen: dropped timer \"%s\" of queue \"%s\", which was due at %s", timer->key.data,

@@ -12,6 +12,7 @@
 #include "server/uuids.h"
 #include "timer_store/delayed.h"
 #include "timers/timers.h"
+#include "workqueue/ending.h"
 #include "workqueue/keys.h"
 #include "workqueue/put.h"
 
@@ -92,12 +93,20 @@ schedule(const TimerName *name, TimerMessage *message, Mode mode)
 	else if (lock == TimerLock::locked)
 	{
 		verdict = TimerVerdict::rescheduled;
+		job_end_delayed(&old);
 		row.tid = old.tid;
 		row.values[timer_col_created_at] = old.values[timer_col_created_at];
 		timer_update(&timers, &row);
 	}
 	timer_table_close(&timers);
 	return verdict;
+}
+
+void
+cancel(TimerTable *timers, TimerRow *row)
+{
+	job_end_delayed(row);
+	timer_delete(timers, row);
 }
 
 } // namespace
@@ -174,7 +183,7 @@ queen_cancel(PG_FUNCTION_ARGS)
 	timer_table_open(&timers, RowExclusiveLock);
 	lock = timer_lock(&timers, &name, &row);
 	if (lock == TimerLock::locked)
-		timer_delete(&timers, &row);
+		cancel(&timers, &row);
 	timer_table_close(&timers);
 	return timer_cancel_verdict(lock);
 }
@@ -208,7 +217,7 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 		/* skip a timer that is being fired; one that was rescheduled meanwhile is still cancelled */
 		if (matches && timer_lock(&timers, &found, &row) == TimerLock::locked)
 		{
-			timer_delete(&timers, &row);
+			cancel(&timers, &row);
 			count++;
 		}
 		MemoryContextSwitchTo(caller);

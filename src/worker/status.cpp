@@ -7,6 +7,7 @@
 #include "monitor/published.h"
 #include "queue/quotas.h"
 #include "server/catalog_version.h"
+#include "server/keeper_presence.h"
 #include "server/loading.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
@@ -81,27 +82,10 @@ waiting_for_slots()
 	return waiting;
 }
 
-/* Background workers that run, of all kinds. */
-int
-taken_slots()
-{
-	int taken = 0;
-
-	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
-	{
-		const PGPROC *process = &ProcGlobal->allProcs[i];
-
-		/* a process that has gone may leave its pid */
-		taken += (const void *) process->procgloballist == (const void *) &ProcGlobal->bgworkerFreeProcs &&
-				 process->pid != 0 && BackendPidGetProc(process->pid) == process;
-	}
-	return taken;
-}
-
 void
 put_slots(FunctionCallInfo fcinfo, int waiting)
 {
-	const int taken = taken_slots();
+	const int taken = worker_slots_taken();
 	const bool enough = waiting == 0 && taken < max_worker_processes;
 
 	put_row(fcinfo, {"worker_slots", enough ? "enough" : "exhausted",

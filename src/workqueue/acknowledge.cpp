@@ -10,7 +10,7 @@
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
-#include "workqueue/bury.h"
+#include "workqueue/ending.h"
 #include "workqueue/receipts.h"
 
 namespace queen
@@ -25,12 +25,6 @@ uuid_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 	if (PG_ARGISNULL(argno))
 		raise_null_argument(what);
 	return PG_GETARG_UUID_P(argno);
-}
-
-void
-note_event(const ReceiptReader *reader, Event event)
-{
-	event_note_work(reader->messages.install_id, reader->queue.queue_id, reader->row.priority, event, 1);
 }
 
 /* Delete the message if the receipt is valid. */
@@ -48,7 +42,7 @@ acknowledge(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t 
 			return false;
 		message_delete(messages, &reader->row, reader->queue.queue_id);
 	}
-	note_event(reader, Event::completed);
+	job_end(messages, &reader->queue, &reader->row, JobEnd::completed, reader->row.attempts);
 	return true;
 }
 
@@ -80,6 +74,24 @@ keep_permit(ReceiptReader *reader, TimestampTz until)
 	return false;
 }
 
+/*
+ * A consumer gives the locked message back: end it if it may not be delivered again. One that has expired is left to
+ * the cleaner. row is a modified copy of reader->row.
+ */
+bool
+end_if_due(ReceiptReader *reader, const MessageRow *row)
+{
+	const JobClaim claim = job_note_claim(reader->scan.slot);
+	const JobEnd end =
+		job_due_end(&reader->queue, row, claim == JobClaim::held ? JobClaim::none : claim, row->attempts, DT_NOBEGIN);
+
+	if (end == JobEnd::none)
+		return false;
+	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);
+	job_end(&reader->messages, &reader->queue, row, end, row->attempts);
+	return true;
+}
+
 /* Undo the delivery if the receipt is valid. */
 bool
 requeue(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
@@ -90,6 +102,8 @@ requeue(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *rec
 	MessageRow row = reader->row;
 
 	row.in_flight = --row.attempts > 0;
+	if (end_if_due(reader, &row))
+		return true;
 	row.nulls[message_col_last_error] |= !row.in_flight;
 	row.nulls[message_col_receipt] = true;
 	hide(reader, row, hidden_until(&row, 0), true);
@@ -272,18 +286,13 @@ queen_reject(PG_FUNCTION_ARGS)
 		const QueueOptions *options = &reader.queue.options;
 		MessageRow row = reader.row;
 
-		note_event(&reader, Event::rejected);
+		event_note_work(reader.messages.install_id, reader.queue.queue_id, row.priority, Event::rejected, 1);
 		if (!PG_ARGISNULL(2))
 		{
 			row.values[message_col_last_error] = PG_GETARG_DATUM(2);
 			row.nulls[message_col_last_error] = false;
 		}
-		if (row.attempts >= options->max_delivery_attempts)
-		{
-			message_delete(&reader.messages, &row, reader.queue.queue_id);
-			message_bury(&reader.messages, &reader.queue, &row, row.attempts);
-		}
-		else
+		if (!end_if_due(&reader, &row))
 		{
 			const int64 delay = retry_delay_of(options, row.attempts);
 

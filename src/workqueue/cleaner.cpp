@@ -1,17 +1,13 @@
 /*
- * cleaner.cpp: deleting expired messages, and those of dropped or purged logs. See cleaner.h.
+ * cleaner.cpp: ending expired messages, and deleting those of dropped or purged logs. See cleaner.h.
  *
  * Raises. Locks: the deleted rows, without waiting. Runs in backends and workers.
  */
 #include "workqueue/cleaner.h"
 
-#include <algorithm>
-#include <tuple>
-
-#include "queue/event_counts.h"
-#include "queue/queues.h"
+#include "message/failed_deliveries.h"
 #include "workqueue/counts/shard_rows.h"
-#include "workqueue/message_rows.h"
+#include "workqueue/ending.h"
 
 namespace queen
 {
@@ -36,35 +32,24 @@ struct ExpiryPass
 
 constinit ExpiryPass pass = {};
 
-/* A message that a step has deleted. */
-struct Expired
+/* End an expired message, unless another transaction is using it. *queue caches the last message's. */
+bool
+end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
 {
-	int64 log_id;
-	int16 priority;
-};
+	const JobClaim claim = job_note_claim(scan->slot);
+	TimestampTz unused;
 
-/* Count the events. A purged log has no queue to count them for. */
-void
-note_expired(Oid install_id, Expired *expired, int count)
-{
-	int64 log_id = 0;
-	QueueTable queues;
-	QueueRow queue;
-	bool found = false;
+	if (claim == JobClaim::held || !message_delete_unless_locked(messages, row, scan->snapshot, 0))
+		return false;
+	/* the messages of a purged log just go */
+	if (queue->log_id != row->log_id && !queue_find_by_log(row->log_id, queue))
+		return true;
 
-	queue_table_open(&queues, AccessShareLock);
-	std::sort(expired, expired + count, [](const Expired &a, const Expired &b) {
-		return std::tie(a.log_id, a.priority) < std::tie(b.log_id, b.priority);
-	});
-	for (int i = 0; i < count; i++)
-	{
-		if (expired[i].log_id != log_id)
-			found = queue_find_by_log(&queues, expired[i].log_id, &queue);
-		log_id = expired[i].log_id;
-		if (found)
-			event_note_work(install_id, queue.queue_id, expired[i].priority, Event::expired, 1);
-	}
-	queue_table_close(&queues);
+	const int32 deliveries =
+		row->attempts + failed_delivery_message(messages->install_id, row->log_id, row->order, false, &unused);
+
+	job_end(messages, queue, row, job_due_end(queue, row, claim, deliveries, pass.now), deliveries);
+	return true;
 }
 
 } // namespace
@@ -73,7 +58,7 @@ bool
 messages_expire_step(bool first, TimestampTz *next)
 {
 	const TimestampTz end = GetCurrentTimestamp() + step_time;
-	Expired expired[most_rows];
+	QueueRow queue = {};
 	MessageTable messages;
 	Snapshot snapshot;
 	IndexScan scan;
@@ -117,10 +102,9 @@ messages_expire_step(bool first, TimestampTz *next)
 			break;
 		}
 		until = row.in_flight ? Max(row.expires_at, row.visible_at) : row.expires_at;
-		if (until <= pass.now && message_delete_unless_locked(&messages, &row, snapshot, 0))
+		if (until <= pass.now && end_expired(&messages, &scan, &row, &queue))
 		{
-			Assert(count < most_rows);
-			expired[count++] = {row.log_id, row.priority};
+			count++;
 			continue;
 		}
 		/* leased or locked, maybe for hours: let the mark pass it, and a scan from the bottom find it */
@@ -129,8 +113,6 @@ messages_expire_step(bool first, TimestampTz *next)
 	index_scan_close(&scan);
 	PopActiveSnapshot();
 	UnregisterSnapshot(snapshot);
-	if (count > 0)
-		note_expired(messages.install_id, expired, count);
 	message_table_close(&messages);
 	if (!more)
 		marked_scan_end(&pass.marked, pass.left);

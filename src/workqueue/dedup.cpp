@@ -1,7 +1,7 @@
 /*
  * dedup.cpp: deduplication in work queues. See dedup.h.
  *
- * A key's row names the last message that was added with it. Consumers never touch that row: a producer looks up what
+ * A key's row names the last message that was added with it. Consumers do not touch that row: a producer looks up what
  * has become of the message.
  *
  * Raises. Locks, to the end of the transaction: the key's row; then, without waiting, the earlier message or its timer.
@@ -13,23 +13,15 @@
 #include "server/expired_rows.h"
 #include "server/timed_wait.h"
 #include "server/uuids.h"
-#include "timer_store/timer_rows.h"
+#include "workqueue/ending.h"
 #include "workqueue/keys.h"
+#include "workqueue/survivor.h"
 
 namespace queen
 {
 
 namespace
 {
-
-enum Column : int
-{
-	col_log_id,
-	col_key_hash,
-	col_message_id,
-	col_enqueued_at,
-	cols,
-};
 
 /* What has become of a key's message. */
 enum class Fate
@@ -38,8 +30,8 @@ enum class Fate
 	waiting,
 	retrying,
 	running, /* or locked by another transaction, which is probably delivering it */
-	gone,
-	dead, /* or without attempts left */
+	done,
+	lost, /* it has ended, or will end, without doing its work */
 };
 
 struct Earlier
@@ -48,30 +40,30 @@ struct Earlier
 	core::Uuid id;
 	TimestampTz enqueued_at;
 	TimerRow timer;
-	MessageRow row;
-	int32 rollbacks;
+	IndexScan scan;
+	MessageRow row; /* points into the scan */
 };
 
 void
 read_key(TupleTableSlot *slot, Earlier *earlier)
 {
 	earlier->key_tid = slot->tts_tid;
-	earlier->id = uuid_from_datum(slot_datum(slot, col_message_id));
-	earlier->enqueued_at = slot_int8(slot, col_enqueued_at);
+	earlier->id = uuid_from_datum(slot_datum(slot, job_key_col_message_id));
+	earlier->enqueued_at = slot_int8(slot, job_key_col_enqueued_at);
 }
 
 /* Insert the key's row and return false, or lock the existing one. */
 bool
 lock_or_insert(Relation table, const Datum *values, Earlier *earlier)
 {
-	Relation index = open_index(table, {col_log_id + 1, col_key_hash + 1}, RowExclusiveLock);
-	const IndexKeys keys = {DatumGetInt64(values[col_log_id]), DatumGetUUIDP(values[col_key_hash])};
+	Relation index = open_index(table, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock);
+	const IndexKeys keys = {DatumGetInt64(values[job_key_col_log_id]), DatumGetUUIDP(values[job_key_col_hash])};
 	const auto read = [&](TupleTableSlot *slot) { read_key(slot, earlier); };
-	const bool nulls[cols] = {};
+	const bool nulls[job_key_cols] = {};
 	bool found;
 
 	while (!(found = find_and_lock_row(table, index, keys, LockTupleExclusive, read)) &&
-		   !insert_row_unless_exists(table, cols, values, nulls))
+		   !insert_row_unless_exists(table, job_key_cols, values, nulls))
 	{
 		IndexScan scan;
 
@@ -84,60 +76,59 @@ lock_or_insert(Relation table, const Datum *values, Earlier *earlier)
 	return found;
 }
 
-bool
-is_dead(const QueueRow *queue, const core::Uuid &id)
-{
-	IndexScan scan;
-	bool dead;
-
-	index_scan_open(&scan, Table::job_keys, {col_log_id + 1, col_key_hash + 1}, RowExclusiveLock);
-	dead = index_scan_first(&scan, {queue->log_id, &id});
-	index_scan_close(&scan);
-	return dead;
-}
-
 TimerName
 timer_of(const QueueRow *queue, const core::Uuid &id)
 {
 	return {&queue->tenant, name_from_cstring(queue->name), name_from_cstring(uuid_text(id))};
 }
 
+/* The fate of the message in the earlier job's scan. Returns false if it has changed since. */
+bool
+lock_message(PutTarget *target, Earlier *earlier, Fate *fate)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	TupleTableSlot *slot = earlier->scan.slot;
+	MessageRow *row = &earlier->row;
+	TimestampTz unused;
+
+	message_row_read(slot, row);
+
+	const int32 deliveries = row->attempts + failed_delivery_message(target->messages.install_id, row->log_id,
+																	 row->order, row_is_own(slot), &unused);
+
+	*fate = Fate::running;
+	if (message_is_leased(row, now))
+		return true;
+	if (job_due_end(&target->queue, row, JobClaim::none, deliveries, now) != JobEnd::none)
+		*fate = Fate::lost;
+	else if (message_lock(&target->messages, row, earlier->scan.snapshot, target->queue.queue_id, false))
+		*fate = deliveries > 0 ? Fate::retrying : Fate::waiting;
+	return *fate != Fate::running || row_is_locked(slot);
+}
+
 /*
  * Lock the message unless it is running or gone. It then cannot start before our commit, so it sees the data for which
- * its duplicate was meant.
+ * its duplicate was meant. Opens earlier->scan.
  */
 Fate
 lock_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier)
 {
 	const TimerName name = timer_of(&target->queue, earlier->id);
-	const TimestampTz now = GetCurrentTimestamp();
-	MessageRow *row = &earlier->row;
-	Fate fate = Fate::gone;
-	IndexScan scan;
-
 	/* the timer first, since it may be turning into a message */
-	if (timer_lock(timers, &name, &earlier->timer, RowWait::everybody) == TimerLock::locked)
-		return Fate::delayed;
-	message_table_flush(&target->messages);
-	message_scan_open(&scan, &target->messages, MarkedIndex::none, nullptr);
-	if (index_scan_first(&scan, {&earlier->id}))
-	{
-		TimestampTz unused;
+	const bool delayed = timer_lock(timers, &name, &earlier->timer, RowWait::everybody) == TimerLock::locked &&
+						 uuid_from_datum(earlier->timer.values[timer_col_message_id]) == earlier->id;
 
-		message_row_read(scan.slot, row);
-		earlier->rollbacks = failed_delivery_message(target->messages.install_id, row->log_id, row->order,
-													 row_is_own(scan.slot), &unused);
-		if (message_is_leased(row, now))
-			fate = Fate::running;
-		else if (row->attempts + earlier->rollbacks >= target->queue.options.max_delivery_attempts)
-			fate = Fate::dead;
-		else if (row->expires_at > now)
-			fate = !message_lock(&target->messages, row, scan.snapshot, target->queue.queue_id, false) ? Fate::running
-				   : row->attempts + earlier->rollbacks > 0											   ? Fate::retrying
-																									   : Fate::waiting;
+	message_table_flush(&target->messages);
+	for (Fate fate = Fate::delayed;; index_scan_close(&earlier->scan))
+	{
+		message_scan_open(&earlier->scan, &target->messages, MarkedIndex::none, nullptr);
+		if (delayed)
+			return fate;
+		if (!index_scan_first(&earlier->scan, {&earlier->id}))
+			return job_note_exists(target->queue.log_id, earlier->id, JobNote::lost) ? Fate::lost : Fate::done;
+		if (lock_message(target, earlier, &fate))
+			return fate;
 	}
-	index_scan_close(&scan);
-	return fate == Fate::gone && is_dead(&target->queue, earlier->id) ? Fate::dead : fate;
 }
 
 bool
@@ -147,44 +138,110 @@ is_in_window(const QueueOptions *options, const Earlier *earlier)
 }
 
 bool
-is_duplicate(const QueueOptions *options, const Earlier *earlier, Fate fate)
+is_duplicate(const PutTarget *target, const Earlier *earlier, Fate fate, DuplicateJob action,
+			 const WorkMessage *message)
 {
+	const QueueOptions *options = &target->queue.options;
+
 	if (options->dedup_until == DedupUntil::window)
-		return is_in_window(options, earlier) && fate != Fate::dead;
-	return fate <= (options->dedup_until == DedupUntil::delivered ? Fate::waiting : Fate::running);
+		return is_in_window(options, earlier) && fate != Fate::lost;
+	if (options->dedup_until == DedupUntil::delivered)
+		return fate <= Fate::waiting;
+	/* a job that is running cannot stand for one that is wanted later, such as its own next run */
+	if (fate == Fate::running && action == DuplicateJob::drop)
+		return message->deliver_at <= target->now;
+	return fate <= Fate::running;
 }
 
-/* Lock the earlier message, and delete it if it is replaced. Returns whether the new one is a duplicate of it. */
-bool
-meet_earlier(PutTarget *target, Earlier *earlier, DuplicateJob action, WorkMessage *message)
+/* Let a job that a consumer has start again only after our commit, and tell waiting consumers of that. */
+void
+hold_running(PutTarget *target, const Earlier *earlier)
 {
+	job_note_hold(target->queue.log_id, earlier->id);
+	message_leave(&target->messages, &earlier->row, target->queue.queue_id);
+}
+
+void
+replace_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier, Fate fate, WorkMessage *message)
+{
+	if (fate == Fate::delayed)
+		timer_delete(timers, &earlier->timer);
+	else if (fate == Fate::running)
+	{
+		hold_running(target, earlier);
+		job_note_add(target->queue.log_id, earlier->id, JobNote::replaced);
+	}
+	else if (fate != Fate::done)
+	{
+		message_delete(&target->messages, &earlier->row, target->queue.queue_id);
+		job_end(&target->messages, &target->queue, &earlier->row, JobEnd::replaced, earlier->row.attempts);
+		/*
+		 * Keep the position, or a message that is replaced often would never reach the front. But rollbacks and
+		 * permits are counted by the order, and must not pass to a different job.
+		 */
+		if (fate == Fate::waiting && earlier->row.key_hash == key_hash_of(key_of(message->headers)))
+			message->order = earlier->row.order;
+	}
+}
+
+void
+keep_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier, Fate fate, const Successor *duplicate)
+{
+	if (fate == Fate::delayed)
+		survivor_merge_delayed(target, timers, &earlier->timer, &duplicate->message);
+	else if (fate == Fate::running)
+	{
+		hold_running(target, earlier);
+		survivor_merge_running(target, &earlier->row, &duplicate->message);
+		if (target->queue.options.dedup_until == DedupUntil::done)
+			successor_remember(earlier->id, duplicate);
+	}
+	else if (fate != Fate::done)
+		survivor_merge_waiting(target, &earlier->row, &duplicate->message);
+}
+
+/* Lock the earlier message, and replace or keep it. Returns whether the new one is a duplicate of it. */
+bool
+meet_earlier(PutTarget *target, Earlier *earlier, const core::Uuid &key_hash, DuplicateJob action, WorkMessage *message)
+{
+	const Successor dropped = {key_hash, *message};
 	TimerTable timers;
 
 	timer_table_open(&timers, RowExclusiveLock);
 
 	const Fate fate = lock_earlier(target, &timers, earlier);
-	const bool duplicate = is_duplicate(&target->queue.options, earlier, fate);
-	const bool replace = duplicate && action == DuplicateJob::replace;
+	const bool duplicate = is_duplicate(target, earlier, fate, action, message);
 
-	if (replace && fate == Fate::delayed)
-		timer_delete(&timers, &earlier->timer);
+	if (duplicate && action == DuplicateJob::replace)
+		replace_earlier(target, &timers, earlier, fate, message);
+	else if (duplicate && action == DuplicateJob::drop)
+		keep_earlier(target, &timers, earlier, fate, &dropped);
 	else if (fate == Fate::waiting || fate == Fate::retrying)
-	{
-		if (!replace)
-			message_leave(&target->messages, &earlier->row, target->queue.queue_id);
-		else
-		{
-			message_delete(&target->messages, &earlier->row, target->queue.queue_id);
-			/*
-			 * Keep the position, or a message that is replaced often would never reach the front. But rollbacks and
-			 * permits are counted by the order, and must not pass to a different job.
-			 */
-			if (fate == Fate::waiting && earlier->row.key_hash == key_hash_of(key_of(message->headers)))
-				message->order = earlier->row.order;
-		}
-	}
+		message_leave(&target->messages, &earlier->row, target->queue.queue_id);
+	index_scan_close(&earlier->scan);
 	timer_table_close(&timers);
 	return duplicate;
+}
+
+/* Give the key to the message, unless it is a duplicate that does not replace. Returns whether it is such a one. */
+bool
+claim(PutTarget *target, const core::Uuid &key_hash, DuplicateJob action, WorkMessage *message)
+{
+	Relation table = open_table(Table::job_keys, RowExclusiveLock);
+	const Datum values[job_key_cols] = {Int64GetDatum(target->queue.log_id), uuid_to_datum(key_hash),
+										uuid_to_datum(message->id), TimestampTzGetDatum(target->now)};
+	const bool nulls[job_key_cols] = {};
+	Earlier earlier;
+	const bool found = lock_or_insert(table, values, &earlier);
+	const bool refused =
+		found && meet_earlier(target, &earlier, key_hash, action, message) && action != DuplicateJob::replace;
+
+	if (refused)
+		message->id = earlier.id;
+	else if (found)
+		update_row(table, earlier.key_tid, job_key_cols, values, nulls);
+	table_close(table, NoLock);
+	return refused;
 }
 
 } // namespace
@@ -208,54 +265,47 @@ duplicate_job_argument(FunctionCallInfo fcinfo, int argno)
 	pg_unreachable();
 }
 
+core::Uuid
+work_dedup_hash(Name dedup_key)
+{
+	return core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
+}
+
 bool
 work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message)
 {
-	Relation table = open_table(Table::job_keys, RowExclusiveLock);
-	const Datum values[cols] = {Int64GetDatum(target->queue.log_id),
-								uuid_to_datum(core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size})),
-								uuid_to_datum(message->id), TimestampTzGetDatum(target->now)};
-	const bool nulls[cols] = {};
-	bool duplicate = false;
-	bool found = false;
-	Earlier earlier;
+	bool refused = false;
 
-	if (!within_flush_timeout([&] {
-			found = lock_or_insert(table, values, &earlier);
-			duplicate = found && meet_earlier(target, &earlier, action, message);
-		}))
+	if (!within_flush_timeout([&] { refused = claim(target, work_dedup_hash(dedup_key), action, message); }))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout),
 				 errmsg("could not lock dedup_key \"%s\" of queue \"%s\" within queen.flush_timeout",
 						name_to_cstring(dedup_key), target->queue.name),
 				 errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
-	if (duplicate && action == DuplicateJob::error)
+	if (refused && action == DuplicateJob::error)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("duplicate message in queue \"%s\"", target->queue.name),
-				 errdetail("Message %s has dedup_key \"%s\".", uuid_text(earlier.id), name_to_cstring(dedup_key)),
+				 errdetail("Message %s has dedup_key \"%s\".", uuid_text(message->id), name_to_cstring(dedup_key)),
 				 errhint("Pass on_duplicate => 'drop' or 'replace' to avoid this error.")));
-	duplicate &= action == DuplicateJob::drop;
-	if (duplicate)
-		message->id = earlier.id;
-	else if (found)
-		update_row(table, earlier.key_tid, cols, values, nulls);
-	table_close(table, NoLock);
-	return !duplicate;
+	return !refused;
 }
 
 void
-work_dedup_note_death(const QueueRow *queue, Datum message_id)
+work_dedup_continue(const QueueRow *queue, const core::Uuid &ended)
 {
-	if (queue->options.dedup_until != DedupUntil::window)
+	const Successor *successor = successor_of(ended);
+	PutTarget target;
+
+	if (successor == nullptr)
 		return;
 
-	Relation table = open_table(Table::job_keys, RowExclusiveLock);
-	const Datum values[cols] = {Int64GetDatum(queue->log_id), message_id, message_id,
-								TimestampTzGetDatum(GetCurrentTimestamp())};
-	const bool nulls[cols] = {};
+	WorkMessage message = successor->message;
 
-	(void) insert_row_unless_exists(table, cols, values, nulls);
-	table_close(table, NoLock);
+	put_open(&target, &queue->tenant, name_from_cstring(queue->name), false);
+	/* we have held the key's row since the duplicate was dropped */
+	if (!claim(&target, successor->key_hash, DuplicateJob::drop, &message))
+		put_message(&target, &message);
+	put_close(&target);
 }
 
 bool
@@ -273,14 +323,21 @@ work_dedup_expire_step(BlockNumber *next)
 	message_table_open(&messages, AccessShareLock);
 
 	const auto is_expired = [&](TupleTableSlot *slot) {
-		const int64 log_id = slot_int8(slot, col_log_id);
+		const int64 log_id = slot_int8(slot, job_key_col_log_id);
 		Earlier earlier;
 
 		if (log_id != queue.log_id && !queue_find_by_log(&queues, log_id, &queue))
 			return true;
 		read_key(slot, &earlier);
-		if (queue.options.dedup_until == DedupUntil::window)
-			return !is_in_window(&queue.options, &earlier);
+
+		/* a note stays for both, in case dedup_until is changed */
+		const bool by_window = queue.options.dedup_until == DedupUntil::window;
+		const bool is_note = job_note_is_row(slot);
+
+		if ((by_window || is_note) && is_in_window(&queue.options, &earlier))
+			return false;
+		if (by_window && !is_note)
+			return true;
 
 		const TimerName name = timer_of(&queue, earlier.id);
 

@@ -25,8 +25,11 @@ DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
  */
 bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
 
-/* End the window of a dead message's key, by a row under the message's id: its dead letter may be deleted sooner. */
-void work_dedup_note_death(const QueueRow *queue, Datum message_id);
+/* Transactions that claim keys in the order of these hashes cannot deadlock. Never raises. */
+core::Uuid work_dedup_hash(Name dedup_key);
+
+/* This transaction has ended a job: enqueue the duplicate that it dropped for it, if there is one. */
+void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended);
 
 /* Delete keys that no longer reject anything, as sweep_step does. */
 bool work_dedup_expire_step(BlockNumber *next);

@@ -3,6 +3,8 @@
  *
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
+#include <algorithm>
+
 #include "message/arguments.h"
 #include "message/headers.h"
 #include "queue/quotas.h"
@@ -20,19 +22,18 @@ namespace queen
 
 /* Store a delayed message as a timer. */
 static void
-enqueue_later(Name name, const WorkMessage *message, TimestampTz deliver_at)
+enqueue_later(Name name, const WorkMessage *message)
 {
 	TimerMessage later = {};
 	QueueRow queue;
 
 	/* a missing queue is created when the timer fires */
 	if (queue_find(setting_tenant(), name, &queue))
-		queue_check_kind(&queue, QueueKind::work,
-						 "Put messages into a log queue with queen.push() or queen.push_batch().");
+		queue_check_kind(&queue, QueueKind::work, hint_for_enqueue);
 	reserve_queue(setting_tenant(), name, QueueKind::work);
 	later.id = message->id;
 	later.partition = default_partition;
-	later.deliver_at = deliver_at;
+	later.deliver_at = message->deliver_at;
 	later.content = message->content;
 	later.headers = message->headers;
 	later.priority = message->priority;
@@ -47,6 +48,40 @@ keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const char *w
 
 	return keys != nullptr ? elements_open(keys) : nullptr;
 }
+
+namespace
+{
+
+/* A message of a batch. The names point into the arguments; their data is null if there is none. */
+struct BatchJob
+{
+	uint32 at;
+	int64 order;
+	JsonbValue value;
+	Name key;
+	Name dedup_key;
+	core::Uuid dedup_hash;
+	core::Uuid id;
+};
+
+/* Enqueue one, and leave the id of the message that stands for it in job->id. */
+void
+enqueue_job(PutTarget *target, WorkMessage message, DuplicateJob action, BatchJob *job)
+{
+	Jsonb *content = JsonbValueToJsonb(&job->value);
+
+	if (job->key.data != nullptr)
+		message.headers = headers_with_key(nullptr, job->key);
+	message_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
+	message.content = JsonbPGetDatum(content);
+	message.id = job->id;
+	message.order = job->order;
+	if (job->dedup_key.data == nullptr || work_dedup_claim(target, job->dedup_key, action, &message))
+		put_message(target, &message);
+	job->id = message.id;
+}
+
+} // namespace
 
 QUEEN_FUNCTION(queen_enqueue)
 QUEEN_FUNCTION(queen_enqueue_batch)
@@ -73,7 +108,9 @@ queen_enqueue(PG_FUNCTION_ARGS)
 	message.id = message_id_mint(message_id_time());
 
 	const bool later = !PG_ARGISNULL(5) || !PG_ARGISNULL(6);
-	const TimestampTz deliver_at = later ? deliver_at_argument(fcinfo, 6, 5) : 0;
+
+	message.deliver_at = later ? deliver_at_argument(fcinfo, 6, 5) : 0;
+
 	const DuplicateJob action = duplicate_job_argument(fcinfo, 9);
 	bool add = true;
 
@@ -87,7 +124,7 @@ queen_enqueue(PG_FUNCTION_ARGS)
 		put_close(&target);
 	}
 	if (add && later)
-		enqueue_later(queue, &message, deliver_at);
+		enqueue_later(queue, &message);
 	return uuid_to_datum(message.id);
 }
 
@@ -110,8 +147,8 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 	count = JB_ROOT_COUNT(messages);
 	message.priority = priority_argument(fcinfo, 2);
 	message.ttl = ttl_argument(fcinfo, 3);
+	message.headers = headers_with_key_argument(nullptr, fcinfo, 4);
 
-	Jsonb *headers = headers_with_key_argument(nullptr, fcinfo, 4);
 	JsonbIterator *keys = keys_argument(fcinfo, 5, count, "key");
 	JsonbIterator *dedup_keys = keys_argument(fcinfo, 6, count, "dedup_key");
 	const DuplicateJob action = duplicate_job_argument(fcinfo, 7);
@@ -120,26 +157,44 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 	put_open(&target, setting_tenant(), queue, setting_auto_create);
 	elements = elements_open(messages);
 	per_message = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue_batch", ALLOCSET_DEFAULT_SIZES);
-	for (uint32 i = 0; i < count; i++)
-	{
-		JsonbValue value = elements_next(&elements);
-		MemoryContext caller = MemoryContextSwitchTo(per_message);
-		Jsonb *content = JsonbValueToJsonb(&value);
-		Name key;
 
-		message.headers =
-			keys != nullptr && batch_key_next(&keys, i, &key, "key") ? headers_with_key(nullptr, key) : headers;
-		message_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
-		message.content = JsonbPGetDatum(content);
-		message.id = message_id_mint(ms);
-		message.order = 0;
-		if (dedup_keys == nullptr || !batch_key_next(&dedup_keys, i, &key) ||
-			work_dedup_claim(&target, key, action, &message))
-			put_message(&target, &message);
-		put_row(fcinfo, {(const pg_uuid_t *) message.id.bytes});
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_message);
-		CHECK_FOR_INTERRUPTS();
+	/* dedup_keys are locked in one order, so that batches cannot deadlock; without them there is nothing to sort */
+	const uint32 piece = dedup_keys != nullptr ? Max(count, 1U) : 1;
+	BatchJob *jobs = (BatchJob *) palloc_extended(sizeof(BatchJob) * piece, MCXT_ALLOC_HUGE);
+
+	for (uint32 first = 0; first < count; first += piece)
+	{
+		for (uint32 i = 0; i < piece; i++)
+		{
+			BatchJob *job = &jobs[i];
+
+			*job = {first + i, put_next_order(&target), elements_next(&elements)};
+			job->id = message_id_mint(ms);
+			if (keys != nullptr && !batch_key_next(&keys, job->at, &job->key, "key"))
+				job->key = {};
+			if (dedup_keys != nullptr && batch_key_next(&dedup_keys, job->at, &job->dedup_key))
+				job->dedup_hash = work_dedup_hash(job->dedup_key);
+			else
+				job->dedup_key = {};
+			CHECK_FOR_INTERRUPTS();
+		}
+		std::sort(jobs, jobs + piece, [](const BatchJob &a, const BatchJob &b) {
+			const int order = memcmp(&a.dedup_hash, &b.dedup_hash, sizeof(a.dedup_hash));
+
+			return order != 0 ? order < 0 : a.at < b.at;
+		});
+		for (uint32 i = 0; i < piece; i++)
+		{
+			MemoryContext caller = MemoryContextSwitchTo(per_message);
+
+			enqueue_job(&target, message, action, &jobs[i]);
+			MemoryContextSwitchTo(caller);
+			MemoryContextReset(per_message);
+			CHECK_FOR_INTERRUPTS();
+		}
+		std::sort(jobs, jobs + piece, [](const BatchJob &a, const BatchJob &b) { return a.at < b.at; });
+		for (uint32 i = 0; i < piece; i++)
+			put_row(fcinfo, {(const pg_uuid_t *) jobs[i].id.bytes});
 	}
 	put_close(&target);
 	return (Datum) 0;

@@ -209,7 +209,7 @@ message_row_read(TupleTableSlot *slot, MessageRow *row)
 {
 	const Size columns = (Size) known_column_count(Table::messages);
 
-	row->nulls[message_col_key_hash] = true;
+	row->nulls[message_col_key_hash] = row->nulls[message_col_ttl_chosen] = true;
 	slot_getallattrs(slot);
 	row->tid = slot->tts_tid;
 	memcpy(row->values, slot->tts_values, sizeof(Datum) * columns);
@@ -222,6 +222,37 @@ message_row_read(TupleTableSlot *slot, MessageRow *row)
 	row->expires_at = DatumGetTimestampTz(row->values[message_col_expires_at]);
 	row->in_flight = !row->nulls[message_col_visible_at];
 	row->visible_at = row->in_flight ? DatumGetTimestampTz(row->values[message_col_visible_at]) : 0;
+}
+
+Expiry
+expiry_of_new(const QueueRow *queue, int64 ttl, TimestampTz start)
+{
+	const bool chosen = ttl != 0 || queue_has_message_ttl(queue);
+
+	if (ttl == 0)
+		ttl = queue->options.message_ttl;
+	return {ttl == option_off ? expires_never : start + ttl, chosen};
+}
+
+Expiry
+expiry_of_row(const QueueRow *queue, const MessageRow *row)
+{
+	const int64 ttl = row->expires_at - DatumGetTimestampTz(row->values[message_col_enqueued_at]);
+
+	if (!row->nulls[message_col_ttl_chosen])
+		return {row->expires_at, DatumGetBool(row->values[message_col_ttl_chosen])};
+	/* versions before 1.2 did not record it */
+	return {row->expires_at,
+			ttl != ttl_default || (queue_has_message_ttl(queue) && queue->options.message_ttl == ttl_default)};
+}
+
+void
+message_set_expiry(MessageRow *row, Expiry expiry)
+{
+	row->expires_at = expiry.at;
+	row->values[message_col_expires_at] = TimestampTzGetDatum(expiry.at);
+	row->values[message_col_ttl_chosen] = BoolGetDatum(expiry.chosen);
+	row->nulls[message_col_expires_at] = row->nulls[message_col_ttl_chosen] = false;
 }
 
 MarkKey
@@ -248,7 +279,6 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 	row->attempts = 0;
 	row->values[message_col_log_id] = Int64GetDatum(row->log_id);
 	row->values[message_col_order] = Int64GetDatum(row->order);
-	row->values[message_col_expires_at] = TimestampTzGetDatum(row->expires_at);
 	row->values[message_col_priority] = Int16GetDatum(row->priority);
 	row->values[message_col_key_hash] = Int64GetDatum(row->key_hash);
 	row->nulls[message_col_key_hash] = row->key_hash == 0;
@@ -285,6 +315,24 @@ message_update(MessageTable *messages, const MessageRow *before, MessageRow *row
 	count_update(messages, before, row);
 }
 
+void
+message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id)
+{
+	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
+
+	Assert(row->log_id == before->log_id && row->in_flight == before->in_flight);
+	row->values[message_col_priority] = Int16GetDatum(row->priority);
+	fill_state(row);
+	note_gone(messages, before, queue_id);
+	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
+	note_there(messages, row, queue_id, 1);
+	scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
+	if (row->priority == before->priority)
+		return;
+	count_delete(messages, before);
+	count(messages, row, !row->in_flight, row->in_flight);
+}
+
 bool
 message_lock(MessageTable *messages, const MessageRow *row, Snapshot snapshot, int64 queue_id, bool wait)
 {
@@ -297,6 +345,7 @@ message_lock(MessageTable *messages, const MessageRow *row, Snapshot snapshot, i
 void
 message_leave(MessageTable *messages, const MessageRow *row, int64 queue_id)
 {
+	note_gone(messages, row, queue_id);
 	note_there(messages, row, queue_id, 1);
 }
 

@@ -36,7 +36,8 @@ enum MessageColumn : int
 	message_col_payload,
 	message_col_headers,
 	message_col_last_error,
-	message_col_key_hash, /* since version 1.1 */
+	message_col_key_hash,	/* since version 1.1 */
+	message_col_ttl_chosen, /* since version 1.2 */
 	message_cols,
 };
 
@@ -79,6 +80,21 @@ struct MessageRow
 	bool nulls[message_cols];
 };
 
+/* The end of a message's time to live. */
+struct Expiry
+{
+	TimestampTz at;
+	bool chosen; /* by its producer or the queue's owner, and not by default */
+};
+
+/* 9999-01-01, because many drivers cannot read an infinite time. */
+inline constexpr TimestampTz expires_never = 2921575 * USECS_PER_DAY;
+
+/* Of a message that enters the queue at start, with this ttl or else the queue's. */
+Expiry expiry_of_new(const QueueRow *queue, int64 ttl, TimestampTz start);
+Expiry expiry_of_row(const QueueRow *queue, const MessageRow *row);
+void message_set_expiry(MessageRow *row, Expiry expiry);
+
 /* Use RowExclusiveLock to write. Closing makes the writes visible to this transaction. */
 void message_table_open(MessageTable *messages, LOCKMODE mode);
 void message_table_close(MessageTable *messages);
@@ -111,6 +127,9 @@ void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
  */
 bool message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 void message_update(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id, bool now);
+
+/* Replace a locked row, which no consumer has, by one with another priority or expiry. */
+void message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 
 /*
  * Lock a row found with the snapshot. Returns false if it has changed, or is locked and we do not wait. A caller that then leaves the row

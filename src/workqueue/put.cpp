@@ -62,8 +62,7 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 		const int64 log_id = queue->log_id;
 
 		CHECK_FOR_INTERRUPTS();
-		queue_check_kind(queue, QueueKind::work,
-						 "Put messages into a log queue with queen.push() or queen.push_batch().");
+		queue_check_kind(queue, QueueKind::work, hint_for_enqueue);
 		note = note_of(log_id);
 		if (note != nullptr)
 			break;
@@ -101,30 +100,35 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 	message_table_open(&target->messages, RowExclusiveLock);
 }
 
-void
-put_message(PutTarget *target, const WorkMessage *message)
+int64
+put_next_order(PutTarget *target)
 {
-	const int64 ttl = message->ttl != 0 ? message->ttl : target->queue.options.message_ttl;
-	const MessageColumn content = message->raw ? message_col_payload : message_col_message;
-	MessageRow row = {};
-
-	Assert(target->queue.kind == QueueKind::work);
-	Assert(target->shard >= 0 && target->shard < most_shards);
 	if (target->orders == 0)
 	{
 		target->next_order = next_id(Sequence::message_orders);
 		target->orders = orders_of_draw;
 	}
 	target->orders--;
+	return target->next_order++;
+}
+
+void
+put_message(PutTarget *target, const WorkMessage *message)
+{
+	const MessageColumn content = message->raw ? message_col_payload : message_col_message;
+	MessageRow row = {};
+
+	Assert(target->queue.kind == QueueKind::work);
+	Assert(target->shard >= 0 && target->shard < most_shards);
 	row.log_id = target->queue.log_id;
-	row.order = message->order != 0 ? message->order % keyed_orders : target->next_order++;
+	row.order = message->order != 0 ? message->order % keyed_orders : put_next_order(target);
 	if (message->headers != nullptr && target->messages.keyed != nullptr)
 		row.key_hash = key_hash_of(key_of(message->headers));
 	if (row.key_hash != 0)
 		row.order += keyed_orders;
 	row.priority = message->priority != 0 ? message->priority : priority_medium;
-	row.expires_at = target->now + ttl;
 	memset(row.nulls, true, sizeof(row.nulls));
+	message_set_expiry(&row, expiry_of_new(&target->queue, message->ttl, target->now));
 	for (int column = message_col_id; column <= message_col_state; column++)
 		row.nulls[column] = false;
 	row.values[message_col_id] = PointerGetDatum(message->id.bytes);

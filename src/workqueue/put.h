@@ -13,6 +13,9 @@ namespace queen
 
 extern const TransactionParticipant put_participant;
 
+inline constexpr const char *hint_for_enqueue =
+	"Put messages into a log queue with queen.push() or queen.push_batch().";
+
 /* A message that is put into a work queue. */
 struct WorkMessage
 {
@@ -20,9 +23,10 @@ struct WorkMessage
 	int16 priority; /* 0: medium */
 	int64 ttl;		/* 0: the queue's default */
 	bool raw;
-	Datum content;	/* jsonb, or bytea if raw */
-	Jsonb *headers; /* may be null */
-	int64 order;	/* of a message that this one replaces, or 0 */
+	Datum content;			/* jsonb, or bytea if raw */
+	Jsonb *headers;			/* may be null */
+	int64 order;			/* from put_next_order or of a message that this one replaces; 0: the next */
+	TimestampTz deliver_at; /* for deduplication; 0: at once */
 };
 
 /* A queue that messages are put into. */
@@ -43,6 +47,9 @@ struct PutTarget
 void put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create);
 void put_message(PutTarget *target, const WorkMessage *message);
 void put_close(PutTarget *target);
+
+/* Reserve the next position in the queue. */
+int64 put_next_order(PutTarget *target);
 
 /* A priority as text: high, medium or low (22004, 22023). */
 int16 priority_argument(FunctionCallInfo fcinfo, int argno);

@@ -8,7 +8,7 @@
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
 #include "server/result_rows.h"
-#include "workqueue/bury.h"
+#include "workqueue/ending.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/key_rotation.h"
 #include "workqueue/receipts.h"
@@ -57,7 +57,7 @@ enum class RowOutcome
 {
 	gone,	 /* taken, buried, locked or expired: the mark may pass it */
 	left,	 /* for a later call */
-	later,	 /* in its retry delay; the size of failed_deliveries bounds their number */
+	later,	 /* in the delay after a rollback, or held by a producer; there are few of either */
 	refused, /* by a limit */
 };
 
@@ -78,9 +78,9 @@ pass_by(Take *take, const MessageRow *row)
 	return RowOutcome::left;
 }
 
-/* Move a message that has no attempts left to the dead letters. */
+/* End a message that was replaced or has no attempts left. */
 RowOutcome
-bury(Take *take, const MessageRow *row, int32 deliveries, int32 aborted, Snapshot snapshot)
+bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 aborted, Snapshot snapshot)
 {
 	Assert(take->fcinfo != nullptr);
 	Assert(take->burials <= Max(most_burials, take->most));
@@ -91,7 +91,7 @@ bury(Take *take, const MessageRow *row, int32 deliveries, int32 aborted, Snapsho
 		return pass_by(take, row);
 	if (!message_delete_unless_locked(&take->messages, row, snapshot, take->queue->queue_id))
 		return RowOutcome::gone;
-	message_bury(&take->messages, take->queue, row, deliveries);
+	job_end(&take->messages, take->queue, row, end, deliveries);
 	if (aborted == 0)
 	{
 		take->burials++;
@@ -141,10 +141,20 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (row_is_taken(slot))
 		return RowOutcome::gone;
 	message_row_read(slot, &before);
-	if (before.expires_at <= take->now)
-		return RowOutcome::gone;
+
+	const JobClaim claim = job_note_claim(slot);
+
+	if (claim == JobClaim::held)
+		return RowOutcome::later;
 	aborted =
 		failed_delivery_message(take->messages.install_id, before.log_id, before.order, row_is_own(slot), &not_before);
+	deliveries = before.attempts + aborted;
+
+	const JobEnd end = job_due_end(take->queue, &before, claim, deliveries, take->now);
+
+	/* the cleaner ends it, because there may be millions */
+	if (end == JobEnd::expired)
+		return RowOutcome::gone;
 	if (aborted > 0 && not_before > take->now)
 	{
 		take->taken.until = Min(take->taken.until, not_before);
@@ -157,9 +167,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		take->taken.count++;
 		return RowOutcome::left;
 	}
-	deliveries = before.attempts + aborted;
-	if (deliveries >= limit)
-		return bury(take, &before, deliveries, aborted, snapshot);
+	if (end != JobEnd::none)
+		return bury(take, &before, end, deliveries, end == JobEnd::replaced ? 0 : aborted, snapshot);
 	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit);
 	if (alone && take->taken.count > 0)

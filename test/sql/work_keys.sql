@@ -84,7 +84,7 @@ SELECT next('k_done', 1), add('k_done', '8', 'replace'), next('k_done');
 SELECT queen.create_queue('k_waits', 'work', '{"dedup_until": "delivered"}');
 SELECT add('k_waits', '1'), add('k_waits', '2'), next('k_waits'), add('k_waits', '3'), next('k_waits');
 -- debounce
-SELECT add('k_waits', '4', 'replace', '1 h'), add('k_waits', '5', 'replace', '1 h'), add('k_waits', '6');
+SELECT add('k_waits', '4', 'replace', '1 h'), add('k_waits', '5', 'replace', '1 h'), add('k_waits', '6', 'drop', '2 h');
 SELECT message FROM queen.log_timers WHERE queue = 'k_waits';
 -- a delayed job keeps its dedup_key when its timer fires
 SELECT add('k_fired', '1', 'drop', '0'), queen.fire_timers() >= 0;
@@ -104,7 +104,7 @@ SELECT next('k_batch');
 SELECT bool_and(queen.acknowledge(message_id, receipt)) FROM held;
 -- the clean-up keeps the keys that still reject duplicates
 CALL queen.maintain();
-SELECT name FROM queen.job_keys LEFT JOIN queen.queues USING (log_id) ORDER BY name;
+SELECT DISTINCT name FROM queen.job_keys LEFT JOIN queen.queues USING (log_id) ORDER BY name;
 
 -- one call completes a lease and takes what follows; it does not sleep on uncommitted acknowledgements
 SELECT count(*) FROM queen.push_batch('k_log', '[1, 2, 3]');

@@ -55,11 +55,19 @@ foreach my $n (1, 2)
 	ok($node->poll_query_until('postgres', "SELECT count(*) = 0 FROM queen.log_timers"), "the keeper delivers timer $n");
 }
 ok($node->poll_query_until('postgres', "SELECT state = 'slow' FROM queen.status() WHERE item = 'timers'"), 'and the status says so');
+is(($node->psql('postgres', "SELECT queen.push('later', '1', delay => '1 h')"))[2], '', 'no warning while the keeper delivers timers');
 
 $node->append_conf('postgresql.conf', "max_worker_processes = 1\n");
 $node->restart;
 ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.status() WHERE item = 'keeper' AND state = 'no slot'"), 'no slot for the keeper');
 $says->('launcher running, worker_slots exhausted max_worker_processes, timers stopped max_worker_processes', 'timers stand still for want of a slot');
+foreach my $call ("enqueue('jobs', '1', delay => '1 h')", "push('later', '1', delay => '1 h')", "schedule('later', 'k', '1', delay => '1 h')",
+	"schedule_cron('later', 'k', '\@daily', '1')")
+{
+	my $warnings = ($node->psql('postgres', "SELECT queen.$call; SELECT queen.$call"))[2];
+
+	is(scalar(() = $warnings =~ /WARNING:  no background worker delivers timers/g), 1, "$call warns, once in a session");
+}
 
 # not even the launcher: nobody counts who waits
 $node->append_conf('postgresql.conf', "max_worker_processes = 0\n");

@@ -1,0 +1,5 @@
+-- How jobs end.
+
+ALTER TABLE queen.messages ADD COLUMN ttl_chosen boolean;
+
+-- as installed: verify

@@ -1,0 +1,122 @@
+/*
+ * ending.cpp: how jobs end. See ending.h.
+ *
+ * Raises. Locks: only tables, and what this transaction holds already. Runs in backends and workers.
+ */
+#include "workqueue/ending.h"
+
+#include "message/dead_letters.h"
+#include "queue/event_counts.h"
+#include "server/uuids.h"
+#include "workqueue/dedup.h"
+
+namespace queen
+{
+
+namespace
+{
+
+void
+insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 attempts)
+{
+	constexpr struct
+	{
+		DeadColumn to;
+		MessageColumn from;
+	} kept[] = {
+		{dead_col_message_id, message_col_id},	   {dead_col_message, message_col_message},
+		{dead_col_payload, message_col_payload},   {dead_col_headers, message_col_headers},
+		{dead_col_error, message_col_last_error},  {dead_col_enqueued_at, message_col_enqueued_at},
+		{dead_col_priority, message_col_priority},
+	};
+	Datum values[dead_cols];
+	bool nulls[dead_cols];
+	auto put = [&values, &nulls](DeadColumn column, Datum value) {
+		values[column] = value;
+		nulls[column] = false;
+	};
+
+	memset(nulls, true, sizeof(nulls));
+	for (auto [to, from] : kept)
+	{
+		values[to] = row->values[from];
+		nulls[to] = row->nulls[from];
+	}
+	put(dead_col_tenant, UUIDPGetDatum(&queue->tenant));
+	put(dead_col_queue_id, Int64GetDatum(queue->queue_id));
+	put(dead_col_queue, CStringGetTextDatum(queue->name));
+	put(dead_col_kind, CStringGetTextDatum("work"));
+	put(dead_col_attempts, Int32GetDatum(attempts));
+	if (end == JobEnd::expired)
+	{
+		const char *error = "expired before it was completed";
+
+		if (!nulls[dead_col_error])
+			error = psprintf("%s; last error: %s", error, TextDatumGetCString(values[dead_col_error]));
+		put(dead_col_error, CStringGetTextDatum(error));
+	}
+	dead_letter_insert(values, nulls);
+}
+
+/* Has everybody who wants the job done agreed that it is deleted when it expires? */
+bool
+may_vanish(const QueueRow *queue, const MessageRow *row, const core::Uuid &id)
+{
+	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
+		   !job_note_exists(row->log_id, id, JobNote::wanted);
+}
+
+} // namespace
+
+JobEnd
+job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now)
+{
+	Assert(claim != JobClaim::held);
+	/* no dead letter for a replaced job, since a redrive would run it after its replacement */
+	if (claim == JobClaim::replaced)
+		return JobEnd::replaced;
+	if (deliveries >= queue->options.max_delivery_attempts)
+		return JobEnd::exhausted;
+	return row->expires_at <= now ? JobEnd::expired : JobEnd::none;
+}
+
+void
+job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries)
+{
+	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
+	const auto count = [&](Event event) {
+		event_note_work(messages->install_id, queue->queue_id, row->priority, event, 1);
+	};
+
+	Assert(end != JobEnd::none && row->log_id == queue->log_id);
+	if (end == JobEnd::completed)
+		count(Event::completed);
+	if (end == JobEnd::expired)
+		count(Event::expired);
+	if (end == JobEnd::exhausted || (end == JobEnd::expired && !may_vanish(queue, row, id)))
+	{
+		insert_letter(queue, row, end, deliveries);
+		count(Event::dead);
+	}
+	if (end == JobEnd::exhausted || end == JobEnd::expired)
+		job_note_add(row->log_id, id, JobNote::lost);
+	if (end != JobEnd::replaced)
+		work_dedup_continue(queue, id);
+}
+
+void
+job_end_delayed(const TimerRow *timer)
+{
+	const core::Uuid id = uuid_from_datum(timer->values[timer_col_message_id]);
+	QueueRow queue;
+
+	/* the key of a delayed job is its id */
+	if (timer->nulls[timer_col_priority] ||
+		strcmp(TextDatumGetCString(timer->values[timer_col_key]), uuid_text(id)) != 0)
+		return;
+	if (queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
+				   name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &queue))
+		job_note_add(queue.log_id, id, JobNote::lost);
+}
+
+} // namespace queen
