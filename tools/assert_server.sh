@@ -9,8 +9,8 @@
 . "$(dirname "$0")/env.sh"
 
 major=${ASSERT_MAJOR:-18}
-options=(--enable-cassert --enable-debug --enable-tap-tests --without-icu --without-readline --with-lz4
-	CFLAGS=-O1 CPPFLAGS=-DUSE_VALGRIND)
+options=(--enable-cassert --enable-tap-tests --without-icu --without-readline --with-lz4
+	'CFLAGS=-O1 -g1' CPPFLAGS=-DUSE_VALGRIND)
 declare -A extensions=([plproxy]=postgresql-plproxy [pg_repack]=pg-repack [pg_cron]=pg-cron)
 
 prefix=$CACHE/assert-$major

@@ -3,6 +3,7 @@
 # PARTS="17 packages" selects from:
 #
 #   15 16 17 18 19   every suite that depends on the server; newer versions restore the dumps of older ones (tools/versions.sh)
+#   tidy             clang-tidy, with a deeper analysis than in CI
 #   assert           make check-assert
 #   states           half-equipped machines (tools/states.sh)
 #   packages         the package, upgrades, the archive and git (test/package/run.sh)
@@ -13,7 +14,7 @@
 cd "$TOP"
 . tools/parts.sh
 
-known="15 16 17 18 19 assert states packages readme"
+known="15 16 17 18 19 tidy assert states packages readme"
 for name in ${PARTS:-}; do [[ " $known " == *" $name "* ]] || die "no such part: $name; there are: $known"; done
 chosen=${PARTS:-$known}
 
@@ -27,6 +28,7 @@ rm -rf "$dumps"
 for name in $known; do
 	[[ " $chosen " == *" $name "* ]] || continue
 	case $name in
+		tidy) part "clang-tidy" env SUITES=tidy tools/check.sh ;;
 		assert) part "a server with assertions" make --no-print-directory check-assert ;;
 		states) part "half-equipped machines" tools/states.sh ;;
 		packages) part "packages, upgrades, archive, git" test/package/run.sh all ;;

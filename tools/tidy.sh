@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # tidy.sh [FILE…]: clang-tidy over src/ and cluster/, all cores at a time. A file whose text, headers and rules are as they were when it
 # last passed is not looked at again (QUEEN_CACHE/tidy keeps the sums). Prints "ok NAME" or "not ok NAME" and the findings.
+#
+#   TIDY_NODES=225000   how many states of each function the analyzer explores. Its default takes most of the time; CI sets less
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
@@ -16,6 +18,7 @@ libpq=$(pg --includedir)
 tidy() {
 	local file=$1 flags=$server sum findings
 	case $file in src/core/*) flags=$core ;; cluster/*) flags+=" -idirafter $libpq" ;; esac
+	flags+=" -Xclang -analyzer-config -Xclang max-nodes=${TIDY_NODES:-225000}"
 	# shellcheck disable=SC2086 # a command with its options
 	sum=$({ cat .clang-tidy && echo "$flags" && $flags -E -C "$file"; } 2>/dev/null | sha256sum | cut -d" " -f1)
 	if [ -e "$passed/$sum" ]; then

@@ -68,8 +68,8 @@ using dedup_end = DedupUntil;
 using expiry_end = OnExpiry;
 } // namespace option_type
 
-/* The options in force. */
-struct QueueOptions
+/* The options in force, in the order of the reference. */
+struct QueueOptions /* NOLINT(clang-analyzer-optin.performance.Padding) */
 {
 #define OPTION(name, kind, type, initial, ...) option_type::type name = initial;
 #include "queue/queue_options.inc"
