@@ -96,6 +96,13 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('reset_collector_stats', 'owner'),
 		('change_rights', 'owner'),
 		('list_grants', 'owner'),
+		('update_grants', 'owner'),
+		('name_rights', 'owner'),
+		('held_grants', 'owner'),
+		('store_grants', 'owner'),
+		('lock_grants', 'owner'),
+		('adopt_grants', 'owner'),
+		('change_statistics_right', 'owner'),
 		('grant_producer', 'owner'),
 		('grant_consumer', 'owner'),
 		('grant_admin', 'owner'),
@@ -106,12 +113,19 @@ $$;
 COMMENT ON FUNCTION queen.list_rights() IS
 'Returns every routine of the extension with the right that it needs: producer, consumer or admin (see queen.grant_producer, queen.grant_consumer, queen.grant_admin). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand.';
 
--- Rights for single queues (src/server/rights.cpp). A role that has a row here, or USAGE on the type below, may use nothing but what the rows say: a dump that was
--- restored without the one or the other gives no role more than it had.
+-- Rights for single queues (src/server/rights.cpp). The server ties a privilege to its role through dumps, renames and DROP OWNED, so each
+-- limited role has a function of its own here, whose body lists its grants and whose ACL alone says whose they are. The role holds it WITH
+-- GRANT OPTION, which sets it apart from what PUBLIC, default privileges and GRANT ON ALL FUNCTIONS give; without USAGE on the schema it
+-- cannot pass it on. These functions are no members of the extension, or pg_dump would leave them out.
+CREATE SCHEMA queen_roles;
+COMMENT ON SCHEMA queen_roles IS
+'Internals of queen: one function for each role that is limited to some queues. queen.list_grants() shows what they hold.';
+
+-- Where version 1.1 kept those grants. Rows arrive only with a dump of that version, and count by name until queen.adopt_grants() moves them.
 CREATE TABLE queen.queue_grants (
 	role            text        NOT NULL COLLATE "C",
 	role_id         oid         NOT NULL,
-	written_in      oid         NOT NULL,               -- the oid of the type below: elsewhere, in a restored database, the name says which role it is
+	written_in      oid         NOT NULL,               -- the oid of the type below, where the row was written
 	right_of        text        NOT NULL COLLATE "C",   -- producer, consumer, admin, or the name of one function
 	queue           text        NOT NULL COLLATE "C",   -- a name, or the beginning of names: '' of all
 	is_prefix       boolean     NOT NULL,
@@ -121,6 +135,7 @@ CREATE TABLE queen.queue_grants (
 ALTER TABLE queen.queue_grants REPLICA IDENTITY FULL;
 SELECT pg_catalog.pg_extension_config_dump('queen.queue_grants', '');
 
+-- USAGE marks a limited role once more, so that a restore without the role's function gives it nothing, rather than all queues.
 CREATE TYPE queen.queue_grant AS (
 	role            text,
 	right_of        text,
@@ -129,185 +144,347 @@ CREATE TYPE queen.queue_grant AS (
 	consumer_group  text
 );
 COMMENT ON TYPE queen.queue_grant IS
-'A right that a role has been granted. If the role was granted a single function, right_of is its name. A null in queue, queue_prefix or consumer_group means no restriction. To record that a role is limited to some queues, queen grants it USAGE on this type. Such a role may use only the queues that queen.list_grants() shows.';
+'A right that a role has been granted. If the role has only a part of a right, each function has a row, with its name in right_of. A null in queue, queue_prefix or consumer_group means no restriction. To record that a role is limited to some queues, queen grants it USAGE on this type. Such a role may use only the queues that queen.list_grants() shows.';
+
+CREATE TYPE queen.own_statistics AS ();
+COMMENT ON TYPE queen.own_statistics IS
+'To record that a role reads the statistics of its own tenant only, queen.grant_admin grants it USAGE on this type.';
+
+-- A role holds a right if it has all routines that the right had in some version, and none that came later: those are due to it.
+CREATE FUNCTION queen.name_rights(routines text[], OUT rights text[], OUT due text[])
+LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
+	WITH routine AS (
+		SELECT l.routine, l.right_of, l.routine = ANY (routines) AS is_held, CASE
+			-- these two were an admin's before they became a consumer's
+			WHEN l.routine IN ('unsubscribe', 'hotlist_candidates') AND 'create_queue' <> ALL (routines) THEN 1
+			WHEN l.routine = ANY ('{
+				push, push_batch, push_bytes, enqueue, enqueue_batch, schedule, cancel, cancel_prefix, schedule_cron, unschedule_cron, pop,
+				wait, notify_channel, peek, ack, ack_all, nack, extend, release, dequeue, acknowledge, acknowledge_batch, change_visibility,
+				reject, count_messages, subscribe, lag, list_dead, purge_dead, redrive, find, create_queue, configure, drop_queue,
+				purge_queue, pause, resume, unsubscribe, seek, seek_to_time, seek_to_end, list_queues, list_groups, peek_timer, list_timers,
+				count_timers, next_timer, list_crons, hotlist_candidates, hotlist_reseed}') THEN 0
+			WHEN l.routine = ANY ('{extend_all, release_all, requeue, requeue_batch, erase}') THEN 1
+			ELSE 2 END AS release
+		-- these are not about single queues, and a limited admin lacks them
+		FROM queen.list_rights() l WHERE l.right_of <> 'owner' AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
+	dated AS (
+		SELECT r.*, CASE r.right_of WHEN 'admin' THEN max(r.release) FILTER (WHERE r.is_held) OVER ()
+			ELSE max(r.release) FILTER (WHERE r.is_held) OVER (PARTITION BY r.right_of) END AS granted_in
+		FROM routine r),
+	judged AS (
+		SELECT d.*, bool_and(d.is_held OR d.release > coalesce(d.granted_in, 0)) OVER (PARTITION BY d.right_of) AS is_whole FROM dated d)
+	SELECT CASE WHEN bool_and(is_whole) THEN '{admin}' ELSE
+			array_agg(DISTINCT CASE WHEN is_whole AND right_of <> 'admin' THEN right_of ELSE routine END) FILTER (WHERE is_whole OR is_held) END,
+		array_agg(routine) FILTER (WHERE is_whole AND NOT is_held)
+	FROM judged
+$$;
+COMMENT ON FUNCTION queen.name_rights(text[]) IS
+'Returns the rights that some routines amount to, and the routines of later versions that belong to these rights.';
+
+-- A stored grant counts only for the routines on which the role itself has EXECUTE, so whatever revokes that ends the grant.
+CREATE FUNCTION queen.held_grants(role_id oid) RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
+	SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+	-- aclexplode() would decompress a stored list anew for each of its rows, and refuses an empty one
+	WITH callable AS MATERIALIZED (
+		SELECT DISTINCT a.grantee, l.routine, l.right_of
+		FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname, aclexplode(p.proacl || makeaclitem(0, 0, 'EXECUTE', false)) a
+		WHERE p.pronamespace = 'queen'::regnamespace AND l.right_of <> 'owner' AND a.grantee NOT IN (0, p.proowner) AND a.grantee = coalesce($1, a.grantee)),
+	marked AS (
+		SELECT a.grantee FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype),
+	stored AS (
+		SELECT a.grantee, g.right_of, g.queue, g.queue_prefix, g.consumer_group
+		FROM pg_proc p, aclexplode(p.proacl) a, jsonb_populate_recordset(NULL::queen.queue_grant, substr(p.prosrc, 4)::jsonb) g
+		WHERE p.pronamespace = 'queen_roles'::regnamespace AND starts_with(p.prosrc, '-- [') AND a.is_grantable AND a.grantee = coalesce($1, a.grantee)
+		UNION ALL
+		SELECT r.oid, g.right_of, CASE WHEN NOT g.is_prefix THEN g.queue END, CASE WHEN g.is_prefix THEN nullif(g.queue, '') END, nullif(g.consumer_group, '')
+		FROM queen.queue_grants g JOIN pg_roles r ON r.rolname = g.role WHERE r.oid IN (TABLE marked) AND r.oid = coalesce($1, r.oid)),
+	-- single routines for the same queues may add up to a right
+	scope AS (
+		SELECT grantee, array_agg(right_of ORDER BY right_of) AS given, queue, queue_prefix, consumer_group FROM stored
+		GROUP BY grantee, queue, queue_prefix, consumer_group, CASE WHEN right_of IN ('producer', 'consumer', 'admin') THEN right_of END
+		UNION ALL
+		SELECT grantee, '{admin}', NULL, NULL, NULL FROM (SELECT grantee FROM callable EXCEPT TABLE marked EXCEPT SELECT grantee FROM stored) unlimited),
+	named AS MATERIALIZED (
+		SELECT s.grantee, s.given, (queen.name_rights(array_agg(c.routine) FILTER (WHERE s.given && ARRAY['admin', c.right_of, c.routine]))).rights
+		FROM (SELECT DISTINCT grantee, given FROM scope) s JOIN callable c USING (grantee) GROUP BY s.grantee, s.given)
+	SELECT DISTINCT pg_get_userbyid(s.grantee)::text, unnest(n.rights), s.queue, s.queue_prefix, s.consumer_group FROM scope s JOIN named n USING (grantee, given)
+$$;
+COMMENT ON FUNCTION queen.held_grants(oid) IS
+'Returns the rows of queen.list_grants() for one role, or for all if it is null.';
+
+CREATE FUNCTION queen.store_grants(role_id oid, grants queen.queue_grant[])
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	owned_by regrole := (SELECT e.extowner FROM pg_extension e WHERE e.extname = 'queen');
+	body text := (
+		SELECT '-- ' || jsonb_agg(jsonb_strip_nulls(to_jsonb(g) - 'role') ORDER BY g.right_of, g.queue, g.queue_prefix, g.consumer_group)::text
+		FROM (SELECT DISTINCT * FROM unnest(grants)) g);
+	holder text;
+	found_one record;
+	stranger oid;
+BEGIN
+	FOR found_one IN
+		SELECT p.oid::regproc AS name, p.proowner, a.grantee FROM pg_proc p LEFT JOIN aclexplode(p.proacl) a ON a.is_grantable
+		WHERE p.pronamespace = 'queen_roles'::regnamespace AND starts_with(p.prosrc, '-- [') AND coalesce(a.grantee, role_id) = role_id
+	LOOP
+		-- replaced if possible: each new function would hold one more lock until the commit
+		IF holder IS NULL AND body IS NOT NULL AND found_one.grantee = role_id AND found_one.proowner = owned_by THEN
+			holder := found_one.name;
+		ELSE
+			-- also those that DROP OWNED has left without a role
+			EXECUTE format('DROP FUNCTION %s()', found_one.name);
+		END IF;
+	END LOOP;
+	IF body IS NULL THEN
+		RETURN;
+	END IF;
+	holder := coalesce(holder, 'queen_roles.grants_' || replace(gen_random_uuid()::text, '-', ''));
+	EXECUTE format('CREATE OR REPLACE FUNCTION %1$s() RETURNS void LANGUAGE sql AS %2$L; ALTER FUNCTION %1$s() DEPENDS ON EXTENSION queen;
+		ALTER FUNCTION %1$s() OWNER TO %3$s; REVOKE ALL ON FUNCTION %1$s() FROM PUBLIC', holder, body, owned_by);
+	FOR stranger IN SELECT a.grantee FROM pg_proc p, aclexplode(p.proacl) a WHERE p.oid = to_regproc(holder) AND a.grantee NOT IN (role_id, p.proowner) LOOP
+		EXECUTE format('REVOKE ALL ON FUNCTION %s() FROM %s CASCADE', holder, stranger::regrole);
+	END LOOP;
+	EXECUTE format('GRANT EXECUTE ON FUNCTION %1$s() TO %2$s WITH GRANT OPTION; GRANT USAGE ON TYPE queen.queue_grant TO %2$s', holder, role_id::regrole);
+END
+$$;
+COMMENT ON FUNCTION queen.store_grants(oid, queen.queue_grant[]) IS
+'Replaces the list of queues that a limited role may use.';
+
+CREATE FUNCTION queen.lock_grants()
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_lock_grants';
+COMMENT ON FUNCTION queen.lock_grants() IS
+'Waits for other transactions that change rights. Fails (40001) if the snapshot of this transaction does not show their changes.';
+
+CREATE FUNCTION queen.adopt_grants()
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	PERFORM queen.lock_grants();
+	-- every change of rights writes this row of the catalog, where queen.lock_grants() looks for it
+	REVOKE USAGE ON TYPE queen.queue_grant FROM PUBLIC;
+	IF EXISTS (SELECT FROM queen.queue_grants) THEN
+		PERFORM queen.store_grants(r.oid, array_agg(h)) FROM queen.held_grants(NULL) h JOIN pg_roles r ON r.rolname = h.role
+		WHERE r.rolname IN (SELECT g.role FROM queen.queue_grants g)
+			AND r.oid IN (SELECT a.grantee FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype)
+		GROUP BY r.oid;
+		DELETE FROM queen.queue_grants;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION queen.adopt_grants() IS
+'Begins a change of rights, and ties the grants that version 1.1 has stored to their roles.';
+
+CREATE FUNCTION queen.change_statistics_right(role_id oid, give boolean)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	-- each of these ends in keep_visible_statistics()
+	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits()}';
+	views CONSTANT text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits';
+	is_marked boolean := EXISTS (
+		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.own_statistics'::regtype AND a.grantee = role_id);
+BEGIN
+	-- what a role was granted by hand shows all tenants, and stays as it is
+	IF NOT is_marked AND (NOT give OR EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a WHERE p.oid = ANY (routines) AND a.grantee = role_id)) THEN
+		RETURN;
+	END IF;
+	EXECUTE format('%1$s USAGE ON TYPE queen.own_statistics %2$s %3$s; %1$s EXECUTE ON FUNCTION %4$s %2$s %3$s; %1$s SELECT ON %5$s %2$s %3$s',
+		CASE WHEN give THEN 'GRANT' ELSE 'REVOKE' END, CASE WHEN give THEN 'TO' ELSE 'FROM' END, role_id::regrole, array_to_string(routines, ', '), views);
+END
+$$;
+COMMENT ON FUNCTION queen.change_statistics_right(oid, boolean) IS
+'Lets an admin read the statistics of its own queues, or revokes that.';
 
 CREATE FUNCTION queen.change_rights(role text, right_of text, give boolean, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL, consumer_group text DEFAULT NULL)
-RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
-#variable_conflict use_column
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
-	here oid := 'queen.queue_grant'::regtype;
-	owned_by oid;
+	asked queen.queue_grant := ROW(role, right_of, queue, queue_prefix, consumer_group);
+	of_some boolean := num_nonnulls(queue, queue_prefix, consumer_group) > 0;
 	grantee_id oid;
 	members regprocedure[];
-	of_some boolean := num_nonnulls(change_rights.queue, queue_prefix, change_rights.consumer_group) > 0;
+	right_by_routine jsonb;
 	is_limited boolean;
-	held text;
-	held_by text;
+	held queen.queue_grant[];
+	kept queen.queue_grant[];
+	other record;
+	problem text;
 	changed text;
 BEGIN
-	IF change_rights.role IS NULL OR change_rights.right_of IS NULL OR give IS NULL THEN
-		RAISE EXCEPTION '% must not be null', CASE WHEN change_rights.role IS NULL THEN 'role' WHEN change_rights.right_of IS NULL THEN 'right_of' ELSE 'give' END
+	IF role IS NULL OR right_of IS NULL OR give IS NULL THEN
+		RAISE EXCEPTION '% must not be null', CASE WHEN role IS NULL THEN 'role' WHEN right_of IS NULL THEN 'right_of' ELSE 'give' END
 			USING ERRCODE = 'null_value_not_allowed';
-	ELSIF change_rights.right_of NOT IN ('producer', 'consumer', 'admin') THEN
-		RAISE EXCEPTION 'there is no right of "%"', change_rights.right_of USING ERRCODE = 'invalid_parameter_value',
+	ELSIF right_of NOT IN ('producer', 'consumer', 'admin') THEN
+		RAISE EXCEPTION 'there is no right of "%"', right_of USING ERRCODE = 'invalid_parameter_value',
 			HINT = 'Rights are those of producer, consumer, and admin.';
-	ELSIF change_rights.queue IS NOT NULL AND queue_prefix IS NOT NULL THEN
+	ELSIF queue IS NOT NULL AND queue_prefix IS NOT NULL THEN
 		RAISE EXCEPTION 'queue cannot be combined with queue_prefix' USING ERRCODE = 'invalid_parameter_value';
-	ELSIF '' IN (change_rights.queue, queue_prefix, change_rights.consumer_group) THEN
-		RAISE EXCEPTION '% must not be empty', CASE '' WHEN change_rights.queue THEN 'queue' WHEN queue_prefix THEN 'queue_prefix' ELSE 'consumer_group' END
+	ELSIF '' IN (queue, queue_prefix, consumer_group) THEN
+		RAISE EXCEPTION '% must not be empty', CASE '' WHEN queue THEN 'queue' WHEN queue_prefix THEN 'queue_prefix' ELSE 'consumer_group' END
 			USING ERRCODE = 'invalid_parameter_value', HINT = 'Leave it out to mean all.';
 	END IF;
 	-- GRANT by anybody else would do nothing, with a warning
-	SELECT e.extowner INTO owned_by FROM pg_extension e WHERE e.extname = 'queen';
-	IF NOT pg_has_role(owned_by, 'USAGE') THEN
+	IF NOT pg_has_role((SELECT e.extowner FROM pg_extension e WHERE e.extname = 'queen'), 'USAGE') THEN
 		RAISE EXCEPTION 'permission denied to change rights on extension queen' USING ERRCODE = 'insufficient_privilege',
 			HINT = 'Only the owner of the extension, or a superuser, gives and takes them.';
 	END IF;
 	-- "public" in quotes is PUBLIC to GRANT all the same; no role can have that name, so the lookup rejects it
-	SELECT r.oid INTO grantee_id FROM pg_roles r WHERE r.rolname = change_rights.role;
+	SELECT r.oid INTO grantee_id FROM pg_roles r WHERE r.rolname = role;
 	IF grantee_id IS NULL THEN
-		RAISE EXCEPTION 'role "%" does not exist', change_rights.role USING ERRCODE = 'undefined_object',
-			HINT = CASE WHEN change_rights.role = 'public' THEN 'Nothing of queen is for PUBLIC: name roles.'
+		RAISE EXCEPTION 'role "%" does not exist', role USING ERRCODE = 'undefined_object',
+			HINT = CASE WHEN role = 'public' THEN 'Nothing of queen is for PUBLIC: name roles.'
 				ELSE 'The name is taken as it is: no quotes, upper and lower case differ.' END;
 	END IF;
-	-- two calls would change the same rows of the catalog
-	LOCK TABLE queen.queue_grants IN SHARE ROW EXCLUSIVE MODE;
+	PERFORM queen.adopt_grants();
 
 	SELECT array_agg(d.objid::regprocedure) INTO members
 	FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
 	WHERE e.extname = 'queen' AND d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND d.classid = 'pg_proc'::regclass;
+	SELECT '{"producer": "producer", "consumer": "consumer", "admin": "admin"}' || jsonb_object_agg(l.routine, l.right_of) INTO right_by_routine FROM queen.list_rights() l;
+	held := ARRAY(SELECT g FROM queen.held_grants(grantee_id) g);
+	is_limited := EXISTS (SELECT FROM unnest(held) g WHERE num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) > 0) OR EXISTS (
+		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype AND a.grantee = grantee_id AND a.grantee <> t.typowner);
 
-	-- rows that were restored, those of roles that are gone, and names that have changed
-	UPDATE queen.queue_grants g SET role_id = r.oid, written_in = here FROM pg_roles r WHERE g.written_in <> here AND r.rolname = g.role;
-	DELETE FROM queen.queue_grants g WHERE g.written_in = here AND NOT EXISTS (SELECT FROM pg_roles r WHERE r.oid = g.role_id);
-	UPDATE queen.queue_grants g SET role = r.rolname FROM pg_roles r WHERE g.written_in = here AND r.oid = g.role_id AND r.rolname <> g.role;
+	-- a revoke takes the grants that it names, and a right for all queues replaces those for single ones
+	WITH given AS (
+		SELECT g, right_by_routine ->> g.right_of AS part_of,
+			(coalesce(asked.queue, asked.queue_prefix) IS NULL OR (g.queue, g.queue_prefix) IS NOT DISTINCT FROM (asked.queue, asked.queue_prefix))
+				AND (asked.consumer_group IS NULL OR g.consumer_group IS NOT DISTINCT FROM asked.consumer_group) AS is_named
+		FROM unnest(held) g)
+	SELECT coalesce(array_agg(v.g), '{}') INTO kept FROM given v
+	WHERE give AND of_some OR NOT v.is_named OR v.part_of <> asked.right_of AND NOT (asked.right_of = 'admin' AND NOT give
+		-- an admin that lacks a function is listed in parts
+		AND (NOT of_some OR EXISTS (SELECT FROM given p WHERE p.is_named AND p.part_of = 'admin' AND (p.g).right_of <> 'admin')));
 
-	-- aclexplode() would read a long list anew for each of its rows
-	SELECT EXISTS (SELECT FROM aclexplode(t.typacl || '{}'::aclitem[]) a WHERE a.grantee = grantee_id)
-		OR EXISTS (SELECT FROM queen.queue_grants g WHERE g.role_id = grantee_id AND g.written_in = here) INTO is_limited
-	FROM pg_type t WHERE t.oid = here;
-	-- what a role has that was not limited holds for all queues
-	IF of_some AND NOT is_limited THEN
-		WITH called AS (
-			SELECT l.routine, l.right_of FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname, aclexplode(p.proacl || '{}'::aclitem[]) a
-			WHERE p.oid = ANY (members) AND a.grantee = grantee_id AND l.right_of <> 'owner' AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
-		complete AS (
-			SELECT l.right_of FROM queen.list_rights() l WHERE l.right_of <> 'owner' AND l.routine NOT IN ('status', 'maintain', 'list_rights')
-			GROUP BY l.right_of HAVING bool_and(l.routine IN (SELECT routine FROM called)))
-		INSERT INTO queen.queue_grants
-		SELECT DISTINCT change_rights.role, grantee_id, here, CASE WHEN c.right_of IN (SELECT right_of FROM complete) THEN c.right_of ELSE c.routine END, '', true, ''
-		FROM called c;
+	-- what holds for all queues cannot be limited
+	SELECT g.*, right_by_routine ->> g.right_of AS part_of, true AS is_wider INTO other FROM unnest(held) g
+	WHERE of_some AND num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) = 0
+		AND (right_by_routine ->> g.right_of IN (asked.right_of, 'admin') OR asked.right_of = 'admin' AND kept = held)
+	ORDER BY g.right_of LIMIT 1;
+	IF NOT FOUND AND NOT give AND is_limited THEN
+		-- a grant that stays, although it concerns what is revoked
+		SELECT g.*, right_by_routine ->> g.right_of AS part_of, w.is_wider INTO other FROM unnest(kept) g, LATERAL (SELECT
+			coalesce(g.queue = asked.queue, starts_with(coalesce(asked.queue, asked.queue_prefix, ''), coalesce(g.queue_prefix, '')) AND g.queue IS NULL) AS is_wider,
+			asked.queue IS NULL AND starts_with(coalesce(g.queue, g.queue_prefix, ''), coalesce(asked.queue_prefix, '')) AS is_narrower) w
+		WHERE (right_by_routine ->> g.right_of = asked.right_of OR g.right_of = 'admin') AND (g.consumer_group = asked.consumer_group) IS NOT FALSE
+			AND (w.is_wider OR w.is_narrower AND (kept = held OR g.right_of = 'admin' AND asked.right_of <> 'admin'))
+		ORDER BY g.right_of <> 'admin', NOT w.is_wider, g.right_of, g.queue, g.queue_prefix, g.consumer_group LIMIT 1;
 	END IF;
-	IF of_some OR NOT give AND change_rights.right_of <> 'admin' THEN
-		SELECT g.right_of, coalesce(l.right_of, g.right_of) INTO held, held_by FROM queen.queue_grants g LEFT JOIN queen.list_rights() l ON l.routine = g.right_of
-		WHERE g.role_id = grantee_id AND g.written_in = here AND CASE
-				-- to limit what holds for all queues
-				WHEN of_some AND g.queue = '' AND g.consumer_group = '' THEN coalesce(l.right_of, g.right_of) IN (change_rights.right_of, 'admin') OR change_rights.right_of = 'admin'
-				-- to take from an admin what makes it a producer or a consumer
-				WHEN NOT give AND change_rights.right_of <> 'admin' THEN g.right_of = 'admin' AND (change_rights.queue IS NULL OR CASE WHEN g.is_prefix THEN starts_with(change_rights.queue, g.queue) ELSE change_rights.queue = g.queue END)
-			END
-		ORDER BY g.right_of LIMIT 1;
+	IF FOUND THEN
+		problem := format('role "%s" has %s for %s%s', role,
+			CASE other.right_of WHEN 'admin' THEN 'the rights of an admin' WHEN other.part_of THEN 'the rights of a ' || other.right_of
+				ELSE format('the right to call queen.%s()', other.right_of) END,
+			coalesce('queue "' || other.queue || '"', 'the queues that begin with "' || other.queue_prefix || '"', 'all queues'),
+			', as consumer group "' || other.consumer_group || '"');
+		changed := format('queen.revoke_%s(%s)', other.part_of, concat_ws(', ', quote_literal(role), 'queue => ' || quote_literal(other.queue),
+			'queue_prefix => ' || quote_literal(other.queue_prefix), 'consumer_group => ' || quote_literal(other.consumer_group)));
+		-- a narrower grant is how a role keeps a part of what is revoked, and a wider one may have replaced it
+		IF num_nonnulls(other.queue, other.queue_prefix, other.consumer_group) = 0 OR other.right_of = 'admin' AND asked.right_of <> 'admin'
+			OR kept = held AND (other.is_wider OR other.consumer_group IS NULL AND asked.consumer_group IS NOT NULL)
+		THEN
+			RAISE EXCEPTION USING ERRCODE = 'object_not_in_prerequisite_state', MESSAGE = problem, HINT = format('Revoke that first, with %s.', changed);
+		END IF;
+		RAISE WARNING USING ERRCODE = '01006', MESSAGE = problem, HINT = format('To revoke that too, call %s.', changed);
 	END IF;
-	IF held IS NOT NULL THEN
-		RAISE EXCEPTION 'role "%" has %', change_rights.role,
-			CASE held WHEN 'producer' THEN 'the rights of a producer' WHEN 'consumer' THEN 'the rights of a consumer' WHEN 'admin' THEN 'the rights of an admin' ELSE format('the right to call queen.%s()', held) END
-			|| CASE WHEN give OR held <> 'admin' THEN ' for all queues' ELSE '' END
-			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = format('Revoke that first, with queen.revoke_%s(%L).', held_by, change_rights.role);
-	END IF;
-
-	IF NOT give THEN
-		DELETE FROM queen.queue_grants g WHERE g.role_id = grantee_id AND g.written_in = here
-			AND (g.right_of = change_rights.right_of OR NOT of_some AND (change_rights.right_of = 'admin' OR g.right_of IN (SELECT l.routine FROM queen.list_rights() l WHERE l.right_of = change_rights.right_of)))
-			AND (coalesce(change_rights.queue, queue_prefix) IS NULL OR g.queue = coalesce(change_rights.queue, queue_prefix) AND g.is_prefix = (queue_prefix IS NOT NULL))
-			AND (change_rights.consumer_group IS NULL OR g.consumer_group = change_rights.consumer_group);
-	ELSIF of_some OR is_limited THEN
-		DELETE FROM queen.queue_grants g WHERE g.role_id = grantee_id AND g.written_in = here AND NOT of_some AND g.right_of = change_rights.right_of;
-		INSERT INTO queen.queue_grants
-		SELECT change_rights.role, grantee_id, here, change_rights.right_of, coalesce(change_rights.queue, queue_prefix, ''), change_rights.queue IS NULL, coalesce(change_rights.consumer_group, '')
-		EXCEPT SELECT * FROM queen.queue_grants;
+	IF of_some AND NOT give AND NOT is_limited THEN
+		RETURN;
 	END IF;
 
+	IF of_some OR is_limited THEN
+		PERFORM queen.store_grants(grantee_id, CASE WHEN give THEN kept || asked ELSE kept END);
+	END IF;
 	SELECT string_agg(p.oid::regprocedure::text, ', ') INTO changed
 	FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname
-	WHERE p.oid = ANY (members) AND (l.right_of = change_rights.right_of OR change_rights.right_of = 'admin' AND l.right_of <> 'owner')
+	WHERE p.oid = ANY (members) AND (l.right_of = asked.right_of OR asked.right_of = 'admin' AND l.right_of <> 'owner')
 		-- these are not about single queues
 		AND NOT (of_some AND give AND l.routine IN ('status', 'maintain'))
-		AND (give OR NOT of_some OR NOT EXISTS (SELECT FROM queen.queue_grants g
-			WHERE g.role_id = grantee_id AND g.written_in = here AND g.right_of IN (l.right_of, l.routine, 'admin')));
+		AND (give OR NOT of_some OR NOT ARRAY(SELECT DISTINCT g.right_of FROM unnest(kept) g) && ARRAY[l.right_of, l.routine, 'admin']);
 	IF give THEN
-		EXECUTE format('GRANT USAGE ON SCHEMA queen TO %I', change_rights.role);
-		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', changed, change_rights.role);
-		IF change_rights.right_of <> 'producer' THEN
-			EXECUTE format('GRANT USAGE ON TYPE queen.message, queen.delivery TO %I', change_rights.role);
+		EXECUTE format('GRANT USAGE ON SCHEMA queen TO %I', role);
+		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', changed, role);
+		IF right_of <> 'producer' THEN
+			EXECUTE format('GRANT USAGE ON TYPE queen.message, queen.delivery TO %I', role);
 		END IF;
 	ELSIF changed IS NOT NULL THEN
-		EXECUTE format('REVOKE EXECUTE ON ROUTINE %s FROM %I', changed, change_rights.role);
-		IF change_rights.right_of <> 'producer' AND NOT EXISTS (SELECT FROM queen.queue_grants g
-			WHERE g.role_id = grantee_id AND g.written_in = here AND g.right_of IN ('consumer', 'admin'))
-		THEN
-			EXECUTE format('REVOKE USAGE ON TYPE queen.message, queen.delivery FROM %I', change_rights.role);
+		EXECUTE format('REVOKE EXECUTE ON ROUTINE %s FROM %I', changed, role);
+		IF right_of <> 'producer' AND NOT (of_some AND EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of <> 'producer')) THEN
+			EXECUTE format('REVOKE USAGE ON TYPE queen.message, queen.delivery FROM %I', role);
 		END IF;
 	END IF;
-
-	-- a role is limited as long as it may call anything; granted again, that tells all sessions that the rows have changed
-	IF of_some AND give OR is_limited THEN
-		EXECUTE format('GRANT USAGE ON TYPE queen.queue_grant TO %I', change_rights.role);
+	IF right_of = 'admin' AND (give OR NOT EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of = 'admin')) THEN
+		PERFORM queen.change_statistics_right(grantee_id, give);
 	END IF;
+
+	-- a role is limited as long as it may call anything
 	IF NOT give AND NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a WHERE p.oid = ANY (members) AND a.grantee = grantee_id) THEN
-		DELETE FROM queen.queue_grants g WHERE g.role_id = grantee_id AND g.written_in = here;
-		EXECUTE format('REVOKE USAGE ON TYPE queen.queue_grant FROM %I', change_rights.role);
-		EXECUTE format('REVOKE USAGE ON SCHEMA queen FROM %I', change_rights.role);
+		EXECUTE format('REVOKE USAGE ON TYPE queen.queue_grant FROM %I', role);
+		EXECUTE format('REVOKE USAGE ON SCHEMA queen FROM %I', role);
 	END IF;
 END
 $$;
 COMMENT ON FUNCTION queen.change_rights(text, text, boolean, text, text, text) IS
 'Grants or revokes a right; queen.grant_producer and the others call it.';
 
-CREATE FUNCTION queen.grant_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
-	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'producer', true, queue, queue_prefix) $$;
+-- These six are written in C, which can tell a null that a query has left from one that means "all".
+CREATE FUNCTION queen.grant_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_producer(text, text, text) IS
-'Lets a role push and enqueue: to all queues, to one, or to those whose names begin with queue_prefix. The role''s name is taken literally: no quotes, and case matters. Only the extension''s owner or a superuser may do that (42501). An unknown role is an error (42704).';
+'Lets a role push and enqueue: to all queues, to one, or to those whose names begin with queue_prefix. The role''s name is taken literally: no quotes, and case matters. Only the extension''s owner or a superuser may do that (42501). An unknown role is an error (42704), and so is a limit that a query has left null (22004).';
 
-CREATE FUNCTION queen.grant_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
-	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'consumer', true, queue, queue_prefix, consumer_group) $$;
+CREATE FUNCTION queen.grant_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_consumer(text, text, text, text) IS
-'Lets a role take and complete messages. queue and queue_prefix limit the right as in queen.grant_producer, and consumer_group limits it to one group. These limits do not apply to completing messages: any consumer of the tenant that knows a lease or a receipt can use it.';
+'Lets a role take and complete messages. queue and queue_prefix limit the right as in queen.grant_producer. consumer_group limits it to one group, and so to log queues. A consumer can complete the messages of other queues of its tenant, too, if it knows their lease or receipt.';
 
-CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
-	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'admin', true, queue, queue_prefix) $$;
+CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_admin(text, text, text) IS
-'Lets a role do everything within its tenant, and call queen.maintain(). With queue or queue_prefix, the right covers only the matching queues. Repeat it after an update of the extension that adds functions.';
+'Lets a role do everything within its tenant, read the statistics of its queues, and call queen.maintain(). With queue or queue_prefix, the right covers only the matching queues.';
 
-CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
-	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'producer', false, queue, queue_prefix) $$;
+CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_producer(text, text, text) IS
-'Revokes the producer right, even if it came from queen.grant_admin. To revoke a grant for some queues, pass the same queue or queue_prefix. The role keeps the rights that it has as a member of other roles.';
+'Revokes the producer right, even if it came from queen.grant_admin for all queues. To revoke a grant for some queues, pass the same queue or queue_prefix: a part of a grant cannot be revoked (55000). The role keeps the rights that it has as a member of other roles.';
 
-CREATE FUNCTION queen.revoke_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
-	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'consumer', false, queue, queue_prefix, consumer_group) $$;
+CREATE FUNCTION queen.revoke_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_consumer(text, text, text, text) IS
 'Like queen.revoke_producer, but revokes the consumer right.';
 
-CREATE FUNCTION queen.revoke_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL) RETURNS void LANGUAGE sql VOLATILE PARALLEL UNSAFE
-	SET search_path = pg_catalog, pg_temp AS $$ SELECT queen.change_rights(role, 'admin', false, queue, queue_prefix) $$;
+CREATE FUNCTION queen.revoke_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_admin(text, text, text) IS
 'Revokes what queen.grant_admin grants, the rights of producers and consumers included.';
 
 CREATE FUNCTION queen.list_grants() RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
-	SET search_path = pg_catalog, pg_temp AS $$
-	WITH limited AS (
-		SELECT r.rolname, g.* FROM queen.queue_grants g JOIN pg_roles r ON CASE g.written_in WHEN 'queen.queue_grant'::regtype THEN r.oid = g.role_id ELSE r.rolname = g.role END),
-	called AS (
-		SELECT r.rolname, l.right_of FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname, aclexplode(p.proacl || '{}'::aclitem[]) a JOIN pg_roles r ON r.oid = a.grantee
-		WHERE p.pronamespace = 'queen'::regnamespace AND l.routine IN ('push', 'pop', 'create_queue') AND a.grantee <> p.proowner
-			AND r.rolname NOT IN (SELECT rolname FROM limited)
-			AND a.grantee NOT IN (SELECT m.grantee FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) m WHERE t.oid = 'queen.queue_grant'::regtype))
-	SELECT DISTINCT g.rolname::text, g.right_of, CASE WHEN NOT g.is_prefix THEN g.queue END, CASE WHEN g.is_prefix THEN nullif(g.queue, '') END, nullif(g.consumer_group, '')
-	FROM limited g
-	UNION ALL
-	SELECT c.rolname, c.right_of, NULL, NULL, NULL FROM called c
-	WHERE c.right_of = 'admin' OR NOT EXISTS (SELECT FROM called b WHERE b.rolname = c.rolname AND b.right_of = 'admin')
-	ORDER BY 1, 2, 3, 4, 5
+	SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT * FROM queen.held_grants(NULL)
+	ORDER BY role COLLATE "C", right_of COLLATE "C", queue COLLATE "C", queue_prefix COLLATE "C", consumer_group COLLATE "C"
 $$;
 COMMENT ON FUNCTION queen.list_grants() IS
 'Returns the rights that roles have been granted themselves, not those that they have as members of other roles.';
+
+CREATE FUNCTION queen.update_grants()
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+	holder record;
+BEGIN
+	PERFORM queen.adopt_grants();
+	FOR holder IN
+		WITH member AS (
+			SELECT p.oid, p.proname::text AS routine, p.proowner, p.proacl FROM pg_proc p JOIN pg_depend d ON d.objid = p.oid JOIN pg_extension e ON e.oid = d.refobjid
+			WHERE e.extname = 'queen' AND d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND d.classid = 'pg_proc'::regclass AND p.proacl IS NOT NULL),
+		alike AS (
+			SELECT array_agg(grantee) AS grantees, (queen.name_rights(routines)).due FROM (
+				SELECT a.grantee, array_agg(m.routine ORDER BY m.routine) AS routines FROM member m, aclexplode(m.proacl || '{}'::aclitem[]) a
+				WHERE a.grantee <> m.proowner GROUP BY a.grantee) g
+			GROUP BY routines)
+		SELECT (SELECT string_agg(CASE g WHEN 0 THEN 'PUBLIC' ELSE g::regrole::text END, ', ') FROM unnest(grantees) g) AS roles,
+			(SELECT string_agg(m.oid::regprocedure::text, ', ') FROM member m WHERE m.routine = ANY (due)) AS routines
+		FROM alike WHERE due IS NOT NULL
+	LOOP
+		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %s', holder.routines, holder.roles);
+	END LOOP;
+	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
+	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of = 'admin');
+END
+$$;
+COMMENT ON FUNCTION queen.update_grants() IS
+'Gives producers, consumers and admins what later versions have added to their rights. ALTER EXTENSION UPDATE does this by itself; call it after restoring a dump of an older version. A role that lacks a part of a right gets no more of it.';

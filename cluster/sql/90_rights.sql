@@ -35,6 +35,10 @@ BEGIN
 		CONTINUE WHEN EXISTS (SELECT FROM queen_proxy.list_grants(target) t WHERE to_jsonb(t) - 'node' = to_jsonb(g) - 'node');
 		PERFORM queen_proxy.change_rights(target, g.role, g.right_of, true, g.queue, g.queue_prefix, g.consumer_group);
 	END LOOP;
+	FOR g IN SELECT DISTINCT role FROM queen_proxy.list_grants(source) WHERE right_of NOT IN ('producer', 'consumer', 'admin') ORDER BY role LOOP
+		RAISE WARNING 'the rights of role "%" on single functions were not copied to node %', g.role, target USING ERRCODE = '01007',
+			HINT = format('queen.list_grants() shows them on node %s.', source);
+	END LOOP;
 	FOR g IN SELECT DISTINCT role FROM queen_proxy.list_grants(target) LOOP
 		PERFORM queen_proxy.admit(target, g.role);
 	END LOOP;
@@ -61,51 +65,63 @@ CREATE EVENT TRIGGER queen_cluster_user_mappings ON ddl_command_end WHEN TAG IN 
 EXECUTE FUNCTION queen_proxy.check_user_mapping();
 ALTER EVENT TRIGGER queen_cluster_user_mappings ENABLE ALWAYS;
 
+-- Ends the install script and each update script, and sees to the objects that are not among the known ones. They belong to the owner of
+-- the extension, whoever runs the script and whatever its default privileges are. A function is the owner's alone if it is named here;
+-- all others are open to the roles with USAGE on the schema, which therefore need no new grant after an update.
+CREATE FUNCTION queen_proxy.settle_rights(known oid[])
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	owned_by regrole := (SELECT extowner FROM pg_extension WHERE extname = 'queen_cluster');
+	made record;
+	stranger oid;
+BEGIN
+	FOR made IN
+		WITH schemas AS (SELECT * FROM pg_namespace WHERE nspname IN ('queen_cluster', 'queen_proxy', 'queen_node')),
+		objects (oid, kind, name, acl, is_open) AS (
+			SELECT oid, 'SCHEMA', nspname::text, nspacl, false FROM schemas
+			UNION ALL
+			SELECT c.oid, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'v' THEN 'VIEW' WHEN 'c' THEN 'TYPE' ELSE 'TABLE' END, c.oid::regclass::text, c.relacl, false
+			FROM pg_class c JOIN schemas s ON s.oid = c.relnamespace WHERE c.relkind IN ('r', 'S', 'v', 'c')
+			UNION ALL
+			SELECT p.oid, 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), CASE s.nspname
+				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
+					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids}')
+				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
+					'{add_node, remove_node, give_up_nodes, rebalance, forward_outbox, forward_batch, listener_connections, change_rights_everywhere, settle_rights}') END
+			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace)
+		-- a sequence of a column can change its owner only with its table
+		SELECT * FROM objects WHERE oid <> ALL (known) ORDER BY kind = 'SEQUENCE', oid
+	LOOP
+		EXECUTE format('ALTER %s %s OWNER TO %s', made.kind, made.name, owned_by);
+		FOR stranger IN SELECT DISTINCT a.grantee FROM aclexplode(made.acl) a WHERE a.grantee <> owned_by AND (a.grantee <> 0 OR NOT made.is_open) LOOP
+			EXECUTE format('REVOKE ALL ON %s %s FROM %s', replace(made.kind, 'VIEW', 'TABLE'), made.name, CASE stranger WHEN 0 THEN 'PUBLIC' ELSE stranger::regrole::text END);
+		END LOOP;
+		IF made.is_open AND NOT EXISTS (SELECT FROM aclexplode(made.acl) a WHERE a.grantee = 0) THEN
+			EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO PUBLIC', made.name);
+		ELSIF made.kind = 'VIEW' THEN
+			EXECUTE format('GRANT SELECT ON %s TO pg_monitor', made.name);
+		ELSIF made.kind IN ('TABLE', 'SEQUENCE') THEN
+			PERFORM pg_extension_config_dump(made.oid, '');
+		END IF;
+	END LOOP;
+END
+$$;
+
 DO $install$
 DECLARE
 	r record;
 BEGIN
-	FOR r IN SELECT oid, proname, proargnames FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname ~ '^(grant|revoke)_(producer|consumer|admin)$' LOOP
+	FOR r IN SELECT oid, proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname ~ '^(grant|revoke)_(producer|consumer|admin)$' LOOP
 		EXECUTE format($create$
-			CREATE FUNCTION queen_cluster.%1$s(%2$s) RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-				SELECT queen_proxy.change_rights_everywhere(role, %3$L, %4$L, queue, queue_prefix, %5$s)
-			$$;
+			CREATE FUNCTION queen_cluster.%1$s(%2$s) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_change_right_everywhere';
 			COMMENT ON FUNCTION queen_cluster.%1$s IS 'Calls queen.%1$s on each node, and changes the rights on this proxy to match.' $create$,
-			r.proname, pg_get_function_arguments(r.oid), split_part(r.proname, '_', 2), starts_with(r.proname, 'grant'),
-			CASE WHEN 'consumer_group' = ANY (r.proargnames) THEN 'consumer_group' ELSE 'NULL' END);
-	END LOOP;
-
-	DROP FUNCTION queen_proxy.install_parameters, queen_proxy.install_columns, queen_proxy.install_call, queen_proxy.install_function, queen_proxy.install_broadcast;
-
-	-- takes away what default privileges have given, and the functions that are the owner's alone
-	FOR r IN
-		WITH schemas AS (SELECT * FROM pg_namespace WHERE nspname IN ('queen_cluster', 'queen_proxy', 'queen_node')),
-		objects (name, owner, acl) AS (
-			SELECT 'SCHEMA ' || nspname, nspowner, nspacl FROM schemas
-			UNION ALL
-			SELECT c.oid::regclass::text, c.relowner, c.relacl FROM pg_class c JOIN schemas s ON s.oid = c.relnamespace
-			UNION ALL
-			SELECT 'ROUTINE ' || p.oid::regprocedure, p.proowner, coalesce(p.proacl, acldefault('f', p.proowner))
-			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace
-			WHERE CASE s.nspname
-				WHEN 'queen_node' THEN p.proname !~ '^call_' AND p.proname <> ALL (
-					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids}')
-				ELSE p.proname ~ '^(grant|revoke)_' OR p.proname = ANY (
-					'{add_node, remove_node, give_up_nodes, rebalance, forward_outbox, forward_batch, listener_connections, change_rights_everywhere}') END)
-		SELECT DISTINCT o.name, a.grantee FROM objects o, aclexplode(o.acl) a WHERE a.grantee <> o.owner
-	LOOP
-		EXECUTE format('REVOKE ALL ON %s FROM %s', r.name, CASE r.grantee WHEN 0 THEN 'PUBLIC' ELSE r.grantee::regrole::text END);
-	END LOOP;
-
-	FOR r IN SELECT oid::regclass AS name, relkind FROM pg_class WHERE relnamespace = ANY ('{queen_cluster, queen_proxy, queen_node}'::regnamespace[]) LOOP
-		IF r.relkind = 'v' THEN
-			EXECUTE format('GRANT SELECT ON %s TO pg_monitor', r.name);
-		ELSIF r.relkind IN ('r', 'S') THEN
-			PERFORM pg_extension_config_dump(r.name, '');
-		END IF;
+			r.proname, pg_get_function_arguments(r.oid));
 	END LOOP;
 END
 $install$;
+
+DROP FUNCTION queen_proxy.install_parameters, queen_proxy.install_columns, queen_proxy.install_call, queen_proxy.install_function, queen_proxy.install_broadcast;
+SELECT queen_proxy.settle_rights('{}');
 
 GRANT USAGE ON SCHEMA queen_cluster, queen_proxy, queen_node TO pg_monitor;
 GRANT SELECT ON queen_proxy.nodes TO pg_monitor;

@@ -1,16 +1,16 @@
 /*
  * rights.cpp: rights on individual queues. See rights.h.
  *
- * A role is limited if it has USAGE on the type queen.queue_grant, or a row in queen.queue_grants. Either is enough,
- * because a restore may omit one and must not widen any rights. Each change of the rows grants USAGE again, which
- * invalidates the cache here.
+ * EXECUTE reaches a role through one or more grantees. Through one that is not limited, it holds for all queues;
+ * through a limited one, for those of that grantee's grants. The server checks EXECUTE only when a statement begins, so
+ * it is checked here again: a role must not outlive its limits.
  *
- * Raises, except in the callback. Locks: AccessShareLock on queen.queue_grants. Runs in backends.
+ * Raises, except in the callback. Locks: those of stored_grants.cpp. Runs in backends.
  */
 #include "server/rights.h"
 
-#include "server/containers.h"
-#include "server/index_scan.h"
+#include "server/settings.h"
+#include "server/stored_grants.h"
 
 namespace queen
 {
@@ -18,270 +18,183 @@ namespace queen
 namespace
 {
 
-/* Columns of queen.queue_grants, from 0. */
-enum GrantColumn : int
-{
-	col_role,
-	col_role_id,
-	col_written_in,
-	col_right_of,
-	col_queue,
-	col_is_prefix,
-	col_consumer_group,
-};
+/* They name no group, but every group of a log queue needs them. Other such functions are those of work queues. */
+constexpr const char *functions_of_any_group[] = {"peek", "notify_channel"};
 
-struct Grant
+constexpr const char *right_names[] = {"producer", "consumer", "admin"};
+
+struct CallKey
 {
 	Oid role;
-	Right right;
-	char *function; /* the only function that it covers, or null */
-	bool is_prefix;
-	Name queue;
-	Name group; /* empty: all */
+	Oid function;
 };
 
-/* May a role call a function by a right that is not limited? */
+/* What a role may do with a function. */
 struct Call
 {
-	Oid function;
-	bool unlimited;
+	CallKey key;
+	bool all_queues;
+	bool all_statistics;
+	bool serves_any_group;
+	LocalArray<StoredGrant> grants;
 };
 
-/* What is known of a role. */
-struct RoleRights
+/* The parsed grants of a limited role. */
+struct Grantee
 {
-	static constexpr int most_calls = 16;
-	Oid role;						  /* the key */
-	LocalArray<const Grant *> grants; /* its own and inherited ones */
-	Call calls[most_calls];			  /* a direct-mapped cache */
+	Oid role;
+	LocalArray<StoredGrant> grants;
 };
 
-/* Incremented when a role, a membership or a privilege changes. */
+/* Incremented when a role, a membership, a privilege or the owner of a database changes. */
 constinit uint64 changes = 1;
 
 /* The cache, allocated in `memory`. It is valid while known_at equals changes. */
 constinit MemoryContext memory = nullptr;
 constinit uint64 known_at = 0;
-constinit LocalArray<Oid> limited = {}; /* roles, sorted, with duplicates */
-constinit LocalArray<Grant> grants = {};
-constinit LocalHash<RoleRights, Oid> roles = {};
-
-Name
-cached_name(Datum value)
-{
-	return name_from_cstring(MemoryContextStrdup(memory, TextDatumGetCString(value)));
-}
-
-/* The role of a row; invalid if it was dropped. */
-Oid
-role_of(TupleTableSlot *slot, Oid type)
-{
-	const Oid role = DatumGetObjectId(slot->tts_values[col_role_id]);
-
-	if (DatumGetObjectId(slot->tts_values[col_written_in]) != type)
-		return get_role_oid(TextDatumGetCString(slot->tts_values[col_role]), true);
-	return SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(role)) ? role : InvalidOid;
-}
+constinit StoredGrants stored = {};
+constinit LocalHash<Grantee, Oid> grantees = {};
+constinit LocalHash<Call, CallKey> calls = {};
+constinit Call *last_call = nullptr;
 
 void
-read_grant(TupleTableSlot *slot, Oid role, Grant *grant)
-{
-	const Name right = cached_name(slot->tts_values[col_right_of]);
-
-	grant->role = role;
-	grant->right = Right::admin;
-	if (strcmp(right.data, "producer") == 0)
-		grant->right = Right::producer;
-	else if (strcmp(right.data, "consumer") == 0)
-		grant->right = Right::consumer;
-	else if (strcmp(right.data, "admin") != 0)
-		grant->function = (char *) right.data;
-	grant->is_prefix = DatumGetBool(slot->tts_values[col_is_prefix]);
-	grant->queue = cached_name(slot->tts_values[col_queue]);
-	grant->group = cached_name(slot->tts_values[col_consumer_group]);
-}
-
-void
-read_grants(Oid schema, Oid type)
-{
-	Relation table = try_table_open(get_relname_relid("queue_grants", schema), AccessShareLock);
-	TupleTableSlot *slot;
-	TableScanDesc scan;
-	Snapshot snapshot;
-
-	/* the extension was dropped meanwhile: the caller will find out */
-	if (table == nullptr)
-		return;
-	slot = table_slot_create(table, nullptr);
-	snapshot = register_latest_snapshot();
-	scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
-		Oid role;
-
-		slot_getallattrs(slot);
-		role = role_of(slot, type);
-		if (!OidIsValid(role))
-			continue;
-		read_grant(slot, role, grants.append({}));
-		limited.append(role);
-	}
-	table_endscan(scan);
-	UnregisterSnapshot(snapshot);
-	ExecDropSingleTupleTableSlot(slot);
-	table_close(table, AccessShareLock);
-}
-
-/* Roles with USAGE on the type are limited, except its owner. */
-void
-read_grantees(HeapTuple type)
-{
-	bool is_null;
-	Datum value = SysCacheGetAttr(TYPENAMENSP, type, Anum_pg_type_typacl, &is_null);
-	const Acl *acl = is_null ? nullptr : DatumGetAclP(value);
-
-	for (int i = 0; acl != nullptr && i < ACL_NUM(acl); i++)
-	{
-		const Oid grantee = ACL_DAT(acl)[i].ai_grantee;
-
-		if (grantee != ((Form_pg_type) GETSTRUCT(type))->typowner && grantee != ACL_ID_PUBLIC)
-			limited.append(grantee);
-	}
-}
-
-void
-read_limited()
-{
-	const Oid schema = get_namespace_oid("queen", true);
-	HeapTuple type = OidIsValid(schema)
-						 ? SearchSysCache2(TYPENAMENSP, CStringGetDatum("queue_grant"), ObjectIdGetDatum(schema))
-						 : nullptr;
-
-	if (!HeapTupleIsValid(type))
-		return; /* version 1.0 has none */
-	limited.reserve(8, memory);
-	grants.reserve(8, memory);
-	read_grants(schema, ((Form_pg_type) GETSTRUCT(type))->oid);
-	read_grantees(type);
-	ReleaseSysCache(type);
-	qsort(limited.items, (size_t) limited.count, sizeof(Oid), oid_cmp);
-}
-
-bool
-is_limited(Oid role)
-{
-	return bsearch(&role, limited.items, (size_t) limited.count, sizeof(Oid), oid_cmp) != nullptr;
-}
-
-/* Also reloads the cache if it is stale. */
-bool
-any_role_is_limited()
+refresh_cache()
 {
 	const uint64 now = changes;
+	MemoryContext previous;
 
 	if (known_at == now)
-		return limited.count > 0;
+		return;
 	known_at = 0;
 	if (memory == nullptr)
-		memory = AllocSetContextCreate(TopMemoryContext, "queen rights", ALLOCSET_SMALL_SIZES);
+		memory = AllocSetContextCreate(TopMemoryContext, "queen rights", ALLOCSET_DEFAULT_SIZES);
 	MemoryContextReset(memory);
-	limited = {};
-	grants = {};
-	roles = {};
-	read_limited();
+	last_call = nullptr;
+	previous = MemoryContextSwitchTo(memory);
+	grantees.create("queen grantees");
+	calls.create("queen calls");
+	stored = stored_grants_read();
+	MemoryContextSwitchTo(previous);
 	known_at = now;
-	return limited.count > 0;
 }
 
-/* The rights of the current role. Call any_role_is_limited() first. */
-RoleRights *
-current_rights()
+const LocalArray<StoredGrant> &
+grants_of(Oid role)
 {
-	const Oid role = GetUserId();
-	RoleRights *rights = roles.find(role);
-	LocalArray<const Grant *> held = {};
+	Grantee *grantee = grantees.find(role);
+	LocalArray<StoredGrant> grants = {};
 
-	if (rights != nullptr)
-		return rights;
-	if (roles.table == nullptr)
-		roles.create("queen rights", memory);
-	held.reserve(8, memory);
-	for (const Grant &grant : grants)
-		if (has_privs_of_role(role, grant.role))
-			held.append(&grant);
+	if (grantee != nullptr)
+		return grantee->grants;
+	for (const GrantList &list : stored.lists)
+		if (list.role == role)
+			grant_list_parse(list, &grants);
+	for (const StoredGrant &row : stored.rows)
+		if (row.role == role)
+			grants.append(row);
 	/* enter it last, so that an error leaves no incomplete entry */
-	rights = roles.enter(role);
-	rights->grants = held;
-	return rights;
+	grantee = grantees.enter(role);
+	grantee->grants = grants;
+	return grantee->grants;
 }
 
-/* Does the role have EXECUTE on the function through a role that is not limited? */
-bool
-is_unlimited(Oid role, Oid function)
+void
+add_grantee(Call *call, Oid grantee, const char *function, Right right)
 {
-	HeapTuple routine = SearchSysCache1(PROCOID, ObjectIdGetDatum(function));
-	bool result;
-	bool is_null;
-	Datum value;
+	call->all_statistics |= !stored.own_statistics.has(grantee);
+	if (!stored.limited.has(grantee))
+	{
+		call->all_queues = true;
+		return;
+	}
+	for (const StoredGrant &grant : grants_of(grantee))
+		for (const char *name : {right_names[(int) right], right_names[(int) Right::admin], function})
+			if (strcmp(grant.right_of, name) == 0)
+			{
+				call->grants.append(grant);
+				break;
+			}
+}
 
-	if (!HeapTupleIsValid(routine))
-		return true;
-	result = has_privs_of_role(role, ((Form_pg_proc) GETSTRUCT(routine))->proowner);
-	value = SysCacheGetAttr(PROCOID, routine, Anum_pg_proc_proacl, &is_null);
-	if (is_null)
-		result = true;
+Call
+read_call(CallKey key, Right right)
+{
+	HeapTuple row = SearchSysCache1(PROCOID, ObjectIdGetDatum(key.function));
+	Call call = {key};
+
+	/* the extension was dropped meanwhile: the caller will find out */
+	if (!HeapTupleIsValid(row))
+		return {key, true, true};
+
+	const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(row);
+	bool is_null;
+	const Datum value = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proacl, &is_null);
+
+	for (const char *name : functions_of_any_group)
+		call.serves_any_group |= strcmp(name, NameStr(routine->proname)) == 0;
+	if (is_null || has_privs_of_role(key.role, routine->proowner))
+		call.all_queues = call.all_statistics = true;
 	else
 	{
 		const Acl *acl = DatumGetAclP(value);
-		const AclItem *items = ACL_DAT(acl);
 
-		for (int i = 0; !result && i < ACL_NUM(acl); i++)
-			result = (items[i].ai_privs & ACL_EXECUTE) != 0 &&
-					 (items[i].ai_grantee == ACL_ID_PUBLIC ||
-					  (!is_limited(items[i].ai_grantee) && has_privs_of_role(role, items[i].ai_grantee)));
+		for (const AclItem &item : std::span(ACL_DAT(acl), (size_t) ACL_NUM(acl)))
+			if ((item.ai_privs & ACL_EXECUTE) != 0 &&
+				(item.ai_grantee == ACL_ID_PUBLIC || has_privs_of_role(key.role, item.ai_grantee)))
+				add_grantee(&call, item.ai_grantee, NameStr(routine->proname), right);
 	}
-	ReleaseSysCache(routine);
-	return result;
+	ReleaseSysCache(row);
+	return call;
+}
+
+/* What the current role may do with the function, which always needs the same right. Valid until the next call. */
+const Call *
+current_call(FunctionCallInfo fcinfo, Right right)
+{
+	const CallKey key = {GetUserId(), fcinfo->flinfo->fn_oid};
+
+	refresh_cache();
+	if (last_call == nullptr || last_call->key.role != key.role || last_call->key.function != key.function)
+		last_call = calls.find(key);
+	if (last_call == nullptr)
+	{
+		MemoryContext previous = MemoryContextSwitchTo(memory);
+		const Call call = read_call(key, right);
+
+		MemoryContextSwitchTo(previous);
+		last_call = calls.enter(key);
+		*last_call = call;
+	}
+	return last_call;
 }
 
 bool
-may_call_unlimited(RoleRights *rights, FunctionCallInfo fcinfo)
+begins_with(Name name, Name prefix)
 {
-	const Oid function = fcinfo->flinfo->fn_oid;
-	Call *call = &rights->calls[function % RoleRights::most_calls];
-
-	if (call->function != function)
-		*call = {function, is_unlimited(rights->role, function)};
-	return call->unlimited;
+	return name.size >= prefix.size && memcmp(name.data, prefix.data, (size_t) prefix.size) == 0;
 }
 
 bool
-covers(const Grant *grant, Oid function, Right right, Name queue, const Name *group)
+covers_queue(const StoredGrant &grant, Name queue)
 {
-	if (grant->function != nullptr ? strcmp(grant->function, get_func_name(function)) != 0
-								   : grant->right != right && grant->right != Right::admin)
-		return false;
-	if (grant->is_prefix ? queue.size < grant->queue.size : queue.size != grant->queue.size)
-		return false;
-	if (memcmp(queue.data, grant->queue.data, (size_t) grant->queue.size) != 0)
-		return false;
-	return group == nullptr || grant->group.size == 0 ||
-		   (group->size == grant->group.size && memcmp(group->data, grant->group.data, (size_t) group->size) == 0);
+	return (grant.is_prefix || queue.size == grant.queue.size) && begins_with(queue, grant.queue);
 }
 
 bool
-may_use(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group)
+covers(const Call *call, Name queue, const Name *group)
 {
-	RoleRights *rights;
-
-	if (!any_role_is_limited())
+	if (call->all_queues)
 		return true;
-	rights = current_rights();
-	for (const Grant *grant : rights->grants)
-		if (covers(grant, fcinfo->flinfo->fn_oid, right, queue, group))
+	for (const StoredGrant &grant : call->grants)
+		if (covers_queue(grant, queue) &&
+			(grant.group.size == 0 ||
+			 (group == nullptr ? call->serves_any_group
+							   : group->size == grant.group.size && begins_with(*group, grant.group))))
 			return true;
-	return may_call_unlimited(rights, fcinfo);
+	return false;
 }
+
+constexpr const char *group_detail = "A grant for a consumer group does not cover work queues.";
 
 } // namespace
 
@@ -298,7 +211,8 @@ queen_rights_callback(Datum arg, SysCacheIdentifier cache, uint32 hash)
 void
 rights_init()
 {
-	for (SysCacheIdentifier cache : {TYPEOID, PROCOID, AUTHOID, AUTHMEMROLEMEM})
+	/* the owner of the database is a member of pg_database_owner */
+	for (SysCacheIdentifier cache : {TYPEOID, PROCOID, AUTHOID, AUTHMEMROLEMEM, DATABASEOID})
 		CacheRegisterSyscacheCallback(cache, queen_rights_callback, (Datum) 0);
 }
 
@@ -306,30 +220,80 @@ Name
 queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group)
 {
 	const Name queue = name_argument(fcinfo, 0, "queue");
+	const Call *call = current_call(fcinfo, right);
+	bool as_other_group = false;
 
-	if (may_use(fcinfo, right, queue, group))
+	if (covers(call, queue, group))
 		return queue;
-	if (group != nullptr && may_use(fcinfo, right, queue, nullptr))
+	for (const StoredGrant &grant : call->grants)
+		as_other_group |= covers_queue(grant, queue);
+	if (as_other_group && group != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 						errmsg("permission denied for consumer group \"%s\" of queue \"%s\"", name_to_cstring(*group),
 							   name_to_cstring(queue))));
 	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-					errmsg("permission denied for queue \"%s\"", name_to_cstring(queue))));
+					errmsg("permission denied for queue \"%s\"", name_to_cstring(queue)),
+					as_other_group ? errdetail("%s", group_detail) : 0));
 	pg_unreachable();
 }
 
 bool
 may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue)
 {
-	return may_use(fcinfo, right, queue, nullptr);
+	return covers(current_call(fcinfo, right), queue, nullptr);
 }
 
 void
 check_all_queues(FunctionCallInfo fcinfo, Right right, const Name *group)
 {
-	if (!may_use(fcinfo, right, {"", 0}, group))
+	if (!covers(current_call(fcinfo, right), {"", 0}, group))
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("permission denied for other queues"),
 						errhint("Name the queue.")));
+}
+
+void
+check_receipt_right(FunctionCallInfo fcinfo)
+{
+	const Call *call = current_call(fcinfo, Right::consumer);
+
+	/* without any grant, the function was granted by hand */
+	if (call->all_queues || call->grants.count == 0)
+		return;
+	for (const StoredGrant &grant : call->grants)
+		if (grant.group.size == 0)
+			return;
+	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("permission denied for work queues"),
+					errdetail("%s", group_detail)));
+}
+
+Datum
+keep_visible_statistics(FunctionCallInfo fcinfo)
+{
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	Tuplestorestate *all = result->setResult;
+
+	if (current_call(fcinfo, Right::admin)->all_statistics)
+		return (Datum) 0;
+
+	const pg_uuid_t *tenant = setting_tenant();
+	TupleTableSlot *slot = MakeSingleTupleTableSlot(result->setDesc, &TTSOpsMinimalTuple);
+
+	Assert(TupleDescAttr(result->setDesc, 0)->atttypid == UUIDOID);
+	Assert(TupleDescAttr(result->setDesc, 1)->atttypid == TEXTOID);
+	InitMaterializedSRF(fcinfo, 0);
+	while (tuplestore_gettupleslot(all, true, false, slot))
+	{
+		CHECK_FOR_INTERRUPTS();
+		slot_getsomeattrs(slot, 2);
+		if (slot->tts_isnull[0] || slot->tts_isnull[1] ||
+			memcmp(DatumGetUUIDP(slot->tts_values[0]), tenant, UUID_LEN) != 0)
+			continue;
+		if (may_use_queue(fcinfo, Right::admin, name_from_cstring(TextDatumGetCString(slot->tts_values[1]))))
+			tuplestore_puttupleslot(result->setResult, slot);
+	}
+	ExecDropSingleTupleTableSlot(slot);
+	tuplestore_end(all);
+	return (Datum) 0;
 }
 
 } // namespace queen

@@ -2,7 +2,7 @@
  * rights.h: which queues a role may use.
  *
  * EXECUTE decides whether a role may call a function; queen.grant_producer() and its siblings can further limit it to
- * certain queues. This costs nothing until such a role exists. Rights are then cached until they change.
+ * certain queues. Rights are cached until they change.
  */
 #ifndef QUEEN_SERVER_RIGHTS_H
 #define QUEEN_SERVER_RIGHTS_H
@@ -26,7 +26,8 @@ void rights_init();
 
 /*
  * Returns the first argument, checked like name_argument. Raises 42501 unless the current role has the right on that
- * queue, and on the group if one is given, whether or not they exist.
+ * queue, and on the group if one is given, whether or not they exist. Without a group, a grant for one group counts
+ * only for the functions that rights.cpp lists.
  */
 Name queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group = nullptr);
 
@@ -35,6 +36,15 @@ bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue);
 
 /* 42501 unless the current role may use all queues in that way, as that consumer group. */
 void check_all_queues(FunctionCallInfo fcinfo, Right right, const Name *group);
+
+/* For functions that take a receipt: 42501 unless the current role may consume from some work queue. */
+void check_receipt_right(FunctionCallInfo fcinfo);
+
+/*
+ * Ends a function that has materialized statistics whose first columns are tenant and queue. If the current role calls
+ * it as an admin, removes the rows of other tenants, and of queues that its grants do not cover.
+ */
+Datum keep_visible_statistics(FunctionCallInfo fcinfo);
 
 } // namespace queen
 

@@ -163,15 +163,14 @@ RESET ROLE;
 -- Without the consumer group it revokes that of all.
 SELECT queen.revoke_consumer('regress_queen_billing', queue => 'orders');
 SELECT * FROM queen.list_grants() WHERE role = 'regress_queen_billing';
--- The rows without the type's USAGE, or that without the rows, as a restore may leave them: the role has no more than before.
+-- The role's function without the type's USAGE, or that without the function, as a restore may leave them: the role has no more than before.
 REVOKE USAGE ON TYPE queen.queue_grant FROM regress_queen_billing;
 SET ROLE regress_queen_billing;
 SELECT attempts($$SELECT * FROM queen.peek('returns')$$, $$SELECT * FROM queen.peek('other')$$);
 RESET ROLE;
 GRANT USAGE ON TYPE queen.queue_grant TO regress_queen_billing;
 BEGIN;
-DELETE FROM queen.queue_grants;
-GRANT USAGE ON TYPE queen.queue_grant TO regress_queen_billing;
+REVOKE ALL ON ALL FUNCTIONS IN SCHEMA queen_roles FROM regress_queen_billing;
 SET LOCAL ROLE regress_queen_billing;
 SELECT attempts($$SELECT * FROM queen.peek('returns')$$, $$SELECT * FROM queen.peek('other')$$);
 ROLLBACK;
@@ -203,5 +202,4 @@ SELECT attempts($$SELECT queen.grant_producer('regress_queen_billing', queue => 
 REVOKE EXECUTE ON FUNCTION queen.list_rights() FROM PUBLIC;
 DROP FUNCTION outbox();
 DROP OWNED BY regress_queen_shop, regress_queen_billing, regress_queen_operators, regress_queen_all;
-DELETE FROM queen.queue_grants;
 DROP ROLE regress_queen_shop, regress_queen_billing, regress_queen_operators, regress_queen_member, regress_queen_all;

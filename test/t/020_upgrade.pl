@@ -253,7 +253,7 @@ is($node->safe_psql('rights', q{
 is($node->safe_psql('rights', q{
 		SELECT string_agg(format('%s %s', proname, a), ' ' ORDER BY proname) FROM pg_proc, unnest(proacl) a
 		WHERE pronamespace = 'queen'::regnamespace AND proname IN ('subscribe', 'unsubscribe', 'redrive') AND a::text LIKE 'somebody=%'}) =~ s{/\w+}{}gr,
-	'redrive somebody=X* subscribe somebody=X', 'rights go over to functions with new arguments');
+	'redrive somebody=X* subscribe somebody=X unsubscribe somebody=X', 'rights go over to functions with new arguments');
 is($node->safe_psql('rights', q{SELECT count(*) FROM pg_init_privs, unnest(initprivs) a WHERE a::text LIKE 'somebody=%'}), '0', '... and are dumped');
 $node->safe_psql('rights', 'DROP EXTENSION queen; DROP SCHEMA queen');
 $node->safe_psql('postgres', 'DROP DATABASE rights');

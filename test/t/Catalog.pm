@@ -38,7 +38,7 @@ my $schema_remarks = remarks('pg_namespace', 'n.oid');
 # Not the stamp that minor releases of 15 to 17 leave among a column's options.
 my $attribute_options = "(SELECT array_agg(o ORDER BY o) FROM unnest(attoptions) o WHERE o NOT LIKE 'pg_attver=%')";
 
-my %schemas = (queen => '{queen}', queen_cluster => '{queen_cluster, queen_proxy, queen_node}');
+my %schemas = (queen => '{queen, queen_roles}', queen_cluster => '{queen_cluster, queen_proxy, queen_node}');
 
 # One column, sorted. The search path is empty, so that every name is said with its schema.
 my $query = qq{
@@ -100,7 +100,7 @@ sub catalog_query
 
 	return qq{SET LOCAL search_path = '';
 		WITH extension AS (SELECT * FROM pg_extension WHERE extname = '$extension'),
-		own_schema AS (SELECT unnest('$schemas{$extension}'::regnamespace[])::oid), $query;};
+		own_schema AS (SELECT oid FROM pg_namespace WHERE nspname = ANY ('$schemas{$extension}')), $query;};
 }
 
 sub catalog_of
@@ -118,7 +118,7 @@ sub interface_of
 
 	return $node->safe_psql($database, qq{
 		SET search_path = '';
-		WITH routine AS (SELECT $name AS name, p.* FROM pg_proc p WHERE pronamespace = ANY ('$schemas{$extension}'::regnamespace[])),
+		WITH routine AS (SELECT $name AS name, p.* FROM pg_proc p WHERE pronamespace::regnamespace::text = ANY ('$schemas{$extension}')),
 		parameter AS (
 			SELECT r.name, a.*, pg_get_function_arg_default(r.oid, a.n::int) AS fallback, coalesce(a.mode, 'i') IN ('o', 't') AS is_result
 			FROM routine r, unnest(coalesce(proallargtypes, proargtypes::oid[]), proargmodes, proargnames) WITH ORDINALITY a (type, mode, label, n))
@@ -129,7 +129,7 @@ sub interface_of
 		UNION ALL
 		SELECT format('column: %s %s %s %s', c.oid::regclass, attnum, attname, format_type(atttypid, atttypmod))
 		FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-		WHERE relnamespace = ANY ('$schemas{$extension}'::regnamespace[]) AND relkind IN ('v', 'c') AND attnum > 0});
+		WHERE relnamespace::regnamespace::text = ANY ('$schemas{$extension}') AND relkind IN ('v', 'c') AND attnum > 0});
 }
 
 # What only one of two has, a line each: "- " of the first, "+ " of the second.

@@ -1,0 +1,56 @@
+# An admin reads the statistics of its own tenant and queues, and no others.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use PostgreSQL::Test::Cluster;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = new_node('statistics');
+my $sql = sub { return $node->safe_psql('postgres', $_[0], extra_params => [ defined $_[1] ? ('-U', $_[1]) : () ]) };
+my %tenants = map { $_ => "00000000-0000-0000-0000-00000000000$_" } qw(a b);
+
+# Each view has a row for each of these queues.
+$sql->(qq{
+	SET queen.tenant = '$tenants{$_}';
+	SELECT queen.create_queue(name, options => '{"max_in_flight": 5}'), queen.push(name, '1') FROM unnest('{same, only_$_}'::text[]) name;
+	SELECT queen.nack(lease, delay => '1 h') FROM unnest('{same, only_$_}'::text[]) name, queen.pop(name, 'g')})
+  foreach sort keys %tenants;
+$sql->(qq{
+	SELECT queen.collect();
+	CREATE ROLE boss LOGIN;
+	ALTER ROLE boss SET queen.tenant = '$tenants{a}';
+	CREATE ROLE exporter LOGIN});
+
+sub sees
+{
+	my ($role, $wanted, $what) = @_;
+	my @queries = map { "SELECT string_agg(DISTINCT right(tenant::text, 1) || ':' || queue, ' ') FROM queen.pg_stat_queen_$_;" } qw(queues groups blocked limits);
+
+	is($sql->("@queries", $role), join("\n", ($wanted) x 4), $what);
+}
+
+my $all = 'a:only_a a:same b:only_b b:same';
+$sql->(q{SELECT queen.grant_admin('boss')});
+sees('boss', 'a:only_a a:same', 'an admin sees its tenant');
+is($sql->(q{SELECT count(DISTINCT tenant) FROM (SELECT (queen.stat_groups()).*) s}, 'boss'), '1', '... also through the functions');
+is($sql->(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND has_any_column_privilege('boss', oid, 'SELECT')}),
+	join(' ', map { "pg_stat_queen_$_" } qw(blocked groups limits queues)), '... and may read nothing else');
+
+$sql->(q{SELECT queen.revoke_admin('boss'), queen.grant_admin('boss', queue_prefix => 'only'), queen.grant_consumer('boss')});
+sees('boss', 'a:only_a', 'a limited admin sees the queues that it manages');
+$sql->('GRANT pg_monitor TO boss');
+sees('boss', $all, 'pg_monitor shows all tenants to an admin, too');
+$sql->(q{REVOKE pg_monitor FROM boss; SELECT queen.revoke_admin('boss', queue_prefix => 'only')});
+like(($node->psql('postgres', 'SET ROLE boss; SELECT FROM queen.stat_queues()'))[2], qr/permission denied for function/, 'a former admin sees nothing');
+
+$sql->(join '', map { "GRANT EXECUTE ON FUNCTION queen.stat_$_ TO exporter; GRANT SELECT ON queen.pg_stat_queen_$_ TO exporter;" } qw(queues groups blocked limits));
+$sql->(q{SELECT queen.grant_admin('exporter'), queen.revoke_admin('exporter'), queen.grant_admin('exporter')});
+sees('exporter', $all, 'a grant by hand shows all tenants, whether the role becomes an admin or ceases to be one');
+
+check_log($node);
+$node->stop;
+done_testing;
