@@ -4,8 +4,8 @@
 
 DO $$
 BEGIN
-	IF to_regproc('queen.bucket') IS NULL THEN
-		RAISE EXCEPTION 'queen_cluster needs version 1.1 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
+	IF to_regproc('queen.update_grants') IS NULL THEN
+		RAISE EXCEPTION 'queen_cluster needs version 1.2 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'Run ALTER EXTENSION queen UPDATE.';
 	END IF;
 END

@@ -14,6 +14,7 @@
 #include "queue/queues.h"
 #include "server/containers.h"
 #include "server/result_rows.h"
+#include "server/rights.h"
 #include "workqueue/message_rows.h"
 
 namespace queen
@@ -248,7 +249,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 	segment_table_close(&report.segments);
 	partition_table_close(&report.partitions);
 	queue_table_close(&report.queues);
-	return (Datum) 0;
+	return keep_visible_statistics(fcinfo);
 }
 
 } // namespace queen

@@ -6,6 +6,7 @@
 #include "limits/admission.h"
 #include "log/catalog/groups.h"
 #include "server/result_rows.h"
+#include "server/rights.h"
 #include "workqueue/keys.h"
 #include "workqueue/message_rows.h"
 
@@ -159,7 +160,7 @@ queen_stat_limits(PG_FUNCTION_ARGS)
 	UnregisterSnapshot(snapshot);
 	message_table_close(&report.messages);
 	queue_table_close(&report.queues);
-	return (Datum) 0;
+	return keep_visible_statistics(fcinfo);
 }
 
 } // namespace queen

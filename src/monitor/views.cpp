@@ -11,6 +11,7 @@
 #include "server/clock.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
+#include "server/rights.h"
 #include "server/settings.h"
 
 namespace queen
@@ -120,7 +121,7 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 							 gauges.lapsed});
 		}
 	}
-	return (Datum) 0;
+	return keep_visible_statistics(fcinfo);
 }
 
 /* queen.stat_groups() returns setof record */
@@ -146,7 +147,7 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 						 events[Event::delivered], events[Event::redelivered], events[Event::completed],
 						 events[Event::rejected], events[Event::dead], time_or_null(events.since), group.unused});
 	}
-	return (Datum) 0;
+	return keep_visible_statistics(fcinfo);
 }
 
 /* queen.stat_collector() returns record */

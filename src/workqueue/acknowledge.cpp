@@ -10,6 +10,7 @@
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
+#include "server/rights.h"
 #include "workqueue/ending.h"
 #include "workqueue/receipts.h"
 
@@ -145,6 +146,7 @@ for_one(FunctionCallInfo fcinfo, Action action)
 
 	message_id = uuid_argument(fcinfo, 0, "message_id");
 	receipt = uuid_argument(fcinfo, 1, "receipt");
+	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
 	done = action(&reader, message_id, receipt);
 	receipt_reader_close(&reader);
@@ -178,6 +180,7 @@ for_batch(FunctionCallInfo fcinfo, Action action)
 
 		return order != 0 ? order < 0 : a.at < b.at;
 	});
+	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
 	for (int i = 0; i < count; i++)
 	{
@@ -252,6 +255,7 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	if (PG_ARGISNULL(2))
 		raise_null_argument("visibility");
 	visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", 0, visibility_most);
+	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
 	found = receipt_lock(&reader, message_id, receipt);
 	if (found)
@@ -279,6 +283,7 @@ queen_reject(PG_FUNCTION_ARGS)
 	guard_write("queen.reject()");
 	message_id = uuid_argument(fcinfo, 0, "message_id");
 	receipt = uuid_argument(fcinfo, 1, "receipt");
+	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
 	found = receipt_lock(&reader, message_id, receipt);
 	if (found)

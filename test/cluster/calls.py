@@ -221,6 +221,10 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
     check("the tenant travels", (api.value("CALL wait('mine', 'g')"), drain(api, "mine")), (True, [1] * 4))
     p.rows("SELECT revoke_producer('shop')")
     check("revoke", [shop.sqlstate(f"SELECT {f}('mine', '1')") for f in ("push", "push_outbox")], ["42501"] * 2)
+    check("a limit that a query leaves null", p.sqlstate("SELECT grant_admin('shop', (SELECT 'q' LIMIT 0))"), "22004")
+    p.rows("SELECT grant_admin('nobody')")
+    check("an admin does not see the sums of all tenants",
+          connect(proxy, "nobody").sqlstate("SELECT lag FROM queen_proxy.summary(0)"), "42501")
     p.rows("SELECT push('dies', '1', %s); SELECT nack(lease, dead => true) FROM pop('dies')", keys[2])
     for node in nodes:
         node.rows("SELECT queen.collect()")

@@ -85,7 +85,7 @@ INSERT INTO calls VALUES
 	(67, 'bucket', ARRAY['''bad''', '''p'''], '{queue,partition}');
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
-	AND proname NOT IN (SELECT function FROM calls);
+	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('name_rights', 'held_grants', 'store_grants', 'change_statistics_right');
 CREATE FUNCTION with_null(call calls, at int) RETURNS text LANGUAGE sql AS $$
 	SELECT format('SELECT queen.%s(%s)', (call).function, string_agg(CASE WHEN i = at THEN 'NULL' ELSE a END, ', ' ORDER BY i))
 	FROM unnest((call).arguments) WITH ORDINALITY u(a, i)

@@ -189,7 +189,7 @@ FROM rights WHERE grantee LIKE '%regress_queen%' GROUP BY grantee, kind;
 SELECT queen.grant_producer('regress_queen_producer'), queen.grant_consumer('regress_queen_consumer'), queen.grant_admin('regress_queen Ad"min, x');
 SELECT * FROM given ORDER BY grantee COLLATE "C", kind;
 SELECT routine, right_of FROM pg_proc p JOIN queen.list_rights() ON routine = proname WHERE pronamespace = 'queen'::regnamespace
-	AND has_function_privilege('regress_queen Ad"min, x', p.oid, 'EXECUTE') <> (right_of <> 'owner');
+	AND has_function_privilege('regress_queen Ad"min, x', p.oid, 'EXECUTE') <> (right_of <> 'owner') ORDER BY routine COLLATE "C";
 -- Twice is once.
 SELECT queen.grant_producer('regress_queen_producer');
 SELECT * FROM given WHERE grantee = 'regress_queen_producer' ORDER BY kind;
@@ -233,8 +233,8 @@ SELECT queen.purge_queue('rights given'), queen.configure('rights given', '{}') 
 SELECT count(*) > 0 AS ok FROM queen.status();
 CALL queen.maintain();
 SELECT attempts(
-	$$SELECT * FROM queen.stat_blocked()$$,
-	$$SELECT * FROM queen.pg_stat_queen_blocked$$,
+	$$SELECT * FROM queen.stat_timers()$$,
+	$$SELECT * FROM queen.pg_stat_queen_timers$$,
 	$$SELECT * FROM queen.dead_letters$$,
 	$$SELECT queen.grant_admin('regress_queen_nobody')$$);
 RESET ROLE;

@@ -141,8 +141,8 @@ SKIP:
 
 # ---- what works on all tenants ----
 
-is($sql->(q{SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND has_any_column_privilege('ta', oid, 'SELECT')}),
-	'', "a tenant's admin may read no table, view or sequence");
+is($sql->(q{SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind <> 'v' AND has_any_column_privilege('ta', oid, 'SELECT')}),
+	'', "a tenant's admin may read no table or sequence");
 is($sql->(q{SELECT string_agg(routine, ' ') FROM queen.list_rights() WHERE (right_of = 'owner') = (routine IN (SELECT routine FROM calls))}),
 	'', "the routines that were not called are the owner's");
 
