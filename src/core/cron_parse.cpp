@@ -200,9 +200,11 @@ parse_item(Scanner &in, const FieldRule &rule, FieldSet &set) noexcept
 	{
 		if (!range)
 			return in.fail(CronReason::step_without_range, rule.field, slash);
-		/* a longer step would match only the first value, which is surely a mistake */
-		step = static_cast<int>(in.number(rule.high - rule.low));
-		if (step < 1 || step > rule.high - rule.low)
+		/* every 60 minutes is hourly, as it says; every 90 would be hourly, too, which is surely a mistake */
+		const int values = rule.high - rule.low + 1;
+
+		step = static_cast<int>(in.number(values));
+		if (step < 1 || step > values)
 			return in.fail(CronReason::bad_step, rule.field, slash + 1);
 	}
 	for (int value = first; value <= last; value += step)

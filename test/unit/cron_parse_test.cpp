@@ -27,6 +27,11 @@ TEST(CronParse, FieldsAreSets)
 	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").days, 1u << 1 | 1 << 16 | 1u << 31);
 	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").months, 1 << 1 | 1 << 7);
 	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").weekdays, 1 | 1 << 3 | 1 << 6);
+	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").minutes, 1u);
+	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").hours, 1u);
+	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").days, 1u << 1);
+	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").months, 1 << 1);
+	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").weekdays, 1);
 	EXPECT_EQ(rule("59 23 31 12 7").minutes, std::uint64_t{1} << 59);
 	EXPECT_EQ(rule("10-20/5,1 0 1 1 1").minutes, (1u << 1 | 1 << 10 | 1 << 15 | 1 << 20));
 }
@@ -131,8 +136,8 @@ TEST(CronParse, WhatIsWrongAndWhere)
 		{"*/0 0 * * *", R::bad_step, F::minute, 2},
 		{"*/ 0 * * *", R::bad_step, F::minute, 2},
 		{"*/x 0 * * *", R::bad_step, F::minute, 2},
-		{"*/90 0 * * *", R::bad_step, F::minute, 2},
-		{"0 1-5/24 * * *", R::bad_step, F::hour, 6},
+		{"*/61 0 * * *", R::bad_step, F::minute, 2},
+		{"0 1-5/25 * * *", R::bad_step, F::hour, 6},
 		{"*/4294967297 0 * * *", R::bad_step, F::minute, 2},
 		{"0 0 31 2 *", R::never_matches, F::whole, 0},
 		{"0 0 30 2 *", R::never_matches, F::whole, 0},

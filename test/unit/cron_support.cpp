@@ -272,7 +272,7 @@ naive_field(const std::string &text, std::size_t n)
 		}
 		const std::optional<int> step = parts.size() > 1 ? naive_number(parts[1]) : 1;
 		if (parts.size() > 2 || values.size() > 2 || (parts.size() == 2 && values.size() == 1) || !step || *step < 1 ||
-			*step > high[n] - low[n] || values.back() < values[0])
+			*step > high[n] - low[n] + 1 || values.back() < values[0])
 			return std::nullopt;
 		for (int value = values[0]; value <= values.back(); value += *step)
 			bits |= std::uint64_t{1} << value;
