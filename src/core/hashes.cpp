@@ -7,6 +7,11 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+/* Checksums and hashes are stored, and XXH3 gave other results while it was experimental. */
+#if XXH_VERSION_NUMBER < 800
+#error "queen needs xxHash 0.8.0 or later: older versions compute other checksums"
+#endif
+
 namespace queen::core
 {
 
