@@ -41,6 +41,12 @@ groups:
           summary: "Messages of queue {{ $labels.queue }} became dead letters"
           description: "queen.list_dead() has them with their errors."
 
+      - alert: QueenJobsExpire
+        expr: increase(queen_queue_expirations_total[15m]) > 0
+        annotations:
+          summary: "Jobs of queue {{ $labels.queue }} reached the end of their time to live before they were done"
+          description: "Consumers are gone or too slow, or the queue is paused. The queue's option on_expiry says whether such jobs are deleted or become dead letters."
+
       - alert: QueenGroupIsUnused
         expr: queen_group_unused == 1 and queen_group_oldest_ready_age_seconds > 600 unless queen_group_paused == 1
         for: 10m
@@ -55,14 +61,16 @@ groups:
           description: "queen.list_timers() has last_error."
 
       - alert: QueenWorkerIsAbsent
-        expr: queen_worker_running == 0 or (queen_collector_queues unless on (instance, datname) queen_worker_running)
+        expr: |
+          (queen_worker_running == 0 or (queen_collector_queues unless on (instance, datname) queen_worker_running))
+          unless on (instance, datname) queen_collector_standby == 1
         for: 5m
         annotations:
           summary: "Background workers of queen do not run in database {{ $labels.datname }}"
           description: "Timers wait, and nothing is cleaned up. queen.status() says why."
 
       - alert: QueenStateIsOld
-        expr: queen_collector_snapshot_age_seconds > 120
+        expr: queen_collector_snapshot_age_seconds > 120 unless queen_collector_standby == 1
         for: 5m
         annotations:
           summary: "The state of the queues in database {{ $labels.datname }} is {{ $value }} seconds old"

@@ -84,7 +84,7 @@ queen_group:
 queen_collector:
   query: |
     SELECT pg_catalog.current_database() AS datname, coalesce(c.snapshot_age, 'infinity') AS snapshot_age_seconds, c.attempts AS collections_total, c.failures AS failures_total,
-      c.total_time / 1000 AS seconds_total, c.queues, c.left_out_queues, c.left_out_groups
+      c.total_time / 1000 AS seconds_total, c.queues, c.left_out_queues, c.left_out_groups, pg_catalog.pg_is_in_recovery()::int AS standby
     FROM queen.pg_stat_queen_collector c
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
@@ -95,6 +95,7 @@ queen_collector:
     - queues: { usage: "GAUGE", description: "Queues that are shown" }
     - left_out_queues: { usage: "GAUGE", description: "Queues for which queen.state_queues has no room" }
     - left_out_groups: { usage: "GAUGE", description: "Consumer groups for which queen.state_groups has no room" }
+    - standby: { usage: "GAUGE", description: "1 on a standby, where no background worker runs and nothing is collected" }
 
 queen_worker:
   query: |

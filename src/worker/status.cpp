@@ -185,6 +185,9 @@ put_state(FunctionCallInfo fcinfo)
 	else if (!setting_preloaded())
 		put_row(fcinfo,
 				{"state", "by hand", "queen.collect() collects it for the session that calls it.", preload_hint});
+	else if (RecoveryInProgress())
+		put_row(fcinfo, {"state", "standby", "Only queen.collect() collects it here, and no events are counted.",
+						 "Monitor queues on the primary."});
 	else if (setting_collect_interval == 0)
 		put_row(fcinfo, {"state", "off", detail, "Set queen.collect_interval to have it collected."});
 	else

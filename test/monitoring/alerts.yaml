@@ -18,6 +18,7 @@ tests:
       - {series: 'queen_collector_queues{datname="app"}', values: '1x60'}
       - {series: 'queen_collector_left_out_queues{datname="app"}', values: '0x60'}
       - {series: 'queen_queue_messages_dead_lettered_total{datname="app", queue="orders"}', values: '3x60'}
+      - {series: 'queen_queue_expirations_total{datname="app", queue="jobs", priority="high"}', values: '3x60'}
       - {series: 'queen_timer_failed_attempts_total{datname="app", queue="orders"}', values: '3x60'}
       - {series: 'queen_counts_drift_failures_total{datname="app"}', values: '3x60'}
       - {series: 'queen_hotlist_repairs_total{datname="app"}', values: '3x60'}
@@ -175,6 +176,44 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
+
+  - name: a standby has no workers and collects nothing, which is wrong only after its promotion
+    interval: 1m
+    input_series:
+      - {series: 'queen_collector_standby{instance="standby", datname="app"}', values: '1x29 0x30'}
+      - {series: 'queen_collector_queues{instance="standby", datname="app"}', values: '0x60'}
+      - {series: 'queen_collector_snapshot_age_seconds{instance="standby", datname="app"}', values: '1e9x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 34m, exp_samples: []}
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="QueenStateIsOld"}', value: 1}
+          - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
+
+  - name: a standby does not excuse its primary
+    interval: 1m
+    input_series:
+      - {series: 'queen_collector_standby{instance="standby", datname="app"}', values: '1x60'}
+      - {series: 'queen_collector_standby{instance="primary", datname="app"}', values: '0x60'}
+      - {series: 'queen_worker_running{instance="primary", datname="app", worker="keeper"}', values: '0x60'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
+
+  - name: a job expires
+    interval: 1m
+    input_series:
+      - {series: 'queen_queue_expirations_total{datname="app", queue="jobs", priority="high"}', values: '0x9 1x50'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="QueenJobsExpire"}', value: 1}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
 
   - name: what alerts the first time it happens
     interval: 1m

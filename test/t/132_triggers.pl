@@ -40,7 +40,7 @@ $publish->(q{SELECT pg_create_logical_replication_slot('s', 'pgoutput')});
 my $connection = $node->connstr . ' dbname=publisher';
 $sql->(qq{
 	CREATE ROLE shop;
-	SELECT queen.grant_producer('shop', 'order*');
+	SELECT queen.grant_producer('shop', queue_prefix => 'order');
 	CREATE TABLE orders (id int PRIMARY KEY);
 	ALTER TABLE orders OWNER TO shop;
 	CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS \$\$
