@@ -29,9 +29,12 @@ Jsonb *
 headers_traced(Jsonb *headers)
 {
 	const char *traceparent = setting_traceparent();
+	const char *tracestate = setting_tracestate();
 
 	if (*traceparent == '\0' || jsonb_member(headers, "traceparent") != nullptr)
 		return headers;
+	if (*tracestate != '\0' && jsonb_member(headers, "tracestate") == nullptr)
+		headers = jsonb_with(headers, "tracestate", json_string(tracestate));
 	return jsonb_with(headers, "traceparent", json_string(traceparent));
 }
 

@@ -12,7 +12,7 @@ namespace queen
 /* The headers argument: an object, or null when it is absent. 22023. */
 Jsonb *headers_argument(FunctionCallInfo fcinfo, int argno);
 
-/* Add the setting queen.traceparent to the headers, which may be null, unless they have a traceparent already. */
+/* Add queen.traceparent and queen.tracestate to the headers, which may be null, unless they have a traceparent. */
 Jsonb *headers_traced(Jsonb *headers);
 
 } // namespace queen

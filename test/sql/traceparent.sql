@@ -34,8 +34,21 @@ FROM queen.pop('traced', 'tracing', max_messages => 100, auto_ack => true) ORDER
 SELECT message, headers, queen.acknowledge(message_id, receipt) FROM queen.dequeue('traced_work', 10, '1 h') ORDER BY message;
 SELECT headers FROM queen.list_crons('traced');
 
--- what is no traceparent is refused where it is set
-SET queen.traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331';
-SELECT set_config('queen.traceparent', '"}', true);
+-- The values are a request's. An invalid traceparent is ignored with its tracestate, and a later version is understood.
+CREATE FUNCTION sent(traceparent text, tracestate text, own jsonb DEFAULT NULL) RETURNS jsonb LANGUAGE sql AS $$
+	SELECT set_config('queen.traceparent', traceparent, true), set_config('queen.tracestate', tracestate, true);
+	SELECT queen.enqueue('traced_work', '0', headers => own);
+	SELECT headers FROM queen.dequeue('traced_work', 1, '1 h');
+$$;
+\set ids 0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331
+SELECT what, sent(traceparent, tracestate, own::jsonb) FROM (VALUES
+	('both', '00-' || :'ids' || '-01', 'rojo=1, congo=2', NULL),
+	('too short', '00-' || :'ids', 'rojo=1', NULL),
+	('garbage', '"}', '', NULL),
+	('absent', NULL, NULL, NULL),
+	('later version', '01-' || :'ids' || '-09-more', 'rojo=1', NULL),
+	('invalid state', '00-' || :'ids' || '-01', E'rojo=1\r\nHost: x', NULL),
+	('own parent', '00-' || :'ids' || '-01', 'rojo=1', '{"traceparent": "own"}'),
+	('own state', '00-' || :'ids' || '-01', 'rojo=1', '{"tracestate": "own=1"}')) v (what, traceparent, tracestate, own);
 
 SELECT queen.drop_queue('traced'), queen.drop_queue('traced_work');
