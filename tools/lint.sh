@@ -50,6 +50,12 @@ verdict "every test has what it expects, and is scheduled" "$(
 	for f in test/t/*; do case $f in *.pl | *.pm | 'test/t/*') ;; *) say "$f: neither .pl nor .pm, nobody runs it" ;; esac; done
 )"
 
+verdict "an xxHash before 0.8 is refused" "$(
+	mkdir -p build/old-xxhash && say '#define XXH_VERSION_NUMBER 703' >build/old-xxhash/xxhash.h
+	[[ $("${CXX:-g++}" -std=gnu++20 -E -Ibuild/old-xxhash -Isrc src/core/hashes.cpp 2>&1 >/dev/null) == *'needs xxHash 0.8'* ]] ||
+		say "src/core/hashes.cpp accepts 0.7.3"
+)"
+
 verdict "alerts and dashboard" "$(test/monitoring/check.py build/unpacked/usr/bin/promtool 2>&1)"
 
 # ---- what was released stays as it was ----

@@ -99,7 +99,7 @@ BEGIN
 		DECLARE
 			began timestamptz := clock_timestamp();
 		BEGIN
-			RETURN QUERY SELECT node, %3$s FROM queen_proxy.send_%1$s(%4$s node, epoch, %5$s, nullif(current_setting('queen.traceparent', true), '')) r
+			RETURN QUERY SELECT node, %3$s FROM queen_proxy.send_%1$s(%4$s node, epoch, %5$s, nullif(current_setting('queen.traceparent', true), '') || coalesce(chr(10) || nullif(current_setting('queen.tracestate', true), ''), '')) r
 			WHERE CASE WHEN r.failure IS NULL THEN true ELSE queen_proxy.raise_failure(r.failure) END;
 		EXCEPTION WHEN internal_error OR admin_shutdown OR crash_shutdown OR idle_session_timeout THEN
 			PERFORM queen_proxy.raise_if_away(node, SQLSTATE, SQLERRM, began);

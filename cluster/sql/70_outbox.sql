@@ -44,8 +44,9 @@ BEGIN
 	ELSIF jsonb_typeof(headers) <> 'object' THEN
 		RAISE EXCEPTION 'headers must be a JSON object, not %', jsonb_typeof(headers) USING ERRCODE = 'invalid_parameter_value',
 			HINT = 'Pass names with values, or null.';
-	ELSIF current_setting('queen.traceparent') <> '' THEN
-		headers := jsonb_build_object('traceparent', current_setting('queen.traceparent')) || coalesce(headers, '{}');
+	ELSIF current_setting('queen.traceparent') <> '' AND headers -> 'traceparent' IS NULL THEN
+		headers := jsonb_strip_nulls(jsonb_build_object('traceparent', current_setting('queen.traceparent'),
+			'tracestate', nullif(current_setting('queen.tracestate'), ''))) || coalesce(headers, '{}');
 	END IF;
 	INSERT INTO queen_cluster.outbox (queue, partition, message, headers) VALUES (queue, partition, message, headers);
 	PERFORM queen_proxy.wake_forwarder();

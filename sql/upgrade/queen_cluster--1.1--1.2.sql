@@ -18,6 +18,42 @@ SELECT set_config('queen_update.members', array_agg(oid)::text, true) FROM (
 	SELECT oid, oid AS schema FROM pg_namespace UNION ALL SELECT oid, relnamespace FROM pg_class UNION ALL SELECT oid, pronamespace FROM pg_proc) o
 WHERE schema = ANY ('{queen_cluster, queen_proxy, queen_node}'::regnamespace[]::oid[]);
 
+-- ---- tracing ----
+
+-- queen.tracestate travels with queen.traceparent.
+CREATE OR REPLACE FUNCTION queen_cluster.push_outbox(queue text, message jsonb, partition text DEFAULT 'Default', headers jsonb DEFAULT NULL)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	-- checks the names
+	PERFORM queen_cluster.bucket(queue, partition);
+	IF message IS NULL THEN
+		RAISE EXCEPTION 'message must not be null' USING ERRCODE = 'null_value_not_allowed';
+	ELSIF jsonb_typeof(headers) <> 'object' THEN
+		RAISE EXCEPTION 'headers must be a JSON object, not %', jsonb_typeof(headers) USING ERRCODE = 'invalid_parameter_value',
+			HINT = 'Pass names with values, or null.';
+	ELSIF current_setting('queen.traceparent') <> '' AND headers -> 'traceparent' IS NULL THEN
+		headers := jsonb_strip_nulls(jsonb_build_object('traceparent', current_setting('queen.traceparent'),
+			'tracestate', nullif(current_setting('queen.tracestate'), ''))) || coalesce(headers, '{}');
+	END IF;
+	INSERT INTO queen_cluster.outbox (queue, partition, message, headers) VALUES (queue, partition, message, headers);
+	PERFORM queen_proxy.wake_forwarder();
+END
+$$;
+
+DO $update$
+DECLARE
+	old constant text := $$nullif(current_setting('queen.traceparent', true), '')$$;
+	definition text;
+BEGIN
+	FOR definition IN
+		SELECT pg_catalog.pg_get_functiondef(p.oid) FROM pg_catalog.pg_proc p
+		WHERE p.pronamespace = 'queen_proxy'::pg_catalog.regnamespace AND pg_catalog.strpos(p.prosrc, old) > 0
+	LOOP
+		EXECUTE pg_catalog.replace(definition, old, old || $$ || coalesce(chr(10) || nullif(current_setting('queen.tracestate', true), ''), '')$$);
+	END LOOP;
+END
+$update$;
+
 -- ---- rights ----
 
 CREATE OR REPLACE FUNCTION queen_node.summary(OUT buckets bigint, OUT moving bigint, OUT lag bigint, OUT dead bigint, OUT timers bigint)

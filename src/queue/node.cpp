@@ -296,7 +296,17 @@ queen_node_enter(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(2) && memcmp(PG_GETARG_UUID_P(2), session_tenant(), UUID_LEN) != 0)
 		set_local("queen.tenant", uuid_text(PG_GETARG_UUID_P(2)));
 	if (!PG_ARGISNULL(3))
-		set_local("queen.traceparent", text_to_cstring(PG_GETARG_TEXT_PP(3)));
+	{
+		char *traceparent = text_to_cstring(PG_GETARG_TEXT_PP(3));
+		char *tracestate = strchr(traceparent, '\n'); /* a second line, if there is one */
+
+		if (tracestate != nullptr)
+		{
+			*tracestate++ = '\0';
+			set_local("queen.tracestate", tracestate);
+		}
+		set_local("queen.traceparent", traceparent);
+	}
 	PG_RETURN_VOID();
 }
 

@@ -169,7 +169,7 @@ integer_option(const char *option, const JsonbValue *value, int32 least, int32 m
 	number = number_of(value);
 	if (!(number >= least && number <= most) || number != (double) (int32) number)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("option \"%s\" value %g is out of range", option, number),
+						errmsg("option \"%s\" value %.15g is out of range", option, number),
 						errhint("The value must be an integer between %d and %d.", least, most)));
 	return (int32) number;
 }

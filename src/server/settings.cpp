@@ -48,6 +48,7 @@ constinit char *databases_text = nullptr;
 constinit char *hotlist_trace_text = nullptr;
 constinit char *tenant_text = nullptr;
 constinit char *traceparent_text = nullptr;
+constinit char *tracestate_text = nullptr;
 constinit pg_uuid_t tenant = {};
 
 /*
@@ -141,14 +142,21 @@ check_tenant(char **newval, void **extra, GucSource source)
 	return false;
 }
 
+/* Applications pass the headers of a request, whose sender must not be able to abort their transaction. */
 static bool
 check_traceparent(char **newval, void **extra, GucSource source)
 {
-	if (*newval == nullptr || **newval == '\0' || core::is_traceparent(*newval))
-		return true;
-	GUC_check_errdetail(
-		"The value must be a W3C traceparent, such as 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01, or empty.");
-	return false;
+	if (*newval != nullptr)
+		(*newval)[core::normalize_traceparent({*newval, strlen(*newval)})] = '\0';
+	return true;
+}
+
+static bool
+check_tracestate(char **newval, void **extra, GucSource source)
+{
+	if (*newval != nullptr)
+		(*newval)[core::normalize_tracestate({*newval, strlen(*newval)})] = '\0';
+	return true;
 }
 
 static void
@@ -193,6 +201,12 @@ const char *
 setting_traceparent()
 {
 	return traceparent_text == nullptr ? "" : traceparent_text;
+}
+
+const char *
+setting_tracestate()
+{
+	return tracestate_text == nullptr ? "" : tracestate_text;
 }
 
 bool
@@ -312,9 +326,13 @@ settings_init()
 			   "Sets the number of timers that are delivered in one transaction.", nullptr);
 	define_bool("queen.timers", &setting_timers, PGC_SIGHUP, "Enables the delivery of timers by background workers.",
 				"If off, timers wait. queen.fire_timers() delivers them by hand.");
-	DefineCustomStringVariable("queen.traceparent", "Sets the header traceparent of pushed messages.",
-							   "Names the operation that pushes, as in W3C Trace Context. An empty string sets none.",
-							   &traceparent_text, "", PGC_USERSET, 0, check_traceparent, nullptr, nullptr);
+	DefineCustomStringVariable(
+		"queen.traceparent", "Sets the header traceparent of pushed messages.",
+		"Names the operation that pushes, as in W3C Trace Context. An empty or invalid value sets none.",
+		&traceparent_text, "", PGC_USERSET, 0, check_traceparent, nullptr, nullptr);
+	DefineCustomStringVariable("queen.tracestate", "Sets the header tracestate of pushed messages.",
+							   "It goes only with queen.traceparent. An empty or invalid value sets none.",
+							   &tracestate_text, "", PGC_USERSET, 0, check_tracestate, nullptr, nullptr);
 	define_int("queen.wait_poll_interval", &setting_wait_poll_interval, 100, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS,
 			   "Sets the maximum polling interval of waiting consumers.",
 			   "If queen is preloaded, pushes wake the consumers, and polling is only a safeguard.");

@@ -43,6 +43,7 @@ inline constexpr int log_hotlist_most_rings = 100;
 /* Both return "" if they are not set. */
 const char *setting_databases();
 const char *setting_traceparent();
+const char *setting_tracestate();
 
 /* Does queen.hotlist_trace match this queue? */
 bool setting_hotlist_traces(const char *queue, int size);

@@ -117,6 +117,16 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
     check("reject", p.value("SELECT reject(message_id, receipt) FROM dequeue('w', 1, '1h')"))
 
 
+def tracing(p: Session, keys: list[str]) -> None:
+    context = {"traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "tracestate": "a=1,b=2 3"}
+    for name, value in context.items():
+        p.rows("SELECT set_config(%s, %s, false)", f"queen.{name}", value)
+    p.rows("SELECT push('traced', '1', %s), push_outbox('traced', '2', %s)", keys[1], keys[1])
+    p.rows("RESET queen.traceparent; RESET queen.tracestate")
+    until("the outbox", lambda: not p.rows("SELECT 1 FROM outbox"))
+    check("the trace context travels", p.column("SELECT headers FROM peek('traced', %s)", keys[1]), [context] * 2)
+
+
 def bad_input(p: Session) -> None:
     for statement, state in {
             "SELECT pop('q', auto_ack => true)": "0A000", "SELECT push(NULL, '1')": "22004",
@@ -311,6 +321,7 @@ def test(site: Site) -> None:
     log_queues(p, nodes, keys)
     partial_groups(p, nodes, keys)
     timers_and_work(p, keys)
+    tracing(p, keys)
     bad_input(p)
     waiting(servers[0], p, nodes, keys)
     hints(p, servers, keys)
