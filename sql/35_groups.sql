@@ -19,7 +19,7 @@ Waits for a transaction that changes the same group. An unknown queue is an erro
 CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek';
 COMMENT ON FUNCTION queen.seek(text, text, bigint, text) IS
-'Makes msg_offset the next message that the group gets from a partition, or from each partition if none is named. Returns the number of partitions. An offset that is no longer retained means the first one that is; an offset after the end means the end.
+'Makes msg_offset the next message that the group gets from a partition, or from each partition if none is named. Returns the number of partitions. An offset that is no longer retained means the first one that is; an offset after the end means the end. Without a partition, a WARNING reports how many messages were skipped; to skip a single one, use queen.skip.
 
 Deliveries are counted anew, retry delays end, and leases are lost (QN001). Waits for transactions that are using the position. Errors: 42704 for an unknown queue, group or partition, 22023 for a negative offset.';
 

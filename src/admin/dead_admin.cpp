@@ -10,8 +10,10 @@
 #include "log/catalog/groups.h"
 #include "log/push/push_message.h"
 #include "message/dead_letters.h"
+#include "message/redriven.h"
 #include "queue/priorities.h"
 #include "queue/queues.h"
+#include "server/call_site.h"
 #include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -31,7 +33,15 @@ namespace
 
 constexpr int64 most_rows = 100000;
 
-/* Read the arguments queue, consumer_group and dead_ids; null means any. Does not set queue_id. */
+/* The defaults of max_rows, as in sql/65_dead.sql. */
+constexpr int32 list_default_rows = 100;
+constexpr int32 redrive_default_rows = 1000;
+
+/* Upper bounds of what the header queen_redriven adds to a message: with one group, and for each further one. */
+constexpr Size most_header_bytes = 1024;
+constexpr Size most_group_bytes = max_name_bytes + 8;
+
+/* Read the arguments queue, consumer_group and dead_ids; null means any. list_dead has no ids_arg. Does not set queue_id. */
 DeadChoice
 choice_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 {
@@ -44,10 +54,13 @@ choice_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 	choice.tenant = setting_tenant();
 	choice.queue = queue_argument(fcinfo, Right::admin);
 	choice.after = PG_INT64_MIN;
-	choice.has_group = !PG_ARGISNULL(group_arg);
+	choice.has_ids = ids_arg >= 0 && has_filter(fcinfo, ids_arg, "dead_ids");
+	/* a row of list_dead is passed back as its group and id, and a job's or timer's letter has no group */
+	choice.without_group = choice.has_ids && is_null_from_query(fcinfo, group_arg);
+	choice.has_group =
+		ids_arg < 0 || choice.has_ids ? !PG_ARGISNULL(group_arg) : has_filter(fcinfo, group_arg, "consumer_group");
 	if (choice.has_group)
 		choice.group = name_argument(fcinfo, group_arg, "consumer_group");
-	choice.has_ids = ids_arg >= 0 && !PG_ARGISNULL(ids_arg);
 	if (!choice.has_ids)
 		return choice;
 	deconstruct_array(PG_GETARG_ARRAYTYPE_P(ids_arg), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE,
@@ -103,6 +116,7 @@ struct Letter
 	char *group;	 /* null: it was a timer's, or a work queue's */
 	char *timer_key; /* of a timer */
 	int16 priority;	 /* of a work queue, 0: none */
+	Size spare;		 /* bytes left under the size limit for the names of more groups */
 };
 
 /* Push order, which also brings the letters of one message together. */
@@ -162,27 +176,6 @@ letter_of(TupleTableSlot *slot)
 	return letter;
 }
 
-/* Delete up to `most` chosen letters, waiting for concurrent deletions. Messages may be large and are not read yet. */
-LocalArray<Letter>
-take_letters(DeadScan *scan, int64 most)
-{
-	LocalArray<Letter> letters = {};
-
-	PushActiveSnapshot(scan->snapshot);
-	while (letters.count < most && dead_scan_next(scan))
-	{
-		Letter letter = letter_of(scan->slot);
-
-		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
-		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);
-		if (!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
-			continue;
-		letters.append(letter);
-	}
-	PopActiveSnapshot();
-	return letters;
-}
-
 /* Does one of these letters name the group? After a seek, a group can give up on a message twice. */
 bool
 names_group(const Letter *letters, int count, const char *group)
@@ -193,14 +186,18 @@ names_group(const Letter *letters, int count, const char *group)
 	return false;
 }
 
-/* The message's own headers, plus "queen_redriven" with its origin. */
+/* The headers of the letter in the slot, plus the origin of the message that gets new_id. */
 Jsonb *
-redriven_headers(Datum headers, bool no_headers, const Letter *letters, int count, bool addressed)
+redriven_headers(TupleTableSlot *slot, const core::Uuid &new_id, const Letter *letters, int count, bool addressed)
 {
+	Jsonb *headers = slot->tts_isnull[dead_col_headers] ? nullptr : DatumGetJsonbP(slot->tts_values[dead_col_headers]);
+	const core::Uuid first_id = earlier_ids(letters[0].message_id, PointerGetDatum(headers)).first;
 	StringInfoData origin;
 
 	initStringInfo(&origin);
-	appendStringInfo(&origin, "{\"message_id\": \"%s\"", uuid_text(letters[0].message_id));
+	appendStringInfo(&origin, "{\"%s\": \"%s\", \"%s\": \"%s\", \"%s\": \"%s\"", redriven_previous_id,
+					 uuid_text(letters[0].message_id), redriven_first_id, uuid_text(first_id), redriven_own_id,
+					 uuid_text(new_id));
 	if (letters[0].timer_key != nullptr)
 		appendStringInfo(&origin, ", \"timer_key\": %s", json_string(letters[0].timer_key));
 	else if (letters[0].group != nullptr)
@@ -212,7 +209,58 @@ redriven_headers(Datum headers, bool no_headers, const Letter *letters, int coun
 		appendStringInfoString(&origin, addressed ? "], \"to_group_only\": true" : "]");
 	}
 	appendStringInfoChar(&origin, '}');
-	return jsonb_with(no_headers ? nullptr : DatumGetJsonbP(headers), "queen_redriven", origin.data);
+	return jsonb_with(headers, redriven_header, origin.data);
+}
+
+/* The size of a column's value, without reading it. */
+Size
+size_of(TupleTableSlot *slot, DeadColumn column)
+{
+	return slot->tts_isnull[column] ? 0 : toast_raw_datum_size(slot->tts_values[column]) - VARHDRSZ;
+}
+
+/* Does the message stay within the size limit with its new header? If not, warns. Sets letter->spare. */
+bool
+check_room(TupleTableSlot *slot, Letter *letter, bool to_group_only)
+{
+	const Size content_size = size_of(slot, dead_col_message) + size_of(slot, dead_col_payload);
+	Size size = content_size + size_of(slot, dead_col_headers) + most_header_bytes;
+
+	/* build the header only where the estimate does not settle it */
+	if (size > core::frame_max_payload)
+		size = content_size + VARSIZE_ANY_EXHDR(redriven_headers(slot, letter->message_id, letter, 1, to_group_only));
+	letter->spare = core::frame_max_payload - Min(size, core::frame_max_payload);
+	if (size > core::frame_max_payload)
+		ereport(
+			WARNING,
+			(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+			 errmsg("dead letter %lld is too large to be redriven", (long long) letter->dead_id),
+			 errdetail("With the header %s, message %s would have %zu bytes; the limit is %zu.", redriven_header,
+					   uuid_text(letter->message_id), size, core::frame_max_payload),
+			 errhint("Read it with queen.list_dead() and send it yourself, then delete it with queen.purge_dead().")));
+	return size <= core::frame_max_payload;
+}
+
+/* Delete up to `most` chosen letters, waiting for concurrent deletions. Messages may be large and are not read yet. */
+LocalArray<Letter>
+take_letters(DeadScan *scan, int64 most, bool to_group_only)
+{
+	LocalArray<Letter> letters = {};
+
+	PushActiveSnapshot(scan->snapshot);
+	while (letters.count < most && dead_scan_next(scan))
+	{
+		Letter letter = letter_of(scan->slot);
+
+		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
+		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);
+		if (!check_room(scan->slot, &letter, to_group_only) ||
+			!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
+			continue;
+		letters.append(letter);
+	}
+	PopActiveSnapshot();
+	return letters;
 }
 
 /*
@@ -226,8 +274,10 @@ push_again(DeadScan *scan, PutTarget *work, const Letter *letters, int count, bo
 	const bool addressed = to_group_only && letters[0].group != nullptr;
 	TupleTableSlot *slot = scan->slot;
 	ItemPointerData tid = letters[0].tid;
+	const core::Uuid id = message_id_mint(message_id_time());
 	Jsonb *headers;
 	Datum content;
+	Size size;
 	bool raw;
 
 	if (!table_tuple_fetch_row_version(scan->table, &tid, scan->snapshot, slot))
@@ -236,19 +286,18 @@ push_again(DeadScan *scan, PutTarget *work, const Letter *letters, int count, bo
 	slot_getallattrs(slot);
 	raw = slot->tts_isnull[dead_col_message];
 	content = PointerGetDatum(PG_DETOAST_DATUM_PACKED(slot->tts_values[raw ? dead_col_payload : dead_col_message]));
-	headers = redriven_headers(slot->tts_values[dead_col_headers], slot->tts_isnull[dead_col_headers], letters, count,
-							   addressed);
+	headers = redriven_headers(slot, id, letters, count, addressed);
+	size = VARSIZE_ANY_EXHDR(DatumGetPointer(content));
+	message_check_size(size, headers);
 	if (work != nullptr)
 	{
-		const WorkMessage message = {message_id_mint(message_id_time()), letters[0].priority, 0, raw, content, headers};
+		const WorkMessage message = {id, letters[0].priority, 0, raw, content, headers};
 
-		message_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(content)), headers);
 		put_message(work, &message);
 	}
 	else
-		push_message(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), message_id_time(), raw,
-					 headers, VARDATA_ANY(DatumGetPointer(content)), VARSIZE_ANY_EXHDR(DatumGetPointer(content)),
-					 nullptr, addressed);
+		push_buffer_add(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), &id, raw, headers,
+						VARDATA_ANY(DatumGetPointer(content)), size, nullptr, addressed);
 	ExecClearTuple(slot);
 }
 
@@ -288,7 +337,8 @@ push_all(DeadScan *scan, const QueueRow *queue, Letter *letters, int count, bool
 
 		CHECK_FOR_INTERRUPTS();
 		for (next = i + 1; next < count && is_same_message(&letters[i], &letters[next]); next++)
-			;
+			if ((Size) (next - i) * most_group_bytes > letters[i].spare)
+				break;
 		push_again(scan, work, &letters[i], next - i, to_group_only);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_message);
@@ -345,6 +395,9 @@ queen_list_dead(PG_FUNCTION_ARGS)
 						 priority.null ? nullptr : priority_text(DatumGetInt16(priority.datum))});
 		found = true;
 	}
+	if (left == 0 && is_defaulted(fcinfo, 3, list_default_rows) && dead_scan_next(&scan))
+		notice_default_limit(fcinfo, 3, "max_rows",
+							 "A WHERE clause sees only these. Pass max_rows, or continue with after_id.");
 	dead_scan_close(&scan);
 	if (!found)
 		notice_unknown_group(&choice);
@@ -363,7 +416,7 @@ queen_purge_dead(PG_FUNCTION_ARGS)
 
 	guard_write("queen.purge_dead()");
 	choice = choice_arguments(fcinfo, 1, 2);
-	if (!PG_ARGISNULL(3))
+	if (has_filter(fcinfo, 3, "before"))
 		before = PG_GETARG_TIMESTAMPTZ(3);
 	(void) dead_queue_find(choice.tenant, choice.queue, &queue);
 	choice.queue_id = queue.queue_id;
@@ -408,7 +461,9 @@ queen_redrive(PG_FUNCTION_ARGS)
 	if (!hold_queue(&choice, &queue))
 		return Int64GetDatum(0);
 	dead_scan_open(&scan, &choice, RowExclusiveLock);
-	letters = take_letters(&scan, most);
+	letters = take_letters(&scan, most, to_group_only);
+	if (letters.count == most && is_defaulted(fcinfo, 3, redrive_default_rows) && dead_scan_next(&scan))
+		notice_default_limit(fcinfo, 3, "max_rows", "Call it again for the remaining dead letters, or pass max_rows.");
 	if (to_group_only)
 		check_groups(&queue, letters.items, letters.count);
 	push_all(&scan, &queue, letters.items, letters.count, to_group_only);

@@ -9,6 +9,7 @@
 #include "log/catalog/partition_walk.h"
 #include "log/segments/positions.h"
 #include "queue/queues.h"
+#include "server/call_site.h"
 #include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -210,7 +211,7 @@ queen_unsubscribe(PG_FUNCTION_ARGS)
 
 	guard_write("queen.unsubscribe()");
 	group_name = name_argument(fcinfo, 1, "consumer_group");
-	if (PG_ARGISNULL(0))
+	if (!has_filter(fcinfo, 0, "queue"))
 	{
 		check_all_queues(fcinfo, Right::consumer, &group_name);
 		return BoolGetDatum(unsubscribe_everywhere(group_name));

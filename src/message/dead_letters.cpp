@@ -49,7 +49,8 @@ static bool
 is_chosen(const DeadChoice *choice, TupleTableSlot *slot)
 {
 	return dead_is_of(slot, choice->queue_id, choice->tenant, choice->queue) &&
-		   (!choice->has_group || text_is(slot, dead_col_consumer_group, choice->group));
+		   (!choice->has_group || text_is(slot, dead_col_consumer_group, choice->group)) &&
+		   (!choice->without_group || slot_attisnull(slot, dead_col_consumer_group + 1));
 }
 
 /* Advance to the next chosen letter. */

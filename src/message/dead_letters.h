@@ -54,7 +54,8 @@ struct DeadChoice
 	bool has_ids;
 	const int64 *ids; /* ascending, each once */
 	int id_count;
-	int64 after; /* without ids: only greater dead_ids */
+	int64 after;		/* without ids: only greater dead_ids */
+	bool without_group; /* only those of timers and work queues */
 };
 
 /* Does the letter in the slot belong to this queue? */

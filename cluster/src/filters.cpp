@@ -1,0 +1,94 @@
+/*
+ * filters.cpp: the entry of routed functions in which a null argument means "all".
+ *
+ * Only a C function sees whether a query left an argument null: to SQL and to the nodes, it is a parameter. So this one
+ * checks the arguments as queen's own function does, and then calls queen_proxy.route_NAME. Raises. No locks.
+ */
+#include "server/call_site.h"
+
+namespace queen::cluster
+{
+
+namespace
+{
+
+constexpr int no_argument = -1;
+
+struct Filter
+{
+	const char *routine;
+	int argno;
+	const char *name;
+	int unless_given = no_argument; /* an argument that restricts the call by itself */
+};
+
+constexpr Filter filters[] = {
+	{"ack", 1, "up_to"},
+	{"nack", 1, "msg_offset"},
+	{"purge_dead", 1, "consumer_group", 2},
+	{"purge_dead", 2, "dead_ids"},
+	{"purge_dead", 3, "before"},
+	{"redrive", 1, "consumer_group", 2},
+	{"redrive", 2, "dead_ids"},
+	{"seek", 3, "partition"},
+	{"seek_to_end", 2, "partition"},
+	{"seek_to_time", 3, "partition"},
+	{"skip", 3, "msg_offset"},
+	{"unsubscribe", 0, "queue"},
+};
+
+struct Route
+{
+	NameData routine;
+	FmgrInfo function;
+};
+
+Route *
+find_route(const FmgrInfo *entry)
+{
+	Route *route = (Route *) MemoryContextAlloc(entry->fn_mcxt, sizeof(Route));
+	HeapTuple tuple = SearchSysCache1(PROCOID, ObjectIdGetDatum(entry->fn_oid));
+	Form_pg_proc form;
+	Oid function;
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for function %u", entry->fn_oid);
+	form = (Form_pg_proc) GETSTRUCT(tuple);
+	route->routine = form->proname;
+	function = GetSysCacheOid3(
+		PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(psprintf("route_%s", NameStr(form->proname))),
+		PointerGetDatum(&form->proargtypes), ObjectIdGetDatum(get_namespace_oid("queen_proxy", false)));
+	ReleaseSysCache(tuple);
+	if (!OidIsValid(function))
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_FUNCTION),
+						errmsg("function queen_proxy.route_%s does not exist", NameStr(route->routine))));
+	fmgr_info_cxt(function, &route->function, entry->fn_mcxt);
+	return route;
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_cluster_check_filters)
+
+Datum
+queen_cluster_check_filters(PG_FUNCTION_ARGS)
+{
+	FunctionCallInfo call = (FunctionCallInfo) palloc(SizeForFunctionCallInfo(PG_NARGS()));
+	Route *route;
+	Datum result;
+
+	if (fcinfo->flinfo->fn_extra == nullptr)
+		fcinfo->flinfo->fn_extra = find_route(fcinfo->flinfo);
+	route = (Route *) fcinfo->flinfo->fn_extra;
+	for (const Filter &filter : filters)
+		if (strcmp(filter.routine, NameStr(route->routine)) == 0 &&
+			(filter.unless_given == no_argument || PG_ARGISNULL(filter.unless_given)))
+			(void) has_filter(fcinfo, filter.argno, filter.name);
+	memcpy(call, fcinfo, SizeForFunctionCallInfo(PG_NARGS()));
+	call->flinfo = &route->function;
+	result = FunctionCallInvoke(call);
+	fcinfo->isnull = call->isnull;
+	return result;
+}
+
+} // namespace queen::cluster
