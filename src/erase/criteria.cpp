@@ -6,6 +6,8 @@
 #include "erase/criteria.h"
 
 #include "log/segments/messages.h"
+#include "message/redriven.h"
+#include "server/call_site.h"
 #include "server/errors.h"
 #include "server/json.h"
 #include "server/uuids.h"
@@ -114,35 +116,19 @@ check_predicate(const Criteria *criteria)
 						errhint("Write a comparison such as $.customer == 42, or wrap the path in exists().")));
 }
 
-/* Is it in the form that uuid_out prints? Producers can write any header, and uuid_in would raise. */
-bool
-is_uuid(const char *value)
-{
-	for (const char *form = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"; *form != '\0'; form++, value++)
-		if (*form == '-' ? *value != '-' : isxdigit((unsigned char) *value) == 0)
-			return false;
-	return *value == '\0';
-}
-
-/* A redriven message has a new id, and the previous one in its headers. */
-bool
-is_redriven_from(const IdSet *ids, Datum headers)
-{
-	JsonbValue *origin = headers == 0 ? nullptr : jsonb_member(DatumGetJsonbP(headers), "queen_redriven");
-	const JsonbValue *member = origin == nullptr ? nullptr : jsonb_member(JsonbValueToJsonb(origin), "message_id");
-	const char *id;
-
-	if (member == nullptr || member->type != jbvString)
-		return false;
-	id = pnstrdup(member->val.string.val, (Size) member->val.string.len);
-	return is_uuid(id) && ids->find(uuid_from_datum(DirectFunctionCall1(uuid_in, CStringGetDatum(id)))) != nullptr;
-}
-
+/* A redriven message has a new id, and earlier ones in its headers. */
 bool
 meets_ids(const IdSet *ids, const MessageParts *parts)
 {
-	return ids->table == nullptr || (parts->id != 0 && ids->find(uuid_from_datum(parts->id)) != nullptr) ||
-		   is_redriven_from(ids, parts->headers);
+	if (ids->table == nullptr)
+		return true;
+	if (parts->id == 0)
+		return false;
+
+	const core::Uuid id = uuid_from_datum(parts->id);
+	const EarlierIds earlier = earlier_ids(id, parts->headers);
+
+	return ids->find(id) != nullptr || ids->find(earlier.previous) != nullptr || ids->find(earlier.first) != nullptr;
 }
 
 bool
@@ -169,18 +155,72 @@ meets_predicate(const Criteria *criteria, Datum message)
 	return result != nullptr && result->type == jbvBool && result->val.boolean;
 }
 
+/* Errors that come from one message's content: nested too deeply, or a time that the path cannot compare. */
+bool
+is_caused_by_message(int code)
+{
+	return ERRCODE_TO_CATEGORY(code) == ERRCODE_PROGRAM_LIMIT_EXCEEDED ||
+		   ERRCODE_TO_CATEGORY(code) == ERRCODE_DATA_EXCEPTION || code == ERRCODE_FEATURE_NOT_SUPPORTED;
+}
+
+/*
+ * Test the JSON of a message, and leave it as a leftover if it cannot be tested. The parts are detoasted, so the tests
+ * hold nothing but memory, and their errors need no subtransaction.
+ */
+bool
+meets_json(const Criteria *criteria, const MessageParts *parts)
+{
+	volatile bool result = false;
+
+	PG_TRY();
+	{
+		result = meets_containment(criteria->key, parts->headers) &&
+				 meets_containment(criteria->headers, parts->headers) &&
+				 meets_containment(criteria->containing, parts->message) && meets_predicate(criteria, parts->message);
+	}
+	PG_CATCH();
+	{
+		const ErrorData *error;
+
+		MemoryContextSwitchTo(criteria->per_message);
+		if (!is_caused_by_message(geterrcode()))
+			PG_RE_THROW();
+		error = CopyErrorData();
+		FlushErrorState();
+		leftover_note(criteria->leftovers, error->sqlerrcode,
+					  psprintf("could not test %s: %s",
+							   parts->id == 0 ? "the message of a cron rule"
+											  : psprintf("message %s", uuid_text(uuid_from_datum(parts->id))),
+							   error->message),
+					  "If it must go too, erase it by message_ids, or remove the rule with queen.unschedule_cron().");
+	}
+	PG_END_TRY();
+	return result;
+}
+
+Datum
+detoasted(Datum value)
+{
+	return value == 0 ? value : PointerGetDatum(PG_DETOAST_DATUM(value));
+}
+
 /* Test the parts that read() returns, and free what both have allocated. */
 template <typename Read>
 bool
 match(const Criteria *criteria, Read read)
 {
 	MemoryContext caller = MemoryContextSwitchTo(criteria->per_message);
-	const MessageParts parts = read();
-	const bool result =
-		meets_name(criteria->partition, parts.partition) && meets_containment(criteria->key, parts.headers) &&
-		meets_ids(&criteria->ids, &parts) && meets_containment(criteria->headers, parts.headers) &&
-		meets_containment(criteria->containing, parts.message) && meets_predicate(criteria, parts.message);
+	MessageParts parts = read();
+	bool result = meets_name(criteria->partition, parts.partition) && meets_ids(&criteria->ids, &parts);
 
+	if (result)
+	{
+		if (criteria->key != nullptr || criteria->headers != nullptr)
+			parts.headers = detoasted(parts.headers);
+		if (criteria->containing != nullptr || criteria->matching != nullptr)
+			parts.message = detoasted(parts.message);
+		result = meets_json(criteria, &parts);
+	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(criteria->per_message);
 	return result;
@@ -191,11 +231,12 @@ match(const Criteria *criteria, Read read)
 Criteria
 criteria_arguments(FunctionCallInfo fcinfo)
 {
+	constexpr const char *names[] = {"message_ids", "partition", "key", "containing", "headers", "matching"};
 	Criteria criteria = {};
 	bool any = false;
 
 	for (int argno = arg_message_ids; argno <= arg_matching; argno++)
-		any |= !PG_ARGISNULL(argno);
+		any |= has_filter(fcinfo, argno, names[argno - arg_message_ids]);
 	if (!any)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("queen.erase() requires a criterion"),
 						errhint("Pass message_ids, partition, key, containing, headers or matching.")));
@@ -219,6 +260,7 @@ criteria_arguments(FunctionCallInfo fcinfo)
 	else if (criteria.vars != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("vars cannot be used without matching"),
 						errhint("Pass a predicate that uses the variables, such as $.customer == $id.")));
+	criteria.leftovers = leftovers_create();
 	criteria.per_message = AllocSetContextCreate(CurrentMemoryContext, "queen erase message", ALLOCSET_DEFAULT_SIZES);
 	return criteria;
 }

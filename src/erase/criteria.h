@@ -5,6 +5,7 @@
 #define QUEEN_ERASE_CRITERIA_H
 
 #include "core/segment.h"
+#include "erase/leftovers.h"
 #include "server/containers.h"
 
 namespace queen
@@ -26,6 +27,7 @@ struct Criteria
 	Jsonb *headers;
 	struct varlena *matching; /* a jsonpath */
 	Jsonb *vars;
+	Leftovers *leftovers; /* gets the messages that cannot be tested */
 	MemoryContext per_message;
 };
 

@@ -3,6 +3,8 @@
  *
  * Raises. Locks: the queue's name against redrives, until the call ends. Runs in backends.
  */
+#include <algorithm>
+
 #include "erase/erase_lock.h"
 #include "erase/erasure.h"
 #include "message/dead_letters.h"
@@ -54,6 +56,17 @@ find_targets(Erasure *erasure, LocalArray<Target> *targets)
 		targets->append({log.log_id, log.queue_id, true});
 }
 
+/* A dead letter outlives its segment, so the pass over its partition may not have seen its id. */
+void
+erase_keys_of_letters(Erasure *erasure)
+{
+	int64 *first = erasure->letter_partitions.begin();
+
+	std::sort(first, erasure->letter_partitions.end());
+	for (const int64 partition_id : std::span(first, std::unique(first, erasure->letter_partitions.end())))
+		erase_dedup_keys(erasure, Table::log_txns, partition_id, &erasure->row_ids);
+}
+
 void
 erase_everywhere(Erasure *erasure)
 {
@@ -78,6 +91,7 @@ erase_everywhere(Erasure *erasure)
 		erase_dead_letters(erasure, target.queue_id);
 	for (const Target &target : targets)
 		erase_dedup_keys(erasure, Table::job_keys, target.log_id, &erasure->row_ids);
+	erase_keys_of_letters(erasure);
 	if (targets.count > 0)
 		return;
 	erase_dead_letters(erasure, dead_of_no_queue);
@@ -138,8 +152,10 @@ queen_erase(PG_FUNCTION_ARGS)
 	erasure.compression = core::zstd_level_default;
 	erasure.per_step = AllocSetContextCreate(CurrentMemoryContext, "queen erase step", ALLOCSET_DEFAULT_SIZES);
 	erasure.row_ids.create("queen erased rows");
+	erasure.letter_partitions.reserve(1);
 	check_kind(&erasure);
 	erase_under_lock(&erasure);
+	leftovers_raise(erasure.criteria.leftovers, erasure.erased);
 	SPI_finish();
 	return result_row(erasure.erased, fcinfo);
 }

@@ -19,8 +19,9 @@ struct Erasure
 	Criteria criteria;
 	int compression;
 	int64 erased;
-	IdSet row_ids;		/* of the timers, jobs and dead letters that were erased */
-	bool name_is_known; /* something has the queue's name */
+	IdSet row_ids; /* of the timers, jobs and dead letters that were erased, and their earlier ids */
+	LocalArray<int64> letter_partitions; /* of the dead letters that were erased, with repetitions */
+	bool name_is_known;					 /* something has the queue's name */
 	MemoryContext per_step;
 };
 
@@ -80,8 +81,19 @@ void erase_dead_letters(Erasure *erasure, int64 queue_id);
 /* segments.cpp */
 void erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id);
 
-/* traces.cpp: wait for a partition's consumers, and forget their errors and retry delays for messages that are gone. */
-void erase_errors(Erasure *erasure, int64 partition_id, int64 queue_id);
+/* A partition with erased messages. */
+struct ErasedPartition
+{
+	int64 partition_id;
+	const char *name;
+	bool is_rewritten; /* by this call, not only by an earlier one */
+};
+
+/*
+ * traces.cpp: forget the errors and retry delays of a partition's consumers for messages that are gone. Waits for all
+ * consumers if it was rewritten, and otherwise only for those that have such an error or delay.
+ */
+void erase_errors(Erasure *erasure, const ErasedPartition *partition, int64 queue_id);
 
 /* Delete the dedup_keys of these messages: from log_txns by partition id, or from job_keys by log id. */
 void erase_dedup_keys(Erasure *erasure, Table table, int64 owner_id, const IdSet *ids);

@@ -5,6 +5,7 @@
  */
 #include "erase/erasure.h"
 #include "message/dead_letters.h"
+#include "message/redriven.h"
 #include "server/uuids.h"
 #include "timer_store/timer_rules.h"
 #include "timer_store/timer_wakeup.h"
@@ -29,10 +30,15 @@ is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)
 	return criteria_match_row(&erasure->criteria, columns, slot->tts_values, slot->tts_isnull);
 }
 
+/* The dedup_key of a redriven message is still filed under its first id. */
 void
-note_erased(Erasure *erasure, Datum id)
+note_erased(Erasure *erasure, const PartColumns *columns, const Datum *values, const bool *nulls)
 {
-	(void) erasure->row_ids.enter(uuid_from_datum(id));
+	const core::Uuid id = uuid_from_datum(values[columns->id]);
+	const EarlierIds earlier = earlier_ids(id, nulls[columns->headers] ? (Datum) 0 : values[columns->headers]);
+
+	for (const core::Uuid &each : {id, earlier.previous, earlier.first})
+		(void) erasure->row_ids.enter(each);
 	erasure->erased++;
 }
 
@@ -75,7 +81,7 @@ delete_timer(Erasure *erasure, EraseStep *step, TimerTable *timers, const TimerN
 	if (criteria_match_row(&erasure->criteria, &timer_parts, timer.values, timer.nulls))
 	{
 		timer_delete(timers, &timer);
-		note_erased(erasure, timer.values[timer_col_message_id]);
+		note_erased(erasure, &timer_parts, timer.values, timer.nulls);
 	}
 	return true;
 }
@@ -93,7 +99,7 @@ delete_message(Erasure *erasure, EraseStep *step, MessageTable *messages, const 
 		message_delete(messages, &row, queue_id);
 	}
 	step->changes++;
-	note_erased(erasure, row.values[message_col_id]);
+	note_erased(erasure, &message_parts, row.values, row.nulls);
 	return true;
 }
 
@@ -106,13 +112,29 @@ delete_letter(Erasure *erasure, EraseStep *step, const DeadScan *scan)
 		if (lock_row(scan->table, &scan->slot->tts_tid, scan->snapshot, false) != TM_Ok)
 			return false;
 		if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-							errmsg("could not erase dead letter %lld because a trigger keeps it",
+		{
+			leftover_note(erasure->criteria.leftovers, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+						  psprintf("could not erase dead letter %lld because a trigger keeps it",
 								   (long long) slot_int8(scan->slot, dead_col_dead_id)),
-							errhint("Disable the BEFORE DELETE trigger on queen.dead_letters.")));
+						  "Disable the BEFORE DELETE trigger on queen.dead_letters.");
+			return true;
+		}
 	}
-	note_erased(erasure, slot_datum(scan->slot, dead_col_message_id));
+	note_erased(erasure, &dead_parts, scan->slot->tts_values, scan->slot->tts_isnull);
+	if (!scan->slot->tts_isnull[dead_col_partition_id])
+		erasure->letter_partitions.append(slot_int8(scan->slot, dead_col_partition_id));
 	return true;
+}
+
+/* Could this uncommitted letter be selected? Its TOAST rows vanish if it is rolled back, so they are not read. */
+bool
+may_be_selected(Erasure *erasure, TupleTableSlot *slot)
+{
+	slot_getallattrs(slot);
+	for (const int column : {dead_col_message, dead_col_headers})
+		if (!slot->tts_isnull[column] && VARATT_IS_EXTERNAL(DatumGetPointer(slot->tts_values[column])))
+			return true;
+	return is_selected(erasure, &dead_parts, slot);
 }
 
 /* A step over timers or rules. Returns true if another must follow, and leaves its first key in from. */
@@ -218,9 +240,11 @@ erase_dead_letters(Erasure *erasure, int64 queue_id)
 		index_scan_start(&scan, {queue_id, {key_above, after}});
 		while (!more && index_scan_next(&scan))
 		{
+			const bool must_wait = TransactionIdIsValid(scan.dirty.xmin) && may_be_selected(erasure, scan.slot);
+
 			after = slot_int8(scan.slot, dead_col_dead_id);
-			more = !step->may_go_on() || TransactionIdIsValid(scan.dirty.xmin);
-			if (TransactionIdIsValid(scan.dirty.xmin))
+			more = !step->may_go_on() || must_wait;
+			if (must_wait)
 				wait_for_row_owner(&scan);
 		}
 		index_scan_close(&scan);

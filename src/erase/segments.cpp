@@ -9,8 +9,10 @@
 #include "log/catalog/partitions.h"
 #include "log/push/segment_builder.h"
 #include "log/segments/log_reader.h"
+#include "log/segments/messages.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
+#include "message/redriven.h"
 
 namespace queen
 {
@@ -35,6 +37,7 @@ struct ErasePass
 	int64 last;
 	IdSet ids; /* of erased frames, also those of an earlier call, which may have been cancelled */
 	int id_count;
+	bool is_rewritten;
 	MemoryContext context; /* outlives the steps */
 };
 
@@ -63,6 +66,22 @@ note_id(ErasePass *pass, const core::Uuid &id)
 	(void) pass->ids.enter(id);
 }
 
+/* The dedup_key of a redriven message is still filed under its first id, whose segment may be gone. */
+void
+note_earlier_ids(ErasePass *pass, core::Frame frame)
+{
+	FrameDatums datums;
+
+	frame.payload = {};
+	frame_datums(&frame, &datums);
+
+	const EarlierIds earlier = earlier_ids(frame.message_id, datums.headers);
+
+	for (const core::Uuid &id : {earlier.previous, earlier.first})
+		if (id != frame.message_id)
+			note_id(pass, id);
+}
+
 /* Encode the slot's segment without the selected messages, if it has any. Adds its decoded size to *bytes. */
 Rewrite
 prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
@@ -83,6 +102,7 @@ prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
 		*bytes += core::frame_raw_bound(frame);
 		if (!frame.erased && criteria_match_frame(&erasure->criteria, pass->name, &frame))
 		{
+			note_earlier_ids(pass, frame);
 			frame = core::erased_frame(frame.message_id);
 			rewrite.erased++;
 		}
@@ -92,7 +112,14 @@ prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
 		frame.payload = copy_of(frame.payload, frames.context);
 		kept.append(frame);
 	}
-	segment_frames_check(&frames);
+	if (frames.trouble != nullptr)
+	{
+		leftover_note(erasure->criteria.leftovers, ERRCODE_DATA_CORRUPTED,
+					  psprintf("segment of queue \"%s\" partition \"%s\" at offset %lld is corrupt", frames.queue,
+							   frames.partition, (long long) frames.base),
+					  "queen.verify() describes the damage.");
+		rewrite.erased = 0;
+	}
 	if (rewrite.erased > 0)
 	{
 		for (int column = 0; column < segment_col_blob; column++)
@@ -133,6 +160,7 @@ store(ErasePass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrite
 		Assert(holds_partition_lock(pass->partition_id));
 		update_row(scan->table, rewrite.tid, segment_cols, rewrite.values, nulls);
 		pass->erasure->erased += rewrite.erased;
+		pass->is_rewritten = true;
 	}
 }
 
@@ -203,6 +231,7 @@ void
 erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id)
 {
 	ErasePass pass = {erasure, queue_id};
+	LocalArray<ErasedPartition> partitions = {};
 
 	pass.last = -1;
 	pass.context = CurrentMemoryContext;
@@ -216,12 +245,16 @@ erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id)
 			return pass.id_count == 0 || (pass.next <= pass.last && pass.id_count < most_ids);
 		});
 		if (pass.id_count == 0)
-			return;
-		erase_errors(erasure, pass.partition_id, queue_id);
+			break;
+		partitions.append({pass.partition_id, pstrdup(pass.name), pass.is_rewritten});
 		erase_dedup_keys(erasure, Table::log_txns, pass.partition_id, &pass.ids);
 		pass.ids.destroy();
 		pass.id_count = 0;
+		pass.is_rewritten = false;
 	}
+	/* last, so that a consumer that stays in one partition does not keep the messages of the others */
+	for (const ErasedPartition &partition : partitions)
+		erase_errors(erasure, &partition, queue_id);
 }
 
 } // namespace queen

@@ -27,11 +27,7 @@ next_group(const EraHandle *cursors, int64 partition_id, int64 *group_id)
 	index_scan_open_dirty(&scan, cursors->identity, cursors->identity_index);
 	found = index_scan_first(&scan, {partition_id, {key_above, *group_id}});
 	if (found)
-	{
 		*group_id = slot_int8(scan.slot, col_group_id);
-		if (TransactionIdIsValid(scan.dirty.xmin))
-			wait_for_row_owner(&scan);
-	}
 	index_scan_close(&scan);
 	return found;
 }
@@ -48,6 +44,30 @@ has_trace(const Cursor *cursor, int64 partition_id)
 	gone = log_count_messages(&segments, partition_id, cursor->attempt_offset, cursor->attempt_offset) == 0;
 	segment_table_close(&segments);
 	return gone;
+}
+
+/* Has a version of the cursor a trace, even an uncommitted one? */
+bool
+may_have_trace(const EraHandle *cursors, int64 partition_id, int64 group_id)
+{
+	bool seen = false;
+	bool found = false;
+	IndexScan scan;
+
+	index_scan_open_dirty(&scan, cursors->state, cursors->state_index);
+	index_scan_start(&scan, {partition_id, group_id});
+	while (!found && index_scan_next(&scan))
+	{
+		int64 keys[2];
+		Cursor cursor;
+
+		cursor_read_slot(scan.slot, keys, &cursor);
+		seen = true;
+		found = has_trace(&cursor, partition_id);
+	}
+	index_scan_close(&scan);
+	/* a dirty scan misses both versions if an update commits under it */
+	return found || !seen;
 }
 
 /*
@@ -80,32 +100,44 @@ clear_cursor(EraHandle *cursors, int64 partition_id, int64 group_id)
 	for (bool done = false, first_try = true; !done; first_try = false)
 	{
 		Snapshot snapshot = register_latest_snapshot();
+		const EraSeek found = era_seek(cursors, {partition_id, group_id}, snapshot);
 
 		CHECK_FOR_INTERRUPTS();
-		done = era_seek(cursors, {partition_id, group_id}, snapshot) != EraSeek::found ||
-			   try_to_clear(cursors, partition_id, first_try);
+		done = found == EraSeek::found ? try_to_clear(cursors, partition_id, first_try) : found != EraSeek::running;
 		era_release_snapshot(cursors);
 		UnregisterSnapshot(snapshot);
+		if (found == EraSeek::running)
+			era_wait_for_creator(cursors);
 	}
+}
+
+void
+name_partition(void *arg)
+{
+	errcontext("while waiting for the consumers of partition \"%s\"", (const char *) arg);
 }
 
 } // namespace
 
 void
-erase_errors(Erasure *erasure, int64 partition_id, int64 queue_id)
+erase_errors(Erasure *erasure, const ErasedPartition *partition, int64 queue_id)
 {
+	const int64 partition_id = partition->partition_id;
 	int64 group_id = 0;
 
 	erase_in_steps(erasure, [&](EraseStep *) {
+		ErrorContextCallback context = {error_context_stack, name_partition, (void *) partition->name};
 		EraHandle cursors;
 		bool found;
 
 		era_open(&cursors, &cursor_table);
 		found = next_group(&cursors, partition_id, &group_id);
-		if (found)
+		if (found && (partition->is_rewritten || may_have_trace(&cursors, partition_id, group_id)))
 		{
 			xact_notes_pending(own_install_id(), queue_id, group_id, partition_id);
+			error_context_stack = &context;
 			clear_cursor(&cursors, partition_id, group_id);
+			error_context_stack = context.previous;
 		}
 		era_close(&cursors);
 		return found;
