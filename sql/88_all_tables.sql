@@ -1,0 +1,33 @@
+-- What holds for every table. This file comes after the last one is created.
+
+-- pg_dump locks an extension's table only when it gets to it. If pg_repack has replaced the table since the dump's snapshot was taken,
+-- the snapshot sees none or only some of its rows. This condition then fails the dump. It raises its error by a cast, because the
+-- role that dumps may have the right to none of our functions.
+DO $$
+DECLARE
+	dumped text;
+BEGIN
+	FOR dumped IN
+		SELECT format('queen.%I', c.relname) FROM pg_extension e JOIN pg_class c ON c.oid = ANY (e.extconfig) WHERE e.extname = 'queen' AND c.relkind = 'r'
+	LOOP
+		PERFORM pg_extension_config_dump(dumped::regclass, format(
+			'WHERE (SELECT CASE relfilenode WHEN pg_relation_filenode(oid) THEN %L ELSE %L END::boolean FROM pg_class WHERE oid = %L::regclass)',
+			'true', format('table %s was rewritten during the dump, as by pg_repack: dump again', dumped), dumped));
+	END LOOP;
+END
+$$;
+
+-- ANALYZE would keep samples of content in pg_statistic, where queen.erase does not reach. The library uses no planner.
+DO $$
+DECLARE
+	content record;
+BEGIN
+	FOR content IN
+		SELECT c.relname, a.attname FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid
+		WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'r'
+			AND a.attname = ANY ('{blob, dedup_key, error, headers, key_hash, last_error, message, payload, timer_key}')
+	LOOP
+		EXECUTE format('ALTER TABLE queen.%I ALTER %I SET STATISTICS 0', content.relname, content.attname);
+	END LOOP;
+END
+$$;
