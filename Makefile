@@ -139,6 +139,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/80_maintain.sql \
 	sql/82_verify.sql \
 	sql/85_rights.sql \
+	sql/88_all_tables.sql \
 	sql/90_grants.sql
 
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" $(here)/queen.control)
@@ -225,7 +226,7 @@ build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch_inputs) | $(pch).gch
 
 -include $(cluster_objs:.o=.d)
 
-$(cluster_library): $(cluster_objs) build/obj/server/client.o build/obj/server/errors.o $(version_object)
+$(cluster_library): $(cluster_objs) build/obj/server/call_site.o build/obj/server/client.o build/obj/server/errors.o $(version_object)
 	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(libpq)
 
 $(cluster_script): $(cluster_sql)

@@ -7,6 +7,7 @@
 --   take     to each node in turn, until one has messages; how: the consumer group and the partition
 --   read     to all nodes; how: the query that merges their rows, which are %2$s, with the columns %1$s
 --   change   the same
+--   list     to all nodes, for a function whose last argument is max_rows; how: the order of the rows
 --   split    each element of an array to its node; how: the query that merges the rows of queen_proxy.each_NAME
 --   refuse   raises an error; how: its hint
 --   none     not generated
@@ -31,14 +32,27 @@ RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	FROM queen_proxy.node_numbers() nodes LEFT JOIN unnest(tokens) WITH ORDINALITY t (token, n) ON true GROUP BY 1 ORDER BY 1
 $$;
 
+CREATE FUNCTION queen_cluster.idempotency_key(message_id uuid, headers jsonb)
+RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS '$libdir/queen', 'queen_idempotency_key';
+COMMENT ON FUNCTION queen_cluster.idempotency_key IS 'The same as queen.idempotency_key. It calls no node.';
+
+-- Is row n of a merged list within max_rows? For the default, 100, the nodes are asked for one more, which is reported.
+CREATE FUNCTION queen_proxy.is_listed(n bigint, max_rows integer)
+RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF max_rows = 100 AND n = 101 THEN
+		RAISE NOTICE 'the list stopped after 100 rows, the default of max_rows' USING HINT = 'A WHERE clause sees only these. Pass a larger max_rows.';
+	END IF;
+	RETURN n <= max_rows;
+END
+$$;
+
 DO $install$
 DECLARE
 	all_rows CONSTANT text := 'SELECT %s FROM %s';
 	total CONSTANT text := 'SELECT sum(result)::bigint FROM %2$s';
 	any_true CONSTANT text := 'SELECT bool_or(result) FROM %2$s';
 	verdict CONSTANT text := $$SELECT result FROM %2$s ORDER BY array_position('{too_late, cancelled}', result) LIMIT 1$$;
-	-- LIMIT 0 would not ask the nodes, which check the argument
-	by_timer_key CONSTANT text := 'SELECT %s FROM %s ORDER BY timer_key COLLATE "C" LIMIT greatest($3, 1)';
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
 	arguments text;
@@ -51,7 +65,7 @@ BEGIN
 		FROM queen.list_rights() l JOIN pg_proc p ON p.proname = l.routine AND p.pronamespace = 'queen'::regnamespace
 		CROSS JOIN queen_proxy.install_columns(p.oid) c
 		LEFT JOIN (VALUES
-			('{push, push_batch, push_bytes, schedule, schedule_cron, peek}'::text[], 'key', NULL),
+			('{push, push_batch, push_bytes, schedule, schedule_cron, peek, skip}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
 			('{acknowledge, change_visibility, reject, requeue}', 'token', 'receipt'),
 			('{enqueue}', 'spread', 'CASE WHEN delay IS NULL AND deliver_at IS NULL AND key IS NULL AND dedup_key IS NULL AND headers -> ''queen_key'' IS NULL
@@ -87,9 +101,10 @@ BEGIN
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
 			('{lag, find, peek_timer}', 'read', all_rows),
-			('{list_timers, list_crons}', 'read', by_timer_key),
+			('{list_timers, list_crons}', 'list', 'timer_key COLLATE "C"'),
 			('{next_timer}', 'read', 'SELECT min(result) FROM %2$s'),
-			('{list_dead}', 'read', all_rows || ' ORDER BY 1 LIMIT greatest($4, 1)'),
+			('{list_dead}', 'list', 'dead_id, node'),
+			-- LIMIT 0 would not ask the nodes, which check the argument
 			('{hotlist_candidates}', 'read', all_rows || ' ORDER BY ready_age DESC LIMIT greatest($3, 1)'),
 			('{status}', 'read', $$SELECT 'node ' || node || ': ' || item, state, detail, hint FROM %2$s$$),
 			('{list_queues}', 'read', $$
@@ -106,8 +121,8 @@ BEGIN
 			('{erase}', 'refuse', 'Call queen.erase() on each node, once the outboxes are empty and while no buckets are moving.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- wait is in 35_consume.sql
-			('{wait, list_rights}', 'none', NULL)
+			-- wait is in 35_consume.sql, and idempotency_key is above
+			('{wait, idempotency_key, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
@@ -135,9 +150,9 @@ BEGIN
 		PERFORM queen_proxy.install_function(f.routine, true, f.source);
 		arguments := queen_proxy.install_parameters(1, f.pronargs);
 		columns := (SELECT string_agg(CASE c WHEN 'dead_id' THEN 'r.dead_id * 256 + r.node' ELSE format('r.%I', c) END, ', ') FROM unnest(f.names) c);
-		-- peek and enqueue do not check a bucket, so the node checks that the whole map is current
+		-- peek, skip and enqueue do not check a bucket, so the node checks that the whole map is current
 		respond := format('%s FROM queen_proxy.%s(n, %s%s) r', columns, f.name, arguments,
-			CASE WHEN f.route = 'spread' OR f.name = 'peek' THEN $$, queen_proxy.recall('epoch', n)$$ END);
+			CASE WHEN f.route = 'spread' OR f.name IN ('peek', 'skip') THEN $$, queen_proxy.recall('epoch', n)$$ END);
 		respond := CASE
 			WHEN f.route = 'take' THEN format('RETURN QUERY SELECT %s;', respond)
 			WHEN f.proretset THEN format('RETURN QUERY SELECT %s; RETURN;', respond)
@@ -219,6 +234,10 @@ BEGIN
 		WHEN 'read', 'change' THEN
 			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change');
 			body := format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments));
+		WHEN 'list' THEN
+			PERFORM queen_proxy.install_broadcast(f.routine, false);
+			body := format('SELECT %s FROM (SELECT *, row_number() OVER (ORDER BY %s) AS n FROM queen_proxy.all_%s(%s + (max_rows = 100)::integer)) r '
+				'WHERE queen_proxy.is_listed(n, max_rows) ORDER BY n', columns, f.how, f.name, arguments);
 		WHEN 'split' THEN
 			-- a node that fails must not cost the leases on the others, so its error is raised last
 			EXECUTE format($create$
@@ -249,7 +268,7 @@ BEGIN
 
 		EXECUTE format('CREATE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE %s SET search_path = pg_catalog, pg_temp AS %L',
 			f.name, pg_get_function_arguments(f.routine), pg_get_function_result(f.routine),
-			CASE WHEN f.route IN ('read', 'change', 'split') THEN 'sql' ELSE 'plpgsql' END, body);
+			CASE WHEN f.route IN ('read', 'change', 'list', 'split') THEN 'sql' ELSE 'plpgsql' END, body);
 		EXECUTE format('COMMENT ON FUNCTION queen_cluster.%s IS %L', f.name, format('Calls queen.%s on %s, in a transaction of its own.', f.name,
 			CASE f.route WHEN 'key' THEN 'the node of the partition' WHEN 'token' THEN 'the node of the ' || f.how WHEN 'spread' THEN 'one of the nodes'
 				WHEN 'take' THEN 'the next node that has messages' WHEN 'split' THEN 'each node concerned' ELSE 'each node' END));

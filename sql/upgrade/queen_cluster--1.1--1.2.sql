@@ -143,5 +143,160 @@ BEGIN
 END
 $$;
 
+-- ---- filters, queen.skip and lists ----
+
+CREATE FUNCTION queen_cluster.idempotency_key(message_id uuid, headers jsonb)
+RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS '$libdir/queen', 'queen_idempotency_key';
+COMMENT ON FUNCTION queen_cluster.idempotency_key IS 'The same as queen.idempotency_key. It calls no node.';
+
+-- Is row n of a merged list within max_rows? For the default, 100, the nodes are asked for one more, which is reported.
+CREATE FUNCTION queen_proxy.is_listed(n bigint, max_rows integer)
+RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF max_rows = 100 AND n = 101 THEN
+		RAISE NOTICE 'the list stopped after 100 rows, the default of max_rows' USING HINT = 'A WHERE clause sees only these. Pass a larger max_rows.';
+	END IF;
+	RETURN n <= max_rows;
+END
+$$;
+
+-- What 40_functions.sql generates for queen.skip, and for the lists.
+CREATE TYPE queen_proxy.skip_row AS (node integer, result bigint);
+
+CREATE FUNCTION queen_node.call_skip(a1 text, a2 text, a3 text, a4 bigint, node integer, epoch bigint, tenant uuid, traceparent text)
+ RETURNS TABLE(failure text[], c1 bigint)
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+		DECLARE
+			detail text;
+			hint text;
+		BEGIN
+			PERFORM queen_node.enter(node, epoch, tenant, traceparent);
+			RETURN QUERY SELECT NULL::text[], r.c1::bigint FROM queen.skip($1, $2, $3, $4) r (c1);
+		EXCEPTION WHEN OTHERS THEN
+			GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+			failure := ARRAY[SQLSTATE, SQLERRM, detail, hint];
+			RETURN NEXT;
+		END
+		$function$;
+
+CREATE FUNCTION queen_proxy.send_skip(a1 text, a2 text, a3 text, a4 bigint, node integer, epoch bigint, tenant uuid, traceparent text)
+ RETURNS TABLE(failure text[], c1 bigint)
+ LANGUAGE plproxy
+AS $function$
+			CLUSTER 'queen_cluster'; RUN ON node; TARGET queen_node.call_skip;
+		$function$;
+
+CREATE FUNCTION queen_proxy.skip(node integer, text, text, text, bigint, epoch bigint DEFAULT NULL::bigint)
+ RETURNS SETOF queen_proxy.skip_row
+ LANGUAGE plpgsql
+AS $function$
+		DECLARE
+			began timestamptz := clock_timestamp();
+		BEGIN
+			RETURN QUERY SELECT node, r.c1::bigint FROM queen_proxy.send_skip($2, $3, $4, $5,  node, epoch, queen_proxy.tenant(true), nullif(current_setting('queen.traceparent', true), '')) r
+			WHERE CASE WHEN r.failure IS NULL THEN true ELSE queen_proxy.raise_failure(r.failure) END;
+		EXCEPTION WHEN internal_error OR admin_shutdown OR crash_shutdown OR idle_session_timeout THEN
+			PERFORM queen_proxy.raise_if_away(node, SQLSTATE, SQLERRM, began);
+			RAISE;
+		END
+		$function$;
+
+CREATE FUNCTION queen_cluster.skip(queue text, consumer_group text, partition text, msg_offset bigint DEFAULT NULL::bigint)
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+				DECLARE
+					began timestamptz := clock_timestamp();
+					n integer;
+				BEGIN
+					LOOP
+						n := queen_cluster.node_of(queue, partition);
+						BEGIN
+							RETURN (SELECT r.result FROM queen_proxy.skip(n, $1, $2, $3, $4, queen_proxy.recall('epoch', n)) r);
+						EXCEPTION
+							WHEN SQLSTATE 'QN005' THEN
+								PERFORM queen_proxy.await_move(began);
+							WHEN sqlclient_unable_to_establish_sqlconnection THEN
+								-- nothing was sent, and another node may be the right one
+								IF clock_timestamp() > began + interval '30 s' THEN
+									RAISE;
+								END IF;
+						END;
+					END LOOP;
+				END$function$;
+
+CREATE OR REPLACE FUNCTION queen_cluster.list_dead(queue text, consumer_group text DEFAULT NULL::text, after_id bigint DEFAULT NULL::bigint, max_rows integer DEFAULT 100, OUT dead_id bigint, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT message_id uuid, OUT message jsonb, OUT payload bytea, OUT headers jsonb, OUT attempts integer, OUT error text, OUT enqueued_at timestamp with time zone, OUT dead_at timestamp with time zone, OUT timer_key text, OUT priority text)
+ RETURNS SETOF record
+ LANGUAGE sql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$SELECT r.dead_id * 256 + r.node, r.partition, r.consumer_group, r.msg_offset, r.message_id, r.message, r.payload, r.headers, r.attempts, r.error, r.enqueued_at, r.dead_at, r.timer_key, r.priority FROM (SELECT *, row_number() OVER (ORDER BY dead_id, node) AS n FROM queen_proxy.all_list_dead($1, $2, $3, $4 + (max_rows = 100)::integer)) r WHERE queen_proxy.is_listed(n, max_rows) ORDER BY n$function$;
+
+CREATE OR REPLACE FUNCTION queen_cluster.list_timers(queue text, after_key text DEFAULT NULL::text, max_rows integer DEFAULT 100, OUT timer_key text, OUT partition text, OUT deliver_at timestamp with time zone, OUT retry_at timestamp with time zone, OUT message_id uuid, OUT attempts integer, OUT last_error text, OUT created_at timestamp with time zone, OUT updated_at timestamp with time zone)
+ RETURNS SETOF record
+ LANGUAGE sql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$SELECT r.timer_key, r.partition, r.deliver_at, r.retry_at, r.message_id, r.attempts, r.last_error, r.created_at, r.updated_at FROM (SELECT *, row_number() OVER (ORDER BY timer_key COLLATE "C") AS n FROM queen_proxy.all_list_timers($1, $2, $3 + (max_rows = 100)::integer)) r WHERE queen_proxy.is_listed(n, max_rows) ORDER BY n$function$;
+
+CREATE OR REPLACE FUNCTION queen_cluster.list_crons(queue text, after_key text DEFAULT NULL::text, max_rows integer DEFAULT 100, OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamp with time zone, OUT last_at timestamp with time zone, OUT message_id uuid, OUT retry_at timestamp with time zone, OUT attempts integer, OUT last_error text, OUT created_at timestamp with time zone, OUT updated_at timestamp with time zone, OUT message jsonb, OUT headers jsonb)
+ RETURNS SETOF record
+ LANGUAGE sql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$SELECT r.timer_key, r.cron, r.timezone, r.misfire, r.partition, r.next_at, r.last_at, r.message_id, r.retry_at, r.attempts, r.last_error, r.created_at, r.updated_at, r.message, r.headers FROM (SELECT *, row_number() OVER (ORDER BY timer_key COLLATE "C") AS n FROM queen_proxy.all_list_crons($1, $2, $3 + (max_rows = 100)::integer)) r WHERE queen_proxy.is_listed(n, max_rows) ORDER BY n$function$;
+
+COMMENT ON FUNCTION queen_cluster.skip IS 'Calls queen.skip on the node of the partition, in a transaction of its own.';
+
+-- Routed functions in which a null argument means "all" begin in src/filters.cpp, which refuses a null that a query left.
+-- Their bodies become queen_proxy.route_NAME.
+DO $install$
+DECLARE
+	f record;
+BEGIN
+	FOR f IN
+		SELECT oid, proname FROM pg_proc
+		WHERE pronamespace = 'queen_cluster'::regnamespace
+			AND proname = ANY ('{ack, nack, purge_dead, redrive, seek, seek_to_end, seek_to_time, skip, unsubscribe}')
+	LOOP
+		EXECUTE regexp_replace(pg_get_functiondef(f.oid), 'queen_cluster\.', 'queen_proxy.route_');
+		EXECUTE format('CREATE OR REPLACE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE C AS %L, %L',
+			f.proname, pg_get_function_arguments(f.oid), pg_get_function_result(f.oid), 'MODULE_PATHNAME', 'queen_cluster_check_filters');
+	END LOOP;
+END
+$install$;
+
+-- ---- dumps and statistics ----
+
+-- As for queen's tables (88_all_tables.sql): a dump fails if a table was rewritten after its snapshot, and ANALYZE samples no content.
+DO $$
+DECLARE
+	dumped text;
+BEGIN
+	FOR dumped IN
+		SELECT format('%s.%I', c.relnamespace::regnamespace, c.relname) FROM pg_extension e JOIN pg_class c ON c.oid = ANY (e.extconfig)
+		WHERE e.extname = 'queen_cluster' AND c.relkind = 'r'
+	LOOP
+		PERFORM pg_extension_config_dump(dumped::regclass, format(
+			'WHERE (SELECT CASE relfilenode WHEN pg_relation_filenode(oid) THEN %L ELSE %L END::boolean FROM pg_class WHERE oid = %L::regclass)',
+			'true', format('table %s was rewritten during the dump, as by pg_repack: dump again', dumped), dumped));
+	END LOOP;
+END
+$$;
+
+ALTER TABLE queen_cluster.outbox ALTER message SET STATISTICS 0, ALTER headers SET STATISTICS 0, ALTER last_error SET STATISTICS 0;
+
+-- ALTER TYPE discards the samples that exist, and rewrites nothing.
+DO $$
+BEGIN
+	IF EXISTS (SELECT FROM pg_stats WHERE (schemaname, tablename) = ('queen_cluster', 'outbox')) THEN
+		ALTER TABLE queen_cluster.outbox ALTER message TYPE jsonb, ALTER headers TYPE jsonb, ALTER last_error TYPE text;
+	END IF;
+EXCEPTION WHEN feature_not_supported THEN
+	RAISE WARNING 'pg_stats still shows samples of table queen_cluster.outbox' USING DETAIL = format('They could not be discarded: %s.', SQLERRM),
+		HINT = 'Remove what uses the columns, run ALTER TABLE queen_cluster.outbox ALTER message TYPE jsonb, ALTER headers TYPE jsonb, ALTER last_error TYPE text, and put it back.';
+END
+$$;
+
 -- This stays last.
 SELECT queen_proxy.settle_rights(current_setting('queen_update.members')::oid[]);

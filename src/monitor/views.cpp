@@ -8,6 +8,7 @@
  */
 #include "monitor/published.h"
 #include "queue/event_counts.h"
+#include "server/call_site.h"
 #include "server/clock.h"
 #include "server/relations.h"
 #include "server/result_rows.h"
@@ -213,7 +214,7 @@ queen_reset_state_stats(PG_FUNCTION_ARGS)
 	const TimestampTz now = GetCurrentTimestamp();
 	QueueRow queue = {};
 
-	if (!PG_ARGISNULL(0))
+	if (has_filter(fcinfo, 0, "queue"))
 		queue_get(setting_tenant(), name_argument(fcinfo, 0, "queue"), &queue);
 	if (!event_counts_reset(own_install_id(), queue.queue_id, now))
 		PG_RETURN_NULL();

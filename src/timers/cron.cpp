@@ -8,6 +8,7 @@
 #include "message/headers.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
+#include "server/call_site.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
@@ -305,6 +306,8 @@ queen_list_crons(PG_FUNCTION_ARGS)
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
 	}
+	if (left == 0 && is_defaulted(fcinfo, 2, default_listed_timers) && index_scan_next(&scan))
+		notice_default_limit(fcinfo, 2, "max_rows", hint_for_more_timers);
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
 	rule_table_close(&rules);

@@ -3,6 +3,7 @@
  *
  * Raises. No locks but the table's. Runs in backends, also on a standby.
  */
+#include "server/call_site.h"
 #include "server/result_rows.h"
 #include "server/settings.h"
 #include "timers/timers.h"
@@ -81,8 +82,11 @@ queen_list_timers(PG_FUNCTION_ARGS)
 	each_timer(queue, after, [&](TupleTableSlot *slot) {
 		if (has_after && name_order(keyed_row_key(slot), after) == 0)
 			return true;
-		put_timer(fcinfo, slot);
-		return --left > 0;
+		if (left-- > 0)
+			put_timer(fcinfo, slot);
+		else if (is_defaulted(fcinfo, 2, default_listed_timers))
+			notice_default_limit(fcinfo, 2, "max_rows", hint_for_more_timers);
+		return left >= 0;
 	});
 	return (Datum) 0;
 }

@@ -5,6 +5,7 @@ import subprocess
 
 from jobs import jobs
 from servers import Background, Server, Session, Site, check, run_test, until
+from slips import slips
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/several-servers.md")
 TENANT = "6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10"
@@ -323,6 +324,7 @@ def test(site: Site) -> None:
     timers_and_work(p, keys)
     tracing(p, keys)
     bad_input(p)
+    slips(p, keys)
     waiting(servers[0], p, nodes, keys)
     hints(p, servers, keys)
     rights(servers[0], p, nodes, keys)

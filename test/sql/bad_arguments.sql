@@ -82,7 +82,9 @@ INSERT INTO calls VALUES
 	(64, 'stat_storage', ARRAY['''queen.messages''::regclass'], '{relation}'),
 	(65, 'extend_all', ARRAY['ARRAY[lease()]', '''1 s'''], '{leases,lease_time}'),
 	(66, 'release_all', ARRAY['ARRAY[lease()]'], '{leases}'),
-	(67, 'bucket', ARRAY['''bad''', '''p'''], '{queue,partition}');
+	(67, 'bucket', ARRAY['''bad''', '''p'''], '{queue,partition}'),
+	(68, 'skip', ARRAY['''bad''', '''default''', '''Default''', '99'], '{queue,consumer_group,partition,msg_offset}'),
+	(69, 'idempotency_key', ARRAY['gen_random_uuid()', '''{}'''], '{message_id,headers}');
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
 	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('name_rights', 'held_grants', 'store_grants', 'change_statistics_right');

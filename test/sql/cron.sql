@@ -217,7 +217,8 @@ SELECT timer_key, waits, fired, attempts, last_error FROM rules('cron none');
 SELECT extract(epoch FROM c.next_at - f.next_at)::numeric % 3600 AS out_of_step FROM queen.list_crons('cron none') c, failing f;
 SELECT * FROM problems();
 SELECT queen.create_queue('cron none'), queen.redrive('cron none');
-SELECT message, headers #- '{queen_redriven,message_id}' #- '{queen_cron,at}' #- '{queen_cron,next}' AS headers FROM queen.peek('cron none', 'p');
+SELECT message, headers #- '{queen_redriven,message_id}' #- '{queen_redriven,first_message_id}' #- '{queen_redriven,new_message_id}'
+	#- '{queen_cron,at}' #- '{queen_cron,next}' AS headers FROM queen.peek('cron none', 'p');
 RESET queen.auto_create;
 -- A rule that cannot be read, after a restore: tried each minute in the end, never buried; whoever schedules it anew mends it.
 UPDATE queen.log_timer_rules SET timezone = 'Nowhere/Else' WHERE queue = 'cron none';

@@ -30,6 +30,7 @@ CREATE FUNCTION argument(name text, named text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'prefix' THEN '''k'''
 		WHEN 'cron' THEN '''@daily'''
 		WHEN 'msg_offset' THEN '0'
+		WHEN 'partition' THEN '''p'''
 		WHEN 'at' THEN 'now()'
 		WHEN 'message_id' THEN 'gen_random_uuid()'
 	END

@@ -221,7 +221,7 @@ SELECT message FROM queen.list_dead('timers none');
 ROLLBACK;
 SELECT queen.redrive('timers none', 'g'), queen.redrive('timers none', max_rows => 1), queen.redrive('timers none', dead_ids => ARRAY[0, dead_id]) FROM queen.list_dead('timers none') WHERE timer_key = 'b';
 SELECT queen.redrive('timers none');
-SELECT message, (headers -> 'queen_redriven') - 'message_id' AS redriven FROM unnest('{Default,p}'::text[]) p, queen.peek('timers none', p);
+SELECT message, (headers -> 'queen_redriven') - '{message_id,first_message_id,new_message_id}'::text[] AS redriven FROM unnest('{Default,p}'::text[]) p, queen.peek('timers none', p);
 RESET queen.auto_create;
 SELECT queen.drop_queue('timers none');
 

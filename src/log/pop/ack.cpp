@@ -12,6 +12,7 @@
 #include "log/segments/log_reader.h"
 #include "queue/event_counts.h"
 #include "queue/queues.h"
+#include "server/call_site.h"
 #include "server/containers.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -168,7 +169,7 @@ QUEEN_FUNCTION(queen_release_all)
 Datum
 queen_ack(PG_FUNCTION_ARGS)
 {
-	const bool all = PG_ARGISNULL(1);
+	const bool all = !has_filter(fcinfo, 1, "up_to");
 	const int64 up_to = all ? 0 : PG_GETARG_INT64(1);
 
 	guard_write("queen.ack()");

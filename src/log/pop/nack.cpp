@@ -10,6 +10,7 @@
 #include "log/segments/starts.h"
 #include "queue/event_counts.h"
 #include "queue/queues.h"
+#include "server/call_site.h"
 #include "server/errors.h"
 #include "server/guards.h"
 
@@ -34,7 +35,7 @@ struct NackArguments
 void
 nack_arguments(FunctionCallInfo fcinfo, NackArguments *args)
 {
-	args->first = PG_ARGISNULL(1);
+	args->first = !has_filter(fcinfo, 1, "msg_offset");
 	args->offset = args->first ? 0 : PG_GETARG_INT64(1);
 	args->own_delay = !PG_ARGISNULL(2);
 	args->delay = args->own_delay ? interval_in_range(PG_GETARG_INTERVAL_P(2), "delay", 0, delay_most) : 0;

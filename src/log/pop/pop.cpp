@@ -6,6 +6,7 @@
 #include "log/pop/ack.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
+#include "server/call_site.h"
 #include "server/clock.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -52,6 +53,9 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 	if (PG_ARGISNULL(6))
 		raise_null_argument("auto_ack");
 	pop->auto_ack = PG_GETARG_BOOL(6);
+	/* without a lease, the messages of another partition could not be given back */
+	if (pop->auto_ack)
+		(void) has_filter(fcinfo, 3, "partition");
 	if (!PG_ARGISNULL(5))
 	{
 		pop->lease_time = interval_in_range(PG_GETARG_INTERVAL_P(5), "lease_time", lease_time_least, lease_time_most);
@@ -145,6 +149,7 @@ queen_pop(PG_FUNCTION_ARGS)
 Datum
 queen_peek(PG_FUNCTION_ARGS)
 {
+	constexpr int32 peek_default_messages = 10;
 	Name queue_name = queue_argument(fcinfo, Right::consumer);
 	Name partition_name = name_argument(fcinfo, 1, "partition");
 	int64 from = PG_ARGISNULL(2) ? 0 : PG_GETARG_INT64(2);
@@ -177,11 +182,16 @@ queen_peek(PG_FUNCTION_ARGS)
 		{
 			SegmentFrames frames;
 			core::Frame frame;
-			int64 offset;
+			int64 offset = 0;
 
 			segment_frames_open(&frames, &reader, Max(from, reader.base), queue.name, partition.name);
 			for (; left > 0 && segment_frames_next(&frames, &frame, &offset); left--)
 				message_sink_put(&sink, &origin, offset, reader.created_at, &frame);
+			if (left == 0 && is_defaulted(fcinfo, 3, peek_default_messages) &&
+				(offset < reader.end || log_reader_has_more(&reader)))
+				notice_default_limit(
+					fcinfo, 3, "max_messages",
+					"A WHERE clause sees only these. Pass max_messages, or continue with from_offset.");
 			segment_frames_check(&frames);
 			segment_frames_close(&frames);
 			CHECK_FOR_INTERRUPTS();
