@@ -15,6 +15,7 @@ cd "$TOP"
 
 tools/need.sh soak
 /usr/bin/python3 -B test/soak/model_test.py
+/usr/bin/python3 -B test/soak/jobs_test.py
 exec tools/with_server.sh \
 	-c "shared_preload_libraries=${PRELOAD:-queen_test, queen}" \
 	-c "fsync=${FSYNC:-off}" \

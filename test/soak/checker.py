@@ -6,16 +6,17 @@ import json
 import math
 import os
 import time
+from dataclasses import fields
 
 import psycopg2
 
 from client import PATIENCE
 from followed import Followed
+from jobs import Call, History, Place
 from model import Cursor, Event, Message, Partition, Pauses, Violation
-from queues import FOLLOWED, MESSAGE_SEQ, MESSAGE_TX, QUEUES
+from queues import FOLLOWED, MESSAGE_SEQ, MESSAGE_TX, QUEUES, WORK_QUEUES
 from timekeepers import CHAINED, ONCE
 from watchers import COUNTED, SHOWN
-from workers import ALWAYS, AT_REST
 
 PAGE = 20000
 LONGEST = f"{PATIENCE} s"  # that a statement of an actor may take
@@ -50,7 +51,7 @@ STRUCTURE["no walk finds what the hot-list has lost"] = """
 STRUCTURE["a dead letter is redriven or purged once"] = """
     SELECT (SELECT coalesce(sum(answer), 0) FROM soak.redrives) - (SELECT count(DISTINCT dead_id) FROM soak.letters l
         WHERE NOT EXISTS (SELECT FROM queen.dead_letters d WHERE d.dead_id = l.dead_id))"""
-STRUCTURE |= ALWAYS | COUNTED
+STRUCTURE |= COUNTED
 # What holds when the log is drained.
 REST = {
     "nothing is under a lease": "SELECT count(*) FROM queen.log_cursors WHERE lease IS NOT NULL",
@@ -58,8 +59,6 @@ REST = {
     "no group has a lag": """
         SELECT count(*) FROM (SELECT name FROM queen.queues WHERE kind = 'log' OFFSET 0) q, queen.list_groups(q.name) g
         WHERE g.lag <> 0""",
-    "each key has one row": """
-        SELECT count(*) FROM (SELECT 1 FROM queen.log_txns GROUP BY partition_id, key_hash HAVING count(*) > 1) d""",
     "nothing stays prepared": "SELECT count(*) FROM pg_prepared_xacts",
     "nothing is paused": """
         SELECT (SELECT count(*) FROM queen.queues WHERE paused)
@@ -67,12 +66,13 @@ REST = {
     "no dropped log is left": "SELECT count(*) FROM queen.log_dropped WHERE partition_id IS NULL",
     "no temporary file is left": "SELECT count(*) FROM pg_ls_tmpdir()",
     "nothing is checked out of the hot-list": "SELECT coalesce(sum(checked_out), 0) FROM queen.pg_stat_queen_hotlist",
+    "no job is left": "SELECT count(*) FROM queen.messages",
     "no timer is left": "SELECT count(*) FROM queen.log_timers",
     "a timer's message comes once, unless it was cancelled or replaced": ONCE,
     "a rule's messages are a chain": CHAINED,
     "no partition lock is left": "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'",
 }
-REST |= AT_REST | SHOWN
+REST |= SHOWN
 
 
 def seconds(column: str) -> str:
@@ -99,6 +99,8 @@ class Checker:
         self.pauses = {}  # (queue, group, or None for all of them) -> Pauses
         self.pauses_read = 0
         self.verify_at = 0.0  # it reads all there is: not too often
+        self.jobs_at = 0.0  # so does the check of jobs
+        self.job_figures = {}
         self.conn = None
 
     def connect(self):
@@ -119,7 +121,7 @@ class Checker:
         self.read_client_logs()
         with self.conn.cursor() as cursor:
             cursor.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
-        sent = self.rows(f"SELECT count(*) FROM soak.sent WHERE {KEPT}")[0][0]
+        sent = self.count_sent()
         events = self.rows(f"""
             SELECT queue, grp, part, id, tx, kind, lease::text, off, sent_tx, sent_seq, message_id::text, attempt,
                 {seconds('until')}, answer, {seconds('at')}, {seconds('began')}
@@ -138,6 +140,7 @@ class Checker:
             self.pauses.setdefault((queue, grp), Pauses()).add(paused, at)
             self.pauses_read += 1
         structure = [(what, self.rows(query)[0][0]) for what, query in STRUCTURE.items()] if not final else []
+        self.check_jobs(final)
         with self.conn.cursor() as cursor:
             cursor.execute("COMMIT")
         self.check_zero(structure)
@@ -147,12 +150,7 @@ class Checker:
             self.followed[name].check_undelivered(left, now)
         self.read_log()
         self.replay(events, dead)
-        now = time.monotonic()
-        self.sent = [(when, count) for when, count in (*self.sent, (now, sent)) if count > self.seen]
-        if self.sent and (final or self.sent[0][0] < now - LONGEST_UNSEEN):
-            raise Violation("lost",
-                            f"{self.sent[0][1]} messages were sent, "
-                            f"a reader sees {self.seen} of them: {self.some_lost()}")
+        self.check_seen(sent, final)
         if not final:
             self.check_running()
         if final:
@@ -161,6 +159,17 @@ class Checker:
             self.check_zero([(what, self.rows(query)[0][0]) for what, query in (STRUCTURE | REST).items()])
             for key, cursor in self.cursors.items():
                 cursor.check_drained(dead.get(key, {}))
+
+    def count_sent(self) -> int:
+        return self.rows(f"SELECT count(*) FROM soak.sent WHERE {KEPT}")[0][0]
+
+    def check_seen(self, sent: int, final: bool):
+        now = time.monotonic()
+        self.sent = [(when, count) for when, count in (*self.sent, (now, sent)) if count > self.seen]
+        if self.sent and (final or self.sent[0][0] < now - LONGEST_UNSEEN):
+            raise Violation("lost",
+                            f"{self.sent[0][1]} messages were sent, "
+                            f"a reader sees {self.seen} of them: {self.some_lost()}")
 
     def verify(self, final: bool):
         begin = time.monotonic()
@@ -217,6 +226,31 @@ class Checker:
                 AND application_name LIKE 'soak-%%' AND application_name NOT LIKE 'soak-quiet-%%'""", LONGEST)
         if stuck:
             raise Violation("stuck", f"{stuck[0][0]} has been at it for {LONGEST}: {' '.join(stuck[0][1].split())}")
+
+    # ---- work queues ----
+
+    def check_jobs(self, final: bool):
+        """The whole history, in the caller's snapshot."""
+        begin = time.monotonic()
+        if not final and begin < self.jobs_at:
+            return
+        columns = {"xid": "t.xid::text::bigint", "committed": seconds("pg_xact_commit_timestamp(t.xmin)"),
+                   **{name: seconds(f"j.{name}") for name in ("began", "at", "until", "expires_at")}}
+        calls = [Call(*row) for row in self.rows(f"""
+            SELECT {', '.join(columns.get(f.name, f'j.{f.name}') for f in fields(Call))}
+            FROM soak.jobs j JOIN soak.transactions t USING (tx) ORDER BY j.id""")]
+        places = [Place(*row) for row in self.rows(f"""
+            SELECT message_id, 'messages', NULL::float8, NULL::int FROM queen.messages
+            UNION ALL SELECT message_id, 'timers', {seconds('deliver_at')}, NULL FROM queen.log_timers
+                WHERE queue = ANY (%s)
+            UNION ALL SELECT message_id, 'dead', {seconds('dead_at')}, attempts FROM queen.dead_letters
+                WHERE queue = ANY (%s)""", list(WORK_QUEUES), list(WORK_QUEUES))]
+        crashes = self.rows(f"SELECT {seconds('before')}, {seconds('after')} FROM soak.crashes")
+        history = History(WORK_QUEUES, crashes, Cursor.exact)
+        history.check(calls, places, self.rows(f"SELECT {seconds('clock_timestamp()')}")[0][0])
+        self.job_figures = dict(sorted(history.figures.items()))
+        now = time.monotonic()
+        self.jobs_at = now + 5 * (now - begin)
 
     # ---- the log ----
 
@@ -409,6 +443,7 @@ class Checker:
             "partitions expired": self.rows(f"SELECT count(*) FROM queen.log_starts WHERE {EXPIRED}")[0][0],
             "pauses": sum(len(p.begins) for p in self.pauses.values()),
             "groups left": len({(queue, grp) for (queue, grp, _), c in self.cursors.items() if c.left}),
+            **self.job_figures,
             **self.counts,
             **self.hotlist_figures(),
         }

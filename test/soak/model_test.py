@@ -1,12 +1,10 @@
 """The model must accept a clean history and name what is wrong with every other one."""
 
 import math
-import sys
 
+from expectations import expect, finish
 from followed import Followed
-from model import INVARIANTS, Cursor, Event, Message, Partition, Pauses, Violation
-
-failed = 0
+from model import Cursor, Event, Message, Partition, Pauses
 
 
 def message(offset: int, session: int = 1, n: int = None, seq: int = 1, **changed) -> Message:
@@ -40,20 +38,6 @@ def replay(*events, dead=None, drained=False):
 
 def batch(lease: str, *offsets, **changed) -> list:
     return [("take", lease, off, None, {"tx": 1000 + offsets[0], **changed}) for off in offsets]
-
-
-def expect(invariant, what: str, act):
-    global failed
-    try:
-        act()
-        seen = None
-    except Violation as violation:
-        seen = violation.invariant
-    if seen == invariant:
-        print(f"ok model: {what}")
-    else:
-        failed += 1
-        print(f"not ok model: {what}: {seen} instead of {invariant}")
 
 
 expect(None, "a clean log", lambda: log())
@@ -100,6 +84,10 @@ expect("deliveries", "delivered a third time", lambda: replay(
 expect("deliveries", "dead too soon", lambda: replay(*batch("a", 0), ("auto", None, 1, None, {"at": 9}), dead={0: [1]}))
 expect("deliveries", "nacked for a retry when deliveries are used up", lambda: replay(
     *batch("a", 0), ("take", "b", 0, None, {"attempt": 2, "at": 9, "until": 10}), ("nack", "b", 0, "retry")))
+expect("deliveries", "dead after more deliveries than were made", lambda: replay(
+    *batch("a", 0), ("auto", None, 1, None, {"at": 9}), dead={0: [2]}))
+expect("deliveries", "nacked to death with another count", lambda: replay(
+    *batch("a", 0), ("nack", "a", 0, "dead"), dead={0: [2]}))
 expect("alone", "delivered again in a batch", lambda: replay(
     *batch("a", 0, 1, 3), ("ack", "a", 0, "1"), *batch("b", 1, 3, at=9, attempt=2)))
 expect("alone", "new messages behind one that is delivered again", lambda: replay(
@@ -111,6 +99,8 @@ expect("answers", "ack answers too little", lambda: replay(*batch("a", 0, 1), ("
 expect("answers", "ack answers 0 to the holder", lambda: replay(*batch("a", 0, 1), ("ack", "a", None, "0")))
 expect("answers", "release answers false to the holder", lambda: replay(
     *batch("a", 0), ("release", "a", None, "false")))
+expect("answers", "release answers neither true nor false", lambda: replay(
+    *batch("a", 0), ("release", "a", None, None)))
 expect("answers", "nack says dead, and no dead letter is there", lambda: replay(
     *batch("a", 0), ("nack", "a", 0, "dead")))
 expect("answers", "extend makes a lease shorter", lambda: replay(
@@ -206,11 +196,4 @@ expect(None, "delivered while the drop commits", lambda: followed((1, 3.9, 6), d
 expect(None, "too old when a later one came", lambda: followed((3, 7, 8), left=[1], retention=5))
 expect("skipped", "deleted before it was old", lambda: followed((3, 4, 5), left=[1], retention=5))
 
-# "invented" and "outcome" are looked up in tables (checker.py)
-tested = {"order of calls", "order of a session", "order in real time", "created_at", "skipped", "again", "fence",
-          "deliveries", "alone", "content", "lost", "answers", "dedup", "redrive", "paused", "dropped", "invented",
-          "outcome"}
-if tested != set(INVARIANTS):
-    failed += 1
-    print(f"not ok model: no case for {tested ^ set(INVARIANTS)}")
-sys.exit(failed > 0)
+finish("model.py", "followed.py")

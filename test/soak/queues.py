@@ -1,7 +1,9 @@
 """The queues and their consumer groups, and how a message says what it is."""
 
 import math
-from dataclasses import dataclass, field
+import os
+import re
+from dataclasses import dataclass, field, fields
 
 GROUPS = ("auto", "ack", "nack", "lossy")  # consumer groups, by what their consumers do
 
@@ -48,6 +50,59 @@ FOLLOWED = tuple(name for name, queue in QUEUES.items() if queue.followed)
 LASTING = tuple(name for name in PUSHED if not QUEUES[name].dropped)
 CHANGED = tuple(name for name, queue in QUEUES.items() if queue.changed)
 KEYED = tuple(name for name, queue in QUEUES.items() if queue.window > 0)
+
+PRELOADED = "queen" in re.split(r"[, ]+", os.environ.get("PRELOAD") or "queen")
+PRIORITIES = ("high", "medium", "low")
+
+
+@dataclass
+class WorkQueue:
+    weight: int = 0  # of what is enqueued and dequeued
+    solo: bool = False  # one session has it to itself, so its order is known
+    edited: bool = False  # priorities and expiry times are changed by SQL
+    keys: float = 0.3  # the share of jobs that have a key,
+    ttls: float = 0.0  # and of those that have a ttl of their own
+    # the rest are its options, with times in seconds; those that are None or infinite are not set
+    visibility_timeout: float = 1
+    max_delivery_attempts: int = 4
+    retry_delay: float = 0.01
+    message_ttl: float = math.inf
+    on_expiry: str = "delete"
+    dedup_until: str = None  # without, no job has a dedup_key
+    dedup_window: float = None
+    max_in_flight: float = math.inf
+    max_in_flight_per_key: float = math.inf
+    rate_limit: float = math.inf
+    rate_interval: float = None
+    rate_limit_per_key: float = math.inf
+    rate_interval_per_key: float = None
+
+    @property
+    def options(self) -> dict:
+        names = [f.name for f in fields(self)]
+        return {name: getattr(self, name) for name in names[names.index("visibility_timeout"):]
+                if getattr(self, name) not in (None, math.inf)}
+
+    @property
+    def limited(self) -> bool:
+        return min(self.max_in_flight, self.max_in_flight_per_key, self.rate_limit, self.rate_limit_per_key) < math.inf
+
+
+WORK_QUEUES = {name: queue for name, queue in {
+    "work": WorkQueue(6, edited=True, ttls=0.1),
+    # empty most of the time: what is put there lies behind the marks
+    "idle": WorkQueue(1, edited=True, keys=0),
+    # what nobody takes in time is deleted, or becomes a dead letter
+    "fleeting": WorkQueue(2, message_ttl=1, max_delivery_attempts=2),
+    "mortal": WorkQueue(1, message_ttl=1, on_expiry="dead"),
+    "narrow": WorkQueue(2, keys=0.8, max_in_flight=8, max_in_flight_per_key=2),
+    "metered": WorkQueue(2, keys=0.8, rate_limit=15, rate_interval=0.2, rate_limit_per_key=3,
+                         rate_interval_per_key=0.1),
+    "until done": WorkQueue(3, ttls=0.1, dedup_until="done", max_delivery_attempts=3),
+    "until delivered": WorkQueue(3, dedup_until="delivered"),
+    "until window": WorkQueue(3, dedup_until="window", dedup_window=1, max_delivery_attempts=2),
+    "ordered": WorkQueue(solo=True, keys=0.7),
+}.items() if PRELOADED or not queue.limited}
 
 MESSAGE_TX = "coalesce(message ->> 't', split_part(convert_from(payload, 'UTF8'), ' ', 1))::bigint"
 MESSAGE_SEQ = "coalesce(message ->> 's', split_part(convert_from(payload, 'UTF8'), ' ', 2))::int"

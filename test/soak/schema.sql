@@ -7,7 +7,8 @@ CREATE SCHEMA soak;
 CREATE TABLE soak.transactions (
 	tx       bigint      NOT NULL PRIMARY KEY,    -- session number << 32 | counter
 	actor    text        NOT NULL,
-	at       timestamptz NOT NULL DEFAULT clock_timestamp()
+	at       timestamptz NOT NULL DEFAULT clock_timestamp(),
+	xid      xid8        NOT NULL DEFAULT pg_current_xact_id()
 );
 
 -- A row for every message pushed, in the savepoint of its push.
@@ -74,27 +75,37 @@ CREATE TABLE soak.timers (
 	message_id uuid
 );
 
--- A row for every message put into a work queue, in the savepoint of its call.
-CREATE TABLE soak.put (
-	tx         bigint NOT NULL,
-	queue      text   NOT NULL,
-	message_id uuid   NOT NULL PRIMARY KEY
+-- Every call that concerns a job, written by the statement that makes it; jobs.Call has the same fields. id is drawn behind
+-- the call, under the lock of the job's row or of its dedup_key, which is kept to the end.
+CREATE TABLE soak.jobs (
+	id         bigint  NOT NULL PRIMARY KEY DEFAULT nextval('soak.event_ids'),
+	tx         bigint  NOT NULL,
+	kind       text    NOT NULL,
+	queue      text    NOT NULL,
+	message_id uuid    NOT NULL,
+	snapshot   pg_snapshot NOT NULL DEFAULT pg_current_snapshot(),  -- from before the call
+	began      timestamptz NOT NULL DEFAULT statement_timestamp(),
+	at         timestamptz NOT NULL DEFAULT clock_timestamp(),
+	done       boolean NOT NULL DEFAULT true,     -- false: it answered that it did nothing
+	content    text,                              -- the message, which is different in each put
+	priority   text,
+	key        text,
+	dedup_key  text,
+	on_duplicate text,
+	delay      float8,                            -- seconds
+	ttl        float8,
+	receipt    uuid,
+	attempt    integer,                           -- redrive: those of the dead letter …
+	until      timestamptz,                       -- the end of its visibility; redrive: … and when it died
+	expires_at timestamptz
 );
+CREATE INDEX ON soak.jobs (message_id);
 
--- What happened to one. id is drawn behind the call, under the lock of its row, which is kept to the end.
-CREATE TABLE soak.work (
-	id         bigint NOT NULL PRIMARY KEY DEFAULT nextval('soak.event_ids'),
-	tx         bigint NOT NULL,
-	kind       text   NOT NULL,                   -- take, acknowledge, reject, hide; too late: the answer was that nothing happened
-	queue      text   NOT NULL,
-	message_id uuid   NOT NULL,
-	receipt    uuid   NOT NULL,
-	attempt    integer,
-	until      timestamptz,                       -- the end of its visibility
-	expires_at timestamptz,
-	answer     boolean
+-- The server crashed between these times. The second is written when it is up again.
+CREATE TABLE soak.crashes (
+	before     timestamptz NOT NULL DEFAULT clock_timestamp(),
+	after      timestamptz NOT NULL DEFAULT 'infinity'
 );
-CREATE INDEX ON soak.work (message_id);
 
 -- Copies of dead letters, made by each transaction that is about to delete some of them …
 CREATE TABLE soak.letters (

@@ -21,12 +21,14 @@ from client import PATIENCE, WITHOUT_HOTLIST, Stop, until
 from consumers import (DELIVERED, AckConsumer, AutoConsumer, Latecomer, LossyConsumer, NackConsumer, SeekConsumer,
                        Seeker, Steady)
 from disturbers import Ballast, Interrupter, Keeper, Maintenance, Snapshot, Walker
+from falsify import check_the_checks
+from jobs import JOB_INVARIANTS
 from model import INVARIANTS, Cursor, Violation
 from pushers import KeyedPusher, Preparer, Pusher
-from queues import FOLLOWED, QUEUES
+from queues import FOLLOWED, PRELOADED, QUEUES, WORK_QUEUES
 from timekeepers import FIRED, RULE, Timekeeper
 from watchers import COLLECTED, COLLECTED_NAMES, LOOK_NAMES, LOOKS, Collector, Owner, Watcher
-from workers import DEAD_OF_WORK, FIGURE_NAMES, FIGURES, FINISHED, QUEUES_OF_WORK, READY, Enqueuer, Worker
+from workers import Ager, Canceller, Enqueuer, Finisher, JobRedriver, Soloist, Worker
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 EVIDENCE = os.path.join(server.TOP, "build/soak")
@@ -55,8 +57,12 @@ CAST = (
     (Redriver, 2),
     (Dropper, 1),
     (Timekeeper, 3),
-    (Enqueuer, 2),
-    (Worker, 4),
+    (Enqueuer, 3),
+    (Worker, 5),
+    (Soloist, 1),
+    (Canceller, 1),
+    (Ager, 1),
+    (JobRedriver, 2),
     (Owner, 1),
     (Watcher, 1),
     (Collector, 1),
@@ -141,8 +147,7 @@ def sql(query: str, *args) -> list:
 
 
 def set_up():
-    ((preloaded,),) = sql("SELECT current_setting('shared_preload_libraries')")
-    Cursor.exact = "queen" not in re.split(r"[, ]+", preloaded)
+    Cursor.exact = not PRELOADED
     with open(os.path.join(HERE, "schema.sql"), encoding="utf-8") as file:
         sql(file.read())
     # a commit that waits for ever is reported as stuck
@@ -151,8 +156,8 @@ def set_up():
         sql("SELECT queen.create_queue(%s, options => %s)", name, json.dumps(queue.options))
         if queue.trimmed:
             keep_partitions(name, queue.partitions)
-    for name, options in QUEUES_OF_WORK.items():
-        sql("SELECT queen.create_queue(%s, 'work', %s)", name, json.dumps(options))
+    for name, work_queue in WORK_QUEUES.items():
+        sql("SELECT queen.create_queue(%s, 'work', %s)", name, json.dumps(work_queue.options))
     sql("SELECT queen.schedule_cron(%s, %s, '@every 1s', '\"tick\"')", *RULE)
 
 
@@ -235,9 +240,11 @@ def run_load(settings: Settings, rng: random.Random) -> dict:
                 kinds = ("power cut", "power cut", "backend", "immediate")
                 how = rng.choice(kinds) if len(crashes) > 1 else "power cut"
                 crashes.append(how)
+                sql("INSERT INTO soak.crashes DEFAULT VALUES")
                 {"power cut": server.power_cut, "immediate": server.immediate,
                  "backend": lambda: server.backend_killed(rng)}[how]()
                 server.wait_until_up()
+                sql("UPDATE soak.crashes SET after = clock_timestamp() WHERE after = 'infinity'")
                 next_crash = time.monotonic() + settings.kill_every
         company.dismiss()
     finally:
@@ -285,10 +292,17 @@ def leave_hotlist_alone(settings: Settings):
 
 def drain(settings: Settings):
     """Whatever is prepared commits; what is paused goes on; what is left is consumed."""
-    work_off()
+    # what clients that were killed have left running has messages in its hands
+    if not until(lambda: not sql("""
+            SELECT FROM pg_stat_activity
+            WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid()""")):
+        raise Violation("stuck", "a transaction of a client that is gone does not end")
     while sql("SELECT FROM pg_prepared_xacts"):
         commit_prepared()
+    finisher = Finisher(settings)
+    finisher.cancel_distant()
     fire_all()
+    finisher.work_off()
     leave_hotlist_alone(settings)
     for queue, group in sql(ARE_PAUSED):
         sql("INSERT INTO soak.pauses VALUES (%s, %s, false); SELECT queen.resume(%s, %s)", queue, group, queue, group)
@@ -316,31 +330,6 @@ def fire_all():
 
     if not until(fired):
         raise Violation("drained", "timers are not fired")
-
-
-def work_off():
-    """What is left in work queues is done; what has expired is deleted."""
-    # what clients that were killed have left running has messages in its hands
-    if not until(lambda: not sql("""
-            SELECT FROM pg_stat_activity
-            WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid()""")):
-        raise Violation("stuck", "a transaction of a client that is gone does not end")
-
-    def emptied() -> bool:
-        for name in QUEUES_OF_WORK:
-            (dead,) = sql(DEAD_OF_WORK)
-            # a call that moves one to the dead letters may give nothing
-            while sql(FINISHED, name) or [dead] != sql(DEAD_OF_WORK):
-                (dead,) = sql(DEAD_OF_WORK)
-            ((overlooked,),) = sql(READY, name)
-            if overlooked:
-                raise Violation("drained",
-                                f"a dequeue overlooks {overlooked} messages of {name} that were never delivered")
-        sql("CALL queen.maintain()")
-        return not sql("SELECT FROM queen.messages")
-
-    if not until(emptied):
-        raise Violation("drained", "messages stay in a work queue")
 
 
 def drain_group(cursor, queue: str, group: str):
@@ -385,7 +374,9 @@ def check_at_rest(settings: Settings) -> dict:
     except psycopg2.Error as error:
         raise Violation("indexes", str(error)) from None
     check_log()
-    return checker.figures()
+    figures = checker.figures()
+    check_the_checks(settings)
+    return figures
 
 
 # What a soak must have met, or it has shown nothing: least counts for every second that was asked for.
@@ -394,15 +385,17 @@ NEEDED = {
     "holes": 0.05, "redelivered": 0.2, "dead": 0.05, "lost leases": 0.05, "seeks": 0.1, "redriven": 0.05,
     "pauses": 0.2, "drops": 0.1, "purges": 0.1, "razed delivered": 1, "razed gone": 1, "mayfly delivered": 1,
     "aged gone": 0.5, "partitions expired": 0.2, "timers fired": 5, "ticks": 0.2, "enqueued": 10,
-    "dequeued again": 0.5, "acknowledged": 5, "dead in work queues": 0.05, "looks at views": 3,
-    "collections since the last crash": 0.1}
+    "dequeued again": 0.5, "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "jobs aged": 0.05,
+    "jobs chained": 0.05, "jobs expired": 0.05,
+    "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs redriven": 0.05, "jobs refused": 0.1, "jobs in order": 1,
+    "jobs dropped until done": 0.1, "jobs dropped until delivered": 0.1, "jobs dropped until window": 0.1,
+    "looks at views": 3, "collections since the last crash": 0.1}
 KILLS = 0.2  # of clients, likewise
 
 
 def counted() -> dict[str, int]:
     figures: dict[str, int] = {}
-    for names, query in ((("timers fired", "ticks"), FIRED), (FIGURE_NAMES, FIGURES), (LOOK_NAMES, LOOKS),
-                         (COLLECTED_NAMES, COLLECTED)):
+    for names, query in ((("timers fired", "ticks"), FIRED), (LOOK_NAMES, LOOKS), (COLLECTED_NAMES, COLLECTED)):
         figures |= dict(zip(names, sql(query)[0]))
     return figures
 
@@ -414,6 +407,8 @@ class Demand:
         self.lacking = {what: rate * settings.seconds for what, rate in NEEDED.items()}
         if settings.hotlist != "off" and not Cursor.exact:
             self.lacking |= dict.fromkeys(("marks", "candidates", "cleared", "walks"), 1)
+        if PRELOADED:
+            self.lacking |= dict.fromkeys(("in-flight limits reached", "rates reached"), 1)
         if settings.small_pool:
             self.lacking["not fitting"] = 1
         self.most = dict.fromkeys(self.lacking, 0)  # crashes reset some figures
@@ -421,7 +416,7 @@ class Demand:
 
     def is_met(self, figures: dict[str, int]) -> bool:
         for what in self.lacking:
-            if figures[what] > self.most[what]:
+            if figures.get(what, 0) > self.most[what]:
                 self.most[what], self.progress = figures[what], time.monotonic()
         self.lacking = {what: least for what, least in self.lacking.items() if self.most[what] < least}
         if self.lacking and time.monotonic() > self.progress + PATIENCE:
@@ -477,7 +472,8 @@ def main() -> int:
         keep_evidence()
         return 1
     print("soak: " + ", ".join(f"{n} {what}" for what, n in figures.items()) + f", {time.monotonic() - begin:.0f} s")
-    for what in (*INVARIANTS.values(), *STRUCTURE, *REST, "queen.verify() finds nothing, whatever runs",
+    for what in (*INVARIANTS.values(), *JOB_INVARIANTS.values(), *STRUCTURE, *REST,
+                 "queen.verify() finds nothing, whatever runs", "each query fails on falsified tables",
                  "everything is drained", "nothing waits for ever", "the indexes are whole",
                  "the server log tells of no fault", "a backend's memory does not grow",
                  "there was load of every kind"):

@@ -6,7 +6,9 @@ import time
 import psycopg2
 
 from client import Actor
+from queues import WORK_QUEUES
 
+EDITED = tuple(name for name, queue in WORK_QUEUES.items() if queue.edited)
 VIEWS = ("pg_stat_queen_queues", "pg_stat_queen_groups", "pg_stat_queen_collector")
 # A count and what shows it differ by as much, in one snapshot; of what was collected right now.
 COUNTED = {"counts of work queues agree with their messages": "SELECT count(*) FROM queen.rollup_drift()"}
@@ -54,9 +56,9 @@ class Owner(Actor):
     role = "owner"
 
     def step(self):
-        some = """
+        some = f"""
             SELECT message_id FROM queen.messages m JOIN queen.queues q USING (log_id)
-            WHERE q.name IN ('work', 'idle') AND m.state = 'READY'
+            WHERE q.name = ANY ('{{{','.join(EDITED)}}}') AND m.state = 'READY'
             ORDER BY random() LIMIT 5 FOR UPDATE OF m SKIP LOCKED"""
         try:
             self.do("BEGIN")

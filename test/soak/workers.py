@@ -1,175 +1,330 @@
-"""Work queues: those who enqueue, and those who dequeue, acknowledge, reject, hide longer, or forget."""
+"""Those who use work queues. Each call writes itself into soak.jobs, which jobs.py replays."""
 
+import json
+import re
 import time
 
-from client import Actor
+import psycopg2
 
-PRIORITIES = ("high", "medium", "low")
-VISIBILITY = 1.0  # seconds
-LIMIT = 4  # deliveries
-QUEUES_OF_WORK = {
-    "work": {"visibility_timeout": "1 s", "max_delivery_attempts": LIMIT, "retry_delay": "10 ms"},
-    # empty most of the time: what is put there lies behind the marks
-    "idle": {"visibility_timeout": "1 s", "max_delivery_attempts": LIMIT, "retry_delay": "10 ms"},
-    # what nobody takes in time goes
-    "fleeting": {"visibility_timeout": "1 s", "max_delivery_attempts": LIMIT, "message_ttl": "1 s",
-                 "retry_delay": "10 ms"},
-}
+from client import Actor, until
+from model import Violation
+from queues import PRIORITIES, WORK_QUEUES
 
-# An event of a message is numbered after the call that has its row, which is held to the end: the numbers are the order
-# of what happened.
-TAKEN = """
-    WITH call AS MATERIALIZED (SELECT * FROM queen.dequeue(%s, %s))
-    INSERT INTO soak.work (tx, kind, queue, message_id, receipt, attempt, until, expires_at)
-    SELECT %s, 'take', queue, message_id, receipt, attempt, visible_until, expires_at
-    FROM call RETURNING message_id, receipt, attempt"""
-ENDED = """
-    WITH call AS MATERIALIZED (SELECT queen.{call} AS answer)
-    INSERT INTO soak.work (tx, kind, queue, message_id, receipt, {column})
-    SELECT %s, %s, %s, %s, %s, answer FROM call RETURNING {column}"""
-# A pair that is not any more the message's right ends nothing.
-ENDED_BATCH = """
-    INSERT INTO soak.work (tx, kind, queue, message_id, receipt, answer)
-    SELECT %s, CASE WHEN answer THEN 'acknowledge' ELSE 'too late' END, %s, message_id, receipt, answer
-    FROM ROWS FROM (unnest(%s::uuid[]), unnest(%s::uuid[]), queen.acknowledge_batch(%s::uuid[], %s::uuid[]))
-        call (message_id, receipt, answer)"""
-
-FINISHED = """
-    WITH taken AS MATERIALIZED (SELECT * FROM queen.dequeue(%s, 1000)),
-    done AS MATERIALIZED (SELECT *, queen.acknowledge(message_id, receipt) AS answer FROM taken),
-    written AS (INSERT INTO soak.work (tx, kind, queue, message_id, receipt, attempt, until, expires_at)
-        SELECT 0, 'take', queue, message_id, receipt, attempt, visible_until, expires_at FROM taken RETURNING id),
-    counted AS MATERIALIZED (SELECT max(id) AS most FROM written)
-    INSERT INTO soak.work (tx, kind, queue, message_id, receipt, answer)
-    SELECT 0, CASE WHEN answer THEN 'acknowledge' ELSE 'too late' END, queue, message_id, receipt, answer
-    FROM done, counted WHERE most > 0 RETURNING answer"""
-DEAD_OF_WORK = "SELECT count(*) FROM queen.dead_letters WHERE kind = 'work'"
-READY = """
-    SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id)
-    WHERE name = %s AND state = 'READY' AND expires_at > clock_timestamp()"""
-
-EVENTS = """
-    SELECT *, lag(kind) OVER w AS before, lag(receipt) OVER w AS right_one, lag(until) OVER w AS hidden,
-        max(attempt) OVER (w ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS attempts,
-        bool_or(kind = 'acknowledge') OVER (w ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS was_done
-    FROM soak.work WHERE kind IN ('take', 'acknowledge', 'reject', 'hide')
-    WINDOW w AS (PARTITION BY message_id ORDER BY id)"""
-# Of each what must be 0, in any snapshot.
-ALWAYS = {
-    "what is acknowledged is not delivered or acknowledged again": f"SELECT count(*) FROM ({EVENTS}) e WHERE was_done",
-    "what somebody has is not delivered": f"""
-        SELECT count(*) FROM ({EVENTS}) e
-        WHERE kind = 'take' AND before IN ('take', 'hide', 'reject') AND until - interval '{VISIBILITY} s' < hidden""",
-    "only the last delivery's receipt ends it": f"""
-        SELECT count(*) FROM ({EVENTS}) e
-        WHERE kind <> 'take' AND (before IS NULL OR before = 'reject' OR receipt <> right_one)""",
-    "deliveries are counted": f"""
-        SELECT count(*) FROM ({EVENTS}) e WHERE kind = 'take' AND (attempt > {LIMIT} OR attempt <= attempts)""",
-    "what has expired is not delivered": f"""
-        SELECT count(*) FROM soak.work WHERE kind = 'take' AND until - interval '{VISIBILITY} s' >= expires_at""",
-    "a message is where it was put": """
-        SELECT count(*) FROM soak.put p
-        WHERE queue <> 'fleeting' AND NOT EXISTS (SELECT FROM queen.messages m WHERE m.message_id = p.message_id)
-            AND NOT EXISTS (SELECT FROM queen.dead_letters d WHERE d.message_id = p.message_id)
-            AND NOT EXISTS (SELECT FROM soak.work w WHERE w.message_id = p.message_id AND w.kind = 'acknowledge')""",
-    "nothing is there that was not put, or is done": """
-        SELECT count(*) FROM queen.messages m
-        WHERE NOT EXISTS (SELECT FROM soak.put p WHERE p.message_id = m.message_id)
-            OR EXISTS (SELECT FROM soak.work w WHERE w.message_id = m.message_id AND w.kind = 'acknowledge')""",
-    "who is dead was delivered often enough":
-        f"SELECT count(*) FROM queen.dead_letters WHERE kind = 'work' AND attempts < {LIMIT}",
-}
-AT_REST = {"no message is left in a work queue": "SELECT count(*) FROM queen.messages"}
-FIGURES = """
-    SELECT (SELECT count(*) FROM soak.put), (SELECT count(*) FROM soak.work WHERE kind = 'take'),
-        (SELECT count(*) FROM soak.work WHERE kind = 'take' AND attempt > 1),
-        (SELECT count(*) FROM soak.work WHERE kind = 'acknowledge'),
-        (SELECT count(*) FROM queen.dead_letters WHERE kind = 'work')"""
-FIGURE_NAMES = ("enqueued", "dequeued", "dequeued again", "acknowledged", "dead in work queues")
+KEYS = ("big", "big", "big", "a", "b", "c", "d", "e")
+DEDUP_KEYS = 12
+DISTANT = 30 * 86400  # seconds: a delay that ends only if a duplicate shortens it
+SHARED = {name: queue.weight for name, queue in WORK_QUEUES.items() if not queue.solo}
+# what queen has added by itself in this transaction
+UNRECORDED = "queen.messages m WHERE NOT EXISTS (SELECT FROM soak.jobs j WHERE j.message_id = m.message_id)"
+SECONDS = "make_interval(secs => %s)"
 
 
-class Enqueuer(Actor):
+class JobActor(Actor):
+    """The operations on jobs. They run in a transaction, whose number they take."""
+
+    def record(self, tx: int, kind: str, queue: str, columns: str, query: str, *args, **constants) -> list:
+        """Make a call by a query that returns these columns of soak.jobs, and write a row for each of its rows."""
+        constants |= {"tx": tx, "kind": kind, "queue": queue}
+        return self.rows(f"""
+            WITH call AS MATERIALIZED ({query})
+            INSERT INTO soak.jobs ({columns}, {', '.join(constants)})
+            SELECT *, {', '.join(['%s'] * len(constants))} FROM call
+            RETURNING message_id, receipt""", *args, *constants.values())
+
+    def some_queue(self) -> str:
+        return self.rng.choices(tuple(SHARED), tuple(SHARED.values()))[0]
+
+    def some_end(self) -> str:
+        return self.rng.choices(("commit", "rollback", "fail"), (12, 2, 1))[0]
+
+    def some_isolation(self) -> str:
+        return self.rng.choices(("READ COMMITTED", "REPEATABLE READ"), (3, 1))[0]
+
+    def maybe_undone(self, act):
+        """Some calls are made in a savepoint, which is released or rolled back."""
+        end = self.rng.choices((None, "RELEASE call", "ROLLBACK TO call"), (8, 1, 1))[0]
+        if end:
+            self.do("SAVEPOINT call")
+        result = act()
+        if end:
+            self.do(end)
+        return None if end == "ROLLBACK TO call" else result
+
+    def some_job(self, queue: str) -> dict:
+        return {
+            "content": f"{self.number}/{self.rng.getrandbits(48)}",
+            "key": self.rng.choice(KEYS) if self.rng.random() < WORK_QUEUES[queue].keys else None,
+            "dedup_key": f"d{self.rng.randrange(DEDUP_KEYS)}" if WORK_QUEUES[queue].dedup_until else None}
+
+    def some_arguments(self, queue: str) -> dict:
+        """Those that the jobs of a batch share."""
+        return {
+            "priority": self.rng.choice(PRIORITIES),
+            "ttl": 1 if self.rng.random() < WORK_QUEUES[queue].ttls else None,
+            "on_duplicate": self.rng.choice(("drop", "drop", "replace"))}
+
+    def enqueue(self, tx: int, queue: str, job: dict):
+        job = job | self.some_arguments(queue)
+        job["delay"] = self.rng.choices((None, self.rng.random(), DISTANT), (15, 4, 1))[0]
+        if job["dedup_key"] is None or self.rng.random() < 0.8:
+            self.put(tx, queue, job)
+            return
+        ((began, snapshot),) = self.rows("SAVEPOINT refused; SELECT clock_timestamp(), pg_current_snapshot()")
+        try:
+            self.put(tx, queue, job | {"on_duplicate": "error"})
+        except psycopg2.errors.UniqueViolation as error:
+            self.do("ROLLBACK TO refused")
+            holder = re.search(r"[0-9a-f-]{36}", error.diag.message_detail)[0]
+            self.record(tx, "refuse", queue, "message_id", "SELECT %s::uuid", holder,
+                        dedup_key=job["dedup_key"], began=began, snapshot=snapshot)
+
+    def put(self, tx: int, queue: str, job: dict):
+        self.record(tx, "put", queue, "message_id", f"""
+            SELECT queen.enqueue(%s, to_jsonb(%s::text), %s, {SECONDS}, delay => {SECONDS}, key => %s,
+                dedup_key => %s, on_duplicate => %s)""",
+                    queue, *(job[name] for name in ("content", "priority", "ttl", "delay", "key", "dedup_key",
+                                                    "on_duplicate")), **job)
+
+    def enqueue_batch(self, tx: int, queue: str):
+        jobs = [self.some_job(queue) for _ in range(self.rng.randint(1, 15))]
+        arrays = [json.dumps([job[name] for job in jobs]) for name in ("content", "key", "dedup_key")]
+        shared = self.some_arguments(queue)
+        self.record(tx, "put", queue, "message_id, content, key, dedup_key", f"""
+            SELECT * FROM ROWS FROM (
+                queen.enqueue_batch(%s, %s, %s, {SECONDS}, keys => %s, dedup_keys => %s, on_duplicate => %s),
+                jsonb_array_elements_text(%s), jsonb_array_elements_text(%s), jsonb_array_elements_text(%s))""",
+                    queue, arrays[0], shared["priority"], shared["ttl"], *arrays[1:], shared["on_duplicate"], *arrays,
+                    **shared)
+
+    def enqueue_some(self, tx: int, queue: str):
+        """Single calls take their dedup keys in order, as the manual says. A batch need not."""
+        if self.rng.random() < 0.2:
+            self.maybe_undone(lambda: self.enqueue_batch(tx, queue))
+            return
+        jobs = [self.some_job(queue) for _ in range(self.rng.randint(1, 2))]
+        for job in sorted(jobs, key=lambda job: job["dedup_key"] or ""):
+            self.maybe_undone(lambda job=job: self.enqueue(tx, queue, job))
+
+    def take(self, tx: int, queue: str, most: int) -> list:
+        columns = "message_id, receipt, attempt, until, expires_at, content, priority, key"
+        return self.record(tx, "take", queue, columns, """
+            SELECT message_id, receipt, attempt, visible_until, expires_at, message #>> '{}', priority,
+                headers ->> 'queen_key'
+            FROM queen.dequeue(%s, %s)""", queue, most)
+
+    def end(self, tx: int, kind: str, queue: str, message_id: str, receipt: str):
+        self.record(tx, kind, queue, "done", f"SELECT queen.{kind}(%s, %s)", message_id, receipt,
+                    message_id=message_id, receipt=receipt)
+
+    def end_batch(self, tx: int, kind: str, queue: str, deliveries: list):
+        arrays = [list(column) for column in zip(*deliveries)]
+        self.record(tx, kind, queue, "message_id, receipt, done", f"""
+            SELECT * FROM ROWS FROM (unnest(%s::uuid[]), unnest(%s::uuid[]),
+                queen.{kind}_batch(%s::uuid[], %s::uuid[]))""", *arrays, *arrays)
+
+    def change_visibility(self, tx: int, queue: str, message_id: str, receipt: str):
+        self.record(tx, "change_visibility", queue, "until, done",
+                    f"SELECT until, until IS NOT NULL FROM queen.change_visibility(%s, %s, {SECONDS}) until",
+                    message_id, receipt, self.rng.choice((0, 0.1, 1.2)), message_id=message_id, receipt=receipt)
+
+    def cancel(self, tx: int, queue: str, message_id: str):
+        self.record(tx, "cancel", queue, "done", "SELECT queen.cancel(%s, %s) = 'cancelled'", queue, message_id,
+                    message_id=message_id)
+
+
+class Enqueuer(JobActor):
     role = "enqueuer"
 
     def step(self):
-        isolation = self.rng.choices(("READ COMMITTED", "REPEATABLE READ"), (3, 1))[0]
-        end = self.rng.choices(("commit", "rollback", "fail"), (12, 2, 1))[0]
-        # a transaction that commits late is below the marks by then
-        self.late = self.rng.random() * 0.3 if self.rng.random() < 0.05 else 0
-        self.transaction(self.put, isolation, end)
+        self.transaction(self.produce, self.some_isolation(), self.some_end())
         self.pause(self.settings.push_pause)
 
-    def put(self, tx: int):
-        for _ in range(self.rng.randint(1, 3)):
-            queue = self.rng.choices(tuple(QUEUES_OF_WORK), (8, 1, 2))[0]
-            back = self.rng.random() < 0.15
-            if back:
-                self.do("SAVEPOINT put")
-            if self.rng.random() < 0.2:
-                self.do("""INSERT INTO soak.put (tx, queue, message_id) SELECT %s, %s, id
-                    FROM queen.enqueue_batch(%s, (SELECT jsonb_agg(n) FROM generate_series(1, %s) n), %s) id""",
-                        tx, queue, queue, self.rng.randint(1, 30), self.rng.choice(PRIORITIES))
-            else:
-                self.do("""
-                    INSERT INTO soak.put (tx, queue, message_id)
-                    VALUES (%s, %s, queen.enqueue(%s, to_jsonb(%s::bigint), %s))""",
-                        tx, queue, queue, tx, self.rng.choice(PRIORITIES))
-            if back:
-                self.do("ROLLBACK TO put")
-        if self.late:
-            time.sleep(self.late)
+    def produce(self, tx: int):
+        for queue in sorted({self.some_queue() for _ in range(self.rng.randint(1, 3))}):
+            self.enqueue_some(tx, queue)
+        # a transaction that commits late is below the marks by then
+        if self.rng.random() < 0.05:
+            time.sleep(self.rng.random() * 0.3)
 
 
-class Worker(Actor):
+class Worker(JobActor):
     """Takes in one transaction and ends in another, or in the same one; forgets some."""
 
     role = "worker"
 
     def step(self):
-        self.queue = self.rng.choices(tuple(QUEUES_OF_WORK), (4, 2, 1))[0]
+        queue = self.some_queue()
+
+        def take(tx: int) -> list:
+            return self.maybe_undone(lambda: self.take(tx, queue, self.rng.randint(1, 20))) or []
+
         if self.rng.random() < 0.3:
-            end = self.rng.choices(("commit", "rollback", "fail"), (8, 2, 1))[0]
-            self.transaction(lambda tx: self.finish(tx, self.take(tx)), end=end)
+            self.transaction(lambda tx: self.finish(tx, queue, take(tx)), end=self.some_end())
             return
-        got = self.transaction(self.take)
-        if not got:
-            self.pause(0.01)
-            return
-        if self.rng.random() < 0.03:
-            self.pause(VISIBILITY)  # too late, mostly
-        end = self.rng.choices(("commit", "rollback", "fail"), (12, 2, 1))[0]
-        isolation = self.rng.choices(("READ COMMITTED", "REPEATABLE READ"), (3, 1))[0]
-        self.transaction(lambda tx: self.finish(tx, got), isolation, end)
+        deliveries = self.transaction(take)
+        if not deliveries:
+            self.pause(0.005)
+        elif WORK_QUEUES[queue].dedup_until == "done" and self.rng.random() < 0.5:
+            self.transaction(lambda tx: self.chain(tx, queue, *deliveries.pop()), end=self.some_end())
+        while deliveries:
+            if self.rng.random() < 0.03:
+                self.pause(WORK_QUEUES[queue].visibility_timeout)  # too late, often
+            deliveries = self.transaction(lambda tx, held=deliveries: self.finish(tx, queue, held),
+                                          self.some_isolation(), self.some_end())
 
-    def take(self, tx: int) -> list:
-        return self.rows(TAKEN, self.queue, self.rng.randint(1, 20), tx)
+    def chain(self, tx: int, queue: str, message_id: str, receipt: str):
+        """The job enqueues its own next run, which exists only once the job is acknowledged."""
+        ((dedup_key, began),) = self.rows("""
+            SELECT dedup_key, clock_timestamp() FROM soak.jobs WHERE message_id = %s ORDER BY id LIMIT 1""", message_id)
+        job = self.some_job(queue) | self.some_arguments(queue) | {"dedup_key": dedup_key, "on_duplicate": "drop"}
+        self.put(tx, queue, job | {"delay": None})
+        self.end(tx, "acknowledge", queue, message_id, receipt)
+        self.record(tx, "put", queue, "message_id", f"SELECT message_id FROM {UNRECORDED} AND message #>> '{{}}' = %s",
+                    job["content"], began=began, **job)
 
-    def end(self, tx: int, kind: str, message_id, receipt, call: str, *args, column="answer"):
-        self.cursor.execute(ENDED.format(call=call, column=column), (*args, tx, kind, self.queue, message_id, receipt))
-        (answer,) = self.cursor.fetchone()
-        if not answer:
-            # it was somebody else's, or nobody's, by then: nothing has happened
-            self.do("UPDATE soak.work SET kind = 'too late' WHERE tx = %s AND message_id = %s AND kind = %s",
-                    tx, message_id, kind)
-        return answer
+    def finish(self, tx: int, queue: str, deliveries: list) -> list:
+        """Returns those that it will come back to, some with a receipt that it has used."""
+        if deliveries and self.rng.random() < 0.3:
+            kind = self.rng.choices(("acknowledge", "requeue"), (6, 1))[0]
+            self.maybe_undone(lambda: self.end_batch(tx, kind, queue, deliveries))
+            return []
+        kept = []
+        for delivery in sorted(deliveries):
+            kind = self.rng.choices(("acknowledge", "reject", "requeue", "heartbeat", "forget"), (28, 6, 2, 3, 1))[0]
+            if kind == "heartbeat":
+                self.maybe_undone(lambda d=delivery: self.change_visibility(tx, queue, *d))
+            elif kind != "forget":
+                self.maybe_undone(lambda k=kind, d=delivery: self.end(tx, k, queue, *d))
+            if self.rng.random() < (0.8 if kind == "heartbeat" else 0.03):
+                kept.append(delivery)
+        return kept
 
-    def finish(self, tx: int, got: list):
-        if got and self.rng.random() < 0.2:
-            pairs = [list(of) for of in zip(*got)][:2]
-            self.do(ENDED_BATCH, tx, self.queue, *pairs, *pairs)
-            return
-        for message_id, receipt, _ in sorted(got):
-            how = self.rng.random()
-            if how < 0.05:
-                continue  # forgotten
-            if how < 0.15:
-                self.end(tx, "reject", message_id, receipt, "reject(%s, %s, 'no')", message_id, receipt)
-            elif how < 0.2:
-                self.end(tx, "hide", message_id, receipt, "change_visibility(%s, %s, '1.2 s')", message_id, receipt,
-                         column="until")
-            elif how < 0.23:
-                self.do("SAVEPOINT done")
-                self.rows("SELECT queen.acknowledge(%s, %s)", message_id, receipt)
-                self.do("ROLLBACK TO done")
-            else:
-                self.end(tx, "acknowledge", message_id, receipt, "acknowledge(%s, %s)", message_id, receipt)
+
+class Soloist(JobActor):
+    """Has a queue to itself, so that the order of its deliveries is known."""
+
+    role = "soloist"
+    queue = next(name for name, queue in WORK_QUEUES.items() if queue.solo)
+
+    def connected(self):
+        self.alone()
+
+    def step(self):
+        self.transaction(self.work, end=self.some_end())
+        self.pause(0.03)
+
+    def work(self, tx: int):
+        for _ in range(self.rng.randint(1, 3)):
+            if self.rng.random() < 0.5:
+                self.enqueue_some(tx, self.queue)
+            elif deliveries := self.take(tx, self.queue, self.rng.randint(1, 12)):
+                self.end_batch(tx, "acknowledge", self.queue, deliveries)
+
+
+class Canceller(JobActor):
+    """Cancels delayed jobs, some of them just as they enter their queue."""
+
+    role = "canceller"
+
+    def step(self):
+        for queue, message_id in self.rows("""
+                SELECT queue, message_id FROM queen.log_timers WHERE queue = ANY (%s)
+                ORDER BY queue, CASE WHEN %s THEN deliver_at END, random() LIMIT 1""",
+                                           [self.some_queue()], self.rng.random() < 0.3):
+            self.transaction(lambda tx, q=queue, m=message_id: self.cancel(tx, q, m), self.some_isolation(),
+                             self.some_end())
+        self.pause(0.05)
+
+
+class Ager(JobActor):
+    """Lets the seven days pass that a job lives if nobody has chosen a ttl."""
+
+    role = "ager"
+
+    def step(self):
+        queue = self.rng.choice([name for name, queue in WORK_QUEUES.items() if queue.edited])
+        self.transaction(lambda tx: self.record(tx, "age", queue, "message_id", """
+            UPDATE queen.messages SET expires_at = clock_timestamp() WHERE message_id IN (
+                SELECT message_id FROM queen.messages m JOIN queen.queues USING (log_id)
+                WHERE name = %s AND expires_at > now() + interval '1 day' LIMIT 3 FOR UPDATE OF m SKIP LOCKED)
+            RETURNING message_id""", queue))
+        self.pause(0.5)
+
+
+class JobRedriver(JobActor):
+    """Redrives dead jobs that another one is at, too."""
+
+    role = "job-redriver"
+
+    def step(self):
+        self.transaction(self.redrive, end=self.some_end())
+        self.pause(0.2)
+
+    def redrive(self, tx: int):
+        queue = self.some_queue()
+        letters = self.rows("""
+            SELECT dead_id, message_id, attempts, dead_at FROM queen.dead_letters WHERE queue = %s
+            ORDER BY dead_id DESC LIMIT 5""", queue)
+        ((began, answer),) = self.rows("SELECT statement_timestamp(), queen.redrive(%s, dead_ids => %s::bigint[])",
+                                       queue, [letter[0] for letter in letters])
+        new = f"FROM {UNRECORDED} AND headers -> 'queen_redriven' ->> 'message_id' = %s"
+        what = "message #>> '{}', headers ->> 'queen_key'"
+        for _, old, attempts, dead_at in letters:
+            self.record(tx, "redrive", queue, "content, key", f"SELECT {what} {new}", old,
+                        message_id=old, attempt=attempts, until=dead_at)
+            answer -= len(self.record(tx, "put", queue, "message_id, content, key, priority", f"""
+                SELECT message_id, {what}, (%s::text[])[4 - priority] {new}""", list(PRIORITIES), old, began=began))
+        if answer != 0:
+            self.note("violation", "answers", f"redrive of {queue} answered {answer} more than it added")
+        self.pause(0.02)
+
+
+class Finisher(JobActor):
+    """The run itself, when all others have gone. It completes what is left."""
+
+    role = "finisher"
+    victim = False
+    NUMBER = 1 << 30  # above those of all other sessions
+
+    def __init__(self, settings):
+        super().__init__(settings, self.NUMBER, 0)
+        self.conn = psycopg2.connect(application_name=self.name)
+        self.conn.autocommit = True
+        self.cursor = self.conn.cursor()
+
+    def cancel_distant(self):
+        for queue, message_id in self.rows(f"""
+                SELECT queue, message_id FROM queen.log_timers
+                WHERE queue = ANY (%s) AND deliver_at > now() + {SECONDS}""", list(WORK_QUEUES), DISTANT / 2):
+            self.transaction(lambda tx, q=queue, m=message_id: self.cancel(tx, q, m))
+
+    def work_off(self):
+        # a job whose delivery rolled back is READY, and yet waits for this long
+        time.sleep(max(queue.retry_delay for queue in WORK_QUEUES.values()))
+        while left := self.left():
+            if not until(lambda: self.one_round() < left):
+                raise Violation("drained", f"{left} jobs stay in work queues")
+        self.conn.close()
+
+    def left(self) -> int:
+        return self.rows("SELECT count(*) FROM queen.messages")[0][0]
+
+    def one_round(self) -> int:
+        for name, queue in WORK_QUEUES.items():
+            # a call that buries a job may return nothing
+            left = None
+            while left != (left := self.left()):
+                while self.transaction(lambda tx, q=name: self.complete(tx, q)):
+                    pass
+            ((overlooked,),) = self.rows("""
+                SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id)
+                WHERE name = %s AND state = 'READY' AND expires_at > clock_timestamp()""", name)
+            if overlooked and not queue.limited:
+                raise Violation("drained", f"a dequeue overlooks {overlooked} jobs of {name} that were never delivered")
+        self.do("CALL queen.maintain()")
+        return self.left()
+
+    def complete(self, tx: int, queue: str) -> list:
+        if deliveries := self.take(tx, queue, 1000):
+            self.end_batch(tx, "acknowledge", queue, deliveries)
+        return deliveries

@@ -1,0 +1,460 @@
+"""What must be true of the jobs of work queues. Like model.py, it needs no database: checker.py feeds it one
+snapshot of the calls that committed, and of the places where jobs are.
+
+No check assumes that anything is fast. That a call came after a commit is known from the call's snapshot, and times
+only bound a call: it took effect between began and at."""
+
+import bisect
+import collections
+import itertools
+import math
+from dataclasses import dataclass, field
+
+from model import MICROSECOND, Violation
+from queues import PRIORITIES, WorkQueue
+
+JOB_INVARIANTS = {
+    "job invented": "no job exists or runs that was not enqueued, or that was rolled back",
+    "job content": "a job comes with its own message and key, and the highest priority that its producers asked for",
+    "job vanished": "a job that is gone was completed, cancelled, replaced, dead, or expired by a chosen ttl",
+    "job ends twice": "a job is in one place, and after its end in none",
+    "job shared": "a job is not delivered while a worker has it, or before its retry",
+    "receipt": "a receipt works until its delivery ends, and no longer",
+    "attempts": "attempts are counted; none beyond the maximum, and a dead job has used them up or has expired",
+    "job time": "a job is due when its earliest producer asked, and is not delivered before that or after its ttl",
+    "duplicate dropped": "a job is dropped or refused only for the one that holds its dedup_key",
+    "duplicate added": "a job is added only if its dedup_key is free, or if it replaces the holder",
+    "survivor": "a job does not start while the producer of its duplicate is open",
+    "chain": "a job that enqueues its next run under its own dedup_key, and is then completed, has a next run",
+    "replaced": "a job that was replaced is not delivered again",
+    "in flight": "no more jobs are in flight than a limit allows, in a queue or for a key",
+    "rate": "no more jobs are delivered than a rate allows, in a queue or for a key",
+    "job order": "higher priorities go first, then the jobs of a key in their order; keys take turns",
+}
+CLOCK_DRIFT = 0.002  # seconds: rates go by the monotonic clock, and the history by the wall clock
+
+
+@dataclass
+class Call:
+    """A row of soak.jobs with its transaction's xid and commit time. A call that returns several jobs has several."""
+
+    id: int
+    kind: str  # the method of History that replays it
+    queue: str
+    message_id: str
+    xid: int
+    snapshot: str
+    began: float
+    at: float
+    committed: float  # nobody else sees the call before that
+    done: bool = True
+    content: str = None
+    priority: str = None
+    key: str = None
+    dedup_key: str = None
+    on_duplicate: str = None
+    delay: float = None
+    ttl: float = None
+    receipt: str = None
+    attempt: int = None
+    until: float = None
+    expires_at: float = None
+
+    @property
+    def due(self) -> float:
+        """The job of a put is not due before that."""
+        return self.began + (self.delay or 0)
+
+    def sees(self, other: "Call") -> bool:
+        """Had the other call taken effect for this one before it began? False proves nothing."""
+        if other.xid == self.xid:
+            return other.id < self.id
+        _, xmax, running = self.snapshot.split(":")
+        return other.xid < int(xmax) and str(other.xid) not in running.split(",")
+
+
+@dataclass
+class Place:
+    """A row of queen's tables that holds a job."""
+
+    message_id: str
+    table: str  # messages, timers or dead
+    at: float = None  # when a timer is due, or a dead letter died
+    attempts: int = None  # of a dead letter
+
+
+@dataclass
+class Delivery:
+    take: Call
+    until: float  # no other worker gets the job before that
+    held_until: float  # it is in flight at least until then
+    end: Call = None
+
+
+@dataclass
+class Job:
+    put: Call
+    queue: WorkQueue
+    duplicates: list = field(default_factory=list)  # the puts that were dropped for it
+    successor: Call = None  # the next put that was added with its dedup_key
+    deliveries: list = field(default_factory=list)
+    attempts: int = 0
+    end: Call = None
+    death: Place = None
+    aged: bool = False  # its default ttl was made to end
+
+    def __str__(self):
+        return f"job {self.put.message_id} of {self.put.queue}"
+
+    @property
+    def puts(self) -> tuple:
+        return (self.put, *self.duplicates)
+
+    @property
+    def due(self) -> float:
+        return min(put.due for put in self.puts)
+
+    def ttl(self, put: Call) -> float:
+        """Infinite unless the producer or the queue chose one."""
+        return put.ttl or self.queue.message_ttl
+
+    def expiry(self, put: Call) -> float:
+        """The earliest time at which this producer accepts that the job expires."""
+        return put.due + self.ttl(put) - MICROSECOND
+
+    def was_waiting_for(self, call: Call) -> bool:
+        """Can no worker have had it during the call, not even in a transaction that rolled back?"""
+        if self.put.xid == call.xid:
+            return not any(call.sees(d.take) for d in self.deliveries)
+        return all(call.at < put.due for put in self.puts if put.id < call.id)
+
+    def was_delivered_for(self, call: Call) -> bool:
+        return any(call.sees(d.take) and not (d.end and d.end.kind == "requeue") for d in self.deliveries)
+
+
+class History:
+    def __init__(self, queues: dict, crashes: list, exact: bool):
+        """crashes: (a time before, a time after); each makes the server forget the deliveries that rolled back.
+        exact: it does not count those at all."""
+        self.queues = queues
+        self.crashes = crashes
+        self.exact = exact
+        self.jobs = {}
+        self.holders = {}  # (queue, dedup_key) -> the job that was added last
+        self.refusals = []
+        self.figures = collections.Counter()
+
+    def check(self, calls: list, places: list, now: float):
+        """calls are in the order of their ids. now is after the snapshot."""
+        for call in calls:
+            if call.kind == "put":
+                self.put(call)
+            else:
+                getattr(self, call.kind)(self.job(call.message_id), call)
+        found = collections.defaultdict(list)
+        for place in places:
+            job = self.job(place.message_id)
+            found[place.message_id].append(place)
+            if place.table == "dead":
+                job.death = place
+        by_queue = collections.defaultdict(list)
+        for message_id, job in self.jobs.items():
+            by_queue[job.put.queue].append(job)
+            self.check_fate(job, found[message_id], now)
+            self.check_deliveries(job)
+            self.check_duplicates(job)
+            self.check_successor(job)
+        for job, call in self.refusals:
+            self.check_holds_key(job, call)
+        for name, jobs in by_queue.items():
+            self.check_limits(self.queues[name], jobs)
+            if self.queues[name].solo:
+                self.check_order(jobs)
+
+    def job(self, message_id: str) -> Job:
+        if message_id not in self.jobs:
+            raise Violation("job invented", f"{message_id} was rolled back or never enqueued")
+        return self.jobs[message_id]
+
+    def crashed_between(self, begin: float, end: float) -> bool:
+        return any(before < end and after > begin for before, after in self.crashes)
+
+    # ---- replaying calls: one method for each kind ----
+
+    def put(self, call: Call):
+        holder = self.holders.get((call.queue, call.dedup_key))
+        if call.message_id in self.jobs:
+            if holder is not self.jobs[call.message_id] or call.on_duplicate != "drop":
+                raise Violation("duplicate dropped",
+                                f"call {call.id} with dedup_key {call.dedup_key} and {call.on_duplicate} "
+                                f"returned {self.jobs[call.message_id]}")
+            holder.duplicates.append(call)
+            last = holder.deliveries[-1] if holder.deliveries else None
+            if last and last.end:
+                last.until = min(last.until, call.began)  # it may cut the retry delay short
+            self.figures[f"jobs dropped until {holder.queue.dedup_until}"] += 1
+            return
+        job = self.jobs[call.message_id] = Job(call, self.queues[call.queue])
+        self.figures["enqueued"] += 1
+        if call.dedup_key is not None:
+            self.holders[call.queue, call.dedup_key] = job
+            if holder is not None:
+                holder.successor = call
+
+    def refuse(self, job: Job, call: Call):
+        """An enqueue has raised 23505, and named the job."""
+        self.refusals.append((job, call))
+        self.figures["jobs refused"] += 1
+
+    def take(self, job: Job, call: Call):
+        self.check_alive(job, call)
+        if job.deliveries and call.at < job.deliveries[-1].until - MICROSECOND:
+            raise Violation("job shared",
+                            f"{job} came {job.deliveries[-1].until - call.at:.6f} s early (call {call.id})")
+        if not job.attempts < call.attempt <= (job.attempts + 1 if self.exact else math.inf):
+            raise Violation("attempts", f"{job} has attempt {call.attempt} after {job.attempts} (call {call.id})")
+        if call.attempt > job.queue.max_delivery_attempts:
+            raise Violation("attempts", f"{job} has attempt {call.attempt} (call {call.id})")
+        job.attempts = call.attempt
+        job.deliveries.append(Delivery(call, call.until, call.until))
+        self.figures["dequeued again"] += call.attempt > 1
+
+    def acknowledge(self, job: Job, call: Call):
+        if self.end_delivery(job, call):
+            self.finish(job, call, "completed")
+
+    def reject(self, job: Job, call: Call):
+        if delivery := self.end_delivery(job, call):
+            delivery.until = call.began + job.queue.retry_delay
+
+    def requeue(self, job: Job, call: Call):
+        if delivery := self.end_delivery(job, call):
+            delivery.until = call.began
+            job.attempts -= 1
+
+    def change_visibility(self, job: Job, call: Call):
+        if delivery := self.use_receipt(job, call):
+            delivery.until = delivery.held_until = call.until
+
+    def cancel(self, job: Job, call: Call):
+        if call.done:
+            self.finish(job, call, "cancelled")
+
+    def age(self, job: Job, call: Call):
+        """SQL has moved the end of the default ttl to the present."""
+        self.check_alive(job, call)
+        job.aged = True
+
+    def redrive(self, job: Job, call: Call):
+        """The job was a dead letter; a put of the same transaction is what it has become."""
+        self.finish(job, call, "redriven")
+        job.death = Place(call.message_id, "dead", call.until, call.attempt)
+        if call.content != job.put.content or call.key != job.put.key:
+            raise Violation("job content", f"{job} was redriven as {call.content} with key {call.key}")
+
+    def check_alive(self, job: Job, call: Call):
+        if job.end is not None:
+            raise Violation("job ends twice", f"{job}: {call.kind} after {job.end.kind} (call {call.id})")
+
+    def finish(self, job: Job, call: Call, how: str):
+        self.check_alive(job, call)
+        job.end = call
+        self.figures[f"jobs {how}"] += 1
+
+    def use_receipt(self, job: Job, call: Call) -> Delivery | None:
+        """The delivery, if the call has acted on it."""
+        delivery = next((d for d in reversed(job.deliveries) if d.take.receipt == call.receipt), None)
+        is_open = delivery is not None and delivery.end is None
+        if not call.done:
+            if is_open and call.at < delivery.until - MICROSECOND and not self.may_be_replaced(job):
+                raise Violation("receipt", f"{job}: {call.kind} refused a valid receipt (call {call.id})")
+            return None
+        if not is_open or delivery is not job.deliveries[-1] or call.began > delivery.until + MICROSECOND:
+            raise Violation("receipt", f"{job}: {call.kind} took a receipt that had ended (call {call.id})")
+        return delivery
+
+    def end_delivery(self, job: Job, call: Call) -> Delivery | None:
+        if delivery := self.use_receipt(job, call):
+            delivery.end = call
+            delivery.held_until = call.began  # its own transaction can use the place at once
+        return delivery
+
+    # ---- each job, when all of its calls are known ----
+
+    def check_fate(self, job: Job, places: list, now: float):
+        if len(places) + (job.end is not None) > 1:
+            raise Violation("job ends twice",
+                            f"{job} is in {[place.table for place in places]} after {job.end and job.end.kind}")
+        if job.death is not None:
+            self.check_death(job)
+        elif places and places[0].table == "timers":
+            latest = min(put.at + (put.delay or 0) for put in job.puts)
+            if not job.due - MICROSECOND <= places[0].at <= latest + MICROSECOND:
+                raise Violation("job time", f"{job} is due {places[0].at - job.due:.3f} s after it should be")
+        elif not places and job.end is None:
+            if self.may_be_replaced(job):
+                self.figures["jobs replaced"] += 1
+            elif (all(job.expiry(put) <= now for put in job.puts) and job.queue.on_expiry == "delete"
+                  and job.attempts < job.queue.max_delivery_attempts):
+                self.figures["jobs expired"] += 1
+            else:
+                raise Violation("job vanished", f"{job} is gone after {job.attempts} attempts (call {job.put.id})")
+
+    def check_death(self, job: Job):
+        exhausted = job.death.attempts >= job.queue.max_delivery_attempts
+        # the producer of a duplicate may not have agreed to the deletion
+        expired = job.aged or (job.expiry(job.put) <= job.death.at
+                               and (job.queue.on_expiry == "dead" or bool(job.duplicates)))
+        if job.death.attempts < job.attempts or not (exhausted or expired):
+            raise Violation("attempts", f"{job} died with {job.death.attempts} attempts; {job.attempts} were made")
+        self.figures["jobs dead" if exhausted else "jobs aged" if job.aged else "jobs dead by ttl"] += 1
+
+    def check_deliveries(self, job: Job):
+        for take in (delivery.take for delivery in job.deliveries):
+            where = f"{job} (call {take.id})"
+            if (take.queue, take.content, take.key) != (job.put.queue, job.put.content, job.put.key):
+                raise Violation("job content", f"{where} came from {take.queue} as {take.content} with key {take.key}")
+            # a job that runs, or may be running, when its duplicate comes keeps its priority
+            served = [job.put] + [put for put in job.duplicates if take.sees(put) and job.was_waiting_for(put)]
+            highest, lowest = (min(PRIORITIES.index(put.priority) for put in of) for of in (job.puts, served))
+            if not (job.queue.edited or highest <= PRIORITIES.index(take.priority) <= lowest):
+                raise Violation("job content", f"{where} has priority {take.priority}")
+            if take.at < job.due - MICROSECOND:
+                raise Violation("job time", f"{where} came {job.due - take.at:.6f} s before it was due")
+            if take.began > take.expires_at + MICROSECOND:
+                raise Violation("job time", f"{where} came {take.began - take.expires_at:.6f} s after it had expired")
+            if take.expires_at < (expiry := job.due + job.ttl(job.put) - MICROSECOND) < math.inf:
+                raise Violation("job time", f"{where} expires {expiry - take.expires_at:.6f} s early")
+
+    def check_duplicates(self, job: Job):
+        for put in job.duplicates:
+            self.check_holds_key(job, put)
+            for take in (delivery.take for delivery in job.deliveries):
+                if take.xid != put.xid and put.at < take.began and take.at < put.committed:
+                    raise Violation("survivor", f"{job} started (call {take.id}) before call {put.id} had committed")
+            if (job.end is not None and (job.end.kind, job.end.xid) == ("acknowledge", put.xid)
+                    and job.queue.dedup_until == "done"):
+                if job.successor is None or (job.successor.xid, job.successor.content) != (put.xid, put.content):
+                    raise Violation("chain", f"{job} was completed, and its next run (call {put.id}) was dropped")
+                self.figures["jobs chained"] += 1
+
+    def check_holds_key(self, job: Job, call: Call):
+        """The call has found the job in its way. Had that given up its key before?"""
+        until = job.queue.dedup_until
+        last = job.deliveries[-1].end if job.deliveries else None
+        if (job.put.queue, job.put.dedup_key) != (call.queue, call.dedup_key):
+            reason = "has another key"
+        elif job.end is not None and call.sees(job.end) and (until, job.end.kind) != ("window", "acknowledge"):
+            reason = f"had ended by {job.end.kind}"
+        elif job.attempts >= job.queue.max_delivery_attempts and last and last.kind == "reject" and call.sees(last):
+            reason = "was dead"
+        elif until == "delivered" and job.was_delivered_for(call):
+            reason = "had been delivered"
+        elif until == "window" and call.began > job.put.at + job.queue.dedup_window + MICROSECOND:
+            reason = "was older than the window"
+        else:
+            return
+        raise Violation("duplicate dropped", f"call {call.id} gave way to {job}, which {reason}")
+
+    @staticmethod
+    def may_be_replaced(job: Job) -> bool:
+        put = job.successor
+        if put is None or put.on_duplicate != "replace":
+            return False
+        if job.queue.dedup_until == "window":
+            return put.began < job.put.at + job.queue.dedup_window + MICROSECOND
+        return job.queue.dedup_until == "done" or not job.was_delivered_for(put)
+
+    def check_successor(self, job: Job):
+        """Another job was added with this one's key. If this one still held it, it must have been replaced."""
+        put = job.successor
+        if put is None:
+            return
+        later = [call for d in job.deliveries for call in (d.take, d.end) if call is not None and call.began > put.at]
+        # a job that has used up its attempts by rollbacks holds no key, but a crash gives them back
+        if later and self.crashed_between(put.began, later[0].at):
+            return
+        if job.queue.dedup_until == "delivered":
+            held = job.was_waiting_for(put) and bool(later)
+        elif job.queue.dedup_until == "window":
+            completed = job.end is not None and job.end.kind == "acknowledge" and put.sees(job.end)
+            held = put.at < job.put.began + job.queue.dedup_window - MICROSECOND and (completed or bool(later))
+        elif put.delay and put.on_duplicate == "drop":
+            held = job.was_waiting_for(put) and bool(later)  # a running job does not stand for a later one
+        else:
+            held = bool(later)
+        if held and put.on_duplicate != "replace":
+            raise Violation("duplicate added", f"call {put.id} added a job while {job} held the key")
+        for call in later:
+            if held and call.kind == "take" and call.sees(put):
+                raise Violation("replaced", f"{job} was delivered (call {call.id}) after call {put.id} had replaced it")
+
+    # ---- each queue ----
+
+    def check_limits(self, queue: WorkQueue, jobs: list):
+        by_key = collections.defaultdict(list)
+        for job in jobs:
+            if job.put.key is not None:
+                by_key[job.put.key].append(job)
+        name = jobs[0].put.queue
+        self.check_in_flight(name, jobs, queue.max_in_flight)
+        self.check_rate(name, jobs, queue.rate_limit, queue.rate_interval)
+        for key, of_key in by_key.items():
+            self.check_in_flight(f"key {key} of {name}", of_key, queue.max_in_flight_per_key)
+            self.check_rate(f"key {key} of {name}", of_key, queue.rate_limit_per_key, queue.rate_interval_per_key)
+
+    def check_in_flight(self, name: str, jobs: list, limit: float):
+        if limit == math.inf:
+            return
+        changes = [change for job in jobs for d in job.deliveries if d.take.at < d.held_until - MICROSECOND
+                   for change in ((d.take.at, 1, d.take.id), (d.held_until - MICROSECOND, -1, d.take.id))]
+        held = set()
+        for _, change, take in sorted(changes):
+            (held.add if change > 0 else held.remove)(take)
+            if len(held) > limit:
+                raise Violation("in flight", f"{name} had {len(held)} of {limit}: calls {sorted(held)}")
+            self.figures["in-flight limits reached"] += len(held) == limit
+
+    def check_rate(self, name: str, jobs: list, limit: float, interval: float):
+        if limit == math.inf:
+            return
+        takes = sorted((d.take for job in jobs for d in job.deliveries), key=lambda take: take.began)
+        for first, take in enumerate(takes):
+            end = take.began + interval - CLOCK_DRIFT
+            within = [t.id for t in takes[first:bisect.bisect(takes, end, key=lambda t: t.began)] if t.at < end]
+            if len(within) > limit:
+                raise Violation("rate", f"{name} had {len(within)} of {limit} in {interval} s: calls {within}")
+            self.figures["rates reached"] += len(within) == limit
+
+    def check_order(self, jobs: list):
+        """One session enqueues and dequeues, so no other hides a job by a lock. Only first attempts are judged: retries
+        have an order of their own, and delayed jobs enter the queue at an unknown time."""
+        firsts = {job.put.message_id: job.deliveries[0].take for job in jobs
+                  if job.deliveries and job.deliveries[0].take.attempt == 1 and job.put.delay is None}
+        calls = [job.put for job in jobs if job.put.message_id in firsts]
+        calls += [delivery.take for job in jobs for delivery in job.deliveries]
+        waiting = {}
+        for _, statement in itertools.groupby(sorted(calls, key=lambda call: call.id), lambda c: (c.xid, c.began)):
+            turns, judged = collections.Counter(), collections.Counter()
+            for call in statement:
+                if call.kind == "put":
+                    waiting[call.message_id] = call
+                    continue
+                if put := waiting.pop(call.message_id, None):
+                    for other in waiting.values():
+                        # it may have been waiting for a retry, which a crash has forgotten
+                        if not self.crashed_between(call.began, firsts[other.message_id].at):
+                            self.check_not_passed(put, other, judged[put.priority, put.key],
+                                                  turns[other.priority, other.key])
+                    judged[call.priority, call.key] += 1
+                turns[call.priority, call.key] += 1
+
+    def check_not_passed(self, put: Call, other: Call, turns: int, other_turns: int):
+        """A call has taken the job of put while the other one waited, after so many turns of their keys."""
+        if other.priority != put.priority:
+            passed = PRIORITIES.index(other.priority) < PRIORITIES.index(put.priority)
+        else:
+            passed = other.id < put.id if other.key == put.key else turns > other_turns
+        if passed:
+            raise Violation("job order", f"{put.message_id} of {put.queue} came before {other.message_id}")
+        self.figures["jobs in order"] += 1

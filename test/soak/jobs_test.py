@@ -1,0 +1,152 @@
+"""The model of jobs must accept what queen may do, and name what is wrong with every other history."""
+
+from expectations import expect, finish
+from jobs import Call, History, Place
+from queues import WorkQueue
+
+
+def check(*calls, places=None, now=1000, crashes=(), exact=False, **options):
+    """Call number n runs from n to n + 0.1 in a transaction of its own, and sees all before it. Unless places are
+    given, the jobs that have no acknowledge, cancel or redrive are in queen.messages."""
+    made = []
+    for n, (kind, job, changed) in enumerate(calls):
+        fields = {"id": n, "kind": kind, "queue": "q", "message_id": job, "xid": n, "snapshot": f"{n}:{n}:",
+                  "began": n, "at": n + 0.1, "committed": n + 0.2, "content": job, "priority": "medium",
+                  "on_duplicate": "drop", "receipt": "r", "attempt": 1, "until": n + 5, "expires_at": 9999}
+        made.append(Call(**fields | changed))
+    if places is None:
+        ended = {call.message_id for call in made if call.kind in ("acknowledge", "cancel", "redrive") and call.done}
+        places = [Place(job, "messages") for job in {call.message_id for call in made} - ended]
+    History({"q": WorkQueue(**options)}, crashes, exact).check(made, places, now)
+
+
+def calls_of(kind: str):
+    return lambda job="a", **changed: (kind, job, changed)
+
+
+put, refuse, take, ack, reject, requeue, hide, cancel, age, redrive = map(calls_of, (
+    "put", "refuse", "take", "acknowledge", "reject", "requeue", "change_visibility", "cancel", "age", "redrive"))
+
+
+def case(invariant: str | None, what: str, *calls, **arguments):
+    expect(invariant, what, lambda: check(*calls, **arguments))
+
+
+def keyed(job="a", **changed):
+    return put(job, **{"dedup_key": "k"} | changed)
+
+
+def replacing(job="b", **changed):
+    return keyed(job, on_duplicate="replace", **changed)
+
+
+def dead(attempts: int, at: float = 50) -> list:
+    return [Place("a", "dead", at, attempts)]
+
+
+ONLY_B = [Place("b", "messages")]
+DONE, DELIVERED = {"dedup_until": "done"}, {"dedup_until": "delivered"}
+WINDOW = {"dedup_until": "window", "dedup_window": 4}
+
+# ---- ends ----
+
+case(None, "a job is retried and completed", put(), take(), reject(), take(attempt=2), hide(until=9), ack())
+case("job invented", "a job runs that was rolled back", take())
+case("job invented", "a job waits that was rolled back", places=ONLY_B)
+case("job vanished", "a job is gone", put(), places=[])
+case(None, "a job is gone after its ttl", put(ttl=5), places=[])
+case("job vanished", "a job is gone before its ttl", put(ttl=5), places=[], now=4)
+case("job vanished", "a delayed job is gone before its ttl", put(ttl=5, delay=5), places=[], now=9)
+case("job vanished", "a job is gone after the default ttl", put(), age(), places=[])
+case(None, "a job is dead after the default ttl", put(), age(), places=dead(0))
+case("job vanished", "a job is gone despite on_expiry", put(), places=[], message_ttl=5, on_expiry="dead")
+case(None, "a job is dead by on_expiry", put(), places=dead(0), message_ttl=5, on_expiry="dead")
+case("attempts", "a job is dead before its ttl", put(), places=dead(0, 3), message_ttl=5, on_expiry="dead")
+case("job vanished", "an exhausted job has expired", put(ttl=5), take(), places=[], max_delivery_attempts=1)
+case("job vanished", "a job has expired, but its duplicate had no ttl", keyed(ttl=5), keyed(), places=[], **DONE)
+case("job ends twice", "a completed job is still there", put(), take(), ack(), places=[Place("a", "messages")])
+case("job ends twice", "a job is a timer and a message", put(), places=[Place("a", "timers"), Place("a", "messages")])
+case("job ends twice", "a completed job runs again", put(), take(), ack(), take(attempt=2))
+case("job ends twice", "a cancelled job runs", put(), cancel(), take())
+case(None, "a cancel that came too late", put(), cancel(done=False), take())
+case(None, "a dead job is redriven", put(), redrive(attempt=4), put("b"))
+case("job ends twice", "a dead job is redriven twice", put(), redrive(attempt=4), redrive(attempt=4))
+case("job content", "a job is redriven without its key", put(key="x"), redrive(attempt=4))
+
+# ---- deliveries ----
+
+case("job content", "another job's message", put(), take(content="b"))
+case("job content", "another priority", put(), take(priority="high"))
+case("job shared", "two workers have a job", put(), take(), take(attempt=2))
+case("job shared", "a heartbeat is ignored", put(), take(until=2.5), hide(until=9), take(attempt=2))
+case("job shared", "a retry comes early", put(), take(), reject(), take(attempt=2), retry_delay=5)
+case(None, "a requeued job comes again, uncounted", put(), take(), requeue(), take())
+case("attempts", "an attempt is not counted", put(), take(), reject(), take())
+case(None, "rollbacks are counted", put(), take(attempt=3))
+case("attempts", "rollbacks are counted without shared memory", put(), take(attempt=3), exact=True)
+case("attempts", "an attempt too many", put(), take(attempt=5))
+case("attempts", "dead too soon", put(), take(), places=dead(1))
+case("receipt", "a valid receipt is refused", put(), take(), ack(done=False))
+case(None, "an expired receipt is refused", put(), take(until=1.5), ack(done=False))
+case("receipt", "an expired receipt works", put(), take(until=1.5), ack())
+case("receipt", "a receipt works twice", put(), take(), reject(), ack())
+case("receipt", "an old receipt works", put(), take(until=2), take(attempt=2, receipt="s"), ack(began=1.9))
+case("job time", "a delayed job comes early", put(delay=5), take())
+case("job time", "an expired job comes", put(), take(expires_at=0.5))
+case("job time", "a ttl is shortened", put(ttl=9), take(expires_at=5))
+
+# ---- duplicates ----
+
+case(None, "a duplicate of a running job, then a new job", keyed(), take(), keyed(), ack(), keyed("b"), **DONE)
+case("duplicate dropped", "dropped for another key", keyed(), keyed(dedup_key="other"), **DONE)
+case("duplicate dropped", "dropped instead of replacing", keyed(), replacing("a"), **DONE)
+case("duplicate dropped", "refused for another key", keyed(), refuse(dedup_key="other"), **DONE)
+case("duplicate dropped", "dropped for a completed job", keyed(), take(), ack(), keyed(), **DONE)
+case(None, "dropped while the job is being completed", keyed(), take(), ack(), keyed(snapshot="2:3:2"), **DONE)
+case(None, "dropped for a completed job in the window", keyed(), take(), ack(), keyed(), **WINDOW)
+case("duplicate dropped", "dropped for a cancelled job", keyed(), cancel(), keyed(), **WINDOW)
+case("duplicate dropped", "dropped for a dead job", keyed(), take(attempt=4), reject(), keyed(), **WINDOW)
+case("duplicate dropped", "dropped after the window", keyed(), keyed(began=9), **WINDOW)
+case("duplicate dropped", "dropped for a delivered job", keyed(), take(), keyed(), **DELIVERED)
+case(None, "dropped for a requeued job", keyed(), take(), requeue(), keyed(), **DELIVERED)
+case("duplicate added", "added beside a waiting job", keyed(), keyed("b"), take(), **DONE)
+case("duplicate added", "added beside a running job", keyed(), take(), keyed("b"), ack(), **DONE)
+case(None, "added for later beside a running job", keyed(), take(), keyed("b", delay=9), ack(), **DONE)
+case(None, "added beside a job that a crash revived", keyed(), keyed("b"), take(), crashes=[(1.5, 1.6)], **DONE)
+case("duplicate added", "added beside a delayed job", keyed(delay=2), keyed("b"), take(), **DELIVERED)
+case("duplicate added", "added in the window", keyed(), take(), ack(), keyed("b"), **WINDOW)
+case(None, "a waiting job is replaced", keyed(), replacing(), places=ONLY_B, **DONE)
+case("job vanished", "a job is gone, and the next did not replace it", keyed(), keyed("b"), places=ONLY_B, **DONE)
+case("job vanished", "replaced after the window", keyed(), replacing(began=9), places=ONLY_B, **WINDOW)
+case("job vanished", "replaced after its delivery", keyed(), take(), replacing(), places=ONLY_B, **DELIVERED)
+case(None, "a replaced job is completed", keyed(), take(), replacing(), ack(), **DONE)
+case("replaced", "a replaced job is retried", keyed(), take(), replacing(), reject(), take(attempt=2), **DONE)
+case("survivor", "a job starts before its duplicate commits", keyed(), keyed(committed=9), take(), **DONE)
+case(None, "a job gets the time and priority of its duplicate", keyed(delay=99), keyed(priority="high"),
+     take(priority="high"), **DONE)
+case("job content", "a job keeps its lower priority", keyed(delay=99), keyed(priority="high"), take(), **DONE)
+case("job time", "a job keeps its later time", keyed(delay=99), keyed(), places=[Place("a", "timers", 99)], **DONE)
+case(None, "a chain goes on", keyed(), take(), keyed(content="b"), ack(xid=2), keyed("b", xid=2), **DONE)
+case("chain", "a chain ends", keyed(), take(), keyed(content="b"), ack(xid=2), **DONE)
+
+# ---- limits and order ----
+
+TWO = (put(key="x"), put("b", key="x"), take(key="x"))
+case("in flight", "too many in a queue", *TWO, take("b", key="x"), max_in_flight=1)
+case("in flight", "too many of a key", *TWO, take("b", key="x"), max_in_flight_per_key=1)
+case(None, "a place is free again", *TWO, reject(), take("b", key="x"), max_in_flight=1)
+case(None, "other keys have their own places", put(key="x"), put("b", key="y"), take(key="x"), take("b", key="y"),
+     max_in_flight_per_key=1)
+case("rate", "too fast in a queue", *TWO, take("b", key="x"), rate_limit=1, rate_interval=2)
+case("rate", "too fast for a key", *TWO, take("b", key="x"), rate_limit_per_key=1, rate_interval_per_key=2)
+case(None, "a slow call may lie in the next interval", *TWO, take("b", key="x", at=9), rate_limit=1, rate_interval=2)
+case("job order", "a later job first", put(), put("b"), take("b"), take(), solo=True)
+case(None, "a later job before a retry", put(), put("b"), take("b"), take(attempt=2), solo=True)
+case("job order", "a lower priority first", put(), put("b", priority="high"), take(), take("b", priority="high"),
+     solo=True)
+TURNS = (put(key="x"), put("b", key="x"), put("c", key="y"), take(key="x"))
+SAME_CALL = {"xid": 3, "began": 3}
+case(None, "keys take turns", *TURNS, take("c", key="y", **SAME_CALL), take("b", key="x", **SAME_CALL), solo=True)
+case("job order", "a key gets two turns", *TURNS, take("b", key="x", **SAME_CALL), take("c", key="y"), solo=True)
+
+finish("jobs.py")
