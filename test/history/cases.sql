@@ -1,6 +1,6 @@
 -- Operations that change one row, or reuse one key, again and again. Their cost must not depend on how often that has
--- happened, even if the old row versions cannot be removed. bench/history.sh times them, and counts
--- their pages. They need queen.timers = off, so that the measured session fires the timers.
+-- happened, even if the old row versions cannot be removed. bench/history.sh times them, and test/t/140_history.pl counts
+-- their pages. Both need queen.timers = off, so that the measured session fires the timers.
 CREATE SCHEMA history;
 
 -- The statements are PL/pgSQL. They can use the queue's name q, the number of steps n, the step's number i, and a record r.
@@ -81,13 +81,19 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 INSERT INTO history.cases (name, kind, options, setup, step, needs_commits) VALUES
 ('one partition pushed and popped', 'log', '{}', '',
 	$$PERFORM queen.push(q, '1'); COMMIT; PERFORM queen.ack(lease) FROM queen.pop(q); ASSERT FOUND;$$, true),
+('new partitions of a queue that is configured', 'log', '{}', '',
+	$$PERFORM queen.configure(q, jsonb_build_object('max_in_flight', i)); COMMIT; PERFORM queen.push(q, '1', 'p' || i);$$, true),
 ('push dedup_key, dead', 'log', '{}', '',
 	$$PERFORM queen.push(q, '1', dedup_key => 'k'); COMMIT; PERFORM queen.nack(lease, dead => true) FROM queen.pop(q); ASSERT FOUND;$$, true);
 
--- What moves a stored time stands for the passing of that time.
+-- An UPDATE of a stored time stands for the passing of that time.
 INSERT INTO history.cases (name, kind, options, setup, aside, step, needs_commits) VALUES
 ('one partition under retention', 'log', '{"retention": "1 microsecond"}', :'one_message', 'CALL queen.maintain();',
 	$$PERFORM queen.push(q, '1'); COMMIT; PERFORM queen.pop(q, auto_ack => true); ASSERT FOUND;$$, true),
+('empty pops under retention', 'log', '{"retention": "1 microsecond"}', :'one_message', $$PERFORM queen.push(q, '1'); COMMIT; CALL queen.maintain();$$,
+	$$PERFORM queen.pop(q, partition => 'Default'); ASSERT NOT FOUND;$$, true),
+('lag under retention', 'log', '{"retention": "1 microsecond"}', :'one_message', $$PERFORM queen.push(q, '1'); COMMIT; CALL queen.maintain();$$,
+	$$PERFORM queen.lag(q, 'default');$$, true),
 ('retention of one partition', 'log', '{"retention": "1 microsecond"}', '', $$PERFORM queen.push(q, '1');$$, 'CALL queen.maintain();', true),
 ('occurrences of one cron rule', 'log', '{}', $$PERFORM queen.schedule_cron(q, 'k', '@yearly', '1');$$,
 	$$UPDATE queen.log_timers SET deliver_at = clock_timestamp() WHERE queue = q;$$, $$ASSERT queen.fire_timers() = 1;$$, false),
@@ -95,27 +101,35 @@ INSERT INTO history.cases (name, kind, options, setup, aside, step, needs_commit
 	$$UPDATE queen.log_groups g SET active_at = active_at - interval '2 minutes' FROM queen.queues u WHERE u.name = q AND u.queue_id = g.queue_id;$$,
 	$$PERFORM queen.pop(q, auto_ack => true); ASSERT FOUND;$$, false);
 
--- With these rows the indexes have two levels from the start, so that a small run does not read fewer pages for that reason.
-DO $$
-BEGIN
-	FOR i IN 1..500 LOOP
-		PERFORM queen.push('ballast', '1', dedup_key => 'k' || i), queen.schedule('ballast', 'k' || i, '1', delay => '1 year'),
-			queen.enqueue('ballast jobs', '1', key => 'k' || i, dedup_key => 'k' || i);
-		COMMIT;
-	END LOOP;
-END $$;
+-- Costs that are known to grow. most is the growth in pages that the test accepts; null means any.
+CREATE TABLE history.exceptions AS
+SELECT unnest(names) AS name, only_in_one_transaction, most, reason FROM (VALUES
+	('{one timer scheduled and cancelled, one timer scheduled and fired, one group subscribed and unsubscribed}'::text[], false, NULL,
+		'a unique index checks a name against each deleted row that had it'),
+	('{timers of different keys fired, occurrences of one cron rule}', false, 50, 'fire_timers passes the fired timers; background workers do not'),
+	('{one job redriven}', false, 20, 'redrive passes the deleted dead letters of the queue'),
+	('{one job requeued}', false, 20, 'the job keeps its position, which all its old versions have, too'),
+	('{empty pops under retention}', false, 20, 'a pop passes up to 1,000 deleted segments'),
+	('{jobs of one key, "jobs of one key, in-flight limit", "jobs of one key, rate limit"}', true, NULL,
+		'the keys that a transaction has enqueued have no marks until it commits')) e (names, only_in_one_transaction, most, reason);
+
+-- Each case runs with commits under a snapshot that another session holds, and in one transaction if it can.
+CREATE VIEW history.runs AS
+SELECT c.id, c.name, m.one_transaction, CASE WHEN e.name IS NULL THEN 2 ELSE e.most END AS most, e.reason
+FROM history.cases c JOIN (VALUES (false), (true)) m (one_transaction) ON NOT (m.one_transaction AND c.needs_commits)
+	LEFT JOIN history.exceptions e ON e.name = c.name AND (m.one_transaction OR NOT e.only_in_one_transaction);
 
 CREATE TABLE history.costs (
 	name            text NOT NULL,
 	one_transaction boolean NOT NULL,
 	steps           integer NOT NULL,
-	pages           numeric NOT NULL,       -- for each step
-	microseconds    numeric NOT NULL
+	amounts         numeric[] NOT NULL      -- of each step if pages are counted; else only their sum has a meaning
 );
 
--- The pages of queen's tables and indexes that this session has asked for. The count is not reset during a statement.
-CREATE FUNCTION history.pages(relations oid[]) RETURNS numeric LANGUAGE sql
-RETURN (SELECT sum(pg_stat_get_xact_blocks_fetched(r)) FROM unnest(relations) r);
+-- The pages of queen's tables that this session has asked for; the count is not reset during a statement. Indexes are left out,
+-- because they gain a level at some size. A scan that meets an old version has to read the table, too.
+SELECT format('CREATE FUNCTION history.pages() RETURNS bigint LANGUAGE sql RETURN %s', string_agg(format('pg_stat_get_xact_blocks_fetched(%s)', oid), ' + '))
+FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r' \gexec
 
 -- The processor time of this session, which other processes hardly affect; elapsed time where Linux does not tell.
 CREATE FUNCTION history.microseconds() RETURNS numeric LANGUAGE plpgsql AS $$
@@ -125,35 +139,33 @@ BEGIN
 		extract(epoch FROM clock_timestamp()) * 1e6);
 END $$;
 
--- A statement that runs a case on a new queue, and adds a row to history.costs. The last commit is measured, too.
-CREATE FUNCTION history.run(c history.cases, steps integer, one_transaction boolean) RETURNS text LANGUAGE sql
+-- A statement that runs a case on a new queue, and adds a row to history.costs. unit is pages or microseconds.
+CREATE FUNCTION history.run(c history.cases, steps integer, one_transaction boolean, unit text) RETURNS text LANGUAGE sql
 BEGIN ATOMIC
 SELECT format($run$
 	DO $do$
 	DECLARE
 		q text := gen_random_uuid();
-		n integer := %s;
+		n integer := %1$s;
 		r record;
-		relations oid[] := ARRAY(SELECT oid FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'i'));
-		pages numeric := 0;
-		microseconds numeric := 0;
+		began numeric;
+		amounts numeric[];
 	BEGIN
-		PERFORM queen.create_queue(q, %L, %L);
-		%s
+		PERFORM queen.create_queue(q, %2$L, %3$L);
+		%4$s
 		COMMIT;
-		%s
+		%5$s
 		FOR i IN 1..n LOOP
-			%s
+			%7$s
 		END LOOP;
 		COMMIT;
-		%s
-		INSERT INTO history.costs VALUES (%L, %L, n, pages / n, microseconds / n);
+		%6$s
+		INSERT INTO history.costs VALUES (%8$L, %9$L, n, amounts);
 		PERFORM queen.drop_queue(q);
 	END $do$ $run$,
-	steps, c.kind, c.options, c.setup, resume,
-	replace(CASE WHEN c.aside <> '' THEN suspend || c.aside || 'COMMIT;' || resume ELSE '' END || c.step || 'COMMIT;',
+	steps, c.kind, c.options, c.setup, resume, suspend,
+	replace(CASE WHEN c.aside <> '' OR unit = 'pages' THEN suspend || c.aside || 'COMMIT;' || resume ELSE '' END || c.step || 'COMMIT;',
 		'COMMIT;', CASE WHEN one_transaction THEN '' ELSE 'COMMIT;' END),
-	suspend, c.name, one_transaction)
-FROM (VALUES ('pages := pages - history.pages(relations); microseconds := microseconds - history.microseconds();',
-	'microseconds := microseconds + history.microseconds(); pages := pages + history.pages(relations);')) meter (resume, suspend);
+	c.name, one_transaction)
+FROM (VALUES (format('began := history.%I();', unit), format('amounts := array_append(amounts, history.%I() - began);', unit))) meter (resume, suspend);
 END;
