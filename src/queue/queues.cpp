@@ -131,7 +131,8 @@ queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId 
 
 	index_scan_open_dirty(&scan, queues->table, queues->by_id);
 	index_scan_start(&scan, {queue_id});
-	while (state != LogState::alive && index_scan_next(&scan))
+	/* backwards, because the newest version tends to be the last */
+	while (state != LogState::alive && index_scan_next(&scan, BackwardScanDirection))
 	{
 		if (slot_int8(scan.slot, queue_col_log_id) != log_id)
 			continue;

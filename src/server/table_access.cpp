@@ -367,16 +367,31 @@ has_same_key(const TableWriter *writer, ItemPointer tid, Relation index)
 	return same;
 }
 
+/* Is it an index on whole columns, in which every row has an entry that was checked to be unique? */
+static bool
+is_plain_key(Relation table, Relation index, const IndexInfo *info)
+{
+	const Form_pg_index form = index->rd_index;
+	bool plain = form->indisunique && form->indimmediate && form->indisvalid && info->ii_ReadyForInserts &&
+				 info->ii_Expressions == NIL && info->ii_Predicate == NIL;
+
+	for (int i = 0; plain && i < form->indnkeyatts; i++)
+		plain = TupleDescAttr(RelationGetDescr(table), form->indkey.values[i] - 1)->attnotnull;
+	return plain;
+}
+
 /*
- * If an update has kept the primary key, insert its entry without the check of uniqueness, which visits every version
- * that a snapshot holds. Returns the index that is done then. The new entry must follow the old one: a concurrent check
+ * If an update has kept a unique key, insert its entry without the check of uniqueness, which visits every version that
+ * a snapshot holds. Returns the IndexInfos that are done then. The new entry must follow the old one: a concurrent check
  * of the same key reads them in that order, so it cannot miss both.
  */
-static IndexInfo *
-insert_kept_key(TableWriter *writer, ItemPointer tid)
+static List *
+insert_kept_keys(TableWriter *writer, ItemPointer tid)
 {
+	List *done = NIL;
+
 	if (ItemPointerCompare(tid, &writer->slot->tts_tid) > 0)
-		return nullptr;
+		return NIL;
 	for (int i = 0; i < writer->rri->ri_NumIndices; i++)
 	{
 		Relation index = writer->rri->ri_IndexRelationDescs[i];
@@ -384,13 +399,13 @@ insert_kept_key(TableWriter *writer, ItemPointer tid)
 		Datum values[INDEX_MAX_KEYS];
 		bool nulls[INDEX_MAX_KEYS];
 
-		if (!index->rd_index->indisprimary || !info->ii_ReadyForInserts || !has_same_key(writer, tid, index))
+		if (!is_plain_key(writer->table, index, info) || !has_same_key(writer, tid, index))
 			continue;
 		FormIndexDatum(info, writer->slot, writer->estate, values, nulls);
 		(void) index_insert(index, values, nulls, &writer->slot->tts_tid, writer->table, UNIQUE_CHECK_NO, true, info);
-		return info;
+		done = lappend(done, info);
 	}
-	return nullptr;
+	return done;
 }
 
 /*
@@ -400,18 +415,19 @@ insert_kept_key(TableWriter *writer, ItemPointer tid)
 static void
 update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which)
 {
-	IndexInfo *done = which == TU_All ? insert_kept_key(writer, tid) : nullptr;
+	List *done = which == TU_All ? insert_kept_keys(writer, tid) : NIL;
 	List *recheck = NIL;
 
-	if (done != nullptr)
-		done->ii_ReadyForInserts = false;
+	for (int i = 0; i < list_length(done); i++)
+		((IndexInfo *) list_nth(done, i))->ii_ReadyForInserts = false;
 	/* not flagged as an update: bottom-up deletion on each full page would cost more than everything else */
 	if (which != TU_None)
 		recheck =
 			ExecInsertIndexTuples(writer->rri, writer->estate, which == TU_Summarizing ? EIIT_ONLY_SUMMARIZING : 0,
 								  writer->slot, NIL, nullptr);
-	if (done != nullptr)
-		done->ii_ReadyForInserts = true;
+	for (int i = 0; i < list_length(done); i++)
+		((IndexInfo *) list_nth(done, i))->ii_ReadyForInserts = true;
+	list_free(done);
 	if (writer->altered != nullptr)
 		altered_after_update(writer->altered, tid, writer->slot, recheck);
 }

@@ -1,7 +1,7 @@
 /*
  * occurrences.cpp: due occurrences of rules. See occurrences.h and README.md.
  *
- * Raises. Locks: the rule's row, then the occurrence's by deleting it, both without waiting. Runs in the pulse and in
+ * Raises. Locks: the rule's row, then the occurrence's, both without waiting. Runs in the pulse and in
  * fire_timers(); queen.schedule_cron() uses it to build rows.
  */
 #include "timers/occurrences.h"
@@ -116,7 +116,7 @@ occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row)
 }
 
 void
-occurrence_renew(TimerTable *timers, Occurrence *occurrence, bool pushed)
+occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed)
 {
 	RuleRow *rule = &occurrence->rule;
 
@@ -125,12 +125,12 @@ occurrence_renew(TimerTable *timers, Occurrence *occurrence, bool pushed)
 		TimerRow row;
 
 		occurrence_fill(rule, occurrence->next, &row);
-		/* cannot conflict, because the rule is locked */
-		if (!timer_insert(timers, &row))
-			ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
-							errmsg("the next message of a cron rule of queue \"%s\" already exists",
-								   TextDatumGetCString(rule->values[rule_col_queue]))));
+		/* an insertion would check its key against every earlier occurrence that an old snapshot keeps */
+		row.tid = tid;
+		timer_update(timers, &row);
 	}
+	else
+		delete_row(timers->table, &tid);
 	keyed_row_put(rule, rule_col_next_at, TimestampTzGetDatum(occurrence->next));
 	rule->nulls[rule_col_next_at] = occurrence->next == DT_NOEND;
 	if (pushed)
@@ -152,19 +152,19 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 	if (state == RuleState::unreadable)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("could not read the cron rule"),
 						errhint("The server may not know its time zone. queen.schedule_cron() replaces the rule.")));
-	if (!delete_row_unless_locked(timers->table, &tid, snapshot))
+	if (state == RuleState::gone)
+		return delete_row_unless_locked(timers->table, &tid, snapshot) ? OccurrenceEnd::drop : OccurrenceEnd::held;
+	if (lock_row(timers->table, &tid, snapshot, false) != TM_Ok)
 		end = OccurrenceEnd::held;
-	else if (state == RuleState::gone || is_overdue(timer, now) || is_missed(&occurrence, now))
+	else if (is_overdue(timer, now) || is_missed(&occurrence, now))
 		end = OccurrenceEnd::drop;
 	else
 		end = OccurrenceEnd::push;
-	if (state == RuleState::gone)
-		return end;
 	if (end == OccurrenceEnd::push)
 		occurrence_message(&occurrence, uuid_from_datum(UUIDPGetDatum(&timer->mark.id)), message);
 	if (end != OccurrenceEnd::held)
 	{
-		occurrence_renew(timers, &occurrence, end == OccurrenceEnd::push);
+		occurrence_renew(timers, tid, &occurrence, end == OccurrenceEnd::push);
 		*next = Min(*next, occurrence.next);
 	}
 	occurrence_close(&occurrence);

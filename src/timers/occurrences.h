@@ -34,8 +34,8 @@ void occurrence_close(Occurrence *occurrence);
 /* The rule's current message, with the id that the occurrence has promised, in the current memory context. */
 void occurrence_message(const Occurrence *occurrence, const core::Uuid &id, TimerMessage *message);
 
-/* After the occurrence's row was deleted: insert the next one, and update the rule. */
-void occurrence_renew(TimerTable *timers, Occurrence *occurrence, bool pushed);
+/* Replace the occurrence's locked row by the next one, if any, and update the rule. */
+void occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed);
 
 /* A new row for a rule's occurrence. */
 void occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row);

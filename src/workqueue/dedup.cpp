@@ -265,18 +265,13 @@ duplicate_job_argument(FunctionCallInfo fcinfo, int argno)
 	pg_unreachable();
 }
 
-core::Uuid
-work_dedup_hash(Name dedup_key)
-{
-	return core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
-}
-
 bool
 work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message)
 {
+	const core::Uuid key_hash = core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
 	bool refused = false;
 
-	if (!within_flush_timeout([&] { refused = claim(target, work_dedup_hash(dedup_key), action, message); }))
+	if (!within_flush_timeout([&] { refused = claim(target, key_hash, action, message); }))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout),
 				 errmsg("could not lock dedup_key \"%s\" of queue \"%s\" within queen.flush_timeout",

@@ -25,9 +25,6 @@ DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
  */
 bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
 
-/* Transactions that claim keys in the order of these hashes cannot deadlock. Never raises. */
-core::Uuid work_dedup_hash(Name dedup_key);
-
 /* This transaction has ended a job: enqueue the duplicate that it dropped for it, if there is one. */
 void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended);
 

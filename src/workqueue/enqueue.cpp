@@ -4,6 +4,7 @@
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
 #include <algorithm>
+#include <string_view>
 
 #include "message/arguments.h"
 #include "message/headers.h"
@@ -60,7 +61,6 @@ struct BatchJob
 	JsonbValue value;
 	Name key;
 	Name dedup_key;
-	core::Uuid dedup_hash;
 	core::Uuid id;
 };
 
@@ -158,7 +158,7 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 	elements = elements_open(messages);
 	per_message = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue_batch", ALLOCSET_DEFAULT_SIZES);
 
-	/* dedup_keys are locked in one order, so that batches cannot deadlock; without them there is nothing to sort */
+	/* dedup_keys are locked in byte order, which single calls can follow too; without them there is nothing to sort */
 	const uint32 piece = dedup_keys != nullptr ? Max(count, 1U) : 1;
 	BatchJob *jobs = (BatchJob *) palloc_extended(sizeof(BatchJob) * piece, MCXT_ALLOC_HUGE);
 
@@ -172,14 +172,13 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 			job->id = message_id_mint(ms);
 			if (keys != nullptr && !batch_key_next(&keys, job->at, &job->key, "key"))
 				job->key = {};
-			if (dedup_keys != nullptr && batch_key_next(&dedup_keys, job->at, &job->dedup_key))
-				job->dedup_hash = work_dedup_hash(job->dedup_key);
-			else
+			if (dedup_keys == nullptr || !batch_key_next(&dedup_keys, job->at, &job->dedup_key))
 				job->dedup_key = {};
 			CHECK_FOR_INTERRUPTS();
 		}
 		std::sort(jobs, jobs + piece, [](const BatchJob &a, const BatchJob &b) {
-			const int order = memcmp(&a.dedup_hash, &b.dedup_hash, sizeof(a.dedup_hash));
+			const int order = std::string_view(a.dedup_key.data, (Size) a.dedup_key.size)
+								  .compare({b.dedup_key.data, (Size) b.dedup_key.size});
 
 			return order != 0 ? order < 0 : a.at < b.at;
 		});

@@ -52,6 +52,9 @@ struct MarkNote
 	int64 taken;	/* the least key that it has removed */
 	uint32 ready;	/* messages that are available at once after a commit */
 	uint32 back;	/* the same after a rollback */
+	/* The transaction's own mark, since the shared one knows nothing of uncommitted keys. */
+	int64 unpassed; /* its scans have left no added key below this … */
+	int64 fresh;	/* … except those added since the last one began, of which this is the least */
 };
 
 /* If merging cannot free a quarter of these, the transaction's end forgets all marks and wakes all waiters. */
@@ -72,6 +75,16 @@ bool
 is_same(const MarkKey *a, const MarkKey *b)
 {
 	return is_same_mark(a, b) && a->key_hash == b->key_hash;
+}
+
+/* Call visit(note) for this transaction's notes of a mark. */
+template <typename Visit>
+void
+each_note(const MarkKey *key, Visit visit)
+{
+	for (uint32 i = 0; i < notes.count; i++)
+		if (is_same_mark(&notes.items[i].key, key))
+			visit(notes.items[i]);
 }
 
 CacheKey
@@ -142,7 +155,13 @@ void
 sub_aborted(SubTransactionId self)
 {
 	while (const MarkNote *note = kept_array_take(&notes, self))
+	{
 		apply_note(note, false);
+		/* what it has removed may have been added by its parents */
+		if (note->key.index != MarkedIndex::keyed)
+			each_note(&note->key,
+					  [&](MarkNote &parent) { parent.fresh = Min(parent.fresh, Max(parent.inserted, note->taken)); });
+	}
 	/* changes without a note may belong to this subtransaction */
 	apply_overrun();
 }
@@ -178,15 +197,13 @@ take_if_due(Passed *passed, PassedBy *due)
 	return true;
 }
 
-/* The least key that this transaction has inserted. */
+/* The least key that this transaction has inserted, and that its scans have not passed. */
 int64
 least_own(const MarkKey *key)
 {
 	int64 least = core::mark_nothing;
 
-	for (uint32 i = 0; i < notes.count; i++)
-		if (is_same_mark(&notes.items[i].key, key))
-			least = Min(least, notes.items[i].inserted);
+	each_note(key, [&](const MarkNote &note) { least = std::min({least, note.unpassed, note.fresh}); });
 	return least;
 }
 
@@ -230,6 +247,8 @@ merge_notes()
 				same->queue_id = note.queue_id;
 			same->inserted = Min(same->inserted, note.inserted);
 			same->taken = Min(same->taken, note.taken);
+			same->unpassed = Min(same->unpassed, note.unpassed);
+			same->fresh = Min(same->fresh, note.fresh);
 			same->ready += note.ready;
 			same->back += note.back;
 		}
@@ -260,7 +279,8 @@ note_of(const MarkKey *key, int64 queue_id)
 		return nullptr;
 	Assert(notes.count < most_notes);
 	kept_array_reserve(&notes, 1);
-	notes.items[notes.count] = {*key, sub, queue_id, core::mark_nothing, core::mark_nothing, 0, 0};
+	notes.items[notes.count] = {*key, sub, queue_id,		   core::mark_nothing, core::mark_nothing,
+								0,	  0,   core::mark_nothing, core::mark_nothing};
 	return &notes.items[notes.count++];
 }
 
@@ -289,6 +309,10 @@ marked_scan_begin(MarkedScan *scan, const MarkKey *key)
 		return;
 	find_or_create_entry(key, [&](MarkEntry &found) { scan->ticket = core::mark_ticket(found.mark, scan->began); });
 	scan->from = Min(scan->ticket.from, least_own(key));
+	each_note(key, [](MarkNote &note) {
+		note.unpassed = Min(note.unpassed, note.fresh);
+		note.fresh = core::mark_nothing;
+	});
 }
 
 int64
@@ -340,6 +364,9 @@ marked_scan_end(const MarkedScan *scan, int64 left)
 	if (scan->marked)
 		find_entry(&scan->key,
 				   [&](MarkEntry &found) { core::mark_raise(found.mark, scan->ticket, left, now, to_first); });
+	/* the scans of single keys have no marks here */
+	if (scan->marked && scan->key.index != MarkedIndex::keyed)
+		each_note(&scan->key, [&](MarkNote &note) { note.unpassed = Max(note.unpassed, left); });
 }
 
 bool
@@ -374,6 +401,7 @@ scan_mark_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 cou
 	if (MarkNote *note = note_of(key, queue_id))
 	{
 		note->inserted = Min(note->inserted, at);
+		note->fresh = Min(note->fresh, at);
 		note->ready += count;
 	}
 }

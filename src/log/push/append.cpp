@@ -24,42 +24,43 @@ constexpr Size most_under_tail_lock = 64 * 1024;
 /* Safely below the size at which a row is toasted, about a quarter of a page. */
 constexpr Size never_toasted = BLCKSZ / 5;
 
-/* The end and time of the newest segment, including those of running transactions. */
-Tail
-search_newest(Appender *appender, int64 partition_id)
-{
-	static constinit HintCache cache = {};
-	Tail floor = {0, DT_NOBEGIN};
-	IndexScan *scan = &appender->tail;
-
-	Assert(holds_partition_lock(partition_id));
-	index_scan_set_keys(scan, {partition_id});
-	if (index_scan_newest(scan, &cache, partition_id, 0, segment_col_base_offset + 1))
-	{
-		floor.base = slot_int8(scan->slot, segment_col_end_offset) + 1;
-		floor.created_at = slot_int8(scan->slot, segment_col_created_at);
-		ExecClearTuple(scan->slot);
-	}
-	return floor;
-}
-
 /*
- * Raise the floor above what retention has deleted. Takes the latest snapshot under the lock, since that of a
+ * The end and time of what retention has deleted. Takes the latest snapshot under the lock, since that of a
  * REPEATABLE READ transaction may predate the deletion.
  */
-void
-raise_to_log_start(Appender *appender, int64 partition_id, Tail *floor)
+Tail
+deleted_tail(Appender *appender, int64 partition_id)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	LogStart start;
 
-	Assert(holds_partition_lock(partition_id));
 	index_scan_set_snapshot(&appender->start, snapshot);
 	log_start_find(&appender->start, partition_id, &start);
-	floor->base = Max(floor->base, start.offset);
-	floor->created_at = Max(floor->created_at, start.last_created_at);
 	index_scan_set_snapshot(&appender->start, InvalidSnapshot);
 	UnregisterSnapshot(snapshot);
+	return {start.offset, start.last_created_at};
+}
+
+/* The end and time of the newest segment, whether it is deleted, committed, or of a running transaction. */
+Tail
+search_tail(Appender *appender, int64 partition_id)
+{
+	static constinit HintCache cache = {};
+	IndexScan *scan = &appender->tail;
+
+	Assert(holds_partition_lock(partition_id));
+
+	Tail tail = deleted_tail(appender, partition_id);
+
+	/* in an empty partition, the search would otherwise visit every deleted segment that an old snapshot keeps */
+	index_scan_set_keys(scan, {partition_id, {key_from, tail.base}});
+	if (index_scan_newest(scan, &cache, partition_id, 0, segment_col_base_offset + 1))
+	{
+		tail.base = slot_int8(scan->slot, segment_col_end_offset) + 1;
+		tail.created_at = Max(tail.created_at, slot_int8(scan->slot, segment_col_created_at));
+		ExecClearTuple(scan->slot);
+	}
+	return tail;
 }
 
 void
@@ -233,8 +234,7 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 	{
 		if (!appender->can_search)
 			open_search(appender);
-		tail = search_newest(appender, partition_id);
-		raise_to_log_start(appender, partition_id, &tail);
+		tail = search_tail(appender, partition_id);
 		log = look_for_drop(appender, target, &tail, changer);
 	}
 	if (log == LogState::changing && !known)

@@ -110,7 +110,8 @@ look(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 wi
 	DedupKeyState result = DedupKeyState::free;
 
 	index_scan_open_dirty(&scan, dedup->table, dedup->index);
-	if (index_scan_first(&scan, {partition_id, key_hash}))
+	/* the newest version tends to be the last, and any version that is returned serves */
+	if (index_scan_first(&scan, {partition_id, key_hash}, BackwardScanDirection))
 	{
 		*owner = owner_of(scan.slot);
 		if (TransactionIdIsValid(scan.dirty.xmin) || TransactionIdIsValid(scan.dirty.xmax))
@@ -201,9 +202,15 @@ dedup_end(int64 partition_id, const core::Uuid *message_id)
 	const bool nulls[txn_cols] = {};
 	Datum values[txn_cols];
 	DedupTable dedup;
+	IndexScan scan;
+	bool has_keys;
 
 	dedup_open(&dedup);
-	if (find_row(dedup.table, dedup.index, {partition_id}, [](TupleTableSlot *) {}))
+	index_scan_open(&scan, dedup.table, dedup.index);
+	/* backwards, or a key that recurs would be met in all its old versions */
+	has_keys = index_scan_first(&scan, {partition_id}, BackwardScanDirection);
+	index_scan_close(&scan);
+	if (has_keys)
 	{
 		values[txn_col_partition_id] = Int64GetDatum(partition_id);
 		values[txn_col_key_hash] = uuid_to_datum(death_key(message_id, GetTopTransactionId()));

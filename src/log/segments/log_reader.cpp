@@ -108,7 +108,10 @@ find_segment(LogReader *reader)
 		start_scan(reader, BTEqualStrategyNumber, reader->want);
 		if (index_scan_next(&reader->scan))
 			return true;
-		start_scan(reader, key_below, reader->want);
+		/* the lower bound keeps the scan from passing all segments that retention has deleted */
+		index_scan_start(
+			&reader->scan,
+			{reader->partition_id, {key_below, reader->want}, {key_above, reader->want - core::segment_max_frames}});
 		if (index_scan_next(&reader->scan, BackwardScanDirection) &&
 			slot_int8(reader->scan.slot, segment_col_end_offset) >= reader->want)
 			return true;

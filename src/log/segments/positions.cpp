@@ -109,7 +109,6 @@ log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, P
 {
 	IndexScan scan;
 	LogStart start;
-	Span newest;
 
 	*ends = {};
 	index_scan_open(&scan, positions->starts, positions->starts_index, snapshot);
@@ -117,12 +116,15 @@ log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, P
 	index_scan_close(&scan);
 	ends->first = start.offset;
 	ends->last = ends->first - 1;
-	ends->any = find_span(positions, partition_id, key_up_to, PG_INT64_MAX, snapshot, &newest);
+	/* not below the start, where an old snapshot may keep any number of deleted segments */
+	index_scan_open(&scan, positions->segments->table, positions->segments->index, snapshot);
+	ends->any = index_scan_first(&scan, {partition_id, {key_from, ends->first}}, BackwardScanDirection);
 	if (ends->any)
 	{
-		ends->last = newest.end;
-		ends->newest_at = newest.created_at;
+		ends->last = slot_int8(scan.slot, segment_col_end_offset);
+		ends->newest_at = slot_int8(scan.slot, segment_col_created_at);
 	}
+	index_scan_close(&scan);
 }
 
 bool
