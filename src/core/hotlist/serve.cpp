@@ -38,6 +38,37 @@ take_from(const Area &area, Lane &lane, std::uint32_t most, std::uint64_t *want,
 	return got;
 }
 
+/* Where a take begins. */
+struct Start
+{
+	std::uint32_t shard;
+	std::uint32_t left; /* the candidates from there to the end of the lane */
+};
+
+/*
+ * Think of the lanes' ready candidates as one circle, of which a take gets an arc. Successive arcs begin a golden angle
+ * apart, which spreads them evenly however the circle's size changes. So each lane is served in proportion to its
+ * length, and concurrent pops seldom want the same lock.
+ */
+Start
+next_start(const Hotlist &hotlist, std::uint32_t ring_index, Ring &ring) noexcept
+{
+	constexpr std::uint32_t golden = 0x9e3779b9;
+	const std::uint32_t shards = hotlist.pool->shards;
+	const std::uint32_t angle = ring.cursor.fetch_add(golden, memory_order_relaxed);
+	std::uint32_t ready[max_shards];
+	std::uint64_t total = 0;
+
+	for (std::uint32_t s = 0; s < shards; s++)
+		total += ready[s] = lane_at(hotlist, ring_index, s).ready.load(memory_order_relaxed);
+
+	std::uint64_t position = angle * total >> 32;
+	for (std::uint32_t s = 0; s < shards; position -= ready[s++])
+		if (position < ready[s])
+			return {s, static_cast<std::uint32_t>(ready[s] - position)};
+	return {0, steps_per_hold};
+}
+
 /*
  * Is this check-out still current? The slot may have been reused, or checked out again with the same epoch. Only the
  * token tells, since a lane never repeats one.
@@ -197,15 +228,15 @@ take(const Hotlist &hotlist, RingRef reference, std::uint32_t most, std::uint64_
 			(void) drain_shard(hotlist, area, steps_per_hold, now, &news);
 	}
 
-	/* per shard: enough to finish in one round, but no more than one lock hold allows */
-	const std::uint32_t share = most / shards < steps_per_hold ? (most + shards - 1) / shards : steps_per_hold;
-	const std::uint32_t from = ring->cursor.fetch_add(1, memory_order_relaxed);
+	const Start start = next_start(hotlist, reference.index, *ring);
 	std::uint32_t passed = 0;
 
 	want = want != 0 ? want : 1;
 	for (std::uint32_t turn = 0; got < most && want > 0 && passed < shards; turn++)
 	{
-		const Area area = area_of(hotlist, (from + turn) % shards);
+		const Area area = area_of(hotlist, (start.shard + turn) % shards);
+		/* no more than one lock hold allows */
+		const std::uint32_t share = turn == 0 && start.left < steps_per_hold ? start.left : steps_per_hold;
 		Lane &lane = lane_at(hotlist, reference.index, area.number);
 		std::uint32_t some = 0;
 

@@ -65,7 +65,7 @@ each_candidate(int64 log_id, const Name *partition, int64 first, Visit visit)
 		const bool any = partition_id_range(&partitions, log_id, snapshot, &least, &greatest);
 
 		UnregisterSnapshot(snapshot);
-		if (any && (first < least || first > greatest))
+		if (any && (first < least || first > greatest + 1))
 			first = (int64) pg_prng_uint64_range(&pg_global_prng_state, (uint64) least, (uint64) greatest);
 		if (any && each_candidate_between(&partitions, log_id, first, greatest, visit))
 			each_candidate_between(&partitions, log_id, least, first - 1, visit);

@@ -72,6 +72,27 @@ remembered_head(const ClaimRequest *request)
 	return head.partition_id;
 }
 
+/*
+ * Where this backend's next walk for a group begins: after the partition that it served last, so that partitions take
+ * turns. A random start would favour those that follow a gap in the ids, or many idle partitions.
+ */
+struct NextWalk
+{
+	int64 group_id;
+	int64 partition_id;
+};
+
+NextWalk *
+next_walk_of(int64 group_id)
+{
+	static constinit NextWalk walks[64] = {};
+	NextWalk *walk = &walks[(uint64) group_id % lengthof(walks)];
+
+	if (walk->group_id != group_id)
+		*walk = {group_id, 0};
+	return walk;
+}
+
 constexpr const char *verdict_names[] = {"none", "took", "empty", "leased", "deferred", "locked", "behind a push"};
 static_assert(lengthof(verdict_names) == core::verdict_count);
 
@@ -122,10 +143,13 @@ serve_by_walk(Serving *serving)
 	const Name *partition = serving->limits->partition;
 	const int64 queue_id = request->queue->queue_id;
 	const int64 group_id = request->group->group_id;
-	const int64 first = partition != nullptr ? 0 : remembered_head(request);
+	const int64 head = partition != nullptr ? 0 : remembered_head(request);
+	NextWalk *next = next_walk_of(group_id);
 
-	each_candidate(request->queue->log_id, partition, first, [&](Candidate *candidate) {
+	each_candidate(request->queue->log_id, partition, head != 0 ? head : next->partition_id, [&](Candidate *candidate) {
 		try_candidate(serving, candidate);
+		if (candidate->verdict == Verdict::took && partition == nullptr && head == 0)
+			next->partition_id = candidate->partition_id + 1;
 		if (candidate->verdict == Verdict::took)
 			xact_notes_touched(serving->own_install_id, queue_id, group_id, candidate->partition_id);
 		if (candidate->alone)
