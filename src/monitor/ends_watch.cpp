@@ -116,7 +116,7 @@ ends_watch_walk()
 	Snapshot snapshot;
 	Scans scans;
 
-	if (!watch.walk_if_needed(GetCurrentTimestamp()))
+	if (!watch.walk_if_needed())
 		return false;
 	snapshot = register_latest_snapshot();
 	scans_open(&scans, snapshot);

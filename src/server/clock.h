@@ -30,6 +30,28 @@ monotonic_time(TimestampTz at)
 	return in;
 }
 
+/* Notices when the wall clock is set, or runs on while this one does not, as in a suspended machine. */
+struct ClockWatch
+{
+	int64 offset; /* between the clocks, at the last step; 0: never read */
+
+	/* By how much it was set forward since the last step was reported. Less than a second counts as 0. */
+	int64
+	step()
+	{
+		const int64 before = monotonic_now();
+		const int64 now = GetCurrentTimestamp() - before;
+		const int64 moved = offset != 0 ? now - offset : 0;
+
+		/* the process may have been stopped between the two readings */
+		if (monotonic_now() - before >= USECS_PER_SEC / 2 ||
+			(offset != 0 && moved > -USECS_PER_SEC && moved < USECS_PER_SEC))
+			return 0;
+		offset = now;
+		return moved;
+	}
+};
+
 } // namespace queen
 
 #endif

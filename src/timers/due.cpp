@@ -9,6 +9,7 @@
 
 #include "server/clock.h"
 #include "server/containers.h"
+#include "timers/clock_steps.h"
 #include "timers/locked_queues.h"
 #include "timers/timers.h"
 
@@ -482,6 +483,7 @@ extern "C"
 static void
 due_ended(bool committed)
 {
+	rules_follow_clock_ended(committed);
 	known.in_doubt |= known.taking && !committed;
 	known.taking = false;
 }
@@ -534,6 +536,7 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 {
 	Collector collector = {batch, timers, snapshot, now, Min(rows, max_batch_rows), bytes, max_looks};
 	const core::Micros began = monotonic_now();
+	TimestampTz moved_to;
 	bool turns;
 
 	Assert(rows > 0 && bytes > 0);
@@ -542,6 +545,14 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 		reset_known(RelationGetRelid(timers->table));
 	locked_queues_begin(began, due_lower);
 	known.taking = true;
+	/* the snapshot does not see what this moves, so the next step must follow at once */
+	moved_to = rules_follow_clock(timers);
+	if (moved_to != DT_NOEND)
+	{
+		due_lower(moved_to);
+		*batch = {{}, true, moved_to, false};
+		return;
+	}
 	*batch = {};
 	batch->next = DT_NOEND;
 	batch->timers = (DueTimer *) palloc(sizeof(DueTimer) * (Size) collector.rows);

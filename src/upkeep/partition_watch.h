@@ -14,6 +14,7 @@
 #include "log/catalog/partition_walk.h"
 #include "log/catalog/push_feed.h"
 #include "queue/queues.h"
+#include "server/clock.h"
 #include "server/containers.h"
 
 namespace queen
@@ -36,8 +37,8 @@ struct PartitionWatch
 	uint32 walk; /* its number */
 	int64 next_queue;
 	int64 next_partition;
-	TimestampTz walk_began;
-	TimestampTz walk_not_before; /* even if one is needed */
+	int64 walk_began;	   /* by the monotonic clock, as is the next */
+	int64 walk_not_before; /* even if one is needed */
 
 	/* Free the memory. Never raises. */
 	void
@@ -119,8 +120,10 @@ struct PartitionWatch
 
 	/* Begin a walk if one is needed and allowed. Returns whether one is under way. */
 	bool
-	walk_if_needed(TimestampTz now)
+	walk_if_needed()
 	{
+		const int64 now = monotonic_now();
+
 		if (!walking && walk_needed && now >= walk_not_before)
 		{
 			walk_needed = false;
@@ -183,7 +186,7 @@ struct PartitionWatch
 	void
 	end_walk(int64 share, Gone gone)
 	{
-		const TimestampTz now = GetCurrentTimestamp();
+		const int64 now = monotonic_now();
 
 		partitions.each([&](Entry *entry) {
 			if (entry->seen != walk)

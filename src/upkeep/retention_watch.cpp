@@ -68,6 +68,7 @@ struct RetentionSchedule
 
 constinit PartitionWatch<WatchedPartition> watch = {};
 constinit RetentionSchedule schedule = {};
+constinit ClockWatch clock_watch = {};
 
 /* The server's macro for this does not compile as C++. */
 WatchedPartition *
@@ -287,9 +288,10 @@ retention_watch_step()
 	watch.ensure_started(set_up);
 	read_feed(now);
 	read_options(now);
-	watch.walk_needed |= !watch.walking && now >= schedule.next_walk;
+	/* the times in the heap may come from a clock that was ahead */
+	watch.walk_needed |= clock_watch.step() < 0 || (!watch.walking && now >= schedule.next_walk);
 	/* never both in one transaction: a page of the walk takes longer than a partition's lock may be held */
-	walks = watch.walk_if_needed(now) && (schedule.walk_turn || !any_is_due(now));
+	walks = watch.walk_if_needed() && (schedule.walk_turn || !any_is_due(now));
 	schedule.walk_turn = !walks;
 	if (walks)
 		walk_page();
@@ -297,7 +299,7 @@ retention_watch_step()
 		check_due(now);
 
 	next = Min(schedule.feed_read_at + schedule.feed_interval, first_due());
-	next = Min(next, watch.walk_needed ? watch.walk_not_before : schedule.next_walk);
+	next = Min(next, watch.walk_needed ? now + (watch.walk_not_before - monotonic_now()) : schedule.next_walk);
 	return watch.walking || any_is_due(now) || next <= now ? 0 : next - now;
 }
 

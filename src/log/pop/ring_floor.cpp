@@ -25,6 +25,8 @@ constexpr int64 walk_share = 100;
 /* The pause when another session is already walking for the ring. */
 constexpr int64 look_again = USECS_PER_SEC;
 
+constinit ClockWatch clock_watch = {};
+
 /* Find the ring of these tables whose walk is due first. Returns when, or `never`. */
 hot::Micros
 first_due(Oid install_id, hot::Micros interval, ServedRing *first)
@@ -73,6 +75,9 @@ ring_floor_step()
 	ServedRing first = {};
 	hot::Micros due;
 
+	/* candidates are parked by the monotonic clock, for delays that end by the other */
+	if (hotlist_exists() && clock_watch.step() > 0)
+		xact_notes_owe_all(own_install_id());
 	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;
 	due = first_due(own_install_id(), interval, &first);
