@@ -24,6 +24,26 @@ constexpr hot::Micros look_share = 10;
 /* Polling starts at queen.wait_poll_interval divided by this. */
 constexpr hot::Micros first_poll_divisor = 10;
 
+/* A call that sleeps with locks on the tables would hold up ALTER EXTENSION, and everybody who queues behind that. */
+WaitLook
+look_and_unlock(const WaitCalls *calls)
+{
+	struct Look
+	{
+		const WaitCalls *calls;
+		WaitLook found;
+	} look = {calls};
+	const auto call = [](void *arg) {
+		Look *self = (Look *) arg;
+
+		self->found = self->calls->look(self->calls->arg);
+		return self->found.ready;
+	};
+
+	keep_locks_if(call, &look);
+	return look.found;
+}
+
 /*
  * Look for work, and set *rest to the earliest time of the next look. Frees the previous look's memory, because a wait
  * may last a day.
@@ -38,7 +58,7 @@ look_and_time(const WaitCalls *calls, MemoryContext per_look, hot::Micros *rest)
 
 	MemoryContextReset(per_look);
 	caller = MemoryContextSwitchTo(per_look);
-	found = calls->look(calls->arg);
+	found = calls->in_transaction ? look_and_unlock(calls) : calls->look(calls->arg);
 	MemoryContextSwitchTo(caller);
 	now = monotonic_now();
 	*rest = found.ring.id == 0 ? now + look_share * (now - began) : now;
@@ -61,6 +81,32 @@ needs_look(const WaitCalls *calls, WaitLook *found, uint64 generation, bool even
 }
 
 } // namespace
+
+void
+keep_locks_if(bool (*fn)(void *), void *arg)
+{
+	const TransactionId xid = GetCurrentTransactionIdIfAny();
+	ResourceOwner outer = CurrentResourceOwner;
+	ResourceOwner own = ResourceOwnerCreate(outer, "queen look");
+	CommandId command;
+	bool keep;
+
+	/* the counter advances only after a write */
+	CommandCounterIncrement();
+	command = GetCurrentCommandId(false);
+	/* after an error, the abort releases this owner with its parent */
+	CurrentResourceOwner = own;
+	keep = fn(arg);
+	CommandCounterIncrement();
+	if (!keep && GetCurrentCommandId(false) == command && GetCurrentTransactionIdIfAny() == xid)
+		LockReleaseCurrentOwner(nullptr, 0);
+	/* as when a portal is dropped: the remaining locks pass to the parent */
+	ResourceOwnerRelease(own, RESOURCE_RELEASE_BEFORE_LOCKS, true, false);
+	ResourceOwnerRelease(own, RESOURCE_RELEASE_LOCKS, true, false);
+	ResourceOwnerRelease(own, RESOURCE_RELEASE_AFTER_LOCKS, true, false);
+	CurrentResourceOwner = outer;
+	ResourceOwnerDelete(own);
+}
 
 RingNews
 ring_news(hot::RingRef ring)
@@ -92,7 +138,7 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 	WaitLook found = look_and_time(calls, per_look, &rest);
 	uint64 generation = names_generation();
 
-	while (!found.ready && monotonic_now() < deadline)
+	while (!found.ready && monotonic_now() < deadline && !(calls->in_transaction && tables_are_awaited()))
 	{
 		const hot::Micros now = monotonic_now();
 		const hot::Micros poll = Max(now + delay, rest);

@@ -33,13 +33,40 @@ struct WaitCalls
 	void *arg;
 	bool ready_is_enough; /* a ring with candidates needs no look */
 	Name queue;			  /* for the trace */
+	bool in_transaction;  /* it sleeps in its caller's transaction, and must make way for DDL */
 };
 
 /* The longest wait. */
 inline constexpr int64 wait_most = USECS_PER_DAY;
 
-/* Wait up to timeout microseconds for a look to find work. Returns false on timeout. */
+/*
+ * Wait up to timeout microseconds for a look to find work. Returns false on timeout. With in_transaction, also when
+ * another session waits for a lock that the transaction holds on the extension's tables.
+ */
 bool wait_for_work(const WaitCalls *calls, int64 timeout);
+
+/*
+ * Run fn(arg), and release the locks that it took on tables, unless it has written something or returns true. Temporary
+ * files that are to outlive it need a resource owner from outside.
+ */
+void keep_locks_if(bool (*fn)(void *), void *arg);
+
+/* Run check(), which checks a call. If its argument argno tells it to wait, keep no locks. */
+template <typename Check>
+void
+check_before_wait(FunctionCallInfo fcinfo, int argno, Check check)
+{
+	const Interval *wait = PG_ARGISNULL(argno) ? nullptr : PG_GETARG_INTERVAL_P(argno);
+	const auto call = [](void *arg) {
+		(*(Check *) arg)();
+		return false;
+	};
+
+	if (wait == nullptr || (wait->time == 0 && wait->day == 0))
+		check();
+	else
+		keep_locks_if(call, &check);
+}
 
 /* What shared memory shows of a ring that a process waits at. */
 enum class RingNews

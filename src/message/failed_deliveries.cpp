@@ -21,7 +21,7 @@ namespace
 /* Of a cursor: partition and group. Of a work queue's message: its order and its negated log id. */
 using Key = CacheKey;
 
-/* 8,192 entries in some 500 kB */
+/* 8,192 entries in some 550 kB */
 using Failures = SharedCache<FailedHead, 1024, 8>;
 
 constinit std::atomic<uint64> *lost = nullptr; /* failures that found no entry */
@@ -93,7 +93,7 @@ roll_back(const DeliveryNote *note)
 {
 	const bool delivered = !is_burial(note) && !excused;
 	const int32 aborted = note->counted < PG_INT32_MAX ? note->counted + delivered : PG_INT32_MAX;
-	const TimestampTz not_before = GetCurrentTimestamp() + note->delay;
+	const TimestampTz now = GetCurrentTimestamp();
 	const auto record = [&](Failures::Entry &entry, uint64 = 0) {
 		FailedHead *failed = &entry.value;
 
@@ -105,7 +105,8 @@ roll_back(const DeliveryNote *note)
 		{
 			failed->aborted += failed->aborted < PG_INT32_MAX;
 			failed->delivered_to = Max(failed->delivered_to, note->delivered_to);
-			failed->not_before = not_before;
+			failed->not_before = now + note->delay;
+			failed->failed_at = now;
 		}
 		release(entry, note->reserved);
 	};
@@ -194,8 +195,20 @@ failed_delivery_count(const Key *key, int64 head, bool own, FailedHead *found)
 		if (entry.value.head == head)
 			*found = entry.value;
 	});
+	/* the clock was set back, which must not prolong the delay */
+	if (found->aborted > 0 && found->failed_at > GetCurrentTimestamp())
+		found->not_before = 0;
 	last = own && found->aborted > 0 ? last_note(key) : nullptr;
 	return last != nullptr && last->head == head ? Max(found->aborted - last->counted, 0) : found->aborted;
+}
+
+int64
+failed_delivery_head(const Key *key)
+{
+	int64 head = -1;
+
+	Failures::find(*key, [&](const Failures::Entry &entry) { head = entry.value.aborted > 0 ? entry.value.head : -1; });
+	return head;
 }
 
 void
@@ -276,11 +289,15 @@ failed_delivery_excuse()
 }
 
 bool
-failed_delivery_message_buried()
+failed_delivery_message_buried(Oid install_id, int64 log_id)
 {
 	for (uint32 i = burials > 0 ? notes.count : 0; i > 0; i--)
-		if (is_of_message(&notes.items[i - 1].key) && is_burial(&notes.items[i - 1]))
+	{
+		const DeliveryNote *note = &notes.items[i - 1];
+
+		if (is_burial(note) && note->key == key_of_message(install_id, log_id, note->key.id))
 			return true;
+	}
 	return false;
 }
 

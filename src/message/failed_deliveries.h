@@ -24,8 +24,9 @@ struct FailedHead
 	int64 head;
 	int64 delivered_to;		/* messages after head, up to here, were delivered once more than the cursor says */
 	TimestampTz not_before; /* the next delivery of head */
-	int32 aborted;			/* deliveries of head */
-	uint16 reserved;		/* deliveries in open transactions, which prevent eviction */
+	TimestampTz failed_at;
+	int32 aborted;	 /* deliveries of head */
+	uint16 reserved; /* deliveries in open transactions, which prevent eviction */
 };
 
 /* Called once by _PG_init. */
@@ -36,6 +37,9 @@ void failed_delivery_init();
  * to the row then are left out.
  */
 int32 failed_delivery_count(const CacheKey *cursor, int64 head, bool own, FailedHead *found);
+
+/* The head whose failures are counted for a cursor, or -1. */
+int64 failed_delivery_head(const CacheKey *cursor);
 
 /* Call fn for each cursor of this installation with a head whose delivery has rolled back. No lock is held meanwhile. */
 void failed_delivery_each(Oid install_id, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg),
@@ -56,12 +60,12 @@ void failed_delivery_note(Oid install_id, int64 partition_id, int64 group_id, in
 
 /*
  * The counterparts of _count, _note and _buried for a work queue's message, which has no batch. If it has failures,
- * *not_before is the end of the retry delay. delivered is false for a burial.
+ * *not_before is the end of the retry delay. delivered is false for a burial, which stops only its own log.
  */
 int32 failed_delivery_message(Oid install_id, int64 log_id, int64 order, bool own, TimestampTz *not_before);
 void failed_delivery_message_note(Oid install_id, int64 log_id, int64 order, bool delivered, int32 written,
 								  int64 delay);
-bool failed_delivery_message_buried();
+bool failed_delivery_message_buried(Oid install_id, int64 log_id);
 
 /* The error about to be raised is queen's fault: do not count the rollback against any message. */
 void failed_delivery_excuse();

@@ -39,4 +39,30 @@ run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), 
 	return in_time;
 }
 
+void
+wait_and_release(int timeout_ms, void (*fn)(void *), void *arg)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	ErrorData *volatile error = nullptr;
+
+	BeginInternalSubTransaction(nullptr);
+	PG_TRY();
+	{
+		(void) run_with_timeout(timeout_ms, true, fn, arg);
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	RollbackAndReleaseCurrentSubTransaction();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	if (error != nullptr)
+		ReThrowError(error);
+}
+
 } // namespace queen

@@ -6,6 +6,7 @@
 
 #include "server/pg.h"
 #include "server/settings.h"
+#include "server/xact.h"
 
 namespace queen
 {
@@ -26,12 +27,19 @@ run_with_timeout(int timeout_ms, bool respect_lock_timeout, Fn fn)
 	return run_with_timeout(timeout_ms, respect_lock_timeout, call, &fn);
 }
 
+/* A shorter lock_timeout applies, too, except in a commit: failing that would cost all the work of the transaction. */
 template <typename Fn>
 bool
 within_flush_timeout(Fn fn)
 {
-	return run_with_timeout(setting_flush_timeout, false, fn);
+	return run_with_timeout(setting_flush_timeout, !transaction_flushing(), fn);
 }
+
+/*
+ * Wait for the locks that fn(arg) takes, without keeping them: it runs in a subtransaction that is rolled back. The
+ * caller may go on after timeout_ms. A shorter lock_timeout raises as usual.
+ */
+void wait_and_release(int timeout_ms, void (*fn)(void *), void *arg);
 
 } // namespace queen
 

@@ -8,7 +8,8 @@
 
 #include <algorithm>
 
-#include "log/catalog/groups.h"
+#include "hotlist/xact_notes.h"
+#include "log/catalog/group_activity.h"
 #include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
@@ -48,7 +49,8 @@ ask_these(GroupLimit *limit, EraHandle *cursors, int64 partition_id, const Group
 	{
 		int64 committed;
 
-		if (groups[i].active_at < idle || std::binary_search(limit->asked, limit->asked + before, groups[i].group_id))
+		if (group_is_idle(&groups[i], idle) ||
+			std::binary_search(limit->asked, limit->asked + before, groups[i].group_id))
 			continue;
 		if (cursor_least(cursors, partition_id, groups[i].group_id, &committed))
 			limit->completed = Min(limit->completed, committed);
@@ -189,6 +191,17 @@ warn_locked(const QueueRow *queue, const PartitionRow *partition)
 	return RetentionStep::nothing;
 }
 
+/* A group may be waiting to retry one of the deleted messages, and can now go on with the next. */
+void
+tell_groups(const QueueRow *queue, int64 partition_id)
+{
+	int count;
+	const GroupRow *groups = group_list(queue->queue_id, nullptr, &count);
+
+	for (int i = 0; i < count; i++)
+		xact_notes_touched(own_install_id(), queue->queue_id, groups[i].group_id, partition_id);
+}
+
 /* Delete as many due segments as the time allows. */
 RetentionStep
 delete_due(Relation segments, Relation index, const QueueRow *queue, const PartitionRow *partition,
@@ -228,6 +241,8 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 		delete_row_seen(segments, &due.tids[i], GetActiveSnapshot());
 	PopActiveSnapshot();
 	log_start_write(partition_id, &due.start);
+	if (first->created_at < rules->old || rules->idle != DT_NOBEGIN)
+		tell_groups(queue, partition_id);
 	CommandCounterIncrement();
 	return due.more ? RetentionStep::more : RetentionStep::done;
 }

@@ -171,6 +171,7 @@ groups_expire_step()
 	const auto note = [](const GroupRow *group, void *arg) {
 		Expired *found = (Expired *) arg;
 
+		group_save_activity(group, found->now);
 		if (found->groups.count < step_groups && group_has_expired(group, found->now))
 			found->groups.append(*group);
 	};

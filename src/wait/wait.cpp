@@ -24,6 +24,7 @@ namespace
 struct Wait
 {
 	Consumer consumer;
+	hot::Micros deadline;
 	uint64 no_group; /* a hash of the group if the last check found it missing, otherwise 0 */
 };
 
@@ -54,8 +55,12 @@ look(void *arg)
 	if (consumer_may_take(&state))
 		found = state.find == ConsumerFind::work_queue ? look_at_work_queue(&state.queue)
 													   : consumer_look(&wait->consumer, &state);
-	if (state.find == ConsumerFind::there)
-		found.until = Min(found.until, consumer_look_due(&state));
+	if (!found.ready)
+	{
+		const hot::Micros due = consumer_will_sleep(&state, wait->deadline);
+
+		found.until = Min(found.until, due);
+	}
 	found.limited = state.admission.limited;
 	wait->no_group = 0;
 	if (state.find == ConsumerFind::no_group)
@@ -141,9 +146,10 @@ queen_wait(PG_FUNCTION_ARGS)
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 	/* SPI's memory context outlives the commits */
+	wait.deadline = began + timeout;
 	ready = wait_for_work(&calls, timeout);
 	if (ready && wait.no_group != 0)
-		rest_without_group(&wait, began + timeout);
+		rest_without_group(&wait, wait.deadline);
 	transaction_clock_start();
 	SPI_finish();
 	return make_row(fcinfo, {ready});

@@ -80,6 +80,7 @@ look(void *arg)
 	WaitLook found = {false, core::hotlist::never, {}};
 	QueueRow queue;
 
+	lock_extension();
 	if (enter(dequeue->queue, &queue))
 	{
 		const TakeResult taken = take(dequeue, &queue);
@@ -100,23 +101,25 @@ queen_dequeue(PG_FUNCTION_ARGS)
 {
 	Dequeue dequeue = {};
 	QueueRow queue;
-	int64 wait;
+	int64 wait = 0;
 
-	guard_take("queen.dequeue()", "queen.acknowledge() and queen.reject()");
-	dequeue.queue = queue_argument(fcinfo, Right::consumer);
-	dequeue.most = count_argument(fcinfo, 1, "max_messages", 1, most_messages);
-	if (!PG_ARGISNULL(2))
-		dequeue.visibility =
-			interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", visibility_least, visibility_most);
-	if (PG_ARGISNULL(3))
-		raise_null_argument("wait");
-	wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, wait_most);
+	check_before_wait(fcinfo, 3, [&] {
+		guard_take("queen.dequeue()", "queen.acknowledge() and queen.reject()");
+		dequeue.queue = queue_argument(fcinfo, Right::consumer);
+		dequeue.most = count_argument(fcinfo, 1, "max_messages", 1, most_messages);
+		if (!PG_ARGISNULL(2))
+			dequeue.visibility =
+				interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", visibility_least, visibility_most);
+		if (PG_ARGISNULL(3))
+			raise_null_argument("wait");
+		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, wait_most);
+	});
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	check_result_type(fcinfo, "queen.delivery", 11);
 	dequeue.fcinfo = fcinfo;
 	if (wait > 0)
 	{
-		const WaitCalls calls = {look, &dequeue, false, dequeue.queue};
+		const WaitCalls calls = {look, &dequeue, false, dequeue.queue, true};
 
 		(void) wait_for_work(&calls, wait);
 	}

@@ -6,6 +6,7 @@
  */
 #include "log/catalog/groups.h"
 
+#include "log/catalog/group_activity.h"
 #include "queue/event_counts.h"
 #include "queue/find_or_create.h"
 #include "queue/queues.h"
@@ -33,9 +34,6 @@ enum GroupColumn : int
 	col_expires,
 	group_cols,
 };
-
-/* The minimum interval between writes of active_at. Updating the row at every pop would bloat the table. */
-constexpr int64 touch_interval = USECS_PER_MINUTE;
 
 enum class By
 {
@@ -134,6 +132,12 @@ insert_group(Relation table, const pg_uuid_t *tenant, int64 queue_id, Name name,
 	values[col_expires] = Int64GetDatum(expires);
 	nulls[col_expires] = expires == 0;
 	created = insert_row_unless_exists(table, known_column_count(Table::log_groups), values, nulls);
+	if (created)
+	{
+		const GroupRow row = {.group_id = DatumGetInt64(values[col_group_id]), .active_at = now};
+
+		(void) group_activity_note(&row, now);
+	}
 	queue_tell(queue_id);
 	return created;
 }
@@ -222,6 +226,17 @@ change_if_idle(int64 group_id, TimestampTz since, Change change)
 			change(table, &locked);
 		return idle;
 	});
+}
+
+/* Write active_at, unless the row is locked or has a time that is nearly as recent. */
+void
+write_active_at(const GroupRow *group, TimestampTz at)
+{
+	if (at >= group->active_at + touch_interval)
+		(void) change_if_idle(group->group_id, at - touch_interval, [&](Relation table, LockedGroup *locked) {
+			group_activity_written(group->group_id, at);
+			update_locked(table, locked, col_active_at, TimestampTzGetDatum(at));
+		});
 }
 
 /* Lock each group of a queue, and call change(writer, locked). */
@@ -327,16 +342,21 @@ group_touch(const GroupRow *group)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 
-	if (now >= group->active_at + touch_interval)
-		(void) change_if_idle(group->group_id, now - touch_interval, [&](Relation table, LockedGroup *locked) {
-			update_locked(table, locked, col_active_at, TimestampTzGetDatum(now));
-		});
+	(void) group_activity_note(group, now);
+	write_active_at(group, now);
+}
+
+void
+group_save_activity(const GroupRow *group, TimestampTz now)
+{
+	write_active_at(group, group_activity_unsaved(group, now));
 }
 
 bool
 group_has_expired(const GroupRow *group, TimestampTz now)
 {
-	return group->expires > 0 && group->active_at <= now - touch_interval - group->expires;
+	return group->expires > 0 && group->active_at <= now - touch_interval - group->expires &&
+		   group_is_idle(group, now - group->expires);
 }
 
 bool
@@ -394,6 +414,9 @@ group_renew_all(int64 queue_id)
 	change_all(queue_id, [&](TableWriter *writer, LockedGroup *locked) {
 		const int64 new_id = unused_group_id();
 
+		/* what memory knows under the old id is lost */
+		if (const TimestampTz used = group_activity_unsaved(&locked->row, GetCurrentTimestamp()); used != DT_NOBEGIN)
+			locked->values[col_active_at] = TimestampTzGetDatum(used);
 		locked->values[col_group_id] = Int64GetDatum(new_id);
 		event_note_group_renewed(own_install_id(), queue_id, locked->row.group_id, new_id);
 		table_writer_update(writer, &locked->tid, locked->values, locked->nulls);

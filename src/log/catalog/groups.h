@@ -57,8 +57,11 @@ GroupRow *group_list(int64 queue_id, Snapshot snapshot, int *count);
 /* Call fn for each group of any queue that the snapshot sees, in no order. */
 void groups_each(Snapshot snapshot, void (*fn)(const GroupRow *row, void *arg), void *arg);
 
-/* Record a pop in active_at, at most once a minute. Skips a locked row. */
+/* Record a pop in memory (group_activity.h), and in active_at at most once a minute. Skips a locked row. */
 void group_touch(const GroupRow *group);
+
+/* Bring active_at up to what memory knows, in the same way. */
+void group_save_activity(const GroupRow *group, TimestampTz now);
 
 /*
  * Pause or resume a group, or delete it. Both wait for the row's lock, and return whether anything changed. For a

@@ -56,6 +56,7 @@ complete(const pg_uuid_t *lease, bool all, int64 up_to)
 		if (up_to > cursor->committed)
 		{
 			const int64 left = up_to < cursor->batch_end ? count_left(&held, up_to) : 0;
+			const bool was_retry = cursor->attempts > 1;
 
 			/* what was deleted counts as completed with the first ack, so that it is counted once */
 			count = cursor->batch_count - left;
@@ -63,6 +64,8 @@ complete(const pg_uuid_t *lease, bool all, int64 up_to)
 			cursor_advance(cursor, left > 0 ? up_to : cursor->batch_end);
 			if (left == 0)
 				cursor_complete_lease(cursor);
+			if (left == 0 && was_retry)
+				lease_end_window(&held);
 			Assert(cursor->leased ? cursor->committed < cursor->batch_end : cursor->committed == cursor->batch_end);
 			lease_store(&held);
 			lease_tell(&held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
@@ -108,6 +111,58 @@ leases_argument(FunctionCallInfo fcinfo, int argno = 0, const char *what = "leas
 	return listed;
 }
 
+/*
+ * Wait until other transactions have locked none of the leases, but for at most half of the time that the free ones
+ * have left. Returns that limit.
+ */
+TimestampTz
+await_leases(const LocalArray<ListedLease> &leases)
+{
+	const TimestampTz began = GetCurrentTimestamp();
+	TimestampTz at_risk = DT_NOEND;
+
+	for (;;)
+	{
+		const pg_uuid_t *locked = nullptr;
+		TimestampTz until;
+
+		for (const ListedLease &listed : leases)
+			if (lease_await(listed.lease, DT_NOBEGIN, &at_risk))
+				locked = listed.lease;
+		until = at_risk == DT_NOEND ? at_risk : began + (at_risk - began) / 2;
+		if (locked == nullptr || GetCurrentTimestamp() >= until)
+			return until;
+		(void) lease_await(locked, until, &at_risk);
+	}
+}
+
+/*
+ * Call use(held, listed) for each lease that is still held. This is what a heartbeat does, while its worker completes
+ * the same leases in any order, and the worker must not deadlock with it. So we wait before we lock anything. Should a
+ * lease be locked after that, we give up on it before a transaction that waits for us would check for a deadlock.
+ */
+template <typename Use>
+void
+each_held(const LocalArray<ListedLease> &leases, Use use)
+{
+	TimestampTz until = leases.count > 1 ? await_leases(leases) : (TimestampTz) DT_NOEND;
+	bool holds_any = false;
+
+	for (const ListedLease &listed : leases)
+	{
+		HeldLease held;
+
+		if (lease_try(&held, listed.lease, until) == LeaseState::held)
+		{
+			if (!holds_any)
+				until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), DeadlockTimeout / 2);
+			holds_any = true;
+			use(&held, listed);
+		}
+		lease_close(&held);
+	}
+}
+
 /* Never shortens the lease. Returns false if it has expired and lost its permit under max_in_flight. */
 bool
 extend(FunctionCallInfo fcinfo, HeldLease *held)
@@ -136,6 +191,7 @@ release(HeldLease *held)
 {
 	cursor_uncount_delivery(&held->cursor);
 	held->cursor.leased = false;
+	lease_end_window(held);
 	lease_store(held);
 	lease_tell(held, LeaseNews::pending);
 }
@@ -217,14 +273,10 @@ queen_extend_all(PG_FUNCTION_ARGS)
 	guard_write("queen.extend_all()");
 	leases = leases_argument(fcinfo);
 	in_order = (Datum *) palloc0(sizeof(Datum) * (Size) leases.count);
-	for (const ListedLease &listed : leases)
-	{
-		HeldLease held;
-
-		if (lease_try(&held, listed.lease) == LeaseState::held && extend(fcinfo, &held))
+	each_held(leases, [&](HeldLease *held, const ListedLease &listed) {
+		if (extend(fcinfo, held))
 			in_order[listed.at] = UUIDPGetDatum(listed.lease);
-		lease_close(&held);
-	}
+	});
 	for (int i = 0; i < leases.count; i++)
 		if (in_order[i] != 0)
 			in_order[left++] = in_order[i];
@@ -253,17 +305,10 @@ queen_release_all(PG_FUNCTION_ARGS)
 	int released = 0;
 
 	guard_write("queen.release_all()");
-	for (const ListedLease &listed : leases_argument(fcinfo))
-	{
-		HeldLease held;
-
-		if (lease_try(&held, listed.lease) == LeaseState::held)
-		{
-			release(&held);
-			released++;
-		}
-		lease_close(&held);
-	}
+	each_held(leases_argument(fcinfo), [&](HeldLease *held, const ListedLease &) {
+		release(held);
+		released++;
+	});
 	return Int32GetDatum(released);
 }
 

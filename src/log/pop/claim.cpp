@@ -7,6 +7,7 @@
 
 #include "log/catalog/partition_cache.h"
 #include "log/pop/bury.h"
+#include "log/pop/window.h"
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
@@ -109,7 +110,7 @@ look_at_cursor(Claim *claim, Snapshot snapshot)
 	now = GetCurrentTimestamp();
 	if (claim->cursor.leased && claim->cursor.lease_until > now)
 		return not_before(claim, Verdict::leased, claim->cursor.lease_until);
-	if (claim->cursor.blocked && claim->cursor.blocked_until > now)
+	if (cursor_awaits_retry(&claim->cursor, claim->candidate->partition_id, now))
 		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
 	return ClaimStep::take;
 }
@@ -132,11 +133,14 @@ TimestampTz
 head_deferred_until(const Claim *claim)
 {
 	const int64 window = claim->request->queue->options.window_buffer;
-	const TimestampTz window_end = claim->reader.created_at + window;
+	const TimestampTz ends_at = claim->reader.created_at + window;
 	TimestampTz newest;
 	int64 end;
 
-	if (window == 0 || window_end <= GetCurrentTimestamp())
+	if (window == 0 || window_has_ended(&claim->cursor, claim->head))
+		return deferred_until(claim);
+	/* a head from the future has an unknown age: the clock was set back */
+	if (const TimestampTz now = GetCurrentTimestamp(); ends_at <= now || claim->reader.created_at > now)
 		return deferred_until(claim);
 	if (log_newest(&claim->tables->segments, claim->candidate->partition_id, &newest, &end))
 	{
@@ -144,7 +148,7 @@ head_deferred_until(const Claim *claim)
 			return deferred_until(claim);
 		claim->candidate->waiting = (uint32) Max(end - claim->cursor.committed, 0);
 	}
-	return Max(window_end, deferred_until(claim));
+	return Max(ends_at, deferred_until(claim));
 }
 
 /* Find the head, skipping erased messages and those that queen.redrive has addressed to other groups. */
@@ -174,12 +178,9 @@ ClaimStep
 look_at_head(Claim *claim)
 {
 	Candidate *candidate = claim->candidate;
-	const TimestampTz until = head_deferred_until(claim);
+	TimestampTz until;
 
 	Assert(claim->reader.base <= claim->head && claim->head <= claim->reader.end);
-	/* a group's start is stored with it, so a partition that is deferred before it has a cursor loses nothing */
-	if (until > GetCurrentTimestamp())
-		return not_before(claim, Verdict::deferred, until);
 	/* the head must not inherit the error of a message that is gone */
 	if (claim->cursor.attempt_offset < claim->head)
 		claim->cursor.last_error = nullptr;
@@ -188,6 +189,10 @@ look_at_head(Claim *claim)
 	claim->deliveries = cursor_deliveries(&claim->cursor, claim->head);
 	if (claim->aborted > 0 && claim->cursor.blocked_until > GetCurrentTimestamp())
 		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
+	until = head_deferred_until(claim);
+	/* a group's start is stored with it, so a partition that is deferred before it has a cursor loses nothing */
+	if (until > GetCurrentTimestamp())
+		return not_before(claim, Verdict::deferred, until);
 	if (claim->deliveries == 0 || claim->first_of_call)
 		return ClaimStep::take;
 	candidate->alone = true;
@@ -305,6 +310,8 @@ skip_to(Claim *claim, int64 offset)
 {
 	claim->cursor.leased = false;
 	cursor_advance(&claim->cursor, offset);
+	if (claim->head >= 0)
+		window_end(claim->request->queue, claim->candidate->partition_id, &claim->cursor);
 	store_cursor(claim);
 	claim->candidate->verdict = Verdict::took;
 	claim->candidate->messages = 0;
@@ -490,6 +497,8 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 	if (request->auto_ack)
 	{
 		cursor_advance(cursor, last);
+		if (candidate->alone)
+			window_end(request->queue, candidate->partition_id, cursor);
 		/* there was no lease, but this marks the cursor as used */
 		cursor->has_last_lease = true;
 	}

@@ -3,6 +3,7 @@
  */
 #include "log/pop/consumer.h"
 
+#include "log/catalog/group_activity.h"
 #include "log/catalog/group_creator.h"
 #include "log/pop/candidates.h"
 #include "log/pop/dispatch.h"
@@ -177,6 +178,21 @@ consumer_enter(const Consumer *consumer, ConsumerState *state)
 		CHECK_FOR_INTERRUPTS();
 		find_place(consumer, state);
 	} while (gates_enter(&state->wait_for));
+}
+
+hot::Micros
+consumer_will_sleep(const ConsumerState *state, hot::Micros deadline)
+{
+	const int64 expiry = state->queue.options.group_expiry;
+	const int64 interval = expiry == option_off ? touch_interval : Min(Max(expiry, USECS_PER_SEC), touch_interval);
+	const hot::Micros now = monotonic_now();
+
+	if (state->find != ConsumerFind::there)
+		return hot::never;
+	/* writing the row would keep it locked while a pop sleeps, so that is the last resort */
+	if (!group_activity_note(&state->group, GetCurrentTimestamp() + Max(Min(interval, deadline - now), 0)))
+		group_touch(&state->group);
+	return Min(now + interval, state->at_limit ? monotonic_time(admission_retry_at(&state->admission)) : hot::never);
 }
 
 WaitLook

@@ -11,7 +11,6 @@
 #include "log/catalog/groups.h"
 #include "log/pop/claim.h"
 #include "queue/queues.h"
-#include "server/clock.h"
 
 namespace queen
 {
@@ -64,16 +63,11 @@ consumer_may_take(const ConsumerState *state)
 		   !state->group.paused && !state->at_limit;
 }
 
-/* When a waiting consumer must look again even without news: to keep its group from expiring, or for a limit. */
-inline core::hotlist::Micros
-consumer_look_due(const ConsumerState *state)
-{
-	const core::hotlist::Micros due =
-		state->group.expires > 0 ? monotonic_now() + USECS_PER_MINUTE : core::hotlist::never;
-	const core::hotlist::Micros retry = state->at_limit ? monotonic_time(admission_retry_at(&state->admission)) : due;
-
-	return Min(due, retry);
-}
+/*
+ * Count the sleep of a waiting consumer, until its deadline or its next look, as activity of its group. Returns when it
+ * must look again even without news: to renew that, or for a limit.
+ */
+core::hotlist::Micros consumer_will_sleep(const ConsumerState *state, core::hotlist::Micros deadline);
 
 /* Test for work, given consumer_may_take. Walks if the ring owes a walk. */
 WaitLook consumer_look(const Consumer *consumer, const ConsumerState *state);

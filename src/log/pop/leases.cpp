@@ -6,6 +6,7 @@
 #include "log/pop/leases.h"
 
 #include "hotlist/xact_notes.h"
+#include "log/pop/window.h"
 #include "server/errors.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
@@ -31,34 +32,27 @@ raise_unknown(const pg_uuid_t *lease)
 
 constexpr const char *taken_over = "The lease has expired, and another open transaction has locked its messages.";
 
-/*
- * Lock the cursor, waiting only while the lease lasts; returns locked if it has expired. The row's holder may be
- * extending or completing the lease, or taking it over. A lock timeout has to end in an error, so without `raise` we
- * poll instead.
- */
-EraLock
-lock_in_lease_time(HeldLease *held, const pg_uuid_t *lease, bool raise)
+/* The milliseconds until a time, or until the lease ends if that is sooner. */
+int
+time_left(const HeldLease *held, TimestampTz until)
 {
-	EraLock result = era_lock(&held->cursors, false);
+	const TimestampTz end = Min(until, held->cursor.lease_until);
+	const TimestampTz now = GetCurrentTimestamp();
 
 	Assert(held->cursor.leased);
-	if (result == EraLock::locked && raise)
-	{
-		const int64 left = (held->cursor.lease_until - GetCurrentTimestamp()) / 1000;
-		const auto wait = [&] { result = era_lock(&held->cursors, true); };
+	return end > now ? (int) Min((end - now) / 1000, INT_MAX) : 0;
+}
 
-		if (left > 0 && !run_with_timeout((int) Min(left, INT_MAX), true, wait))
-			raise_lost(lease, taken_over);
-	}
-	while (result == EraLock::locked && !raise && held->cursor.lease_until > GetCurrentTimestamp())
-	{
-		constexpr long nap = 5000;
+/* Wait for the holder of the cursor's row, without locking it. Returns false if there was no time left to wait. */
+bool
+await_holder(HeldLease *held, TimestampTz until)
+{
+	const auto lock = [](void *cursors) { (void) era_lock((EraHandle *) cursors, true); };
+	const int left = time_left(held, until);
 
-		CHECK_FOR_INTERRUPTS();
-		pg_usleep(nap);
-		result = era_lock(&held->cursors, false);
-	}
-	return result;
+	if (left > 0)
+		wait_and_release(left, lock, &held->cursors);
+	return left > 0;
 }
 
 /* No index leads with the group, and a sequential scan is far cheaper than a seek for each partition. */
@@ -123,8 +117,10 @@ lease_unpack(const pg_uuid_t *lease)
 	return token;
 }
 
+/* Find the lease's cursor and call lock(), whose result is as that of era_lock. Starts over if the row has changed. */
+template <typename Lock>
 static LeaseState
-find_lease(HeldLease *held, const pg_uuid_t *lease, bool raise)
+find_lease(HeldLease *held, const pg_uuid_t *lease, Lock lock)
 {
 	const core::Uuid uuid = uuid_from_datum(UUIDPGetDatum(lease));
 	const core::LeaseToken token = lease_unpack(lease);
@@ -157,7 +153,7 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, bool raise)
 							 "or a seek moved the group.";
 				return LeaseState::lost;
 			}
-			switch (lock_in_lease_time(held, lease, raise))
+			switch (lock())
 			{
 				case EraLock::ok:
 					return LeaseState::held;
@@ -179,7 +175,15 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, bool raise)
 LeaseState
 lease_open(HeldLease *held, const pg_uuid_t *lease)
 {
-	const LeaseState state = find_lease(held, lease, true);
+	/* the row's holder may be extending or completing the lease, or taking it over */
+	const LeaseState state = find_lease(held, lease, [&] {
+		EraLock result = era_lock(&held->cursors, false);
+		const int left = result == EraLock::locked ? time_left(held, DT_NOEND) : 0;
+
+		if (left > 0 && !run_with_timeout(left, true, [&] { result = era_lock(&held->cursors, true); }))
+			raise_lost(lease, taken_over);
+		return result;
+	});
 
 	if (state == LeaseState::lost && held->lost != nullptr)
 		raise_lost(lease, held->lost);
@@ -189,9 +193,46 @@ lease_open(HeldLease *held, const pg_uuid_t *lease)
 }
 
 LeaseState
-lease_try(HeldLease *held, const pg_uuid_t *lease)
+lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until)
 {
-	return find_lease(held, lease, false);
+	return find_lease(held, lease, [&] {
+		EraLock result = era_lock(&held->cursors, false);
+
+		while (result == EraLock::locked && await_holder(held, until))
+			result = era_lock(&held->cursors, false);
+		return result;
+	});
+}
+
+bool
+lease_await(const pg_uuid_t *lease, TimestampTz until, TimestampTz *at_risk)
+{
+	bool is_locked = false;
+	HeldLease held;
+
+	(void) find_lease(&held, lease, [&] {
+		TupleTableSlot *row = held.cursors.scan.slot;
+
+		if (time_left(&held, DT_NOEND) == 0 || row_is_own(row))
+			return EraLock::ok;
+		is_locked = row_is_locked(row);
+		if (is_locked)
+			(void) await_holder(&held, until);
+		else
+			*at_risk = Min(*at_risk, held.cursor.lease_until);
+		return EraLock::ok;
+	});
+	lease_close(&held);
+	return is_locked;
+}
+
+void
+lease_end_window(HeldLease *held)
+{
+	QueueRow queue;
+
+	if (queue_find_by_id(held->group.queue_id, &queue))
+		window_end(&queue, held->partition_id, &held->cursor);
 }
 
 void

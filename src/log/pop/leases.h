@@ -40,8 +40,17 @@ enum class LeaseState
  */
 LeaseState lease_open(HeldLease *held, const pg_uuid_t *lease);
 
-/* The same, but does not raise for a lost lease. */
-LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease);
+/* The same, but does not raise for a lost lease. One that is still locked at `until` counts as lost. */
+LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until);
+
+/*
+ * Has another transaction locked this lease, which has not expired? If so, wait for it as lease_try does, but lock
+ * nothing. If the lease is free, lower *at_risk to its end.
+ */
+bool lease_await(const pg_uuid_t *lease, TimestampTz until, TimestampTz *at_risk);
+
+/* The lease has ended by a failure, a retry or a release: window_end for its cursor, before lease_store. */
+void lease_end_window(HeldLease *held);
 
 /* Write held->cursor. If the lease has ended, the commit frees its permit under max_in_flight. */
 void lease_store(HeldLease *held);

@@ -184,6 +184,7 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 		cursor_advance(cursor, offset);
 		/* so that a repeated nack is recognized */
 		cursor_complete_lease(cursor);
+		lease_end_window(held);
 	}
 	lease_store(held);
 	lease_tell(held, LeaseNews::pending);

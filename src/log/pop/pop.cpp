@@ -31,6 +31,7 @@ struct Pop
 	int64 lease_time; /* 0: the queue's */
 	bool auto_ack;
 	int64 wait;
+	core::hotlist::Micros deadline;
 	MessageSink *sink;
 	ConsumerState state;
 	core::hotlist::Micros until;
@@ -69,6 +70,14 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 	pop->wait = interval_in_range(PG_GETARG_INTERVAL_P(7), "wait", 0, wait_most);
 }
 
+/* An empty pop counts as activity, too. */
+void
+touch(const Pop *pop)
+{
+	if (pop->state.find == ConsumerFind::there)
+		group_touch(&pop->state.group);
+}
+
 /* Returns false if there was nothing to take. */
 bool
 take(Pop *pop)
@@ -79,9 +88,6 @@ take(Pop *pop)
 							&state->admission};
 	bool served;
 
-	/* an empty pop counts as activity, too */
-	if (state->find == ConsumerFind::there)
-		group_touch(&state->group);
 	served = consumer_may_take(state) && serve(&request, &pop->limits, pop->sink, &pop->until);
 	admission_close(&state->admission);
 	return served;
@@ -93,6 +99,7 @@ look(void *arg)
 	Pop *pop = (Pop *) arg;
 	WaitLook found = {false, core::hotlist::never, {}};
 
+	lock_extension();
 	pop->until = core::hotlist::never;
 	consumer_enter(&pop->consumer, &pop->state);
 	found.ready = take(pop);
@@ -101,7 +108,12 @@ look(void *arg)
 		found.ring = pop->state.ring.ring;
 	else
 		found.until = pop->until;
-	found.until = Min(found.until, consumer_look_due(&pop->state));
+	if (!found.ready)
+	{
+		const core::hotlist::Micros due = consumer_will_sleep(&pop->state, pop->deadline);
+
+		found.until = Min(found.until, due);
+	}
 	/* another consumer took the last permit: check again at once, which then waits for a permit */
 	if (!found.ready && !pop->state.at_limit && admission_check(&pop->state.admission) != Refusal::none)
 		found.until = monotonic_now();
@@ -123,22 +135,31 @@ queen_pop(PG_FUNCTION_ARGS)
 	MessageSink sink;
 	Pop pop = {};
 
-	guard_take("queen.pop()");
-	pop_arguments(fcinfo, &pop);
+	check_before_wait(fcinfo, 7, [&] {
+		guard_take("queen.pop()");
+		pop_arguments(fcinfo, &pop);
+	});
 	message_sink_open(&sink, fcinfo, pop.limits.partitions > 1 && pop.limits.partition == nullptr);
 	pop.sink = &sink;
 	if (has_argument(fcinfo, 8))
-		(void) ack_leases(fcinfo, 8, "ack", &pop.limits.acked);
+		check_before_wait(fcinfo, 7, [&] {
+			lock_extension();
+			(void) ack_leases(fcinfo, 8, "ack", &pop.limits.acked);
+		});
 	/* sleeping would keep the acknowledgements uncommitted, and their partitions locked */
 	if (pop.wait > 0 && pop.limits.acked.count == 0)
 	{
-		const WaitCalls calls = {look, &pop, false, pop.consumer.queue};
+		const WaitCalls calls = {look, &pop, false, pop.consumer.queue, true};
 
+		pop.deadline = monotonic_now() + pop.wait;
 		(void) wait_for_work(&calls, pop.wait);
+		lock_extension();
+		touch(&pop);
 	}
 	else
 	{
 		consumer_find(&pop.consumer, &pop.state);
+		touch(&pop);
 		(void) take(&pop);
 	}
 	message_sink_close(&sink);

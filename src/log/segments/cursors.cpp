@@ -1,14 +1,16 @@
 /*
  * cursors.cpp: a consumer group's position and lease in a partition. See cursors.h.
  *
- * Raises only for memory. No locks of its own (the era table's row locks). Runs in backends.
+ * Raises. No locks of its own (the era table's row locks). Runs in backends.
  */
 #include "log/segments/cursors.h"
 
 #include "log/catalog/push_feed.h"
+#include "log/segments/log_reader.h"
+#include "log/segments/partition_lock.h"
+#include "log/segments/starts.h"
 #include "message/failed_deliveries.h"
 #include "server/uuids.h"
-#include "log/segments/partition_lock.h"
 
 namespace queen
 {
@@ -171,6 +173,17 @@ cursor_deliveries(const Cursor *cursor, int64 offset)
 	return offset <= cursor->delivered_to ? 1 : 0;
 }
 
+bool
+cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now)
+{
+	LogStart start;
+
+	if (!cursor->blocked || cursor->blocked_until <= now)
+		return false;
+	log_start_read(partition_id, &start);
+	return start.offset <= cursor->attempt_offset;
+}
+
 void
 cursor_complete_lease(Cursor *cursor)
 {
@@ -269,6 +282,21 @@ cursor_add_failures(Oid install_id, int64 partition_id, int64 group_id, int64 he
 			cursor->attempts = PG_INT32_MAX;
 	}
 	return aborted;
+}
+
+void
+cursor_show_failures(int64 partition_id, int64 group_id, Cursor *cursor)
+{
+	const CacheKey key = {own_install_id(), partition_id, group_id};
+	const int64 head = failed_delivery_head(&key);
+	SegmentTable segments;
+
+	if (head <= cursor->committed)
+		return;
+	segment_table_open(&segments);
+	if (log_count_messages(&segments, partition_id, head, head) > 0)
+		(void) cursor_add_failures(key.install_id, partition_id, group_id, head, false, cursor);
+	segment_table_close(&segments);
 }
 
 } // namespace queen

@@ -71,6 +71,9 @@ void cursor_move(Cursor *cursor, int64 offset);
 /* How often the message at offset, the first that is not completed, was delivered and not completed. */
 int32 cursor_deliveries(const Cursor *cursor, int64 offset);
 
+/* Is the cursor in a retry delay? That ends when retention deletes the message that failed. Raises. */
+bool cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now);
+
 /* The lease is over, its messages are completed: forget it, keep its token to recognize a repeated ack. */
 void cursor_complete_lease(Cursor *cursor);
 
@@ -95,6 +98,9 @@ bool cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *
  * caller holds no lock yet; failures counted later are for the next claim.
  */
 int32 cursor_add_failures(Oid install_id, int64 partition_id, int64 group_id, int64 head, bool own, Cursor *cursor);
+
+/* The same for views, which do not search for the head: it is the message that failed, if that is still there. */
+void cursor_show_failures(int64 partition_id, int64 group_id, Cursor *cursor);
 
 } // namespace queen
 

@@ -67,6 +67,7 @@ message_sink_open(MessageSink *sink, FunctionCallInfo fcinfo, bool sorted)
 {
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	*sink = {};
+	sink->owner = CurrentResourceOwner;
 	sink->rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	check_result_type(fcinfo, "queen.message", message_cols);
 	sink->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen message", ALLOCSET_DEFAULT_SIZES);
@@ -119,7 +120,14 @@ message_sink_put(MessageSink *sink, const MessageOrigin *origin, int64 offset, T
 	if (sink->sort.state == nullptr)
 		tuplestore_putvalues(sink->rsinfo->setResult, sink->rsinfo->setDesc, values, nulls);
 	else
+	{
+		ResourceOwner owner = CurrentResourceOwner;
+
+		/* unlike a tuplestore, a sort does not remember who is to own its files */
+		CurrentResourceOwner = sink->owner;
 		sink->sort.put(values, nulls);
+		CurrentResourceOwner = owner;
+	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(sink->per_row);
 }

@@ -26,6 +26,7 @@ struct MessageSink
 {
 	ReturnSetInfo *rsinfo;
 	RowSort sort;
+	ResourceOwner owner;
 	MemoryContext per_row;
 };
 

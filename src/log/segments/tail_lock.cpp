@@ -8,8 +8,10 @@
  */
 #include "log/segments/tail_lock.h"
 
+#include "server/clock.h"
 #include "server/settings.h"
 #include "server/shared_memory.h"
+#include "server/xact.h"
 
 namespace queen
 {
@@ -108,8 +110,10 @@ wait_for_lock(Request *request)
 {
 	static constinit uint32 known_wait_event = 0;
 	const uint32 wait_event = named_wait_event("QueenAppend", &known_wait_event);
-	const long limit = setting_flush_timeout > 0 ? setting_flush_timeout : PG_INT32_MAX;
-	const TimestampTz start = GetCurrentTimestamp();
+	const long ours = setting_flush_timeout > 0 ? setting_flush_timeout : PG_INT32_MAX;
+	/* as in within_flush_timeout */
+	const long limit = LockTimeout > 0 && !transaction_flushing() ? Min(ours, (long) LockTimeout) : ours;
+	const int64 start = monotonic_now();
 
 	for (long waited = 0; waited < limit;)
 	{
@@ -117,11 +121,13 @@ wait_for_lock(Request *request)
 						 wait_event);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		waited = TimestampDifferenceMilliseconds(start, GetCurrentTimestamp());
+		waited = (long) ((monotonic_now() - start) / 1000);
 		if (retry(request, waited >= retry_ms))
 			return true;
 	}
 	tail_unlock();
+	if (limit < ours)
+		ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("canceling statement due to lock timeout")));
 	return false;
 }
 
