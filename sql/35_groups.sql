@@ -69,4 +69,4 @@ COMMENT ON FUNCTION queen.lag(text, text) IS
 - end_offset is the offset of the last message whose push has committed.
 - lag counts the messages between the two, including leased ones and offsets that rolled-back pushes left empty.
 - oldest_at is when the first of these messages was pushed.
-- state is idle (no messages), ready, leased, or blocked (waiting for a retry). A ready partition may still be paused, delayed, or waiting for another transaction: see pg_stat_queen_blocked.';
+- state is idle (no messages), ready, leased, or blocked (waiting for a retry). A ready partition may still be paused, delayed by an option of its queue, or waiting for another transaction, which pg_stat_queen_blocked names.';

@@ -5,6 +5,7 @@
 #include "hotlist/pool.h"
 #include "hotlist/xact_notes.h"
 #include "limits/admission.h"
+#include "log/catalog/group_activity.h"
 #include "log/catalog/push_feed.h"
 #include "log/push/flush.h"
 #include "log/segments/tail_cache.h"
@@ -49,6 +50,7 @@ _PG_init(void)
 	queen::pool_init();
 	queen::gates_init();
 	queen::failed_delivery_init();
+	queen::group_activity_init();
 	queen::push_feed_init();
 	queen::event_counts_init();
 	queen::shard_choice_init();

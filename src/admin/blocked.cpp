@@ -59,7 +59,7 @@ find_block(SegmentTable *segments, int64 partition_id, int64 group_id, Transacti
 	Block block = {};
 	LogReader reader;
 
-	if (cursor->blocked && cursor->blocked_until > now)
+	if (cursor_awaits_retry(cursor, partition_id, now))
 		return {"retry delay", cursor->attempt_offset, InvalidTransactionId};
 	if (cursor->leased && cursor->lease_until > now)
 		return block;
@@ -74,10 +74,12 @@ find_block(SegmentTable *segments, int64 partition_id, int64 group_id, Transacti
 
 			if (TransactionIdIsValid(holder))
 				block = {"open transaction", head, SubTransGetTopmostTransaction(holder)};
-			else if (cursor_add_failures(RelationGetRelid(segments->table), partition_id, group_id, head, false,
-										 cursor) > 0 &&
-					 cursor->blocked_until > now)
-				block = {"retry delay", head, InvalidTransactionId};
+			else
+			{
+				cursor_show_failures(partition_id, group_id, cursor);
+				if (cursor_awaits_retry(cursor, partition_id, now))
+					block = {"retry delay", cursor->attempt_offset, InvalidTransactionId};
+			}
 			break;
 		}
 		case ReadResult::end:

@@ -95,11 +95,10 @@ stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow 
 														  view->snapshot, &standing.oldest_at);
 	/* a delivery that rolled back has left nothing in the cursor */
 	if (standing.lagging)
-		(void) cursor_add_failures(own_install_id(), partition_id, group->group_id, standing.committed + 1, false,
-								   &cursor);
+		cursor_show_failures(partition_id, group->group_id, &cursor);
 	if (cursor.leased && cursor.lease_until > view->now)
 		standing.state = CursorState::leased;
-	else if (cursor.blocked && cursor.blocked_until > view->now)
+	else if (cursor_awaits_retry(&cursor, partition_id, view->now))
 		standing.state = CursorState::blocked;
 	else
 		standing.state = standing.lagging ? CursorState::ready : CursorState::idle;

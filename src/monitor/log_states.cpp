@@ -144,7 +144,7 @@ add_lag(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const C
 	const bool leased = cursor->leased && cursor->lease_until > pass->now;
 	TimestampTz oldest;
 
-	if (!leased && cursor->blocked && cursor->blocked_until > pass->now)
+	if (!leased && cursor->blocked && cursor->blocked_until > pass->now && cursor->attempt_offset >= ends->first)
 	{
 		pass->valid_until = Min(pass->valid_until, cursor->blocked_until);
 		gauges->blocked += lag;

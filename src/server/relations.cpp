@@ -461,6 +461,30 @@ try_lock_extension()
 	return ExtensionLock::locked;
 }
 
+bool
+tables_are_awaited()
+{
+	LockData *all;
+	LOCKTAG first;
+	bool awaited = false;
+
+	/* a stale oid does no harm: a relation that we have locked keeps its own */
+	SET_LOCKTAG_RELATION(first, MyDatabaseId, oids[table_count + (int) Sequence::queue_ids]);
+	if (!holds_lock(first, AccessShareLock) && !holds_lock(first, RowExclusiveLock))
+		return false;
+	/* LockHasWaiters cannot handle locks that were taken by the fast path */
+	all = GetLockStatusData();
+	for (const LockInstanceData &lock : std::span(all->locks, (Size) all->nelements))
+		for (LOCKMODE mode : {AccessShareLock, RowExclusiveLock})
+			if (lock.waitLockMode != NoLock && lock.locktag.locktag_type == LOCKTAG_RELATION &&
+				DoLockModesConflict(lock.waitLockMode, mode) && holds_lock(lock.locktag, mode))
+				for (Oid oid : oids)
+					awaited |= oid == lock.locktag.locktag_field2;
+	pfree(all->locks);
+	pfree(all);
+	return awaited;
+}
+
 Oid
 lock_for_push()
 {

@@ -92,6 +92,9 @@ enum class ExtensionLock
 };
 ExtensionLock try_lock_extension();
 
+/* Does another session wait for a lock that this transaction's calls hold on our tables or sequences? */
+bool tables_are_awaited();
+
 /* Lock the tables and sequences that a flush of pushes needs. Returns own_install_id(). */
 Oid lock_for_push();
 

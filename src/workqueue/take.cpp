@@ -428,7 +428,7 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 
 	Assert(!IsolationUsesXactSnapshot());
 	take.shard = shard_choice_draw(own_install_id(), queue->log_id);
 	/* a failing delivery would undo an uncommitted burial */
-	take.taken.must_commit = failed_delivery_message_buried();
+	take.taken.must_commit = failed_delivery_message_buried(own_install_id(), queue->log_id);
 	if (!take.taken.must_commit)
 		take_in_order(&take);
 	return take.taken;
