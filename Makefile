@@ -164,8 +164,9 @@ cluster_script := build/queen_cluster--$(version).sql
 cluster_sql := $(sort $(wildcard $(here)/cluster/sql/*.sql))
 cluster_objs := $(patsubst $(here)/cluster/src/%.cpp,build/obj/cluster/%.o,$(wildcard $(here)/cluster/src/*.cpp))
 cluster_library = queen_cluster$(DLSUFFIX)
-DATA += cluster/queen_cluster.control $(patsubst $(here)/%,%,$(wildcard $(here)/sql/upgrade/queen_cluster--*.sql))
-DATA_built += $(cluster_script)
+cluster_update_script := $(patsubst $(here)/sql/upgrade/%,build/%,$(wildcard $(here)/sql/upgrade/queen_cluster--*.sql))
+DATA += cluster/queen_cluster.control
+DATA_built += $(cluster_script) $(cluster_update_script)
 
 EXTRA_CLEAN = build $(cluster_library)
 
@@ -232,6 +233,9 @@ $(cluster_library): $(cluster_objs) build/obj/server/call_site.o build/obj/serve
 $(cluster_script): $(cluster_sql)
 	@mkdir -p $(@D)
 	@cat $^ >$@.tmp && mv $@.tmp $@
+
+$(cluster_update_script): build/%: $(here)/sql/upgrade/% $(cluster_script) $(here)/tools/cluster_update_script.awk
+	@awk -v install=$(cluster_script) -f '$(here)/tools/cluster_update_script.awk' '$<' >$@.tmp && mv $@.tmp $@
 
 all: $(cluster_library)
 install: install-cluster

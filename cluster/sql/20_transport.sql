@@ -75,9 +75,12 @@ BEGIN
 	signature := format('%s(%s node integer, epoch bigint, tenant uuid, traceparent text) RETURNS TABLE (failure text[], %s)',
 		name, (SELECT string_agg(format('a%s %s,', n, type::regtype), ' ') FROM unnest(arguments::oid[]) WITH ORDINALITY a (type, n)), columns.numbered);
 
-	EXECUTE format('CREATE TYPE queen_proxy.%s_row AS (node integer, %s)', name, columns.named);
+	-- an update runs this again
+	IF to_regtype(format('queen_proxy.%s_row', name)) IS NULL THEN
+		EXECUTE format('CREATE TYPE queen_proxy.%s_row AS (node integer, %s)', name, columns.named);
+	END IF;
 	EXECUTE format($create$
-		CREATE FUNCTION queen_node.call_%s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+		CREATE OR REPLACE FUNCTION queen_node.call_%s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 		DECLARE
 			detail text;
 			hint text;
@@ -91,11 +94,11 @@ BEGIN
 		END
 		$$ $create$, signature, columns.selected, source, columns.aliases);
 	EXECUTE format($create$
-		CREATE FUNCTION queen_proxy.send_%s LANGUAGE plproxy AS $$
+		CREATE OR REPLACE FUNCTION queen_proxy.send_%s LANGUAGE plproxy AS $$
 			CLUSTER 'queen_cluster'; RUN ON node; TARGET queen_node.call_%s;
 		$$ $create$, signature, name);
 	EXECUTE format($create$
-		CREATE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql %6$s AS $$
+		CREATE OR REPLACE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql %6$s AS $$
 		DECLARE
 			began timestamptz := clock_timestamp();
 		BEGIN
@@ -124,7 +127,7 @@ CREATE FUNCTION queen_proxy.install_broadcast(routine regproc, changes boolean)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
 BEGIN
 	EXECUTE (SELECT format($create$
-		CREATE FUNCTION queen_proxy.all_%1$s(%2$s) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
+		CREATE OR REPLACE FUNCTION queen_proxy.all_%1$s(%2$s) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
 		DECLARE
 			began timestamptz := clock_timestamp();
 			results queen_proxy.%1$s_row[];

@@ -139,7 +139,7 @@ BEGIN
 			RAISE EXCEPTION 'queen_cluster has no route for function queen.%', f.name USING ERRCODE = 'feature_not_supported',
 				HINT = 'Install the same version of both extensions.';
 		ELSIF f.route = 'refuse' THEN
-			EXECUTE format('CREATE %1$s queen_cluster.%2$s(%3$s) %4$s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %5$L;
+			EXECUTE format('CREATE OR REPLACE %1$s queen_cluster.%2$s(%3$s) %4$s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %5$L;
 				COMMENT ON %1$s queen_cluster.%2$s IS %6$L',
 				CASE f.prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END, f.name, pg_get_function_arguments(f.routine),
 				'RETURNS ' || pg_get_function_result(f.routine),
@@ -241,7 +241,7 @@ BEGIN
 		WHEN 'split' THEN
 			-- a node that fails must not cost the leases on the others, so its error is raised last
 			EXECUTE format($create$
-				CREATE FUNCTION queen_proxy.each_%1$s(%2$s) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
+				CREATE OR REPLACE FUNCTION queen_proxy.each_%1$s(%2$s) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql AS $$
 				DECLARE
 					i record;
 					failure text[];
@@ -266,7 +266,7 @@ BEGIN
 			body := format(f.how, f.name);
 		END CASE;
 
-		EXECUTE format('CREATE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE %s SET search_path = pg_catalog, pg_temp AS %L',
+		EXECUTE format('CREATE OR REPLACE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE %s SET search_path = pg_catalog, pg_temp AS %L',
 			f.name, pg_get_function_arguments(f.routine), pg_get_function_result(f.routine),
 			CASE WHEN f.route IN ('read', 'change', 'list', 'split') THEN 'sql' ELSE 'plpgsql' END, body);
 		EXECUTE format('COMMENT ON FUNCTION queen_cluster.%s IS %L', f.name, format('Calls queen.%s on %s, in a transaction of its own.', f.name,

@@ -40,7 +40,7 @@ BEGIN
 	LOOP
 		PERFORM queen_proxy.install_call(v.name, '', 'queen.' || v.name, v.names, v.types, 'NULL');
 		EXECUTE format($create$
-			CREATE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+			CREATE OR REPLACE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 			DECLARE
 				n integer;
 			BEGIN
@@ -53,7 +53,7 @@ BEGIN
 				END LOOP;
 			END
 			$$;
-			CREATE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%1$s();
+			CREATE OR REPLACE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%1$s();
 			COMMENT ON VIEW queen_cluster.%1$s IS 'The rows of queen.%1$s of all nodes that can be reached.' $create$, v.name);
 	END LOOP;
 END

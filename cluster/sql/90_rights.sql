@@ -113,7 +113,7 @@ DECLARE
 BEGIN
 	FOR r IN SELECT oid, proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname ~ '^(grant|revoke)_(producer|consumer|admin)$' LOOP
 		EXECUTE format($create$
-			CREATE FUNCTION queen_cluster.%1$s(%2$s) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_change_right_everywhere';
+			CREATE OR REPLACE FUNCTION queen_cluster.%1$s(%2$s) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_change_right_everywhere';
 			COMMENT ON FUNCTION queen_cluster.%1$s IS 'Calls queen.%1$s on each node, and changes the rights on this proxy to match.' $create$,
 			r.proname, pg_get_function_arguments(r.oid));
 	END LOOP;
