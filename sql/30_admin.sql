@@ -7,6 +7,11 @@ COMMENT ON FUNCTION queen.create_queue(text, text, jsonb) IS
 
 Waits up to queen.flush_timeout for a transaction that creates the same queue (QN002).';
 
+CREATE FUNCTION queen.declare_queue(queue text, kind text)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_declare_queue';
+COMMENT ON FUNCTION queen.declare_queue(text, text) IS
+'Lets a producer say which kind a queue has, "log" or "work", before a timer or cron rule creates it. Creates a missing queue, as the first push or enqueue would. Errors: 42809 if it has the other kind, 42704 if it does not exist and queen.auto_create is off.';
+
 CREATE FUNCTION queen.configure(queue text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure';
 COMMENT ON FUNCTION queen.configure(text, jsonb) IS

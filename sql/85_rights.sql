@@ -9,6 +9,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('push_bytes', 'producer'),
 		('enqueue', 'producer'),
 		('enqueue_batch', 'producer'),
+		('declare_queue', 'producer'),
 		('schedule', 'producer'),
 		('cancel', 'producer'),
 		('cancel_prefix', 'producer'),

@@ -85,7 +85,7 @@ BEGIN
 					SELECT n, row_number() OVER (ORDER BY queen_proxy.issuer_of(receipt, nodes), n) AS place
 					FROM queen_proxy.node_numbers() nodes, unnest($2) WITH ORDINALITY u (receipt, n)) i ON i.place = r.ordinality
 				ORDER BY i.n$$),
-			('{create_queue}', 'change', 'SELECT FROM %2$s'),
+			('{create_queue, declare_queue}', 'change', 'SELECT FROM %2$s'),
 			('{subscribe}', 'change', $$
 				-- a group that some nodes have keeps its start and expires on the others
 				SELECT FROM (SELECT * FROM queen_proxy.all_read_group($1, $2) ORDER BY confirmed DESC, created_at LIMIT 1) g,

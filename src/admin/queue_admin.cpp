@@ -1,5 +1,5 @@
 /*
- * queue_admin.cpp: queen.create_queue, configure, list_queues.
+ * queue_admin.cpp: queen.create_queue, declare_queue, configure, list_queues.
  *
  * Raises. Locks: a queue's row while its options change. Runs in backends.
  */
@@ -34,9 +34,17 @@ kind_argument(FunctionCallInfo fcinfo, int argno)
 	return QueueKind::log;
 }
 
+void
+ensure_kind(QueueTable *queues, Name name, QueueKind kind, bool may_create, QueueRow *row)
+{
+	queue_ensure(queues, setting_tenant(), name, may_create, row, kind);
+	queue_check_kind(row, kind, "A queue's kind cannot be changed: drop it, or use another name.");
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_create_queue)
+QUEEN_FUNCTION(queen_declare_queue)
 QUEEN_FUNCTION(queen_configure)
 QUEEN_FUNCTION(queen_list_queues)
 
@@ -57,14 +65,31 @@ queen_create_queue(PG_FUNCTION_ARGS)
 		raise_null_argument("options");
 	options = PG_GETARG_JSONB_P(2);
 	queue_table_open(&queues, RowExclusiveLock);
-	queue_ensure(&queues, setting_tenant(), name, true, &row, kind);
-	queue_check_kind(&row, kind, "A queue's kind cannot be changed: drop it, or use another name.");
+	ensure_kind(&queues, name, kind, true, &row);
 	/* without options, a repeated call writes nothing */
 	if (!JB_ROOT_IS_OBJECT(options) || JB_ROOT_COUNT(options) > 0)
 	{
 		queue_configure(&queues, setting_tenant(), name, options, &row);
 		xact_notes_set_changed();
 	}
+	queue_table_close(&queues);
+	PG_RETURN_VOID();
+}
+
+/* queen.declare_queue(queue, kind) returns void */
+Datum
+queen_declare_queue(PG_FUNCTION_ARGS)
+{
+	QueueTable queues;
+	QueueRow row;
+
+	guard_write("queen.declare_queue()");
+
+	const Name name = queue_argument(fcinfo, Right::producer);
+	const QueueKind kind = kind_argument(fcinfo, 1);
+
+	queue_table_open(&queues, RowExclusiveLock);
+	ensure_kind(&queues, name, kind, setting_auto_create, &row);
 	queue_table_close(&queues);
 	PG_RETURN_VOID();
 }

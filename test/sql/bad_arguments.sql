@@ -12,6 +12,7 @@ SELECT queen.create_queue('bad work', 'work');
 CREATE TABLE calls (n int, function text, arguments text[], names text[]);
 INSERT INTO calls VALUES
 	(1, 'create_queue', ARRAY['''bad''', '''log''', '''{}'''], '{queue,kind,options}'),
+	(1, 'declare_queue', ARRAY['''bad''', '''log'''], '{queue,kind}'),
 	(2, 'configure', ARRAY['''bad''', '''{}'''], '{queue,options}'),
 	(3, 'push', ARRAY['''bad''', '''1''', '''p''', '''{}'''], '{queue,message,partition,headers}'),
 	(4, 'push_batch', ARRAY['''bad''', '''[1]''', '''p''', '''{}'''], '{queue,messages,partition,headers}'),

@@ -175,12 +175,12 @@ FROM queen.enqueue_batch('batch', '[1, 2, 3, 4, 5, 6]', dedup_keys => '["f", "e"
 SELECT drain('batch');
 
 -- The kind of a queue that a timer creates.
-SELECT queen.create_queue('declared', 'work');
+SELECT queen.declare_queue('declared', 'work'), queen.declare_queue('declared', 'work');
 SELECT count(queen.enqueue('guessed', '1', delay => '1 h'));
 SELECT (queen.schedule(q, 'k', '"timer"', delay => '-1 s')).verdict FROM unnest('{declared, guessed}'::text[]) q;
 SELECT queen.fire_timers() >= 0, drain('declared'), drain('guessed');
 SET queen.auto_create = off;
-SELECT attempts(
+SELECT attempts($$SELECT queen.declare_queue('declared', 'log')$$, $$SELECT queen.declare_queue('missing', 'work')$$,
 	$$SELECT queen.schedule_cron('declared', 'nightly', '@daily', '1', partition => 'p')$$);
 RESET queen.auto_create;
 

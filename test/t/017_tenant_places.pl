@@ -209,11 +209,12 @@ $$;
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
 		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
-			WHEN routine = 'resume' THEN 'paused' WHEN routine = 'create_queue' THEN 'new' ELSE 'shared' END
+			WHEN routine = 'resume' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' ELSE 'g' END
 		WHEN 'message' THEN '1'
 		WHEN 'messages' THEN '[1]'
 		WHEN 'payload' THEN 'x'
+		WHEN 'kind' THEN 'log'
 		WHEN 'options' THEN '{"dead_retention": 1}'
 		WHEN 'timer_key' THEN 'key1'
 		WHEN 'prefix' THEN 'k'

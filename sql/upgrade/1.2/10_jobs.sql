@@ -3,3 +3,4 @@
 ALTER TABLE queen.messages ADD COLUMN ttl_chosen boolean;
 
 -- as installed: verify
+-- as installed: declare_queue
