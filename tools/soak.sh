@@ -9,6 +9,7 @@
 #   PRELOAD=queen_test  without queen: nothing in shared memory   (default: both, so that queen flushes first)
 #   HOTLIST=mixed  on: all sessions use the hot-list; off: none; mixed: a third of them does not
 #   SMALL_POOL=1   1 MB for it, which a queue of 20,000 pending partitions fills
+#   ONLY_JOBS=1    no load on logs and timers, so that work queues get more
 #   FSYNC=off      on: as in production. A killed process keeps what the system has in its cache either way.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"

@@ -39,8 +39,8 @@ BAD_LOG = re.compile(
     r"the hot-list had lost|WARNING: .*(?:leak|snapshot|still active|you don't own)")
 
 
-# Every actor of the soak and how many of it there are.
-CAST = (
+# Every actor of the soak and how many of it there are. ONLY_JOBS leaves out the first part.
+LOG_CAST = (
     (Pusher, 5),
     (KeyedPusher, 2),
     (Preparer, 1),
@@ -57,17 +57,19 @@ CAST = (
     (Redriver, 2),
     (Dropper, 1),
     (Timekeeper, 3),
-    (Enqueuer, 3),
+    (Watcher, 1),
+    (Walker, 1),
+)
+JOB_CAST = (
+    (Enqueuer, 4),
     (Worker, 5),
     (Soloist, 1),
     (Canceller, 1),
     (Ager, 1),
     (JobRedriver, 2),
     (Owner, 1),
-    (Watcher, 1),
     (Collector, 1),
     (Keeper, 2),
-    (Walker, 1),
     (Maintenance, 1),
     (Snapshot, 1),
     (Interrupter, 1),
@@ -83,6 +85,7 @@ class Settings:
     push_pause: float
     hotlist: str  # do consumers use it: mixed, on, off
     small_pool: bool  # and is it full?
+    only_jobs: bool
     client_logs: str
     stop: Stop
 
@@ -98,7 +101,7 @@ class Company:
         self.settings = settings
         self.rng = rng
         self.numbers = 0  # of sessions, never used again
-        cast = (*CAST, (Ballast, 1)) if settings.small_pool else CAST
+        cast = [*(() if settings.only_jobs else LOG_CAST), *JOB_CAST, (Ballast, int(settings.small_pool))]
         self.places = [[kind, index, None] for kind, count in cast for index in range(count)]
         self.killed = 0
 
@@ -158,6 +161,7 @@ def set_up():
             keep_partitions(name, queue.partitions)
     for name, work_queue in WORK_QUEUES.items():
         sql("SELECT queen.create_queue(%s, 'work', %s)", name, json.dumps(work_queue.options))
+    sql("SELECT queen.create_queue('timed'), queen.create_queue(%s)", RULE[0])
     sql("SELECT queen.schedule_cron(%s, %s, '@every 1s', '\"tick\"')", *RULE)
 
 
@@ -375,21 +379,24 @@ def check_at_rest(settings: Settings) -> dict:
         raise Violation("indexes", str(error)) from None
     check_log()
     figures = checker.figures()
-    check_the_checks(settings)
+    if not settings.only_jobs:
+        check_the_checks(settings)
+        print("ok each query fails on falsified tables")
     return figures
 
 
 # What a soak must have met, or it has shown nothing: least counts for every second that was asked for.
+NEEDED_OF_LOGS = {
+    "messages": 20, "completed": 20, "deleted": 1, "duplicates dropped": 0.2, "holes": 0.05, "redelivered": 0.2,
+    "dead": 0.05, "lost leases": 0.05, "seeks": 0.1, "redriven": 0.05, "pauses": 0.2, "drops": 0.1, "purges": 0.1,
+    "razed delivered": 1, "razed gone": 1, "mayfly delivered": 1, "aged gone": 0.5, "partitions expired": 0.2,
+    "timers fired": 5, "ticks": 0.2, "looks at views": 3}
 NEEDED = {
-    "messages": 20, "completed": 20, "commits": 20, "failures": 1, "deleted": 1, "duplicates dropped": 0.2,
-    "holes": 0.05, "redelivered": 0.2, "dead": 0.05, "lost leases": 0.05, "seeks": 0.1, "redriven": 0.05,
-    "pauses": 0.2, "drops": 0.1, "purges": 0.1, "razed delivered": 1, "razed gone": 1, "mayfly delivered": 1,
-    "aged gone": 0.5, "partitions expired": 0.2, "timers fired": 5, "ticks": 0.2, "enqueued": 10,
-    "dequeued again": 0.5, "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "jobs aged": 0.05,
-    "jobs chained": 0.05, "jobs expired": 0.05,
-    "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs redriven": 0.05, "jobs refused": 0.1, "jobs in order": 1,
-    "jobs dropped until done": 0.1, "jobs dropped until delivered": 0.1, "jobs dropped until window": 0.1,
-    "looks at views": 3, "collections since the last crash": 0.1}
+    "commits": 20, "failures": 1, "collections since the last crash": 0.1, "enqueued": 10, "dequeued again": 0.5,
+    "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "jobs aged": 0.05, "jobs expired": 0.05,
+    "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs redriven": 0.05, "jobs refused": 0.1, "jobs chained": 0.05,
+    "jobs in order": 1, "jobs dropped until done": 0.1, "jobs dropped until delivered": 0.1,
+    "jobs dropped until window": 0.1}
 KILLS = 0.2  # of clients, likewise
 
 
@@ -404,8 +411,9 @@ class Demand:
     """What the load has yet to meet. It may take any time for that, as long as it gets closer."""
 
     def __init__(self, settings: Settings) -> None:
-        self.lacking = {what: rate * settings.seconds for what, rate in NEEDED.items()}
-        if settings.hotlist != "off" and not Cursor.exact:
+        needed = NEEDED if settings.only_jobs else NEEDED | NEEDED_OF_LOGS
+        self.lacking = {what: rate * settings.seconds for what, rate in needed.items()}
+        if settings.hotlist != "off" and PRELOADED and not settings.only_jobs:
             self.lacking |= dict.fromkeys(("marks", "candidates", "cleared", "walks"), 1)
         if PRELOADED:
             self.lacking |= dict.fromkeys(("in-flight limits reached", "rates reached"), 1)
@@ -445,11 +453,14 @@ def main() -> int:
         push_pause=float(os.environ.get("PUSH_PAUSE") or 0.02),
         hotlist=os.environ.get("HOTLIST") or "mixed",
         small_pool=bool(os.environ.get("SMALL_POOL")),
+        only_jobs=bool(os.environ.get("ONLY_JOBS")),
         client_logs=os.path.join(EVIDENCE, "clients"),
         stop=Stop())
     shutil.rmtree(EVIDENCE, ignore_errors=True)
     os.makedirs(settings.client_logs)
-    again = (f"{'SMALL_POOL=1 ' if settings.small_pool else ''}HOTLIST={settings.hotlist} SEED={settings.seed} "
+    switches = "".join(f"{name}={os.environ[name]!r} " for name in ("SMALL_POOL", "ONLY_JOBS", "PRELOAD")
+                       if os.environ.get(name))
+    again = (f"{switches}HOTLIST={settings.hotlist} SEED={settings.seed} "
              f"SECONDS={seconds:g} KILL_EVERY={settings.kill_every:g} make soak")
     print(f"soak: {again}", flush=True)
     set_up()
@@ -473,7 +484,7 @@ def main() -> int:
         return 1
     print("soak: " + ", ".join(f"{n} {what}" for what, n in figures.items()) + f", {time.monotonic() - begin:.0f} s")
     for what in (*INVARIANTS.values(), *JOB_INVARIANTS.values(), *STRUCTURE, *REST,
-                 "queen.verify() finds nothing, whatever runs", "each query fails on falsified tables",
+                 "queen.verify() finds nothing, whatever runs",
                  "everything is drained", "nothing waits for ever", "the indexes are whole",
                  "the server log tells of no fault", "a backend's memory does not grow",
                  "there was load of every kind"):

@@ -105,12 +105,12 @@ class JobActor(Actor):
         for job in sorted(jobs, key=lambda job: job["dedup_key"] or ""):
             self.maybe_undone(lambda job=job: self.enqueue(tx, queue, job))
 
-    def take(self, tx: int, queue: str, most: int) -> list:
+    def take(self, tx: int, queue: str, most: int, wait: float = 0) -> list:
         columns = "message_id, receipt, attempt, until, expires_at, content, priority, key"
         return self.record(tx, "take", queue, columns, """
             SELECT message_id, receipt, attempt, visible_until, expires_at, message #>> '{}', priority,
                 headers ->> 'queen_key'
-            FROM queen.dequeue(%s, %s)""", queue, most)
+            FROM queen.dequeue(%s, %s, wait => %s * interval '1 s')""", queue, most, wait)
 
     def end(self, tx: int, kind: str, queue: str, message_id: str, receipt: str):
         self.record(tx, kind, queue, "done", f"SELECT queen.{kind}(%s, %s)", message_id, receipt,
@@ -156,7 +156,8 @@ class Worker(JobActor):
         queue = self.some_queue()
 
         def take(tx: int) -> list:
-            return self.maybe_undone(lambda: self.take(tx, queue, self.rng.randint(1, 20))) or []
+            wait = self.rng.choices((0, 0.03), (9, 1))[0]
+            return self.maybe_undone(lambda: self.take(tx, queue, self.rng.randint(1, 20), wait)) or []
 
         if self.rng.random() < 0.3:
             self.transaction(lambda tx: self.finish(tx, queue, take(tx)), end=self.some_end())

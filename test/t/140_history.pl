@@ -36,6 +36,15 @@ foreach my $run (split /\n/, $runner->query('SELECT id, name, one_transaction, m
 	cmp_ok($last, '<=', $first + $most, "$name, " . ($one_transaction eq 't' ? 'in one transaction' : 'under a snapshot'));
 	note("$first pages in each of the first steps, $last in the last");
 }
+
+# A transaction's scans pass the jobs that it has enqueued and taken. A rollback to a savepoint brings those back, even if
+# another session, which cannot see them, has raised the shared mark since.
+$holder->query('COMMIT');
+$runner->query(q{SELECT queen.create_queue('own', 'work', '{"retry_delay": 0}')});
+$runner->query(q{BEGIN; SELECT queen.enqueue('own', '1'); SAVEPOINT s; SELECT FROM queen.dequeue('own', 10); ROLLBACK TO s});
+$holder->query(q{SELECT FROM queen.dequeue('own')});
+is($runner->query(q{SELECT count(*) FROM queen.dequeue('own')}), '1', 'an uncommitted job is delivered again after a rollback to a savepoint');
+
 $_->quit foreach $holder, $runner;
 check_log($node);
 $node->stop;
