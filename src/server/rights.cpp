@@ -262,8 +262,15 @@ check_receipt_right(FunctionCallInfo fcinfo)
 	for (const StoredGrant &grant : call->grants)
 		if (grant.group.size == 0)
 			return;
+	raise_work_queue_denied();
+}
+
+void
+raise_work_queue_denied()
+{
 	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("permission denied for work queues"),
 					errdetail("%s", group_detail)));
+	pg_unreachable();
 }
 
 Datum

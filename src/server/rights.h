@@ -40,6 +40,9 @@ void check_all_queues(FunctionCallInfo fcinfo, Right right, const Name *group);
 /* For functions that take a receipt: 42501 unless the current role may consume from some work queue. */
 void check_receipt_right(FunctionCallInfo fcinfo);
 
+/* 42501: the current role has only a grant for a consumer group. */
+[[noreturn]] void raise_work_queue_denied();
+
 /*
  * Ends a function that has materialized statistics whose first columns are tenant and queue. If the current role calls
  * it as an admin, removes the rows of other tenants, and of queues that its grants do not cover.

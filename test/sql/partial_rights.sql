@@ -20,6 +20,7 @@ SELECT attempts($$SELECT queen.dequeue('jobs')$$, $$SELECT queen.count_messages(
 	$$SELECT queen.acknowledge(message_id, receipt) FROM delivered$$, $$SELECT queen.requeue(message_id, receipt) FROM delivered$$,
 	$$SELECT queen.reject(message_id, receipt) FROM delivered$$, $$SELECT queen.change_visibility(message_id, receipt, '0') FROM delivered$$,
 	$$SELECT queen.acknowledge_batch(ARRAY[message_id], ARRAY[receipt]) FROM delivered$$, $$SELECT queen.notify_channel('jobs')$$);
+CALL queen.wait('jobs', timeout => '0');
 RESET ROLE;
 SELECT queen.grant_consumer('regress_queen_part', queue => 'jobs');
 SET ROLE regress_queen_part;
