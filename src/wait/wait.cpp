@@ -24,6 +24,7 @@ namespace
 struct Wait
 {
 	Consumer consumer;
+	bool logs_only; /* the role may use the queue only as this group */
 	hot::Micros deadline;
 	uint64 no_group; /* a hash of the group if the last check found it missing, otherwise 0 */
 };
@@ -48,6 +49,8 @@ look(void *arg)
 	consumer_enter(&wait->consumer, &state);
 	if (state.find == ConsumerFind::there)
 		group_touch(&state.group);
+	if (state.find == ConsumerFind::work_queue && wait->logs_only)
+		raise_work_queue_denied();
 	if (state.find == ConsumerFind::work_queue && wait->consumer.partition != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("work queue \"%s\" has no partitions", state.queue.name),
@@ -135,6 +138,7 @@ queen_wait(PG_FUNCTION_ARGS)
 	guard_take("queen.wait()");
 	wait.consumer.group = name_argument(fcinfo, 1, "consumer_group");
 	wait.consumer.queue = calls.queue = queue_argument(fcinfo, Right::consumer, &wait.consumer.group);
+	wait.logs_only = !may_use_queue(fcinfo, Right::consumer, wait.consumer.queue);
 	if (PG_ARGISNULL(2))
 		raise_null_argument("timeout");
 	timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, wait_most);

@@ -237,7 +237,7 @@ SELECT DISTINCT p.proname::text AS routine,
 		concat_ws(', ', string_agg(quote_nullable(argument(a.name, p.proname, t)), ', ' ORDER BY a.i) FILTER (WHERE a.i > 0),
 			CASE p.proname WHEN 'schedule' THEN 'delay => ''1 h''' END)) AS call
 FROM tenants t, pg_proc p LEFT JOIN LATERAL unnest(p.proargnames) WITH ORDINALITY a (name, i) ON a.i <= p.pronargs - p.pronargdefaults
-WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE')
+WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^stat_' -- see 102_own_statistics
 GROUP BY t.name, p.oid;
 
 -- Results that carry no mark are recognized by what each tenant gets itself.
