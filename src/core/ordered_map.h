@@ -33,6 +33,35 @@ class OrderedMap
 		capacity = count;
 	}
 
+	/* The caller has moved the nodes to a larger array. */
+	void
+	grow(Node *memory, std::uint32_t count) noexcept
+	{
+		QUEEN_ASSERT(count >= capacity);
+		nodes = memory;
+		capacity = count;
+	}
+
+	/* Maps that share one array start with a count of 0, and get and return its nodes one by one. */
+	void
+	add_spare(std::uint32_t number) noexcept
+	{
+		at(number).child[0] = first_free;
+		first_free = number;
+		capacity++;
+	}
+
+	std::uint32_t
+	remove_spare() noexcept
+	{
+		const std::uint32_t number = first_free;
+
+		QUEEN_ASSERT(number != 0);
+		first_free = at(number).child[0];
+		capacity--;
+		return number;
+	}
+
 	std::uint32_t
 	size() const noexcept
 	{

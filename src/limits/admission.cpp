@@ -1,7 +1,7 @@
 /*
  * admission.cpp: the limits of a queue, and what a transaction has done under them. See admission.h.
  *
- * Raises, except in the participant. Locks: the ledger's, briefly; LockClass::limits during a load. Runs in backends,
+ * Raises, except in the participant. Locks: a ledger's, briefly; LockClass::limits during a load. Runs in backends,
  * and admission_release also in the keeper.
  */
 #include "limits/admission.h"
@@ -20,74 +20,93 @@ namespace
 
 using ledger::Ledger;
 using ledger::Now;
+using ledger::Question;
 using ledger::Scope;
+using ledger::Verdict;
 
-/* Makes the next call load the scope. */
-constexpr int64 outdated = -1;
-
-/* A permit that this transaction has pinned. A note without a pin makes the transaction's end outdate the scope. */
+/* A permit that this transaction has pinned. */
 struct PermitNote
 {
 	ledger::ScopeId scope;
-	int64 queue_id;
 	SubTransactionId sub;
 	ledger::Pin pin;
 	TimestampTz until; /* the end of the lease if the transaction commits */
 	bool too_soon;	   /* the committed lease ends while a refused consumer sleeps */
+	bool extends;	   /* its row is written by the time of the next note */
 };
 
 constinit KeptArray<PermitNote, 16> notes = {};
 
 /* Room must be reserved before the permit is pinned. */
 void
-note_pin(const ledger::ScopeId &scope, int64 queue_id, const ledger::Pin &pin, TimestampTz until)
+note_pin(const ledger::ScopeId &scope, const ledger::Pin &pin, TimestampTz until)
 {
 	Assert(notes.count < notes.room);
 	/* only the end of a transaction unpins */
 	Assert(IsTransactionState());
 	if (pin.tick != 0)
-		notes.items[notes.count++] = {scope, queue_id, GetCurrentSubTransactionId(), pin, until};
+		notes.items[notes.count++] = {scope, GetCurrentSubTransactionId(), pin, until, false, until != 0};
+}
+
+/* The note's row has been written. */
+void
+spill_if_crowded(PermitNote *note)
+{
+	if (note->pin.crowded)
+		find_scope(note->scope, [&](Ledger &data, Scope &scope) {
+			ledger::spill(data, scope, note->pin, note->until, ledger_now());
+		});
 }
 
 /* A consumer of a group may want one partition only, so all of them look. */
 void
-wake(const ledger::ScopeId &scope, int64 queue_id)
+wake(const ledger::ScopeId &scope)
 {
 	if (!gates_bucket_waiters())
 		return;
 	if (scope.group_id != 0)
 		gates_tell_all(admission_gate(scope));
 	else
-		gates_tell(gate_key(News::queue, scope.install_id, queue_id), 1);
+		gates_tell(gate_key(News::queue, scope.install_id, scope.queue_id), 1);
 }
 
-/* End the notes from first on. One lock covers all, since a release may have paid for a later delivery. */
+/* End one ledger's notes from first on. One lock covers all, since a release may have paid for a later delivery. */
 void
-unpin_from(uint32 first, bool committed)
+unpin_in(int number, uint32 first, bool committed)
 {
-	Assert(first <= notes.count);
-	if (first == notes.count)
-		return;
-	with_ledger([&](Ledger &data) {
+	with_ledger(number, [&](Ledger &data) {
+		const Now now = ledger_now();
+
 		for (uint32 i = notes.count; i-- > first;)
 		{
 			PermitNote *note = &notes.items[i];
-			Scope *scope = ledger::scope_find(data, note->scope);
+			Scope *scope = ledger_of(note->scope) == number ? ledger::scope_find(data, note->scope) : nullptr;
 
-			if (scope != nullptr && note->pin.tick != 0)
-				ledger::unpin(data, *scope, note->pin, committed, note->until);
-			else if (scope != nullptr && scope->version != 0)
-				scope->version = outdated;
-			note->too_soon = committed && scope != nullptr && ledger::ends_before_awaited(data, *scope, note->pin.id);
+			if (scope != nullptr)
+				note->too_soon = ledger::unpin(data, *scope, note->pin, committed, note->until, now) && committed;
 		}
 		/* those that we wake will say again how long they sleep */
 		for (uint32 i = first; i < notes.count; i++)
-			if (notes.items[i].too_soon)
+			if (notes.items[i].too_soon && ledger_of(notes.items[i].scope) == number)
 				ledger::scope_find(data, notes.items[i].scope)->awaited = 0;
 	});
+}
+
+void
+unpin_from(uint32 first, bool committed)
+{
+	bool done[ledger::ledger_count] = {};
+
+	Assert(first <= notes.count);
+	for (uint32 i = first; i < notes.count; i++)
+		if (const int number = ledger_of(notes.items[i].scope); !done[number])
+		{
+			unpin_in(number, i, committed);
+			done[number] = true;
+		}
 	for (uint32 i = first; i < notes.count; i++)
 		if (!committed || notes.items[i].until == 0 || notes.items[i].too_soon)
-			wake(notes.items[i].scope, notes.items[i].queue_id);
+			wake(notes.items[i].scope);
 	notes.count = first;
 }
 
@@ -123,102 +142,200 @@ has_permits(const ledger::ScopeId &scope)
 enum class LoadDue
 {
 	no,
-	check, /* a full scope may count leases that ended unreported, for example by a DELETE */
+	check, /* leases may have ended unreported, for example by a DELETE, or unlisted ones may fit again */
 	yes,
 };
 
 LoadDue
 load_due(const Scope &scope, int64 version, Now now)
 {
-	if ((scope.version != version || scope.lifted) && !scope.too_large)
+	const auto next_check = (core::Micros) pg_atomic_read_u64(&shared_ledger->next_check);
+
+	if (scope.version != version)
 		return LoadDue::yes;
-	if (!scope.refused && scope.loading == 0)
+	if (!scope.limits.count_permits() || (!scope.refused && scope.unlisted == 0 && scope.loading == 0))
 		return LoadDue::no;
-	return now.steady >= Max(scope.loaded_at + core::bottom_interval, shared_ledger->next_check) ? LoadDue::check
-																								 : LoadDue::no;
+	return now.steady >= Max(scope.loaded_at + core::bottom_interval, next_check) ? LoadDue::check : LoadDue::no;
 }
 
 /* Another session may have changed the limits again, and loaded them. */
 bool
-is_current(const QueueRow *queue)
+is_current(const Admission *admission)
 {
 	QueueRow now;
 
-	return !queue_find_by_id(queue->queue_id, &now) || now.version == queue->version;
-}
-
-/* The leases that exist, whichever transactions commit. Only the second snapshot sees those that ours has ended. */
-Leases
-possible_leases(const ledger::ScopeId &scope, ReadLeases read_leases)
-{
-	Leases leases = {};
-	SnapshotData dirty;
-	Snapshot committed;
-
-	InitDirtySnapshot(dirty);
-	read_leases(scope, &dirty, &leases);
-	committed = register_latest_snapshot();
-	committed->curcid = FirstCommandId;
-	read_leases(scope, committed, &leases);
-	UnregisterSnapshot(committed);
-	return leases;
+	return !queue_find_by_id(admission->scope.queue_id, &now) || now.version == admission->version;
 }
 
 void
-load(const Admission *admission, const QueueRow *queue, ReadLeases read_leases)
+load(const Admission *admission)
 {
-	ledger::Load found = {0, admission->limits, queue->version, {}, {}};
-	const bool current = is_current(queue);
+	const ledger::Limits &limits = admission->limits;
+	const bool current = is_current(admission);
 	const core::Micros began = monotonic_now();
+	ledger::Load found = {{}, limits, admission->version, {}, {}, true};
+	int64 most_deliveries = 0;
 	bool first = false;
-	bool changed = false;
 
-	Assert(admission->limited && holds_lock(lock_tag(LockClass::limits, hash_of(admission->scope)), ExclusiveLock));
+	Assert(admission->limited && holds_lock(admission_lock_tag(admission->scope), ExclusiveLock));
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
 		first = scope.version == 0;
-		changed = scope.version != found.version && scope.version != outdated;
+		most_deliveries = ledger::most_deliveries(data);
 		if ((current || first) && load_due(scope, found.version, now) != LoadDue::no)
-			found.tick = ledger::load_begin(data, scope);
-		if (found.limits.count_permits())
+			found.question = ledger::load_begin(data, scope, found.version, now);
+		if (limits.count_permits())
 			has_permits(admission->scope) = true;
 	});
-	if (found.tick == 0)
+	if (found.question.kind == Question::none)
 		return;
-	if (found.limits.count_permits())
+	if (limits.count_permits())
 	{
-		const Leases leases = possible_leases(admission->scope, read_leases);
+		const Leases leases =
+			leases_read(admission->read_leases, admission->log_id, admission->scope.group_id, found.question, true);
 
 		found.leases = {leases.items, (Size) leases.count};
-		/* we may have ended leases before they had permits */
-		kept_array_reserve(&notes, 1);
-		if (changed && TransactionIdIsValid(GetTopTransactionIdIfAny()))
-			notes.items[notes.count++] = {admission->scope, queue->queue_id, GetCurrentSubTransactionId(), {}, 0};
 	}
-	if (first && found.limits.count_rates())
+	if (first && limits.count_rates())
 	{
-		const Deliveries deliveries = rate_rows_read(queue->queue_id, admission->scope.group_id);
+		Deliveries deliveries = {};
 
+		found.all_deliveries =
+			rate_rows_read(admission->scope, ledger::no_key, GetCurrentTimestamp() - limits.longest_interval(),
+						   &deliveries, most_deliveries);
 		found.deliveries = {deliveries.items, (Size) deliveries.count};
 	}
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
+		const core::Micros took = Min(now.steady - began, USECS_PER_SEC);
+
 		ledger::load_end(data, scope, found, now);
-		shared_ledger->next_check = now.steady + Min(now.steady - began, USECS_PER_SEC) * core::bottom_share;
+		pg_atomic_write_u64(&shared_ledger->next_check, (uint64) (now.steady + took * core::bottom_share));
 	});
 }
 
-Refusal
-reported(Refusal why)
+void
+load_if_due(const Admission *admission, LoadDue due)
+{
+	const LOCKTAG tag = admission_lock_tag(admission->scope);
+
+	if (due == LoadDue::yes)
+		lock_wait(tag, ExclusiveLock);
+	else if (due == LoadDue::no || !lock_try(tag, ExclusiveLock))
+		return;
+	load(admission);
+	lock_release(tag, ExclusiveLock);
+}
+
+/* Do what the ledger needs before it can decide. Returns false if that is impossible. */
+bool
+answer(Admission *admission, const Question &question)
+{
+	MemoryContext reading = AllocSetContextCreate(CurrentMemoryContext, "queen limits", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(reading);
+	Deliveries rows = {};
+	Leases leases = {};
+	bool answered = true;
+
+	CHECK_FOR_INTERRUPTS();
+	switch (question.kind)
+	{
+		case Question::none:
+			break;
+		case Question::load:
+			load_if_due(admission, LoadDue::yes);
+			break;
+		case Question::leases:
+			leases = leases_read(admission->read_leases, admission->log_id, admission->scope.group_id, question, false);
+			find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
+				ledger::weigh_leases(data, scope, admission->asker, question, {leases.items, (Size) leases.count},
+									 ledger_now());
+			});
+			break;
+		case Question::deliveries:
+			(void) rate_rows_read(admission->scope, question.key, question.from, &rows);
+			find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
+				ledger::weigh_deliveries(data, scope, admission->asker, question, {rows.items, (Size) rows.count},
+										 ledger_now());
+			});
+			break;
+		case Question::store:
+			answered = rate_rows_store_unstored(admission->scope);
+			break;
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(reading);
+	return answered;
+}
+
+void
+warn_of_memory()
 {
 	static constinit core::Micros next_warning = 0;
 
-	if (why == Refusal::memory && monotonic_now() >= next_warning)
+	if (monotonic_now() < next_warning)
+		return;
+	next_warning = monotonic_now() + USECS_PER_MINUTE;
+	ereport(WARNING,
+			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+			 errmsg("deliveries are postponed because the shared memory for limits is full"),
+			 errdetail("It holds deliveries that are not committed, and no background worker could store them."),
+			 errhint("Increase queen.limits_size or max_worker_processes, or commit more often.")));
+}
+
+/* Call ask(ledger, scope, now) until its verdict has no question. */
+template <typename Ask>
+Refusal
+decide(Admission *admission, Ask ask)
+{
+	Verdict verdict;
+
+	do
 	{
-		next_warning = monotonic_now() + USECS_PER_MINUTE;
-		ereport(WARNING, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-						  errmsg("deliveries are postponed because the shared memory for limits is full"),
-						  errhint("Increase queen.limits_size.")));
+		verdict = {Refusal::memory};
+		enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) { verdict = ask(data, scope, now); });
+	} while (verdict.question.kind != Question::none && answer(admission, verdict.question));
+	if (verdict.question.kind != Question::none || verdict.why == Refusal::memory)
+	{
+		verdict = {Refusal::memory, monotonic_now() + USECS_PER_SEC};
+		warn_of_memory();
 	}
-	return why;
+	admission->due = verdict.due;
+	admission->retry_at = Min(admission->retry_at, verdict.due);
+	return verdict.why;
+}
+
+/* The note of the last admission: the last one, unless a user's trigger has called queen. */
+PermitNote *
+note_of(const Admission *admission)
+{
+	PermitNote *note = &notes.items[notes.count - 1];
+
+	while (note->pin.tick != admission->pin.tick || note->scope != admission->scope)
+	{
+		Assert(note > notes.items);
+		note--;
+	}
+	return note;
+}
+
+void
+end_charge(Admission *admission, int64 delivered)
+{
+	const ledger::Charge &charge = admission->charge;
+	const int64 undelivered = admission->messages - delivered;
+	Deliveries *deliveries = &admission->deliveries;
+
+	if (admission->messages > 1 || undelivered > 0)
+		find_scope(admission->scope,
+				   [&](Ledger &data, Scope &scope) { ledger::settle(data, scope, charge, undelivered); });
+	if (undelivered > 0)
+		wake(admission->scope);
+	if (delivered == 0 || charge.serial == 0)
+		return;
+	if (charge.serial == admission->next_serial)
+		admission->next_serial++;
+	else
+		delivered += deliveries->items[--deliveries->count].messages;
+	deliveries->append({charge.key, charge.serial, delivered, charge.at.wall});
 }
 
 } // namespace
@@ -235,17 +352,25 @@ limits_of(const QueueOptions *options)
 }
 
 void
-admission_open(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases)
+admission_open_to_look(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases)
 {
-	LoadDue due = LoadDue::no;
-	LOCKTAG tag;
-
 	*admission = {};
 	admission->limits = limits_of(&queue->options);
 	admission->limited = admission->limits.count_permits() || admission->limits.count_rates();
-	admission->scope =
-		scope_id(own_install_id(), queue->kind == QueueKind::work ? queue->log_id : queue->queue_id, group_id);
-	admission->queue_id = queue->queue_id;
+	admission->scope = scope_id(own_install_id(), queue->queue_id, group_id);
+	admission->version = queue->version;
+	admission->log_id = queue->log_id;
+	admission->read_leases = read_leases;
+	admission->retry_at = ledger::never;
+}
+
+void
+admission_open(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases)
+{
+	LoadDue due = LoadDue::no;
+
+	admission_open_to_look(admission, queue, group_id, read_leases);
+	admission->asker.owner = MyProcPid;
 	if (!admission->limited)
 		return;
 	if (shared_ledger == nullptr)
@@ -255,146 +380,152 @@ admission_open(Admission *admission, const QueueRow *queue, int64 group_id, Read
 				 errhint("Add queen to shared_preload_libraries, or set the limits to \"off\".")));
 	/* in the caller's memory context, which outlives those of single rows */
 	admission->deliveries.reserve(1);
-	enter_scope(admission->scope, [&](Ledger &, Scope &scope, Now now) { due = load_due(scope, queue->version, now); });
-	tag = lock_tag(LockClass::limits, hash_of(admission->scope));
-	if (due == LoadDue::yes)
-		lock_wait(tag, ExclusiveLock);
-	else if (due == LoadDue::no || !lock_try(tag, ExclusiveLock))
-		return;
-	load(admission, queue, read_leases);
-	lock_release(tag, ExclusiveLock);
+	ledger_sweep();
+	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
+		due = load_due(scope, queue->version, now);
+		admission->opened = data.tick;
+		ledger::recall(data, scope, MyProcPid);
+	});
+	load_if_due(admission, due);
 }
 
 void
 admission_close(Admission *admission)
 {
-	const auto interval = [](const ledger::Limit &limit) { return limit.rate > 0 ? limit.interval : 0; };
-
 	if (admission->deliveries.count > 0)
-		rate_rows_insert(admission->queue_id, admission->scope.group_id, admission->deliveries,
-						 Max(interval(admission->limits.total), interval(admission->limits.per_key)));
+		rate_rows_insert(admission->scope, admission->deliveries, admission->interval);
 }
 
 Refusal
-admission_check(const Admission *admission, int64 key)
+admission_check(Admission *admission, int64 key)
 {
-	Refusal why = Refusal::memory;
-
 	if (!admission->limited)
 		return Refusal::none;
-	enter_scope(admission->scope,
-				[&](Ledger &data, Scope &scope, Now) { why = ledger::refusal(data, scope, MyProcPid, key); });
-	return reported(why);
+	return decide(admission, [&](Ledger &data, Scope &scope, Now now) {
+		return ledger::check(data, scope, admission->asker, key, now);
+	});
 }
 
 TimestampTz
 admission_retry_at(const Admission *admission)
 {
-	TimestampTz at = DT_NOEND;
+	const Now now = ledger_now();
+	core::Micros delay;
 
-	/* without expiring anything, which the caller would then miss */
-	if (admission->limited)
-		find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
-			const Now now = ledger_now();
-			const core::Micros delay = ledger::await_expiry(data, scope, now);
+	if (!admission->limited)
+		return DT_NOEND;
+	delay = admission->retry_at != ledger::never ? admission->retry_at - now.steady : ledger::never;
+	find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
+		const core::Micros until_expiry = ledger::await_expiry(data, scope, now);
 
-			if (delay != ledger::never)
-				at = now.wall + Max(delay, 0);
-		});
-	return at;
+		/* what has expired during the call may have been refused before */
+		delay = scope.expired > admission->opened ? 0 : Min(delay, until_expiry);
+	});
+	return delay != ledger::never ? now.wall + Max(delay, 0) : DT_NOEND;
 }
 
 uint64
 admission_gate(const ledger::ScopeId &scope)
 {
-	return gate_key(News::permit, scope.install_id, scope.id, scope.group_id);
+	return gate_key(News::permit, scope.install_id, scope.queue_id, scope.group_id);
+}
+
+LOCKTAG
+admission_lock_tag(const ledger::ScopeId &scope)
+{
+	return lock_tag(LockClass::limits, hash_of(scope));
 }
 
 Refusal
 admission_begin(Admission *admission, int64 id, int64 key, int64 *messages)
 {
-	Refusal why = Refusal::memory;
+	const Deliveries &deliveries = admission->deliveries;
+	Refusal why;
 
 	if (!admission->limited)
 		return Refusal::none;
-	kept_array_reserve(&notes, 1);
+	if (admission->next_serial == 0 && admission->limits.count_rates())
+		admission->next_serial = rate_rows_draw_serials();
 	admission->pin = {MyProcPid, id, key};
-	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
-		why = ledger::admit(data, scope, admission->pin, messages, now);
-		admission->at = now.steady;
+	admission->charge = {ledger::no_key, admission->next_serial};
+	if (deliveries.count > 0)
+		admission->charge = {deliveries.end()[-1].key, admission->next_serial, deliveries.end()[-1].serial};
+	kept_array_reserve(&notes, 1);
+	why = decide(admission, [&](Ledger &data, Scope &scope, Now now) {
+		admission->interval = scope.limits.longest_interval();
+		return ledger::admit(data, scope, admission->asker, admission->pin, admission->charge, messages, now);
 	});
 	admission->messages = *messages;
-	note_pin(admission->scope, admission->queue_id, admission->pin, 0);
-	return reported(why);
+	note_pin(admission->scope, admission->pin, 0);
+	return why;
 }
 
 void
 admission_end(Admission *admission, int64 delivered, TimestampTz until)
 {
-	const int64 key = admission->limits.per_key.rate > 0 ? admission->pin.key : ledger::no_key;
-	Deliveries *deliveries = &admission->deliveries;
-
 	if (admission->pin.tick != 0)
 	{
-		/* it is the last note, unless a user's trigger has called queen */
-		PermitNote *note = &notes.items[notes.count - 1];
+		PermitNote *note = note_of(admission);
 
-		while (note->pin.tick != admission->pin.tick)
-		{
-			Assert(note > notes.items);
-			note--;
-		}
 		note->until = until;
 		if (delivered == 0 && note == &notes.items[notes.count - 1])
 			unpin_from(notes.count - 1, false);
+		else
+			spill_if_crowded(note);
 	}
-	if (!admission->limits.count_rates())
-		return;
-	if (delivered < admission->messages)
-	{
-		find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
-			ledger::refund(data, scope, key, admission->messages - delivered, admission->at);
-		});
-		wake(admission->scope, admission->queue_id);
-	}
-	if (delivered == 0 || (key == ledger::no_key && admission->limits.total.rate == 0))
-		return;
-	if (deliveries->count > 0 && deliveries->items[deliveries->count - 1].key == key)
-		delivered += deliveries->items[--deliveries->count].messages;
-	deliveries->append({key, delivered, GetCurrentTimestamp()});
+	if (admission->limits.count_rates())
+		end_charge(admission, delivered);
 }
 
 bool
 admission_extend(Admission *admission, int64 id, int64 key, bool own, TimestampTz was, TimestampTz until)
 {
 	ledger::Pin pin = {MyProcPid, id, key};
-	Refusal why = Refusal::memory;
+	Refusal why;
 
 	if (!admission->limits.count_permits())
 		return true;
+	if (notes.count > 0 && notes.items[notes.count - 1].extends)
+		spill_if_crowded(&notes.items[notes.count - 1]);
 	kept_array_reserve(&notes, 1);
-	enter_scope(admission->scope,
-				[&](Ledger &data, Scope &scope, Now now) { why = ledger::keep(data, scope, pin, was, own, now); });
-	note_pin(admission->scope, admission->queue_id, pin, until);
-	return reported(why) == Refusal::none;
+	why = decide(admission, [&](Ledger &data, Scope &scope, Now now) {
+		return ledger::keep(data, scope, admission->asker, pin, was, own, now);
+	});
+	note_pin(admission->scope, pin, until);
+	return why == Refusal::none;
 }
 
 void
-admission_release(const ledger::ScopeId &scope, int64 queue_id, int64 id)
+admission_release(const ledger::ScopeId &scope, int64 id, int64 key)
 {
-	ledger::Pin pin = {MyProcPid, id};
+	ledger::Pin pin = {MyProcPid, id, key};
 
 	if (shared_ledger == nullptr || !has_permits(scope))
 		return;
 	kept_array_reserve(&notes, 1);
-	find_scope(scope, [&](Ledger &data, Scope &found) { ledger::release(data, found, pin); });
-	note_pin(scope, queue_id, pin, 0);
+	find_scope(scope, [&](Ledger &data, Scope &found) { ledger::release(data, found, pin, ledger_now()); });
+	note_pin(scope, pin, 0);
 }
 
-void
-admission_retire(const ledger::ScopeId &scope)
+bool
+admission_standing(Admission *admission, int64 key, ledger::Standing *standing)
 {
-	find_scope(scope, ledger::retire);
+	bool known;
+
+	do
+	{
+		known = false;
+		find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
+			const Now now = ledger_now();
+
+			known = scope.version != 0;
+			ledger::expire(data, scope, now);
+			if (known)
+				*standing = ledger::standing(data, scope, admission->limits, admission->asker, key, now);
+		});
+	} while (known && standing->verdict.question.kind != Question::none &&
+			 answer(admission, standing->verdict.question));
+	return known;
 }
 
 } // namespace queen

@@ -6,6 +6,7 @@
 #ifndef QUEEN_LIMITS_ADMISSION_H
 #define QUEEN_LIMITS_ADMISSION_H
 
+#include "limits/leases.h"
 #include "limits/rate_rows.h"
 #include "queue/queues.h"
 #include "server/xact.h"
@@ -14,10 +15,6 @@ namespace queen
 {
 
 using ledger::Refusal;
-using Leases = LocalArray<ledger::StoredLease>;
-
-/* Append the leases of a scope that the snapshot sees and that have not expired. */
-using ReadLeases = void (*)(const ledger::ScopeId &scope, Snapshot snapshot, Leases *leases);
 
 extern const TransactionParticipant admission_participant;
 
@@ -27,12 +24,20 @@ struct Admission
 	bool limited;
 	ledger::ScopeId scope;
 	ledger::Limits limits;
-	int64 queue_id;
+	int64 version; /* of the queue's row */
+	int64 log_id;
+	ReadLeases read_leases;
+	int64 opened; /* a tick of the ledger */
+	ledger::Asker asker;
+	core::Micros due;	   /* of the last refusal, as in ledger::Verdict */
+	core::Micros retry_at; /* the least of these */
+	int64 next_serial;	   /* 0: none is drawn yet */
+	int64 interval;		   /* for which the deliveries count */
 	Deliveries deliveries; /* admission_close stores these in queen.recent_deliveries */
 	/* the last admission */
 	ledger::Pin pin;
+	ledger::Charge charge;
 	int64 messages;
-	core::Micros at;
 };
 
 ledger::Limits limits_of(const QueueOptions *options);
@@ -45,16 +50,19 @@ void admission_open(Admission *admission, const QueueRow *queue, int64 group_id,
 void admission_close(Admission *admission);
 
 /* Would a delivery with this key be refused now? */
-Refusal admission_check(const Admission *admission, int64 key = ledger::no_key);
+Refusal admission_check(Admission *admission, int64 key = ledger::no_key);
 
 /*
- * When a lease or a delivery stops counting next, or DT_NOEND. A waiter is woken if a permit is released before that, or
- * gets a lease that ends before that.
+ * When a refusal of this call may end, or a parked key is due; DT_NOEND if never. A waiter is woken if a permit is
+ * released before that, or gets a lease that ends before that.
  */
 TimestampTz admission_retry_at(const Admission *admission);
 
 /* The gate at which consumers of a group wait for a permit. Those of a work queue wait at its usual gate. */
 uint64 admission_gate(const ledger::ScopeId &scope);
+
+/* The lock of the session that loads the scope, or has its deliveries stored. */
+LOCKTAG admission_lock_tag(const ledger::ScopeId &scope);
 
 /*
  * Ask before writing the row of a message or partition, which id identifies. Lowers *messages to what the rates allow.
@@ -69,11 +77,12 @@ void admission_end(Admission *admission, int64 delivered, TimestampTz until);
  */
 bool admission_extend(Admission *admission, int64 id, int64 key, bool own, TimestampTz was, TimestampTz until);
 
-/* This transaction has ended a lease. */
-void admission_release(const ledger::ScopeId &scope, int64 queue_id, int64 id);
+/* This transaction has ended a lease, and written its row. */
+void admission_release(const ledger::ScopeId &scope, int64 id, int64 key = ledger::no_key);
 
-/* Free the memory of a dropped or purged queue's scope, without waiting for its leases and rates to end. */
-void admission_retire(const ledger::ScopeId &scope);
+/* For monitoring, which loads nothing. Returns false if no consumer has loaded the scope. */
+void admission_open_to_look(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases);
+bool admission_standing(Admission *admission, int64 key, ledger::Standing *standing);
 
 } // namespace queen
 

@@ -1,11 +1,24 @@
 /*
  * rate_rows.cpp: rows of queen.recent_deliveries. See rate_rows.h.
  *
- * Raises. Locks: the table, and expired rows without waiting. Runs in backends and the keeper.
+ * Raises, except in the participant. Locks: the table, and expired rows without waiting; a scope's LockClass::limits
+ * while its worker runs. Runs in backends, the keeper and that worker, which waits a second at most.
  */
 #include "limits/rate_rows.h"
 
+#include <algorithm>
+
+#include "limits/admission.h"
 #include "server/expired_rows.h"
+#include "server/kept_array.h"
+#include "server/locks.h"
+#include "server/one_shot_worker.h"
+
+/* The function that the postmaster starts the worker with. */
+extern "C"
+{
+extern PGDLLEXPORT void queen_rates_main(Datum arg);
+}
 
 namespace queen
 {
@@ -13,6 +26,11 @@ namespace queen
 namespace
 {
 
+using ledger::Ledger;
+using ledger::Scope;
+using ledger::StoredDelivery;
+
+/* A copy that another transaction stores has the negated serial, since the original may be committed as well. */
 enum Column : int
 {
 	col_queue_id,
@@ -25,57 +43,254 @@ enum Column : int
 	cols,
 };
 
-} // namespace
+struct RowNote
+{
+	ledger::ScopeId scope;
+	SubTransactionId sub;
+	StoredDelivery row;
+};
+
+constinit KeptArray<RowNote, 16> notes = {};
 
 void
-rate_rows_insert(int64 queue_id, int64 group_id, const Deliveries &deliveries, int64 interval)
+ended(bool committed)
+{
+	for (uint32 i = 0; committed && i < notes.count; i++)
+		find_scope(notes.items[i].scope,
+				   [&](Ledger &data, Scope &scope) { ledger::stored(data, scope, notes.items[i].row); });
+	kept_array_clear(&notes);
+}
+
+void
+insert(const ledger::ScopeId &scope, const Deliveries &deliveries, int64 interval, bool copies)
 {
 	Relation table = open_table(Table::recent_deliveries, RowExclusiveLock);
-	/* one value reserves more numbers than a call has deliveries */
-	int64 serial = next_id(Sequence::message_orders);
 	const bool nulls[cols] = {};
+	const TimestampTz now = GetCurrentTimestamp();
 	TableWriter writer;
 
-	table_writer_open(&writer, table, cols, false);
-	for (const ledger::StoredDelivery &delivery : deliveries)
+	kept_array_reserve(&notes, (uint32) deliveries.count);
+	for (const StoredDelivery &delivery : deliveries)
+		notes.items[notes.count++] = {scope, GetCurrentSubTransactionId(), delivery};
+	table_writer_open(&writer, table, cols, copies);
+	for (const StoredDelivery &delivery : deliveries)
 	{
-		const Datum values[cols] = {Int64GetDatum(queue_id),
-									Int64GetDatum(group_id),
+		const Datum values[cols] = {Int64GetDatum(scope.queue_id),
+									Int64GetDatum(scope.group_id),
 									TimestampTzGetDatum(delivery.at + interval),
-									Int64GetDatum(serial++),
+									Int64GetDatum(copies ? -delivery.serial : delivery.serial),
 									TimestampTzGetDatum(delivery.at),
 									Int64GetDatum(delivery.key),
 									Int64GetDatum(delivery.messages)};
 
-		table_writer_insert(&writer, values, nulls);
+		CHECK_FOR_INTERRUPTS();
+		if (!copies)
+			table_writer_insert(&writer, values, nulls);
+		/* another transaction is storing the same copy, and only its commit may free the entry */
+		else if (delivery.at + interval > now && !table_writer_insert_unless_exists(&writer, values, nulls))
+			notes.items[notes.count - (uint32) (deliveries.end() - &delivery)].row.messages = 0;
 	}
 	table_writer_close(&writer);
 	table_close(table, NoLock);
+	CommandCounterIncrement();
 }
 
+/* Also says for how long they count. */
 Deliveries
-rate_rows_read(int64 queue_id, int64 group_id)
+list_unstored(const ledger::ScopeId &id, TimestampTz before, int64 *interval)
 {
 	Deliveries deliveries = {};
-	IndexScan scan;
+	int64 count = 0;
 
-	index_scan_open(&scan, Table::recent_deliveries,
-					{col_queue_id + 1, col_group_id + 1, col_expires_at + 1, col_serial + 1}, AccessShareLock);
-	index_scan_start(&scan, {queue_id, group_id, {key_above, GetCurrentTimestamp()}});
-	while (index_scan_next(&scan))
-		deliveries.append({slot_int8(scan.slot, col_key_hash), slot_int8(scan.slot, col_messages),
-						   slot_int8(scan.slot, col_delivered_at)});
-	index_scan_close(&scan);
+	find_scope(id, [&](Ledger &, Scope &scope) { count = scope.entries[ledger::use_unstored]; });
+	if (count == 0)
+		return deliveries;
+	deliveries.reserve((int) count);
+	find_scope(id, [&](Ledger &data, Scope &scope) {
+		deliveries.count =
+			(int) ledger::list_unstored(data, scope, {deliveries.items, (Size) count}, before, ledger_now());
+		*interval = scope.limits.longest_interval();
+	});
 	return deliveries;
+}
+
+void
+store_copies(const ledger::ScopeId &id, TimestampTz before)
+{
+	int64 interval = 0;
+	const Deliveries deliveries = list_unstored(id, before, &interval);
+
+	if (deliveries.count > 0)
+		insert(id, deliveries, interval, true);
+}
+
+/* Most transactions end within a second, and store their deliveries themselves. */
+void
+store_old_copies()
+{
+	const Oid install_id = own_install_id();
+	LocalArray<ledger::ScopeId> found = {};
+
+	found.reserve(1024);
+	each_scope(MyDatabaseId, [&](Ledger &, const ledger::ScopeId &id, const Scope &scope) {
+		if (id.install_id == install_id && scope.entries[ledger::use_unstored] > 0 && found.count < found.capacity)
+			found.append(id);
+	});
+	for (const ledger::ScopeId &id : found)
+		store_copies(id, GetCurrentTimestamp() - USECS_PER_SEC);
+}
+
+int64
+count_stored(const ledger::ScopeId &id)
+{
+	int64 count = 0;
+
+	find_scope(id, [&](Ledger &, Scope &scope) { count = scope.stored; });
+	return count;
+}
+
+/* Sort by serial, and keep the later of a row and its copies, which has the most messages. */
+void
+drop_copies(Deliveries *rows)
+{
+	const auto is_before = [](const StoredDelivery &a, const StoredDelivery &b) {
+		return a.serial != b.serial ? a.serial < b.serial : a.messages > b.messages;
+	};
+	const auto is_same = [](const StoredDelivery &a, const StoredDelivery &b) { return a.serial == b.serial; };
+
+	std::sort(rows->begin(), rows->end(), is_before);
+	rows->count = (int) (std::unique(rows->begin(), rows->end(), is_same) - rows->begin());
+}
+
+} // namespace
+
+const TransactionParticipant rate_rows_participant = {
+	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
+
+bool
+has_key_indexes()
+{
+	return OidIsValid(get_relname_relid("recent_deliveries_key_idx", get_namespace_oid("queen", false)));
+}
+
+int64
+rate_rows_draw_serials()
+{
+	return next_id(Sequence::message_orders);
+}
+
+void
+rate_rows_insert(const ledger::ScopeId &scope, const Deliveries &deliveries, int64 interval)
+{
+	insert(scope, deliveries, interval, false);
+}
+
+bool
+rate_rows_read(const ledger::ScopeId &scope, int64 key, TimestampTz after, Deliveries *deliveries, int64 most)
+{
+	Relation table = open_table(Table::recent_deliveries, AccessShareLock);
+	const bool by_key = key != ledger::no_key && has_key_indexes();
+	Relation index =
+		by_key ? open_index(table, {col_queue_id + 1, col_key_hash + 1, col_delivered_at + 1}, AccessShareLock, false)
+			   : open_index(table, {col_queue_id + 1, col_group_id + 1, col_expires_at + 1, col_serial + 1},
+							AccessShareLock);
+	IndexScan scan;
+	bool all;
+
+	index_scan_open(&scan, table, index);
+	if (by_key)
+		index_scan_start(&scan, {scope.queue_id, key, {key_above, after}});
+	else
+		index_scan_start(&scan, {scope.queue_id, scope.group_id, {key_above, after}});
+	while (deliveries->count <= most && index_scan_next(&scan))
+	{
+		const StoredDelivery row = {slot_int8(scan.slot, col_key_hash), std::abs(slot_int8(scan.slot, col_serial)),
+									slot_int8(scan.slot, col_messages), slot_int8(scan.slot, col_delivered_at)};
+
+		if (row.at > after && (key == ledger::no_key || row.key == key))
+			deliveries->append(row);
+	}
+	all = deliveries->count <= most;
+	index_scan_close(&scan);
+	index_close(index, NoLock);
+	table_close(table, NoLock);
+	drop_copies(deliveries);
+	return all;
+}
+
+bool
+rate_rows_store_unstored(const ledger::ScopeId &scope)
+{
+	const LOCKTAG tag = admission_lock_tag(scope);
+	const int64 before = count_stored(scope);
+
+	static_assert(sizeof(scope) <= one_shot_request_size);
+	/* concurrent consumers need only one worker */
+	lock_wait(tag, ExclusiveLock);
+	if (count_stored(scope) == before)
+		(void) one_shot_run("queen rates", "queen: storing recent deliveries", "queen_rates_main", &scope,
+							sizeof(scope));
+	lock_release(tag, ExclusiveLock);
+	if (count_stored(scope) != before)
+		return true;
+	/* at least our commit will make room */
+	store_copies(scope, DT_NOEND);
+	return false;
+}
+
+void
+rate_rows_inherit(int64 queue_id, int64 from_group, int64 to_group)
+{
+	const ledger::ScopeId from = scope_id(own_install_id(), queue_id, from_group);
+	int64 interval = 0;
+	QueueRow queue;
+
+	if (!queue_find_by_id(queue_id, &queue) || !limits_of(&queue.options).count_rates())
+		return;
+
+	/* these first, since a commit moves them to the table */
+	Deliveries deliveries = list_unstored(from, DT_NOEND, &interval);
+
+	interval = limits_of(&queue.options).longest_interval();
+	(void) rate_rows_read(from, ledger::no_key, GetCurrentTimestamp() - interval, &deliveries);
+	insert(scope_id(from.install_id, queue_id, to_group), deliveries, interval, false);
 }
 
 bool
 rate_rows_expire_step(BlockNumber *next)
 {
 	const TimestampTz now = GetCurrentTimestamp();
+	int64 queue_id = 0;
+	int64 interval = 0;
 
-	return sweep_step(Table::recent_deliveries, next,
-					  [&](TupleTableSlot *slot) { return slot_int8(slot, col_expires_at) <= now; });
+	if (*next == 0)
+		store_old_copies();
+	return sweep_step(Table::recent_deliveries, next, [&](TupleTableSlot *slot) {
+		QueueRow queue;
+
+		if (slot_int8(slot, col_expires_at) > now)
+			return false;
+		/* the interval may have been lengthened */
+		if (slot_int8(slot, col_queue_id) != queue_id)
+		{
+			queue_id = slot_int8(slot, col_queue_id);
+			interval = queue_find_by_id(queue_id, &queue) ? limits_of(&queue.options).longest_interval() : 0;
+		}
+		return slot_int8(slot, col_delivered_at) + interval <= now;
+	});
 }
 
 } // namespace queen
+
+void
+queen_rates_main(Datum arg)
+{
+	using namespace queen;
+	ledger::ScopeId scope;
+
+	memcpy(&scope, one_shot_begin(), sizeof(scope));
+	/* the extension may not be committed yet */
+	if (OidIsValid(get_extension_oid("queen", true)) && own_install_id() == scope.install_id)
+		store_copies(scope, DT_NOEND);
+	one_shot_end();
+}

@@ -1,5 +1,5 @@
 /*
- * shared_ledger.cpp: the ledger's shared memory. See shared_ledger.h.
+ * shared_ledger.cpp: the ledgers' shared memory. See shared_ledger.h.
  *
  * Never raises. Initialized in the postmaster.
  */
@@ -17,22 +17,26 @@ constinit SharedLedger *shared_ledger = nullptr;
 static Size
 measure()
 {
-	return sizeof(SharedLedger) + (Size) setting_limits_size * 1024;
+	return sizeof(SharedLedger) + ledger::measure((Size) setting_limits_size * 1024);
 }
 
 static void
 lay_out(void *memory)
 {
 	auto *shared = (SharedLedger *) memset(memory, 0, sizeof(SharedLedger));
+	const int tranche = LWLockNewTrancheId("queen_limits");
 
-	LWLockInitialize(&shared->lock, LWLockNewTrancheId("queen_limits"));
-	shared->data = ledger::create(shared + 1, measure() - sizeof(SharedLedger));
+	for (LWLockPadded &padded : shared->locks)
+		LWLockInitialize(&padded.lock, tranche);
+	pg_atomic_init_u64(&shared->next_check, 0);
+	shared->pool = ledger::create(shared + 1, (Size) setting_limits_size * 1024);
 }
 
 static void
 forget_database(Oid database)
 {
-	with_ledger([&](ledger::Ledger &data) { ledger::forget_database(data, database); });
+	for (int number = 0; number < ledger::ledger_count; number++)
+		with_ledger(number, [&](ledger::Ledger &data) { ledger::forget_database(data, database); });
 }
 
 void
@@ -48,6 +52,37 @@ ledger::Now
 ledger_now()
 {
 	return {GetCurrentTimestamp(), monotonic_now()};
+}
+
+void
+ledger_sweep()
+{
+	constexpr uint32 calls_per_sweep = 4;
+	static constinit uint32 calls = 0;
+
+	if (shared_ledger == nullptr || calls++ % calls_per_sweep != 0)
+		return;
+
+	/* sessions may be short, so each starts elsewhere */
+	const uint32 number = (calls / calls_per_sweep + (uint32) MyProcPid) % ledger::ledger_count;
+	LWLock *lock = &shared_ledger->locks[number].lock;
+
+	if (!LWLockConditionalAcquire(lock, LW_EXCLUSIVE))
+		return;
+	ledger::sweep(shared_ledger->pool->ledgers[number], ledger_now());
+	LWLockRelease(lock);
+}
+
+int
+ledger_overflows(Oid install_id, core::Micros within)
+{
+	const core::Micros now = monotonic_now();
+	int count = 0;
+
+	each_scope(MyDatabaseId, [&](ledger::Ledger &, const ledger::ScopeId &id, const ledger::Scope &scope) {
+		count += id.install_id == install_id && scope.overflowed_at != 0 && now - scope.overflowed_at < within;
+	});
+	return count;
 }
 
 } // namespace queen

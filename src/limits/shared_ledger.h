@@ -1,5 +1,5 @@
 /*
- * shared_ledger.h: the ledger (core/ledger) in shared memory, and its lock. There is none unless queen is preloaded.
+ * shared_ledger.h: the ledgers (core/ledger) in shared memory, and their locks. There are none unless queen is preloaded.
  *
  * Nothing here raises or allocates. Callbacks run under an LWLock, and must not either.
  */
@@ -16,10 +16,10 @@ namespace ledger = core::ledger;
 
 struct SharedLedger
 {
-	LWLock lock;
-	ledger::Ledger *data;
-	core::Micros next_check; /* no scope is checked against the tables before this time */
-	/* By a hash of the scope, and never cleared: queues that have never had a limit need not take the lock. */
+	LWLockPadded locks[ledger::ledger_count];
+	ledger::Pool *pool;
+	pg_atomic_uint64 next_check; /* no scope is checked against the tables before this time */
+	/* By a hash of the scope, and never cleared: queues that have never had a limit need not take a lock. */
 	bool has_permits[16384];
 };
 
@@ -30,24 +30,49 @@ void ledger_init();
 
 ledger::Now ledger_now();
 
-/* A work queue is identified by its log_id and group 0, a consumer group by its queue_id and group_id. */
+/* Sweep one scope of the next ledger, unless that is busy. */
+void ledger_sweep();
+
+/* A work queue has group 0. */
 inline ledger::ScopeId
-scope_id(Oid install_id, int64 id, int64 group_id = 0)
+scope_id(Oid install_id, int64 queue_id, int64 group_id = 0)
 {
-	return {MyDatabaseId, install_id, id, group_id};
+	return {MyDatabaseId, install_id, queue_id, group_id};
+}
+
+/* Ids are dense, so queues and groups that were created one after the other get different ledgers. */
+inline int
+ledger_of(const ledger::ScopeId &id)
+{
+	return (int) ((murmurhash32(id.database) + (uint64) id.queue_id + 7 * (uint64) id.group_id) % ledger::ledger_count);
 }
 
 /* Call visit(ledger). */
 template <typename Visit>
 void
-with_ledger(Visit visit)
+with_ledger(int number, Visit visit)
 {
 	if (shared_ledger == nullptr)
 		return;
-	Assert(!LWLockHeldByMe(&shared_ledger->lock));
-	LWLockAcquire(&shared_ledger->lock, LW_EXCLUSIVE);
-	visit(*shared_ledger->data);
-	LWLockRelease(&shared_ledger->lock);
+
+	LWLock *lock = &shared_ledger->locks[number].lock;
+
+	Assert(!LWLockHeldByMe(lock));
+	LWLockAcquire(lock, LW_EXCLUSIVE);
+	visit(shared_ledger->pool->ledgers[number]);
+	LWLockRelease(lock);
+}
+
+/* Call visit(ledger, id, scope) for each scope of a database. */
+template <typename Visit>
+void
+each_scope(Oid database, Visit visit)
+{
+	for (int number = 0; number < ledger::ledger_count; number++)
+		with_ledger(number, [&](ledger::Ledger &data) {
+			ledger::each_scope(data, database,
+							   [&](const ledger::ScopeId &id, ledger::Scope &scope) { visit(data, id, scope); });
+		});
 }
 
 /* Call visit(ledger, scope) if the scope exists. */
@@ -55,7 +80,7 @@ template <typename Visit>
 void
 find_scope(const ledger::ScopeId &id, Visit visit)
 {
-	with_ledger([&](ledger::Ledger &data) {
+	with_ledger(ledger_of(id), [&](ledger::Ledger &data) {
 		if (ledger::Scope *scope = ledger::scope_find(data, id))
 			visit(data, *scope);
 	});
@@ -66,13 +91,16 @@ template <typename Visit>
 void
 enter_scope(const ledger::ScopeId &id, Visit visit)
 {
-	with_ledger([&](ledger::Ledger &data) {
+	with_ledger(ledger_of(id), [&](ledger::Ledger &data) {
 		const ledger::Now now = ledger_now();
 
 		if (ledger::Scope *scope = ledger::scope_enter(data, id, now))
 			visit(data, *scope, now);
 	});
 }
+
+/* How many queues and groups of this installation have lacked memory within so many microseconds. */
+int ledger_overflows(Oid install_id, core::Micros within);
 
 } // namespace queen
 

@@ -5,9 +5,11 @@
  */
 #include "limits/admission.h"
 #include "log/catalog/groups.h"
+#include "log/pop/leases.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "workqueue/keys.h"
+#include "workqueue/leases.h"
 #include "workqueue/message_rows.h"
 
 namespace queen
@@ -30,6 +32,8 @@ struct LimitReport
 	QueueTable queues;
 	MessageTable messages;
 	LocalHash<Waiting> retries; /* of the current queue; read when first needed */
+	MemoryContext context;
+	MemoryContext per_key;
 };
 
 constexpr const char *limit_names[] = {nullptr,		 "max_in_flight_per_key", "rate_limit_per_key", "max_in_flight",
@@ -50,6 +54,7 @@ read_retries(LimitReport *report, const QueueRow *queue)
 {
 	constexpr int most = 1000;
 	const TimestampTz now = GetCurrentTimestamp();
+	MemoryContext caller = MemoryContextSwitchTo(report->context);
 	IndexScan scan;
 
 	report->retries.create("queen waiting retries");
@@ -64,6 +69,7 @@ read_retries(LimitReport *report, const QueueRow *queue)
 				add_message(report->retries.enter(slot_int8(scan.slot, message_col_key_hash)), scan.slot);
 	}
 	index_scan_close(&scan);
+	MemoryContextSwitchTo(caller);
 }
 
 /* The name's data is null if no message of the key waits. */
@@ -86,40 +92,77 @@ find_waiting(LimitReport *report, const QueueRow *queue, int64 key)
 	return waiting;
 }
 
-void
-report_scope(LimitReport *report, const QueueRow *queue, const char *group, const ledger::ScopeId &id)
+/* The next key that has a waiting message, for a scope whose keys are not all in the ledger. */
+int64
+next_waiting_key(LimitReport *report, const QueueRow *queue, int64 after)
 {
-	const ledger::Limits limits = limits_of(&queue->options);
-	int64 key = ledger::no_key;
+	int64 next = ledger::no_key;
+	const auto consider = [&](int64 key) {
+		if (key > after && (next == ledger::no_key || key < next))
+			next = key;
+	};
+	IndexScan scan;
 
-	if (!limits.count_permits() && !limits.count_rates())
+	if (report->retries.table == nullptr)
+		read_retries(report, queue);
+	report->retries.each([&](const Waiting *retry) { consider(retry->key); });
+	message_scan_open(&scan, &report->messages, MarkedIndex::keyed, nullptr);
+	for (int16 priority = priority_low; priority <= priority_high; priority++)
+		if (index_scan_first(&scan, {queue->log_id, priority, {key_above, after}}))
+			consider(slot_int8(scan.slot, message_col_key_hash));
+	index_scan_close(&scan);
+	return next;
+}
+
+/* The next key that may be at a limit, or no_key. */
+int64
+next_key(LimitReport *report, const QueueRow *queue, const Admission *admission, int64 after)
+{
+	const ledger::Limit &limit = admission->limits.per_key;
+	int64 next = ledger::no_key;
+	bool complete = true;
+
+	if (limit.in_flight > 0 || limit.rate > 0)
+		find_scope(admission->scope, [&](ledger::Ledger &data, ledger::Scope &scope) {
+			next = after;
+			complete = ledger::next_used_key(data, scope, &next, ledger_now());
+		});
+	return complete ? next : next_waiting_key(report, queue, after);
+}
+
+void
+report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
+{
+	Admission admission;
+	int64 key = ledger::no_key;
+	bool has_permits = false;
+
+	admission_open_to_look(&admission, queue, group != nullptr ? group->group_id : 0,
+						   group != nullptr ? read_group_leases : read_work_leases);
+	if (!admission.limited)
 		return;
+	find_scope(admission.scope, [&](ledger::Ledger &, ledger::Scope &scope) {
+		has_permits = admission.limits.count_permits() && scope.limits.count_permits();
+	});
 	do
 	{
-		const ledger::Limit &limit = key == ledger::no_key ? limits.total : limits.per_key;
+		MemoryContext caller = MemoryContextSwitchTo(report->per_key);
 		ledger::Standing standing = {};
-		bool known = false;
-		bool has_permits = false;
+		const bool known = admission_standing(&admission, key, &standing);
 		Waiting waiting = {key};
 
 		CHECK_FOR_INTERRUPTS();
-		find_scope(id, [&](ledger::Ledger &data, ledger::Scope &scope) {
-			ledger::expire(data, scope, ledger_now());
-			known = scope.version != 0 || scope.too_large;
-			has_permits = known && limits.count_permits() && scope.limits.count_permits();
-			if (known)
-				standing = ledger::standing(data, scope, limits, key);
-		});
-		if (key != ledger::no_key && standing.refusal != Refusal::none)
+		if (key != ledger::no_key && standing.verdict.why != Refusal::none)
 			waiting = find_waiting(report, queue, key);
 		if (key == ledger::no_key || waiting.name.data != nullptr)
-			put_row(report->fcinfo,
-					{&queue->tenant, queue->name, group,
-					 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
-					 limit_names[(int) standing.refusal], null_if(!has_permits, standing.usage.in_flight),
-					 null_if(!known || limit.rate == 0, standing.usage.delivered),
-					 null_if(waiting.since == DT_NOEND, waiting.since)});
-		key = standing.next_key;
+			put_row(report->fcinfo, {&queue->tenant, queue->name, group != nullptr ? group->name : nullptr,
+									 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
+									 limit_names[(int) standing.verdict.why], null_if(!has_permits, standing.in_flight),
+									 null_if(!known || admission.limits.of(key).rate == 0, standing.delivered),
+									 null_if(waiting.since == DT_NOEND, waiting.since)});
+		key = next_key(report, queue, &admission, key);
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(report->per_key);
 	} while (key != ledger::no_key);
 	report->retries.destroy();
 }
@@ -128,7 +171,7 @@ void
 report_queue(const QueueRow *queue, void *report)
 {
 	if (queue->kind == QueueKind::work)
-		report_scope((LimitReport *) report, queue, nullptr, scope_id(own_install_id(), queue->log_id));
+		report_scope((LimitReport *) report, queue, nullptr);
 }
 
 void
@@ -138,7 +181,7 @@ report_group(const GroupRow *group, void *arg)
 	QueueRow queue;
 
 	if (queue_find_by_id(&report->queues, group->queue_id, &queue))
-		report_scope(report, &queue, group->name, scope_id(own_install_id(), queue.queue_id, group->group_id));
+		report_scope(report, &queue, group);
 }
 
 } // namespace
@@ -152,6 +195,8 @@ queen_stat_limits(PG_FUNCTION_ARGS)
 	Snapshot snapshot;
 
 	InitMaterializedSRF(fcinfo, 0);
+	report.context = CurrentMemoryContext;
+	report.per_key = AllocSetContextCreate(CurrentMemoryContext, "queen limits of a key", ALLOCSET_DEFAULT_SIZES);
 	queue_table_open(&report.queues, AccessShareLock);
 	message_table_open(&report.messages, AccessShareLock);
 	snapshot = register_latest_snapshot();

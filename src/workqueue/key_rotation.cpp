@@ -1,10 +1,13 @@
 /*
- * key_rotation.cpp: the rotation of keys, from the ledger or else from the index. See key_rotation.h and README.md.
+ * key_rotation.cpp: the rotation of keys, from the ledger and the index. See key_rotation.h and README.md.
  *
- * Raises. Locks: the ledger's, briefly. Runs in backends.
+ * Raises. Locks: a ledger's, briefly. Runs in backends.
  */
 #include "workqueue/key_rotation.h"
 
+#include <algorithm>
+
+#include "workqueue/key_marks.h"
 #include "workqueue/keys.h"
 
 namespace queen
@@ -17,6 +20,15 @@ using ledger::Lane;
 using ledger::Ledger;
 using ledger::no_key;
 using ledger::Scope;
+using ledger::Turn;
+
+static_assert(last_key_hash == ledger::last_key);
+
+/* A lane that has had enough deliveries may look up so many keys in vain before it serves only the listed ones. */
+constexpr int64 most_patience = 1000;
+
+/* An audit visits this many keys, and the next one continues there. */
+constexpr int audited_keys = 2000;
 
 int
 lane_of(const KeyRotation *rotation)
@@ -24,55 +36,60 @@ lane_of(const KeyRotation *rotation)
 	return rotation->any.key.priority - priority_low;
 }
 
-/* Call visit(key, order) with the first message of each key after this one, until it returns false. */
+/* Call visit(ledger, scope) if the ledger has the keys of this log, which a purge or an eviction can end at any time. */
 template <typename Visit>
-void
-each_key(KeyRotation *rotation, int64 after, Visit visit)
+bool
+with_keys(const KeyRotation *rotation, Visit visit)
 {
-	const MarkKey *of = &rotation->any.key;
-	IndexScan scan;
+	bool found = false;
 
-	message_scan_open(&scan, rotation->messages, MarkedIndex::keyed, nullptr);
-	while (index_scan_first(&scan, {of->log_id, of->priority, {key_above, after}}))
-	{
-		after = slot_int8(scan.slot, message_col_key_hash);
-		if (!visit(after, slot_int8(scan.slot, message_col_order)))
-			break;
-	}
-	index_scan_close(&scan);
-}
-
-int64
-key_after(KeyRotation *rotation, int64 after)
-{
-	int64 found = no_key;
-
-	each_key(rotation, after, [&](int64 key, int64) {
-		found = key;
-		return false;
+	find_scope(rotation->admission->scope, [&](Ledger &data, Scope &scope) {
+		found = scope.log_id == rotation->any.key.log_id;
+		if (found)
+			visit(data, scope);
 	});
 	return found;
 }
 
-/* Tell the ledger all keys. Other sessions use the index meanwhile, unless it knew them before. */
-void
-walk(KeyRotation *rotation)
+/* The first key after this one and up to last, with a new snapshot. Its first message is in rotation->keys.slot. */
+int64
+key_after(KeyRotation *rotation, int64 after, int64 last = last_key_hash)
 {
-	const ledger::ScopeId &id = rotation->admission->scope;
+	const MarkKey *of = &rotation->any.key;
+	Snapshot snapshot = register_latest_snapshot();
+	IndexScan *scan = &rotation->keys;
+	bool found;
+
+	if (scan->slot == nullptr)
+		message_scan_open(scan, rotation->messages, MarkedIndex::keyed, snapshot);
+	index_scan_set_snapshot(scan, snapshot);
+	found = index_scan_first(scan, {of->log_id, of->priority, {key_above, after}, {key_up_to, last}});
+	UnregisterSnapshot(snapshot);
+	return found ? slot_int8(scan->slot, message_col_key_hash) : no_key;
+}
+
+/* Look for messages that nobody has reported, such as one that a superuser had locked. */
+void
+audit(KeyRotation *rotation)
+{
 	const int lane = lane_of(rotation);
-	int64 began = 0;
+	int64 key = no_key;
 
-	enter_scope(id, [&](Ledger &data, Scope &scope, ledger::Now) { began = ledger::walk_begin(data, scope, lane); });
-	if (began == 0)
-		return;
-	each_key(rotation, no_key, [&](int64 key, int64 order) {
-		bool kept = false;
+	(void) with_keys(rotation, [&](Ledger &, Scope &scope) { key = scope.lanes[lane].audited; });
+	for (int i = 0; i < audited_keys; i++)
+	{
+		key = key_after(rotation, key);
 
-		find_scope(id, [&](Ledger &data, Scope &scope) { kept = ledger::tell(data, scope, lane, key, order); });
-		return kept;
-	});
-	find_scope(id, [&](Ledger &, Scope &scope) { ledger::walk_end(scope, lane, began); });
-	scan_mark_lower(&rotation->any.key, keyed_orders);
+		const int64 order = key != no_key ? slot_int8(rotation->keys.slot, message_col_order) : 0;
+		const bool kept = with_keys(rotation, [&](Ledger &data, Scope &scope) {
+			scope.lanes[lane].audited = key;
+			if (key != no_key)
+				ledger::audit(data, scope, lane, key, order);
+		});
+
+		if (!kept || key == no_key)
+			break;
+	}
 }
 
 /* Without the ledger each session has its own cursor, which starts anywhere in case sessions are short. */
@@ -97,13 +114,7 @@ template <typename Visit>
 void
 with_cursor(const KeyRotation *rotation, Visit visit)
 {
-	bool shared = false;
-
-	find_scope(rotation->admission->scope, [&](Ledger &, Scope &scope) {
-		visit(scope.lanes[lane_of(rotation)].cursor);
-		shared = true;
-	});
-	if (!shared)
+	if (!with_keys(rotation, [&](Ledger &, Scope &scope) { visit(scope.lanes[lane_of(rotation)].cursor); }))
 		visit(local_cursor(rotation));
 }
 
@@ -114,82 +125,181 @@ position(const KeyRotation *rotation, int64 cursor)
 	return rotation->lapping ? rotation->turn.key : cursor;
 }
 
+/* A search must get on even if the call only looks. */
 void
-advance(const KeyRotation *rotation, int64 &cursor, int64 after)
+advance(const KeyRotation *rotation, int64 &cursor, int64 after, int64 key)
 {
-	if (rotation->takes && cursor == after)
-		cursor = rotation->turn.key;
+	if ((rotation->takes || rotation->searching) && cursor == after)
+		cursor = key;
 }
 
+/* The turn of no_key comes last. */
+bool
+is_before(int64 key, int64 other)
+{
+	return key != no_key && (other == no_key || key < other);
+}
+
+/* The next key of those that only this session knows: they have retries, or messages that it has not committed. */
+OwnKey
+private_key_after(const KeyRotation *rotation, int64 after)
+{
+	const OwnKey own = own_key_after(&rotation->any.key, after);
+	const Retry *retry = key_rotation_retries(rotation, after + 1);
+
+	while (retry != rotation->retries.end() && !ItemPointerIsValid(&retry->tid))
+		retry++;
+	return retry != rotation->retries.end() && is_before(retry->key, own.key) ? OwnKey{retry->key, core::mark_nothing}
+																			  : own;
+}
+
+/* Set the turn to the earlier of a shared key and the next private one. */
 void
+choose(KeyRotation *rotation, Turn turn, bool listed, OwnKey next)
+{
+	rotation->listed = listed && turn.key != no_key && !is_before(next.key, turn.key);
+	if (is_before(next.key, turn.key))
+		turn = {next.key, next.from, 0, turn.only && turn.key == no_key};
+	else if (next.key == turn.key && turn.key != no_key)
+		turn.from = Min(turn.from, next.from);
+	rotation->turn = turn;
+}
+
+bool
+has_patience(const KeyRotation *rotation)
+{
+	return rotation->vain < rotation->patience + rotation->delivered;
+}
+
+/* Look up the keys of gaps until one is found, or the turn of a known key has come. */
+bool
+search_gaps(KeyRotation *rotation, Turn *turn, int64 private_key)
+{
+	const int lane = lane_of(rotation);
+
+	while (turn->gap_first != no_key && !is_before(private_key, turn->gap_first))
+	{
+		const int64 last = is_before(private_key, turn->gap_last) ? private_key : turn->gap_last;
+		const int64 found = key_after(rotation, turn->gap_first - 1, last);
+		const bool kept = with_keys(rotation, [&](Ledger &data, Scope &scope) {
+			const Turn closed = ledger::close_gap(data, scope, lane, *turn, found != no_key ? found : last, found);
+
+			rotation->looked_up = found != no_key;
+			if (found != no_key)
+				*turn = closed;
+			else if (last == turn->key)
+				turn->gap_first = no_key;
+			else
+				*turn = ledger::next_turn(data, scope, lane, last);
+		});
+
+		if (!kept)
+			return false;
+	}
+	return true;
+}
+
+/* Returns false if the ledger cannot tell. */
+bool
 next_by_ledger(KeyRotation *rotation)
 {
-	/* the ledger knows nothing of uncommitted keys, or of the turns that were taken by the index */
-	Assert(!rotation->by_index);
-	rotation->by_index = true;
-	enter_scope(rotation->admission->scope, [&](Ledger &data, Scope &scope, ledger::Now) {
-		Lane &lane = scope.lanes[lane_of(rotation)];
-		const int64 after = position(rotation, lane.cursor);
+	const int lane = lane_of(rotation);
+	/* they are looked up without the lock, so the cursor is advanced later if there are any */
+	const bool has_private = private_key_after(rotation, no_key).key != no_key;
+	bool advanced = false;
+	int64 after = no_key;
+	OwnKey next = {};
+	Turn turn = {};
 
-		if (lane.state != Lane::complete)
-			return;
-		/* the limits have been turned off, so no load will come to say that */
-		if (!rotation->admission->limited && !scope.lifted)
-			ledger::lift_limits(data, scope);
-		rotation->by_index = false;
-		rotation->turn = ledger::next_turn(data, scope, lane_of(rotation), after, MyProcPid);
-		rotation->no_keys =
-			rotation->turn.key == no_key && rotation->turn.only && !ledger::has_keys(data, scope, lane_of(rotation));
-		advance(rotation, lane.cursor, after);
-	});
+	if (!with_keys(rotation, [&](Ledger &data, Scope &scope) {
+			after = position(rotation, scope.lanes[lane].cursor);
+			turn = ledger::next_turn(data, scope, lane, after);
+			rotation->no_keys = turn.key == no_key && turn.only && !ledger::has_keys(data, scope, lane);
+			if (turn.gap_first != no_key && !has_patience(rotation))
+			{
+				rotation->skipped = true;
+				turn.gap_first = no_key;
+			}
+			advanced = !has_private && turn.gap_first == no_key;
+			if (advanced)
+				advance(rotation, scope.lanes[lane].cursor, after, turn.key);
+		}))
+		return false;
+	if (has_private)
+		next = private_key_after(rotation, after);
+	if (!search_gaps(rotation, &turn, next.key))
+		return false;
+	choose(rotation, turn, true, next);
+	if (!advanced)
+		with_cursor(rotation, [&](int64 &cursor) { advance(rotation, cursor, after, rotation->turn.key); });
+	return true;
 }
 
 void
 next_by_index(KeyRotation *rotation)
 {
 	int64 after = no_key;
-	int64 key;
+	int64 key = no_key;
 
 	if (rotation->visited.table == nullptr)
 		rotation->visited.create("queen turns");
 	with_cursor(rotation, [&](int64 cursor) { after = position(rotation, cursor); });
-	key = key_after(rotation, after);
+	if (rotation->has_keys)
+		key = key_after(rotation, after);
 	rotation->no_keys = key == no_key && after == no_key;
-	rotation->turn = {key, rotation->visited.enter(key)->left, 0, rotation->no_keys};
-	with_cursor(rotation, [&](int64 &cursor) { advance(rotation, cursor, after); });
+	choose(rotation, {key, rotation->visited.enter(key)->left, 0, rotation->no_keys || !rotation->has_keys}, false,
+		   private_key_after(rotation, after));
+	with_cursor(rotation, [&](int64 &cursor) { advance(rotation, cursor, after, rotation->turn.key); });
+}
+
+/* Returns false if there is no room for the queue. */
+bool
+enter_ledger(KeyRotation *rotation)
+{
+	const Admission *admission = rotation->admission;
+	bool entered = false;
+
+	if (!admission->limited)
+		ledger_sweep();
+	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, ledger::Now) {
+		ledger::use_log(data, scope, rotation->any.key.log_id);
+		/* the limits have been turned off, so no load will come to say that */
+		if (!admission->limited)
+			ledger::wake_all(data, scope);
+		if (!rotation->searching)
+			rotation->patience = most_patience - scope.lanes[lane_of(rotation)].impatience;
+		entered = true;
+	});
+	return entered;
 }
 
 } // namespace
 
-bool
-key_rotation_open(KeyRotation *rotation, MessageTable *messages, const Admission *admission, int16 priority, bool takes)
+void
+key_rotation_open(KeyRotation *rotation, MessageTable *messages, Admission *admission, int16 priority, bool takes,
+				  int64 patience)
 {
-	const MarkKey key = {messages->install_id, admission->scope.id, priority, MarkedIndex::keyed};
-	Lane::State state = Lane::unknown;
+	const MarkKey key = {messages->install_id, admission->log_id, priority, MarkedIndex::keyed};
 
 	Assert(priority >= priority_low && priority <= priority_high);
+	*rotation = {messages, admission, {key}, false, takes};
+	rotation->searching = patience > 0;
+	rotation->patience = patience;
+	rotation->by_index = true;
 	if (tables_are_of_1_0() || marked_scan_peek(&key) == core::mark_nothing)
-		return false;
-	*rotation = {messages, admission, {}, takes};
+		return;
 	marked_scan_begin(&rotation->any, &key);
-	find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
-		state = scope.lanes[lane_of(rotation)].state;
-		if (admission->limited)
-			ledger::unpark_released(data, scope, MyProcPid);
-	});
-	if (state == Lane::unknown || rotation->any.ticket.bottom)
+	/* a queue without keys needs no scope */
+	if ((rotation->any.ticket.bottom || !rotation->any.marked) && key_after(rotation, no_key) == no_key)
+		return marked_scan_end(&rotation->any, core::mark_nothing);
+	rotation->has_keys = true;
+	rotation->by_index = !rotation->any.marked || scan_mark_has_lost_keys(&key) || !enter_ledger(rotation);
+	if (rotation->any.ticket.bottom)
 	{
-		/* a queue without keys needs no scope */
-		if (state == Lane::unknown && key_after(rotation, no_key) == no_key)
-		{
-			marked_scan_end(&rotation->any, core::mark_nothing);
-			return false;
-		}
-		walk(rotation);
-		marked_scan_reached(&rotation->any);
+		audit(rotation);
+		scan_mark_lower(&key, keyed_orders);
 	}
-	rotation->by_index = !rotation->any.marked || scan_mark_has_inserted(&key);
-	return true;
+	marked_scan_reached(&rotation->any);
 }
 
 bool
@@ -199,39 +309,75 @@ key_rotation_next(KeyRotation *rotation)
 	const uint64 before = distance();
 
 	CHECK_FOR_INTERRUPTS();
-	if (!rotation->by_index)
-		next_by_ledger(rotation);
+	rotation->looked_up = false;
+	/* the next search goes on where this one stops */
+	if (rotation->searching && !has_patience(rotation))
+	{
+		rotation->skipped = true;
+		return false;
+	}
+	/* sessions share their cursor even if the keys have only retries */
+	if (!rotation->has_keys && rotation->visited.table == nullptr)
+		(void) enter_ledger(rotation);
+	rotation->by_index = rotation->by_index || !next_by_ledger(rotation);
 	if (rotation->by_index)
 		next_by_index(rotation);
+	for (const int64 other : {no_key, rotation->turn.key})
+		if (const int64 key = private_key_after(rotation, other).key; key != no_key && key != rotation->turn.key)
+			rotation->turn.only = false;
 	return !rotation->lapping || distance() > before;
 }
 
-void
-key_rotation_end(KeyRotation *rotation, bool delivered, int64 left)
+Retry *
+key_rotation_retries(const KeyRotation *rotation, int64 key)
 {
+	return std::ranges::lower_bound(rotation->retries.begin(), rotation->retries.end(), key, {}, &Retry::key);
+}
+
+void
+key_rotation_end(KeyRotation *rotation, bool delivered, int64 left, bool refused)
+{
+	const Turn &turn = rotation->turn;
+
 	if (!rotation->lapping)
-		rotation->lap_start = rotation->turn.key;
+		rotation->lap_start = turn.key;
 	rotation->lapping = !delivered;
-	if (rotation->turn.key == no_key)
+	rotation->delivered += delivered;
+	rotation->vain += rotation->looked_up && refused && !delivered;
+	if (turn.key == no_key || turn.from == core::mark_nothing)
 		return;
+	own_key_raise(&rotation->any.key, turn.key, left);
 	if (rotation->by_index)
-		rotation->visited.enter(rotation->turn.key)->left = left;
-	else
-		find_scope(rotation->admission->scope, [&](Ledger &data, Scope &scope) {
-			ledger::end_turn(data, scope, lane_of(rotation), rotation->turn, left);
+		rotation->visited.enter(turn.key)->left = left;
+	if (rotation->listed)
+		(void) with_keys(rotation, [&](Ledger &data, Scope &scope) {
+			if (refused && left != core::mark_nothing)
+				ledger::park(data, scope, lane_of(rotation), rotation->admission->asker, turn.key, ledger_now());
+			ledger::end_turn(data, scope, lane_of(rotation), turn, left);
 		});
 }
 
 void
 key_rotation_close(KeyRotation *rotation, bool refused)
 {
+	const int64 change = rotation->searching ? -rotation->delivered : rotation->vain - rotation->delivered;
+
 	/* the key keeps its turn; otherwise the same keys would meet the limit each time */
 	if (refused && rotation->takes)
 		with_cursor(rotation, [&](int64 &cursor) {
 			if (cursor == rotation->turn.key)
 				cursor = cursor == no_key ? last_key_hash : cursor - 1;
 		});
-	marked_scan_end(&rotation->any, rotation->no_keys ? core::mark_nothing : core::mark_bottom);
+	if (!rotation->by_index && (change > 0 || rotation->searching || rotation->patience < most_patience))
+		(void) with_keys(rotation, [&](Ledger &, Scope &scope) {
+			int64 &impatience = scope.lanes[lane_of(rotation)].impatience;
+
+			impatience = std::clamp<int64>(impatience + change, 0, most_patience);
+		});
+	if (rotation->has_keys)
+		marked_scan_end(&rotation->any, rotation->no_keys ? core::mark_nothing : core::mark_bottom);
+	if (rotation->keys.slot != nullptr)
+		index_scan_close(&rotation->keys);
 	rotation->visited.destroy();
 }
 

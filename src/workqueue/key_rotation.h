@@ -1,5 +1,5 @@
 /*
- * key_rotation.h: choosing the key whose turn it is, among the new messages of one priority. All functions raise.
+ * key_rotation.h: choosing the key whose turn it is, among the messages of one priority. All functions raise.
  */
 #ifndef QUEEN_WORKQUEUE_KEY_ROTATION_H
 #define QUEEN_WORKQUEUE_KEY_ROTATION_H
@@ -9,6 +9,13 @@
 
 namespace queen
 {
+
+/* A redelivery that is due, and waits for its key's turn. */
+struct Retry
+{
+	int64 key;
+	ItemPointerData tid; /* invalid once it has had its turn */
+};
 
 /* The state of one call. */
 struct KeyRotation
@@ -20,26 +27,46 @@ struct KeyRotation
 	};
 
 	MessageTable *messages;
-	const Admission *admission;
-	MarkedScan any;				/* its mark says whether any message has a key */
-	bool takes;					/* false: the call only looks, and uses up no turn */
-	bool by_index;				/* the ledger does not know all keys */
+	Admission *admission;
+	MarkedScan any;			   /* its mark says whether any new message has a key */
+	bool has_keys;			   /* one may */
+	bool takes;				   /* false: the call only looks, and uses up no turn */
+	LocalArray<Retry> retries; /* the caller adds these before the first turn, sorted by key */
+
+	bool by_index;				/* there is no ledger to ask */
 	LocalHash<Visited> visited; /* by_index: replaces the ledger's marks */
-	bool lapping;				/* the last turn delivered nothing */
-	int64 lap_start;			/* the first key of that run of turns */
-	bool no_keys;				/* no message with a key is left */
-	ledger::Turn turn;
+	IndexScan keys;				/* opened by the first lookup */
+
+	bool searching;	 /* patience comes from the caller, not from the lane */
+	int64 patience;	 /* for keys that had to be looked up and are at a limit; without any, gaps are skipped */
+	int64 vain;		 /* the number of those */
+	int64 delivered; /* turns that did */
+	bool skipped;	 /* a gap was, so there may be more to find */
+
+	bool lapping;	 /* the last turn delivered nothing */
+	int64 lap_start; /* the first key of that run of turns */
+	bool no_keys;	 /* no new message with a key is left */
+
+	ledger::Turn turn; /* from is mark_nothing if the key has only retries */
+	bool listed;	   /* the ledger has the turn's key */
+	bool looked_up;	   /* it was found in a gap */
 };
 
-/* Returns false if no message has a key. Otherwise key_rotation_close must follow. */
-bool key_rotation_open(KeyRotation *rotation, MessageTable *messages, const Admission *admission, int16 priority,
-					   bool takes);
+/*
+ * key_rotation_close must follow. With patience, so many keys at a limit may be looked up. Otherwise the rotation looks up
+ * about as many of them as the queue has delivered messages, so that they do not slow the others.
+ */
+void key_rotation_open(KeyRotation *rotation, MessageTable *messages, Admission *admission, int16 priority, bool takes,
+					   int64 patience = 0);
 
 /* Set rotation->turn. Returns false when all keys have had a turn since the last delivery. */
 bool key_rotation_next(KeyRotation *rotation);
 
-/* End the turn, whose scan has left no message of the key below this order. */
-void key_rotation_end(KeyRotation *rotation, bool delivered, int64 left);
+/* The first of the retries whose key is this one or a later one. */
+Retry *key_rotation_retries(const KeyRotation *rotation, int64 key);
+
+/* End the turn, whose scan has left no new message of the key below this order. refused: by a limit of the key. */
+void key_rotation_end(KeyRotation *rotation, bool delivered, int64 left, bool refused);
 
 /* refused: the last turn met a limit of the whole queue before it could deliver. */
 void key_rotation_close(KeyRotation *rotation, bool refused);

@@ -11,9 +11,9 @@
 
 #include "hotlist/gates.h"
 #include "limits/shared_ledger.h"
-#include "queue/priorities.h"
 #include "server/kept_array.h"
 #include "server/shared_cache.h"
+#include "workqueue/key_marks.h"
 
 namespace queen
 {
@@ -55,6 +55,7 @@ struct MarkNote
 	/* The transaction's own mark, since the shared one knows nothing of uncommitted keys. */
 	int64 unpassed; /* its scans have left no added key below this … */
 	int64 fresh;	/* … except those added since the last one began, of which this is the least */
+	bool lost_keys; /* key_marks had no room for some of them */
 };
 
 /* If merging cannot free a quarter of these, the transaction's end forgets all marks and wakes all waiters. */
@@ -64,17 +65,12 @@ constinit KeptArray<MarkNote, kept_notes> notes = {};
 constinit uint32 merge_at = kept_notes; /* merge the notes when there are this many */
 constinit Oid overrun = InvalidOid;		/* the install_id for which notes are incomplete */
 
-bool
-is_same_mark(const MarkKey *a, const MarkKey *b)
-{
-	return a->log_id == b->log_id && a->priority == b->priority && a->index == b->index &&
-		   a->install_id == b->install_id;
-}
-
+/* Single keys are key_marks' concern. */
 bool
 is_same(const MarkKey *a, const MarkKey *b)
 {
-	return is_same_mark(a, b) && a->key_hash == b->key_hash;
+	return a->log_id == b->log_id && a->priority == b->priority && a->index == b->index &&
+		   a->install_id == b->install_id;
 }
 
 /* Call visit(note) for this transaction's notes of a mark. */
@@ -83,7 +79,7 @@ void
 each_note(const MarkKey *key, Visit visit)
 {
 	for (uint32 i = 0; i < notes.count; i++)
-		if (is_same_mark(&notes.items[i].key, key))
+		if (is_same(&notes.items[i].key, key))
 			visit(notes.items[i]);
 }
 
@@ -120,6 +116,8 @@ find_or_create_entry(const MarkKey *key, Visit visit)
 void
 apply_note(const MarkNote *note, bool committed)
 {
+	if (note->lost_keys)
+		key_marks_forget(&note->key, note->queue_id);
 	scan_mark_lower(&note->key, committed ? note->inserted : note->taken);
 	if (note->queue_id != 0 && gates_bucket_waiters())
 	{
@@ -135,7 +133,10 @@ apply_overrun()
 {
 	if (overrun == InvalidOid)
 		return;
-	with_ledger([](ledger::Ledger &data) { ledger::forget_keys(data, MyDatabaseId); });
+	each_scope(MyDatabaseId, [](ledger::Ledger &data, const ledger::ScopeId &, ledger::Scope &scope) {
+		for (int lane = 0; lane < ledger::lane_count; lane++)
+			ledger::forget_keys(data, scope, lane);
+	});
 	Marks::forget(MyDatabaseId, overrun);
 	gates_tell_everybody();
 }
@@ -143,6 +144,7 @@ apply_overrun()
 void
 ended(bool committed)
 {
+	key_marks_ended(committed);
 	for (uint32 i = 0; i < notes.count; i++)
 		apply_note(&notes.items[i], committed);
 	apply_overrun();
@@ -152,8 +154,16 @@ ended(bool committed)
 }
 
 void
+sub_committed(SubTransactionId self, SubTransactionId parent)
+{
+	key_marks_sub_committed(self, parent);
+	kept_array_reparent(&notes, self, parent);
+}
+
+void
 sub_aborted(SubTransactionId self)
 {
+	key_marks_sub_aborted(self);
 	while (const MarkNote *note = kept_array_take(&notes, self))
 	{
 		apply_note(note, false);
@@ -210,8 +220,8 @@ least_own(const MarkKey *key)
 bool
 is_before(const MarkKey &a, const MarkKey &b)
 {
-	return std::tie(a.log_id, a.priority, a.index, a.key_hash, a.install_id) <
-		   std::tie(b.log_id, b.priority, b.index, b.key_hash, b.install_id);
+	return std::tie(a.log_id, a.priority, a.index, a.install_id) <
+		   std::tie(b.log_id, b.priority, b.index, b.install_id);
 }
 
 /*
@@ -251,6 +261,7 @@ merge_notes()
 			same->fresh = Min(same->fresh, note.fresh);
 			same->ready += note.ready;
 			same->back += note.back;
+			same->lost_keys |= note.lost_keys;
 		}
 	}
 	notes.count = kept;
@@ -284,10 +295,28 @@ note_of(const MarkKey *key, int64 queue_id)
 	return &notes.items[notes.count++];
 }
 
+/* One of the keys is mark_nothing. Returns null if there are too many notes. */
+MarkNote *
+note_change(const MarkKey *key, int64 queue_id, int64 inserted, int64 taken)
+{
+	MarkNote *note = note_of(key, queue_id);
+
+	if (note == nullptr)
+		return nullptr;
+	/* the cleaner notes no queue */
+	if (note->queue_id == 0)
+		note->queue_id = queue_id;
+	note->inserted = Min(note->inserted, inserted);
+	note->fresh = Min(note->fresh, inserted);
+	note->taken = Min(note->taken, taken);
+	if (key->key_hash != 0 && Marks::exists() && !key_marks_note(key, queue_id, inserted, taken))
+		note->lost_keys = true;
+	return note;
+}
+
 } // namespace
 
-const TransactionParticipant scan_marks_participant = {
-	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
+const TransactionParticipant scan_marks_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
 
 void
 scan_marks_init()
@@ -339,20 +368,16 @@ scan_mark(const MarkKey *key)
 void
 scan_mark_lower(const MarkKey *key, int64 at)
 {
-	Assert(key->key_hash == 0 || key->index == MarkedIndex::keyed);
-	if (at == core::mark_nothing)
-		return;
-	if (key->key_hash != 0)
-		find_scope(scope_id(key->install_id, key->log_id), [&](ledger::Ledger &data, ledger::Scope &scope) {
-			(void) ledger::tell(data, scope, key->priority - priority_low, key->key_hash, at);
-		});
-	find_entry(key, [&](MarkEntry &found) { core::mark_tell(found.mark, at); });
+	if (at != core::mark_nothing)
+		find_entry(key, [&](MarkEntry &found) { core::mark_tell(found.mark, at); });
 }
 
 bool
-scan_mark_has_inserted(const MarkKey *key)
+scan_mark_has_lost_keys(const MarkKey *key)
 {
-	return least_own(key) != core::mark_nothing;
+	return std::any_of(notes.items, notes.items + notes.count, [&](const MarkNote &note) {
+		return note.lost_keys && note.inserted != core::mark_nothing && is_same(&note.key, key);
+	});
 }
 
 void
@@ -398,22 +423,15 @@ passed_by_note(const PassedBy *by)
 void
 scan_mark_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count)
 {
-	if (MarkNote *note = note_of(key, queue_id))
-	{
-		note->inserted = Min(note->inserted, at);
-		note->fresh = Min(note->fresh, at);
+	if (MarkNote *note = note_change(key, queue_id, at, core::mark_nothing))
 		note->ready += count;
-	}
 }
 
 void
 scan_mark_note_taken(const MarkKey *key, int64 at, int64 queue_id)
 {
-	if (MarkNote *note = note_of(key, queue_id))
-	{
-		note->taken = Min(note->taken, at);
+	if (MarkNote *note = note_change(key, queue_id, core::mark_nothing, at))
 		note->back++;
-	}
 }
 
 void

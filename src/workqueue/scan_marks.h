@@ -71,8 +71,8 @@ int64 scan_mark(const MarkKey *key);
 /* Lower the mark to a key whose row is visible. */
 void scan_mark_lower(const MarkKey *key, int64 at);
 
-/* Has this transaction put a message under the mark? */
-bool scan_mark_has_inserted(const MarkKey *key);
+/* Has this transaction put messages under the mark whose keys own_key_after does not know? */
+bool scan_mark_has_lost_keys(const MarkKey *key);
 
 /*
  * A message that must be delivered alone, and was skipped by a call that had already taken others. Each queue remembers

@@ -7,6 +7,7 @@
 
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
+#include "server/clock.h"
 #include "server/result_rows.h"
 #include "workqueue/ending.h"
 #include "workqueue/counts/shard_choice.h"
@@ -28,8 +29,21 @@ constexpr int64 most_burials = 100;
  */
 constexpr int most_left = 1000;
 
-/* Each call visits this many retries whose keys are at a limit. It moves further ones out of the way, up to most_left. */
-constexpr int most_refused = 100;
+/*
+ * A call considers so many retries of a priority for turns, beyond those that it may deliver. It moves further ones to
+ * the index of keys, up to most_left. That locks them, so it is only done when others need the room.
+ */
+constexpr int most_retries = 100;
+
+/*
+ * Keys that the ledger has no room for must be looked up to see whether they are at a limit. A call that has nothing to
+ * return looks up so many in vain, in steps between which it looks for other work. The next call continues.
+ */
+constexpr int64 most_lookups = 100000;
+constexpr int64 lookups_of_step = 1000;
+
+/* A call that has something to return does so for this many keys for each message that it lacks. */
+constexpr int64 lookups_of_message = 10;
 
 /* The state of a call. */
 struct Take
@@ -48,6 +62,8 @@ struct Take
 	Admission admission;
 	bool at_limit; /* of the whole queue */
 	MemoryContext per_row;
+	KeyRotation *rotation;			 /* while retries are collected for it */
+	bool unsearched[priority_count]; /* keys were skipped that may have messages */
 };
 
 static_assert(core::mark_nothing == DT_NOEND && core::mark_bottom == DT_NOBEGIN);
@@ -59,6 +75,7 @@ enum class RowOutcome
 	left,	 /* for a later call */
 	later,	 /* in the delay after a rollback, or held by a producer; there are few of either */
 	refused, /* by a limit */
+	queued,	 /* a retry that waits for its key's turn */
 };
 
 bool
@@ -122,6 +139,15 @@ is_refused(Take *take, Refusal why)
 	return why != Refusal::none;
 }
 
+/* Retries come before new messages, unless there are keys among which to take turns. */
+bool
+needs_turn(const Take *take, const MessageRow *row)
+{
+	const KeyRotation *rotation = take->rotation;
+
+	return rotation != nullptr && (rotation->has_keys || rotation->retries.count > 0 || row->key_hash != 0);
+}
+
 RowOutcome
 take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 {
@@ -160,6 +186,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		take->taken.until = Min(take->taken.until, not_before);
 		return RowOutcome::later;
 	}
+	if (end == JobEnd::none && needs_turn(take, &before))
+		return RowOutcome::queued;
 	if (take->fcinfo == nullptr)
 	{
 		if (is_refused(take, admission_check(&take->admission, before.key_hash)))
@@ -222,6 +250,33 @@ line_up(Take *take, TupleTableSlot *slot)
 	return RowOutcome::gone;
 }
 
+int64
+key_in(TupleTableSlot *slot)
+{
+	return tables_are_of_1_0() || slot_attisnull(slot, message_col_key_hash + 1)
+			   ? ledger::no_key
+			   : slot_int8(slot, message_col_key_hash);
+}
+
+bool
+has_enough_retries(const Take *take)
+{
+	return take->rotation->retries.count >= most_retries + take->most;
+}
+
+/* Let a retry wait for its turn, among the call's retries or else in the index of keys. */
+RowOutcome
+queue_retry(Take *take, TupleTableSlot *slot)
+{
+	const int64 key = key_in(slot);
+
+	if (!has_enough_retries(take))
+		take->rotation->retries.append({key, slot->tts_tid});
+	else if (key != ledger::no_key)
+		return line_up(take, slot);
+	return RowOutcome::queued;
+}
+
 void
 scan_start(IndexScan *rows, const MarkedScan *marked)
 {
@@ -238,15 +293,16 @@ scan_start(IndexScan *rows, const MarkedScan *marked)
 
 /* Take messages with keys from marked->from to last, with a new snapshot. Returns the first key that is left. */
 int64
-scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
+scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false, Snapshot taken = nullptr)
 {
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = taken != nullptr ? RegisterSnapshot(taken) : register_latest_snapshot();
 	const bool in_flight = marked->key.index == MarkedIndex::in_flight;
 	const bool keyed = marked->key.index == MarkedIndex::keyed;
 	const int64 most = only_one ? take->taken.count + 1 : take->most;
 	int64 left = core::mark_nothing;
 	int count_left = 0;
-	int refused = 0;
+	int excess = 0; /* retries that were lined up */
+	int passed = 0; /* those without a key, which cannot be */
 	IndexScan rows;
 
 	message_scan_open(&rows, &take->messages, marked->key.index, snapshot);
@@ -260,7 +316,7 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 		marked_scan_reached(marked);
 		if (key > last)
 			break;
-		if (count_left == most_left || refused == most_refused + most_left)
+		if (count_left == most_left || excess == most_left)
 		{
 			left = Min(left, key);
 			/* make a waiting call return, so that its burials can be committed */
@@ -275,14 +331,21 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false)
 		}
 		caller = MemoryContextSwitchTo(take->per_row);
 		outcome = take_row(take, rows.slot, snapshot);
-		if (outcome == RowOutcome::refused && !take->at_limit && ++refused > most_refused)
-			outcome = line_up(take, rows.slot);
+		if (outcome == RowOutcome::queued)
+		{
+			const bool enough = has_enough_retries(take);
+
+			outcome = queue_retry(take, rows.slot);
+			excess += enough && outcome != RowOutcome::queued;
+			passed += enough && outcome == RowOutcome::queued;
+		}
 		if (outcome != RowOutcome::gone)
 			left = Min(left, key);
 		count_left += outcome == RowOutcome::left;
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(take->per_row);
-		if (is_done(take) || take->taken.count == most || (keyed && outcome == RowOutcome::refused))
+		if (is_done(take) || take->taken.count == most || passed == most_retries ||
+			(keyed && outcome == RowOutcome::refused))
 		{
 			/* later rows may have the same visible_at; a key without more messages needs no further turn */
 			if (!keyed || index_scan_next(&rows))
@@ -303,53 +366,167 @@ is_idle(const Take *take, MarkedIndex index, int64 from)
 	return from == core::mark_nothing || (index == MarkedIndex::in_flight && from > take->now);
 }
 
-/* Take messages of one priority and state. */
+/* Take new messages of one priority that have no key. */
 void
-take_from_index(Take *take, int16 priority, MarkedIndex index, bool only_one = false)
+take_keyless(Take *take, int16 priority, bool only_one = false)
 {
-	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, index};
+	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, MarkedIndex::ready};
 	MarkedScan marked;
 
 	if (is_done(take))
 		return;
 	/* take the ticket only now, so that a turn to scan from the bottom is not wasted */
 	marked_scan_begin(&marked, &key);
-	if (!is_idle(take, index, marked.from))
+	if (!is_idle(take, key.index, marked.from))
 		(void) scan(take, &marked, core::mark_nothing, only_one);
-	else if (index == MarkedIndex::in_flight)
-		take->taken.until = Min(take->taken.until, marked.from);
 }
 
-/* Take new messages of one priority, one for each key in turn. Those without a key count as one more key. */
-void
-take_in_turns(Take *take, int16 priority)
+/* A key whose rate keeps it waiting for longer than this has its retries moved out of the way of later calls. */
+bool
+waits_long(const Take *take)
 {
-	bool keyless = true; /* there may be some */
-	KeyRotation rotation;
+	const core::Micros due = take->admission.due;
 
-	if (is_done(take))
+	return due != ledger::never && take->admission.limits.per_key.rate > 0 &&
+		   due - monotonic_now() > core::bottom_interval;
+}
+
+/* Take retries of the key whose turn it is, which were found with this snapshot. refused: the key is at its limit. */
+void
+take_retries(Take *take, KeyRotation *rotation, Snapshot snapshot, bool only_one, bool refused)
+{
+	const int64 key = rotation->turn.key;
+	const int64 before = take->taken.count;
+	Retry *retry = key_rotation_retries(rotation, key);
+	TupleTableSlot *slot = nullptr;
+
+	if (refused && (take->fcinfo == nullptr || (rotation->retries.count < most_retries && !waits_long(take))))
 		return;
-	if (!key_rotation_open(&rotation, &take->messages, &take->admission, priority, take->fcinfo != nullptr))
-		return take_from_index(take, priority, MarkedIndex::ready);
-	while (!is_done(take) && key_rotation_next(&rotation))
+	for (; retry != rotation->retries.end() && retry->key == key && !is_done(take); retry++)
+	{
+		RowOutcome outcome = RowOutcome::gone;
+
+		if (!ItemPointerIsValid(&retry->tid))
+			continue;
+		if (slot == nullptr)
+			slot = table_slot_create(take->messages.table, nullptr);
+
+		MemoryContext caller = MemoryContextSwitchTo(take->per_row);
+
+		if (table_tuple_fetch_row_version(take->messages.table, &retry->tid, snapshot, slot))
+			outcome = refused ? line_up(take, slot) : take_row(take, slot, snapshot);
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(take->per_row);
+		if (outcome == RowOutcome::refused)
+			break;
+		ItemPointerSetInvalid(&retry->tid);
+		if (only_one && take->taken.count > before)
+			break;
+	}
+	if (slot != nullptr)
+		ExecDropSingleTupleTableSlot(slot);
+}
+
+/* Take one message for each key in turn, its retries first. Those without a key count as one more key. */
+void
+take_in_turns(Take *take, KeyRotation *rotation, Snapshot of_retries)
+{
+	const ledger::Turn &turn = rotation->turn;
+	bool keyless = true; /* there may be some */
+
+	while (!is_done(take) && key_rotation_next(rotation))
 	{
 		const int64 before = take->taken.count;
-		MarkedScan of_key = {rotation.any.key, false, {}, rotation.turn.from};
-		int64 left = core::mark_nothing;
+		const bool only_one = !turn.only || (keyless && turn.key != ledger::no_key);
+		const auto may_go_on = [&] { return !is_done(take) && (!only_one || take->taken.count == before); };
+		const bool refused = is_refused(take, admission_check(&take->admission, turn.key));
+		MarkedScan of_key = {rotation->any.key, false, {}, turn.from};
+		int64 left = turn.from;
 
-		of_key.key.key_hash = rotation.turn.key;
-		if (rotation.turn.key != ledger::no_key)
-			left = scan(take, &of_key, core::mark_nothing, keyless || !rotation.turn.only);
-		else if (keyless)
+		of_key.key.key_hash = turn.key;
+		take_retries(take, rotation, of_retries, only_one, refused);
+		if (turn.key != ledger::no_key && turn.from != core::mark_nothing && !refused && may_go_on())
+			left = scan(take, &of_key, core::mark_nothing, only_one);
+		else if (turn.key == ledger::no_key && keyless && may_go_on())
 		{
-			take_from_index(take, priority, MarkedIndex::ready, !rotation.turn.only);
+			take_keyless(take, rotation->any.key.priority, only_one);
 			keyless = take->taken.count > before;
 		}
-		key_rotation_end(&rotation, take->taken.count > before, left);
-		if (!rotation.lapping && !is_done(take))
-			(void) is_refused(take, admission_check(&take->admission));
+		key_rotation_end(rotation, take->taken.count > before, left, refused && !take->at_limit);
 	}
+}
+
+/* Take messages of one priority. For patience, see key_rotation_open. Returns how many keys were looked up in vain. */
+int64
+take_of_priority(Take *take, int16 priority, int64 patience = 0)
+{
+	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, MarkedIndex::in_flight};
+	Snapshot snapshot = nullptr;
+	KeyRotation rotation;
+	MarkedScan marked;
+
+	if (is_done(take))
+		return 0;
+	key_rotation_open(&rotation, &take->messages, &take->admission, priority, take->fcinfo != nullptr, patience);
+	marked_scan_begin(&marked, &key);
+	if (is_idle(take, key.index, marked.from))
+		take->taken.until = Min(take->taken.until, marked.from);
+	else
+	{
+		snapshot = register_latest_snapshot();
+		rotation.retries.reserve(most_retries);
+		take->rotation = &rotation;
+		(void) scan(take, &marked, core::mark_nothing, false, snapshot);
+		take->rotation = nullptr;
+		rotation.retries.sort_by(&Retry::key);
+		/* those that were lined up have turns in this call */
+		if (take->taken.must_commit)
+			CommandCounterIncrement();
+	}
+	if (rotation.has_keys || rotation.retries.count > 0)
+		take_in_turns(take, &rotation, snapshot);
+	else
+		take_keyless(take, priority);
+	take->unsearched[priority - priority_low] = rotation.skipped;
 	key_rotation_close(&rotation, take->at_limit && rotation.lapping);
+	UnregisterSnapshot(snapshot);
+	return rotation.vain;
+}
+
+/* Returns false if no key was skipped. */
+bool
+first_unsearched(const Take *take, int16 *priority)
+{
+	for (*priority = priority_high; *priority >= priority_low; --*priority)
+		if (take->unsearched[*priority - priority_low])
+			return true;
+	return false;
+}
+
+/* The keys that were skipped come after all other work, so that they alone pay for not fitting into memory. */
+void
+take_by_priority(Take *take)
+{
+	int64 lookups = 0;
+	int16 priority;
+
+	do
+	{
+		for (priority = priority_high; priority >= priority_low; priority--)
+			lookups += take_of_priority(take, priority);
+		while (!is_done(take) && first_unsearched(take, &priority))
+		{
+			const int64 lacking = take->most - take->taken.count;
+			const int64 patience = Max(lacking * lookups_of_message, take->taken.count == 0 ? lookups_of_step : 0);
+
+			lookups += Max(take_of_priority(take, priority, patience), 1);
+			if (take->unsearched[priority - priority_low])
+				break;
+		}
+		take->now = GetCurrentTimestamp();
+	} while (take->taken.count == 0 && !is_done(take) && first_unsearched(take, &priority) && lookups < most_lookups);
+	if (!is_done(take) && first_unsearched(take, &priority))
+		take->taken.until = take->now;
 }
 
 /* Do the marks show that there is no work? Then the table need not be opened. */
@@ -398,11 +575,7 @@ take_in_order(Take *take)
 	if (!is_refused(take, admission_check(&take->admission)) && take->fcinfo != nullptr &&
 		passed_by_due(take->messages.install_id, take->queue->log_id, &due))
 		take_passed_by(take, &due);
-	for (int16 priority = priority_high; priority >= priority_low; priority--)
-	{
-		take_from_index(take, priority, MarkedIndex::in_flight);
-		take_in_turns(take, priority);
-	}
+	take_by_priority(take);
 	Assert(take->taken.count <= take->most);
 	if (take->passed.enqueued_at != DT_NOEND)
 		passed_by_note(&take->passed);

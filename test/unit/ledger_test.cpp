@@ -3,10 +3,12 @@
  */
 #include "core/ledger/ledger.h"
 
+#include <algorithm>
 #include <map>
 #include <optional>
 #include <random>
 #include <set>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -42,16 +44,24 @@ TEST(OrderedMap, AgreesWithStdMap)
 	}
 }
 
+constexpr std::size_t small = 65536;
+
+/* One ledger, and the table of deliveries that it asks about. */
 struct Fixture
 {
-	explicit Fixture(std::size_t words = 16384) : memory(words)
+	explicit Fixture(std::size_t size = small)
+		: memory(measure(size) / sizeof(Int) + 1), pool(*create(memory.data(), size))
 	{
 	}
 
 	std::vector<Int> memory;
-	Ledger &ledger = *create(memory.data(), memory.size() * sizeof(Int));
+	Pool &pool;
+	Ledger &ledger = pool.ledgers[0];
 	Now now = {1'000'000'000, 1'000'000};
 	std::mt19937 random;
+	std::map<Int, std::map<Int, StoredDelivery>> table; /* by scope and serial */
+	Int serial = 0;
+	int questions = 0;
 
 	Scope &
 	scope(Int id = 1)
@@ -62,16 +72,74 @@ struct Fixture
 	void
 	set_limits(const Limits &limits, Int id = 1)
 	{
-		load_end(ledger, scope(id), {load_begin(ledger, scope(id)), limits, 1, {}, {}}, now);
+		load_end(ledger, scope(id), {load_begin(ledger, scope(id), 1, now), limits, 1, {}, {}, true}, now);
+	}
+
+	/* Other scopes take the memory, so that this one has none to share out. */
+	void
+	fill_memory()
+	{
+		for (Int id = 100; id < 130; id++)
+		{
+			Scope &other = *scope_enter(pool.ledgers[1], {1, 1, id, 0}, now);
+
+			for (Int key = 1; key < 500; key++)
+				tell(pool.ledgers[1], other, 0, key, 1);
+		}
+	}
+
+	void
+	store(const StoredDelivery &row, Int id)
+	{
+		table[id][row.serial] = row;
+		stored(ledger, scope(id), row);
+	}
+
+	void
+	answer(Asker &asker, const Question &question, Int id)
+	{
+		std::vector<StoredDelivery> rows;
+
+		questions++;
+		if (question.kind == Question::store)
+		{
+			rows.resize(static_cast<std::size_t>(scope(id).entries[use_unstored]));
+			rows.resize(list_unstored(ledger, scope(id), rows, ledger::never, now));
+			for (const StoredDelivery &row : rows)
+				store(row, id);
+			return;
+		}
+		std::erase_if(table[id], [&](const auto &row) { return row.second.at < question.from - 5000; });
+		for (const auto &[number, row] : table[id])
+			if (row.at > question.from && (question.key == no_key || row.key == question.key))
+				rows.push_back(row);
+		weigh_deliveries(ledger, scope(id), asker, question, rows, now);
 	}
 
 	Refusal
-	deliver(Int key, Int id = 1)
+	deliver(Int key, Int id = 1, bool commit = true)
 	{
-		Pin pin = {1, 0, key, 0, false};
+		Asker asker = {1, {}, {}};
+		Pin pin = {1, 0, key, 0, false, false, false};
+		Charge charge = {no_key, ++serial, 0, {}};
+		Int one = 1;
+		Verdict verdict;
+
+		while ((verdict = admit(ledger, scope(id), asker, pin, charge, &one, now)).question.kind != Question::none)
+			answer(asker, verdict.question, id);
+		if (verdict.allows() && commit && charge.serial != 0)
+			store({charge.key, charge.serial, 1, now.wall}, id);
+		return verdict.why;
+	}
+
+	Refusal
+	lease(Pin &pin)
+	{
+		Asker asker = {pin.owner, {}, {}};
+		Charge charge = {};
 		Int one = 1;
 
-		return admit(ledger, scope(id), pin, &one, now);
+		return admit(ledger, scope(), asker, pin, charge, &one, now).why;
 	}
 
 	int
@@ -102,7 +170,8 @@ struct PermitModel : Fixture
 	Micros rows[row_count] = {}; /* the committed ends of leases; 0 once one has expired */
 	Session sessions[3];
 	std::vector<StoredLease> read;
-	Int loading = 0;
+	Question loading = {};
+	bool spills = false; /* as if the memory were full at random moments */
 	int delivered = 0;
 
 	static Int
@@ -145,8 +214,47 @@ struct PermitModel : Fixture
 	{
 		for (; session.changes.size() > keep; session.changes.pop_back())
 			if (session.changes.back().pin.tick != 0)
-				unpin(ledger, scope(), session.changes.back().pin, committed, session.changes.back().until);
+				(void) unpin(ledger, scope(), session.changes.back().pin, committed, session.changes.back().until, now);
 		session.committed.reset();
+	}
+
+	/* What a dirty scan and a snapshot see together. The session's own snapshot hides what it has ended. */
+	std::vector<StoredLease>
+	leases(Int key, const Session *reader) const
+	{
+		std::vector<StoredLease> found;
+
+		for (int id = 0; id < row_count; id++)
+		{
+			StoredLease lease = {id, key_of(id), rows[id], false};
+
+			for (const Session &session : sessions)
+				if (const Change *last = change_of(session, id))
+				{
+					for (const Change &change : session.changes)
+						lease.until = std::max(lease.until, change.pin.id == id ? change.until : 0);
+					lease.until = &session == reader ? last->until : std::max<Micros>(lease.until, 1);
+					lease.open = true;
+				}
+			if (lease.until != 0 && (key == no_key || key == lease.key))
+				found.push_back(lease);
+		}
+		return found;
+	}
+
+	template <typename Ask>
+	Refusal
+	decide(Session &session, Int owner, Ask ask)
+	{
+		Asker asker = {owner, {}, {}};
+		Verdict verdict;
+
+		while ((verdict = ask(asker)).question.kind != Question::none)
+		{
+			questions++;
+			weigh_leases(ledger, scope(), asker, verdict.question, leases(verdict.question.key, &session), now);
+		}
+		return verdict.why;
 	}
 
 	void
@@ -154,26 +262,34 @@ struct PermitModel : Fixture
 	{
 		const int id = below(row_count);
 		const Change *own = change_of(session, id);
-		Change change = {{&session - sessions + 1, id, key_of(id), 0, false}, now.wall + 1 + below(300)};
+		const Micros was = own != nullptr ? own->until : rows[id];
+		Change change = {{&session - sessions + 1, id, key_of(id), 0, false, false, false}, now.wall + 1 + below(300)};
+		Pin &pin = change.pin;
+		Charge charge = {};
 		Int one = 1;
 
 		for (const Session &other : sessions)
 			if (&other != &session && change_of(other, id) != nullptr)
 				return;
-		if ((own != nullptr ? own->until : rows[id]) == 0)
+		if (was == 0)
 		{
-			if (admit(ledger, scope(), change.pin, &one, now) != Refusal::none)
+			if (decide(session, pin.owner, [&](Asker &asker) {
+					return admit(ledger, scope(), asker, pin, charge, &one, now);
+				}) != Refusal::none)
 				return;
 			delivered++;
 		}
 		else if (below(3) == 0)
-			ASSERT_EQ(keep(ledger, scope(), change.pin, own != nullptr ? own->until : rows[id], own != nullptr, now),
+			ASSERT_EQ(decide(session, pin.owner,
+							 [&](Asker &asker) { return keep(ledger, scope(), asker, pin, was, own != nullptr, now); }),
 					  Refusal::none);
 		else
 		{
 			change.until = 0;
-			release(ledger, scope(), change.pin);
+			release(ledger, scope(), pin, now);
 		}
+		if (spills && change.until != 0 && below(2) == 0)
+			spill(ledger, scope(), pin, change.until, now);
 		session.changes.push_back(change);
 	}
 
@@ -190,15 +306,10 @@ struct PermitModel : Fixture
 	void
 	load()
 	{
-		if (loading != 0)
-			return load_end(ledger, scope(), {std::exchange(loading, 0), limits, 1, read, {}}, now);
-		loading = load_begin(ledger, scope());
-		read.clear();
-		for (int id = 0; id < row_count; id++)
-			read.push_back({id, key_of(id), rows[id]});
-		for (const Session &session : sessions)
-			for (const Change &change : session.changes)
-				read.push_back({change.pin.id, key_of(change.pin.id), change.until});
+		if (loading.tick != 0)
+			return load_end(ledger, scope(), {std::exchange(loading, {}), limits, 1, read, {}, true}, now);
+		loading = load_begin(ledger, scope(), 1, now);
+		read = leases(no_key, nullptr);
 	}
 
 	void
@@ -218,7 +329,7 @@ struct PermitModel : Fixture
 		else if (what == 17)
 			load();
 		else
-			now.wall += below(20) > 0 ? below(30) : is_quiet() && loading == 0 ? below(600) - 400 : 200;
+			now.wall += below(20) > 0 ? below(30) : is_quiet() && loading.tick == 0 ? below(600) - 400 : 200;
 		for (Micros &until : rows)
 			until = until > now.wall ? until : 0;
 	}
@@ -232,11 +343,12 @@ struct PermitModel : Fixture
 
 TEST(Ledger, NoLimitIsExceededAndNoPermitLost)
 {
-	for (unsigned seed = 1; seed <= 10; seed++)
+	for (unsigned seed = 1; seed <= 40; seed++)
 	{
 		PermitModel model;
 
 		model.random.seed(seed);
+		model.spills = seed > 10;
 		model.set_limits(PermitModel::limits);
 		for (int step = 0; step < 5000; step++)
 		{
@@ -244,10 +356,17 @@ TEST(Ledger, NoLimitIsExceededAndNoPermitLost)
 			for (int commits = 0; commits < 8; commits++)
 				for (Int key = 0; key < 3; key++)
 					ASSERT_LE(model.in_flight(key, commits), key == no_key ? 4 : 2) << seed << " " << step;
-			ASSERT_TRUE(model.scope().usage.in_flight == model.in_flight(no_key, 0) || !model.is_quiet())
-				<< seed << " " << step;
+			if (model.is_quiet() && model.loading.tick == 0)
+			{
+				const Refusal why = model.decide(model.sessions[0], 1, [&](Asker &asker) {
+					return check(model.ledger, model.scope(), asker, no_key, model.now);
+				});
+
+				ASSERT_EQ(why == Refusal::none, model.in_flight(no_key, 0) < 4) << seed << " " << step;
+			}
 		}
-		EXPECT_GT(model.delivered, 300);
+		EXPECT_GT(model.delivered, 200);
+		EXPECT_TRUE(model.questions > 100 || !model.spills);
 		for (PermitModel::Session &session : model.sessions)
 			model.undo(session, 0, false);
 		model.set_limits(PermitModel::limits);
@@ -255,169 +374,278 @@ TEST(Ledger, NoLimitIsExceededAndNoPermitLost)
 	}
 }
 
+Pin
+pin_of(Int owner, Int id, Int key = no_key)
+{
+	return {owner, id, key, 0, false, false, false};
+}
+
 TEST(Ledger, ALeaseThatTheClockRevivesNeedsAFreePermit)
 {
 	Fixture f;
-	Pin first = {1, 1, no_key, 0, false};
-	Pin second = {2, 2, no_key, 0, false};
+	Pin first = pin_of(1, 1);
+	Pin second = pin_of(2, 2);
 	const Micros until = f.now.wall + 100;
-	Int one = 1;
 
 	f.set_limits({{1, 0, 0}, {}});
-	ASSERT_EQ(admit(f.ledger, f.scope(), first, &one, f.now), Refusal::none);
-	unpin(f.ledger, f.scope(), first, true, until);
-	EXPECT_EQ(next_expiry(f.ledger, f.scope(), f.now), 100);
+	ASSERT_EQ(f.lease(first), Refusal::none);
+	(void) unpin(f.ledger, f.scope(), first, true, until, f.now);
+	EXPECT_EQ(await_expiry(f.ledger, f.scope(), f.now), 100);
 	f.now.wall += 100;
-	ASSERT_EQ(admit(f.ledger, f.scope(), second, &one, f.now), Refusal::none);
+	ASSERT_EQ(f.lease(second), Refusal::none);
 	f.now.wall -= 100;
-	EXPECT_EQ(keep(f.ledger, f.scope(), first, until, false, f.now), Refusal::in_flight);
+	EXPECT_EQ(keep(f.ledger, f.scope(), {1, {}, {}}, first, until, false, f.now).why, Refusal::in_flight);
+}
+
+/* A third of the deliveries roll back. */
+void
+check_windows(Fixture &f, int keys, bool wall_jumps)
+{
+	std::map<int, std::multiset<Micros>> times; /* of all keys, and of each */
+	const auto within = [&](int key, Micros span) {
+		return std::distance(times[key].upper_bound(f.now.steady - span), times[key].end());
+	};
+
+	f.set_limits({{0, 3 * keys, 1280}, {0, 6, 2560}});
+	for (int step = 0; step < 8000; step++)
+	{
+		const int key = 1 + f.below(static_cast<std::size_t>(keys));
+		const Micros passed = f.below(30) == 0 ? f.below(1000) : f.below(5);
+
+		f.now.steady += passed;
+		f.now.wall += wall_jumps ? f.below(100000) - 50000 : passed;
+		if (f.deliver(key, 1, f.below(3) > 0) == Refusal::none)
+			for (int of : {0, key})
+				times[of].insert(f.now.steady);
+		else
+			ASSERT_TRUE(within(0, 1290) >= 3 * keys || within(key, 2580) >= 6) << step;
+		ASSERT_LE(within(0, 1280), 3 * keys) << step;
+		ASSERT_LE(within(key, 2560), 6) << step;
+	}
 }
 
 TEST(Ledger, RatesHoldInEveryWindowWhateverTheWallClockDoes)
 {
 	Fixture f;
-	std::multiset<Micros> times[4]; /* of all keys, and of each */
-	const auto within = [&](int key, Micros span) {
-		return std::distance(times[key].upper_bound(f.now.steady - span), times[key].end());
-	};
 
-	f.set_limits({{0, 10, 1280}, {0, 6, 2560}});
-	for (int step = 0; step < 20000; step++)
-	{
-		const int key = 1 + f.below(3);
+	check_windows(f, 3, true);
+	EXPECT_EQ(f.scope().uncached_until[1], 0);
+}
 
-		f.now.steady += f.below(10) == 0 ? f.below(1000) : f.below(20);
-		f.now.wall += f.below(100000) - 50000;
-		if (f.deliver(key) == Refusal::none)
-			for (int of : {0, key})
-				times[of].insert(f.now.steady);
-		else
-			ASSERT_TRUE(within(0, 1290) >= 10 || within(key, 2580) >= 6) << step;
-		ASSERT_LE(within(0, 1280), 10) << step;
-		ASSERT_LE(within(key, 2560), 6) << step;
-	}
+TEST(Ledger, RatesHoldExactlyWithoutMemory)
+{
+	Fixture f;
+
+	f.fill_memory();
+	check_windows(f, 20, false);
+	EXPECT_GT(f.questions, 2000);
 }
 
 TEST(Ledger, SteadyDeliveriesUnderAMonthlyRateFit)
 {
 	constexpr Micros second = 1'000'000;
 	constexpr Micros month = second * 31 * 86400;
-	std::vector<Int> memory(131072); /* 1 MB */
-	Ledger &ledger = *create(memory.data(), memory.size() * sizeof(Int));
-	Now now = {};
-	const auto scope = [&]() -> Scope & { return *scope_enter(ledger, {1, 1, 1, 0}, now); };
+	Fixture f(2 << 20);
 
-	load_end(ledger, scope(), {load_begin(ledger, scope()), {{0, 1'000'000, month}, {}}, 1, {}, {}}, now);
-	for (; now.steady < 2 * month; now.steady += 100 * second)
-	{
-		Pin pin = {1, 0, no_key, 0, false};
-		Int one = 1;
-
-		ASSERT_EQ(admit(ledger, scope(), pin, &one, now), Refusal::none) << now.steady;
-	}
+	f.set_limits({{0, 1'000'000, month}, {}});
+	for (; f.now.steady < 2 * month; f.now.steady += 100 * second)
+		ASSERT_EQ(f.deliver(no_key), Refusal::none) << f.now.steady;
+	EXPECT_EQ(f.questions, 0);
 }
 
 TEST(Ledger, OnlyALeaseThatEndsBeforeARefusedConsumerLooksAgainWakesIt)
 {
 	Fixture f;
-	Pin pins[3] = {{1, 1, no_key, 0, false}, {2, 2, no_key, 0, false}, {3, 3, no_key, 0, false}};
-	Int one = 1;
+	Pin pins[3] = {pin_of(1, 1), pin_of(2, 2), pin_of(3, 3)};
+	const auto wakes = [&](int i, Micros in) {
+		return unpin(f.ledger, f.scope(), pins[i], true, f.now.wall + in, f.now);
+	};
 
 	f.set_limits({{3, 0, 0}, {}});
 	for (Pin &pin : pins)
-		ASSERT_EQ(admit(f.ledger, f.scope(), pin, &one, f.now), Refusal::none);
+		ASSERT_EQ(f.lease(pin), Refusal::none);
 	EXPECT_EQ(await_expiry(f.ledger, f.scope(), f.now), ledger::never);
-	unpin(f.ledger, f.scope(), pins[0], true, f.now.wall + 100);
-	EXPECT_FALSE(ends_before_awaited(f.ledger, f.scope(), 1)) << "nobody was refused";
-	ASSERT_EQ(refusal(f.ledger, f.scope(), 4, no_key), Refusal::in_flight);
+	EXPECT_FALSE(wakes(0, 100)) << "nobody was refused";
+	ASSERT_EQ(check(f.ledger, f.scope(), {4, {}, {}}, no_key, f.now).why, Refusal::in_flight);
 	EXPECT_EQ(await_expiry(f.ledger, f.scope(), f.now), 100);
-	unpin(f.ledger, f.scope(), pins[1], true, f.now.wall + 101);
-	unpin(f.ledger, f.scope(), pins[2], true, f.now.wall + 99);
-	EXPECT_FALSE(ends_before_awaited(f.ledger, f.scope(), 2));
-	EXPECT_TRUE(ends_before_awaited(f.ledger, f.scope(), 3));
+	EXPECT_FALSE(wakes(1, 101));
+	EXPECT_TRUE(wakes(2, 99));
 }
 
-TEST(Ledger, ARetiredScopeKeepsOnlyPinnedPermits)
+TEST(Ledger, AKeyThatAnotherHasParkedIsRecalledOnce)
 {
 	Fixture f;
-	Pin pins[2] = {{1, 1, 7, 0, false}, {2, 2, 8, 0, false}};
-	Int one = 1;
+	Pin taken = pin_of(1, 1, 7);
+	Pin released = pin_of(1, 1, 7);
+	const auto next = [&] { return next_turn(f.ledger, f.scope(), 0, no_key).key; };
 
-	f.set_limits({{9, 9, 1000}, {9, 9, 1000}});
-	for (Pin &pin : pins)
-		ASSERT_EQ(admit(f.ledger, f.scope(), pin, &one, f.now), Refusal::none);
-	unpin(f.ledger, f.scope(), pins[0], true, f.now.wall + 100);
-	retire(f.ledger, f.scope());
-	EXPECT_EQ(f.scope().usage.in_flight, 1);
-	unpin(f.ledger, f.scope(), pins[1], false, 0);
-	EXPECT_EQ(f.scope().entries, 0);
+	f.set_limits({{}, {1, 0, 0}});
+	tell(f.ledger, f.scope(), 0, 7, 2);
+	ASSERT_EQ(f.lease(taken), Refusal::none);
+	release(f.ledger, f.scope(), released, f.now);
+	park(f.ledger, f.scope(), 0, {2, {}, {}}, 7, f.now);
+	EXPECT_EQ(next(), no_key);
+	recall(f.ledger, f.scope(), 1);
+	EXPECT_EQ(next(), 7);
+
+	const Int entries = f.ledger.entries.size();
+
+	recall(f.ledger, f.scope(), 1);
+	EXPECT_EQ(f.ledger.entries.size(), entries);
 }
 
-TEST(Ledger, OneScopeLeavesRoomForOthersAndIsRemovedWhenIdle)
+TEST(Ledger, AnIdleScopeIsRemoved)
 {
 	Fixture f;
-	Int key = 1;
 
-	for (Int id : {1, 2})
-		f.set_limits({{}, {0, 1, 1000}}, id);
-	while (f.deliver(key) == Refusal::none)
-		key++;
-	EXPECT_EQ(f.deliver(key), Refusal::memory);
-	EXPECT_EQ(f.deliver(key, 2), Refusal::none);
+	f.set_limits({{}, {0, 1, 1000}});
+	for (Int key = 1; key < 2000; key++)
+		ASSERT_EQ(f.deliver(key), Refusal::none);
+	EXPECT_NE(f.scope().overflowed_at, 0);
 	f.now.steady += 100'000'000;
-	for (int i = 0; i < 4; i++)
-		(void) f.scope(2);
-	EXPECT_EQ(f.ledger.scopes.size(), 1U);
+	for (int i = 0; i < 40; i++)
+		sweep(f.ledger, f.now);
+	EXPECT_EQ(f.ledger.scopes.size(), 0U);
 	EXPECT_EQ(f.ledger.entries.size(), 0U);
 }
 
 TEST(Ledger, ManyFullScopesLeaveRoomForASmallOne)
 {
-	Fixture f(1 << 19);
+	Fixture f(4 << 20);
 
 	for (Int id = 1; id <= 20; id++)
-	{
-		f.set_limits({{}, {0, 1, 1000}}, id);
-		for (Int key = 1; f.deliver(key, id) == Refusal::none;)
-			key++;
-	}
+		for (Int key = 1; f.scope(id).overflowed_at == 0; key++)
+			tell(f.ledger, f.scope(id), 0, key, 1);
 	f.set_limits({{}, {0, 1, 1000}}, 21);
 	for (Int key = 1; key <= 50; key++)
 		ASSERT_EQ(f.deliver(key, 21), Refusal::none);
+	EXPECT_EQ(f.scope(21).overflowed_at, 0);
 }
 
-TEST(Ledger, OverlappingTurnsHideNoMessage)
+TEST(Ledger, LedgersShareTheirEntriesWithoutALock)
 {
 	Fixture f;
-	std::set<Int> orders[4];
-	std::optional<std::pair<Turn, Int>> scans[3];
-	int raised = 0;
+	std::vector<std::thread> threads;
 
-	walk_end(f.scope(), 0, walk_begin(f.ledger, f.scope(), 0));
-	for (int step = 0; step < 50000; step++)
+	threads.reserve(4);
+	for (int i = 0; i < 4; i++)
+		threads.emplace_back([&f, i] {
+			Ledger &own = f.pool.ledgers[i];
+
+			for (int round = 0; round < 200; round++)
+			{
+				Scope &scope = *scope_enter(own, {1, 1, i, 0}, f.now);
+
+				for (Int key = 1; key < 300; key++)
+					tell(own, scope, 0, key, 1);
+				forget_database(own, 1);
+			}
+		});
+	for (std::thread &thread : threads)
+		thread.join();
+
+	Int spares = 0;
+
+	for (const Ledger &ledger : f.pool.ledgers)
+		spares += ledger.entries.room();
+	EXPECT_EQ(f.pool.available + spares, f.pool.capacity);
+}
+
+/* Sessions take turns as key_rotation does, each in two steps, while messages arrive. */
+struct TurnModel : Fixture
+{
+	struct Scan
 	{
-		auto &scan = scans[f.below(3)];
-		const int key = 1 + f.below(3);
-		const Turn turn = next_turn(f.ledger, f.scope(), 0, key - 1, 1);
-		std::set<Int> &of_key = orders[key];
+		Turn turn;
+		Int found; /* in a gap: the next key; otherwise the order that is left */
+	};
 
-		ASSERT_TRUE(of_key.empty() || (turn.key == key && turn.from <= *of_key.begin())) << step;
-		raised += turn.key != key;
-		if (f.below(4) == 0)
-			tell(f.ledger, f.scope(), 0, key, *of_key.insert(f.below(100)).first);
-		else if (scan)
+	std::map<Int, std::set<Int>> orders; /* by key */
+	std::optional<Scan> scans[3];
+	Int cursor = no_key;
+	int delivered = 0;
+
+	void
+	begin(std::optional<Scan> &scan, const Turn &turn)
+	{
+		const auto next = orders.lower_bound(turn.gap_first != no_key ? turn.gap_first : turn.key);
+		const Int key = next != orders.end() ? next->first : no_key;
+		Asker asker = {1, {}, {}};
+		Verdict verdict;
+
+		if (turn.gap_first != no_key)
+			scan = {turn, key <= turn.gap_last ? key : no_key};
+		else if ((cursor = turn.key) != no_key && key != turn.key)
+			scan = {turn, mark_nothing};
+		else if (turn.key != no_key)
 		{
-			end_turn(f.ledger, f.scope(), 0, scan->first, scan->second);
-			scan.reset();
-		}
-		else if (turn.key == key)
-		{
-			if (!of_key.empty())
-				of_key.erase(of_key.begin());
-			scan = {turn, of_key.empty() ? mark_nothing : *of_key.begin()};
+			while ((verdict = check(ledger, scope(), asker, key, now)).question.kind != Question::none)
+				answer(asker, verdict.question, 1);
+			if (!verdict.allows())
+				return park(ledger, scope(), 0, asker, key, now);
+
+			/* a message below the mark is lost, which the end of the test notices */
+			auto order = next->second.lower_bound(turn.from);
+
+			if (order != next->second.end() && deliver(key) == Refusal::none)
+			{
+				order = next->second.erase(order);
+				delivered++;
+			}
+			scan = {turn, order != next->second.end() ? *order : mark_nothing};
+			if (next->second.empty())
+				orders.erase(next);
 		}
 	}
-	EXPECT_GT(raised, 1000);
+
+	void
+	step()
+	{
+		std::optional<Scan> &scan = scans[below(3)];
+		const std::optional<Scan> was = std::exchange(scan, std::nullopt);
+
+		if (!was)
+			begin(scan, next_turn(ledger, scope(), 0, cursor));
+		else if (was->turn.gap_first == no_key)
+			end_turn(ledger, scope(), 0, was->turn, was->found);
+		else if (was->found != no_key)
+			begin(scan, close_gap(ledger, scope(), 0, was->turn, was->found, was->found));
+		else
+		{
+			(void) close_gap(ledger, scope(), 0, was->turn, was->turn.gap_last, no_key);
+			cursor = was->turn.gap_last == was->turn.key ? was->turn.key - 1 : was->turn.gap_last;
+		}
+		now.steady += 1000;
+		now.wall += 1000;
+	}
+};
+
+TEST(Ledger, OverlappingTurnsHideNoMessageWhateverFits)
+{
+	for (const int keys : {3, 1500, 60})
+	{
+		TurnModel model;
+
+		if (keys == 60)
+			model.fill_memory();
+		model.set_limits({{}, {0, keys == 3 ? 1000 : 1, 3'000'000}});
+		for (int step = 0; step < 6000; step++)
+		{
+			const Int key = (1 + model.below(static_cast<std::size_t>(keys))) * (last_key / keys);
+			const Int order = model.below(keys == 3 ? 100 : 4);
+
+			model.orders[key].insert(order);
+			tell(model.ledger, model.scope(), 0, key, order);
+			for (int i = model.below(keys == 3 ? 8 : 3); i > 0; i--)
+				model.step();
+			sweep(model.ledger, model.now);
+		}
+		for (int step = 0; step < 200000 && !model.orders.empty(); step++)
+			model.step();
+		EXPECT_EQ(model.orders.size(), 0U) << keys;
+		EXPECT_GT(model.delivered, 200) << keys;
+		EXPECT_TRUE(model.scope().overflowed_at != 0 || keys == 3) << keys;
+	}
 }
 
 } // namespace

@@ -1,6 +1,9 @@
 /*
- * scopes.cpp: the ledger's memory, and the life of scopes. See ledger.h.
+ * scopes.cpp: the memory of the ledgers, and the life of scopes. See ledger.h.
  */
+#include <algorithm>
+#include <new>
+
 #include "core/ledger/entries.h"
 
 namespace queen::core::ledger
@@ -11,61 +14,90 @@ namespace
 
 using ScopeNode = OrderedMap<ScopeId, Scope>::Node;
 
-constexpr std::size_t entries_per_scope = 16;
-constexpr Micros idle_after = 60'000'000;
+constexpr std::size_t bytes_per_scope = 4096;
+constexpr std::size_t least_scopes = 32; /* of each ledger */
+constexpr std::size_t entry_size = sizeof(Entry) + sizeof(std::uint32_t);
 
-void
-drop_keys(Ledger &ledger, Scope &scope, Lane::State state) noexcept
+constexpr Micros idle_after = 60'000'000;
+constexpr Micros abandoned_after = idle_after * 60 * 24;
+
+/* A sweep frees about this many entries of each use. */
+constexpr int sweep_step = 64;
+
+std::size_t
+scopes_of_ledger(std::size_t size) noexcept
 {
-	entries_clear(ledger, scope, kind_ready);
-	entries_clear(ledger, scope, kind_parked);
-	for (Lane &lane : scope.lanes)
-		lane.state = state;
+	return least_scopes + size / bytes_per_scope / ledger_count;
 }
 
-/* Visit one scope. If it is idle, drop what can be read from the tables again, and then the scope if it is empty. */
-void
-sweep(Ledger &ledger, Now now) noexcept
+std::size_t
+nominal_entries(std::size_t size) noexcept
 {
-	ScopeNode *node = ledger.scopes.from(ledger.swept);
+	return (size - size / bytes_per_scope * sizeof(ScopeNode)) / entry_size;
+}
 
-	ledger.swept = {};
-	if (node == nullptr)
-		return;
+void
+remove_scope(Ledger &ledger, const ScopeId &id) noexcept
+{
+	ScopeNode *node = ledger.scopes.find(id);
 
-	Scope &scope = node->value;
+	for (int kind = 0; kind < kind_count; kind++)
+		entries_clear(ledger, node->value, static_cast<Kind>(kind));
+	ledger.scopes.erase(node);
+}
 
-	ledger.swept = node->key;
-	ledger.swept.group_id++;
-	if (now.steady - scope.used_at < idle_after)
-		return;
-	expire(ledger, scope, now);
-	drop_keys(ledger, scope, Lane::unknown);
-	/* an abandoned load may have left permits that do not count */
-	if (scope.loading != 0 && scope.usage.in_flight == 0)
+/* Do the tables say all that the scope knows? */
+bool
+can_evict(const Scope &scope) noexcept
+{
+	return scope.pins == 0 && scope.entries[use_unstored] == 0;
+}
+
+bool
+evict_least_used(Ledger &ledger) noexcept
+{
+	const ScopeNode *least = nullptr;
+
+	for (ScopeId id = {}; const ScopeNode *node = ledger.scopes.from(id); id.group_id++)
 	{
-		entries_clear(ledger, scope, kind_permit);
-		scope.loading = 0;
+		id = node->key;
+		if (can_evict(node->value) && (least == nullptr || node->value.used_at < least->value.used_at))
+			least = node;
 	}
-	if (scope.entries == 0)
-		ledger.scopes.erase(node);
+	if (least != nullptr)
+		remove_scope(ledger, least->key);
+	return least != nullptr;
 }
 
 } // namespace
 
-Ledger *
+std::size_t
+measure(std::size_t size) noexcept
+{
+	return sizeof(Pool) + ledger_count * scopes_of_ledger(size) * sizeof(ScopeNode) +
+		   (nominal_entries(size) + reserve) * entry_size;
+}
+
+Pool *
 create(void *memory, std::size_t size) noexcept
 {
-	const std::size_t scopes = (size - sizeof(Ledger)) / (sizeof(ScopeNode) + entries_per_scope * sizeof(Entry));
-	auto *ledger = static_cast<Ledger *>(memory);
-	auto *first_scope = reinterpret_cast<ScopeNode *>(ledger + 1);
+	const std::size_t scopes = scopes_of_ledger(size);
+	auto *pool = new (memory) Pool{};
+	auto *first_scope = reinterpret_cast<ScopeNode *>(pool + 1);
+	auto *first_entry = reinterpret_cast<Entry *>(first_scope + ledger_count * scopes);
 
-	QUEEN_ASSERT(size >= sizeof(Ledger));
-	*ledger = {};
-	ledger->scopes.init(first_scope, static_cast<std::uint32_t>(scopes));
-	ledger->entries.init(reinterpret_cast<Entry *>(first_scope + scopes),
-						 static_cast<std::uint32_t>(scopes * entries_per_scope));
-	return ledger;
+	pool->nominal = static_cast<Int>(nominal_entries(size));
+	pool->capacity = static_cast<std::uint32_t>(pool->nominal + reserve);
+	pool->below = reinterpret_cast<std::atomic<std::uint32_t> *>(first_entry + pool->capacity);
+	pool->available = pool->capacity;
+	for (Ledger &ledger : pool->ledgers)
+	{
+		ledger.pool = pool;
+		ledger.scopes.init(first_scope, static_cast<std::uint32_t>(scopes));
+		ledger.entries.init(first_entry, 0);
+		first_scope += scopes;
+	}
+	return pool;
 }
 
 Scope *
@@ -77,7 +109,7 @@ scope_find(Ledger &ledger, const ScopeId &id) noexcept
 }
 
 Scope *
-scope_enter(Ledger &ledger, const ScopeId &id, Now now) noexcept
+scope_add(Ledger &ledger, const ScopeId &id, Now now) noexcept
 {
 	Scope *scope = scope_find(ledger, id);
 
@@ -85,28 +117,92 @@ scope_enter(Ledger &ledger, const ScopeId &id, Now now) noexcept
 	{
 		scope = &ledger.scopes.insert(id, {})->value;
 		scope->number = ++ledger.tick;
+		scope->wake_all_at = never;
+		for (Lane &lane : scope->lanes)
+			lane.opened_at = scope->number;
 	}
 	if (scope != nullptr)
-	{
 		scope->used_at = now.steady;
-		expire(ledger, *scope, now);
-		if (!has_room(ledger, *scope))
-			drop_keys(ledger, *scope, Lane::overflowed);
-	}
-	sweep(ledger, now);
 	return scope;
+}
+
+Scope *
+scope_enter(Ledger &ledger, const ScopeId &id, Now now) noexcept
+{
+	Scope *scope = scope_add(ledger, id, now);
+
+	if (scope == nullptr && evict_least_used(ledger))
+	{
+		scope = scope_add(ledger, id, now);
+		note_overflow(*scope);
+	}
+	if (scope != nullptr)
+		expire(ledger, *scope, now);
+	return scope;
+}
+
+void
+expire(Ledger &ledger, Scope &scope, Now now) noexcept
+{
+	expire_permits(ledger, scope, now);
+	wake_due_keys(ledger, scope, now);
+}
+
+Micros
+await_expiry(const Ledger &ledger, Scope &scope, Now now) noexcept
+{
+	const Entry *lease = entry_from(ledger, scope, kind_deadline);
+	const Micros key_due = next_due_key(ledger, scope);
+	Micros delay = key_due != never ? key_due - now.steady : never;
+
+	if (lease != nullptr && lease->key.major != never)
+		delay = std::min(delay, lease->key.major - now.wall);
+	/* a lease that is committed meanwhile may end sooner */
+	if (scope.refused)
+		scope.awaited = std::max(scope.awaited, delay == never ? never : now.wall + delay);
+	return delay;
+}
+
+void
+sweep(Ledger &ledger, Now now) noexcept
+{
+	ScopeNode *node = ledger.scopes.from(ledger.swept);
+
+	ledger.swept = {};
+	if (node == nullptr)
+		return;
+
+	Scope &scope = node->value;
+	const Micros idle = now.steady - scope.used_at;
+	/* twice the share: a use that has merely filled its own stays as it is */
+	const auto must_shrink = [&](Use use) {
+		const Int free = free_entries(ledger);
+
+		return scope.entries[use] > std::max<Int>(free, sweep_step) ||
+			   (idle >= idle_after && free < ledger.pool->nominal / 2);
+	};
+
+	ledger.swept = node->key;
+	ledger.swept.group_id++;
+	trim_rates(ledger, scope, idle >= idle_after || must_shrink(use_rates) ? sweep_step : 1, must_shrink(use_rates),
+			   now);
+	for (Use use : {use_ready, use_parked})
+		if (must_shrink(use))
+			shed_keys(ledger, scope, use, sweep_step);
+	if (must_shrink(use_permits))
+		shed_permits(ledger, scope, sweep_step, now);
+	if (idle < idle_after)
+		return;
+	expire(ledger, scope, now);
+	if (scope.pins == 0 && (idle >= std::max(abandoned_after, scope.limits.longest_interval()) ||
+							std::ranges::all_of(scope.entries, [](Int entries) { return entries == 0; })))
+		remove_scope(ledger, node->key);
 }
 
 void
 forget_database(Ledger &ledger, std::uint32_t database) noexcept
 {
-	for (ScopeNode *node;
-		 (node = ledger.scopes.from({database, 0, 0, 0})) != nullptr && node->key.database == database;)
-	{
-		for (int kind = 0; kind < kind_count; kind++)
-			entries_clear(ledger, node->value, static_cast<Kind>(kind));
-		ledger.scopes.erase(node);
-	}
+	each_scope(ledger, database, [&](const ScopeId &id, Scope &) { remove_scope(ledger, id); });
 }
 
 } // namespace queen::core::ledger

@@ -11,12 +11,13 @@ namespace queen::core::ledger
 namespace
 {
 
+/* A sleeper whose permits will wake it is also looked up after this time, so that its summary does not stay for ever. */
+constexpr Micros longest_sleep = 3'600'000'000;
+
 Entry *
 key_after(const Ledger &ledger, const Scope &scope, Kind kind, int lane, Int after) noexcept
 {
-	Entry *entry = entry_from(ledger, scope, kind, lane, after + 1);
-
-	return entry != nullptr && entry->key.major == lane ? entry : nullptr;
+	return entry_within(ledger, scope, kind, lane, after + 1);
 }
 
 Entry *
@@ -27,37 +28,90 @@ find_key(const Ledger &ledger, const Scope &scope, int lane, Int key) noexcept
 	return entry != nullptr ? entry : entry_find(ledger, scope, kind_parked, lane, key);
 }
 
-void
-clear_lane(Ledger &ledger, Scope &scope, int lane) noexcept
+bool
+has_sleepers(const Scope &scope) noexcept
 {
-	for (Kind kind : {kind_ready, kind_parked})
-		while (Entry *entry = key_after(ledger, scope, kind, lane, no_key))
-			entry_remove(ledger, scope, entry);
+	return scope.entries[use_sleepers] > 0 || scope.wake_all_at != never;
+}
+
+/* May a key that is not listed have messages? */
+bool
+is_summarized(const Ledger &ledger, const Scope &scope, int lane, Int key) noexcept
+{
+	return gap_after(ledger, scope, lane, key - 1).first == key || may_be_sleeper(ledger, scope, key);
+}
+
+Entry *
+list_key(Ledger &ledger, Scope &scope, int lane, Int key, Int mark) noexcept
+{
+	const Int tick = ++ledger.tick;
+
+	return entry_add(ledger, scope, entry_id(scope, kind_ready, lane, key), {.mark = {mark, mark, tick, tick}});
+}
+
+void
+unlist(Ledger &ledger, Scope &scope, Entry *entry) noexcept
+{
+	const EntryId id = entry->key;
+
+	entry_remove(ledger, scope, entry);
+	gap_add(ledger, scope, static_cast<int>(id.major), {id.minor, id.minor});
+	note_overflow(scope);
+}
+
+void
+unpark(Ledger &ledger, Scope &scope, Entry *parked) noexcept
+{
+	QUEEN_ASSERT(parked->key.prefix % kind_count == kind_parked);
+	entry_move(ledger, scope, parked, entry_id(scope, kind_ready, parked->key.major, parked->key.minor));
 }
 
 } // namespace
 
-Turn
-next_turn(Ledger &ledger, Scope &scope, int lane, Int after, Int owner) noexcept
+void
+use_log(Ledger &ledger, Scope &scope, Int log_id) noexcept
 {
-	Turn turn = {no_key, mark_bottom, ++ledger.tick, false};
-	Entry *entry;
+	if (scope.log_id == log_id)
+		return;
+	scope.log_id = log_id;
+	for (int lane = 0; lane < lane_count; lane++)
+		forget_keys(ledger, scope, lane);
+	wake_all(ledger, scope);
+}
 
-	QUEEN_ASSERT(scope.lanes[lane].state == Lane::complete);
-	while ((entry = key_after(ledger, scope, kind_ready, lane, after)) != nullptr && !scope.lifted &&
-		   key_refusal(ledger, scope, owner, entry->key.minor) != Refusal::none)
-	{
-		entry_move(ledger, entry, entry_id(scope, kind_parked, lane, entry->key.minor));
-		scope.refused = true;
-	}
+Turn
+next_turn(Ledger &ledger, Scope &scope, int lane, Int after) noexcept
+{
+	const Entry *entry = key_after(ledger, scope, kind_ready, lane, after);
+	const KeyRange gap = gap_after(ledger, scope, lane, after);
+	Turn turn = {no_key, mark_bottom, ++ledger.tick, false, gap.first, gap.last};
+
+	scope.lanes[lane].used = true;
 	if (entry != nullptr)
 	{
 		turn.key = entry->key.minor;
 		turn.from = entry->value.mark.mark;
+		turn.gap_first = gap.first <= turn.key ? gap.first : no_key;
+		turn.gap_last = std::min(gap.last, turn.key);
 	}
-	turn.only = key_after(ledger, scope, kind_ready, lane, no_key) == entry &&
+	turn.only = gap_after(ledger, scope, lane, no_key).first == no_key &&
+				key_after(ledger, scope, kind_ready, lane, no_key) == entry &&
 				key_after(ledger, scope, kind_ready, lane, turn.key) == nullptr;
 	return turn;
+}
+
+Turn
+close_gap(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int last, Int found) noexcept
+{
+	const Entry *entry = found != no_key ? find_key(ledger, scope, lane, found) : nullptr;
+
+	QUEEN_ASSERT(turn.gap_first != no_key && turn.gap_first <= last && last <= turn.gap_last);
+	/* beyond the share, but only for this turn */
+	if (found != no_key && entry == nullptr && has_reserve(ledger))
+		entry = list_key(ledger, scope, lane, found, mark_bottom);
+	if (found == no_key || entry != nullptr)
+		gap_remove(ledger, scope, lane, {turn.gap_first, last}, turn.tick);
+	return {found, entry != nullptr ? entry->value.mark.mark : mark_bottom, ++ledger.tick, false, no_key, no_key};
 }
 
 void
@@ -82,75 +136,154 @@ end_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noe
 	mark.since = mark.told_at;
 	if (mark.mark == mark_nothing)
 		entry_remove(ledger, scope, entry);
+	/* only a key that close_gap has listed starts at the bottom; the others keep their place */
+	else if (turn.from == mark_bottom && entry->key.prefix % kind_count == kind_ready &&
+			 is_crowded(ledger, scope, use_ready))
+		unlist(ledger, scope, entry);
 }
 
-bool
+void
+park(Ledger &ledger, Scope &scope, int lane, const Asker &asker, Int key, Now now) noexcept
+{
+	Entry *entry = entry_find(ledger, scope, kind_ready, lane, key);
+
+	if (entry == nullptr)
+		return;
+
+	const Verdict verdict = key_verdict(ledger, scope, asker, key, now);
+
+	if (verdict.why == Refusal::none ||
+		(verdict.why == Refusal::key_in_flight && !note_parking(ledger, scope, asker.owner, key)))
+		return;
+	scope.refused = true;
+	if (!has_room(ledger, scope, use_parked))
+	{
+		entry_remove(ledger, scope, entry);
+		sleeper_add(ledger, scope, key, verdict.due != never ? verdict.due : now.steady + longest_sleep);
+		return;
+	}
+	entry_move(ledger, scope, entry, entry_id(scope, kind_parked, lane, key));
+	if (verdict.due != never && entry_find(ledger, scope, kind_alarm, verdict.due, key) == nullptr)
+		entry_add(ledger, scope, entry_id(scope, kind_alarm, verdict.due, key), {});
+}
+
+void
 tell(Ledger &ledger, Scope &scope, int lane, Int key, Int order) noexcept
 {
-	Lane::State &state = scope.lanes[lane].state;
-
-	if (state != Lane::walking && state != Lane::complete)
-		return false;
-
-	const Int tick = ++ledger.tick;
-
+	QUEEN_ASSERT(key > no_key && key <= last_key);
+	scope.lanes[lane].used = true;
 	if (Entry *entry = find_key(ledger, scope, lane, key))
 	{
 		KeyMark &mark = entry->value.mark;
 
-		mark = {std::min(mark.mark, order), std::min(mark.told, order), mark.since, tick};
+		mark = {std::min(mark.mark, order), std::min(mark.told, order), mark.since, ++ledger.tick};
 	}
-	/* keys can be found without the ledger, so they leave room for the limits */
-	else if (ledger.entries.size() + 2 * scope.entries < 3 * static_cast<Int>(ledger.entries.room()) / 2)
-		entry_add(ledger, scope, entry_id(scope, kind_ready, lane, key), {.mark = {order, order, tick, tick}});
+	else if (has_room(ledger, scope, use_ready))
+		list_key(ledger, scope, lane, key, is_summarized(ledger, scope, lane, key) ? mark_bottom : order);
 	else
-	{
-		state = Lane::overflowed;
-		clear_lane(ledger, scope, lane);
-	}
-	return state != Lane::overflowed;
+		gap_add(ledger, scope, lane, {key, key});
+}
+
+void
+audit(Ledger &ledger, Scope &scope, int lane, Int key, Int order) noexcept
+{
+	if (find_key(ledger, scope, lane, key) != nullptr || !is_summarized(ledger, scope, lane, key))
+		tell(ledger, scope, lane, key, order);
 }
 
 bool
 has_keys(const Ledger &ledger, const Scope &scope, int lane) noexcept
 {
 	return key_after(ledger, scope, kind_ready, lane, no_key) != nullptr ||
-		   key_after(ledger, scope, kind_parked, lane, no_key) != nullptr;
+		   key_after(ledger, scope, kind_parked, lane, no_key) != nullptr ||
+		   gap_after(ledger, scope, lane, no_key).first != no_key || has_sleepers(scope);
 }
 
-Int
-walk_begin(Ledger &ledger, Scope &scope, int lane) noexcept
+void
+forget_keys(Ledger &ledger, Scope &scope, int lane) noexcept
 {
-	Lane &keys = scope.lanes[lane];
+	for (Kind kind : {kind_ready, kind_parked})
+		while (Entry *entry = key_after(ledger, scope, kind, lane, no_key))
+			entry_remove(ledger, scope, entry);
+	gap_add_all(ledger, scope, lane);
+}
 
-	if (keys.state != Lane::complete && keys.state != Lane::walking)
+void
+wake_key(Ledger &ledger, Scope &scope, Int key) noexcept
+{
+	const bool sleeper = has_sleepers(scope) && may_be_sleeper(ledger, scope, key);
+
+	for (int lane = 0; lane < lane_count; lane++)
 	{
-		clear_lane(ledger, scope, lane);
-		keys.state = Lane::walking;
-		keys.walk = ++ledger.tick;
+		if (!scope.lanes[lane].used)
+			continue;
+		if (Entry *parked = entry_find(ledger, scope, kind_parked, lane, key))
+			unpark(ledger, scope, parked);
+		else if (sleeper && find_key(ledger, scope, lane, key) == nullptr)
+			tell(ledger, scope, lane, key, mark_bottom);
 	}
-	return keys.walk;
 }
 
 void
-walk_end(Scope &scope, int lane, Int walk) noexcept
+wake_all(Ledger &ledger, Scope &scope) noexcept
 {
-	Lane &keys = scope.lanes[lane];
-
-	if (keys.state == Lane::walking && keys.walk == walk)
-		keys.state = Lane::complete;
-}
-
-void
-forget_keys(Ledger &ledger, std::uint32_t database) noexcept
-{
-	for (ScopeId id = {database, 0, 0, 0}; auto *node = ledger.scopes.from(id); id.group_id++)
+	while (Entry *parked = entry_from(ledger, scope, kind_parked))
+		unpark(ledger, scope, parked);
+	entries_clear(ledger, scope, kind_alarm);
+	if (has_sleepers(scope))
 	{
-		id = node->key;
-		if (id.database != database)
-			break;
-		for (Lane &lane : node->value.lanes)
-			lane.state = Lane::unknown;
+		scope.wake_all_at = 0;
+		wake_sleepers(ledger, scope, 0);
+	}
+}
+
+Micros
+next_due_key(const Ledger &ledger, const Scope &scope) noexcept
+{
+	Micros next = scope.wake_all_at;
+
+	for (Kind kind : {kind_alarm, kind_sleepers_alarm})
+		if (const Entry *first = entry_from(ledger, scope, kind))
+			next = std::min(next, first->key.major);
+	return next;
+}
+
+void
+wake_due_keys(Ledger &ledger, Scope &scope, Now now) noexcept
+{
+	if (next_due_key(ledger, scope) > now.steady)
+		return;
+	scope.expired = ++ledger.tick;
+	for (Entry *alarm; (alarm = entry_from(ledger, scope, kind_alarm)) != nullptr && alarm->key.major <= now.steady;)
+	{
+		const Int key = alarm->key.minor;
+
+		entry_remove(ledger, scope, alarm);
+		wake_key(ledger, scope, key);
+	}
+	wake_sleepers(ledger, scope, now.steady);
+}
+
+void
+shed_keys(Ledger &ledger, Scope &scope, Use use, int most) noexcept
+{
+	const Kind kind = use == use_ready ? kind_ready : kind_alarm;
+
+	for (Entry *entry; most-- > 0 && (entry = entry_from(ledger, scope, kind)) != nullptr;)
+	{
+		const EntryId id = entry->key;
+
+		if (kind == kind_ready)
+		{
+			unlist(ledger, scope, entry);
+			continue;
+		}
+		entry_remove(ledger, scope, entry);
+		sleeper_add(ledger, scope, id.minor, id.major);
+		note_overflow(scope);
+		for (int lane = 0; lane < lane_count; lane++)
+			if (Entry *parked = entry_find(ledger, scope, kind_parked, lane, id.minor))
+				entry_remove(ledger, scope, parked);
 	}
 }
 
