@@ -82,6 +82,13 @@ groups:
           summary: "Some queues or consumer groups of database {{ $labels.datname }} are not shown"
           description: "Raise queen.state_queues or queen.state_groups, and restart the server."
 
+      - alert: QueenLimitsOverflow
+        expr: queen_limits_overflowing == 1
+        for: 15m
+        annotations:
+          summary: "Keys or limits of database {{ $labels.datname }} do not fit into memory"
+          description: "Limits still hold, but deliveries take longer. Raise queen.limits_size, and restart the server."
+
       - alert: QueenHorizonIsHeld
         expr: queen_horizon_age_transactions > 1e6
         for: 30m

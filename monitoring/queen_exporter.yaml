@@ -97,6 +97,13 @@ queen_collector:
     - left_out_groups: { usage: "GAUGE", description: "Consumer groups for which queen.state_groups has no room" }
     - standby: { usage: "GAUGE", description: "1 on a standby, where no background worker runs and nothing is collected" }
 
+queen_limits:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, pg_catalog.count(*) AS overflowing FROM queen.status() s WHERE s.item = 'limits'
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - overflowing: { usage: "GAUGE", description: "1 if keys, leases or rates did not fit into queen.limits_size in the last five minutes" }
+
 queen_worker:
   query: |
     SELECT w.database AS datname, w.worker, (w.state = 'running')::int AS running, w.failures AS failures_in_a_row

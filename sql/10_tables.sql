@@ -300,6 +300,8 @@ CREATE INDEX messages_ready_idx ON queen.messages (log_id, priority, enqueue_ord
 CREATE INDEX messages_in_flight_idx ON queen.messages (log_id, priority, visible_at) WHERE state = 'IN_FLIGHT';
 -- new messages by key. The enqueue_order of these messages has 2^62 added, which sets them apart in messages_ready_idx
 CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
+-- the leases of a key, for limits that shared memory has no room to count
+CREATE INDEX messages_key_in_flight_idx ON queen.messages (log_id, key_hash, visible_at) WHERE state = 'IN_FLIGHT' AND key_hash IS NOT NULL;
 CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at);
 -- No update is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (
@@ -318,7 +320,7 @@ CREATE TABLE queen.job_keys (
 ) WITH (fillfactor = 90, vacuum_truncate = off);
 SELECT pg_catalog.pg_extension_config_dump('queen.job_keys', '');
 
--- Deliveries that count towards a rate limit. Shared memory enforces the limit; these rows are read when it starts empty.
+-- Deliveries that count towards a rate limit. Shared memory caches their sums: src/limits/README.md.
 CREATE TABLE queen.recent_deliveries (
 	queue_id        bigint      NOT NULL,
 	group_id        bigint      NOT NULL,   -- 0 in a work queue
@@ -329,6 +331,7 @@ CREATE TABLE queen.recent_deliveries (
 	messages        bigint      NOT NULL,
 	PRIMARY KEY (queue_id, group_id, expires_at, serial)
 ) WITH (vacuum_truncate = off);
+CREATE INDEX recent_deliveries_key_idx ON queen.recent_deliveries (queue_id, key_hash, delivered_at);
 SELECT pg_catalog.pg_extension_config_dump('queen.recent_deliveries', '');
 
 -- How many messages of a work queue are ready and in flight, by priority and shard: src/workqueue/counts/README.md. An era table (src/server/era_table.README.md):

@@ -67,6 +67,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::log_cursors, &queen::cursor_changes_participant);
 	queen::transaction_join(queen::TransactionStage::failed_deliveries, &queen::failed_delivery_participant);
 	queen::transaction_join(queen::TransactionStage::admission, &queen::admission_participant);
+	queen::transaction_join(queen::TransactionStage::rate_rows, &queen::rate_rows_participant);
 	queen::transaction_join(queen::TransactionStage::hotlist, &queen::xact_notes_participant);
 	queen::transaction_join(queen::TransactionStage::waiting, &queen::waiting_participant);
 	queen::transaction_join(queen::TransactionStage::work_put, &queen::put_participant);

@@ -85,7 +85,7 @@ cursor_moves_store(CursorMoves *moves, int64 partition_id, const Cursor *cursor,
 		era_insert_state(&moves->cursors);
 	else
 		era_update(&moves->cursors);
-	admission_release(scope_id(own_install_id(), queue_id, group_id), queue_id, partition_id);
+	admission_release(scope_id(own_install_id(), queue_id, group_id), partition_id);
 	failed_delivery_forget(own_install_id(), partition_id, group_id);
 	xact_notes_pending(own_install_id(), queue_id, group_id, partition_id);
 }

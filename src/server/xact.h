@@ -39,6 +39,7 @@ enum class TransactionStage : int
 	log_cursors,
 	failed_deliveries, /* before the stages that wake other sessions, so that those see the counts */
 	admission,		   /* the same */
+	rate_rows,
 	hotlist,
 	waiting,
 	work_put,

@@ -4,6 +4,7 @@
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
 #include "hotlist/pool.h"
+#include "limits/shared_ledger.h"
 #include "monitor/published.h"
 #include "queue/quotas.h"
 #include "server/catalog_version.h"
@@ -196,6 +197,21 @@ put_state(FunctionCallInfo fcinfo)
 
 /* Only when there is something to say. */
 void
+put_limits(FunctionCallInfo fcinfo)
+{
+	const int overflows = ledger_overflows(own_install_id(), 5 * USECS_PER_MINUTE);
+
+	if (overflows > 0)
+		put_row(fcinfo,
+				{"limits", "overflowing",
+				 psprintf("Queues or groups whose keys, leases or rates did not fit into memory in the last five "
+						  "minutes: %d. Their limits hold, and deliveries take longer.",
+						  overflows),
+				 "Increase queen.limits_size, and restart the server."});
+}
+
+/* The same. */
+void
 put_tables(FunctionCallInfo fcinfo)
 {
 	const char *added = added_columns();
@@ -231,6 +247,7 @@ queen_status(PG_FUNCTION_ARGS)
 	put_workers(fcinfo);
 	put_switches(fcinfo);
 	put_state(fcinfo);
+	put_limits(fcinfo);
 	put_tables(fcinfo);
 	put_row(fcinfo, {"tenant", DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(setting_tenant(false)))),
 					 "The setting queen.tenant of this session.", nullptr});

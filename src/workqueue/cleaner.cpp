@@ -223,8 +223,6 @@ messages_delete_log(int64 log_id, StepBudget *budget)
 		/* last, because a requeue may have moved a message back meanwhile */
 		done = is_none_left(&messages, MarkedIndex::ready, log_id);
 	}
-	if (done)
-		admission_retire(scope_id(messages.install_id, log_id));
 	message_table_close(&messages);
 	/* no transaction is changing its messages, so none has a pending change of its counts */
 	return done && shard_rows_delete(log_id);

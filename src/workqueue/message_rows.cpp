@@ -7,6 +7,7 @@
 
 #include "workqueue/counts/rollup.h"
 #include "workqueue/counts/shard_choice.h"
+#include "workqueue/leases.h"
 
 namespace queen
 {
@@ -74,32 +75,7 @@ void
 note_lease_ended(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 {
 	if (row->in_flight)
-		admission_release(scope_id(messages->install_id, row->log_id), queue_id, row->order);
-}
-
-void
-read_leases(const ledger::ScopeId &scope, Snapshot snapshot, Leases *leases)
-{
-	const TimestampTz now = GetCurrentTimestamp();
-	MessageTable messages;
-	IndexScan scan;
-
-	message_table_open(&messages, AccessShareLock);
-	message_scan_open(&scan, &messages, MarkedIndex::in_flight, snapshot);
-	for (int16 priority = priority_low; priority <= priority_high; priority++)
-	{
-		message_scan_start(&scan, MarkedIndex::in_flight, scope.id, priority, now);
-		while (index_scan_next(&scan))
-		{
-			MessageRow row;
-
-			message_row_read(scan.slot, &row);
-			if (message_is_leased(&row, now))
-				leases->append({row.order, row.key_hash, row.visible_at});
-		}
-	}
-	index_scan_close(&scan);
-	message_table_close(&messages);
+		admission_release(scope_id(messages->install_id, queue_id), row->order, row->key_hash);
 }
 
 TableWriter *
@@ -201,7 +177,7 @@ message_table_flush(MessageTable *messages)
 void
 work_admission_open(Admission *admission, const QueueRow *queue)
 {
-	admission_open(admission, queue, 0, read_leases);
+	admission_open(admission, queue, 0, read_work_leases);
 }
 
 void

@@ -7,6 +7,7 @@
 #include "log/catalog/groups.h"
 
 #include "log/catalog/group_activity.h"
+#include "limits/rate_rows.h"
 #include "queue/event_counts.h"
 #include "queue/find_or_create.h"
 #include "queue/queues.h"
@@ -419,6 +420,7 @@ group_renew_all(int64 queue_id)
 			locked->values[col_active_at] = TimestampTzGetDatum(used);
 		locked->values[col_group_id] = Int64GetDatum(new_id);
 		event_note_group_renewed(own_install_id(), queue_id, locked->row.group_id, new_id);
+		rate_rows_inherit(queue_id, locked->row.group_id, new_id);
 		table_writer_update(writer, &locked->tid, locked->values, locked->nulls);
 	});
 }

@@ -55,28 +55,26 @@ await_holder(HeldLease *held, TimestampTz until)
 	return left > 0;
 }
 
+} // namespace
+
 /* No index leads with the group, and a sequential scan is far cheaper than a seek for each partition. */
 void
-read_leases(const ledger::ScopeId &scope, Snapshot snapshot, Leases *leases)
+read_group_leases(LeaseSearch *search)
 {
-	const TimestampTz now = GetCurrentTimestamp();
-
-	table_each(Table::log_cursors, snapshot, [&](TupleTableSlot *slot) {
+	table_each(Table::log_cursors, search->snapshot, [&](TupleTableSlot *slot) {
 		int64 keys[2];
 		Cursor cursor;
 
 		cursor_read_slot(slot, keys, &cursor);
-		if (keys[1] == scope.group_id && cursor.leased && cursor.lease_until > now)
-			leases->append({keys[0], ledger::no_key, cursor.lease_until});
+		if (keys[1] == search->group_id && cursor.leased)
+			lease_found(search, slot, keys[0], ledger::no_key, cursor.lease_until);
 	});
 }
-
-} // namespace
 
 void
 group_admission_open(Admission *admission, const QueueRow *queue, int64 group_id)
 {
-	admission_open(admission, queue, group_id, read_leases);
+	admission_open(admission, queue, group_id, read_group_leases);
 }
 
 const pg_uuid_t *
@@ -242,8 +240,7 @@ lease_store(HeldLease *held)
 	cursor_store(&held->cursors, &held->cursor);
 	era_update(&held->cursors);
 	if (!held->cursor.leased)
-		admission_release(scope_id(own_install_id(), held->group.queue_id, held->group.group_id), held->group.queue_id,
-						  held->partition_id);
+		admission_release(scope_id(own_install_id(), held->group.queue_id, held->group.group_id), held->partition_id);
 }
 
 void

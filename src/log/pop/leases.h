@@ -12,6 +12,9 @@
 namespace queen
 {
 
+/* The ReadLeases of consumer groups. */
+void read_group_leases(LeaseSearch *search);
+
 /* admission_open for a consumer group. */
 void group_admission_open(Admission *admission, const QueueRow *queue, int64 group_id);
 
