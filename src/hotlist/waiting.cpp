@@ -26,16 +26,22 @@ constexpr hot::Micros first_poll_divisor = 10;
 
 /* A call that sleeps with locks on the tables would hold up ALTER EXTENSION, and everybody who queues behind that. */
 WaitLook
-look_and_unlock(const WaitCalls *calls)
+look_and_unlock(const WaitCalls *calls, Oid install_id)
 {
 	struct Look
 	{
 		const WaitCalls *calls;
+		Oid install_id;
 		WaitLook found;
-	} look = {calls};
+	} look = {calls, install_id};
 	const auto call = [](void *arg) {
 		Look *self = (Look *) arg;
 
+		lock_extension();
+		/* the type of the caller's result went with the old tables */
+		if (own_install_id() != self->install_id)
+			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
+							errmsg("extension queen was dropped while this call was waiting"), errhint("Try again.")));
 		self->found = self->calls->look(self->calls->arg);
 		return self->found.ready;
 	};
@@ -49,7 +55,7 @@ look_and_unlock(const WaitCalls *calls)
  * may last a day.
  */
 WaitLook
-look_and_time(const WaitCalls *calls, MemoryContext per_look, hot::Micros *rest)
+look_and_time(const WaitCalls *calls, Oid install_id, MemoryContext per_look, hot::Micros *rest)
 {
 	const hot::Micros began = monotonic_now();
 	MemoryContext caller;
@@ -58,7 +64,7 @@ look_and_time(const WaitCalls *calls, MemoryContext per_look, hot::Micros *rest)
 
 	MemoryContextReset(per_look);
 	caller = MemoryContextSwitchTo(per_look);
-	found = calls->in_transaction ? look_and_unlock(calls) : calls->look(calls->arg);
+	found = calls->in_transaction ? look_and_unlock(calls, install_id) : calls->look(calls->arg);
 	MemoryContextSwitchTo(caller);
 	now = monotonic_now();
 	*rest = found.ring.id == 0 ? now + look_share * (now - began) : now;
@@ -135,7 +141,8 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 	const hot::Micros min_delay = max_delay / first_poll_divisor;
 	hot::Micros delay = min_delay;
 	hot::Micros rest;
-	WaitLook found = look_and_time(calls, per_look, &rest);
+	const Oid install_id = own_install_id();
+	WaitLook found = look_and_time(calls, install_id, per_look, &rest);
 	uint64 generation = names_generation();
 
 	while (!found.ready && monotonic_now() < deadline && !(calls->in_transaction && tables_are_awaited()))
@@ -158,7 +165,7 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 		gates_again();
 		if (needs_look(calls, &found, generation, event))
 		{
-			found = look_and_time(calls, per_look, &rest);
+			found = look_and_time(calls, install_id, per_look, &rest);
 			generation = names_generation();
 		}
 	}

@@ -80,7 +80,6 @@ look(void *arg)
 	WaitLook found = {false, core::hotlist::never, {}};
 	QueueRow queue;
 
-	lock_extension();
 	if (enter(dequeue->queue, &queue))
 	{
 		const TakeResult taken = take(dequeue, &queue);

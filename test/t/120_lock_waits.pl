@@ -124,6 +124,10 @@ like(result($limited), qr/canceling statement/, 'they can be cancelled');
 is($sql->(q{SELECT count(queen.push('large', to_jsonb(repeat('x', 1000)), 'p' || i % 4)) FROM generate_series(1, 400) i; SET work_mem = '64kB';
 	SELECT count(*) FROM queen.pop('large', max_messages => 1000, max_partitions => 4, wait => '1 h')}), "400\n400", 'a waiting pop can sort on disk');
 
+my $orphan = start($asleep, "SELECT queen.dequeue('jobs', wait => '1 h')");
+$sql->("BEGIN; DROP EXTENSION queen CASCADE; CREATE EXTENSION queen; SELECT queen.enqueue('jobs', '8'); COMMIT");
+like(result($orphan), qr/extension queen was dropped while/, 'a sleeping call takes nothing from a new installation');
+
 $worker->quit;
 check_log($node);
 done_testing();

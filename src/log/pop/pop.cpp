@@ -99,7 +99,6 @@ look(void *arg)
 	Pop *pop = (Pop *) arg;
 	WaitLook found = {false, core::hotlist::never, {}};
 
-	lock_extension();
 	pop->until = core::hotlist::never;
 	consumer_enter(&pop->consumer, &pop->state);
 	found.ready = take(pop);
