@@ -9,10 +9,11 @@ import java.time.*;
 import java.util.concurrent.*;
 
 public class HttpWorker {
-    record Message(Object id, Object lease, String json, String traceparent, double seconds) { }
+    record Message(Object id, Object lease, String json, String traceparent, double seconds, String key) { }
 
     static final String TAKE = """
-        SELECT message_id, lease, message, headers ->> 'traceparent', date_part('epoch', lease_until - clock_timestamp())
+        SELECT message_id, lease, message, headers ->> 'traceparent', date_part('epoch', lease_until - clock_timestamp()),
+            queen.idempotency_key(message_id, headers)
         FROM queen.pop('payments', 'webhooks')""";
     static final URI URL = URI.create(System.getenv("WEBHOOK_URL"));
     static final HttpClient client = HttpClient.newHttpClient();
@@ -22,7 +23,7 @@ public class HttpWorker {
     /** Your work: here an HTTP request. */
     static void handle(Message message) throws IOException, InterruptedException {
         var request = HttpRequest.newBuilder(URL).POST(HttpRequest.BodyPublishers.ofString(message.json()))
-            .headers("Content-Type", "application/json", "Idempotency-Key", message.id().toString()).timeout(Duration.ofMinutes(2));
+            .headers("Content-Type", "application/json", "Idempotency-Key", message.key()).timeout(Duration.ofMinutes(2));
         if (message.traceparent() != null) {
             request.header("traceparent", message.traceparent());
         }
@@ -40,7 +41,7 @@ public class HttpWorker {
                 statement.execute("CALL queen.wait('payments', 'webhooks')");
                 return;
             }
-            message = new Message(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5));
+            message = new Message(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5), row.getString(6));
         }
         Future<?> call = threads.submit(() -> { handle(message); return null; });
         try {

@@ -9,10 +9,11 @@ import java.time.*;
 import java.util.concurrent.*;
 
 public class JobWorker {
-    record Job(Object id, Object receipt, String json, String traceparent, double seconds) { }
+    record Job(Object id, Object receipt, String json, String traceparent, double seconds, String key) { }
 
     static final String TAKE = """
-        SELECT message_id, receipt, message, headers ->> 'traceparent', date_part('epoch', visible_until - clock_timestamp())
+        SELECT message_id, receipt, message, headers ->> 'traceparent', date_part('epoch', visible_until - clock_timestamp()),
+            queen.idempotency_key(message_id, headers)
         FROM queen.dequeue('mails')""";
     static final URI URL = URI.create(System.getenv("MAIL_URL"));
     static final HttpClient client = HttpClient.newHttpClient();
@@ -22,7 +23,7 @@ public class JobWorker {
     /** Your work: here an HTTP request. */
     static void handle(Job job) throws IOException, InterruptedException {
         var request = HttpRequest.newBuilder(URL).POST(HttpRequest.BodyPublishers.ofString(job.json()))
-            .headers("Content-Type", "application/json", "Idempotency-Key", job.id().toString()).timeout(Duration.ofMinutes(2));
+            .headers("Content-Type", "application/json", "Idempotency-Key", job.key()).timeout(Duration.ofMinutes(2));
         if (job.traceparent() != null) {
             request.header("traceparent", job.traceparent());
         }
@@ -40,7 +41,7 @@ public class JobWorker {
                 statement.execute("CALL queen.wait('mails')");
                 return;
             }
-            job = new Job(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5));
+            job = new Job(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5), row.getString(6));
         }
         Future<?> call = threads.submit(() -> { handle(job); return null; });
         try {
@@ -55,9 +56,7 @@ public class JobWorker {
                         job.id(), job.receipt(), job.seconds());
                 }
             }
-            // the record and the acknowledgement are committed together
-            run(conn, "INSERT INTO mails SELECT (?::jsonb ->> 'id')::bigint WHERE queen.acknowledge(?, ?) RETURNING 1",
-                job.json(), job.id(), job.receipt());
+            run(conn, "SELECT 1 WHERE queen.acknowledge(?, ?)", job.id(), job.receipt());
         } catch (ExecutionException e) {
             System.err.println(Instant.now() + " " + job.id() + " failed: " + e.getCause());
             run(conn, "SELECT queen.reject(?, ?, ?)", job.id(), job.receipt(), e.getCause().toString());

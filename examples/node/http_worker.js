@@ -17,10 +17,10 @@ async function handle(key, message, traceparent) {
 
 // Handles a message and extends its lease meanwhile, or waits for one.
 async function work(client) {
-  const { rows: [row] } = await client.query(
-    "SELECT *, date_part('epoch', lease_until - clock_timestamp()) AS seconds FROM queen.pop('payments', 'webhooks')");
+  const { rows: [row] } = await client.query(`SELECT *, queen.idempotency_key(message_id, headers) AS key,
+    date_part('epoch', lease_until - clock_timestamp()) AS seconds FROM queen.pop('payments', 'webhooks')`);
   if (!row) return client.query("CALL queen.wait('payments', 'webhooks')");
-  const call = Promise.allSettled([handle(row.message_id, row.message, row.headers?.traceparent)]);
+  const call = Promise.allSettled([handle(row.key, row.message, row.headers?.traceparent)]);
   let extended = performance.now();
   while (!await Promise.race([call, sleep(200)])) {
     if (stopping) return client.query('SELECT queen.release($1)', [row.lease]); // another worker takes over at once

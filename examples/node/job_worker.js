@@ -17,15 +17,15 @@ async function handle(key, message, traceparent) {
 
 // Handles a job and keeps it hidden from other workers meanwhile, or waits for one.
 async function work(client) {
-  const { rows: [job] } = await client.query(
-    "SELECT *, date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')");
+  const { rows: [job] } = await client.query(`SELECT *, queen.idempotency_key(message_id, headers) AS key,
+    date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')`);
   if (!job) return client.query("CALL queen.wait('mails')");
   const run = async (sql, ...values) => {
     const { rowCount } = await client.query(sql, [job.message_id, job.receipt, ...values]);
     if (!rowCount) throw new Error('the visibility timeout has expired');
   };
   const hideFor = (seconds) => run('SELECT 1 WHERE queen.change_visibility($1, $2, $3) IS NOT NULL', `${seconds} s`);
-  const call = Promise.allSettled([handle(job.message_id, job.message, job.headers?.traceparent)]);
+  const call = Promise.allSettled([handle(job.key, job.message, job.headers?.traceparent)]);
   let extended = performance.now();
   while (!await Promise.race([call, sleep(200)])) {
     if (stopping) return run('SELECT queen.requeue($1, $2)'); // another worker takes over at once
@@ -40,8 +40,7 @@ async function work(client) {
     console.error(new Date(), job.message_id, 'failed:', error);
     return run('SELECT queen.reject($1, $2, $3)', error);
   }
-  // the record and the acknowledgement are committed together
-  return run('INSERT INTO mails SELECT $3 WHERE queen.acknowledge($1, $2)', job.message.id);
+  return run('SELECT 1 WHERE queen.acknowledge($1, $2)');
 }
 
 async function main() {

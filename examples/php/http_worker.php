@@ -4,8 +4,8 @@
 // If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
 define('URL', getenv('WEBHOOK_URL') ?: throw new RuntimeException('WEBHOOK_URL is not set'));
 
-// Your work: here an HTTP request. PHP has no threads, so long work has to yield several times a second.
-function handle(string $key, string $json, ?string $traceparent): Generator
+// Your work: here an HTTP request. PHP has no threads, so long work has to yield several times a second; short work need not.
+function handle(string $key, string $json, ?string $traceparent)
 {
     $request = curl_init(URL);
     curl_setopt_array($request, [
@@ -28,7 +28,7 @@ function handle(string $key, string $json, ?string $traceparent): Generator
 function work(PDO $db, bool &$stopping): void
 {
     pcntl_signal(SIGTERM, function () use (&$stopping) { $stopping = true; });
-    $row = $db->query("SELECT *, headers ->> 'traceparent' AS traceparent,
+    $row = $db->query("SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
         date_part('epoch', lease_until - clock_timestamp()) AS seconds FROM queen.pop('payments', 'webhooks')")->fetchObject();
     if (!$row) {
         pcntl_signal(SIGTERM, SIG_DFL); // PHP would not run a handler until the wait is over
@@ -39,7 +39,7 @@ function work(PDO $db, bool &$stopping): void
     }
     $began = $extended = microtime(true);
     try {
-        foreach (handle($row->message_id, $row->message, $row->traceparent) as $_) {
+        foreach (handle($row->key, $row->message, $row->traceparent) ?? [] as $_) {
             if ($stopping && microtime(true) - $began > 0.2) { // another worker takes over at once
                 $db->prepare('SELECT queen.release(?)')->execute([$row->lease]);
                 return;

@@ -4,8 +4,8 @@
 // If a worker dies before it acknowledges, the request is repeated with the same idempotency key.
 define('URL', getenv('MAIL_URL') ?: throw new RuntimeException('MAIL_URL is not set'));
 
-// Your work: here an HTTP request. PHP has no threads, so long work has to yield several times a second.
-function handle(string $key, string $json, ?string $traceparent): Generator
+// Your work: here an HTTP request. PHP has no threads, so long work has to yield several times a second; short work need not.
+function handle(string $key, string $json, ?string $traceparent)
 {
     $request = curl_init(URL);
     curl_setopt_array($request, [
@@ -24,10 +24,10 @@ function handle(string $key, string $json, ?string $traceparent): Generator
     }
 }
 
-function run(PDO $db, object $job, string $sql, mixed $value): void
+function run(PDO $db, object $job, string $sql, mixed ...$values): void
 {
     $statement = $db->prepare($sql);
-    $statement->execute(['id' => $job->message_id, 'receipt' => $job->receipt, 'value' => $value]);
+    $statement->execute([$job->message_id, $job->receipt, ...$values]);
     if (!$statement->rowCount()) {
         throw new RuntimeException('the visibility timeout has expired');
     }
@@ -37,7 +37,7 @@ function run(PDO $db, object $job, string $sql, mixed $value): void
 function work(PDO $db, bool &$stopping): void
 {
     pcntl_signal(SIGTERM, function () use (&$stopping) { $stopping = true; });
-    $job = $db->query("SELECT *, headers ->> 'traceparent' AS traceparent,
+    $job = $db->query("SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
         date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')")->fetchObject();
     if (!$job) {
         pcntl_signal(SIGTERM, SIG_DFL); // PHP would not run a handler until the wait is over
@@ -48,23 +48,22 @@ function work(PDO $db, bool &$stopping): void
     }
     $began = $extended = microtime(true);
     try {
-        foreach (handle($job->message_id, $job->message, $job->traceparent) as $_) {
+        foreach (handle($job->key, $job->message, $job->traceparent) ?? [] as $_) {
             if ($stopping && microtime(true) - $began > 0.2) { // another worker takes over at once
                 $db->prepare('SELECT queen.requeue(?, ?)')->execute([$job->message_id, $job->receipt]);
                 return;
             }
             if (microtime(true) - $extended > $job->seconds / 3) {
                 $extended = microtime(true);
-                run($db, $job, 'SELECT 1 WHERE queen.change_visibility(:id, :receipt, :value) IS NOT NULL', "$job->seconds s");
+                run($db, $job, 'SELECT 1 WHERE queen.change_visibility(?, ?, ?) IS NOT NULL', "$job->seconds s");
             }
         }
     } catch (Throwable $e) {
         error_log(date('c') . " $job->message_id failed: {$e->getMessage()}");
-        run($db, $job, 'SELECT queen.reject(:id, :receipt, :value)', $e->getMessage());
+        run($db, $job, 'SELECT queen.reject(?, ?, ?)', $e->getMessage());
         return;
     }
-    // the record and the acknowledgement are committed together
-    run($db, $job, 'INSERT INTO mails SELECT :value WHERE queen.acknowledge(:id, :receipt)', json_decode($job->message)->id);
+    run($db, $job, 'SELECT 1 WHERE queen.acknowledge(?, ?)');
 }
 
 $stopping = false;

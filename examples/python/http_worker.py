@@ -17,8 +17,8 @@ import psycopg
 from psycopg.rows import namedtuple_row
 
 URL = os.environ["WEBHOOK_URL"]
-TAKE = """SELECT *, headers ->> 'traceparent' AS traceparent, lease_until - clock_timestamp() AS duration
-    FROM queen.pop('payments', 'webhooks')"""
+TAKE = """SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+    lease_until - clock_timestamp() AS duration FROM queen.pop('payments', 'webhooks')"""
 threads = futures.ThreadPoolExecutor()
 stopping = threading.Event()
 
@@ -37,7 +37,7 @@ def work(conn: psycopg.Connection[Any]) -> None:
     if not row:
         conn.execute("CALL queen.wait('payments', 'webhooks')")
         return
-    call = threads.submit(handle, str(row.message_id), row.message, row.traceparent)
+    call = threads.submit(handle, str(row.key), row.message, row.traceparent)
     extended = time.monotonic()
     while not futures.wait([call], timeout=0.2).done:
         if stopping.is_set():   # another worker takes over at once

@@ -17,8 +17,8 @@ import psycopg
 from psycopg.rows import namedtuple_row
 
 URL = os.environ["MAIL_URL"]
-TAKE = """SELECT *, headers ->> 'traceparent' AS traceparent, visible_until - clock_timestamp() AS duration
-    FROM queen.dequeue('mails')"""
+TAKE = """SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+    visible_until - clock_timestamp() AS duration FROM queen.dequeue('mails')"""
 threads = futures.ThreadPoolExecutor()
 stopping = threading.Event()
 
@@ -38,7 +38,7 @@ def work(conn: psycopg.Connection[Any]) -> None:
         conn.execute("CALL queen.wait('mails')")
         return
     delivery = [job.message_id, job.receipt]
-    call = threads.submit(handle, str(job.message_id), job.message, job.traceparent)
+    call = threads.submit(handle, str(job.key), job.message, job.traceparent)
     extended = time.monotonic()
     while not futures.wait([call], timeout=0.2).done:
         if stopping.is_set():   # another worker takes over at once
@@ -50,8 +50,8 @@ def work(conn: psycopg.Connection[Any]) -> None:
     if error := call.exception():
         logging.warning("%s failed: %r", job.message_id, error)
         conn.execute("SELECT queen.reject(%s, %s, %s)", [*delivery, repr(error)])
-    else:   # the record and the acknowledgement are committed together
-        in_time(conn, "INSERT INTO mails SELECT %s WHERE queen.acknowledge(%s, %s)", job.message["id"], *delivery)
+    else:
+        in_time(conn, "SELECT 1 WHERE queen.acknowledge(%s, %s)", *delivery)
 
 
 def in_time(conn: psycopg.Connection[Any], query: str, *arguments: object) -> None:

@@ -6,8 +6,8 @@ require 'net/http'
 require 'pg'
 
 URL = URI(ENV.fetch('WEBHOOK_URL'))
-TAKE = "SELECT *, headers ->> 'traceparent' AS traceparent, date_part('epoch', lease_until - clock_timestamp()) AS seconds
-        FROM queen.pop('payments', 'webhooks')"
+TAKE = "SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+        date_part('epoch', lease_until - clock_timestamp()) AS seconds FROM queen.pop('payments', 'webhooks')"
 
 # Your work: here an HTTP request.
 def handle(key, message, traceparent)
@@ -26,7 +26,7 @@ def work(conn)
 
   error = nil
   call = Thread.new do
-    handle(row['message_id'], JSON.parse(row['message']), row['traceparent'])
+    handle(row['key'], JSON.parse(row['message']), row['traceparent'])
   rescue StandardError => e
     error = e
   end

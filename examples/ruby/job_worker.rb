@@ -6,8 +6,8 @@ require 'net/http'
 require 'pg'
 
 URL = URI(ENV.fetch('MAIL_URL'))
-TAKE = "SELECT *, headers ->> 'traceparent' AS traceparent, date_part('epoch', visible_until - clock_timestamp()) AS seconds
-        FROM queen.dequeue('mails')"
+TAKE = "SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+        date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')"
 
 # Your work: here an HTTP request.
 def handle(key, message, traceparent)
@@ -33,7 +33,7 @@ def work(conn)
 
   error = nil
   call = Thread.new do
-    handle(job['message_id'], JSON.parse(job['message']), job['traceparent'])
+    handle(job['key'], JSON.parse(job['message']), job['traceparent'])
   rescue StandardError => e
     error = e
   end
@@ -48,8 +48,8 @@ def work(conn)
   if error
     warn "#{Time.now} #{job['message_id']} failed: #{error.message}"
     run(conn, job, 'SELECT queen.reject($1, $2, $3)', error.message)
-  else # the record and the acknowledgement are committed together
-    run(conn, job, 'INSERT INTO mails SELECT $3 WHERE queen.acknowledge($1, $2)', JSON.parse(job['message'])['id'])
+  else
+    run(conn, job, 'SELECT 1 WHERE queen.acknowledge($1, $2)')
   end
 ensure
   call&.kill
