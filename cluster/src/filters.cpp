@@ -52,7 +52,7 @@ find_route(const FmgrInfo *entry)
 	Oid function;
 
 	if (!HeapTupleIsValid(tuple))
-		elog(ERROR, "cache lookup failed for function %u", entry->fn_oid);
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("cache lookup failed for function %u", entry->fn_oid)));
 	form = (Form_pg_proc) GETSTRUCT(tuple);
 	route->routine = form->proname;
 	function = GetSysCacheOid3(

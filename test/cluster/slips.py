@@ -34,7 +34,8 @@ def slips(p: Session, keys: list[str]) -> None:
     check("a seek without a partition warns",
           [" skipped " in notice for notice in notices(p, "SELECT seek('slips', 'g', 5)")], [True] * 3)
 
-    p.rows("SELECT schedule('slips', 'k' || n, '1', delay => '1 day', partition => 'p' || n) FROM generate_series(1, 100) n")
+    p.rows("SELECT schedule('slips', 'k' || n, '1', delay => '1 day', partition => 'p' || n)"
+           " FROM generate_series(1, 100) n")
     check("a list that is complete has no notice", notices(p, "SELECT FROM list_timers('slips')"), [])
     p.rows("SELECT schedule('slips', 'last', '1', delay => '1 day')")
     check("one that is cut off has", notices(p, "SELECT FROM list_timers('slips')"),

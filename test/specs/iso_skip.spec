@@ -2,7 +2,7 @@
 setup
 {
 	CREATE EXTENSION queen;
-	SELECT queen.subscribe('q', 'default') FROM queen.create_queue('q');
+	SELECT queen.subscribe('q', 'default') FROM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0));
 	SELECT count(*) FROM queen.push_batch('q', '["x", "a", "b"]', 'a');
 }
 setup { SELECT count(*) FROM queen.push_batch('q', '["y", "z"]', 'b'); }
