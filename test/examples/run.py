@@ -231,7 +231,6 @@ class Trial:
             self.check(set(traces) == {TRACEPARENT}, f"{kind}: with the producer's traceparent", set(traces))
         self.check(all(service.requests[AT_KILL] > 1 for service in self.services.values()),
                    "the requests of killed workers were repeated")
-        self.check([n for n, in self.sql("TABLE mails ORDER BY 1")] == expected, "each mail is recorded")
         dead = self.sql("SELECT q, message -> 'id' FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)")
         self.check(sorted(dead) == [("mails", POISON), ("payments", POISON), ("payments", POISON)],
                    "only the payment that always fails is a dead letter", dead)
@@ -241,6 +240,22 @@ class Trial:
         self.check('"amount"' in self.log("worker") and all(
             any("422" in line.partition("failed:")[2] for line in self.log(kind).splitlines())
             for kind in self.services), "the logs say why it failed")
+
+    def redrive(self) -> None:
+        for _ in range(2):
+            self.sql("SELECT queen.redrive('mails'), queen.redrive('payments', 'webhooks', to_group_only => true)")
+            self.wait_for("the redriven messages have failed again", lambda: len(self.sql(
+                "SELECT 1 FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)")) == 3)
+        for kind, service in self.services.items():
+            self.check(len(service.keys[POISON]) == 1, f"{kind}: the idempotency key stays through redrives",
+                       service.keys[POISON])
+
+    def take_other_job(self) -> None:
+        """Only handle may know what a job contains."""
+        self.sql("""SELECT queen.enqueue('mails', '{"id": "of another kind", "amount": 1}')""")
+        self.drain()
+        self.check(self.services["job_worker"].requests["of another kind"] == 1,
+                   "job_worker: a job that is no payment is done once")
 
     def idle(self) -> None:
         self.wait_for("all workers wait", lambda: len(self.workers) == len(self.sql("""
@@ -333,7 +348,7 @@ def run(trials: list[Trial], server: Postgres, pooler: Pooler | None) -> None:
         pooler.stop()
         together(lambda trial: trial.notice_outage(AT_POOLER_RESTART), Trial.lose_pooler)
         pooler.start()
-    together(Trial.compare, Trial.idle, Trial.outlast_lease, Trial.stop)
+    together(Trial.compare, Trial.redrive, Trial.take_other_job, Trial.idle, Trial.outlast_lease, Trial.stop)
 
 
 def main() -> None:

@@ -98,7 +98,8 @@ class Service(http.server.ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}/"
         self.lock = threading.Lock()
         self.gates: dict[int, threading.Event] = {}
-        self.requests: collections.Counter[int] = collections.Counter()
+        self.requests: collections.Counter[int | str] = collections.Counter()
+        self.keys: dict[int, set[str]] = collections.defaultdict(set)
         self.by_key: dict[str, tuple[int, str | None]] = {}
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -120,6 +121,7 @@ class Request(http.server.BaseHTTPRequestHandler):
         payment, valid = message["id"], message["amount"] is not None
         with self.server.lock:
             self.server.requests[payment] += 1
+            self.server.keys[payment].add(self.headers["Idempotency-Key"])
         if payment in self.server.gates:
             self.server.gates[payment].wait()
         if valid:

@@ -18,7 +18,7 @@ import (
 )
 
 const take = `SELECT message_id, lease, message::text, coalesce(headers ->> 'traceparent', ''),
-	lease_until - clock_timestamp() FROM queen.pop('payments', 'webhooks')`
+	queen.idempotency_key(message_id, headers), lease_until - clock_timestamp() FROM queen.pop('payments', 'webhooks')`
 
 var url = os.Getenv("WEBHOOK_URL")
 
@@ -51,9 +51,9 @@ func storable(err error) string {
 
 // work handles a message and extends its lease meanwhile, or waits for one.
 func work(ctx, stopping context.Context, conn *pgx.Conn) error {
-	var id, lease, message, traceparent string
+	var id, lease, message, traceparent, key string
 	var duration time.Duration
-	if err := conn.QueryRow(ctx, take).Scan(&id, &lease, &message, &traceparent, &duration); err != nil {
+	if err := conn.QueryRow(ctx, take).Scan(&id, &lease, &message, &traceparent, &key, &duration); err != nil {
 		if errors.Is(err, pgx.ErrNoRows) {
 			_, err = conn.Exec(ctx, "CALL queen.wait('payments', 'webhooks')")
 		}
@@ -66,7 +66,7 @@ func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 	call, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- handle(call, id, message, traceparent) }()
+	go func() { done <- handle(call, key, message, traceparent) }()
 	for extended := time.Now(); ; {
 		select {
 		case err := <-done:

@@ -18,7 +18,7 @@ import (
 )
 
 const take = `SELECT message_id, receipt, message::text, coalesce(headers ->> 'traceparent', ''),
-	visible_until - clock_timestamp() FROM queen.dequeue('mails')`
+	queen.idempotency_key(message_id, headers), visible_until - clock_timestamp() FROM queen.dequeue('mails')`
 
 var url = os.Getenv("MAIL_URL")
 
@@ -51,16 +51,16 @@ func storable(err error) string {
 
 // work handles a job and keeps it hidden from other workers meanwhile, or waits for one.
 func work(ctx, stopping context.Context, conn *pgx.Conn) error {
-	var id, receipt, message, traceparent string
+	var id, receipt, message, traceparent, key string
 	var duration time.Duration
-	if err := conn.QueryRow(ctx, take).Scan(&id, &receipt, &message, &traceparent, &duration); err != nil {
+	if err := conn.QueryRow(ctx, take).Scan(&id, &receipt, &message, &traceparent, &key, &duration); err != nil {
 		if errors.Is(err, pgx.ErrNoRows) {
 			_, err = conn.Exec(ctx, "CALL queen.wait('mails')")
 		}
 		return err
 	}
-	run := func(sql string, value any) error {
-		result, err := conn.Exec(ctx, sql, id, receipt, value)
+	run := func(sql string, values ...any) error {
+		result, err := conn.Exec(ctx, sql, append([]any{id, receipt}, values...)...)
 		if err == nil && result.RowsAffected() == 0 {
 			return errors.New("the visibility timeout has expired")
 		}
@@ -69,7 +69,7 @@ func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 	call, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- handle(call, id, message, traceparent) }()
+	go func() { done <- handle(call, key, message, traceparent) }()
 	for extended := time.Now(); ; {
 		select {
 		case err := <-done:
@@ -77,8 +77,7 @@ func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 				log.Print(id, " failed: ", err)
 				return run("SELECT queen.reject($1, $2, $3)", storable(err))
 			}
-			// the record and the acknowledgement are committed together
-			return run("INSERT INTO mails SELECT ($3::jsonb ->> 'id')::bigint WHERE queen.acknowledge($1, $2)", message)
+			return run("SELECT 1 WHERE queen.acknowledge($1, $2)")
 		case <-time.After(200 * time.Millisecond):
 		}
 		if stopping.Err() != nil { // another worker takes over at once
