@@ -80,8 +80,11 @@ BEGIN
 		objects (oid, kind, name, acl, is_open) AS (
 			SELECT oid, 'SCHEMA', nspname::text, nspacl, false FROM schemas
 			UNION ALL
-			SELECT c.oid, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'v' THEN 'VIEW' WHEN 'c' THEN 'TYPE' ELSE 'TABLE' END, c.oid::regclass::text, c.relacl, false
-			FROM pg_class c JOIN schemas s ON s.oid = c.relnamespace WHERE c.relkind IN ('r', 'S', 'v', 'c')
+			SELECT c.oid, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'v' THEN 'VIEW' ELSE 'TABLE' END, c.oid::regclass::text, c.relacl, false
+			FROM pg_class c JOIN schemas s ON s.oid = c.relnamespace WHERE c.relkind IN ('r', 'S', 'v')
+			UNION ALL
+			SELECT c.oid, 'TYPE', t.oid::regtype::text, coalesce(t.typacl, acldefault('T', t.typowner)), true
+			FROM pg_class c JOIN pg_type t ON t.oid = c.reltype JOIN schemas s ON s.oid = c.relnamespace WHERE c.relkind = 'c'
 			UNION ALL
 			SELECT p.oid, 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), CASE s.nspname
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
@@ -97,7 +100,7 @@ BEGIN
 			EXECUTE format('REVOKE ALL ON %s %s FROM %s', replace(made.kind, 'VIEW', 'TABLE'), made.name, CASE stranger WHEN 0 THEN 'PUBLIC' ELSE stranger::regrole::text END);
 		END LOOP;
 		IF made.is_open AND NOT EXISTS (SELECT FROM aclexplode(made.acl) a WHERE a.grantee = 0) THEN
-			EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO PUBLIC', made.name);
+			EXECUTE format('GRANT ALL ON %s %s TO PUBLIC', made.kind, made.name);
 		ELSIF made.kind = 'VIEW' THEN
 			EXECUTE format('GRANT SELECT ON %s TO pg_monitor', made.name);
 		ELSIF made.kind IN ('TABLE', 'SEQUENCE') THEN

@@ -43,12 +43,14 @@ sub readable
 		FROM queen.list_queues(), } . "unnest(string_to_array('@roles', ' ')) WITH ORDINALITY r (role, n) GROUP BY role, n ORDER BY n") =~ s/\n/ /gr;
 }
 
-# Without the functions of queen_roles, whose names are random. Initial rights of the owner alone are the same as none.
+# Without the functions of queen_roles, whose names are random. Initial rights that are the server's defaults are the same as none.
 sub rights_of
 {
-	my ($database) = @_;
-	return join("\n", grep { !/^function: queen_roles/ } map { s/(initial rights )founder=\S+$/$1/r } split /\n/, catalog_of($node, $database))
-	  . "\n" . $node->safe_psql($database, 'SELECT * FROM queen.list_grants()');
+	my ($database, $extension) = @_;
+	my @lines = grep { !/^function: queen_roles/ } split /\n/, catalog_of($node, $database, $extension);
+
+	s/(initial rights )(=\S+ )?founder=\S+$/$1/ foreach @lines;
+	return join("\n", @lines, $extension ? () : $node->safe_psql($database, 'SELECT * FROM queen.list_grants()'));
 }
 
 $node->safe_psql('postgres', join('', map { "CREATE ROLE $_;" } @roles, 'nobody') . 'CREATE ROLE founder SUPERUSER; CREATE DATABASE app; CREATE DATABASE fresh');
@@ -118,7 +120,7 @@ SKIP:
 	$node->safe_psql('proxy', q{SET ROLE founder; CREATE EXTENSION queen VERSION '1.1'; CREATE EXTENSION plproxy; CREATE EXTENSION queen_cluster VERSION '1.1'});
 	like(($node->psql('proxy', 'ALTER EXTENSION queen_cluster UPDATE'))[2], qr/needs version 1.2 of queen/, 'queen_cluster is updated after queen');
 	$node->safe_psql('proxy', "$defaults ALTER EXTENSION queen UPDATE; ALTER EXTENSION queen_cluster UPDATE");
-	is(compare_catalogs(map { catalog_of($node, $_, 'queen_cluster') } 'fresh', 'proxy'), '', 'what is new in it has the owner and the rights of a fresh install');
+	is(compare_catalogs(map { rights_of($_, 'queen_cluster') } 'fresh', 'proxy'), '', 'what is new in it has the owner and the rights of a fresh install');
 	is($node->safe_psql('again', q{
 			ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
 			CREATE EXTENSION queen_cluster CASCADE;
