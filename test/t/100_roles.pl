@@ -141,11 +141,11 @@ is($state_of->('cards'), '00000', 'the owner of the database has the grants of p
 $old->safe_psql('postgres', 'ALTER DATABASE app OWNER TO third');
 is($state_of->('cards'), '42501', '... until it has another owner');
 
-# The server checks EXECUTE once for a statement.
+# The server checks EXECUTE once for a statement. Locking a table makes it read invalidations.
 my $gate = background($old, database => 'app');
 $gate->query_safe('SELECT pg_advisory_lock(1)');
 $session->query_until(qr/sent/, "\\echo sent\n" . q{
-	SELECT count(*) FROM (SELECT queen.peek(CASE WHEN n = 2 AND pg_advisory_xact_lock(n - 1) IS NOT NULL AND to_regclass('queen.queue_grants') IS NOT NULL
+	SELECT count(*) FROM (SELECT queen.peek(CASE WHEN n = 2 AND pg_advisory_xact_lock(n - 1) IS NOT NULL AND pg_relation_size('pg_description') > 0
 		THEN 'clicks' ELSE 'news' END) FROM generate_series(1, 2) n) s \gset} . "\n");
 wait_for_sql($old, q{SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'advisory'}, 'the statement to wait');
 $old->safe_psql('app', q{SELECT queen.revoke_admin(role) FROM queen.list_grants()});
