@@ -10,6 +10,7 @@
 
 #include "limits/admission.h"
 #include "server/expired_rows.h"
+#include "server/keeper_presence.h"
 #include "server/kept_array.h"
 #include "server/locks.h"
 #include "server/one_shot_worker.h"
@@ -51,6 +52,7 @@ struct RowNote
 };
 
 constinit KeptArray<RowNote, 16> notes = {};
+constinit uint64 stores_seen = 0; /* of SharedLedger::stores_wanted, by the keeper */
 
 void
 ended(bool committed)
@@ -124,20 +126,23 @@ store_copies(const ledger::ScopeId &id, TimestampTz before)
 		insert(id, deliveries, interval, true);
 }
 
-/* Most transactions end within a second, and store their deliveries themselves. */
+/* For all scopes, or those whose consumers wait for it. */
 void
-store_old_copies()
+store_all_copies(bool only_wanted, TimestampTz before)
 {
 	const Oid install_id = own_install_id();
 	LocalArray<ledger::ScopeId> found = {};
 
 	found.reserve(1024);
-	each_scope(MyDatabaseId, [&](Ledger &, const ledger::ScopeId &id, const Scope &scope) {
-		if (id.install_id == install_id && scope.entries[ledger::use_unstored] > 0 && found.count < found.capacity)
-			found.append(id);
+	each_scope(MyDatabaseId, [&](Ledger &, const ledger::ScopeId &id, Scope &scope) {
+		if (id.install_id != install_id || scope.entries[ledger::use_unstored] == 0 ||
+			(only_wanted && !scope.store_wanted) || found.count == found.capacity)
+			return;
+		found.append(id);
+		scope.store_wanted &= !only_wanted;
 	});
 	for (const ledger::ScopeId &id : found)
-		store_copies(id, GetCurrentTimestamp() - USECS_PER_SEC);
+		store_copies(id, before);
 }
 
 int64
@@ -147,6 +152,23 @@ count_stored(const ledger::ScopeId &id)
 
 	find_scope(id, [&](Ledger &, Scope &scope) { count = scope.stored; });
 	return count;
+}
+
+/* Wait a few seconds at most, since the keeper may need a lock that we hold. */
+void
+ask_keeper(const ledger::ScopeId &id, int64 stored)
+{
+	constexpr long nap_ms = 2;
+	constexpr int most_naps = 2500;
+
+	find_scope(id, [](Ledger &, Scope &scope) { scope.store_wanted = true; });
+	(void) pg_atomic_fetch_add_u64(&shared_ledger->stores_wanted, 1);
+	keeper_wake();
+	for (int i = 0; i < most_naps && keeper_is_present() && count_stored(id) == stored; i++)
+	{
+		(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, nap_ms, PG_WAIT_EXTENSION);
+		CHECK_FOR_INTERRUPTS();
+	}
 }
 
 /* Sort by serial, and keep the later of a row and its copies, which has the most messages. */
@@ -227,15 +249,30 @@ rate_rows_store_unstored(const ledger::ScopeId &scope)
 	static_assert(sizeof(scope) <= one_shot_request_size);
 	/* concurrent consumers need only one worker */
 	lock_wait(tag, ExclusiveLock);
-	if (count_stored(scope) == before)
-		(void) one_shot_run("queen rates", "queen: storing recent deliveries", "queen_rates_main", &scope,
-							sizeof(scope));
+	if (count_stored(scope) == before &&
+		!one_shot_run("queen rates", "queen: storing recent deliveries", "queen_rates_main", &scope, sizeof(scope)))
+		ask_keeper(scope, before);
 	lock_release(tag, ExclusiveLock);
 	if (count_stored(scope) != before)
 		return true;
 	/* at least our commit will make room */
 	store_copies(scope, DT_NOEND);
 	return false;
+}
+
+bool
+rate_rows_store_is_wanted()
+{
+	return shared_ledger != nullptr && pg_atomic_read_u64(&shared_ledger->stores_wanted) != stores_seen;
+}
+
+void
+rate_rows_store_wanted()
+{
+	if (!rate_rows_store_is_wanted())
+		return;
+	stores_seen = pg_atomic_read_u64(&shared_ledger->stores_wanted);
+	store_all_copies(true, DT_NOEND);
 }
 
 void
@@ -263,8 +300,9 @@ rate_rows_expire_step(BlockNumber *next)
 	int64 queue_id = 0;
 	int64 interval = 0;
 
+	/* most transactions end within a second, and store their deliveries themselves */
 	if (*next == 0)
-		store_old_copies();
+		store_all_copies(false, now - USECS_PER_SEC);
 	return sweep_step(Table::recent_deliveries, next, [&](TupleTableSlot *slot) {
 		QueueRow queue;
 

@@ -38,6 +38,10 @@ bool rate_rows_read(const ledger::ScopeId &scope, int64 key, TimestampTz after, 
  */
 bool rate_rows_store_unstored(const ledger::ScopeId &scope);
 
+/* For the keeper, which does that if no worker can be started. The first function never raises. */
+bool rate_rows_store_is_wanted();
+void rate_rows_store_wanted();
+
 /* A consumer group has got a new id, under which its deliveries must go on counting. */
 void rate_rows_inherit(int64 queue_id, int64 from_group, int64 to_group);
 

@@ -29,6 +29,7 @@ lay_out(void *memory)
 	for (LWLockPadded &padded : shared->locks)
 		LWLockInitialize(&padded.lock, tranche);
 	pg_atomic_init_u64(&shared->next_check, 0);
+	pg_atomic_init_u64(&shared->stores_wanted, 0);
 	shared->pool = ledger::create(shared + 1, (Size) setting_limits_size * 1024);
 }
 

@@ -18,7 +18,8 @@ struct SharedLedger
 {
 	LWLockPadded locks[ledger::ledger_count];
 	ledger::Pool *pool;
-	pg_atomic_uint64 next_check; /* no scope is checked against the tables before this time */
+	pg_atomic_uint64 next_check;	/* no scope is checked against the tables before this time */
+	pg_atomic_uint64 stores_wanted; /* counts the times that Scope::store_wanted was set */
 	/* By a hash of the scope, and never cleared: queues that have never had a limit need not take a lock. */
 	bool has_permits[16384];
 };

@@ -444,6 +444,9 @@ take_in_turns(Take *take, KeyRotation *rotation, Snapshot of_retries)
 		int64 left = turn.from;
 
 		of_key.key.key_hash = turn.key;
+		/* the key has no mark that would skip what this call has taken */
+		if (rotation->looked_up && before > 0)
+			CommandCounterIncrement();
 		take_retries(take, rotation, of_retries, only_one, refused);
 		if (turn.key != ledger::no_key && turn.from != core::mark_nothing && !refused && may_go_on())
 			left = scan(take, &of_key, core::mark_nothing, only_one);
@@ -519,6 +522,8 @@ take_by_priority(Take *take)
 			const int64 lacking = take->most - take->taken.count;
 			const int64 patience = Max(lacking * lookups_of_message, take->taken.count == 0 ? lookups_of_step : 0);
 
+			/* so that it does not meet the retries that it has taken */
+			CommandCounterIncrement();
 			lookups += Max(take_of_priority(take, priority, patience), 1);
 			if (take->unsearched[priority - priority_low])
 				break;

@@ -146,6 +146,7 @@ struct Scope
 
 	Micros uncached_until[2]; /* steady; until then a rate without an entry is unknown: the scope's, and a key's */
 	Int stored;				  /* how many unstored entries have got their row */
+	bool store_wanted;		  /* a consumer waits for that to happen */
 	Int trimmed;			  /* the key whose rate was last checked for expiry */
 
 	Int log_id; /* whose messages the lanes describe */

@@ -84,11 +84,16 @@ bool
 cache(Ledger &ledger, Scope &scope, Int key, Int messages, Micros at, Now now) noexcept
 {
 	const Micros time = rounded_up(scope, key, at);
+	bool lost = false;
 
-	/* the scope's own rate is asked for each delivery, so the keys make way for it */
-	if (key == no_key && is_crowded(ledger, scope, use_rates))
+	/* others make way for the scope's own rate, and for a key whose rows would take long to read */
+	if (is_crowded(ledger, scope, use_rates) &&
+		(key == no_key || count_at(ledger, scope, kind_rate, key) >= static_cast<Int>(many_rows)))
+	{
 		trim_rates(ledger, scope, 2, true, now);
-	if (entry_find(ledger, scope, kind_recent, key, time) == nullptr && !has_room(ledger, scope, use_rates))
+		lost = key != no_key && entry_find(ledger, scope, kind_rate, key) == nullptr;
+	}
+	if (lost || (entry_find(ledger, scope, kind_recent, key, time) == nullptr && !has_room(ledger, scope, use_rates)))
 	{
 		evict(ledger, scope, key, now);
 		return false;
