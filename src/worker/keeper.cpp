@@ -4,6 +4,7 @@
  * Raises in tasks. Locks: see the files that the tasks call. Runs in keepers.
  */
 #include "hotlist/sweep.h"
+#include "limits/rate_rows.h"
 #include "log/catalog/groups.h"
 #include "log/pop/ring_floor.h"
 #include "monitor/collector.h"
@@ -121,6 +122,8 @@ expire_keys(core::Micros now)
 										  maintain_phase(MaintainPhase::rates),
 									  50};
 
+	/* a consumer waits for this */
+	rate_rows_store_wanted();
 	return step(&passes, now);
 }
 
@@ -220,7 +223,7 @@ constexpr Task tasks[] = {
 	{"floor", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(ring_floor_step()); }},
 	{"retention", TaskNeeds::tables, false, nullptr, retention},
 	{"clean-up", TaskNeeds::tables, false, nullptr, clean_up},
-	{"keys", TaskNeeds::tables, false, nullptr, expire_keys},
+	{"keys", TaskNeeds::tables, false, rate_rows_store_is_wanted, expire_keys},
 	{"messages", TaskNeeds::tables, false, nullptr, expire_messages},
 	/* before the state, which fails on wrong counts */
 	{"counts", TaskNeeds::tables, false, repair_request_pending, repair_counts},

@@ -8,6 +8,7 @@
 
 #include "log/catalog/groups.h"
 #include "server/locks.h"
+#include "server/one_shot_worker.h"
 
 /* The function that the postmaster starts the worker with. */
 extern "C"
@@ -21,32 +22,14 @@ namespace queen
 namespace
 {
 
-/* Passed in bgw_extra. A group with a longer name is created without a worker. */
+/* Passed to the worker. A group with a longer name is created without a worker. */
 struct Request
 {
 	int64 queue_id;
-	Oid database;
 	uint8 size;
-	char name[BGW_EXTRALEN - sizeof(int64) - sizeof(Oid) - sizeof(uint8)];
+	char name[one_shot_request_size - sizeof(int64) - sizeof(uint8)];
 };
-static_assert(sizeof(Request) == BGW_EXTRALEN);
-
-/* Override the settings of the database and the role, like the workers of src/worker. */
-void
-pin_settings()
-{
-	const auto pin = [](const char *name, const char *value) {
-		SetConfigOption(name, value, PGC_SUSET, PGC_S_OVERRIDE);
-	};
-
-	pin("search_path", "pg_catalog, pg_temp");
-	pin("default_transaction_isolation", "read committed");
-	pin("default_transaction_read_only", "off");
-	/* the requester's later commit flushes this one too */
-	pin("synchronous_commit", "off");
-	/* the requester may have locked the table, and is waiting for this process to exit */
-	pin("lock_timeout", "1s");
-}
+static_assert(sizeof(Request) == one_shot_request_size);
 
 void
 create(const Request *request)
@@ -65,21 +48,7 @@ create(const Request *request)
 void
 run_worker(const Request *request)
 {
-	BackgroundWorkerHandle *handle;
-	BackgroundWorker worker = {};
-
-	strlcpy(worker.bgw_name, "queen: new consumer group", sizeof(worker.bgw_name));
-	strlcpy(worker.bgw_type, "queen group", sizeof(worker.bgw_type));
-	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
-	strlcpy(worker.bgw_function_name, "queen_group_main", sizeof(worker.bgw_function_name));
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	worker.bgw_restart_time = BGW_NEVER_RESTART;
-	worker.bgw_notify_pid = MyProcPid;
-	memcpy(worker.bgw_extra, request, sizeof(*request));
-	if (RegisterDynamicBackgroundWorker(&worker, &handle))
-		(void) WaitForBackgroundWorkerShutdown(handle);
-	else
+	if (!one_shot_run("queen group", "queen: new consumer group", "queen_group_main", request, sizeof(*request)))
 		ereport(
 			WARNING,
 			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
@@ -112,7 +81,6 @@ group_create_in_worker(const QueueRow *queue, Name name)
 	if (name.size > (int) sizeof(request.name))
 		return;
 	request.queue_id = queue->queue_id;
-	request.database = MyDatabaseId;
 	request.size = (uint8) name.size;
 	memcpy(request.name, name.data, (Size) name.size);
 	/* concurrent first pops need only one worker */
@@ -139,14 +107,7 @@ queen_group_main(Datum arg)
 	using namespace queen;
 	Request request;
 
-	memcpy(&request, MyBgworkerEntry->bgw_extra, sizeof(request));
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
-	BackgroundWorkerInitializeConnectionByOid(request.database, InvalidOid, 0);
-	pin_settings();
-	SetCurrentStatementStartTimestamp();
-	StartTransactionCommand();
+	memcpy(&request, one_shot_begin(), sizeof(request));
 	create(&request);
-	CommitTransactionCommand();
-	proc_exit(0);
+	one_shot_end();
 }
