@@ -45,7 +45,7 @@ groups:
         expr: increase(queen_queue_expirations_total[15m]) > 0
         annotations:
           summary: "Jobs of queue {{ $labels.queue }} reached the end of their time to live before they were done"
-          description: "Consumers are gone or too slow, or the queue is paused. The queue's option on_expiry says whether such jobs are deleted or become dead letters."
+          description: "Consumers are gone or too slow, or the queue is paused. queen.list_dead() has those that were kept: see the option on_expiry."
 
       - alert: QueenGroupIsUnused
         expr: queen_group_unused == 1 and queen_group_oldest_ready_age_seconds > 600 unless queen_group_paused == 1

@@ -39,7 +39,7 @@ queen_queue:
     - messages_completed_total: { usage: "COUNTER", description: "Messages acknowledged; of a log once by each group" }
     - rejections_total: { usage: "COUNTER", description: "Deliveries that ended in a nack or reject" }
     - messages_dead_lettered_total: { usage: "COUNTER", description: "Messages that went to the dead letters" }
-    - expirations_total: { usage: "COUNTER", description: "Messages of a work queue deleted because their time to live was over" }
+    - expirations_total: { usage: "COUNTER", description: "Messages of a work queue whose time to live ended; they were deleted, or became dead letters" }
 
 queen_queue_stored:
   query: |
