@@ -18,7 +18,8 @@ async function produce(client) {
   const carrier = {};
   propagation.inject(context.active(), carrier);
   await client.query('BEGIN');
-  await client.query("SELECT set_config('queen.traceparent', $1, true)", [carrier.traceparent ?? '']);
+  await client.query("SELECT set_config('queen.traceparent', $1, true), set_config('queen.tracestate', $2, true)",
+    [carrier.traceparent ?? '', carrier.tracestate ?? '']);
   await client.query("SELECT queen.push('orders', $1)", [{ id: 1 }]);
   await client.query('COMMIT');
 }

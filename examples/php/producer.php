@@ -2,19 +2,19 @@
 // php producer.php N: N payments, each with a message for the booking workers and a job for the mail workers.
 
 // The payment and its messages are committed together, or not at all.
-function pay(PDO $db, int $payment, string $customer, ?float $amount, string $traceparent): void
+function pay(PDO $db, int $payment, string $customer, ?float $amount, array $trace): void
 {
     $message = json_encode(['id' => $payment, 'amount' => $amount]);
     $db->beginTransaction();
-    $db->prepare("SELECT set_config('queen.traceparent', ?, true)")->execute([$traceparent]);
+    $db->prepare("SELECT set_config('queen.traceparent', ?, true), set_config('queen.tracestate', ?, true)")->execute($trace);
     $db->prepare('INSERT INTO payments VALUES (?, ?, ?)')->execute([$payment, $customer, $amount]);
     $db->prepare("SELECT queen.push('payments', ?, partition => ?)")->execute([$message, $customer]);
     $db->prepare("SELECT queen.enqueue('mails', ?)")->execute([$message]);
     $db->commit();
 }
 
-$traceparent = getenv('TRACEPARENT') ?: ''; // in a web application, that of the current request
+$trace = [getenv('TRACEPARENT') ?: '', getenv('TRACESTATE') ?: '']; // in a web application, the current request's headers
 $db = new PDO('pgsql:', options: [PDO::ATTR_EMULATE_PREPARES => true]);
 for ($n = 0; $n < (int) $argv[1]; $n++) {
-    pay($db, $n, 'customer-' . $n % 10, $n === 7 ? null : $n + 0.5, $traceparent);
+    pay($db, $n, 'customer-' . $n % 10, $n === 7 ? null : $n + 0.5, $trace);
 }

@@ -38,6 +38,7 @@ KINDS = ("worker", "http_worker", "job_worker")
 OTHER_SESSIONS = """SELECT 1 FROM pg_stat_activity
     WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"""
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+TRACESTATE = "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"
 
 
 class Failure(Exception):
@@ -189,8 +190,8 @@ class Trial:
         for payment in (AT_KILL, AT_RESTART, AT_POOLER_RESTART):
             self.hold(payment)
         self.start_workers(1)
-        self.check(self.start("producer", str(PAYMENTS), TRACEPARENT=TRACEPARENT).wait(PATIENCE) == 0,
-                   f"the producer makes {PAYMENTS} payments")
+        producer = self.start("producer", str(PAYMENTS), TRACEPARENT=TRACEPARENT, TRACESTATE=TRACESTATE)
+        self.check(producer.wait(PATIENCE) == 0, f"the producer makes {PAYMENTS} payments")
 
     def replace_workers(self) -> None:
         self.reach(AT_KILL)
@@ -229,6 +230,8 @@ class Trial:
                 self.check(sorted(done, key=lambda n: n % CUSTOMERS) == sorted(expected, key=lambda n: n % CUSTOMERS),
                            f"{kind}: each customer's in order", done)
             self.check(set(traces) == {TRACEPARENT}, f"{kind}: with the producer's traceparent", set(traces))
+        for kind, service in self.services.items():
+            self.check(service.tracestates == {TRACESTATE}, f"{kind}: and its tracestate", service.tracestates)
         self.check(all(service.requests[AT_KILL] > 1 for service in self.services.values()),
                    "the requests of killed workers were repeated")
         dead = self.sql("SELECT q, message -> 'id' FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)")
@@ -236,7 +239,8 @@ class Trial:
                    "only the payment that always fails is a dead letter", dead)
         errors = self.sql("""SELECT error FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)
             WHERE consumer_group IS DISTINCT FROM 'billing'""")
-        self.check(all("422" in error for error, in errors), "with the worker's error, whatever bytes it has", errors)
+        self.check(all(error and "422" in error for error, in errors),
+                   "with the worker's error, whatever bytes it has", errors)
         self.check('"amount"' in self.log("worker") and all(
             any("422" in line.partition("failed:")[2] for line in self.log(kind).splitlines())
             for kind in self.services), "the logs say why it failed")

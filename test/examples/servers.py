@@ -100,6 +100,7 @@ class Service(http.server.ThreadingHTTPServer):
         self.gates: dict[int, threading.Event] = {}
         self.requests: collections.Counter[int | str] = collections.Counter()
         self.keys: dict[int, set[str]] = collections.defaultdict(set)
+        self.tracestates: set[str | None] = set()
         self.by_key: dict[str, tuple[int, str | None]] = {}
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -121,14 +122,16 @@ class Request(http.server.BaseHTTPRequestHandler):
         payment, valid = message["id"], message["amount"] is not None
         with self.server.lock:
             self.server.requests[payment] += 1
+            self.server.tracestates.add(self.headers["tracestate"])
             self.server.keys[payment].add(self.headers["Idempotency-Key"])
         if payment in self.server.gates:
             self.server.gates[payment].wait()
         if valid:
             with self.server.lock:
                 self.server.by_key.setdefault(self.headers["Idempotency-Key"], (payment, self.headers["traceparent"]))
-        # Go puts the reason into its error, and PostgreSQL stores neither of these bytes in a text
-        is_go = self.headers.get("User-Agent", "").startswith("Go")
-        self.send_response_only(204 if valid else 422, "No \0 amount \xff" if is_go and not valid else None)
+        body = b"" if valid else b"no \xff amount \0"     # PostgreSQL stores neither of these bytes in a text
+        self.send_response_only(204 if valid else 422)
+        self.send_header("Content-Length", str(len(body)))
         self.send_header("Connection", "close")
         self.end_headers()
+        self.wfile.write(body)

@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"log"
 	"net/http"
 	"os"
@@ -17,13 +18,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-const take = `SELECT message_id, lease, message::text, coalesce(headers ->> 'traceparent', ''),
+const take = `SELECT message_id, lease, message::text, coalesce(headers ->> 'traceparent', ''), coalesce(headers ->> 'tracestate', ''),
 	queen.idempotency_key(message_id, headers), lease_until - clock_timestamp() FROM queen.pop('payments', 'webhooks')`
 
 var url = os.Getenv("WEBHOOK_URL")
 
 // handle is your work: here an HTTP request.
-func handle(ctx context.Context, key, message, traceparent string) error {
+func handle(ctx context.Context, key, message, traceparent, tracestate string) error {
 	request, err := http.NewRequestWithContext(ctx, "POST", url, strings.NewReader(message))
 	if err != nil {
 		return err
@@ -33,13 +34,17 @@ func handle(ctx context.Context, key, message, traceparent string) error {
 	if traceparent != "" {
 		request.Header.Set("traceparent", traceparent)
 	}
+	if tracestate != "" {
+		request.Header.Set("tracestate", tracestate)
+	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
-	response.Body.Close()
+	defer response.Body.Close()
 	if response.StatusCode >= 300 {
-		return errors.New("HTTP status " + response.Status)
+		body, _ := io.ReadAll(response.Body)
+		return errors.New("HTTP status " + response.Status + ": " + string(body))
 	}
 	return nil
 }
@@ -51,9 +56,9 @@ func storable(err error) string {
 
 // work handles a message and extends its lease meanwhile, or waits for one.
 func work(ctx, stopping context.Context, conn *pgx.Conn) error {
-	var id, lease, message, traceparent, key string
+	var id, lease, message, traceparent, tracestate, key string
 	var duration time.Duration
-	if err := conn.QueryRow(ctx, take).Scan(&id, &lease, &message, &traceparent, &key, &duration); err != nil {
+	if err := conn.QueryRow(ctx, take).Scan(&id, &lease, &message, &traceparent, &tracestate, &key, &duration); err != nil {
 		if errors.Is(err, pgx.ErrNoRows) {
 			_, err = conn.Exec(ctx, "CALL queen.wait('payments', 'webhooks')")
 		}
@@ -66,7 +71,7 @@ func work(ctx, stopping context.Context, conn *pgx.Conn) error {
 	call, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- handle(call, key, message, traceparent) }()
+	go func() { done <- handle(call, key, message, traceparent, tracestate) }()
 	for extended := time.Now(); ; {
 		select {
 		case err := <-done:

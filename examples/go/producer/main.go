@@ -18,13 +18,14 @@ type payment struct {
 }
 
 // pay commits the payment and its messages together, or not at all.
-func pay(ctx context.Context, conn *pgx.Conn, p payment, customer, traceparent string) error {
+func pay(ctx context.Context, conn *pgx.Conn, p payment, customer, traceparent, tracestate string) error {
 	message, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
 	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SELECT set_config('queen.traceparent', $1, true)", traceparent); err != nil {
+		const trace = "SELECT set_config('queen.traceparent', $1, true), set_config('queen.tracestate', $2, true)"
+		if _, err := tx.Exec(ctx, trace, traceparent, tracestate); err != nil {
 			return err
 		}
 		if _, err := tx.Exec(ctx, "INSERT INTO payments VALUES ($1, $2, $3)", p.ID, customer, p.Amount); err != nil {
@@ -49,7 +50,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	traceparent := os.Getenv("TRACEPARENT") // in a web application, that of the current request
+	traceparent, tracestate := os.Getenv("TRACEPARENT"), os.Getenv("TRACESTATE") // in a web application, the current request's headers
 	count, _ := strconv.Atoi(os.Args[1])
 	for n := 0; n < count; n++ {
 		p := payment{ID: n}
@@ -57,7 +58,7 @@ func main() {
 			amount := float64(n) + 0.5
 			p.Amount = &amount
 		}
-		if err := pay(ctx, conn, p, fmt.Sprintf("customer-%d", n%10), traceparent); err != nil {
+		if err := pay(ctx, conn, p, fmt.Sprintf("customer-%d", n%10), traceparent, tracestate); err != nil {
 			log.Fatal(err)
 		}
 	}

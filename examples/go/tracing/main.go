@@ -26,18 +26,20 @@ func produce(ctx context.Context, tx pgx.Tx) error {
 	defer end(span)
 	carrier := propagation.HeaderCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
-	_, err := tx.Exec(ctx, "SELECT queen.push('orders', $1, headers => jsonb_build_object('traceparent', $2::text))",
-		`{"id": 1}`, carrier.Get("traceparent"))
+	const push = `SELECT queen.push('orders', $1,
+		headers => jsonb_build_object('traceparent', $2::text, 'tracestate', $3::text))`
+	_, err := tx.Exec(ctx, push, `{"id": 1}`, carrier.Get("traceparent"), carrier.Get("tracestate"))
 	return err
 }
 
 func consume(ctx context.Context, tx pgx.Tx) error {
-	const pop = "SELECT coalesce(headers ->> 'traceparent', '') FROM queen.pop('orders', 'packing', auto_ack => true)"
-	var traceparent string
-	if err := tx.QueryRow(ctx, pop).Scan(&traceparent); err != nil {
+	const pop = `SELECT coalesce(headers ->> 'traceparent', ''), coalesce(headers ->> 'tracestate', '')
+		FROM queen.pop('orders', 'packing', auto_ack => true)`
+	var traceparent, tracestate string
+	if err := tx.QueryRow(ctx, pop).Scan(&traceparent, &tracestate); err != nil {
 		return err
 	}
-	parent := propagation.TraceContext{}.Extract(ctx, propagation.HeaderCarrier{"Traceparent": {traceparent}})
+	parent := propagation.TraceContext{}.Extract(ctx, propagation.HeaderCarrier{"Traceparent": {traceparent}, "Tracestate": {tracestate}})
 	_, span := tracer.Start(parent, "pack", trace.WithSpanKind(trace.SpanKindConsumer))
 	end(span) // after your work
 	return nil
