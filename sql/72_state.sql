@@ -89,7 +89,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.redelivered IS 'Those of them that 
 COMMENT ON COLUMN queen.pg_stat_queen_queues.completed IS 'Messages that were acknowledged; those of a log queue count for each group.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.rejected IS 'Failures that were reported by queen.nack or queen.reject.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.dead_lettered IS 'Messages that became dead letters; those of a log queue count for each group.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.expirations IS 'Messages of a work queue that were deleted because their time to live was over.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.expirations IS 'Messages of a work queue whose time to live ended. They were deleted, or became dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.stats_reset IS 'When these counters began: with the first event, or queen.reset_state_stats().';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.lapsed IS 'Ready messages that were delivered before: a lease or visibility timeout has expired, or a retry delay is over, and no consumer has taken them since. Many of them mean that consumers die, are too slow, or too few.';
 

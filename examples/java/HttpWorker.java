@@ -9,11 +9,11 @@ import java.time.*;
 import java.util.concurrent.*;
 
 public class HttpWorker {
-    record Message(Object id, Object lease, String json, String traceparent, double seconds, String key) { }
+    record Message(Object id, Object lease, String json, String traceparent, double seconds, String key, String tracestate) { }
 
     static final String TAKE = """
         SELECT message_id, lease, message, headers ->> 'traceparent', date_part('epoch', lease_until - clock_timestamp()),
-            queen.idempotency_key(message_id, headers)
+            queen.idempotency_key(message_id, headers), headers ->> 'tracestate'
         FROM queen.pop('payments', 'webhooks')""";
     static final URI URL = URI.create(System.getenv("WEBHOOK_URL"));
     static final HttpClient client = HttpClient.newHttpClient();
@@ -27,9 +27,12 @@ public class HttpWorker {
         if (message.traceparent() != null) {
             request.header("traceparent", message.traceparent());
         }
-        int status = client.send(request.build(), HttpResponse.BodyHandlers.discarding()).statusCode();
-        if (status >= 300) {
-            throw new IOException("HTTP status " + status);
+        if (message.tracestate() != null) {
+            request.header("tracestate", message.tracestate());
+        }
+        var response = client.send(request.build(), HttpResponse.BodyHandlers.ofString());
+        if (response.statusCode() >= 300) {
+            throw new IOException("HTTP status " + response.statusCode() + ": " + response.body());
         }
     }
 
@@ -41,7 +44,8 @@ public class HttpWorker {
                 statement.execute("CALL queen.wait('payments', 'webhooks')");
                 return;
             }
-            message = new Message(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5), row.getString(6));
+            message = new Message(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5),
+                row.getString(6), row.getString(7));
         }
         Future<?> call = threads.submit(() -> { handle(message); return null; });
         try {
@@ -58,7 +62,8 @@ public class HttpWorker {
             run(conn, "SELECT queen.ack(?)", message.lease());
         } catch (ExecutionException e) {
             System.err.println(Instant.now() + " " + message.id() + " failed: " + e.getCause());
-            run(conn, "SELECT queen.nack(?, error => ?)", message.lease(), e.getCause().toString());
+            String error = e.getCause().toString().replace('\0', '\uFFFD'); // PostgreSQL refuses a NUL
+            run(conn, "SELECT queen.nack(?, error => ?)", message.lease(), error);
         } finally {
             call.cancel(true);
         }

@@ -9,11 +9,11 @@ import java.time.*;
 import java.util.concurrent.*;
 
 public class JobWorker {
-    record Job(Object id, Object receipt, String json, String traceparent, double seconds, String key) { }
+    record Job(Object id, Object receipt, String json, String traceparent, double seconds, String key, String tracestate) { }
 
     static final String TAKE = """
         SELECT message_id, receipt, message, headers ->> 'traceparent', date_part('epoch', visible_until - clock_timestamp()),
-            queen.idempotency_key(message_id, headers)
+            queen.idempotency_key(message_id, headers), headers ->> 'tracestate'
         FROM queen.dequeue('mails')""";
     static final URI URL = URI.create(System.getenv("MAIL_URL"));
     static final HttpClient client = HttpClient.newHttpClient();
@@ -27,9 +27,12 @@ public class JobWorker {
         if (job.traceparent() != null) {
             request.header("traceparent", job.traceparent());
         }
-        int status = client.send(request.build(), HttpResponse.BodyHandlers.discarding()).statusCode();
-        if (status >= 300) {
-            throw new IOException("HTTP status " + status);
+        if (job.tracestate() != null) {
+            request.header("tracestate", job.tracestate());
+        }
+        var response = client.send(request.build(), HttpResponse.BodyHandlers.ofString());
+        if (response.statusCode() >= 300) {
+            throw new IOException("HTTP status " + response.statusCode() + ": " + response.body());
         }
     }
 
@@ -41,7 +44,8 @@ public class JobWorker {
                 statement.execute("CALL queen.wait('mails')");
                 return;
             }
-            job = new Job(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5), row.getString(6));
+            job = new Job(row.getObject(1), row.getObject(2), row.getString(3), row.getString(4), row.getDouble(5),
+                row.getString(6), row.getString(7));
         }
         Future<?> call = threads.submit(() -> { handle(job); return null; });
         try {
@@ -59,7 +63,8 @@ public class JobWorker {
             run(conn, "SELECT 1 WHERE queen.acknowledge(?, ?)", job.id(), job.receipt());
         } catch (ExecutionException e) {
             System.err.println(Instant.now() + " " + job.id() + " failed: " + e.getCause());
-            run(conn, "SELECT queen.reject(?, ?, ?)", job.id(), job.receipt(), e.getCause().toString());
+            String error = e.getCause().toString().replace('\0', '\uFFFD'); // PostgreSQL refuses a NUL
+            run(conn, "SELECT queen.reject(?, ?, ?)", job.id(), job.receipt(), error);
         } finally {
             call.cancel(true);
         }

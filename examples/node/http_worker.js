@@ -8,11 +8,12 @@ const url = new URL(process.env.WEBHOOK_URL);
 let stopping = false;
 
 // Your work: here an HTTP request. It must not block the event loop, which extends the lease.
-async function handle(key, message, traceparent) {
-  const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': key, ...(traceparent && { traceparent }) };
+async function handle(key, message, { traceparent, tracestate }) {
+  const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': key,
+    ...(traceparent && { traceparent }), ...(tracestate && { tracestate }) };
   const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(message), signal: AbortSignal.timeout(120000) });
-  await response.arrayBuffer(); // frees the connection
-  if (!response.ok) throw new Error(`HTTP status ${response.status}`);
+  const body = await response.text(); // frees the connection
+  if (!response.ok) throw new Error(`HTTP status ${response.status}: ${body}`);
 }
 
 // Handles a message and extends its lease meanwhile, or waits for one.
@@ -20,7 +21,7 @@ async function work(client) {
   const { rows: [row] } = await client.query(`SELECT *, queen.idempotency_key(message_id, headers) AS key,
     date_part('epoch', lease_until - clock_timestamp()) AS seconds FROM queen.pop('payments', 'webhooks')`);
   if (!row) return client.query("CALL queen.wait('payments', 'webhooks')");
-  const call = Promise.allSettled([handle(row.key, row.message, row.headers?.traceparent)]);
+  const call = Promise.allSettled([handle(row.key, row.message, row.headers ?? {})]);
   let extended = performance.now();
   while (!await Promise.race([call, sleep(200)])) {
     if (stopping) return client.query('SELECT queen.release($1)', [row.lease]); // another worker takes over at once
@@ -31,7 +32,7 @@ async function work(client) {
   }
   const [{ status, reason }] = await call;
   if (status === 'rejected') {
-    const error = String(reason.cause ?? reason);
+    const error = String(reason.cause ?? reason).replaceAll('\0', '\uFFFD'); // PostgreSQL refuses a NUL
     console.error(new Date(), row.message_id, 'failed:', error);
     return client.query('SELECT queen.nack($1, error => $2)', [row.lease, error]);
   }

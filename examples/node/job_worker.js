@@ -8,11 +8,12 @@ const url = new URL(process.env.MAIL_URL);
 let stopping = false;
 
 // Your work: here an HTTP request. It must not block the event loop, which extends the visibility timeout.
-async function handle(key, message, traceparent) {
-  const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': key, ...(traceparent && { traceparent }) };
+async function handle(key, message, { traceparent, tracestate }) {
+  const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': key,
+    ...(traceparent && { traceparent }), ...(tracestate && { tracestate }) };
   const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(message), signal: AbortSignal.timeout(120000) });
-  await response.arrayBuffer(); // frees the connection
-  if (!response.ok) throw new Error(`HTTP status ${response.status}`);
+  const body = await response.text(); // frees the connection
+  if (!response.ok) throw new Error(`HTTP status ${response.status}: ${body}`);
 }
 
 // Handles a job and keeps it hidden from other workers meanwhile, or waits for one.
@@ -25,7 +26,7 @@ async function work(client) {
     if (!rowCount) throw new Error('the visibility timeout has expired');
   };
   const hideFor = (seconds) => run('SELECT 1 WHERE queen.change_visibility($1, $2, $3) IS NOT NULL', `${seconds} s`);
-  const call = Promise.allSettled([handle(job.key, job.message, job.headers?.traceparent)]);
+  const call = Promise.allSettled([handle(job.key, job.message, job.headers ?? {})]);
   let extended = performance.now();
   while (!await Promise.race([call, sleep(200)])) {
     if (stopping) return run('SELECT queen.requeue($1, $2)'); // another worker takes over at once
@@ -36,7 +37,7 @@ async function work(client) {
   }
   const [{ status, reason }] = await call;
   if (status === 'rejected') {
-    const error = String(reason.cause ?? reason);
+    const error = String(reason.cause ?? reason).replaceAll('\0', '\uFFFD'); // PostgreSQL refuses a NUL
     console.error(new Date(), job.message_id, 'failed:', error);
     return run('SELECT queen.reject($1, $2, $3)', error);
   }

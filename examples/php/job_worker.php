@@ -5,11 +5,12 @@
 define('URL', getenv('MAIL_URL') ?: throw new RuntimeException('MAIL_URL is not set'));
 
 // Your work: here an HTTP request. PHP has no threads, so long work has to yield several times a second; short work need not.
-function handle(string $key, string $json, ?string $traceparent)
+function handle(string $key, string $json, ?string $traceparent, ?string $tracestate)
 {
     $request = curl_init(URL);
     curl_setopt_array($request, [
-        CURLOPT_HTTPHEADER => ['Content-Type: application/json', "Idempotency-Key: $key", "traceparent: $traceparent"],
+        CURLOPT_HTTPHEADER => ['Content-Type: application/json', "Idempotency-Key: $key",
+            "traceparent: $traceparent", "tracestate: $tracestate"],
         CURLOPT_POSTFIELDS => $json, CURLOPT_RETURNTRANSFER => true, CURLOPT_TIMEOUT => 120,
     ]);
     $requests = curl_multi_init();
@@ -20,7 +21,7 @@ function handle(string $key, string $json, ?string $traceparent)
     }
     $status = curl_getinfo($request, CURLINFO_RESPONSE_CODE);
     if (curl_multi_info_read($requests)['result'] !== CURLE_OK || $status >= 300) {
-        throw new RuntimeException(curl_error($request) ?: "HTTP status $status");
+        throw new RuntimeException(curl_error($request) ?: "HTTP status $status: " . curl_multi_getcontent($request));
     }
 }
 
@@ -33,11 +34,18 @@ function run(PDO $db, object $job, string $sql, mixed ...$values): void
     }
 }
 
+// The error's text without what PostgreSQL refuses: NUL, and bytes that are not UTF-8.
+function storable(Throwable $e): string
+{
+    return str_replace("\0", "\u{FFFD}", json_decode(json_encode($e->getMessage(), JSON_INVALID_UTF8_SUBSTITUTE)));
+}
+
 // Handles a job and keeps it hidden from other workers meanwhile, or waits for one.
 function work(PDO $db, bool &$stopping): void
 {
     pcntl_signal(SIGTERM, function () use (&$stopping) { $stopping = true; });
-    $job = $db->query("SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+    $job = $db->query("SELECT *, queen.idempotency_key(message_id, headers) AS key,
+        headers ->> 'traceparent' AS traceparent, headers ->> 'tracestate' AS tracestate,
         date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')")->fetchObject();
     if (!$job) {
         pcntl_signal(SIGTERM, SIG_DFL); // PHP would not run a handler until the wait is over
@@ -48,7 +56,7 @@ function work(PDO $db, bool &$stopping): void
     }
     $began = $extended = microtime(true);
     try {
-        foreach (handle($job->key, $job->message, $job->traceparent) ?? [] as $_) {
+        foreach (handle($job->key, $job->message, $job->traceparent, $job->tracestate) ?? [] as $_) {
             if ($stopping && microtime(true) - $began > 0.2) { // another worker takes over at once
                 $db->prepare('SELECT queen.requeue(?, ?)')->execute([$job->message_id, $job->receipt]);
                 return;
@@ -60,7 +68,7 @@ function work(PDO $db, bool &$stopping): void
         }
     } catch (Throwable $e) {
         error_log(date('c') . " $job->message_id failed: {$e->getMessage()}");
-        run($db, $job, 'SELECT queen.reject(?, ?, ?)', $e->getMessage());
+        run($db, $job, 'SELECT queen.reject(?, ?, ?)', storable($e));
         return;
     }
     run($db, $job, 'SELECT 1 WHERE queen.acknowledge(?, ?)');

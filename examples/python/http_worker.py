@@ -17,18 +17,16 @@ import psycopg
 from psycopg.rows import namedtuple_row
 
 URL = os.environ["WEBHOOK_URL"]
-TAKE = """SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+TAKE = """SELECT *, queen.idempotency_key(message_id, headers) AS key,
     lease_until - clock_timestamp() AS duration FROM queen.pop('payments', 'webhooks')"""
 threads = futures.ThreadPoolExecutor()
 stopping = threading.Event()
 
 
-def handle(key: str, message: dict[str, Any], traceparent: str | None) -> None:
+def handle(key: str, message: dict[str, Any], trace: dict[str, str]) -> None:
     """Your work: here an HTTP request."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": key}
-    if traceparent:
-        headers["traceparent"] = traceparent
-    urlopen(Request(URL, json.dumps(message).encode(), headers), timeout=120).close()
+    urlopen(Request(URL, json.dumps(message).encode(), headers | trace), timeout=120).close()
 
 
 def work(conn: psycopg.Connection[Any]) -> None:
@@ -37,7 +35,8 @@ def work(conn: psycopg.Connection[Any]) -> None:
     if not row:
         conn.execute("CALL queen.wait('payments', 'webhooks')")
         return
-    call = threads.submit(handle, str(row.key), row.message, row.traceparent)
+    trace = {name: value for name, value in (row.headers or {}).items() if name in ("traceparent", "tracestate")}
+    call = threads.submit(handle, str(row.key), row.message, trace)
     extended = time.monotonic()
     while not futures.wait([call], timeout=0.2).done:
         if stopping.is_set():   # another worker takes over at once

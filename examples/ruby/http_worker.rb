@@ -6,16 +6,20 @@ require 'net/http'
 require 'pg'
 
 URL = URI(ENV.fetch('WEBHOOK_URL'))
-TAKE = "SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+TAKE = "SELECT *, queen.idempotency_key(message_id, headers) AS key,
         date_part('epoch', lease_until - clock_timestamp()) AS seconds FROM queen.pop('payments', 'webhooks')"
 
 # Your work: here an HTTP request.
-def handle(key, message, traceparent)
-  headers = { 'Content-Type' => 'application/json', 'Idempotency-Key' => key, 'traceparent' => traceparent }.compact
+def handle(key, message, trace)
+  headers = { 'Content-Type' => 'application/json', 'Idempotency-Key' => key, **trace }
   Net::HTTP.start(URL.host, URL.port, use_ssl: URL.scheme == 'https', read_timeout: 120) do |http|
-    http.post(URL.request_uri, message.to_json, headers).value # raises unless the status is 2xx
+    response = http.post(URL.request_uri, message.to_json, headers)
+    raise "HTTP status #{response.code}: #{response.body}" unless response.is_a?(Net::HTTPSuccess)
   end
 end
+
+# The error's text without what PostgreSQL refuses: NUL, and bytes that are not UTF-8.
+def storable(error) = error.message.dup.force_encoding('UTF-8').scrub.tr("\0", "\uFFFD")
 
 def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
@@ -26,7 +30,7 @@ def work(conn)
 
   error = nil
   call = Thread.new do
-    handle(row['key'], JSON.parse(row['message']), row['traceparent'])
+    handle(row['key'], JSON.parse(row['message']), JSON.parse(row['headers'] || '{}').slice('traceparent', 'tracestate'))
   rescue StandardError => e
     error = e
   end
@@ -39,8 +43,8 @@ def work(conn)
     conn.exec_params('SELECT queen.extend($1)', [row['lease']])
   end
   if error
-    warn "#{Time.now} #{row['message_id']} failed: #{error.message}"
-    conn.exec_params('SELECT queen.nack($1, error => $2)', [row['lease'], error.message])
+    warn "#{Time.now} #{row['message_id']} failed: #{storable(error)}"
+    conn.exec_params('SELECT queen.nack($1, error => $2)', [row['lease'], storable(error)])
   else
     conn.exec_params('SELECT queen.ack($1)', [row['lease']])
   end

@@ -6,16 +6,20 @@ require 'net/http'
 require 'pg'
 
 URL = URI(ENV.fetch('MAIL_URL'))
-TAKE = "SELECT *, queen.idempotency_key(message_id, headers) AS key, headers ->> 'traceparent' AS traceparent,
+TAKE = "SELECT *, queen.idempotency_key(message_id, headers) AS key,
         date_part('epoch', visible_until - clock_timestamp()) AS seconds FROM queen.dequeue('mails')"
 
 # Your work: here an HTTP request.
-def handle(key, message, traceparent)
-  headers = { 'Content-Type' => 'application/json', 'Idempotency-Key' => key, 'traceparent' => traceparent }.compact
+def handle(key, message, trace)
+  headers = { 'Content-Type' => 'application/json', 'Idempotency-Key' => key, **trace }
   Net::HTTP.start(URL.host, URL.port, use_ssl: URL.scheme == 'https', read_timeout: 120) do |http|
-    http.post(URL.request_uri, message.to_json, headers).value # raises unless the status is 2xx
+    response = http.post(URL.request_uri, message.to_json, headers)
+    raise "HTTP status #{response.code}: #{response.body}" unless response.is_a?(Net::HTTPSuccess)
   end
 end
+
+# The error's text without what PostgreSQL refuses: NUL, and bytes that are not UTF-8.
+def storable(error) = error.message.dup.force_encoding('UTF-8').scrub.tr("\0", "\uFFFD")
 
 def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
@@ -33,7 +37,7 @@ def work(conn)
 
   error = nil
   call = Thread.new do
-    handle(job['key'], JSON.parse(job['message']), job['traceparent'])
+    handle(job['key'], JSON.parse(job['message']), JSON.parse(job['headers'] || '{}').slice('traceparent', 'tracestate'))
   rescue StandardError => e
     error = e
   end
@@ -46,8 +50,8 @@ def work(conn)
     hide(conn, job, job['seconds'])
   end
   if error
-    warn "#{Time.now} #{job['message_id']} failed: #{error.message}"
-    run(conn, job, 'SELECT queen.reject($1, $2, $3)', error.message)
+    warn "#{Time.now} #{job['message_id']} failed: #{storable(error)}"
+    run(conn, job, 'SELECT queen.reject($1, $2, $3)', storable(error))
   else
     run(conn, job, 'SELECT 1 WHERE queen.acknowledge($1, $2)')
   end
