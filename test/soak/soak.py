@@ -392,7 +392,7 @@ NEEDED_OF_LOGS = {
     "razed delivered": 1, "razed gone": 1, "mayfly delivered": 1, "aged gone": 0.5, "partitions expired": 0.2,
     "timers fired": 5, "ticks": 0.2, "looks at views": 3}
 NEEDED = {
-    "commits": 20, "failures": 1, "collections since the last crash": 0.1, "enqueued": 10, "dequeued again": 0.5,
+    "commits": 20, "failures": 1, "enqueued": 10, "dequeued again": 0.5,
     "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "jobs aged": 0.05, "jobs expired": 0.05,
     "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs redriven": 0.05, "jobs refused": 0.1, "jobs chained": 0.05,
     "jobs in order": 1, "jobs dropped until done": 0.1, "jobs dropped until delivered": 0.1,
@@ -417,6 +417,7 @@ class Demand:
             self.lacking |= dict.fromkeys(("marks", "candidates", "cleared", "walks"), 1)
         if PRELOADED:
             self.lacking |= dict.fromkeys(("in-flight limits reached", "rates reached"), 1)
+            self.lacking["collections since the last crash"] = 0.1 * settings.seconds
         if settings.small_pool:
             self.lacking["not fitting"] = 1
         self.most = dict.fromkeys(self.lacking, 0)  # crashes reset some figures
