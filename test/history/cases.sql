@@ -103,21 +103,19 @@ INSERT INTO history.cases (name, kind, options, setup, aside, step, needs_commit
 
 -- Costs that are known to grow. most is the growth in pages that the test accepts; null means any.
 CREATE TABLE history.exceptions AS
-SELECT unnest(names) AS name, only_in_one_transaction, most, reason FROM (VALUES
-	('{one timer scheduled and cancelled, one timer scheduled and fired, one group subscribed and unsubscribed}'::text[], false, NULL,
+SELECT unnest(names) AS name, most, reason FROM (VALUES
+	('{one timer scheduled and cancelled, one timer scheduled and fired, one group subscribed and unsubscribed}'::text[], NULL,
 		'a unique index checks a name against each deleted row that had it'),
-	('{timers of different keys fired, occurrences of one cron rule}', false, 50, 'fire_timers passes the fired timers; background workers do not'),
-	('{one job redriven}', false, 20, 'redrive passes the deleted dead letters of the queue'),
-	('{one job requeued}', false, 20, 'the job keeps its position, which all its old versions have, too'),
-	('{empty pops under retention}', false, 20, 'a pop passes up to 1,000 deleted segments'),
-	('{jobs of one key, "jobs of one key, in-flight limit", "jobs of one key, rate limit"}', true, NULL,
-		'the keys that a transaction has enqueued have no marks until it commits')) e (names, only_in_one_transaction, most, reason);
+	('{timers of different keys fired, occurrences of one cron rule}', 50, 'fire_timers passes the fired timers; background workers do not'),
+	('{one job redriven}', 20, 'redrive passes the deleted dead letters of the queue'),
+	('{one job requeued}', 20, 'the job keeps its position, which all its old versions have, too'),
+	('{empty pops under retention}', 20, 'a pop passes up to 1,000 deleted segments')) e (names, most, reason);
 
 -- Each case runs with commits under a snapshot that another session holds, and in one transaction if it can.
 CREATE VIEW history.runs AS
 SELECT c.id, c.name, m.one_transaction, CASE WHEN e.name IS NULL THEN 2 ELSE e.most END AS most, e.reason
 FROM history.cases c JOIN (VALUES (false), (true)) m (one_transaction) ON NOT (m.one_transaction AND c.needs_commits)
-	LEFT JOIN history.exceptions e ON e.name = c.name AND (m.one_transaction OR NOT e.only_in_one_transaction);
+	LEFT JOIN history.exceptions e ON e.name = c.name;
 
 CREATE TABLE history.costs (
 	name            text NOT NULL,
