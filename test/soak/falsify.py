@@ -58,7 +58,7 @@ FALSIFIED = {
 }
 
 KEPT = "queue = 'hot'"
-COMPLETED = "kind = 'acknowledge' AND done AND queue = 'idle'"
+COMPLETED = "kind = 'acknowledge' AND done AND queue = 'ordered'"
 
 # The invariant that the rest of the checker must then name.
 FALSE_HISTORIES = (
