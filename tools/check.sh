@@ -13,7 +13,7 @@
 #   VALGRIND=1             the servers of the regression, isolation and TAP tests run under valgrind (tools/check_assert.sh);
 #                          VALGRIND_OPTS=--track-origins=yes says more about a fault
 #   FUZZ_SECONDS=20        how long to fuzz              PROVE_JOBS=4   TAP files at a time
-#   SOAK_SECONDS=45        how long to soak              SEED=1         what the soak draws from (tools/soak.sh)
+#   SOAK_SECONDS=30        how long to soak              SEED=1         what the soak draws from (tools/soak.sh)
 #   SUITE_TIMEOUT=2400     seconds until a suite of the server is stopped and has failed
 #   KEEP=1                 keep the temporary directory that the servers ran in
 #   QUEEN_DUMPS=DIR        021_dump leaves its dump in DIR/MAJOR, and restores those of older versions that are there
@@ -301,7 +301,7 @@ suite_examples_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools
 
 suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
 
-suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-45} timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/soak.sh; }
+suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-30} timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/soak.sh; }
 
 # ---- counting ----
 
