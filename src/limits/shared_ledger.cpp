@@ -75,8 +75,9 @@ ledger_sweep()
 }
 
 int
-ledger_overflows(Oid install_id, core::Micros within)
+ledger_overflows(Oid install_id)
 {
+	constexpr core::Micros within = 5 * USECS_PER_MINUTE;
 	const core::Micros now = monotonic_now();
 	int count = 0;
 

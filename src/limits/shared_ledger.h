@@ -100,8 +100,8 @@ enter_scope(const ledger::ScopeId &id, Visit visit)
 	});
 }
 
-/* How many queues and groups of this installation have lacked memory within so many microseconds. */
-int ledger_overflows(Oid install_id, core::Micros within);
+/* How many queues and groups of this installation have lacked memory in the last five minutes. */
+int ledger_overflows(Oid install_id);
 
 } // namespace queen
 

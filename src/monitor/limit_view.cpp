@@ -186,6 +186,15 @@ report_group(const GroupRow *group, void *arg)
 
 } // namespace
 
+QUEEN_FUNCTION(queen_stat_limit_overflows)
+
+/* queen.stat_limit_overflows() returns integer. Unlike queen.status(), it waits for no table, so an exporter can use it. */
+Datum
+queen_stat_limit_overflows(PG_FUNCTION_ARGS)
+{
+	return Int32GetDatum(ledger_overflows(own_install_id()));
+}
+
 QUEEN_FUNCTION(queen_stat_limits)
 
 Datum

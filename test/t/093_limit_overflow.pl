@@ -88,6 +88,7 @@ is(sql("SELECT count(DISTINCT headers) FROM queen.dequeue('turns', $keys, '1 h')
 sql("SELECT fill('daily', ${\daily(2)}, 4)");
 is(sql("SELECT take('daily'), finish('daily'); SELECT take('daily')"), 2 * $keys . '|' . 2 * $keys . "\n0", 'each key gets exactly its rate');
 is(overflow(), 'overflowing', 'status() reports the overflow');
+is(sql('SET ROLE pg_monitor; SELECT queen.stat_limit_overflows() > 0'), 't', 'and so does the function for exporters');
 is(sql("SELECT count(*), min(delivered), max(at_limit) FROM queen.pg_stat_queen_limits WHERE queue = 'daily' AND key IS NOT NULL"),
 	"$keys|2|rate_limit_per_key", 'the view has all keys that wait');
 my $new_key = "SELECT queen.enqueue('daily', '0', key => gen_random_uuid()::text)";

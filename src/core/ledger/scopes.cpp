@@ -2,7 +2,7 @@
  * scopes.cpp: the memory of the ledgers, and the life of scopes. See ledger.h.
  */
 #include <algorithm>
-#include <new>
+#include <memory>
 
 #include "core/ledger/entries.h"
 
@@ -82,7 +82,7 @@ Pool *
 create(void *memory, std::size_t size) noexcept
 {
 	const std::size_t scopes = scopes_of_ledger(size);
-	auto *pool = new (memory) Pool{};
+	auto *pool = std::construct_at(static_cast<Pool *>(memory));
 	auto *first_scope = reinterpret_cast<ScopeNode *>(pool + 1);
 	auto *first_entry = reinterpret_cast<Entry *>(first_scope + ledger_count * scopes);
 
