@@ -99,7 +99,7 @@ queen_collector:
 
 queen_limits:
   query: |
-    SELECT pg_catalog.current_database() AS datname, pg_catalog.count(*) AS overflowing FROM queen.status() s WHERE s.item = 'limits'
+    SELECT pg_catalog.current_database() AS datname, (queen.stat_limit_overflows() > 0)::int AS overflowing
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - overflowing: { usage: "GAUGE", description: "1 if keys, leases or rates did not fit into queen.limits_size in the last five minutes" }

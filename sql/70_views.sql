@@ -34,6 +34,10 @@ CREATE FUNCTION queen.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_stat_limits';
 COMMENT ON FUNCTION queen.stat_limits() IS 'Rows of pg_stat_queen_limits, of all tenants.';
 
+CREATE FUNCTION queen.stat_limit_overflows()
+RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_limit_overflows';
+COMMENT ON FUNCTION queen.stat_limit_overflows() IS 'The number of queues and groups whose keys or limits did not fit into queen.limits_size in the last five minutes.';
+
 CREATE VIEW queen.pg_stat_queen_limits AS SELECT s.* FROM queen.stat_limits() s;
 COMMENT ON VIEW queen.pg_stat_queen_limits IS
 'One row for each work queue or consumer group that has limits, and one for each key whose messages are held back by a per-key limit. The counts are null on a standby, and while the queue has no consumers.';

@@ -199,7 +199,7 @@ put_state(FunctionCallInfo fcinfo)
 void
 put_limits(FunctionCallInfo fcinfo)
 {
-	const int overflows = ledger_overflows(own_install_id(), 5 * USECS_PER_MINUTE);
+	const int overflows = ledger_overflows(own_install_id());
 
 	if (overflows > 0)
 		put_row(fcinfo,

@@ -14,7 +14,7 @@ namespace queen
 /*
  * Have a background worker subscribe a group at the earliest message, and wait some milliseconds for it. If the group
  * is still missing, the caller must create it: no worker slot was free, the caller's own changes or locks were in the
- * way, or the name exceeds 115 bytes.
+ * way, or the name exceeds 119 bytes.
  */
 void group_create_in_worker(const QueueRow *queue, Name name);
 
