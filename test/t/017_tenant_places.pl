@@ -31,9 +31,9 @@ sub reached
 	return join ' ', sort keys %reached;
 }
 
-# Procedures cannot run in any of the places, and the results of the other two are the same for all tenants.
+# Procedures cannot run in any of the places, and the results of the other three are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'list_rights', 'hotlist_reseed')});
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'list_rights', 'hotlist_reseed', 'idempotency_key')});
 my @readers = grep { /^(count_|list_|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
@@ -210,7 +210,8 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
 		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
 			WHEN routine = 'resume' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue') THEN 'new' ELSE 'shared' END
-		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' ELSE 'g' END
+		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' ELSE 'g' END
+		WHEN 'partition' THEN 'Default'
 		WHEN 'message' THEN '1'
 		WHEN 'messages' THEN '[1]'
 		WHEN 'payload' THEN 'x'
