@@ -198,7 +198,8 @@ CREATE FUNCTION queen.held_grants(role_id oid) RETURNS SETOF queen.queue_grant L
 	stored AS (
 		SELECT a.grantee, g.right_of, g.queue, g.queue_prefix, g.consumer_group
 		FROM pg_proc p, aclexplode(p.proacl) a, jsonb_populate_recordset(NULL::queen.queue_grant, substr(p.prosrc, 4)::jsonb) g
-		WHERE p.pronamespace = 'queen_roles'::regnamespace AND starts_with(p.prosrc, '-- [') AND a.is_grantable AND a.grantee = coalesce($1, a.grantee)
+		WHERE p.pronamespace = 'queen_roles'::regnamespace AND starts_with(p.prosrc, '-- [') AND a.is_grantable AND a.grantor = p.proowner
+			AND a.grantee = coalesce($1, a.grantee)
 		UNION ALL
 		SELECT r.oid, g.right_of, CASE WHEN NOT g.is_prefix THEN g.queue END, CASE WHEN g.is_prefix THEN nullif(g.queue, '') END, nullif(g.consumer_group, '')
 		FROM queen.queue_grants g JOIN pg_roles r ON r.rolname = g.role WHERE r.oid IN (TABLE marked) AND r.oid = coalesce($1, r.oid)),
@@ -228,7 +229,7 @@ DECLARE
 	stranger oid;
 BEGIN
 	FOR found_one IN
-		SELECT p.oid::regproc AS name, p.proowner, a.grantee FROM pg_proc p LEFT JOIN aclexplode(p.proacl) a ON a.is_grantable
+		SELECT p.oid::regproc AS name, p.proowner, a.grantee FROM pg_proc p LEFT JOIN aclexplode(p.proacl) a ON a.is_grantable AND a.grantor = p.proowner
 		WHERE p.pronamespace = 'queen_roles'::regnamespace AND starts_with(p.prosrc, '-- [') AND coalesce(a.grantee, role_id) = role_id
 	LOOP
 		-- replaced if possible: each new function would hold one more lock until the commit

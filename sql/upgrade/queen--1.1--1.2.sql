@@ -4,22 +4,30 @@
 -- Take locks in the order in which calls do, to avoid deadlocks. LOCK TABLE refuses sequences and goes through views,
 -- so these are locked by changes that change nothing.
 DO $$
+DECLARE
+	awaited regclass;
 BEGIN
 	LOOP
-		DECLARE
-			writers_ended boolean := false;
 		BEGIN
+			awaited := NULL;
 			ALTER SEQUENCE queen.queue_ids SET LOGGED; -- every call that writes locks it first
 			ALTER VIEW queen.pg_stat_queen_blocked RESET (check_option);
-			writers_ended := true;
-			-- a transaction that has read these may be waiting to write
-			LOCK TABLE queen.queues, queen.messages NOWAIT;
+			-- a transaction that has read one of these may be waiting to write
+			FOR awaited IN SELECT oid FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r' ORDER BY oid LOOP
+				EXECUTE format('LOCK TABLE %s NOWAIT', awaited);
+			END LOOP;
 			EXIT;
 		EXCEPTION WHEN lock_not_available THEN
-			IF NOT writers_ended THEN
+			IF awaited IS NULL THEN
 				RAISE; -- the caller's lock_timeout
 			END IF;
-			PERFORM pg_catalog.pg_sleep(0.1);
+		END;
+		-- wait for that transaction while holding nothing, and release the lock again
+		BEGIN
+			EXECUTE format('LOCK TABLE %s', awaited);
+			RAISE EXCEPTION 'release';
+		EXCEPTION WHEN raise_exception THEN
+			NULL;
 		END;
 	END LOOP;
 END

@@ -116,8 +116,9 @@ next_waiting_key(LimitReport *report, const QueueRow *queue, int64 after)
 
 /* The next key that may be at a limit, or no_key. */
 int64
-next_key(LimitReport *report, const QueueRow *queue, const Admission *admission, int64 after)
+next_key(LimitReport *report, const QueueRow *queue, const Admission *admission, int64 after, int *looked_up)
 {
+	constexpr int most_looked_up = 1000;
 	const ledger::Limit &limit = admission->limits.per_key;
 	int64 next = ledger::no_key;
 	bool complete = true;
@@ -127,7 +128,13 @@ next_key(LimitReport *report, const QueueRow *queue, const Admission *admission,
 			next = after;
 			complete = ledger::next_used_key(data, scope, &next, ledger_now());
 		});
-	return complete ? next : next_waiting_key(report, queue, after);
+	if (complete)
+		return next;
+	if (++*looked_up <= most_looked_up)
+		return next_waiting_key(report, queue, after);
+	ereport(NOTICE, (errmsg("only %d keys of queue \"%s\" were examined", most_looked_up, queue->name),
+					 errhint("Increase queen.limits_size, so that all keys fit into memory.")));
+	return ledger::no_key;
 }
 
 void
@@ -136,6 +143,7 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 	Admission admission;
 	int64 key = ledger::no_key;
 	bool has_permits = false;
+	int looked_up = 0;
 
 	admission_open_to_look(&admission, queue, group != nullptr ? group->group_id : 0,
 						   group != nullptr ? read_group_leases : read_work_leases);
@@ -160,7 +168,7 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 									 limit_names[(int) standing.verdict.why], null_if(!has_permits, standing.in_flight),
 									 null_if(!known || admission.limits.of(key).rate == 0, standing.delivered),
 									 null_if(waiting.since == DT_NOEND, waiting.since)});
-		key = next_key(report, queue, &admission, key);
+		key = next_key(report, queue, &admission, key, &looked_up);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(report->per_key);
 	} while (key != ledger::no_key);

@@ -367,7 +367,8 @@ added_columns()
 		TupleDesc desc = RelationGetDescr(rel);
 
 		for (int i = columns_of(table); i < desc->natts; i++)
-			if (!TupleDescAttr(desc, i)->attisdropped)
+			if (!TupleDescAttr(desc, i)->attisdropped &&
+				namestrcmp(&TupleDescAttr(desc, i)->attname, "ttl_chosen") != 0)
 				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
 								 NameStr(TupleDescAttr(desc, i)->attname));
 		table_close(rel, AccessShareLock);

@@ -57,6 +57,9 @@ constinit LocalHash<Grantee, Oid> grantees = {};
 constinit LocalHash<Call, CallKey> calls = {};
 constinit Call *last_call = nullptr;
 
+/* Has any role been limited to some queues since this session began? */
+constinit bool knows_limits = false;
+
 void
 refresh_cache()
 {
@@ -74,6 +77,7 @@ refresh_cache()
 	grantees.create("queen grantees");
 	calls.create("queen calls");
 	stored = stored_grants_read();
+	knows_limits |= stored.limited.sorted.count > 0;
 	MemoryContextSwitchTo(previous);
 	known_at = now;
 }
@@ -144,6 +148,8 @@ read_call(CallKey key, Right right)
 				add_grantee(&call, item.ai_grantee, NameStr(routine->proname), right);
 	}
 	ReleaseSysCache(row);
+	/* the server has checked EXECUTE, perhaps for another role that opened a cursor */
+	call.all_queues |= !knows_limits;
 	return call;
 }
 

@@ -285,9 +285,10 @@ settings_init()
 	DefineCustomStringVariable("queen.databases", "Lists the databases that get background workers.",
 							   "An empty list means all databases that have the extension.", &databases_text, "",
 							   PGC_SIGHUP, GUC_LIST_INPUT, check_databases, nullptr, nullptr);
-	define_int("queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
-			   "Sets the maximum time that a commit with pushes waits for a lock.",
-			   "statement_timeout does not apply to commits. Elsewhere, a shorter lock_timeout applies. 0 disables the timeout.");
+	define_int(
+		"queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
+		"Sets the maximum time that a commit with pushes waits for a lock.",
+		"statement_timeout does not apply to commits. Elsewhere, a shorter lock_timeout applies. 0 disables the timeout.");
 	define_hotlist_settings();
 	define_int("queen.maintain_interval", &setting_maintain_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets the interval between clean-ups by background workers.",

@@ -115,7 +115,9 @@ read_list(HeapTuple row, TupleDesc columns, LocalArray<GrantList> *lists)
 	const Acl *acl = is_null || strncmp(body, "-- [", 4) != 0 ? nullptr : DatumGetAclP(value);
 
 	for (int i = 0; acl != nullptr && i < ACL_NUM(acl); i++)
-		if (ACLITEM_GET_GOPTIONS(ACL_DAT(acl)[i]) != 0)
+		/* a member of pg_read_all_data can reach the function, and grant it to others */
+		if (ACLITEM_GET_GOPTIONS(ACL_DAT(acl)[i]) != 0 &&
+			ACL_DAT(acl)[i].ai_grantor == ((Form_pg_proc) GETSTRUCT(row))->proowner)
 			lists->append({ACL_DAT(acl)[i].ai_grantee, body + 3});
 }
 

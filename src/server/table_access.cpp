@@ -5,6 +5,8 @@
  */
 #include "server/table_access.h"
 
+#include "server/subtransaction.h"
+
 namespace queen
 {
 
@@ -568,31 +570,13 @@ delete_row_unless_locked(Relation table, ItemPointer tid, Snapshot snapshot)
 bool
 delete_row_unless_kept(Relation table, ItemPointer tid, Snapshot snapshot, int *kept)
 {
-	MemoryContext caller = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	ErrorData *volatile error = nullptr;
-	volatile bool deleted = false;
+	bool deleted = false;
 
 	if (!table_is_altered(table))
 		return delete_row_unless_locked(table, tid, snapshot);
-	BeginInternalSubTransaction(nullptr);
-	MemoryContextSwitchTo(caller);
-	PG_TRY();
-	{
-		deleted = delete_row_unless_locked(table, tid, snapshot);
-		ReleaseCurrentSubTransaction();
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(caller);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-		deleted = false;
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(caller);
-	CurrentResourceOwner = owner;
+
+	ErrorData *error = try_in_subtransaction([&] { deleted = delete_row_unless_locked(table, tid, snapshot); });
+
 	if (error != nullptr)
 	{
 		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
@@ -602,6 +586,7 @@ delete_row_unless_kept(Relation table, ItemPointer tid, Snapshot snapshot, int *
 					(errcode(error->sqlerrcode), errmsg("could not delete rows of table \"%s\" that are due: %s",
 														RelationGetRelationName(table), error->message)));
 		FreeErrorData(error);
+		return false;
 	}
 	return deleted;
 }

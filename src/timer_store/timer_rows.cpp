@@ -38,7 +38,7 @@ warn_if_unattended()
 	if (warned || !setting_timers || !keeper_lacks_slot())
 		return;
 	warned = true;
-	ereport(WARNING, (errcode(ERRCODE_WARNING), errmsg("no background worker delivers timers in this database"),
+	ereport(WARNING, (errmsg("no background worker delivers timers in this database"),
 					  errdetail("The message is stored, but all %d worker slots are taken.", max_worker_processes),
 					  errhint("Increase max_worker_processes, or call queen.fire_timers() regularly.")));
 }

@@ -17,6 +17,7 @@
 #include "server/guards.h"
 #include "server/loading.h"
 #include "server/settings.h"
+#include "server/subtransaction.h"
 #include "server/uuids.h"
 #include "timer_store/timer_wakeup.h"
 #include "timers/counts.h"
@@ -72,32 +73,17 @@ struct Delivery
 ErrorData *
 attempt(Firing *firing, TimerSpan part, void (*action)(Firing *, TimerSpan))
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	ErrorData *volatile error = nullptr;
 	const int flush_timeout = setting_flush_timeout;
 
 	/* a timeout of 0 would wait forever */
 	Assert(firing->wait > 0);
-	BeginInternalSubTransaction(nullptr);
-	setting_flush_timeout = flush_timeout == 0 ? firing->wait : Min(firing->wait, flush_timeout);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
-	{
+
+	ErrorData *error = try_in_subtransaction([&] {
+		setting_flush_timeout = flush_timeout == 0 ? firing->wait : Min(firing->wait, flush_timeout);
 		action(firing, part);
-		ReleaseCurrentSubTransaction();
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-	}
-	PG_END_TRY();
+	});
+
 	setting_flush_timeout = flush_timeout;
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
 	/* our lock waits must not delay the wakeups of waiting consumers */
 	if (error != nullptr && timer_wakeup_attends())
 		(void) gates_tick();

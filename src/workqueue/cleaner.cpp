@@ -6,6 +6,7 @@
 #include "workqueue/cleaner.h"
 
 #include "message/failed_deliveries.h"
+#include "server/subtransaction.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/ending.h"
 
@@ -28,6 +29,7 @@ struct ExpiryPass
 	int64 from;
 	int64 left;		  /* the first key that was not processed */
 	TimestampTz next; /* when more messages can be deleted */
+	bool warned;
 };
 
 constinit ExpiryPass pass = {};
@@ -50,6 +52,36 @@ end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row
 
 	job_end(messages, queue, row, job_due_end(queue, row, claim, deliveries, pass.now), deliveries);
 	return true;
+}
+
+bool
+letters_are_altered()
+{
+	Relation letters = open_table(Table::dead_letters, RowExclusiveLock);
+	const bool altered = table_is_altered(letters);
+
+	table_close(letters, NoLock);
+	return altered;
+}
+
+/* A letter that a trigger or constraint of a user refuses must not stop the other queues. */
+bool
+try_to_end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
+{
+	bool ended = false;
+	ErrorData *error = try_in_subtransaction([&] { ended = end_expired(messages, scan, row, queue); });
+
+	if (error == nullptr)
+		return ended;
+	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		ReThrowError(error);
+	if (!pass.warned)
+		ereport(WARNING, (errcode(error->sqlerrcode),
+						  errmsg("could not make a dead letter of an expired job: %s", error->message),
+						  errhint("The job is kept. Check the triggers and constraints of queen.dead_letters.")));
+	pass.warned = true;
+	FreeErrorData(error);
+	return false;
 }
 
 } // namespace
@@ -102,7 +134,8 @@ messages_expire_step(bool first, TimestampTz *next)
 			break;
 		}
 		until = row.in_flight ? Max(row.expires_at, row.visible_at) : row.expires_at;
-		if (until <= pass.now && end_expired(&messages, &scan, &row, &queue))
+		if (until <= pass.now &&
+			(letters_are_altered() ? try_to_end_expired : end_expired)(&messages, &scan, &row, &queue))
 		{
 			count++;
 			continue;

@@ -37,13 +37,14 @@ may_have_keys(IndexScan *scan, int64 log_id)
 	return index_scan_next_entry(scan, ForwardScanDirection);
 }
 
-/* A delivery that was undone leaves no attempt, but a trace in the row's header. */
+/* A delivery that was undone leaves no attempt, but a trace in the row's header, until VACUUM freezes it. */
 bool
 is_untouched(TupleTableSlot *message)
 {
 	const RowHolder holder = row_holder(message);
 
 	return !TransactionIdIsValid(holder.xmax) && (holder.infomask & HEAP_UPDATED) == 0 &&
+		   (holder.infomask & HEAP_XMIN_FROZEN) != HEAP_XMIN_FROZEN &&
 		   DatumGetInt16(slot_datum(message, message_col_attempts)) == 0;
 }
 

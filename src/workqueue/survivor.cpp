@@ -40,7 +40,7 @@ survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, c
 	const TimestampTz start = Max(target->now, Min(before.deliver_at, duplicate->deliver_at));
 	int64 ttl = 0;
 
-	if (before.ttl != 0 || duplicate->ttl != 0)
+	if (before.ttl != 0 || duplicate->ttl != 0 || queue_has_message_ttl(&target->queue))
 	{
 		const Expiry expiry = merge_expiries(expiry_of_new(&target->queue, before.ttl, Max(start, before.deliver_at)),
 											 expiry_of_duplicate(target, duplicate));
@@ -77,6 +77,8 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 	/* two default expiries are not worth a write for each duplicate, since the end would be a dead letter */
 	if (before.chosen || wanted.chosen)
 		message_set_expiry(&row, merge_expiries(before, wanted));
+	if (before.chosen != wanted.chosen && known_column_count(Table::messages) <= message_col_ttl_chosen)
+		job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::wanted);
 	if (duplicate->priority > row.priority)
 	{
 		const TimestampTz start = Max(target->now, duplicate->deliver_at);

@@ -36,6 +36,7 @@ step p_rollback	{ ROLLBACK; }
 
 session other
 step o_batch	{ SELECT put_all('z', 'm', 'a'); }
+step freeze	{ VACUUM FREEZE queen.messages; }
 step left		{ SELECT count(*) FROM queen.messages; }
 
 # A running job does not start again while a producer of its duplicate is open, neither for the first one nor for the next.
@@ -43,7 +44,7 @@ permutation take p_begin duplicate requeue take p_commit take p_begin duplicate 
 # That producer does not hold up its completion.
 permutation take p_begin duplicate ack p_commit left
 # A replaced job is not delivered again, even if its delivery is undone, or ends before the replacement commits.
-permutation w_begin take replace w_rollback take left
+permutation w_begin take replace w_rollback freeze take left
 permutation take p_begin replace requeue take p_commit take left
 permutation take p_begin replace reject p_rollback take left
 # Batches with the same keys in opposite orders, both stopped in the middle, do not deadlock.

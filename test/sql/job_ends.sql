@@ -52,6 +52,16 @@ SELECT grow_old('old', '8 days');
 CALL queen.maintain();
 SELECT dead('old');
 
+-- a job whose dead letter is refused stays, and holds up no other
+ALTER TABLE queen.dead_letters ADD CONSTRAINT refuses CHECK (message <> '"refused"');
+SELECT count(*) FROM queen.enqueue_batch('x0', '["refused", "accepted"]');
+SELECT grow_old('x0', '8 days');
+\set VERBOSITY sqlstate
+CALL queen.maintain();
+\set VERBOSITY default
+ALTER TABLE queen.dead_letters DROP CONSTRAINT refuses;
+SELECT dead('x0'), message FROM jobs WHERE queue = 'x0';
+
 -- The last delivery times out while the time to live ends: a dead letter, whether the cleanup or a dequeue finds it.
 SELECT count(queen.create_queue(q, 'work', '{"max_delivery_attempts": 1}')), count(queen.enqueue(q, '1', ttl => '1 h')) FROM unnest('{x1, x2}'::text[]) q;
 SELECT count(*) FROM unnest('{x1, x2}'::text[]) q, queen.dequeue(q, 1, '2 h');
@@ -125,7 +135,8 @@ SELECT add('s3', 'a', 'low', '1 h'), add('s3', 'b', 'high', '5 h'), add('s3', 'c
 SELECT add('s4', 'a', 'high', '1 h'), add('s4', 'b', 'low');
 SELECT add('s5', 'a', ttl => '1 h'), add('s5', 'b', ttl => '1 h', delay => '3 h');
 SELECT add('s6', 'a', delay => '-1 year'), add('s6', 'b', delay => '1 h');
-SELECT q, terms(q) FROM unnest('{s1, s2, s3, s4, s5, s6}'::text[]) q;
+SELECT queen.create_queue('s0', 'work', '{"message_ttl": "1 h"}'), add('s0', 'a', delay => '5 h'), add('s0', 'b');
+SELECT q, terms(q) FROM unnest('{s0, s1, s2, s3, s4, s5, s6}'::text[]) q;
 SELECT priority, ready FROM queen.count_messages('s3');
 SELECT priority, sum(ready_count) FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = 's3' GROUP BY 1 ORDER BY 1;
 SELECT drain('s1'), drain('s3');

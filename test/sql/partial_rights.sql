@@ -81,5 +81,38 @@ SELECT queen.grant_consumer('regress_queen_group', 'a', NULL), queen.grant_consu
 SELECT queen.grant_consumer('regress_queen_part', queue, consumer_group, queue_prefix) FROM queen.list_grants() WHERE role = 'regress_queen_group';
 TABLE grants;
 
+-- ---- a role that can reach every schema cannot pass its queues on ----
+
+GRANT pg_read_all_data TO regress_queen_group;
+SELECT queen.revoke_consumer('regress_queen_part'), queen.grant_consumer('regress_queen_part', 'c');
+SELECT p.oid::regproc AS list FROM pg_proc p
+WHERE p.pronamespace = 'queen_roles'::regnamespace AND p.proacl::text LIKE '%regress_queen_group=%' \gset
+SET ROLE regress_queen_group;
+GRANT EXECUTE ON FUNCTION :list() TO regress_queen_part WITH GRANT OPTION;
+SET ROLE regress_queen_part;
+SELECT attempts($$SELECT queen.dequeue('a')$$, $$SELECT queen.dequeue('c')$$);
+RESET ROLE;
+SELECT queue FROM queen.list_grants() WHERE role = 'regress_queen_part';
+SELECT queen.revoke_consumer('regress_queen_group'), queen.revoke_consumer('regress_queen_part');
+
+-- ---- a cursor that a function of the owner has opened ----
+
+\connect
+SET search_path = :schema;
+CREATE FUNCTION open_queues() RETURNS refcursor LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+	opened refcursor := 'opened';
+BEGIN
+	OPEN opened FOR SELECT count(*) FROM queen.dequeue('no such queue');
+	RETURN opened;
+END
+$$;
+GRANT USAGE ON SCHEMA :schema TO regress_queen_part;
+BEGIN;
+SET LOCAL ROLE regress_queen_part;
+SELECT open_queues();
+FETCH opened;
+COMMIT;
+
 DROP OWNED BY regress_queen_part, regress_queen_group;
 DROP ROLE regress_queen_part, regress_queen_group;

@@ -235,6 +235,25 @@ is($consumer->query_safe('SELECT message, add() IS NULL FROM next; EXECUTE add; 
 $_->quit foreach $consumer, $updater;
 $node->safe_psql('postgres', 'DROP DATABASE busy');
 
+# ---- a transaction that has only read, and a column that a user has added ----
+
+$node->safe_psql('postgres', 'CREATE DATABASE busy');
+$node->safe_psql('busy', q{CREATE EXTENSION queen VERSION '1.1'; ALTER TABLE queen.messages ADD COLUMN note text;
+	SELECT queen.schedule('q', 'k', '1', delay => '1 h');
+	SELECT queen.enqueue('jobs', '1', ttl => '8 days', dedup_key => 'k'), queen.enqueue('jobs', '2', dedup_key => 'k'); ANALYZE});
+($consumer, $updater) = map { background($node, database => 'busy') } 1, 2;
+my $reader = $consumer->query_safe(q{BEGIN; SELECT pg_backend_pid() FROM queen.list_timers('q')});
+like(($node->psql('busy', q{SET lock_timeout = '10 ms'; ALTER EXTENSION queen UPDATE}))[2], qr/lock timeout/, 'the update obeys lock_timeout');
+$updater->query_until(qr/sent/, "\\echo sent\nALTER EXTENSION queen UPDATE;\n");
+wait_for_sql($node, "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'ALTER EXTENSION%' AND $reader = ANY (pg_blocking_pids(pid))", 'the update to wait');
+$consumer->query_safe(q{SELECT queen.push('q', '2'); COMMIT});
+is($updater->query_safe('SELECT object FROM queen.verify()'), 'column messages.note', "it lets a reader go on to write, and keeps a user's column");
+is($consumer->query_safe(q{UPDATE queen.messages SET enqueued_at = enqueued_at - interval '9 days', expires_at = expires_at - interval '9 days';
+		CALL queen.maintain(); SELECT message FROM queen.list_dead('jobs')}),
+	'1', 'a job that stands for one with the default time to live becomes a dead letter');
+$_->quit foreach $consumer, $updater;
+$node->safe_psql('postgres', 'DROP DATABASE busy');
+
 # ---- who may call a function that the update replaces, because it has a new argument ----
 
 $node->safe_psql('postgres', 'CREATE DATABASE rights');

@@ -23,28 +23,34 @@ $$;
 DO $$
 DECLARE
 	content record;
-	discard text;
+	done name;
 BEGIN
+	-- each statement checks the table's constraints again, so columns go one by one only if the whole table fails
 	FOR content IN
-		SELECT c.relname, a.attname, format_type(a.atttypid, a.atttypmod) AS type, a.attcollation, a.attstorage, a.attcompression,
-			EXISTS (SELECT FROM pg_stats s WHERE (s.schemaname, s.tablename, s.attname) = ('queen', c.relname, a.attname)) AS is_sampled
+		SELECT c.relname, a.attname, string_agg(format('ALTER %I SET STATISTICS 0', a.attname), ', ') AS ignore,
+			string_agg(format('ALTER %I TYPE %s', a.attname, format_type(a.atttypid, a.atttypmod))
+				|| CASE WHEN a.attcollation <> 0 THEN ' COLLATE ' || a.attcollation::regcollation ELSE '' END
+				|| format(', ALTER %I SET STORAGE %s', a.attname,
+					CASE a.attstorage WHEN 'p' THEN 'PLAIN' WHEN 'e' THEN 'EXTERNAL' WHEN 'm' THEN 'MAIN' ELSE 'EXTENDED' END)
+				|| CASE WHEN a.attcompression = '' THEN ''
+					ELSE format(', ALTER %I SET COMPRESSION %s', a.attname, CASE a.attcompression WHEN 'l' THEN 'lz4' ELSE 'pglz' END) END, ', ')
+				FILTER (WHERE EXISTS (SELECT FROM pg_stats s WHERE (s.schemaname, s.tablename, s.attname) = ('queen', c.relname, a.attname))) AS discard
 		FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid
 		WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'r'
 			AND a.attname = ANY ('{blob, dedup_key, error, headers, key_hash, last_error, message, payload, timer_key}')
+		GROUP BY c.relname, ROLLUP (a.attname) ORDER BY 1, 2 NULLS FIRST
 	LOOP
-		EXECUTE format('ALTER TABLE queen.%I ALTER %I SET STATISTICS 0', content.relname, content.attname);
-		CONTINUE WHEN NOT content.is_sampled;
-		discard := format('ALTER TABLE queen.%I ALTER %I TYPE %s', content.relname, content.attname, content.type)
-			|| CASE WHEN content.attcollation <> 0 THEN ' COLLATE ' || content.attcollation::regcollation ELSE '' END
-			|| format(', ALTER %I SET STORAGE %s', content.attname,
-				CASE content.attstorage WHEN 'p' THEN 'PLAIN' WHEN 'e' THEN 'EXTERNAL' WHEN 'm' THEN 'MAIN' ELSE 'EXTENDED' END)
-			|| CASE WHEN content.attcompression = '' THEN ''
-				ELSE format(', ALTER %I SET COMPRESSION %s', content.attname, CASE content.attcompression WHEN 'l' THEN 'lz4' ELSE 'pglz' END) END;
+		CONTINUE WHEN content.relname = done;
+		EXECUTE format('ALTER TABLE queen.%I %s', content.relname, content.ignore);
+		CONTINUE WHEN content.discard IS NULL;
 		BEGIN
-			EXECUTE discard;
+			EXECUTE format('ALTER TABLE queen.%I %s', content.relname, content.discard);
+			done := CASE WHEN content.attname IS NULL THEN content.relname END;
 		EXCEPTION WHEN feature_not_supported THEN
+			CONTINUE WHEN content.attname IS NULL;
 			RAISE WARNING 'pg_stats still shows samples of column % of table queen.%', content.attname, content.relname
-				USING DETAIL = format('They could not be discarded: %s.', SQLERRM), HINT = format('Remove what uses the column, run %s, and put it back.', discard);
+				USING DETAIL = format('They could not be discarded: %s.', SQLERRM),
+				HINT = format('Remove what uses the column, run ALTER TABLE queen.%I %s, and put it back.', content.relname, content.discard);
 		END;
 	END LOOP;
 END

@@ -200,6 +200,9 @@ Count count_leases(Ledger &ledger, Scope &scope, const Asker &asker, Int key, In
 const Permit *counted_permit(const Ledger &ledger, const Scope &scope, Int id) noexcept;
 bool is_held(const Ledger &ledger, const Scope &scope, const Pin &pin) noexcept;
 
+/* Leave a counted permit to the tables. This needs no memory. */
+void unlist_permit(Ledger &ledger, Scope &scope, Int id, Now now) noexcept;
+
 void pin_permit(Ledger &ledger, Scope &scope, Pin &pin, bool borrowed) noexcept;
 
 /* Arrange for recall. Returns false if there is no room, and the key must not be parked. */

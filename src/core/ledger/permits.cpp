@@ -172,6 +172,12 @@ counted_permit(const Ledger &ledger, const Scope &scope, Int id) noexcept
 	return entry != nullptr && entry->value.permit.counted ? &entry->value.permit : nullptr;
 }
 
+void
+unlist_permit(Ledger &ledger, Scope &scope, Int id, Now now) noexcept
+{
+	spill_permit(ledger, scope, entry_find(ledger, scope, kind_permit, id), 0, now);
+}
+
 bool
 is_held(const Ledger &ledger, const Scope &scope, const Pin &pin) noexcept
 {

@@ -125,7 +125,12 @@ keep(Ledger &ledger, Scope &scope, const Asker &asker, Pin &pin, Micros until, b
 	if (!verdict.allows())
 		return verdict;
 	if (!has_reserve(ledger))
+	{
+		/* without a pin, the permit would end before the extended lease */
+		if (holds && listed)
+			unlist_permit(ledger, scope, pin.id, now);
 		return {holds ? Refusal::none : Refusal::memory};
+	}
 	pin_permit(ledger, scope, pin, holds && !listed);
 	return verdict;
 }
