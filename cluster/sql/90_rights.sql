@@ -80,7 +80,8 @@ BEGIN
 		objects (oid, kind, name, acl, is_open) AS (
 			SELECT oid, 'SCHEMA', nspname::text, nspacl, false FROM schemas
 			UNION ALL
-			SELECT c.oid, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'v' THEN 'VIEW' ELSE 'TABLE' END, c.oid::regclass::text, c.relacl, false
+			SELECT c.oid, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'v' THEN 'VIEW' ELSE 'TABLE' END, c.oid::regclass::text,
+				CASE c.relkind WHEN 'c' THEN (SELECT typacl FROM pg_type WHERE oid = c.reltype) ELSE c.relacl END, c.relkind = 'c'
 			FROM pg_class c JOIN schemas s ON s.oid = c.relnamespace WHERE c.relkind IN ('r', 'S', 'v')
 			UNION ALL
 			SELECT c.oid, 'TYPE', t.oid::regtype::text, coalesce(t.typacl, acldefault('T', t.typowner)), true
@@ -99,7 +100,7 @@ BEGIN
 		FOR stranger IN SELECT DISTINCT a.grantee FROM aclexplode(made.acl) a WHERE a.grantee <> owned_by AND (a.grantee <> 0 OR NOT made.is_open) LOOP
 			EXECUTE format('REVOKE ALL ON %s %s FROM %s', replace(made.kind, 'VIEW', 'TABLE'), made.name, CASE stranger WHEN 0 THEN 'PUBLIC' ELSE stranger::regrole::text END);
 		END LOOP;
-		IF made.is_open AND NOT EXISTS (SELECT FROM aclexplode(made.acl) a WHERE a.grantee = 0) THEN
+		IF made.kind = 'ROUTINE' AND made.is_open AND NOT EXISTS (SELECT FROM aclexplode(made.acl) a WHERE a.grantee = 0) THEN
 			EXECUTE format('GRANT ALL ON %s %s TO PUBLIC', made.kind, made.name);
 		ELSIF made.kind = 'VIEW' THEN
 			EXECUTE format('GRANT SELECT ON %s TO pg_monitor', made.name);

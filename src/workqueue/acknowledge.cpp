@@ -82,9 +82,13 @@ keep_permit(ReceiptReader *reader, TimestampTz until)
 bool
 end_if_due(ReceiptReader *reader, const MessageRow *row)
 {
-	const JobClaim claim = job_note_claim(reader->scan.slot);
-	const JobEnd end =
-		job_due_end(&reader->queue, row, claim == JobClaim::held ? JobClaim::none : claim, row->attempts, DT_NOBEGIN);
+	const JobClaim claim = job_note_claim(reader->messages.table, reader->scan.slot);
+
+	/* an open producer may be replacing it, so leave the decision to a dequeue */
+	if (claim == JobClaim::held)
+		return false;
+
+	const JobEnd end = job_due_end(&reader->queue, row, claim, row->attempts, DT_NOBEGIN);
 
 	if (end == JobEnd::none)
 		return false;
@@ -299,7 +303,8 @@ queen_reject(PG_FUNCTION_ARGS)
 		}
 		if (!end_if_due(&reader, &row))
 		{
-			const int64 delay = retry_delay_of(options, row.attempts);
+			const int64 delay =
+				row.attempts < options->max_delivery_attempts ? retry_delay_of(options, row.attempts) : 0;
 
 			row.nulls[message_col_receipt] = true;
 			hide(&reader, row, hidden_until(&row, delay), delay == 0);

@@ -38,7 +38,7 @@ constinit ExpiryPass pass = {};
 bool
 end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
 {
-	const JobClaim claim = job_note_claim(scan->slot);
+	const JobClaim claim = job_note_claim(messages->table, scan->slot);
 	TimestampTz unused;
 
 	if (claim == JobClaim::held || !message_delete_unless_locked(messages, row, scan->snapshot, 0))

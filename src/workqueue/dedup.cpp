@@ -143,13 +143,16 @@ is_duplicate(const PutTarget *target, const Earlier *earlier, Fate fate, Duplica
 {
 	const QueueOptions *options = &target->queue.options;
 
+	/* if this delivery fails, there will be no other */
+	if (fate == Fate::running && action != DuplicateJob::replace && earlier->row.expires_at <= target->now)
+		return false;
 	if (options->dedup_until == DedupUntil::window)
 		return is_in_window(options, earlier) && fate != Fate::lost;
 	if (options->dedup_until == DedupUntil::delivered)
 		return fate <= Fate::waiting;
-	/* a job that is running cannot stand for one that is wanted later, such as its own next run */
+	/* a job that is running cannot stand for one with a time of its own, such as its own next run */
 	if (fate == Fate::running && action == DuplicateJob::drop)
-		return message->deliver_at <= target->now;
+		return !message->scheduled;
 	return fate <= Fate::running;
 }
 

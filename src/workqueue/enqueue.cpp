@@ -42,6 +42,12 @@ enqueue_later(Name name, const WorkMessage *message)
 	timer_insert_delayed(name, &later);
 }
 
+static bool
+is_zero(const Interval *interval)
+{
+	return interval->time == 0 && interval->day == 0 && interval->month == 0;
+}
+
 static JsonbIterator *
 keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const char *what)
 {
@@ -110,6 +116,7 @@ queen_enqueue(PG_FUNCTION_ARGS)
 	const bool later = !PG_ARGISNULL(5) || !PG_ARGISNULL(6);
 
 	message.deliver_at = later ? deliver_at_argument(fcinfo, 6, 5) : 0;
+	message.scheduled = !PG_ARGISNULL(6) || (later && !is_zero(PG_GETARG_INTERVAL_P(5)));
 
 	const DuplicateJob action = duplicate_job_argument(fcinfo, 9);
 	bool add = true;

@@ -48,6 +48,32 @@ is_untouched(TupleTableSlot *message)
 		   DatumGetInt16(slot_datum(message, message_col_attempts)) == 0;
 }
 
+/*
+ * A restore or pg_repack erases those traces, too. Both give the table a new file, or the session a new log, so it is
+ * enough to ask once whether the log has keys at all.
+ */
+bool
+may_have_lost_traces(Relation messages, int64 log_id)
+{
+	static constinit struct
+	{
+		int64 log_id;
+		Oid file;
+		bool has_keys;
+	} answers[256] = {};
+	auto &answer = answers[(uint64) log_id % lengthof(answers)];
+
+	if (answer.log_id != log_id || answer.file != messages->rd_rel->relfilenode)
+	{
+		IndexScan scan;
+
+		scan_open(&scan);
+		answer = {log_id, messages->rd_rel->relfilenode, may_have_keys(&scan, log_id)};
+		index_scan_close(&scan);
+	}
+	return answer.has_keys;
+}
+
 } // namespace
 
 void
@@ -106,12 +132,13 @@ job_note_hold(int64 log_id, const core::Uuid &id)
 }
 
 JobClaim
-job_note_claim(TupleTableSlot *message)
+job_note_claim(Relation messages, TupleTableSlot *message)
 {
-	if (is_untouched(message) || tables_are_of_1_0())
+	const int64 log_id = slot_int8(message, message_col_log_id);
+
+	if (tables_are_of_1_0() || (is_untouched(message) && !may_have_lost_traces(messages, log_id)))
 		return JobClaim::none;
 
-	const int64 log_id = slot_int8(message, message_col_log_id);
 	const core::Uuid id = uuid_from_datum(slot_datum(message, message_col_id));
 	const core::Uuid key = key_of_note(id, JobNote::met);
 	SnapshotData dirty;

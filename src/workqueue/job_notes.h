@@ -50,8 +50,8 @@ enum class JobClaim
 	replaced,
 };
 
-/* The slot has a row of queen.messages. Costs nothing for a job that no consumer has touched. */
-JobClaim job_note_claim(TupleTableSlot *message);
+/* The slot has a row of queen.messages. Costs nothing for a first delivery in a queue without dedup keys. */
+JobClaim job_note_claim(Relation messages, TupleTableSlot *message);
 
 } // namespace queen
 

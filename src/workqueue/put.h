@@ -27,6 +27,7 @@ struct WorkMessage
 	Jsonb *headers;			/* may be null */
 	int64 order;			/* from put_next_order or of a message that this one replaces; 0: the next */
 	TimestampTz deliver_at; /* for deduplication; 0: at once */
+	bool scheduled;			/* it has a time of its own, which may have passed */
 };
 
 /* A queue that messages are put into. */

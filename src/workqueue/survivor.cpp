@@ -45,7 +45,10 @@ survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, c
 		const Expiry expiry = merge_expiries(expiry_of_new(&target->queue, before.ttl, Max(start, before.deliver_at)),
 											 expiry_of_duplicate(target, duplicate));
 
-		ttl = expiry.chosen && expiry.at != expires_never ? expiry.at - start : 0;
+		ttl = expiry.at != expires_never ? expiry.at - start : 0;
+		/* a timer's ttl always counts as chosen */
+		if (!expiry.chosen)
+			job_note_add(target->queue.log_id, before.id, JobNote::wanted);
 	}
 	if (start == target->now)
 	{

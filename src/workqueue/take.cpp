@@ -168,7 +168,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return RowOutcome::gone;
 	message_row_read(slot, &before);
 
-	const JobClaim claim = job_note_claim(slot);
+	const JobClaim claim = job_note_claim(take->messages.table, slot);
 
 	if (claim == JobClaim::held)
 		return RowOutcome::later;

@@ -37,6 +37,9 @@ step p_rollback	{ ROLLBACK; }
 session other
 step o_batch	{ SELECT put_all('z', 'm', 'a'); }
 step freeze	{ VACUUM FREEZE queen.messages; }
+step rewrite	{ CREATE TEMP TABLE copied AS TABLE queen.messages; TRUNCATE queen.messages; INSERT INTO queen.messages TABLE copied; DROP TABLE copied; }
+step one_attempt	{ SELECT count(queen.configure('q', jsonb_build_object('max_delivery_attempts', 1))); }
+step dead		{ SELECT count(*) FROM queen.list_dead('q'); }
 step left		{ SELECT count(*) FROM queen.messages; }
 
 # A running job does not start again while a producer of its duplicate is open, neither for the first one nor for the next.
@@ -45,6 +48,8 @@ permutation take p_begin duplicate requeue take p_commit take p_begin duplicate 
 permutation take p_begin duplicate ack p_commit left
 # A replaced job is not delivered again, even if its delivery is undone, or ends before the replacement commits.
 permutation w_begin take replace w_rollback freeze take left
+permutation w_begin take replace w_rollback rewrite take left
+permutation one_attempt take p_begin replace reject p_commit take dead
 permutation take p_begin replace requeue take p_commit take left
 permutation take p_begin replace reject p_rollback take left
 # Batches with the same keys in opposite orders, both stopped in the middle, do not deadlock.

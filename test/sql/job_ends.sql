@@ -149,8 +149,14 @@ SELECT add('s7', 'c', 'high'), drain('s7');
 SELECT add('s8', 'a', ttl => '1 h');
 SELECT count(*) FROM queen.dequeue('s8', 1, '1 h');
 SELECT add('s8', 'b', ttl => '1 day'), grow_old('s8', '2 h');
+SELECT add('s9', 'a', ttl => '30 days', delay => '1 h'), add('s9', 'b');
+SELECT terms('s9'), grow_old('s9', '31 days');
 CALL queen.maintain();
-SELECT dead('s8');
+SELECT dead('s8'), dead('s9');
+-- one that has expired already stands for none
+SELECT add('x3', 'a', ttl => '1 h');
+SELECT count(*) FROM queen.dequeue('x3', 1, '3 h');
+SELECT grow_old('x3', '2 h'), add('x3', 'b'), drain('x3');
 
 -- A job enqueues its own next run before it is acknowledged: at once in the same transaction, or for later.
 SELECT queen.create_queue('chain', 'work', '{"max_delivery_attempts": 1}'), add('chain', '1');
@@ -174,6 +180,12 @@ SELECT message_id, receipt FROM queen.dequeue('chain', 1, '1 h') \gset
 SELECT add('chain', '5', delay => '1 h');
 SELECT queen.acknowledge(:'message_id', :'receipt'), add('chain', 'duplicate', delay => '2 h');
 SELECT terms('chain');
+-- also if the next run is late; a delay of 0 is none
+SELECT add('x4', '1');
+SELECT count(*) FROM queen.dequeue('x4', 1, '1 h');
+SELECT add('x4', 'duplicate', delay => '0');
+SELECT add('x4', '2', delay => '-1 h');
+SELECT queen.fire_timers() >= 0, drain('x4');
 
 -- A key stays free after a job is lost, even if the window is configured later.
 SELECT add('later', 'a', delay => '1 h');
