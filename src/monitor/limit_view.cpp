@@ -118,7 +118,7 @@ next_waiting_key(LimitReport *report, const QueueRow *queue, int64 after)
 int64
 next_key(LimitReport *report, const QueueRow *queue, const Admission *admission, int64 after, int *looked_up)
 {
-	constexpr int most_looked_up = 1000;
+	constexpr int most_looked_up = 10000;
 	const ledger::Limit &limit = admission->limits.per_key;
 	int64 next = ledger::no_key;
 	bool complete = true;

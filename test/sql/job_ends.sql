@@ -46,11 +46,11 @@ SELECT count(queen.enqueue('e off', '"new"', 'high'));
 SELECT expires_at = '9999-01-01 00:00+00' FROM queen.dequeue('e off');
 SELECT queen.configure('e off', '{}') -> 'message_ttl', attempt($$SELECT queen.configure('e off', '{"on_expiry": "keep"}')$$);
 -- jobs that were stored by version 1.1
-SELECT count(queen.enqueue('old', '"plain"')), count(queen.enqueue('old', '"ttl"', ttl => '1 day'));
-UPDATE queen.messages SET ttl_chosen = NULL WHERE message_id IN (SELECT message_id FROM jobs WHERE queue = 'old');
-SELECT grow_old('old', '8 days');
+SELECT count(queen.enqueue('x6', '"plain"')), count(queen.enqueue('x6', '"ttl"', ttl => '1 day'));
+UPDATE queen.messages SET ttl_chosen = NULL WHERE message_id IN (SELECT message_id FROM jobs WHERE queue = 'x6');
+SELECT grow_old('x6', '8 days');
 CALL queen.maintain();
-SELECT dead('old');
+SELECT dead('x6');
 
 -- a job whose dead letter is refused stays, and holds up no other
 ALTER TABLE queen.dead_letters ADD CONSTRAINT refuses CHECK (message <> '"refused"');
@@ -188,14 +188,14 @@ SELECT add('x4', '2', delay => '-1 h');
 SELECT queen.fire_timers() >= 0, drain('x4');
 
 -- A key stays free after a job is lost, even if the window is configured later.
-SELECT add('later', 'a', delay => '1 h');
-SELECT queen.cancel(queue, timer_key) FROM queen.log_timers WHERE queue = 'later';
-SELECT queen.configure('later', '{"dedup_until": "window", "dedup_window": "1 day"}') IS NOT NULL, add('later', 'b'), drain('later');
+SELECT add('x7', 'a', delay => '1 h');
+SELECT queen.cancel(queue, timer_key) FROM queen.log_timers WHERE queue = 'x7';
+SELECT queen.configure('x7', '{"dedup_until": "window", "dedup_window": "1 day"}') IS NOT NULL, add('x7', 'b'), drain('x7');
 
 -- A batch keeps its order, although it claims its keys in another.
 SELECT count(*) = count(DISTINCT id), array_agg(id ORDER BY n) = array_agg(id ORDER BY id)
-FROM queen.enqueue_batch('batch', '[1, 2, 3, 4, 5, 6]', dedup_keys => '["f", "e", null, "c", "b", "a"]') WITH ORDINALITY e (id, n);
-SELECT drain('batch');
+FROM queen.enqueue_batch('x5', '[1, 2, 3, 4, 5, 6]', dedup_keys => '["f", "e", null, "c", "b", "a"]') WITH ORDINALITY e (id, n);
+SELECT drain('x5');
 
 -- The kind of a queue that a timer creates.
 SELECT queen.declare_queue('declared', 'work'), queen.declare_queue('declared', 'work');
@@ -207,5 +207,5 @@ SELECT attempts($$SELECT queen.declare_queue('declared', 'log')$$, $$SELECT quee
 	$$SELECT queen.schedule_cron('declared', 'nightly', '@daily', '1', partition => 'p')$$);
 RESET queen.auto_create;
 
-SELECT count(queen.drop_queue(queue)) > 0 FROM queen.list_queues() WHERE queue ~ '^([ep] |(x|s)[0-9]$|(old|chain|later|batch|declared|guessed)$)';
+SELECT count(queen.drop_queue(queue)) > 0 FROM queen.list_queues() WHERE queue ~ '^([ep] |(x|s)[0-9]$|(chain|declared|guessed)$)';
 CALL queen.maintain();

@@ -111,7 +111,7 @@ SELECT dequeued('work jobs', 10);
 SELECT acked('"own"'), acked('"own"');
 SELECT count(*) FROM queen.acknowledge_batch((SELECT array_agg(message_id ORDER BY message_id) FROM held), (SELECT array_agg(receipt ORDER BY message_id) FROM held)) a WHERE a;
 SELECT counts('work jobs');
-SELECT count(*) FROM queen.messages;
+SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id) WHERE name LIKE 'work %';
 -- in the order of the arguments, a pair that is there twice once
 TRUNCATE held;
 SELECT count(*) FROM queen.enqueue_batch('work jobs', '["a", "b", "c", null]');
