@@ -84,6 +84,29 @@ named_scan_start(IndexScan *scan, const KeyedTable *table, Snapshot snapshot, co
 	index_scan_start(scan);
 }
 
+void
+prefix_scan_start(IndexScan *scan, const KeyedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
+				  Name prefix)
+{
+	char *end = name_to_cstring(prefix);
+	int size = prefix.size;
+
+	index_scan_open(scan, table->table, table->by_key, snapshot);
+	index_scan_set_keys(scan, {tenant, queue, {key_from, prefix}});
+	/*
+	 * Without an upper bound, the scan would pass all deleted rows up to the next live key. Keys are compared as bytes,
+	 * so the bound need not be valid in the encoding.
+	 */
+	while (size > 0 && end[size - 1] == '\xff')
+		size--;
+	if (size > 0)
+	{
+		end[size - 1] = (char) ((unsigned char) end[size - 1] + 1);
+		index_scan_add_key(scan, {key_below, Name{end, size}});
+	}
+	index_scan_start(scan);
+}
+
 Name
 keyed_row_key(TupleTableSlot *slot)
 {

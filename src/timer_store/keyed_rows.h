@@ -51,6 +51,10 @@ void keyed_row_begin(const TimerName *name, KeyedRow *row);
 void named_scan_start(IndexScan *scan, const KeyedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
 					  Name from);
 
+/* The same for the rows whose key begins with prefix. */
+void prefix_scan_start(IndexScan *scan, const KeyedTable *table, Snapshot snapshot, const pg_uuid_t *tenant, Name queue,
+					   Name prefix);
+
 /* The key of the row in a scan's slot. */
 Name keyed_row_key(TupleTableSlot *slot);
 

@@ -28,21 +28,16 @@ put_timer(FunctionCallInfo fcinfo, TupleTableSlot *slot)
 					 cell(timer_col_message), cell(timer_col_payload), cell(timer_col_headers)});
 }
 
-/* Call visit(slot) for a queue's timers in key order, starting at a key, until it returns false. */
-template <typename Visit>
+/* Call read(timers, snapshot). A snapshot of the caller's makes a scan take predicate locks, as a query would. */
+template <typename Read>
 void
-each_timer(Name queue, Name from, Visit visit)
+read_timers(Read read)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	TimerTable timers;
-	IndexScan scan;
 
 	timer_table_open(&timers, AccessShareLock);
-	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, from);
-	while (index_scan_next(&scan))
-		if (!visit(scan.slot))
-			break;
-	index_scan_close(&scan);
+	read(&timers, snapshot);
 	timer_table_close(&timers);
 	UnregisterSnapshot(snapshot);
 }
@@ -61,10 +56,13 @@ queen_peek_timer(PG_FUNCTION_ARGS)
 	const TimerName name = timer_name_arguments(fcinfo, Right::admin);
 
 	InitMaterializedSRF(fcinfo, 0);
-	each_timer(name.queue, name.key, [&](TupleTableSlot *slot) {
-		if (name_order(keyed_row_key(slot), name.key) == 0)
-			put_timer(fcinfo, slot);
-		return false;
+	read_timers([&](const TimerTable *timers, Snapshot snapshot) {
+		IndexScan scan;
+
+		index_scan_open(&scan, timers->table, timers->by_key, snapshot);
+		if (index_scan_first(&scan, {name.tenant, name.queue, name.key}))
+			put_timer(fcinfo, scan.slot);
+		index_scan_close(&scan);
 	});
 	return (Datum) 0;
 }
@@ -74,19 +72,21 @@ Datum
 queen_list_timers(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
-	const bool has_after = !PG_ARGISNULL(1);
-	const Name after = has_after ? name_argument(fcinfo, 1, "after_key") : first_timer_key;
+	const IndexKey start = PG_ARGISNULL(1) ? IndexKey{key_from, first_timer_key}
+										   : IndexKey{key_above, name_argument(fcinfo, 1, "after_key")};
 	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_rows);
 
 	InitMaterializedSRF(fcinfo, 0);
-	each_timer(queue, after, [&](TupleTableSlot *slot) {
-		if (has_after && name_order(keyed_row_key(slot), after) == 0)
-			return true;
-		if (left-- > 0)
-			put_timer(fcinfo, slot);
-		else if (is_defaulted(fcinfo, 2, default_listed_timers))
+	read_timers([&](const TimerTable *timers, Snapshot snapshot) {
+		IndexScan scan;
+
+		index_scan_open(&scan, timers->table, timers->by_key, snapshot);
+		index_scan_start(&scan, {setting_tenant(), queue, start});
+		for (; left > 0 && index_scan_next(&scan); left--)
+			put_timer(fcinfo, scan.slot);
+		if (left == 0 && is_defaulted(fcinfo, 2, default_listed_timers) && index_scan_next(&scan))
 			notice_default_limit(fcinfo, 2, "max_rows", hint_for_more_timers);
-		return left >= 0;
+		index_scan_close(&scan);
 	});
 	return (Datum) 0;
 }
@@ -96,14 +96,18 @@ Datum
 queen_count_timers(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
-	const Name prefix = PG_ARGISNULL(1) ? first_timer_key : name_argument(fcinfo, 1, "prefix");
 	int64 count = 0;
 
-	each_timer(queue, prefix, [&](TupleTableSlot *slot) {
-		const bool matches = PG_ARGISNULL(1) || key_starts_with(keyed_row_key(slot), prefix);
+	read_timers([&](const TimerTable *timers, Snapshot snapshot) {
+		IndexScan scan;
 
-		count += matches;
-		return matches;
+		if (PG_ARGISNULL(1))
+			named_scan_start(&scan, timers, snapshot, setting_tenant(), queue, first_timer_key);
+		else
+			prefix_scan_start(&scan, timers, snapshot, setting_tenant(), queue, name_argument(fcinfo, 1, "prefix"));
+		while (index_scan_next(&scan))
+			count++;
+		index_scan_close(&scan);
 	});
 	return Int64GetDatum(count);
 }
@@ -114,17 +118,15 @@ queen_next_timer(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	TimestampTz at = DT_NOEND;
-	Snapshot snapshot = register_latest_snapshot();
-	TimerTable timers;
-	IndexScan scan;
 
-	timer_table_open(&timers, AccessShareLock);
-	index_scan_open(&scan, timers.table, timers.by_queue, snapshot);
-	if (index_scan_first(&scan, {setting_tenant(), queue}))
-		at = slot_int8(scan.slot, timer_col_visible_at);
-	index_scan_close(&scan);
-	timer_table_close(&timers);
-	UnregisterSnapshot(snapshot);
+	read_timers([&](const TimerTable *timers, Snapshot snapshot) {
+		IndexScan scan;
+
+		index_scan_open(&scan, timers->table, timers->by_queue, snapshot);
+		if (index_scan_first(&scan, {setting_tenant(), queue}))
+			at = slot_int8(scan.slot, timer_col_visible_at);
+		index_scan_close(&scan);
+	});
 	if (at == DT_NOEND)
 		PG_RETURN_NULL();
 	return TimestampTzGetDatum(at);

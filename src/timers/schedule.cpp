@@ -206,24 +206,21 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen timer", ALLOCSET_DEFAULT_SIZES);
 	timer_table_open(&timers, RowExclusiveLock);
 	snapshot = register_latest_snapshot();
-	named_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, prefix);
+	prefix_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, prefix);
 	while (index_scan_next(&scan))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		const TimerName found = {setting_tenant(), queue, keyed_row_key(scan.slot)};
-		const bool matches = key_starts_with(found.key, prefix);
 		TimerRow row;
 
 		/* skip a timer that is being fired; one that was rescheduled meanwhile is still cancelled */
-		if (matches && timer_lock(&timers, &found, &row) == TimerLock::locked)
+		if (timer_lock(&timers, &found, &row) == TimerLock::locked)
 		{
 			cancel(&timers, &row);
 			count++;
 		}
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
-		if (!matches)
-			break;
 	}
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);

@@ -50,12 +50,6 @@ name_order(Name left, Name right)
 	return order != 0 ? order : left.size - right.size;
 }
 
-inline bool
-key_starts_with(Name key, Name prefix)
-{
-	return key.size >= prefix.size && memcmp(key.data, prefix.data, (Size) prefix.size) == 0;
-}
-
 } // namespace queen
 
 #endif

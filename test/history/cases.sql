@@ -48,6 +48,9 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 	PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
 ('one job redriven', 'work', '{"max_delivery_attempts": 1}', :'one_job',
 	$$PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT; ASSERT queen.redrive(q) = 1;$$),
+('one job redriven by its id', 'work', '{"max_delivery_attempts": 1}', :'one_job' || 'SELECT 0::bigint AS dead_id INTO r;',
+	$$PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT;
+	SELECT dead_id INTO r FROM queen.list_dead(q, after_id => r.dead_id); ASSERT queen.redrive(q, dead_ids => ARRAY[r.dead_id]) = 1;$$),
 ('one timer rescheduled', 'log', '{}', '', $$PERFORM queen.schedule(q, 'k', '1', delay => '1 h');$$),
 ('one timer scheduled and cancelled', 'log', '{}', '',
 	$$PERFORM queen.schedule(q, 'k', '1', delay => '1 h'); COMMIT; ASSERT queen.cancel(q, 'k') = 'cancelled';$$),
@@ -55,6 +58,18 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 	$$PERFORM queen.schedule(q, 'k', '1', delay => '0'); COMMIT; ASSERT queen.fire_timers() = 1;$$),
 ('timers of different keys fired', 'log', '{}', '',
 	$$PERFORM queen.schedule(q, 'k' || i, '1', delay => '0'); COMMIT; ASSERT queen.fire_timers() = 1;$$),
+('timers of different prefixes cancelled', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 1000000 - i || ':a', '1', delay => '1 h'); COMMIT; ASSERT queen.cancel_prefix(q, 1000000 - i || ':') = 1;$$),
+('timers of different prefixes counted', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 1000000 - i || ':a', '1', delay => '1 h'); COMMIT; ASSERT queen.count_timers(q, 1000000 - i || ':') = 1;
+	PERFORM queen.cancel(q, 1000000 - i || ':a');$$),
+('timers of one prefix cancelled', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 'k' || i, '1', delay => '1 h'); COMMIT; ASSERT queen.cancel_prefix(q, 'k') = 1;$$),
+('cancelled timers of different keys peeked', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 1000000 - i || '', '1', delay => '1 h'); COMMIT; PERFORM queen.cancel(q, 1000000 - i || '');
+	PERFORM queen.peek_timer(q, 1000000 - i || ''); ASSERT NOT FOUND;$$),
+('one timer rescheduled and peeked', 'log', '{}', '',
+	$$PERFORM queen.schedule(q, 'k', '1', delay => '1 h'); COMMIT; PERFORM queen.peek_timer(q, 'k'); ASSERT FOUND;$$),
 ('one cron rule declared', 'log', '{}', '', $$PERFORM queen.schedule_cron(q, 'k', '@yearly', '1');$$),
 ('one cron rule changed', 'log', '{}', '', $$PERFORM queen.schedule_cron(q, 'k', '@every ' || 10000 + i || 's', '1');$$),
 ('push dedup_key, dropped', 'log', '{}', '', $$PERFORM queen.push(q, '1', dedup_key => 'k');$$),
@@ -107,6 +122,7 @@ SELECT unnest(names) AS name, most, reason FROM (VALUES
 	('{one timer scheduled and cancelled, one timer scheduled and fired, one group subscribed and unsubscribed}'::text[], NULL,
 		'a unique index checks a name against each deleted row that had it'),
 	('{timers of different keys fired, occurrences of one cron rule}', 50, 'fire_timers passes the fired timers; background workers do not'),
+	('{timers of one prefix cancelled}', NULL, 'cancel_prefix passes the deleted timers that have the prefix'),
 	('{one job redriven}', 20, 'redrive passes the deleted dead letters of the queue'),
 	('{one job requeued}', 20, 'the job keeps its position, which all its old versions have, too'),
 	('{empty pops under retention}', 20, 'a pop passes up to 1,000 deleted segments')) e (names, most, reason);

@@ -46,6 +46,17 @@ $holder->query(q{SELECT FROM queen.dequeue('own')});
 is($runner->query(q{SELECT count(*) FROM queen.dequeue('own')}), '1', 'an uncommitted job is delivered again after a rollback to a savepoint');
 
 $_->quit foreach $holder, $runner;
+
+# A scan by prefix ends at the prefix with its last byte raised. In LATIN1 that byte can be the greatest already.
+$node->safe_psql('postgres', q{CREATE DATABASE latin1 TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'});
+is($node->safe_psql('latin1', q{
+	CREATE EXTENSION queen;
+	CREATE TABLE keys AS SELECT a || b || c AS key
+		FROM unnest(ARRAY['a', 'b', chr(254), chr(255)]) a, unnest(ARRAY['', chr(254), chr(255)]) b, unnest(ARRAY['', 'a']) c;
+	SELECT FROM keys, queen.schedule('q', key, '1', delay => '1 h');
+	SELECT count(*) FILTER (WHERE queen.count_timers('q', p.key) = (SELECT count(*) FROM keys WHERE starts_with(key, p.key))) FROM keys p}),
+	'24', 'a prefix selects exactly its keys, whatever its last byte');
+
 check_log($node);
 $node->stop;
 done_testing();
