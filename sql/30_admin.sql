@@ -15,7 +15,7 @@ COMMENT ON FUNCTION queen.declare_queue(text, text) IS
 CREATE FUNCTION queen.configure(queue text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure';
 COMMENT ON FUNCTION queen.configure(text, jsonb) IS
-'Merges options into those of a queue and returns all options in force. A null value restores the default. A duration is an interval as a string, or a number of seconds.
+'Merges options into those of a queue and returns all options in force. The result includes defaults; passing it back sets message_ttl, so that on_expiry applies. A null value restores the default. A duration is an interval as a string, or a number of seconds.
 
 Waits for a transaction that changes the same queue. Errors: 42704 for an unknown queue, 22023 for an unknown option or a value out of range.';
 

@@ -228,6 +228,7 @@ DECLARE
 	found_one record;
 	stranger oid;
 BEGIN
+	PERFORM queen.lock_grants();
 	FOR found_one IN
 		SELECT p.oid::regproc AS name, p.proowner, a.grantee FROM pg_proc p LEFT JOIN aclexplode(p.proacl) a ON a.is_grantable AND a.grantor = p.proowner
 		WHERE p.pronamespace = 'queen_roles'::regnamespace AND starts_with(p.prosrc, '-- [') AND coalesce(a.grantee, role_id) = role_id

@@ -12,7 +12,7 @@ OPTION(visibility_timeout, work, duration, 30 * USECS_PER_SEC, visibility_least,
 OPTION(max_delivery_attempts, work, integer, 5, 1, delivery_attempts_most, 14,
 	   "deliveries of a message before it becomes a dead letter")
 OPTION(message_ttl, work, age, ttl_default, ttl_least, ttl_most, 15,
-	   "how long a message lives, unless enqueue says otherwise. If neither is set, it then becomes a dead letter")
+	   "how long a message lives, unless enqueue says otherwise. If you set neither, it then becomes a dead letter; if you set either, even to 7 days, on_expiry applies")
 OPTION(on_expiry, work, expiry_end, OnExpiry::remove, 0, 1, in_jsonb,
 	   "what happens to a message when a ttl or message_ttl that you have set ends")
 OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, lease_time_least, lease_time_most, 0,

@@ -100,7 +100,7 @@ has_filter(FunctionCallInfo fcinfo, int argno, const char *what)
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("the expression for %s returned null", what),
 				 errdetail("A null %s would not restrict the call.", what),
-				 errhint("Skip the call if the query finds nothing. To do without %s, omit it or write NULL.", what)));
+				 errhint("Skip the call if the query finds nothing. Omit %s only if you mean no restriction.", what)));
 	return argno < PG_NARGS() && !PG_ARGISNULL(argno);
 }
 

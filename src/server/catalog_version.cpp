@@ -113,6 +113,14 @@ describe_newer_catalog()
 					newer.version);
 }
 
+const char *
+older_catalog_version()
+{
+	const char *version = installed_version("queen");
+
+	return version != nullptr && is_later(library_version(), version) ? version : nullptr;
+}
+
 void
 refuse_newer_catalog()
 {

@@ -25,7 +25,10 @@ constexpr const char *newer_catalog_hint =
 	"Install the newer version of queen on this server. Then restart the server if the library is preloaded, or else "
 	"reconnect.";
 
-/* Raise 55000 if one is. */
+/* The version of queen in this database if it is older than the library, or null. */
+const char *older_catalog_version();
+
+/* Raise 55000 if one is newer. */
 void refuse_newer_catalog();
 
 /* The same test for background workers, which then stay idle. Logs the error once instead of raising it. */

@@ -74,6 +74,7 @@ QUEEN_FUNCTION(queen_run_outside_extension)
 Datum
 queen_change_right(PG_FUNCTION_ARGS)
 {
+	PreventCommandIfReadOnly("a change of rights");
 	return change_right(fcinfo, "queen.change_rights");
 }
 

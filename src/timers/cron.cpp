@@ -102,7 +102,11 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	if (has_argument(fcinfo, 8))
 	{
 		/* a rule would create a missing queue as a log queue */
-		queue_get(name->tenant, name->queue, &queue);
+		if (!queue_find(name->tenant, name->queue, &queue))
+			ereport(ERROR,
+					(errcode(ERRCODE_UNDEFINED_OBJECT),
+					 errmsg("queue \"%s\" does not exist", name_to_cstring(name->queue)),
+					 errhint("A cron rule with a key needs a work queue. Create it with queen.declare_queue().")));
 		queue_check_kind(&queue, QueueKind::work, "Leave out key, which is for work queues.");
 	}
 	if (!is_default_partition(partition) && queue_find(name->tenant, name->queue, &queue))

@@ -239,6 +239,9 @@ queen_status(PG_FUNCTION_ARGS)
 		put_row(fcinfo, {"library", "too old", newer, newer_catalog_hint});
 		return (Datum) 0;
 	}
+	if (const char *older = older_catalog_version())
+		put_row(fcinfo, {"extension", older, "New functions, indexes and repairs of rights are missing.",
+						 "Run ALTER EXTENSION queen UPDATE."});
 	put_row(fcinfo,
 			{"preload", setting_preloaded() ? "on" : "off",
 			 setting_preloaded() ? "The library is in shared_preload_libraries."
