@@ -106,7 +106,7 @@ sub check_update
 	else
 	{
 		is($node->safe_psql($database, q{SELECT state FROM queen.status() WHERE item = 'extension'}), $version, "$what: status() says that the update is due")
-		  if grep { $_ eq $version } @updates;
+		  if $version =~ /^1\./;
 		is(lost_interface($database, 'queen', $version), '', "$what: functions, arguments and columns are unchanged in $newest");
 		$session->query_safe(q{
 			SELECT count(queen.push('q', to_jsonb(n), 'p')) FROM generate_series(1, 3) n;
