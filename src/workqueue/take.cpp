@@ -45,6 +45,9 @@ constexpr int64 lookups_of_step = 1000;
 /* A call that has something to return does so for this many keys for each message that it lacks. */
 constexpr int64 lookups_of_message = 10;
 
+/* Horizons are multiples of this; see horizon_of. */
+constexpr int64 horizon_step = USECS_PER_SEC / 10;
+
 /* The state of a call. */
 struct Take
 {
@@ -277,8 +280,22 @@ queue_retry(Take *take, TupleTableSlot *slot)
 	return RowOutcome::queued;
 }
 
+/*
+ * How far a scan looks for the next message that will become visible; DT_NOEND: all the way. Under an old snapshot,
+ * that way leads past the lease of every job that was finished early, which is too dear for each retry. So it is left
+ * to the scan that starts at a horizon, and none does while retries keep coming.
+ */
+TimestampTz
+horizon_of(const Take *take, const MarkedScan *marked)
+{
+	if (marked->key.index != MarkedIndex::in_flight || marked->from == core::mark_bottom ||
+		marked->from % horizon_step == 0)
+		return DT_NOEND;
+	return (Max(take->now, marked->from) / horizon_step + 2) * horizon_step;
+}
+
 void
-scan_start(IndexScan *rows, const MarkedScan *marked)
+scan_start(IndexScan *rows, const MarkedScan *marked, TimestampTz horizon)
 {
 	const MarkKey *of = &marked->key;
 
@@ -288,6 +305,8 @@ scan_start(IndexScan *rows, const MarkedScan *marked)
 	index_scan_add_key(rows, {key_from, marked->from});
 	if (of->index == MarkedIndex::ready)
 		index_scan_add_key(rows, {key_below, keyed_orders});
+	else if (horizon != DT_NOEND)
+		index_scan_add_key(rows, {key_below, horizon});
 	index_scan_start(rows);
 }
 
@@ -299,14 +318,15 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false, Snapshot
 	const bool in_flight = marked->key.index == MarkedIndex::in_flight;
 	const bool keyed = marked->key.index == MarkedIndex::keyed;
 	const int64 most = only_one ? take->taken.count + 1 : take->most;
-	int64 left = core::mark_nothing;
+	const TimestampTz horizon = horizon_of(take, marked);
+	int64 left = horizon;
 	int count_left = 0;
 	int excess = 0; /* retries that were lined up */
 	int passed = 0; /* those without a key, which cannot be */
 	IndexScan rows;
 
 	message_scan_open(&rows, &take->messages, marked->key.index, snapshot);
-	scan_start(&rows, marked);
+	scan_start(&rows, marked, horizon);
 	while (index_scan_next(&rows))
 	{
 		const int64 key = slot_int8(rows.slot, in_flight ? message_col_visible_at : message_col_order);
@@ -459,12 +479,26 @@ take_in_turns(Take *take, KeyRotation *rotation, Snapshot of_retries)
 	}
 }
 
+/* Find out when a call that has taken nothing should look again, after a scan of retries that returned left. */
+void
+look_ahead(Take *take, const MarkedScan *marked, int64 left)
+{
+	MarkedScan beyond = {marked->key, false, {}, horizon_of(take, marked)};
+
+	if (left > take->now)
+		take->taken.until = Min(take->taken.until, left);
+	/* a retry that must wait keeps the mark from reaching the horizon */
+	else if (beyond.from != DT_NOEND)
+		(void) scan(take, &beyond, core::mark_nothing);
+}
+
 /* Take messages of one priority. For patience, see key_rotation_open. Returns how many keys were looked up in vain. */
 int64
 take_of_priority(Take *take, int16 priority, int64 patience = 0)
 {
 	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, MarkedIndex::in_flight};
 	Snapshot snapshot = nullptr;
+	int64 left = core::mark_nothing;
 	KeyRotation rotation;
 	MarkedScan marked;
 
@@ -479,7 +513,7 @@ take_of_priority(Take *take, int16 priority, int64 patience = 0)
 		snapshot = register_latest_snapshot();
 		rotation.retries.reserve(most_retries);
 		take->rotation = &rotation;
-		(void) scan(take, &marked, core::mark_nothing, false, snapshot);
+		left = scan(take, &marked, core::mark_nothing, false, snapshot);
 		take->rotation = nullptr;
 		rotation.retries.sort_by(&Retry::key);
 		/* those that were lined up have turns in this call */
@@ -490,6 +524,8 @@ take_of_priority(Take *take, int16 priority, int64 patience = 0)
 		take_in_turns(take, &rotation, snapshot);
 	else
 		take_keyless(take, priority);
+	if (snapshot != nullptr && take->taken.count == 0 && !is_done(take))
+		look_ahead(take, &marked, left);
 	take->unsearched[priority - priority_low] = rotation.skipped;
 	key_rotation_close(&rotation, take->at_limit && rotation.lapping);
 	UnregisterSnapshot(snapshot);

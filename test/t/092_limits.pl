@@ -230,6 +230,8 @@ sql(q{
 finish_load(load($node, '-c 8 -t 200', work => 'CALL work()'), 'eight workers never exceed a limit');
 is(sql("SELECT sum(ready) < 2950 FROM queen.count_messages('load'); SELECT take('load')"), "t\n3", 'and lose no place');
 
+with_clock(sub { $node->restart });
+
 # A held snapshot keeps the index entries of delivered messages and of keys that are done.
 my $holder = background($node);
 $holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
@@ -239,7 +241,34 @@ sql(q{
 my $entries = "pg_stat_get_xact_tuples_returned('queen.messages_keyed_idx'::regclass)";
 is(sql("SELECT min(n) < 10 FROM (SELECT -$entries + (SELECT 0 * count(*) FROM queen.dequeue('churn', i / i)) + $entries AS n FROM generate_series(1, 5) i) s WHERE n > 0"),
 	't', 'a turn does not visit them');
+
+# It also keeps the leases of finished jobs, whose ends are still ahead.
+stop_clock();
+sql(q{SELECT queen.create_queue('flaky', 'work', '{"retry_delay": 0}');
+	CREATE FUNCTION fail_once() RETURNS bigint LANGUAGE plpgsql AS $$
+	DECLARE
+		entries bigint := pg_stat_get_xact_tuples_returned('queen.messages_in_flight_idx'::regclass);
+	BEGIN
+		PERFORM queen.enqueue('flaky', '0');
+		PERFORM queen.reject(message_id, receipt) FROM queen.dequeue('flaky', 1, '1 h');
+		ASSERT (SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('flaky', 10, '1 h'));
+		RETURN pg_stat_get_xact_tuples_returned('queen.messages_in_flight_idx'::regclass) - entries;
+	END $$;
+	SELECT count(fail_once()) FROM generate_series(1, 200)});
+advance_clock(1);
+cmp_ok(sql('SELECT min(fail_once()) FROM generate_series(1, 3)'), '<', 20, 'a retry does not visit them');
+resume_clock();
 $holder->quit;
+
+stop_clock('wall');
+sql(q{SELECT queen.create_queue('two_retries', 'work', '{"retry_delay": 0}'), queen.enqueue_batch('two_retries', '[1, 2, 3]', keys => '["a", "a", "b"]');
+	CREATE TABLE two_retries AS SELECT * FROM queen.dequeue('two_retries', 3, '1 h');
+	SELECT queen.reject(message_id, receipt) FROM two_retries WHERE message = '1';
+	SELECT queen.configure('two_retries', '{"retry_delay": "1 s", "max_in_flight_per_key": 1}');
+	SELECT queen.reject(message_id, receipt) FROM two_retries WHERE message = '3';
+	SELECT queen.dequeue('two_retries')});
+is_woken('two_retries', sub { advance_clock(2, 'wall') }, 'a waiter knows of a retry that is due after one at a limit');
+resume_clock('wall');
 
 # A producer that drops a duplicate keeps the earlier job from starting before its own commit.
 my $producer = background($node);
