@@ -445,7 +445,8 @@ admission_begin(Admission *admission, int64 id, int64 key, int64 *messages)
 	if (!admission->limited)
 		return Refusal::none;
 	if (admission->next_serial == 0 && admission->limits.count_rates())
-		admission->next_serial = rate_rows_draw_serials();
+		admission->next_serial =
+			rate_rows_draw_serials() | (admission->limits.total.rate == 0 ? ledger::serial_keys_only : 0);
 	admission->pin = {MyProcPid, id, key};
 	admission->charge = {ledger::no_key, admission->next_serial};
 	if (deliveries.count > 0)

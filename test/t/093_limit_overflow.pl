@@ -117,10 +117,14 @@ is(sql("BEGIN; SELECT count(*) FROM queen.dequeue('undone', $keys); ROLLBACK"), 
 is(sql("BEGIN; SAVEPOINT s; SELECT count(*) FROM queen.dequeue('undone'); ROLLBACK TO s; SELECT take('undone'); COMMIT; SELECT take('undone')"),
 	"1\n" . ($keys - 1) . "\n0", 'deliveries that roll back count');
 sql("SELECT fill('kept', ${\daily(1)}, 2, 5); BEGIN; SELECT take('kept'); ROLLBACK");
+sql("SELECT fill('added', ${\daily(1)}, 1, 600), take('added')");
+sql(q{SELECT queen.configure('added', '{"rate_limit": 10, "rate_interval": "1 day"}'), count(queen.enqueue('added', '0')) FROM generate_series(1, 20)});
+is(sql("SELECT count(*) FROM queen.dequeue('added', 4, '1 h')"), 4, 'a new rate does not count what was delivered under the rates of keys');
 advance_clock(2);
 sql('CALL queen.maintain()');
 restart();
-is(sql("SELECT take('kept')"), 0, 'and outlast a restart once the clean-up has run');
+is(sql("SELECT take('added')"), 6, 'nor after a restart');
+is(sql("SELECT take('kept')"), 0, 'rollbacks outlast a restart once the clean-up has run');
 
 my $session = background($node);
 sql("SELECT fill('open', ${\daily(1)}, 2)");

@@ -344,6 +344,9 @@ struct Pin
 	bool anonymous; /* it is counted without a permit */
 };
 
+/* Set in the serial of a delivery that was made while only keys had a rate. A later rate of the scope ignores it. */
+inline constexpr Int serial_keys_only = Int{1} << 62;
+
 /* A delivery's entry among the unstored ones. */
 struct Charge
 {

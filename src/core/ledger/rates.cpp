@@ -45,6 +45,12 @@ has_rate(const Scope &scope, Int key) noexcept
 	return scope.limits.of(key).rate > 0;
 }
 
+bool
+counts_for(Int key, Int serial) noexcept
+{
+	return key != no_key || (serial & serial_keys_only) == 0;
+}
+
 void
 count_recent(Ledger &ledger, Scope &scope, Int key, Micros time, Int messages) noexcept
 {
@@ -117,7 +123,8 @@ each_delivery(const Ledger &ledger, const Scope &scope, const Question &question
 	EntryId from = entry_id(scope, kind_unstored, question.key, INT64_MIN);
 
 	for (const StoredDelivery &row : rows)
-		visit(row.messages, steady_time(row.at, now));
+		if (counts_for(question.key, row.serial))
+			visit(row.messages, steady_time(row.at, now));
 	for (; const Entry *entry = entry_from(ledger, scope, kind_unstored, from.major, from.minor); from.minor++)
 	{
 		from = entry->key;
@@ -128,7 +135,7 @@ each_delivery(const Ledger &ledger, const Scope &scope, const Question &question
 		const auto row = std::ranges::lower_bound(rows, from.minor, {}, &StoredDelivery::serial);
 		const Int more = unstored.messages - (row != rows.end() && row->serial == from.minor ? row->messages : 0);
 
-		if (more > 0 && unstored.at > question.from)
+		if (more > 0 && unstored.at > question.from && counts_for(question.key, from.minor))
 			visit(more, steady_time(unstored.at, now));
 	}
 }
@@ -301,7 +308,8 @@ load_deliveries(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcep
 		if (limit.rate == 0)
 			continue;
 		for (const StoredDelivery &row : load.deliveries)
-			if (fits && row.at + limit.interval > now.wall && (!of_keys || row.key != no_key))
+			if (fits && row.at + limit.interval > now.wall &&
+				(of_keys ? row.key != no_key : counts_for(no_key, row.serial)))
 				fits = cache(ledger, scope, of_keys ? row.key : no_key, row.messages, steady_time(row.at, now), now);
 		if (fits)
 			continue;
