@@ -17,6 +17,9 @@ namespace
 /* A key with so many rows is worth the memory of others. */
 constexpr std::size_t many_rows = 16;
 
+/* The entries that a scope's own rate may take from the reserve: enough for an interval of up to four minutes. */
+constexpr Int least_own_entries = 256;
+
 /* A call that has not settled its charge after this time has failed. */
 constexpr Micros longest_delivery = 10'000'000;
 
@@ -49,6 +52,14 @@ bool
 counts_for(Int key, Int serial) noexcept
 {
 	return key != no_key || (serial & serial_keys_only) == 0;
+}
+
+/* Without its entries, the scope's own rate makes each call read all deliveries of the interval. */
+bool
+may_borrow(Ledger &ledger, const Scope &scope, Int key) noexcept
+{
+	return key == no_key && scope.entries[use_rates] < least_own_entries && free_entries(ledger) > -reserve / 8 &&
+		   has_reserve(ledger);
 }
 
 void
@@ -99,7 +110,8 @@ cache(Ledger &ledger, Scope &scope, Int key, Int messages, Micros at, Now now) n
 		trim_rates(ledger, scope, 2, true, now);
 		lost = key != no_key && entry_find(ledger, scope, kind_rate, key) == nullptr;
 	}
-	if (lost || (entry_find(ledger, scope, kind_recent, key, time) == nullptr && !has_room(ledger, scope, use_rates)))
+	if (lost || (entry_find(ledger, scope, kind_recent, key, time) == nullptr && !may_borrow(ledger, scope, key) &&
+				 !has_room(ledger, scope, use_rates)))
 	{
 		evict(ledger, scope, key, now);
 		return false;
@@ -179,7 +191,7 @@ weigh_deliveries(Ledger &ledger, Scope &scope, Asker &asker, const Question &que
 		return;
 	if (rows.size() >= many_rows && is_crowded(ledger, scope, use_rates))
 		trim_rates(ledger, scope, static_cast<int>(many_rows), true, now);
-	caching = !is_crowded(ledger, scope, use_rates);
+	caching = !is_crowded(ledger, scope, use_rates) || may_borrow(ledger, scope, key);
 	each_delivery(ledger, scope, question, rows, now, [&](Int messages, Micros at) {
 		found.count += messages;
 		found.due = std::min(found.due, at + scope.limits.of(key).interval);
