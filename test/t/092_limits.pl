@@ -270,6 +270,14 @@ sql(q{SELECT queen.create_queue('two_retries', 'work', '{"retry_delay": 0}'), qu
 is_woken('two_retries', sub { advance_clock(2, 'wall') }, 'a waiter knows of a retry that is due after one at a limit');
 resume_clock('wall');
 
+foreach my $of ('', '_per_key')
+{
+	sql(qq{SELECT fill('shortened$of', 'work', '{"rate_limit$of": 1, "rate_interval$of": "31 days"}'), take('shortened$of')});
+	advance_clock(3);
+	sql(qq{SELECT queen.configure('shortened$of', '{"rate_interval$of": "2 s"}')});
+	is(sql("SELECT count(*) FROM queen.dequeue('shortened$of')"), 1, "a shorter rate_interval$of applies at once");
+}
+
 # A producer that drops a duplicate keeps the earlier job from starting before its own commit.
 my $producer = background($node);
 my $enqueue = "SELECT queen.enqueue('unique', '0', dedup_key => 'x')";

@@ -223,6 +223,9 @@ void load_deliveries(Ledger &ledger, Scope &scope, const Load &load, Now now) no
 /* Forget the counts of the rates that the scope's limits do not have. */
 void drop_unused_rates(Ledger &ledger, Scope &scope) noexcept;
 
+/* Leave to the tables the rates whose times were rounded for a longer interval than they now have. */
+void drop_coarse_rates(Ledger &ledger, Scope &scope, const Limits &before, Now now) noexcept;
+
 /* Visit some keys in turn. Remove their expired deliveries, or with evicting all of them. */
 void trim_rates(Ledger &ledger, Scope &scope, int keys, bool evicting, Now now) noexcept;
 

@@ -28,10 +28,15 @@ constexpr Micros longest_delivery = 10'000'000;
  * the interval is so long that steady deliveries would then fill the memory.
  */
 Micros
+step_of(const Limit &limit) noexcept
+{
+	return std::max(std::clamp<Micros>(limit.interval / 128, 1, 1'000'000), limit.interval / 4096);
+}
+
+Micros
 rounded_up(const Scope &scope, Int key, Micros at) noexcept
 {
-	const Micros interval = scope.limits.of(key).interval;
-	const Micros step = std::max(std::clamp<Micros>(interval / 128, 1, 1'000'000), interval / 4096);
+	const Micros step = step_of(scope.limits.of(key));
 
 	return at - at % step + step;
 }
@@ -86,13 +91,27 @@ remove_expired(Ledger &ledger, Scope &scope, Int key, Now now) noexcept
 	return remove_recent(ledger, scope, key, now.steady - scope.limits.of(key).interval);
 }
 
+void
+remove_all_keys(Ledger &ledger, Scope &scope) noexcept
+{
+	while (const Entry *entry = entry_from(ledger, scope, kind_rate, no_key + 1))
+		(void) remove_recent(ledger, scope, entry->key.major, never);
+}
+
 /* From now on the tables must be asked about the key, and so about every key that has no entry. */
 void
-evict(Ledger &ledger, Scope &scope, Int key, Now now) noexcept
+uncache(Ledger &ledger, Scope &scope, Int key, Now now) noexcept
 {
 	(void) remove_recent(ledger, scope, key, never);
 	scope.uncached_until[key != no_key] = rounded_up(scope, key, now.steady) + scope.limits.of(key).interval;
 	note_change(ledger, scope, key);
+}
+
+/* The same for want of memory. */
+void
+evict(Ledger &ledger, Scope &scope, Int key, Now now) noexcept
+{
+	uncache(ledger, scope, key, now);
 	note_overflow(scope);
 }
 
@@ -327,8 +346,7 @@ load_deliveries(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcep
 			continue;
 		/* any key may lack some of its rows */
 		if (of_keys)
-			while (const Entry *entry = entry_from(ledger, scope, kind_rate, no_key + 1))
-				(void) remove_recent(ledger, scope, entry->key.major, never);
+			remove_all_keys(ledger, scope);
 		evict(ledger, scope, of_keys ? last_key : no_key, now);
 	}
 }
@@ -343,9 +361,21 @@ drop_unused_rates(Ledger &ledger, Scope &scope) noexcept
 	}
 	if (scope.limits.per_key.rate == 0)
 	{
-		while (const Entry *entry = entry_from(ledger, scope, kind_rate, no_key + 1))
-			(void) remove_recent(ledger, scope, entry->key.major, never);
+		remove_all_keys(ledger, scope);
 		scope.uncached_until[1] = 0;
+	}
+}
+
+void
+drop_coarse_rates(Ledger &ledger, Scope &scope, const Limits &before, Now now) noexcept
+{
+	for (const Int key : {no_key, last_key})
+	{
+		if (before.of(key).rate == 0 || step_of(before.of(key)) <= step_of(scope.limits.of(key)))
+			continue;
+		if (key != no_key)
+			remove_all_keys(ledger, scope);
+		uncache(ledger, scope, key, now);
 	}
 }
 

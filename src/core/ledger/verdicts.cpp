@@ -186,7 +186,7 @@ most_deliveries(const Ledger &ledger) noexcept
 void
 load_end(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept
 {
-	const bool keys_changed = scope.limits.per_key != load.limits.per_key;
+	const Limits before = scope.limits;
 
 	if (scope.loading != load.question.tick)
 		return;
@@ -198,6 +198,7 @@ load_end(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept
 	load_leases(ledger, scope, load, now);
 	if (scope.version == 0)
 		load_deliveries(ledger, scope, load, now);
+	drop_coarse_rates(ledger, scope, before, now);
 	drop_unused_rates(ledger, scope);
 	scope.version = load.version;
 	scope.loading = 0;
@@ -205,7 +206,7 @@ load_end(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept
 	scope.loaded_at = now.steady;
 	scope.refused = false;
 	expire(ledger, scope, now);
-	if (keys_changed)
+	if (before.per_key != load.limits.per_key)
 		wake_all(ledger, scope);
 }
 
