@@ -185,6 +185,12 @@ sql(q{DO $$ BEGIN FOR i IN 1..1200 LOOP
 	COMMIT;
 END LOOP; END $$});
 is(sql($take_all), 0, 'queues make way for each other, and keep their limits');
+sql(q{DO $$ BEGIN FOR i IN 1..150 LOOP
+	PERFORM fill('n' || i, '{"rate_limit_per_key": 5, "rate_interval_per_key": "1 day", "max_in_flight": 5}', 1, 10);
+	COMMIT;
+	PERFORM queen.dequeue('n' || i, 10, '1 h');
+	COMMIT;
+END LOOP; END $$});
 sql(q{SELECT queen.create_queue('plain', 'work', '{"rate_limit": 1000, "rate_interval": "1 h"}'), count(queen.enqueue('plain', '0')) FROM generate_series(1, 100)});
 cmp_ok(sql("BEGIN; SELECT FROM generate_series(1, 100) i, queen.dequeue('plain', i / i) \\g /dev/null
 	SELECT pg_stat_get_xact_tuples_returned('queen.recent_deliveries_pkey'::regclass); COMMIT"), '<', 200, "they leave room for a queue's own rate");
