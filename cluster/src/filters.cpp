@@ -17,24 +17,24 @@ constexpr int no_argument = -1;
 struct Filter
 {
 	const char *routine;
-	int argno;
 	const char *name;
+	int argno;
 	int unless_given = no_argument; /* an argument that restricts the call by itself */
 };
 
 constexpr Filter filters[] = {
-	{"ack", 1, "up_to"},
-	{"nack", 1, "msg_offset"},
-	{"purge_dead", 1, "consumer_group", 2},
-	{"purge_dead", 2, "dead_ids"},
-	{"purge_dead", 3, "before"},
-	{"redrive", 1, "consumer_group", 2},
-	{"redrive", 2, "dead_ids"},
-	{"seek", 3, "partition"},
-	{"seek_to_end", 2, "partition"},
-	{"seek_to_time", 3, "partition"},
-	{"skip", 3, "msg_offset"},
-	{"unsubscribe", 0, "queue"},
+	{"ack", "up_to", 1},
+	{"nack", "msg_offset", 1},
+	{"purge_dead", "consumer_group", 1, 2},
+	{"purge_dead", "dead_ids", 2},
+	{"purge_dead", "before", 3},
+	{"redrive", "consumer_group", 1, 2},
+	{"redrive", "dead_ids", 2},
+	{"seek", "partition", 3},
+	{"seek_to_end", "partition", 2},
+	{"seek_to_time", "partition", 3},
+	{"skip", "msg_offset", 3},
+	{"unsubscribe", "queue", 0},
 };
 
 struct Route

@@ -80,12 +80,33 @@ add_toast(Relation table, int64 *bytes)
 	return known;
 }
 
-/* The size of a row in its page, estimated from ANALYZE's column widths as the planner does. */
+/* The size of a row in its page. ANALYZE measures no content, so sample some pages; if they are empty, guess as the planner does. */
 int64
 row_bytes(Relation table)
 {
-	return (int64) (MAXALIGN(get_rel_data_width(table, nullptr)) + MAXALIGN(SizeofHeapTupleHeader) +
-					sizeof(ItemIdData));
+	constexpr uint64 most_pages = 32;
+	const uint64 blocks = RelationGetNumberOfBlocks(table);
+	const uint64 pages = Min(blocks, most_pages);
+	int64 bytes = 0;
+	int64 rows = 0;
+
+	for (uint64 i = 0; i < pages; i++)
+	{
+		const Buffer buffer = ReadBuffer(table, (BlockNumber) (i * blocks / pages));
+		Page page = BufferGetPage(buffer);
+
+		LockBuffer(buffer, BUFFER_LOCK_SHARE);
+		for (OffsetNumber at = FirstOffsetNumber; at <= PageGetMaxOffsetNumber(page); at++)
+			if (ItemIdIsNormal(PageGetItemId(page, at)))
+			{
+				bytes += (int64) MAXALIGN(ItemIdGetLength(PageGetItemId(page, at)));
+				rows++;
+			}
+		UnlockReleaseBuffer(buffer);
+	}
+	return (int64) sizeof(ItemIdData) +
+		   (rows > 0 ? bytes / rows
+					 : (int64) (MAXALIGN(get_rel_data_width(table, nullptr)) + MAXALIGN(SizeofHeapTupleHeader)));
 }
 
 } // namespace
