@@ -69,7 +69,7 @@ using expiry_end = OnExpiry;
 } // namespace option_type
 
 /* The options in force, in the order of the reference. */
-struct QueueOptions /* NOLINT(clang-analyzer-optin.performance.Padding) */
+struct QueueOptions
 {
 #define OPTION(name, kind, type, initial, ...) option_type::type name = initial;
 #include "queue/queue_options.inc"

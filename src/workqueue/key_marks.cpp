@@ -117,14 +117,18 @@ bool
 key_marks_note(const MarkKey *key, int64 queue_id, int64 inserted, int64 taken)
 {
 	const KeyNote note = {id_of(key, key->key_hash), queue_id, inserted, taken, GetCurrentSubTransactionId()};
-	KeyNote *last = notes.count > indexed_notes ? &notes.items[notes.count - 1] : nullptr;
 
 	Assert(key->index == MarkedIndex::keyed && key->key_hash != 0);
-	if (last != nullptr && last->id == note.id && last->sub == note.sub && last->queue_id == queue_id)
+	if (notes.count > indexed_notes)
 	{
-		last->inserted = Min(last->inserted, inserted);
-		last->taken = Min(last->taken, taken);
-		return true;
+		KeyNote &last = notes.items[notes.count - 1];
+
+		if (last.id == note.id && last.sub == note.sub && last.queue_id == queue_id)
+		{
+			last.inserted = Min(last.inserted, inserted);
+			last.taken = Min(last.taken, taken);
+			return true;
+		}
 	}
 	if (notes.count == most_notes)
 		return false;
