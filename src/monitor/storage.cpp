@@ -96,7 +96,7 @@ row_bytes(Relation table)
 		Page page = BufferGetPage(buffer);
 
 		LockBuffer(buffer, BUFFER_LOCK_SHARE);
-		for (OffsetNumber at = FirstOffsetNumber; at <= PageGetMaxOffsetNumber(page); at++)
+		for (OffsetNumber at = PageGetMaxOffsetNumber(page); at >= FirstOffsetNumber; at--)
 			if (ItemIdIsNormal(PageGetItemId(page, at)))
 			{
 				bytes += (int64) MAXALIGN(ItemIdGetLength(PageGetItemId(page, at)));
