@@ -24,7 +24,7 @@ constexpr hot::Micros look_share = 10;
 /* Polling starts at queen.wait_poll_interval divided by this. */
 constexpr hot::Micros first_poll_divisor = 10;
 
-/* A call that sleeps with locks on the tables would hold up ALTER EXTENSION, and everybody who queues behind that. */
+/* A call that sleeps with locks on the tables would hold up ALTER EXTENSION, and all that wait for it. */
 WaitLook
 look_and_unlock(const WaitCalls *calls, Oid install_id)
 {

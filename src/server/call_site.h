@@ -3,7 +3,7 @@
  *
  * A null filter means "all". Written as a constant or bound to a parameter, it says so on purpose; from a query, it
  * means that the query found nothing. The server passes variables of PL/pgSQL and arguments of SQL functions as
- * parameters, so the check belongs in the C function that the user calls, not behind a wrapper.
+ * parameters, so the check belongs in the C function that the user calls, not in one that a wrapper calls.
  */
 #ifndef QUEEN_SERVER_CALL_SITE_H
 #define QUEEN_SERVER_CALL_SITE_H

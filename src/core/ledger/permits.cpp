@@ -305,7 +305,7 @@ unpin(Ledger &ledger, Scope &scope, const Pin &pin, bool committed, Micros until
 	if (pinned_permit(ledger, scope, pin) == nullptr)
 	{
 		(void) set_freed(ledger, scope, pin, false);
-		/* a load may have overlooked the lease that a rollback restores, behind a later permit of the same id */
+		/* a load may have overlooked the lease that a rollback restores, because a later permit had its id */
 		if (!committed)
 			add_unlisted(ledger, scope, pin.key, now.wall);
 		end_unlisted(ledger, scope, pin.key);
