@@ -126,7 +126,12 @@ SQL_FILES = sql/00_header.sql \
 	sql/40_push.sql \
 	sql/45_timers.sql \
 	sql/47_workqueue.sql \
+	sql/48_deliveries.sql \
+	sql/49_jobs.sql \
+	sql/49_key_limits.sql \
+	sql/49_steering.sql \
 	sql/50_pop.sql \
+	sql/52_browse.sql \
 	sql/55_wait.sql \
 	sql/60_ack.sql \
 	sql/65_dead.sql \
@@ -134,6 +139,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/71_events.sql \
 	sql/72_state.sql \
 	sql/73_storage.sql \
+	sql/74_activity.sql \
 	sql/75_hotlist.sql \
 	sql/77_workers.sql \
 	sql/80_maintain.sql \

@@ -1,0 +1,1 @@
+-- How a worker ends a delivery, and the history of jobs.

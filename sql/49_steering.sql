@@ -1,0 +1,1 @@
+-- Cancelling jobs, and running them now.

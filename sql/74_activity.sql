@@ -1,0 +1,1 @@
+-- Consumers, and throughput by the minute.
