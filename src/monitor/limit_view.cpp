@@ -3,7 +3,7 @@
  *
  * Raises. Locks: AccessShareLock on tables; the ledger's, briefly. Runs in backends; a standby's ledger is empty.
  */
-#include "limits/admission.h"
+#include "limits/holds.h"
 #include "log/catalog/groups.h"
 #include "log/pop/leases.h"
 #include "server/result_rows.h"
@@ -35,10 +35,6 @@ struct LimitReport
 	MemoryContext context;
 	MemoryContext per_key;
 };
-
-constexpr const char *limit_names[] = {nullptr,		 "max_in_flight_per_key", "rate_limit_per_key", "max_in_flight",
-									   "rate_limit", "queen.limits_size"};
-static_assert(lengthof(limit_names) == (int) Refusal::memory + 1);
 
 void
 add_message(Waiting *waiting, TupleTableSlot *slot)
@@ -165,7 +161,7 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 		if (key == ledger::no_key || waiting.name.data != nullptr)
 			put_row(report->fcinfo, {&queue->tenant, queue->name, group != nullptr ? group->name : nullptr,
 									 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
-									 limit_names[(int) standing.verdict.why], null_if(!has_permits, standing.in_flight),
+									 limit_name(standing.verdict.why), null_if(!has_permits, standing.in_flight),
 									 null_if(!known || admission.limits.of(key).rate == 0, standing.delivered),
 									 null_if(waiting.since == DT_NOEND, waiting.since)});
 		key = next_key(report, queue, &admission, key, &looked_up);

@@ -149,7 +149,7 @@ standing(Ledger &ledger, Scope &scope, const Limits &limits, const Asker &asker,
 	if (limit.in_flight > 0 && leases.used >= limit.in_flight)
 		found.verdict.why = key == no_key ? Refusal::in_flight : Refusal::key_in_flight;
 	else if (limit.rate > 0 && deliveries.used >= limit.rate)
-		found.verdict.why = key == no_key ? Refusal::rate : Refusal::key_rate;
+		found.verdict = {key == no_key ? Refusal::rate : Refusal::key_rate, deliveries.due, found.verdict.question};
 	return found;
 }
 
