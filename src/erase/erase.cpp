@@ -27,6 +27,26 @@ struct Target
 	bool may_be_work;
 };
 
+void
+note_untestable(void *leftovers, int code, const char *message)
+{
+	leftover_note((Leftovers *) leftovers, code, message,
+				  "If it must go too, erase it by message_ids, or remove the rule with queen.unschedule_cron().");
+}
+
+Filter
+criteria_arguments(FunctionCallInfo fcinfo, Leftovers *leftovers)
+{
+	Filter filter = filter_arguments(fcinfo, {1, 2, 3, 4, 5, 6, 7, "To delete all messages, use queen.purge_queue()."});
+
+	if (!filter.is_given)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("queen.erase() requires a criterion"),
+						errhint("Pass message_ids, partition, key, containing, headers or matching.")));
+	filter.untestable = note_untestable;
+	filter.owner = leftovers;
+	return filter;
+}
+
 /* A criterion for the other kind of queue would silently select nothing. */
 void
 check_kind(const Erasure *erasure)
@@ -35,9 +55,9 @@ check_kind(const Erasure *erasure)
 
 	if (!queue_find(&erasure->tenant, erasure->queue, &queue))
 		return;
-	if (erasure->criteria.partition != nullptr)
+	if (erasure->filter.partition != nullptr)
 		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions; select its messages by key.");
-	if (erasure->criteria.key != nullptr)
+	if (erasure->filter.key != nullptr)
 		queue_check_kind(&queue, QueueKind::work, "A log queue has no keys; select its messages by partition.");
 }
 
@@ -148,14 +168,15 @@ queen_erase(PG_FUNCTION_ARGS)
 	/* SPI's context outlives the commits */
 	erasure.queue = name_from_cstring(name_to_cstring(queue_argument(fcinfo, Right::admin)));
 	erasure.tenant = *setting_tenant();
-	erasure.criteria = criteria_arguments(fcinfo);
+	erasure.leftovers = leftovers_create();
+	erasure.filter = criteria_arguments(fcinfo, erasure.leftovers);
 	erasure.compression = core::zstd_level_default;
 	erasure.per_step = AllocSetContextCreate(CurrentMemoryContext, "queen erase step", ALLOCSET_DEFAULT_SIZES);
 	erasure.row_ids.create("queen erased rows");
 	erasure.letter_partitions.reserve(1);
 	check_kind(&erasure);
 	erase_under_lock(&erasure);
-	leftovers_raise(erasure.criteria.leftovers, erasure.erased);
+	leftovers_raise(erasure.leftovers, erasure.erased);
 	SPI_finish();
 	return result_row(erasure.erased, fcinfo);
 }

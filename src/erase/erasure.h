@@ -4,7 +4,8 @@
 #ifndef QUEEN_ERASE_ERASURE_H
 #define QUEEN_ERASE_ERASURE_H
 
-#include "erase/criteria.h"
+#include "erase/leftovers.h"
+#include "message/filter.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/table_access.h"
@@ -16,7 +17,8 @@ struct Erasure
 {
 	pg_uuid_t tenant;
 	Name queue; /* terminated */
-	Criteria criteria;
+	Filter filter;
+	Leftovers *leftovers;
 	int compression;
 	int64 erased;
 	IdSet row_ids; /* of the timers, jobs and dead letters that were erased, and their earlier ids */

@@ -100,7 +100,7 @@ prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
 	while (segment_frames_next_any(&frames, &frame, &offset))
 	{
 		*bytes += core::frame_raw_bound(frame);
-		if (!frame.erased && criteria_match_frame(&erasure->criteria, pass->name, &frame))
+		if (!frame.erased && filter_match_frame(&erasure->filter, pass->name, &frame))
 		{
 			note_earlier_ids(pass, frame);
 			frame = core::erased_frame(frame.message_id);
@@ -114,7 +114,7 @@ prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
 	}
 	if (frames.trouble != nullptr)
 	{
-		leftover_note(erasure->criteria.leftovers, ERRCODE_DATA_CORRUPTED,
+		leftover_note(erasure->leftovers, ERRCODE_DATA_CORRUPTED,
 					  psprintf("segment of queue \"%s\" partition \"%s\" at offset %lld is corrupt", frames.queue,
 							   frames.partition, (long long) frames.base),
 					  "queen.verify() describes the damage.");
@@ -194,11 +194,11 @@ rewrite_step(ErasePass *pass, EraseStep *step)
 	index_scan_close(&scan);
 }
 
-/* Move the pass to the next partition that the criteria allow. Returns false if there is none. */
+/* Move the pass to the next partition that the filter allows. Returns false if there is none. */
 bool
 next_partition(ErasePass *pass, int64 log_id)
 {
-	const char *only = pass->erasure->criteria.partition;
+	const char *only = pass->erasure->filter.partition;
 	PartitionTable partitions;
 	PartitionRow row;
 	SegmentTable segments;

@@ -9,6 +9,8 @@
 namespace queen
 {
 
+inline constexpr const char *key_header = "queen_key";
+
 /* The headers argument: an object, or null when it is absent. 22023. */
 Jsonb *headers_argument(FunctionCallInfo fcinfo, int argno);
 

@@ -7,13 +7,13 @@
 #define QUEEN_WORKQUEUE_KEYS_H
 
 #include "core/key_hash.h"
+#include "message/headers.h"
 #include "server/errors.h"
 #include "server/json.h"
 
 namespace queen
 {
 
-inline constexpr const char *key_header = "queen_key";
 inline constexpr int64 last_key_hash = INT64CONST(1) << 62;
 
 /* The headers, which may be null, with this key. */

@@ -1,0 +1,328 @@
+/*
+ * filter.cpp: which messages a function lists, redrives or erases. See filter.h.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#include "message/filter.h"
+
+#include "message/headers.h"
+#include "message/redriven.h"
+#include "server/call_site.h"
+#include "server/errors.h"
+#include "server/json.h"
+#include "server/uuids.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int most_warnings = 10;
+
+/* The parts of a message; 0 for those that it lacks. */
+struct MessageParts
+{
+	Datum id;
+	Datum message;
+	Datum headers;
+};
+
+IdSet
+ids_argument(FunctionCallInfo fcinfo, int argno)
+{
+	IdSet set = {};
+	Datum *ids;
+	bool *nulls;
+	int count;
+
+	set.create("queen filter ids");
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &ids, &nulls, &count);
+	for (int i = 0; i < count; i++)
+	{
+		if (nulls[i])
+			raise_null_argument("an element of message_ids");
+		(void) set.enter(uuid_from_datum(ids[i]));
+	}
+	return set;
+}
+
+void
+check_object(Jsonb *value, const char *what)
+{
+	if (value != nullptr && !JB_ROOT_IS_OBJECT(value))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("%s must be a JSON object, not %s", what, JsonbToCString(nullptr, &value->root, 0)),
+						errhint("Pass an object such as {\"customer\": 42}.")));
+}
+
+/* Every object contains the empty one, so that would select everything. */
+void
+check_not_empty(Jsonb *value, const char *what, const char *hint)
+{
+	if (value != nullptr && JB_ROOT_COUNT(value) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("%s must not be %s", what, JsonbToCString(nullptr, &value->root, 0)), errhint("%s", hint)));
+}
+
+/* The result of the path for a message, or null if there is not exactly one. */
+const JsonbValue *
+evaluate(const Filter *filter, Datum message)
+{
+	Jsonb *results =
+		DatumGetJsonbP(DirectFunctionCall4(jsonb_path_query_array, message, PointerGetDatum(filter->matching),
+										   JsonbPGetDatum(filter->vars), BoolGetDatum(true)));
+
+	return JB_ROOT_COUNT(results) == 1 ? getIthJsonbValueFromContainer(&results->root, 0) : nullptr;
+}
+
+/* A predicate is true, false or unknown for any message. Another path would silently select nothing. */
+void
+check_predicate(const Filter *filter)
+{
+	const JsonbValue *result = evaluate(filter, jsonb_parse("{}"));
+
+	if (result == nullptr || (result->type != jbvBool && result->type != jbvNull))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("matching must be a predicate, not %s",
+							   DatumGetCString(DirectFunctionCall1(jsonpath_out, PointerGetDatum(filter->matching)))),
+						errhint("Write a comparison such as $.customer == 42, or wrap the path in exists().")));
+}
+
+/* A redriven message has a new id, and earlier ones in its headers. */
+bool
+meets_ids(const IdSet *ids, const MessageParts *parts)
+{
+	if (ids->table == nullptr)
+		return true;
+	if (parts->id == 0)
+		return false;
+
+	const core::Uuid id = uuid_from_datum(parts->id);
+	const EarlierIds earlier = earlier_ids(id, parts->headers);
+
+	return ids->find(id) != nullptr || ids->find(earlier.previous) != nullptr || ids->find(earlier.first) != nullptr;
+}
+
+bool
+is_named(const char *wanted, const char *name, Size size)
+{
+	return strlen(wanted) == size && memcmp(wanted, name, size) == 0;
+}
+
+bool
+meets_key(const char *wanted, Datum headers)
+{
+	const JsonbValue *key;
+
+	if (wanted == nullptr)
+		return true;
+	key = jsonb_member((Jsonb *) DatumGetPointer(headers), key_header);
+	return key != nullptr && key->type == jbvString &&
+		   is_named(wanted, key->val.string.val, (Size) key->val.string.len);
+}
+
+bool
+meets_containment(Jsonb *wanted, Datum value)
+{
+	return wanted == nullptr ||
+		   (value != 0 && DatumGetBool(DirectFunctionCall2(jsonb_contains, value, JsonbPGetDatum(wanted))));
+}
+
+bool
+meets_predicate(const Filter *filter, Datum message)
+{
+	const JsonbValue *result;
+
+	if (filter->matching == nullptr)
+		return true;
+	result = message == 0 ? nullptr : evaluate(filter, message);
+	return result != nullptr && result->type == jbvBool && result->val.boolean;
+}
+
+/* Errors that come from one message's content: nested too deeply, or a time that the path cannot compare. */
+bool
+is_caused_by_message(int code)
+{
+	return ERRCODE_TO_CATEGORY(code) == ERRCODE_PROGRAM_LIMIT_EXCEEDED ||
+		   ERRCODE_TO_CATEGORY(code) == ERRCODE_DATA_EXCEPTION || code == ERRCODE_FEATURE_NOT_SUPPORTED;
+}
+
+void
+report_untestable(const Filter *filter, const MessageParts *parts, const ErrorData *error)
+{
+	const char *message = psprintf("could not test %s: %s",
+								   parts->id == 0 ? "the message of a cron rule"
+												  : psprintf("message %s", uuid_text(uuid_from_datum(parts->id))),
+								   error->message);
+
+	if (filter->untestable != nullptr)
+		filter->untestable(filter->owner, error->sqlerrcode, message);
+	else if (filter->warnings < most_warnings)
+	{
+		filter->warnings++;
+		ereport(WARNING, (errcode(error->sqlerrcode), errmsg("%s", message),
+						  errdetail("Messages that cannot be tested are not selected.")));
+	}
+}
+
+/* The parts are detoasted, so the tests hold nothing but memory, and their errors need no subtransaction. */
+bool
+meets_json(const Filter *filter, const MessageParts *parts)
+{
+	volatile bool result = false;
+
+	PG_TRY();
+	{
+		result = meets_containment(filter->headers, parts->headers) &&
+				 meets_containment(filter->containing, parts->message) && meets_predicate(filter, parts->message);
+	}
+	PG_CATCH();
+	{
+		const ErrorData *error;
+
+		MemoryContextSwitchTo(filter->per_message);
+		if (!is_caused_by_message(geterrcode()))
+			PG_RE_THROW();
+		error = CopyErrorData();
+		FlushErrorState();
+		report_untestable(filter, parts, error);
+	}
+	PG_END_TRY();
+	return result;
+}
+
+Datum
+detoasted(Datum value)
+{
+	return value == 0 ? value : PointerGetDatum(PG_DETOAST_DATUM(value));
+}
+
+/* A frame holds a jsonb without its length and alignment. */
+Datum
+jsonb_of(core::ByteView bytes)
+{
+	return PointerGetDatum(cstring_to_text_with_len((const char *) bytes.data(), (int) bytes.size()));
+}
+
+/* Test a message, whose parts the functions return detoasted, and free what has been allocated. */
+template <typename Headers, typename Message>
+bool
+match(const Filter *filter, Datum id, Headers headers, Message message)
+{
+	MemoryContext caller = MemoryContextSwitchTo(filter->per_message);
+	MessageParts parts = {id, 0, 0};
+	bool result;
+
+	if (filter->ids.table != nullptr || filter->key != nullptr || filter->headers != nullptr)
+		parts.headers = headers();
+	result = meets_ids(&filter->ids, &parts) && meets_key(filter->key, parts.headers);
+	if (result)
+	{
+		if (filter->containing != nullptr || filter->matching != nullptr)
+			parts.message = message();
+		result = meets_json(filter, &parts);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(filter->per_message);
+	return result;
+}
+
+} // namespace
+
+Filter
+filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
+{
+	Filter filter = {};
+	auto given = [&](int argno, const char *what) {
+		const bool result = argno != no_argument && (at.everything_hint != nullptr ? has_filter(fcinfo, argno, what)
+																				   : has_argument(fcinfo, argno));
+
+		filter.is_given |= result;
+		return result;
+	};
+
+	if (given(at.message_ids, "message_ids"))
+		filter.ids = ids_argument(fcinfo, at.message_ids);
+	if (given(at.partition, "partition"))
+		filter.partition = name_to_cstring(name_argument(fcinfo, at.partition, "partition"));
+	if (given(at.key, "key"))
+		filter.key = name_to_cstring(name_argument(fcinfo, at.key, "key"));
+	if (given(at.containing, "containing"))
+		filter.containing = PG_GETARG_JSONB_P_COPY(at.containing);
+	if (given(at.headers, "headers"))
+		filter.headers = PG_GETARG_JSONB_P_COPY(at.headers);
+	if (given(at.matching, "matching"))
+		filter.matching = PG_DETOAST_DATUM_COPY(PG_GETARG_DATUM(at.matching));
+	if (at.vars != no_argument && has_argument(fcinfo, at.vars))
+		filter.vars = PG_GETARG_JSONB_P_COPY(at.vars);
+
+	check_object(filter.headers, "headers");
+	check_object(filter.vars, "vars");
+	if (at.everything_hint != nullptr)
+	{
+		check_not_empty(filter.containing, "containing", at.everything_hint);
+		check_not_empty(filter.headers, "headers", at.everything_hint);
+	}
+	if (filter.matching != nullptr)
+	{
+		if (filter.vars == nullptr)
+			filter.vars = DatumGetJsonbP(jsonb_parse("{}"));
+		check_predicate(&filter);
+	}
+	else if (filter.vars != nullptr)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("vars cannot be used without matching"),
+						errhint("Pass a predicate that uses the variables, such as $.customer == $id.")));
+	if (filter.is_given)
+		filter.per_message = AllocSetContextCreate(CurrentMemoryContext, "queen filter", ALLOCSET_DEFAULT_SIZES);
+	return filter;
+}
+
+bool
+filter_match_frame(const Filter *filter, const char *partition, const core::Frame *frame)
+{
+	if (!filter->is_given)
+		return true;
+	if (filter->partition != nullptr && strcmp(filter->partition, partition) != 0)
+		return false;
+	return match(
+		filter, PointerGetDatum(&frame->message_id),
+		[&] { return frame->has_headers ? jsonb_of(frame->headers) : (Datum) 0; },
+		[&] { return frame->raw ? (Datum) 0 : jsonb_of(frame->payload); });
+}
+
+bool
+filter_match_row(const Filter *filter, const PartColumns *columns, const Datum *values, const bool *nulls)
+{
+	auto part = [&](int column) { return column == no_column || nulls[column] ? (Datum) 0 : values[column]; };
+
+	if (!filter->is_given)
+		return true;
+	if (filter->partition != nullptr)
+	{
+		const Datum stored = part(columns->partition);
+		text *name = stored == 0 ? nullptr : DatumGetTextPP(stored);
+		const bool is_equal =
+			name != nullptr && is_named(filter->partition, VARDATA_ANY(name), VARSIZE_ANY_EXHDR(name));
+
+		if (PointerGetDatum(name) != stored)
+			pfree(name);
+		if (!is_equal)
+			return false;
+	}
+	return match(
+		filter, part(columns->id), [&] { return detoasted(part(columns->headers)); },
+		[&] { return detoasted(part(columns->message)); });
+}
+
+bool
+filter_match_slot(const Filter *filter, const PartColumns *columns, TupleTableSlot *slot)
+{
+	if (!filter->is_given)
+		return true;
+	slot_getsomeattrs(slot, 1 + Max(Max(columns->id, columns->partition), Max(columns->message, columns->headers)));
+	return filter_match_row(filter, columns, slot->tts_values, slot->tts_isnull);
+}
+
+} // namespace queen

@@ -1,0 +1,81 @@
+/*
+ * filter.h: which messages a function lists, redrives or erases.
+ *
+ * All functions raise. No locks.
+ */
+#ifndef QUEEN_MESSAGE_FILTER_H
+#define QUEEN_MESSAGE_FILTER_H
+
+#include "core/segment.h"
+#include "server/containers.h"
+
+namespace queen
+{
+
+struct ListedId
+{
+	core::Uuid key;
+};
+using IdSet = LocalHash<ListedId, core::Uuid>;
+
+/* Null pointers are criteria that were not given. A message must meet all others. */
+struct Filter
+{
+	bool is_given; /* there is a criterion */
+	IdSet ids;
+	const char *partition;
+	const char *key;
+	Jsonb *containing;
+	Jsonb *headers;
+	struct varlena *matching; /* a jsonpath */
+	Jsonb *vars;
+	MemoryContext per_message;
+
+	/* A message that cannot be tested is not selected. This is told; if it is null, the first few get a warning. */
+	void (*untestable)(void *owner, int code, const char *message);
+	void *owner;
+	mutable int warnings;
+};
+
+inline constexpr int no_argument = -1;
+
+/* Where a function has these arguments, from 0. For example: {.key = 2, .containing = 3}. */
+struct FilterArguments
+{
+	int message_ids = no_argument;
+	int partition = no_argument;
+	int key = no_argument;
+	int containing = no_argument;
+	int headers = no_argument;
+	int matching = no_argument;
+	int vars = no_argument;
+
+	/*
+	 * For a function that deletes, moves or resends: the hint that says how to select everything. A null from a query
+	 * (22004) and an empty object (22023) are then refused. Whether no criterion at all is valid is up to the caller.
+	 */
+	const char *everything_hint = nullptr;
+};
+
+/* Check the arguments, and copy them into the current memory context. */
+Filter filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at);
+
+inline constexpr int no_column = -1;
+
+/* Where a table has the parts of a message, from 0. */
+struct PartColumns
+{
+	int id;
+	int partition;
+	int message;
+	int headers;
+};
+
+/* These keep no memory, and read only the parts that a criterion needs. Toasted values need an active snapshot. */
+bool filter_match_frame(const Filter *filter, const char *partition, const core::Frame *frame);
+bool filter_match_row(const Filter *filter, const PartColumns *columns, const Datum *values, const bool *nulls);
+bool filter_match_slot(const Filter *filter, const PartColumns *columns, TupleTableSlot *slot);
+
+} // namespace queen
+
+#endif

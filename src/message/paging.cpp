@@ -1,0 +1,96 @@
+/*
+ * paging.cpp: the bounds and positions of listing functions. See paging.h.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#include "message/paging.h"
+
+#include "server/errors.h"
+#include "server/json.h"
+
+namespace queen
+{
+
+Page
+page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno)
+{
+	return {count_argument(fcinfo, max_rows_argno, "max_rows", 1, PG_INT32_MAX),
+			count_argument(fcinfo, max_examined_argno, "max_examined", 1, PG_INT32_MAX), 0, 0};
+}
+
+Datum
+page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after)
+{
+	const ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
+	const int columns = set->setDesc->natts;
+	Datum *values = (Datum *) palloc(sizeof(Datum) * (Size) columns);
+	bool *nulls = (bool *) palloc(sizeof(bool) * (Size) columns);
+
+	for (int i = 0; i < columns; i++)
+	{
+		nulls[i] = strcmp(NameStr(TupleDescAttr(set->setDesc, i)->attname), "resume_after") != 0;
+		values[i] = nulls[i] ? (Datum) 0 : CStringGetTextDatum(resume_after);
+	}
+	tuplestore_putvalues(set->setResult, set->setDesc, values, nulls);
+	ereport(NOTICE,
+			(errmsg("%s() stopped early, at max_examined = %lld", get_func_name(fcinfo->flinfo->fn_oid),
+					(long long) page->max_examined),
+			 errhint("To go on, pass the last row's resume_after as the argument after, or raise max_examined.")));
+	return (Datum) 0;
+}
+
+char *
+position_text(char kind, std::initializer_list<int64> numbers, const char *name)
+{
+	StringInfoData out;
+
+	initStringInfo(&out);
+	appendStringInfoChar(&out, kind);
+	for (const int64 number : numbers)
+		appendStringInfo(&out, ":%lld", (long long) number);
+	if (name != nullptr)
+		appendStringInfo(&out, ":%s", name);
+	return out.data;
+}
+
+void
+raise_bad_position(FunctionCallInfo fcinfo, int argno)
+{
+	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
+
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("invalid value for after: %s",
+						   json_string(pnstrdup(given, (Size) pg_mbcliplen(given, (int) strlen(given), 100)))),
+					errhint("Pass the column resume_after of a row that %s() returned for the same other arguments.",
+							get_func_name(fcinfo->flinfo->fn_oid))));
+}
+
+bool
+position_argument(FunctionCallInfo fcinfo, int argno, char kind, std::span<int64> numbers, const char **name)
+{
+	char *rest;
+
+	if (PG_ARGISNULL(argno))
+		return false;
+	rest = text_to_cstring(PG_GETARG_TEXT_PP(argno));
+	if (*rest++ != kind)
+		raise_bad_position(fcinfo, argno);
+	for (int64 &number : numbers)
+	{
+		const char *digits = rest + 1;
+
+		if (*rest != ':')
+			raise_bad_position(fcinfo, argno);
+		errno = 0;
+		number = strtoll(digits, &rest, 10);
+		if (errno != 0 || rest == digits)
+			raise_bad_position(fcinfo, argno);
+	}
+	if (*rest != (name != nullptr ? ':' : '\0'))
+		raise_bad_position(fcinfo, argno);
+	if (name != nullptr)
+		*name = rest + 1;
+	return true;
+}
+
+} // namespace queen

@@ -1,0 +1,75 @@
+/*
+ * paging.h: the bounds of one call of a listing function, and the position at which the next call goes on.
+ *
+ *     Page page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
+ *
+ *     while (!page.is_full() && (there is another message))
+ *     {
+ *         if (!page.may_examine())
+ *             return page_stop_early(fcinfo, &page, (the position of the last message that was examined));
+ *         if (it is selected)
+ *             put_row(…), page.rows++;
+ *     }
+ *
+ * All functions raise. No locks.
+ */
+#ifndef QUEEN_MESSAGE_PAGING_H
+#define QUEEN_MESSAGE_PAGING_H
+
+#include <span>
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+struct Page
+{
+	int64 max_rows;
+	int64 max_examined;
+	int64 rows;
+	int64 examined;
+
+	bool
+	is_full() const
+	{
+		return rows >= max_rows;
+	}
+
+	/* Count a message that is about to be examined. Returns false if the call must stop instead; never at the first. */
+	bool
+	may_examine()
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (examined >= max_examined)
+			return false;
+		examined++;
+		return true;
+	}
+};
+
+/* Both arguments are of type integer, and at least 1 (22004, 22023). */
+Page page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno);
+
+/* End the result with a row that has only the column resume_after, and say how to go on. Returns a null datum. */
+Datum page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after);
+
+/*
+ * A value of resume_after, in the current memory context: a letter that tells lists and their orders apart, numbers,
+ * and perhaps a name.
+ */
+char *position_text(char kind, std::initializer_list<int64> numbers, const char *name = nullptr);
+
+/*
+ * Read the argument "after", which must be of this kind and have as many numbers (22023), and a name exactly if one is
+ * asked for. Returns false if it is null. Callers can write any numbers, so these may select only among what they may see.
+ */
+bool position_argument(FunctionCallInfo fcinfo, int argno, char kind, std::span<int64> numbers,
+					   const char **name = nullptr);
+
+/* The error of position_argument, for a position whose numbers make no sense. */
+[[noreturn]] void raise_bad_position(FunctionCallInfo fcinfo, int argno);
+
+} // namespace queen
+
+#endif
