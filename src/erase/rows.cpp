@@ -27,7 +27,7 @@ is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)
 {
 	erasure->name_is_known = true;
 	slot_getallattrs(slot);
-	return criteria_match_row(&erasure->criteria, columns, slot->tts_values, slot->tts_isnull);
+	return filter_match_row(&erasure->filter, columns, slot->tts_values, slot->tts_isnull);
 }
 
 /* The dedup_key of a redriven message is still filed under its first id. */
@@ -54,7 +54,7 @@ delete_rule(Erasure *erasure, EraseStep *step, RuleTable *rules, const TimerName
 	if (step->changes++ > 0)
 		return false;
 	if (rule_lock(rules, name, &rule, RowWait::everybody) != TimerLock::locked ||
-		!criteria_match_row(&erasure->criteria, &rule_parts, rule.values, rule.nulls))
+		!filter_match_row(&erasure->filter, &rule_parts, rule.values, rule.nulls))
 		return true;
 	timer_table_open(&timers, RowExclusiveLock);
 	if (timer_lock(&timers, &occurrence, &timer, RowWait::everybody) == TimerLock::locked)
@@ -78,7 +78,7 @@ delete_timer(Erasure *erasure, EraseStep *step, TimerTable *timers, const TimerN
 	/* the pulse may skip the row while we hold it */
 	timer_wakeup_note(DatumGetTimestampTz(timer.values[timer_col_visible_at]));
 	/* it may have been scheduled again, with another message */
-	if (criteria_match_row(&erasure->criteria, &timer_parts, timer.values, timer.nulls))
+	if (filter_match_row(&erasure->filter, &timer_parts, timer.values, timer.nulls))
 	{
 		timer_delete(timers, &timer);
 		note_erased(erasure, &timer_parts, timer.values, timer.nulls);
@@ -113,7 +113,7 @@ delete_letter(Erasure *erasure, EraseStep *step, const DeadScan *scan)
 			return false;
 		if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
 		{
-			leftover_note(erasure->criteria.leftovers, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+			leftover_note(erasure->leftovers, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
 						  psprintf("could not erase dead letter %lld because a trigger keeps it",
 								   (long long) slot_int8(scan->slot, dead_col_dead_id)),
 						  "Disable the BEFORE DELETE trigger on queen.dead_letters.");
