@@ -4,6 +4,7 @@
  * Raises. Locks only tables, and works on a standby. Reads messages and dead letters with one snapshot.
  */
 #include "core/uuid7.h"
+#include "jobs/reader.h"
 #include "log/catalog/partition_walk.h"
 #include "log/segments/positions.h"
 #include "message/dead_letters.h"
@@ -178,21 +179,6 @@ find_in_messages(const Search *search)
 
 	if (!search->one_partition && message_exists(&search->queue, search->id, search->snapshot, &enqueued_at))
 		put_row(search->fcinfo, {"work", nullptr, nullptr, nullptr, nullptr, enqueued_at});
-}
-
-core::Uuid
-message_id_argument(FunctionCallInfo fcinfo, int argno)
-{
-	core::Uuid id;
-
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("message_id");
-	id = uuid_from_datum(PG_GETARG_DATUM(argno));
-	/* an empty result would hide the caller's mistake */
-	if (!core::uuid7_is_one(id))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a message id", uuid_text(id)),
-						errhint("Message ids are UUIDs of version 7; queen.push() and queen.pop() return them.")));
-	return id;
 }
 
 } // namespace

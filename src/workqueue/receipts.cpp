@@ -11,10 +11,28 @@
 namespace queen
 {
 
+static void
+put_pid(pg_uuid_t *receipt, int pid)
+{
+	receipt->data[8] = (unsigned char) ((receipt->data[8] & 0xfc) | (pid >> 16 & 0x03));
+	receipt->data[9] = (unsigned char) (pid >> 8);
+	receipt->data[10] = (unsigned char) pid;
+}
+
+bool
+receipt_is_of(const pg_uuid_t *receipt, int pid)
+{
+	pg_uuid_t with_pid = *receipt;
+
+	put_pid(&with_pid, pid);
+	return memcmp(&with_pid, receipt, UUID_LEN) == 0;
+}
+
 void
 receipt_mint(pg_uuid_t *receipt)
 {
 	random_bytes(receipt, sizeof(*receipt));
+	put_pid(receipt, MyProcPid);
 	if (setting_node >= 0)
 		receipt->data[UUID_LEN - 1] = (unsigned char) setting_node;
 	receipt->data[6] = (unsigned char) ((receipt->data[6] & 0x0f) | 0x40);

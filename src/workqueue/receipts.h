@@ -10,8 +10,14 @@
 namespace queen
 {
 
-/* Generate a receipt, a version 4 UUID. Raises if the random generator fails. */
+/*
+ * Generate a receipt, a version 4 UUID with the low 18 bits of this process's pid, which leaves 96 random bits beside
+ * the number of the node. Raises if the random generator fails.
+ */
 void receipt_mint(pg_uuid_t *receipt);
+
+/* May this process have generated the receipt? It has not if it started after the delivery. Never raises. */
+bool receipt_is_of(const pg_uuid_t *receipt, int pid);
 
 /* Looks up messages by receipt, one after another. */
 struct ReceiptReader

@@ -1,0 +1,372 @@
+/*
+ * reader.cpp: finding a job, and telling its state. See reader.h.
+ *
+ * Raises. Locks: only tables. Runs in backends, also on a standby.
+ */
+#include "jobs/reader.h"
+
+#include "core/uuid7.h"
+#include "message/dead_letters.h"
+#include "message/failed_deliveries.h"
+#include "server/settings.h"
+#include "server/uuids.h"
+#include "timers/occurrences.h"
+#include "timers/recurrence.h"
+#include "workqueue/ending.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* These read a column of a slot whose attributes have all been extracted. */
+Datum
+datum_or_0(const TupleTableSlot *slot, int column)
+{
+	return slot->tts_isnull[column] ? (Datum) 0 : slot->tts_values[column];
+}
+
+TimestampTz
+time_or_none(const TupleTableSlot *slot, int column)
+{
+	return slot->tts_isnull[column] ? DT_NOEND : DatumGetTimestampTz(slot->tts_values[column]);
+}
+
+Name
+name_in(const TupleTableSlot *slot, int column)
+{
+	const text *name = DatumGetTextPP(slot->tts_values[column]);
+
+	return {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)};
+}
+
+bool
+is_same(Name a, Name b)
+{
+	return a.size == b.size && memcmp(a.data, b.data, (Size) a.size) == 0;
+}
+
+/* An occurrence has its content in its rule. Without the rule, it will be dropped. */
+bool
+read_rule(const JobReader *reader, Job *job, TimerMessage *message)
+{
+	const TimerName name = {reader->tenant, reader->name, {job->timer.key.data + 1, job->timer.key.size - 1}};
+	Occurrence occurrence = {};
+	Recurrence recurrence;
+
+	rule_table_open(&occurrence.rules, AccessShareLock);
+
+	const bool found = keyed_row_find(&occurrence.rules, &name, reader->snapshot, &occurrence.rule);
+
+	rule_table_close(&occurrence.rules);
+	if (!found)
+		return false;
+	occurrence.at = slot_int8(job->slot, timer_col_deliver_at);
+	if (!recurrence_of_rule(&occurrence.rule, &recurrence) ||
+		!recurrence_next(&recurrence, Max(reader->now, occurrence.at), &occurrence.next))
+		occurrence.next = DT_NOEND;
+	occurrence_message(&occurrence, job->id, message);
+	return true;
+}
+
+bool
+read_timer(const JobReader *reader, Job *job)
+{
+	TupleTableSlot *slot = job->slot;
+	TimerMessage message;
+
+	job->timer = {DatumGetUUIDP(slot->tts_values[timer_col_tenant]), name_in(slot, timer_col_queue),
+				  name_in(slot, timer_col_key)};
+	if (memcmp(job->timer.tenant, reader->tenant, UUID_LEN) != 0 || !is_same(job->timer.queue, reader->name) ||
+		!is_default_partition(name_in(slot, timer_col_partition)))
+		return false;
+	job->id = uuid_from_datum(slot->tts_values[timer_col_message_id]);
+	if (!is_occurrence(job->timer.key))
+		timer_message_read(slot->tts_values, slot->tts_isnull, &message);
+	else if (!read_rule(reader, job, &message))
+		return false;
+	/* such a timer would create a log queue */
+	if (!reader->has_queue && message.priority == 0)
+		return false;
+	job->state = JobState::scheduled;
+	job->priority = message.priority != 0 ? message.priority : priority_medium;
+	(message.raw ? job->payload : job->message) = message.content;
+	job->headers = PointerGetDatum(message.headers);
+	job->last_error = datum_or_0(slot, timer_col_last_error);
+	job->enqueued_at = time_or_none(slot, timer_col_created_at);
+	job->run_at = time_or_none(slot, timer_col_visible_at);
+	job->held = row_is_locked(slot);
+	return true;
+}
+
+/*
+ * Has a transaction that the snapshot does not see delivered the job? Then only a later version of its row says so.
+ * That transaction may have committed meanwhile; the job was running at the time of the snapshot all the same.
+ */
+bool
+read_open_delivery(const JobReader *reader, Job *job)
+{
+	const Datum seen = datum_or_0(job->slot, message_col_receipt);
+	IndexScan scan;
+
+	message_scan_open(&scan, &reader->messages, MarkedIndex::none, SnapshotAny);
+	index_scan_start(&scan, {&job->id});
+	while (index_scan_next(&scan))
+	{
+		const TransactionId inserter = row_inserter(scan.slot);
+
+		if (slot_attisnull(scan.slot, message_col_receipt + 1) || !TransactionIdIsNormal(inserter) ||
+			!XidInMVCCSnapshot(inserter, reader->snapshot) || TransactionIdIsCurrentTransactionId(inserter) ||
+			!(TransactionIdIsInProgress(inserter) || TransactionIdDidCommit(inserter)))
+			continue;
+
+		const pg_uuid_t *receipt = DatumGetUUIDP(slot_datum(scan.slot, message_col_receipt));
+
+		if (seen != 0 && memcmp(DatumGetUUIDP(seen), receipt, UUID_LEN) == 0)
+			continue;
+		job->uncommitted = true;
+		job->receipt = *receipt;
+		job->attempts = DatumGetInt16(slot_datum(scan.slot, message_col_attempts));
+		job->started_at = slot_int8(scan.slot, message_col_delivered_at);
+	}
+	index_scan_close(&scan);
+	return job->uncommitted;
+}
+
+/* The state of a message that no consumer has, as a dequeue would find it. */
+JobState
+state_of_idle(const JobReader *reader, Job *job)
+{
+	const MessageRow *row = &job->row;
+	const JobClaim claim = job_note_claim(reader->messages.table, job->slot);
+	TimestampTz not_before;
+
+	job->rollbacks = failed_delivery_message(reader->messages.install_id, row->log_id, row->order,
+											 row_is_own(job->slot), &not_before);
+	job->attempts += job->rollbacks;
+	if (job->rollbacks > 0)
+		job->run_at = Max(job->run_at, not_before);
+	job->held |= claim == JobClaim::held;
+
+	const JobEnd end =
+		job_due_end(&reader->queue, row, claim == JobClaim::held ? JobClaim::none : claim, job->attempts, reader->now);
+
+	if (end == JobEnd::none)
+		return (row->in_flight || job->rollbacks > 0) && job->run_at > reader->now ? JobState::retrying
+																				   : JobState::ready;
+	job->run_at = DT_NOEND;
+	return end == JobEnd::replaced ? JobState::replaced : end == JobEnd::expired ? JobState::expired : JobState::dead;
+}
+
+bool
+read_message(const JobReader *reader, Job *job)
+{
+	TupleTableSlot *slot = job->slot;
+	MessageRow *row = &job->row;
+
+	message_row_read(slot, row);
+	if (!reader->has_queue || row->log_id != reader->queue.log_id)
+		return false;
+	job->id = uuid_from_datum(row->values[message_col_id]);
+	job->priority = row->priority;
+	job->message = datum_or_0(slot, message_col_message);
+	job->payload = datum_or_0(slot, message_col_payload);
+	job->headers = datum_or_0(slot, message_col_headers);
+	job->last_error = datum_or_0(slot, message_col_last_error);
+	job->attempts = row->attempts;
+	job->enqueued_at = time_or_none(slot, message_col_enqueued_at);
+	job->run_at = row->in_flight ? row->visible_at : job->enqueued_at;
+	job->started_at = time_or_none(slot, message_col_delivered_at);
+	job->expires_at = row->expires_at == expires_never ? DT_NOEND : row->expires_at;
+	job->held = row_is_locked(slot);
+	job->state = JobState::running;
+	if (message_is_leased(row, reader->now))
+		job->receipt = *DatumGetUUIDP(row->values[message_col_receipt]);
+	else if (row_is_replaced(slot) && read_open_delivery(reader, job))
+		job->run_at = DT_NOEND; /* its lock outlasts the lease */
+	else
+		job->state = state_of_idle(reader, job);
+	return true;
+}
+
+bool
+read_letter(const JobReader *reader, Job *job)
+{
+	TupleTableSlot *slot = job->slot;
+	const bool has_priority = !slot->tts_isnull[dead_col_priority];
+
+	if (!dead_is_of(slot, reader->queue.queue_id, reader->tenant, reader->name) || !(reader->has_queue || has_priority))
+		return false;
+	job->state = JobState::dead;
+	job->id = uuid_from_datum(slot->tts_values[dead_col_message_id]);
+	job->dead_id = slot_int8(slot, dead_col_dead_id);
+	job->priority = has_priority ? DatumGetInt16(slot->tts_values[dead_col_priority]) : priority_medium;
+	job->message = datum_or_0(slot, dead_col_message);
+	job->payload = datum_or_0(slot, dead_col_payload);
+	job->headers = datum_or_0(slot, dead_col_headers);
+	job->last_error = datum_or_0(slot, dead_col_error);
+	job->attempts = DatumGetInt32(slot->tts_values[dead_col_attempts]);
+	job->enqueued_at = time_or_none(slot, dead_col_enqueued_at);
+	job->finished_at = time_or_none(slot, dead_col_dead_at);
+	return true;
+}
+
+void
+end_lookup(JobReader *reader)
+{
+	if (reader->has_lookup)
+		index_scan_close(&reader->lookup);
+	reader->has_lookup = false;
+}
+
+bool
+look_up(JobReader *reader, JobPlace place, Relation table, Relation index, IndexKeys keys, const core::Uuid &id,
+		Job *job)
+{
+	IndexScan *scan = &reader->lookup;
+
+	end_lookup(reader);
+	index_scan_open(scan, table, index, reader->snapshot);
+	reader->has_lookup = true;
+	for (bool more = index_scan_first(scan, keys); more; more = !index->rd_index->indisunique && index_scan_next(scan))
+		if (job_read(reader, place, scan->slot, job) && job->id == id)
+			return true;
+	return false;
+}
+
+/* Open the index of timers whose key is not their id. Null if it is missing, as before version 1.2, or being built. */
+Relation
+open_timers_by_id(Relation table)
+{
+	const Oid oid = get_relname_relid("log_timers_message_id_idx", RelationGetNamespace(table));
+
+	if (!list_member_oid(RelationGetIndexList(table), oid) || !get_index_isvalid(oid))
+		return nullptr;
+	return index_open(oid, AccessShareLock);
+}
+
+void
+take_snapshot(JobReader *reader)
+{
+	reader->snapshot = register_latest_snapshot();
+	reader->now = GetCurrentTimestamp();
+	/* after the snapshot, which may see jobs whose timers have just created the queue */
+	reader->has_queue = queue_find(reader->tenant, reader->name, &reader->queue);
+	if (reader->has_queue)
+		queue_check_kind(&reader->queue, QueueKind::work,
+						 "Only work queues have jobs. queen.list_messages() shows the messages of a log queue.");
+	else
+		reader->queue = {.queue_id = dead_of_no_queue, .kind = QueueKind::work};
+}
+
+} // namespace
+
+const char *
+job_state_name(JobState state)
+{
+	constexpr const char *names[job_state_count] = {"scheduled", "ready",	  "running", "retrying", "dead",
+													"completed", "cancelled", "expired", "replaced"};
+
+	return names[(int) state];
+}
+
+void
+job_reader_open(JobReader *reader, Name queue, LOCKMODE mode)
+{
+	reader->tenant = setting_tenant();
+	reader->name = queue;
+	reader->has_lookup = false;
+	reader->dead = open_table(Table::dead_letters, mode);
+	reader->dead_by_id = open_index(reader->dead, {dead_col_message_id + 1}, mode, false);
+	timer_table_open(&reader->timers, mode);
+	reader->timers_by_id = open_timers_by_id(reader->timers.table);
+	message_table_open(&reader->messages, mode);
+	take_snapshot(reader);
+}
+
+void
+job_reader_refresh(JobReader *reader)
+{
+	end_lookup(reader);
+	UnregisterSnapshot(reader->snapshot);
+	take_snapshot(reader);
+}
+
+void
+job_reader_close(JobReader *reader)
+{
+	end_lookup(reader);
+	UnregisterSnapshot(reader->snapshot);
+	message_table_close(&reader->messages);
+	if (reader->timers_by_id != nullptr)
+		index_close(reader->timers_by_id, NoLock);
+	timer_table_close(&reader->timers);
+	index_close(reader->dead_by_id, NoLock);
+	table_close(reader->dead, NoLock);
+}
+
+void
+job_reader_require_queue(const JobReader *reader)
+{
+	IndexScan scan;
+
+	if (reader->has_queue)
+		return;
+	index_scan_open(&scan, reader->timers.table, reader->timers.by_queue, reader->snapshot);
+
+	const bool has_timers = index_scan_first(&scan, {reader->tenant, reader->name});
+
+	index_scan_close(&scan);
+	if (!has_timers && !dead_letters_wait_for(reader->tenant, reader->name))
+		raise_unknown_queue(reader->name);
+}
+
+bool
+job_read(JobReader *reader, JobPlace place, TupleTableSlot *slot, Job *job)
+{
+	*job = {.place = place, .slot = slot};
+	slot_getallattrs(slot);
+	switch (place)
+	{
+		case JobPlace::timer:
+			return read_timer(reader, job);
+		case JobPlace::message:
+			return read_message(reader, job);
+		case JobPlace::dead:
+			return read_letter(reader, job);
+	}
+	pg_unreachable();
+}
+
+bool
+job_find(JobReader *reader, const core::Uuid &id, Job *job)
+{
+	const TimerTable *timers = &reader->timers;
+	const auto in_timers = [&](Relation index, IndexKeys keys) {
+		return look_up(reader, JobPlace::timer, timers->table, index, keys, id, job);
+	};
+
+	return look_up(reader, JobPlace::message, reader->messages.table, reader->messages.by_id, {&id}, id, job) ||
+		   in_timers(timers->by_key, {reader->tenant, reader->name, name_from_cstring(uuid_text(id))}) ||
+		   (reader->timers_by_id != nullptr ? in_timers(reader->timers_by_id, {&id})
+											: in_timers(timers->by_queue, {reader->tenant, reader->name})) ||
+		   look_up(reader, JobPlace::dead, reader->dead, reader->dead_by_id, {&id}, id, job);
+}
+
+core::Uuid
+message_id_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (PG_ARGISNULL(argno))
+		raise_null_argument("message_id");
+
+	const core::Uuid id = uuid_from_datum(PG_GETARG_DATUM(argno));
+
+	/* an empty result would hide the caller's mistake */
+	if (!core::uuid7_is_one(id))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a message id", uuid_text(id)),
+						errhint("Message ids are UUIDs of version 7; queen.push() and queen.pop() return them.")));
+	return id;
+}
+
+} // namespace queen

@@ -1,0 +1,111 @@
+/*
+ * reader.h: the one reader of a job, in whichever table holds it. See README.md.
+ *
+ * All functions raise. They lock only tables, write nothing, and work on a standby.
+ */
+#ifndef QUEEN_JOBS_READER_H
+#define QUEEN_JOBS_READER_H
+
+#include "queue/queues.h"
+#include "timer_store/timer_rows.h"
+#include "workqueue/message_rows.h"
+
+namespace queen
+{
+
+/* A job in the state dead or a later one has ended, even if its row still awaits the cleanup. */
+enum class JobState
+{
+	scheduled,
+	ready,
+	running,
+	retrying,
+	dead,
+	completed,
+	cancelled,
+	expired,
+	replaced,
+};
+
+inline constexpr int job_state_count = (int) JobState::replaced + 1;
+
+const char *job_state_name(JobState state);
+
+/* The table that holds a job. */
+enum class JobPlace
+{
+	timer,
+	message,
+	dead,
+};
+
+/* A job. Its pointers lead into its slot and the current memory context. Times that it lacks are DT_NOEND. */
+struct Job
+{
+	JobPlace place;
+	JobState state;
+	TupleTableSlot *slot; /* its row in that table; valid until the scan moves */
+	core::Uuid id;
+	int16 priority;
+	Datum message; /* these are 0 if null, and may be toasted */
+	Datum payload;
+	Datum headers;
+	Datum last_error;
+	int32 attempts;	 /* a running one, and those that rolled back, included */
+	int32 rollbacks; /* deliveries that are not counted in the row yet */
+	TimestampTz enqueued_at = DT_NOEND;
+	TimestampTz run_at = DT_NOEND; /* from when it can be delivered; for a running job, again */
+	TimestampTz started_at = DT_NOEND;
+	TimestampTz finished_at = DT_NOEND;
+	TimestampTz expires_at = DT_NOEND;
+	bool held;		  /* another open transaction keeps consumers, or the firing process, from it */
+	bool uncommitted; /* it is running in another transaction, which has not committed the delivery */
+	pg_uuid_t receipt; /* of a running job; never to be shown */
+
+	MessageRow row;	 /* in the place message */
+	TimerName timer; /* in the place timer. The key is a delayed job's id, a user's own, or an occurrence's */
+	int64 dead_id;	 /* in the place dead */
+};
+
+struct JobReader
+{
+	const pg_uuid_t *tenant;
+	Name name;
+	bool has_queue; /* false: it exists at most as delayed jobs, or their dead letters */
+	QueueRow queue; /* without a queue, only the default options and dead_of_no_queue */
+	Snapshot snapshot;
+	TimestampTz now;
+	MessageTable messages;
+	TimerTable timers;
+	Relation timers_by_id; /* may be null */
+	Relation dead;
+	Relation dead_by_id;
+	IndexScan lookup; /* has the row that job_find returned last */
+	bool has_lookup;
+};
+
+/*
+ * Open the tables, and take the latest snapshot. With RowExclusiveLock the caller may write through reader->messages,
+ * timers and dead. Raises 42809 for a log queue. A missing queue is no error, see job_reader_require_queue.
+ */
+void job_reader_open(JobReader *reader, Name queue, LOCKMODE mode);
+void job_reader_close(JobReader *reader);
+
+/* Take a new snapshot and read the queue again, after a row has turned out to be changed. Invalidates the last job. */
+void job_reader_refresh(JobReader *reader);
+
+/* Raise 42704 if there is no such queue, nor a timer or dead letter with its name. */
+void job_reader_require_queue(const JobReader *reader);
+
+/* Find a job of the queue by index. It is valid until the next call. */
+bool job_find(JobReader *reader, const core::Uuid &id, Job *job);
+
+/* Read a row that a scan with the reader's snapshot has found. Returns false if it is no job of this queue. */
+bool job_read(JobReader *reader, JobPlace place, TupleTableSlot *slot, Job *job);
+
+/* An argument that is a message id: not null (22004), and a UUID of version 7 (22023). */
+core::Uuid message_id_argument(FunctionCallInfo fcinfo, int argno);
+
+} // namespace queen
+
+#endif
