@@ -45,6 +45,8 @@ enum class Event : std::uint32_t
 	rejected,	 /* nacked */
 	dead,
 	expired,
+	cancelled,
+	replaced,
 	count,
 };
 
