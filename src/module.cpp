@@ -12,6 +12,7 @@
 #include "log/segments/tail_lock.h"
 #include "message/failed_deliveries.h"
 #include "monitor/published.h"
+#include "queue/consumers.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
 #include "queue/quotas.h"
@@ -53,6 +54,7 @@ _PG_init(void)
 	queen::group_activity_init();
 	queen::push_feed_init();
 	queen::event_counts_init();
+	queen::consumers_init();
 	queen::shard_choice_init();
 	queen::repair_requests_init();
 	queen::published_init();
@@ -76,6 +78,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::timers_due, &queen::due_participant);
 	queen::transaction_join(queen::TransactionStage::timer_counts, &queen::timer_counts_participant);
 	queen::transaction_join(queen::TransactionStage::event_counts, &queen::event_counts_participant);
+	queen::transaction_join(queen::TransactionStage::consumers, &queen::consumers_participant);
 	queen::transaction_join(queen::TransactionStage::workers, &queen::events_participant);
 	queen::transaction_join(queen::TransactionStage::rollup, &queen::rollup_participant);
 	queen::events_init();

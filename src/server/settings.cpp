@@ -31,8 +31,10 @@ int setting_node = -1;
 int setting_overdue_limit = 0;
 int setting_push_buffer_size = 16384;
 bool setting_require_tenant = false;
+int setting_state_consumers = 100000;
 int setting_state_groups = 10000;
 int setting_state_queues = 10000;
+int setting_throughput_size = 32 * 1024;
 int setting_timer_batch = 1000; /* 7.4 us a timer; 16 at 100, 7.7 at 10,000 */
 bool setting_timers = true;
 int setting_wake_interval = 5;
@@ -314,15 +316,21 @@ settings_init()
 			   "More messages wait for the commit in a temporary file.");
 	define_bool("queen.require_tenant", &setting_require_tenant, PGC_SUSET, "Requires queen.tenant to be set.",
 				"If on, calls of sessions without a tenant are errors.");
+	define_int("queen.state_consumers", &setting_state_consumers, 0, 10000000, at_start(), 0,
+			   "Sets the number of rows of pg_stat_queen_consumers, of all databases, beyond 16 for each session.",
+			   "A session has one for each queue or group that it consumes from. Each takes about 150 bytes.");
 	define_int("queen.state_groups", &setting_state_groups, 64, 1000000, at_start(), 0,
 			   "Sets the number of consumer groups with statistics, of all databases.",
-			   "Each takes about 850 bytes. Each database reserves room for 64 at a time.");
+			   "Each takes about 950 bytes. Each database reserves room for 64 at a time.");
 	define_int("queen.state_queues", &setting_state_queues, 64, 1000000, at_start(), 0,
 			   "Sets the number of queues with statistics, of all databases.",
-			   "Each takes about 1,650 bytes. Each database reserves room for 64 at a time.");
+			   "Each takes about 2,100 bytes. Each database reserves room for 64 at a time.");
 	DefineCustomStringVariable("queen.tenant", "Sets the tenant whose queues the session uses, a UUID.",
 							   "A superuser sets it for a role with ALTER ROLE ... SET.", &tenant_text, "", PGC_SUSET,
 							   0, check_tenant, assign_tenant, nullptr);
+	define_int("queen.throughput_size", &setting_throughput_size, 0, 16 * 1024 * 1024, at_start(), GUC_UNIT_KB,
+			   "Sets the memory for the history that queen.throughput() shows, of all databases.",
+			   "A queue or group takes 48 bytes for each minute in which it changes. 0 disables the history.");
 	define_int("queen.timer_batch", &setting_timer_batch, 1, 10000, PGC_SIGHUP, 0,
 			   "Sets the number of timers that are delivered in one transaction.", nullptr);
 	define_bool("queen.timers", &setting_timers, PGC_SIGHUP, "Enables the delivery of timers by background workers.",

@@ -31,8 +31,10 @@ extern int setting_overdue_limit;	   /* s, 0: no limit */
 extern int setting_partition_expiry;   /* s, 0: never */
 extern int setting_push_buffer_size;   /* kB */
 extern bool setting_require_tenant;
+extern int setting_state_consumers;
 extern int setting_state_groups;
 extern int setting_state_queues;
+extern int setting_throughput_size; /* kB */
 extern int setting_timer_batch;
 extern bool setting_timers;
 extern int setting_wait_poll_interval; /* ms */

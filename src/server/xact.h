@@ -48,6 +48,7 @@ enum class TransactionStage : int
 	timers_due,
 	timer_counts,
 	event_counts,
+	consumers,
 	workers,
 	rollup, /* last: only its row locks are held through the fsync */
 	count,

@@ -4,6 +4,7 @@
  * Raises. Commits after each check, and sleeps without a snapshot, a transaction id or a lock. Runs in backends.
  */
 #include "log/pop/consumer.h"
+#include "queue/consumers.h"
 #include "server/client.h"
 #include "server/clock.h"
 #include "server/errors.h"
@@ -151,9 +152,11 @@ queen_wait(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 	/* SPI's memory context outlives the commits */
 	wait.deadline = began + timeout;
+	consumer_wait_begin();
 	ready = wait_for_work(&calls, timeout);
 	if (ready && wait.no_group != 0)
 		rest_without_group(&wait, wait.deadline);
+	consumer_wait_end();
 	transaction_clock_start();
 	SPI_finish();
 	return make_row(fcinfo, {ready});

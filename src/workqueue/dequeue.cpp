@@ -4,6 +4,7 @@
  * Raises. Locks: see take.cpp. Runs in backends.
  */
 #include "hotlist/waiting.h"
+#include "queue/consumers.h"
 #include "server/clock.h"
 #include "server/errors.h"
 #include "server/guards.h"
@@ -36,7 +37,12 @@ find_queue(Name name, QueueRow *row)
 	const bool found = queue_find(setting_tenant(), name, row);
 
 	if (found)
+	{
 		queue_check_kind(row, QueueKind::work, "Take messages of a log queue with queen.pop().");
+		consumer_note(row->queue_id, 0);
+	}
+	else
+		consumer_note_missing(name);
 	return found;
 }
 
@@ -120,7 +126,9 @@ queen_dequeue(PG_FUNCTION_ARGS)
 	{
 		const WaitCalls calls = {look, &dequeue, false, dequeue.queue, true};
 
+		consumer_wait_begin();
 		(void) wait_for_work(&calls, wait);
+		consumer_wait_end();
 	}
 	else if (find_queue(dequeue.queue, &queue))
 		(void) take(&dequeue, &queue);

@@ -6,6 +6,7 @@
 #include "workqueue/take.h"
 
 #include "message/failed_deliveries.h"
+#include "queue/consumers.h"
 #include "queue/event_counts.h"
 #include "server/clock.h"
 #include "server/result_rows.h"
@@ -645,6 +646,8 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 
 	take.taken.must_commit = failed_delivery_message_buried(own_install_id(), queue->log_id);
 	if (!take.taken.must_commit)
 		take_in_order(&take);
+	if (take.taken.count > 0)
+		consumer_note(queue->queue_id, 0, take.taken.count);
 	return take.taken;
 }
 

@@ -9,6 +9,7 @@
 #include "log/pop/bury.h"
 #include "log/pop/window.h"
 #include "message/failed_deliveries.h"
+#include "queue/consumers.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
 #include "server/settings.h"
@@ -475,6 +476,7 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 		lease = new_lease(claim);
 		(void) core::lease_token_unpack(lease, token);
 		candidate->lease_number = token.nonce;
+		consumer_note_lease(token.nonce);
 		origin.lease = &lease;
 		origin.lease_until = GetCurrentTimestamp() + request->lease_time;
 	}
@@ -516,6 +518,7 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 	store_cursor(claim);
 	candidate->verdict = Verdict::took;
 	note_delivery(claim, last);
+	consumer_note(request->queue->queue_id, request->group->group_id, candidate->messages);
 	note_event(claim, Event::delivered, candidate->messages);
 	if (claim->deliveries > 0)
 		note_event(claim, Event::redelivered, candidate->messages);

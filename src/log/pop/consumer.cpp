@@ -9,6 +9,7 @@
 #include "log/pop/dispatch.h"
 #include "log/pop/leases.h"
 #include "log/pop/ring_walk.h"
+#include "queue/consumers.h"
 #include "queue/quotas.h"
 #include "server/clock.h"
 #include "server/relations.h"
@@ -92,6 +93,10 @@ consumer_find(const Consumer *consumer, ConsumerState *state)
 {
 	state->find = find_names(consumer, &state->queue, &state->group);
 	Assert(!consumer->takes || (state->find != ConsumerFind::no_group && state->find != ConsumerFind::work_queue));
+	if (state->find == ConsumerFind::no_queue)
+		consumer_note_missing(consumer->queue);
+	else
+		consumer_note(state->queue.queue_id, state->find == ConsumerFind::there ? state->group.group_id : 0);
 	state->admission = {};
 	if (state->find == ConsumerFind::there)
 		group_admission_open(&state->admission, &state->queue, state->group.group_id);

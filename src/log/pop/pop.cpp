@@ -6,6 +6,7 @@
 #include "log/pop/ack.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
+#include "queue/consumers.h"
 #include "server/call_site.h"
 #include "server/clock.h"
 #include "server/errors.h"
@@ -151,7 +152,9 @@ queen_pop(PG_FUNCTION_ARGS)
 		const WaitCalls calls = {look, &pop, false, pop.consumer.queue, true};
 
 		pop.deadline = monotonic_now() + pop.wait;
+		consumer_wait_begin();
 		(void) wait_for_work(&calls, pop.wait);
+		consumer_wait_end();
 		lock_extension();
 		touch(&pop);
 	}
