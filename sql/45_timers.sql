@@ -15,12 +15,19 @@ Arguments:
   delay: how long from now the message is due; pass exactly one of deliver_at and delay (22023)
   partition: for a log queue; cannot be combined with priority, ttl or key (22023)
   priority: for a work queue: high, medium or low
-  ttl: for a work queue: how long after entering the queue the message expires, 1 s to 30 days
+  ttl: for a work queue: how long after entering the queue the message expires, 1 s to 3650 days
   headers: a JSON object that is delivered with the message
   mode: what to do if a timer has this timer_key already: replace or keep (otherwise 22023)
   key: for a work queue: the key of the message, as in queen.enqueue
 
 The verdict is "scheduled" for a new timer_key, and "rescheduled" or "kept" for an existing one. It is "too_late" if the existing timer is being delivered at this moment; then nothing is changed. The call waits for any other transaction that changes the same timer. It raises 42809 if the arguments are for the other kind of queue.';
+
+CREATE FUNCTION queen.schedule_bytes(queue text, timer_key text, payload bytea, deliver_at timestamptz DEFAULT NULL,
+	delay interval DEFAULT NULL, partition text DEFAULT 'Default', priority text DEFAULT NULL, ttl interval DEFAULT NULL,
+	headers jsonb DEFAULT NULL, mode text DEFAULT 'replace', key text DEFAULT NULL, OUT verdict text, OUT message_id uuid)
+RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_bytes';
+COMMENT ON FUNCTION queen.schedule_bytes(text, text, bytea, timestamptz, interval, text, text, interval, jsonb, text, text) IS
+'Like queen.schedule, but the message can be any bytes.';
 
 CREATE FUNCTION queen.cancel(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel';

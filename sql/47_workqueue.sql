@@ -11,21 +11,44 @@ Arguments:
   queue: the work queue, which the first call creates
   message: any JSON value, of at most 256 MB together with its headers
   priority: high, medium or low
-  ttl: how long after entering the queue the message expires, 1 s to 30 days; null means the queue''s message_ttl
-  headers: a JSON object that is delivered with the message
-  delay: keeps the message as a timer for this long; the timer''s key is the message''s id
-  deliver_at: keeps the message as such a timer until this time
+  ttl: how long after entering the queue the message expires, 1 s to 3650 days; null means the queue''s message_ttl
+  headers: a JSON object that is delivered with the message. A number under queen_max_attempts replaces the queue''s max_delivery_attempts
+  delay: keeps the message as a timer for this long; the timer''s key is the message''s id. With 0 or less, the message is ready at once
+  deliver_at: keeps the message as such a timer until this time, unless that has passed
   key: whose message it is, such as a customer. Keys take turns and can have limits. It is delivered as the header queen_key
   dedup_key: makes later messages with the same dedup_key duplicates, for as long as the queue''s dedup_until says
   on_duplicate: "drop" returns the id of the earlier message, which gets the higher priority, the earlier start and the later expiry of the two; "replace" adds this one, and the earlier one is not delivered again; "error" raises 23505
 
-Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue, or has used the same dedup_key (QN002). Errors: 42809 for a log queue, 42704 if the queue does not exist and queen.auto_create is off.';
+Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue, or has used the same dedup_key (QN002). Errors: 42809 for a log queue, 42704 if the queue does not exist and queen.auto_create is off, unless the message is for later and has no dedup_key.';
 
 CREATE FUNCTION queen.enqueue_batch(queue text, messages jsonb, priority text DEFAULT 'medium', ttl interval DEFAULT NULL,
 	key text DEFAULT NULL, keys jsonb DEFAULT NULL, dedup_keys jsonb DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS SETOF uuid LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_enqueue_batch';
 COMMENT ON FUNCTION queen.enqueue_batch(text, jsonb, text, interval, text, jsonb, jsonb, text) IS
 'Adds each element of a JSON array to a work queue, in order, and returns their ids in that order. "keys" and dedup_keys are JSON arrays with a string or null for each message. "key" is the default for messages that have none in "keys".';
+
+CREATE FUNCTION queen.enqueue_bytes(queue text, payload bytea, priority text DEFAULT 'medium', ttl interval DEFAULT NULL,
+	headers jsonb DEFAULT NULL, delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+	key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop', max_attempts integer DEFAULT NULL)
+RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue_bytes';
+COMMENT ON FUNCTION queen.enqueue_bytes(text, bytea, text, interval, jsonb, interval, timestamptz, text, text, text, integer) IS
+'Like queen.enqueue, but the message can be any bytes. max_attempts is as in queen.enqueue_many.';
+
+CREATE FUNCTION queen.enqueue_many(queue text, jobs jsonb, OUT message_id uuid, OUT duplicate boolean)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_enqueue_many';
+COMMENT ON FUNCTION queen.enqueue_many(text, jsonb) IS
+'Adds jobs to a work queue, each with its own options, and returns a row for each, in their order. "duplicate" is true if the job''s dedup_key was taken: it was then dropped, and message_id is that of the earlier job, or it has replaced that job.
+
+"jobs" is a JSON array of objects with these fields. Each job needs either "message" or "payload"; a field that is null counts as missing.
+
+- "message": any JSON value.
+- "payload": bytes, as a string in base64 or in the hex format of bytea, which to_jsonb writes.
+- "priority", "headers", "key", dedup_key and on_duplicate: as in queen.enqueue.
+- "ttl" and "delay": a number of seconds, or an interval as a string. All delays count from the same moment.
+- deliver_at: a timestamp as a string.
+- max_attempts: 1 to 32767, in place of the queue''s max_delivery_attempts. It is delivered as the header queen_max_attempts.
+
+If a job is invalid or has an unknown field, nothing is added, and the error begins with the job''s index, such as jobs[0] for the first. Calls may have the same dedup keys in any order without deadlocking. Otherwise the call waits and fails as queen.enqueue does.';
 
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';

@@ -12,9 +12,8 @@ namespace queen
 {
 
 TimestampTz
-deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg)
+deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg, TimestampTz now)
 {
-	const TimestampTz now = GetCurrentTimestamp();
 	TimestampTz at;
 
 	if (PG_ARGISNULL(deliver_at_arg) == PG_ARGISNULL(delay_arg))

@@ -11,7 +11,8 @@ namespace queen
 {
 
 /* The time that either deliver_at or delay specifies. Raises 22023 for neither, both, or an infinite time. */
-TimestampTz deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg);
+TimestampTz deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg,
+								TimestampTz now = GetCurrentTimestamp());
 
 /* Insert the message as a timer whose key is its id as text. */
 void timer_insert_delayed(Name queue, const TimerMessage *message);

@@ -1,5 +1,5 @@
 /*
- * schedule.cpp: queen.schedule, cancel and cancel_prefix.
+ * schedule.cpp: queen.schedule, schedule_bytes, cancel and cancel_prefix.
  *
  * Raises. Locks: the timers' rows, to the end of the transaction; see README.md for who waits. Runs in backends.
  */
@@ -102,6 +102,33 @@ schedule(const TimerName *name, TimerMessage *message, Mode mode)
 	return verdict;
 }
 
+/* schedule and schedule_bytes (raw), which differ only in the type of their third argument. */
+Datum
+schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
+{
+	TimerName name;
+	TimerMessage message = {};
+	TimerVerdict verdict;
+	Mode mode;
+
+	guard_write(function);
+	name = timer_name_arguments(fcinfo, Right::producer);
+	if (PG_ARGISNULL(2))
+		raise_null_argument(raw ? "payload" : "message");
+	message.deliver_at = deliver_at_argument(fcinfo, 3, 4);
+	message.partition = name_argument(fcinfo, 5, "partition");
+	work_arguments(fcinfo, 6, 7, 10, name.queue, &message);
+	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log);
+	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 8)), fcinfo, 10);
+	mode = mode_argument(fcinfo, 9);
+	message.raw = raw;
+	message.content = PointerGetDatum(PG_GETARG_VARLENA_P(2));
+	message_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(message.content)), message.headers);
+	message.id = message_id_mint(message_id_time());
+	verdict = schedule(&name, &message, mode);
+	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));
+}
+
 void
 cancel(TimerTable *timers, TimerRow *row)
 {
@@ -137,6 +164,7 @@ timer_name_arguments(FunctionCallInfo fcinfo, Right right)
 }
 
 QUEEN_FUNCTION(queen_schedule)
+QUEEN_FUNCTION(queen_schedule_bytes)
 QUEEN_FUNCTION(queen_cancel)
 QUEEN_FUNCTION(queen_cancel_prefix)
 
@@ -147,26 +175,14 @@ QUEEN_FUNCTION(queen_cancel_prefix)
 Datum
 queen_schedule(PG_FUNCTION_ARGS)
 {
-	TimerName name;
-	TimerMessage message = {};
-	TimerVerdict verdict;
-	Mode mode;
+	return schedule_one(fcinfo, "queen.schedule()", false);
+}
 
-	guard_write("queen.schedule()");
-	name = timer_name_arguments(fcinfo, Right::producer);
-	if (PG_ARGISNULL(2))
-		raise_null_argument("message");
-	message.deliver_at = deliver_at_argument(fcinfo, 3, 4);
-	message.partition = name_argument(fcinfo, 5, "partition");
-	work_arguments(fcinfo, 6, 7, 10, name.queue, &message);
-	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log);
-	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 8)), fcinfo, 10);
-	mode = mode_argument(fcinfo, 9);
-	message_check_size(VARSIZE_ANY_EXHDR(PG_GETARG_JSONB_P(2)), message.headers);
-	message.content = JsonbPGetDatum(PG_GETARG_JSONB_P(2));
-	message.id = message_id_mint(message_id_time());
-	verdict = schedule(&name, &message, mode);
-	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));
+/* queen.schedule_bytes: the same with payload bytea */
+Datum
+queen_schedule_bytes(PG_FUNCTION_ARGS)
+{
+	return schedule_one(fcinfo, "queen.schedule_bytes()", true);
 }
 
 /* queen.cancel(queue, timer_key) returns text */

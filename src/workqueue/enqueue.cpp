@@ -1,5 +1,5 @@
 /*
- * enqueue.cpp: queen.enqueue and enqueue_batch.
+ * enqueue.cpp: queen.enqueue, enqueue_bytes, enqueue_batch and enqueue_many.
  *
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
@@ -8,8 +8,8 @@
 
 #include "message/arguments.h"
 #include "message/headers.h"
-#include "queue/quotas.h"
 #include "server/guards.h"
+#include "server/json_fields.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
@@ -21,48 +21,43 @@
 namespace queen
 {
 
-/* Store a delayed message as a timer. */
-static void
-enqueue_later(Name name, const WorkMessage *message)
-{
-	TimerMessage later = {};
-	QueueRow queue;
-
-	/* a missing queue is created when the timer fires */
-	if (queue_find(setting_tenant(), name, &queue))
-		queue_check_kind(&queue, QueueKind::work, hint_for_enqueue);
-	reserve_queue(setting_tenant(), name, QueueKind::work);
-	later.id = message->id;
-	later.partition = default_partition;
-	later.deliver_at = message->deliver_at;
-	later.content = message->content;
-	later.headers = message->headers;
-	later.priority = message->priority;
-	later.ttl = message->ttl;
-	timer_insert_delayed(name, &later);
-}
-
-static bool
-is_zero(const Interval *interval)
-{
-	return interval->time == 0 && interval->day == 0 && interval->month == 0;
-}
-
-static JsonbIterator *
-keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const char *what)
-{
-	Jsonb *keys = batch_keys_argument(fcinfo, argno, messages, what);
-
-	return keys != nullptr ? elements_open(keys) : nullptr;
-}
-
 namespace
 {
 
-/* A message of a batch. The names point into the arguments; their data is null if there is none. */
-struct BatchJob
+/* The arguments of enqueue and enqueue_bytes. The fields of a job of enqueue_many are read into the same places. */
+enum JobArgument : int
+{
+	arg_message = 1,
+	arg_priority,
+	arg_ttl,
+	arg_headers,
+	arg_delay,
+	arg_deliver_at,
+	arg_key,
+	arg_dedup_key,
+	arg_on_duplicate,
+	arg_max_attempts,
+	arg_payload,
+	job_args,
+};
+
+constexpr JsonField job_fields[job_args - arg_message] = {
+	{"message", JSONBOID},	   {"priority", TEXTOID},		   {"ttl", INTERVALOID}, {"headers", JSONBOID},
+	{"delay", INTERVALOID},	   {"deliver_at", TIMESTAMPTZOID}, {"key", TEXTOID},	 {"dedup_key", TEXTOID},
+	{"on_duplicate", TEXTOID}, {"max_attempts", INT4OID},	   {"payload", BYTEAOID}};
+
+struct NewJob
+{
+	WorkMessage message;
+	Name dedup_key; /* its data is null if there is none */
+	DuplicateJob action;
+};
+
+/* An element of a batch. Its value and names point into the arguments, or to copies that last as long. */
+struct Element
 {
 	uint32 at;
+	bool duplicate;
 	int64 order;
 	JsonbValue value;
 	Name key;
@@ -70,139 +65,296 @@ struct BatchJob
 	core::Uuid id;
 };
 
-/* Enqueue one, and leave the id of the message that stands for it in job->id. */
-void
-enqueue_job(PutTarget *target, WorkMessage message, DuplicateJob action, BatchJob *job)
+bool
+is_zero(const Interval *interval)
 {
-	Jsonb *content = JsonbValueToJsonb(&job->value);
+	return interval->time == 0 && interval->day == 0 && interval->month == 0;
+}
 
-	if (job->key.data != nullptr)
-		message.headers = headers_with_key(nullptr, job->key);
-	message_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
-	message.content = JsonbPGetDatum(content);
-	message.id = job->id;
-	message.order = job->order;
-	if (job->dedup_key.data == nullptr || work_dedup_claim(target, job->dedup_key, action, &message))
-		put_message(target, &message);
-	job->id = message.id;
+void
+set_content(WorkMessage *message, Datum content, bool raw)
+{
+	const varlena *plain = PG_DETOAST_DATUM(content);
+
+	message_check_size(VARSIZE_ANY_EXHDR(plain), message->headers);
+	message->raw = raw;
+	message->content = PointerGetDatum(plain);
+}
+
+/* A job without its id. A delay counts from now, or from the clock if that is 0. */
+NewJob
+job_arguments(FunctionCallInfo fcinfo, bool raw, TimestampTz now)
+{
+	NewJob job = {};
+	WorkMessage *message = &job.message;
+
+	if (PG_ARGISNULL(arg_message))
+		raise_null_argument(raw ? "payload" : "message");
+	message->priority = priority_argument(fcinfo, arg_priority);
+	message->ttl = ttl_argument(fcinfo, arg_ttl);
+	message->headers =
+		headers_with_key_argument(headers_traced(headers_argument(fcinfo, arg_headers)), fcinfo, arg_key);
+	message->headers = headers_with_max_attempts(message->headers, max_attempts_argument(fcinfo, arg_max_attempts));
+	set_content(message, PG_GETARG_DATUM(arg_message), raw);
+	if (!PG_ARGISNULL(arg_delay) || !PG_ARGISNULL(arg_deliver_at))
+	{
+		now = now != 0 ? now : GetCurrentTimestamp();
+
+		const TimestampTz at = deliver_at_argument(fcinfo, arg_deliver_at, arg_delay, now);
+
+		message->deliver_at = at > now ? at : 0;
+		message->scheduled = !PG_ARGISNULL(arg_deliver_at) || !is_zero(PG_GETARG_INTERVAL_P(arg_delay));
+	}
+	job.action = duplicate_job_argument(fcinfo, arg_on_duplicate);
+	if (has_argument(fcinfo, arg_dedup_key))
+		job.dedup_key = name_argument(fcinfo, arg_dedup_key, "dedup_key");
+	return job;
+}
+
+bool
+is_object(const JsonbValue *value)
+{
+	return value->type == jbvBinary && JsonContainerIsObject(value->val.binary.data);
+}
+
+/* A field of an element of enqueue_many that has this type. */
+bool
+has_field(const JsonbValue *job, std::string_view name, jbvType type, JsonbValue *field)
+{
+	return is_object(job) &&
+		   getKeyJsonValueFromContainer(job->val.binary.data, name.data(), (int) name.size(), field) != nullptr &&
+		   field->type == type;
+}
+
+NewJob
+job_of_object(const JsonbValue *object, TimestampTz now)
+{
+	constexpr const char *hint = "For example: {\"message\": {\"order\": 17}, \"priority\": \"high\"}.";
+	LOCAL_FCINFO(fcinfo, job_args);
+	JsonbValue null;
+
+	if (!is_object(object))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("a job must be a JSON object"), errhint("%s", hint)));
+	InitFunctionCallInfoData(*fcinfo, nullptr, job_args, InvalidOid, nullptr, nullptr);
+	std::fill_n(fcinfo->args, job_args, NullableDatum{0, true});
+	fcinfo->args[arg_priority] = {CStringGetTextDatum("medium"), false};
+	fcinfo->args[arg_on_duplicate] = {CStringGetTextDatum("drop"), false};
+	json_fields_read(object->val.binary.data, job_fields, &fcinfo->args[arg_message], "field");
+
+	const bool raw = !PG_ARGISNULL(arg_payload);
+
+	/* without a payload, null is a message like any other JSON value */
+	if (!raw && PG_ARGISNULL(arg_message) && has_field(object, "message", jbvNull, &null))
+		fcinfo->args[arg_message] = {JsonbPGetDatum(JsonbValueToJsonb(&null)), false};
+	if (raw != PG_ARGISNULL(arg_message))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg(raw ? "both message and payload are given" : "neither message nor payload is given"),
+						errhint("%s", hint)));
+	if (raw)
+		fcinfo->args[arg_message] = fcinfo->args[arg_payload];
+	return job_arguments(fcinfo, raw, now);
+}
+
+void
+add_timer(Name queue, const WorkMessage *message)
+{
+	const TimerMessage later = {message->id,	  default_partition, message->deliver_at, message->raw,
+								message->content, message->headers,	 message->priority,	  message->ttl};
+
+	timer_insert_delayed(queue, &later);
+}
+
+/* If the job is dropped as a duplicate, its id becomes that of the earlier one. */
+void
+add_job(PutTarget *target, NewJob *job)
+{
+	if (job->dedup_key.data != nullptr && !work_dedup_claim(target, job->dedup_key, job->action, &job->message))
+		return;
+	if (job->message.deliver_at != 0)
+		add_timer(name_from_cstring(target->queue.name), &job->message);
+	else
+		put_message(target, &job->message);
+}
+
+/* enqueue and enqueue_bytes (raw). */
+Datum
+enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
+{
+	PutTarget target;
+
+	guard_write(function);
+
+	const Name queue = queue_argument(fcinfo, Right::producer);
+	NewJob job = job_arguments(fcinfo, raw, 0);
+
+	job.message.id = message_id_mint(message_id_time());
+	if (job.message.deliver_at != 0 && job.dedup_key.data == nullptr)
+	{
+		/* without queen.auto_create, a timer's queue need not exist until it is due */
+		(void) work_queue_declare(queue, hint_for_enqueue, &target.queue);
+		add_timer(queue, &job.message);
+	}
+	else
+	{
+		put_open(&target, setting_tenant(), queue, setting_auto_create);
+		add_job(&target, &job);
+		put_close(&target);
+	}
+	return uuid_to_datum(job.message.id);
+}
+
+/*
+ * Enqueue the elements of an array, and return a row for each. find_keys(element) is called in their order, and
+ * job_of(element, now) in that of their dedup keys: these are locked in byte order, which single calls can follow too.
+ */
+template <typename FindKeys, typename JobOf>
+void
+enqueue_all(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_keys, FindKeys find_keys, JobOf job_of)
+{
+	const uint64 ms = message_id_time(); /* read the clock once for the batch */
+	const uint32 count = JB_ROOT_COUNT(array);
+	const uint32 piece = has_dedup_keys ? Max(count, 1U) : 1;
+	const std::span<Element> elements = {(Element *) palloc_extended(sizeof(Element) * piece, MCXT_ALLOC_HUGE), piece};
+	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue", ALLOCSET_DEFAULT_SIZES);
+	JsonbIterator *values = elements_open(array);
+	PutTarget target;
+
+	put_open(&target, setting_tenant(), queue, setting_auto_create);
+	for (uint32 at = 0; at < count;)
+	{
+		for (Element &element : elements)
+		{
+			element = {at++, false, put_next_order(&target), elements_next(&values)};
+			element.id = message_id_mint(ms);
+			find_keys(&element);
+			CHECK_FOR_INTERRUPTS();
+		}
+		std::sort(elements.begin(), elements.end(), [](const Element &a, const Element &b) {
+			const int order = std::string_view(a.dedup_key.data, (Size) a.dedup_key.size)
+								  .compare({b.dedup_key.data, (Size) b.dedup_key.size});
+
+			return order != 0 ? order < 0 : a.at < b.at;
+		});
+		for (Element &element : elements)
+		{
+			MemoryContext caller = MemoryContextSwitchTo(per_job);
+			NewJob job = job_of(&element, target.now);
+
+			job.message.id = element.id;
+			job.message.order = element.order;
+			add_job(&target, &job);
+			element.id = job.message.id;
+			element.duplicate = job.message.duplicate;
+			MemoryContextSwitchTo(caller);
+			MemoryContextReset(per_job);
+			CHECK_FOR_INTERRUPTS();
+		}
+		std::sort(elements.begin(), elements.end(), [](const Element &a, const Element &b) { return a.at < b.at; });
+		for (const Element &element : elements)
+			put_row(fcinfo, {(const pg_uuid_t *) element.id.bytes, element.duplicate});
+	}
+	put_close(&target);
+}
+
+JsonbIterator *
+keys_argument(FunctionCallInfo fcinfo, int argno, Jsonb *messages, const char *what)
+{
+	Jsonb *keys = batch_keys_argument(fcinfo, argno, JB_ROOT_COUNT(messages), what);
+
+	return keys != nullptr ? elements_open(keys) : nullptr;
 }
 
 } // namespace
 
 QUEEN_FUNCTION(queen_enqueue)
+QUEEN_FUNCTION(queen_enqueue_bytes)
 QUEEN_FUNCTION(queen_enqueue_batch)
+QUEEN_FUNCTION(queen_enqueue_many)
 
 /* queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate) returns uuid */
 Datum
 queen_enqueue(PG_FUNCTION_ARGS)
 {
-	WorkMessage message = {};
-	PutTarget target;
-	Jsonb *content;
-	Name queue;
+	return enqueue_one(fcinfo, "queen.enqueue()", false);
+}
 
-	guard_write("queen.enqueue()");
-	queue = queue_argument(fcinfo, Right::producer);
-	if (PG_ARGISNULL(1))
-		raise_null_argument("message");
-	message.priority = priority_argument(fcinfo, 2);
-	message.ttl = ttl_argument(fcinfo, 3);
-	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 4)), fcinfo, 7);
-	content = PG_GETARG_JSONB_P(1);
-	message_check_size(VARSIZE_ANY_EXHDR(content), message.headers);
-	message.content = JsonbPGetDatum(content);
-	message.id = message_id_mint(message_id_time());
-
-	const bool later = !PG_ARGISNULL(5) || !PG_ARGISNULL(6);
-
-	message.deliver_at = later ? deliver_at_argument(fcinfo, 6, 5) : 0;
-	message.scheduled = !PG_ARGISNULL(6) || (later && !is_zero(PG_GETARG_INTERVAL_P(5)));
-
-	const DuplicateJob action = duplicate_job_argument(fcinfo, 9);
-	bool add = true;
-
-	if (!later || has_argument(fcinfo, 8))
-	{
-		put_open(&target, setting_tenant(), queue, setting_auto_create);
-		if (has_argument(fcinfo, 8))
-			add = work_dedup_claim(&target, name_argument(fcinfo, 8, "dedup_key"), action, &message);
-		if (add && !later)
-			put_message(&target, &message);
-		put_close(&target);
-	}
-	if (add && later)
-		enqueue_later(queue, &message);
-	return uuid_to_datum(message.id);
+/* queen.enqueue_bytes: the same with payload bytea, and max_attempts at the end */
+Datum
+queen_enqueue_bytes(PG_FUNCTION_ARGS)
+{
+	return enqueue_one(fcinfo, "queen.enqueue_bytes()", true);
 }
 
 /* queen.enqueue_batch(queue, messages jsonb, priority, ttl, key, keys, dedup_keys, on_duplicate) returns setof uuid */
 Datum
 queen_enqueue_batch(PG_FUNCTION_ARGS)
 {
-	const uint64 ms = message_id_time(); /* read the clock once for the batch */
-	MemoryContext per_message;
-	JsonbIterator *elements;
-	WorkMessage message = {};
-	PutTarget target;
-	Jsonb *messages;
-	uint32 count;
-	Name queue;
+	NewJob common = {};
 
 	guard_write("queen.enqueue_batch()");
-	queue = queue_argument(fcinfo, Right::producer);
-	messages = messages_argument(fcinfo, 1, "queen.enqueue()");
-	count = JB_ROOT_COUNT(messages);
-	message.priority = priority_argument(fcinfo, 2);
-	message.ttl = ttl_argument(fcinfo, 3);
-	message.headers = headers_with_key_argument(nullptr, fcinfo, 4);
 
-	JsonbIterator *keys = keys_argument(fcinfo, 5, count, "key");
-	JsonbIterator *dedup_keys = keys_argument(fcinfo, 6, count, "dedup_key");
-	const DuplicateJob action = duplicate_job_argument(fcinfo, 7);
+	const Name queue = queue_argument(fcinfo, Right::producer);
+	Jsonb *messages = messages_argument(fcinfo, 1, "queen.enqueue()");
 
+	common.message.priority = priority_argument(fcinfo, 2);
+	common.message.ttl = ttl_argument(fcinfo, 3);
+	common.message.headers = headers_with_key_argument(headers_traced(nullptr), fcinfo, 4);
+
+	JsonbIterator *keys = keys_argument(fcinfo, 5, messages, "key");
+	JsonbIterator *dedup_keys = keys_argument(fcinfo, 6, messages, "dedup_key");
+	const auto find_keys = [&](Element *element) {
+		if (keys != nullptr)
+			(void) batch_key_next(&keys, element->at, &element->key, "key");
+		if (dedup_keys != nullptr)
+			(void) batch_key_next(&dedup_keys, element->at, &element->dedup_key);
+	};
+	const auto job_of = [&](Element *element, TimestampTz) {
+		NewJob job = {common.message, element->dedup_key, common.action};
+
+		if (element->key.data != nullptr)
+			job.message.headers = headers_with_key(common.message.headers, element->key);
+		set_content(&job.message, JsonbPGetDatum(JsonbValueToJsonb(&element->value)), false);
+		return job;
+	};
+
+	common.action = duplicate_job_argument(fcinfo, 7);
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
-	put_open(&target, setting_tenant(), queue, setting_auto_create);
-	elements = elements_open(messages);
-	per_message = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue_batch", ALLOCSET_DEFAULT_SIZES);
+	enqueue_all(fcinfo, queue, messages, dedup_keys != nullptr, find_keys, job_of);
+	return (Datum) 0;
+}
 
-	/* dedup_keys are locked in byte order, which single calls can follow too; without them there is nothing to sort */
-	const uint32 piece = dedup_keys != nullptr ? Max(count, 1U) : 1;
-	BatchJob *jobs = (BatchJob *) palloc_extended(sizeof(BatchJob) * piece, MCXT_ALLOC_HUGE);
+/* queen.enqueue_many(queue, jobs jsonb) returns setof (message_id, duplicate) */
+Datum
+queen_enqueue_many(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.enqueue_many()");
 
-	for (uint32 first = 0; first < count; first += piece)
-	{
-		for (uint32 i = 0; i < piece; i++)
-		{
-			BatchJob *job = &jobs[i];
+	const Name queue = queue_argument(fcinfo, Right::producer);
 
-			*job = {first + i, put_next_order(&target), elements_next(&elements)};
-			job->id = message_id_mint(ms);
-			if (keys != nullptr && !batch_key_next(&keys, job->at, &job->key, "key"))
-				job->key = {};
-			if (dedup_keys == nullptr || !batch_key_next(&dedup_keys, job->at, &job->dedup_key))
-				job->dedup_key = {};
-			CHECK_FOR_INTERRUPTS();
-		}
-		std::sort(jobs, jobs + piece, [](const BatchJob &a, const BatchJob &b) {
-			const int order = std::string_view(a.dedup_key.data, (Size) a.dedup_key.size)
-								  .compare({b.dedup_key.data, (Size) b.dedup_key.size});
+	if (PG_ARGISNULL(1))
+		raise_null_argument("jobs");
 
-			return order != 0 ? order < 0 : a.at < b.at;
-		});
-		for (uint32 i = 0; i < piece; i++)
-		{
-			MemoryContext caller = MemoryContextSwitchTo(per_message);
+	Jsonb *jobs = PG_GETARG_JSONB_P(1);
+	const auto find_keys = [](Element *element) {
+		JsonbValue key;
 
-			enqueue_job(&target, message, action, &jobs[i]);
-			MemoryContextSwitchTo(caller);
-			MemoryContextReset(per_message);
-			CHECK_FOR_INTERRUPTS();
-		}
-		std::sort(jobs, jobs + piece, [](const BatchJob &a, const BatchJob &b) { return a.at < b.at; });
-		for (uint32 i = 0; i < piece; i++)
-			put_row(fcinfo, {(const pg_uuid_t *) jobs[i].id.bytes});
-	}
-	put_close(&target);
+		if (has_field(&element->value, "dedup_key", jbvString, &key))
+			element->dedup_key = {key.val.string.val, key.val.string.len};
+	};
+	const auto job_of = [](const Element *element, TimestampTz now) {
+		NewJob job;
+
+		amend_errors([&] { job = job_of_object(&element->value, now); },
+					 [&](ErrorData *error) { error->message = psprintf("jobs[%u]: %s", element->at, error->message); });
+		return job;
+	};
+
+	if (!JB_ROOT_IS_ARRAY(jobs) || JB_ROOT_IS_SCALAR(jobs))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("jobs must be a JSON array"),
+						errhint("For example: [{\"message\": 1}, {\"message\": 2, \"delay\": \"1 hour\"}].")));
+	InitMaterializedSRF(fcinfo, 0);
+	enqueue_all(fcinfo, queue, jobs, true, find_keys, job_of);
 	return (Datum) 0;
 }
 

@@ -10,6 +10,7 @@
 #include "queue/event_counts.h"
 #include "queue/node.h"
 #include "server/kept_array.h"
+#include "server/settings.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/keys.h"
 
@@ -100,6 +101,23 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 	message_table_open(&target->messages, RowExclusiveLock);
 }
 
+bool
+work_queue_declare(Name name, const char *hint, QueueRow *queue)
+{
+	QueueTable queues;
+
+	if (!queue_find(setting_tenant(), name, queue))
+	{
+		if (!setting_auto_create)
+			return false;
+		queue_table_open(&queues, RowExclusiveLock);
+		queue_ensure(&queues, setting_tenant(), name, true, queue, QueueKind::work);
+		queue_table_close(&queues);
+	}
+	queue_check_kind(queue, QueueKind::work, hint);
+	return true;
+}
+
 int64
 put_next_order(PutTarget *target)
 {
@@ -173,6 +191,20 @@ ttl_argument(FunctionCallInfo fcinfo, int argno)
 	if (PG_ARGISNULL(argno))
 		return 0;
 	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "ttl", ttl_least, ttl_most);
+}
+
+int32
+max_attempts_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (!has_argument(fcinfo, argno))
+		return 0;
+	return (int32) count_argument(fcinfo, argno, "max_attempts", 1, delivery_attempts_most);
+}
+
+Jsonb *
+headers_with_max_attempts(Jsonb *headers, int32 max_attempts)
+{
+	return max_attempts != 0 ? jsonb_with(headers, "queen_max_attempts", psprintf("%d", max_attempts)) : headers;
 }
 
 } // namespace queen

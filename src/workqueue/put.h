@@ -28,6 +28,7 @@ struct WorkMessage
 	int64 order;			/* from put_next_order or of a message that this one replaces; 0: the next */
 	TimestampTz deliver_at; /* for deduplication; 0: at once */
 	bool scheduled;			/* it has a time of its own, which may have passed */
+	bool duplicate;			/* set by work_dedup_claim: it was dropped, or it replaces another */
 };
 
 /* A queue that messages are put into. */
@@ -49,6 +50,12 @@ void put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_c
 void put_message(PutTarget *target, const WorkMessage *message);
 void put_close(PutTarget *target);
 
+/*
+ * For what is put in later: find or create the work queue, without blocking drop and purge. Returns false if it is
+ * missing and queen.auto_create is off. Raises 42809 with the hint, or QN002.
+ */
+bool work_queue_declare(Name name, const char *hint, QueueRow *queue);
+
 /* Reserve the next position in the queue. */
 int64 put_next_order(PutTarget *target);
 
@@ -57,6 +64,12 @@ int16 priority_argument(FunctionCallInfo fcinfo, int argno);
 
 /* A time to live in microseconds; 0 when it is null. 22023. */
 int64 ttl_argument(FunctionCallInfo fcinfo, int argno);
+
+/* A job's own maximum of attempts; 0 when it is null. 22023. */
+int32 max_attempts_argument(FunctionCallInfo fcinfo, int argno);
+
+/* The headers, which may be null, with that maximum unless it is 0. */
+Jsonb *headers_with_max_attempts(Jsonb *headers, int32 max_attempts);
 
 } // namespace queen
 

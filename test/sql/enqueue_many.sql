@@ -1,0 +1,120 @@
+-- Jobs with options of their own, bytes for jobs and timers, and delays that are none.
+\getenv inputdir PG_ABS_SRCDIR
+\set topic enqueue_many
+\set helpers :inputdir /sql/helpers.inc
+\ir :helpers
+\pset format unaligned
+\pset tuples_only on
+\pset null ''
+
+CREATE VIEW jobs AS SELECT q.name AS queue, m.* FROM queen.messages m JOIN queen.queues q USING (log_id);
+CREATE FUNCTION drain(queue text) RETURNS SETOF text LANGUAGE sql AS $$
+	SELECT concat_ws(' ', message, payload, priority, headers) FROM queen.dequeue(queue, 100, '1 h') WHERE queen.acknowledge(message_id, receipt)
+$$;
+-- Deliver a queue's timers now. Updating them waits for a worker that fires them meanwhile.
+CREATE PROCEDURE fire(of_queue text) LANGUAGE plpgsql AS $$
+BEGIN
+	WHILE EXISTS (SELECT FROM queen.log_timers WHERE queue = of_queue) LOOP
+		UPDATE queen.log_timers SET deliver_at = deliver_at - interval '200 years' WHERE queue = of_queue AND deliver_at > now();
+		COMMIT;
+		PERFORM queen.fire_timers();
+		COMMIT;
+	END LOOP;
+END
+$$;
+
+-- Each job has its own options, and keeps them and its id through its timer.
+CREATE TABLE added AS SELECT * FROM queen.enqueue_many('many', '[
+	{"message": {"a": 1}},
+	{"message": null, "priority": null, "ttl": 7200},
+	{"message": null, "payload": "AP8K", "priority": "high", "max_attempts": 25},
+	{"payload": "\\x00ff", "headers": {"h": 1}, "key": "k", "ttl": "400 days", "priority": "low", "delay": "1 hour", "max_attempts": 32767},
+	{"payload": "", "deliver_at": "2100-01-01T00:00:00Z"},
+	{"message": "soon", "delay": 3600.5}]') WITH ORDINALITY e (message_id, duplicate, n);
+SELECT count(*), bool_or(duplicate), array_agg(message_id ORDER BY n) = array_agg(message_id ORDER BY message_id) FROM added;
+SELECT n, t.message, t.payload, t.headers FROM added, queen.peek_timer('many', message_id::text) t ORDER BY n;
+SELECT max(deliver_at) - min(deliver_at) FROM queen.list_timers('many') WHERE deliver_at < '2099-01-01';
+CALL fire('many');
+SELECT n, d.message, d.payload, d.headers, d.priority, date_trunc('hour', expires_at - enqueued_at)
+FROM queen.dequeue('many', 10, '1 h') d FULL JOIN added USING (message_id) ORDER BY n;
+SELECT count(*) FROM queen.enqueue_many('many', '[]');
+SELECT (queen.enqueue_many('many', jsonb_agg(r))).duplicate FROM (VALUES (NULL::jsonb, '\x5c00'::bytea)) r (message, payload);
+SELECT drain('many');
+
+-- Duplicates, of earlier jobs and within the call. The jobs keep their order, although their keys are claimed in another.
+SELECT queen.enqueue('many dedup', '"old"', dedup_key => 'old') AS old \gset
+SELECT n, duplicate, message_id = :'old', min(n) OVER (PARTITION BY message_id) FROM queen.enqueue_many('many dedup', '[
+	{"message": 1, "dedup_key": "z"}, {"message": 2, "dedup_key": "y"}, {"message": 3}, {"message": 4, "dedup_key": "old"},
+	{"message": 5, "dedup_key": "z"}, {"message": 6, "dedup_key": "y", "on_duplicate": "replace"},
+	{"payload": "Bw==", "dedup_key": "x", "delay": "1 day"}, {"message": 8, "dedup_key": "x", "priority": "low"}]')
+	WITH ORDINALITY e (message_id, duplicate, n) ORDER BY n;
+SELECT attempt($$SELECT queen.enqueue_many('many dedup', '[{"message": 9}, {"message": 10, "dedup_key": "z", "on_duplicate": "error"}]')$$);
+SELECT drain('many dedup');
+-- equal delays end in the order of the array
+SELECT count(*) FROM queen.enqueue_many('many dedup', (
+	SELECT jsonb_agg(jsonb_build_object('message', i, 'dedup_key', (9 - i)::text, 'delay', '1 h')) FROM generate_series(1, 5) i));
+CALL fire('many dedup');
+SELECT string_agg(d, ', ') FROM drain('many dedup') d;
+
+-- An invalid job is named, and nothing is added.
+SELECT attempt(format($$SELECT queen.enqueue_many('many bad', '[{"message": 0}, %s]')$$, job)) FROM unnest(ARRAY[
+	'1', '[]', '{}', '{"message": 1, "payload": ""}', '{"message": 1, "prioriti": "low"}', '{"payload": 1}',
+	'{"message": 1, "priority": 1}', '{"message": 1, "priority": "urgent"}', '{"message": 1, "ttl": 0}', '{"message": 1, "ttl": true}',
+	'{"message": 1, "headers": []}', '{"message": 1, "key": ""}', '{"message": 1, "dedup_key": 5}', '{"message": 1, "dedup_key": "\n"}',
+	'{"message": 1, "on_duplicate": "keep"}', '{"message": 1, "max_attempts": 0}', '{"message": 1, "max_attempts": 1.5}',
+	'{"message": 1, "max_attempts": "3"}', '{"message": 1, "deliver_at": 1700000000}', '{"message": 1, "deliver_at": "infinity"}',
+	'{"message": 1, "delay": 1, "deliver_at": "2100-01-01"}']) job;
+-- these end with the server's own words
+SELECT regexp_replace(attempt(format($$SELECT queen.enqueue_many('many bad', '[{"message": 0, %s}]')$$, field)), '": .*', '"')
+FROM unnest(ARRAY['"payload": "a-b_"', '"delay": "soon"', '"delay": 1e300', '"deliver_at": "never"', '"max_attempts": 1e10']) field;
+SELECT queen.declare_queue('many log', 'log');
+SELECT attempts($$SELECT queen.enqueue_many('many bad', NULL)$$, $$SELECT queen.enqueue_many('many bad', '{"message": 1}')$$,
+	$$SELECT queen.enqueue_many('many log', '[]')$$, $$SELECT queen.enqueue_bytes('many bad', NULL)$$,
+	$$SELECT queen.enqueue_bytes('many bad', '', max_attempts => 32768)$$, $$SELECT queen.schedule_bytes('many bad', 'k', NULL, now())$$);
+SELECT count(*) FROM queen.list_queues() WHERE queue = 'many bad';
+
+-- Batches are traced like single jobs.
+BEGIN;
+SET LOCAL queen.traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
+SELECT count(*) FROM queen.enqueue_many('many', '[{"message": 1}]');
+SELECT count(*) FROM queen.enqueue_batch('many', '[2, 3]', key => 'all', keys => '[null, "own"]');
+COMMIT;
+SELECT drain('many') ORDER BY 1;
+
+-- Bytes come out as they went in, also if they are stored out of line.
+CREATE TABLE blob AS SELECT string_agg(sha256(int4send(i)), '') AS bytes FROM generate_series(1, 1000) i;
+SELECT queen.create_queue('many bytes', 'work', '{"max_delivery_attempts": 1}');
+SELECT count(queen.enqueue_bytes('many bytes', bytes)), count(queen.enqueue_bytes('many bytes', bytes, delay => '1 h')),
+	count(e.message_id), count(queen.schedule_bytes('many bytes', 'k', bytes, delay => '1 h')),
+	count(queen.schedule_bytes('many log', 'k', bytes, delay => '1 h', partition => 'p'))
+FROM blob, queen.enqueue_many('many bytes', jsonb_build_array(jsonb_build_object('payload', encode(bytes, 'base64')))) e;
+SELECT payload = bytes, message FROM blob, queen.peek_timer('many bytes', 'k');
+CALL fire('many bytes');
+CALL fire('many log');
+SELECT payload = bytes, message, partition FROM blob, queen.pop('many log', auto_ack => true);
+SELECT count(*) FILTER (WHERE payload = bytes AND queen.reject(message_id, receipt)) FROM blob, queen.dequeue('many bytes', 10);
+SELECT count(*) FILTER (WHERE payload = bytes) FROM blob, queen.list_dead('many bytes');
+SELECT queen.redrive('many bytes');
+SELECT count(*) FILTER (WHERE payload = bytes) FROM blob, queen.dequeue('many bytes', 10);
+
+-- A time that has come needs no timer.
+BEGIN;
+SELECT count(queen.enqueue('many now', '1', delay => '0')), count(queen.enqueue('many now', '2', delay => '-1 h')),
+	count(queen.enqueue_bytes('many now', '3', deliver_at => now())), count(queen.enqueue('many now', '4', deliver_at => '2000-01-01 00:00+00'));
+SELECT count(*) FROM queen.enqueue_many('many now', '[{"message": 5, "delay": 0}, {"message": 6, "delay": -1, "dedup_key": "k"}]');
+SELECT queen.count_timers('many now'), count(*) FROM jobs WHERE queue = 'many now';
+COMMIT;
+SELECT drain('many now');
+
+-- A delayed job creates its queue, unless that is turned off.
+SELECT count(queen.enqueue('many later', '1', delay => '1 h'));
+SELECT attempt($$SELECT queen.push('many later', '1')$$);
+SET queen.auto_create = off;
+SELECT count(queen.enqueue('many missing', '1', delay => '1 h'));
+SELECT attempt($$SELECT queen.enqueue('many missing', '1', delay => '0')$$);
+RESET queen.auto_create;
+SELECT queue, kind FROM queen.list_queues() WHERE queue IN ('many later', 'many missing');
+SELECT queen.cancel(queue, timer_key) FROM queen.log_timers WHERE queue = 'many missing';
+
+SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'many%';
+CALL queen.maintain();
