@@ -29,10 +29,10 @@ inline constexpr int64 retention_most = 3650 * USECS_PER_DAY;
 inline constexpr int64 delay_most = 365 * USECS_PER_DAY;
 inline constexpr int64 visibility_least = USECS_PER_SEC;
 inline constexpr int64 visibility_most = 6 * USECS_PER_HOUR;
-inline constexpr int32 delivery_attempts_most = 100;
+inline constexpr int32 delivery_attempts_most = PG_INT16_MAX;
 inline constexpr int64 ttl_least = USECS_PER_SEC;
 inline constexpr int64 ttl_default = 7 * USECS_PER_DAY;
-inline constexpr int64 ttl_most = 30 * USECS_PER_DAY;
+inline constexpr int64 ttl_most = retention_most;
 
 enum class OnDuplicate
 {

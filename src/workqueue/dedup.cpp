@@ -223,6 +223,7 @@ meet_earlier(PutTarget *target, Earlier *earlier, const core::Uuid &key_hash, Du
 		message_leave(&target->messages, &earlier->row, target->queue.queue_id);
 	index_scan_close(&earlier->scan);
 	timer_table_close(&timers);
+	message->duplicate = duplicate;
 	return duplicate;
 }
 
