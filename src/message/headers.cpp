@@ -38,4 +38,20 @@ headers_traced(Jsonb *headers)
 	return jsonb_with(headers, "traceparent", json_string(traceparent));
 }
 
+/*
+ * The current role is the one whose rights allow the call. The session's would name only a pooler that uses SET ROLE, and
+ * the owner of a SECURITY DEFINER function could send anything in the name of whoever calls it.
+ */
+Jsonb *
+headers_with_producer(Jsonb *headers, bool record_producer)
+{
+	if (record_producer)
+		return jsonb_with(headers, producer_header, json_string(GetUserNameFromId(GetUserId(), false)));
+	/* or it would pass for a recorded one once the option is turned on */
+	if (jsonb_member(headers, producer_header) != nullptr)
+		return DatumGetJsonbP(
+			DirectFunctionCall2(jsonb_delete, JsonbPGetDatum(headers), CStringGetTextDatum(producer_header)));
+	return headers;
+}
+
 } // namespace queen

@@ -10,12 +10,20 @@ namespace queen
 {
 
 inline constexpr const char *key_header = "queen_key";
+inline constexpr const char *producer_header = "queen_producer";
 
 /* The headers argument: an object, or null when it is absent. 22023. */
 Jsonb *headers_argument(FunctionCallInfo fcinfo, int argno);
 
 /* Add queen.traceparent and queen.tracestate to the headers, which may be null, unless they have a traceparent. */
 Jsonb *headers_traced(Jsonb *headers);
+
+/*
+ * The headers, which may be null, without a queen_producer of the caller's, and with the current role as that if the
+ * queue records it (false for a queue that does not exist). Every function that takes a message from its caller must
+ * call this, also for a timer or rule, and before it checks the size. What only moves a stored message must not.
+ */
+Jsonb *headers_with_producer(Jsonb *headers, bool record_producer);
 
 } // namespace queen
 

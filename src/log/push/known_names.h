@@ -19,10 +19,11 @@ struct KnownName
 	int64 queue_id;
 	int64 log_id;
 
-	/* the queue's options that a flush needs */
+	/* the queue's options that a push or a flush needs */
 	int compression; /* zstd level, 0 stores */
 	int64 dedup_window;
 	bool dedup_error;
+	bool record_producer;
 	uint64 channel; /* to be notified, 0: none */
 };
 

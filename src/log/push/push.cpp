@@ -52,17 +52,18 @@ add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content
 {
 	TimerMessage message = {};
 	Name queue;
+	bool record_producer;
 
 	guard_write(function);
 	queue = queue_argument(fcinfo, Right::producer);
 	message.partition = name_argument(fcinfo, 2, "partition");
-	(void) push_check_kind(queue);
+	(void) push_check_kind(queue, &record_producer);
 	reserve_queue(setting_tenant(), queue, QueueKind::log);
 	message.deliver_at = deliver_at_argument(fcinfo, 6, 5);
 	message.raw = raw;
 	message.content = content;
-	message.headers = headers;
-	message_check_size(size, headers);
+	message.headers = headers_with_producer(headers, record_producer);
+	message_check_size(size, message.headers);
 	message.id = message_id_mint(message_id_time());
 	timer_insert_delayed(queue, &message);
 	return message.id;
@@ -123,6 +124,7 @@ add_single(FunctionCallInfo fcinfo, int key_arg, BufferedPartition *target, bool
 Datum
 push_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 {
+	BufferedPartition *target;
 	Jsonb *headers;
 	struct varlena *content;
 	core::Uuid id;
@@ -135,7 +137,9 @@ push_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	if (is_for_later(fcinfo, 4, 5, 6))
 		return uuid_to_datum(
 			add_later(fcinfo, function, raw, PointerGetDatum(content), VARSIZE_ANY_EXHDR(content), headers));
-	id = add_single(fcinfo, 4, target_argument(fcinfo), raw, headers, VARDATA_ANY(content), VARSIZE_ANY_EXHDR(content));
+	target = target_argument(fcinfo);
+	headers = headers_with_producer(headers, target->queue->record_producer);
+	id = add_single(fcinfo, 4, target, raw, headers, VARDATA_ANY(content), VARSIZE_ANY_EXHDR(content));
 	push_write_through();
 	return uuid_to_datum(id);
 }
@@ -222,6 +226,7 @@ queen_push_batch(PG_FUNCTION_ARGS)
 	Jsonb *keys;
 	DedupReader reader;
 	bool one_each;
+	bool record_producer;
 	uint32 count;
 	const uint64 ms = message_id_time(); /* read the clock once for the whole batch */
 
@@ -231,6 +236,9 @@ queen_push_batch(PG_FUNCTION_ARGS)
 	headers = batch_headers_argument(fcinfo, 3, count, &one_each);
 	keys = batch_keys_argument(fcinfo, 4, count);
 	target = target_argument(fcinfo);
+	record_producer = target->queue->record_producer;
+	if (!one_each)
+		headers = headers_with_producer(headers, record_producer);
 	if (keys != nullptr)
 		dedup_reader_open(&reader, &target->queue->tenant, target->queue->name, target->name);
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
@@ -244,7 +252,8 @@ queen_push_batch(PG_FUNCTION_ARGS)
 		JsonbValue value = elements_next(&elements);
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
 		core::ByteView message = jsonb_content(&value);
-		const Jsonb *message_headers = one_each ? own_headers(&headers_elements, i) : headers;
+		const Jsonb *message_headers =
+			one_each ? headers_with_producer(own_headers(&headers_elements, i), record_producer) : headers;
 		core::Uuid key_hash;
 		KeyOwner owner;
 		Name key;

@@ -21,9 +21,11 @@ struct BufferedQueue
 	Oid install_id; /* the installation that it was pushed to; see lock_for_push */
 	pg_uuid_t tenant;
 	Name name;
-	bool may_create;   /* queen.auto_create was on at a push */
-	bool looked;	   /* a push has checked that it is not a work queue */
-	uint64 void_below; /* frames with a smaller number were pushed before this transaction dropped the queue */
+	bool may_create;	  /* queen.auto_create was on at a push */
+	bool looked;		  /* a push has checked that it is not a work queue */
+	uint64 looked_in;	  /* names_generation() at that time */
+	bool record_producer; /* the option, as of the last push_target */
+	uint64 void_below;	  /* frames with a smaller number were pushed before this transaction dropped the queue */
 };
 
 struct BufferedFrame;

@@ -21,13 +21,14 @@ namespace queen
 {
 
 bool
-push_check_kind(Name queue)
+push_check_kind(Name queue, bool *record_producer)
 {
 	QueueRow row;
 	const bool found = queue_find(setting_tenant(), queue, &row);
 
 	if (found)
 		queue_check_kind(&row, QueueKind::log, hint_for_push);
+	*record_producer = found && row.options.record_producer;
 	quota_check_queues(setting_tenant(), queue);
 	return found;
 }
@@ -36,7 +37,9 @@ BufferedPartition *
 push_target(Name queue, Name partition)
 {
 	BufferedPartition *target;
+	BufferedQueue *buffered;
 	KnownName known;
+	uint64 generation;
 	Oid install_id;
 
 	/*
@@ -46,13 +49,20 @@ push_target(Name queue, Name partition)
 	install_id = lock_for_push();
 	node_check_bucket(queue, partition);
 	target = push_buffer_partition(install_id, setting_tenant(), queue, partition);
-	/* Report a work queue, or a missing queue with auto_create off, in this call. The flush checks again. */
-	if (!(target->queue->looked && setting_auto_create) && !known_name_find(target, &known))
+	buffered = target->queue;
+	generation = names_generation();
+	if (buffered->looked && buffered->looked_in == generation && setting_auto_create)
+		return target;
+	if (known_name_find(target, &known))
 	{
-		if (!push_check_kind(queue) && !setting_auto_create)
-			raise_unknown_queue(queue);
-		target->queue->looked = true;
+		buffered->record_producer = known.record_producer;
+		return target;
 	}
+	/* Report a work queue, or a missing queue with auto_create off, in this call. The flush checks again. */
+	if (!push_check_kind(queue, &buffered->record_producer) && !setting_auto_create)
+		raise_unknown_queue(queue);
+	buffered->looked = true;
+	buffered->looked_in = generation;
 	return target;
 }
 

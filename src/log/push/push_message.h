@@ -15,8 +15,8 @@ namespace queen
 /* The buffered partition of the session's tenant. 42704 when its queue is not there and queen.auto_create is off. */
 BufferedPartition *push_target(Name queue, Name partition);
 
-/* Does the queue exist? Raises 42809 if it is not a log queue. */
-bool push_check_kind(Name queue);
+/* Does the queue exist? Raises 42809 if it is not a log queue. Also tells its option record_producer. */
+bool push_check_kind(Name queue, bool *record_producer);
 
 /* Buffer a message under a new id, as push_buffer_add does. Raises 54000 if it is too large. */
 core::Uuid push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *headers, const void *payload,

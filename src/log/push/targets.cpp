@@ -59,6 +59,7 @@ resolve_queue(Resolver *resolver, FlushTarget *target)
 	target->known.compression = options->compression;
 	target->known.dedup_window = options->dedup_window;
 	target->known.dedup_error = options->dedup == OnDuplicate::error;
+	target->known.record_producer = options->record_producer;
 	target->known.channel = options->notify ? queue_channel(&queue->tenant, queue->name.data, queue->name.size) : 0;
 	return &resolver->row;
 }
