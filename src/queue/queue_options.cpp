@@ -77,10 +77,18 @@ applies(const Option &option, QueueKind kind)
 	return option.kinds != (kind == QueueKind::work ? Kinds::log : Kinds::work);
 }
 
-/* Not all options, while the tables are those of version 1.0. */
+bool
+needs_version_1_2(const Option &option)
+{
+	return std::string_view(option.name) == "keep_finished";
+}
+
+/* Not all options, while the tables are those of an older version. */
 bool
 can_store(const Option &option)
 {
+	if (needs_version_1_2(option))
+		return !tables_are_before_1_2();
 	return option.storage != in_jsonb || known_column_count(Table::queues) > queue_col_more_options;
 }
 
@@ -352,11 +360,30 @@ store(QueueRow *row, const Option &option, const JsonbValue *given)
 	}
 	if (!can_store(option))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("option \"%s\" needs version 1.1 of the extension", option.name),
+						errmsg("option \"%s\" needs version %s of the extension", option.name,
+							   needs_version_1_2(option) ? "1.2" : "1.1"),
 						errhint("Run ALTER EXTENSION queen UPDATE.")));
 	row->values[queue_col_more_options] =
 		JsonbPGetDatum(jsonb_with(more_options(row), option.name, null ? "null" : psprintf("%lld", (long long) value)));
 	row->nulls[queue_col_more_options] = false;
+}
+
+void
+check_backoff(const QueueRow *row)
+{
+	const QueueOptions *options = &row->options;
+
+	if (options->retry_delay_base > options->retry_delay_max)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("retry_delay_base (%s) must not exceed retry_delay_max (%s)",
+							   interval_text(options->retry_delay_base), interval_text(options->retry_delay_max)),
+						errhint("Set both options in one call.")));
+	if (row->kind == QueueKind::log && options->retry_delay_max > fixed_retry_delay_most)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("option \"retry_delay_max\" value %s is out of range for a log queue",
+							   interval_text(options->retry_delay_max)),
+						errdetail("A message that waits for its retry holds up its partition."),
+						errhint("The value must be at most %s.", interval_text(fixed_retry_delay_most))));
 }
 
 } // namespace
@@ -398,6 +425,8 @@ queue_options_merge(QueueRow *row, Jsonb *changes)
 		else if (token == WJB_VALUE)
 			store(row, find_option(name, row->kind), &value);
 	}
+	queue_options_read(row);
+	check_backoff(row);
 }
 
 Datum
@@ -426,13 +455,19 @@ queue_has_message_ttl(const QueueRow *row)
 int64
 retry_delay_of(const QueueOptions *options, int32 attempts)
 {
-	constexpr int64 first = USECS_PER_SEC;
-	constexpr int64 most = USECS_PER_MINUTE;
+	int64 delay = options->retry_delay;
 
-	if (options->retry_delay != retry_exponential)
-		return options->retry_delay;
-	/* 1, 2, 4 … 32, 60 s */
-	return attempts > 6 ? most : Min(first << Max(attempts - 1, 0), most);
+	if (delay == retry_exponential)
+	{
+		delay = options->retry_delay_base;
+		for (int32 attempt = 1; attempt < attempts && delay < options->retry_delay_max; attempt++)
+			delay *= 2;
+		delay = Min(delay, options->retry_delay_max);
+	}
+	/* it only shortens, so that the ceiling holds and the delays at the ceiling still differ */
+	if (options->retry_jitter > 0)
+		delay -= (int64) pg_prng_uint64_range(&pg_global_prng_state, 0, (uint64) (delay * options->retry_jitter / 100));
+	return delay;
 }
 
 } // namespace queen

@@ -27,6 +27,7 @@ inline constexpr int64 lease_time_most = 12 * USECS_PER_HOUR;
 inline constexpr int64 dedup_window_most = 30 * USECS_PER_DAY;
 inline constexpr int64 retention_most = 3650 * USECS_PER_DAY;
 inline constexpr int64 delay_most = 365 * USECS_PER_DAY;
+inline constexpr int64 fixed_retry_delay_most = 12 * USECS_PER_HOUR;
 inline constexpr int64 visibility_least = USECS_PER_SEC;
 inline constexpr int64 visibility_most = 6 * USECS_PER_HOUR;
 inline constexpr int32 delivery_attempts_most = PG_INT16_MAX;
@@ -90,7 +91,7 @@ Datum queue_options_jsonb(const QueueRow *row);
 /* Was message_ttl set, even to its default? */
 bool queue_has_message_ttl(const QueueRow *row);
 
-/* The delay before delivery number attempts + 1. */
+/* The delay before delivery number attempts + 1, with its jitter. Never raises. */
 int64 retry_delay_of(const QueueOptions *options, int32 attempts);
 
 } // namespace queen

@@ -38,6 +38,8 @@ constexpr const char *const names[name_count] = {
 	"queue_priority_state_shard",
 	"job_keys",
 	"recent_deliveries",
+	"finished_jobs",
+	"job_attempts",
 	"queue_ids",
 	"partition_ids",
 	"group_ids",
@@ -47,7 +49,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 14, 18, 4, 7, 4, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 14, 18, 4, 7, 4, 7, 16, 11};
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -71,6 +73,7 @@ constinit Altered altered[table_count] = {};
 constinit bool open_to_write[table_count] = {};
 constinit bool oids_valid = false;
 constinit bool version_1_0 = false;
+constinit bool before_1_2 = false;
 constinit bool has_ttl_chosen = false;
 constinit uint64 loads = 0; /* of the oids */
 constinit uint64 invalidations = 0;
@@ -83,6 +86,13 @@ bool
 is_since_1_1(int name)
 {
 	return name >= (int) Table::job_keys && name < table_count;
+}
+
+/* Is it a table that the installed version does not have? */
+bool
+is_of_later_version(int name)
+{
+	return is_since_1_1(name) && (version_1_0 || (before_1_2 && name >= (int) Table::finished_jobs));
 }
 
 /* Fill the cache; false when any of the relations is missing, or the extension is newer than the library. */
@@ -109,6 +119,7 @@ load_oids()
 				return false;
 		}
 		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
+		before_1_2 = get_attnum(oids[(int) Table::messages], "ttl_chosen") == InvalidAttrNumber;
 		/* if users had added columns before the update, ours follows theirs and stays null */
 		has_ttl_chosen = get_attnum(oids[(int) Table::messages], "ttl_chosen") == known_columns[(int) Table::messages];
 		/* an invalidation may concern a relation that we had already looked up */
@@ -241,7 +252,7 @@ raise_missing()
 						errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
 						errhint("ALTER SCHEMA %s RENAME TO queen.", quote_identifier(name))));
 	for (int i = 0; name != nullptr && i < name_count; i++)
-		if (!(version_1_0 && is_since_1_1(i)) &&
+		if (!is_of_later_version(i) &&
 			!OidIsValid(get_relname_relid(names[i], get_namespace_oid(name, true))))
 			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
 							errmsg("relation \"queen.%s\" of extension queen does not exist", names[i]),
@@ -349,6 +360,13 @@ tables_are_of_1_0()
 	return version_1_0;
 }
 
+bool
+tables_are_before_1_2()
+{
+	require_oids();
+	return before_1_2;
+}
+
 int
 known_column_count(Table table)
 {
@@ -360,8 +378,9 @@ added_columns()
 {
 	StringInfoData found;
 
+	require_oids();
 	initStringInfo(&found);
-	for (int table = 0; table < table_count && !(is_since_1_1(table) && tables_are_of_1_0()); table++)
+	for (int table = 0; table < table_count && !is_of_later_version(table); table++)
 	{
 		Relation rel = open_table((Table) table, AccessShareLock);
 		TupleDesc desc = RelationGetDescr(rel);

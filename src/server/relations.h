@@ -33,6 +33,8 @@ enum class Table : int
 	queue_priority_state_shard,
 	job_keys, /* this and the following ones are missing in version 1.0 */
 	recent_deliveries,
+	finished_jobs, /* this and the following ones are missing before version 1.2 */
+	job_attempts,
 	count,
 };
 
@@ -58,6 +60,9 @@ bool table_is_open_to_write(Relation rel);
 
 /* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. */
 bool tables_are_of_1_0();
+
+/* Those of version 1.0 or 1.1. */
+bool tables_are_before_1_2();
 
 /* How many of an open table's columns are the extension's. Never raises. */
 int known_column_count(Table table);

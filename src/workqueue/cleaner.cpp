@@ -133,7 +133,7 @@ messages_expire_step(bool first, TimestampTz *next)
 			pass.next = Min(pass.next, more ? pass.next : row.expires_at);
 			break;
 		}
-		until = row.in_flight ? Max(row.expires_at, row.visible_at) : row.expires_at;
+		until = message_is_leased(&row, pass.now) ? row.visible_at : row.expires_at;
 		if (until <= pass.now &&
 			(letters_are_altered() ? try_to_end_expired : end_expired)(&messages, &scan, &row, &queue))
 		{

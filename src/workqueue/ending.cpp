@@ -7,8 +7,10 @@
 
 #include "message/dead_letters.h"
 #include "queue/event_counts.h"
+#include "server/json.h"
 #include "server/uuids.h"
 #include "workqueue/dedup.h"
+#include "workqueue/history.h"
 
 namespace queen
 {
@@ -58,15 +60,46 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 	dead_letter_insert(values, nulls);
 }
 
-/* Has everybody who wants the job done agreed that it is deleted when it expires? */
+/* Has everybody who wants the job done agreed that it is deleted when it expires? A worker that gave it back has not. */
 bool
 may_vanish(const QueueRow *queue, const MessageRow *row, const core::Uuid &id)
 {
-	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
+	const bool is_put_off = row->in_flight && row->nulls[message_col_receipt] && row->visible_at >= row->expires_at;
+
+	return queue->options.on_expiry == OnExpiry::remove && !is_put_off && expiry_of_row(queue, row).chosen &&
 		   !job_note_exists(row->log_id, id, JobNote::wanted);
 }
 
+/* The state in the history of a job that has left no dead letter. */
+const char *
+state_of(JobEnd end)
+{
+	Assert(end == JobEnd::replaced || end == JobEnd::cancelled || end == JobEnd::expired);
+	return end == JobEnd::replaced ? "replaced" : end == JobEnd::cancelled ? "cancelled" : "expired";
+}
+
 } // namespace
+
+int32
+job_max_attempts(int32 of_queue, Datum headers)
+{
+	const JsonbValue *own = headers == 0 ? nullptr : jsonb_member(DatumGetJsonbP(headers), max_attempts_header);
+
+	if (own == nullptr || own->type != jbvNumeric)
+		return of_queue;
+
+	const double number =
+		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(own->val.numeric)));
+
+	return number >= 1 && number == std::floor(number) ? (int32) Min(number, delivery_attempts_most) : of_queue;
+}
+
+int32
+job_max_attempts(const QueueRow *queue, const MessageRow *row)
+{
+	return job_max_attempts(queue->options.max_delivery_attempts,
+							row->nulls[message_col_headers] ? 0 : row->values[message_col_headers]);
+}
 
 JobEnd
 job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now)
@@ -75,7 +108,7 @@ job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 
 	/* no dead letter for a replaced job, since a redrive would run it after its replacement */
 	if (claim == JobClaim::replaced)
 		return JobEnd::replaced;
-	if (deliveries >= queue->options.max_delivery_attempts)
+	if (job_is_exhausted(queue, row, deliveries))
 		return JobEnd::exhausted;
 	return row->expires_at <= now ? JobEnd::expired : JobEnd::none;
 }
@@ -91,21 +124,25 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	Assert(end != JobEnd::none && row->log_id == queue->log_id);
 	if (end == JobEnd::completed)
 		count(Event::completed);
+	else
+		history_add_unreported(queue, row, deliveries);
 	if (end == JobEnd::expired)
 		count(Event::expired);
-	if (end == JobEnd::exhausted || (end == JobEnd::expired && !may_vanish(queue, row, id)))
+	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !may_vanish(queue, row, id)))
 	{
 		insert_letter(queue, row, end, deliveries);
 		count(Event::dead);
 	}
-	if (end == JobEnd::exhausted || end == JobEnd::expired)
+	else if (end != JobEnd::completed)
+		history_add_message(queue, row, state_of(end), deliveries);
+	if (end != JobEnd::completed && end != JobEnd::replaced)
 		job_note_add(row->log_id, id, JobNote::lost);
 	if (end != JobEnd::replaced)
 		work_dedup_continue(queue, id);
 }
 
 void
-job_end_delayed(const TimerRow *timer)
+job_end_delayed(const TimerRow *timer, JobEnd end)
 {
 	const core::Uuid id = uuid_from_datum(timer->values[timer_col_message_id]);
 	QueueRow queue;
@@ -114,9 +151,12 @@ job_end_delayed(const TimerRow *timer)
 	if (timer->nulls[timer_col_priority] ||
 		strcmp(TextDatumGetCString(timer->values[timer_col_key]), uuid_text(id)) != 0)
 		return;
-	if (queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
+	if (!queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
 				   name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &queue))
-		job_note_add(queue.log_id, id, JobNote::lost);
+		return;
+	job_note_add(queue.log_id, id, JobNote::lost);
+	if (end != JobEnd::failed)
+		history_add_delayed(&queue, timer, state_of(end));
 }
 
 } // namespace queen

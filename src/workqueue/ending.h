@@ -17,18 +17,39 @@ enum class JobEnd
 	none, /* it goes on */
 	completed,
 	replaced,
-	exhausted,
+	cancelled,
+	exhausted, /* this and the next one leave a dead letter */
+	failed,
 	expired,
 };
+
+/* The header with which a job overrides its queue's max_delivery_attempts. */
+inline constexpr const char *max_attempts_header = "queen_max_attempts";
+
+/* The header's value if it is an integer from 1 on, but at most 100; otherwise of_queue. headers is a jsonb, or 0. */
+int32 job_max_attempts(int32 of_queue, Datum headers);
+int32 job_max_attempts(const QueueRow *queue, const MessageRow *row);
+
+inline bool
+job_is_exhausted(const QueueRow *queue, const MessageRow *row, int32 deliveries)
+{
+	return deliveries > 0 && deliveries >= job_max_attempts(queue, row);
+}
 
 /* How a job that no consumer has must end now. deliveries includes those that rolled back. */
 JobEnd job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now);
 
-/* Record the end of a job whose row the caller has just deleted. */
+/*
+ * Record the end of a job whose row the caller has just deleted. A receipt that is still in the row stands for an attempt
+ * that timed out. For a completed job, the caller writes the history.
+ */
 void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
 
-/* Call when a timer's message will never be delivered. If it is a delayed job, this frees its dedup_key. */
-void job_end_delayed(const TimerRow *timer);
+/*
+ * Call when a timer's message will never be delivered. If it is a delayed job, this frees its dedup_key and
+ * writes its history. Pass JobEnd::failed if the caller writes a dead letter.
+ */
+void job_end_delayed(const TimerRow *timer, JobEnd end = JobEnd::cancelled);
 
 } // namespace queen
 

@@ -72,6 +72,15 @@ note_there(const MessageTable *messages, const MessageRow *row, int64 queue_id, 
 }
 
 void
+note_expiry(const MessageTable *messages, const MessageRow *before, const MessageRow *row)
+{
+	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
+
+	if (row->expires_at != before->expires_at)
+		scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
+}
+
+void
 note_lease_ended(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 {
 	if (row->in_flight)
@@ -218,6 +227,8 @@ expiry_of_row(const QueueRow *queue, const MessageRow *row)
 	if (!row->nulls[message_col_ttl_chosen])
 		return {row->expires_at, DatumGetBool(row->values[message_col_ttl_chosen])};
 	/* versions before 1.2 did not record it */
+	if (ttl > ttl_most)
+		return {row->expires_at, row->expires_at == expires_never};
 	return {row->expires_at,
 			ttl != ttl_default || (queue_has_message_ttl(queue) && queue->options.message_ttl == ttl_default)};
 }
@@ -229,6 +240,33 @@ message_set_expiry(MessageRow *row, Expiry expiry)
 	row->values[message_col_expires_at] = TimestampTzGetDatum(expiry.at);
 	row->values[message_col_ttl_chosen] = BoolGetDatum(expiry.chosen);
 	row->nulls[message_col_expires_at] = row->nulls[message_col_ttl_chosen] = false;
+}
+
+TimestampTz
+message_hidden_until(const MessageRow *row, int64 delay)
+{
+	const TimestampTz until = GetCurrentTimestamp() + delay;
+
+	return row->nulls[message_col_delivered_at] ? until
+												: Max(until, DatumGetTimestampTz(row->values[message_col_delivered_at]));
+}
+
+void
+message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
+{
+	const TimestampTz enqueued_at = DatumGetTimestampTz(row->values[message_col_enqueued_at]);
+
+	row->in_flight = true;
+	row->visible_at = message_hidden_until(row, delay);
+	if (delay == 0 || expiry_of_row(queue, row).chosen)
+		return;
+
+	TimestampTz at = Max(row->expires_at, row->visible_at + ttl_default);
+
+	/* without the column, only a length that nobody can choose shows that it is the default */
+	if (known_column_count(Table::messages) <= message_col_ttl_chosen)
+		at = Max(at, enqueued_at + ttl_most + 1);
+	message_set_expiry(row, {at, false});
 }
 
 MarkKey
@@ -274,6 +312,7 @@ message_update_unless_locked(MessageTable *messages, const MessageRow *before, M
 	if (!table_writer_update_unless_locked(writer_of(messages), &row->tid, row->values, row->nulls))
 		return false;
 	note_there(messages, row, queue_id, row->in_flight ? 0 : 1);
+	note_expiry(messages, before, row);
 	count_update(messages, before, row);
 	return true;
 }
@@ -286,6 +325,7 @@ message_update(MessageTable *messages, const MessageRow *before, MessageRow *row
 	note_gone(messages, before, queue_id);
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
 	note_there(messages, row, queue_id, now ? 1 : 0);
+	note_expiry(messages, before, row);
 	if (now || row->nulls[message_col_receipt])
 		note_lease_ended(messages, before, queue_id);
 	count_update(messages, before, row);

@@ -111,6 +111,19 @@ message_is_leased(const MessageRow *row, TimestampTz now)
 	return row->in_flight && !row->nulls[message_col_receipt] && row->visible_at > now;
 }
 
+/* Did its worker give it back with queen.postpone? It has not been delivered since, and visible_at may have passed. */
+inline bool
+message_is_postponed(const MessageRow *row)
+{
+	return row->in_flight && row->nulls[message_col_delivered_at];
+}
+
+/* The end of a delay that begins now. It is never before the last delivery, even if the clock was set back. */
+TimestampTz message_hidden_until(const MessageRow *row, int64 delay);
+
+/* Hide a row, which the caller then writes, for a delay from now on. The default time to live starts again after it. */
+void message_put_off(const QueueRow *queue, MessageRow *row, int64 delay);
+
 /* admission_open for a work queue. Its messages are identified by their order. */
 void work_admission_open(Admission *admission, const QueueRow *queue);
 
