@@ -272,7 +272,7 @@ CREATE TABLE queen.messages (
 	enqueued_at     timestamptz NOT NULL,
 	expires_at      timestamptz NOT NULL,
 	visible_at      timestamptz,            -- an in-flight one can be taken again from then on
-	delivered_at    timestamptz,            -- last
+	delivered_at    timestamptz,            -- last; null if that delivery was postponed
 	receipt         uuid,                   -- of the last delivery, null when that was rejected
 	priority        smallint    NOT NULL,
 	shard           smallint    NOT NULL,   -- drawn once a transaction and queue
@@ -291,7 +291,8 @@ CREATE TABLE queen.messages (
 	CONSTRAINT messages_state_check CHECK (
 		CASE state
 			WHEN 'READY' THEN num_nonnulls(visible_at, delivered_at, receipt) = 0 AND (key_hash IS NOT NULL OR delivery_attempts = 0 AND last_error IS NULL)
-			WHEN 'IN_FLIGHT' THEN delivery_attempts > 0 AND num_nulls(visible_at, delivered_at) = 0 AND visible_at >= delivered_at AND isfinite(visible_at)
+			WHEN 'IN_FLIGHT' THEN visible_at IS NOT NULL AND isfinite(visible_at)
+				AND CASE WHEN delivered_at IS NULL THEN receipt IS NULL AND delivery_attempts >= 0 ELSE delivery_attempts > 0 AND visible_at >= delivered_at END
 			ELSE false
 		END)
 );

@@ -172,6 +172,23 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 		AND NOT (d.queue_id = 0 AND d.timer_key IS NOT NULL)
 	GROUP BY d.queue_id, d.queue, d.tenant
 	UNION ALL
+	-- the history of jobs
+	SELECT 'history', format('queue %s', h.queue_id), format('is no work queue, and has %s finished jobs and attempts', count(*)), NULL, NULL, NULL
+	FROM (SELECT queue_id FROM queen.finished_jobs UNION ALL SELECT queue_id FROM queen.job_attempts) h
+	WHERE NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue_id = h.queue_id AND q.kind = 'work')
+		AND NOT EXISTS (SELECT FROM queen.log_dropped f WHERE f.queue_id = h.queue_id)
+	GROUP BY h.queue_id
+	UNION ALL
+	SELECT 'history', format('message %s', j.message_id),
+		CASE
+			WHEN m.message_id IS NOT NULL THEN 'has finished, and is still in its queue'
+			WHEN num_nonnulls(j.message, j.payload) <> 1 THEN 'has not one message'
+			ELSE format('has finished as "%s" with priority %s', j.state, j.priority)
+		END, NULL, NULL, NULL
+	FROM queen.finished_jobs j LEFT JOIN queen.messages m USING (message_id)
+	WHERE m.message_id IS NOT NULL OR num_nonnulls(j.message, j.payload) <> 1
+		OR j.state NOT IN ('cancelled', 'completed', 'expired', 'replaced') OR j.priority NOT BETWEEN 1 AND 3
+	UNION ALL
 	-- messages of work queues
 	SELECT 'messages', format('log %s', m.log_id), format('is no work queue''s, and has %s messages', count(*)), NULL, NULL, NULL
 	FROM queen.messages m
@@ -191,7 +208,8 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 		OR m.priority NOT BETWEEN 1 AND 3 OR m.shard NOT BETWEEN 0 AND 31 OR m.expires_at <= m.enqueued_at
 		OR CASE m.state
 			WHEN 'READY' THEN num_nonnulls(m.visible_at, m.delivered_at, m.receipt) > 0 OR m.key_hash IS NULL AND (m.delivery_attempts <> 0 OR m.last_error IS NOT NULL)
-			WHEN 'IN_FLIGHT' THEN m.delivery_attempts <= 0 OR num_nulls(m.visible_at, m.delivered_at) > 0 OR m.visible_at < m.delivered_at
+			WHEN 'IN_FLIGHT' THEN m.visible_at IS NULL OR CASE WHEN m.delivered_at IS NULL THEN m.receipt IS NOT NULL OR m.delivery_attempts < 0
+				ELSE m.delivery_attempts <= 0 OR m.visible_at < m.delivered_at END
 			ELSE true
 		END
 	UNION ALL
@@ -252,7 +270,8 @@ UNION ALL
 SELECT 'table', format('column %s.%s', c.relname, a.attname), 'is not the extension''s: a dump with it is not restored', false
 FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dropped', 7), ('log_segments', 5), ('log_txns', 4), ('log_groups', 9),
 		('log_retired_groups', 4), ('log_consumers', 3), ('log_cursors', 15), ('dead_letters', 19), ('log_timers', 17), ('log_timer_rules', 14),
-		('messages', 17), ('job_keys', 4), ('recent_deliveries', 7), ('queue_priority_shards', 4), ('queue_priority_state_shard', 7)) k (name, columns)
+		('messages', 17), ('job_keys', 4), ('recent_deliveries', 7), ('finished_jobs', 16), ('job_attempts', 11),
+		('queue_priority_shards', 4), ('queue_priority_state_shard', 7)) k (name, columns)
 	JOIN pg_class c ON c.relname = k.name AND c.relnamespace = 'queen'::regnamespace
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped
 		AND a.attname <> 'ttl_chosen' -- the update adds it after those of users

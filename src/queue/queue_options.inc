@@ -15,12 +15,20 @@ OPTION(message_ttl, work, age, ttl_default, ttl_least, ttl_most, 15,
 	   "how long a message lives, unless enqueue says otherwise. If you set neither, it then becomes a dead letter; if you set either, even to 7 days, on_expiry applies")
 OPTION(on_expiry, work, expiry_end, OnExpiry::remove, 0, 1, in_jsonb,
 	   "what happens to a message when a ttl or message_ttl that you have set ends")
+OPTION(keep_finished, work, age, option_off, 0, retention_most, in_jsonb,
+	   "keeps completed, cancelled, expired and replaced jobs for this long, with their results, and records each failed attempt")
 OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, lease_time_least, lease_time_most, 0,
 	   "how long a lease lasts, unless pop says otherwise")
 OPTION(max_deliveries, log, integer, 5, 1, 1000, 1,
 	   "deliveries of a message to a group before it becomes a dead letter")
-OPTION(retry_delay, both, backoff, retry_exponential, 0, 12 * USECS_PER_HOUR, 2,
-	   "the wait after a failed delivery; exponential is 1, 2, 4 ... 60 s")
+OPTION(retry_delay, both, backoff, retry_exponential, 0, fixed_retry_delay_most, 2,
+	   "the wait after a failed delivery; exponential starts at retry_delay_base and doubles up to retry_delay_max")
+OPTION(retry_delay_base, both, duration, USECS_PER_SEC, USECS_PER_SEC / 1000, delay_most, in_jsonb,
+	   "the first wait of an exponential retry_delay")
+OPTION(retry_delay_max, both, duration, USECS_PER_MINUTE, USECS_PER_SEC / 1000, delay_most, in_jsonb,
+	   "its longest wait; at most 12 h in a log queue, where the whole partition waits")
+OPTION(retry_jitter, both, integer, 0, 0, 100, in_jsonb,
+	   "shortens each retry_delay at random by up to this percentage, so that messages that failed together do not return together")
 OPTION(compression, log, codec, core::zstd_level_default, core::zstd_level_min, core::zstd_level_max, 3,
 	   "how stored messages are compressed")
 OPTION(delayed_processing, log, duration, 0, 0, 7 * USECS_PER_DAY, 4,

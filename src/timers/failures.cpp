@@ -77,7 +77,7 @@ bury(TimerTable *timers, const DueTimer *timer, TimerRow *row)
 	if (!is_occurrence(timer->key))
 	{
 		insert_letter(timer, row, nullptr);
-		job_end_delayed(row);
+		job_end_delayed(row, JobEnd::failed);
 		timer_delete(timers, row);
 		return true;
 	}

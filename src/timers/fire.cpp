@@ -510,7 +510,7 @@ drop_overdue(Firing *firing, TimestampTz before)
 		else if (keyed_row_find(&firing->timers, &name, firing->snapshot, &row) &&
 				 delete_row_unless_locked(firing->timers.table, &timer->tid, firing->snapshot))
 		{
-			job_end_delayed(&row);
+			job_end_delayed(&row, JobEnd::expired);
 			firing->step->dropped++;
 			timer_counts_note(timer, 1, TimerEnd::dropped);
 			ereport(LOG, (errmsg("queen: dropped timer \"%s\" of queue \"%s\", which was due at %s", timer->key.data,

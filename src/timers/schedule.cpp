@@ -93,7 +93,7 @@ schedule(const TimerName *name, TimerMessage *message, Mode mode)
 	else if (lock == TimerLock::locked)
 	{
 		verdict = TimerVerdict::rescheduled;
-		job_end_delayed(&old);
+		job_end_delayed(&old, JobEnd::replaced);
 		row.tid = old.tid;
 		row.values[timer_col_created_at] = old.values[timer_col_created_at];
 		timer_update(&timers, &row);
