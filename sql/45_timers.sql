@@ -77,7 +77,7 @@ COMMENT ON FUNCTION queen.schedule_cron(text, text, text, jsonb, text, text, tex
 
 Arguments:
   queue: a queue of either kind; dropping it deletes the rule
-  timer_key: the name of the rule; an existing rule of this name is replaced
+  timer_key: the name of the rule; an existing rule of this name is replaced, but keeps the options that queen.declare_cron gave it
   cron: five fields (minute, hour, day of month, month, day of week) with *, values, ranges, steps, lists, and names such as jan and sun; or @hourly, @daily, @weekly, @monthly, @yearly; or @every with an interval such as 90s or 1h30m, counted from this call
   message: any JSON value. A message that cannot be pushed becomes a dead letter, and the rule continues
   timezone: the time zone of the fields. If the clocks skip the rule''s time, it fires right after the change. If the time occurs twice, it fires only the first time. Hourly rules follow elapsed time
@@ -90,6 +90,18 @@ The verdict is "scheduled" for a new timer_key and "rescheduled" for an existing
 
 Waits for any other transaction that changes the same rule. Raises 22023 if cron is invalid or never matches, or if timezone or misfire is unknown.';
 
+CREATE FUNCTION queen.declare_cron(queue text, timer_key text, cron text, message jsonb DEFAULT NULL, timezone text DEFAULT 'UTC',
+	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, key text DEFAULT NULL,
+	options jsonb DEFAULT NULL, payload bytea DEFAULT NULL, OUT verdict text, OUT next_at timestamptz)
+RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_cron';
+COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text, jsonb, text, jsonb, bytea) IS
+'Like queen.schedule_cron, with options for the rule''s jobs, and with either JSON in "message" or bytes in "payload". The call describes the whole rule: an option that it leaves out is removed. Repeating it changes neither the rule''s next time nor what it skips.
+
+"options" is a JSON object. Options and "key" are for a work queue, which the call creates if it is missing; with a log queue they raise 42809.
+
+- "priority", "ttl" and max_attempts: as in queen.enqueue_many.
+- skip_while: with "waiting", the rule adds no job while its last one waits for a worker, for a retry, or because it was postponed. With "unfinished", it also adds none while that one is running. A job that is dead, cancelled, expired or purged holds nothing back. Skipped times are not made up for; queen.list_cron_rules counts them.';
+
 CREATE FUNCTION queen.unschedule_cron(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unschedule_cron';
 COMMENT ON FUNCTION queen.unschedule_cron(text, text) IS
@@ -101,7 +113,16 @@ CREATE FUNCTION queen.list_crons(queue text, after_key text DEFAULT NULL, max_ro
 	OUT message jsonb, OUT headers jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_crons(text, text, integer) IS
-'Returns up to max_rows (1 to 100000) cron rules of a queue in the order of their keys, starting after after_key. next_at is when the next message is due. message_id, retry_at, attempts and last_error describe that message. last_at is when the last delivered one was due.';
+'Returns up to max_rows (1 to 100000) cron rules of a queue in the order of their keys, starting after after_key. next_at is when the next message is due. message_id, retry_at, attempts and last_error describe that message. last_at is when the last delivered one was due. For a rule with bytes, "message" is null: see queen.list_cron_rules.';
+
+CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
+	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
+	OUT message_id uuid, OUT retry_at timestamptz, OUT attempts integer, OUT last_error text, OUT created_at timestamptz, OUT updated_at timestamptz,
+	OUT message jsonb, OUT headers jsonb, OUT payload bytea, OUT options jsonb, OUT last_message_id uuid, OUT skipped bigint,
+	OUT last_skipped_at timestamptz)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
+COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
+'Like queen.list_crons, with further columns. "payload" and "options" are as for queen.declare_cron, with "ttl" in seconds. last_message_id is the id of the last delivered message. "skipped" counts the times at which skip_while kept the rule from adding a job, and last_skipped_at is the latest of them.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';

@@ -95,6 +95,7 @@ json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, Null
 	JsonbValue value;
 
 	Assert(JsonContainerIsObject(object));
+	std::fill_n(values, fields.size(), NullableDatum{0, true});
 	(void) JsonbIteratorNext(&members, &key, true);
 	while (JsonbIteratorNext(&members, &key, true) == WJB_KEY)
 	{

@@ -16,7 +16,7 @@ struct JsonField
 };
 
 /*
- * Set values[i] to the value of fields[i], unless that is missing or null. Unknown fields and wrong values raise an
+ * Set values[i] to the value of fields[i]; a missing field and a JSON null are null. Unknown fields and wrong values raise an
  * error of class 22. what is "field" or "option".
  */
 void json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, NullableDatum *values,

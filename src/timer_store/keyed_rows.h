@@ -12,14 +12,14 @@
 namespace queen
 {
 
-inline constexpr int max_named_columns = 17;
+inline constexpr int max_named_columns = 19;
 
 /* The first three columns are the key, by_key is the index on them. */
 struct KeyedTable
 {
 	Relation table;
 	Relation by_key;
-	int columns;
+	int columns; /* without late ones; a row's further columns are null in the tables of an older version */
 };
 
 struct TimerName

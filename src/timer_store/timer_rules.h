@@ -26,12 +26,23 @@ enum RuleColumn : int
 	rule_col_last_at,
 	rule_col_created_at,
 	rule_col_updated_at,
+	rule_col_payload, /* this and the following ones since version 1.2 */
+	rule_col_options,
+	rule_col_last_id,
+	rule_col_skipped,
+	rule_col_last_skipped_at,
 	rule_cols,
 };
 static_assert(rule_cols <= max_named_columns);
 
 using RuleTable = KeyedTable;
 using RuleRow = KeyedRow;
+
+inline int64
+rule_skipped(const RuleRow *rule)
+{
+	return rule->nulls[rule_col_skipped] ? 0 : DatumGetInt64(rule->values[rule_col_skipped]);
+}
 
 void rule_table_open(RuleTable *rules, LOCKMODE mode);
 void rule_table_close(RuleTable *rules);

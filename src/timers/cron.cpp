@@ -1,5 +1,5 @@
 /*
- * cron.cpp: queen.schedule_cron, unschedule_cron and list_crons, and the repair of rules for queen.verify.
+ * cron.cpp: the functions that declare, delete and list cron rules, and their repair for queen.verify.
  *
  * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction; README.md describes the waits.
  * Runs in backends, list_crons also on a standby.
@@ -14,8 +14,10 @@
 #include "server/settings.h"
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
+#include "timers/rule_options.h"
 #include "timers/timers.h"
 #include "workqueue/keys.h"
+#include "workqueue/put.h"
 
 namespace queen
 {
@@ -24,6 +26,10 @@ namespace
 {
 
 constexpr int64 max_rows = 100000;
+
+/* The arguments that declare_cron has after those of schedule_cron. */
+constexpr int options_arg = 9;
+constexpr int payload_arg = 10;
 
 /* A rule and its occurrence. */
 struct CronRows
@@ -81,6 +87,46 @@ misfire_argument(FunctionCallInfo fcinfo, int argno)
 	return PG_GETARG_TEXT_PP(argno);
 }
 
+/* schedule_cron does not know options, and leaves those of a rule as they are. */
+bool
+takes_options(FunctionCallInfo fcinfo)
+{
+	return PG_NARGS() > options_arg;
+}
+
+void
+content_arguments(FunctionCallInfo fcinfo, RuleRow *row)
+{
+	const bool raw = has_argument(fcinfo, payload_arg);
+
+	if (PG_ARGISNULL(3) && !raw)
+		raise_null_argument(takes_options(fcinfo) ? "message or payload" : "message");
+	if (!PG_ARGISNULL(3) && raw)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("both message and payload are given"),
+						errhint("Specify either JSON or bytes.")));
+	keyed_row_put(row, raw ? rule_col_payload : rule_col_message,
+				  PointerGetDatum(PG_GETARG_VARLENA_P(raw ? payload_arg : 3)));
+}
+
+/* The rule has a key or options. Its first message would create a missing queue as a log queue. */
+void
+require_work_queue(FunctionCallInfo fcinfo, const TimerName *name)
+{
+	QueueRow queue;
+
+	if (takes_options(fcinfo))
+	{
+		if (!work_queue_declare(name->queue, "Leave out key and options, which are for work queues.", &queue))
+			raise_unknown_queue(name->queue);
+	}
+	else if (queue_find(name->tenant, name->queue, &queue))
+		queue_check_kind(&queue, QueueKind::work, "Leave out key, which is for work queues.");
+	else
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", name_to_cstring(name->queue)),
+				 errhint("A cron rule with a key needs a work queue. Create it with queen.declare_queue().")));
+}
+
 /* Build a new rule's row, except for next_at, and its recurrence, counting from now. */
 void
 rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, RuleRow *row, Recurrence *recurrence)
@@ -93,30 +139,26 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	keyed_row_begin(name, row);
 	if (PG_ARGISNULL(2))
 		raise_null_argument("cron");
-	if (PG_ARGISNULL(3))
-		raise_null_argument("message");
+	content_arguments(fcinfo, row);
 	timezone = name_argument(fcinfo, 4, "timezone");
 	keyed_row_put(row, rule_col_misfire, PointerGetDatum(misfire_argument(fcinfo, 5)));
 	partition = name_argument(fcinfo, 6, "partition");
 	headers = headers_with_key_argument(headers_argument(fcinfo, 7), fcinfo, 8);
-	if (has_argument(fcinfo, 8))
-	{
-		/* a rule would create a missing queue as a log queue */
-		if (!queue_find(name->tenant, name->queue, &queue))
-			ereport(ERROR,
-					(errcode(ERRCODE_UNDEFINED_OBJECT),
-					 errmsg("queue \"%s\" does not exist", name_to_cstring(name->queue)),
-					 errhint("A cron rule with a key needs a work queue. Create it with queen.declare_queue().")));
-		queue_check_kind(&queue, QueueKind::work, "Leave out key, which is for work queues.");
-	}
-	if (!is_default_partition(partition) && queue_find(name->tenant, name->queue, &queue))
+	if (Jsonb *options = rule_options_argument(fcinfo, options_arg))
+		keyed_row_put(row, rule_col_options, JsonbPGetDatum(options));
+	if (has_argument(fcinfo, 8) || !row->nulls[rule_col_options])
+		require_work_queue(fcinfo, name);
+
+	const bool exists = queue_find(name->tenant, name->queue, &queue);
+
+	headers = headers_with_producer(headers, exists && queue.options.record_producer);
+	if (exists && !is_default_partition(partition))
 		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	recurrence_arguments(PG_GETARG_TEXT_PP(2), timezone, now, recurrence);
 	keyed_row_put(row, rule_col_cron, PG_GETARG_DATUM(2));
 	/* as the server's data spells it */
 	keyed_row_put(row, rule_col_timezone, CStringGetTextDatum(pg_get_timezone_name(recurrence->zone)));
 	keyed_row_put(row, rule_col_partition, name_datum(partition));
-	keyed_row_put(row, rule_col_message, JsonbPGetDatum(PG_GETARG_JSONB_P(3)));
 	if (headers != nullptr)
 		keyed_row_put(row, rule_col_headers, JsonbPGetDatum(headers));
 	keyed_row_put(row, rule_col_anchor_at, TimestampTzGetDatum(now));
@@ -130,7 +172,7 @@ check_size(const RuleRow *row, TimestampTz next)
 {
 	constexpr Size digits = 16;
 
-	message_check_size(VARSIZE_ANY_EXHDR(DatumGetJsonbP(row->values[rule_col_message])) + digits,
+	message_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(rule_content(row))) + digits,
 					   occurrence_headers(row, next, next));
 }
 
@@ -154,6 +196,13 @@ keep_phase(const RuleRow *old, RuleRow *row, const Recurrence *recurrence, Times
 	return next;
 }
 
+void
+keep_column(const RuleRow *old, RuleRow *row, RuleColumn column)
+{
+	row->values[column] = old->values[column];
+	row->nulls[column] = old->nulls[column];
+}
+
 /* Insert or update the rule and its occurrence. Returns false after a concurrent insert. */
 bool
 pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
@@ -164,9 +213,9 @@ pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 	if (exists)
 	{
 		row->tid = pair->rule.tid;
-		row->values[rule_col_created_at] = pair->rule.values[rule_col_created_at];
-		row->values[rule_col_last_at] = pair->rule.values[rule_col_last_at];
-		row->nulls[rule_col_last_at] = pair->rule.nulls[rule_col_last_at];
+		for (RuleColumn column :
+			 {rule_col_created_at, rule_col_last_at, rule_col_last_id, rule_col_skipped, rule_col_last_skipped_at})
+			keep_column(&pair->rule, row, column);
 		keyed_row_update(&pair->rules, row);
 	}
 	else if (!keyed_row_insert(&pair->rules, row))
@@ -180,7 +229,8 @@ pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 }
 
 TimerVerdict
-schedule(CronRows *pair, RuleRow *row, const Recurrence *recurrence, TimestampTz first, TimestampTz *next)
+schedule(CronRows *pair, RuleRow *row, bool keep_options, const Recurrence *recurrence, TimestampTz first,
+		 TimestampTz *next)
 {
 	const RuleRow fresh = *row;
 
@@ -191,24 +241,28 @@ schedule(CronRows *pair, RuleRow *row, const Recurrence *recurrence, TimestampTz
 		if (lock == TimerLock::held)
 			return TimerVerdict::too_late;
 		*row = fresh;
+		if (lock == TimerLock::locked && keep_options)
+			keep_column(&pair->rule, row, rule_col_options);
 		*next = lock == TimerLock::locked ? keep_phase(&pair->rule, row, recurrence, first) : first;
 		if (pair_write(pair, row, lock == TimerLock::locked, *next))
 			return lock == TimerLock::locked ? TimerVerdict::rescheduled : TimerVerdict::scheduled;
 	}
 }
 
-/* A row of list_crons. */
+/* A row of list_cron_rules, or of list_crons, which ends with the headers. */
 void
 put_rule(FunctionCallInfo fcinfo, const RuleRow *rule, const TimerRow *timer)
 {
 	const auto of_rule = [&](RuleColumn column) { return datum_cell(rule->values[column], rule->nulls[column]); };
 	const auto of_timer = [&](TimerColumn column) { return datum_cell(timer->values[column], timer->nulls[column]); };
 
-	put_row(fcinfo, {of_rule(rule_col_key), of_rule(rule_col_cron), of_rule(rule_col_timezone),
-					 of_rule(rule_col_misfire), of_rule(rule_col_partition), of_rule(rule_col_next_at),
-					 of_rule(rule_col_last_at), of_timer(timer_col_message_id), of_timer(timer_col_retry_at),
-					 of_timer(timer_col_attempts), of_timer(timer_col_last_error), of_rule(rule_col_created_at),
-					 of_rule(rule_col_updated_at), of_rule(rule_col_message), of_rule(rule_col_headers)});
+	put_row(fcinfo, {of_rule(rule_col_key),		   of_rule(rule_col_cron),			 of_rule(rule_col_timezone),
+					 of_rule(rule_col_misfire),	   of_rule(rule_col_partition),		 of_rule(rule_col_next_at),
+					 of_rule(rule_col_last_at),	   of_timer(timer_col_message_id),	 of_timer(timer_col_retry_at),
+					 of_timer(timer_col_attempts), of_timer(timer_col_last_error),	 of_rule(rule_col_created_at),
+					 of_rule(rule_col_updated_at), of_rule(rule_col_message),		 of_rule(rule_col_headers),
+					 of_rule(rule_col_payload),	   of_rule(rule_col_options),		 of_rule(rule_col_last_id),
+					 rule_skipped(rule),		   of_rule(rule_col_last_skipped_at)});
 }
 
 } // namespace
@@ -219,8 +273,8 @@ QUEEN_FUNCTION(queen_list_crons)
 QUEEN_FUNCTION(queen_verify_mend_rule)
 
 /*
- * queen.schedule_cron(queue, timer_key, cron, message jsonb, timezone, misfire, partition, headers) returns (verdict,
- * next_at)
+ * queen.schedule_cron(queue, timer_key, cron, message jsonb, timezone, misfire, partition, headers, key) returns
+ * (verdict, next_at), and queen.declare_cron, which also takes options and payload
  */
 Datum
 queen_schedule_cron(PG_FUNCTION_ARGS)
@@ -234,7 +288,7 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 	RuleRow row;
 	CronRows pair;
 
-	guard_write("queen.schedule_cron()");
+	guard_write(takes_options(fcinfo) ? "queen.declare_cron()" : "queen.schedule_cron()");
 	name = timer_name_arguments(fcinfo, Right::producer);
 	rule_arguments(fcinfo, &name, now, &row, &recurrence);
 	if (!recurrence_next(&recurrence, now, &first))
@@ -246,7 +300,7 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 	check_size(&row, first);
 	reserve_queue(name.tenant, name.queue, QueueKind::log);
 	pair_open(&pair, &name);
-	verdict = schedule(&pair, &row, &recurrence, first, &next);
+	verdict = schedule(&pair, &row, !takes_options(fcinfo), &recurrence, first, &next);
 	pair_close(&pair);
 	return timer_verdict_record(fcinfo, verdict, TimestampTzGetDatum(next));
 }
@@ -273,7 +327,7 @@ queen_unschedule_cron(PG_FUNCTION_ARGS)
 	return timer_cancel_verdict(lock);
 }
 
-/* queen.list_crons(queue, after_key, max_rows) returns setof record */
+/* queen.list_crons(queue, after_key, max_rows), and list_cron_rules, return setof record */
 Datum
 queen_list_crons(PG_FUNCTION_ARGS)
 {

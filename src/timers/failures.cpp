@@ -53,8 +53,10 @@ insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of
 	nulls[dead_col_kind] = false;
 	if (of_rule != nullptr)
 	{
-		values[dead_col_message] = of_rule->content;
-		nulls[dead_col_message] = false;
+		const DeadColumn content = of_rule->raw ? dead_col_payload : dead_col_message;
+
+		values[content] = of_rule->content;
+		nulls[content] = false;
 		values[dead_col_headers] = JsonbPGetDatum(of_rule->headers);
 		nulls[dead_col_headers] = false;
 		values[dead_col_timer_key] = CStringGetTextDatum(shown_key(timer));

@@ -200,7 +200,7 @@ deliver(Firing *firing, TimerSpan part)
 				rule_bytes += push_timer(&delivery, &timer, &message);
 				taken[fired++] = timer;
 			}
-			else
+			else if (end == OccurrenceEnd::drop)
 				taken[part.count - ++dropped] = timer;
 			note_taken(&timer);
 		}

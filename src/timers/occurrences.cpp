@@ -11,7 +11,10 @@
 #include "server/settings.h"
 #include "server/uuids.h"
 #include "timers/recurrence.h"
+#include "timers/rule_options.h"
 #include "timers/timers.h"
+#include "workqueue/ending.h"
+#include "workqueue/put.h"
 
 namespace queen
 {
@@ -51,6 +54,38 @@ is_overdue(const DueTimer *timer, TimestampTz now)
 	return true;
 }
 
+/* Is the rule's last job in a state in which skip_while allows no other? One that is due to end is in none. */
+bool
+last_job_remains(const RuleRow *rule, const DueTimer *timer, Snapshot snapshot, TimestampTz now)
+{
+	const SkipWhile skip_while = rule_options_of(rule).skip_while;
+	MessageTable messages;
+	bool remains = false;
+	QueueRow queue;
+	IndexScan scan;
+	MessageRow row;
+
+	if (skip_while == SkipWhile::never || rule->nulls[rule_col_last_id] ||
+		!queue_find(&timer->tenant, timer->queue, &queue))
+		return false;
+	message_table_open(&messages, AccessShareLock);
+	message_scan_open(&scan, &messages, MarkedIndex::none, snapshot);
+	/* a purge leaves the rows for later, under the old log */
+	if (index_scan_first(&scan, {DatumGetUUIDP(rule->values[rule_col_last_id])}) &&
+		slot_int8(scan.slot, message_col_log_id) == queue.log_id)
+	{
+		message_row_read(scan.slot, &row);
+		/* a worker may run the job in the transaction that has taken it */
+		if (message_is_leased(&row, now) || row_is_locked(scan.slot))
+			remains = skip_while == SkipWhile::unfinished;
+		else
+			remains = job_due_end(&queue, &row, JobClaim::none, row.attempts, now) == JobEnd::none;
+	}
+	index_scan_close(&scan);
+	message_table_close(&messages);
+	return remains;
+}
+
 } // namespace
 
 RuleState
@@ -82,13 +117,22 @@ occurrence_close(Occurrence *occurrence)
 	rule_table_close(&occurrence->rules);
 }
 
+Datum
+rule_content(const RuleRow *rule)
+{
+	const RuleColumn column = rule->nulls[rule_col_payload] ? rule_col_message : rule_col_payload;
+
+	/* SQL may have removed both, and the rule's dead letter needs one */
+	return rule->nulls[column] ? jsonb_parse("null") : rule->values[column];
+}
+
 Jsonb *
 occurrence_headers(const RuleRow *rule, TimestampTz at, TimestampTz next)
 {
 	Jsonb *headers = rule->nulls[rule_col_headers] ? nullptr : DatumGetJsonbP(rule->values[rule_col_headers]);
 	const char *key = json_string(TextDatumGetCString(rule->values[rule_col_key]));
 
-	return jsonb_with(headers, "queen_cron",
+	return jsonb_with(headers_with_max_attempts(headers, rule_options_of(rule).max_attempts), "queen_cron",
 					  psprintf("{\"timer_key\": %s, \"at\": %s, \"next\": %s}", key, json_time(at),
 							   next == DT_NOEND ? "null" : json_time(next)));
 }
@@ -97,9 +141,13 @@ void
 occurrence_message(const Occurrence *occurrence, const core::Uuid &id, TimerMessage *message)
 {
 	const RuleRow *rule = &occurrence->rule;
+	const RuleOptions options = rule_options_of(rule);
 
 	*message = {id, stored_name(rule->values[rule_col_partition]), occurrence->at};
-	message->content = rule->values[rule_col_message];
+	message->raw = !rule->nulls[rule_col_payload];
+	message->content = rule_content(rule);
+	message->priority = options.priority;
+	message->ttl = options.ttl;
 	message->headers = occurrence_headers(rule, occurrence->at, occurrence->next);
 }
 
@@ -109,9 +157,11 @@ occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row)
 	const TimerName rule_name = {DatumGetUUIDP(rule->values[rule_col_tenant]),
 								 stored_name(rule->values[rule_col_queue]), stored_name(rule->values[rule_col_key])};
 	const TimerName name = occurrence_name(&rule_name);
-	const TimerMessage message = {message_id_mint(message_id_time()), stored_name(rule->values[rule_col_partition]),
-								  at};
+	const RuleOptions options = rule_options_of(rule);
+	TimerMessage message = {message_id_mint(message_id_time()), stored_name(rule->values[rule_col_partition]), at};
 
+	message.priority = options.priority;
+	message.ttl = options.ttl;
 	timer_row_fill(&name, &message, row);
 }
 
@@ -143,6 +193,7 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	Occurrence occurrence = {};
+	RuleRow *rule = &occurrence.rule;
 	OccurrenceEnd end;
 	const RuleState state = occurrence_open(&occurrence, timer);
 	ItemPointerData tid = timer->tid;
@@ -158,10 +209,18 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 		end = OccurrenceEnd::held;
 	else if (is_overdue(timer, now) || is_missed(&occurrence, now))
 		end = OccurrenceEnd::drop;
+	else if (last_job_remains(rule, timer, snapshot, now))
+	{
+		end = OccurrenceEnd::skip;
+		keyed_row_put(rule, rule_col_skipped, Int64GetDatum(rule_skipped(rule) + 1));
+		keyed_row_put(rule, rule_col_last_skipped_at, TimestampTzGetDatum(occurrence.at));
+	}
 	else
+	{
 		end = OccurrenceEnd::push;
-	if (end == OccurrenceEnd::push)
 		occurrence_message(&occurrence, uuid_from_datum(UUIDPGetDatum(&timer->mark.id)), message);
+		keyed_row_put(rule, rule_col_last_id, UUIDPGetDatum(&timer->mark.id));
+	}
 	if (end != OccurrenceEnd::held)
 	{
 		occurrence_renew(timers, tid, &occurrence, end == OccurrenceEnd::push);

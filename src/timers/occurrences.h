@@ -40,13 +40,17 @@ void occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occur
 /* A new row for a rule's occurrence. */
 void occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row);
 
-/* The rule's headers, plus "queen_cron": its key, and the times of this occurrence and the next (or DT_NOEND). */
+/* The rule's payload, or else its message. */
+Datum rule_content(const RuleRow *rule);
+
+/* The rule's headers, with its max_attempts, plus "queen_cron": its key, and the times of this occurrence and the next (or DT_NOEND). */
 Jsonb *occurrence_headers(const RuleRow *rule, TimestampTz at, TimestampTz next);
 
 enum class OccurrenceEnd
 {
 	held, /* another transaction has locked it; nothing was done */
 	drop,
+	skip, /* the rule's last job stands for it */
 	push, /* the caller must push the message */
 };
 

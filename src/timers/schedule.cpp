@@ -47,10 +47,10 @@ mode_argument(FunctionCallInfo fcinfo, int argno)
 
 /* Parse priority and ttl. If the queue exists, its kind must agree with them and with the partition. */
 void
-work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_arg, Name name, TimerMessage *message)
+work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_arg, const QueueRow *queue,
+			   TimerMessage *message)
 {
 	const bool partitioned = !is_default_partition(message->partition);
-	QueueRow queue;
 
 	message->ttl = ttl_argument(fcinfo, ttl_arg);
 	if (!PG_ARGISNULL(priority_arg) || message->ttl != 0 || has_argument(fcinfo, key_arg))
@@ -59,12 +59,12 @@ work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_a
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("partition cannot be combined with priority, ttl, or key"),
 						errhint("Work queues have priorities, log queues have partitions.")));
-	if (queue_find(setting_tenant(), name, &queue))
+	if (queue != nullptr)
 	{
 		if (message->priority != 0)
-			queue_check_kind(&queue, QueueKind::work, "Leave out priority, ttl, and key, which are for work queues.");
+			queue_check_kind(queue, QueueKind::work, "Leave out priority, ttl, and key, which are for work queues.");
 		else if (partitioned)
-			queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
+			queue_check_kind(queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	}
 }
 
@@ -109,6 +109,7 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	TimerName name;
 	TimerMessage message = {};
 	TimerVerdict verdict;
+	QueueRow queue;
 	Mode mode;
 
 	guard_write(function);
@@ -117,9 +118,13 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 		raise_null_argument(raw ? "payload" : "message");
 	message.deliver_at = deliver_at_argument(fcinfo, 3, 4);
 	message.partition = name_argument(fcinfo, 5, "partition");
-	work_arguments(fcinfo, 6, 7, 10, name.queue, &message);
+
+	const bool exists = queue_find(name.tenant, name.queue, &queue);
+
+	work_arguments(fcinfo, 6, 7, 10, exists ? &queue : nullptr, &message);
 	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log);
 	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 8)), fcinfo, 10);
+	message.headers = headers_with_producer(message.headers, exists && queue.options.record_producer);
 	mode = mode_argument(fcinfo, 9);
 	message.raw = raw;
 	message.content = PointerGetDatum(PG_GETARG_VARLENA_P(2));

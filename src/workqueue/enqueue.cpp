@@ -137,10 +137,11 @@ job_of_object(const JsonbValue *object, TimestampTz now)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("a job must be a JSON object"), errhint("%s", hint)));
 	InitFunctionCallInfoData(*fcinfo, nullptr, job_args, InvalidOid, nullptr, nullptr);
-	std::fill_n(fcinfo->args, job_args, NullableDatum{0, true});
-	fcinfo->args[arg_priority] = {CStringGetTextDatum("medium"), false};
-	fcinfo->args[arg_on_duplicate] = {CStringGetTextDatum("drop"), false};
 	json_fields_read(object->val.binary.data, job_fields, &fcinfo->args[arg_message], "field");
+	if (PG_ARGISNULL(arg_priority))
+		fcinfo->args[arg_priority] = {CStringGetTextDatum("medium"), false};
+	if (PG_ARGISNULL(arg_on_duplicate))
+		fcinfo->args[arg_on_duplicate] = {CStringGetTextDatum("drop"), false};
 
 	const bool raw = !PG_ARGISNULL(arg_payload);
 
@@ -156,6 +157,17 @@ job_of_object(const JsonbValue *object, TimestampTz now)
 	return job_arguments(fcinfo, raw, now);
 }
 
+/* The last change of the headers, once the queue is known. */
+void
+record_producer(WorkMessage *message, bool wanted)
+{
+	const Jsonb *before = message->headers;
+
+	message->headers = headers_with_producer(message->headers, wanted);
+	if (message->headers != before)
+		set_content(message, message->content, message->raw);
+}
+
 void
 add_timer(Name queue, const WorkMessage *message)
 {
@@ -169,6 +181,7 @@ add_timer(Name queue, const WorkMessage *message)
 void
 add_job(PutTarget *target, NewJob *job)
 {
+	record_producer(&job->message, target->queue.options.record_producer);
 	if (job->dedup_key.data != nullptr && !work_dedup_claim(target, job->dedup_key, job->action, &job->message))
 		return;
 	if (job->message.deliver_at != 0)
@@ -192,7 +205,9 @@ enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	if (job.message.deliver_at != 0 && job.dedup_key.data == nullptr)
 	{
 		/* without queen.auto_create, a timer's queue need not exist until it is due */
-		(void) work_queue_declare(queue, hint_for_enqueue, &target.queue);
+		const bool exists = work_queue_declare(queue, hint_for_enqueue, &target.queue);
+
+		record_producer(&job.message, exists && target.queue.options.record_producer);
 		add_timer(queue, &job.message);
 	}
 	else

@@ -12,6 +12,7 @@
 #include "server/kept_array.h"
 #include "server/settings.h"
 #include "workqueue/counts/shard_choice.h"
+#include "workqueue/ending.h"
 #include "workqueue/keys.h"
 
 namespace queen
@@ -204,7 +205,7 @@ max_attempts_argument(FunctionCallInfo fcinfo, int argno)
 Jsonb *
 headers_with_max_attempts(Jsonb *headers, int32 max_attempts)
 {
-	return max_attempts != 0 ? jsonb_with(headers, "queen_max_attempts", psprintf("%d", max_attempts)) : headers;
+	return max_attempts != 0 ? jsonb_with(headers, max_attempts_header, psprintf("%d", max_attempts)) : headers;
 }
 
 } // namespace queen

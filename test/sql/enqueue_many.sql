@@ -81,6 +81,37 @@ SELECT count(*) FROM queen.enqueue_batch('many', '[2, 3]', key => 'all', keys =>
 COMMIT;
 SELECT drain('many') ORDER BY 1;
 
+-- Every way in records the producer where the queue asks for it, and removes a forged one.
+SELECT count(queen.create_queue('many producer ' || r, 'work', jsonb_build_object('record_producer', r))) FROM unnest('{t, f}'::boolean[]) r;
+CREATE VIEW ways AS
+SELECT queen.enqueue(q, '1', headers => h) AS a, queen.enqueue(q, '1', headers => h, delay => '1 h') AS b,
+	queen.enqueue_bytes(q, '', headers => h, delay => '1 h', dedup_key => 'k') AS c, (SELECT queen.enqueue_batch(q, '[1]')) AS d,
+	(SELECT count(*) FROM queen.enqueue_many(q, jsonb_build_array(jsonb_build_object('message', 1, 'headers', h)))) AS e,
+	(queen.schedule(q, 'json', '1', delay => '1 h', headers => h)).verdict AS f,
+	(queen.schedule_bytes(q, 'bytes', '', delay => '1 h', headers => h)).verdict AS g,
+	(queen.schedule_cron(q, 'old', '@every 8760h', '1', headers => h)).verdict AS h,
+	(queen.declare_cron(q, 'new', '@every 8760h', '1', headers => h)).verdict AS i
+FROM unnest('{many producer true, many producer false}'::text[]) q, CAST('{"queen_producer": "forged"}' AS jsonb) h;
+SELECT count(w.*) FROM ways w;
+SELECT queue, headers ->> 'queen_producer' = current_user, count(*) FROM (
+	SELECT queue, headers FROM jobs UNION ALL SELECT queue, headers FROM queen.log_timers WHERE timer_key > E'\x02'
+	UNION ALL SELECT queue, headers FROM queen.log_timer_rules) s
+WHERE queue LIKE 'many producer %' GROUP BY 1, 2 ORDER BY 1;
+
+-- A job's own maximum of attempts holds after its timer, and may exceed the queue's.
+SELECT queen.create_queue('many attempts', 'work', '{"retry_delay": 0}');
+SELECT count(*) FROM queen.enqueue_many('many attempts',
+	'[{"message": 1, "max_attempts": 1, "delay": "1 h"}, {"message": 2}, {"message": 3, "max_attempts": 120}]');
+CALL fire('many attempts');
+DO $$ BEGIN FOR i IN 1..130 LOOP PERFORM queen.reject(message_id, receipt) FROM queen.dequeue('many attempts', 10); END LOOP; END $$;
+SELECT message, attempts FROM queen.list_dead('many attempts') ORDER BY 1;
+-- the last one fits into its column
+SELECT count(queen.enqueue_bytes('many attempts', '', max_attempts => 32767));
+SELECT queen.reject(message_id, receipt) FROM queen.dequeue('many attempts');
+UPDATE queen.messages SET delivery_attempts = 32766 WHERE message_id IN (SELECT message_id FROM jobs WHERE queue = 'many attempts');
+SELECT attempt, queen.reject(message_id, receipt) FROM queen.dequeue('many attempts');
+SELECT attempts FROM queen.list_dead('many attempts') WHERE payload = '';
+
 -- Bytes come out as they went in, also if they are stored out of line.
 CREATE TABLE blob AS SELECT string_agg(sha256(int4send(i)), '') AS bytes FROM generate_series(1, 1000) i;
 SELECT queen.create_queue('many bytes', 'work', '{"max_delivery_attempts": 1}');

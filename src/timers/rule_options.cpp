@@ -1,0 +1,119 @@
+/*
+ * rule_options.cpp: the options of cron rules. See rule_options.h.
+ *
+ * Raises. No locks. Runs in backends and in the process that fires timers.
+ */
+#include "timers/rule_options.h"
+
+#include "server/json.h"
+#include "server/json_fields.h"
+#include "workqueue/put.h"
+
+namespace queen
+{
+
+namespace
+{
+
+enum Option : int
+{
+	opt_priority,
+	opt_ttl,
+	opt_max_attempts,
+	opt_skip_while,
+	option_count,
+};
+
+constexpr JsonField fields[option_count] = {
+	{"priority", TEXTOID}, {"ttl", INTERVALOID}, {"max_attempts", INT4OID}, {"skip_while", TEXTOID}};
+
+const char *
+skip_while_argument(FunctionCallInfo fcinfo, int argno)
+{
+	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
+
+	if (strcmp(given, "waiting") != 0 && strcmp(given, "unfinished") != 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for skip_while", given),
+						errhint("Valid values are waiting and unfinished.")));
+	return given;
+}
+
+/* 0 unless it is between 1 and most. */
+double
+number_of(Jsonb *options, Option option, int64 most)
+{
+	const JsonbValue *value = jsonb_member(options, fields[option].name);
+
+	if (value == nullptr || value->type != jbvNumeric)
+		return 0;
+
+	const double number =
+		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
+
+	return number >= 1 && number <= (double) most ? number : 0;
+}
+
+bool
+has_word(Jsonb *options, Option option, const char *word)
+{
+	const JsonbValue *value = jsonb_member(options, fields[option].name);
+
+	return value != nullptr && value->type == jbvString &&
+		   strcmp(pnstrdup(value->val.string.val, (Size) value->val.string.len), word) == 0;
+}
+
+} // namespace
+
+Jsonb *
+rule_options_argument(FunctionCallInfo fcinfo, int argno)
+{
+	LOCAL_FCINFO(given, option_count);
+	Jsonb *stored = nullptr;
+
+	if (!has_argument(fcinfo, argno))
+		return nullptr;
+
+	Jsonb *object = PG_GETARG_JSONB_P(argno);
+	const auto has = [&](Option option) { return !given->args[option].isnull; };
+	const auto store = [&](Option option, const char *json) { stored = jsonb_with(stored, fields[option].name, json); };
+
+	if (!JB_ROOT_IS_OBJECT(object))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
+						errhint("For example: '{\"priority\": \"low\", \"skip_while\": \"waiting\"}'.")));
+	InitFunctionCallInfoData(*given, nullptr, option_count, InvalidOid, nullptr, nullptr);
+	json_fields_read(&object->root, fields, given->args, "option");
+	if (has(opt_priority))
+		store(opt_priority, json_string(priority_text(priority_argument(given, opt_priority))));
+	if (has(opt_ttl))
+		store(opt_ttl, psprintf("%.15g", (double) ttl_argument(given, opt_ttl) / USECS_PER_SEC));
+	if (has(opt_max_attempts))
+		store(opt_max_attempts, psprintf("%d", max_attempts_argument(given, opt_max_attempts)));
+	if (has(opt_skip_while))
+		store(opt_skip_while, json_string(skip_while_argument(given, opt_skip_while)));
+	return stored;
+}
+
+RuleOptions
+rule_options_of(const RuleRow *rule)
+{
+	RuleOptions options = {};
+
+	if (rule->nulls[rule_col_options])
+		return options;
+
+	Jsonb *stored = DatumGetJsonbP(rule->values[rule_col_options]);
+
+	options.priority = priority_medium;
+	for (int16 priority : {priority_low, priority_high})
+		if (has_word(stored, opt_priority, priority_text(priority)))
+			options.priority = priority;
+	options.ttl = (int64) std::rint(number_of(stored, opt_ttl, ttl_most / USECS_PER_SEC) * USECS_PER_SEC);
+	options.max_attempts = (int32) number_of(stored, opt_max_attempts, delivery_attempts_most);
+	if (has_word(stored, opt_skip_while, "waiting"))
+		options.skip_while = SkipWhile::waiting;
+	if (has_word(stored, opt_skip_while, "unfinished"))
+		options.skip_while = SkipWhile::unfinished;
+	return options;
+}
+
+} // namespace queen
