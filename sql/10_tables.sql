@@ -247,13 +247,18 @@ CREATE TABLE queen.log_timer_rules (
 	timezone        text        NOT NULL COLLATE "C",
 	misfire         text        NOT NULL COLLATE "C",
 	partition       text        NOT NULL COLLATE "C",
-	message         jsonb       NOT NULL,
+	message         jsonb,
 	headers         jsonb,
 	anchor_at       timestamptz NOT NULL,   -- @every counts from there
 	next_at         timestamptz,            -- the occurrence that waits; null when no other will come
 	last_at         timestamptz,            -- the one that was pushed last
 	created_at      timestamptz NOT NULL,
 	updated_at      timestamptz NOT NULL,   -- by a user
+	payload         bytea,
+	options         jsonb,                  -- src/timers/rule_options.h
+	last_message_id uuid,                   -- of the one that was pushed last
+	skipped         bigint,                 -- occurrences, because of skip_while; null: none
+	last_skipped_at timestamptz,
 	PRIMARY KEY (tenant, queue, timer_key)
 );
 -- half of each page is for the versions that each occurrence makes: no index but the key's, so all of them are HOT

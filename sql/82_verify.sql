@@ -247,11 +247,14 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 			WHEN r.misfire NOT IN ('once', 'skip') THEN format('has misfire "%s"', r.misfire)
 			WHEN NOT (isfinite(r.anchor_at) AND isfinite(r.next_at)) THEN format('counts from %s and is due next at %s', r.anchor_at, r.next_at)
 			WHEN jsonb_typeof(r.headers) <> 'object' THEN 'has headers that are no object'
+			WHEN num_nonnulls(r.message, r.payload) <> 1 THEN 'has not one message'
+			WHEN jsonb_typeof(r.options) <> 'object' THEN 'has options that are no object'
 			ELSE 'has a name that no call lets in'
 		END, NULL, NULL, NULL
 	FROM queen.log_timer_rules r LEFT JOIN pending o ON o.is_occurrence AND o.tenant = r.tenant AND o.queue = r.queue AND o.shown_key = r.timer_key
 	WHERE o.deliver_at <> r.next_at OR o.partition <> r.partition OR r.next_at IS NULL AND o.deliver_at IS NOT NULL
 		OR r.misfire NOT IN ('once', 'skip') OR NOT (isfinite(r.anchor_at) AND isfinite(r.next_at)) OR jsonb_typeof(r.headers) <> 'object'
+		OR num_nonnulls(r.message, r.payload) <> 1 OR jsonb_typeof(r.options) <> 'object'
 		OR octet_length(r.queue) NOT BETWEEN 1 AND 255 OR octet_length(r.partition) NOT BETWEEN 1 AND 255 OR octet_length(r.timer_key) NOT BETWEEN 1 AND 255),
 -- one of the two is missing
 halves (item, object, problem, tenant, queue, timer_key) AS (
@@ -274,7 +277,9 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 		('queue_priority_shards', 4), ('queue_priority_state_shard', 7)) k (name, columns)
 	JOIN pg_class c ON c.relname = k.name AND c.relnamespace = 'queen'::regnamespace
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped
-		AND a.attname <> 'ttl_chosen' -- the update adds it after those of users
+		-- the update adds these after those of users
+		AND a.attname <> 'ttl_chosen'
+		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'skipped', 'last_skipped_at'))
 UNION ALL
 SELECT h.item, h.object, h.problem,
 	CASE WHEN verify.repair THEN queen.verify_mend_rule(h.tenant, h.queue, h.timer_key) ELSE false END

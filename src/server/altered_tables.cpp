@@ -156,6 +156,7 @@ altered_open(Relation table, EState *estate, ResultRelInfo *rri, int columns)
 	altered->estate = estate;
 	altered->rri = rri;
 	altered->columns = columns;
+	altered->late = late_columns(table);
 	filter_triggers(altered, is_table(table, Table::dead_letters) && columns == 0 && !transaction_flushing());
 	if (columns > 0)
 		find_defaults(altered);
@@ -231,6 +232,8 @@ altered_before_update(AlteredTable *altered, ItemPointer tid, TupleTableSlot *sl
 	slot_getallattrs(altered->old);
 	for (int i = altered->columns; i < desc->natts; i++)
 	{
+		if (i >= altered->late.first && i < altered->late.first + altered->late.count)
+			continue;
 		slot->tts_values[i] = altered->old->tts_values[i];
 		slot->tts_isnull[i] = altered->old->tts_isnull[i];
 	}

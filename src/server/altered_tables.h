@@ -12,6 +12,7 @@
 #define QUEEN_SERVER_ALTERED_TABLES_H
 
 #include "server/pg.h"
+#include "server/relations.h"
 
 namespace queen
 {
@@ -23,6 +24,7 @@ struct AlteredTable
 	EState *estate;
 	ResultRelInfo *rri;
 	int columns;		  /* the library's; the rest was added */
+	LateColumns late;	  /* the library's among that rest */
 	ExprState **defaults; /* of the rest, null where there is none */
 	TupleTableSlot *old;
 };

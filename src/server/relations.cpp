@@ -49,7 +49,9 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 14, 18, 4, 7, 4, 7, 16, 11};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 19, 18, 4, 7, 4, 7, 16, 11};
+
+constexpr int rule_columns_of_1_2 = 5;
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -75,7 +77,8 @@ constinit bool oids_valid = false;
 constinit bool version_1_0 = false;
 constinit bool before_1_2 = false;
 constinit bool has_ttl_chosen = false;
-constinit uint64 loads = 0; /* of the oids */
+constinit int last_rule_column = 0; /* the number of the last that version 1.2 added; 0: none */
+constinit uint64 loads = 0;			/* of the oids */
 constinit uint64 invalidations = 0;
 constinit uint64 names_changed = 1;
 
@@ -122,6 +125,7 @@ load_oids()
 		before_1_2 = get_attnum(oids[(int) Table::messages], "ttl_chosen") == InvalidAttrNumber;
 		/* if users had added columns before the update, ours follows theirs and stays null */
 		has_ttl_chosen = get_attnum(oids[(int) Table::messages], "ttl_chosen") == known_columns[(int) Table::messages];
+		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
 	memset(altered, 0, sizeof(altered));
@@ -135,6 +139,8 @@ columns_of(int table)
 {
 	if (version_1_0 && table == (int) Table::log_dropped)
 		return known_columns[table] - 2;
+	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
+		return known_columns[table] - rule_columns_of_1_2;
 	if (table == (int) Table::messages)
 		return known_columns[table] - version_1_0 - !has_ttl_chosen;
 	/* version 1.1 added a column to each of these */
@@ -252,8 +258,7 @@ raise_missing()
 						errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
 						errhint("ALTER SCHEMA %s RENAME TO queen.", quote_identifier(name))));
 	for (int i = 0; name != nullptr && i < name_count; i++)
-		if (!is_of_later_version(i) &&
-			!OidIsValid(get_relname_relid(names[i], get_namespace_oid(name, true))))
+		if (!is_of_later_version(i) && !OidIsValid(get_relname_relid(names[i], get_namespace_oid(name, true))))
 			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
 							errmsg("relation \"queen.%s\" of extension queen does not exist", names[i]),
 							errhint("If it was renamed or moved to another schema, undo that.")));
@@ -373,6 +378,14 @@ known_column_count(Table table)
 	return columns_of((int) table);
 }
 
+LateColumns
+late_columns(Relation rel)
+{
+	if (!is_table(rel, Table::log_timer_rules) || last_rule_column <= known_columns[(int) Table::log_timer_rules])
+		return {};
+	return {last_rule_column - rule_columns_of_1_2, rule_columns_of_1_2};
+}
+
 char *
 added_columns()
 {
@@ -384,9 +397,10 @@ added_columns()
 	{
 		Relation rel = open_table((Table) table, AccessShareLock);
 		TupleDesc desc = RelationGetDescr(rel);
+		const LateColumns late = late_columns(rel);
 
 		for (int i = columns_of(table); i < desc->natts; i++)
-			if (!TupleDescAttr(desc, i)->attisdropped &&
+			if (!TupleDescAttr(desc, i)->attisdropped && (i < late.first || i >= late.first + late.count) &&
 				namestrcmp(&TupleDescAttr(desc, i)->attname, "ttl_chosen") != 0)
 				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
 								 NameStr(TupleDescAttr(desc, i)->attname));

@@ -69,6 +69,16 @@ int known_column_count(Table table);
 
 bool is_table(Relation rel, Table table);
 
+/* Columns of the library that an update has added after those of users. Callers keep them right after its others. */
+struct LateColumns
+{
+	int first; /* in the table, from 0 */
+	int count;
+};
+
+/* Only queen.log_timer_rules can have any; known_column_count leaves them out. Never raises. */
+LateColumns late_columns(Relation rel);
+
 /* Have users added triggers, foreign keys, checks or columns to one of our tables? Cached. */
 bool table_is_altered(Relation rel);
 

@@ -200,6 +200,11 @@ fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, 
 		slot->tts_values[i] = (Datum) 0;
 		slot->tts_isnull[i] = true;
 	}
+	for (int i = 0; writer->altered != nullptr && i < writer->altered->late.count; i++)
+	{
+		slot->tts_values[writer->altered->late.first + i] = values[writer->columns + i];
+		slot->tts_isnull[writer->altered->late.first + i] = nulls[writer->columns + i];
+	}
 	ExecStoreVirtualTuple(slot);
 }
 
