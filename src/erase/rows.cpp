@@ -1,5 +1,5 @@
 /*
- * rows.cpp: erases messages that have a row each: rules, timers, messages of work queues, and dead letters.
+ * rows.cpp: erases messages that have a row each: rules, timers, messages of work queues, dead letters, finished jobs.
  *
  * Raises. Locks: the rows that a step deletes; it waits only for the first. Runs in backends.
  */
@@ -9,7 +9,8 @@
 #include "server/uuids.h"
 #include "timer_store/timer_rules.h"
 #include "timer_store/timer_wakeup.h"
-#include "workqueue/message_rows.h"
+#include "upkeep/history_expiry.h"
+#include "workqueue/history.h"
 
 namespace queen
 {
@@ -21,6 +22,7 @@ constexpr PartColumns rule_parts = {no_column, rule_col_partition, rule_col_mess
 constexpr PartColumns timer_parts = {timer_col_message_id, timer_col_partition, timer_col_message, timer_col_headers};
 constexpr PartColumns message_parts = {message_col_id, no_column, message_col_message, message_col_headers};
 constexpr PartColumns dead_parts = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers};
+constexpr PartColumns finished_parts = {finished_col_message_id, no_column, finished_col_message, finished_col_headers};
 
 bool
 is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)
@@ -42,7 +44,7 @@ note_erased(Erasure *erasure, const PartColumns *columns, const Datum *values, c
 	erasure->erased++;
 }
 
-/* The next four functions delete a selected row. They return false if the next step must look at it again. */
+/* The next three functions delete a selected row. They return false if the next step must look at it again. */
 bool
 delete_rule(Erasure *erasure, EraseStep *step, RuleTable *rules, const TimerName *name)
 {
@@ -103,23 +105,57 @@ delete_message(Erasure *erasure, EraseStep *step, MessageTable *messages, const 
 	return true;
 }
 
+enum class Removal
+{
+	deleted,
+	kept, /* by a trigger */
+	again,
+};
+
+/* what names the row in an error. */
+Removal
+remove_row(Erasure *erasure, EraseStep *step, Relation table, TupleTableSlot *slot, Snapshot snapshot, const char *what)
+{
+	if (step->try_delete(table, slot->tts_tid, snapshot))
+		return Removal::deleted;
+	/* with its lock, only a trigger can keep the row */
+	if (lock_row(table, &slot->tts_tid, snapshot, false) != TM_Ok)
+		return Removal::again;
+	if (step->try_delete(table, slot->tts_tid, snapshot))
+		return Removal::deleted;
+	leftover_note(erasure->leftovers, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+				  psprintf("could not erase %s because a trigger keeps it", what),
+				  psprintf("Disable the BEFORE DELETE trigger on queen.%s.", RelationGetRelationName(table)));
+	return Removal::kept;
+}
+
+Removal
+remove_of_history(Erasure *erasure, EraseStep *step, const IndexScan *scan, int id_column)
+{
+	return remove_row(erasure, step, scan->table, scan->slot, scan->snapshot,
+					  psprintf("the history of job %s", uuid_text(uuid_from_datum(slot_datum(scan->slot, id_column)))));
+}
+
+/* This and the next function return false if the next step must look at the row again. */
+bool
+delete_finished(Erasure *erasure, EraseStep *step, const IndexScan *scan)
+{
+	const Removal removal = remove_of_history(erasure, step, scan, finished_col_message_id);
+
+	if (removal == Removal::deleted)
+		note_erased(erasure, &finished_parts, scan->slot->tts_values, scan->slot->tts_isnull);
+	return removal != Removal::again;
+}
+
 bool
 delete_letter(Erasure *erasure, EraseStep *step, const DeadScan *scan)
 {
-	if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
-	{
-		/* with its lock, only a trigger can keep the row */
-		if (lock_row(scan->table, &scan->slot->tts_tid, scan->snapshot, false) != TM_Ok)
-			return false;
-		if (!step->try_delete(scan->table, scan->slot->tts_tid, scan->snapshot))
-		{
-			leftover_note(erasure->leftovers, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-						  psprintf("could not erase dead letter %lld because a trigger keeps it",
-								   (long long) slot_int8(scan->slot, dead_col_dead_id)),
-						  "Disable the BEFORE DELETE trigger on queen.dead_letters.");
-			return true;
-		}
-	}
+	const Removal removal =
+		remove_row(erasure, step, scan->table, scan->slot, scan->snapshot,
+				   psprintf("dead letter %lld", (long long) slot_int8(scan->slot, dead_col_dead_id)));
+
+	if (removal != Removal::deleted)
+		return removal == Removal::kept;
 	note_erased(erasure, &dead_parts, scan->slot->tts_values, scan->slot->tts_isnull);
 	if (!scan->slot->tts_isnull[dead_col_partition_id])
 		erasure->letter_partitions.append(slot_int8(scan->slot, dead_col_partition_id));
@@ -159,7 +195,72 @@ named_step(Erasure *erasure, EraseStep *step, Rows *table, const PartColumns *co
 	return more;
 }
 
+void
+erase_finished(Erasure *erasure, int64 queue_id, Name state)
+{
+	TimestampTz from = DT_NOBEGIN;
+	TimestampTz last = DT_NOBEGIN; /* at the first step, so that workers cannot keep the scan going */
+
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		const TimestampTz first = from;
+		IndexScan scan;
+		bool more = false;
+
+		finished_open_by_time(&scan, nullptr, RowExclusiveLock);
+		if (last == DT_NOBEGIN && index_scan_first(&scan, {queue_id, state}, BackwardScanDirection))
+			last = slot_int8(scan.slot, finished_col_finished_at);
+		index_scan_start(&scan, {queue_id, state, {key_from, first}, {key_up_to, last}});
+		while (!more && index_scan_next(&scan))
+		{
+			from = slot_int8(scan.slot, finished_col_finished_at);
+			/* end only between distinct times, or each step could visit the same rows */
+			more = (!step->may_go_on() && from > first) ||
+				   (is_selected(erasure, &finished_parts, scan.slot) && !delete_finished(erasure, step, &scan));
+		}
+		index_scan_close(&scan);
+		return more;
+	});
+}
+
+/* An attempt has no message to test. But its error may quote one, also if a purge or an earlier call has deleted that. */
+void
+erase_attempts(Erasure *erasure, int64 queue_id)
+{
+	core::Uuid from = {};
+	core::Uuid last = {};
+
+	erase_in_steps(erasure, [&](EraseStep *step) {
+		const core::Uuid first = from;
+		IndexScan scan;
+		bool more = false;
+
+		attempts_open(&scan, nullptr, RowExclusiveLock);
+		if (last == core::Uuid{} && index_scan_first(&scan, {queue_id}, BackwardScanDirection))
+			last = uuid_from_datum(slot_datum(scan.slot, attempt_col_message_id));
+		index_scan_start(&scan, {queue_id, {key_from, &first}, {key_up_to, &last}});
+		while (!more && index_scan_next(&scan))
+		{
+			from = uuid_from_datum(slot_datum(scan.slot, attempt_col_message_id));
+			more = (!step->may_go_on() && from != first) ||
+				   (!attempt_has_job(&scan) &&
+					remove_of_history(erasure, step, &scan, attempt_col_message_id) == Removal::again);
+		}
+		index_scan_close(&scan);
+		return more;
+	});
+}
+
 } // namespace
+
+void
+erase_history(Erasure *erasure, int64 queue_id)
+{
+	if (queue_id == 0 || tables_are_before_1_2())
+		return;
+	for (const char *state : finished_states)
+		erase_finished(erasure, queue_id, name_from_cstring(state));
+	erase_attempts(erasure, queue_id);
+}
 
 void
 erase_rules(Erasure *erasure)

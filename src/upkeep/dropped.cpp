@@ -150,6 +150,8 @@ bool
 clean_queue(int64 queue_id, StepBudget *budget)
 {
 	return delete_rows(Table::log_groups, {3, 4}, queue_id, budget) &&
+		   (tables_are_before_1_2() || (delete_rows(Table::finished_jobs, {2, 9, 3, 1}, queue_id, budget) &&
+										delete_rows(Table::job_attempts, {1, 2, 3}, queue_id, budget))) &&
 		   delete_rows(Table::dead_letters, {3, 1}, queue_id, budget);
 }
 

@@ -56,6 +56,7 @@ next_phase(MaintainPass *pass)
 	pass->id = 0;
 	pass->partition_id = 0;
 	pass->block = 0;
+	pass->history = {};
 	do
 		pass->phase = (MaintainPhase) ((int) pass->phase + 1);
 	while (pass->phase != MaintainPhase::end && (pass->phases & maintain_phase(pass->phase)) == 0);
@@ -168,6 +169,12 @@ maintain_step(MaintainPass *pass)
 			break;
 		case MaintainPhase::messages:
 			more = messages_step(pass);
+			break;
+		case MaintainPhase::finished:
+			more = !tables_are_before_1_2() && finished_expire_step(&pass->history, pass->began);
+			break;
+		case MaintainPhase::attempts:
+			more = !tables_are_before_1_2() && attempts_expire_step(&pass->history);
 			break;
 		case MaintainPhase::end:
 			return false;

@@ -5,6 +5,7 @@
 #define QUEEN_UPKEEP_MAINTAIN_H
 
 #include "server/pg.h"
+#include "upkeep/history_expiry.h"
 
 namespace queen
 {
@@ -19,6 +20,8 @@ enum class MaintainPhase : int
 	rates,			/* deliveries that no longer count towards a rate limit */
 	dead_letters,
 	messages, /* expired messages of work queues */
+	finished, /* jobs beyond keep_finished */
+	attempts, /* of jobs that are gone */
 	end,
 };
 
@@ -42,6 +45,7 @@ struct MaintainPass
 	int64 round_end;		/* dead letters: the last queue of this round; 0 in the first round, which visits all */
 	int64 first_unfinished; /* the range of queues for the next round; 0: none */
 	int64 last_unfinished;
+	HistoryPosition history;
 };
 
 void maintain_begin(MaintainPass *pass, uint32 phases);

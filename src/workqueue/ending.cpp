@@ -6,6 +6,7 @@
 #include "workqueue/ending.h"
 
 #include "message/dead_letters.h"
+#include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
 #include "server/json.h"
 #include "server/uuids.h"
@@ -17,6 +18,8 @@ namespace queen
 
 namespace
 {
+
+constexpr char rollback_error[] = "the transaction that took the job was rolled back";
 
 void
 insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 attempts)
@@ -114,6 +117,33 @@ job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 
 }
 
 void
+job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
+					int64 remaining_delay)
+{
+	MessageRow row = *before;
+
+	row.attempts += aborted;
+	row.values[message_col_delivered_at] = TimestampTzGetDatum(GetCurrentTimestamp());
+	row.values[message_col_last_error] = CStringGetTextDatum(rollback_error);
+	row.nulls[message_col_delivered_at] = row.nulls[message_col_last_error] = false;
+	row.nulls[message_col_receipt] = true;
+	message_put_off(queue, &row, remaining_delay);
+	if (!message_update_unless_locked(messages, before, &row, queue->queue_id))
+		return;
+	failed_delivery_message_note(messages->install_id, row.log_id, row.order, false, aborted, 0);
+	history_add_unreported(queue, before, row.attempts);
+}
+
+bool
+job_was_rolled_back(const MessageRow *row)
+{
+	const Datum error = row->values[message_col_last_error];
+
+	return !row->nulls[message_col_last_error] && toast_raw_datum_size(error) == VARHDRSZ + strlen(rollback_error) &&
+		   strcmp(TextDatumGetCString(error), rollback_error) == 0;
+}
+
+void
 job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries)
 {
 	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
@@ -152,7 +182,7 @@ job_end_delayed(const TimerRow *timer, JobEnd end)
 		strcmp(TextDatumGetCString(timer->values[timer_col_key]), uuid_text(id)) != 0)
 		return;
 	if (!queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
-				   name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &queue))
+					name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &queue))
 		return;
 	job_note_add(queue.log_id, id, JobNote::lost);
 	if (end != JobEnd::failed)

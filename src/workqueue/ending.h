@@ -40,6 +40,23 @@ job_is_exhausted(const QueueRow *queue, const MessageRow *row, int32 deliveries)
 JobEnd job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now);
 
 /*
+ * Shared memory counts deliveries that rolled back, and holds the delay after them. A backoff beyond this must be stored
+ * in the row: it has to outlast a restart and the default time to live, and must not hold the marks back.
+ */
+inline bool
+job_must_store_rollbacks(const QueueRow *queue, int64 remaining_delay)
+{
+	return queue->options.retry_delay == retry_exponential && remaining_delay > USECS_PER_MINUTE;
+}
+
+/* Do that, as if the worker had called queen.retry, unless another transaction has locked or changed the row. */
+void job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
+						 int64 remaining_delay);
+
+/* Is the row's last error that of job_store_rollbacks? */
+bool job_was_rolled_back(const MessageRow *row);
+
+/*
  * Record the end of a job whose row the caller has just deleted. A receipt that is still in the row stands for an attempt
  * that timed out. For a completed job, the caller writes the history.
  */

@@ -16,7 +16,8 @@ namespace
 {
 
 /* A row whose columns are null until they are set. */
-template <typename Column, int count> struct NewRow
+template <typename Column, int count>
+struct NewRow
 {
 	Datum values[count] = {};
 	bool nulls[count];
@@ -302,10 +303,10 @@ finished_open_by_id(IndexScan *scan, Snapshot snapshot, LOCKMODE mode)
 void
 finished_open_by_time(IndexScan *scan, Snapshot snapshot, LOCKMODE mode)
 {
-	open_scan(scan, Table::finished_jobs,
-			  {finished_col_queue_id + 1, finished_col_state + 1, finished_col_finished_at + 1,
-			   finished_col_message_id + 1},
-			  snapshot, mode);
+	open_scan(
+		scan, Table::finished_jobs,
+		{finished_col_queue_id + 1, finished_col_state + 1, finished_col_finished_at + 1, finished_col_message_id + 1},
+		snapshot, mode);
 }
 
 bool

@@ -19,6 +19,9 @@ static_assert(message_col_log_id == counted_col_log_id && message_col_order == c
 			  message_col_visible_at == counted_col_visible_at && message_col_priority == counted_col_priority &&
 			  message_col_shard == counted_col_shard && message_col_state == counted_col_state);
 
+/* Without the column ttl_chosen, a default that was renewed is known by its length: whole weeks and a microsecond. */
+constexpr int64 renewed_ttl_mark = 1;
+
 /* Change the counts of the row's shard. */
 void
 count(const MessageTable *messages, const MessageRow *row, int ready, int in_flight)
@@ -227,7 +230,7 @@ expiry_of_row(const QueueRow *queue, const MessageRow *row)
 	if (!row->nulls[message_col_ttl_chosen])
 		return {row->expires_at, DatumGetBool(row->values[message_col_ttl_chosen])};
 	/* versions before 1.2 did not record it */
-	if (ttl > ttl_most)
+	if (ttl % ttl_default == renewed_ttl_mark)
 		return {row->expires_at, row->expires_at == expires_never};
 	return {row->expires_at,
 			ttl != ttl_default || (queue_has_message_ttl(queue) && queue->options.message_ttl == ttl_default)};
@@ -247,8 +250,9 @@ message_hidden_until(const MessageRow *row, int64 delay)
 {
 	const TimestampTz until = GetCurrentTimestamp() + delay;
 
-	return row->nulls[message_col_delivered_at] ? until
-												: Max(until, DatumGetTimestampTz(row->values[message_col_delivered_at]));
+	return row->nulls[message_col_delivered_at]
+			   ? until
+			   : Max(until, DatumGetTimestampTz(row->values[message_col_delivered_at]));
 }
 
 void
@@ -263,9 +267,9 @@ message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
 
 	TimestampTz at = Max(row->expires_at, row->visible_at + ttl_default);
 
-	/* without the column, only a length that nobody can choose shows that it is the default */
 	if (known_column_count(Table::messages) <= message_col_ttl_chosen)
-		at = Max(at, enqueued_at + ttl_most + 1);
+		at = enqueued_at + (at - enqueued_at + ttl_default - 1 - renewed_ttl_mark) / ttl_default * ttl_default +
+			 renewed_ttl_mark;
 	message_set_expiry(row, {at, false});
 }
 
@@ -320,13 +324,16 @@ message_update_unless_locked(MessageTable *messages, const MessageRow *before, M
 void
 message_update(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id, bool now)
 {
+	const bool given_back = now || row->nulls[message_col_receipt];
+
 	Assert(row->log_id == before->log_id && row->priority == before->priority);
 	fill_state(row);
 	note_gone(messages, before, queue_id);
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
-	note_there(messages, row, queue_id, now ? 1 : 0);
+	/* also after a delay has begun, because sleeping waiters do not know when it ends */
+	note_there(messages, row, queue_id, given_back ? 1 : 0);
 	note_expiry(messages, before, row);
-	if (now || row->nulls[message_col_receipt])
+	if (given_back)
 		note_lease_ended(messages, before, queue_id);
 	count_update(messages, before, row);
 }

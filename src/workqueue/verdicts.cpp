@@ -32,9 +32,10 @@ warn_of_lost_result(const QueueRow *queue, Datum result)
 		(JsonbExtractScalar(&DatumGetJsonbP(result)->root, &scalar) && scalar.type == jbvNull))
 		return;
 	*last = queue->queue_id;
-	ereport(WARNING, (errcode(ERRCODE_WARNING), errmsg("queue \"%s\" does not keep the results of jobs", queue->name),
-					  errdetail("The job was completed, and its result was discarded. This session will not warn again."),
-					  errhint("Set the queue's option keep_finished.")));
+	ereport(WARNING,
+			(errcode(ERRCODE_WARNING), errmsg("queue \"%s\" does not keep the results of jobs", queue->name),
+			 errdetail("The job was completed, and its result was discarded. This session will not warn again."),
+			 errhint("Set the queue's option keep_finished.")));
 }
 
 bool

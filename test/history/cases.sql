@@ -43,6 +43,9 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 ('heartbeats of one job', 'work', '{}', :'one_job' || $$SELECT * INTO r FROM queen.dequeue(q, 1, '1 h');$$,
 	$$ASSERT queen.change_visibility(r.message_id, r.receipt, '1 h') IS NOT NULL;$$),
 ('one job requeued', 'work', '{}', :'one_job', $$PERFORM queen.requeue(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
+('one job postponed', 'work', '{}', :'one_job', $$PERFORM queen.postpone(message_id, receipt, '0') FROM queen.dequeue(q); ASSERT FOUND;$$),
+('jobs with a history', 'work', '{"keep_finished": "1 day", "retry_delay": 0}', '',
+	:'one_job' || 'PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT;' || :'complete'),
 ('retries of one job', 'work', '{"retry_delay": 0, "max_delivery_attempts": 100}', '',
 	$$IF i % 100 = 1 THEN PERFORM queen.enqueue(q, '1'); END IF;
 	PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
