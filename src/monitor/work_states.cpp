@@ -9,7 +9,7 @@
 
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
-#include "workqueue/message_rows.h"
+#include "workqueue/ending.h"
 
 namespace queen
 {
@@ -115,6 +115,17 @@ each_lane(const WorkStatePass *pass, Visit visit)
 	}
 }
 
+bool
+is_exhausted(const QueueState *queue, TupleTableSlot *slot)
+{
+	const int16 attempts = DatumGetInt16(slot_datum(slot, message_col_attempts));
+
+	return attempts > 0 &&
+		   attempts >= job_max_attempts(queue->max_attempts, slot_attisnull(slot, message_col_headers + 1)
+																 ? 0
+																 : slot_datum(slot, message_col_headers));
+}
+
 void
 count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 {
@@ -130,7 +141,7 @@ count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 	}
 	else if (slot_int8(slot, message_col_expires_at) <= now)
 		gauges->expired++;
-	else if (DatumGetInt16(slot_datum(slot, message_col_attempts)) >= lane->queue->max_attempts)
+	else if (is_exhausted(lane->queue, slot))
 		gauges->exhausted++;
 	else
 	{

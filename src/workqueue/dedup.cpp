@@ -14,6 +14,7 @@
 #include "server/timed_wait.h"
 #include "server/uuids.h"
 #include "workqueue/ending.h"
+#include "workqueue/history.h"
 #include "workqueue/keys.h"
 #include "workqueue/survivor.h"
 
@@ -102,7 +103,7 @@ lock_message(PutTarget *target, Earlier *earlier, Fate *fate)
 	if (job_due_end(&target->queue, row, JobClaim::none, deliveries, now) != JobEnd::none)
 		*fate = Fate::lost;
 	else if (message_lock(&target->messages, row, earlier->scan.snapshot, target->queue.queue_id, false))
-		*fate = deliveries > 0 ? Fate::retrying : Fate::waiting;
+		*fate = deliveries > 0 || row->in_flight ? Fate::retrying : Fate::waiting;
 	return *fate != Fate::running || row_is_locked(slot);
 }
 
@@ -168,7 +169,10 @@ void
 replace_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier, Fate fate, WorkMessage *message)
 {
 	if (fate == Fate::delayed)
+	{
+		history_add_delayed(&target->queue, &earlier->timer, "replaced");
 		timer_delete(timers, &earlier->timer);
+	}
 	else if (fate == Fate::running)
 	{
 		hold_running(target, earlier);

@@ -8,6 +8,7 @@
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
+#include "workqueue/ending.h"
 #include "workqueue/inspect.h"
 #include "workqueue/message_rows.h"
 
@@ -27,13 +28,13 @@ struct InspectedCounts
 };
 
 void
-count_row(InspectedCounts *counts, const MessageRow *row, int32 limit, TimestampTz now)
+count_row(InspectedCounts *counts, const MessageRow *row, const QueueRow *queue, TimestampTz now)
 {
 	if (row->in_flight && row->visible_at > now)
 		counts->in_flight++;
 	else if (row->expires_at <= now)
 		counts->expired++;
-	else if (row->attempts >= limit)
+	else if (job_is_exhausted(queue, row, row->attempts))
 		counts->exhausted++;
 	else
 	{
@@ -59,7 +60,7 @@ count_in_priority(const MessageTable *messages, const QueueRow *queue, int16 pri
 			MessageRow row;
 
 			message_row_read(scan.slot, &row);
-			count_row(&counts, &row, queue->options.max_delivery_attempts, now);
+			count_row(&counts, &row, queue, now);
 		}
 		index_scan_close(&scan);
 	}

@@ -12,6 +12,7 @@
 #include "server/result_rows.h"
 #include "workqueue/ending.h"
 #include "workqueue/counts/shard_choice.h"
+#include "workqueue/history.h"
 #include "workqueue/key_rotation.h"
 #include "workqueue/receipts.h"
 
@@ -156,7 +157,6 @@ RowOutcome
 take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 {
 	const QueueOptions *options = &take->queue->options;
-	const int32 limit = options->max_delivery_attempts;
 	TimestampTz not_before;
 	pg_uuid_t receipt;
 	MessageRow before;
@@ -180,11 +180,20 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		failed_delivery_message(take->messages.install_id, before.log_id, before.order, row_is_own(slot), &not_before);
 	deliveries = before.attempts + aborted;
 
+	const int32 limit = job_max_attempts(take->queue, &before);
 	const JobEnd end = job_due_end(take->queue, &before, claim, deliveries, take->now);
 
 	/* the cleaner ends it, because there may be millions */
 	if (end == JobEnd::expired)
 		return RowOutcome::gone;
+	if (aborted > 0 && end == JobEnd::none && job_must_store_rollbacks(take->queue, not_before - take->now))
+	{
+		take->taken.must_commit = true;
+		if (take->fcinfo == nullptr)
+			return RowOutcome::left;
+		job_store_rollbacks(&take->messages, take->queue, &before, aborted, not_before - take->now);
+		return RowOutcome::gone;
+	}
 	if (aborted > 0 && not_before > take->now)
 	{
 		take->taken.until = Min(take->taken.until, not_before);
@@ -202,7 +211,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (end != JobEnd::none)
 		return bury(take, &before, end, deliveries, end == JobEnd::replaced ? 0 : aborted, snapshot);
 	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
-	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit);
+	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
 	if (alone && take->taken.count > 0)
 		return pass_by(take, &before);
 	if (is_refused(take, admission_begin(&take->admission, before.order, before.key_hash, &one)))
@@ -223,6 +232,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
 		return RowOutcome::gone;
+	history_add_unreported(take->queue, &before, deliveries);
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
 								 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
@@ -250,7 +260,8 @@ line_up(Take *take, TupleTableSlot *slot)
 	MessageRow row = before;
 
 	row.in_flight = false;
-	(void) message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id);
+	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id))
+		history_add_unreported(take->queue, &before, before.attempts);
 	return RowOutcome::gone;
 }
 
