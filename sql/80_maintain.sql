@@ -10,7 +10,9 @@ Waits for transactions that are committing pushes to it or have prepared some, a
 CREATE FUNCTION queen.purge_queue(queue text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_purge_queue';
 COMMENT ON FUNCTION queen.purge_queue(text) IS
-'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers and dead letters stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.';
+'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers and dead letters stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.
+
+Delayed jobs are timers, so they stay, too. queen.cancel_jobs(queue, ''scheduled'') removes them.';
 
 CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT NULL, partition text DEFAULT NULL, key text DEFAULT NULL,
 	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,

@@ -13,6 +13,7 @@
 #include "server/expired_rows.h"
 #include "server/timed_wait.h"
 #include "server/uuids.h"
+#include "workqueue/cancelled.h"
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
@@ -93,6 +94,11 @@ lock_message(PutTarget *target, Earlier *earlier, Fate *fate)
 	TimestampTz unused;
 
 	message_row_read(slot, row);
+	*fate = Fate::lost;
+	/* a cancelled job stands for no duplicate, even while it is still running */
+	if (job_note_claim(target->messages.table, slot) != JobClaim::none &&
+		job_note_await_cancel(row->log_id, earlier->id))
+		return true;
 
 	const int32 deliveries = row->attempts + failed_delivery_message(target->messages.install_id, row->log_id,
 																	 row->order, row_is_own(slot), &unused);
@@ -332,6 +338,8 @@ work_dedup_expire_step(BlockNumber *next)
 		if (log_id != queue.log_id && !queue_find_by_log(&queues, log_id, &queue))
 			return true;
 		read_key(slot, &earlier);
+		if (job_note_is_row(slot, JobNote::cancelled))
+			return cancelled_job_end(&queue, earlier.id);
 
 		/* a note stays for both, in case dedup_until is changed */
 		const bool by_window = queue.options.dedup_until == DedupUntil::window;

@@ -28,7 +28,7 @@ bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, Wo
 /* This transaction has ended a job: enqueue the duplicate that it dropped for it, if there is one. */
 void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended);
 
-/* Delete keys that no longer reject anything, as sweep_step does. */
+/* Delete keys that no longer reject anything, as sweep_step does, and end jobs that were cancelled. */
 bool work_dedup_expire_step(BlockNumber *next);
 
 } // namespace queen

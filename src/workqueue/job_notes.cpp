@@ -1,7 +1,7 @@
 /*
- * job_notes.cpp: notes about jobs with a dedup_key. See job_notes.h.
+ * job_notes.cpp: notes about jobs. See job_notes.h.
  *
- * Raises. Locks: job_note_hold locks a note, without waiting. Runs in backends and workers.
+ * Raises. Locks: the notes that are written or held. Runs in backends and workers.
  */
 #include "workqueue/job_notes.h"
 
@@ -15,11 +15,22 @@ namespace
 {
 
 constexpr int version_byte = 6;
+constexpr int last_byte = UUID_LEN - 1;
 
+/*
+ * The notes met and cancelled have adjacent keys, so that a delivery looks for both at the cost of one. The ids of a
+ * batch are adjacent, too, so the last bit of the id moves to the version to make room.
+ */
 core::Uuid
 key_of_note(core::Uuid id, JobNote note)
 {
-	id.bytes[version_byte] ^= (uint8) note;
+	if (note != JobNote::met && note != JobNote::cancelled)
+	{
+		id.bytes[version_byte] ^= (uint8) note;
+		return id;
+	}
+	id.bytes[version_byte] ^= (uint8) ((uint8) JobNote::met | (id.bytes[last_byte] & 1) << 4);
+	id.bytes[last_byte] = (uint8) ((id.bytes[last_byte] & ~1) | (note == JobNote::cancelled));
 	return id;
 }
 
@@ -74,22 +85,30 @@ may_have_lost_traces(Relation messages, int64 log_id)
 	return answer.has_keys;
 }
 
-} // namespace
-
-void
-job_note_add(int64 log_id, const core::Uuid &id, JobNote note)
+/* Returns false if another transaction, which may be open, has inserted it. */
+bool
+insert_note(IndexScan *scan, int64 log_id, const core::Uuid &id, JobNote note)
 {
 	const core::Uuid key = key_of_note(id, note);
 	const Datum values[job_key_cols] = {Int64GetDatum(log_id), uuid_to_datum(key), uuid_to_datum(id),
 										TimestampTzGetDatum(GetCurrentTimestamp())};
 	const bool nulls[job_key_cols] = {};
+
+	return index_scan_first(scan, {log_id, &key}) || insert_row_unless_exists(scan->table, job_key_cols, values, nulls);
+}
+
+} // namespace
+
+void
+job_note_add(int64 log_id, const core::Uuid &id, JobNote note)
+{
 	IndexScan scan;
 
 	if (tables_are_of_1_0())
 		return;
 	scan_open(&scan);
-	if (may_have_keys(&scan, log_id) && !index_scan_first(&scan, {log_id, &key}))
-		(void) insert_row_unless_exists(scan.table, job_key_cols, values, nulls);
+	if (may_have_keys(&scan, log_id))
+		(void) insert_note(&scan, log_id, id, note);
 	index_scan_close(&scan);
 }
 
@@ -115,7 +134,77 @@ job_note_is_row(TupleTableSlot *slot)
 	core::Uuid key = uuid_from_datum(slot_datum(slot, job_key_col_hash));
 
 	key.bytes[version_byte] = id.bytes[version_byte];
+	key.bytes[last_byte] = id.bytes[last_byte];
 	return key == id;
+}
+
+bool
+job_note_is_row(TupleTableSlot *slot, JobNote note)
+{
+	return uuid_from_datum(slot_datum(slot, job_key_col_hash)) ==
+		   key_of_note(uuid_from_datum(slot_datum(slot, job_key_col_message_id)), note);
+}
+
+void
+job_note_cancel(int64 log_id, const core::Uuid &id)
+{
+	for (bool done = false; !done;)
+	{
+		IndexScan scan;
+
+		scan_open(&scan);
+		done = insert_note(&scan, log_id, id, JobNote::cancelled);
+		index_scan_close(&scan);
+		done = done || job_note_await_cancel(log_id, id);
+	}
+}
+
+bool
+job_note_await_cancel(int64 log_id, const core::Uuid &id)
+{
+	const core::Uuid key = key_of_note(id, JobNote::cancelled);
+
+	for (;;)
+	{
+		SnapshotData dirty;
+		IndexScan scan;
+
+		InitDirtySnapshot(dirty);
+		scan_open(&scan, &dirty);
+
+		const bool found = index_scan_first(&scan, {log_id, &key});
+		const bool open = found && TransactionIdIsValid(dirty.xmin);
+
+		if (open)
+			wait_for_row_owner(&scan);
+		index_scan_close(&scan);
+		if (!open)
+			return found;
+	}
+}
+
+void
+job_notes_clear(int64 log_id, const core::Uuid &id)
+{
+	IndexScan scan;
+
+	scan_open(&scan);
+
+	const bool any = may_have_keys(&scan, log_id);
+
+	index_scan_close(&scan);
+	if (!any)
+		return;
+	(void) job_note_await_cancel(log_id, id);
+	scan_open(&scan);
+	for (JobNote note : {JobNote::lost, JobNote::cancelled, JobNote::replaced})
+	{
+		const core::Uuid key = key_of_note(id, note);
+
+		if (index_scan_first(&scan, {log_id, &key}))
+			(void) delete_row_unless_changed(scan.table, &scan.slot->tts_tid, scan.snapshot);
+	}
+	index_scan_close(&scan);
 }
 
 void
@@ -140,20 +229,29 @@ job_note_claim(Relation messages, TupleTableSlot *message)
 		return JobClaim::none;
 
 	const core::Uuid id = uuid_from_datum(slot_datum(message, message_col_id));
-	const core::Uuid key = key_of_note(id, JobNote::met);
+	const core::Uuid first = key_of_note(id, JobNote::met);
+	const core::Uuid last = key_of_note(id, JobNote::cancelled);
+	JobClaim claim = JobClaim::none;
 	SnapshotData dirty;
 	IndexScan scan;
+	bool met = false;
 
 	InitDirtySnapshot(dirty);
 	scan_open(&scan, &dirty);
-
-	const bool met = index_scan_first(&scan, {log_id, &key});
-	const bool held = met && (TransactionIdIsValid(dirty.xmin) || row_is_locked(scan.slot));
-
+	index_scan_start(&scan, {log_id, {key_from, &first}, {key_up_to, &last}});
+	while (index_scan_next(&scan))
+	{
+		if (TransactionIdIsValid(dirty.xmin) || row_is_locked(scan.slot))
+			claim = JobClaim::held;
+		else if (job_note_is_row(scan.slot, JobNote::cancelled))
+			claim = JobClaim::cancelled;
+		else
+			met = true;
+	}
 	index_scan_close(&scan);
-	if (held)
-		return JobClaim::held;
-	return met && job_note_exists(log_id, id, JobNote::replaced) ? JobClaim::replaced : JobClaim::none;
+	if (claim == JobClaim::none && met && job_note_exists(log_id, id, JobNote::replaced))
+		return JobClaim::replaced;
+	return claim;
 }
 
 } // namespace queen

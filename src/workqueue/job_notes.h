@@ -1,7 +1,8 @@
 /*
- * job_notes.h: what is recorded about a job with a dedup_key when its own row is locked or gone. All functions raise.
+ * job_notes.h: what is recorded about a job when its own row is locked or gone. All functions raise.
  *
- * A note is a row of queen.job_keys whose key_hash is made from the job's id. None of these functions waits.
+ * A note is a row of queen.job_keys whose key_hash is made from the job's id. Functions wait only where they say so,
+ * and callers must bound that.
  */
 #ifndef QUEEN_WORKQUEUE_JOB_NOTES_H
 #define QUEEN_WORKQUEUE_JOB_NOTES_H
@@ -25,12 +26,14 @@ enum JobKeyColumn : int
 /* The values are stored: they change the version bits of the id. */
 enum class JobNote : uint8
 {
-	lost = 0x00,	 /* it ended without doing its work, so it rejects no duplicate */
-	met = 0x20,		 /* a duplicate arrived while a consumer had it; open producers lock this note */
-	wanted = 0x40,	 /* it stands for a duplicate that would have lived longer, so it must not expire unseen */
-	replaced = 0x80, /* it is not delivered again */
+	lost = 0x00,	  /* it ended without doing its work, so it rejects no duplicate */
+	cancelled = 0x10, /* it is not delivered again; the only note that needs no dedup_key */
+	met = 0x20,		  /* a duplicate arrived while a consumer had it; open producers lock this note */
+	wanted = 0x40,	  /* it stands for a duplicate that would have lived longer, so it must not expire unseen */
+	replaced = 0x80,  /* it is not delivered again */
 };
 
+/* Does nothing in a queue without dedup keys. */
 void job_note_add(int64 log_id, const core::Uuid &id, JobNote note);
 
 /* Is the note committed, or our own? */
@@ -38,16 +41,30 @@ bool job_note_exists(int64 log_id, const core::Uuid &id, JobNote note);
 
 /* Is this row of queen.job_keys a note, and not a key? */
 bool job_note_is_row(TupleTableSlot *slot);
+bool job_note_is_row(TupleTableSlot *slot, JobNote note);
+
+/*
+ * Keep a job from being delivered again: until this transaction ends, and for ever if it commits. Waits for another
+ * transaction that has done so.
+ */
+void job_note_cancel(int64 log_id, const core::Uuid &id);
+
+/* Has the job been cancelled? Waits for an open transaction that cancels it. */
+bool job_note_await_cancel(int64 log_id, const core::Uuid &id);
+
+/* A job that has ended starts anew: delete what would end it again, or free its dedup_key. Waits likewise. */
+void job_notes_clear(int64 log_id, const core::Uuid &id);
 
 /* Keep a job that a consumer has from being delivered again until this transaction ends. The caller has locked its key. */
 void job_note_hold(int64 log_id, const core::Uuid &id);
 
-/* What producers of its dedup_key have done to a job while a consumer had it. */
+/* What queen.cancel_job, or producers of its dedup_key, have done to a job while a consumer had it. */
 enum class JobClaim
 {
 	none,
 	held, /* by a transaction that is still open */
 	replaced,
+	cancelled,
 };
 
 /* The slot has a row of queen.messages. Costs nothing for a first delivery in a queue without dedup keys. */

@@ -1,0 +1,211 @@
+/*
+ * dead_selection.cpp: selecting dead letters. See dead_selection.h.
+ *
+ * Raises. No locks. Runs in backends, also on a standby.
+ */
+#include "admin/dead_selection.h"
+
+#include <algorithm>
+
+#include "log/catalog/groups.h"
+#include "server/call_site.h"
+#include "server/rights.h"
+#include "server/settings.h"
+
+namespace queen
+{
+
+namespace
+{
+
+enum SelectionArgument : int
+{
+	arg_cause = 1,
+	arg_group,
+	arg_partition,
+	arg_key,
+	arg_containing,
+	arg_headers,
+	arg_matching,
+	arg_vars,
+	arg_since,
+	arg_before,
+};
+
+static_assert(arg_before + 1 == arg_after_selection);
+
+constexpr const char *everything_hint = "To select all dead letters of the queue, pass before => 'infinity'.";
+
+DeadSelection
+selection_of_queue(FunctionCallInfo fcinfo)
+{
+	return {{.tenant = setting_tenant(), .queue = queue_argument(fcinfo, Right::admin), .after = PG_INT64_MIN}};
+}
+
+std::string_view
+view_of(const text *value)
+{
+	return {VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)};
+}
+
+std::string_view
+view_of(const core::ErrorCause &cause)
+{
+	return {cause.data, cause.size};
+}
+
+/* Fetches and decompresses only the start of a long error. */
+core::ErrorCause
+cause_of(Datum error)
+{
+	text *start = DatumGetTextPSlice(error, 0, (int32) core::error_bytes_read);
+	core::ErrorCause cause = core::error_cause(view_of(start));
+
+	pfree(start);
+	cause.size = (Size) pg_mbcliplen(cause.data, (int) cause.size, (int) cause.size);
+	memset(cause.data + cause.size, 0, sizeof(cause.data) - cause.size);
+	return cause;
+}
+
+/* A criterion for the other kind of queue would silently select nothing. */
+void
+check_kind(const DeadSelection *selection)
+{
+	QueueRow queue;
+
+	if (!queue_find(selection->choice.tenant, selection->choice.queue, &queue))
+		return;
+	if (selection->choice.has_group || selection->filter.partition != nullptr)
+		queue_check_kind(&queue, QueueKind::log, "A work queue has no consumer groups or partitions.");
+	if (selection->filter.key != nullptr)
+		queue_check_kind(&queue, QueueKind::work, "A log queue has no keys; select its dead letters by partition.");
+}
+
+} // namespace
+
+DeadSelection
+dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
+{
+	DeadSelection selection = selection_of_queue(fcinfo);
+	DeadChoice &choice = selection.choice;
+	Datum *elements;
+	bool *nulls;
+	int64 *ids;
+	int count;
+
+	choice.has_ids = ids_arg >= 0 && has_filter(fcinfo, ids_arg, "dead_ids");
+	/* a row of list_dead is passed back as its group and id, and a job's or timer's letter has no group */
+	choice.without_group = choice.has_ids && is_null_from_query(fcinfo, group_arg);
+	choice.has_group =
+		ids_arg < 0 || choice.has_ids ? !PG_ARGISNULL(group_arg) : has_filter(fcinfo, group_arg, "consumer_group");
+	if (choice.has_group)
+		choice.group = name_argument(fcinfo, group_arg, "consumer_group");
+	if (!choice.has_ids)
+		return selection;
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(ids_arg), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE,
+					  &elements, &nulls, &count);
+	ids = (int64 *) palloc(sizeof(int64) * (Size) Max(count, 1));
+	for (int i = 0; i < count; i++)
+	{
+		if (nulls[i])
+			raise_null_argument("an element of dead_ids");
+		ids[i] = DatumGetInt64(elements[i]);
+	}
+	std::sort(ids, ids + count);
+	choice.id_count = (int) (std::unique(ids, ids + count) - ids);
+	choice.ids = ids;
+	return selection;
+}
+
+DeadSelection
+dead_selection_arguments(FunctionCallInfo fcinfo, bool changes)
+{
+	DeadSelection selection = selection_of_queue(fcinfo);
+	bool any = false;
+	const auto given = [&](int argno, const char *what) {
+		const bool result = changes ? has_filter(fcinfo, argno, what) : has_argument(fcinfo, argno);
+
+		any |= result;
+		return result;
+	};
+
+	if (given(arg_cause, "cause"))
+	{
+		selection.cause = PG_GETARG_TEXT_PP(arg_cause);
+		selection.of_error = cause_of(PointerGetDatum(selection.cause));
+		if (selection.of_error.size == 0)
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cause must not be blank"),
+							errhint("Pass an error, or a cause that queen.list_dead_causes() has returned.")));
+	}
+	selection.choice.has_group = given(arg_group, "consumer_group");
+	if (selection.choice.has_group)
+		selection.choice.group = name_argument(fcinfo, arg_group, "consumer_group");
+	selection.filter = filter_arguments(fcinfo, {.partition = arg_partition,
+												 .key = arg_key,
+												 .containing = arg_containing,
+												 .headers = arg_headers,
+												 .matching = arg_matching,
+												 .vars = arg_vars,
+												 .everything_hint = changes ? everything_hint : nullptr});
+	if (given(arg_since, "since"))
+		selection.since = PG_GETARG_TIMESTAMPTZ(arg_since);
+	if (given(arg_before, "before"))
+		selection.before = PG_GETARG_TIMESTAMPTZ(arg_before);
+	if (changes && !any && !selection.filter.is_given)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("no criterion for dead letters is given"),
+						errhint("%s", everything_hint)));
+	check_kind(&selection);
+	return selection;
+}
+
+int64
+limit_argument(FunctionCallInfo fcinfo, int argno)
+{
+	return has_filter(fcinfo, argno, "max_rows") ? count_argument(fcinfo, argno, "max_rows", 1, PG_INT32_MAX)
+												 : PG_INT32_MAX;
+}
+
+core::ErrorCause
+dead_cause(TupleTableSlot *slot)
+{
+	constexpr char no_error[] = "no error was reported";
+	core::ErrorCause cause = {};
+
+	if (!slot_attisnull(slot, dead_col_error + 1))
+		cause = cause_of(slot_datum(slot, dead_col_error));
+	if (cause.size == 0)
+		cause.size = strlcpy(cause.data, no_error, sizeof(cause.data));
+	return cause;
+}
+
+bool
+dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot)
+{
+	constexpr PartColumns columns = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers};
+	const TimestampTz dead_at = slot_int8(slot, dead_col_dead_at);
+
+	if (dead_at < selection->since || dead_at >= selection->before)
+		return false;
+	if (selection->cause != nullptr)
+	{
+		const core::ErrorCause cause = dead_cause(slot);
+
+		if (view_of(cause) != view_of(selection->cause) && view_of(cause) != view_of(selection->of_error))
+			return false;
+	}
+	return filter_match_slot(&selection->filter, &columns, slot);
+}
+
+void
+notice_unknown_group(const DeadChoice *choice)
+{
+	GroupRow group;
+
+	if (choice->has_group && choice->queue_id != dead_of_no_queue &&
+		!group_find(choice->queue_id, choice->group, &group))
+		ereport(NOTICE, (errcode(ERRCODE_UNDEFINED_OBJECT),
+						 errmsg("queue \"%s\" has no consumer group \"%s\"", name_to_cstring(choice->queue),
+								name_to_cstring(choice->group))));
+}
+
+} // namespace queen

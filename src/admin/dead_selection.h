@@ -1,0 +1,50 @@
+/*
+ * dead_selection.h: which dead letters a function lists, counts, deletes or sends again. All functions raise.
+ */
+#ifndef QUEEN_ADMIN_DEAD_SELECTION_H
+#define QUEEN_ADMIN_DEAD_SELECTION_H
+
+#include "core/error_cause.h"
+#include "message/dead_letters.h"
+#include "message/filter.h"
+
+namespace queen
+{
+
+/* The limit of the max_rows of list_dead and redrive. */
+inline constexpr int64 most_dead_rows = 100000;
+
+struct DeadSelection
+{
+	DeadChoice choice; /* what a DeadScan checks; its queue_id is left to the caller */
+	Filter filter;
+	TimestampTz since = DT_NOBEGIN;
+	TimestampTz before = DT_NOEND;
+	const text *cause;		   /* null: any */
+	core::ErrorCause of_error; /* the cause of that text, in case it is a whole error */
+};
+
+/* Read the arguments queue, consumer_group and dead_ids; null means any. list_dead has no ids_arg. */
+DeadSelection dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg);
+
+/* The functions that select by cause share their first arguments, up to this one. */
+inline constexpr int arg_after_selection = 11;
+
+/* Read those. A function that changes letters needs at least one criterion (22023), and none that a query left null. */
+DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, bool changes);
+
+/* The max_rows of a function that changes letters. Null means no limit, unless a query left it null. */
+int64 limit_argument(FunctionCallInfo fcinfo, int argno);
+
+/* Does the letter that a scan has found meet the other criteria, too? Needs an active snapshot; keeps no memory. */
+bool dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot);
+
+/* Never empty, and padded with zeros. Needs an active snapshot; keeps no memory. */
+core::ErrorCause dead_cause(TupleTableSlot *slot);
+
+/* When nothing was found, point out a mistyped group. Version 1.0 accepted it, so this is not an error. */
+void notice_unknown_group(const DeadChoice *choice);
+
+} // namespace queen
+
+#endif

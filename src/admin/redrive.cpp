@@ -1,0 +1,402 @@
+/*
+ * redrive.cpp: queen.redrive and retry_dead, which send dead letters again.
+ *
+ * Raises. Waits for an erasure, and locks the queue's row; then waits for and locks the letters, in dead_id order.
+ */
+#include <algorithm>
+
+#include "admin/dead_selection.h"
+#include "erase/erase_lock.h"
+#include "log/catalog/groups.h"
+#include "log/push/push_message.h"
+#include "message/redriven.h"
+#include "server/call_site.h"
+#include "server/guards.h"
+#include "server/json.h"
+#include "server/settings.h"
+#include "server/uuids.h"
+#include "timer_store/timer_rows.h"
+#include "workqueue/history.h"
+#include "workqueue/job_notes.h"
+#include "workqueue/put.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* The default of max_rows, as in sql/65_dead.sql. */
+constexpr int32 redrive_default_rows = 1000;
+
+/* Upper bounds of what the header queen_redriven adds to a message: with one group, and for each further one. */
+constexpr Size most_header_bytes = 1024;
+constexpr Size most_group_bytes = max_name_bytes + 8;
+
+/* The state of a call. */
+struct Redrive
+{
+	DeadSelection selection;
+	int64 most;
+	bool to_group_only;
+	bool keep_ids; /* of jobs; a message of a log needs a new one, since the original may still be there */
+	DeadScan scan;
+	bool has_more; /* there are letters after the last one that was taken */
+};
+
+/*
+ * Lock the queue that letters return to. If only letters have its name, create it as a push would, or an enqueue if one
+ * has a priority. Returns false if it is missing and no letter is chosen.
+ */
+bool
+hold_queue(DeadChoice *choice, QueueRow *queue)
+{
+	bool wanted = true;
+	QueueTable queues;
+	QueueKind kind;
+
+	queue_table_open(&queues, RowExclusiveLock);
+	while (wanted && !queue_hold(&queues, choice->tenant, choice->queue, queue))
+	{
+		if (!setting_auto_create || !dead_letters_wait_for(choice->tenant, choice->queue))
+			raise_unknown_queue(choice->queue);
+		choice->queue_id = dead_of_no_queue;
+		wanted = dead_letters_any(choice, &kind);
+		if (wanted)
+			queue_ensure(&queues, choice->tenant, choice->queue, true, queue, kind);
+	}
+	queue_table_close(&queues);
+	if (wanted)
+		choice->queue_id = queue->queue_id;
+	return wanted;
+}
+
+/* A dead letter without its message. */
+struct Letter
+{
+	ItemPointerData tid;
+	int64 dead_id;
+	int64 msg_offset; /* 0 unless it comes from a log */
+	core::Uuid message_id;
+	char *partition;
+	char *group;	 /* null: it was a timer's, or a work queue's */
+	char *timer_key; /* of a timer */
+	int16 priority;	 /* of a work queue, 0: none */
+	Size spare;		 /* bytes left under the size limit for the names of more groups */
+};
+
+/* Push order, which also brings the letters of one message together. */
+bool
+letter_precedes(const Letter &a, const Letter &b)
+{
+	if (const int order = strcmp(a.partition, b.partition); order != 0)
+		return order < 0;
+	if (a.msg_offset != b.msg_offset)
+		return a.msg_offset < b.msg_offset;
+	if (const int order = memcmp(a.message_id.bytes, b.message_id.bytes, UUID_LEN); order != 0)
+		return order < 0;
+	return a.dead_id < b.dead_id;
+}
+
+bool
+is_same_message(const Letter *a, const Letter *b)
+{
+	return strcmp(a->partition, b->partition) == 0 && a->message_id == b->message_id;
+}
+
+char *
+text_of(TupleTableSlot *slot, DeadColumn which)
+{
+	return slot->tts_isnull[which] ? nullptr : TextDatumGetCString(slot->tts_values[which]);
+}
+
+Letter
+letter_of(TupleTableSlot *slot)
+{
+	Letter letter = {};
+	const char *kind;
+
+	slot_getallattrs(slot);
+	kind = TextDatumGetCString(slot_datum(slot, dead_col_kind));
+	letter.dead_id = slot_int8(slot, dead_col_dead_id);
+	letter.tid = slot->tts_tid;
+	letter.partition = text_of(slot, dead_col_partition);
+	letter.group = text_of(slot, dead_col_consumer_group);
+	letter.timer_key = text_of(slot, dead_col_timer_key);
+	letter.message_id = uuid_from_datum(slot_datum(slot, dead_col_message_id));
+	if (!slot->tts_isnull[dead_col_msg_offset])
+		letter.msg_offset = slot_int8(slot, dead_col_msg_offset);
+	if (!slot->tts_isnull[dead_col_priority])
+		letter.priority = DatumGetInt16(slot_datum(slot, dead_col_priority));
+	if ((slot->tts_isnull[dead_col_message] && slot->tts_isnull[dead_col_payload]) ||
+		(letter.group == nullptr) != slot->tts_isnull[dead_col_msg_offset] ||
+		(strcmp(kind, "work") == 0
+			 ? letter.group != nullptr
+			 : letter.partition == nullptr || (letter.group == nullptr) != (letter.timer_key != nullptr)))
+		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED),
+						errmsg("dead letter %lld has no message of a %s queue", (long long) letter.dead_id, kind),
+						errhint("Remove it with queen.purge_dead().")));
+	/* a timer's queue may turn out to be of the other kind */
+	if (letter.partition == nullptr)
+		letter.partition = name_to_cstring(default_partition);
+	return letter;
+}
+
+/* Does one of these letters name the group? After a seek, a group can give up on a message twice. */
+bool
+names_group(const Letter *letters, int count, const char *group)
+{
+	for (int i = 0; i < count; i++)
+		if (strcmp(letters[i].group, group) == 0)
+			return true;
+	return false;
+}
+
+/* The headers of the letter in the slot, plus the origin of the message that gets new_id. */
+Jsonb *
+redriven_headers(TupleTableSlot *slot, const core::Uuid &new_id, const Letter *letters, int count, bool addressed)
+{
+	Jsonb *headers = slot->tts_isnull[dead_col_headers] ? nullptr : DatumGetJsonbP(slot->tts_values[dead_col_headers]);
+	const core::Uuid first_id = earlier_ids(letters[0].message_id, PointerGetDatum(headers)).first;
+	StringInfoData origin;
+
+	initStringInfo(&origin);
+	appendStringInfo(&origin, "{\"%s\": \"%s\", \"%s\": \"%s\", \"%s\": \"%s\"", redriven_previous_id,
+					 uuid_text(letters[0].message_id), redriven_first_id, uuid_text(first_id), redriven_own_id,
+					 uuid_text(new_id));
+	if (letters[0].timer_key != nullptr)
+		appendStringInfo(&origin, ", \"timer_key\": %s", json_string(letters[0].timer_key));
+	else if (letters[0].group != nullptr)
+	{
+		appendStringInfo(&origin, ", \"msg_offset\": %lld, \"consumer_groups\": [", (long long) letters[0].msg_offset);
+		for (int i = 0; i < count; i++)
+			if (!names_group(letters, i, letters[i].group))
+				appendStringInfo(&origin, "%s%s", i > 0 ? ", " : "", json_string(letters[i].group));
+		appendStringInfoString(&origin, addressed ? "], \"to_group_only\": true" : "]");
+	}
+	appendStringInfoChar(&origin, '}');
+	return jsonb_with(headers, redriven_header, origin.data);
+}
+
+/* The size of a column's value, without reading it. */
+Size
+size_of(TupleTableSlot *slot, DeadColumn column)
+{
+	return slot->tts_isnull[column] ? 0 : toast_raw_datum_size(slot->tts_values[column]) - VARHDRSZ;
+}
+
+/* Does the message stay within the size limit with its new header? If not, warns. Sets letter->spare. */
+bool
+check_room(TupleTableSlot *slot, Letter *letter, bool to_group_only)
+{
+	const Size content_size = size_of(slot, dead_col_message) + size_of(slot, dead_col_payload);
+	Size size = content_size + size_of(slot, dead_col_headers) + most_header_bytes;
+
+	/* build the header only where the estimate does not settle it */
+	if (size > core::frame_max_payload)
+		size = content_size + VARSIZE_ANY_EXHDR(redriven_headers(slot, letter->message_id, letter, 1, to_group_only));
+	letter->spare = core::frame_max_payload - Min(size, core::frame_max_payload);
+	if (size > core::frame_max_payload)
+		ereport(
+			WARNING,
+			(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+			 errmsg("dead letter %lld is too large to be redriven", (long long) letter->dead_id),
+			 errdetail("With the header %s, message %s would have %zu bytes; the limit is %zu.", redriven_header,
+					   uuid_text(letter->message_id), size, core::frame_max_payload),
+			 errhint("Read it with queen.list_dead() and send it yourself, then delete it with queen.purge_dead().")));
+	return size <= core::frame_max_payload;
+}
+
+/* Delete the selected letters, waiting for concurrent deletions. Messages may be large and are not read yet. */
+LocalArray<Letter>
+take_letters(Redrive *redrive, const QueueRow *queue)
+{
+	DeadScan *scan = &redrive->scan;
+	LocalArray<Letter> letters = {};
+
+	PushActiveSnapshot(scan->snapshot);
+	while (letters.count < redrive->most && dead_scan_next(scan))
+	{
+		if (!dead_is_selected(&redrive->selection, scan->slot))
+			continue;
+
+		Letter letter = letter_of(scan->slot);
+
+		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
+		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);
+		if ((!redrive->keep_ids && !check_room(scan->slot, &letter, redrive->to_group_only)) ||
+			!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
+			continue;
+		/* its last delivery has buried it without seeing that it was being cancelled */
+		if (redrive->keep_ids && job_note_await_cancel(queue->log_id, letter.message_id))
+			history_add_letter(queue, scan->slot, "cancelled");
+		else
+			letters.append(letter);
+	}
+	PopActiveSnapshot();
+	return letters;
+}
+
+/*
+ * Push the message that these letters share, or enqueue it if work is set. Their rows are deleted, but the scan's
+ * snapshot still sees them.
+ */
+void
+push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
+{
+	const DeadScan *scan = &redrive->scan;
+	/* a timer's letter has no group */
+	const bool addressed = redrive->to_group_only && letters[0].group != nullptr;
+	TupleTableSlot *slot = scan->slot;
+	ItemPointerData tid = letters[0].tid;
+	const core::Uuid id = redrive->keep_ids ? letters[0].message_id : message_id_mint(message_id_time());
+	Jsonb *headers = nullptr;
+	Datum content;
+	Size size;
+	bool raw;
+
+	if (!table_tuple_fetch_row_version(scan->table, &tid, scan->snapshot, slot))
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR),
+						errmsg("dead letter %lld no longer exists", (long long) letters[0].dead_id)));
+	slot_getallattrs(slot);
+	raw = slot->tts_isnull[dead_col_message];
+	content = PointerGetDatum(PG_DETOAST_DATUM_PACKED(slot->tts_values[raw ? dead_col_payload : dead_col_message]));
+	if (!redrive->keep_ids)
+		headers = redriven_headers(slot, id, letters, count, addressed);
+	else if (!slot->tts_isnull[dead_col_headers])
+		headers = DatumGetJsonbP(slot->tts_values[dead_col_headers]);
+	size = VARSIZE_ANY_EXHDR(DatumGetPointer(content));
+	message_check_size(size, headers);
+	if (work != nullptr)
+	{
+		const WorkMessage message = {id, letters[0].priority, 0, raw, content, headers};
+
+		if (redrive->keep_ids)
+			job_notes_clear(work->queue.log_id, id);
+		put_message(work, &message);
+	}
+	else
+		push_buffer_add(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), &id, raw, headers,
+						VARDATA_ANY(DatumGetPointer(content)), size, nullptr, addressed);
+	ExecClearTuple(slot);
+}
+
+/* A message addressed to a missing group would never be delivered. */
+void
+check_groups(const QueueRow *queue, const Letter *letters, int count)
+{
+	const char *known = "";
+
+	for (int i = 0; i < count; i++)
+	{
+		const char *name = letters[i].group;
+		GroupRow group;
+
+		if (name == nullptr || strcmp(name, known) == 0)
+			continue;
+		if (!group_find(queue->queue_id, name_from_cstring(name), &group))
+			raise_unknown_group(queue->name, name_from_cstring(name));
+		known = name;
+	}
+}
+
+void
+push_all(Redrive *redrive, const QueueRow *queue, Letter *letters, int count)
+{
+	MemoryContext per_message = AllocSetContextCreate(CurrentMemoryContext, "queen redrive", ALLOCSET_DEFAULT_SIZES);
+	PutTarget target;
+	PutTarget *work = queue->kind == QueueKind::work ? &target : nullptr;
+	int next;
+
+	if (work != nullptr)
+		put_open(work, &queue->tenant, redrive->selection.choice.queue, false);
+	std::sort(letters, letters + count, letter_precedes);
+	for (int i = 0; i < count; i = next)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(per_message);
+
+		CHECK_FOR_INTERRUPTS();
+		for (next = i + 1; next < count && is_same_message(&letters[i], &letters[next]); next++)
+			if ((Size) (next - i) * most_group_bytes > letters[i].spare)
+				break;
+		push_again(redrive, work, &letters[i], next - i);
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(per_message);
+	}
+	if (work != nullptr)
+		put_close(work);
+	MemoryContextDelete(per_message);
+}
+
+/* Returns the number of letters that were sent. */
+int64
+send_again(Redrive *redrive)
+{
+	DeadChoice *choice = &redrive->selection.choice;
+	LocalArray<Letter> letters;
+	QueueRow queue;
+
+	lock_wait(erase_lock_tag(choice->tenant, choice->queue), ShareLock);
+	/*
+	 * After a concurrent drop, our pushes would recreate the queue. Holding it before any letter also avoids a deadlock
+	 * with a session that has created it and then redrives.
+	 */
+	if (!hold_queue(choice, &queue))
+		return 0;
+	redrive->keep_ids &= queue.kind == QueueKind::work;
+	dead_scan_open(&redrive->scan, choice, RowExclusiveLock);
+	letters = take_letters(redrive, &queue);
+	redrive->has_more = letters.count == redrive->most && dead_scan_next(&redrive->scan);
+	if (redrive->to_group_only)
+		check_groups(&queue, letters.items, letters.count);
+	push_all(redrive, &queue, letters.items, letters.count);
+	dead_scan_close(&redrive->scan);
+	if (letters.count == 0)
+		notice_unknown_group(choice);
+	CommandCounterIncrement();
+	push_write_through();
+	return letters.count;
+}
+
+/* queen.redrive of version 1.0 lacks the argument. */
+bool
+to_group_only_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (argno < PG_NARGS() && PG_ARGISNULL(argno))
+		raise_null_argument("to_group_only");
+	return argno < PG_NARGS() && PG_GETARG_BOOL(argno);
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_redrive)
+QUEEN_FUNCTION(queen_retry_dead)
+
+/* queen.redrive(queue, consumer_group, dead_ids, max_rows, to_group_only) returns bigint */
+Datum
+queen_redrive(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.redrive()");
+
+	Redrive redrive = {dead_ids_arguments(fcinfo, 1, 2), count_argument(fcinfo, 3, "max_rows", 1, most_dead_rows),
+					   to_group_only_argument(fcinfo, 4)};
+	const int64 count = send_again(&redrive);
+
+	if (redrive.has_more && is_defaulted(fcinfo, 3, redrive_default_rows))
+		notice_default_limit(fcinfo, 3, "max_rows", "Call it again for the remaining dead letters, or pass max_rows.");
+	return Int64GetDatum(count);
+}
+
+/* queen.retry_dead(the arguments of a selection, max_rows, to_group_only) returns bigint */
+Datum
+queen_retry_dead(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.retry_dead()");
+
+	Redrive redrive = {dead_selection_arguments(fcinfo, true), limit_argument(fcinfo, arg_after_selection),
+					   to_group_only_argument(fcinfo, arg_after_selection + 1), true};
+
+	return Int64GetDatum(send_again(&redrive));
+}
+
+} // namespace queen

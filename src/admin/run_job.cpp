@@ -1,0 +1,252 @@
+/*
+ * run_job.cpp: queen.run_job. ../jobs/README.md has the protocol.
+ *
+ * Raises. Locks, to the end of the transaction: the log, as an enqueue does; for a dead job, the queue's name against an
+ * erasure; then the job's row. Never waits for a row of queen.messages. Runs in backends, at any isolation level.
+ */
+#include "erase/erase_lock.h"
+#include "jobs/steering.h"
+#include "log/push/push_message.h"
+#include "message/headers.h"
+#include "server/guards.h"
+#include "server/json.h"
+#include "server/rights.h"
+#include "server/settings.h"
+#include "workqueue/history.h"
+#include "workqueue/job_notes.h"
+#include "workqueue/put.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* The state of a call. */
+struct Run
+{
+	WorkMessage correction; /* members that are 0 stay as they are */
+	JobReader reader;
+	bool has_target;
+	PutTarget target;
+};
+
+WorkMessage
+correction_arguments(FunctionCallInfo fcinfo)
+{
+	WorkMessage correction = {};
+
+	if (!PG_ARGISNULL(2) && !PG_ARGISNULL(3))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("both message and payload are given"),
+						errhint("A job holds either JSON or bytes.")));
+	correction.raw = !PG_ARGISNULL(3);
+	if (!PG_ARGISNULL(2) || correction.raw)
+		correction.content = PointerGetDatum(PG_GETARG_VARLENA_P(correction.raw ? 3 : 2));
+	correction.headers = headers_argument(fcinfo, 4);
+	if (!PG_ARGISNULL(5))
+		correction.priority = priority_argument(fcinfo, 5);
+	return correction;
+}
+
+/* Call visit(name) for each header whose name begins with "queen_". */
+template <typename Visit>
+void
+each_own_header(Jsonb *headers, Visit visit)
+{
+	JsonbIterator *members = headers != nullptr ? JsonbIteratorInit(&headers->root) : nullptr;
+	JsonbValue name;
+
+	for (JsonbIteratorToken token; (token = JsonbIteratorNext(&members, &name, true)) != WJB_DONE;)
+		if (token == WJB_KEY && std::string_view(name.val.string.val, (Size) name.val.string.len).starts_with("queen_"))
+			visit(pnstrdup(name.val.string.val, (Size) name.val.string.len));
+}
+
+/* Our own headers hold such things as the job's key, which a correction must neither drop nor change. */
+Jsonb *
+corrected_headers(Jsonb *before, Jsonb *given)
+{
+	Jsonb *headers = given;
+
+	each_own_header(given, [&](const char *name) {
+		headers = DatumGetJsonbP(DirectFunctionCall2(jsonb_delete, JsonbPGetDatum(headers), CStringGetTextDatum(name)));
+	});
+	each_own_header(before, [&](const char *name) {
+		headers =
+			jsonb_with(headers, name, JsonbToCString(nullptr, &JsonbValueToJsonb(jsonb_member(before, name))->root, 0));
+	});
+	return headers;
+}
+
+WorkMessage
+corrected(const Run *run, const Job *job)
+{
+	const WorkMessage *correction = &run->correction;
+	WorkMessage message = *correction;
+	Jsonb *headers = job->headers != 0 ? DatumGetJsonbP(job->headers) : nullptr;
+
+	message.id = job->id;
+	if (correction->priority == 0)
+		message.priority = job->priority;
+	if (correction->content == 0)
+	{
+		message.raw = job->message == 0;
+		message.content = message.raw ? job->payload : job->message;
+	}
+	message.headers = correction->headers != nullptr ? corrected_headers(headers, correction->headers) : headers;
+	/* the original producer does not answer for what somebody else has written */
+	if (correction->content != 0 || correction->headers != nullptr)
+		message.headers = headers_with_producer(message.headers, run->target.queue.options.record_producer);
+	if (message.content == 0)
+		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("job has no message"),
+						errhint("Pass a message, or remove the job with queen.cancel_job().")));
+	message_check_size(toast_raw_datum_size(message.content) - VARHDRSZ, message.headers);
+	return message;
+}
+
+/* Call this before deleting the job's old row, because the content may point into its TOAST table. */
+void
+insert_message(Run *run, const Job *job, int64 ttl)
+{
+	WorkMessage message = corrected(run, job);
+
+	message.ttl = ttl;
+	put_message(&run->target, &message);
+	message_table_flush(&run->target.messages);
+}
+
+Steered
+run_timer(Run *run, Job *job)
+{
+	TimerMessage locked;
+	TimerRow row;
+
+	if (!job_lock_timer(&run->reader, job, &row))
+		return Steered::moved;
+	/* a duplicate may have changed its priority and time to live while we waited */
+	timer_message_read(row.values, row.nulls, &locked);
+	job->priority = locked.priority;
+	insert_message(run, job, locked.ttl);
+	timer_delete(&run->reader.timers, &row);
+	return Steered::ready;
+}
+
+Steered
+run_letter(Run *run, const Job *job)
+{
+	/* an erasure passes the messages before the dead letters, so it would miss the job */
+	lock_wait(erase_lock_tag(run->reader.tenant, run->reader.name), ShareLock);
+	if (!job_lock_letter(&run->reader, job))
+		return Steered::moved;
+	job_notes_clear(run->target.queue.log_id, job->id);
+	insert_message(run, job, 0);
+	delete_row(run->reader.dead, &job->slot->tts_tid);
+	return Steered::ready;
+}
+
+void
+correct_row(MessageRow *row, const WorkMessage &message)
+{
+	row->priority = message.priority;
+	row->values[message_col_message] = row->values[message_col_payload] = message.content;
+	row->nulls[message_col_message] = message.raw;
+	row->nulls[message_col_payload] = !message.raw;
+	row->values[message_col_headers] = PointerGetDatum(message.headers);
+	row->nulls[message_col_headers] = message.headers == nullptr;
+}
+
+/* Make the row of a job that is not ready so. */
+void
+make_ready(Run *run, const Job *job, MessageRow *row)
+{
+	const JobReader *reader = &run->reader;
+	/* it has ended, but no dequeue or cleaner has come by to bury it */
+	const bool has_ended = job->state >= JobState::dead;
+
+	history_add_unreported(&reader->queue, &job->row, job->attempts);
+	row->nulls[message_col_receipt] = true;
+	row->in_flight = !has_ended;
+	row->attempts = has_ended ? 0 : job->attempts;
+	row->visible_at = message_hidden_until(row, 0);
+	if (has_ended)
+	{
+		row->nulls[message_col_last_error] = true;
+		message_set_expiry(row, expiry_of_new(&reader->queue, 0, reader->now));
+	}
+	/* deliveries that rolled back, and the delay after them, are remembered by the order */
+	if (has_ended || job->rollbacks > 0)
+	{
+		row->order = put_next_order(&run->target) + (row->key_hash != 0 ? keyed_orders : 0);
+		row->values[message_col_order] = Int64GetDatum(row->order);
+	}
+}
+
+/* The row is updated rather than replaced, since a new row would not be checked for notes. */
+Steered
+run_message(Run *run, const Job *job)
+{
+	const WorkMessage *correction = &run->correction;
+	JobReader *reader = &run->reader;
+	MessageRow row = job->row;
+
+	if (job->state == JobState::running)
+		return Steered::running;
+	if (job->state == JobState::cancelled || job->state == JobState::replaced)
+		return Steered::finished;
+	if (job->state == JobState::ready && correction->content == 0 && correction->headers == nullptr &&
+		correction->priority == 0)
+		return Steered::ready;
+	if (!message_lock(&reader->messages, &job->row, reader->snapshot, reader->queue.queue_id, false))
+		return row_is_locked(job->slot) ? Steered::running : Steered::moved;
+	correct_row(&row, corrected(run, job));
+	if (job->state != JobState::ready)
+		make_ready(run, job, &row);
+	message_revise(&reader->messages, &job->row, &row, reader->queue.queue_id);
+	return Steered::ready;
+}
+
+Steered
+run_job(Run *run, Job *job)
+{
+	const JobReader *reader = &run->reader;
+
+	if (job->place == JobPlace::timer && is_occurrence(job->timer.key))
+		return Steered::recurring;
+	if (job->place > JobPlace::dead)
+		return Steered::finished;
+	/* only now, so that a wrong id creates no queue; a drop or purge may have come first, so look again */
+	if (!run->has_target)
+	{
+		put_open(&run->target, reader->tenant, reader->name, !reader->has_queue && setting_auto_create);
+		run->has_target = true;
+		return Steered::moved;
+	}
+	if (job->place == JobPlace::timer)
+		return run_timer(run, job);
+	return job->place == JobPlace::message ? run_message(run, job) : run_letter(run, job);
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_run_job)
+
+/* queen.run_job(queue, message_id, message, payload, headers, priority) returns text */
+Datum
+queen_run_job(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.run_job()");
+
+	const Name queue = queue_argument(fcinfo, Right::admin);
+	const core::Uuid id = message_id_argument(fcinfo, 1);
+	Run run = {correction_arguments(fcinfo)};
+
+	job_reader_open(&run.reader, queue, RowExclusiveLock);
+
+	const Steered verdict = job_steer(&run.reader, id, [&](Job *job) { return run_job(&run, job); });
+
+	if (run.has_target)
+		put_close(&run.target);
+	job_reader_close(&run.reader);
+	return steered_datum(verdict);
+}
+
+} // namespace queen

@@ -1,0 +1,197 @@
+-- queen.cancel_job, cancel_jobs and run_job.
+\getenv inputdir PG_ABS_SRCDIR
+\set topic steer_jobs
+\set helpers :inputdir /sql/helpers.inc
+\ir :helpers
+\pset format unaligned
+\pset tuples_only on
+\pset null ''
+
+CREATE TABLE ids (name text PRIMARY KEY, id uuid);
+CREATE TABLE held (LIKE queen.delivery);
+CREATE FUNCTION id(text) RETURNS uuid LANGUAGE sql AS $$ SELECT id FROM ids WHERE name = $1 $$;
+CREATE FUNCTION put(queue text, name text, delay interval DEFAULT NULL, dedup_key text DEFAULT NULL, key text DEFAULT NULL)
+RETURNS void LANGUAGE sql AS $$
+	INSERT INTO ids SELECT name, queen.enqueue(queue, to_jsonb(name), delay => delay, dedup_key => dedup_key, key => key)
+	ON CONFLICT (name) DO UPDATE SET id = excluded.id
+$$;
+CREATE FUNCTION grab(queue text) RETURNS text LANGUAGE sql AS $$
+	DELETE FROM held;
+	INSERT INTO held SELECT * FROM queen.dequeue(queue, 100, '1 h');
+	SELECT coalesce(string_agg(format('%s#%s', coalesce(message #>> '{}', payload::text), attempt), ' '), 'nothing') FROM held
+$$;
+CREATE FUNCTION leases_end(queue text) RETURNS void LANGUAGE sql AS $$
+	UPDATE queen.messages m SET visible_at = m.visible_at - interval '2 h', delivered_at = m.delivered_at - interval '2 h'
+	FROM queen.queues q WHERE q.name = queue AND q.log_id = m.log_id
+$$;
+-- What is left of a queue: its rows in each table, and what the counts say.
+CREATE FUNCTION rest(queue text) RETURNS text LANGUAGE sql AS $$
+	SELECT format('%s timers, %s messages, %s counted, %s dead',
+		(SELECT count(*) FROM queen.log_timers t WHERE t.queue = q.name),
+		(SELECT count(*) FROM queen.messages m WHERE m.log_id = q.log_id),
+		(SELECT coalesce(sum(ready_count + in_flight_count), 0) FROM queen.queue_priority_state_shard s WHERE s.log_id = q.log_id),
+		(SELECT count(*) FROM queen.dead_letters d WHERE d.queue_id = q.queue_id))
+	FROM queen.queues q WHERE q.name = rest.queue
+$$;
+CREATE FUNCTION history(queue text) RETURNS text LANGUAGE sql AS $$
+	SELECT string_agg(format('%s %s', message #>> '{}', state), ', ' ORDER BY message #>> '{}' COLLATE "C")
+	FROM queen.finished_jobs JOIN queen.queues q USING (queue_id) WHERE q.name = queue
+$$;
+-- A queue with one job in each state, named after it. The running one is in "held".
+CREATE FUNCTION fill(queue text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM queen.create_queue(queue, 'work', '{"keep_finished": "1 day", "dedup_until": "done"}');
+	PERFORM put(queue, name, dedup_key => name, key => 'k') FROM unnest('{dead,retrying,postponed,running}'::text[]) name;
+	PERFORM grab(queue);
+	PERFORM queen.fail(message_id, receipt, 'no') FROM held WHERE message = '"dead"';
+	PERFORM queen.retry(message_id, receipt, '1 h') FROM held WHERE message = '"retrying"';
+	PERFORM queen.postpone(message_id, receipt, '1 h') FROM held WHERE message = '"postponed"';
+	DELETE FROM held WHERE message <> '"running"';
+	PERFORM put(queue, 'ready', dedup_key => 'ready', key => 'k'), put(queue, 'delayed', '1 h', 'delayed', 'k');
+	INSERT INTO ids SELECT 'timer', message_id FROM queen.schedule(queue, 'own key', '"timer"', delay => '1 h')
+	ON CONFLICT (name) DO UPDATE SET id = excluded.id;
+END
+$$;
+CREATE VIEW states AS SELECT unnest('{timer,delayed,postponed,ready,running,retrying,dead}'::text[]) AS state;
+
+-- A job can be cancelled in every state, and a rollback undoes that.
+SELECT fill('sj all');
+BEGIN;
+SELECT state, queen.cancel_job('sj all', id(state), force => true) FROM states;
+SELECT queen.acknowledge(message_id, receipt) FROM held;
+ROLLBACK;
+SELECT rest('sj all');
+SELECT state, queen.cancel_job('sj all', id(state)) FROM states;
+SELECT rest('sj all'), history('sj all');
+-- Their dedup keys are free, even that of the job that is still running.
+SELECT state, queen.enqueue('sj all', '"new"', dedup_key => state) <> id(state) FROM states;
+-- Its worker learns of it at the next heartbeat, which ends the job.
+SELECT queen.change_visibility(message_id, receipt, '1 h') IS NULL, queen.acknowledge(message_id, receipt) FROM held;
+SELECT rest('sj all'), history('sj all');
+SELECT queen.cancel_job('sj all', id('running')), queen.run_job('sj all', id('ready'));
+
+-- However its delivery ends, a cancelled job is not delivered again.
+SELECT count(queen.create_queue('sj running', 'work', '{"keep_finished": "1 day", "retry_delay": 0}'));
+CREATE FUNCTION cancel_running(name text, ending text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+	verdict text;
+	answer text;
+BEGIN
+	PERFORM put('sj running', name);
+	ASSERT grab('sj running') = name || '#1';
+	verdict := queen.cancel_job('sj running', id(name));
+	EXECUTE format('SELECT %s FROM held', ending) INTO answer;
+	RETURN format('%s, %s, then %s', verdict, answer, grab('sj running'));
+END
+$$;
+SELECT cancel_running('acknowledge', 'queen.acknowledge(message_id, receipt)');
+SELECT cancel_running('reject', 'queen.reject(message_id, receipt)');
+SELECT cancel_running('requeue', 'queen.requeue(message_id, receipt)');
+SELECT cancel_running('retry', $$queen.retry(message_id, receipt, '1 h')$$);
+SELECT cancel_running('postpone', $$queen.postpone(message_id, receipt, '1 h')$$);
+SELECT cancel_running('fail', $$queen.fail(message_id, receipt, 'no')$$);
+SELECT rest('sj running'), history('sj running');
+
+-- After its lease, a dequeue ends it; if none comes, the cleanup. The notes of neighbouring ids do not mix.
+SELECT count(*) FROM queen.enqueue_batch('sj lease', '["a", "b", "c", "d", "e"]');
+SELECT grab('sj lease');
+SELECT queen.cancel_job('sj lease', message_id) FROM held WHERE message IN ('"b"', '"e"');
+CALL queen.maintain();
+SELECT leases_end('sj lease');
+VACUUM FREEZE queen.messages;
+SELECT queen.run_job('sj lease', message_id) FROM held WHERE message = '"b"';
+SELECT string_agg(job, ' ' ORDER BY job) FROM string_to_table(grab('sj lease'), ' ') job;
+SELECT queen.cancel_job('sj lease', message_id) FROM held;
+SELECT leases_end('sj lease');
+CALL queen.maintain();
+SELECT rest('sj lease'), count(*) AS notes FROM queen.job_keys JOIN queen.queues USING (log_id)
+WHERE name = 'sj lease' AND key_hash <> message_id;
+
+-- run_job makes a job of every state ready, with its id and key. Only a dead one gets fresh attempts.
+SELECT fill('sj run');
+SELECT state, queen.run_job('sj run', id(state)), queen.run_job('sj run', id(state)) FROM states;
+SELECT rest('sj run'), grab('sj run') <> '';
+SELECT message, attempt, message_id = id(message #>> '{}'), headers FROM held ORDER BY message;
+SELECT grab('sj run'), history('sj run');
+
+-- A correction applies in every state but running. It cannot change the key.
+SELECT fill('sj correct');
+SELECT state, queen.run_job('sj correct', id(state), to_jsonb('new ' || state), headers => '{"queen_key": "other", "a": 1}', priority => 'high')
+FROM states;
+SELECT queen.run_job('sj correct', id('ready'), payload => '\x01'), queen.run_job('sj correct', id('dead'), headers => '{}');
+SELECT grab('sj correct') <> '';
+SELECT message, payload, priority, headers FROM held ORDER BY message;
+
+-- A dead job that runs again has its dedup_key again, also after it is completed.
+SELECT count(queen.create_queue('sj window', 'work', '{"dedup_until": "window", "dedup_window": "1 h"}'));
+SELECT put('sj window', 'first', dedup_key => 'k'), grab('sj window');
+SELECT queen.fail(message_id, receipt, 'no'), queen.run_job('sj window', message_id) FROM held;
+SELECT grab('sj window');
+SELECT queen.acknowledge(message_id, receipt), queen.enqueue('sj window', '2', dedup_key => 'k') = message_id FROM held;
+
+-- So it is with a job that has ended, but still awaits its burial.
+SELECT count(queen.create_queue('sj ended', 'work', '{"max_delivery_attempts": 1}'));
+SELECT put('sj ended', 'exhausted'), grab('sj ended'), put('sj ended', 'expired'), leases_end('sj ended');
+BEGIN;
+UPDATE queen.messages SET enqueued_at = now() - interval '2 h', expires_at = now() - interval '1 h' WHERE message_id = id('expired');
+SELECT queen.run_job('sj ended', id('exhausted')), queen.run_job('sj ended', id('expired'));
+COMMIT;
+SELECT grab('sj ended'), rest('sj ended');
+
+-- A delivery that rolled back delays the next, unless the job is run.
+SELECT count(queen.create_queue('sj rollback', 'work', '{"retry_delay": "1 h"}')), put('sj rollback', 'undone');
+BEGIN;
+SELECT grab('sj rollback');
+ROLLBACK;
+SELECT queen.run_job('sj rollback', id('undone'));
+SELECT grab('sj rollback') = CASE WHEN :'preloaded' THEN 'undone#2' ELSE 'undone#1' END, rest('sj rollback');
+
+-- A delayed job needs no queue, and keeps its time to live.
+INSERT INTO ids SELECT 'early', queen.enqueue('sj missing', '"early"', ttl => '2 h', delay => '1 day');
+SELECT queen.run_job('sj missing', id('ready')), queen.run_job('sj missing', id('early'));
+SELECT grab('sj missing');
+SELECT expires_at - enqueued_at FROM held;
+
+-- The next occurrence of a cron rule is left alone.
+SELECT count(queen.create_queue('sj cron', 'work')), count(queen.schedule_cron('sj cron', 'yearly', '@every 100h', '1'));
+SELECT queen.cancel_job(queue, message_id), queen.run_job(queue, message_id) FROM queen.log_timers WHERE queue = 'sj cron';
+SELECT queen.cancel_jobs('sj cron', 'scheduled'), rest('sj cron');
+
+-- cancel_jobs selects by state and by filter.
+SELECT fill('sj many');
+SELECT queen.cancel_jobs('sj many', 'ready', key => 'other'), queen.cancel_jobs('sj many', containing => '"retrying"');
+SELECT queen.cancel_jobs('sj many', 'scheduled'), history('sj many');
+SELECT queen.cancel_jobs('sj many', key => 'k');
+SELECT rest('sj many');
+SELECT queen.cancel_jobs('sj many', 'running', force => true);
+SELECT rest('sj many');
+
+-- Jobs of other queues and tenants, and those of before a purge, are absent.
+SELECT fill('sj other');
+SELECT DISTINCT queen.cancel_job('sj all', id(state)), queen.run_job('sj all', id(state)) FROM states;
+SET queen.tenant = '00000000-0000-0000-0000-000000000152';
+SELECT count(queen.create_queue('sj other', 'work'));
+SELECT DISTINCT queen.cancel_job('sj other', id(state)), queen.run_job('sj other', id(state)) FROM states;
+SELECT queen.drop_queue('sj other');
+RESET queen.tenant;
+SELECT queen.purge_queue('sj other');
+SELECT state, queen.run_job('sj other', id(state)) FROM states;
+
+SELECT count(queen.create_queue('sj log'));
+SELECT attempts(
+	$$SELECT queen.cancel_job('sj unknown', id('ready'))$$,
+	$$SELECT queen.run_job('sj unknown', id('ready'))$$,
+	$$SELECT queen.cancel_jobs('sj unknown', 'ready')$$,
+	$$SELECT queen.cancel_job('sj log', id('ready'))$$,
+	$$SELECT queen.cancel_job('sj all', NULL)$$,
+	$$SELECT queen.cancel_job('sj all', id('ready'), NULL)$$,
+	$$SELECT queen.run_job('sj all', id('ready'), '1', '\x01')$$,
+	$$SELECT queen.run_job('sj all', id('ready'), headers => '1')$$,
+	$$SELECT queen.run_job('sj all', id('ready'), priority => 'urgent')$$,
+	$$SELECT queen.cancel_jobs('sj all')$$,
+	$$SELECT queen.cancel_jobs('sj all', 'completed')$$,
+	$$SELECT queen.cancel_jobs('sj all', containing => '{}')$$,
+	$$SELECT queen.cancel_jobs('sj all', 'ready', key => (SELECT name FROM ids WHERE false))$$);
+
+SELECT * FROM queen.verify();
+SELECT bool_and(queen.drop_queue(name)) FROM queen.queues WHERE name LIKE 'sj %';
