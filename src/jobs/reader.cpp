@@ -156,6 +156,8 @@ state_of_idle(const JobReader *reader, Job *job)
 		return (row->in_flight || job->rollbacks > 0) && job->run_at > reader->now ? JobState::retrying
 																				   : JobState::ready;
 	job->run_at = DT_NOEND;
+	if (end == JobEnd::cancelled)
+		return JobState::cancelled;
 	return end == JobEnd::replaced ? JobState::replaced : end == JobEnd::expired ? JobState::expired : JobState::dead;
 }
 

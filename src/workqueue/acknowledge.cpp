@@ -8,6 +8,7 @@
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
+#include "workqueue/ending.h"
 #include "workqueue/receipts.h"
 #include "workqueue/verdicts.h"
 
@@ -23,6 +24,20 @@ uuid_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 	if (PG_ARGISNULL(argno))
 		raise_null_argument(what);
 	return PG_GETARG_UUID_P(argno);
+}
+
+/* A heartbeat is how a worker learns that its job was cancelled. The row is locked. */
+bool
+end_if_cancelled(ReceiptReader *reader)
+{
+	MessageRow row = reader->row;
+
+	if (job_note_claim(reader->messages.table, reader->scan.slot) != JobClaim::cancelled)
+		return false;
+	row.nulls[message_col_receipt] = true;
+	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);
+	job_end(&reader->messages, &reader->queue, &row, JobEnd::cancelled, row.attempts);
+	return true;
 }
 
 /* A receipt that has just expired, or was revived by a clock set back, may have lost its permit. */
@@ -141,7 +156,7 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", 0, visibility_most);
 	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
-	found = receipt_lock(&reader, message_id, receipt);
+	found = receipt_lock(&reader, message_id, receipt) && !end_if_cancelled(&reader);
 	if (found)
 	{
 		MessageRow row = reader.row;

@@ -108,6 +108,8 @@ JobEnd
 job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now)
 {
 	Assert(claim != JobClaim::held);
+	if (claim == JobClaim::cancelled)
+		return JobEnd::cancelled;
 	/* no dead letter for a replaced job, since a redrive would run it after its replacement */
 	if (claim == JobClaim::replaced)
 		return JobEnd::replaced;

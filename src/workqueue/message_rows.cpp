@@ -343,14 +343,14 @@ message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row
 {
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
-	Assert(row->log_id == before->log_id && row->in_flight == before->in_flight);
+	Assert(row->log_id == before->log_id);
 	row->values[message_col_priority] = Int16GetDatum(row->priority);
 	fill_state(row);
 	note_gone(messages, before, queue_id);
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);
 	scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
-	if (row->priority == before->priority)
+	if (row->priority == before->priority && row->in_flight == before->in_flight)
 		return;
 	count_delete(messages, before);
 	count(messages, row, !row->in_flight, row->in_flight);

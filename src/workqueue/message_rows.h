@@ -141,7 +141,7 @@ void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
 bool message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 void message_update(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id, bool now);
 
-/* Replace a locked row, which no consumer has, by one with another priority or expiry. */
+/* Replace a locked row, which no consumer has, by one with another priority, expiry, state or content. */
 void message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 
 /*

@@ -209,7 +209,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return RowOutcome::left;
 	}
 	if (end != JobEnd::none)
-		return bury(take, &before, end, deliveries, end == JobEnd::replaced ? 0 : aborted, snapshot);
+		return bury(take, &before, end, deliveries, claim != JobClaim::none ? 0 : aborted, snapshot);
 	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
 	if (alone && take->taken.count > 0)
