@@ -1,5 +1,5 @@
 /*
- * delayed.cpp: a push whose message is to be delivered later. See timer_insert_delayed.h.
+ * delayed.cpp: a push or enqueue whose message is to be delivered later. See delayed.h.
  *
  * Raises. Locks: the timer's row, which is new. Runs in backends.
  */
@@ -35,19 +35,52 @@ deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg, 
 }
 
 void
-timer_insert_delayed(Name queue, const TimerMessage *message)
+delayed_add(DelayedWriter *delayed, Name queue, const TimerMessage *message)
 {
-	const char *key = uuid_text(message->id);
-	const TimerName name = {setting_tenant(), queue, name_from_cstring(key)};
-	TimerTable timers;
+	const TimerName name = {setting_tenant(), queue, name_from_cstring(uuid_text(message->id))};
 	TimerRow row;
 
 	timer_row_fill(&name, message, &row);
-	timer_table_open(&timers, RowExclusiveLock);
-	if (!timer_insert(&timers, &row))
-		ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("timer \"%s\" already exists", key),
-						errhint("A message id is drawn at random: try again.")));
-	timer_table_close(&timers);
+	if (!delayed->open)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(delayed->context);
+
+		timer_table_open(&delayed->timers, RowExclusiveLock);
+		table_writer_open(&delayed->writer, delayed->timers.table, timer_cols, false);
+		delayed->open = true;
+		MemoryContextSwitchTo(caller);
+	}
+	timer_prepare_write(&row);
+	table_writer_add(&delayed->writer, &delayed->batch, row.values, row.nulls);
+}
+
+void
+delayed_flush(DelayedWriter *delayed)
+{
+	if (!delayed->open)
+		return;
+	table_writer_flush(&delayed->writer, &delayed->batch);
+	CommandCounterIncrement();
+}
+
+void
+delayed_close(DelayedWriter *delayed)
+{
+	if (!delayed->open)
+		return;
+	delayed_flush(delayed);
+	row_batch_close(&delayed->batch);
+	table_writer_close(&delayed->writer);
+	timer_table_close(&delayed->timers);
+}
+
+void
+timer_insert_delayed(Name queue, const TimerMessage *message)
+{
+	DelayedWriter delayed = {CurrentMemoryContext};
+
+	delayed_add(&delayed, queue, message);
+	delayed_close(&delayed);
 }
 
 } // namespace queen

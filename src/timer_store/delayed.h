@@ -14,7 +14,23 @@ namespace queen
 TimestampTz deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg,
 								TimestampTz now = GetCurrentTimestamp());
 
-/* Insert the message as a timer whose key is its id as text. */
+/* Inserts messages as timers whose keys are their ids as text. Initialize it with the memory context that outlives it. */
+struct DelayedWriter
+{
+	MemoryContext context;
+	bool open; /* from the first message on */
+	TimerTable timers;
+	TableWriter writer;
+	RowBatch batch;
+};
+
+void delayed_add(DelayedWriter *delayed, Name queue, const TimerMessage *message);
+
+/* Both make the timers that were added so far visible to this transaction. */
+void delayed_flush(DelayedWriter *delayed);
+void delayed_close(DelayedWriter *delayed);
+
+/* The same for a single message. */
 void timer_insert_delayed(Name queue, const TimerMessage *message);
 
 } // namespace queen

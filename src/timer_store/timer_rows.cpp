@@ -17,18 +17,6 @@ namespace queen
 namespace
 {
 
-/* Before a write: compute the generated column visible_at, which only SQL does by itself, and note the wakeup. */
-void
-set_visible_at(TimerRow *row)
-{
-	TimestampTz at = DatumGetTimestampTz(row->values[timer_col_deliver_at]);
-
-	if (!row->nulls[timer_col_retry_at])
-		at = Max(at, DatumGetTimestampTz(row->values[timer_col_retry_at]));
-	keyed_row_put(row, timer_col_visible_at, TimestampTzGetDatum(at));
-	timer_wakeup_note(at);
-}
-
 /* Once in a session, so that a busy producer does not flood the log. */
 void
 warn_if_unattended()
@@ -140,17 +128,28 @@ timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wai
 	return lock;
 }
 
+void
+timer_prepare_write(TimerRow *row)
+{
+	TimestampTz at = DatumGetTimestampTz(row->values[timer_col_deliver_at]);
+
+	if (!row->nulls[timer_col_retry_at])
+		at = Max(at, DatumGetTimestampTz(row->values[timer_col_retry_at]));
+	keyed_row_put(row, timer_col_visible_at, TimestampTzGetDatum(at));
+	timer_wakeup_note(at);
+}
+
 bool
 timer_insert(TimerTable *timers, TimerRow *row)
 {
-	set_visible_at(row);
+	timer_prepare_write(row);
 	return keyed_row_insert(timers, row);
 }
 
 void
 timer_update(TimerTable *timers, TimerRow *row)
 {
-	set_visible_at(row);
+	timer_prepare_write(row);
 	keyed_row_update(timers, row);
 }
 

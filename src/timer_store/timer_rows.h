@@ -94,6 +94,9 @@ bool timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name 
 /* Like keyed_row_lock, and notes a wakeup for the end of the transaction. */
 TimerLock timer_lock(TimerTable *timers, const TimerName *name, TimerRow *row, RowWait wait = RowWait::users);
 
+/* Before a write: compute the generated column visible_at, which only SQL does by itself, and note the wakeup. */
+void timer_prepare_write(TimerRow *row);
+
 /* Like keyed_row_insert; computes visible_at. */
 bool timer_insert(TimerTable *timers, TimerRow *row);
 

@@ -169,23 +169,28 @@ record_producer(WorkMessage *message, bool wanted)
 }
 
 void
-add_timer(Name queue, const WorkMessage *message)
+add_timer(DelayedWriter *delayed, Name queue, const WorkMessage *message)
 {
 	const TimerMessage later = {message->id,	  default_partition, message->deliver_at, message->raw,
 								message->content, message->headers,	 message->priority,	  message->ttl};
 
-	timer_insert_delayed(queue, &later);
+	delayed_add(delayed, queue, &later);
 }
 
 /* If the job is dropped as a duplicate, its id becomes that of the earlier one. */
 void
-add_job(PutTarget *target, NewJob *job)
+add_job(PutTarget *target, DelayedWriter *delayed, NewJob *job)
 {
 	record_producer(&job->message, target->queue.options.record_producer);
-	if (job->dedup_key.data != nullptr && !work_dedup_claim(target, job->dedup_key, job->action, &job->message))
-		return;
+	if (job->dedup_key.data != nullptr)
+	{
+		/* the earlier job may be one of this call */
+		delayed_flush(delayed);
+		if (!work_dedup_claim(target, job->dedup_key, job->action, &job->message))
+			return;
+	}
 	if (job->message.deliver_at != 0)
-		add_timer(name_from_cstring(target->queue.name), &job->message);
+		add_timer(delayed, name_from_cstring(target->queue.name), &job->message);
 	else
 		put_message(target, &job->message);
 }
@@ -194,6 +199,7 @@ add_job(PutTarget *target, NewJob *job)
 Datum
 enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 {
+	DelayedWriter delayed = {CurrentMemoryContext};
 	PutTarget target;
 
 	guard_write(function);
@@ -208,14 +214,15 @@ enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 		const bool exists = work_queue_declare(queue, hint_for_enqueue, &target.queue);
 
 		record_producer(&job.message, exists && target.queue.options.record_producer);
-		add_timer(queue, &job.message);
+		add_timer(&delayed, queue, &job.message);
 	}
 	else
 	{
 		put_open(&target, setting_tenant(), queue, setting_auto_create);
-		add_job(&target, &job);
+		add_job(&target, &delayed, &job);
 		put_close(&target);
 	}
+	delayed_close(&delayed);
 	return uuid_to_datum(job.message.id);
 }
 
@@ -233,6 +240,7 @@ enqueue_all(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_ke
 	const std::span<Element> elements = {(Element *) palloc_extended(sizeof(Element) * piece, MCXT_ALLOC_HUGE), piece};
 	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue", ALLOCSET_DEFAULT_SIZES);
 	JsonbIterator *values = elements_open(array);
+	DelayedWriter delayed = {CurrentMemoryContext};
 	PutTarget target;
 
 	put_open(&target, setting_tenant(), queue, setting_auto_create);
@@ -258,7 +266,7 @@ enqueue_all(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_ke
 
 			job.message.id = element.id;
 			job.message.order = element.order;
-			add_job(&target, &job);
+			add_job(&target, &delayed, &job);
 			element.id = job.message.id;
 			element.duplicate = job.message.duplicate;
 			MemoryContextSwitchTo(caller);
@@ -269,6 +277,7 @@ enqueue_all(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_ke
 		for (const Element &element : elements)
 			put_row(fcinfo, {(const pg_uuid_t *) element.id.bytes, element.duplicate});
 	}
+	delayed_close(&delayed);
 	put_close(&target);
 }
 
