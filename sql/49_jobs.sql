@@ -3,3 +3,90 @@
 -- Finds a job by its id while it is a timer with a key of its own. Delayed messages, whose key is their id, and timers for the partitions of a
 -- log have no entry.
 CREATE INDEX log_timers_message_id_idx ON queen.log_timers (message_id) WHERE partition = 'Default' AND timer_key <> message_id::text;
+
+CREATE TYPE queen.job AS (
+	queue           text,
+	message_id      uuid,
+	state           text,
+	message         jsonb,
+	payload         bytea,
+	headers         jsonb,
+	priority        text,
+	key             text,
+	attempts        integer,
+	max_attempts    integer,
+	wait_reason     text,
+	wait_detail     text,
+	wait_until      timestamptz,
+	enqueued_at     timestamptz,
+	run_at          timestamptz,
+	started_at      timestamptz,
+	visible_until   timestamptz,
+	finished_at     timestamptz,
+	expires_at      timestamptz,
+	duration        interval,
+	last_error      text,
+	attempt_history jsonb,
+	result          jsonb,
+	pid             integer,
+	application_name text,
+	producer        text,
+	timer_key       text,
+	resume_after    text
+);
+COMMENT ON TYPE queen.job IS
+'A job of a work queue, in any state: scheduled, ready, running, retrying, dead, completed, cancelled, expired or replaced. Jobs in the last four states are kept only if the queue has keep_finished. Without it, they are seen only until their cleanup, which makes an expired job dead unless on_expiry allows deleting it. Columns that do not apply are null.
+
+- attempts counts the deliveries, a running one and those that rolled back included.
+- enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so. run_at is from when a waiting job can be delivered.
+- started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or of the one that completed the job.
+- attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name.
+- pid and application_name name the session that runs the job, or whose open transaction holds it. They are null on a standby, and the name is null for a role that cannot read pg_stat_activity.
+- "producer" is the header queen_producer, which senders cannot forge while the queue has record_producer. timer_key is that of the timer or cron rule, until the job enters the queue.
+
+wait_reason says why a job waits, wait_detail says so in a sentence whose wording may change, and wait_until when that ends, if it is known. Later versions may add reasons.
+
+- A scheduled job: "scheduled" or "postponed" before its time; then "due", no_timer_worker, timer_failed or open_transaction.
+- A retrying job: retry_delay.
+- A ready job, whichever applies first: open_transaction, "paused", rolled_back, the name of the option whose limit is reached, no_consumer, "next", higher_priority, or in_line.
+- A running job has none, except for "cancelling" and "replacing" if it will not be delivered again, and session_ended if the session that took it is gone.';
+
+CREATE FUNCTION queen.get_job(queue text, message_id uuid)
+RETURNS SETOF queen.job LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_get_job';
+COMMENT ON FUNCTION queen.get_job(text, uuid) IS
+'Returns a job in whichever state it is, with the reason why it waits. Returns no row if the queue has no such job: it may have finished without keep_finished, or its transaction may not have committed yet. The job is found by index, is not locked, and loses no attempt. Works on a standby.
+
+An unknown queue is an error (42704), unless jobs are scheduled for it. So is a log queue (42809).';
+
+CREATE FUNCTION queen.list_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
+	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, error text DEFAULT NULL, priority text DEFAULT NULL,
+	dedup_key text DEFAULT NULL, order_by text DEFAULT 'newest', after text DEFAULT NULL, max_rows integer DEFAULT 100,
+	max_examined integer DEFAULT 2000000)
+RETURNS SETOF queen.job LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_jobs';
+COMMENT ON FUNCTION queen.list_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, text, text, text, integer, integer) IS
+'Lists the jobs of a work queue that meet all given criteria, as queen.get_job shows them. Ready jobs come first, about in the order of delivery; then running and retrying ones, and scheduled ones by their time; then each of the other states, the newest first.
+
+Arguments:
+  queue: as for queen.get_job
+  state: a state, or several separated by commas; null means all
+  key: selects the jobs with this key
+  containing: selects JSON messages that contain this value, like the operator @>
+  headers: selects jobs whose headers contain this object
+  matching: selects JSON messages for which this predicate is true, like the operator @@
+  vars: an object with the values of the variables in the predicate
+  error: selects jobs whose last_error contains this text
+  priority: selects the jobs of this priority
+  dedup_key: selects the last job that was enqueued with this dedup_key, for as long as the queue remembers the key
+  order_by: "newest" or "oldest": which of the jobs that have ended come first
+  after: the resume_after of the last row of the previous call
+  max_rows: the maximum number of jobs that are returned
+  max_examined: after examining so many, the call ends with a NOTICE and a row that has only resume_after
+
+Each call reads the latest snapshot, so a job that changes its state between two calls can be on both pages or on neither. Criteria on the content read the jobs one by one. A job that has ended but awaits its cleanup is listed at its old place in the queue.';
+
+CREATE FUNCTION queen.count_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
+	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, error text DEFAULT NULL, priority text DEFAULT NULL,
+	OUT state text, OUT count bigint)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 9 AS 'MODULE_PATHNAME', 'queen_count_jobs';
+COMMENT ON FUNCTION queen.count_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text) IS
+'Counts the jobs that meet the criteria of queen.list_jobs, exactly and in one snapshot. Returns a row for each state that is asked for, even if it has no jobs. It reads all those jobs; pg_stat_queen_queues has totals as of the last collection, at no cost.';

@@ -15,7 +15,6 @@
 #include "server/settings.h"
 #include "server/uuids.h"
 #include "timer_store/timer_rows.h"
-#include "workqueue/inspect.h"
 
 namespace queen
 {
@@ -171,14 +170,32 @@ find_in_timers(const Search *search)
 	return true;
 }
 
-/* A work queue has no partitions. */
-void
-find_in_messages(const Search *search)
+/* Returns false for a dead letter, of which there may be several, and for a timer that is no job. */
+bool
+find_among_jobs(const Search *search)
 {
-	TimestampTz enqueued_at;
+	JobReader reader;
+	Job job;
 
-	if (!search->one_partition && message_exists(&search->queue, search->id, search->snapshot, &enqueued_at))
-		put_row(search->fcinfo, {"work", nullptr, nullptr, nullptr, nullptr, enqueued_at});
+	job_reader_open(&reader, search->name, AccessShareLock);
+
+	const bool found = job_find(&reader, search->id, &job) && job.place != JobPlace::dead;
+
+	if (found && job.place == JobPlace::timer)
+		put_row(search->fcinfo, {"timer", default_partition});
+	else if (found)
+		put_row(search->fcinfo, {job.place == JobPlace::message ? "work" : "finished", nullptr, nullptr, nullptr,
+								 nullptr, job.enqueued_at});
+	job_reader_close(&reader);
+	return found;
+}
+
+bool
+is_work_queue(Name name)
+{
+	QueueRow queue;
+
+	return queue_find(setting_tenant(), name, &queue) && queue.kind == QueueKind::work;
 }
 
 } // namespace
@@ -202,15 +219,16 @@ queen_find(PG_FUNCTION_ARGS)
 		search.partition = name_argument(fcinfo, 2, "partition");
 	InitMaterializedSRF(fcinfo, 0);
 	search.fcinfo = fcinfo;
-	/* timers first: one that fires in between is then found in the queue */
-	if (find_in_timers(&search))
+	/* a work queue has no partitions */
+	const auto is_job = [&] { return !search.one_partition && is_work_queue(search.name) && find_among_jobs(&search); };
+
+	/* timers before the log: one that fires in between is then found there, or in the work queue that it has created */
+	if (is_job() || find_in_timers(&search) || is_job())
 		return (Datum) 0;
 	has_queue = dead_queue_find(setting_tenant(), search.name, &search.queue);
 	search.snapshot = register_latest_snapshot();
 	if (has_queue && search.queue.kind == QueueKind::log)
 		find_in_log(&search);
-	else if (has_queue)
-		find_in_messages(&search);
 	find_in_dead_letters(&search);
 	UnregisterSnapshot(search.snapshot);
 	return (Datum) 0;

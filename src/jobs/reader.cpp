@@ -13,6 +13,7 @@
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
 #include "workqueue/ending.h"
+#include "workqueue/history.h"
 
 namespace queen
 {
@@ -47,11 +48,20 @@ is_same(Name a, Name b)
 	return a.size == b.size && memcmp(a.data, b.data, (Size) a.size) == 0;
 }
 
+/* A delayed job's key is only its id. */
+Name
+given_key(const Job *job, Name key)
+{
+	if (is_occurrence(key))
+		return {key.data + 1, key.size - 1};
+	return is_same(key, name_from_cstring(uuid_text(job->id))) ? Name{} : key;
+}
+
 /* An occurrence has its content in its rule. Without the rule, it will be dropped. */
 bool
 read_rule(const JobReader *reader, Job *job, TimerMessage *message)
 {
-	const TimerName name = {reader->tenant, reader->name, {job->timer.key.data + 1, job->timer.key.size - 1}};
+	const TimerName name = {reader->tenant, reader->name, given_key(job, job->timer.key)};
 	Occurrence occurrence = {};
 	Recurrence recurrence;
 
@@ -96,6 +106,10 @@ read_timer(const JobReader *reader, Job *job)
 	job->last_error = datum_or_0(slot, timer_col_last_error);
 	job->enqueued_at = time_or_none(slot, timer_col_created_at);
 	job->run_at = time_or_none(slot, timer_col_visible_at);
+	if (const Expiry expiry = expiry_of_new(&reader->queue, message.ttl, Max(job->run_at, reader->now));
+		expiry.at < expires_never)
+		job->expires_at = expiry.at;
+	job->timer_key = given_key(job, job->timer.key);
 	job->held = row_is_locked(slot);
 	return true;
 }
@@ -127,6 +141,7 @@ read_open_delivery(const JobReader *reader, Job *job)
 			continue;
 		job->uncommitted = true;
 		job->receipt = *receipt;
+		job->delivery = scan.slot->tts_tid;
 		job->attempts = DatumGetInt16(slot_datum(scan.slot, message_col_attempts));
 		job->started_at = slot_int8(scan.slot, message_col_delivered_at);
 	}
@@ -142,6 +157,7 @@ state_of_idle(const JobReader *reader, Job *job)
 	const JobClaim claim = job_note_claim(reader->messages.table, job->slot);
 	TimestampTz not_before;
 
+	job->run_at = row->in_flight ? row->visible_at : job->enqueued_at;
 	job->rollbacks = failed_delivery_message(reader->messages.install_id, row->log_id, row->order,
 											 row_is_own(job->slot), &not_before);
 	job->attempts += job->rollbacks;
@@ -152,13 +168,19 @@ state_of_idle(const JobReader *reader, Job *job)
 	const JobEnd end =
 		job_due_end(&reader->queue, row, claim == JobClaim::held ? JobClaim::none : claim, job->attempts, reader->now);
 
+	if (end == JobEnd::none && (!row->in_flight || row->visible_at <= reader->now))
+		return JobState::ready;
 	if (end == JobEnd::none)
-		return (row->in_flight || job->rollbacks > 0) && job->run_at > reader->now ? JobState::retrying
-																				   : JobState::ready;
+		return message_is_postponed(row) ? JobState::scheduled : JobState::retrying;
 	job->run_at = DT_NOEND;
-	if (end == JobEnd::cancelled)
-		return JobState::cancelled;
-	return end == JobEnd::replaced ? JobState::replaced : end == JobEnd::expired ? JobState::expired : JobState::dead;
+	if (end == JobEnd::expired)
+	{
+		job->finished_at = row->expires_at;
+		return JobState::expired;
+	}
+	return end == JobEnd::replaced	  ? JobState::replaced
+		   : end == JobEnd::cancelled ? JobState::cancelled
+									  : JobState::dead;
 }
 
 bool
@@ -178,16 +200,16 @@ read_message(const JobReader *reader, Job *job)
 	job->last_error = datum_or_0(slot, message_col_last_error);
 	job->attempts = row->attempts;
 	job->enqueued_at = time_or_none(slot, message_col_enqueued_at);
-	job->run_at = row->in_flight ? row->visible_at : job->enqueued_at;
 	job->started_at = time_or_none(slot, message_col_delivered_at);
 	job->expires_at = row->expires_at == expires_never ? DT_NOEND : row->expires_at;
 	job->held = row_is_locked(slot);
 	job->state = JobState::running;
 	if (message_is_leased(row, reader->now))
+	{
 		job->receipt = *DatumGetUUIDP(row->values[message_col_receipt]);
-	else if (row_is_replaced(slot) && read_open_delivery(reader, job))
-		job->run_at = DT_NOEND; /* its lock outlasts the lease */
-	else
+		job->visible_until = row->visible_at;
+	}
+	else if (!row_is_replaced(slot) || !read_open_delivery(reader, job))
 		job->state = state_of_idle(reader, job);
 	return true;
 }
@@ -211,6 +233,32 @@ read_letter(const JobReader *reader, Job *job)
 	job->attempts = DatumGetInt32(slot->tts_values[dead_col_attempts]);
 	job->enqueued_at = time_or_none(slot, dead_col_enqueued_at);
 	job->finished_at = time_or_none(slot, dead_col_dead_at);
+	if (!slot->tts_isnull[dead_col_timer_key])
+		job->timer_key = given_key(job, name_in(slot, dead_col_timer_key));
+	return true;
+}
+
+bool
+read_finished(const JobReader *reader, Job *job)
+{
+	TupleTableSlot *slot = job->slot;
+
+	if (slot_int8(slot, finished_col_queue_id) != reader->queue.queue_id)
+		return false;
+	job->state = JobState::completed;
+	for (JobState state : {JobState::cancelled, JobState::expired, JobState::replaced})
+		if (is_same(name_in(slot, finished_col_state), name_from_cstring(job_state_name(state))))
+			job->state = state;
+	job->id = uuid_from_datum(slot->tts_values[finished_col_message_id]);
+	job->priority = DatumGetInt16(slot->tts_values[finished_col_priority]);
+	job->message = datum_or_0(slot, finished_col_message);
+	job->payload = datum_or_0(slot, finished_col_payload);
+	job->headers = datum_or_0(slot, finished_col_headers);
+	job->last_error = datum_or_0(slot, finished_col_last_error);
+	job->attempts = DatumGetInt16(slot->tts_values[finished_col_attempts]);
+	job->enqueued_at = time_or_none(slot, finished_col_enqueued_at);
+	job->started_at = time_or_none(slot, finished_col_started_at);
+	job->finished_at = time_or_none(slot, finished_col_finished_at);
 	return true;
 }
 
@@ -222,16 +270,20 @@ end_lookup(JobReader *reader)
 	reader->has_lookup = false;
 }
 
+/* The scan outlives the caller's memory context, if that is one for each job. */
+template <typename Open>
 bool
-look_up(JobReader *reader, JobPlace place, Relation table, Relation index, IndexKeys keys, const core::Uuid &id,
-		Job *job)
+look_up(JobReader *reader, JobPlace place, Open open, IndexKeys keys, const core::Uuid &id, Job *job)
 {
+	MemoryContext caller = MemoryContextSwitchTo(reader->context);
 	IndexScan *scan = &reader->lookup;
 
 	end_lookup(reader);
-	index_scan_open(scan, table, index, reader->snapshot);
+	open(scan);
 	reader->has_lookup = true;
-	for (bool more = index_scan_first(scan, keys); more; more = !index->rd_index->indisunique && index_scan_next(scan))
+	MemoryContextSwitchTo(caller);
+	for (bool more = index_scan_first(scan, keys); more;
+		 more = !scan->index->rd_index->indisunique && index_scan_next(scan))
 		if (job_read(reader, place, scan->slot, job) && job->id == id)
 			return true;
 	return false;
@@ -256,8 +308,7 @@ take_snapshot(JobReader *reader)
 	/* after the snapshot, which may see jobs whose timers have just created the queue */
 	reader->has_queue = queue_find(reader->tenant, reader->name, &reader->queue);
 	if (reader->has_queue)
-		queue_check_kind(&reader->queue, QueueKind::work,
-						 "Only work queues have jobs. queen.list_messages() shows the messages of a log queue.");
+		queue_check_kind(&reader->queue, QueueKind::work, reader->hint_for_log);
 	else
 		reader->queue = {.queue_id = dead_of_no_queue, .kind = QueueKind::work};
 }
@@ -274,8 +325,12 @@ job_state_name(JobState state)
 }
 
 void
-job_reader_open(JobReader *reader, Name queue, LOCKMODE mode)
+job_reader_open(JobReader *reader, Name queue, LOCKMODE mode, const char *hint_for_log)
 {
+	reader->context = CurrentMemoryContext;
+	reader->hint_for_log = hint_for_log != nullptr
+							   ? hint_for_log
+							   : "Only work queues have jobs. queen.list_messages() shows the messages of a log queue.";
 	reader->tenant = setting_tenant();
 	reader->name = queue;
 	reader->has_lookup = false;
@@ -337,6 +392,8 @@ job_read(JobReader *reader, JobPlace place, TupleTableSlot *slot, Job *job)
 			return read_message(reader, job);
 		case JobPlace::dead:
 			return read_letter(reader, job);
+		case JobPlace::finished:
+			return read_finished(reader, job);
 	}
 	pg_unreachable();
 }
@@ -345,15 +402,22 @@ bool
 job_find(JobReader *reader, const core::Uuid &id, Job *job)
 {
 	const TimerTable *timers = &reader->timers;
-	const auto in_timers = [&](Relation index, IndexKeys keys) {
-		return look_up(reader, JobPlace::timer, timers->table, index, keys, id, job);
+	const auto in = [&](JobPlace place, Relation table, Relation index, IndexKeys keys) {
+		return look_up(
+			reader, place, [&](IndexScan *scan) { index_scan_open(scan, table, index, reader->snapshot); }, keys, id,
+			job);
 	};
+	const auto in_timers = [&](Relation index, IndexKeys keys) {
+		return in(JobPlace::timer, timers->table, index, keys);
+	};
+	const auto open_history = [&](IndexScan *scan) { finished_open_by_id(scan, reader->snapshot); };
 
-	return look_up(reader, JobPlace::message, reader->messages.table, reader->messages.by_id, {&id}, id, job) ||
+	return in(JobPlace::message, reader->messages.table, reader->messages.by_id, {&id}) ||
 		   in_timers(timers->by_key, {reader->tenant, reader->name, name_from_cstring(uuid_text(id))}) ||
 		   (reader->timers_by_id != nullptr ? in_timers(reader->timers_by_id, {&id})
 											: in_timers(timers->by_queue, {reader->tenant, reader->name})) ||
-		   look_up(reader, JobPlace::dead, reader->dead, reader->dead_by_id, {&id}, id, job);
+		   in(JobPlace::dead, reader->dead, reader->dead_by_id, {&id}) ||
+		   (!tables_are_before_1_2() && look_up(reader, JobPlace::finished, open_history, {&id}, id, job));
 }
 
 core::Uuid

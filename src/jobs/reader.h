@@ -37,6 +37,7 @@ enum class JobPlace
 	timer,
 	message,
 	dead,
+	finished, /* the history */
 };
 
 /* A job. Its pointers lead into its slot and the current memory context. Times that it lacks are DT_NOEND. */
@@ -54,13 +55,16 @@ struct Job
 	int32 attempts;	 /* a running one, and those that rolled back, included */
 	int32 rollbacks; /* deliveries that are not counted in the row yet */
 	TimestampTz enqueued_at = DT_NOEND;
-	TimestampTz run_at = DT_NOEND; /* from when it can be delivered; for a running job, again */
+	TimestampTz run_at = DT_NOEND; /* from when a waiting job can be delivered */
 	TimestampTz started_at = DT_NOEND;
+	TimestampTz visible_until = DT_NOEND; /* the end of a committed lease */
 	TimestampTz finished_at = DT_NOEND;
 	TimestampTz expires_at = DT_NOEND;
-	bool held;		  /* another open transaction keeps consumers, or the firing process, from it */
-	bool uncommitted; /* it is running in another transaction, which has not committed the delivery */
-	pg_uuid_t receipt; /* of a running job; never to be shown */
+	bool held;				  /* another open transaction keeps consumers, or the firing process, from it */
+	bool uncommitted;		  /* it is running in another transaction, which has not committed the delivery */
+	pg_uuid_t receipt;		  /* of a running job; never to be shown */
+	ItemPointerData delivery; /* the uncommitted version of its row */
+	Name timer_key;			  /* as a user gave it to a timer or cron rule; its data is null otherwise */
 
 	MessageRow row;	 /* in the place message */
 	TimerName timer; /* in the place timer. The key is a delayed job's id, a user's own, or an occurrence's */
@@ -82,13 +86,15 @@ struct JobReader
 	Relation dead_by_id;
 	IndexScan lookup; /* has the row that job_find returned last */
 	bool has_lookup;
+	MemoryContext context;
+	const char *hint_for_log;
 };
 
 /*
  * Open the tables, and take the latest snapshot. With RowExclusiveLock the caller may write through reader->messages,
  * timers and dead. Raises 42809 for a log queue. A missing queue is no error, see job_reader_require_queue.
  */
-void job_reader_open(JobReader *reader, Name queue, LOCKMODE mode);
+void job_reader_open(JobReader *reader, Name queue, LOCKMODE mode, const char *hint_for_log = nullptr);
 void job_reader_close(JobReader *reader);
 
 /* Take a new snapshot and read the queue again, after a row has turned out to be changed. Invalidates the last job. */

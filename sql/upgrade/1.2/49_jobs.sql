@@ -1,3 +1,38 @@
 -- Looking at jobs.
 
 CREATE INDEX log_timers_message_id_idx ON queen.log_timers (message_id) WHERE partition = 'Default' AND timer_key <> message_id::text;
+
+CREATE TYPE queen.job AS (
+	queue           text,
+	message_id      uuid,
+	state           text,
+	message         jsonb,
+	payload         bytea,
+	headers         jsonb,
+	priority        text,
+	key             text,
+	attempts        integer,
+	max_attempts    integer,
+	wait_reason     text,
+	wait_detail     text,
+	wait_until      timestamptz,
+	enqueued_at     timestamptz,
+	run_at          timestamptz,
+	started_at      timestamptz,
+	visible_until   timestamptz,
+	finished_at     timestamptz,
+	expires_at      timestamptz,
+	duration        interval,
+	last_error      text,
+	attempt_history jsonb,
+	result          jsonb,
+	pid             integer,
+	application_name text,
+	producer        text,
+	timer_key       text,
+	resume_after    text
+);
+
+-- as installed: get_job
+-- as installed: list_jobs
+-- as installed: count_jobs

@@ -1,0 +1,400 @@
+/*
+ * show.cpp: queen.get_job, list_jobs, count_jobs and count_messages.
+ *
+ * Raises. Locks: only tables. Runs in backends, also on a standby.
+ */
+#include "jobs/waits.h"
+#include "jobs/walk.h"
+#include "message/headers.h"
+#include "server/result_rows.h"
+#include "server/rights.h"
+#include "server/uuids.h"
+#include "workqueue/ending.h"
+#include "workqueue/history.h"
+#include "workqueue/keys.h"
+#include "workqueue/put.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* The arguments of list_jobs. count_jobs has those before dedup_key. */
+enum Argument : int
+{
+	arg_queue,
+	arg_state,
+	arg_key,
+	arg_containing,
+	arg_headers,
+	arg_matching,
+	arg_vars,
+	arg_error,
+	arg_priority,
+	arg_dedup_key,
+	arg_order_by,
+	arg_after,
+	arg_max_rows,
+	arg_max_examined,
+};
+
+constexpr int job_attributes = 28;
+
+/* A call that returns rows of type queen.job. */
+struct Showing
+{
+	FunctionCallInfo fcinfo;
+	JobReader reader;
+	Sessions sessions;
+	WaitLook waits;
+	IndexScan attempts; /* open if there is a queue */
+};
+
+void
+showing_open(Showing *showing, FunctionCallInfo fcinfo, Name queue)
+{
+	*showing = {fcinfo};
+	InitMaterializedSRF(fcinfo, 0);
+	check_result_type(fcinfo, "queen.job", job_attributes);
+	job_reader_open(&showing->reader, queue, AccessShareLock);
+	job_reader_require_queue(&showing->reader);
+	showing->sessions = {CurrentMemoryContext};
+	showing->waits = {&showing->reader, CurrentMemoryContext};
+	if (showing->reader.has_queue)
+		attempts_open(&showing->attempts, showing->reader.snapshot);
+}
+
+Datum
+showing_close(Showing *showing)
+{
+	if (showing->reader.has_queue)
+		index_scan_close(&showing->attempts);
+	job_reader_close(&showing->reader);
+	return (Datum) 0;
+}
+
+Cell
+time_cell(TimestampTz at)
+{
+	return null_if(at == DT_NOEND, at);
+}
+
+Cell
+optional_cell(Datum datum)
+{
+	return datum_cell(datum, datum == 0);
+}
+
+Cell
+header_cell(Jsonb *headers, const char *name)
+{
+	const JsonbValue *value = jsonb_member(headers, name);
+
+	if (value == nullptr || value->type != jbvString)
+		return nullptr;
+	return Name{value->val.string.val, value->val.string.len};
+}
+
+/* Of the attempt that is running, or that has completed the job. */
+Cell
+duration_cell(const Job *job, TimestampTz now)
+{
+	if (job->started_at == DT_NOEND || (job->state != JobState::running && job->state != JobState::completed))
+		return nullptr;
+
+	const TimestampTz end = Max(Min(job->finished_at, now), job->started_at);
+
+	return datum_cell(
+		DirectFunctionCall2(timestamp_mi, TimestampTzGetDatum(end), TimestampTzGetDatum(job->started_at)));
+}
+
+void
+put_job(Showing *showing, const Job *job, const char *resume_after)
+{
+	const JobReader *reader = &showing->reader;
+	const bool is_finished = job->place == JobPlace::finished;
+	const auto of_history = [&](FinishedColumn column) { return is_finished ? slot_cell(job->slot, column) : nullptr; };
+	Jsonb *headers = job->headers != 0 ? DatumGetJsonbP(job->headers) : nullptr;
+	const Session *holder = session_holding(&showing->sessions, job);
+	const JobWait wait = job_wait(&showing->waits, job, holder);
+	Datum attempts = 0;
+
+	if (reader->has_queue)
+		attempts =
+			attempts_as_jsonb(&showing->attempts, reader->queue.queue_id, job->id, is_finished ? job->slot : nullptr);
+	put_row(showing->fcinfo, {reader->name,
+							  (const pg_uuid_t *) job->id.bytes,
+							  job_state_name(job->state),
+							  optional_cell(job->message),
+							  optional_cell(job->payload),
+							  optional_cell(job->headers),
+							  priority_text(job->priority),
+							  header_cell(headers, key_header),
+							  job->attempts,
+							  job_max_attempts(reader->queue.options.max_delivery_attempts, PointerGetDatum(headers)),
+							  wait.reason,
+							  wait.detail,
+							  time_cell(wait.until),
+							  time_cell(job->enqueued_at),
+							  time_cell(job->run_at),
+							  time_cell(job->started_at),
+							  time_cell(job->visible_until),
+							  time_cell(job->finished_at),
+							  time_cell(job->expires_at),
+							  duration_cell(job, reader->now),
+							  optional_cell(job->last_error),
+							  optional_cell(attempts),
+							  of_history(finished_col_result),
+							  holder != nullptr ? Cell(holder->pid) : nullptr,
+							  holder != nullptr ? holder->application_name : nullptr,
+							  header_cell(headers, producer_header),
+							  job->timer_key.data != nullptr ? Cell(job->timer_key) : nullptr,
+							  resume_after});
+}
+
+JobStates
+state_named(const char *name)
+{
+	for (int state = 0; state < job_state_count; state++)
+		if (strcmp(name, job_state_name((JobState) state)) == 0)
+			return state_bit((JobState) state);
+	return 0;
+}
+
+JobStates
+states_argument(FunctionCallInfo fcinfo)
+{
+	JobStates states = 0;
+	List *names;
+	ListCell *cell;
+
+	if (PG_ARGISNULL(arg_state))
+		return all_job_states;
+
+	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(arg_state));
+	bool is_valid = SplitIdentifierString(pstrdup(given), ',', &names) && names != NIL;
+
+	foreach (cell, names)
+	{
+		is_valid &= state_named((char *) lfirst(cell)) != 0;
+		states |= state_named((char *) lfirst(cell));
+	}
+	if (!is_valid)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid state \"%s\"", given),
+						errhint("Valid states are scheduled, ready, running, retrying, dead, completed, cancelled, "
+								"expired, and replaced. Separate several with commas.")));
+	return states;
+}
+
+JobChoice
+choice_arguments(FunctionCallInfo fcinfo)
+{
+	return {states_argument(fcinfo), PG_ARGISNULL(arg_priority) ? (int16) 0 : priority_argument(fcinfo, arg_priority),
+			filter_arguments(fcinfo, {.key = arg_key,
+									  .containing = arg_containing,
+									  .headers = arg_headers,
+									  .matching = arg_matching,
+									  .vars = arg_vars}),
+			PG_ARGISNULL(arg_error) ? nullptr : PG_GETARG_TEXT_PP(arg_error)};
+}
+
+bool
+is_oldest_first(FunctionCallInfo fcinfo)
+{
+	if (PG_ARGISNULL(arg_order_by))
+		raise_null_argument("order_by");
+
+	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(arg_order_by));
+
+	if (strcmp(given, "newest") != 0 && strcmp(given, "oldest") != 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for order_by", given),
+						errhint("Valid values are newest and oldest.")));
+	return strcmp(given, "oldest") == 0;
+}
+
+char
+position_kind(const JobChoice *choice)
+{
+	return choice->oldest_first ? 'J' : 'j';
+}
+
+const char *
+resume_after(const JobChoice *choice, const WalkPosition &at)
+{
+	return position_text(position_kind(choice), {at.stretch, at.split, at.skipped, at.key, at.tie[0], at.tie[1]});
+}
+
+bool
+after_argument(FunctionCallInfo fcinfo, const JobChoice *choice, WalkPosition *at)
+{
+	int64 numbers[6];
+
+	if (!position_argument(fcinfo, arg_after, position_kind(choice), numbers))
+		return false;
+	*at = {numbers[0], numbers[1], numbers[2], numbers[3], {numbers[4], numbers[5]}};
+	if (!job_walk_can_resume(*at))
+		raise_bad_position(fcinfo, arg_after);
+	return true;
+}
+
+/* The last job that was enqueued with a dedup_key, for as long as the key is remembered. */
+bool
+find_by_dedup_key(JobReader *reader, Name dedup_key, Job *job)
+{
+	const core::Uuid hash = core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
+	IndexScan scan;
+
+	if (!reader->has_queue)
+		return false;
+	index_scan_open(&scan, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, AccessShareLock,
+					reader->snapshot);
+
+	const bool found = index_scan_first(&scan, {reader->queue.log_id, &hash}) &&
+					   job_find(reader, uuid_from_datum(slot_datum(scan.slot, job_key_col_message_id)), job);
+
+	index_scan_close(&scan);
+	return found;
+}
+
+void
+put_page(Showing *showing, const JobChoice *choice, Page *page, const WalkPosition *after)
+{
+	JobWalk walk;
+	Job job;
+
+	job_walk_open(&walk, &showing->reader, choice, page, after);
+	for (; !page->is_full() && job_walk_next(&walk, &job); page->rows++)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(walk.per_job);
+
+		put_job(showing, &job, resume_after(choice, walk.at));
+		MemoryContextSwitchTo(caller);
+	}
+	if (walk.stopped_early)
+		(void) page_stop_early(showing->fcinfo, page, resume_after(choice, walk.at));
+	job_walk_close(&walk);
+}
+
+template <typename Visit>
+void
+each_job(JobReader *reader, const JobChoice *choice, Visit visit)
+{
+	JobWalk walk;
+	Job job;
+
+	job_reader_require_queue(reader);
+	job_walk_open(&walk, reader, choice);
+	while (job_walk_next(&walk, &job))
+		visit(&job);
+	job_walk_close(&walk);
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_get_job)
+QUEEN_FUNCTION(queen_list_jobs)
+QUEEN_FUNCTION(queen_count_jobs)
+QUEEN_FUNCTION(queen_count_messages)
+
+/* queen.get_job(queue, message_id uuid) returns setof queen.job */
+Datum
+queen_get_job(PG_FUNCTION_ARGS)
+{
+	const Name queue = queue_argument(fcinfo, Right::producer);
+	const core::Uuid id = message_id_argument(fcinfo, 1);
+	Showing showing;
+	Job job;
+
+	showing_open(&showing, fcinfo, queue);
+	if (job_find(&showing.reader, id, &job))
+		put_job(&showing, &job, nullptr);
+	return showing_close(&showing);
+}
+
+/* queen.list_jobs(the arguments of enum Argument) returns setof queen.job */
+Datum
+queen_list_jobs(PG_FUNCTION_ARGS)
+{
+	const Name queue = queue_argument(fcinfo, Right::consumer);
+	const Name dedup_key = PG_ARGISNULL(arg_dedup_key) ? Name{} : name_argument(fcinfo, arg_dedup_key, "dedup_key");
+	Page page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
+	JobChoice choice = choice_arguments(fcinfo);
+	WalkPosition after;
+	Showing showing;
+	Job job;
+
+	choice.oldest_first = is_oldest_first(fcinfo);
+	/* a search must not miss anything */
+	choice.may_skip = !choice.filter.is_given && choice.error == nullptr;
+
+	const bool resumes = after_argument(fcinfo, &choice, &after);
+
+	showing_open(&showing, fcinfo, queue);
+	if (dedup_key.data == nullptr)
+		put_page(&showing, &choice, &page, resumes ? &after : nullptr);
+	else if (!resumes && find_by_dedup_key(&showing.reader, dedup_key, &job) && job_is_chosen(&choice, &job))
+		put_job(&showing, &job, resume_after(&choice, job_walk_end()));
+	return showing_close(&showing);
+}
+
+/* queen.count_jobs(queue, state, key, containing, headers, matching, vars, error, priority) returns setof (state, count) */
+Datum
+queen_count_jobs(PG_FUNCTION_ARGS)
+{
+	const Name queue = queue_argument(fcinfo, Right::consumer);
+	const JobChoice choice = choice_arguments(fcinfo);
+	int64 counts[job_state_count] = {};
+	JobChoice walked = choice;
+	JobReader reader;
+
+	/* only a walk through the ready jobs meets all that await their cleanup */
+	if ((choice.states & pending_ends) != 0)
+		walked.states |= state_bit(JobState::ready) | state_bit(JobState::retrying);
+	InitMaterializedSRF(fcinfo, 0);
+	job_reader_open(&reader, queue, AccessShareLock);
+	each_job(&reader, &walked, [&](const Job *job) { counts[(int) job->state]++; });
+	job_reader_close(&reader);
+	for (int state = 0; state < job_state_count; state++)
+		if ((choice.states & state_bit((JobState) state)) != 0)
+			put_row(fcinfo, {job_state_name((JobState) state), counts[state]});
+	return (Datum) 0;
+}
+
+/* queen.count_messages(queue) returns setof (priority, ready, in_flight, exhausted, expired, oldest_at) */
+Datum
+queen_count_messages(PG_FUNCTION_ARGS)
+{
+	const Name queue = queue_argument(fcinfo, Right::consumer);
+	const JobChoice choice = {.only_messages = true};
+	struct
+	{
+		int64 in[job_state_count];
+		TimestampTz oldest_ready = DT_NOEND;
+	} counts[priority_count] = {};
+	JobReader reader;
+
+	InitMaterializedSRF(fcinfo, 0);
+	job_reader_open(&reader, queue, AccessShareLock,
+					"queen.list_groups() and queen.lag() show the backlog of a log queue.");
+	each_job(&reader, &choice, [&](const Job *job) {
+		auto *of = &counts[job->priority - priority_low];
+
+		of->in[(int) job->state]++;
+		if (job->state == JobState::ready)
+			of->oldest_ready = Min(of->oldest_ready, job->enqueued_at);
+	});
+	job_reader_close(&reader);
+	for (int16 priority = priority_high; priority >= priority_low; priority--)
+	{
+		const auto *of = &counts[priority - priority_low];
+		const auto in = [&](JobState state) { return of->in[(int) state]; };
+
+		put_row(fcinfo, {priority_text(priority), in(JobState::ready),
+						 in(JobState::running) + in(JobState::retrying) + in(JobState::scheduled), in(JobState::dead),
+						 in(JobState::expired), time_cell(of->oldest_ready)});
+	}
+	return (Datum) 0;
+}
+
+} // namespace queen

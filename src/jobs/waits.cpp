@@ -1,0 +1,146 @@
+/*
+ * waits.cpp: why a job waits. See waits.h; the comment on type queen.job lists the reasons.
+ *
+ * Raises. Locks: only tables. Runs in backends, also on a standby.
+ */
+#include "jobs/waits.h"
+
+#include "jobs/walk.h"
+#include "queue/consumers.h"
+#include "server/keeper_presence.h"
+#include "server/settings.h"
+#include "workqueue/job_notes.h"
+#include "workqueue/leases.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* The search for the first job gives up after so many that cannot be taken. */
+constexpr int64 most_examined = 100;
+
+JobWait
+wait_for_transaction(const Session *holder)
+{
+	if (holder == nullptr)
+		return {"open_transaction", "An open transaction holds it."};
+	return {"open_transaction", psprintf("An open transaction of process %d holds it.", holder->pid)};
+}
+
+JobWait
+wait_of_timer(const JobReader *reader, const Job *job, const Session *holder)
+{
+	const bool is_due = job->run_at <= reader->now;
+
+	if (job->held && is_due)
+		return wait_for_transaction(holder);
+	if (job->last_error != 0)
+		return {"timer_failed", "It could not be moved into the queue; see last_error. That will be tried again.",
+				is_due ? DT_NOEND : job->run_at};
+	if (!is_due)
+		return {"scheduled", "Its time has not come.", job->run_at};
+	if (!RecoveryInProgress() && !(setting_timers && keeper_is_present()))
+		return {
+			"no_timer_worker",
+			"It is due, but no background worker delivers timers. See queen.status(), or call queen.fire_timers()."};
+	return {"due", "It is due, and is about to be moved into the queue."};
+}
+
+JobWait
+wait_of_running(const JobReader *reader, const Job *job, const Session *holder)
+{
+	const JobClaim claim = job_note_claim(reader->messages.table, job->slot);
+
+	if (claim == JobClaim::cancelled)
+		return {"cancelling", "It has been cancelled, and will not be delivered again.", job->visible_until};
+	if (claim == JobClaim::replaced)
+		return {"replacing", "It has been replaced, and will not be delivered again.", job->visible_until};
+	if (holder == nullptr && !job->uncommitted && !RecoveryInProgress())
+		return {"session_ended",
+				"The session that took it has ended. Its consumer can still finish it until the visibility timeout.",
+				job->visible_until};
+	return {};
+}
+
+JobWait
+wait_for_limit(const LimitHold *hold)
+{
+	const char *rate = hold->interval != 0 ? psprintf(" in %s", interval_text(hold->interval)) : "";
+
+	return {hold->option,
+			psprintf("%s has reached %s %s of %lld%s.", hold->of_key ? "Its key" : "The queue",
+					 hold->overridden ? "its own" : "the", hold->option, (long long) hold->value, rate),
+			hold->until};
+}
+
+void
+look_at_queue(WaitLook *look)
+{
+	MemoryContext caller = MemoryContextSwitchTo(look->context);
+	const JobChoice choice = {.states = state_bit(JobState::ready), .may_skip = true};
+	JobReader *reader = look->reader;
+	Page page = {1, most_examined};
+	JobWalk walk;
+	Job job;
+
+	limit_look_open(&look->limits, &reader->queue, read_work_leases);
+	look->has_no_consumer = consumers_absent(reader->queue.queue_id);
+	job_walk_open(&walk, reader, &choice, &page);
+	while (!look->has_first && job_walk_next(&walk, &job))
+	{
+		look->has_first = !job.held && (job.rollbacks == 0 || job.run_at <= reader->now) &&
+						  limit_holding(&look->limits, job.row.key_hash).option == nullptr;
+		look->first_id = job.id;
+		look->first_priority = job.priority;
+	}
+	job_walk_close(&walk);
+	look->is_known = true;
+	MemoryContextSwitchTo(caller);
+}
+
+JobWait
+wait_of_ready(WaitLook *look, const Job *job, const Session *holder)
+{
+	if (job->held)
+		return wait_for_transaction(holder);
+	if (look->reader->queue.paused)
+		return {"paused", "The queue is paused."};
+	if (job->rollbacks > 0 && job->run_at > look->reader->now)
+		return {"rolled_back", "The transaction that took it rolled back, so it waits for the queue's retry_delay.",
+				job->run_at};
+	if (!look->is_known)
+		look_at_queue(look);
+
+	const LimitHold hold = limit_holding(&look->limits, job->row.key_hash);
+
+	if (hold.option != nullptr)
+		return wait_for_limit(&hold);
+	if (look->has_no_consumer)
+		return {"no_consumer", "No consumer is taking jobs from the queue."};
+	if (look->has_first && look->first_id == job->id)
+		return {"next", "It is next in line."};
+	if (look->has_first && look->first_priority > job->priority)
+		return {"higher_priority", "Jobs of a higher priority come first."};
+	return {"in_line", job->row.key_hash != 0 ? "It waits for earlier jobs of its key, or for its key's turn."
+											  : "Earlier jobs come first."};
+}
+
+} // namespace
+
+JobWait
+job_wait(WaitLook *look, const Job *job, const Session *holder)
+{
+	if (job->place == JobPlace::timer)
+		return wait_of_timer(look->reader, job, holder);
+	if (job->state == JobState::scheduled)
+		return {"postponed", "Its worker has postponed it.", job->run_at};
+	if (job->state == JobState::retrying)
+		return {"retry_delay", "An attempt has failed, and the time of the next has not come.", job->run_at};
+	if (job->state == JobState::running)
+		return wait_of_running(look->reader, job, holder);
+	return job->state == JobState::ready ? wait_of_ready(look, job, holder) : JobWait{};
+}
+
+} // namespace queen
