@@ -9,6 +9,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('push_bytes', 'producer'),
 		('enqueue', 'producer'),
 		('enqueue_batch', 'producer'),
+		('get_job', 'producer'),
 		('enqueue_bytes', 'producer'),
 		('enqueue_many', 'producer'),
 		('declare_queue', 'producer'),
@@ -45,6 +46,8 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('postpone', 'consumer'),
 		('fail', 'consumer'),
 		('count_messages', 'consumer'),
+		('list_jobs', 'consumer'),
+		('count_jobs', 'consumer'),
 		('subscribe', 'consumer'),
 		('unsubscribe', 'consumer'),
 		('lag', 'consumer'),
@@ -422,11 +425,15 @@ BEGIN
 	IF give THEN
 		EXECUTE format('GRANT USAGE ON SCHEMA queen TO %I', role);
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', changed, role);
+		EXECUTE format('GRANT USAGE ON TYPE queen.job TO %I', role);
 		IF right_of <> 'producer' THEN
 			EXECUTE format('GRANT USAGE ON TYPE queen.message, queen.delivery TO %I', role);
 		END IF;
 	ELSIF changed IS NOT NULL THEN
 		EXECUTE format('REVOKE EXECUTE ON ROUTINE %s FROM %I', changed, role);
+		IF NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl) a WHERE p.oid = ANY (members) AND p.prorettype = 'queen.job'::regtype AND a.grantee = grantee_id) THEN
+			EXECUTE format('REVOKE USAGE ON TYPE queen.job FROM %I', role);
+		END IF;
 		IF right_of <> 'producer' AND NOT (of_some AND EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of <> 'producer')) THEN
 			EXECUTE format('REVOKE USAGE ON TYPE queen.message, queen.delivery FROM %I', role);
 		END IF;
@@ -500,10 +507,13 @@ BEGIN
 				WHERE a.grantee <> m.proowner GROUP BY a.grantee) g
 			GROUP BY routines)
 		SELECT (SELECT string_agg(CASE g WHEN 0 THEN 'PUBLIC' ELSE g::regrole::text END, ', ') FROM unnest(grantees) g) AS roles,
-			(SELECT string_agg(m.oid::regprocedure::text, ', ') FROM member m WHERE m.routine = ANY (due)) AS routines
+			(SELECT string_agg(m.oid::regprocedure::text, ', ') FROM member m WHERE m.routine = ANY (due)) AS routines, due && '{get_job, list_jobs}' AS sees_jobs
 		FROM alike WHERE due IS NOT NULL
 	LOOP
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %s', holder.routines, holder.roles);
+		IF holder.sees_jobs THEN
+			EXECUTE format('GRANT USAGE ON TYPE queen.job TO %s', holder.roles);
+		END IF;
 	END LOOP;
 	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
 	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of = 'admin');

@@ -55,6 +55,15 @@ simple_table_tuple_update(Relation rel, ItemPointer tid, TupleTableSlot *slot, S
 }
 #endif
 
+/* 16 renamed it */
+#if PG_VERSION_NUM < 160000
+inline LocalPgBackendStatus *
+pgstat_get_local_beentry_by_index(int index)
+{
+	return pgstat_fetch_stat_local_beentry(index);
+}
+#endif
+
 /* ---- what 19 changed ---- */
 
 #if PG_VERSION_NUM < 190000
