@@ -55,16 +55,23 @@ end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row
 }
 
 bool
-letters_are_altered()
+is_altered(Table which)
 {
-	Relation letters = open_table(Table::dead_letters, RowExclusiveLock);
-	const bool altered = table_is_altered(letters);
+	Relation table = open_table(which, RowExclusiveLock);
+	const bool altered = table_is_altered(table);
 
-	table_close(letters, NoLock);
+	table_close(table, NoLock);
 	return altered;
 }
 
-/* A letter that a trigger or constraint of a user refuses must not stop the other queues. */
+bool
+records_are_altered()
+{
+	return is_altered(Table::dead_letters) ||
+		   (!tables_are_before_1_2() && (is_altered(Table::finished_jobs) || is_altered(Table::job_attempts)));
+}
+
+/* A letter or a row of history that a trigger or constraint of a user refuses must not stop the other queues. */
 bool
 try_to_end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
 {
@@ -76,9 +83,11 @@ try_to_end_expired(MessageTable *messages, const IndexScan *scan, const MessageR
 	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		ReThrowError(error);
 	if (!pass.warned)
-		ereport(WARNING, (errcode(error->sqlerrcode),
-						  errmsg("could not make a dead letter of an expired job: %s", error->message),
-						  errhint("The job is kept. Check the triggers and constraints of queen.dead_letters.")));
+		ereport(
+			WARNING,
+			(errcode(error->sqlerrcode), errmsg("could not record the end of an expired job: %s", error->message),
+			 errhint(
+				 "The job is kept. Check the triggers and constraints of queen.dead_letters, queen.finished_jobs and queen.job_attempts.")));
 	pass.warned = true;
 	FreeErrorData(error);
 	return false;
@@ -96,6 +105,7 @@ messages_expire_step(bool first, TimestampTz *next)
 	IndexScan scan;
 	int count = 0;
 	int looks = 0;
+	bool altered = false;
 	bool more = false;
 
 	message_table_open(&messages, RowExclusiveLock);
@@ -134,8 +144,10 @@ messages_expire_step(bool first, TimestampTz *next)
 			break;
 		}
 		until = message_is_leased(&row, pass.now) ? row.visible_at : row.expires_at;
-		if (until <= pass.now &&
-			(letters_are_altered() ? try_to_end_expired : end_expired)(&messages, &scan, &row, &queue))
+		/* ask until the first row is deleted; the locks then keep the answer true */
+		if (until <= pass.now && count == 0)
+			altered = records_are_altered();
+		if (until <= pass.now && (altered ? try_to_end_expired : end_expired)(&messages, &scan, &row, &queue))
 		{
 			count++;
 			continue;

@@ -92,6 +92,26 @@ SELECT count(queen.enqueue('jh many', '2'));
 SELECT queen.reject(message_id, receipt) FROM queen.dequeue('jh many');
 SELECT queen.complete(message_id, receipt), kept('jh many') FROM queen.dequeue('jh many');
 
+-- A user's trigger sees each finished job. If it refuses an expired one, the others still expire.
+CREATE TABLE seen (message jsonb);
+CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+	INSERT INTO test_job_history.seen VALUES (NEW.message);
+	RETURN NEW;
+END
+$$;
+CREATE TRIGGER see AFTER INSERT ON queen.finished_jobs FOR EACH ROW EXECUTE FUNCTION see();
+ALTER TABLE queen.finished_jobs ADD CONSTRAINT refuses CHECK (message <> '"refused"');
+SELECT new_queue('jh trigger'), finish('jh trigger', 70);
+SELECT count(*) FROM queen.enqueue_batch('jh trigger', '["refused", "expired"]', ttl => '1 h');
+SELECT grow_old('jh trigger', '2 h');
+\set VERBOSITY sqlstate
+CALL queen.maintain();
+\set VERBOSITY default
+SELECT kept('jh trigger'), count(*) FROM seen;
+DROP TRIGGER see ON queen.finished_jobs;
+ALTER TABLE queen.finished_jobs DROP CONSTRAINT refuses;
+
 -- A purge keeps the history.
 SELECT queen.purge_queue('jh batch');
 CALL queen.maintain();

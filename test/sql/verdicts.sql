@@ -112,6 +112,8 @@ FROM unnest('{vd more}'::text[]) q;
 SELECT count(queen.enqueue(q, '1', headers => '{"queen_max_attempts": 1}')) FROM unnest('{vd less, vd old}'::text[]) q;
 SELECT q, taken(q), grow_old(q, '2 h') FROM unnest('{vd more, vd less, vd old}'::text[]) q;
 SELECT q, ready, exhausted FROM unnest('{vd more, vd less}'::text[]) q, queen.count_messages(q) WHERE priority = 'medium';
+SELECT count(*) FROM queen.collect();
+SELECT queue, ready, exhausted FROM queen.pg_stat_queen_queues WHERE queue IN ('vd more', 'vd less') AND priority = 'medium' ORDER BY 1;
 SELECT q, taken(q), dead(q) FROM unnest('{vd more, vd less}'::text[]) q;
 SELECT grow_old('vd old', '8 days');
 CALL queen.maintain();

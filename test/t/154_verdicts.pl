@@ -97,6 +97,18 @@ advance_clock(31 * 86400, 'wall');
 $sql->("CALL queen.maintain(); SELECT queen.enqueue('poison', '3')");
 is($sql->($take->('poison')), '1/2', 'the job returns, and alone');
 
+# ---- erasing a job that is being completed ----
+
+my $job = $sql->(q{SELECT FROM queen.create_queue('erased', 'work', '{"keep_finished": "1 h"}'), queen.enqueue('erased', '"secret"');
+	SELECT format('%L, %L', message_id, receipt) FROM queen.dequeue('erased', 1, '1 h')});
+my ($completer, $eraser) = (background($node), background($node));
+$completer->query_safe("BEGIN; SELECT queen.complete($job, '1')");
+$eraser->query_until(qr/begun/, "\\echo begun\nCALL queen.erase('erased', containing => '\"secret\"') \\gset\n");
+wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock'", 'the erasure');
+$completer->query_safe('COMMIT');
+is($eraser->query_safe('SELECT :erased, count(*) FROM queen.finished_jobs'), '1|0', 'queen.erase follows a job into the history');
+$_->quit foreach $completer, $eraser;
+
 # ---- the history in a dump ----
 
 my $finish = q{SELECT queen.enqueue_batch('kept', '[1, 2, 3]'); SELECT queen.retry(message_id, receipt, '0', 'é') FROM queen.dequeue('kept', 3);
