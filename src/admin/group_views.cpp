@@ -1,5 +1,5 @@
 /*
- * group_views.cpp: queen.list_groups and lag.
+ * group_views.cpp: queen.list_groups, lag and list_partitions.
  *
  * Raises. Locks only tables, and works on a standby. Reads with one snapshot. Each partition and group costs one probe
  * for the cursor and, if it lags, two for a time.
@@ -8,6 +8,7 @@
 #include "log/catalog/partition_walk.h"
 #include "log/segments/positions.h"
 #include "message/failed_deliveries.h"
+#include "message/paging.h"
 #include "queue/queues.h"
 #include "server/errors.h"
 #include "server/result_rows.h"
@@ -128,10 +129,45 @@ add_standing(GroupSums *sums, const GroupStanding *standing)
 	sums->lagging = sums->lagging || standing->lagging;
 }
 
+/* A call of list_partitions. */
+struct PartitionPage
+{
+	FunctionCallInfo fcinfo;
+	View view;
+	const GroupRow *group; /* may be null */
+	int64 rows_left;
+	MemoryContext per_row;
+};
+
+constexpr char partition_position = 'p';
+
+bool
+put_partition(const PartitionRow *partition, void *arg)
+{
+	PartitionPage *page = (PartitionPage *) arg;
+	MemoryContext caller = MemoryContextSwitchTo(page->per_row);
+	const bool no_group = page->group == nullptr;
+	GroupStanding standing = {};
+	PartitionEnds ends;
+
+	MemoryContextReset(page->per_row);
+	log_ends(&page->view.positions, partition->partition_id, page->view.snapshot, &ends);
+	if (!no_group)
+		standing = stand(&page->view, partition->partition_id, &ends, page->group);
+	put_row(page->fcinfo,
+			{partition->name, ends.first, ends.last, ends.last - ends.first + 1, null_if(!ends.any, ends.newest_at),
+			 null_if(no_group, standing.committed), null_if(no_group, standing.lag),
+			 null_if(!standing.lagging, standing.oldest_at), null_if(no_group, state_names[(int) standing.state]),
+			 position_text(partition_position, {}, partition->name)});
+	MemoryContextSwitchTo(caller);
+	return --page->rows_left > 0;
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_list_groups)
 QUEEN_FUNCTION(queen_lag)
+QUEEN_FUNCTION(queen_list_partitions)
 
 /*
  * queen.list_groups(queue) returns setof (consumer_group, start_at, paused, created_at, active_at, partitions, lag,
@@ -199,6 +235,36 @@ queen_lag(PG_FUNCTION_ARGS)
 		MemoryContextSwitchTo(caller);
 	}
 	view_close(&view);
+	return (Datum) 0;
+}
+
+/*
+ * queen.list_partitions(queue, max_rows, prefix, consumer_group, after) returns setof (partition, first_offset,
+ * end_offset, messages, newest_at, committed, lag, oldest_at, state, resume_after)
+ */
+Datum
+queen_list_partitions(PG_FUNCTION_ARGS)
+{
+	const bool has_group = !PG_ARGISNULL(3);
+	const Name group_name = has_group ? name_argument(fcinfo, 3, "consumer_group") : Name{};
+	const Name queue_name = queue_argument(fcinfo, Right::consumer, has_group ? &group_name : nullptr);
+	const char *prefix = PG_ARGISNULL(2) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(2));
+	const char *after = nullptr;
+	PartitionPage page = {};
+	GroupRow group;
+
+	page.fcinfo = fcinfo;
+	page.rows_left = count_argument(fcinfo, 1, "max_rows", 1, PG_INT32_MAX);
+	(void) position_argument(fcinfo, 4, partition_position, {}, &after);
+	InitMaterializedSRF(fcinfo, 0);
+	page.per_row = AllocSetContextCreate(CurrentMemoryContext, "queen partition", ALLOCSET_DEFAULT_SIZES);
+	view_open(&page.view, queue_name);
+	if (has_group && !group_find(page.view.queue.queue_id, group_name, &group))
+		raise_unknown_group(page.view.queue.name, group_name);
+	page.group = has_group ? &group : nullptr;
+	partitions_by_name(&page.view.walk.partitions, page.view.queue.log_id, prefix, after, page.view.snapshot,
+					   put_partition, &page);
+	view_close(&page.view);
 	return (Datum) 0;
 }
 

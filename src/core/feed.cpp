@@ -3,6 +3,8 @@
  */
 #include "core/feed.h"
 
+#include <algorithm>
+
 #include "core/assertion.h"
 
 namespace queen::core
@@ -25,6 +27,7 @@ feed_lay_out(void *memory, std::uint32_t capacity) noexcept
 	QUEEN_ASSERT(capacity > 0 && (capacity & (capacity - 1)) == 0);
 	feed->end.store(0, std::memory_order_relaxed);
 	feed->capacity = capacity;
+	feed->forgotten = INT64_MIN;
 	return feed;
 }
 
@@ -35,7 +38,13 @@ feed_append(Feed &feed, std::span<const Change> changes) noexcept
 	std::uint64_t end = feed.end.load(std::memory_order_relaxed);
 
 	for (const Change &change : changes)
-		ring[end++ & (feed.capacity - 1)] = change;
+	{
+		Change &entry = ring[end & (feed.capacity - 1)];
+
+		if (end++ >= feed.capacity)
+			feed.forgotten = std::max(feed.forgotten, entry.newest);
+		entry = change;
+	}
 	feed.end.store(end, std::memory_order_release);
 }
 

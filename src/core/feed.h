@@ -22,6 +22,7 @@ struct Change
 	std::uint32_t install_id;
 	std::int64_t queue_id;
 	std::int64_t partition_id; /* 0: many, or unknown */
+	std::int64_t newest = 0;   /* no message of the change has a later time */
 
 	bool operator==(const Change &) const = default;
 };
@@ -30,6 +31,7 @@ struct Feed
 {
 	std::atomic<std::uint64_t> end; /* the position after the newest change */
 	std::uint32_t capacity;			/* a power of two */
+	std::int64_t forgotten;			/* the greatest `newest` of the changes that have been overwritten */
 };
 static_assert(std::atomic<std::uint64_t>::is_always_lock_free);
 

@@ -114,6 +114,27 @@ partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last
 	return found;
 }
 
+void
+partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix, const char *after, Snapshot snapshot,
+				   bool (*visit)(const PartitionRow *row, void *arg), void *arg)
+{
+	const bool resumes = after != nullptr && strcmp(after, prefix) >= 0;
+	IndexScan scan;
+
+	index_scan_open(&scan, partitions->table, partitions->by_name, snapshot);
+	index_scan_start(&scan, {log_id, {resumes ? key_above : key_from, name_from_cstring(resumes ? after : prefix)}});
+	for (bool more = true; more && index_scan_next(&scan);)
+	{
+		PartitionRow row;
+
+		CHECK_FOR_INTERRUPTS();
+		row_from_slot(scan.slot, &row);
+		more = strncmp(row.name, prefix, strlen(prefix)) == 0 && visit(&row, arg);
+		pfree(row.name);
+	}
+	index_scan_close(&scan);
+}
+
 int64
 partition_count(PartitionTable *partitions, int64 log_id)
 {

@@ -46,6 +46,13 @@ bool partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64
 int partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last, Snapshot snapshot,
 				   PartitionRow *rows, int count);
 
+/*
+ * Walk a log's partitions in name order: call visit for those whose names begin with prefix and, unless it is null,
+ * follow `after`, until it returns false.
+ */
+void partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix, const char *after,
+						Snapshot snapshot, bool (*visit)(const PartitionRow *row, void *arg), void *arg);
+
 /* How many partitions a log has. */
 int64 partition_count(PartitionTable *partitions, int64 log_id);
 

@@ -25,9 +25,12 @@ struct PushFeedHeader
 		pg_atomic_uint64 cursor_changes;
 		char line[PG_CACHE_LINE_SIZE];
 	};
+	int64 epoch;
+	/* the time of the epoch's first change: a standby may have replayed segments until then */
+	TimestampTz began;
 };
 
-/* 1.6 MB. Reading once a second keeps up with 65,536 changes a second. */
+/* 2 MB. Reading once a second keeps up with 65,536 changes a second. */
 constexpr uint32 capacity = 65536;
 constexpr uint32 max_per_lock = 256;
 constexpr int64 min_read_interval = 50 * 1000;
@@ -35,6 +38,7 @@ constexpr int64 max_read_interval = 10 * USECS_PER_SEC;
 
 constinit PushFeedHeader *head = nullptr;
 constinit bool cursor_written = false; /* by this transaction */
+constinit bool unlisted_written = false;
 
 core::Feed *
 feed_of(PushFeedHeader *h)
@@ -49,6 +53,8 @@ lay_out(void *memory)
 
 	LWLockInitialize(&h->lock.lock, LWLockNewTrancheId("queen_changes"));
 	pg_atomic_init_u64(&h->cursor_changes, 0);
+	h->epoch = GetCurrentTimestamp();
+	h->began = DT_NOEND;
 	(void) core::feed_lay_out(feed_of(h), capacity);
 }
 
@@ -64,6 +70,70 @@ ended(bool committed)
 	if (cursor_written && committed && head != nullptr)
 		(void) pg_atomic_fetch_add_u64(&head->cursor_changes, 1);
 	cursor_written = false;
+	/* also unless it has committed, since it may have been prepared */
+	if (unlisted_written && head != nullptr)
+	{
+		LWLockAcquire(&head->lock.lock, LW_EXCLUSIVE);
+		head->epoch++;
+		head->began = DT_NOEND;
+		LWLockRelease(&head->lock.lock);
+	}
+	unlisted_written = false;
+}
+
+/* Neither replay nor the apply worker of a subscription lists what it writes. */
+bool
+lists_all_commits()
+{
+	CatCList *subscribed;
+	bool result;
+
+	if (head == nullptr || RecoveryInProgress())
+		return false;
+	subscribed = SearchSysCacheList1(SUBSCRIPTIONRELMAP, ObjectIdGetDatum(own_install_id()));
+	result = subscribed->n_members == 0;
+	ReleaseSysCacheList(subscribed);
+	return result;
+}
+
+/* What a reader of one queue has not learnt. */
+struct Unknown
+{
+	int64 epoch;
+	bool is_any;	   /* changes were lost, or did not name their partitions */
+	TimestampTz until; /* all later segments belong to the changes that it has read */
+};
+
+/* Add a queue's pushes from a position on, or from the oldest that is left. */
+Unknown
+read_queue(uint64 position, int64 queue_id, LocalArray<FeedPush> *pushes)
+{
+	const Oid install_id = own_install_id();
+	const core::Feed *feed = feed_of(head);
+	const uint64 end = push_feed_end();
+	Unknown unknown = {0, position > end, DT_NOBEGIN};
+	core::Change changes[max_per_lock];
+
+	do
+	{
+		core::FeedRead read;
+		uint64 oldest;
+
+		LWLockAcquire(&head->lock.lock, LW_SHARED);
+		oldest = push_feed_end() - Min(push_feed_end(), capacity);
+		unknown.is_any |= position < oldest;
+		position = Max(position, oldest);
+		read = core::feed_read(*feed, MyDatabaseId, install_id, position, changes);
+		unknown.epoch = head->epoch;
+		unknown.until = Max(unknown.until, Max(head->began, feed->forgotten));
+		LWLockRelease(&head->lock.lock);
+		for (const core::Change &change : std::span(changes, read.count))
+			if (change.queue_id == queue_id && change.partition_id != 0)
+				pushes->append({change.partition_id, change.newest});
+			else if (change.queue_id == queue_id)
+				unknown = {unknown.epoch, true, Max(unknown.until, change.newest)};
+	} while (position < end);
+	return unknown;
 }
 
 } // namespace
@@ -93,6 +163,8 @@ push_feed_append(const core::Change *changes, uint32 count)
 		const uint32 batch = Min(count, max_per_lock);
 
 		LWLockAcquire(&head->lock.lock, LW_EXCLUSIVE);
+		if (head->began == DT_NOEND)
+			head->began = GetCurrentTimestamp();
 		core::feed_append(*feed_of(head), {changes, batch});
 		LWLockRelease(&head->lock.lock);
 		changes += batch;
@@ -128,6 +200,43 @@ push_feed_read_interval(uint64 advanced)
 	const int64 interval = (int64) ((uint64) max_read_interval * (capacity / 4) / Max(advanced, 1));
 
 	return Max(Min(interval, max_read_interval), min_read_interval);
+}
+
+FeedMark
+push_feed_mark()
+{
+	FeedMark mark = {};
+
+	if (lists_all_commits())
+	{
+		LWLockAcquire(&head->lock.lock, LW_SHARED);
+		mark = {head->epoch, (int64) push_feed_end()};
+		LWLockRelease(&head->lock.lock);
+	}
+	return mark;
+}
+
+bool
+push_feed_since(FeedMark mark, int64 queue_id, LocalArray<FeedPush> *pushes)
+{
+	if (!lists_all_commits())
+		return false;
+
+	const Unknown unknown = read_queue((uint64) mark.position, queue_id, pushes);
+
+	return unknown.epoch == mark.epoch && !unknown.is_any;
+}
+
+TimestampTz
+push_feed_recent(int64 queue_id, LocalArray<FeedPush> *pushes)
+{
+	return lists_all_commits() ? read_queue(0, queue_id, pushes).until : DT_NOEND;
+}
+
+void
+push_feed_note_unlisted()
+{
+	unlisted_written = true;
 }
 
 uint64

@@ -10,6 +10,7 @@
 #define QUEEN_LOG_CATALOG_PUSH_FEED_H
 
 #include "core/feed.h"
+#include "server/containers.h"
 #include "server/pg.h"
 #include "server/xact.h"
 
@@ -37,6 +38,30 @@ bool push_feed_read(Oid install_id, uint64 *position, core::Change *out, uint32 
 
 /* The microseconds within which to read again, after a read that advanced the position by this much. */
 int64 push_feed_read_interval(uint64 advanced);
+
+/* The following three are for a single call that looks at one queue. They raise, and need no feed. */
+struct FeedPush
+{
+	int64 partition_id;
+	TimestampTz newest; /* none of its segments has a later time */
+};
+
+struct FeedMark
+{
+	int64 epoch; /* changes when segments appear that the feed does not list; 0: it lists none */
+	int64 position;
+};
+
+FeedMark push_feed_mark();
+
+/* Add a queue's pushes that have been listed since a mark. Returns false if some are not known. */
+bool push_feed_since(FeedMark mark, int64 queue_id, LocalArray<FeedPush> *pushes);
+
+/* Add all that the feed has of a queue's pushes. Returns the time after which they are complete, perhaps infinity. */
+TimestampTz push_feed_recent(int64 queue_id, LocalArray<FeedPush> *pushes);
+
+/* This transaction writes segments by SQL. Never raises. */
+void push_feed_note_unlisted();
 
 /*
  * A counter for all databases, which increases after each commit that has written a cursor. Read it before taking a

@@ -260,7 +260,8 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		/* a drop waits for us, but may have passed this partition: later appends must check for it, too */
 		if (log == LogState::alive)
 			tail_put(install_id, partition_id, &tail);
-		pushed_partitions_note(install_id, target->known.queue_id, partition_id, count, target->known.channel);
+		pushed_partitions_note(install_id, target->known.queue_id, partition_id, count, tail.created_at,
+							   target->known.channel);
 		result = Append::done;
 	}
 	unlock_after_append(partition_id, held);

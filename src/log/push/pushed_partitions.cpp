@@ -28,7 +28,8 @@ struct Run
 	uint32 first; /* index of its first partition in marks */
 	uint32 count;
 	uint64 channel;
-	bool more; /* some partitions did not fit: the queue is reported as a whole, and its rings owe a walk */
+	TimestampTz newest; /* of its segments */
+	bool more;			/* some partitions did not fit: the queue is reported as a whole, and its rings owe a walk */
 };
 
 /* Limits how long a commit holds the LWLocks. */
@@ -79,7 +80,8 @@ tell_feed(const Run *run)
 
 	for (uint32 i = 0; i < run->count; i++)
 	{
-		changes[count++] = {MyDatabaseId, run->install_id, run->queue_id, marks.items[run->first + i].partition_id};
+		changes[count++] = {MyDatabaseId, run->install_id, run->queue_id, marks.items[run->first + i].partition_id,
+							run->newest};
 		if (count == at_once)
 		{
 			push_feed_append(changes, count);
@@ -87,7 +89,7 @@ tell_feed(const Run *run)
 		}
 	}
 	if (run->more)
-		changes[count++] = {MyDatabaseId, run->install_id, run->queue_id, 0};
+		changes[count++] = {MyDatabaseId, run->install_id, run->queue_id, 0, run->newest};
 	push_feed_append(changes, count);
 }
 
@@ -103,7 +105,8 @@ pushed_partitions_reserve()
 }
 
 void
-pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint32 messages, uint64 channel)
+pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint32 messages, TimestampTz created_at,
+					   uint64 channel)
 {
 	Run *run = runs.count > 0 ? &runs.items[runs.count - 1] : nullptr;
 
@@ -114,8 +117,9 @@ pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint3
 	if (run == nullptr || run->queue_id != queue_id || run->install_id != install_id)
 	{
 		run = &runs.items[runs.count++];
-		*run = {install_id, queue_id, marks.count, 0, channel, false};
+		*run = {install_id, queue_id, marks.count, 0, channel, created_at, false};
 	}
+	run->newest = Max(run->newest, created_at);
 	/* one partition's segments follow each other */
 	if (run->count > 0 && marks.items[marks.count - 1].partition_id == partition_id)
 		marks.items[marks.count - 1].messages += messages;

@@ -13,7 +13,8 @@ namespace queen
 void pushed_partitions_reserve();
 
 /* Record an append. install_id is own_install_id(); channel is the one to notify, or 0. Never raises. */
-void pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint32 messages, uint64 channel);
+void pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint32 messages, TimestampTz created_at,
+							uint64 channel);
 
 /*
  * The transaction has ended or is prepared: tell the hot-list and waiting consumers, even after a rollback, which
