@@ -83,6 +83,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 			check_encoding();
 		/* block appends until we end, so that no tail is cached that ignores these rows */
 		LockRelationOid(own_install_id(), ShareRowExclusiveLock);
+		push_feed_note_unlisted();
 	}
 	TailCache::forget(MyDatabaseId, own_install_id());
 	queues = open_table(Table::queues, AccessShareLock);
