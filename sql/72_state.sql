@@ -45,13 +45,29 @@ CREATE FUNCTION queen.stat_queues(OUT tenant uuid, OUT queue text, OUT queue_id 
 	OUT added bigint, OUT added_bytes bigint, OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint,
 	OUT dead_lettered bigint, OUT expirations bigint, OUT stats_reset timestamptz, OUT lapsed bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_queues';
-COMMENT ON FUNCTION queen.stat_queues() IS 'The rows of pg_stat_queen_queues, of all tenants, read from shared memory.';
+COMMENT ON FUNCTION queen.stat_queues() IS 'Like queen.stat_queue_states(), with the columns of version 1.1.';
+
+CREATE FUNCTION queen.stat_queue_states(OUT tenant uuid, OUT queue text, OUT queue_id bigint, OUT kind text, OUT paused boolean, OUT priority text, OUT ready bigint,
+	OUT in_flight bigint, OUT blocked bigint, OUT exhausted bigint, OUT expired bigint, OUT oldest_ready_age double precision,
+	OUT oldest_in_flight_age double precision, OUT messages bigint, OUT dead bigint, OUT timers bigint, OUT bytes bigint, OUT collected_at timestamptz,
+	OUT added bigint, OUT added_bytes bigint, OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint,
+	OUT dead_lettered bigint, OUT expirations bigint, OUT stats_reset timestamptz, OUT lapsed bigint, OUT scheduled bigint, OUT running bigint,
+	OUT retrying bigint, OUT cancelled bigint, OUT cancelled_early bigint, OUT replaced bigint, OUT discarded bigint, OUT consumers bigint)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_queues';
+COMMENT ON FUNCTION queen.stat_queue_states() IS 'The rows of pg_stat_queen_queues, of all tenants, read from shared memory.';
 
 CREATE FUNCTION queen.stat_groups(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT queue_id bigint, OUT group_id bigint, OUT paused boolean, OUT ready bigint,
 	OUT in_flight bigint, OUT blocked bigint, OUT oldest_ready_age double precision, OUT oldest_in_flight_age double precision, OUT collected_at timestamptz,
 	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead_lettered bigint, OUT stats_reset timestamptz, OUT unused boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
-COMMENT ON FUNCTION queen.stat_groups() IS 'The rows of pg_stat_queen_groups, of all tenants, read from shared memory.';
+COMMENT ON FUNCTION queen.stat_groups() IS 'Like queen.stat_group_states(), with the columns of version 1.1.';
+
+CREATE FUNCTION queen.stat_group_states(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT queue_id bigint, OUT group_id bigint, OUT paused boolean, OUT ready bigint,
+	OUT in_flight bigint, OUT blocked bigint, OUT oldest_ready_age double precision, OUT oldest_in_flight_age double precision, OUT collected_at timestamptz,
+	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead_lettered bigint, OUT stats_reset timestamptz, OUT unused boolean,
+	OUT consumers bigint)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
+COMMENT ON FUNCTION queen.stat_group_states() IS 'The rows of pg_stat_queen_groups, of all tenants, read from shared memory.';
 
 CREATE FUNCTION queen.stat_collector(OUT attempts bigint, OUT failures bigint, OUT last_attempt timestamptz, OUT collected_at timestamptz,
 	OUT snapshot_age double precision, OUT last_time double precision, OUT longest_time double precision, OUT total_time double precision,
@@ -65,13 +81,13 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_re
 COMMENT ON FUNCTION queen.reset_collector_stats() IS
 'Resets the counters of pg_stat_queen_collector of this database. The collected state stays.';
 
-CREATE VIEW queen.pg_stat_queen_queues AS SELECT s.* FROM queen.stat_queues() s;
+CREATE VIEW queen.pg_stat_queen_queues AS SELECT s.* FROM queen.stat_queue_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_queues IS
 'The state of each queue when it was last collected (queen.collect_interval): one row for a log queue, and one for each priority of a work queue. Read from shared memory, at no cost. A new queue has no row before the next collection. Queues for which queen.state_queues leaves no room are missing (see pg_stat_queen_collector). If queen is not preloaded, it shows the result of this session''s queen.collect().';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.paused IS 'Whether deliveries are stopped (queen.pause).';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.priority IS 'high, medium or low; null for a log queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.ready IS 'Messages that wait for a consumer, even if the queue is paused or one of its options delays them. Exact for a work queue. For a log queue an estimate for the consumer group that has most to do; without a group, all retained messages.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.in_flight IS 'Messages that consumers have taken, and rejected ones that wait for a retry. Exact, except that messages whose visibility has just expired may count for some time while an old snapshot is held.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.in_flight IS 'Messages that consumers have taken, and rejected or postponed ones that wait for their time. Exact, except that messages whose visibility has just expired may count for some time while an old snapshot is held.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.blocked IS 'Messages of a log queue that wait for a failed one before them; an estimate, for all groups together.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.exhausted IS 'Messages of a work queue that have no delivery left; the next dequeue that meets them makes them dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.expired IS 'Messages of a work queue whose time to live is over and that are not deleted yet.';
@@ -92,8 +108,16 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.dead_lettered IS 'Messages that bec
 COMMENT ON COLUMN queen.pg_stat_queen_queues.expirations IS 'Messages of a work queue whose time to live ended. They were deleted, or became dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.stats_reset IS 'When these counters began: with the first event, or queen.reset_state_stats().';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.lapsed IS 'Ready messages that were delivered before: a lease or visibility timeout has expired, or a retry delay is over, and no consumer has taken them since. Many of them mean that consumers die, are too slow, or too few.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.scheduled IS 'Jobs that are delayed or postponed, and the next run of each cron rule: timers, plus the postponed part of in_flight. This column and the next two are as of collected_at, and null for a log queue.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.running IS 'Jobs that consumers have taken and committed. They are part of in_flight.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.retrying IS 'Jobs that have failed and wait for their next attempt. They are part of in_flight.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.cancelled IS 'Jobs that were cancelled since stats_reset. In a work queue that was empty then, and has not been purged since, added = messages + completed + dead_lettered + discarded + replaced + cancelled - cancelled_early.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.cancelled_early IS 'Those of them that were still delayed. A delayed job counts as added only when it is due.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.replaced IS 'Jobs that were added, and then gave way to a newer one with the same dedup_key.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.discarded IS 'Those of the expirations that left no dead letter.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.consumers IS 'Sessions that wait for messages, work on some, or have asked in the last five minutes: up to date, and the same in the row of each priority. For a log queue, the sum of its groups. Null if that is unknown: if queen is not preloaded, on a standby, or if queen.state_consumers is too small.';
 
-CREATE VIEW queen.pg_stat_queen_groups AS SELECT s.* FROM queen.stat_groups() s;
+CREATE VIEW queen.pg_stat_queen_groups AS SELECT s.* FROM queen.stat_group_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_groups IS
 'The state of each consumer group when it was last collected (queen.collect_interval). See pg_stat_queen_queues.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.paused IS 'Whether deliveries to the group, or from its queue, are stopped (queen.pause).';
@@ -110,6 +134,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_groups.rejected IS 'Failures that were rep
 COMMENT ON COLUMN queen.pg_stat_queen_groups.dead_lettered IS 'Messages that became dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.stats_reset IS 'When these counters began.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.unused IS 'Whether the group has never completed a message of the partitions that exist. If it has ready messages for long, its name is a typing error or nobody needs it. It keeps messages from being deleted until queen.unsubscribe().';
+COMMENT ON COLUMN queen.pg_stat_queen_groups.consumers IS 'Sessions that consume as this group, as in pg_stat_queen_queues.';
 
 CREATE VIEW queen.pg_stat_queen_collector AS SELECT s.* FROM queen.stat_collector() s;
 COMMENT ON VIEW queen.pg_stat_queen_collector IS

@@ -3,6 +3,7 @@
  */
 #include "core/event_counts.h"
 
+#include <algorithm>
 #include <atomic>
 #include <bit>
 #include <cstring>
@@ -27,6 +28,7 @@ struct alignas(64) Slot
 	std::atomic<std::int64_t> used; /* the time of the last addition */
 	Link next;						/* in its bucket, or in the free list */
 	Counter counts[event_kinds];
+	std::uint32_t sampled[sampled_kinds]; /* the part of the counts, modulo 2^32 */
 };
 
 /* An eviction chooses among this many slots. */
@@ -79,10 +81,12 @@ add(Slot *slot, const EventAmounts &amounts, std::int64_t now) noexcept
 EventCounts
 counts_of(const Slot &slot) noexcept
 {
-	EventCounts counts = {slot.object, slot.since, {}};
+	EventCounts counts = {slot.object, slot.since, {}, {}};
 
 	for (std::uint32_t i = 0; i < event_kinds; i++)
 		counts.amounts.of[i] = slot.counts[i].load(std::memory_order_relaxed);
+	for (std::uint32_t i = 0; i < sampled_kinds; i++)
+		counts.unsampled[i] = static_cast<std::uint32_t>(counts.amounts.of[i]) - slot.sampled[i];
 	return counts;
 }
 
@@ -147,6 +151,7 @@ allocate(EventTable &table, const EventObject &object, std::int64_t now) noexcep
 		self = ++table.touched;
 	slot = &table.slots[self - 1];
 	clear(slot);
+	std::memset(slot->sampled, 0, sizeof(slot->sampled));
 	slot->object = object;
 	slot->next = *bucket;
 	*bucket = self;
@@ -216,6 +221,32 @@ event_add(EventTable &table, const EventObject &object, const EventAmounts &amou
 	add(slot, amounts, now);
 }
 
+void
+event_restore(EventTable &table, const EventCounts &counts, std::int64_t now) noexcept
+{
+	event_add(table, counts.object, counts.amounts, now, counts.since);
+
+	Slot *slot = find(table, counts.object);
+
+	for (std::uint32_t i = 0; i < sampled_kinds; i++)
+		slot->sampled[i] += static_cast<std::uint32_t>(counts.amounts.of[i]) - counts.unsampled[i];
+}
+
+void
+event_mark_sampled(EventTable &table, const EventCounts &counts) noexcept
+{
+	Slot *slot = find(table, counts.object);
+
+	if (slot == nullptr)
+		return;
+
+	/* there is less if the object was evicted meanwhile */
+	const EventCounts now = counts_of(*slot);
+
+	for (std::uint32_t i = 0; i < sampled_kinds; i++)
+		slot->sampled[i] += std::min(counts.unsampled[i], now.unsampled[i]);
+}
+
 bool
 event_take(EventTable &table, const EventObject &object, EventCounts *taken) noexcept
 {
@@ -240,6 +271,8 @@ event_reset(EventTable &table, std::uint32_t database, std::uint32_t install_id,
 		if (slot->object.database != database || slot->object.install_id != install_id ||
 			(queue_id != 0 && slot->object.queue_id != queue_id))
 			continue;
+		for (std::uint32_t kind = 0; kind < sampled_kinds; kind++)
+			slot->sampled[kind] -= static_cast<std::uint32_t>(slot->counts[kind].load(std::memory_order_relaxed));
 		clear(slot);
 		slot->since = now;
 	}

@@ -45,12 +45,17 @@ enum class Event : std::uint32_t
 	rejected,	 /* nacked */
 	dead,
 	expired,
+	discarded, /* expired, and left no dead letter */
 	cancelled,
+	cancelled_early, /* while it was delayed, so that it never counted as added */
 	replaced,
 	count,
 };
 
 inline constexpr std::uint32_t event_kinds = static_cast<std::uint32_t>(Event::count);
+
+/* The first kinds are also sampled, for a history by the minute. */
+inline constexpr std::uint32_t sampled_kinds = static_cast<std::uint32_t>(Event::dead) + 1;
 
 struct EventAmounts
 {
@@ -62,6 +67,7 @@ struct EventCounts
 	EventObject object;
 	std::int64_t since; /* by the caller's clock */
 	EventAmounts amounts;
+	std::uint32_t unsampled[sampled_kinds]; /* modulo 2^32; a reset does not change them */
 };
 
 /* Slots and their hash buckets. */
@@ -85,6 +91,12 @@ bool event_add_existing(EventTable &table, const EventObject &object, const Even
  */
 void event_add(EventTable &table, const EventObject &object, const EventAmounts &amounts, std::int64_t now,
 			   std::int64_t since) noexcept;
+
+/* Add counts that were taken from another object, with their unsampled part. */
+void event_restore(EventTable &table, const EventCounts &counts, std::int64_t now) noexcept;
+
+/* What was unsampled when these counts were read no longer is. */
+void event_mark_sampled(EventTable &table, const EventCounts &counts) noexcept;
 
 /* Free an object's slot, and copy its counts to `taken` unless that is null. Returns false if it has no slot. */
 bool event_take(EventTable &table, const EventObject &object, EventCounts *taken) noexcept;

@@ -33,7 +33,12 @@ struct QueueGauges : Gauges
 	int64 messages = 0; /* that are stored */
 	int64 dead = 0;
 	int64 timers = 0;
+	/* those in flight that no consumer has */
+	int64 postponed = 0;
+	int64 retrying = 0;
 };
+
+inline constexpr int64 consumers_unknown = -1;
 
 struct QueueState
 {
@@ -46,6 +51,7 @@ struct QueueState
 	char name[max_name_bytes + 1];
 	QueueGauges gauges[priority_count]; /* lowest priority first; a log queue uses only the first */
 	double bytes;						/* of a log queue */
+	int64 consumers;					/* not collected: see attendance.h */
 };
 
 struct GroupState
@@ -56,6 +62,7 @@ struct GroupState
 	bool unused; /* it has completed nothing in any existing partition */
 	char name[max_name_bytes + 1];
 	Gauges gauges;
+	int64 consumers;
 };
 
 struct Collection

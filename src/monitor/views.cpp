@@ -6,6 +6,7 @@
  *
  * Raises. Locks: those of published.cpp and queue/event_counts.cpp. Runs in backends, also on a standby.
  */
+#include "monitor/attendance.h"
 #include "monitor/published.h"
 #include "queue/event_counts.h"
 #include "server/call_site.h"
@@ -71,14 +72,15 @@ QUEEN_FUNCTION(queen_stat_events)
 QUEEN_FUNCTION(queen_stat_events_memory)
 QUEEN_FUNCTION(queen_reset_state_stats)
 
-/* queen.stat_queues() returns setof record */
+/* queen.stat_queue_states() returns setof record; queen.stat_queues() has its first columns */
 Datum
 queen_stat_queues(PG_FUNCTION_ARGS)
 {
 	const Oid install_id = own_install_id();
 	const EventCountsState counting = event_counts_state();
-	const Collection state = published_collection(install_id);
+	Collection state = published_collection(install_id);
 
+	(void) attendance_count(&state);
 	InitMaterializedSRF(fcinfo, 0);
 	for (const QueueState &queue : state.queues)
 	{
@@ -119,20 +121,29 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 							 events[Event::dead],
 							 events[Event::expired],
 							 time_or_null(events.since),
-							 gauges.lapsed});
+							 gauges.lapsed,
+							 null_if(!work, gauges.timers + gauges.postponed),
+							 null_if(!work, gauges.in_flight - gauges.postponed - gauges.retrying),
+							 null_if(!work, gauges.retrying),
+							 events[Event::cancelled],
+							 events[Event::cancelled_early],
+							 events[Event::replaced],
+							 events[Event::discarded],
+							 null_if(queue.consumers == consumers_unknown, queue.consumers)});
 		}
 	}
 	return keep_visible_statistics(fcinfo);
 }
 
-/* queen.stat_groups() returns setof record */
+/* queen.stat_group_states() returns setof record; queen.stat_groups() has its first columns */
 Datum
 queen_stat_groups(PG_FUNCTION_ARGS)
 {
 	const Oid install_id = own_install_id();
 	const EventCountsState counting = event_counts_state();
-	const Collection state = published_collection(install_id);
+	Collection state = published_collection(install_id);
 
+	(void) attendance_count(&state);
 	InitMaterializedSRF(fcinfo, 0);
 	for (const GroupState &group : state.groups)
 	{
@@ -142,11 +153,26 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 			events_of(counting, {MyDatabaseId, install_id, EventScope::group, queue.queue_id, group.group_id});
 
 		CHECK_FOR_INTERRUPTS();
-		put_row(fcinfo, {&queue.tenant, queue.name, group.name, queue.queue_id, group.group_id,
-						 queue.paused || group.paused, gauges.ready, gauges.in_flight, gauges.blocked,
-						 age(gauges.oldest_ready, state.now), age(gauges.oldest_in_flight, state.now), state.now,
-						 events[Event::delivered], events[Event::redelivered], events[Event::completed],
-						 events[Event::rejected], events[Event::dead], time_or_null(events.since), group.unused});
+		put_row(fcinfo, {&queue.tenant,
+						 queue.name,
+						 group.name,
+						 queue.queue_id,
+						 group.group_id,
+						 queue.paused || group.paused,
+						 gauges.ready,
+						 gauges.in_flight,
+						 gauges.blocked,
+						 age(gauges.oldest_ready, state.now),
+						 age(gauges.oldest_in_flight, state.now),
+						 state.now,
+						 events[Event::delivered],
+						 events[Event::redelivered],
+						 events[Event::completed],
+						 events[Event::rejected],
+						 events[Event::dead],
+						 time_or_null(events.since),
+						 group.unused,
+						 null_if(group.consumers == consumers_unknown, group.consumers)});
 	}
 	return keep_visible_statistics(fcinfo);
 }

@@ -115,15 +115,31 @@ each_lane(const WorkStatePass *pass, Visit visit)
 	}
 }
 
+/* Look at a message that is hidden until a later time. */
+void
+note_in_flight(QueueGauges *gauges, TupleTableSlot *slot)
+{
+	gauges->oldest_in_flight = Min(gauges->oldest_in_flight, slot_int8(slot, message_col_enqueued_at));
+	if (slot_attisnull(slot, message_col_receipt + 1))
+		(slot_attisnull(slot, message_col_delivered_at + 1) ? gauges->postponed : gauges->retrying)++;
+}
+
 bool
 is_exhausted(const QueueState *queue, TupleTableSlot *slot)
 {
-	const int16 attempts = DatumGetInt16(slot_datum(slot, message_col_attempts));
+	const int32 attempts = DatumGetInt16(slot_datum(slot, message_col_attempts));
 
-	return attempts > 0 &&
-		   attempts >= job_max_attempts(queue->max_attempts, slot_attisnull(slot, message_col_headers + 1)
-																 ? 0
-																 : slot_datum(slot, message_col_headers));
+	if (attempts == 0 || slot_attisnull(slot, message_col_headers + 1))
+		return attempts >= queue->max_attempts;
+
+	/* reading the job's own maximum copies its headers, and there may be millions of such jobs */
+	MemoryContext copies = AllocSetContextCreate(CurrentMemoryContext, "queen headers", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(copies);
+	const int32 most = job_max_attempts(queue->max_attempts, slot_datum(slot, message_col_headers));
+
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(copies);
+	return attempts >= most;
 }
 
 void
@@ -131,13 +147,13 @@ count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 {
 	const bool delivered = !slot_attisnull(slot, message_col_visible_at + 1);
 	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
-	Gauges *gauges = lane->gauges;
+	QueueGauges *gauges = lane->gauges;
 
 	(delivered ? lane->in_flight : lane->ready).seen++;
 	if (delivered && slot_int8(slot, message_col_visible_at) > now)
 	{
 		gauges->in_flight++;
-		gauges->oldest_in_flight = Min(gauges->oldest_in_flight, enqueued_at);
+		note_in_flight(gauges, slot);
 	}
 	else if (slot_int8(slot, message_col_expires_at) <= now)
 		gauges->expired++;
@@ -268,12 +284,12 @@ bool
 find_oldest_in_flight(WorkStatePass *pass, PriorityTally *lane)
 {
 	IndexScan *scan = &pass->in_flight;
-	Gauges *gauges = lane->gauges;
+	QueueGauges *gauges = lane->gauges;
 	int64 seen = 0;
 
 	message_scan_start(scan, MarkedIndex::in_flight, lane->queue->log_id, lane->priority, pass->now + 1);
 	for (; seen < gauges->in_flight && index_scan_next(scan, BackwardScanDirection); seen++)
-		gauges->oldest_in_flight = Min(gauges->oldest_in_flight, slot_int8(scan->slot, message_col_enqueued_at));
+		note_in_flight(gauges, scan->slot);
 	pass->visits += seen;
 	return seen > 0;
 }

@@ -309,6 +309,7 @@ note_call(Place *place, int64 taken, TimestampTz now)
 		own.waiting = place;
 	}
 	with_chunk(place->chunk, [&] {
+		entry->session_start = MyStartTimestamp;
 		entry->pid = MyProcPid;
 		entry->role = role;
 		strlcpy(entry->application_name, application_name, sizeof(entry->application_name));

@@ -47,6 +47,7 @@ struct ConsumerEntry
 	TimestampTz waiting_since;
 	int64 taken;
 	int64 uncommitted; /* taken in its open transaction */
+	TimestampTz session_start;
 	int32 pid;
 	Oid role; /* at the last call, like the name, because a pooler passes the session from client to client */
 	char application_name[NAMEDATALEN];

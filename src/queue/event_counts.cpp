@@ -126,14 +126,14 @@ forget_database(Oid database)
 }
 
 void
-count(const core::EventObject &object, const core::EventAmounts &amounts, TimestampTz now, TimestampTz since)
+count(const core::EventObject &object, const core::EventAmounts &amounts, TimestampTz now)
 {
 	const uint32 number = number_of(object);
 	bool done;
 
 	with_table(number, LW_SHARED, [&](auto &table) { done = core::event_add_existing(table, object, amounts, now); });
 	if (!done)
-		with_table(number, LW_EXCLUSIVE, [&](auto &table) { core::event_add(table, object, amounts, now, since); });
+		with_table(number, LW_EXCLUSIVE, [&](auto &table) { core::event_add(table, object, amounts, now, now); });
 }
 
 void
@@ -147,7 +147,7 @@ apply_removal(const Removal *removal, TimestampTz now)
 	if (!found || removal->new_id == 0)
 		return;
 	counts.object.id = removal->new_id;
-	count(counts.object, counts.amounts, now, counts.since);
+	with_table(number_of(counts.object), LW_EXCLUSIVE, [&](auto &table) { core::event_restore(table, counts, now); });
 }
 
 void
@@ -158,7 +158,7 @@ ended(bool committed)
 		const TimestampTz now = GetCurrentTransactionStopTimestamp();
 
 		for (uint32 i = 0; i < notes.count; i++)
-			count(notes.items[i].object, notes.items[i].amounts, now, now);
+			count(notes.items[i].object, notes.items[i].amounts, now);
 		for (uint32 i = 0; i < removals.count; i++)
 			apply_removal(&removals.items[i], now);
 		if (lost > 0)
@@ -343,6 +343,12 @@ event_counts_find(const core::EventObject &object, core::EventCounts *found)
 	if (head != nullptr)
 		with_table(number_of(object), LW_SHARED, [&](auto &table) { exists = core::event_find(table, object, found); });
 	return exists;
+}
+
+void
+event_counts_mark_sampled(const core::EventCounts &counts)
+{
+	with_table(number_of(counts.object), LW_EXCLUSIVE, [&](auto &table) { core::event_mark_sampled(table, counts); });
 }
 
 EventCountsState

@@ -44,6 +44,9 @@ std::span<core::EventCounts> event_counts_read(Oid install_id);
 /* Returns false if the object has no counts. Never raises. */
 bool event_counts_find(const core::EventObject &object, core::EventCounts *found);
 
+/* Take the unsampled part of counts that event_counts_read returned. Never raises. */
+void event_counts_mark_sampled(const core::EventCounts &counts);
+
 struct EventCountsState
 {
 	int64 slots;

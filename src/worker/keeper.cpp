@@ -8,6 +8,7 @@
 #include "log/catalog/groups.h"
 #include "log/pop/ring_floor.h"
 #include "monitor/collector.h"
+#include "monitor/sampler.h"
 #include "queue/queues.h"
 #include "server/clock.h"
 #include "server/settings.h"
@@ -176,6 +177,15 @@ collect_state(core::Micros)
 	return after(Min(ahead, collect_due()));
 }
 
+/* Record the minute that has ended, for queen.throughput(). */
+core::Micros
+sample_throughput(core::Micros)
+{
+	const int64 again = sample_minute();
+
+	return again < 0 ? core::never : after(again);
+}
+
 /* Names for the hot-list's log lines, which only the keeper of their database can look up. */
 void
 name_ring(const core::hotlist::RingKey &key, StringInfo out)
@@ -230,6 +240,7 @@ constexpr Task tasks[] = {
 	/* before the state, which fails on wrong counts */
 	{"counts", TaskNeeds::tables, false, repair_request_pending, repair_counts},
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
+	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
 	{"stand-in", TaskNeeds::tables, false, pulse_has_no_slot, stand_in},
 };
 

@@ -31,7 +31,7 @@ enum class WorkerState : int
 	leaving,
 };
 
-inline constexpr int most_tasks = 9;
+inline constexpr int most_tasks = 10;
 
 /* Statistics of a task since its process started. Timestamps are 0 if there is none. */
 struct TaskRecord

@@ -3,8 +3,12 @@
  *
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
+#include <algorithm>
+
 #include "hotlist/pool.h"
 #include "limits/shared_ledger.h"
+#include "monitor/attendance.h"
+#include "monitor/minutes.h"
 #include "monitor/published.h"
 #include "queue/quotas.h"
 #include "server/catalog_version.h"
@@ -195,7 +199,54 @@ put_state(FunctionCallInfo fcinfo)
 		put_row(fcinfo, {"state", record.collected_at == 0 ? "none yet" : "collected", detail, nullptr});
 }
 
+/* This tenant's work queues and groups whose messages have waited for a minute, and that nobody consumes from. */
+void
+put_consumers(FunctionCallInfo fcinfo)
+{
+	Collection state = published_collection(own_install_id());
+	const int incomplete = attendance_count(&state);
+	const char *first = nullptr;
+	int count = 0;
+	const auto has_waited = [&](const QueueState &queue, const Gauges &gauges) {
+		return !queue.paused && gauges.oldest_ready <= state.now - USECS_PER_MINUTE &&
+			   memcmp(&queue.tenant, setting_tenant(false), UUID_LEN) == 0;
+	};
+
+	for (const QueueState &queue : state.queues)
+		if (queue.kind == QueueKind::work && queue.consumers == 0 &&
+			std::ranges::any_of(queue.gauges, [&](const Gauges &gauges) { return has_waited(queue, gauges); }) &&
+			count++ == 0)
+			first = psprintf("queue \"%s\"", queue.name);
+	for (const GroupState &group : state.groups)
+		if (group.consumers == 0 && !group.paused && has_waited(state.queues.items[group.queue], group.gauges) &&
+			count++ == 0)
+			first = psprintf("group \"%s\" of queue \"%s\"", group.name, state.queues.items[group.queue].name);
+	if (count > 0)
+		put_row(
+			fcinfo,
+			{"consumers", "missing",
+			 psprintf("Work queues and groups with waiting messages and no consumer: %d, such as %s.", count, first),
+			 "Start their workers. See the column consumers of pg_stat_queen_queues and pg_stat_queen_groups."});
+	if (incomplete > 0)
+		put_row(fcinfo,
+				{"consumers", "incomplete",
+				 psprintf("Sessions of which pg_stat_queen_consumers does not show every queue: %d.", incomplete),
+				 "Increase queen.state_consumers, and restart the server."});
+}
+
 /* Only when there is something to say. */
+void
+put_throughput(FunctionCallInfo fcinfo)
+{
+	const TimestampTz cut_at = minutes_cut_at();
+
+	if (cut_at > GetCurrentTimestamp() - USECS_PER_DAY)
+		put_row(fcinfo, {"throughput", "short",
+						 psprintf("There is no room for the minutes before %s.", timestamptz_to_str(cut_at)),
+						 "Increase queen.throughput_size, and restart the server."});
+}
+
+/* The same. */
 void
 put_limits(FunctionCallInfo fcinfo)
 {
@@ -250,6 +301,8 @@ queen_status(PG_FUNCTION_ARGS)
 	put_workers(fcinfo);
 	put_switches(fcinfo);
 	put_state(fcinfo);
+	put_consumers(fcinfo);
+	put_throughput(fcinfo);
 	put_limits(fcinfo);
 	put_tables(fcinfo);
 	put_row(fcinfo, {"tenant", DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(setting_tenant(false)))),

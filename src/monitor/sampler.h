@@ -1,0 +1,53 @@
+/*
+ * sampler.h: turning the event counts and the published collection into the samples of minutes.h. All of these raise.
+ */
+#ifndef QUEEN_MONITOR_SAMPLER_H
+#define QUEEN_MONITOR_SAMPLER_H
+
+#include "core/event_counts.h"
+#include "monitor/minutes.h"
+#include "server/containers.h"
+#include "server/errors.h"
+
+namespace queen
+{
+
+/* The keeper's call: take a sample if a minute has ended. Returns the microseconds until the next, or -1 for never. */
+int64 sample_minute();
+
+struct SeriesKey
+{
+	int64 queue_id;
+	int64 group;
+};
+
+struct Series
+{
+	SeriesKey key;
+	MinuteRecord record;
+};
+
+/* A full sample of the time since the last one. */
+struct Sample
+{
+	MinuteMark mark;
+	LocalHash<Series, SeriesKey> series;
+	LocalArray<core::EventCounts> counted; /* the event counts that went into it */
+};
+
+/* What a sample would be now, given this database's last mark. */
+Sample sample_gather(const MinuteMark &last, bool with_groups);
+
+/* For MinuteRecord.group. */
+uint32 sample_group_hash(Name name);
+
+/* Rounds down, also before the epoch. */
+inline int64
+minute_of(TimestampTz at)
+{
+	return at / USECS_PER_MINUTE - (at % USECS_PER_MINUTE < 0);
+}
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,173 @@
+# queen.throughput(), with clocks that only the test moves.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use Clock;
+use PostgreSQL::Test::Cluster;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = with_clock(sub { new_node('throughput', settings => "autovacuum = off\nwal_level = minimal\nmax_wal_senders = 0\nqueen.throughput_size = 16kB\n" . clock_settings()) });
+my $sql = sub { return $node->safe_psql('postgres', $_[0], extra_params => [ defined $_[1] ? ('-U', $_[1]) : () ]) };
+my $other = '00000000-0000-0000-0000-000000000001';
+
+# The keeper does not notice that a clock has moved until it is woken.
+sub wake
+{
+	my $before = $sql->('SELECT clock_timestamp()');
+
+	$sql->('SELECT pg_reload_conf()');
+	wait_for_sql($node, "SELECT last_run > '$before' AND last_run <= clock_timestamp() FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = 'postgres'", 'the sampler');
+}
+
+sub minute_passes
+{
+	$sql->('SELECT queen.collect()');
+	advance_clock(60);
+	wake();
+	$sql->('SELECT queen.collect()');
+}
+
+sub column
+{
+	my ($column, $minutes, $arguments, $role) = @_;
+
+	return $sql->("SELECT string_agg(coalesce(($column)::text, '-'), ' ') FROM queen.throughput($arguments, period => '$minutes min')", $role);
+}
+
+sub error_of { return ($node->psql('postgres', "\\set VERBOSITY sqlstate\n$_[0]"))[2] =~ s/.*ERROR:\s+//sr }
+sub enqueue { $sql->("SELECT queen.enqueue('$_[0]', '1') FROM generate_series(1, $_[1])") }
+
+stop_clock();
+advance_clock($sql->('SELECT 70 - extract(second FROM clock_timestamp())::int'));
+$sql->(q{SELECT queen.create_queue('jobs', kind => 'work'), queen.create_queue('log'), queen.subscribe('log', 'g'), queen.subscribe('log', 'h')});
+is(column('added', 2, q{'jobs'}), '- -', 'nothing is known while no statistics are collected');
+$sql->(q{ALTER SYSTEM SET queen.collect_interval = '1 d'});
+wake();
+
+# ---- counts and backlogs
+
+enqueue('jobs', 10);
+$sql->(q{SELECT queen.push('log', '1') FROM generate_series(1, 7)});
+is(column('added', 2, q{'jobs'}), '- 10', 'the current minute is up to date');
+minute_passes();
+$sql->(q{
+	SELECT queen.complete(message_id, receipt) FROM queen.dequeue('jobs', 3);
+	SELECT queen.reset_state_stats();
+	SELECT queen.retry(message_id, receipt, '1 d') FROM queen.dequeue('jobs', 2);
+	SELECT queen.fail(message_id, receipt) FROM queen.dequeue('jobs', 1);
+	SELECT FROM queen.pop('log', 'g', 4, auto_ack => true);
+	BEGIN; SELECT queen.enqueue('jobs', '1'); ROLLBACK});
+minute_passes();
+my $wal = $sql->('SELECT pg_current_wal_insert_lsn()');
+minute_passes();
+is($sql->('SELECT pg_current_wal_insert_lsn()'), $wal, 'a minute with a standing backlog writes no WAL');
+my $all = q{CASE WHEN minutes > 0 THEN concat_ws('/', added, delivered, completed, failed, dead, backlog) END};
+is(column($all, 5, q{'jobs'}), '- 10/0/0/0/0/10 0/6/3/3/1/4 0/0/0/0/0/4 0/0/0/0/0/4', 'each minute has its own counts, whether or not they were reset');
+is(column('round(oldest_age)', 4, q{'jobs'}), '0 60 120 180', 'a standing backlog ages');
+is(column($all, 4, q{'log', 'g'}), '7/0/0/0/0/7 0/4/4/0/0/3 0/0/0/0/0/3 0/0/0/0/0/3', 'a group has its own history');
+is(column($all, 6, q{NULL, step => '3 min'}), '17/0/0/0/0/17 0/10/7/3/1/11', 'steps and queues are added up');
+is(column('minutes', 5, q{'jobs', step => '3 min'}), '1 3', 'a period is rounded up to whole steps');
+is(column('completed', 2, q{'jobs', until => date_trunc('minute', now()) - interval '1 min'}), '0 3', 'a period may end in the past');
+is($sql->(q{SELECT count(*), max(start_at) = date_trunc('minute', now()) FROM queen.throughput(period => '1 day')}), '1440|t', 'a day has all its minutes');
+
+$sql->(q{SELECT FROM queen.pop('log', 'g', 1, auto_ack => true); SELECT queen.purge_queue('log'), queen.purge_queue('jobs')});
+minute_passes();
+is(column($all, 5, q{'log', 'g'}), '7/0/0/0/0/7 0/4/4/0/0/3 0/0/0/0/0/3 0/1/1/0/0/0 0/0/0/0/0/0', 'a purge ends the backlog and keeps the history');
+$sql->(q{SELECT queen.drop_queue('log'); SELECT queen.push('log', '1')});
+is(column('added', 5, q{'log'}), '0 0 0 0 1', 'a new queue does not inherit the history of its name');
+
+# ---- rights and arguments
+
+$sql->(qq{
+	CREATE ROLE boss LOGIN; CREATE ROLE clerk LOGIN; CREATE ROLE monitor LOGIN IN ROLE pg_monitor;
+	SELECT queen.grant_admin('boss'), queen.grant_admin('clerk', 'jobs');
+	SET queen.tenant = '$other'; SELECT queen.enqueue('jobs', '1') FROM generate_series(1, 100)});
+enqueue('jobs', 10);
+is(join(' ', map { column('added', 1, 'NULL', $_) } qw(monitor boss clerk)), '111 11 10', 'the sum is of the queues that a role may see');
+is(column('added', 1, "'jobs', tenant => '$other'", 'monitor'), '100', 'pg_monitor may name a tenant');
+is(error_of($_->[0]), $_->[1], $_->[0]) foreach (
+	[ "SET ROLE boss; SELECT queen.throughput(tenant => '$other')", '42501' ],
+	[ "SET ROLE clerk; SELECT queen.throughput('log')", '42501' ],
+	[ "SELECT queen.throughput('nothing')", '42704' ],
+	[ "SELECT queen.throughput('log', 'nobody')", '42704' ],
+	[ "SELECT queen.throughput('jobs', 'g')", '42809' ],
+	[ "SELECT queen.throughput(consumer_group => 'g')", '22023' ],
+	[ "SELECT queen.throughput(step => '90 s')", '22023' ],
+	[ "SELECT queen.throughput(step => '0')", '22023' ],
+	[ "SELECT queen.throughput(period => '2 days')", '22023' ],
+	[ "SELECT queen.throughput(until => 'infinity')", '22023' ],
+	[ 'SELECT queen.throughput(period => NULL)', '22004' ],
+	[ "SELECT queen.throughput((SELECT name FROM queen.queues WHERE false))", '22004' ]);
+minute_passes();
+
+# ---- trouble with time
+
+enqueue('jobs', 5);
+advance_clock(180);
+wake();
+is(column('added', 5, q{'jobs'}), '10 - - - 0', 'what happened while the keeper was held up goes to no minute');
+enqueue('jobs', 1);
+set_clock(180);
+wake();
+is(column('added', 4, q{'jobs'}), '1 - - 0', 'minutes that the clock has skipped are unknown');
+enqueue('jobs', 2);
+set_clock(0);
+wake();
+enqueue('jobs', 3);
+minute_passes();
+is(column('added', 2, q{'jobs'}), '3 0', 'a minute that comes twice is not added up');
+
+# ---- restarts
+
+enqueue('jobs', 4);
+my $keeper = $sql->(q{SELECT pid FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = 'postgres'});
+$sql->("SELECT pg_terminate_backend($keeper)");
+wait_for_sql($node, "SELECT count(*) = 0 FROM queen.pg_stat_queen_workers WHERE pid = $keeper", 'the keeper to end');
+minute_passes();
+my $history = q{concat_ws('/', added, backlog)};
+is(column($history, 3, q{'jobs'}), '3/21 4/25 0/25', 'a new keeper goes on where the last one stopped');
+
+sub restart
+{
+	my ($how) = @_;
+
+	resume_clock();
+	with_clock($how);
+	stop_clock();
+	wait_for_sql($node, q{SELECT runs > 0 FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = 'postgres'}, 'the keeper');
+}
+
+my $past = q{'jobs', until => '} . $sql->(q{SELECT date_trunc('minute', now())}) . q{'};
+restart(sub { $node->stop; $node->start });
+is(column($history, 2, $past), '3/21 4/25', 'the history survives a restart');
+restart(sub { kill_and_revive($node, 0) });
+is(column('added', 2, $past), '- -', '... but not a crash');
+
+# ---- too little memory: there are 341 slots
+
+advance_clock($sql->('SELECT 70 - extract(second FROM clock_timestamp())::int'));
+wake();
+my $busy = q{SELECT queen.enqueue('q' || i, '1') FROM generate_series(1, 100) i};
+my $status = q{SELECT state FROM queen.status() WHERE item = 'throughput'};
+$sql->($busy);
+minute_passes() foreach 1 .. 5;
+is(column('added', 6, q{'q1'}) . $sql->($status), '1 0 0 0 0 0', 'standing backlogs take no room');
+foreach (1 .. 4)
+{
+	$sql->($busy);
+	minute_passes();
+}
+is(column($history, 5, q{'q1'}), ' 1/3 1/4 1/5 0/5', 'the oldest minutes make way');
+is($sql->($status), 'short', '... and the status says so');
+$sql->(q{SELECT queen.enqueue('q' || i, '1') FROM generate_series(1, 400) i});
+minute_passes();
+is(column('added', 3, q{'q1'}), '1 - 0', 'a minute that is larger than the memory is unknown');
+
+resume_clock();
+check_log($node);
+$node->stop;
+done_testing;
