@@ -20,6 +20,19 @@ groups:
           summary: "Queue {{ $labels.queue }} has messages{{ with $labels.consumer_group }} for group {{ . }}{{ end }}, and none was completed for half an hour"
           description: "Consumers are gone or stuck. pg_stat_queen_blocked names transactions that hold them up."
 
+      # deliveries show consumers that connect for each call
+      - alert: QueenHasNoConsumer
+        expr: |
+          queen_consumer_sessions == 0
+          and (
+            (max without (priority) (queen_queue_oldest_ready_age_seconds{priority!=""} unless queen_queue_paused == 1) > 60
+              unless max without (priority) (rate(queen_queue_deliveries_total[5m])) > 0)
+            or (queen_group_oldest_ready_age_seconds > 60 unless queen_group_paused == 1 unless queen_group_unused == 1 unless rate(queen_group_deliveries_total[5m]) > 0))
+        for: 5m
+        annotations:
+          summary: "Queue {{ $labels.queue }} has messages{{ with $labels.consumer_group }} for group {{ . }}{{ end }}, and no consumer"
+          description: "Its workers are not running, or ask for another name. pg_stat_queen_consumers shows those that are connected."
+
       - alert: QueenConsumersLoseMessages
         expr: queen_queue_lapsed_messages > 100
         for: 10m

@@ -52,6 +52,45 @@ queen_queue_stored:
     - queue: { usage: "LABEL", description: "Queue" }
     - bytes: { usage: "GAUGE", description: "What the messages of a log take, compressed; an estimate" }
 
+# This family and the next have no series before ALTER EXTENSION queen UPDATE to 1.2: a column that the view lacks is taken from version_1_1.
+queen_jobs:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(q.queue, 'SQL_ASCII'), 'escape') ELSE q.queue END AS queue, q.priority,
+      q.scheduled, q.running, q.retrying, q.cancelled AS cancelled_total, q.cancelled_early AS cancelled_early_total, q.replaced AS replaced_total, q.discarded AS discarded_total
+    FROM (SELECT NULL::bigint AS scheduled, 0 AS running, 0 AS retrying, 0 AS cancelled, 0 AS cancelled_early, 0 AS replaced, 0 AS discarded) version_1_1,
+      LATERAL (SELECT tenant, queue, priority, scheduled, running, retrying, cancelled, cancelled_early, replaced, discarded FROM queen.pg_stat_queen_queues) q
+    WHERE q.scheduled IS NOT NULL
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - priority: { usage: "LABEL", description: "high, medium or low" }
+    - scheduled: { usage: "GAUGE", description: "Jobs that are delayed or postponed" }
+    - running: { usage: "GAUGE", description: "Jobs that consumers have" }
+    - retrying: { usage: "GAUGE", description: "Jobs that have failed, and wait for their next attempt" }
+    - cancelled_total: { usage: "COUNTER", description: "Jobs that were cancelled" }
+    - cancelled_early_total: { usage: "COUNTER", description: "Jobs that were cancelled while delayed, and so never counted as added" }
+    - replaced_total: { usage: "COUNTER", description: "Jobs that gave way to a newer one with the same dedup_key" }
+    - discarded_total: { usage: "COUNTER", description: "Jobs that expired and left no dead letter" }
+
+queen_consumer:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(q.queue, 'SQL_ASCII'), 'escape') ELSE q.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(q.consumer_group, 'SQL_ASCII'), 'escape') ELSE q.consumer_group END AS consumer_group, q.consumers AS sessions
+    FROM (SELECT NULL::bigint AS consumers) version_1_1, LATERAL (
+      SELECT tenant, queue, NULL AS consumer_group, consumers FROM queen.pg_stat_queen_queues WHERE priority = 'high'
+      UNION ALL
+      SELECT tenant, queue, consumer_group, consumers FROM queen.pg_stat_queen_groups) q
+    WHERE q.consumers IS NOT NULL
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - consumer_group: { usage: "LABEL", description: "Consumer group; none of a work queue" }
+    - sessions: { usage: "GAUGE", description: "Sessions that wait for messages, work on some, or have asked in the last five minutes; absent if unknown" }
+
 queen_group:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN g.tenant <> '00000000-0000-0000-0000-000000000000' THEN g.tenant::text END AS tenant,

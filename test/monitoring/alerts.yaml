@@ -214,6 +214,28 @@ tests:
         exp_samples:
           - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
 
+  - name: a work queue and a group lose their consumers; other queues are empty, paused, or served by short connections
+    interval: 1m
+    input_series:
+      - {series: 'queen_consumer_sessions{datname="app", queue="jobs"}', values: '1x4 0x15'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="jobs", priority="low"}', values: '61x20'}
+      - {series: 'queen_consumer_sessions{datname="app", queue="orders", consumer_group="billing"}', values: '1x4 0x15'}
+      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}', values: '61x20'}
+      - {series: 'queen_consumer_sessions{datname="app", queue="empty"}', values: '0x20'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="empty", priority="low"}', values: '0x20'}
+      - {series: 'queen_consumer_sessions{datname="app", queue="paused"}', values: '0x20'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="paused", priority="low"}', values: '61x20'}
+      - {series: 'queen_queue_paused{datname="app", queue="paused", priority="low"}', values: '1x20'}
+      - {series: 'queen_consumer_sessions{datname="app", queue="cron"}', values: '0x20'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="cron", priority="low"}', values: '61x20'}
+      - {series: 'queen_queue_deliveries_total{datname="app", queue="cron", priority="high"}', values: '0+1x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="QueenHasNoConsumer"}', value: 2}
+
   - name: a job expires
     interval: 1m
     input_series:

@@ -55,6 +55,11 @@ PANELS = {
     "queen_table_bytes": {""},
     "queen_table_dead_bytes": {""},
     "queen_horizon_age_transactions": {"backend"},
+    # the session of the dead consumers lives on, and has asked less than five minutes ago
+    "queen_consumer_sessions": {"jobs", "mails", "orders/billing", "orders/audit", "orders/shipping"},
+    "queen_jobs_scheduled": set(),
+    "queen_jobs_running": {"jobs"},
+    "queen_jobs_retrying": set(),
 }
 Sql = Callable[[str], None]
 failed = 0

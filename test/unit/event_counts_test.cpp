@@ -175,6 +175,36 @@ TEST(EventCounts, WhatIsTakenLeavesAPlaceThatBeginsAtNothing)
 	EXPECT_EQ(event_table_state(*t).evicted, 0U) << "there was a place";
 }
 
+TEST(EventCounts, EachEventIsSampledOnce)
+{
+	const Table t(2);
+	EventCounts read;
+	const auto unsampled = [&](const EventObject &of) {
+		EventCounts found;
+
+		return event_find(*t, of, &found) ? found.unsampled[static_cast<std::uint32_t>(Event::added)] : ~0U;
+	};
+
+	t.add(object(1), 0xfffffffe);
+	ASSERT_TRUE(event_find(*t, object(1), &read));
+	t.add(object(1), 5);
+	event_reset(*t, database, install_id, 0, 2);
+	event_mark_sampled(*t, read);
+	EXPECT_EQ(unsampled(object(1)), 5U) << "beyond 32 bits, and after a reset";
+
+	t.add(object(1), 1);
+	ASSERT_TRUE(event_take(*t, object(1), &read));
+	read.object = object(2);
+	event_restore(*t, read, 3);
+	EXPECT_EQ(unsampled(object(2)), 6U) << "under another id";
+	EXPECT_EQ(t.of(object(2)), 1);
+
+	ASSERT_TRUE(event_take(*t, object(2), nullptr));
+	t.add(object(2), 2);
+	event_mark_sampled(*t, read);
+	EXPECT_EQ(unsampled(object(2)), 0U) << "never less than none, in a slot that was given up meanwhile";
+}
+
 TEST(EventCounts, OneIsFoundByItsObjectAlone)
 {
 	const Table t(64);
