@@ -119,6 +119,10 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('collect', 'owner'),
 		('stat_queues', 'owner'),
 		('stat_groups', 'owner'),
+		('stat_queue_states', 'owner'),
+		('stat_group_states', 'owner'),
+		('stat_consumers', 'owner'),
+		('throughput', 'owner'),
 		('stat_collector', 'owner'),
 		('reset_collector_stats', 'owner'),
 		('change_rights', 'owner'),
@@ -305,9 +309,11 @@ COMMENT ON FUNCTION queen.adopt_grants() IS
 CREATE FUNCTION queen.change_statistics_right(role_id oid, give boolean)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	-- each of these ends in keep_visible_statistics()
-	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits()}';
-	views CONSTANT text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits';
+	-- each of these asks sees_all_statistics()
+	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
+		queen.stat_queue_states(), queen.stat_group_states(), queen.stat_consumers(), "queen.throughput(text, text, interval, interval, timestamptz, uuid)"}';
+	views CONSTANT text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
+		queen.pg_stat_queen_consumers';
 	is_marked boolean := EXISTS (
 		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.own_statistics'::regtype AND a.grantee = role_id);
 BEGIN
@@ -517,6 +523,15 @@ BEGIN
 		IF holder.sees_jobs THEN
 			EXECUTE format('GRANT USAGE ON TYPE queen.job TO %s', holder.roles);
 		END IF;
+	END LOOP;
+	-- two views call new functions since version 1.2, and must go on working for roles that were granted the old ones by hand
+	FOR holder IN
+		SELECT v.successor, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
+		FROM (VALUES ('queen.stat_queues()'::regprocedure, 'queen.stat_queue_states()'), ('queen.stat_groups()', 'queen.stat_group_states()')) v (oid, successor)
+			JOIN pg_proc p USING (oid), aclexplode(p.proacl || '{}'::aclitem[]) a
+		WHERE a.grantee <> p.proowner
+	LOOP
+		EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', holder.successor, holder.role);
 	END LOOP;
 	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
 	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of = 'admin');

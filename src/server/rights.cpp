@@ -279,13 +279,19 @@ raise_work_queue_denied()
 	pg_unreachable();
 }
 
+bool
+sees_all_statistics(FunctionCallInfo fcinfo)
+{
+	return current_call(fcinfo, Right::admin)->all_statistics;
+}
+
 Datum
 keep_visible_statistics(FunctionCallInfo fcinfo)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	Tuplestorestate *all = result->setResult;
 
-	if (current_call(fcinfo, Right::admin)->all_statistics)
+	if (sees_all_statistics(fcinfo))
 		return (Datum) 0;
 
 	const pg_uuid_t *tenant = setting_tenant();

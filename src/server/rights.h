@@ -43,6 +43,9 @@ void check_receipt_right(FunctionCallInfo fcinfo);
 /* 42501: the current role has only a grant for a consumer group. */
 [[noreturn]] void raise_work_queue_denied();
 
+/* Does the current role call this function of statistics for all tenants, and not as an admin? */
+bool sees_all_statistics(FunctionCallInfo fcinfo);
+
 /*
  * Ends a function that has materialized statistics whose first columns are tenant and queue. If the current role calls
  * it as an admin, removes the rows of other tenants, and of queues that its grants do not cover.

@@ -160,13 +160,19 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 		history_add_unreported(queue, row, deliveries);
 	if (end == JobEnd::expired)
 		count(Event::expired);
+	if (end == JobEnd::cancelled || end == JobEnd::replaced)
+		count(end == JobEnd::cancelled ? Event::cancelled : Event::replaced);
 	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !may_vanish(queue, row, id)))
 	{
 		insert_letter(queue, row, end, deliveries);
 		count(Event::dead);
 	}
 	else if (end != JobEnd::completed)
+	{
 		history_add_message(queue, row, state_of(end), deliveries);
+		if (end == JobEnd::expired)
+			count(Event::discarded);
+	}
 	if (end != JobEnd::completed && end != JobEnd::replaced)
 		job_note_add(row->log_id, id, JobNote::lost);
 	if (end != JobEnd::replaced)
@@ -186,6 +192,10 @@ job_end_delayed(const TimerRow *timer, JobEnd end)
 	if (!queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
 					name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &queue))
 		return;
+	if (end == JobEnd::cancelled)
+		for (Event event : {Event::cancelled, Event::cancelled_early})
+			event_note_work(own_install_id(), queue.queue_id, DatumGetInt16(timer->values[timer_col_priority]), event,
+							1);
 	job_note_add(queue.log_id, id, JobNote::lost);
 	if (end != JobEnd::failed)
 		history_add_delayed(&queue, timer, state_of(end));

@@ -38,7 +38,7 @@ $sql->(q{SELECT queen.grant_admin('boss')});
 sees('boss', 'a:only_a a:same', 'an admin sees its tenant');
 is($sql->(q{SELECT count(DISTINCT tenant) FROM (SELECT (queen.stat_groups()).*) s}, 'boss'), '1', '... also through the functions');
 is($sql->(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND has_any_column_privilege('boss', oid, 'SELECT')}),
-	join(' ', map { "pg_stat_queen_$_" } qw(blocked groups limits queues)), '... and may read nothing else');
+	join(' ', map { "pg_stat_queen_$_" } qw(blocked consumers groups limits queues)), '... and may read nothing else');
 
 $sql->(q{SELECT queen.revoke_admin('boss'), queen.grant_admin('boss', queue_prefix => 'only'), queen.grant_consumer('boss')});
 sees('boss', 'a:only_a', 'a limited admin sees the queues that it manages');
@@ -48,6 +48,7 @@ $sql->(q{REVOKE pg_monitor FROM boss; SELECT queen.revoke_admin('boss', queue_pr
 like(($node->psql('postgres', 'SET ROLE boss; SELECT FROM queen.stat_queues()'))[2], qr/permission denied for function/, 'a former admin sees nothing');
 
 $sql->(join '', map { "GRANT EXECUTE ON FUNCTION queen.stat_$_ TO exporter; GRANT SELECT ON queen.pg_stat_queen_$_ TO exporter;" } qw(queues groups blocked limits));
+$sql->('SELECT queen.update_grants()');
 $sql->(q{SELECT queen.grant_admin('exporter'), queen.revoke_admin('exporter'), queen.grant_admin('exporter')});
 sees('exporter', $all, 'a grant by hand shows all tenants, whether the role becomes an admin or ceases to be one');
 
