@@ -26,7 +26,7 @@ The default time to live starts again at the end of the delay. A ttl or message_
 CREATE FUNCTION queen.postpone(message_id uuid, receipt uuid, delay interval)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_postpone';
 COMMENT ON FUNCTION queen.postpone(uuid, uuid, interval) IS
-'Gives a delivered job back without counting the attempt, and schedules it for after the delay (0 to 1 year). A job can be postponed any number of times. Its time to live, the limits and the result are as for queen.retry.';
+'Gives a delivered job back without counting the attempt, and schedules it for after the delay (0 to 1 year). A job can be postponed any number of times. Its time to live, the queue''s limits and the return value are as for queen.retry.';
 
 CREATE FUNCTION queen.fail(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fail';

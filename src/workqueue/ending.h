@@ -26,7 +26,7 @@ enum class JobEnd
 /* The header with which a job overrides its queue's max_delivery_attempts. */
 inline constexpr const char *max_attempts_header = "queen_max_attempts";
 
-/* The header's value if it is an integer from 1 on, up to the usual bound; otherwise of_queue. headers is a jsonb, or 0. */
+/* The header's value, capped, if it is a positive integer; otherwise of_queue. headers is a jsonb, or 0. */
 int32 job_max_attempts(int32 of_queue, Datum headers);
 int32 job_max_attempts(const QueueRow *queue, const MessageRow *row);
 

@@ -125,7 +125,7 @@ SELECT count(CASE WHEN message ? 'dead' THEN queen.fail(message_id, receipt, 'ab
 FROM queen.dequeue('jh batch', 3);
 SELECT queen.purge_dead('jh batch'), kept('jh batch');
 CALL queen.erase('jh batch', containing => '{"user": 7}');
-SELECT kept('jh batch'), count(*) FROM tries WHERE error ~ ': 7\D';
+SELECT kept('jh batch'), count(*) FROM tries WHERE queue = 'jh batch' AND error ~ ': 7\D';
 SELECT finish('jh batch', 500);
 CALL queen.erase('jh batch', matching => '$.user > 0');
 SELECT kept('jh batch'), kept('jh life');
