@@ -3,14 +3,14 @@
 CREATE FUNCTION queen.drop_queue(queue text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_drop_queue';
 COMMENT ON FUNCTION queen.drop_queue(text) IS
-'Deletes a queue with its messages, consumer groups, timers, cron rules and dead letters. Returns false if there was nothing of that name. The space is freed in steps by a background worker or queen.maintain().
+'Deletes a queue with its messages, consumer groups, timers, cron rules, dead letters and finished jobs. Returns false if there was nothing of that name. The space is freed in steps by a background worker or queen.maintain().
 
 Waits for transactions that are committing pushes to it or have prepared some, and up to queen.flush_timeout for those that have enqueued into it (QN002). Pushes that commit later create a new queue; until this transaction ends, they wait.';
 
 CREATE FUNCTION queen.purge_queue(queue text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_purge_queue';
 COMMENT ON FUNCTION queen.purge_queue(text) IS
-'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers and dead letters stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.
+'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers, dead letters and finished jobs stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.
 
 Delayed jobs are timers, so they stay, too. queen.cancel_jobs(queue, ''scheduled'') removes them.';
 
@@ -19,7 +19,7 @@ CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT NULL, partit
 	INOUT erased bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
 COMMENT ON PROCEDURE queen.erase(text, uuid[], text, text, jsonb, jsonb, jsonpath, jsonb, bigint) IS
-'Erases the messages that meet all given criteria from a queue and from its timers, cron rules and dead letters. Returns their number, counting each copy. Other messages keep their order and offsets. At least one criterion is required (22023).
+'Erases the messages that meet all given criteria from a queue and from its timers, cron rules, dead letters and finished jobs, with their results and the errors of their attempts. Returns their number, counting each copy. Other messages keep their order and offsets. At least one criterion is required (22023).
 
 Arguments:
   queue: an unknown queue is an error (42704), unless timers, dead letters or dropped messages have its name
@@ -37,6 +37,6 @@ Works in short steps with a commit after each, while the queue stays in use. If 
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';
 COMMENT ON PROCEDURE queen.maintain() IS
-'Cleans up the queues of all tenants according to their options. It deletes old messages, dedup_keys, dead letters, expired messages of work queues, partitions that have been empty for queen.partition_expiry, groups that have expired, and what is left of dropped queues and groups. Works in short steps with a commit after each, while the queues stay in use. A background worker does the same if queen is preloaded.
+'Cleans up the queues of all tenants according to their options. It deletes old messages, dedup_keys, dead letters, finished jobs, expired messages of work queues, partitions that have been empty for queen.partition_expiry, groups that have expired, and what is left of dropped queues and groups. Works in short steps with a commit after each, while the queues stay in use. A background worker does the same if queen is preloaded.
 
 Must not be called in a transaction block (2D000).';
