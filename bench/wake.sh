@@ -8,11 +8,12 @@
 # of the runs. Run it by "make bench"; BENCHES=wake, RATES, PUSHERS, CONSUMERS, SYNC="on off", REPS=3, SECONDS_EACH=5 by default.
 #
 # Another table has the calls that wait by themselves: WAITS (100) single messages each, from just before their COMMIT, or COMMIT PREPARED,
-# to the return of the call. PARTS="calls load" picks.
+# to the return of the call. A third compares wait_any on QUEUES (1000) queues with wait on one, in turns; the bar is 1.5. It also has what a
+# call costs that finds work at once. PARTS="calls many load" picks.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-rates=${RATES:-100 1000} pushers=${PUSHERS:-8} consumers=${CONSUMERS:-1} waits=${WAITS:-100} parts=${PARTS:-calls load}
+rates=${RATES:-100 1000} pushers=${PUSHERS:-8} consumers=${CONSUMERS:-1} waits=${WAITS:-100} queues=${QUEUES:-1000} parts=${PARTS:-calls many load}
 
 psql -qX -v ON_ERROR_STOP=1 >/dev/null <<'SQL'
 SELECT queen.create_queue('wake'), queen.subscribe('wake', 'g');
@@ -54,6 +55,15 @@ if [[ " $parts " == *" calls "* ]]; then
 	waiting "a waiting pop" "$pop" "$push" COMMIT 0.02
 	waiting "a waiting dequeue" "queen.dequeue('jobs', visibility => '1 h', wait => '60 s')" "SELECT queen.enqueue('jobs', '1')" COMMIT 0.02
 	waiting "a waiting pop, after COMMIT PREPARED" "$pop" "$push \\; PREPARE TRANSACTION 'wake'" "COMMIT PREPARED 'wake'" 0.25
+	echo
+fi
+if [[ " $parts " == *" many "* ]]; then
+	head_row "one of $queues queues gets a message" "wait, p50 µs" "wait_any, p50 µs" ratio "at once: wait, µs" wait_any dequeue dequeue_any
+	for kind in work log; do
+		/usr/bin/python3 "$PWD/wake_many.py" "$kind" "$queues" "$waits" >"$dir/many"
+		# shellcheck disable=SC2046 # seven cells
+		row "$kind" $(cat "$dir/many")
+	done
 	echo
 fi
 [[ " $parts " == *" load "* ]] || exit 0

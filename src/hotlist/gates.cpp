@@ -6,6 +6,7 @@
  */
 #include "hotlist/gates_memory.h"
 
+#include "hotlist/board.h"
 #include "server/clock.h"
 #include "server/shared_memory.h"
 
@@ -20,7 +21,10 @@ namespace
 {
 
 constexpr uint64 any_key = 0;
-constexpr uint32 everybody = PG_UINT32_MAX;
+constexpr uint32 everybody = wake_everybody;
+
+/* Set in the keys of partitions, whose news no reader of the board wants. */
+constexpr uint64 partition_bit = UINT64CONST(1) << 63;
 
 constinit GatesMemory &memory = gates_memory;
 
@@ -67,6 +71,14 @@ tell(uint32 number, uint64 key, uint32 ready, hot::Micros interval)
 	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
 	const int32 pulse = tell_locked(number, key, ready, interval, &to_wake);
 	unlock_and_wake(number, &to_wake, pulse);
+}
+
+void
+tell_work(uint64 work, uint32 ready, hot::Micros interval)
+{
+	tell(bucket_of(side_work, work), work, ready, interval);
+	if ((work & partition_bit) == 0 && board_has_readers())
+		board_post(work, ready);
 }
 
 Size
@@ -228,8 +240,9 @@ gate_key(News news, Oid install_id, int64 id, int64 partition_id)
 		int64 id;
 		int64 partition_id;
 	} what = {(uint32) news, MyDatabaseId, install_id, 0, id, partition_id};
+	const uint64 key = hash_bytes_extended((const unsigned char *) &what, sizeof(what), 0) | 1;
 
-	return hash_bytes_extended((const unsigned char *) &what, sizeof(what), 0) | 1;
+	return news == News::partition || news == News::new_partition ? key | partition_bit : key & ~partition_bit;
 }
 
 uint64
@@ -247,21 +260,21 @@ gates_bucket_waiters()
 	if (!gates_exist())
 		return false;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
-	return memory.head->bucket_waiters.load(std::memory_order_relaxed) > 0;
+	return memory.head->bucket_waiters.load(std::memory_order_relaxed) > 0 || board_has_readers();
 }
 
 void
 gates_tell(uint64 work, uint32 ready)
 {
 	if (gates_bucket_waiters())
-		tell(bucket_of(side_work, work), work, ready, wake_interval());
+		tell_work(work, ready, wake_interval());
 }
 
 void
 gates_tell_all(uint64 work)
 {
 	if (gates_bucket_waiters())
-		tell(bucket_of(side_work, work), work, everybody, 0);
+		tell_work(work, everybody, 0);
 }
 
 void
@@ -272,6 +285,7 @@ gates_tell_event(uint64 event)
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	if (memory.head->event_waiters.load(std::memory_order_relaxed) > 0)
 		tell(bucket_of(side_event, event), event, everybody, 0);
+	board_post(event, everybody);
 }
 
 void
@@ -282,6 +296,7 @@ gates_tell_everybody()
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	for (uint32 i = memory.head->rings; i < memory.head->rings + 2 * buckets; i++)
 		tell(i, any_key, everybody, 0);
+	board_post_all();
 }
 
 void
@@ -291,6 +306,8 @@ gates_ring_ready(void *, uint32 ring_index, uint32 ready) noexcept
 
 	Assert(ring_index < memory.head->rings);
 	tell(ring_index, any_key, ready, wake_interval());
+	if (board_has_readers())
+		board_post(board_key_of_ring(ring_index), ready);
 	if (channel != 0)
 		notify_flag(channel);
 }
@@ -311,6 +328,7 @@ gates_init()
 	static constinit SharedPart part = {"queen gates", 0, lay_out, attach, nullptr, measure};
 
 	shared_memory_join(&part);
+	board_init();
 }
 
 } // namespace queen

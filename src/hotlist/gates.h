@@ -35,9 +35,10 @@ enum class News : uint32
 	permit,		   /* a limit of a consumer group may allow a delivery */
 	queue_event,   /* a queue's row or groups changed */
 	new_queue,	   /* a queue of that name was created */
+	notify,		   /* a work queue was given the option notify */
 };
 
-/* Returns a key in this database, never 0. */
+/* Returns a key in this database, which is odd. */
 uint64 gate_key(News news, Oid install_id, int64 id, int64 partition_id = 0);
 uint64 gate_key_of_name(Oid install_id, const pg_uuid_t *tenant, const char *name, int size);
 
@@ -79,9 +80,9 @@ void gates_leave(Leave why);
  */
 bool gates_sleep(core::hotlist::Micros until, core::hotlist::Micros rest);
 
-/* ---- waking; returns at once if no process waits ---- */
+/* ---- waking, which also posts on the board (board.h); returns at once if no process waits ---- */
 
-/* Does any process wait for work in a bucket? Issues a full fence first. */
+/* Does any process wait for work in a bucket, or read the board? Issues a full fence first. */
 bool gates_bucket_waiters();
 
 /* Wake the waiters for a key: as many as there are candidates, or all. */

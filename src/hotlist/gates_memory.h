@@ -1,5 +1,5 @@
 /*
- * gates_memory.h: the layout of the gates. Private to gates.cpp, waiter.cpp, tick.cpp and notify_queue.cpp.
+ * gates_memory.h: the layout of the gates. Private to this folder.
  */
 #ifndef QUEEN_HOTLIST_GATES_MEMORY_H
 #define QUEEN_HOTLIST_GATES_MEMORY_H

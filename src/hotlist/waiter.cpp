@@ -4,6 +4,7 @@
  * Raises in gates_sleep, when cancelled or when the client has disconnected. Locks: one gate's LWLock at a time, for
  * one pass over its waiters. Runs in backends.
  */
+#include "hotlist/board.h"
 #include "hotlist/gates_memory.h"
 #include "server/client.h"
 #include "server/clock.h"
@@ -125,16 +126,17 @@ move_to(int side, uint32 gate, uint64 key)
 }
 
 void
-ended(bool committed)
-{
-	if (!committed)
-		gates_leave(Leave::broken);
-}
-
-void
 sub_aborted(SubTransactionId)
 {
 	gates_leave(Leave::broken);
+	board_break_off();
+}
+
+void
+ended(bool committed)
+{
+	if (!committed)
+		sub_aborted(InvalidSubTransactionId);
 }
 
 } // namespace

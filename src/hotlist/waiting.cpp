@@ -21,34 +21,6 @@ namespace
 
 /* After reading the tables, a waiter rests this many times as long as the read took. */
 constexpr hot::Micros look_share = 10;
-/* Polling starts at queen.wait_poll_interval divided by this. */
-constexpr hot::Micros first_poll_divisor = 10;
-
-/* A call that sleeps with locks on the tables would hold up ALTER EXTENSION, and all that wait for it. */
-WaitLook
-look_and_unlock(const WaitCalls *calls, Oid install_id)
-{
-	struct Look
-	{
-		const WaitCalls *calls;
-		Oid install_id;
-		WaitLook found;
-	} look = {calls, install_id};
-	const auto call = [](void *arg) {
-		Look *self = (Look *) arg;
-
-		lock_extension();
-		/* the type of the caller's result went with the old tables */
-		if (own_install_id() != self->install_id)
-			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
-							errmsg("extension queen was dropped while this call was waiting"), errhint("Try again.")));
-		self->found = self->calls->look(self->calls->arg);
-		return self->found.ready;
-	};
-
-	keep_locks_if(call, &look);
-	return look.found;
-}
 
 /*
  * Look for work, and set *rest to the earliest time of the next look. Frees the previous look's memory, because a wait
@@ -112,6 +84,31 @@ keep_locks_if(bool (*fn)(void *), void *arg)
 	ResourceOwnerRelease(own, RESOURCE_RELEASE_AFTER_LOCKS, true, false);
 	CurrentResourceOwner = outer;
 	ResourceOwnerDelete(own);
+}
+
+WaitLook
+look_and_unlock(const WaitCalls *calls, Oid install_id)
+{
+	struct Look
+	{
+		const WaitCalls *calls;
+		Oid install_id;
+		WaitLook found;
+	} look = {calls, install_id};
+	const auto call = [](void *arg) {
+		Look *self = (Look *) arg;
+
+		lock_extension();
+		/* the type of the caller's result went with the old tables */
+		if (own_install_id() != self->install_id)
+			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
+							errmsg("extension queen was dropped while this call was waiting"), errhint("Try again.")));
+		self->found = self->calls->look(self->calls->arg);
+		return self->found.ready;
+	};
+
+	keep_locks_if(call, &look);
+	return look.found;
 }
 
 RingNews

@@ -36,6 +36,9 @@ struct WaitCalls
 	bool in_transaction;  /* it sleeps in its caller's transaction, and must make way for DDL */
 };
 
+/* Polling starts at queen.wait_poll_interval divided by this. */
+inline constexpr int64 first_poll_divisor = 10;
+
 /* The longest wait. */
 inline constexpr int64 wait_most = USECS_PER_DAY;
 
@@ -50,6 +53,12 @@ bool wait_for_work(const WaitCalls *calls, int64 timeout);
  * files that are to outlive it need a resource owner from outside.
  */
 void keep_locks_if(bool (*fn)(void *), void *arg);
+
+/*
+ * Look for work in that way, since a call that sleeps with locks on the tables would hold up ALTER EXTENSION, and all that
+ * wait for it. Raises if the extension is no longer the one with this install_id.
+ */
+WaitLook look_and_unlock(const WaitCalls *calls, Oid install_id);
 
 /* Run check(), which checks a call. If its argument argno tells it to wait, keep no locks. */
 template <typename Check>

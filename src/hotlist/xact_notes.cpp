@@ -6,6 +6,7 @@
  */
 #include "hotlist/xact_notes.h"
 
+#include "hotlist/board.h"
 #include "server/clock.h"
 #include "server/kept_array.h"
 
@@ -395,6 +396,8 @@ xact_notes_owe_all(Oid install_id)
 {
 	if (enabled())
 		owe(HotlistNoteKind::owe_all, hotlist_ring_key(install_id, 0, 0));
+	if (board_is_mine())
+		board_post_own(0);
 }
 
 void
@@ -423,6 +426,8 @@ xact_notes_tell_event(uint64 event)
 {
 	if (gates_exist())
 		tell(HotlistNoteKind::tell_event, event);
+	if (board_is_mine())
+		board_post_own(event);
 }
 
 void

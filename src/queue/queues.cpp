@@ -257,10 +257,15 @@ void
 queue_configure(QueueTable *queues, const pg_uuid_t *tenant, Name name, Jsonb *options, QueueRow *row)
 {
 	lock_by_name(queues, tenant, name, row);
+
+	const bool notified = row->options.notify;
+
 	queue_options_merge(row, options);
 	write_locked(queues, row);
 	if (!queue_find(queues, tenant, name, row))
 		raise_unknown_queue(name);
+	if (row->kind == QueueKind::work && row->options.notify && !notified)
+		xact_notes_tell_event(gate_key(News::notify, own_install_id(), 0));
 }
 
 bool

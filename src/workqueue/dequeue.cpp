@@ -19,8 +19,6 @@ namespace queen
 namespace
 {
 
-constexpr int64 most_messages = 10000;
-
 /* The arguments of a call. */
 struct Dequeue
 {
@@ -111,7 +109,7 @@ queen_dequeue(PG_FUNCTION_ARGS)
 	check_before_wait(fcinfo, 3, [&] {
 		guard_take("queen.dequeue()", "queen.acknowledge() and queen.reject()");
 		dequeue.queue = queue_argument(fcinfo, Right::consumer);
-		dequeue.most = count_argument(fcinfo, 1, "max_messages", 1, most_messages);
+		dequeue.most = count_argument(fcinfo, 1, "max_messages", 1, most_deliveries);
 		if (!PG_ARGISNULL(2))
 			dequeue.visibility =
 				interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", visibility_least, visibility_most);

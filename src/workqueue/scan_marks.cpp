@@ -9,11 +9,14 @@
 #include <algorithm>
 #include <tuple>
 
+#include "hotlist/board.h"
 #include "hotlist/gates.h"
 #include "limits/shared_ledger.h"
 #include "server/kept_array.h"
+#include "server/settings.h"
 #include "server/shared_cache.h"
 #include "workqueue/key_marks.h"
+#include "workqueue/queue_turns.h"
 
 namespace queen
 {
@@ -112,6 +115,14 @@ find_or_create_entry(const MarkKey *key, Visit visit)
 	});
 }
 
+/* Does a lease or retry delay end before waiters would learn of it by their next poll? */
+bool
+is_due_before_poll(const MarkNote *note)
+{
+	return note->key.index == MarkedIndex::in_flight &&
+		   note->inserted < GetCurrentTimestamp() + (int64) setting_wait_poll_interval * 1000;
+}
+
 /* Lower the mark first, because woken waiters start from it. */
 void
 apply_note(const MarkNote *note, bool committed)
@@ -121,10 +132,13 @@ apply_note(const MarkNote *note, bool committed)
 	scan_mark_lower(&note->key, committed ? note->inserted : note->taken);
 	if (note->queue_id != 0 && gates_bucket_waiters())
 	{
+		const uint64 key = gate_key(News::queue, note->key.install_id, note->queue_id);
 		const uint32 ready = committed ? note->ready : note->back;
 
 		if (ready > 0)
-			gates_tell(gate_key(News::queue, note->key.install_id, note->queue_id), ready);
+			gates_tell(key, ready);
+		else if (committed && board_has_readers())
+			board_post(key, is_due_before_poll(note) ? 1 : 0);
 	}
 }
 
@@ -301,6 +315,8 @@ note_change(const MarkKey *key, int64 queue_id, int64 inserted, int64 taken)
 {
 	MarkNote *note = note_of(key, queue_id);
 
+	if (queue_id != 0 && board_is_mine())
+		board_post_own(gate_key(News::queue, key->install_id, queue_id));
 	if (note == nullptr)
 		return nullptr;
 	/* the cleaner notes no queue */
@@ -322,6 +338,7 @@ void
 scan_marks_init()
 {
 	Marks::init("queen claim marks");
+	QueueTurns::init("queen queue turns");
 }
 
 void
@@ -438,6 +455,8 @@ void
 scan_mark_note_all(Oid install_id)
 {
 	overrun = install_id;
+	if (board_is_mine())
+		board_post_own(0);
 }
 
 } // namespace queen

@@ -47,6 +47,9 @@ constexpr int64 lookups_of_step = 1000;
 /* A call that has something to return does so for this many keys for each message that it lacks. */
 constexpr int64 lookups_of_message = 10;
 
+/* When a waiter looks again at a message that a producer holds. */
+constexpr int64 held_retry = USECS_PER_SEC;
+
 /* Horizons are multiples of this; see horizon_of. */
 constexpr int64 horizon_step = USECS_PER_SEC / 10;
 
@@ -57,12 +60,12 @@ struct Take
 	const QueueRow *queue;
 	int64 most;
 	int64 visibility;
+	bool after_others;
 	TimestampTz now = GetCurrentTimestamp();
 	TakeResult taken;
 	MessageTable messages;
 	int16 shard; /* counts the messages that this process has in flight */
 	int64 burials;
-	bool alone; /* the call must do nothing after its last delivery or burial */
 	PassedBy passed = passed_none;
 	Admission admission;
 	bool at_limit; /* of the whole queue */
@@ -86,7 +89,13 @@ enum class RowOutcome
 bool
 is_done(const Take *take)
 {
-	return take->alone || take->at_limit || take->taken.count == take->most;
+	return take->taken.alone || take->at_limit || take->taken.count == take->most;
+}
+
+bool
+has_delivered(const Take *take)
+{
+	return take->after_others || take->taken.count > 0;
 }
 
 /* Skip a message that must be delivered alone. A later call will start with it. */
@@ -109,7 +118,7 @@ bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 abor
 	if (aborted == 0 && take->burials == Max(most_burials, take->most))
 		return RowOutcome::left;
 	/* after rollbacks, bury it alone: failing deliveries in the same call would undo the burial again and again */
-	if (aborted != 0 && take->taken.count > 0)
+	if (aborted != 0 && has_delivered(take))
 		return pass_by(take, row);
 	if (!message_delete_unless_locked(&take->messages, row, snapshot, take->queue->queue_id))
 		return RowOutcome::gone;
@@ -121,7 +130,7 @@ bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 abor
 	}
 	failed_delivery_message_note(take->messages.install_id, row->log_id, row->order, false, aborted, 0);
 	take->taken.must_commit = true;
-	take->alone = true;
+	take->taken.alone = true;
 	return RowOutcome::gone;
 }
 
@@ -175,7 +184,11 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	const JobClaim claim = job_note_claim(take->messages.table, slot);
 
 	if (claim == JobClaim::held)
+	{
+		/* the end of the producer's transaction may wake no one */
+		take->taken.until = Min(take->taken.until, take->now + held_retry);
 		return RowOutcome::later;
+	}
 	aborted =
 		failed_delivery_message(take->messages.install_id, before.log_id, before.order, row_is_own(slot), &not_before);
 	deliveries = before.attempts + aborted;
@@ -212,7 +225,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return bury(take, &before, end, deliveries, claim != JobClaim::none ? 0 : aborted, snapshot);
 	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
-	if (alone && take->taken.count > 0)
+	if (alone && has_delivered(take))
 		return pass_by(take, &before);
 	if (is_refused(take, admission_begin(&take->admission, before.order, before.key_hash, &one)))
 		return RowOutcome::refused;
@@ -241,7 +254,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 					deliveries > 0 ? 1 : 0);
 	put_delivery(take, &row);
 	take->taken.count++;
-	take->alone = alone;
+	take->taken.alone = alone;
 	Assert(!alone || take->taken.count == 1);
 	return RowOutcome::gone;
 }
@@ -393,9 +406,9 @@ scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false, Snapshot
 
 /* Would a scan from this key find nothing to take? */
 bool
-is_idle(const Take *take, MarkedIndex index, int64 from)
+is_idle(TimestampTz now, MarkedIndex index, int64 from)
 {
-	return from == core::mark_nothing || (index == MarkedIndex::in_flight && from > take->now);
+	return from == core::mark_nothing || (index == MarkedIndex::in_flight && from > now);
 }
 
 /* Take new messages of one priority that have no key. */
@@ -409,7 +422,7 @@ take_keyless(Take *take, int16 priority, bool only_one = false)
 		return;
 	/* take the ticket only now, so that a turn to scan from the bottom is not wasted */
 	marked_scan_begin(&marked, &key);
-	if (!is_idle(take, key.index, marked.from))
+	if (!is_idle(take->now, key.index, marked.from))
 		(void) scan(take, &marked, core::mark_nothing, only_one);
 }
 
@@ -518,7 +531,7 @@ take_of_priority(Take *take, int16 priority, int64 patience = 0)
 		return 0;
 	key_rotation_open(&rotation, &take->messages, &take->admission, priority, take->fcinfo != nullptr, patience);
 	marked_scan_begin(&marked, &key);
-	if (is_idle(take, key.index, marked.from))
+	if (is_idle(take->now, key.index, marked.from))
 		take->taken.until = Min(take->taken.until, marked.from);
 	else
 	{
@@ -582,27 +595,6 @@ take_by_priority(Take *take)
 		take->taken.until = take->now;
 }
 
-/* Do the marks show that there is no work? Then the table need not be opened. */
-bool
-is_empty(Take *take, Oid install_id)
-{
-	TimestampTz until = DT_NOEND;
-
-	for (int16 priority = priority_high; priority >= priority_low; priority--)
-		for (MarkedIndex index : {MarkedIndex::in_flight, MarkedIndex::ready, MarkedIndex::keyed})
-		{
-			const MarkKey key = {install_id, take->queue->log_id, priority, index};
-			const int64 from = marked_scan_peek(&key);
-
-			if (!is_idle(take, index, from) && (index != MarkedIndex::keyed || !tables_are_of_1_0()))
-				return false;
-			if (index == MarkedIndex::in_flight)
-				until = Min(until, from);
-		}
-	take->taken.until = until;
-	return true;
-}
-
 /* Try a skipped message first, whatever its priority. It may be gone, or have another key by now. */
 void
 take_passed_by(Take *take, const PassedBy *passed)
@@ -619,18 +611,19 @@ take_in_order(Take *take)
 {
 	PassedBy due;
 
-	if (is_empty(take, own_install_id()))
+	if (take_marks_show_none(own_install_id(), take->queue->log_id, &take->taken.until))
 		return;
 	message_table_open(&take->messages, RowExclusiveLock);
 	work_admission_open(&take->admission, take->queue);
 	take->now = GetCurrentTimestamp();
 	take->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen take", ALLOCSET_DEFAULT_SIZES);
-	if (!is_refused(take, admission_check(&take->admission)) && take->fcinfo != nullptr &&
+	if (!is_refused(take, admission_check(&take->admission)) && take->fcinfo != nullptr && !take->after_others &&
 		passed_by_due(take->messages.install_id, take->queue->log_id, &due))
 		take_passed_by(take, &due);
 	take_by_priority(take);
 	Assert(take->taken.count <= take->most);
-	if (take->passed.enqueued_at != DT_NOEND)
+	take->taken.passed = take->passed.enqueued_at != DT_NOEND;
+	if (take->taken.passed)
 		passed_by_note(&take->passed);
 	if (take->taken.count == 0)
 	{
@@ -646,9 +639,9 @@ take_in_order(Take *take)
 } // namespace
 
 TakeResult
-take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility)
+take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility, bool after_others)
 {
-	Take take = {fcinfo, queue, most, visibility};
+	Take take = {fcinfo, queue, most, visibility, after_others};
 
 	Assert(most > 0);
 	Assert(!IsolationUsesXactSnapshot());
@@ -660,6 +653,27 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 
 	if (take.taken.count > 0)
 		consumer_note(queue->queue_id, 0, take.taken.count);
 	return take.taken;
+}
+
+bool
+take_marks_show_none(Oid install_id, int64 log_id, TimestampTz *until)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	TimestampTz next = DT_NOEND;
+
+	for (int16 priority = priority_high; priority >= priority_low; priority--)
+		for (MarkedIndex index : {MarkedIndex::in_flight, MarkedIndex::ready, MarkedIndex::keyed})
+		{
+			const MarkKey key = {install_id, log_id, priority, index};
+			const int64 from = marked_scan_peek(&key);
+
+			if (!is_idle(now, index, from) && (index != MarkedIndex::keyed || !tables_are_of_1_0()))
+				return false;
+			if (index == MarkedIndex::in_flight)
+				next = Min(next, from);
+		}
+	*until = next;
+	return true;
 }
 
 bool

@@ -1,5 +1,5 @@
 /*
- * take.h: taking messages from a work queue. Both functions raise; neither waits for a row.
+ * take.h: taking messages from a work queue. The functions raise, but never wait for a row.
  */
 #ifndef QUEEN_WORKQUEUE_TAKE_H
 #define QUEEN_WORKQUEUE_TAKE_H
@@ -10,18 +10,30 @@
 namespace queen
 {
 
+/* The most that a call may ask for. */
+inline constexpr int64 most_deliveries = 10000;
+
 struct TakeResult
 {
 	int64 count = 0;
 	bool must_commit = false;	  /* commit, then call again: messages were buried or moved */
 	TimestampTz until = DT_NOEND; /* when the next hidden message that was seen becomes available */
+	bool alone = false;			  /* the call must do nothing after its last delivery or burial */
+	bool passed = false;		  /* a message was skipped that must be delivered alone */
 };
 
-/* Hide up to most messages for visibility microseconds, and add them to fcinfo's result, a set of queen.delivery. */
-TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility);
+/*
+ * Hide up to most messages for visibility microseconds, and add them to fcinfo's result, a set of queen.delivery.
+ * after_others: the call has delivered messages already.
+ */
+TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility,
+						 bool after_others = false);
 
 /* Would take_messages take or bury anything? If not, sets *until as in TakeResult. */
 bool take_has_work(const QueueRow *queue, TimestampTz *until);
+
+/* Do the marks show that there is no work? If so, sets *until likewise. Opens no table. */
+bool take_marks_show_none(Oid install_id, int64 log_id, TimestampTz *until);
 
 } // namespace queen
 
