@@ -65,5 +65,5 @@ OPTION(dead_retention, both, age, 14 * USECS_PER_DAY, 0, retention_most, 11,
 	   "deletes dead letters of that age")
 OPTION(record_producer, both, boolean, false, 0, 1, in_jsonb,
 	   "adds the header queen_producer, with the role that sends or schedules a message; senders cannot set it")
-OPTION(notify, log, boolean, false, 0, 1, 12,
+OPTION(notify, both, boolean, false, 0, 1, 12,
 	   "sends a NOTIFY on queen.notify_channel(queue) when there may be work")

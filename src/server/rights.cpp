@@ -226,11 +226,19 @@ Name
 queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group)
 {
 	const Name queue = name_argument(fcinfo, 0, "queue");
+
+	check_queue_right(fcinfo, right, queue, group);
+	return queue;
+}
+
+void
+check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group)
+{
 	const Call *call = current_call(fcinfo, right);
 	bool as_other_group = false;
 
 	if (covers(call, queue, group))
-		return queue;
+		return;
 	for (const StoredGrant &grant : call->grants)
 		as_other_group |= covers_queue(grant, queue);
 	if (as_other_group && group != nullptr)
@@ -240,7 +248,6 @@ queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group)
 	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 					errmsg("permission denied for queue \"%s\"", name_to_cstring(queue)),
 					as_other_group ? errdetail("%s", group_detail) : 0));
-	pg_unreachable();
 }
 
 bool

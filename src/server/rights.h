@@ -31,6 +31,9 @@ void rights_init();
  */
 Name queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group = nullptr);
 
+/* The same check for a queue that is named elsewhere. */
+void check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group);
+
 /* May the current role use the queue in that way? */
 bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue);
 

@@ -10,6 +10,7 @@
 #include "server/settings.h"
 #include "timer_store/timer_wakeup.h"
 #include "timers/fire.h"
+#include "wait/work_notify.h"
 #include "worker/process.h"
 
 namespace queen
@@ -28,6 +29,8 @@ tick(core::Micros)
 	const core::Micros notify_at = notify_tick();
 	const core::Micros wake_at = gates_tick();
 
+	if (work_notify_has_news())
+		SetLatch(MyLatch);
 	return notify_at == core::never && notify_pending() ? 0 : Min(notify_at, wake_at);
 }
 
@@ -52,8 +55,8 @@ fire(core::Micros)
 	}
 	fire_step(PG_INT32_MAX, &step);
 	now = GetCurrentTimestamp();
-	/* a wait for a lock may have reset the latch that was set for the other task */
-	if (step.fired + step.failed + step.dropped + step.made > 0)
+	/* a wait for a lock may have reset the latch that was set for another task */
+	if (step.fired + step.failed + step.dropped + step.made > 0 || work_notify_has_news())
 		SetLatch(MyLatch);
 	if (step.paused)
 	{
@@ -85,6 +88,7 @@ begin()
 constexpr Task tasks[] = {
 	{"wake", TaskNeeds::nothing, false, [] { return true; }, tick},
 	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, fire},
+	{"work queues", TaskNeeds::tables, false, work_notify_has_news, work_notify_step},
 };
 
 } // namespace
