@@ -7,6 +7,7 @@
 #include "limits/admission.h"
 
 #include "hotlist/gates.h"
+#include "limits/overrides.h"
 #include "server/clock.h"
 #include "server/kept_array.h"
 #include "server/locks.h"
@@ -115,6 +116,7 @@ ended(bool committed)
 {
 	unpin_from(0, committed);
 	kept_array_clear(&notes);
+	overrides_ended(committed);
 }
 
 void
@@ -195,7 +197,7 @@ load(const Admission *admission)
 
 		found.leases = {leases.items, (Size) leases.count};
 	}
-	if (first && limits.count_rates())
+	if (first && limits.longest_interval() > 0)
 	{
 		Deliveries deliveries = {};
 
@@ -233,6 +235,7 @@ answer(Admission *admission, const Question &question)
 	MemoryContext caller = MemoryContextSwitchTo(reading);
 	Deliveries rows = {};
 	Leases leases = {};
+	ledger::NextOverride next;
 	bool answered = true;
 
 	CHECK_FOR_INTERRUPTS();
@@ -255,6 +258,12 @@ answer(Admission *admission, const Question &question)
 			find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
 				ledger::weigh_deliveries(data, scope, admission->asker, question, {rows.items, (Size) rows.count},
 										 ledger_now());
+			});
+			break;
+		case Question::overrides:
+			next = override_from(admission->scope.queue_id, question.key);
+			find_scope(admission->scope, [&](Ledger &data, Scope &scope) {
+				ledger::weigh_override(data, scope, admission->asker, question, next);
 			});
 			break;
 		case Question::store:
@@ -298,6 +307,7 @@ decide(Admission *admission, Ask ask)
 		verdict = {Refusal::memory, monotonic_now() + USECS_PER_SEC};
 		warn_of_memory();
 	}
+	admission->why = verdict.why;
 	admission->due = verdict.due;
 	admission->retry_at = Min(admission->retry_at, verdict.due);
 	return verdict.why;
@@ -335,7 +345,7 @@ end_charge(Admission *admission, int64 delivered)
 		admission->next_serial++;
 	else
 		delivered += deliveries->items[--deliveries->count].messages;
-	deliveries->append({charge.key, charge.serial, delivered, charge.at.wall});
+	deliveries->append({charge.key, charge.serial, delivered, charge.at.wall, charge.window});
 }
 
 } // namespace
@@ -344,19 +354,23 @@ const TransactionParticipant admission_participant = {
 	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
 
 ledger::Limits
-limits_of(const QueueOptions *options)
+limits_of(const QueueRow *queue)
 {
+	const QueueOptions *options = &queue->options;
+
 	return {
 		{Max(options->max_in_flight, 0), Max(options->rate_limit, 0), options->rate_interval},
-		{Max(options->max_in_flight_per_key, 0), Max(options->rate_limit_per_key, 0), options->rate_interval_per_key}};
+		{Max(options->max_in_flight_per_key, 0), Max(options->rate_limit_per_key, 0), options->rate_interval_per_key},
+		overrides_of(queue)};
 }
 
 void
 admission_open_to_look(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases)
 {
 	*admission = {};
-	admission->limits = limits_of(&queue->options);
-	admission->limited = admission->limits.count_permits() || admission->limits.count_rates();
+	admission->limits = limits_of(queue);
+	admission->limited =
+		admission->limits.count_permits() || admission->limits.count_rates() || admission->limits.overrides.any;
 	admission->scope = scope_id(own_install_id(), queue->queue_id, group_id);
 	admission->version = queue->version;
 	admission->log_id = queue->log_id;
@@ -371,13 +385,16 @@ admission_open(Admission *admission, const QueueRow *queue, int64 group_id, Read
 
 	admission_open_to_look(admission, queue, group_id, read_leases);
 	admission->asker.owner = MyProcPid;
+	admission->asker.changes_overrides = overrides_are_changed();
 	if (!admission->limited)
 		return;
 	if (shared_ledger == nullptr)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("could not enforce the limits of queue \"%s\" because queen is not preloaded", queue->name),
-				 errhint("Add queen to shared_preload_libraries, or set the limits to \"off\".")));
+		ereport(
+			ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("could not enforce the limits of queue \"%s\" because queen is not preloaded", queue->name),
+			 errhint("Add queen to shared_preload_libraries, or set the limits to \"off\"."),
+			 admission->limits.overrides.any ? errdetail("queen.list_key_limits() shows limits of single keys.") : 0));
 	/* in the caller's memory context, which outlives those of single rows */
 	admission->deliveries.reserve(1);
 	ledger_sweep();
@@ -404,6 +421,16 @@ admission_check(Admission *admission, int64 key)
 	return decide(admission, [&](Ledger &data, Scope &scope, Now now) {
 		return ledger::check(data, scope, admission->asker, key, now);
 	});
+}
+
+bool
+admission_waits_long(const Admission *admission)
+{
+	const ledger::Limits &limits = admission->limits;
+
+	return admission->why == Refusal::key_held ||
+		   (admission->due != ledger::never && (limits.per_key.rate > 0 || limits.overrides.rate) &&
+			admission->due - monotonic_now() > core::bottom_interval);
 }
 
 TimestampTz
@@ -508,8 +535,15 @@ admission_release(const ledger::ScopeId &scope, int64 id, int64 key)
 	note_pin(scope, pin, 0);
 }
 
+ledger::Override
+admission_override(const Admission *admission, int64 key)
+{
+	return key != ledger::no_key && admission->limits.overrides.any ? override_find(admission->scope.queue_id, key)
+																	: ledger::no_override;
+}
+
 bool
-admission_standing(Admission *admission, int64 key, ledger::Standing *standing)
+admission_standing(Admission *admission, int64 key, const ledger::Limit &limit, ledger::Standing *standing)
 {
 	bool known;
 
@@ -522,7 +556,7 @@ admission_standing(Admission *admission, int64 key, ledger::Standing *standing)
 			known = scope.version != 0;
 			ledger::expire(data, scope, now);
 			if (known)
-				*standing = ledger::standing(data, scope, admission->limits, admission->asker, key, now);
+				*standing = ledger::standing(data, scope, limit, admission->asker, key, now);
 		});
 	} while (known && standing->verdict.question.kind != Question::none &&
 			 answer(admission, standing->verdict.question));

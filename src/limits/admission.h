@@ -29,7 +29,8 @@ struct Admission
 	ReadLeases read_leases;
 	int64 opened; /* a tick of the ledger */
 	ledger::Asker asker;
-	core::Micros due;	   /* of the last refusal, as in ledger::Verdict */
+	Refusal why;		   /* of the last verdict */
+	core::Micros due;	   /* the same */
 	core::Micros retry_at; /* the least of these */
 	int64 next_serial;	   /* 0: none is drawn yet */
 	int64 interval;		   /* for which the deliveries count */
@@ -40,7 +41,7 @@ struct Admission
 	int64 messages;
 };
 
-ledger::Limits limits_of(const QueueOptions *options);
+ledger::Limits limits_of(const QueueRow *queue);
 
 /*
  * Load the scope from the tables if that is due; may wait for another session's load.
@@ -51,6 +52,9 @@ void admission_close(Admission *admission);
 
 /* Would a delivery with this key be refused now? */
 Refusal admission_check(Admission *admission, int64 key = ledger::no_key);
+
+/* Does the key that was last refused wait for so long that its retries should be moved out of the way of later calls? */
+bool admission_waits_long(const Admission *admission);
 
 /*
  * When a refusal of this call may end, or a parked key is due; DT_NOEND if never. A waiter is woken if a permit is
@@ -82,7 +86,10 @@ void admission_release(const ledger::ScopeId &scope, int64 id, int64 key = ledge
 
 /* For monitoring, which loads nothing. Returns false if no consumer has loaded the scope. */
 void admission_open_to_look(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases);
-bool admission_standing(Admission *admission, int64 key, ledger::Standing *standing);
+bool admission_standing(Admission *admission, int64 key, const ledger::Limit &limit, ledger::Standing *standing);
+
+/* A key's override, from the table. */
+ledger::Override admission_override(const Admission *admission, int64 key);
 
 } // namespace queen
 

@@ -51,24 +51,32 @@ verdict_of_tables(const Admission *admission, int64 key, const ledger::Limit &li
 LimitHold
 hold_of(Admission *admission, int64 key)
 {
-	const ledger::Limit limit = admission->limits.of(key);
+	const ledger::Override own = admission_override(admission, key);
+	const ledger::Limit limit = ledger::with_override(admission->limits.of(key), own);
 	const ledger::Now now = ledger_now();
 	ledger::Standing standing = {};
 
+	if (limit.held)
+		return {limit_name(Refusal::key_held), 0, 0, DT_NOEND, true, true};
 	if (limit.in_flight == 0 && limit.rate == 0)
 		return {};
-	if (!is_loaded(admission) || !admission_standing(admission, key, &standing))
+	if (!is_loaded(admission) || !admission_standing(admission, key, limit, &standing))
 		standing.verdict = verdict_of_tables(admission, key, limit, now);
 
 	const ledger::Verdict &verdict = standing.verdict;
 	const bool of_key = key != ledger::no_key;
+	const auto is_own = [](int64 value) { return value != ledger::Override::inherited; };
 
 	if (verdict.why == Refusal::none)
 		return {};
 	if (verdict.why == Refusal::in_flight || verdict.why == Refusal::key_in_flight)
-		return {limit_name(verdict.why), limit.in_flight, 0, DT_NOEND, of_key};
-	return {limit_name(verdict.why), limit.rate, limit.interval,
-			verdict.due != ledger::never ? now.wall + verdict.due - now.steady : DT_NOEND, of_key};
+		return {limit_name(verdict.why), limit.in_flight, 0, DT_NOEND, of_key, is_own(own.in_flight)};
+	return {limit_name(verdict.why),
+			limit.rate,
+			limit.interval,
+			verdict.due != ledger::never ? now.wall + verdict.due - now.steady : DT_NOEND,
+			of_key,
+			is_own(own.rate) || is_own(own.interval)};
 }
 
 } // namespace
@@ -98,8 +106,9 @@ limit_holding(LimitLook *look, int64 key)
 const char *
 limit_name(Refusal why)
 {
-	constexpr const char *names[] = {nullptr,		  "max_in_flight_per_key", "rate_limit_per_key",
-									 "max_in_flight", "rate_limit",			   "queen.limits_size"};
+	constexpr const char *names[] = {
+		nullptr,	  "max_in_flight_per_key", "max_in_flight_per_key", "rate_limit_per_key", "max_in_flight",
+		"rate_limit", "queen.limits_size"};
 
 	static_assert(lengthof(names) == (int) Refusal::memory + 1);
 	return names[(int) why];

@@ -15,11 +15,11 @@ namespace queen
 struct LimitHold
 {
 	const char *option; /* its name, such as "rate_limit_per_key"; null if no limit is reached */
-	int64 value;
-	int64 interval;	   /* of a rate; otherwise 0 */
-	TimestampTz until; /* when a rate may allow the next delivery; DT_NOEND if a lease must end or a limit change */
-	bool of_key;	   /* false: it holds the whole queue */
-	bool overridden;   /* the limit is the key's own, not the queue's option */
+	int64 value;		/* 0: queen.configure_key holds the key */
+	int64 interval;		/* of a rate; otherwise 0 */
+	TimestampTz until;	/* when a rate may allow the next delivery; DT_NOEND if a lease must end or a limit change */
+	bool of_key;		/* false: it holds the whole queue */
+	bool overridden;	/* the limit is the key's own, not the queue's option */
 };
 
 /* The state of one call. It needs no closing. */

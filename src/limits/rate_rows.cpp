@@ -9,6 +9,7 @@
 #include <algorithm>
 
 #include "limits/admission.h"
+#include "limits/overrides.h"
 #include "server/expired_rows.h"
 #include "server/keeper_presence.h"
 #include "server/kept_array.h"
@@ -79,7 +80,7 @@ insert(const ledger::ScopeId &scope, const Deliveries &deliveries, int64 interva
 	{
 		const Datum values[cols] = {Int64GetDatum(scope.queue_id),
 									Int64GetDatum(scope.group_id),
-									TimestampTzGetDatum(delivery.at + interval),
+									TimestampTzGetDatum(delivery.at + Max(interval, delivery.window)),
 									Int64GetDatum(copies ? -delivery.serial : delivery.serial),
 									TimestampTzGetDatum(delivery.at),
 									Int64GetDatum(delivery.key),
@@ -111,7 +112,7 @@ list_unstored(const ledger::ScopeId &id, TimestampTz before, int64 *interval)
 	find_scope(id, [&](Ledger &data, Scope &scope) {
 		deliveries.count =
 			(int) ledger::list_unstored(data, scope, {deliveries.items, (Size) count}, before, ledger_now());
-		*interval = scope.limits.longest_interval();
+		*interval = scope.limits.longest_interval_of_all();
 	});
 	return deliveries;
 }
@@ -282,13 +283,13 @@ rate_rows_inherit(int64 queue_id, int64 from_group, int64 to_group)
 	int64 interval = 0;
 	QueueRow queue;
 
-	if (!queue_find_by_id(queue_id, &queue) || !limits_of(&queue.options).count_rates())
+	if (!queue_find_by_id(queue_id, &queue) || !limits_of(&queue).count_rates())
 		return;
 
 	/* these first, since a commit moves them to the table */
 	Deliveries deliveries = list_unstored(from, DT_NOEND, &interval);
 
-	interval = limits_of(&queue.options).longest_interval();
+	interval = limits_of(&queue).longest_interval();
 	(void) rate_rows_read(from, ledger::no_key, GetCurrentTimestamp() - interval, &deliveries);
 	insert(scope_id(from.install_id, queue_id, to_group), deliveries, interval, false);
 }
@@ -298,7 +299,7 @@ rate_rows_expire_step(BlockNumber *next)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	int64 queue_id = 0;
-	int64 interval = 0;
+	ledger::Limits limits = {};
 
 	/* most transactions end within a second, and store their deliveries themselves */
 	if (*next == 0)
@@ -312,9 +313,18 @@ rate_rows_expire_step(BlockNumber *next)
 		if (slot_int8(slot, col_queue_id) != queue_id)
 		{
 			queue_id = slot_int8(slot, col_queue_id);
-			interval = queue_find_by_id(queue_id, &queue) ? limits_of(&queue.options).longest_interval() : 0;
+			limits = queue_find_by_id(queue_id, &queue) ? limits_of(&queue) : ledger::Limits{};
 		}
-		return slot_int8(slot, col_delivered_at) + interval <= now;
+
+		const int64 age = now - slot_int8(slot, col_delivered_at);
+
+		if (age < limits.longest_interval() || age >= limits.longest_interval_of_all())
+			return age >= limits.longest_interval();
+
+		const ledger::Limit limit =
+			ledger::with_override(limits.per_key, override_find(queue_id, slot_int8(slot, col_key_hash)));
+
+		return limit.rate == 0 || age >= limit.interval;
 	});
 }
 

@@ -4,6 +4,7 @@
  * Raises. Locks: AccessShareLock on tables; the ledger's, briefly. Runs in backends; a standby's ledger is empty.
  */
 #include "limits/holds.h"
+#include "limits/overrides.h"
 #include "log/catalog/groups.h"
 #include "log/pop/leases.h"
 #include "server/result_rows.h"
@@ -115,11 +116,11 @@ int64
 next_key(LimitReport *report, const QueueRow *queue, const Admission *admission, int64 after, int *looked_up)
 {
 	constexpr int most_looked_up = 10000;
-	const ledger::Limit &limit = admission->limits.per_key;
+	const ledger::Limits &limits = admission->limits;
 	int64 next = ledger::no_key;
 	bool complete = true;
 
-	if (limit.in_flight > 0 || limit.rate > 0)
+	if (limits.per_key.in_flight > 0 || limits.per_key.rate > 0 || limits.overrides.in_flight || limits.overrides.rate)
 		find_scope(admission->scope, [&](ledger::Ledger &data, ledger::Scope &scope) {
 			next = after;
 			complete = ledger::next_used_key(data, scope, &next, ledger_now());
@@ -140,6 +141,8 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 	int64 key = ledger::no_key;
 	bool has_permits = false;
 	int looked_up = 0;
+	int64 used = -1; /* the next key that may be at a limit */
+	int64 held = -1; /* the next that is held, which leaves no trace in the ledger */
 
 	admission_open_to_look(&admission, queue, group != nullptr ? group->group_id : 0,
 						   group != nullptr ? read_group_leases : read_work_leases);
@@ -152,19 +155,27 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(report->per_key);
 		ledger::Standing standing = {};
-		const bool known = admission_standing(&admission, key, &standing);
+		const ledger::Limit limit =
+			ledger::with_override(admission.limits.of(key), admission_override(&admission, key));
+		const bool known = admission_standing(&admission, key, limit, &standing);
 		Waiting waiting = {key};
 
 		CHECK_FOR_INTERRUPTS();
+		if (limit.held)
+			standing.verdict.why = Refusal::key_held;
 		if (key != ledger::no_key && standing.verdict.why != Refusal::none)
 			waiting = find_waiting(report, queue, key);
 		if (key == ledger::no_key || waiting.name.data != nullptr)
 			put_row(report->fcinfo, {&queue->tenant, queue->name, group != nullptr ? group->name : nullptr,
 									 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
 									 limit_name(standing.verdict.why), null_if(!has_permits, standing.in_flight),
-									 null_if(!known || admission.limits.of(key).rate == 0, standing.delivered),
+									 null_if(!known || limit.rate == 0, standing.delivered),
 									 null_if(waiting.since == DT_NOEND, waiting.since)});
-		key = next_key(report, queue, &admission, key, &looked_up);
+		if (used != ledger::no_key && used <= key)
+			used = next_key(report, queue, &admission, key, &looked_up);
+		if (held != ledger::no_key && held <= key)
+			held = admission.limits.overrides.any ? next_held_key(queue->queue_id, key) : ledger::no_key;
+		key = used == ledger::no_key || held == ledger::no_key ? Max(used, held) : Min(used, held);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(report->per_key);
 	} while (key != ledger::no_key);

@@ -112,10 +112,20 @@ void queue_row_from_slot(TupleTableSlot *slot, QueueRow *row);
 void queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row,
 				  QueueKind kind = QueueKind::log);
 
-/* Merge options into a queue's, waiting for its row's lock, and return the new row. Raises 42704 if it is missing. */
-void queue_configure(QueueTable *queues, const pg_uuid_t *tenant, Name name, Jsonb *options, QueueRow *row);
+/* Find a queue and lock its row, waiting if necessary. Returns false if there is none. */
+bool queue_lock(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
 
-/* Pause or resume a queue, like queue_configure. Returns whether that changed anything. */
+/* Write the values of a row that is locked. This can be done once: the row's tid is stale afterwards. */
+void queue_write_locked(QueueTable *queues, QueueRow *row);
+
+/* An object that is stored among the row's options, and is none of them; null if missing. A null json removes it. */
+Jsonb *queue_extra(const QueueRow *row, const char *name);
+void queue_set_extra(QueueRow *row, const char *name, const char *json);
+
+/* The extra with the options from queen.declare_queue, and their values. */
+inline constexpr const char *declared_extra = "declared";
+
+/* Pause or resume a queue, waiting for its row's lock. Returns whether that changed anything; 42704 if it is missing. */
 bool queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused);
 
 /* Lock a queue's row FOR KEY SHARE, which blocks drop, purge and configure. Returns false if it is missing. */

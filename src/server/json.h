@@ -44,6 +44,36 @@ jsonb_member(Jsonb *object, const char *key)
 	return getKeyJsonValueFromContainer(&object->root, key, (int) strlen(key), nullptr);
 }
 
+inline Jsonb *
+jsonb_without(Jsonb *object, const char *key)
+{
+	return DatumGetJsonbP(DirectFunctionCall2(jsonb_delete, JsonbPGetDatum(object), CStringGetTextDatum(key)));
+}
+
+/* A value, as JSON. */
+inline char *
+json_of(JsonbValue *value)
+{
+	return JsonbToCString(nullptr, &JsonbValueToJsonb(value)->root, 0);
+}
+
+/* Call visit(key, value) for each member of an object. */
+template <typename Visit>
+void
+jsonb_each_member(Jsonb *object, Visit visit)
+{
+	JsonbIterator *iterator = JsonbIteratorInit(&object->root);
+	JsonbIteratorToken token;
+	JsonbValue value;
+	const char *key = "";
+
+	while ((token = JsonbIteratorNext(&iterator, &value, true)) != WJB_DONE)
+		if (token == WJB_KEY)
+			key = pnstrdup(value.val.string.val, (Size) value.val.string.len);
+		else if (token == WJB_VALUE)
+			visit(key, &value);
+}
+
 } // namespace queen
 
 #endif

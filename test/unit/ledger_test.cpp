@@ -1,7 +1,7 @@
 /*
  * ledger_test.cpp: the ordered map against std::map, and the ledger against a model of transactions and their rows.
  */
-#include "core/ledger/ledger.h"
+#include "ledger_fixture.h"
 
 #include <algorithm>
 #include <map>
@@ -19,8 +19,7 @@ namespace queen::test
 namespace
 {
 
-using namespace core;
-using namespace core::ledger;
+using Fixture = LedgerFixture;
 
 TEST(OrderedMap, AgreesWithStdMap)
 {
@@ -44,115 +43,10 @@ TEST(OrderedMap, AgreesWithStdMap)
 	}
 }
 
-constexpr std::size_t small = 65536;
-
-/* One ledger, and the table of deliveries that it asks about. */
-struct Fixture
-{
-	explicit Fixture(std::size_t size = small)
-		: memory(measure(size) / sizeof(Int) + 1), pool(*create(memory.data(), size))
-	{
-	}
-
-	std::vector<Int> memory;
-	Pool &pool;
-	Ledger &ledger = pool.ledgers[0];
-	Now now = {1'000'000'000, 1'000'000};
-	std::mt19937 random;
-	std::map<Int, std::map<Int, StoredDelivery>> table; /* by scope and serial */
-	Int serial = 0;
-	int questions = 0;
-
-	Scope &
-	scope(Int id = 1)
-	{
-		return *scope_enter(ledger, {1, 1, id, 0}, now);
-	}
-
-	void
-	set_limits(const Limits &limits, Int id = 1)
-	{
-		load_end(ledger, scope(id), {load_begin(ledger, scope(id), 1, now), limits, 1, {}, {}, true}, now);
-	}
-
-	/* Other scopes take the memory, so that this one has none to share out. */
-	void
-	fill_memory()
-	{
-		for (Int id = 100; id < 130; id++)
-		{
-			Scope &other = *scope_enter(pool.ledgers[1], {1, 1, id, 0}, now);
-
-			for (Int key = 1; key < 500; key++)
-				tell(pool.ledgers[1], other, 0, key, 1);
-		}
-	}
-
-	void
-	store(const StoredDelivery &row, Int id)
-	{
-		table[id][row.serial] = row;
-		stored(ledger, scope(id), row);
-	}
-
-	void
-	answer(Asker &asker, const Question &question, Int id)
-	{
-		std::vector<StoredDelivery> rows;
-
-		questions++;
-		if (question.kind == Question::store)
-		{
-			rows.resize(static_cast<std::size_t>(scope(id).entries[use_unstored]));
-			rows.resize(list_unstored(ledger, scope(id), rows, ledger::never, now));
-			for (const StoredDelivery &row : rows)
-				store(row, id);
-			return;
-		}
-		std::erase_if(table[id], [&](const auto &row) { return row.second.at < question.from - 5000; });
-		for (const auto &[number, row] : table[id])
-			if (row.at > question.from && (question.key == no_key || row.key == question.key))
-				rows.push_back(row);
-		weigh_deliveries(ledger, scope(id), asker, question, rows, now);
-	}
-
-	Refusal
-	deliver(Int key, Int id = 1, bool commit = true)
-	{
-		Asker asker = {1, {}, {}};
-		Pin pin = {1, 0, key, 0, false, false, false};
-		Charge charge = {no_key, ++serial, 0, {}};
-		Int one = 1;
-		Verdict verdict;
-
-		while ((verdict = admit(ledger, scope(id), asker, pin, charge, &one, now)).question.kind != Question::none)
-			answer(asker, verdict.question, id);
-		if (verdict.allows() && commit && charge.serial != 0)
-			store({charge.key, charge.serial, 1, now.wall}, id);
-		return verdict.why;
-	}
-
-	Refusal
-	lease(Pin &pin)
-	{
-		Asker asker = {pin.owner, {}, {}};
-		Charge charge = {};
-		Int one = 1;
-
-		return admit(ledger, scope(), asker, pin, charge, &one, now).why;
-	}
-
-	int
-	below(std::size_t end)
-	{
-		return static_cast<int>(random() % end);
-	}
-};
-
 /* Sessions take, extend and complete messages. As in the server, a transaction ends before its callback runs. */
 struct PermitModel : Fixture
 {
-	static constexpr Limits limits = {{4, 0, 0}, {2, 0, 0}};
+	static constexpr Limits limits = {{4, 0, 0}, {2, 0, 0}, {true, true, false, 0}};
 	static constexpr int row_count = 12;
 
 	struct Change
@@ -251,6 +145,11 @@ struct PermitModel : Fixture
 
 		while ((verdict = ask(asker)).question.kind != Question::none)
 		{
+			if (verdict.question.kind == Question::overrides)
+			{
+				answer(asker, verdict.question, 1);
+				continue;
+			}
 			questions++;
 			weigh_leases(ledger, scope(), asker, verdict.question, leases(verdict.question.key, &session), now);
 		}
@@ -350,12 +249,21 @@ TEST(Ledger, NoLimitIsExceededAndNoPermitLost)
 		model.random.seed(seed);
 		model.spills = seed > 10;
 		model.set_limits(PermitModel::limits);
+
+		const Int own = seed % 4; /* the limit of key 1 */
+		int most = 0;
+
+		model.set_override(1, {own, Override::inherited, Override::inherited});
 		for (int step = 0; step < 5000; step++)
 		{
 			ASSERT_NO_FATAL_FAILURE(model.step()) << seed << " " << step;
 			for (int commits = 0; commits < 8; commits++)
 				for (Int key = 0; key < 3; key++)
-					ASSERT_LE(model.in_flight(key, commits), key == no_key ? 4 : 2) << seed << " " << step;
+					ASSERT_LE(model.in_flight(key, commits), key == no_key ? 4
+															 : key == 1	   ? own
+																		   : 2)
+						<< seed << " " << step;
+			most = std::max(most, model.in_flight(1, 0));
 			if (model.is_quiet() && model.loading.tick == 0)
 			{
 				const Refusal why = model.decide(model.sessions[0], 1, [&](Asker &asker) {
@@ -365,11 +273,12 @@ TEST(Ledger, NoLimitIsExceededAndNoPermitLost)
 				ASSERT_EQ(why == Refusal::none, model.in_flight(no_key, 0) < 4) << seed << " " << step;
 			}
 		}
+		EXPECT_EQ(most, own);
 		EXPECT_GT(model.delivered, 200);
 		EXPECT_TRUE(model.questions > 100 || !model.spills);
 		for (PermitModel::Session &session : model.sessions)
 			model.undo(session, 0, false);
-		model.set_limits(PermitModel::limits);
+		model.set_limits({});
 		EXPECT_EQ(model.ledger.entries.size(), 0U);
 	}
 }
@@ -622,24 +531,30 @@ struct TurnModel : Fixture
 
 TEST(Ledger, OverlappingTurnsHideNoMessageWhateverFits)
 {
+	constexpr Override held = {0, Override::inherited, Override::inherited};
+
 	for (const int keys : {3, 1500, 60})
 	{
 		TurnModel model;
 
 		if (keys == 60)
 			model.fill_memory();
-		model.set_limits({{}, {0, keys == 3 ? 1000 : 1, 3'000'000}});
+		model.set_limits({{}, {0, keys == 3 ? 1000 : 1, 3'000'000}, {true, false, false, 0}});
 		for (int step = 0; step < 6000; step++)
 		{
 			const Int key = (1 + model.below(static_cast<std::size_t>(keys))) * (last_key / keys);
 			const Int order = model.below(keys == 3 ? 100 : 4);
 
+			if (model.below(10) == 0)
+				model.set_override(key, model.overrides.contains(key) ? no_override : held);
 			model.orders[key].insert(order);
 			tell(model.ledger, model.scope(), 0, key, order);
 			for (int i = model.below(keys == 3 ? 8 : 3); i > 0; i--)
 				model.step();
 			sweep(model.ledger, model.now);
 		}
+		while (!model.overrides.empty())
+			model.set_override(model.overrides.begin()->first, no_override);
 		for (int step = 0; step < 200000 && !model.orders.empty(); step++)
 			model.step();
 		EXPECT_EQ(model.orders.size(), 0U) << keys;

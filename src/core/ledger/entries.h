@@ -20,20 +20,21 @@ enum Kind : int
 	kind_credit,		 /* key or no_key for all keys, owner; count of these permits */
 	kind_recall,		 /* owner, a key with such a permit that another has parked */
 	kind_unstored,		 /* key, serial; unstored */
-	kind_rate,			 /* key or no_key; count of its recent deliveries */
-	kind_recent,		 /* the same, time; count */
+	kind_rate,			 /* key or no_key, window (see Charge); count of its recent deliveries */
+	kind_recent,		 /* key or no_key, time; count */
 	kind_ready,			 /* lane, key; mark */
 	kind_parked,		 /* the same, while the key is at a limit */
 	kind_alarm,			 /* when a parked key is due, key */
 	kind_gap,			 /* lane, its last key; gap */
 	kind_sleepers,		 /* number; sleepers */
 	kind_sleepers_alarm, /* the least of their times, number */
+	kind_override,		 /* key; overridden */
 	kind_count,
 };
 
-inline constexpr Use use_of[kind_count] = {use_permits, use_permits,  use_permits, use_permits,	 use_permits,
-										   use_permits, use_unstored, use_rates,   use_rates,	 use_ready,
-										   use_parked,	use_parked,	  use_gaps,	   use_sleepers, use_sleepers};
+inline constexpr Use use_of[kind_count] = {
+	use_permits, use_permits, use_permits, use_permits, use_permits, use_permits,  use_unstored, use_rates,
+	use_rates,	 use_ready,	  use_parked,  use_parked,	use_gaps,	 use_sleepers, use_sleepers, use_overrides};
 
 using Entry = OrderedMap<EntryId, EntryValue>::Node;
 
@@ -191,6 +192,13 @@ struct Count
 /* The part of check that concerns the key. */
 Verdict key_verdict(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Now now) noexcept;
 
+/* ---- overrides.cpp ---- */
+
+/* The limit that applies to a key, or with no_key to the scope, unless there is a question. */
+Question find_limit(Ledger &ledger, const Scope &scope, const Asker &asker, Int key, Limit *limit) noexcept;
+
+void shed_overrides(Ledger &ledger, Scope &scope, int most) noexcept;
+
 /* ---- permits.cpp ---- */
 
 /* The leases that count against the asker. Asks nothing if that cannot change whether they reach the limit. */
@@ -216,14 +224,17 @@ void shed_permits(Ledger &ledger, Scope &scope, int most, Now now) noexcept;
 
 /* ---- rates.cpp ---- */
 
-Count count_deliveries(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Now now) noexcept;
+/* See Charge::window. */
+Micros window_of(const Scope &scope, Int key, const Limit &limit) noexcept;
+
+Count count_deliveries(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Micros window, Now now) noexcept;
 void charge_deliveries(Ledger &ledger, Scope &scope, Asker &asker, Charge &charge, Int messages) noexcept;
 void load_deliveries(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept;
 
 /* Forget the counts of the rates that the scope's limits do not have. */
-void drop_unused_rates(Ledger &ledger, Scope &scope) noexcept;
+void drop_unused_rates(Ledger &ledger, Scope &scope, const Limits &before) noexcept;
 
-/* Leave to the tables the rates whose times were rounded for a longer interval than they now have. */
+/* Leave to the tables the rates whose times were rounded for a longer interval, or that only overrides had. */
 void drop_coarse_rates(Ledger &ledger, Scope &scope, const Limits &before, Now now) noexcept;
 
 /* Visit some keys in turn. Remove their expired deliveries, or with evicting all of them. */

@@ -7,6 +7,7 @@
 #ifndef QUEEN_CORE_LEDGER_LEDGER_H
 #define QUEEN_CORE_LEDGER_LEDGER_H
 
+#include <algorithm>
 #include <atomic>
 #include <compare>
 #include <cstddef>
@@ -39,14 +40,41 @@ struct Limit
 	Int in_flight;
 	Int rate;
 	Micros interval;
+	bool held = false; /* nothing may be delivered */
 
 	bool operator==(const Limit &) const = default;
+};
+
+/* What one key has in the place of Limits::per_key. An in_flight of 0 holds the key. */
+struct Override
+{
+	static constexpr Int off = -1;
+	static constexpr Int inherited = -2;
+	Int in_flight;
+	Int rate;
+	Micros interval;
+
+	bool operator==(const Override &) const = default;
+};
+
+inline constexpr Override no_override = {Override::inherited, Override::inherited, Override::inherited};
+
+/* What the overrides of a scope may need. It can say too much. */
+struct Overrides
+{
+	bool any;
+	bool in_flight;
+	bool rate;
+	Micros interval; /* the longest */
+
+	bool operator==(const Overrides &) const = default;
 };
 
 struct Limits
 {
 	Limit total;
 	Limit per_key;
+	Overrides overrides = {};
 
 	const Limit &
 	of(Int key) const noexcept
@@ -57,16 +85,16 @@ struct Limits
 	bool
 	count_permits() const noexcept
 	{
-		return total.in_flight > 0 || per_key.in_flight > 0;
+		return total.in_flight > 0 || per_key.in_flight > 0 || overrides.in_flight;
 	}
 
 	bool
 	count_rates() const noexcept
 	{
-		return total.rate > 0 || per_key.rate > 0;
+		return total.rate > 0 || per_key.rate > 0 || overrides.rate;
 	}
 
-	/* For how long a delivery counts towards any rate. */
+	/* For how long a delivery counts towards any rate, unless its key has an override. */
 	Micros
 	longest_interval() const noexcept
 	{
@@ -74,11 +102,19 @@ struct Limits
 
 		return per_key.rate > 0 && per_key.interval > of_total ? per_key.interval : of_total;
 	}
+
+	/* The same for any key. */
+	Micros
+	longest_interval_of_all() const noexcept
+	{
+		return std::max({longest_interval(), overrides.rate ? per_key.interval : 0, overrides.interval});
+	}
 };
 
 enum class Refusal : std::uint8_t
 {
 	none,
+	key_held,
 	key_in_flight,
 	key_rate,
 	in_flight, /* this and the following ones apply to all keys */
@@ -117,6 +153,7 @@ enum Use : int
 	use_parked,
 	use_gaps,
 	use_sleepers,
+	use_overrides,
 	use_count,
 };
 
@@ -138,16 +175,19 @@ struct Scope
 	Int expired;	  /* the tick at which time last freed a permit or a key */
 	bool refused;	  /* since the last load */
 
+	Int overrides_changed; /* a tick */
+
 	Int in_flight;
 	Int pins;
 	Int unlisted;		  /* at most so many leases have no permit */
 	Micros unlisted_from; /* wall; none of them ends before this */
 	Int spills;			  /* how often a lease has lost its permit */
 
-	Micros uncached_until[2]; /* steady; until then a rate without an entry is unknown: the scope's, and a key's */
-	Int stored;				  /* how many unstored entries have got their row */
-	bool store_wanted;		  /* a consumer waits for that to happen */
-	Int trimmed;			  /* the key whose rate was last checked for expiry */
+	Micros uncached_until[2];  /* steady; until then a rate without an entry is unknown: the scope's, and a key's */
+	Micros own_uncached_until; /* the same for keys with a window of their own; only monitoring needs it */
+	Int stored;				   /* how many unstored entries have got their row */
+	bool store_wanted;		   /* a consumer waits for that to happen */
+	Int trimmed;			   /* the key whose rate was last checked for expiry */
 
 	Int log_id; /* whose messages the lanes describe */
 	Lane lanes[lane_count];
@@ -199,6 +239,13 @@ struct Sleepers
 	std::uint32_t due[ranges];
 };
 
+/* A key's override. The keys from first up to that one have none. */
+struct Overridden
+{
+	Int first;
+	Override own;
+};
+
 struct EntryId
 {
 	Int prefix; /* scope and kind; see entries.h */
@@ -215,6 +262,7 @@ union EntryValue
 	Unstored unstored;
 	Gap gap;
 	Sleepers sleepers;
+	Overridden overridden;
 	Int count;
 };
 
@@ -296,11 +344,13 @@ struct Question
 		leases,		/* read those of the key that end after from, and call weigh_leases */
 		deliveries, /* read those of the key that were made after from, and call weigh_deliveries */
 		store,		/* store the scope's unstored deliveries in another transaction */
+		overrides,	/* read the first one from the key on, and call weigh_override */
 	} kind = none;
 	Int key = no_key; /* no_key: all */
 	Micros from = 0;  /* wall */
 	Int tick = 0;	  /* the snapshot must be taken after this */
 	Int spills = 0;
+	Micros window = 0; /* of deliveries; see Charge */
 };
 
 /* What the tables have added to the ledger's own count. */
@@ -311,12 +361,21 @@ struct Evidence
 	Micros due; /* steady; when the count may fall */
 };
 
+struct NextOverride
+{
+	Int key; /* above last_key: there is none */
+	Override own;
+};
+
 /* A call that asks for deliveries. The arrays are indexed by whether the evidence is of a key. */
 struct Asker
 {
 	Int owner; /* its transaction */
 	Evidence leases[2];
 	Evidence deliveries[2];
+	Question overrides = {};
+	NextOverride next_override = {}; /* its answer */
+	bool changes_overrides = false;	 /* its transaction does, so it shares nothing that follows from them */
 };
 
 struct Verdict
@@ -350,10 +409,11 @@ inline constexpr Int serial_keys_only = Int{1} << 62;
 /* A delivery's entry among the unstored ones. */
 struct Charge
 {
-	Int key;	 /* no_key unless keys have a rate */
+	Int key;	 /* no_key unless the key has a rate */
 	Int serial;	 /* identifies its row; 0: there is none */
 	Int earlier; /* the serial of an entry of the same key that may be extended instead, or 0 */
 	Now at;
+	Micros window = 0; /* the interval of the key's rate, or 0 if it is counted as those of other keys are */
 };
 
 /* Which limit refuses one more delivery? */
@@ -365,14 +425,14 @@ Verdict admit(Ledger &ledger, Scope &scope, Asker &asker, Pin &pin, Charge &char
 /* Pin a permit to extend a lease that ends at until. An expired one needs a free permit, unless the owner wrote it. */
 Verdict keep(Ledger &ledger, Scope &scope, const Asker &asker, Pin &pin, Micros until, bool own, Now now) noexcept;
 
-/* For monitoring: the state of a key, or with no_key of the scope, under limits that may not be loaded yet. */
+/* For monitoring: the state of a key, or with no_key of the scope, under a limit that may not be loaded yet. */
 struct Standing
 {
 	Verdict verdict;
 	Int in_flight;
 	Int delivered;
 };
-Standing standing(Ledger &ledger, Scope &scope, const Limits &limits, const Asker &asker, Int key, Now now) noexcept;
+Standing standing(Ledger &ledger, Scope &scope, const Limit &limit, const Asker &asker, Int key, Now now) noexcept;
 
 /* The next key that has a permit or a recent delivery, or no_key. False if there may be such keys without an entry. */
 bool next_used_key(const Ledger &ledger, const Scope &scope, Int *key, Now now) noexcept;
@@ -391,7 +451,8 @@ struct StoredDelivery
 	Int key;
 	Int serial;
 	Int messages;
-	Micros at; /* wall */
+	Micros at;		   /* wall */
+	Micros window = 0; /* of its Charge, for writing the row */
 };
 
 struct Load
@@ -412,6 +473,16 @@ Int most_deliveries(const Ledger &ledger) noexcept;
 
 /* Make the permits agree with what was read, except for those that have changed meanwhile. */
 void load_end(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept;
+
+/* ---- overrides.cpp ---- */
+
+Limit with_override(const Limit &limit, const Override &own) noexcept;
+
+void weigh_override(Ledger &ledger, Scope &scope, Asker &asker, const Question &question,
+					const NextOverride &next) noexcept;
+
+/* Report that a change of a key's override, or with no_key of any, has become visible or been undone. */
+void override_changed(Ledger &ledger, Scope &scope, Int key) noexcept;
 
 /* ---- permits.cpp ---- */
 

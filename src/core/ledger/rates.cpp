@@ -2,7 +2,8 @@
  * rates.cpp: counting recent deliveries. See ledger.h.
  *
  * The deliveries of a key are its committed rows and its unstored entries. The counts here only cache that sum, each
- * for a whole key or, with no_key, for the scope.
+ * for a whole key or, with no_key, for the scope. An override may give a key a window of its own. Nothing is assumed
+ * about such a key while it has no entry, so its long interval does not make the tables be asked about the others.
  */
 #include <algorithm>
 
@@ -28,15 +29,43 @@ constexpr Micros longest_delivery = 10'000'000;
  * the interval is so long that steady deliveries would then fill the memory.
  */
 Micros
-step_of(const Limit &limit) noexcept
+step_of(Micros interval) noexcept
 {
-	return std::max(std::clamp<Micros>(limit.interval / 128, 1, 1'000'000), limit.interval / 4096);
+	return std::max(std::clamp<Micros>(interval / 128, 1, 1'000'000), interval / 4096);
+}
+
+/* Whose deliveries are counted, and for how long. */
+struct Rate
+{
+	Int key;
+	Micros window; /* see Charge */
+};
+
+Micros
+interval_of(const Scope &scope, Rate rate) noexcept
+{
+	return rate.window != 0 ? rate.window : scope.limits.of(rate.key).interval;
+}
+
+/* With the window for which the key is cached, if it is. */
+Rate
+cached_rate(const Ledger &ledger, const Scope &scope, Int key) noexcept
+{
+	const Entry *entry = entry_within(ledger, scope, kind_rate, key);
+
+	return {key, entry != nullptr ? entry->key.minor : 0};
+}
+
+bool
+is_cached(const Ledger &ledger, const Scope &scope, Rate rate) noexcept
+{
+	return entry_find(ledger, scope, kind_rate, rate.key, rate.window) != nullptr;
 }
 
 Micros
-rounded_up(const Scope &scope, Int key, Micros at) noexcept
+rounded_up(const Scope &scope, Rate rate, Micros at) noexcept
 {
-	const Micros step = step_of(scope.limits.of(key));
+	const Micros step = step_of(interval_of(scope, rate));
 
 	return at - at % step + step;
 }
@@ -45,12 +74,6 @@ Micros
 steady_time(Micros wall, Now now) noexcept
 {
 	return now.steady - std::max<Micros>(now.wall - wall, 0);
-}
-
-bool
-has_rate(const Scope &scope, Int key) noexcept
-{
-	return scope.limits.of(key).rate > 0;
 }
 
 bool
@@ -68,81 +91,100 @@ may_borrow(Ledger &ledger, const Scope &scope, Int key) noexcept
 }
 
 void
-count_recent(Ledger &ledger, Scope &scope, Int key, Micros time, Int messages) noexcept
+count_recent(Ledger &ledger, Scope &scope, Rate rate, Micros time, Int messages) noexcept
 {
-	count_add(ledger, scope, entry_id(scope, kind_recent, key, time), messages);
-	count_add(ledger, scope, entry_id(scope, kind_rate, key), messages);
+	count_add(ledger, scope, entry_id(scope, kind_recent, rate.key, time), messages);
+	count_add(ledger, scope, entry_id(scope, kind_rate, rate.key, rate.window), messages);
 }
 
 /* Remove the key's deliveries up to a time. Returns the oldest that is left. */
 const Entry *
-remove_recent(Ledger &ledger, Scope &scope, Int key, Micros last) noexcept
+remove_recent(Ledger &ledger, Scope &scope, Rate rate, Micros last) noexcept
 {
 	const Entry *first;
 
-	while ((first = entry_within(ledger, scope, kind_recent, key)) != nullptr && first->key.minor <= last)
-		count_recent(ledger, scope, key, first->key.minor, -first->value.count);
+	while ((first = entry_within(ledger, scope, kind_recent, rate.key)) != nullptr && first->key.minor <= last)
+		count_recent(ledger, scope, rate, first->key.minor, -first->value.count);
 	return first;
 }
 
 const Entry *
-remove_expired(Ledger &ledger, Scope &scope, Int key, Now now) noexcept
+remove_expired(Ledger &ledger, Scope &scope, Rate rate, Now now) noexcept
 {
-	return remove_recent(ledger, scope, key, now.steady - scope.limits.of(key).interval);
+	return remove_recent(ledger, scope, rate, now.steady - interval_of(scope, rate));
 }
 
 void
 remove_all_keys(Ledger &ledger, Scope &scope) noexcept
 {
 	while (const Entry *entry = entry_from(ledger, scope, kind_rate, no_key + 1))
-		(void) remove_recent(ledger, scope, entry->key.major, never);
+		(void) remove_recent(ledger, scope, {entry->key.major, entry->key.minor}, never);
 }
 
 /* From now on the tables must be asked about the key, and so about every key that has no entry. */
 void
 uncache(Ledger &ledger, Scope &scope, Int key, Now now) noexcept
 {
-	(void) remove_recent(ledger, scope, key, never);
-	scope.uncached_until[key != no_key] = rounded_up(scope, key, now.steady) + scope.limits.of(key).interval;
+	(void) remove_recent(ledger, scope, cached_rate(ledger, scope, key), never);
+	scope.uncached_until[key != no_key] = rounded_up(scope, {key, 0}, now.steady) + scope.limits.of(key).interval;
 	note_change(ledger, scope, key);
 }
 
 /* The same for want of memory. */
 void
-evict(Ledger &ledger, Scope &scope, Int key, Now now) noexcept
+evict(Ledger &ledger, Scope &scope, Rate rate, Now now) noexcept
 {
-	uncache(ledger, scope, key, now);
+	uncache(ledger, scope, rate.key, now);
+	scope.own_uncached_until = std::max(scope.own_uncached_until, now.steady + rate.window);
 	note_overflow(scope);
 }
 
 /* Add to a key whose entries are complete, or evict it. Returns whether it is still cached. */
 bool
-cache(Ledger &ledger, Scope &scope, Int key, Int messages, Micros at, Now now) noexcept
+cache(Ledger &ledger, Scope &scope, Rate rate, Int messages, Micros at, Now now) noexcept
 {
-	const Micros time = rounded_up(scope, key, at);
+	const Int key = rate.key;
+	const Micros time = rounded_up(scope, rate, at);
 	bool lost = false;
 
 	/* others make way for the scope's own rate, and for a key whose rows would take long to read */
 	if (is_crowded(ledger, scope, use_rates) &&
-		(key == no_key || count_at(ledger, scope, kind_rate, key) >= static_cast<Int>(many_rows)))
+		(key == no_key || count_at(ledger, scope, kind_rate, key, rate.window) >= static_cast<Int>(many_rows)))
 	{
 		trim_rates(ledger, scope, 2, true, now);
-		lost = key != no_key && entry_find(ledger, scope, kind_rate, key) == nullptr;
+		lost = key != no_key && !is_cached(ledger, scope, rate);
 	}
 	if (lost || (entry_find(ledger, scope, kind_recent, key, time) == nullptr && !may_borrow(ledger, scope, key) &&
 				 !has_room(ledger, scope, use_rates)))
 	{
-		evict(ledger, scope, key, now);
+		evict(ledger, scope, rate, now);
 		return false;
 	}
-	count_recent(ledger, scope, key, time, messages);
+	count_recent(ledger, scope, rate, time, messages);
 	return true;
 }
 
 bool
-is_valid(Ledger &ledger, Scope &scope, const Question &asked, Int key) noexcept
+is_valid(Ledger &ledger, Scope &scope, const Question &asked, Rate rate) noexcept
 {
-	return asked.key == key && asked.tick > scope.loaded && asked.tick > changed_at(ledger, scope, key);
+	return asked.key == rate.key && asked.window == rate.window && asked.tick > scope.loaded &&
+		   asked.tick > changed_at(ledger, scope, rate.key);
+}
+
+/* Forget what is cached of the key for another window. */
+void
+drop_other_window(Ledger &ledger, Scope &scope, Rate rate, Now now) noexcept
+{
+	const Rate old = cached_rate(ledger, scope, rate.key);
+
+	if (!is_cached(ledger, scope, old))
+		return;
+	/* the override may be rolled back, and a shorter window would have lost deliveries by then */
+	if (rate.window != 0 && rate.window < scope.limits.per_key.interval && old.window == 0)
+		uncache(ledger, scope, rate.key, now);
+	else
+		(void) remove_recent(ledger, scope, old, never);
+	note_change(ledger, scope, rate.key);
 }
 
 /* Call visit(messages, steady time) for what counts among the rows, and among the unstored deliveries beyond them. */
@@ -183,19 +225,32 @@ remove_unstored(Ledger &ledger, Scope &scope, Entry *entry) noexcept
 
 } // namespace
 
-Count
-count_deliveries(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Now now) noexcept
+Micros
+window_of(const Scope &scope, Int key, const Limit &limit) noexcept
 {
-	const Micros interval = scope.limits.of(key).interval;
-	const Evidence &evidence = asker.deliveries[key != no_key];
+	const Limit &usual = scope.limits.per_key;
 
-	if (const Entry *oldest = remove_expired(ledger, scope, key, now))
-		return {count_at(ledger, scope, kind_rate, key), oldest->key.minor + interval};
-	if (scope.uncached_until[key != no_key] <= now.steady)
-		return {0};
-	if (is_valid(ledger, scope, evidence.question, key))
-		return {evidence.count, evidence.due};
-	return {0, never, {Question::deliveries, key, now.wall - interval, ++ledger.tick, 0}};
+	return key == no_key || (usual.rate > 0 && limit.interval == usual.interval) ? 0 : limit.interval;
+}
+
+Count
+count_deliveries(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Micros window, Now now) noexcept
+{
+	const Rate rate = {key, window};
+	const Micros interval = interval_of(scope, rate);
+	const Evidence &evidence = asker.deliveries[key != no_key];
+	const Entry *entry = entry_within(ledger, scope, kind_rate, key);
+
+	if (entry == nullptr || entry->key.minor == window)
+	{
+		if (const Entry *oldest = remove_expired(ledger, scope, rate, now))
+			return {entry->value.count, oldest->key.minor + interval};
+		if (window == 0 && scope.uncached_until[key != no_key] <= now.steady)
+			return {0};
+		if (is_valid(ledger, scope, evidence.question, rate))
+			return {evidence.count, evidence.due};
+	}
+	return {0, never, {Question::deliveries, key, now.wall - interval, ++ledger.tick, 0, window}};
 }
 
 void
@@ -203,18 +258,20 @@ weigh_deliveries(Ledger &ledger, Scope &scope, Asker &asker, const Question &que
 				 std::span<const StoredDelivery> rows, Now now) noexcept
 {
 	const Int key = question.key;
+	const Rate rate = {key, question.window};
 	Evidence found = {question, 0, never};
 	bool caching;
 
-	if (!is_valid(ledger, scope, question, key) || entry_find(ledger, scope, kind_rate, key) != nullptr)
+	if (!is_valid(ledger, scope, question, rate) || is_cached(ledger, scope, rate))
 		return;
+	drop_other_window(ledger, scope, rate, now);
 	if (rows.size() >= many_rows && is_crowded(ledger, scope, use_rates))
 		trim_rates(ledger, scope, static_cast<int>(many_rows), true, now);
 	caching = !is_crowded(ledger, scope, use_rates) || may_borrow(ledger, scope, key);
 	each_delivery(ledger, scope, question, rows, now, [&](Int messages, Micros at) {
 		found.count += messages;
-		found.due = std::min(found.due, at + scope.limits.of(key).interval);
-		caching = caching && cache(ledger, scope, key, messages, at, now);
+		found.due = std::min(found.due, at + interval_of(scope, rate));
+		caching = caching && cache(ledger, scope, rate, messages, at, now);
 	});
 	/* our own evictions have changed nothing that was counted */
 	found.question.tick = ++ledger.tick;
@@ -226,15 +283,16 @@ charge_deliveries(Ledger &ledger, Scope &scope, Asker &asker, Charge &charge, In
 {
 	const Now now = charge.at;
 	Entry *entry = charge.earlier != 0 ? entry_find(ledger, scope, kind_unstored, charge.key, charge.earlier) : nullptr;
+	const bool of_scope = scope.limits.total.rate > 0;
 	bool empty[2] = {};
 
 	/* before anything changes, since the verdict has relied on the same evidence */
-	for (Int key : {no_key, charge.key})
-		if (has_rate(scope, key))
+	for (const Rate rate : {Rate{no_key, 0}, Rate{charge.key, charge.window}})
+		if (rate.key != no_key || of_scope)
 		{
-			const Count before = count_deliveries(ledger, scope, asker, key, now);
+			const Count before = count_deliveries(ledger, scope, asker, rate.key, rate.window, now);
 
-			empty[key != no_key] = before.used == 0 && before.question.kind == Question::none;
+			empty[rate.key != no_key] = before.used == 0 && before.question.kind == Question::none;
 		}
 	if (entry != nullptr)
 		charge.serial = charge.earlier;
@@ -244,26 +302,27 @@ charge_deliveries(Ledger &ledger, Scope &scope, Asker &asker, Charge &charge, In
 		entry->value.unstored = {entry->value.unstored.messages + messages, now.wall,
 								 messages > 1 ? now.steady + longest_delivery : 0};
 
-	const auto count = [&](Int key) {
+	const auto count = [&](Rate rate) {
+		const Int key = rate.key;
 		Evidence &evidence = asker.deliveries[key != no_key];
-		const bool cached = entry_find(ledger, scope, kind_rate, key) != nullptr;
-		const bool known = !cached && is_valid(ledger, scope, evidence.question, key);
+		const bool cached = is_cached(ledger, scope, rate);
+		const bool known = !cached && is_valid(ledger, scope, evidence.question, rate);
 
 		if (cached || empty[key != no_key])
-			(void) cache(ledger, scope, key, messages, now.steady, now);
+			(void) cache(ledger, scope, rate, messages, now.steady, now);
 		else
-			evict(ledger, scope, key, now);
+			evict(ledger, scope, rate, now);
 		note_change(ledger, scope, key);
 		if (known)
-			evidence = {{Question::deliveries, key, 0, ++ledger.tick, 0},
+			evidence = {{Question::deliveries, key, 0, ++ledger.tick, 0, rate.window},
 						evidence.count + messages,
-						std::min(evidence.due, now.steady + scope.limits.of(key).interval)};
+						std::min(evidence.due, now.steady + interval_of(scope, rate))};
 	};
 
 	if (charge.key != no_key)
-		count(charge.key);
-	if (has_rate(scope, no_key))
-		count(no_key);
+		count({charge.key, charge.window});
+	if (of_scope)
+		count({no_key, 0});
 	/* faster than keys are added, so that expired ones cannot pile up */
 	if (charge.key != no_key && empty[1])
 		trim_rates(ledger, scope, 2, false, now);
@@ -273,11 +332,12 @@ void
 settle(Ledger &ledger, Scope &scope, const Charge &charge, Int undelivered) noexcept
 {
 	const auto refund = [&](Int key) {
-		const Micros time = rounded_up(scope, key, charge.at.steady);
+		const Rate rate = cached_rate(ledger, scope, key);
+		const Micros time = rounded_up(scope, rate, charge.at.steady);
 
 		/* a part may have expired already */
 		if (const Int messages = std::min(undelivered, count_at(ledger, scope, kind_recent, key, time)))
-			count_recent(ledger, scope, key, time, -messages);
+			count_recent(ledger, scope, rate, time, -messages);
 		note_change(ledger, scope, key);
 	};
 
@@ -341,25 +401,26 @@ load_deliveries(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcep
 		for (const StoredDelivery &row : load.deliveries)
 			if (fits && row.at + limit.interval > now.wall &&
 				(of_keys ? row.key != no_key : counts_for(no_key, row.serial)))
-				fits = cache(ledger, scope, of_keys ? row.key : no_key, row.messages, steady_time(row.at, now), now);
+				fits =
+					cache(ledger, scope, {of_keys ? row.key : no_key, 0}, row.messages, steady_time(row.at, now), now);
 		if (fits)
 			continue;
 		/* any key may lack some of its rows */
 		if (of_keys)
 			remove_all_keys(ledger, scope);
-		evict(ledger, scope, of_keys ? last_key : no_key, now);
+		evict(ledger, scope, {of_keys ? last_key : no_key, 0}, now);
 	}
 }
 
 void
-drop_unused_rates(Ledger &ledger, Scope &scope) noexcept
+drop_unused_rates(Ledger &ledger, Scope &scope, const Limits &before) noexcept
 {
 	if (scope.limits.total.rate == 0)
 	{
-		(void) remove_recent(ledger, scope, no_key, never);
+		(void) remove_recent(ledger, scope, {no_key, 0}, never);
 		scope.uncached_until[0] = 0;
 	}
-	if (scope.limits.per_key.rate == 0)
+	if (scope.limits.per_key.rate == 0 && (before.per_key.rate > 0 || !scope.limits.overrides.rate))
 	{
 		remove_all_keys(ledger, scope);
 		scope.uncached_until[1] = 0;
@@ -371,7 +432,10 @@ drop_coarse_rates(Ledger &ledger, Scope &scope, const Limits &before, Now now) n
 {
 	for (const Int key : {no_key, last_key})
 	{
-		if (before.of(key).rate == 0 || step_of(before.of(key)) <= step_of(scope.limits.of(key)))
+		const bool was_counted = before.of(key).rate > 0;
+
+		if (was_counted ? step_of(before.of(key).interval) <= step_of(scope.limits.of(key).interval)
+						: key == no_key || !before.overrides.rate || scope.limits.per_key.rate == 0)
 			continue;
 		if (key != no_key)
 			remove_all_keys(ledger, scope);
@@ -390,9 +454,12 @@ trim_rates(Ledger &ledger, Scope &scope, int keys, bool evicting, Now now) noexc
 			entry = entry_from(ledger, scope, kind_rate, no_key + 1);
 		if (entry == nullptr)
 			break;
-		scope.trimmed = entry->key.major;
-		if (remove_expired(ledger, scope, scope.trimmed, now) != nullptr && evicting)
-			evict(ledger, scope, scope.trimmed, now);
+
+		const Rate rate = {entry->key.major, entry->key.minor};
+
+		scope.trimmed = rate.key;
+		if (remove_expired(ledger, scope, rate, now) != nullptr && evicting)
+			evict(ledger, scope, rate, now);
 	}
 }
 

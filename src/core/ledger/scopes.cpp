@@ -118,6 +118,7 @@ scope_add(Ledger &ledger, const ScopeId &id, Now now) noexcept
 		scope = &ledger.scopes.insert(id, {})->value;
 		scope->number = ++ledger.tick;
 		scope->wake_all_at = never;
+		scope->overrides_changed = scope->number;
 		for (Lane &lane : scope->lanes)
 			lane.opened_at = scope->number;
 	}
@@ -191,10 +192,12 @@ sweep(Ledger &ledger, Now now) noexcept
 			shed_keys(ledger, scope, use, sweep_step);
 	if (must_shrink(use_permits))
 		shed_permits(ledger, scope, sweep_step, now);
+	if (must_shrink(use_overrides) || idle >= idle_after)
+		shed_overrides(ledger, scope, sweep_step);
 	if (idle < idle_after)
 		return;
 	expire(ledger, scope, now);
-	if (scope.pins == 0 && (idle >= std::max(abandoned_after, scope.limits.longest_interval()) ||
+	if (scope.pins == 0 && (idle >= std::max(abandoned_after, scope.limits.longest_interval_of_all()) ||
 							std::ranges::all_of(scope.entries, [](Int entries) { return entries == 0; })))
 		remove_scope(ledger, node->key);
 }

@@ -147,7 +147,7 @@ park(Ledger &ledger, Scope &scope, int lane, const Asker &asker, Int key, Now no
 {
 	Entry *entry = entry_find(ledger, scope, kind_ready, lane, key);
 
-	if (entry == nullptr)
+	if (entry == nullptr || asker.changes_overrides)
 		return;
 
 	const Verdict verdict = key_verdict(ledger, scope, asker, key, now);

@@ -16,10 +16,8 @@ constexpr Int least_unstored = 32;
 
 /* One limit of a key, or with no_key of the scope. A permit that the pin holds already does not need a second one. */
 Verdict
-permit_verdict(Ledger &ledger, Scope &scope, const Asker &asker, Int key, const Pin *pin, Now now) noexcept
+permit_verdict(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Int limit, const Pin *pin, Now now) noexcept
 {
-	const Int limit = scope.limits.of(key).in_flight;
-
 	if (limit == 0)
 		return {};
 
@@ -33,20 +31,19 @@ permit_verdict(Ledger &ledger, Scope &scope, const Asker &asker, Int key, const 
 
 /* Lowers *messages to what is allowed. */
 Verdict
-rate_verdict(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Int *messages, Now now) noexcept
+rate_verdict(Ledger &ledger, Scope &scope, const Asker &asker, Int key, const Limit &limit, Int *messages,
+			 Now now) noexcept
 {
-	const Int limit = scope.limits.of(key).rate;
-
-	if (limit == 0)
+	if (limit.rate == 0)
 		return {};
 
-	const Count count = count_deliveries(ledger, scope, asker, key, now);
+	const Count count = count_deliveries(ledger, scope, asker, key, window_of(scope, key, limit), now);
 
 	if (count.question.kind != Question::none)
 		return {Refusal::none, never, count.question};
-	if (count.used >= limit)
+	if (count.used >= limit.rate)
 		return {key == no_key ? Refusal::rate : Refusal::key_rate, count.due};
-	*messages = std::min(*messages, limit - count.used);
+	*messages = std::min(*messages, limit.rate - count.used);
 	return {};
 }
 
@@ -54,9 +51,18 @@ rate_verdict(Ledger &ledger, Scope &scope, const Asker &asker, Int key, Int *mes
 Verdict
 verdict_of(Ledger &ledger, Scope &scope, const Asker &asker, Int key, const Pin *pin, Int *messages, Now now) noexcept
 {
-	const Verdict verdict = permit_verdict(ledger, scope, asker, key, pin, now);
+	Limit limit;
+	const Question question = find_limit(ledger, scope, asker, key, &limit);
 
-	return verdict.allows() && messages != nullptr ? rate_verdict(ledger, scope, asker, key, messages, now) : verdict;
+	if (question.kind != Question::none)
+		return {Refusal::none, never, question};
+	if (limit.held)
+		return {Refusal::key_held};
+
+	const Verdict verdict = permit_verdict(ledger, scope, asker, key, limit.in_flight, pin, now);
+
+	return verdict.allows() && messages != nullptr ? rate_verdict(ledger, scope, asker, key, limit, messages, now)
+												   : verdict;
 }
 
 /* The limits of the scope, and then those of the key. */
@@ -97,11 +103,16 @@ admit(Ledger &ledger, Scope &scope, Asker &asker, Pin &pin, Charge &charge, Int 
 {
 	Int allowed = *messages;
 	const Verdict verdict = judge(ledger, scope, asker, pin.key, &pin, &allowed, now);
-	const Int key = scope.limits.per_key.rate > 0 ? pin.key : no_key;
-	const bool charged = key != no_key || scope.limits.total.rate > 0;
+	Limit limit;
 
 	if (!verdict.allows())
 		return verdict;
+	/* the verdict has needed the same answer */
+	(void) find_limit(ledger, scope, asker, pin.key, &limit);
+
+	const Int key = limit.rate > 0 ? pin.key : no_key;
+	const bool charged = key != no_key || scope.limits.total.rate > 0;
+
 	if (charged && scope.entries[use_unstored] >= least_unstored && !has_room(ledger, scope, use_unstored))
 		return {Refusal::none, never, {Question::store}};
 	if (!has_reserve(ledger))
@@ -109,7 +120,8 @@ admit(Ledger &ledger, Scope &scope, Asker &asker, Pin &pin, Charge &charge, Int 
 	*messages = allowed;
 	if (scope.limits.count_permits())
 		pin_permit(ledger, scope, pin, false);
-	charge = {key, charged ? charge.serial : 0, key == charge.key ? charge.earlier : 0, now};
+	charge = {key, charged ? charge.serial : 0, key == charge.key ? charge.earlier : 0, now,
+			  window_of(scope, key, limit)};
 	if (charged)
 		charge_deliveries(ledger, scope, asker, charge, allowed);
 	return verdict;
@@ -136,17 +148,19 @@ keep(Ledger &ledger, Scope &scope, const Asker &asker, Pin &pin, Micros until, b
 }
 
 Standing
-standing(Ledger &ledger, Scope &scope, const Limits &limits, const Asker &asker, Int key, Now now) noexcept
+standing(Ledger &ledger, Scope &scope, const Limit &limit, const Asker &asker, Int key, Now now) noexcept
 {
-	const Limit &limit = limits.of(key);
 	/* a limit that only the tables can decide makes the count exact */
 	const Int listed = key == no_key ? scope.in_flight : count_at(ledger, scope, kind_in_flight, key);
 	const Count leases = count_leases(ledger, scope, asker, key, listed + 1, now);
-	const Count deliveries = limit.rate > 0 ? count_deliveries(ledger, scope, asker, key, now) : Count{};
+	const Count deliveries =
+		limit.rate > 0 ? count_deliveries(ledger, scope, asker, key, window_of(scope, key, limit), now) : Count{};
 	Standing found = {{}, leases.used, deliveries.used};
 
 	found.verdict.question = leases.question.kind != Question::none ? leases.question : deliveries.question;
-	if (limit.in_flight > 0 && leases.used >= limit.in_flight)
+	if (limit.held)
+		found.verdict.why = Refusal::key_held;
+	else if (limit.in_flight > 0 && leases.used >= limit.in_flight)
 		found.verdict.why = key == no_key ? Refusal::in_flight : Refusal::key_in_flight;
 	else if (limit.rate > 0 && deliveries.used >= limit.rate)
 		found.verdict = {key == no_key ? Refusal::rate : Refusal::key_rate, deliveries.due, found.verdict.question};
@@ -162,7 +176,7 @@ next_used_key(const Ledger &ledger, const Scope &scope, Int *key, Now now) noexc
 	for (Kind kind : {kind_in_flight, kind_rate})
 		if (const Entry *next = entry_from(ledger, scope, kind, after + 1))
 			*key = *key == no_key ? next->key.major : std::min(*key, next->key.major);
-	return scope.unlisted == 0 && scope.uncached_until[1] <= now.steady;
+	return scope.unlisted == 0 && std::max(scope.uncached_until[1], scope.own_uncached_until) <= now.steady;
 }
 
 Question
@@ -199,14 +213,16 @@ load_end(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept
 	if (scope.version == 0)
 		load_deliveries(ledger, scope, load, now);
 	drop_coarse_rates(ledger, scope, before, now);
-	drop_unused_rates(ledger, scope);
+	drop_unused_rates(ledger, scope, before);
 	scope.version = load.version;
 	scope.loading = 0;
 	scope.loaded = ++ledger.tick;
 	scope.loaded_at = now.steady;
 	scope.refused = false;
 	expire(ledger, scope, now);
-	if (before.per_key != load.limits.per_key)
+	if (before.overrides.any != load.limits.overrides.any)
+		override_changed(ledger, scope, no_key);
+	else if (before.per_key != load.limits.per_key)
 		wake_all(ledger, scope);
 }
 

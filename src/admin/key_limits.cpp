@@ -1,0 +1,200 @@
+/*
+ * key_limits.cpp: queen.configure_key and list_key_limits.
+ *
+ * Raises. Locks: the queue's row, if a limit changes. Runs in backends; listing also on a standby.
+ */
+#include "limits/admission.h"
+#include "limits/overrides.h"
+#include "server/guards.h"
+#include "server/result_rows.h"
+#include "server/rights.h"
+#include "server/settings.h"
+#include "workqueue/keys.h"
+
+namespace queen
+{
+
+namespace
+{
+
+using ledger::Override;
+
+struct KeyOption
+{
+	const char *name;
+	int64 Override::*value;
+};
+
+constexpr KeyOption key_options[] = {{"max_in_flight_per_key", &Override::in_flight},
+									 {"rate_limit_per_key", &Override::rate},
+									 {"rate_interval_per_key", &Override::interval}};
+
+void
+check_work_queue(const QueueRow *queue)
+{
+	queue_check_kind(queue, QueueKind::work, "Only the messages of a work queue have keys.");
+}
+
+Override
+per_key_options(const QueueRow *queue)
+{
+	const QueueOptions &options = queue->options;
+
+	return {options.max_in_flight_per_key, options.rate_limit_per_key, options.rate_interval_per_key};
+}
+
+const KeyOption &
+find_option(const char *name)
+{
+	for (const KeyOption &option : key_options)
+		if (strcmp(option.name, name) == 0)
+			return option;
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized option \"%s\" of a key", name),
+					errhint("Valid options are: max_in_flight_per_key, rate_limit_per_key, rate_interval_per_key.")));
+	pg_unreachable();
+}
+
+/* Values are those of the queue's option, and 0 to hold the key. */
+int64
+parse(const QueueRow *queue, const KeyOption &option, JsonbValue *value)
+{
+	QueueRow scratch = *queue;
+
+	if (value->type == jbvNull)
+		return Override::inherited;
+	if (value->type == jbvNumeric && option.value == &Override::in_flight &&
+		DatumGetFloat8(DirectFunctionCall1(numeric_float8, NumericGetDatum(value->val.numeric))) == 0)
+		return 0;
+	queue_options_merge(&scratch, jsonb_with(nullptr, option.name, json_of(value)));
+	return per_key_options(&scratch).*option.value;
+}
+
+/* What the key's override is after these changes. */
+Override
+merged(const QueueRow *queue, Override own, Jsonb *changes)
+{
+	JsonbValue scalar;
+
+	if (JB_ROOT_IS_SCALAR(changes) && JsonbExtractScalar(&changes->root, &scalar) && scalar.type == jbvNull)
+		return ledger::no_override;
+	if (!JB_ROOT_IS_OBJECT(changes))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
+				 errhint("For example: '{\"max_in_flight_per_key\": 10}'. 'null' removes all limits of the key.")));
+	jsonb_each_member(changes, [&](const char *name, JsonbValue *value) {
+		const KeyOption &option = find_option(name);
+
+		own.*option.value = parse(queue, option, value);
+	});
+	return own;
+}
+
+/* Leaves out what is inherited. */
+Datum
+to_jsonb(const Override &own)
+{
+	Jsonb *object = DatumGetJsonbP(jsonb_parse("{}"));
+
+	for (const KeyOption &option : key_options)
+		if (const int64 value = own.*option.value; value != Override::inherited)
+			object = jsonb_with(object, option.name,
+								option.value == &Override::interval ? json_string(interval_text(value))
+								: value == Override::off			? "\"off\""
+																	: psprintf("%d", (int) value));
+	return JsonbPGetDatum(object);
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_configure_key)
+QUEEN_FUNCTION(queen_list_key_limits)
+
+/* queen.configure_key(queue, key, options jsonb) returns jsonb */
+Datum
+queen_configure_key(PG_FUNCTION_ARGS)
+{
+	QueueTable queues;
+	QueueRow queue;
+	Override own;
+
+	guard_write("queen.configure_key()");
+
+	const Name name = queue_argument(fcinfo, Right::admin);
+	const Name key = name_argument(fcinfo, 1, "key");
+	const int64 hash = key_hash_of(key);
+
+	if (PG_ARGISNULL(2))
+		raise_null_argument("options");
+
+	Jsonb *changes = PG_GETARG_JSONB_P(2);
+	const auto is_change = [&](bool found) {
+		if (!found)
+			raise_unknown_queue(name);
+		check_work_queue(&queue);
+
+		const Override before = override_find(queue.queue_id, hash);
+
+		own = merged(&queue, before, changes);
+		return own != before;
+	};
+
+	queue_table_open(&queues, RowExclusiveLock);
+	/* a call that changes nothing waits for nobody */
+	if (is_change(queue_find(&queues, setting_tenant(), name, &queue)) &&
+		is_change(queue_lock(&queues, setting_tenant(), name, &queue)))
+	{
+		/* every dequeue would fail, whatever its key */
+		if (shared_ledger == nullptr && own != ledger::no_override)
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+							errmsg("could not limit a key of queue \"%s\" because queen is not preloaded", queue.name),
+							errhint("Add queen to shared_preload_libraries.")));
+		override_store(&queues, &queue, hash, key, own);
+	}
+	queue_table_close(&queues);
+	for (const KeyOption &option : key_options)
+		if (own.*option.value == Override::inherited)
+			own.*option.value = per_key_options(&queue).*option.value;
+	return to_jsonb(own);
+}
+
+/* queen.list_key_limits(queue, key, after, max_rows) returns setof (key, options, changed_at, resume_after) */
+Datum
+queen_list_key_limits(PG_FUNCTION_ARGS)
+{
+	const Name name = queue_argument(fcinfo, Right::admin);
+	const Name after = PG_ARGISNULL(2) ? Name{"", 0} : name_argument(fcinfo, 2, "after");
+	int64 left = count_argument(fcinfo, 3, "max_rows", 1, PG_INT32_MAX);
+	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen key limit", ALLOCSET_DEFAULT_SIZES);
+	QueueRow queue;
+	IndexScan scan;
+
+	queue_get(setting_tenant(), name, &queue);
+	check_work_queue(&queue);
+	InitMaterializedSRF(fcinfo, 0);
+
+	Snapshot snapshot = register_latest_snapshot();
+
+	index_scan_open(&scan, Table::key_limits, {key_limit_col_queue_id + 1, key_limit_col_key + 1}, AccessShareLock,
+					snapshot);
+	index_scan_set_keys(&scan, {queue.queue_id, {key_above, after}});
+	if (!PG_ARGISNULL(1))
+		index_scan_set_keys(&scan, {queue.queue_id, name_argument(fcinfo, 1, "key")});
+	index_scan_start(&scan);
+	while (left-- > 0 && index_scan_next(&scan))
+	{
+		MemoryContext caller = MemoryContextSwitchTo(per_row);
+		const Cell key = slot_cell(scan.slot, key_limit_col_key);
+
+		/* only a row that was asked for by its key can fail this */
+		if (strcmp(TextDatumGetCString(key.datum), name_to_cstring(after)) > 0)
+			put_row(fcinfo, {key, datum_cell(to_jsonb(override_from_slot(scan.slot))),
+							 slot_cell(scan.slot, key_limit_col_changed_at), key});
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(per_row);
+	}
+	index_scan_close(&scan);
+	UnregisterSnapshot(snapshot);
+	return (Datum) 0;
+}
+
+} // namespace queen
