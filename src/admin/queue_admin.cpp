@@ -3,6 +3,7 @@
  *
  * Raises. Locks: a queue's row while its options change. Runs in backends.
  */
+#include "admin/declarations.h"
 #include "hotlist/xact_notes.h"
 #include "log/catalog/partitions.h"
 #include "queue/queues.h"
@@ -41,6 +42,65 @@ ensure_kind(QueueTable *queues, Name name, QueueKind kind, bool may_create, Queu
 	queue_check_kind(row, kind, "A queue's kind cannot be changed: drop it, or use another name.");
 }
 
+void
+write_options(QueueTable *queues, QueueRow *row)
+{
+	queue_write_locked(queues, row);
+	xact_notes_set_changed();
+	xact_notes_owe_queue(own_install_id(), row->queue_id);
+	/* the option may just have been turned on */
+	if (row->kind == QueueKind::work && row->options.notify)
+		xact_notes_tell_event(gate_key(News::notify, own_install_id(), 0));
+}
+
+void
+configure(QueueTable *queues, Name name, Jsonb *options, QueueRow *row)
+{
+	if (!queue_lock(queues, setting_tenant(), name, row))
+		raise_unknown_queue(name);
+	declaration_overrule(row, options);
+	write_options(queues, row);
+}
+
+Jsonb *
+options_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (PG_ARGISNULL(argno))
+		raise_null_argument("options");
+	return PG_GETARG_JSONB_P(argno);
+}
+
+bool
+is_empty(const Jsonb *options)
+{
+	return JB_ROOT_IS_OBJECT(options) && JB_ROOT_COUNT(options) == 0;
+}
+
+/* consumer is the role through which the caller may consume from the queue. Returns false if the queue has gone. */
+bool
+declare(QueueTable *queues, Name name, QueueKind kind, Jsonb *options, Oid consumer)
+{
+	QueueRow row;
+	const bool existed = queue_find(queues, setting_tenant(), name, &row);
+
+	ensure_kind(queues, name, kind, setting_auto_create, &row);
+
+	const int64 queue_id = row.queue_id;
+	const bool is_new = !existed && row.own && OidIsValid(consumer);
+	const bool may_delete =
+		is_new || declaration_is_own(&row) || OidIsValid(grantee_for("configure", Right::admin, name));
+
+	/* a call that changes nothing locks nothing, so many can start at once, and beside an open migration */
+	if (QueueRow copy = row; is_new || declaration_merge(&copy, options, may_delete, false))
+		if (!queue_lock(queues, setting_tenant(), name, &row) || row.queue_id != queue_id)
+			return false;
+	if (is_new)
+		declaration_begin(&row, consumer);
+	if (declaration_merge(&row, options, may_delete, true) || is_new)
+		write_options(queues, &row);
+	return true;
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_create_queue)
@@ -61,35 +121,36 @@ queen_create_queue(PG_FUNCTION_ARGS)
 	guard_write("queen.create_queue()");
 	name = queue_argument(fcinfo, Right::admin);
 	kind = kind_argument(fcinfo, 1);
-	if (PG_ARGISNULL(2))
-		raise_null_argument("options");
-	options = PG_GETARG_JSONB_P(2);
+	options = options_argument(fcinfo, 2);
 	queue_table_open(&queues, RowExclusiveLock);
 	ensure_kind(&queues, name, kind, true, &row);
 	/* without options, a repeated call writes nothing */
-	if (!JB_ROOT_IS_OBJECT(options) || JB_ROOT_COUNT(options) > 0)
-	{
-		queue_configure(&queues, setting_tenant(), name, options, &row);
-		xact_notes_set_changed();
-	}
+	if (!is_empty(options))
+		configure(&queues, name, options, &row);
 	queue_table_close(&queues);
 	PG_RETURN_VOID();
 }
 
-/* queen.declare_queue(queue, kind) returns void */
+/* queen.declare_queue(queue, kind, options jsonb) returns void */
 Datum
 queen_declare_queue(PG_FUNCTION_ARGS)
 {
 	QueueTable queues;
-	QueueRow row;
 
 	guard_write("queen.declare_queue()");
 
 	const Name name = queue_argument(fcinfo, Right::producer);
 	const QueueKind kind = kind_argument(fcinfo, 1);
+	Jsonb *options = options_argument(fcinfo, 2);
+	const Oid consumer = grantee_for(kind == QueueKind::work ? "dequeue" : "pop", Right::consumer, name);
 
+	if (!is_empty(options) && !OidIsValid(consumer))
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+						errmsg("permission denied to declare options of queue \"%s\"", name_to_cstring(name)),
+						errdetail("That needs the rights of a producer and of a consumer, for all consumer groups.")));
 	queue_table_open(&queues, RowExclusiveLock);
-	ensure_kind(&queues, name, kind, setting_auto_create, &row);
+	while (!declare(&queues, name, kind, options, consumer))
+		CHECK_FOR_INTERRUPTS();
 	queue_table_close(&queues);
 	PG_RETURN_VOID();
 }
@@ -104,12 +165,8 @@ queen_configure(PG_FUNCTION_ARGS)
 
 	guard_write("queen.configure()");
 	name = queue_argument(fcinfo, Right::admin);
-	if (PG_ARGISNULL(1))
-		raise_null_argument("options");
 	queue_table_open(&queues, RowExclusiveLock);
-	queue_configure(&queues, setting_tenant(), name, PG_GETARG_JSONB_P(1), &row);
-	xact_notes_set_changed();
-	xact_notes_owe_queue(own_install_id(), row.queue_id);
+	configure(&queues, name, options_argument(fcinfo, 1), &row);
 	queue_table_close(&queues);
 	return queue_options_jsonb(&row);
 }

@@ -9,6 +9,11 @@
  */
 #include "server/rights.h"
 
+extern "C"
+{
+#include "utils/catcache.h"
+}
+
 #include "server/settings.h"
 #include "server/stored_grants.h"
 
@@ -90,12 +95,16 @@ grants_of(Oid role)
 
 	if (grantee != nullptr)
 		return grantee->grants;
+
+	MemoryContext previous = MemoryContextSwitchTo(memory);
+
 	for (const GrantList &list : stored.lists)
 		if (list.role == role)
 			grant_list_parse(list, &grants);
 	for (const StoredGrant &row : stored.rows)
 		if (row.role == role)
 			grants.append(row);
+	MemoryContextSwitchTo(previous);
 	/* enter it last, so that an error leaves no incomplete entry */
 	grantee = grantees.enter(role);
 	grantee->grants = grants;
@@ -254,6 +263,49 @@ bool
 may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue)
 {
 	return covers(current_call(fcinfo, right), queue, nullptr);
+}
+
+Oid
+grantee_for(const char *function, Right right, Name queue)
+{
+	const Oid role = GetUserId();
+	const Oid schema = get_namespace_oid("queen", false);
+	Oid found = InvalidOid;
+
+	refresh_cache();
+
+	CatCList *rows = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(function));
+
+	for (CatCTup *member : std::span(&rows->members[0], (size_t) rows->n_members))
+	{
+		const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(&member->tuple);
+		bool is_null;
+		const Datum value = SysCacheGetAttr(PROCOID, &member->tuple, Anum_pg_proc_proacl, &is_null);
+
+		if (routine->pronamespace != schema)
+			continue;
+		if (is_null || has_privs_of_role(role, routine->proowner))
+		{
+			found = role;
+			break;
+		}
+
+		const Acl *acl = DatumGetAclP(value);
+
+		for (const AclItem &item : std::span(ACL_DAT(acl), (size_t) ACL_NUM(acl)))
+		{
+			const Oid grantee = item.ai_grantee == ACL_ID_PUBLIC ? role : item.ai_grantee;
+			Call call = {};
+
+			if ((item.ai_privs & ACL_EXECUTE) == 0 || !has_privs_of_role(role, grantee))
+				continue;
+			add_grantee(&call, item.ai_grantee, function, right);
+			if (covers(&call, queue, nullptr) && (!OidIsValid(found) || grantee == role))
+				found = grantee;
+		}
+	}
+	ReleaseSysCacheList(rows);
+	return found;
 }
 
 void

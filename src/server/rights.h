@@ -37,6 +37,12 @@ void check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const N
 /* May the current role use the queue in that way? */
 bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue);
 
+/*
+ * The role to which the right to call another of our functions for this queue was granted: the current role, or else
+ * one whose privileges it has. InvalidOid if there is none.
+ */
+Oid grantee_for(const char *function, Right right, Name queue);
+
 /* 42501 unless the current role may use all queues in that way, as that consumer group. */
 void check_all_queues(FunctionCallInfo fcinfo, Right right, const Name *group);
 
