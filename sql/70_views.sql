@@ -38,7 +38,17 @@ CREATE FUNCTION queen.stat_limit_overflows()
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_limit_overflows';
 COMMENT ON FUNCTION queen.stat_limit_overflows() IS 'The number of queues and groups whose keys or limits did not fit into queen.limits_size in the last five minutes.';
 
-CREATE VIEW queen.pg_stat_queen_limits AS SELECT s.* FROM queen.stat_limits() s;
+-- The function has the columns of version 1.1. The later ones come from the tables, so that they need no further right.
+CREATE VIEW queen.pg_stat_queen_limits AS
+SELECT s.*, nullif(l.max_in_flight, -1) AS max_in_flight, nullif(l.rate_limit, -1) AS rate_limit,
+	CASE WHEN l.rate_limit > 0 THEN coalesce(l.rate_interval, 1000000) * interval '1 microsecond' END AS rate_interval, k.key IS NOT NULL AS overridden
+FROM queen.stat_limits() s
+	LEFT JOIN queen.queues q ON q.tenant = s.tenant AND q.name = s.queue
+	LEFT JOIN queen.key_limits k ON k.queue_id = q.queue_id AND k.key = s.key,
+	LATERAL (SELECT CASE WHEN s.key IS NULL THEN '' ELSE '_per_key' END) o (suffix),
+	LATERAL (SELECT coalesce(k.max_in_flight, (q.more_options ->> ('max_in_flight' || o.suffix))::integer) AS max_in_flight,
+		coalesce(k.rate_limit, (q.more_options ->> ('rate_limit' || o.suffix))::integer) AS rate_limit,
+		coalesce(k.rate_interval, (q.more_options ->> ('rate_interval' || o.suffix))::bigint) AS rate_interval) l;
 COMMENT ON VIEW queen.pg_stat_queen_limits IS
 'One row for each work queue or consumer group that has limits, and one for each key whose messages are held back by a per-key limit. The counts are null on a standby, and while the queue has no consumers.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.key IS 'Null in the row of the whole queue or group.';
@@ -46,3 +56,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_limits.at_limit IS 'The option or setting 
 COMMENT ON COLUMN queen.pg_stat_queen_limits.in_flight IS 'Messages or partitions that consumers have, including those in open transactions. Null without a limit on them.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.delivered IS 'Messages delivered within the interval of the rate limit. Null without one.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.waiting_since IS 'When the oldest waiting message of the key was enqueued.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.max_in_flight IS 'The limit on in_flight that applies to this key, or to the whole queue or group. Null without one; 0 if the key is held.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.rate_limit IS 'The same for delivered.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.rate_interval IS 'The interval of rate_limit.';
+COMMENT ON COLUMN queen.pg_stat_queen_limits.overridden IS 'Whether the key has limits of its own, from queen.configure_key.';

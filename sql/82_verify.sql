@@ -189,6 +189,10 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 	WHERE m.message_id IS NOT NULL OR num_nonnulls(j.message, j.payload) <> 1
 		OR j.state NOT IN ('cancelled', 'completed', 'expired', 'replaced') OR j.priority NOT BETWEEN 1 AND 3
 	UNION ALL
+	SELECT 'key limits', format('queue %s', k.queue_id), format('is not there or does not know of its limits for %s keys', count(*)), NULL, NULL, NULL
+	FROM queen.key_limits k WHERE NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue_id = k.queue_id AND q.more_options ? 'key_limits')
+	GROUP BY k.queue_id
+	UNION ALL
 	-- messages of work queues
 	SELECT 'messages', format('log %s', m.log_id), format('is no work queue''s, and has %s messages', count(*)), NULL, NULL, NULL
 	FROM queen.messages m
@@ -273,7 +277,7 @@ UNION ALL
 SELECT 'table', format('column %s.%s', c.relname, a.attname), 'is not the extension''s: a dump with it is not restored', false
 FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dropped', 7), ('log_segments', 5), ('log_txns', 4), ('log_groups', 9),
 		('log_retired_groups', 4), ('log_consumers', 3), ('log_cursors', 15), ('dead_letters', 19), ('log_timers', 17), ('log_timer_rules', 14),
-		('messages', 17), ('job_keys', 4), ('recent_deliveries', 7), ('finished_jobs', 16), ('job_attempts', 11),
+		('messages', 17), ('job_keys', 4), ('recent_deliveries', 7), ('finished_jobs', 16), ('job_attempts', 11), ('key_limits', 7),
 		('queue_priority_shards', 4), ('queue_priority_state_shard', 7)) k (name, columns)
 	JOIN pg_class c ON c.relname = k.name AND c.relnamespace = 'queen'::regnamespace
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped

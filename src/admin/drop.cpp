@@ -5,6 +5,7 @@
  * partition briefly, and waits for the transactions that have written to the log.
  */
 #include "hotlist/xact_notes.h"
+#include "limits/overrides.h"
 #include "log/catalog/groups.h"
 #include "log/catalog/partition_walk.h"
 #include "log/push/push_buffer.h"
@@ -216,6 +217,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	{
 		wait_for_writers(&queue);
 		group_delete_all(queue.queue_id);
+		overrides_delete_all(&queue);
 		dropped_file_log(&queue, true);
 		event_note_queue_gone(own_install_id(), queue.queue_id);
 		xact_notes_set_changed();

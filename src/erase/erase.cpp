@@ -7,11 +7,13 @@
 
 #include "erase/erase_lock.h"
 #include "erase/erasure.h"
+#include "limits/overrides.h"
 #include "message/dead_letters.h"
 #include "server/locks.h"
 #include "server/rights.h"
 #include "server/settings.h"
 #include "upkeep/dropped.h"
+#include "workqueue/keys.h"
 
 namespace queen
 {
@@ -87,6 +89,25 @@ erase_keys_of_letters(Erasure *erasure)
 		erase_dedup_keys(erasure, Table::log_txns, partition_id, &erasure->row_ids);
 }
 
+/* The row names the key. It goes last, or the jobs of a key that is held would be delivered before they are erased. */
+void
+erase_key_limits(Erasure *erasure)
+{
+	const Filter &filter = erasure->filter;
+	bool removed = false;
+
+	if (filter.key == nullptr || filter.ids.table != nullptr || filter.containing != nullptr ||
+		filter.headers != nullptr || filter.matching != nullptr)
+		return;
+	erase_in_steps(erasure, [&](EraseStep *) {
+		removed = override_remove(&erasure->tenant, erasure->queue, key_hash_of(name_from_cstring(filter.key)));
+		return false;
+	});
+	if (removed)
+		ereport(NOTICE, (errmsg("the key's own limits were removed, too"),
+						 errhint("If they must still apply, call queen.configure_key() again.")));
+}
+
 void
 erase_everywhere(Erasure *erasure)
 {
@@ -115,6 +136,7 @@ erase_everywhere(Erasure *erasure)
 	for (const Target &target : targets)
 		erase_dedup_keys(erasure, Table::job_keys, target.log_id, &erasure->row_ids);
 	erase_keys_of_letters(erasure);
+	erase_key_limits(erasure);
 	if (targets.count > 0)
 		return;
 	erase_dead_letters(erasure, dead_of_no_queue);

@@ -9,6 +9,7 @@
 #include "hotlist/xact_notes.h"
 #include "queue/find_or_create.h"
 #include "queue/quotas.h"
+#include "server/json.h"
 
 namespace queen
 {
@@ -243,29 +244,42 @@ queue_tell(int64 queue_id)
 	xact_notes_tell_event(gate_key(News::queue_event, own_install_id(), queue_id));
 }
 
-/* Write the values of a row that is locked. */
-static void
-write_locked(QueueTable *queues, QueueRow *row)
+Jsonb *
+queue_extra(const QueueRow *row, const char *name)
+{
+	JsonbValue *member = row->nulls[queue_col_more_options]
+							 ? nullptr
+							 : jsonb_member(DatumGetJsonbP(row->values[queue_col_more_options]), name);
+
+	return member != nullptr && member->type == jbvBinary ? JsonbValueToJsonb(member) : nullptr;
+}
+
+void
+queue_set_extra(QueueRow *row, const char *name, const char *json)
+{
+	Jsonb *all =
+		jsonb_with(row->nulls[queue_col_more_options] ? nullptr : DatumGetJsonbP(row->values[queue_col_more_options]),
+				   name, json != nullptr ? json : "null");
+
+	if (json == nullptr)
+		all = jsonb_without(all, name);
+	row->values[queue_col_more_options] = JsonbPGetDatum(all);
+	row->nulls[queue_col_more_options] = JB_ROOT_COUNT(all) == 0;
+}
+
+bool
+queue_lock(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	return lock_if_exists(queues, tenant, name, row);
+}
+
+void
+queue_write_locked(QueueTable *queues, QueueRow *row)
 {
 	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
 	invalidate_names(queues->table);
 	queue_tell(row->queue_id);
 	update_row(queues->table, row->tid, known_column_count(Table::queues), row->values, row->nulls);
-}
-
-void
-queue_configure(QueueTable *queues, const pg_uuid_t *tenant, Name name, Jsonb *options, QueueRow *row)
-{
-	lock_by_name(queues, tenant, name, row);
-
-	const bool notified = row->options.notify;
-
-	queue_options_merge(row, options);
-	write_locked(queues, row);
-	if (!queue_find(queues, tenant, name, row))
-		raise_unknown_queue(name);
-	if (row->kind == QueueKind::work && row->options.notify && !notified)
-		xact_notes_tell_event(gate_key(News::notify, own_install_id(), 0));
 }
 
 bool
@@ -277,7 +291,7 @@ queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool pa
 	if (row.paused == paused)
 		return false;
 	row.values[queue_col_paused] = BoolGetDatum(paused);
-	write_locked(queues, &row);
+	queue_write_locked(queues, &row);
 	return true;
 }
 
@@ -305,7 +319,7 @@ queue_renew_log(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow
 	if (!lock_if_exists(queues, tenant, name, row))
 		return false;
 	row->values[queue_col_log_id] = Int64GetDatum(next_id(Sequence::queue_ids));
-	write_locked(queues, row);
+	queue_write_locked(queues, row);
 	return true;
 }
 

@@ -40,6 +40,7 @@ constexpr const char *const names[name_count] = {
 	"recent_deliveries",
 	"finished_jobs",
 	"job_attempts",
+	"key_limits",
 	"queue_ids",
 	"partition_ids",
 	"group_ids",
@@ -49,7 +50,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 19, 18, 4, 7, 4, 7, 16, 11};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 19, 18, 4, 7, 4, 7, 16, 11, 7};
 
 constexpr int rule_columns_of_1_2 = 5;
 

@@ -35,6 +35,7 @@ enum class Table : int
 	recent_deliveries,
 	finished_jobs, /* this and the following ones are missing before version 1.2 */
 	job_attempts,
+	key_limits,
 	count,
 };
 

@@ -8,6 +8,7 @@
  * session. Runs in backends.
  */
 #include "hotlist/xact_notes.h"
+#include "limits/overrides.h"
 #include "log/catalog/push_feed.h"
 #include "log/segments/tail_cache.h"
 #include "server/loading.h"
@@ -45,7 +46,7 @@ QUEEN_FUNCTION(queen_loaded)
 
 /*
  * queen.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
- * log_timers, log_groups or log_cursors. The last two affect neither tails nor names.
+ * log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names.
  */
 Datum
 queen_loaded(PG_FUNCTION_ARGS)
@@ -66,6 +67,11 @@ queen_loaded(PG_FUNCTION_ARGS)
 	{
 		/* any of them may be due, however long ago */
 		timer_wakeup_note(MIN_TIMESTAMP);
+		return (Datum) 0;
+	}
+	if (is_on("key_limits"))
+	{
+		overrides_note_all();
 		return (Datum) 0;
 	}
 	if (is_on("messages"))

@@ -426,16 +426,6 @@ take_keyless(Take *take, int16 priority, bool only_one = false)
 		(void) scan(take, &marked, core::mark_nothing, only_one);
 }
 
-/* A key whose rate keeps it waiting for longer than this has its retries moved out of the way of later calls. */
-bool
-waits_long(const Take *take)
-{
-	const core::Micros due = take->admission.due;
-
-	return due != ledger::never && take->admission.limits.per_key.rate > 0 &&
-		   due - monotonic_now() > core::bottom_interval;
-}
-
 /* Take retries of the key whose turn it is, which were found with this snapshot. refused: the key is at its limit. */
 void
 take_retries(Take *take, KeyRotation *rotation, Snapshot snapshot, bool only_one, bool refused)
@@ -445,7 +435,8 @@ take_retries(Take *take, KeyRotation *rotation, Snapshot snapshot, bool only_one
 	Retry *retry = key_rotation_retries(rotation, key);
 	TupleTableSlot *slot = nullptr;
 
-	if (refused && (take->fcinfo == nullptr || (rotation->retries.count < most_retries && !waits_long(take))))
+	if (refused && (take->fcinfo == nullptr ||
+					(rotation->retries.count < most_retries && !admission_waits_long(&take->admission))))
 		return;
 	for (; retry != rotation->retries.end() && retry->key == key && !is_done(take); retry++)
 	{
