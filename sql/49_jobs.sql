@@ -39,7 +39,7 @@ COMMENT ON TYPE queen.job IS
 
 - attempts counts the deliveries, a running one and those that rolled back included.
 - enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so. run_at is from when a waiting job can be delivered.
-- started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or of the one that completed the job.
+- started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or with keep_finished, of the last one.
 - attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name.
 - pid and application_name name the session that runs the job, or whose open transaction holds it. They are null on a standby, and the name is null for a role that cannot read pg_stat_activity.
 - "producer" is the header queen_producer, which senders cannot forge while the queue has record_producer. timer_key is that of the timer or cron rule, until the job enters the queue.
@@ -60,10 +60,10 @@ An unknown queue is an error (42704), unless jobs are scheduled for it. So is a 
 
 CREATE FUNCTION queen.list_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
 	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, error text DEFAULT NULL, priority text DEFAULT NULL,
-	dedup_key text DEFAULT NULL, order_by text DEFAULT 'newest', after text DEFAULT NULL, max_rows integer DEFAULT 100,
-	max_examined integer DEFAULT 2000000)
+	message_ids uuid[] DEFAULT NULL, dedup_key text DEFAULT NULL, order_by text DEFAULT 'newest', after text DEFAULT NULL,
+	max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000)
 RETURNS SETOF queen.job LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_jobs';
-COMMENT ON FUNCTION queen.list_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, text, text, text, integer, integer) IS
+COMMENT ON FUNCTION queen.list_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, uuid[], text, text, text, integer, integer) IS
 'Lists the jobs of a work queue that meet all given criteria, as queen.get_job shows them. Ready jobs come first, about in the order of delivery; then running and retrying ones, and scheduled ones by their time; then each of the other states, the newest first.
 
 Arguments:
@@ -76,6 +76,7 @@ Arguments:
   vars: an object with the values of the variables in the predicate
   error: selects jobs whose last_error contains this text
   priority: selects the jobs of this priority
+  message_ids: selects these jobs, by index; they are returned in the order of their ids
   dedup_key: selects the last job that was enqueued with this dedup_key, for as long as the queue remembers the key
   order_by: "newest" or "oldest": which of the jobs that have ended come first
   after: the resume_after of the last row of the previous call

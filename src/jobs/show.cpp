@@ -3,6 +3,9 @@
  *
  * Raises. Locks: only tables. Runs in backends, also on a standby.
  */
+#include <algorithm>
+
+#include "core/uuid7.h"
 #include "jobs/waits.h"
 #include "jobs/walk.h"
 #include "message/headers.h"
@@ -20,7 +23,7 @@ namespace queen
 namespace
 {
 
-/* The arguments of list_jobs. count_jobs has those before dedup_key. */
+/* The arguments of list_jobs. count_jobs has those before message_ids. */
 enum Argument : int
 {
 	arg_queue,
@@ -32,6 +35,7 @@ enum Argument : int
 	arg_vars,
 	arg_error,
 	arg_priority,
+	arg_message_ids,
 	arg_dedup_key,
 	arg_order_by,
 	arg_after,
@@ -96,17 +100,39 @@ header_cell(Jsonb *headers, const char *name)
 	return Name{value->val.string.val, value->val.string.len};
 }
 
-/* Of the attempt that is running, or that has completed the job. */
-Cell
-duration_cell(const Job *job, TimestampTz now)
+struct Period
 {
-	if (job->started_at == DT_NOEND || (job->state != JobState::running && job->state != JobState::completed))
+	TimestampTz from;
+	TimestampTz to;
+};
+
+/* The job's last attempt, or as much of it as has run. When one failed, only the history knows its end. */
+Period
+last_attempt(Showing *showing, const Job *job, bool has_history)
+{
+	IndexScan *scan = &showing->attempts;
+
+	if (job->state == JobState::running || job->state == JobState::completed)
+		return {job->started_at, Min(job->finished_at, showing->reader.now)};
+	if (has_history && index_scan_first(scan, {showing->reader.queue.queue_id, &job->id}, BackwardScanDirection) &&
+		!slot_attisnull(scan->slot, attempt_col_started_at + 1))
+	{
+		const Period recorded = {slot_int8(scan->slot, attempt_col_started_at),
+								 slot_int8(scan->slot, attempt_col_ended_at)};
+
+		if (job->started_at == DT_NOEND || job->started_at == recorded.from)
+			return recorded;
+	}
+	return {job->started_at, DT_NOEND};
+}
+
+Cell
+duration_cell(Period period)
+{
+	if (period.from == DT_NOEND || period.to == DT_NOEND)
 		return nullptr;
-
-	const TimestampTz end = Max(Min(job->finished_at, now), job->started_at);
-
-	return datum_cell(
-		DirectFunctionCall2(timestamp_mi, TimestampTzGetDatum(end), TimestampTzGetDatum(job->started_at)));
+	return datum_cell(DirectFunctionCall2(timestamp_mi, TimestampTzGetDatum(Max(period.to, period.from)),
+										  TimestampTzGetDatum(period.from)));
 }
 
 void
@@ -123,6 +149,9 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 	if (reader->has_queue)
 		attempts =
 			attempts_as_jsonb(&showing->attempts, reader->queue.queue_id, job->id, is_finished ? job->slot : nullptr);
+
+	const Period attempt = last_attempt(showing, job, attempts != 0);
+
 	put_row(showing->fcinfo, {reader->name,
 							  (const pg_uuid_t *) job->id.bytes,
 							  job_state_name(job->state),
@@ -138,11 +167,11 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 							  time_cell(wait.until),
 							  time_cell(job->enqueued_at),
 							  time_cell(job->run_at),
-							  time_cell(job->started_at),
+							  time_cell(attempt.from),
 							  time_cell(job->visible_until),
 							  time_cell(job->finished_at),
 							  time_cell(job->expires_at),
-							  duration_cell(job, reader->now),
+							  duration_cell(attempt),
 							  optional_cell(job->last_error),
 							  optional_cell(attempts),
 							  of_history(finished_col_result),
@@ -238,23 +267,62 @@ after_argument(FunctionCallInfo fcinfo, const JobChoice *choice, WalkPosition *a
 	return true;
 }
 
+using Ids = LocalArray<core::Uuid>;
+
+/* The argument message_ids, in ascending order and each once. */
+Ids
+ids_argument(FunctionCallInfo fcinfo)
+{
+	const Filter filter = filter_arguments(fcinfo, {.message_ids = arg_message_ids});
+	Ids ids = {};
+
+	filter.ids.each([&](const ListedId *listed) { ids.append(listed->key); });
+	std::sort(ids.begin(), ids.end(), core::uuid7_less);
+	return ids;
+}
+
 /* The last job that was enqueued with a dedup_key, for as long as the key is remembered. */
-bool
-find_by_dedup_key(JobReader *reader, Name dedup_key, Job *job)
+Ids
+ids_of_dedup_key(const JobReader *reader, Name dedup_key)
 {
 	const core::Uuid hash = core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
 	IndexScan scan;
+	Ids ids = {};
 
-	if (!reader->has_queue)
-		return false;
 	index_scan_open(&scan, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, AccessShareLock,
 					reader->snapshot);
-
-	const bool found = index_scan_first(&scan, {reader->queue.log_id, &hash}) &&
-					   job_find(reader, uuid_from_datum(slot_datum(scan.slot, job_key_col_message_id)), job);
-
+	if (reader->has_queue && index_scan_first(&scan, {reader->queue.log_id, &hash}))
+		ids.append(uuid_from_datum(slot_datum(scan.slot, job_key_col_message_id)));
 	index_scan_close(&scan);
-	return found;
+	return ids;
+}
+
+/* A page of the jobs with these ids. Its positions have the number of ids that have been examined. */
+void
+put_page_of_ids(Showing *showing, const JobChoice *choice, Page *page, const WalkPosition *after, const Ids &ids)
+{
+	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen job", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(per_job);
+	WalkPosition at = job_walk_end();
+	Job job;
+
+	at.key = after != nullptr ? Max(after->key, 0) : 0;
+	while (at.key < ids.count && !page->is_full())
+	{
+		if (!page->may_examine())
+		{
+			(void) page_stop_early(showing->fcinfo, page, resume_after(choice, at));
+			break;
+		}
+		if (job_find(&showing->reader, ids.items[at.key++], &job) && job_is_chosen(choice, &job))
+		{
+			put_job(showing, &job, resume_after(choice, at));
+			page->rows++;
+		}
+		MemoryContextReset(per_job);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(per_job);
 }
 
 void
@@ -320,21 +388,26 @@ queen_list_jobs(PG_FUNCTION_ARGS)
 	const Name dedup_key = PG_ARGISNULL(arg_dedup_key) ? Name{} : name_argument(fcinfo, arg_dedup_key, "dedup_key");
 	Page page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
 	JobChoice choice = choice_arguments(fcinfo);
-	WalkPosition after;
+	WalkPosition position;
 	Showing showing;
-	Job job;
 
+	if (dedup_key.data != nullptr && !PG_ARGISNULL(arg_message_ids))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("message_ids cannot be combined with dedup_key"),
+				 errhint("A dedup_key selects a single job.")));
 	choice.oldest_first = is_oldest_first(fcinfo);
 	/* a search must not miss anything */
 	choice.may_skip = !choice.filter.is_given && choice.error == nullptr;
 
-	const bool resumes = after_argument(fcinfo, &choice, &after);
+	const WalkPosition *after = after_argument(fcinfo, &choice, &position) ? &position : nullptr;
 
 	showing_open(&showing, fcinfo, queue);
-	if (dedup_key.data == nullptr)
-		put_page(&showing, &choice, &page, resumes ? &after : nullptr);
-	else if (!resumes && find_by_dedup_key(&showing.reader, dedup_key, &job) && job_is_chosen(&choice, &job))
-		put_job(&showing, &job, resume_after(&choice, job_walk_end()));
+	if (dedup_key.data != nullptr)
+		put_page_of_ids(&showing, &choice, &page, after, ids_of_dedup_key(&showing.reader, dedup_key));
+	else if (!PG_ARGISNULL(arg_message_ids))
+		put_page_of_ids(&showing, &choice, &page, after, ids_argument(fcinfo));
+	else
+		put_page(&showing, &choice, &page, after);
 	return showing_close(&showing);
 }
 

@@ -134,10 +134,14 @@ job_wait(WaitLook *look, const Job *job, const Session *holder)
 {
 	if (job->place == JobPlace::timer)
 		return wait_of_timer(look->reader, job, holder);
+
+	const char *end = job->expires_at <= job->run_at ? " It will expire before then." : "";
+
 	if (job->state == JobState::scheduled)
-		return {"postponed", "Its worker has postponed it.", job->run_at};
+		return {"postponed", psprintf("Its worker has postponed it.%s", end), job->run_at};
 	if (job->state == JobState::retrying)
-		return {"retry_delay", "An attempt has failed, and the time of the next has not come.", job->run_at};
+		return {"retry_delay", psprintf("An attempt has failed, and the time of the next has not come.%s", end),
+				job->run_at};
 	if (job->state == JobState::running)
 		return wait_of_running(look->reader, job, holder);
 	return job->state == JobState::ready ? wait_of_ready(look, job, holder) : JobWait{};

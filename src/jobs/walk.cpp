@@ -130,10 +130,13 @@ bounds_of_messages(JobWalk *walk, Range range)
 	const bool ready = wants(walk, JobState::ready) || walk->has_expired;
 
 	/* a walk through the ready jobs has met these in their old places */
+	if (range == Range::open &&
+		(!wants(walk, JobState::running) || (wants(walk, JobState::ready) && walk->at.skipped == 0)))
+		return no_keys;
+	if (range == Range::open && walk->oldest_write == 0)
+		walk->oldest_write = sessions_oldest_write();
 	if (range == Range::open)
-		return wants(walk, JobState::running) && (!wants(walk, JobState::ready) || walk->at.skipped != 0)
-				   ? Bounds{sessions_oldest_write(), last_lease_end}
-				   : no_keys;
+		return {walk->oldest_write, last_lease_end};
 	if (range == Range::hidden)
 	{
 		if (wants(walk, JobState::retrying) || wants(walk, JobState::scheduled) || walk->has_expired)

@@ -45,11 +45,13 @@ $$;
 SELECT queen.create_queue('seen', 'work', '{"keep_finished": "1 day", "max_delivery_attempts": 2, "on_expiry": "delete"}');
 SELECT handle('seen', 'completed', $$queen.complete(message_id, receipt, '{"sent": true}')$$);
 SELECT handle('seen', 'failed', $$queen.fail(message_id, receipt, 'no such customer')$$);
-SELECT handle('seen', 'retried', $$queen.retry(message_id, receipt, '3 h', 'timeout')$$);
+SELECT handle('seen', 'retried', $$queen.retry(message_id, receipt, '3 h', 'timeout')$$, '1 h');
 SELECT handle('seen', 'postponed', $$queen.postpone(message_id, receipt, '4 h')$$);
 SELECT handle('seen', 'running', 'true');
 SELECT handle('seen', 'timed out', 'true');
 SELECT handle('seen', 'exhausted', 'true');
+SELECT handle('seen', 'being cancelled', 'true');
+SELECT handle('seen', 'abandoned', 'true');
 SELECT handle('seen', 'overtaken', 'true');
 SELECT handle('seen', 'being replaced', 'true');
 UPDATE queen.messages SET delivery_attempts = 2 WHERE message = '"exhausted"';
@@ -60,7 +62,8 @@ SELECT count(*) FROM (VALUES
 	((queen.schedule('seen', 'reminder', '"timer"', delay => '6 h')).message_id)) v;
 SELECT verdict FROM queen.schedule_cron('seen', 'nightly', '@every 7h', '"cron"');
 SELECT queen.cancel('seen', queen.enqueue('seen', '"cancelled"', delay => '1 h')::text);
-SELECT count(grow_old(c)) FROM unnest('{timed out, exhausted, overtaken, too old}'::text[]) c;
+SELECT queen.cancel_job('seen', message_id) FROM job('seen', 'being cancelled') UNION ALL SELECT queen.cancel_job('seen', message_id) FROM job('seen', 'abandoned');
+SELECT count(grow_old(c)) FROM unnest('{timed out, abandoned, exhausted, overtaken, too old}'::text[]) c;
 
 SELECT message, state, priority, key, attempts, max_attempts, wait_reason, last_error, result, timer_key, pid = pg_backend_pid()
 FROM queen.list_jobs('seen');
@@ -91,6 +94,8 @@ SELECT message FROM queen.list_jobs('seen', headers => '{"queen_cron": {"timer_k
 SELECT message FROM queen.list_jobs('seen', matching => '$ starts with $p', vars => '{"p": "c"}');
 SELECT message, state FROM queen.list_jobs('seen', dedup_key => 'completed');
 SELECT count(*) FROM queen.list_jobs('seen', 'ready', dedup_key => 'completed');
+SELECT message FROM queen.list_jobs('seen', 'ready, dead',
+	message_ids => ARRAY(SELECT j.message_id FROM unnest('{first, cron, first, failed}'::text[]) c, job('seen', c) j) || gen_random_uuid());
 SELECT cardinality(paged($$'seen', dedup_key => 'retried'$$));
 SELECT * FROM queen.count_jobs('seen', 'ready,scheduled,dead', key => 'acme');
 
@@ -105,7 +110,7 @@ UPDATE queen.finished_jobs SET finished_at = now() - interval '1 s' * (message::
 SELECT criteria, cardinality(whole), paged(criteria || ', max_rows => 1') = whole, paged(criteria || ', max_rows => 3') = whole,
 	paged(criteria || ', max_examined => 2') = whole
 FROM unnest(ARRAY[$$'pages'$$, $$'pages', order_by => 'oldest'$$, $$'pages', key => 'k'$$, $$'pages', 'running'$$, $$'pages', matching => '$ > 30'$$,
-	$$'seen'$$]) criteria, paged(criteria) whole;
+	$$'seen'$$, $$'pages', 'dead', message_ids => paged('''pages''')$$]) criteria, paged(criteria) whole;
 SELECT state, array_agg(finished_at ORDER BY ordinality) = array_agg(finished_at ORDER BY finished_at DESC)
 FROM queen.list_jobs('pages', 'dead, completed') WITH ORDINALITY GROUP BY 1 ORDER BY 1;
 SELECT state, array_agg(finished_at ORDER BY ordinality) = array_agg(finished_at ORDER BY finished_at)
@@ -154,6 +159,7 @@ SELECT attempts(
 	$$SELECT queen.count_jobs('seen', '')$$,
 	$$SELECT queen.list_jobs('seen', priority => 'urgent')$$,
 	$$SELECT queen.list_jobs('seen', order_by => 'priority')$$,
+	$$SELECT queen.list_jobs('seen', message_ids => '{}', dedup_key => 'k')$$,
 	$$SELECT queen.list_jobs('seen', max_rows => 0)$$,
 	$$SELECT queen.list_jobs('seen', after => 'j:99:0:0:0:0:0')$$,
 	$$SELECT queen.list_jobs('seen', after => 'j:0:0:0:0:0:0', order_by => 'oldest')$$);

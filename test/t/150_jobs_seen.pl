@@ -50,6 +50,11 @@ is($list->($holder, q{'mail'}), "running 2 $pid mailer", 'it runs until its comp
 $worker->query('ROLLBACK');
 is($why->(q{'mail', 'dead'}), '1 dead', 'a job that rollbacks have exhausted is dead before its burial');
 
+$id = $sql->(q{SELECT queen.create_queue('urged', 'work', '{"retry_delay": "1 h"}'); SELECT queen.enqueue('urged', '1')}) =~ s/^\n//r;
+$worker->query(q{BEGIN; SELECT count(*) FROM queen.dequeue('urged'); ROLLBACK});
+$sql->("SELECT queen.run_job('urged', '$id')");
+is($list->('attempts, wait_reason', q{'urged'}), '1 next', 'run_job ends the delay after a rollback');
+
 $id = $sql->(q{SELECT queen.enqueue('gone', '2')});
 my $short = background($node);
 $short->query(q{SELECT count(*) FROM queen.dequeue('gone', 1, '1 h')});
@@ -141,6 +146,10 @@ $snapshot->quit;
 
 # ---- a standby ----
 
+$sql->(q{SELECT queen.enqueue('limited', '4', 'high'), queen.configure('limited', '{"rate_limit": "off"}');
+	SELECT queen.cancel_job('limited', message_id) FROM queen.dequeue('limited', 1, '1 s')});
+advance_clock(2, 'wall');
+is($why->(q{'limited', 'cancelled'}), '4 cancelled', 'a cancelled job is not ready when its lease ends');
 $node->backup('base');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($node, 'base', has_streaming => 1);
