@@ -114,6 +114,6 @@ CREATE FUNCTION queen.find(queue text, message_id uuid, partition text DEFAULT N
 	OUT enqueued_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_find';
 COMMENT ON FUNCTION queen.find(text, uuid, text) IS
-'Returns where a message is. place is "log" (with partition and msg_offset, consumed or not), "dead" (once for each group in which it failed), "work", or "timer". Returns no rows if the message is uncommitted, or was rolled back, dropped as a duplicate, or deleted.
+'Returns where a message is. place is "log" (with partition and msg_offset, consumed or not), "dead" (once for each group in which it failed), "work", "timer", or "finished" (a job in the history). Returns no rows if the message is uncommitted, or was rolled back, dropped as a duplicate, or deleted.
 
 A message id contains the time of its push. In a log queue, the search starts 10 minutes before that time and reads forward. For an old id that no longer exists, it reads everything pushed since then, so name the partition if you know it. Errors: 42704 for an unknown queue, 22023 for what is not a message id, XX001 for a damaged message on the way.';

@@ -187,18 +187,19 @@ run_message(Run *run, const Job *job)
 	const WorkMessage *correction = &run->correction;
 	JobReader *reader = &run->reader;
 	MessageRow row = job->row;
+	/* a job in the delay after a rollback counts as ready, too */
+	const bool is_ready = job->state == JobState::ready && (job->rollbacks == 0 || job->run_at <= reader->now);
 
 	if (job->state == JobState::running)
 		return Steered::running;
 	if (job->state == JobState::cancelled || job->state == JobState::replaced)
 		return Steered::finished;
-	if (job->state == JobState::ready && correction->content == 0 && correction->headers == nullptr &&
-		correction->priority == 0)
+	if (is_ready && correction->content == 0 && correction->headers == nullptr && correction->priority == 0)
 		return Steered::ready;
 	if (!message_lock(&reader->messages, &job->row, reader->snapshot, reader->queue.queue_id, false))
 		return row_is_locked(job->slot) ? Steered::running : Steered::moved;
 	correct_row(&row, corrected(run, job));
-	if (job->state != JobState::ready)
+	if (!is_ready)
 		make_ready(run, job, &row);
 	message_revise(&reader->messages, &job->row, &row, reader->queue.queue_id);
 	return Steered::ready;
