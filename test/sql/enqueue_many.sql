@@ -112,6 +112,23 @@ UPDATE queen.messages SET delivery_attempts = 32766 WHERE message_id IN (SELECT 
 SELECT attempt, queen.reject(message_id, receipt) FROM queen.dequeue('many attempts');
 SELECT attempts FROM queen.list_dead('many attempts') WHERE payload = '';
 
+-- One job is the same from its timer to its dead letter, and when it runs again.
+SELECT message_id AS id, date_trunc('ms', now()) AS began FROM queen.enqueue_many('many life',
+	'[{"message": 1, "delay": "1 h", "priority": "low", "key": "k", "ttl": "60 days", "max_attempts": 1}]') \gset
+SELECT created_at, created_at BETWEEN :'began' AND now() AS in_time FROM queen.get_job('many life', :'id') \gset
+CREATE VIEW life AS SELECT state, message_id = :'id' AS same_id, created_at = :'created_at' AS same_start, priority, key, max_attempts,
+	date_trunc('day', expires_at - created_at) FROM queen.list_jobs('many life');
+SELECT :'in_time', * FROM life;
+CALL fire('many life');
+TABLE life;
+SELECT queen.reject(message_id, receipt) FROM queen.dequeue('many life');
+TABLE life;
+SELECT queen.run_job('many life', :'id');
+TABLE life;
+SELECT queen.reject(message_id, receipt) FROM queen.dequeue('many life');
+SELECT queen.redrive('many life');
+TABLE life;
+
 -- Bytes come out as they went in, also if they are stored out of line.
 CREATE TABLE blob AS SELECT string_agg(sha256(int4send(i)), '') AS bytes FROM generate_series(1, 1000) i;
 SELECT queen.create_queue('many bytes', 'work', '{"max_delivery_attempts": 1}');
