@@ -18,6 +18,7 @@ CREATE TYPE queen.job AS (
 	wait_reason     text,
 	wait_detail     text,
 	wait_until      timestamptz,
+	created_at      timestamptz,
 	enqueued_at     timestamptz,
 	run_at          timestamptz,
 	started_at      timestamptz,
@@ -38,7 +39,7 @@ COMMENT ON TYPE queen.job IS
 'A job of a work queue, in any state: scheduled, ready, running, retrying, dead, completed, cancelled, expired or replaced. Jobs in the last four states are kept only if the queue has keep_finished. Without it, they are seen only until their cleanup, which makes an expired job dead unless on_expiry allows deleting it. Columns that do not apply are null.
 
 - attempts counts the deliveries, a running one and those that rolled back included.
-- enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so. run_at is from when a waiting job can be delivered.
+- created_at is when the job was first enqueued or scheduled, to the millisecond; it is the same in all states and after a redrive. enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so. run_at is from when a waiting job can be delivered.
 - started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or with keep_finished, of the last one.
 - attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name.
 - pid and application_name name the session that runs the job, or whose open transaction holds it. They are null on a standby, and the name is null for a role that cannot read pg_stat_activity.

@@ -8,7 +8,9 @@
 #include "core/uuid7.h"
 #include "jobs/waits.h"
 #include "jobs/walk.h"
+#include "message/arguments.h"
 #include "message/headers.h"
+#include "message/redriven.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/uuids.h"
@@ -43,7 +45,7 @@ enum Argument : int
 	arg_max_examined,
 };
 
-constexpr int job_attributes = 28;
+constexpr int job_attributes = 29;
 
 /* A call that returns rows of type queen.job. */
 struct Showing
@@ -165,6 +167,7 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 							  wait.reason,
 							  wait.detail,
 							  time_cell(wait.until),
+							  time_cell(message_id_minted_at(earlier_ids(job->id, job->headers).first)),
 							  time_cell(job->enqueued_at),
 							  time_cell(job->run_at),
 							  time_cell(attempt.from),

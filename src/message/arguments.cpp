@@ -10,12 +10,11 @@
 namespace queen
 {
 
+constexpr int64 epoch_difference_ms = ((int64) POSTGRES_EPOCH_JDATE - (int64) UNIX_EPOCH_JDATE) * SECS_PER_DAY * 1000;
+
 uint64
 message_id_time()
 {
-	constexpr int64 epoch_difference_ms =
-		((int64) POSTGRES_EPOCH_JDATE - (int64) UNIX_EPOCH_JDATE) * SECS_PER_DAY * 1000;
-
 	return (uint64) (GetCurrentTimestamp() / 1000 + epoch_difference_ms);
 }
 
@@ -28,6 +27,12 @@ message_id_mint(uint64 ms)
 	if (message_ids.needs_random(ms))
 		random_bytes(random, sizeof(random));
 	return message_ids.mint(ms, random);
+}
+
+TimestampTz
+message_id_minted_at(const core::Uuid &id)
+{
+	return core::uuid7_is_one(id) ? ((int64) core::uuid7_millis(id) - epoch_difference_ms) * 1000 : DT_NOEND;
 }
 
 Jsonb *

@@ -18,6 +18,9 @@ uint64 message_id_time();
 /* A new message id. */
 core::Uuid message_id_mint(uint64 ms);
 
+/* When it was minted; DT_NOEND for an id that is not one of ours. */
+TimestampTz message_id_minted_at(const core::Uuid &id);
+
 /* The argument messages: a JSON array. 22004, 22023; single: the function for a single message. */
 Jsonb *messages_argument(FunctionCallInfo fcinfo, int argno, const char *single);
 

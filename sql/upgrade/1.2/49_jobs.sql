@@ -16,6 +16,7 @@ CREATE TYPE queen.job AS (
 	wait_reason     text,
 	wait_detail     text,
 	wait_until      timestamptz,
+	created_at      timestamptz,
 	enqueued_at     timestamptz,
 	run_at          timestamptz,
 	started_at      timestamptz,
