@@ -32,7 +32,7 @@ fill() {
 	execute "SELECT queen.create_queue('jobs', 'work', '{\"keep_finished\": \"1 day\"}')" "DO \$\$ BEGIN FOR i IN 1..$3 / 1000 LOOP
 		PERFORM queen.enqueue('jobs', message || jsonb_build_object('order', i * 1000 + j * 100 + n), delay => '$delay')
 		FROM messages, generate_series(0, 9) j;
-		${verdict:+PERFORM $verdict FROM queen.dequeue('jobs', 1000, '12 h');}
+		${verdict:+PERFORM $verdict FROM queen.dequeue('jobs', 1000, '6 h');}
 		COMMIT;
 	END LOOP; END \$\$" "CREATE TABLE picks AS SELECT row_number() OVER () AS n, message_id, resume_after
 		FROM queen.list_jobs('jobs', max_rows => $3 / 10 * 9, max_examined => $3) WITH ORDINALITY WHERE ordinality % ($3 / 1000) = 0" \

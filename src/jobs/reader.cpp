@@ -289,17 +289,6 @@ look_up(JobReader *reader, JobPlace place, Open open, IndexKeys keys, const core
 	return false;
 }
 
-/* Open the index of timers whose key is not their id. Null if it is missing, as before version 1.2, or being built. */
-Relation
-open_timers_by_id(Relation table)
-{
-	const Oid oid = get_relname_relid("log_timers_message_id_idx", RelationGetNamespace(table));
-
-	if (!list_member_oid(RelationGetIndexList(table), oid) || !get_index_isvalid(oid))
-		return nullptr;
-	return index_open(oid, AccessShareLock);
-}
-
 void
 take_snapshot(JobReader *reader)
 {
@@ -337,7 +326,8 @@ job_reader_open(JobReader *reader, Name queue, LOCKMODE mode, const char *hint_f
 	reader->dead = open_table(Table::dead_letters, mode);
 	reader->dead_by_id = open_index(reader->dead, {dead_col_message_id + 1}, mode, false);
 	timer_table_open(&reader->timers, mode);
-	reader->timers_by_id = open_timers_by_id(reader->timers.table);
+	reader->timers_by_id =
+		tables_are_before_1_2() ? nullptr : open_index(reader->timers.table, {timer_col_message_id + 1}, mode, false);
 	message_table_open(&reader->messages, mode);
 	take_snapshot(reader);
 }
@@ -407,17 +397,16 @@ job_find(JobReader *reader, const core::Uuid &id, Job *job)
 			reader, place, [&](IndexScan *scan) { index_scan_open(scan, table, index, reader->snapshot); }, keys, id,
 			job);
 	};
-	const auto in_timers = [&](Relation index, IndexKeys keys) {
-		return in(JobPlace::timer, timers->table, index, keys);
-	};
 	const auto open_history = [&](IndexScan *scan) { finished_open_by_id(scan, reader->snapshot); };
+	/* older tables have no history, and only a delayed job's timer can be found there, by its key */
+	const bool is_old = reader->timers_by_id == nullptr;
 
 	return in(JobPlace::message, reader->messages.table, reader->messages.by_id, {&id}) ||
-		   in_timers(timers->by_key, {reader->tenant, reader->name, name_from_cstring(uuid_text(id))}) ||
-		   (reader->timers_by_id != nullptr ? in_timers(reader->timers_by_id, {&id})
-											: in_timers(timers->by_queue, {reader->tenant, reader->name})) ||
+		   (is_old ? in(JobPlace::timer, timers->table, timers->by_key,
+						{reader->tenant, reader->name, name_from_cstring(uuid_text(id))})
+				   : in(JobPlace::timer, timers->table, reader->timers_by_id, {&id})) ||
 		   in(JobPlace::dead, reader->dead, reader->dead_by_id, {&id}) ||
-		   (!tables_are_before_1_2() && look_up(reader, JobPlace::finished, open_history, {&id}, id, job));
+		   (!is_old && look_up(reader, JobPlace::finished, open_history, {&id}, id, job));
 }
 
 core::Uuid

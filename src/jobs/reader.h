@@ -81,7 +81,7 @@ struct JobReader
 	TimestampTz now;
 	MessageTable messages;
 	TimerTable timers;
-	Relation timers_by_id; /* may be null */
+	Relation timers_by_id; /* null before version 1.2 */
 	Relation dead;
 	Relation dead_by_id;
 	IndexScan lookup; /* has the row that job_find returned last */
