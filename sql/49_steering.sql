@@ -3,17 +3,18 @@
 CREATE FUNCTION queen.cancel_job(queue text, message_id uuid, force boolean DEFAULT false)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_job';
 COMMENT ON FUNCTION queen.cancel_job(text, uuid, boolean) IS
-'Cancels a job of a work queue in any state, as part of the caller''s transaction, and frees its dedup_key. Returns "cancelled" if the job is gone, "cancelling" if a consumer or another open transaction has it, "finished" if it has ended already, "absent" if there is no such job, and "recurring" for the next occurrence of a cron rule, which is left alone. Without keep_finished, a finished job is absent.
+'Cancels a job of a work queue in any state, as part of the caller''s transaction, and frees its dedup_key. Returns "cancelled" if the job is gone, "cancelling" if a consumer or another open transaction has it, "finished" if it has ended already, "absent" if there is no such job, and "recurring" for the next occurrence of a cron rule, which is left alone. Without keep_finished, a finished job is absent. So is one that queen.redrive has given a new id.
 
-After "cancelling", the job is not delivered again, but the delivery in progress may still complete it: queen.acknowledge then returns true. Otherwise it ends as cancelled when its worker calls queen.change_visibility, which returns null, or gives it back, or at the first dequeue after its lease. Until then it keeps its place under the limits. "force" revokes the lease at once, so that queen.acknowledge returns false, unless an open transaction holds the job.
+After "cancelling", the job is not delivered again, but the delivery in progress may still complete it: queen.acknowledge then returns true. Otherwise it ends as cancelled when its worker calls queen.change_visibility, which returns null, or gives it back, or at the first dequeue or cleanup after its lease. Until then it keeps its place under the limits. "force" revokes the lease at once, so that queen.acknowledge returns false, unless an open transaction holds the job.
 
 Does not wait for a consumer that has the job. Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job, firing its timer, making it a dead letter, or cancelling it. Errors: 42704 for an unknown queue, 42809 for a log queue.';
 
 CREATE FUNCTION queen.cancel_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
-	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, force boolean DEFAULT false)
+	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, error text DEFAULT NULL, priority text DEFAULT NULL,
+	force boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_jobs';
-COMMENT ON FUNCTION queen.cancel_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, boolean) IS
-'Cancels the jobs that meet all given criteria, as queen.cancel_job does, and returns their number. "state" is scheduled, ready, running, retrying or dead; the other criteria are those of queen.list_jobs. At least one is required (22023), and one that a query left null is an error (22004).
+COMMENT ON FUNCTION queen.cancel_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, boolean) IS
+'Cancels the jobs that meet all given criteria, as queen.cancel_job does, and returns their number. The criteria are those of queen.count_jobs, which tells beforehand how many there are. Without a state, they apply to scheduled, ready, running, retrying and dead jobs. At least one criterion is required (22023), and one that a query left null is an error (22004).
 
 Scheduled jobs include the timers of queen.schedule. Cron rules stay. A selected job is cancelled even if its state changes during the call. To remove all messages of a large queue, queen.purge_queue is much faster.';
 

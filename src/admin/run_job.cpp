@@ -137,6 +137,9 @@ run_letter(Run *run, const Job *job)
 	lock_wait(erase_lock_tag(run->reader.tenant, run->reader.name), ShareLock);
 	if (!job_lock_letter(&run->reader, job))
 		return Steered::moved;
+	/* its last delivery has buried it without seeing that it was being cancelled */
+	if (job_note_await_cancel(run->target.queue.log_id, job->id))
+		return Steered::finished;
 	job_notes_clear(run->target.queue.log_id, job->id);
 	insert_message(run, job, 0);
 	delete_row(run->reader.dead, &job->slot->tts_tid);

@@ -4,13 +4,10 @@
  * Raises. Locks, to the end of the transaction: a job's row or its note. Never waits for a row of queen.messages. Runs in
  * backends, at any isolation level.
  */
+#include "jobs/choice.h"
 #include "jobs/steering.h"
-#include "message/dead_letters.h"
-#include "message/filter.h"
-#include "server/call_site.h"
 #include "server/guards.h"
 #include "server/rights.h"
-#include "server/uuids.h"
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
 
@@ -32,7 +29,7 @@ cancel_timer(JobReader *reader, const Job *job)
 		return Steered::moved;
 	job_end_delayed(&row, JobEnd::cancelled);
 	/* that leaves out timers with keys of their own, which queen.cancel() and schedule() end all the time */
-	if (strcmp(name_to_cstring(job->timer.key), uuid_text(job->id)) != 0)
+	if (job->timer_key.data != nullptr)
 		history_add_delayed(&reader->queue, &row, job_state_name(JobState::cancelled));
 	timer_delete(&reader->timers, &row);
 	return Steered::cancelled;
@@ -46,6 +43,16 @@ cancel_letter(JobReader *reader, const Job *job)
 	history_add_letter(&reader->queue, job->slot, job_state_name(JobState::cancelled));
 	delete_row(reader->dead, &job->slot->tts_tid);
 	return Steered::cancelled;
+}
+
+bool
+is_current(const JobReader *reader, const Job *job)
+{
+	Snapshot latest = register_latest_snapshot();
+	const bool visible = row_is_visible(reader->messages.table, job->slot, latest);
+
+	UnregisterSnapshot(latest);
+	return visible;
 }
 
 Steered
@@ -71,7 +78,10 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 	job_note_cancel(queue->log_id, job->id);
 	message_leave(&reader->messages, row, queue->queue_id);
 	/* a consumer that has buried the job did so without seeing the note */
-	return job_has_arrived(reader, job->id, JobPlace::dead) ? Steered::moved : Steered::cancelling;
+	if (job_has_arrived(reader, job->id, JobPlace::dead))
+		return Steered::moved;
+	/* it may even have been run again since, in a new row that nobody would check for notes */
+	return is_current(reader, job) ? Steered::cancelling : Steered::moved;
 }
 
 Steered
@@ -101,96 +111,36 @@ force_argument(FunctionCallInfo fcinfo, int argno)
 	return PG_GETARG_BOOL(argno);
 }
 
-/* A call of cancel_jobs. */
-struct Cancellation
+/* Cancel the jobs that one snapshot selects, wherever each is by the time that its turn comes. */
+int64
+cancel_chosen(Name queue, const JobChoice *choice, bool force)
 {
-	JobReader reader; /* selects the jobs; each is then cancelled wherever it is by that time */
-	bool has_state;
-	JobState state;
-	Filter filter;
-	bool force;
-	MemoryContext per_job;
-	int64 count;
-};
-
-JobState
-state_argument(FunctionCallInfo fcinfo, int argno)
-{
-	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
-
-	for (int state = 0; state <= (int) JobState::dead; state++)
-		if (strcmp(given, job_state_name((JobState) state)) == 0)
-			return (JobState) state;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cannot cancel jobs in state \"%s\"", given),
-					errhint("Valid states are scheduled, ready, running, retrying, and dead.")));
-	pg_unreachable();
-}
-
-bool
-is_selected(const Cancellation *call, const Job *job)
-{
-	constexpr PartColumns columns = {no_column, no_column, 0, 1};
-	const Datum values[] = {job->message, job->headers};
-	const bool nulls[] = {job->message == 0, job->headers == 0};
-
-	return (!call->has_state || job->state == call->state) && filter_match_row(&call->filter, &columns, values, nulls);
-}
-
-void
-cancel_if_selected(Cancellation *call, JobPlace place, TupleTableSlot *slot)
-{
-	MemoryContext caller = MemoryContextSwitchTo(call->per_job);
+	JobChoice walked = *choice;
+	JobReader reader;
+	JobWalk walk;
+	int64 count = 0;
 	Job job;
 
-	CHECK_FOR_INTERRUPTS();
-	if (job_read(&call->reader, place, slot, &job) && is_selected(call, &job))
+	/* only a walk through the ready jobs meets all that await their burial */
+	if ((choice->states & state_bit(JobState::dead)) != 0)
+		walked.states |= state_bit(JobState::ready) | state_bit(JobState::retrying);
+	job_reader_open(&reader, queue, AccessShareLock);
+	job_reader_require_queue(&reader);
+	job_walk_open(&walk, &reader, &walked);
+	while (job_walk_next(&walk, &job))
 	{
-		const Steered verdict = cancel(call->reader.name, job.id, call->force);
+		if ((choice->states & state_bit(job.state)) == 0)
+			continue;
 
-		call->count += verdict == Steered::cancelled || verdict == Steered::cancelling;
+		MemoryContext caller = MemoryContextSwitchTo(walk.per_job);
+		const Steered verdict = cancel(queue, job.id, force);
+
+		count += verdict == Steered::cancelled || verdict == Steered::cancelling;
+		MemoryContextSwitchTo(caller);
 	}
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(call->per_job);
-}
-
-void
-cancel_timers(Cancellation *call)
-{
-	const JobReader *reader = &call->reader;
-	IndexScan scan;
-
-	named_scan_start(&scan, &reader->timers, reader->snapshot, reader->tenant, reader->name, first_timer_key);
-	while (index_scan_next(&scan))
-		cancel_if_selected(call, JobPlace::timer, scan.slot);
-	index_scan_close(&scan);
-}
-
-void
-cancel_messages(Cancellation *call, MarkedIndex index)
-{
-	const JobReader *reader = &call->reader;
-	IndexScan scan;
-
-	message_scan_open(&scan, &reader->messages, index, reader->snapshot);
-	message_scan_start(&scan, index, reader->queue.log_id, 0, 0);
-	while (index_scan_next(&scan))
-		cancel_if_selected(call, JobPlace::message, scan.slot);
-	index_scan_close(&scan);
-}
-
-/* This scan has a later snapshot, so it also finds jobs that have died during the call. */
-void
-cancel_letters(Cancellation *call)
-{
-	const JobReader *reader = &call->reader;
-	const DeadChoice choice = {
-		.queue_id = reader->queue.queue_id, .tenant = reader->tenant, .queue = reader->name, .after = PG_INT64_MIN};
-	DeadScan scan;
-
-	dead_scan_open(&scan, &choice, RowExclusiveLock);
-	while (dead_scan_next(&scan))
-		cancel_if_selected(call, JobPlace::dead, scan.slot);
-	dead_scan_close(&scan);
+	job_walk_close(&walk);
+	job_reader_close(&reader);
+	return count;
 }
 
 } // namespace
@@ -210,41 +160,23 @@ queen_cancel_job(PG_FUNCTION_ARGS)
 	return steered_datum(cancel(queue, id, force_argument(fcinfo, 2)));
 }
 
-/* queen.cancel_jobs(queue, state, key, containing, headers, matching, vars, force) returns bigint */
+/* queen.cancel_jobs(the arguments of count_jobs, force) returns bigint */
 Datum
 queen_cancel_jobs(PG_FUNCTION_ARGS)
 {
-	constexpr const char *hint = "To remove all jobs, call queen.purge_queue() and cancel those in state scheduled.";
-	Cancellation call = {};
+	constexpr JobStates unfinished = state_bit(JobState::completed) - 1;
 
 	guard_write("queen.cancel_jobs()");
 
 	const Name queue = queue_argument(fcinfo, Right::admin);
+	JobChoice choice =
+		job_choice_arguments(fcinfo, "To cancel all jobs, pass state => 'scheduled, ready, running, retrying, dead'.");
 
-	call.has_state = has_filter(fcinfo, 1, "state");
-	if (call.has_state)
-		call.state = state_argument(fcinfo, 1);
-	call.filter = filter_arguments(
-		fcinfo, {.key = 2, .containing = 3, .headers = 4, .matching = 5, .vars = 6, .everything_hint = hint});
-	if (!call.has_state && !call.filter.is_given)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("neither a state nor a filter is given"),
-						errhint("%s", hint)));
-	call.force = force_argument(fcinfo, 7);
-	call.per_job = AllocSetContextCreate(CurrentMemoryContext, "queen cancel_jobs", ALLOCSET_DEFAULT_SIZES);
-	job_reader_open(&call.reader, queue, RowExclusiveLock);
-	job_reader_require_queue(&call.reader);
-	if (!call.has_state || call.state == JobState::scheduled)
-		cancel_timers(&call);
-	/* a postponed job is scheduled, but in flight; jobs of all other states can be in either index */
-	if (call.reader.has_queue && !(call.has_state && call.state == JobState::scheduled))
-		cancel_messages(&call, MarkedIndex::ready);
-	if (call.reader.has_queue)
-		cancel_messages(&call, MarkedIndex::in_flight);
-	if (!call.has_state || call.state == JobState::dead)
-		cancel_letters(&call);
-	job_reader_close(&call.reader);
-	MemoryContextDelete(call.per_job);
-	return Int64GetDatum(call.count);
+	if (!PG_ARGISNULL(1) && (choice.states & ~unfinished) != 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cannot cancel jobs that have finished"),
+						errhint("Valid states are scheduled, ready, running, retrying, and dead.")));
+	choice.states &= unfinished;
+	return Int64GetDatum(cancel_chosen(queue, &choice, force_argument(fcinfo, arg_after_job_choice)));
 }
 
 } // namespace queen

@@ -70,9 +70,7 @@ cancelled_job_end(const QueueRow *queue, const core::Uuid &id)
 {
 	/* one snapshot, which sees the job in exactly one place */
 	Snapshot snapshot = register_latest_snapshot();
-	/* queen.run_job() may have deleted the note since the caller read it */
-	const bool gone = !job_note_exists(queue->log_id, id, JobNote::cancelled) ||
-					  (end_message(queue, id, snapshot) && end_letter(queue, id, snapshot));
+	const bool gone = end_message(queue, id, snapshot) && end_letter(queue, id, snapshot);
 
 	UnregisterSnapshot(snapshot);
 	return gone;

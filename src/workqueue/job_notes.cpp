@@ -189,15 +189,7 @@ job_notes_clear(int64 log_id, const core::Uuid &id)
 	IndexScan scan;
 
 	scan_open(&scan);
-
-	const bool any = may_have_keys(&scan, log_id);
-
-	index_scan_close(&scan);
-	if (!any)
-		return;
-	(void) job_note_await_cancel(log_id, id);
-	scan_open(&scan);
-	for (JobNote note : {JobNote::lost, JobNote::cancelled, JobNote::replaced})
+	for (JobNote note : {JobNote::lost, JobNote::replaced})
 	{
 		const core::Uuid key = key_of_note(id, note);
 

@@ -52,7 +52,7 @@ void job_note_cancel(int64 log_id, const core::Uuid &id);
 /* Has the job been cancelled? Waits for an open transaction that cancels it. */
 bool job_note_await_cancel(int64 log_id, const core::Uuid &id);
 
-/* A job that has ended starts anew: delete what would end it again, or free its dedup_key. Waits likewise. */
+/* A job that has ended starts anew: delete what would end it again, or free its dedup_key. It must not be cancelled. */
 void job_notes_clear(int64 log_id, const core::Uuid &id);
 
 /* Keep a job that a consumer has from being delivered again until this transaction ends. The caller has locked its key. */

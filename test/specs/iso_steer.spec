@@ -70,7 +70,7 @@ permutation take begin cancel o_cancel rollback reject rest
 permutation take w_begin fail begin impatient(*) rollback cancel w_commit rest
 # A job that is failed or put off before the commit is ended by the cleanup, and not retried.
 permutation take begin cancel fail commit maintain rest
-permutation take begin cancel fail commit retry_dead rest
+permutation take begin cancel fail commit run retry_dead rest
 permutation take begin cancel retry_later commit maintain rest
 # Both follow a timer that fires.
 permutation delayed w_begin fire cancel w_commit rest

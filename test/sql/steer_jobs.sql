@@ -161,6 +161,7 @@ SELECT queen.cancel_jobs('sj cron', 'scheduled'), rest('sj cron');
 SELECT fill('sj many');
 SELECT queen.cancel_jobs('sj many', 'ready', key => 'other'), queen.cancel_jobs('sj many', containing => '"retrying"');
 SELECT queen.cancel_jobs('sj many', 'scheduled'), history('sj many');
+SELECT queen.cancel_jobs('sj many', 'ready, dead', error => 'no'), queen.cancel_jobs('sj many', priority => 'low');
 SELECT queen.cancel_jobs('sj many', key => 'k');
 SELECT rest('sj many');
 SELECT queen.cancel_jobs('sj many', 'running', force => true);
@@ -190,6 +191,7 @@ SELECT attempts(
 	$$SELECT queen.run_job('sj all', id('ready'), priority => 'urgent')$$,
 	$$SELECT queen.cancel_jobs('sj all')$$,
 	$$SELECT queen.cancel_jobs('sj all', 'completed')$$,
+	$$SELECT queen.cancel_jobs('sj all', error => '')$$,
 	$$SELECT queen.cancel_jobs('sj all', containing => '{}')$$,
 	$$SELECT queen.cancel_jobs('sj all', 'ready', key => (SELECT name FROM ids WHERE false))$$);
 
