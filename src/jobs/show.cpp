@@ -6,8 +6,8 @@
 #include <algorithm>
 
 #include "core/uuid7.h"
+#include "jobs/choice.h"
 #include "jobs/waits.h"
-#include "jobs/walk.h"
 #include "message/arguments.h"
 #include "message/headers.h"
 #include "message/redriven.h"
@@ -17,7 +17,6 @@
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
-#include "workqueue/put.h"
 
 namespace queen
 {
@@ -25,19 +24,10 @@ namespace queen
 namespace
 {
 
-/* The arguments of list_jobs. count_jobs has those before message_ids. */
+/* The further arguments of list_jobs. */
 enum Argument : int
 {
-	arg_queue,
-	arg_state,
-	arg_key,
-	arg_containing,
-	arg_headers,
-	arg_matching,
-	arg_vars,
-	arg_error,
-	arg_priority,
-	arg_message_ids,
+	arg_message_ids = arg_after_job_choice,
 	arg_dedup_key,
 	arg_order_by,
 	arg_after,
@@ -183,52 +173,6 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 							  header_cell(headers, producer_header),
 							  job->timer_key.data != nullptr ? Cell(job->timer_key) : nullptr,
 							  resume_after});
-}
-
-JobStates
-state_named(const char *name)
-{
-	for (int state = 0; state < job_state_count; state++)
-		if (strcmp(name, job_state_name((JobState) state)) == 0)
-			return state_bit((JobState) state);
-	return 0;
-}
-
-JobStates
-states_argument(FunctionCallInfo fcinfo)
-{
-	JobStates states = 0;
-	List *names;
-	ListCell *cell;
-
-	if (PG_ARGISNULL(arg_state))
-		return all_job_states;
-
-	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(arg_state));
-	bool is_valid = SplitIdentifierString(pstrdup(given), ',', &names) && names != NIL;
-
-	foreach (cell, names)
-	{
-		is_valid &= state_named((char *) lfirst(cell)) != 0;
-		states |= state_named((char *) lfirst(cell));
-	}
-	if (!is_valid)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid state \"%s\"", given),
-						errhint("Valid states are scheduled, ready, running, retrying, dead, completed, cancelled, "
-								"expired, and replaced. Separate several with commas.")));
-	return states;
-}
-
-JobChoice
-choice_arguments(FunctionCallInfo fcinfo)
-{
-	return {states_argument(fcinfo), PG_ARGISNULL(arg_priority) ? (int16) 0 : priority_argument(fcinfo, arg_priority),
-			filter_arguments(fcinfo, {.key = arg_key,
-									  .containing = arg_containing,
-									  .headers = arg_headers,
-									  .matching = arg_matching,
-									  .vars = arg_vars}),
-			PG_ARGISNULL(arg_error) ? nullptr : PG_GETARG_TEXT_PP(arg_error)};
 }
 
 bool
@@ -383,14 +327,14 @@ queen_get_job(PG_FUNCTION_ARGS)
 	return showing_close(&showing);
 }
 
-/* queen.list_jobs(the arguments of enum Argument) returns setof queen.job */
+/* queen.list_jobs(the arguments of count_jobs, then those of enum Argument) returns setof queen.job */
 Datum
 queen_list_jobs(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	const Name dedup_key = PG_ARGISNULL(arg_dedup_key) ? Name{} : name_argument(fcinfo, arg_dedup_key, "dedup_key");
 	Page page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
-	JobChoice choice = choice_arguments(fcinfo);
+	JobChoice choice = job_choice_arguments(fcinfo);
 	WalkPosition position;
 	Showing showing;
 
@@ -419,7 +363,7 @@ Datum
 queen_count_jobs(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
-	const JobChoice choice = choice_arguments(fcinfo);
+	const JobChoice choice = job_choice_arguments(fcinfo);
 	int64 counts[job_state_count] = {};
 	JobChoice walked = choice;
 	JobReader reader;
