@@ -27,7 +27,6 @@ feed_lay_out(void *memory, std::uint32_t capacity) noexcept
 	QUEEN_ASSERT(capacity > 0 && (capacity & (capacity - 1)) == 0);
 	feed->end.store(0, std::memory_order_relaxed);
 	feed->capacity = capacity;
-	feed->forgotten = INT64_MIN;
 	return feed;
 }
 
@@ -36,16 +35,25 @@ feed_append(Feed &feed, std::span<const Change> changes) noexcept
 {
 	Change *ring = reinterpret_cast<Change *>(&feed + 1);
 	std::uint64_t end = feed.end.load(std::memory_order_relaxed);
+	std::int64_t newest = feed_newest_before(feed, end);
 
-	for (const Change &change : changes)
+	for (Change change : changes)
 	{
-		Change &entry = ring[end & (feed.capacity - 1)];
-
-		if (end++ >= feed.capacity)
-			feed.forgotten = std::max(feed.forgotten, entry.newest);
-		entry = change;
+		change.newest = newest = std::max(newest, change.newest);
+		ring[end++ & (feed.capacity - 1)] = change;
 	}
 	feed.end.store(end, std::memory_order_release);
+}
+
+std::int64_t
+feed_newest_before(const Feed &feed, std::uint64_t position) noexcept
+{
+	const Change *ring = reinterpret_cast<const Change *>(&feed + 1);
+	const std::uint64_t end = feed_end(feed);
+	const std::uint64_t oldest = end - std::min<std::uint64_t>(end, feed.capacity);
+
+	QUEEN_ASSERT(position <= end);
+	return position == 0 ? INT64_MIN : ring[std::max(position - 1, oldest) & (feed.capacity - 1)].newest;
 }
 
 FeedRead

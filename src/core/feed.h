@@ -22,7 +22,7 @@ struct Change
 	std::uint32_t install_id;
 	std::int64_t queue_id;
 	std::int64_t partition_id; /* 0: many, or unknown */
-	std::int64_t newest = 0;   /* no message of the change has a later time */
+	std::int64_t newest = 0; /* no message of the change has a later time; in a feed, none of earlier changes either */
 
 	bool operator==(const Change &) const = default;
 };
@@ -31,7 +31,6 @@ struct Feed
 {
 	std::atomic<std::uint64_t> end; /* the position after the newest change */
 	std::uint32_t capacity;			/* a power of two */
-	std::int64_t forgotten;			/* the greatest `newest` of the changes that have been overwritten */
 };
 static_assert(std::atomic<std::uint64_t>::is_always_lock_free);
 
@@ -50,6 +49,9 @@ feed_end(const Feed &feed) noexcept
 
 /* Takes one step for each change. */
 void feed_append(Feed &feed, std::span<const Change> changes) noexcept;
+
+/* A time that no message of the changes before a position exceeds, even if they have been overwritten. */
+std::int64_t feed_newest_before(const Feed &feed, std::uint64_t position) noexcept;
 
 struct FeedRead
 {

@@ -62,11 +62,16 @@ is(follow($node, $follower), 'p1=2 p2=2 p1=3', '… or committed');
 
 $sql->(q{BEGIN; SELECT queen.push_batch('wide', '[4, "gone"]', 'p5'); PREPARE TRANSACTION 'erased'});
 is(follow($node, $follower), '', 'a push is under way at one call');
-my $snapshot = background($node);
-$snapshot->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+my $session = background($node);
+$session->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $sql->(q{COMMIT PREPARED 'erased'; CALL queen.erase('wide', partition => 'p5', containing => '"gone"')});
 is(follow($node, $follower), 'p5=4', '… and its segment is rewritten before the next');
-$snapshot->quit;
+$session->query_safe(q{COMMIT; BEGIN; SELECT queen.push('wide', '"own"', 'p5'), pg_current_xact_id()});
+$sql->('SELECT pg_current_xact_id()');
+$follower->{after} = $session->query_safe("SELECT resume_after FROM queen.follow('wide', after => '$follower->{after}')");
+$session->query_safe('COMMIT');
+is(follow($node, $follower), 'p5="own"', 'a follower gets what its own transaction pushes');
+$session->quit;
 
 # ---- the push feed does not know everything ----
 $sql->(q{SELECT queen.push('wide', '5', 'p6')});

@@ -276,4 +276,26 @@ TEST(Feed, ManyAtOnce)
 	EXPECT_GT(told, 0);
 }
 
+TEST(Feed, BoundsTheTimesOfEarlierChanges)
+{
+	std::vector<std::uint8_t> memory(core::feed_size(4), 0xa5);
+	core::Feed *feed = core::feed_lay_out(memory.data(), 4);
+	const auto append = [&](std::int64_t time) {
+		const Change change = {database, install_id, 1, 1, time};
+
+		core::feed_append(*feed, {&change, 1});
+	};
+
+	EXPECT_EQ(core::feed_newest_before(*feed, 0), INT64_MIN);
+	for (const std::int64_t time : {10, 30, 20})
+		append(time);
+	EXPECT_EQ(core::feed_newest_before(*feed, 1), 10);
+	EXPECT_EQ(core::feed_newest_before(*feed, 3), 30);
+	/* the first three are overwritten */
+	for (const std::int64_t time : {5, 40, 50, 60})
+		append(time);
+	EXPECT_EQ(core::feed_newest_before(*feed, 2), 30);
+	EXPECT_EQ(core::feed_newest_before(*feed, 6), 50);
+}
+
 } // namespace

@@ -278,14 +278,11 @@ bool
 find_candidates(const Following *following, LocalArray<int64> *ids)
 {
 	const Position *position = &following->position;
-	LocalArray<FeedPush> pushes = {};
 
 	/* the feed costs a step for each transaction since the last call, and a partition costs several */
 	if (following->width < least_wide || (position->goal.xmax - position->done.xmax) / 4 > following->width ||
-		!moment_pushes_between(&position->done, &position->goal, following->queue.queue_id, &pushes))
+		!moment_pushes_between(&position->done, &position->goal, following->queue.queue_id, ids))
 		return false;
-	for (const FeedPush &push : pushes)
-		ids->append(push.partition_id);
 	for (const Held &held : position->held)
 		ids->append(held.partition_id);
 	std::sort(ids->begin(), ids->end());

@@ -62,11 +62,6 @@ struct Listing : Browse
 	PartitionRow partition; /* the one that was read last */
 	MemoryContext per_partition;
 
-	/* the partitions with a message after complete_after; newest first */
-	LocalArray<FeedPush> pushes;
-	TimestampTz complete_after;
-	int64 pushes_wanted;
-
 	/* a round: the next message of each partition that has one before the limit */
 	LocalArray<Place> heads;
 	int most_heads;
@@ -219,35 +214,21 @@ add_head(Listing *listing, int64 partition_id)
 	}
 }
 
-/* Begin a round with partitions that the push feed lists, and end it where others could matter. */
-void
-add_recent_heads(Listing *listing)
+/* Begin a round with the partitions that the push feed lists, and end it where others could matter. False if it cannot. */
+bool
+add_recent_heads(Listing *listing, LocalArray<int64> *ids)
 {
-	const LocalArray<FeedPush> &pushes = listing->pushes;
-	LocalArray<int64> ids = {};
-	int taken = 0;
+	TimestampTz complete_after;
 
-	while (taken < pushes.count && pushes.items[taken].newest >= listing->from.at)
-		taken++;
+	if (listing->width < least_wide ||
+		!push_feed_recent(listing->queue.queue_id, listing->from.at, &complete_after, ids))
+		return false;
 	if (listing->backward)
-	{
-		TimestampTz known_after = listing->complete_after;
-
-		taken = (int) Min(taken + listing->pushes_wanted, pushes.count);
-		listing->pushes_wanted = Min(listing->pushes_wanted * 8, PG_INT32_MAX);
-		while (taken < pushes.count && pushes.items[taken].newest == pushes.items[taken - 1].newest)
-			taken++;
-		if (taken < pushes.count)
-			known_after = Max(known_after, pushes.items[taken].newest);
-		listing->limit = std::max(listing->limit, {known_after, PG_INT64_MAX, 0});
-	}
-	ids.reserve(Max(taken, 1));
-	for (int i = 0; i < taken; i++)
-		ids.append(pushes.items[i].partition_id);
-	std::sort(ids.begin(), ids.end());
-	for (const int64 id : std::span(ids.begin(), std::unique(ids.begin(), ids.end())))
+		listing->limit = std::max(listing->limit, {complete_after, PG_INT64_MAX, 0});
+	std::sort(ids->begin(), ids->end());
+	for (const int64 id : std::span(ids->begin(), std::unique(ids->begin(), ids->end())))
 		add_head(listing, id);
-	pfree(ids.items);
+	return true;
 }
 
 bool
@@ -293,22 +274,15 @@ list_by_time(Listing *listing)
 {
 	const Page *page = &listing->page;
 	const int64 useful = listing->filter.is_given ? page->max_examined : page->max_rows;
+	LocalArray<int64> ids = {};
 
 	listing->most_heads = (int) Min(Max(useful, 64), Min((int64) work_mem * 1024 / (int64) sizeof(Place), 1 << 24));
-	listing->pushes_wanted = page->max_rows;
 	listing->per_partition = AllocSetContextCreate(CurrentMemoryContext, "queen partition", ALLOCSET_DEFAULT_SIZES);
-	listing->complete_after = DT_NOEND;
-	if (listing->width >= least_wide)
-		listing->complete_after = push_feed_recent(listing->queue.queue_id, &listing->pushes);
-	std::sort(listing->pushes.begin(), listing->pushes.end(),
-			  [](const FeedPush &a, const FeedPush &b) { return a.newest > b.newest; });
 
 	while (!listing->is_over && listing->precedes(listing->from, listing->end))
 	{
 		listing->limit = listing->end;
-		if (listing->from.at > listing->complete_after)
-			add_recent_heads(listing);
-		else
+		if (!add_recent_heads(listing, &ids))
 			browse_each_partition(listing, 0, [&](const PartitionRow *partition) {
 				add_head(listing, partition->partition_id);
 				return true;

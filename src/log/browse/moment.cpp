@@ -143,7 +143,7 @@ moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *
 }
 
 bool
-moment_pushes_between(const Moment *earlier, const Moment *later, int64 queue_id, LocalArray<FeedPush> *pushes)
+moment_pushes_between(const Moment *earlier, const Moment *later, int64 queue_id, LocalArray<int64> *partition_ids)
 {
 	if (earlier->mark.epoch == 0 || earlier->mark.epoch != push_feed_mark().epoch)
 		return false;
@@ -151,7 +151,7 @@ moment_pushes_between(const Moment *earlier, const Moment *later, int64 queue_id
 		await_listing(later, xid);
 	for (int64 xid = earlier->xmax; xid < later->xmax; xid++)
 		await_listing(later, xid);
-	return push_feed_since(earlier->mark, queue_id, pushes);
+	return push_feed_since(earlier->mark, queue_id, partition_ids);
 }
 
 } // namespace queen

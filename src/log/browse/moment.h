@@ -31,7 +31,8 @@ bool moment_has_segment(const Moment *moment, const Moment *now, const SegmentTa
  * Add a queue's partitions that were pushed to between two moments, and perhaps others. Returns false if the push feed
  * cannot tell them.
  */
-bool moment_pushes_between(const Moment *earlier, const Moment *later, int64 queue_id, LocalArray<FeedPush> *pushes);
+bool moment_pushes_between(const Moment *earlier, const Moment *later, int64 queue_id,
+						   LocalArray<int64> *partition_ids);
 
 } // namespace queen
 

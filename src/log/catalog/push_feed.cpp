@@ -104,15 +104,16 @@ struct Unknown
 	TimestampTz until; /* all later segments belong to the changes that it has read */
 };
 
-/* Add a queue's pushes from a position on, or from the oldest that is left. */
+/* Add the partitions of a queue's pushes from a position on, or from the oldest that is left. */
 Unknown
-read_queue(uint64 position, int64 queue_id, LocalArray<FeedPush> *pushes)
+read_queue(uint64 position, int64 queue_id, LocalArray<int64> *partition_ids)
 {
 	const Oid install_id = own_install_id();
 	const core::Feed *feed = feed_of(head);
 	const uint64 end = push_feed_end();
 	Unknown unknown = {0, position > end, DT_NOBEGIN};
 	core::Change changes[max_per_lock];
+	bool is_first = true;
 
 	do
 	{
@@ -122,14 +123,17 @@ read_queue(uint64 position, int64 queue_id, LocalArray<FeedPush> *pushes)
 		LWLockAcquire(&head->lock.lock, LW_SHARED);
 		oldest = push_feed_end() - Min(push_feed_end(), capacity);
 		unknown.is_any |= position < oldest;
+		if (is_first || position < oldest)
+			unknown.until = Max(unknown.until, core::feed_newest_before(*feed, Min(position, end)));
+		is_first = false;
 		position = Max(position, oldest);
 		read = core::feed_read(*feed, MyDatabaseId, install_id, position, changes);
 		unknown.epoch = head->epoch;
-		unknown.until = Max(unknown.until, Max(head->began, feed->forgotten));
+		unknown.until = Max(unknown.until, head->began);
 		LWLockRelease(&head->lock.lock);
 		for (const core::Change &change : std::span(changes, read.count))
 			if (change.queue_id == queue_id && change.partition_id != 0)
-				pushes->append({change.partition_id, change.newest});
+				partition_ids->append(change.partition_id);
 			else if (change.queue_id == queue_id)
 				unknown = {unknown.epoch, true, Max(unknown.until, change.newest)};
 	} while (position < end);
@@ -217,20 +221,31 @@ push_feed_mark()
 }
 
 bool
-push_feed_since(FeedMark mark, int64 queue_id, LocalArray<FeedPush> *pushes)
+push_feed_since(FeedMark mark, int64 queue_id, LocalArray<int64> *partition_ids)
 {
 	if (!lists_all_commits())
 		return false;
 
-	const Unknown unknown = read_queue((uint64) mark.position, queue_id, pushes);
+	const Unknown unknown = read_queue((uint64) mark.position, queue_id, partition_ids);
 
 	return unknown.epoch == mark.epoch && !unknown.is_any;
 }
 
-TimestampTz
-push_feed_recent(int64 queue_id, LocalArray<FeedPush> *pushes)
+bool
+push_feed_recent(int64 queue_id, TimestampTz before, TimestampTz *complete_after, LocalArray<int64> *partition_ids)
 {
-	return lists_all_commits() ? read_queue(0, queue_id, pushes).until : DT_NOEND;
+	if (!lists_all_commits())
+		return false;
+	for (uint64 count = 64; count <= capacity; count *= 4)
+	{
+		const uint64 end = push_feed_end();
+
+		partition_ids->count = 0;
+		*complete_after = read_queue(end - Min(end, count), queue_id, partition_ids).until;
+		if (*complete_after < before)
+			return true;
+	}
+	return false;
 }
 
 void

@@ -40,12 +40,6 @@ bool push_feed_read(Oid install_id, uint64 *position, core::Change *out, uint32 
 int64 push_feed_read_interval(uint64 advanced);
 
 /* The following three are for a single call that looks at one queue. They raise, and need no feed. */
-struct FeedPush
-{
-	int64 partition_id;
-	TimestampTz newest; /* none of its segments has a later time */
-};
-
 struct FeedMark
 {
 	int64 epoch; /* changes when segments appear that the feed does not list; 0: it lists none */
@@ -54,11 +48,15 @@ struct FeedMark
 
 FeedMark push_feed_mark();
 
-/* Add a queue's pushes that have been listed since a mark. Returns false if some are not known. */
-bool push_feed_since(FeedMark mark, int64 queue_id, LocalArray<FeedPush> *pushes);
+/* Add the partitions of a queue's pushes that have been listed since a mark. Returns false if some are not known. */
+bool push_feed_since(FeedMark mark, int64 queue_id, LocalArray<int64> *partition_ids);
 
-/* Add all that the feed has of a queue's pushes. Returns the time after which they are complete, perhaps infinity. */
-TimestampTz push_feed_recent(int64 queue_id, LocalArray<FeedPush> *pushes);
+/*
+ * Find a time before `before` after which the feed lists every push, reading little more than that takes, and the
+ * partitions of a queue's pushes since then. Returns false if there is no such time.
+ */
+bool push_feed_recent(int64 queue_id, TimestampTz before, TimestampTz *complete_after,
+					  LocalArray<int64> *partition_ids);
 
 /* This transaction writes segments by SQL. Never raises. */
 void push_feed_note_unlisted();
