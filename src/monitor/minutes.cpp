@@ -108,10 +108,11 @@ load_samples(FILE *file)
 {
 	MinuteSlot slot;
 	uint32 magic;
+	Size got;
 
 	if (fread(&magic, sizeof(magic), 1, file) != 1 || magic != file_magic)
 		return false;
-	while (fread(&slot, sizeof(slot), 1, file) == 1)
+	while ((got = fread(&slot, 1, sizeof(slot), file)) == sizeof(slot))
 	{
 		const uint32 records = slot.mark.records;
 		const bool fits = records < memory->capacity;
@@ -128,7 +129,7 @@ load_samples(FILE *file)
 		if (fits)
 			memory->head = next_mark(memory->head);
 	}
-	return true;
+	return got == 0;
 }
 
 void

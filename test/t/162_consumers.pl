@@ -77,6 +77,11 @@ $one->query_safe(q{BEGIN; SELECT FROM queen.pop('log', 'auto', 3, auto_ack => tr
 is($sql->(q{SELECT state, held FROM queen.pg_stat_queen_consumers WHERE consumer_group = 'auto'}), 'working|3', 'a transaction holds messages without a lease');
 $one->query_safe(q{COMMIT; SELECT queen.unsubscribe('log', 'auto')});
 
+$sql->(q{SELECT queen.enqueue('first', '1'), queen.enqueue('second', '1')});
+is($sql->(q{SELECT FROM queen.dequeue_any('{first, second}', 2); SELECT string_agg(queue || ' ' || held, ' ' ORDER BY queue)
+	FROM queen.pg_stat_queen_consumers WHERE pid = pg_backend_pid()}) =~ s/^\s+//r, 'first 1 second 1', 'one call takes from two queues');
+$sql->(q{SELECT queen.drop_queue('first'), queen.drop_queue('second')});
+
 # ---- queues without a consumer
 
 advance_clock(600);
@@ -102,6 +107,7 @@ foreach my $wait (
 	[ 'empty', '', q{CALL queen.wait('empty', timeout => '1 d')} ],
 	[ 'void', 'g ', q{SELECT queen.pop('void', 'g', wait => '1 d')} ],
 	[ 'void', 'g ', q{DO $$ BEGIN PERFORM queen.pop('void', 'g', wait => '1 d'); EXCEPTION WHEN query_canceled THEN END $$} ],
+	[ 'empty', '', q{CALL queen.wait_any('{empty, typo}', timeout => '1 d')} ],
 	[ 'typo', '', q{SELECT queen.dequeue('typo', wait => '1 d')} ])
 {
 	my ($queue, $group, $call) = @$wait;

@@ -169,5 +169,20 @@ is(column('added', 3, q{'q1'}), '1 - 0', 'a minute that is larger than the memor
 
 resume_clock();
 check_log($node);
+
+# ---- nothing to go by
+
+my $file = $node->data_dir . '/pg_stat/queen_throughput.stat';
+my $known = q{SELECT count(*), count(added) FROM queen.throughput('q1')};
+$node->stop;
+truncate($file, (-s $file) - 1) or die $!;
+$node->append_conf('postgresql.conf', 'queen.throughput_size = 0');
+$node->start;
+like(slurp_file($node->logfile), qr/ignoring invalid data in file/, 'a damaged file is reported');
+is($sql->($known), '60|0', 'without memory, nothing is known');
+$node->append_conf('postgresql.conf', q{shared_preload_libraries = ''});
+$node->restart;
+is($sql->("$known; SELECT count(*) FROM queen.pg_stat_queen_consumers; SELECT count(consumers) FROM queen.collect(), queen.pg_stat_queen_queues"),
+	"60|0\n0\n0", '... nor without preloading');
 $node->stop;
 done_testing;
