@@ -86,14 +86,20 @@ state_of(JobEnd end)
 int32
 job_max_attempts(int32 of_queue, Datum headers)
 {
-	const JsonbValue *own = headers == 0 ? nullptr : jsonb_member(DatumGetJsonbP(headers), max_attempts_header);
-
-	if (own == nullptr || own->type != jbvNumeric)
+	if (headers == 0)
 		return of_queue;
 
-	const double number =
-		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(own->val.numeric)));
+	Jsonb *object = DatumGetJsonbP(headers);
+	JsonbValue *own = jsonb_member(object, max_attempts_header);
+	double number = 0;
 
+	if (own != nullptr && own->type == jbvNumeric)
+		number = DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(own->val.numeric)));
+	/* a caller may count millions of jobs */
+	if (own != nullptr)
+		pfree(own);
+	if (JsonbPGetDatum(object) != headers)
+		pfree(object);
 	return number >= 1 && number == std::floor(number) ? (int32) Min(number, delivery_attempts_most) : of_queue;
 }
 
