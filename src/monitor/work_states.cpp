@@ -131,15 +131,7 @@ is_exhausted(const QueueState *queue, TupleTableSlot *slot)
 
 	if (attempts == 0 || slot_attisnull(slot, message_col_headers + 1))
 		return attempts >= queue->max_attempts;
-
-	/* reading the job's own maximum copies its headers, and there may be millions of such jobs */
-	MemoryContext copies = AllocSetContextCreate(CurrentMemoryContext, "queen headers", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext caller = MemoryContextSwitchTo(copies);
-	const int32 most = job_max_attempts(queue->max_attempts, slot_datum(slot, message_col_headers));
-
-	MemoryContextSwitchTo(caller);
-	MemoryContextDelete(copies);
-	return attempts >= most;
+	return attempts >= job_max_attempts(queue->max_attempts, slot_datum(slot, message_col_headers));
 }
 
 void
