@@ -161,6 +161,20 @@ restart();
 sql("SELECT fill('few', '{}', 1, ARRAY(SELECT 'k' || i FROM generate_series(1, 100) i)); ${\set('few', 'x', $hold)}");
 cmp_ok(scans_of('key_limits', "SELECT take('few')"), '<', 20, 'keys without an override are not looked up one by one');
 
+# A standby has no ledger, and answers from the tables.
+sql(join ';', q{SELECT fill('why', '{"max_in_flight_per_key": 1}', 3)}, set('why', 'a', $hold), set('why', 'b', '{"max_in_flight_per_key": 2}'),
+	set('why', 'c', '{"max_in_flight_per_key": "off", "rate_limit_per_key": 1, "rate_interval_per_key": "1 day"}'), "SELECT take('why')");
+$node->backup('backup');
+my $standby = PostgreSQL::Test::Cluster->new('standby');
+$standby->init_from_backup($node, 'backup', has_streaming => 1);
+with_clock(sub { $standby->start });
+is($_->safe_psql('postgres', "SELECT DISTINCT key, wait_reason, wait_until > now() + '23 h' FROM queen.list_jobs('why') WHERE state = 'ready' ORDER BY 1"),
+	"a|max_in_flight_per_key|\nb|max_in_flight_per_key|\nc|rate_limit_per_key|t\nd|max_in_flight_per_key|", 'jobs say which limit holds them on ' . $_->name)
+	for $node, $standby;
+is($standby->safe_psql('postgres', "SELECT count(*) FROM queen.list_key_limits('why'); SELECT key FROM queen.pg_stat_queen_limits WHERE queue = 'why' AND overridden"),
+	"3\na", 'a standby lists the limits, and shows a hold');
+$standby->stop;
+
 # purge, dump, erase and drop
 sql("SELECT fill('life', '{}', 2); ${\set('life', 'a', $hold)}; ${\set('life', 'b', $hold)}; SELECT take('life'); SELECT queen.purge_queue('life'); SELECT fill('life', '{}', 2)");
 is(take('life'), 'c2 d2', 'limits survive a purge');
@@ -173,7 +187,7 @@ like(stderr_of("CALL queen.erase('life', key => 'a')"), qr/NOTICE: .*limits were
 is(sql("SELECT key FROM queen.list_key_limits('life'); SELECT take('life')"), "b\nc1 d1", 'and keeps those of other keys');
 is(sql("SELECT count(*) FROM queen.verify()"), 0, 'verify finds nothing');
 is(sql("BEGIN; UPDATE queen.key_limits SET queue_id = 0 WHERE key = 'x'; SELECT item FROM queen.verify(); ROLLBACK"), 'key limits', 'but it finds limits without a queue');
-is(sql("SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue <> 'few'; SELECT key FROM queen.key_limits"), "5\nx", 'a drop removes them');
+is(sql("SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue <> 'few'; SELECT key FROM queen.key_limits"), "6\nx", 'a drop removes them');
 
 # bad input
 sql("SELECT queen.create_queue('log')");

@@ -100,5 +100,6 @@ is(as('app', "SELECT queue, kind, messages, in_flight, scheduled, dead FROM quee
 is(sql("SELECT queen.purge_queue('app.old'); SELECT messages IS NULL FROM queen.describe_queues('app.old')"), "t\nt", 'until a purge');
 is(sql("SET queen.tenant = '123e4567-e89b-12d3-a456-426614174000'; SELECT count(*) FROM queen.describe_queues()"), 0, 'other tenants see nothing');
 
+is(sql('SELECT count(*) FROM queen.verify()'), 0, 'verify finds nothing');
 check_log($node);
 done_testing();

@@ -52,6 +52,24 @@ TEST(Ledger, OverriddenRatesHoldInTheirOwnWindows)
 	}
 }
 
+TEST(Ledger, ALongWindowSurvivesARestartAndMakesNoOtherKeyAsk)
+{
+	constexpr Limits limits = {{}, {0, 1, 100}, {true, false, true, 9000}};
+	LedgerFixture f;
+
+	f.set_limits(limits);
+	f.set_override(1, {Override::inherited, Override::inherited, 9000});
+	ASSERT_EQ(f.deliver(1), Refusal::none);
+	f.now = {f.now.wall + 1000, f.now.steady + 1000};
+	forget_database(f.ledger, 1);
+	f.set_limits(limits);
+	EXPECT_EQ(f.deliver(1), Refusal::key_rate);
+	f.questions = 0;
+	for (Int key = 2; key < 20; key++)
+		ASSERT_EQ(f.deliver(key), Refusal::none);
+	EXPECT_EQ(f.questions, 1) << "for the overrides after the first";
+}
+
 TEST(Ledger, AShorterIntervalThatIsUndoneLosesNoDelivery)
 {
 	LedgerFixture f;

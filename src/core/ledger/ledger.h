@@ -481,7 +481,7 @@ Limit with_override(const Limit &limit, const Override &own) noexcept;
 void weigh_override(Ledger &ledger, Scope &scope, Asker &asker, const Question &question,
 					const NextOverride &next) noexcept;
 
-/* Report that a change of a key's override, or with no_key of any, has become visible or been undone. */
+/* Report that a change of a key's override, or with no_key of any, has become visible. */
 void override_changed(Ledger &ledger, Scope &scope, Int key) noexcept;
 
 /* ---- permits.cpp ---- */
