@@ -9,11 +9,6 @@
  */
 #include "server/rights.h"
 
-extern "C"
-{
-#include "utils/catcache.h"
-}
-
 #include "server/settings.h"
 #include "server/stored_grants.h"
 
@@ -269,27 +264,23 @@ Oid
 grantee_for(const char *function, Right right, Name queue)
 {
 	const Oid role = GetUserId();
-	const Oid schema = get_namespace_oid("queen", false);
+	const Datum id = DirectFunctionCall1(regprocin, CStringGetDatum(psprintf("queen.%s", function)));
 	Oid found = InvalidOid;
+	bool is_null;
 
 	refresh_cache();
 
-	CatCList *rows = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(function));
+	HeapTuple row = SearchSysCache1(PROCOID, id);
 
-	for (CatCTup *member : std::span(&rows->members[0], (size_t) rows->n_members))
+	if (!HeapTupleIsValid(row))
+		return InvalidOid;
+
+	const Datum value = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proacl, &is_null);
+
+	if (is_null || has_privs_of_role(role, ((Form_pg_proc) GETSTRUCT(row))->proowner))
+		found = role;
+	else
 	{
-		const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(&member->tuple);
-		bool is_null;
-		const Datum value = SysCacheGetAttr(PROCOID, &member->tuple, Anum_pg_proc_proacl, &is_null);
-
-		if (routine->pronamespace != schema)
-			continue;
-		if (is_null || has_privs_of_role(role, routine->proowner))
-		{
-			found = role;
-			break;
-		}
-
 		const Acl *acl = DatumGetAclP(value);
 
 		for (const AclItem &item : std::span(ACL_DAT(acl), (size_t) ACL_NUM(acl)))
@@ -304,7 +295,7 @@ grantee_for(const char *function, Right right, Name queue)
 				found = grantee;
 		}
 	}
-	ReleaseSysCacheList(rows);
+	ReleaseSysCache(row);
 	return found;
 }
 
