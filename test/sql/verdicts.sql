@@ -128,6 +128,7 @@ BEGIN
 	PERFORM queen.create_queue(queue, 'work', options || '{"keep_finished": "1 day"}'), queen.enqueue(queue, '1');
 	LOOP
 		PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(queue, 1, '1 h');
+		ASSERT FOUND;
 		EXIT WHEN (job(queue)).visible_at IS NULL;
 		SELECT max(ended_at) INTO began FROM queen.job_attempts WHERE message_id = (job(queue)).message_id;
 		all_delays := all_delays || floor(extract(epoch FROM (job(queue)).visible_at - began) / 3600)::bigint;
