@@ -221,14 +221,15 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 			continue;
 
 		Letter letter = letter_of(scan->slot);
+		/* it may have been buried while it was being cancelled; a cancellation locks the note before the letter */
+		const bool cancelled = redrive->keep_ids && job_note_await_cancel(queue->log_id, letter.message_id);
 
 		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
 		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);
 		if ((!redrive->keep_ids && !check_room(scan->slot, &letter, redrive->to_group_only)) ||
 			!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
 			continue;
-		/* its last delivery has buried it without seeing that it was being cancelled */
-		if (redrive->keep_ids && job_note_await_cancel(queue->log_id, letter.message_id))
+		if (cancelled)
 			history_add_letter(queue, scan->slot, "cancelled");
 		else
 			letters.append(letter);

@@ -135,11 +135,11 @@ run_letter(Run *run, const Job *job)
 {
 	/* an erasure passes the messages before the dead letters, so it would miss the job */
 	lock_wait(erase_lock_tag(run->reader.tenant, run->reader.name), ShareLock);
-	if (!job_lock_letter(&run->reader, job))
-		return Steered::moved;
-	/* its last delivery has buried it without seeing that it was being cancelled */
+	/* it may have been buried while it was being cancelled; a cancellation locks the note before the letter */
 	if (job_note_await_cancel(run->target.queue.log_id, job->id))
 		return Steered::finished;
+	if (!job_lock_letter(&run->reader, job))
+		return Steered::moved;
 	job_notes_clear(run->target.queue.log_id, job->id);
 	insert_message(run, job, 0);
 	delete_row(run->reader.dead, &job->slot->tts_tid);

@@ -72,6 +72,9 @@ permutation take w_begin fail begin impatient(*) rollback cancel w_commit rest
 permutation take begin cancel fail commit maintain rest
 permutation take begin cancel fail commit run retry_dead rest
 permutation take begin cancel retry_later commit maintain rest
+# They wait for that commit without the dead letter, which the cancellation may yet want.
+permutation take begin cancel fail o_run cancel commit rest
+permutation take begin cancel fail retry_dead cancel commit rest
 # Both follow a timer that fires.
 permutation delayed w_begin fire cancel w_commit rest
 permutation delayed w_begin fire run w_commit rest

@@ -117,7 +117,10 @@ SELECT queen.create_queue('load', 'work', '{"keep_finished": "1 day", "retry_del
 CREATE TABLE jobs (n serial PRIMARY KEY, id uuid);
 CREATE TABLE verdicts (id uuid PRIMARY KEY, verdict text);
 CREATE SEQUENCE too_late;
-CREATE FUNCTION recent() RETURNS uuid LANGUAGE sql AS $$ SELECT id FROM jobs ORDER BY n DESC OFFSET floor(random() * 6) LIMIT 1 $$;
+CREATE FUNCTION busy_job() RETURNS uuid LANGUAGE sql AS $$
+	SELECT coalesce((SELECT message_id FROM queen.list_jobs('load', 'running') WHERE random() < 0.7 LIMIT 1),
+		(SELECT id FROM jobs ORDER BY n DESC OFFSET floor(random() * 6) LIMIT 1))
+$$;
 CREATE FUNCTION work() RETURNS void LANGUAGE sql AS $$
 	SELECT CASE WHEN v.id IS NOT NULL THEN nextval('too_late') > 0
 		WHEN random() < 0.2 THEN queen.acknowledge(message_id, receipt)
@@ -132,11 +135,11 @@ SQL
 my $count = $ENV{QUEEN_LOAD_SECONDS} ? "-T $ENV{QUEEN_LOAD_SECONDS}" : '-t 300';
 finish_load(
 	load($node, "-c 6 $count",
-		'enqueue@3' => "INSERT INTO jobs (id) SELECT queen.enqueue('load', '0', delay => CASE WHEN random() < 0.3 THEN interval '1 ms' END);",
-		'work@4' => "BEGIN;\nSELECT work();\nCOMMIT;",
-		'undo' => "BEGIN;\nSELECT work();\nROLLBACK;",
-		'cancel' => "BEGIN;\nINSERT INTO verdicts SELECT id, queen.cancel_job('load', id) FROM recent() id ON CONFLICT DO NOTHING;\nCOMMIT;",
-		'run' => "SELECT queen.run_job('load', recent(), '1');",
+		'enqueue@2' => "INSERT INTO jobs (id) SELECT queen.enqueue('load', '0', delay => CASE WHEN random() < 0.3 THEN interval '1 ms' END);",
+		'work@4' => "BEGIN;\nSELECT work();\n\\sleep 2 ms\nCOMMIT;",
+		'undo' => "BEGIN;\nSELECT work();\n\\sleep 2 ms\nROLLBACK;",
+		'cancel' => "BEGIN;\nINSERT INTO verdicts SELECT id, queen.cancel_job('load', id) FROM busy_job() id ON CONFLICT DO NOTHING;\n\\sleep 1 ms\nCOMMIT;",
+		'run' => "SELECT queen.run_job('load', busy_job(), '1');",
 		'retry' => "SELECT queen.retry_dead('load', 'no', max_rows => 1);"),
 	'producers, consumers, timers and admins meet');
 $sql->('CALL queen.maintain()');
