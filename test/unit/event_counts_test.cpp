@@ -185,7 +185,10 @@ TEST(EventCounts, EachEventIsSampledOnce)
 		return event_find(*t, of, &found) ? found.unsampled[static_cast<std::uint32_t>(Event::added)] : ~0U;
 	};
 
-	t.add(object(1), 0xfffffffe);
+	t.add(object(1), 0xfffffffc);
+	ASSERT_TRUE(event_find(*t, object(1), &read));
+	event_mark_sampled(*t, read);
+	t.add(object(1), 2);
 	ASSERT_TRUE(event_find(*t, object(1), &read));
 	t.add(object(1), 5);
 	event_reset(*t, database, install_id, 0, 2);
