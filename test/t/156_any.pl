@@ -170,7 +170,9 @@ purge('a', 'b');
 
 $w = sleeper(dequeue_any('a,b'));
 is($sql->("SELECT count(*) FROM pg_locks WHERE pid = $w->{pid} AND locktype <> 'virtualxid'"), 0, 'a sleeping dequeue_any holds no lock');
-wakes('... until a message comes', $w, put('b'), 'b');
+is($sql->("SELECT string_agg(queue || ' ' || state, ', ' ORDER BY queue) FROM queen.pg_stat_queen_consumers WHERE pid = $w->{pid}"), 'a waiting, b waiting',
+	'... is shown as a consumer of each queue');
+wakes('... and sleeps until a message comes', $w, put('b'), 'b');
 
 $sql->(put(('a', 'b', 'c') x 2));
 my $laps = join '', map { $node->safe_psql('postgres', "SELECT queue FROM queen.dequeue_any('{a,b,c}', 1, '1 h')") } 1 .. 6;
