@@ -11,7 +11,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = with_clock(sub { new_node('seen', streaming => 1, settings => "queen.databases = 'none'\nautovacuum = off\n") });
+my $node = with_clock(sub { new_node('seen', streaming => 1, settings => "queen.databases = 'none'\nautovacuum = off\nshared_buffers = 64MB\n") });
 stop_clock('wall');
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $list = sub { my ($columns, $arguments) = @_; $sql->("SELECT string_agg(concat_ws(' ', $columns), ', ') FROM queen.list_jobs($arguments)") };
@@ -105,7 +105,7 @@ is($sql->('REVOKE SELECT ON pg_stat_activity FROM PUBLIC; SET ROLE sender; SELEC
 my $pages = sub {
 	my $plan = $sql->("SELECT count(*) FROM $_[0]; EXPLAIN (ANALYZE, BUFFERS, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT * FROM $_[0]");
 
-	return $plan =~ /shared hit=(\d+)/ ? $1 : die $plan;
+	return $plan =~ /shared hit=(\d+)(?: read=(\d+))?/ ? $1 + ($2 // 0) : die $plan;
 };
 my %cost;
 foreach my $n (200, 5000)
@@ -117,7 +117,7 @@ foreach my $n (200, 5000)
 		SELECT count(*) FROM generate_series(1, 4) n, queen.enqueue_batch('q$n', $all, key => 'bulk' || n);
 		SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('q$n', $n);
 		SELECT count(queen.fail(message_id, receipt)) FROM queen.dequeue('q$n', $n);
-		SELECT count(*) FROM queen.dequeue('q$n', $n, '1 h');
+		SELECT count(*) FROM generate_series(1, $n / 100) n, queen.dequeue('q$n', 100, interval '1 h' + n * interval '1 s');
 		SELECT count(queen.schedule('q$n', n::text, '0', delay => '1 h')) FROM generate_series(1, $n) n;
 		SELECT queen.enqueue('q$n', '0', key => 'rare');
 		VACUUM queen.messages});
@@ -127,7 +127,8 @@ foreach my $n (200, 5000)
 			SELECT message_id, resume_after FROM queen.list_jobs('q$n', '$state', max_rows => $n - 20) WITH ORDINALITY ORDER BY ordinality DESC LIMIT 1});
 
 		$cost{"get_job, $state"}{$n} = $pages->("queen.get_job('q$n', '$last')");
-		$cost{"the first page, $state"}{$n} = $pages->("queen.list_jobs('q$n', '$state', max_rows => 10)");
+		# postponed jobs come before timers, and lie among the running ones
+		$cost{"the first page, $state"}{$n} = $pages->("queen.list_jobs('q$n', '$state', max_rows => 10)") if $state ne 'scheduled';
 		$cost{"the last page, $state"}{$n} = $pages->("queen.list_jobs('q$n', '$state', after => '$after', max_rows => 10)");
 	}
 	$cost{'a key'}{$n} = $pages->("queen.list_jobs('q$n', 'ready, running', key => 'rare')");
