@@ -188,6 +188,7 @@ BEGIN
 	PERFORM queen_node.touch_departure(move);
 	SELECT d.timers || ARRAY(
 		SELECT queen_node.pack(r) FROM queen.queues r
+		UNION ALL SELECT queen_node.pack(r) FROM queen.key_limits r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.confirmed_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.latest_groups r

@@ -46,11 +46,14 @@ BEGIN
 END
 $$;
 
--- Creates the queues that are missing. Returns the ids of this node by those of the source, for queues and for logs.
+-- Creates the queues that are missing, with the limits of their keys. Returns the ids of this node by those of the source, for queues and for logs.
 CREATE FUNCTION queen_node.receive_queues(parcel text[], OUT queue_ids jsonb, OUT log_ids jsonb)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	sent queen.queues[] := ARRAY(SELECT q FROM queen_node.unpack(parcel, NULL::queen.queues) q);
+	-- those whose options come from the source
+	copied bigint[] := ARRAY(
+		SELECT s.queue_id FROM unnest(sent) s LEFT JOIN queen.queues q USING (tenant, name) WHERE q.queue_id IS NULL OR NOT EXISTS (SELECT FROM queen_node.buckets));
 	clash text;
 BEGIN
 	SELECT name INTO clash FROM unnest(sent) s JOIN queen.queues q USING (tenant, name) WHERE q.kind <> s.kind;
@@ -70,6 +73,11 @@ BEGIN
 	FROM unnest(sent) s WHERE NOT EXISTS (SELECT FROM queen.queues q WHERE (q.tenant, q.name) = (s.tenant, s.name));
 	SELECT jsonb_object_agg(s.queue_id, q.queue_id), jsonb_object_agg(s.log_id, q.log_id) INTO queue_ids, log_ids
 	FROM unnest(sent) s JOIN queen.queues q USING (tenant, name);
+	IF copied <> '{}' THEN
+		DELETE FROM queen.key_limits WHERE queue_id IN (SELECT queen_node.new_id(queue_ids, unnest(copied)));
+		PERFORM queen_node.adopt(k, '{queue_id}', ARRAY[queen_node.new_id(queue_ids, k.queue_id)])
+		FROM queen_node.unpack(parcel, NULL::queen.key_limits) k WHERE k.queue_id IN (SELECT unnest(copied));
+	END IF;
 END
 $$;
 

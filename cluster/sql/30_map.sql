@@ -115,6 +115,14 @@ BEGIN
 END
 $$;
 
+-- The nodes in the order in which a job is looked for: that of the queue's timers and keys first, and last those that were away.
+CREATE FUNCTION queen_proxy.nodes_for_search(queue text)
+RETURNS integer[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	RETURN ARRAY(SELECT n FROM unnest(queen_proxy.node_numbers()) n ORDER BY queen_proxy.is_away(n), n <> queen_proxy.recall('owner', queen_cluster.bucket(queue)), n);
+END
+$$;
+
 -- A node has refused a call (QN005): the map is old, or the bucket is being handed over.
 CREATE FUNCTION queen_proxy.await_move(began timestamptz)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$

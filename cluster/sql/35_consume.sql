@@ -9,6 +9,14 @@ CREATE PROCEDURE queen_cluster.wait(queue text, consumer_group text DEFAULT 'def
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait';
 COMMENT ON PROCEDURE queen_cluster.wait(text, text, interval, text, boolean) IS 'As queen.wait, until any node may have work.';
 
+CREATE FUNCTION queen_proxy.wait_any(queues text[], consumer_groups text[], timeout interval)
+RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait_any_in_transaction';
+
+CREATE PROCEDURE queen_cluster.wait_any(queues text[], consumer_groups text[] DEFAULT NULL, timeout interval DEFAULT '30s',
+	INOUT ready_queues text[] DEFAULT NULL, INOUT ready_groups text[] DEFAULT NULL)
+LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait_any';
+COMMENT ON PROCEDURE queen_cluster.wait_any(text[], text[], interval, text[], text[]) IS 'As queen.wait_any, until any node may have work.';
+
 -- The nodes that a consumer asks, in this order.
 CREATE FUNCTION queen_proxy.nodes_in_turn(queue text, partition text)
 RETURNS integer[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -84,6 +92,30 @@ BEGIN
 		END;
 	END LOOP;
 	RETURN false;
+END
+$$;
+
+-- One check of wait_any: what is ready on any node.
+CREATE FUNCTION queen_proxy.list_ready(queues text[], consumer_groups text[], OUT ready_queues text[], OUT ready_groups text[])
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	nodes integer[] := queen_proxy.nodes_in_turn('Default', NULL);
+	failed integer := 0;
+	places bigint[];
+	n integer;
+BEGIN
+	FOREACH n IN ARRAY nodes LOOP
+		BEGIN
+			places := places || ARRAY(SELECT result FROM queen_proxy.which_have_work(n, queues, consumer_groups));
+		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
+			failed := failed + 1;
+			IF NOT queen_proxy.skip_node(failed, nodes, SQLSTATE, SQLERRM) THEN
+				RAISE;
+			END IF;
+		END;
+	END LOOP;
+	SELECT coalesce(array_agg(q ORDER BY place), '{}'), coalesce(array_agg(coalesce(g, 'default') ORDER BY place), '{}') INTO ready_queues, ready_groups
+	FROM unnest(queues, consumer_groups) WITH ORDINALITY u (q, g, place) WHERE place IN (SELECT unnest(places));
 END
 $$;
 

@@ -5,9 +5,11 @@
 --   token    to the node that gave the lease or receipt; how: the argument
 --   spread   to any node; how: an expression for it
 --   take     to each node in turn, until one has messages; how: the consumer group and the partition
+--   find     to each node in turn, until one has the job; how: the condition for its row
 --   read     to all nodes; how: the query that merges their rows, which are %2$s, with the columns %1$s
 --   change   the same
 --   list     to all nodes, for a function whose last argument is max_rows; how: the order of the rows
+--   page     the same for a function with after and resume_after (37_pages.sql)
 --   split    each element of an array to its node; how: the query that merges the rows of queen_proxy.each_NAME
 --   refuse   raises an error; how: its hint
 --   none     not generated
@@ -32,26 +34,31 @@ RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	FROM queen_proxy.node_numbers() nodes LEFT JOIN unnest(tokens) WITH ORDINALITY t (token, n) ON true GROUP BY 1 ORDER BY 1
 $$;
 
+-- The items that go with the receipts of one node.
+CREATE FUNCTION queen_proxy.share_of(items anyarray, receipts uuid[], node integer)
+RETURNS anyarray LANGUAGE sql STRICT SET search_path = pg_catalog, pg_temp AS $$
+	SELECT ARRAY(SELECT item FROM queen_proxy.node_numbers() nodes, unnest(items, receipts) u (item, receipt) WHERE queen_proxy.issuer_of(receipt, nodes) = node)
+$$;
+
 CREATE FUNCTION queen_cluster.idempotency_key(message_id uuid, headers jsonb)
 RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS '$libdir/queen', 'queen_idempotency_key';
 COMMENT ON FUNCTION queen_cluster.idempotency_key IS 'The same as queen.idempotency_key. It calls no node.';
-
--- Is row n of a merged list within max_rows? For the default, 100, the nodes are asked for one more, which is reported.
-CREATE FUNCTION queen_proxy.is_listed(n bigint, max_rows integer)
-RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-	IF max_rows = 100 AND n = 101 THEN
-		RAISE NOTICE 'the list stopped after 100 rows, the default of max_rows' USING HINT = 'A WHERE clause sees only these. Pass a larger max_rows.';
-	END IF;
-	RETURN n <= max_rows;
-END
-$$;
 
 DO $install$
 DECLARE
 	all_rows CONSTANT text := 'SELECT %s FROM %s';
 	total CONSTANT text := 'SELECT sum(result)::bigint FROM %2$s';
 	any_true CONSTANT text := 'SELECT bool_or(result) FROM %2$s';
+	-- the oldest max_rows letters are those that search_dead lists first; without a criterion, the nodes raise the error
+	oldest_dead CONSTANT text := $$
+		SELECT coalesce(sum(result), 0)::bigint FROM (
+			SELECT result FROM %2$s WHERE max_rows IS NULL OR num_nonnulls($2, $3, $4, $5, $6, $7, $8, $10, $11) = 0
+			UNION ALL
+			SELECT result FROM (
+				SELECT (dead_id & 255)::integer AS node, count(*)::integer AS share
+				FROM queen_cluster.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, NULL, max_rows, 2147483647) WHERE max_rows IS NOT NULL
+				GROUP BY 1) s,
+				queen_proxy.%3$s(s.node, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, s.share, $$;
 	verdict CONSTANT text := $$SELECT result FROM %2$s ORDER BY array_position('{too_late, cancelled}', result) LIMIT 1$$;
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
@@ -65,23 +72,29 @@ BEGIN
 		FROM queen.list_rights() l JOIN pg_proc p ON p.proname = l.routine AND p.pronamespace = 'queen'::regnamespace
 		CROSS JOIN queen_proxy.install_columns(p.oid) c
 		LEFT JOIN (VALUES
-			('{push, push_batch, push_bytes, schedule, schedule_cron, peek, skip}'::text[], 'key', NULL),
+			('{push, push_batch, push_bytes, schedule, schedule_bytes, schedule_cron, declare_cron, peek, skip}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
-			('{acknowledge, change_visibility, reject, requeue}', 'token', 'receipt'),
-			('{enqueue}', 'spread', 'CASE WHEN delay IS NULL AND deliver_at IS NULL AND key IS NULL AND dedup_key IS NULL AND headers -> ''queen_key'' IS NULL
+			('{acknowledge, change_visibility, reject, requeue, complete, retry, postpone, fail}', 'token', 'receipt'),
+			('{enqueue, enqueue_bytes}', 'spread', 'CASE WHEN (delay > ''0'') IS NOT TRUE AND num_nonnulls(deliver_at, key, dedup_key, headers -> ''queen_key'') = 0
 				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
+			-- all on one node, so that the call is atomic
+			('{enqueue_many}', 'spread', $$
+				CASE WHEN jobs @? '$[*] ? (@.key != null || @.dedup_key != null || @.delay != null || @.deliver_at != null || exists(@.headers.queen_key))'
+				THEN queen_cluster.node_of(queue) ELSE queen_proxy.random_node(queue) END$$),
+			('{get_job}', 'find', 'true'),
+			('{cancel_job, run_job}', 'find', $$r.result <> 'absent'$$),
 			('{pop}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
-			('{dequeue}', 'take', $$'default', NULL$$),
+			('{dequeue, dequeue_any}', 'take', $$'default', NULL$$),
 			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.each_ack_all($1) r'),
 			('{release_all}', 'split', 'SELECT sum(r.result)::integer FROM queen_proxy.each_release_all($1) r'),
 			('{extend_all}', 'split', $$
 				SELECT ARRAY(SELECT held FROM queen_proxy.each_extend_all($1, $2) r, unnest(r.result) held
 					ORDER BY array_position($1, held))$$),
-			('{acknowledge_batch, requeue_batch}', 'split', $$
+			('{acknowledge_batch, requeue_batch, complete_batch}', 'split', $$
 				-- a node raises the error for arrays that do not match
-				SELECT FROM queen_proxy.%1$s((queen_proxy.node_numbers())[1], $1, $2) WHERE (cardinality($1) = cardinality($2)) IS NOT TRUE;
-				SELECT r.result FROM queen_proxy.each_%1$s($1, $2) WITH ORDINALITY r JOIN (
+				SELECT FROM queen_proxy.%1$s((queen_proxy.node_numbers())[1], %2$s) WHERE (cardinality($1) = cardinality($2)) IS NOT TRUE OR cardinality($1) <> cardinality($%3$s);
+				SELECT r.result FROM queen_proxy.each_%1$s(%2$s) WITH ORDINALITY r JOIN (
 					SELECT n, row_number() OVER (ORDER BY queen_proxy.issuer_of(receipt, nodes), n) AS place
 					FROM queen_proxy.node_numbers() nodes, unnest($2) WITH ORDINALITY u (receipt, n)) i ON i.place = r.ordinality
 				ORDER BY i.n$$),
@@ -93,19 +106,61 @@ BEGIN
 				-- a time means the same on all nodes, whatever their time zones
 				SELECT FROM queen_proxy.all_subscribe($1, $2, CASE WHEN $3 IN ('earliest', 'latest') THEN $3 ELSE to_json($3::timestamptz) #>> '{}' END, $4);
 				SELECT FROM queen_proxy.all_confirm_group($1, $2)$$),
-			('{configure}', 'change', spread_queue || 'SELECT result FROM %2$s LIMIT 1'),
+			('{configure, configure_key}', 'change', spread_queue || 'SELECT result FROM %2$s LIMIT 1'),
 			('{pause}', 'change', spread_queue || any_true),
 			('{resume, unsubscribe, drop_queue, purge_queue, hotlist_reseed}', 'change', any_true),
-			('{cancel_prefix, purge_dead, redrive}', 'change', total),
+			('{cancel_prefix, cancel_jobs, purge_dead, redrive}', 'change', total),
+			('{delete_dead}', 'change', oldest_dead || $$queen_proxy.recall('epoch', s.node))) r$$),
+			('{retry_dead}', 'change', oldest_dead || $$to_group_only, queen_proxy.recall('epoch', s.node))) r$$),
 			('{cancel, unschedule_cron}', 'change', verdict),
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
 			('{lag, find, peek_timer}', 'read', all_rows),
-			('{list_timers, list_crons}', 'list', 'timer_key COLLATE "C"'),
+			('{list_timers, list_crons, list_cron_rules}', 'list', 'timer_key COLLATE "C"'),
 			('{next_timer}', 'read', 'SELECT min(result) FROM %2$s'),
 			('{list_dead}', 'list', 'dead_id, node'),
+			('{search_dead}', 'page', 'r.dead_at'),
+			('{list_messages}', 'page', $$CASE order_by WHEN 'newest' THEN r.enqueued_at END DESC, CASE order_by WHEN 'oldest' THEN r.enqueued_at END$$),
+			('{list_jobs}', 'page', $$
+				CASE WHEN message_ids IS NOT NULL THEN r.message_id END,
+				array_position('{ready, running, scheduled, dead, completed, cancelled, expired, replaced}', replace(r.state, 'retrying', 'running')),
+				CASE WHEN r.state IN ('ready', 'running', 'retrying') THEN array_position('{high, medium, low}', r.priority) END,
+				CASE order_by WHEN 'newest' THEN r.finished_at END DESC, coalesce(r.finished_at, r.visible_until, r.run_at)$$),
+			('{follow}', 'read', $$
+				WITH r AS (
+					SELECT * FROM queen_proxy.all_follow($1, $2, $3, $4, $5, $6,
+						coalesce(after, nullif(current_setting(queen_proxy.follower_name(($1, $2, $3, $4, $5, $6)), true), '')), $8, $9))
+				SELECT %1$s FROM r WHERE resume_after IS NULL
+				UNION ALL
+				SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, e.*
+				FROM (SELECT jsonb_object_agg(node, queen_proxy.position_of(node, resume_after)), bool_or(missed) FROM r WHERE resume_after IS NOT NULL) s (reached, missed),
+					queen_proxy.end_following($1, queen_proxy.follower_name(($1, $2, $3, $4, $5, $6)), after, s.reached, s.missed) e
+				ORDER BY 7, 1, 2$$),
+			('{list_dead_causes}', 'read', $$
+				WITH r AS (SELECT * FROM %2$s),
+				places AS (SELECT cause, row_number() OVER (ORDER BY sum(count) DESC, cause COLLATE "C") AS place FROM r WHERE cause IS NOT NULL GROUP BY 1)
+				(SELECT p.cause, sum(count)::bigint, min(first_dead_at), max(last_dead_at), (array_agg(example_dead_id * 256 + node ORDER BY last_dead_at DESC, node))[1],
+					(array_agg(example_message_id ORDER BY last_dead_at DESC, node))[1], (array_agg(example_error ORDER BY last_dead_at DESC, node))[1], NULL
+				FROM r LEFT JOIN places p ON p.cause = r.cause AND p.place <= max_rows WHERE resume_after IS NULL GROUP BY p.cause, p.place ORDER BY p.place)
+				UNION ALL
+				SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, jsonb_object_agg(node, queen_proxy.position_of(node, resume_after))::text
+				FROM r WHERE resume_after IS NOT NULL HAVING count(*) > 0$$),
 			-- LIMIT 0 would not ask the nodes, which check the argument
 			('{hotlist_candidates}', 'read', all_rows || ' ORDER BY ready_age DESC LIMIT greatest($3, 1)'),
+			('{list_partitions}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT greatest(max_rows, 1)'),
+			('{list_key_limits}', 'read', $$
+				SELECT DISTINCT ON (r.key COLLATE "C") %s FROM %s ORDER BY r.key COLLATE "C", changed_at DESC LIMIT greatest(max_rows, 1)$$),
+			('{count_jobs}', 'read', $$
+				SELECT r.state, sum(count)::bigint FROM queen_proxy.all_count_jobs(%4$s) WITH ORDINALITY r GROUP BY 1 ORDER BY min(ordinality)$$),
+			('{describe_queues}', 'read', $$
+				SELECT r.queue, kind, bool_or(paused), (array_agg(options ORDER BY created_at))[1], (array_agg(declared ORDER BY created_at))[1], min(created_at),
+					sum(messages)::bigint, sum(ready)::bigint, sum(in_flight)::bigint, sum(scheduled)::bigint, sum(dead)::bigint, min(collected_at)
+				FROM %2$s GROUP BY r.queue, kind ORDER BY r.queue COLLATE "C"$$),
+			-- the same minutes on all nodes, whatever their clocks say
+			('{throughput}', 'read', $$
+				SELECT start_at, sum(added)::bigint, sum(delivered)::bigint, sum(completed)::bigint, sum(failed)::bigint, sum(dead)::bigint,
+					sum(backlog)::bigint, max(oldest_age), min(minutes)
+				FROM queen_proxy.all_throughput($1, $2, $3, $4, coalesce(until, clock_timestamp()), $6) GROUP BY 1 ORDER BY 1$$),
 			('{status}', 'read', $$SELECT 'node ' || node || ': ' || item, state, detail, hint FROM %2$s$$),
 			('{list_queues}', 'read', $$
 				SELECT queue, kind, sum(partitions)::bigint, (array_agg(options ORDER BY created_at))[1], min(created_at)
@@ -121,19 +176,28 @@ BEGIN
 			('{erase}', 'refuse', 'Call queen.erase() on each node, once the outboxes are empty and while no buckets are moving.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- wait is in 35_consume.sql, and idempotency_key is above
-			('{wait, idempotency_key, list_rights}', 'none', NULL)
+			-- the waits are in 35_consume.sql, and idempotency_key is above
+			('{wait, wait_any, idempotency_key, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
 			('pop', 'queen.pop($1, queen_node.confirmed_group($1, $2), $3, $4, $5, $6, $7)'),
 			('subscribe', 'queen_node.subscribe($1, $2, $3, $4)'),
 			('dequeue', 'queen.dequeue($1, $2, $3)'),
+			('dequeue_any', 'queen.dequeue_any($1, $2, $3, in_order => $5)'),
+			('list_jobs', 'queen.list_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node, epoch), $14, $15)'),
+			('list_messages', 'queen.list_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node, epoch), $13)'),
+			('follow', 'queen.follow($1, $2, $3, $4, $5, $6, queen_node.follower_position($7, node, epoch), $8, $9)'),
+			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node, epoch), $13 + ($13 = 100)::integer, $14)'),
+			-- all causes, since one that is rare here may be frequent elsewhere; a node without a position has finished counting
+			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($12, node, epoch) own,
+				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, own, CASE WHEN $13 > 0 THEN 2147483647 ELSE $13 END, $14) c
+				WHERE $12 IS NULL OR own IS NOT NULL)'),
 			('list_dead', 'queen.list_dead($1, $2, nullif(($3 - node) >> 8, -1), $4)'),
 			('purge_dead', 'queen.purge_dead($1, $2, queen_node.own_dead_ids($3, node), $4)'),
 			('redrive', 'queen.redrive($1, $2, queen_node.own_dead_ids($3, node), $4, $5)')
 		) s (name, source) ON s.name = l.routine
-		WHERE l.right_of <> 'owner' AND r.route IS DISTINCT FROM 'none'
+		WHERE (l.right_of <> 'owner' OR r.route IS NOT NULL) AND r.route IS DISTINCT FROM 'none'
 	LOOP
 		IF f.route IS NULL THEN
 			RAISE EXCEPTION 'queen_cluster has no route for function queen.%', f.name USING ERRCODE = 'feature_not_supported',
@@ -198,6 +262,7 @@ BEGIN
 					failed integer;
 					nodes integer[];
 					n integer;
+					%s
 				BEGIN
 					SELECT %s INTO group_name, partition_name;
 					%s
@@ -224,20 +289,91 @@ BEGIN
 							END;
 						END LOOP;
 						wait := least(deadline - clock_timestamp(), wait);
-						EXIT WHEN wait <= '0' OR NOT queen_proxy.wait(queue, group_name, wait, partition_name);
+						EXIT WHEN wait <= '0' OR NOT %s;
 					END LOOP;
-				END$$, f.how, CASE f.name WHEN 'pop' THEN $$
+				END$$,
+				-- a list takes its turns under the name of its first queue
+				CASE f.name WHEN 'dequeue_any' THEN $$queue text := coalesce(queues[1], 'Default');$$ END, f.how, CASE f.name WHEN 'pop' THEN $$
 					IF cardinality(ack) > 0 THEN
 						PERFORM queen_cluster.ack_all(ack);
 						wait := '0';
-					END IF;$$ END, respond);
+					END IF;$$ WHEN 'dequeue_any' THEN $$
+					IF num_nonnulls(message_ids, receipts, results) > 0 THEN
+						RETURN QUERY SELECT (jsonb_populate_record(NULL::queen.delivery, jsonb_build_object('message_id', r.id))).*
+						FROM ROWS FROM (unnest(message_ids), queen_cluster.complete_batch(message_ids, receipts, results)) r (id, completed) WHERE NOT r.completed;
+						wait := CASE WHEN cardinality(message_ids) > 0 THEN '0' ELSE wait END;
+						SELECT NULL, NULL, NULL INTO message_ids, receipts, results;
+					END IF;$$ END, respond,
+				CASE f.name WHEN 'dequeue_any' THEN 'queen_proxy.wait_any(queues, NULL, wait)' ELSE 'queen_proxy.wait(queue, group_name, wait, partition_name)' END);
+		WHEN 'find' THEN
+			-- A job is on one node at a time, so the others need not answer if it is found. It is absent only if all of them say so,
+			-- and no buckets have moved meanwhile.
+			body := format($$
+				DECLARE
+					began timestamptz := clock_timestamp();
+					nodes integer[];
+					is_checked boolean;
+					verdict text;
+					unknown integer;
+					failure text[];
+					detail text;
+					hint text;
+					n integer;
+				BEGIN
+					LOOP
+						nodes := queen_proxy.nodes_for_search(queue);
+						is_checked := queen_proxy.map_is_complete() AND NOT EXISTS (SELECT FROM unnest(nodes) i WHERE queen_proxy.recall('epoch', i) IS NULL);
+						unknown := 0;
+						BEGIN
+							FOREACH n IN ARRAY nodes LOOP
+								BEGIN
+									%1$s FROM queen_proxy.%2$s(n, %3$s, queen_proxy.recall('epoch', n)) r WHERE %4$s;
+									IF FOUND THEN
+										RETURN %5$s;
+									END IF;
+								EXCEPTION
+									WHEN undefined_object THEN
+										unknown := unknown + 1;
+										IF unknown = cardinality(nodes) THEN
+											RAISE;
+										END IF;
+									WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
+										GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+										failure := coalesce(failure, ARRAY[SQLSTATE, SQLERRM, detail, hint]);
+								END;
+							END LOOP;
+							IF failure IS NOT NULL THEN
+								PERFORM queen_proxy.raise_failure(failure);
+							ELSIF is_checked THEN
+								RETURN %6$s;
+							END IF;
+							PERFORM queen_proxy.complete_nodes();
+						EXCEPTION WHEN SQLSTATE 'QN005' THEN
+							PERFORM queen_proxy.await_move(began);
+						END;
+					END LOOP;
+				END$$, CASE WHEN f.proretset THEN 'RETURN QUERY SELECT ' || columns ELSE 'SELECT r.result INTO verdict' END, f.name, arguments, f.how,
+				CASE WHEN NOT f.proretset THEN 'verdict' END, CASE WHEN NOT f.proretset THEN $$'absent'$$ END);
 		WHEN 'read', 'change' THEN
 			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change');
-			body := format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments));
+			body := format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments), f.name, arguments);
 		WHEN 'list' THEN
 			PERFORM queen_proxy.install_broadcast(f.routine, false);
 			body := format('SELECT %s FROM (SELECT *, row_number() OVER (ORDER BY %s) AS n FROM queen_proxy.all_%s(%s + (max_rows = 100)::integer)) r '
 				'WHERE queen_proxy.is_listed(n, max_rows) ORDER BY n', columns, f.how, f.name, arguments);
+		WHEN 'page' THEN
+			PERFORM queen_proxy.install_broadcast(f.routine, false);
+			-- no row overtakes an earlier one of its node, whose position would skip it
+			body := format($$
+				WITH ranked AS (
+					SELECT r.*, CASE WHEN r.message_id IS NOT NULL THEN row_number() OVER (ORDER BY %s, r.ordinality) END AS rank
+					FROM queen_proxy.all_%s(%s) WITH ORDINALITY r),
+				merged AS (
+					SELECT *, row_number() OVER (ORDER BY reach NULLS FIRST, ordinality) AS n
+					FROM (SELECT *, max(rank) OVER (PARTITION BY node ORDER BY ordinality) AS reach FROM ranked) s)
+				SELECT %s FROM (SELECT array_agg(node ORDER BY n), array_agg(resume_after ORDER BY n), array_agg(rank IS NULL ORDER BY n) FROM merged) a (nodes, positions, stops),
+					queen_proxy.cut_page(after, max_rows, %L, a.nodes, a.positions, a.stops) p JOIN merged r USING (n) ORDER BY n$$,
+				f.how, f.name, arguments, replace(columns, 'r.resume_after', 'p.resume_after'), f.name = 'search_dead');
 		WHEN 'split' THEN
 			-- a node that fails must not cost the leases on the others, so its error is raised last
 			EXECUTE format($create$
@@ -261,17 +397,18 @@ BEGIN
 					END IF;
 				END
 				$$ $create$, f.name, oidvectortypes(f.proargtypes), CASE WHEN f.name LIKE '%batch' THEN '$2' ELSE '$1' END,
-				CASE WHEN f.name LIKE '%batch' THEN 'ARRAY(SELECT id FROM queen_proxy.node_numbers() nodes, unnest($1, $2) u (id, receipt)
-					WHERE queen_proxy.issuer_of(receipt, nodes) = i.node), i.part' ELSE replace(arguments, '$1', 'i.part') END);
-			body := format(f.how, f.name);
+				CASE WHEN f.name LIKE '%batch' THEN regexp_replace(replace(arguments, '$2', 'i.part'), '\$[13]', 'queen_proxy.share_of(\&, $2, i.node)', 'g')
+					ELSE replace(arguments, '$1', 'i.part') END);
+			body := format(f.how, f.name, arguments, f.pronargs);
 		END CASE;
 
 		EXECUTE format('CREATE OR REPLACE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE %s SET search_path = pg_catalog, pg_temp AS %L',
 			f.name, pg_get_function_arguments(f.routine), pg_get_function_result(f.routine),
-			CASE WHEN f.route IN ('read', 'change', 'list', 'split') THEN 'sql' ELSE 'plpgsql' END, body);
+			CASE WHEN f.route IN ('read', 'change', 'list', 'page', 'split') THEN 'sql' ELSE 'plpgsql' END, body);
 		EXECUTE format('COMMENT ON FUNCTION queen_cluster.%s IS %L', f.name, format('Calls queen.%s on %s, in a transaction of its own.', f.name,
 			CASE f.route WHEN 'key' THEN 'the node of the partition' WHEN 'token' THEN 'the node of the ' || f.how WHEN 'spread' THEN 'one of the nodes'
-				WHEN 'take' THEN 'the next node that has messages' WHEN 'split' THEN 'each node concerned' ELSE 'each node' END));
+				WHEN 'take' THEN 'the next node that has messages' WHEN 'find' THEN 'the node that has the job'
+				WHEN 'split' THEN 'each node concerned' ELSE 'each node' END));
 	END LOOP;
 END
 $install$;

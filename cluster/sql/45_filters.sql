@@ -7,7 +7,7 @@ BEGIN
 	FOR f IN
 		SELECT oid, proname FROM pg_proc
 		WHERE pronamespace = 'queen_cluster'::regnamespace
-			AND proname = ANY ('{ack, nack, purge_dead, redrive, seek, seek_to_end, seek_to_time, skip, unsubscribe}')
+			AND proname = ANY ('{ack, cancel_jobs, delete_dead, nack, purge_dead, redrive, retry_dead, seek, seek_to_end, seek_to_time, skip, throughput, unsubscribe}')
 	LOOP
 		EXECUTE regexp_replace(pg_get_functiondef(f.oid), 'queen_cluster\.', 'queen_proxy.route_');
 		EXECUTE format('CREATE OR REPLACE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE C AS %L, %L',

@@ -27,9 +27,33 @@ $$;
 COMMENT ON FUNCTION queen_cluster.list_nodes() IS
 'Returns each node with its state: up, or away or failing with an error. moving: buckets that are leaving it. lag (uncompleted messages, once for each group), dead and timers are those of all tenants at the last collection.';
 
+-- 90_rights.sql drops this generator.
+CREATE FUNCTION queen_proxy.install_view_call(name text, view text, names text[], types regtype[])
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
+BEGIN
+	PERFORM queen_proxy.install_call(name, '', 'queen.' || view, names, types, 'NULL');
+	EXECUTE format($create$
+		CREATE OR REPLACE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+		DECLARE
+			n integer;
+		BEGIN
+			FOREACH n IN ARRAY queen_proxy.node_numbers(false) LOOP
+				BEGIN
+					RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
+				EXCEPTION WHEN connection_exception THEN
+					RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = 'Its rows are missing.';
+				END;
+			END LOOP;
+		END
+		$$ $create$, name);
+END
+$install$;
+
 DO $install$
 DECLARE
 	v record;
+	name text;
+	released integer;
 BEGIN
 	FOR v IN
 		SELECT c.relname AS name, array_agg(a.attname::text ORDER BY a.attnum) AS names,
@@ -38,24 +62,17 @@ BEGIN
 		FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0
 		WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'v' AND starts_with(c.relname, 'pg_stat_queen_') GROUP BY c.relname
 	LOOP
-		PERFORM queen_proxy.install_call(v.name, '', 'queen.' || v.name, v.names, v.types, 'NULL');
+		-- a call cannot get more columns, so that of version 1.1 stays, for proxies that have not been updated, and the view gets another
+		name := v.name;
+		released := '{"pg_stat_queen_queues": 28, "pg_stat_queen_groups": 19, "pg_stat_queen_limits": 8}'::jsonb -> v.name;
+		IF released IS NOT NULL THEN
+			PERFORM queen_proxy.install_view_call(name, v.name, v.names[:released], v.types[:released]);
+			name := name || '_' || cardinality(v.names);
+		END IF;
+		PERFORM queen_proxy.install_view_call(name, v.name, v.names, v.types);
 		EXECUTE format($create$
-			CREATE OR REPLACE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-			DECLARE
-				n integer;
-			BEGIN
-				FOREACH n IN ARRAY queen_proxy.node_numbers(false) LOOP
-					BEGIN
-						RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
-					EXCEPTION WHEN connection_exception THEN
-						RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = 'Its rows are missing.';
-					END;
-				END LOOP;
-			END
-			$$;
-			CREATE OR REPLACE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%1$s();
-			COMMENT ON VIEW queen_cluster.%1$s IS 'The rows of queen.%1$s of all nodes that can be reached.' $create$, v.name);
+			CREATE OR REPLACE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%2$s();
+			COMMENT ON VIEW queen_cluster.%1$s IS 'The rows of queen.%1$s of all nodes that can be reached.' $create$, v.name, name);
 	END LOOP;
 END
 $install$;
-

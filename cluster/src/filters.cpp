@@ -34,13 +34,20 @@ constexpr Filter filters[] = {
 	{"seek_to_end", "partition", 2},
 	{"seek_to_time", "partition", 3},
 	{"skip", "msg_offset", 3},
+	{"throughput", "queue", 0},
+	{"throughput", "consumer_group", 1},
+	{"throughput", "tenant", 5},
 	{"unsubscribe", "queue", 0},
 };
+
+/* In these, all arguments but vars either are filters or must not be null. */
+constexpr const char *selecting_routines[] = {"cancel_jobs", "delete_dead", "retry_dead"};
 
 struct Route
 {
 	NameData routine;
 	FmgrInfo function;
+	char **names; /* of the arguments */
 };
 
 Route *
@@ -49,7 +56,10 @@ find_route(const FmgrInfo *entry)
 	Route *route = (Route *) MemoryContextAlloc(entry->fn_mcxt, sizeof(Route));
 	HeapTuple tuple = SearchSysCache1(PROCOID, ObjectIdGetDatum(entry->fn_oid));
 	Form_pg_proc form;
+	MemoryContext caller;
 	Oid function;
+	Oid *types;
+	char *modes;
 
 	if (!HeapTupleIsValid(tuple))
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("cache lookup failed for function %u", entry->fn_oid)));
@@ -58,6 +68,9 @@ find_route(const FmgrInfo *entry)
 	function = GetSysCacheOid3(
 		PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(psprintf("route_%s", NameStr(form->proname))),
 		PointerGetDatum(&form->proargtypes), ObjectIdGetDatum(get_namespace_oid("queen_proxy", false)));
+	caller = MemoryContextSwitchTo(entry->fn_mcxt);
+	(void) get_func_arg_info(tuple, &types, &route->names, &modes);
+	MemoryContextSwitchTo(caller);
 	ReleaseSysCache(tuple);
 	if (!OidIsValid(function))
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_FUNCTION),
@@ -84,6 +97,11 @@ queen_cluster_check_filters(PG_FUNCTION_ARGS)
 		if (strcmp(filter.routine, NameStr(route->routine)) == 0 &&
 			(filter.unless_given == no_argument || PG_ARGISNULL(filter.unless_given)))
 			(void) has_filter(fcinfo, filter.argno, filter.name);
+	for (const char *routine : selecting_routines)
+		if (strcmp(routine, NameStr(route->routine)) == 0)
+			for (int argno = 1; argno < PG_NARGS(); argno++)
+				if (strcmp(route->names[argno], "vars") != 0)
+					(void) has_filter(fcinfo, argno, route->names[argno]);
 	memcpy(call, fcinfo, SizeForFunctionCallInfo(PG_NARGS()));
 	call->flinfo = &route->function;
 	result = FunctionCallInvoke(call);

@@ -21,7 +21,7 @@ struct Channel
 	ConditionVariable sleepers;
 };
 
-constexpr int channel_count = outbox_channel + 1;
+constexpr int channel_count = any_channel + 1;
 
 constinit Channel *channels = nullptr;
 constinit shmem_request_hook_type next_request_hook = nullptr;
@@ -75,6 +75,8 @@ hints_send(int channel, int node)
 	pg_atomic_write_u32(&channels[channel].node, (uint32) node);
 	(void) pg_atomic_fetch_add_u32(&channels[channel].count, 1);
 	ConditionVariableBroadcast(&channels[channel].sleepers);
+	if (channel < core::hint_channels)
+		hints_send(any_channel, node);
 }
 
 uint32

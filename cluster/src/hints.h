@@ -16,6 +16,9 @@ namespace queen::cluster
 /* One more channel than the nodes have: the outbox's worker sleeps on it. */
 inline constexpr int outbox_channel = core::hint_channels;
 
+/* And one that every hint of a node increments, for those who wait for several queues. */
+inline constexpr int any_channel = outbox_channel + 1;
+
 /* Called once by _PG_init, if the library is preloaded. */
 void hints_init();
 
