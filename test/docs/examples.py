@@ -7,7 +7,7 @@ examples.py --has FRAMEWORK       whether it works here, with its driver
 Runs inside tools/with_server.sh. Each file has a database "app" of its own, with the extension in it, and its blocks
 run in their order; the name of a fence says how:
 
-    sql          by psql, which stops at the first error
+    sql          by psql, which stops at the first error. A statement that ends with \\watch runs once
     console      statements after the prompt app=# (and its continuations), one psql session a block, with what psql
                  prints
     sh client    client programs such as pg_dump, by bash in an empty directory; it stops at the first error. They need
@@ -18,10 +18,12 @@ run in their order; the name of a fence says how:
                  each, where the block takes the place of the line "...". Without the framework the block is skipped,
                  but not in CI.
 
+After a line "<!-- role: NAME -->", blocks run as that role in database app; before it, as a superuser.
+
 Blocks of other names and of none are not run. Compared is all that is printed, errors included, but for three things:
 blanks at a line's end; a uuid, which stands for one other uuid throughout a file (so an answer that a document uses
-again is used again); and a time, which stands for any (with the blanks and dashes around it: a time has no fixed
-width).
+again is used again); and a time or a duration with a fraction, which stands for any (with the blanks and dashes
+around it: it has no fixed width).
 
 --pooled      through pgbouncer in transaction mode, which gives each transaction a connection that nobody used before
 --must-fail   the test of the test: each "## " section of a file runs by itself, and one block of it must fail
@@ -45,9 +47,11 @@ NPM = os.path.join(TOP, "build", "npm", "node_modules")
 FRAMES = os.path.join(TOP, "test", "docs", "frameworks")
 TIMEOUT = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))  # seconds, after which a block has hung
 UUID = re.compile(r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
-TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d+)?(?:[+-]\d\d(?::?\d\d)?|Z)?")
+TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d+)?(?:[+-]\d\d(?::?\d\d)?|Z)?|\b\d\d:\d\d:\d\d\.\d+")
 PROMPT = re.compile(r"^app=[*!]?# ")  # in a transaction, in a failed one
 CONTINUED = re.compile(r"^app[-('\"$*][*!]?# ")
+ROLE = re.compile(r"<!-- role: (\w+) -->")
+WATCH = re.compile(r"\\watch \d+")
 JARS = ":".join(f"/usr/share/java/{jar}.jar" for jar in (
     "postgresql", "spring3-jdbc", "spring3-transaction", "spring3-beans", "spring3-core", "commons-logging"))
 COMMANDS = {  # of the languages: how a program runs, and its file's suffix
@@ -76,9 +80,9 @@ class Failure(Exception):
 
 
 class Block:
-    def __init__(self, fence, line):
+    def __init__(self, fence, line, role):
         self.name, _, self.framework = (fence, "", "") if fence in RUN else fence.partition(" ")
-        self.line, self.lines, self.output = line, [], None
+        self.line, self.role, self.lines, self.output = line, role, [], None
 
     @property
     def text(self):
@@ -87,7 +91,7 @@ class Block:
 
 def blocks_of(text, first_line=1, names=RUN):
     """The blocks with one of these names, each program with what it prints."""
-    found, block = [], None
+    found, block, role = [], None, None
     for number, line in enumerate(text.split("\n"), first_line):
         if block is not None and line.rstrip() == "```":
             program = found[-1] if found and found[-1].name in COMMANDS else None
@@ -98,7 +102,9 @@ def blocks_of(text, first_line=1, names=RUN):
         elif block is not None:
             block.lines.append(line)
         elif line.startswith("```"):
-            block = Block(line[3:].strip(), number)
+            block = Block(line[3:].strip(), number, role)
+        elif named := ROLE.fullmatch(line):
+            role = named.group(1)
     if block is not None:
         raise Failure(f"line {block.line}: the block does not end")
     return [b for b in found if b.name in names]
@@ -141,7 +147,8 @@ def psql(*options):
 
 
 def run_sql(block, uuids):
-    done = subprocess.run(psql("-q", "-v", "ON_ERROR_STOP=1", "-f", "-"), input=uuids.substitute(block.text),
+    text = WATCH.sub(";", uuids.substitute(block.text))
+    done = subprocess.run(psql("-q", "-v", "ON_ERROR_STOP=1", "-f", "-"), input=text,
                           capture_output=True, text=True, timeout=TIMEOUT)
     if done.returncode != 0:
         raise Failure(done.stderr)
@@ -332,6 +339,12 @@ def fresh_database(server):
                        check=True, env=server, stderr=subprocess.PIPE)
 
 
+def switch_role(role: str, server: dict[str, str]) -> None:
+    """Makes this the role of all new sessions in database app. SET ROLE would not last through the pooler."""
+    subprocess.run(["psql", "-Xq", "-d", "postgres", "-c", f"ALTER DATABASE app SET role = {role}"],
+                   check=True, env=server)
+
+
 def run(name, blocks, server, pooled):
     """Prints a line for each block; how many failed."""
     fresh_database(server)
@@ -348,6 +361,8 @@ def run(name, blocks, server, pooled):
             if block.framework and not required and not works(block.framework):
                 print(f"ok {what} # SKIP not available: {block.framework} or its driver", flush=True)
                 continue
+            if block.role:
+                switch_role(block.role, server)
             try:
                 runners[block.name](block, uuids)
                 print(f"ok {what}", flush=True)
