@@ -2,7 +2,7 @@
 """wake_many.py KIND QUEUES WAITS: compares the calls for many queues with those for one. Run by wake.sh.
 
 Prints medians in microseconds: from just before a message's COMMIT to the return of wait and of wait_any, and their
-ratio. Then the server's processor time for a call of wait, wait_any, dequeue and dequeue_any when one queue has work."""
+ratio. Then the server's processor time for wait, wait_any, dequeue and dequeue_any when one queue has work."""
 import select
 import statistics
 import sys
@@ -62,7 +62,9 @@ sender.execute('SELECT queen.create_queue(q, %s) FROM unnest(%s) q', (kind, name
 if kind == 'log':
     sender.execute("SELECT queen.subscribe(q, 'default') FROM unnest(%s) q", (names,))
 run(f"CALL queen.wait_any({array}, timeout => '0')")
-one, many = map(statistics.median, zip(*([wake_up(call) for call in calls] for _ in range(waits))))
+pairs = [[wake_up(call) for call in calls] for _ in range(waits)]
+one = statistics.median(pair[0] for pair in pairs)
+many = statistics.median(pair[1] for pair in pairs)
 sender.execute(f'{put} FROM generate_series(1, {20 * waits + 2})')
 costs = [cost(call) for call in calls]
 if kind == 'work':
