@@ -162,6 +162,8 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION queen_node.set_application(name text) RETURNS text RETURN set_config('application_name', name, false);
+
 CREATE FUNCTION queen_node.session_tenant() RETURNS uuid STABLE
 RETURN coalesce(nullif(current_setting('queen.tenant'), '')::uuid, '00000000-0000-0000-0000-000000000000');
 

@@ -164,7 +164,7 @@ $install$;
 
 SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, true) FROM unnest('{has_work, which_have_work, read_group, confirm_group, push_once}'::text[]) name;
 SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, false) FROM unnest('{
-	read_map, join_cluster, leave_cluster, change_peers, inherit_buckets, forget_tokens, summary, count_leftovers, admit,
+	read_map, set_application, join_cluster, leave_cluster, change_peers, inherit_buckets, forget_tokens, summary, count_leftovers, admit,
 	begin_departure, read_departure, touch_departure, set_state, settle_segments, send_segments, count_leases, seal, send_state, end_departure,
 	withdraw_departure, touch_arrival, receive_segments, receive_state, undecided_arrivals, settle_arrival}'::text[]) name;
 SELECT queen_proxy.install_function('queen.change_rights', false);

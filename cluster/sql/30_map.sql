@@ -5,6 +5,7 @@
 --   away_until    by node: it is skipped until then, where another node will do
 --   map_read_at   at index 0; at index 1 too if the map was complete
 --   next_node     by a queue's bucket: where its next pop begins, so that all nodes get their turn
+--   introduced    by node: a hash of the role and the application_name that it was told last
 --   work_queue    by a queue's bucket: a hash of the work queue that was last seen to exist on that bucket's node
 
 CREATE TABLE queen_proxy.nodes (

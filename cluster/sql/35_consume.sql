@@ -50,6 +50,25 @@ BEGIN
 END
 $$;
 
+-- Returns the node, whose views then show the consumer's application_name. Repeated each minute, because PL/Proxy reconnects unnoticed.
+CREATE FUNCTION queen_proxy.introduced(node integer)
+RETURNS integer LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	name text := current_setting('application_name');
+	mark bigint := hashtextextended(current_user || '/' || name, queen_proxy.milliseconds(clock_timestamp()) / 60000);
+BEGIN
+	IF coalesce(queen_proxy.recall('introduced', node) <> mark, name <> '') THEN
+		BEGIN
+			PERFORM queen_proxy.set_application(node, coalesce(nullif(name, ''), 'queen_cluster'));
+		EXCEPTION WHEN undefined_function THEN
+			RAISE DEBUG 'node % has not been updated yet', node;
+		END;
+		PERFORM queen_proxy.remember('introduced', node, mark);
+	END IF;
+	RETURN node;
+END
+$$;
+
 -- A node has failed. Warns and returns true if others remain.
 CREATE FUNCTION queen_proxy.skip_node(failed integer, nodes integer[], state text, message text)
 RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -80,7 +99,7 @@ BEGIN
 	nodes := queen_proxy.nodes_in_turn(queue, partition);
 	FOREACH n IN ARRAY nodes LOOP
 		BEGIN
-			IF (SELECT result FROM queen_proxy.has_work(n, queue, consumer_group, partition)) THEN
+			IF (SELECT result FROM queen_proxy.has_work(queen_proxy.introduced(n), queue, consumer_group, partition)) THEN
 				PERFORM queen_proxy.remember('next_node', queen_cluster.bucket(queue), n);
 				RETURN true;
 			END IF;
@@ -106,7 +125,7 @@ DECLARE
 BEGIN
 	FOREACH n IN ARRAY nodes LOOP
 		BEGIN
-			places := places || ARRAY(SELECT result FROM queen_proxy.which_have_work(n, queues, consumer_groups));
+			places := places || ARRAY(SELECT result FROM queen_proxy.which_have_work(queen_proxy.introduced(n), queues, consumer_groups));
 		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
 			failed := failed + 1;
 			IF NOT queen_proxy.skip_node(failed, nodes, SQLSTATE, SQLERRM) THEN

@@ -215,7 +215,7 @@ BEGIN
 		arguments := queen_proxy.install_parameters(1, f.pronargs);
 		columns := (SELECT string_agg(CASE c WHEN 'dead_id' THEN 'r.dead_id * 256 + r.node' ELSE format('r.%I', c) END, ', ') FROM unnest(f.names) c);
 		-- peek, skip and enqueue do not check a bucket, so the node checks that the whole map is current
-		respond := format('%s FROM queen_proxy.%s(n, %s%s) r', columns, f.name, arguments,
+		respond := format('%s FROM queen_proxy.%s(%s, %s%s) r', columns, f.name, CASE f.route WHEN 'take' THEN 'queen_proxy.introduced(n)' ELSE 'n' END, arguments,
 			CASE WHEN f.route = 'spread' OR f.name IN ('peek', 'skip') THEN $$, queen_proxy.recall('epoch', n)$$ END);
 		respond := CASE
 			WHEN f.route = 'take' THEN format('RETURN QUERY SELECT %s;', respond)

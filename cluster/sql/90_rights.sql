@@ -90,7 +90,7 @@ BEGIN
 			SELECT p.oid, 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), CASE s.nspname
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
 					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids,
-					which_have_work, read_position, own_position, follower_position}')
+					which_have_work, set_application, read_position, own_position, follower_position}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
 					'{add_node, remove_node, give_up_nodes, rebalance, forward_outbox, forward_batch, listener_connections, change_rights_everywhere, settle_rights}') END
 			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace)

@@ -6,6 +6,7 @@ import subprocess
 from jobs import jobs
 from servers import Background, Server, Session, Site, check, run_test, until
 from slips import slips
+from steering import steering, updated_cluster
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/several-servers.md")
 TENANT = "6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10"
@@ -169,6 +170,12 @@ def waiting(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) ->
     wait = asleep("SELECT message FROM dequeue('jobs', wait => '1h')")
     nodes[2].rows("SELECT queen.enqueue('jobs', '7')")
     check("and a waiting dequeue", wait.result(), 7)
+    wait = asleep("CALL wait_any('{none, jobs}', timeout => '1h')", "backend_xmin IS NULL")
+    nodes[1].rows("SELECT queen.enqueue('jobs', '8')")
+    check("and wait_any", (wait.result(), p.value("SELECT message FROM dequeue('jobs', 1, '1h')")), (["jobs"], 8))
+    wait = asleep("SELECT message FROM dequeue_any('{none, jobs}', wait => '1h')")
+    nodes[0].rows("SELECT queen.enqueue('jobs', '9')")
+    check("and dequeue_any", wait.result(), 9)
     p.rows("SELECT push('mesh', '2'); SELECT pop('mesh', 'g', lease_time => '1s')")
     check("work without a hint is found by polling",
           Background(p.value, "SELECT message FROM pop('mesh', 'g', wait => '1h')").result(), 2)
@@ -279,6 +286,7 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     p.rows("SELECT push('held', '1', k) FROM unnest(%s) k", keys)
     leases = [p.value("SELECT lease FROM pop('held', 'g', lease_time => '1h')") for _ in keys]
     jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w', 1, '1h')")[0] for _ in keys]
+    ids = [server.session().value("SELECT queen.enqueue('found', '1')") for server in servers]
     servers[1].stop()
     check("ack_all goes on to the other nodes, and then fails",
           (p.sqlstate("SELECT ack_all(%s::uuid[])", leases)[:2],
@@ -286,6 +294,11 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     check("so does acknowledge_batch",
           (p.sqlstate("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs)))[:2],
            [p.value("SELECT acknowledge(%s, %s)", *job) for job in jobs if job[1][-2:] != "01"]), ("08", [False] * 2))
+    for function in ("get_job", "cancel_job", "run_job"):
+        check(f"{function} finds jobs on the other nodes, and does not call a job of this one absent",
+              [p.sqlstate(f"SELECT {function}('found', %s)", job)[:2] for job in ids], ["00", "08", "00"])
+    check("lists are not silently incomplete", p.sqlstate("SELECT list_jobs('found')"), "08001")
+    check("wait_any goes on", p.value("CALL wait_any('{w}', timeout => '0')"), ["w"])
     check("class 08", [p.sqlstate("SELECT push('away', '1', %s)", keys[1])[:2] for _ in range(2)], ["08"] * 2)
     fresh = connect(servers[0])
     check("pops go on", set(drain(fresh, "away")), {keys[0], keys[2]})
@@ -333,6 +346,8 @@ def test(site: Site) -> None:
         node.rows("CREATE ROLE own LOGIN")
     p.rows("SELECT grant_producer('own', queue_prefix => 'own'), grant_consumer('own', queue_prefix => 'own')")
     jobs(p, connect(servers[0]), connect(servers[0], "own"), nodes, keys)
+    steering(servers[0], p, connect(servers[0], "own"), connect(servers[0], "watcher"), nodes, keys)
+    updated_cluster(servers)
     node_away(servers, p, keys)
 
 

@@ -25,6 +25,7 @@ def fill(p: Session) -> None:
             queen_cluster.schedule_cron('q', k, '@every 100h', '{}', partition => k)
         FROM generate_series(1, 20) n, concat(n) k;
         SELECT queen_cluster.create_queue('slow', 'work', '{"max_in_flight": 1}');
+        SELECT queen_cluster.configure_key('slow', k, '{"max_in_flight_per_key": 0}') FROM unnest('{a, b}'::text[]) k;
         SELECT queen_cluster.subscribe('q', 'late', 'latest');
         SELECT queen_cluster.nack(lease, dead => true)
         FROM generate_series(1, 20) n, queen_cluster.pop('q', 'g', 1, n::text);
@@ -140,11 +141,15 @@ def test(site: Site) -> None:
     nodes[1].session().rows("CREATE ROLE shop LOGIN")
     join(p, nodes)
     p.rows("SELECT queen_cluster.subscribe('q', 'g')")
+    p.rows("""SELECT queen_cluster.configure_key('slow', 'b', '{"rate_limit_per_key": 5}')""")
     p.rows("CALL queen_cluster.rebalance(256)")
     check("messages, positions, timers, rules, dead letters and dedup keys move", p.column(STATE), state)
     check("also in several parcels", (p.column(big), p.value("SELECT queen_cluster.node_of('big', 'a')")), (large, 1))
     check("options move", nodes[1].session().value("SELECT queen.configure('q', '{}')")["compression"], "none")
+    limits = "SELECT key, options FROM queen.list_key_limits('slow')"
+    check("so do the limits of keys", nodes[1].session().rows(limits), nodes[0].session().rows(limits))
     check("and limits hold on the new node", nodes[1].session().column("""
+        SELECT queen.enqueue('slow', '0', 'high', key => 'a');
         SELECT queen.enqueue_batch('slow', '[1, 2]'); SELECT message FROM queen.dequeue('slow', 2)"""), [1])
     p.rows("SELECT queen_cluster.drop_queue('slow')")
     for call in ("push('q', '1', 'a')", "subscribe('q', 'new')", "count_timers('q')"):

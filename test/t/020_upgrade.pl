@@ -292,6 +292,9 @@ $old =~ s/\Q$function\E// and $old =~ s/\Q$comment\E// and $old =~ s/(CREATE TAB
 	or die 'no older version can be made';
 my $definition = "$2, ADD COLUMN more_options jsonb"; # without rows the column may be not null
 $old =~ s/^\tmore_options .*\n//m;
+my ($view) = $script =~ /^CREATE (VIEW queen\.pg_stat_queen_limits .*?;\n)/ms or die 'no view of limits';
+$old =~ s{\Q$view\E}{$view =~ s/q\.more_options/NULL::jsonb/gr}e;
+$definition .= ";\nCREATE OR REPLACE $view";
 my %made = (
 	"queen--$older.sql" => $old,
 	"queen--$older--$newest.sql" => "ALTER TABLE queen.queues ADD COLUMN $definition;\n$function$comment$rights",
