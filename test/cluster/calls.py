@@ -294,7 +294,7 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     check("so does acknowledge_batch",
           (p.sqlstate("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs)))[:2],
            [p.value("SELECT acknowledge(%s, %s)", *job) for job in jobs if job[1][-2:] != "01"]), ("08", [False] * 2))
-    for function in ("get_job", "cancel_job", "run_job"):
+    for function in ("get_job", "run_job", "cancel_job"):
         check(f"{function} finds jobs on the other nodes, and does not call a job of this one absent",
               [p.sqlstate(f"SELECT {function}('found', %s)", job)[:2] for job in ids], ["00", "08", "00"])
     check("lists are not silently incomplete", p.sqlstate("SELECT list_jobs('found')"), "08001")
