@@ -115,6 +115,15 @@ work_notify_has_news()
 	return board_told();
 }
 
+bool
+work_notify_take_news()
+{
+	if (!board_told())
+		return false;
+	board_stop();
+	return true;
+}
+
 hot::Micros
 work_notify_step(hot::Micros now)
 {

@@ -88,7 +88,7 @@ begin()
 constexpr Task tasks[] = {
 	{"wake", TaskNeeds::nothing, false, [] { return true; }, tick},
 	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, fire},
-	{"work queues", TaskNeeds::tables, false, work_notify_has_news, work_notify_step},
+	{"work queues", TaskNeeds::tables, false, work_notify_take_news, work_notify_step},
 };
 
 } // namespace

@@ -274,6 +274,18 @@ purge('loud');
 notifies('... and an enqueue', put('loud'));
 purge('loud');
 notifies('... and a timer', "SELECT queen.enqueue('loud', '1', delay => '50 ms')");
+purge('loud');
+
+# A load of the tables defers the task. The task "wake" runs whenever the latch is set.
+my $loader = background($node);
+my $wakes = "SELECT runs FROM queen.pg_stat_queen_workers WHERE task = 'wake' AND database = current_database()";
+wait_until(\&is_quiet, 'silence');
+$loader->query_safe('INSERT INTO queen.log_segments SELECT * FROM queen.log_segments LIMIT 0');
+$sql->(put('loud'));
+wait_until(sub { $sql->($wakes) == $sql->("SELECT FROM pg_sleep(0.05); $wakes") }, 'the pulse to sleep');
+pass('news during a load of the tables lets the pulse sleep');
+$loader->quit;
+ok(heard($channel), '... and is announced afterwards');
 $_->quit foreach $other, $admin;
 
 # ---- too few rings, and no preloading ----
