@@ -313,7 +313,9 @@ note_call(Place *place, int64 taken, TimestampTz now)
 		entry->pid = MyProcPid;
 		entry->role = role;
 		strlcpy(entry->application_name, application_name, sizeof(entry->application_name));
-		entry->last_call = now;
+		/* asking for more does not end the work on what this transaction has taken: see attends */
+		if (taken > 0 || entry->uncommitted == 0)
+			entry->last_call = now;
 		if (begins_wait)
 			entry->waiting_since = own.wait_began;
 		if (taken > 0)

@@ -42,7 +42,8 @@ struct ConsumerEntry
 	int64 queue_id; /* 0: the queue does not exist */
 	int64 group_id;
 	TimestampTz first_call;
-	TimestampTz last_call; /* or the end of its last wait */
+	TimestampTz
+		last_call; /* or the end of its last wait; empty calls after a take in the same transaction do not count */
 	TimestampTz last_take;
 	TimestampTz waiting_since;
 	int64 taken;

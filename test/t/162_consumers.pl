@@ -99,6 +99,13 @@ $one->query_safe(q{SELECT queen.dequeue('jobs')});
 is(consumers('jobs'), '1', 'asking a paused queue counts');
 like(status(), qr/: 1, such as group "g" of queue "log"/, 'the status names a group');
 
+$sql->(q{SELECT queen.enqueue('long', '1')});
+$one->query_safe(q{SELECT queen.dequeue_any('{long}', visibility => '1 h')});
+advance_clock(600);
+$sql->('SELECT queen.collect()');
+is(consumers('long'), '1', 'a worker that uses dequeue_any also counts while it works on a long job');
+$sql->(q{SELECT queen.drop_queue('long')});
+
 # ---- waiting
 
 $sql->(q{SELECT queen.create_queue('empty', kind => 'work'), queen.create_queue('void'), queen.subscribe('void', 'g')});
