@@ -23,7 +23,7 @@ Arguments:
   vars: an object with the values of the variables in the predicate
   order_by: newest, oldest, or partition. The last returns one partition after the other, each from its oldest message on, and is the fastest way to search or export many partitions
   after: the resume_after of the last row of the previous page
-  max_examined: after so many messages the call stops early, with a NOTICE and a last row that has only resume_after
+  max_examined: after so many messages or partitions the call stops early, with a NOTICE and a last row that has only resume_after. In the order of time it may first have to look at each partition once
 
 Pages can miss a push that commits while you turn them; to see every new message, use queen.follow. A damaged message is skipped with a WARNING (XX001).';
 
@@ -45,7 +45,7 @@ Arguments:
   vars: an object with the values of the variables in the predicate
   after: if it is null, the session remembers where it is for each set of criteria, even if the transaction rolls back. Programs pass ''now'' first. Each call then ends with a row that has only "missed" and resume_after, which they pass to the next call, on any connection
   max_rows: the maximum number of messages; the next call returns the rest
-  max_examined: the maximum number of messages that are tested; the next call tests the rest
+  max_examined: the maximum number of messages that are tested, and of partitions that are looked at in vain; the next call does the rest
 
 A follower does not keep messages from being deleted. If it may have missed some, because of retention, a purge, a restore or damage, the call goes on with a WARNING, and "missed" is true. A position from a server that is ahead of this standby is an error (55000).';
 

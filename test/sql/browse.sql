@@ -71,9 +71,15 @@ SELECT o, count(*) AS cases, count(*) FILTER (WHERE pages('wide', o, size, exami
 FROM (VALUES ('newest', -1), ('oldest', 1), ('partition', 1)) orders (o, sign),
 	(VALUES (1000, 2000000, NULL::jsonb, NULL::timestamptz, NULL::timestamptz, NULL), (70, 2000000, NULL, NULL, NULL, NULL),
 		(5, 2000000, '{"m": 0}', NULL, NULL, NULL), (50, 90, '{"m": 1}', NULL, NULL, NULL), (9, 2000000, NULL, :'t1', :'t2', NULL),
-		(3, 2, NULL, NULL, NULL, 'p7'), (1, 1, NULL, :'t1', :'t2', 'p36')) cases (size, examined, c, since, until, part)
+		(1000, 40, NULL, :'t1', :'t2', NULL), (3, 2, NULL, NULL, NULL, 'p7'), (1, 1, NULL, :'t1', :'t2', 'p36')) cases (size, examined, c, since, until, part)
 GROUP BY o ORDER BY o;
 SELECT * FROM comparison;
+-- a round's probes count, so that one call does not probe all partitions again and again
+SET work_mem = '64kB';
+SELECT count(queen.push('wider', '0', p::text)) FROM generate_series(1, 3000) p;
+SELECT count(*) FROM queen.list_messages('wider', containing => '1', max_examined => 4000);
+SELECT queen.drop_queue('wider');
+RESET work_mem;
 
 -- ---- partitions ----
 SELECT queen.subscribe('q', 'g');

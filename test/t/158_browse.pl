@@ -15,11 +15,12 @@ my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 # One call of a follower {queue, after}, on a new connection. Returns its messages, and "missed" if it says so.
 sub follow
 {
-	my ($server, $follower, $max_rows) = @_;
+	my ($server, $follower, $max_rows, $max_examined) = @_;
 	my @rows = map { [ split /\|/ ] } split /\n/, $server->safe_psql('postgres', qq{
 		SET client_min_messages = error;
 		SELECT partition || '=' || message, missed, resume_after
-		FROM queen.follow('$follower->{queue}', after => '$follower->{after}', max_rows => @{[ $max_rows // 1000 ]})});
+		FROM queen.follow('$follower->{queue}', after => '$follower->{after}', max_rows => @{[ $max_rows // 1000 ]},
+			max_examined => @{[ $max_examined // 2000000 ]})});
 	my $end = pop @rows;
 
 	$follower->{after} = $end->[2];
@@ -90,6 +91,21 @@ $node->restart;
 $sql->(q{SELECT queen.push('wide', '8', 'p9')});
 is(last_messages(2), 'p9=8 p8=7', 'a listing finds what was pushed before a restart');
 is(follow($node, $follower), 'p8=7 p9=8', '… and so does a follower');
+
+# ---- max_examined also counts partitions ----
+cmp_ok(scans("queen.list_messages('wide', since => 'infinity', order_by => 'partition', max_examined => 10)"), '<', 1000,
+	'a listing by partition can stop where it has found no message');
+
+# A prepared transaction makes the next pass probe every partition.
+$sql->(q{BEGIN; SELECT queen.push('wide', '"late"', 'p1000'); PREPARE TRANSACTION 'late'});
+$sql->(q{SELECT queen.push('wide', '"later"', 'p1000')});
+is(follow($node, $follower), '', 'a follower waits in one partition');
+$sql->(q{COMMIT PREPARED 'late'});
+cmp_ok(scans("queen.follow('wide', after => '$follower->{after}', max_examined => 10)"), '<', 1000, 'a follower can stop among idle partitions');
+my $idle = $sql->(q{SELECT count(*) FROM queen.log_partitions p JOIN queen.log_partitions held USING (log_id)
+	WHERE held.name = 'p1000' AND p.partition_id < held.partition_id AND log_id = (SELECT log_id FROM queen.queues WHERE name = 'wide')});
+is(follow($node, $follower, 1000, $idle), '', '… also just before that one');
+is(follow($node, $follower), 'p1000="late" p1000="later"', '… and goes on there');
 
 # ---- under load, on the primary and on a standby ----
 $sql->(q{

@@ -257,12 +257,20 @@ read_partition(Following *following, const PartitionRow *partition, int64 *from,
 bool
 follow_partition(Following *following, const PartitionRow *partition)
 {
-	MemoryContext caller = MemoryContextSwitchTo(following->per_partition);
+	MemoryContext caller;
 	int64 from;
 	int64 to;
 	bool goes_on;
 
+	if (following->page.examined >= following->page.max_examined)
+	{
+		following->position.next_partition = partition->partition_id;
+		return false;
+	}
+	caller = MemoryContextSwitchTo(following->per_partition);
 	find_range(following, partition, &from, &to);
+	/* a partition without news counts as one message */
+	following->page.examined += from >= to;
 	goes_on = from >= to || read_partition(following, partition, &from, to);
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(following->per_partition);
@@ -319,8 +327,10 @@ pass(Following *following)
 		position->done = position->goal;
 	else
 		for (const Held &held :
-			 std::span<const Held>(held_from(position, position->next_partition + 1), position->held.end()))
-			following->held.append(held);
+			 std::span<const Held>(held_from(position, position->next_partition), position->held.end()))
+			/* the pass may have begun the partition at which it stopped */
+			if (following->held.count == 0 || following->held.end()[-1].partition_id < held.partition_id)
+				following->held.append(held);
 	position->held = following->held;
 	return position->next_partition == 0;
 }

@@ -66,6 +66,7 @@ struct Listing : Browse
 	LocalArray<Place> heads;
 	int most_heads;
 	Place limit;
+	int64 probed; /* partitions */
 
 	bool
 	precedes(const Place &a, const Place &b) const
@@ -185,12 +186,16 @@ list_by_partition(Listing *listing, const Place *after)
 {
 	browse_each_partition(listing, after != nullptr ? after->partition_id : 0, [&](const PartitionRow *partition) {
 		const bool resumes = after != nullptr && partition->partition_id == after->partition_id;
+		const int64 examined = listing->page.examined;
 		Place head;
 		bool found =
+			may_go_on(listing, {MIN_TIMESTAMP, partition->partition_id, 0}) &&
 			find_head(listing, partition->partition_id, resumes ? Max(*after, listing->from) : listing->from, &head);
 
 		while (found && head < listing->end && may_go_on(listing, head))
 			found = read_head(listing, partition, &head);
+		/* a partition that has nothing to examine counts as one message */
+		listing->page.examined = Max(listing->page.examined, examined + 1);
 		return !listing->is_over;
 	});
 }
@@ -203,6 +208,7 @@ add_head(Listing *listing, int64 partition_id)
 	LocalArray<Place> *heads = &listing->heads;
 	Place head;
 
+	listing->probed++;
 	if (!find_head(listing, partition_id, listing->from, &head) || !listing->precedes(head, listing->limit))
 		return;
 	heads->append(head);
@@ -272,22 +278,25 @@ merge_heads(Listing *listing)
 void
 list_by_time(Listing *listing)
 {
-	const Page *page = &listing->page;
+	Page *page = &listing->page;
 	const int64 useful = listing->filter.is_given ? page->max_examined : page->max_rows;
 	LocalArray<int64> ids = {};
 
 	listing->most_heads = (int) Min(Max(useful, 64), Min((int64) work_mem * 1024 / (int64) sizeof(Place), 1 << 24));
 	listing->per_partition = AllocSetContextCreate(CurrentMemoryContext, "queen partition", ALLOCSET_DEFAULT_SIZES);
 
-	while (!listing->is_over && listing->precedes(listing->from, listing->end))
+	while (!listing->is_over && listing->precedes(listing->from, listing->end) && may_go_on(listing, listing->from))
 	{
 		listing->limit = listing->end;
+		listing->probed = 0;
 		if (!add_recent_heads(listing, &ids))
 			browse_each_partition(listing, 0, [&](const PartitionRow *partition) {
 				add_head(listing, partition->partition_id);
 				return true;
 			});
 		merge_heads(listing);
+		/* only now, so that each call gets somewhere */
+		page->examined += listing->probed;
 		Assert(listing->precedes(listing->from, listing->limit));
 		listing->from = listing->limit;
 	}
