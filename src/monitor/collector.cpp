@@ -79,7 +79,7 @@ run(bool in_session, const CollectionStart &start)
 	collected = monotonic_now();
 	queues_each(snapshot, add_queue, &collection);
 	collection.queues.sort_by(&QueueState::queue_id);
-	work_states_collect(&collection, snapshot);
+	work_states_collect(&collection, snapshot, in_session);
 	log_states_collect(&collection, snapshot);
 	side_counts_collect(&collection, snapshot, in_session);
 	UnregisterSnapshot(snapshot);

@@ -7,6 +7,8 @@
  */
 #include "monitor/work_states.h"
 
+#include <algorithm>
+
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/ending.h"
@@ -44,6 +46,29 @@ struct Floors
 	int64 keyed = keyed_orders;				   /* an enqueue_order of messages with a key */
 };
 
+/* Distant messages are read again after this many microseconds, or after so many for each if their number changes. */
+constexpr int64 distant_kept = 15 * USECS_PER_MINUTE;
+constexpr int64 distant_kept_per_message = 100;
+
+/* Fewer are read by each collection. */
+constexpr int64 many_distant = 1000;
+
+/* The messages in flight that are hidden for longer than any lease, and may stay so for weeks. */
+struct Distant
+{
+	TimestampTz read_at;
+	int64 count;
+	int64 postponed;
+	TimestampTz oldest;
+
+	/* Their least visible_at. No lease reaches it while they are kept. */
+	TimestampTz
+	from() const
+	{
+		return read_at + distant_kept + visibility_most + 1;
+	}
+};
+
 /* One priority of a queue. */
 struct PriorityTally
 {
@@ -53,6 +78,7 @@ struct PriorityTally
 	Tally ready;
 	Tally in_flight;
 	Floors floors;
+	Distant distant;
 };
 
 struct WorkQueue
@@ -69,6 +95,7 @@ struct WorkStatePass
 	MessageTable messages;
 	IndexScan ready;
 	IndexScan in_flight;
+	bool afresh;
 	bool from_floors;
 	TimestampTz expiry_floor; /* an expires_at, of all queues */
 	int64 visits;			  /* messages and seeks */
@@ -207,6 +234,59 @@ save_floors(const WorkStatePass *pass)
 		saved.until = XidFromFullTransactionId(ReadNextFullTransactionId());
 }
 
+/* ---- distant messages ---- */
+
+/* The queues that had many at the last collection; only log_id and distant stay valid. */
+constinit LocalArray<WorkQueue> with_distant = {};
+constinit Oid with_distant_install_id = InvalidOid;
+
+void
+save_distant(const WorkStatePass *pass)
+{
+	with_distant.reserve(1, TopMemoryContext);
+	with_distant.count = 0;
+	with_distant_install_id = pass->messages.install_id;
+	for (const WorkQueue &queue : pass->queues)
+		if (std::ranges::any_of(queue.lanes,
+								[](const PriorityTally &lane) { return lane.distant.count >= many_distant; }))
+			with_distant.append(queue);
+}
+
+/* Visit only the near messages in flight, and take the others from an earlier collection. Returns false if it cannot. */
+bool
+reuse_distant(WorkStatePass *pass, PriorityTally *lane)
+{
+	const PriorityTally *before = lane_of(with_distant, lane->queue->log_id, lane->priority);
+
+	if (pass->afresh || with_distant_install_id != pass->messages.install_id || before == nullptr)
+		return false;
+
+	const Distant &distant = before->distant;
+	const int64 age = pass->now - distant.read_at;
+	QueueGauges gauges = *lane->gauges;
+	int64 count = gauges.in_flight;
+
+	if (distant.count < many_distant || age < 0 || age > distant_kept)
+		return false;
+	message_scan_start_until(&pass->in_flight, MarkedIndex::in_flight, lane->queue->log_id, lane->priority,
+							 pass->now + 1, distant.from() - 1);
+	for (; index_scan_next(&pass->in_flight); count--)
+		note_in_flight(&gauges, pass->in_flight.slot);
+	pass->visits += gauges.in_flight - count;
+	/* this also holds if none is left, or the stored count is too low */
+	if (count != distant.count && age >= Min(count, distant.count) * distant_kept_per_message)
+		return false;
+
+	const int64 postponed = count * distant.postponed / distant.count;
+
+	gauges.postponed += postponed;
+	gauges.retrying += count - postponed;
+	gauges.oldest_in_flight = Min(gauges.oldest_in_flight, distant.oldest);
+	*lane->gauges = gauges;
+	lane->distant = distant;
+	return true;
+}
+
 /* ---- by the indexes ---- */
 
 /* Count the expired messages that scan_lapsed will not see. One index serves all queues. */
@@ -279,9 +359,17 @@ find_oldest_in_flight(WorkStatePass *pass, PriorityTally *lane)
 	QueueGauges *gauges = lane->gauges;
 	int64 seen = 0;
 
+	if (reuse_distant(pass, lane))
+		return true;
+	lane->distant = {pass->now};
 	message_scan_start(scan, MarkedIndex::in_flight, lane->queue->log_id, lane->priority, pass->now + 1);
 	for (; seen < gauges->in_flight && index_scan_next(scan, BackwardScanDirection); seen++)
+	{
 		note_in_flight(gauges, scan->slot);
+		/* these come first, so the gauges are theirs so far */
+		if (slot_int8(scan->slot, message_col_visible_at) >= lane->distant.from())
+			lane->distant = {pass->now, seen + 1, gauges->postponed, gauges->oldest_in_flight};
+	}
 	pass->visits += seen;
 	return seen > 0;
 }
@@ -352,6 +440,8 @@ scan_indexes(WorkStatePass *pass)
 		probe(pass);
 	index_scan_close(&pass->in_flight);
 	index_scan_close(&pass->ready);
+	if (!pass->afresh)
+		save_distant(pass);
 	if (pass->from_floors || GetCurrentTimestamp() - began > expected_time + expected_time_per_visit * pass->visits)
 		save_floors(pass);
 }
@@ -423,10 +513,11 @@ check_tally(const PriorityTally *lane, const Tally &tally, const char *state)
 } // namespace
 
 void
-work_states_collect(Collection *collection, Snapshot snapshot)
+work_states_collect(Collection *collection, Snapshot snapshot, bool afresh)
 {
 	WorkStatePass pass = {snapshot, collection->now};
 
+	pass.afresh = afresh;
 	for (QueueState &state : collection->queues)
 		if (state.kind == QueueKind::work)
 		{

@@ -9,8 +9,11 @@
 namespace queen
 {
 
-/* Fill in the gauges of work queues. Raises; QN004 if the stored counts contradict the messages. */
-void work_states_collect(Collection *collection, Snapshot snapshot);
+/*
+ * Fill in the gauges of work queues. Unless `afresh`, reuses what earlier calls have learnt of distant messages. Raises;
+ * QN004 if the stored counts contradict the messages.
+ */
+void work_states_collect(Collection *collection, Snapshot snapshot, bool afresh);
 
 } // namespace queen
 

@@ -1,4 +1,4 @@
-# Limits of the collector: more databases than slots, and a wall clock that is set back.
+# Limits of the collector: more databases than slots, a wall clock that is set back, and jobs that are hidden for weeks.
 use strict;
 use warnings;
 
@@ -50,6 +50,41 @@ set_clock(-7200);
 advance_clock(60);
 cmp_ok($sql->("SELECT snapshot_age FROM $record"), '>=', $age + 60, 'what is shown grows older, whatever the clock says');
 is($sql->("SELECT longest_time >= 0 AND total_time >= 0 AND last_time >= 0 FROM $record"), 't', 'and nothing takes less than no time');
+
+# ---- many distant jobs ----
+
+my $reads = q{SELECT sum(idx_tup_read) FROM pg_stat_all_indexes WHERE relid = 'queen.messages'::regclass};
+my $jobs = q{SELECT in_flight, scheduled, running, retrying, oldest_in_flight_age > 60 FROM queen.pg_stat_queen_queues WHERE priority = 'medium'};
+# Each collection reports the statistics of the one before.
+my $collect = sub {
+	foreach (1 .. 2)
+	{
+		my $before = $sql->("SELECT attempts FROM $record");
+
+		advance_clock($_[0] // 1);
+		$sql->('SELECT pg_reload_conf()');
+		wait_for_sql($node, "SELECT attempts > $before FROM $record", 'a collection');
+	}
+};
+
+$sql->(q{SELECT count(queen.enqueue('jobs', '1')) FROM generate_series(1, 1200);
+	SELECT count(queen.postpone(message_id, receipt, '3 d')) FROM queen.dequeue('jobs', 900);
+	SELECT count(queen.retry(message_id, receipt, '2 d')) FROM queen.dequeue('jobs', 300);
+	VACUUM queen.messages});
+$set->("queen.collect_interval = '1 s'");
+$collect->(60);
+my $read = $sql->($reads);
+$sql->(q{SELECT count(queen.enqueue('jobs', '1')) FROM generate_series(1, 3);
+	SELECT queen.dequeue('jobs', 2, '6 h'); SELECT queen.retry(message_id, receipt, '1 h') FROM queen.dequeue('jobs')});
+$collect->();
+cmp_ok($sql->($reads) - $read, '<', 600, 'jobs that are hidden for days are not read by each collection');
+is($sql->($jobs), '1203|900|2|301|t', '... but are counted, beside the others');
+$sql->(q{SELECT count(queen.enqueue('jobs', '1')) FROM generate_series(1, 10);
+	SELECT count(queen.retry(message_id, receipt, '2 d')) FROM queen.dequeue('jobs', 10)});
+$collect->();
+is($sql->($jobs), '1213|900|2|311|t', 'they are read again when their number changes');
+$collect->(25 * 3600);
+is($sql->($jobs), '900|900|0|0|t', '... and when time passes');
 
 check_log($node);
 $node->stop;
