@@ -21,7 +21,7 @@ Arguments:
   delay: 0 to 1 year; null means the queue''s retry_delay
   error: why it failed
 
-The default time to live starts again at the end of the delay. A ttl or message_ttl that you have set is kept: if it ends during the delay, the job becomes a dead letter, whatever on_expiry says.';
+The default time to live starts again at the end of the delay. A ttl or message_ttl that you have set is kept: if it ends during the delay, the job expires then, and on_expiry applies.';
 
 CREATE FUNCTION queen.postpone(message_id uuid, receipt uuid, delay interval)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_postpone';

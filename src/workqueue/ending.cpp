@@ -63,13 +63,11 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 	dead_letter_insert(values, nulls);
 }
 
-/* Has everybody who wants the job done agreed that it is deleted when it expires? A worker that gave it back has not. */
+/* Has everybody who wants the job done agreed that it is deleted when it expires? */
 bool
 may_vanish(const QueueRow *queue, const MessageRow *row, const core::Uuid &id)
 {
-	const bool is_put_off = row->in_flight && row->nulls[message_col_receipt] && row->visible_at >= row->expires_at;
-
-	return queue->options.on_expiry == OnExpiry::remove && !is_put_off && expiry_of_row(queue, row).chosen &&
+	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
 		   !job_note_exists(row->log_id, id, JobNote::wanted);
 }
 
@@ -113,7 +111,6 @@ job_max_attempts(const QueueRow *queue, const MessageRow *row)
 JobEnd
 job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now)
 {
-	Assert(claim != JobClaim::held);
 	if (claim == JobClaim::cancelled)
 		return JobEnd::cancelled;
 	/* no dead letter for a replaced job, since a redrive would run it after its replacement */

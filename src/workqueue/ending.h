@@ -36,7 +36,10 @@ job_is_exhausted(const QueueRow *queue, const MessageRow *row, int32 deliveries)
 	return deliveries > 0 && deliveries >= job_max_attempts(queue, row);
 }
 
-/* How a job that no consumer has must end now. deliveries includes those that rolled back. */
+/*
+ * How a job that no consumer has must end now. deliveries includes those that rolled back. A claim that is held counts as
+ * none, so the caller must not act on the answer then.
+ */
 JobEnd job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now);
 
 /*

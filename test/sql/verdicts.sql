@@ -53,18 +53,22 @@ SELECT queen.retry(message_id, receipt, '0', 'first') FROM queen.dequeue('vd sec
 SELECT attempt, queen.postpone(message_id, receipt, '0'), (job(queue)).last_error FROM queen.dequeue('vd second');
 SELECT taken('vd second');
 
--- The default time to live starts again after a delay. One that was chosen ends, but not unseen, and not only after the delay.
-SELECT count(queen.create_queue('vd ttl', 'work'));
+-- The default time to live starts again after a delay. One that was chosen ends even during a delay, as on_expiry says.
+SELECT count(queen.create_queue('vd ttl', 'work', '{"keep_finished": "1 year"}'));
 SELECT count(queen.enqueue('vd ttl', '"default"')), count(queen.enqueue('vd ttl', '"retried"', ttl => '7 days')),
 	count(queen.enqueue('vd ttl', '"postponed"', ttl => '1 day')), count(queen.enqueue('vd ttl', '"came back"', ttl => '25 days'));
 SELECT count(CASE WHEN message = '"postponed"' THEN queen.postpone(message_id, receipt, '20 days') ELSE queen.retry(message_id, receipt, '20 days', 'busy') END)
 FROM queen.dequeue('vd ttl', 10);
 SELECT grow_old('vd ttl', '8 days');
 CALL queen.maintain();
-SELECT dead('vd ttl');
+SELECT message, state FROM queen.list_jobs('vd ttl') ORDER BY message;
 SELECT grow_old('vd ttl', '18 days');
 CALL queen.maintain();
 SELECT (job('vd ttl')).message, grow_old('vd ttl', '2 days');
+CALL queen.maintain();
+SELECT dead('vd ttl');
+SELECT count(queen.configure('vd ttl', '{"on_expiry": "dead"}')), count(queen.enqueue('vd ttl', '"kept"', ttl => '1 day'));
+SELECT queen.retry(message_id, receipt, '20 days', 'busy'), grow_old('vd ttl', '2 days') FROM queen.dequeue('vd ttl');
 CALL queen.maintain();
 SELECT dead('vd ttl');
 
