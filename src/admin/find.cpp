@@ -1,7 +1,7 @@
 /*
  * find.cpp: queen.find.
  *
- * Raises. Locks only tables, and works on a standby. Reads messages and dead letters with one snapshot.
+ * Raises. Locks only tables, and works on a standby. Reads a log and its dead letters with one snapshot.
  */
 #include "core/uuid7.h"
 #include "jobs/reader.h"
@@ -131,11 +131,9 @@ is_wanted(const Search *search, Cell partition)
 void
 find_in_dead_letters(const Search *search)
 {
-	Relation table = open_table(Table::dead_letters, AccessShareLock);
-	Relation index = open_index(table, {dead_col_message_id + 1}, AccessShareLock, false);
 	IndexScan scan;
 
-	index_scan_open(&scan, table, index, search->snapshot);
+	index_scan_open(&scan, Table::dead_letters, {dead_col_message_id + 1}, AccessShareLock, search->snapshot, false);
 	index_scan_start(&scan, {&search->id});
 	while (index_scan_next(&scan))
 	{
@@ -149,8 +147,6 @@ find_in_dead_letters(const Search *search)
 					 cell(dead_col_dead_id), cell(dead_col_enqueued_at)});
 	}
 	index_scan_close(&scan);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 }
 
 /* Timers are stored under the queue's name, which need not exist. */
@@ -170,32 +166,25 @@ find_in_timers(const Search *search)
 	return true;
 }
 
-/* Returns false for a dead letter, of which there may be several, and for a timer that is no job. */
+/* Returns false unless it is in the work queue or its history. A work queue has no partitions. */
 bool
 find_among_jobs(const Search *search)
 {
 	JobReader reader;
 	Job job;
 
+	if (search->one_partition)
+		return false;
 	job_reader_open(&reader, search->name, AccessShareLock);
 
-	const bool found = job_find(&reader, search->id, &job) && job.place != JobPlace::dead;
+	const bool found =
+		job_find(&reader, search->id, &job) && (job.place == JobPlace::message || job.place == JobPlace::finished);
 
-	if (found && job.place == JobPlace::timer)
-		put_row(search->fcinfo, {"timer", default_partition});
-	else if (found)
+	if (found)
 		put_row(search->fcinfo, {job.place == JobPlace::message ? "work" : "finished", nullptr, nullptr, nullptr,
 								 nullptr, job.enqueued_at});
 	job_reader_close(&reader);
 	return found;
-}
-
-bool
-is_work_queue(Name name)
-{
-	QueueRow queue;
-
-	return queue_find(setting_tenant(), name, &queue) && queue.kind == QueueKind::work;
 }
 
 } // namespace
@@ -219,13 +208,12 @@ queen_find(PG_FUNCTION_ARGS)
 		search.partition = name_argument(fcinfo, 2, "partition");
 	InitMaterializedSRF(fcinfo, 0);
 	search.fcinfo = fcinfo;
-	/* a work queue has no partitions */
-	const auto is_job = [&] { return !search.one_partition && is_work_queue(search.name) && find_among_jobs(&search); };
-
-	/* timers before the log: one that fires in between is then found there, or in the work queue that it has created */
-	if (is_job() || find_in_timers(&search) || is_job())
+	/* timers first: one that fires in between is then found in the queue */
+	if (find_in_timers(&search))
 		return (Datum) 0;
 	has_queue = dead_queue_find(setting_tenant(), search.name, &search.queue);
+	if (has_queue && search.queue.kind == QueueKind::work && find_among_jobs(&search))
+		return (Datum) 0;
 	search.snapshot = register_latest_snapshot();
 	if (has_queue && search.queue.kind == QueueKind::log)
 		find_in_log(&search);

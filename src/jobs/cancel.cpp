@@ -10,6 +10,7 @@
 #include "server/rights.h"
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
+#include "workqueue/survivor.h"
 
 namespace queen
 {
@@ -41,7 +42,7 @@ cancel_letter(JobReader *reader, const Job *job)
 	if (!job_lock_letter(reader, job))
 		return Steered::moved;
 	history_add_letter(&reader->queue, job->slot, job_state_name(JobState::cancelled));
-	delete_row(reader->dead, &job->slot->tts_tid);
+	job_delete_letter(reader, job);
 	return Steered::cancelled;
 }
 
@@ -60,16 +61,23 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 {
 	const QueueRow *queue = &reader->queue;
 	const MessageRow *row = &job->row;
+	const bool is_leased = message_is_leased(row, reader->now);
 
 	if (job->state == JobState::replaced)
 		return Steered::finished;
-	if (force || !message_is_leased(row, reader->now))
+	/* a duplicate that this transaction has dropped for the job was given its id */
+	successor_forget(job->id);
+	if (force || !is_leased)
 	{
 		if (message_delete_unless_locked(&reader->messages, row, reader->snapshot, queue->queue_id))
 		{
+			MessageRow ended = *row;
+
+			/* a lease that is revoked has not timed out */
+			ended.nulls[message_col_receipt] |= is_leased;
 			/* or producers would take the locked row for a running job, and drop their duplicates */
 			job_note_add(queue->log_id, job->id, JobNote::cancelled);
-			job_end(&reader->messages, queue, row, JobEnd::cancelled, job->attempts);
+			job_end(&reader->messages, queue, &ended, JobEnd::cancelled, job->attempts);
 			return Steered::cancelled;
 		}
 		if (!row_is_locked(job->slot))

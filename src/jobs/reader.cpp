@@ -165,8 +165,7 @@ state_of_idle(const JobReader *reader, Job *job)
 		job->run_at = Max(job->run_at, not_before);
 	job->held |= claim == JobClaim::held;
 
-	const JobEnd end =
-		job_due_end(&reader->queue, row, claim == JobClaim::held ? JobClaim::none : claim, job->attempts, reader->now);
+	const JobEnd end = job_due_end(&reader->queue, row, claim, job->attempts, reader->now);
 
 	if (end == JobEnd::none && (!row->in_flight || row->visible_at <= reader->now))
 		return JobState::ready;
@@ -420,7 +419,7 @@ message_id_argument(FunctionCallInfo fcinfo, int argno)
 	/* an empty result would hide the caller's mistake */
 	if (!core::uuid7_is_one(id))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a message id", uuid_text(id)),
-						errhint("Message ids are UUIDs of version 7; queen.push() and queen.pop() return them.")));
+						errhint("Message ids are UUIDs of version 7; queen.push() and queen.enqueue() return them.")));
 	return id;
 }
 

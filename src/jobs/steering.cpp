@@ -33,6 +33,17 @@ job_lock_letter(JobReader *reader, const Job *job)
 	return lock_row(reader->dead, &job->slot->tts_tid, reader->snapshot, true) == TM_Ok;
 }
 
+void
+job_delete_letter(JobReader *reader, const Job *job)
+{
+	if (!delete_row_unless_changed(reader->dead, &job->slot->tts_tid, reader->snapshot))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("could not remove dead letter %lld because a trigger keeps it", (long long) job->dead_id),
+				 errhint("Disable the BEFORE DELETE trigger on queen.dead_letters.")));
+	CommandCounterIncrement();
+}
+
 bool
 job_has_arrived(JobReader *reader, const core::Uuid &id, JobPlace place)
 {

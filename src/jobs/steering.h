@@ -33,6 +33,9 @@ bool job_lock_timer(JobReader *reader, const Job *job, TimerRow *row);
 /* Lock the dead letter of a job, waiting if necessary. Returns false if it is gone. */
 bool job_lock_letter(JobReader *reader, const Job *job);
 
+/* Delete it once it is locked. Raises 55000 if a user's trigger keeps it, because a job cannot be in two places. */
+void job_delete_letter(JobReader *reader, const Job *job);
+
 /* Has a job come to this place since the reader's snapshot? Waits for an open transaction that has put it there. */
 bool job_has_arrived(JobReader *reader, const core::Uuid &id, JobPlace place);
 

@@ -186,10 +186,8 @@ scan_open(JobWalk *walk, Range range, Snapshot snapshot)
 	else if (range == Range::finished)
 		finished_open_by_time(&walk->scan, snapshot);
 	else if (place_of(range) == JobPlace::dead)
-	{
-		walk->index = open_index(reader->dead, {dead_col_queue_id + 1, dead_col_dead_id + 1}, AccessShareLock, false);
-		index_scan_open(&walk->scan, reader->dead, walk->index, snapshot);
-	}
+		index_scan_open(&walk->scan, Table::dead_letters, {dead_col_queue_id + 1, dead_col_dead_id + 1},
+						AccessShareLock, snapshot, false);
 	else if (is_by_order(range))
 		message_scan_open(&walk->scan, messages, walk->key_hash != 0 ? MarkedIndex::keyed : MarkedIndex::ready,
 						  snapshot);

@@ -207,10 +207,7 @@ dead_queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
 static void
 open_by_queue(IndexScan *scan, LOCKMODE mode)
 {
-	Relation table = open_table(Table::dead_letters, mode);
-
-	index_scan_open(scan, table, open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, mode, false));
-	scan->own_relations = true;
+	index_scan_open(scan, Table::dead_letters, {dead_col_queue_id + 1, dead_col_dead_id + 1}, mode, nullptr, false);
 }
 
 bool

@@ -24,11 +24,12 @@ index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapsh
 }
 
 void
-index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode, Snapshot snapshot)
+index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode, Snapshot snapshot,
+				bool unique)
 {
 	Relation rel = open_table(table, mode);
 
-	index_scan_open(scan, rel, open_index(rel, key, mode), snapshot);
+	index_scan_open(scan, rel, open_index(rel, key, mode, unique), snapshot);
 	scan->own_relations = true;
 }
 

@@ -79,9 +79,9 @@ using IndexKeys = std::initializer_list<IndexKey>;
  */
 void index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapshot = nullptr);
 
-/* The same, and open the table and its unique index on these columns (from 1), too. */
+/* The same, and open the table and its index on these columns (from 1), too. See open_index. */
 void index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode,
-					 Snapshot snapshot = nullptr);
+					 Snapshot snapshot = nullptr, bool unique = true);
 
 /* Open a scan that also sees what running transactions have written. */
 void index_scan_open_dirty(IndexScan *scan, Relation table, Relation index);

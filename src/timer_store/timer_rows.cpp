@@ -96,8 +96,7 @@ timer_table_close(TimerTable *timers)
 bool
 timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue, const core::Uuid &id, TimerRow *row)
 {
-	const char *text = uuid_text(id);
-	const TimerName by_id = {tenant, queue, name_from_cstring(text)};
+	const TimerName by_id = {tenant, queue, name_from_cstring(uuid_text(id))};
 	Snapshot snapshot = register_latest_snapshot();
 	bool found;
 
@@ -106,9 +105,17 @@ timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue
 	{
 		IndexScan scan;
 
-		named_scan_start(&scan, timers, snapshot, tenant, queue, {nullptr, 0});
+		if (tables_are_before_1_2())
+			named_scan_start(&scan, timers, snapshot, tenant, queue, {nullptr, 0});
+		else
+		{
+			index_scan_open(&scan, Table::log_timers, {timer_col_message_id + 1}, AccessShareLock, snapshot, false);
+			index_scan_start(&scan, {&id});
+		}
 		while (!found && index_scan_next(&scan))
-			found = uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)) == id;
+			found = uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)) == id &&
+					memcmp(DatumGetUUIDP(slot_datum(scan.slot, timer_col_tenant)), tenant, UUID_LEN) == 0 &&
+					strcmp(TextDatumGetCString(slot_datum(scan.slot, timer_col_queue)), name_to_cstring(queue)) == 0;
 		if (found)
 			keyed_row_copy(timers, scan.slot, row);
 		index_scan_close(&scan);

@@ -87,7 +87,7 @@ void timer_message_read(const Datum *values, const bool *nulls, TimerMessage *me
 void timer_table_open(TimerTable *timers, LOCKMODE mode);
 void timer_table_close(TimerTable *timers);
 
-/* Find a queue's timer by its message id. Scans all of them, unless the id is also the key. */
+/* Find a queue's timer by its message id. Before version 1.2 that scans all of them, unless the id is also the key. */
 bool timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue, const core::Uuid &id,
 						TimerRow *row);
 

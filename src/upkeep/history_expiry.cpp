@@ -104,11 +104,9 @@ delete_attempts(IndexScan *attempts, int64 queue_id, const core::Uuid &id, int *
 bool
 has_row(Table which, int column, const core::Uuid &id, Snapshot snapshot)
 {
-	Relation table = open_table(which, AccessShareLock);
 	IndexScan scan;
 
-	index_scan_open(&scan, table, open_index(table, {(AttrNumber) (column + 1)}, AccessShareLock, false), snapshot);
-	scan.own_relations = true;
+	index_scan_open(&scan, which, {(AttrNumber) (column + 1)}, AccessShareLock, snapshot, false);
 
 	const bool found = index_scan_first(&scan, {&id});
 

@@ -1,14 +1,16 @@
 /*
- * cleaner.cpp: ending expired messages, and deleting those of dropped or purged logs. See cleaner.h.
+ * cleaner.cpp: ending expired and cancelled messages, and deleting those of dropped or purged logs. See cleaner.h.
  *
  * Raises. Locks: the deleted rows, without waiting. Runs in backends and workers.
  */
 #include "workqueue/cleaner.h"
 
+#include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
 #include "server/subtransaction.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/ending.h"
+#include "workqueue/history.h"
 
 namespace queen
 {
@@ -34,12 +36,19 @@ struct ExpiryPass
 
 constinit ExpiryPass pass = {};
 
+int32
+deliveries_of(const MessageTable *messages, const MessageRow *row)
+{
+	TimestampTz unused;
+
+	return row->attempts + failed_delivery_message(messages->install_id, row->log_id, row->order, false, &unused);
+}
+
 /* End an expired message, unless another transaction is using it. *queue caches the last message's. */
 bool
 end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
 {
 	const JobClaim claim = job_note_claim(messages->table, scan->slot);
-	TimestampTz unused;
 
 	if (claim == JobClaim::held || !message_delete_unless_locked(messages, row, scan->snapshot, 0))
 		return false;
@@ -47,11 +56,52 @@ end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row
 	if (queue->log_id != row->log_id && !queue_find_by_log(row->log_id, queue))
 		return true;
 
-	const int32 deliveries =
-		row->attempts + failed_delivery_message(messages->install_id, row->log_id, row->order, false, &unused);
+	const int32 deliveries = deliveries_of(messages, row);
 
 	job_end(messages, queue, row, job_due_end(queue, row, claim, deliveries, pass.now), deliveries);
 	return true;
+}
+
+/* Its queue may be paused or have no consumer, or it may have been put off for weeks before the note was committed. */
+bool
+end_cancelled_message(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot)
+{
+	MessageTable messages;
+	IndexScan scan;
+	MessageRow row;
+	bool gone = true;
+
+	message_table_open(&messages, RowExclusiveLock);
+	message_scan_open(&scan, &messages, MarkedIndex::none, snapshot);
+	if (index_scan_first(&scan, {&id}))
+	{
+		message_row_read(scan.slot, &row);
+		gone = !message_is_leased(&row, GetCurrentTimestamp()) &&
+			   message_delete_unless_locked(&messages, &row, snapshot, queue->queue_id);
+		if (gone)
+			job_end(&messages, queue, &row, JobEnd::cancelled, deliveries_of(&messages, &row));
+	}
+	index_scan_close(&scan);
+	message_table_close(&messages);
+	return gone;
+}
+
+/* Its consumer may have failed it before the note was committed. */
+bool
+end_cancelled_letter(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot)
+{
+	IndexScan scan;
+	bool gone = true;
+
+	index_scan_open(&scan, Table::dead_letters, {dead_col_message_id + 1}, RowExclusiveLock, snapshot, false);
+	if (index_scan_first(&scan, {&id}) && slot_int8(scan.slot, dead_col_queue_id) == queue->queue_id)
+	{
+		gone = delete_row_unless_locked(scan.table, &scan.slot->tts_tid, snapshot);
+		if (gone)
+			history_add_letter(queue, scan.slot, "cancelled");
+	}
+	index_scan_close(&scan);
+	return gone;
 }
 
 bool
@@ -71,12 +121,16 @@ records_are_altered()
 		   (!tables_are_before_1_2() && (is_altered(Table::finished_jobs) || is_altered(Table::job_attempts)));
 }
 
-/* A letter or a row of history that a trigger or constraint of a user refuses must not stop the other queues. */
+/* Return end(). A letter or a row of history that a user's trigger or constraint refuses must not stop the other queues. */
+template <typename End>
 bool
-try_to_end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
+try_to_end(bool altered, End end)
 {
+	if (!altered)
+		return end();
+
 	bool ended = false;
-	ErrorData *error = try_in_subtransaction([&] { ended = end_expired(messages, scan, row, queue); });
+	ErrorData *error = try_in_subtransaction([&] { ended = end(); });
 
 	if (error == nullptr)
 		return ended;
@@ -85,7 +139,7 @@ try_to_end_expired(MessageTable *messages, const IndexScan *scan, const MessageR
 	if (!pass.warned)
 		ereport(
 			WARNING,
-			(errcode(error->sqlerrcode), errmsg("could not record the end of an expired job: %s", error->message),
+			(errcode(error->sqlerrcode), errmsg("could not record the end of a job: %s", error->message),
 			 errhint(
 				 "The job is kept. Check the triggers and constraints of queen.dead_letters, queen.finished_jobs and queen.job_attempts.")));
 	pass.warned = true;
@@ -147,7 +201,7 @@ messages_expire_step(bool first, TimestampTz *next)
 		/* ask until the first row is deleted; the locks then keep the answer true */
 		if (until <= pass.now && count == 0)
 			altered = records_are_altered();
-		if (until <= pass.now && (altered ? try_to_end_expired : end_expired)(&messages, &scan, &row, &queue))
+		if (until <= pass.now && try_to_end(altered, [&] { return end_expired(&messages, &scan, &row, &queue); }))
 		{
 			count++;
 			continue;
@@ -163,6 +217,23 @@ messages_expire_step(bool first, TimestampTz *next)
 		marked_scan_end(&pass.marked, pass.left);
 	*next = pass.next;
 	return more;
+}
+
+bool
+cancelled_job_end(const QueueRow *queue, const core::Uuid &id)
+{
+	/* one snapshot, which sees the job in exactly one place */
+	Snapshot snapshot = register_latest_snapshot();
+
+	PushActiveSnapshot(snapshot);
+
+	const bool gone = try_to_end(records_are_altered(), [&] {
+		return end_cancelled_message(queue, id, snapshot) && end_cancelled_letter(queue, id, snapshot);
+	});
+
+	PopActiveSnapshot();
+	UnregisterSnapshot(snapshot);
+	return gone;
 }
 
 namespace

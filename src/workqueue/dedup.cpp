@@ -13,7 +13,7 @@
 #include "server/expired_rows.h"
 #include "server/timed_wait.h"
 #include "server/uuids.h"
-#include "workqueue/cancelled.h"
+#include "workqueue/cleaner.h"
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"

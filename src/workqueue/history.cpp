@@ -122,15 +122,6 @@ insert_attempt(const QueueRow *queue, const MessageRow *job, AttemptRow *row)
 	row->insert(Table::job_attempts);
 }
 
-void
-open_scan(IndexScan *scan, Table which, std::initializer_list<AttrNumber> key, Snapshot snapshot, LOCKMODE mode)
-{
-	Relation table = open_table(which, mode);
-
-	index_scan_open(scan, table, open_index(table, key, mode, false), snapshot);
-	scan->own_relations = true;
-}
-
 /* Append the attempt to a JSON array that has been begun. */
 void
 append_attempt(StringInfo json, const Datum *values, const bool *nulls)
@@ -297,16 +288,16 @@ history_add_unreported(const QueueRow *queue, const MessageRow *row, int32 deliv
 void
 finished_open_by_id(IndexScan *scan, Snapshot snapshot, LOCKMODE mode)
 {
-	open_scan(scan, Table::finished_jobs, {finished_col_message_id + 1}, snapshot, mode);
+	index_scan_open(scan, Table::finished_jobs, {finished_col_message_id + 1}, mode, snapshot, false);
 }
 
 void
 finished_open_by_time(IndexScan *scan, Snapshot snapshot, LOCKMODE mode)
 {
-	open_scan(
+	index_scan_open(
 		scan, Table::finished_jobs,
 		{finished_col_queue_id + 1, finished_col_state + 1, finished_col_finished_at + 1, finished_col_message_id + 1},
-		snapshot, mode);
+		mode, snapshot, false);
 }
 
 bool
@@ -318,8 +309,9 @@ finished_find(IndexScan *scan, int64 queue_id, const core::Uuid &id)
 void
 attempts_open(IndexScan *scan, Snapshot snapshot, LOCKMODE mode)
 {
-	open_scan(scan, Table::job_attempts, {attempt_col_queue_id + 1, attempt_col_message_id + 1, attempt_col_serial + 1},
-			  snapshot, mode);
+	index_scan_open(scan, Table::job_attempts,
+					{attempt_col_queue_id + 1, attempt_col_message_id + 1, attempt_col_serial + 1}, mode, snapshot,
+					false);
 }
 
 Datum

@@ -219,7 +219,8 @@ expiry_of_new(const QueueRow *queue, int64 ttl, TimestampTz start)
 
 	if (ttl == 0)
 		ttl = queue->options.message_ttl;
-	return {ttl == option_off ? expires_never : start + ttl, chosen};
+	/* a delayed job can start at the end of time, where the sum would overflow */
+	return {ttl == option_off || start >= expires_never - ttl ? expires_never : start + ttl, chosen};
 }
 
 Expiry

@@ -89,7 +89,9 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 		row.priority = duplicate->priority;
 		/* only a more urgent duplicate cuts a retry delay short, or frequent ones would use up the attempts */
 		if (row.in_flight && row.visible_at > start)
-			row.visible_at = Max(start, DatumGetTimestampTz(row.values[message_col_delivered_at]));
+			row.visible_at =
+				Max(start, message_is_postponed(&row) ? DT_NOBEGIN
+													  : DatumGetTimestampTz(row.values[message_col_delivered_at]));
 	}
 	if (row.priority != survivor->priority || row.expires_at != survivor->expires_at ||
 		expiry_of_row(&target->queue, &row).chosen != before.chosen)
@@ -137,38 +139,53 @@ create_table()
 	remembered = hash_create("queen successors", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
+/* A successor without content stands for none. */
+void
+remember(const core::Uuid &running, const Successor &successor)
+{
+	Remembered next = {running, GetCurrentTransactionId(), successor, nullptr};
+
+	if (remembered == nullptr)
+		create_table();
+	if (const auto *entry = (const Remembered *) hash_search(remembered, &running, HASH_FIND, nullptr))
+	{
+		next.previous = (Remembered *) MemoryContextAlloc(TopTransactionContext, sizeof(Remembered));
+		*next.previous = *entry;
+	}
+	*(Remembered *) hash_search(remembered, &running, HASH_ENTER, nullptr) = next;
+}
+
 } // namespace
 
 void
 successor_remember(const core::Uuid &running, const Successor *successor)
 {
 	const Successor *first = successor_of(running);
-	Remembered next = {running, GetCurrentTransactionId(), first != nullptr ? *first : *successor, nullptr};
-	WorkMessage *message = &next.successor.message;
+	Successor next = first != nullptr ? *first : *successor;
+	WorkMessage *message = &next.message;
 
 	/* further duplicates are duplicates of the first */
 	if (first != nullptr && successor->message.priority <= message->priority)
 		return;
 	message->priority = successor->message.priority;
 	message->order = 0;
-	if (remembered == nullptr)
-		create_table();
-
-	const MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
-
 	if (first == nullptr)
 	{
+		const MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
+
 		message->content = datumCopy(message->content, false, -1);
 		if (message->headers != nullptr)
 			message->headers = (Jsonb *) DatumGetPointer(datumCopy(PointerGetDatum(message->headers), false, -1));
+		MemoryContextSwitchTo(caller);
 	}
-	if (const auto *entry = (const Remembered *) hash_search(remembered, &running, HASH_FIND, nullptr))
-	{
-		next.previous = (Remembered *) palloc(sizeof(Remembered));
-		*next.previous = *entry;
-	}
-	*(Remembered *) hash_search(remembered, &running, HASH_ENTER, nullptr) = next;
-	MemoryContextSwitchTo(caller);
+	remember(running, next);
+}
+
+void
+successor_forget(const core::Uuid &running)
+{
+	if (successor_of(running) != nullptr)
+		remember(running, {});
 }
 
 const Successor *
@@ -180,7 +197,7 @@ successor_of(const core::Uuid &running)
 		entry = (const Remembered *) hash_search(remembered, &running, HASH_FIND, nullptr);
 	while (entry != nullptr && !TransactionIdIsCurrentTransactionId(entry->xid))
 		entry = entry->previous;
-	return entry != nullptr ? &entry->successor : nullptr;
+	return entry != nullptr && entry->successor.message.content != 0 ? &entry->successor : nullptr;
 }
 
 } // namespace queen

@@ -32,6 +32,7 @@ struct Successor
 };
 
 void successor_remember(const core::Uuid &running, const Successor *successor);
+void successor_forget(const core::Uuid &running);
 
 /* Null if there is none. */
 const Successor *successor_of(const core::Uuid &running);

@@ -54,6 +54,7 @@ step o_cancel	{ SELECT queen.cancel_job('q', id) FROM job; }
 step o_run		{ SELECT queen.run_job('q', id) FROM job; }
 step duplicate	{ SELECT queen.enqueue('q', '2', dedup_key => 'k') = id AS dropped FROM job; }
 step retry_dead	{ SELECT queen.retry_dead('q', 'no'); }
+step redrive	{ SELECT queen.redrive('q'); }
 step maintain	{ CALL queen.maintain(); }
 step rest		{ SELECT rest(); }
 
@@ -71,6 +72,7 @@ permutation take w_begin fail begin impatient(*) rollback cancel w_commit rest
 # A job that is failed or put off before the commit is ended by the cleanup, and not retried.
 permutation take begin cancel fail commit maintain rest
 permutation take begin cancel fail commit run retry_dead rest
+permutation take begin cancel fail redrive commit rest
 permutation take begin cancel retry_later commit maintain rest
 # They wait for that commit without the dead letter, which the cancellation may yet want.
 permutation take begin cancel fail o_run cancel commit rest

@@ -66,7 +66,7 @@ SELECT payload, priority FROM queen.dequeue('rule dead');
 -- Each fate of the last job against each skip_while: is the next occurrence skipped?
 CREATE TABLE cases AS
 SELECT format('rule skip %s %s', fate, skip_while) AS queue, f.*, s.*, NULL::uuid AS id, NULL::uuid AS receipt
-FROM unnest('{ready, running, retrying, timed out, completed, dead, exhausted, expired, purged}'::text[]) WITH ORDINALITY f (fate, f),
+FROM unnest('{ready, running, retrying, timed out, cancelled, completed, dead, exhausted, expired, purged}'::text[]) WITH ORDINALITY f (fate, f),
 	unnest('{NULL, waiting, unfinished}'::text[]) WITH ORDINALITY s (skip_while, s);
 SELECT count(queen.create_queue(queue, 'work', jsonb_build_object('retry_delay', '1 h'))) FROM cases;
 CREATE VIEW declared AS SELECT d.* FROM cases, queen.declare_cron(queue, 'r', :yearly, '1',
@@ -77,11 +77,12 @@ CALL occur('rule skip %');
 UPDATE cases SET (id, receipt) = (SELECT d.message_id, d.receipt FROM queen.dequeue(queue, 1, '1 h') d) WHERE fate !~ 'ready|expired|purged';
 SELECT count(CASE
 	WHEN fate ~ 'retrying|dead' THEN queen.reject(id, receipt)::text
+	WHEN fate = 'cancelled' THEN queen.cancel_job(queue, id)
 	WHEN fate = 'completed' THEN queen.acknowledge(id, receipt)::text
 	WHEN fate = 'purged' THEN queen.purge_queue(queue)::text END) FROM cases;
 UPDATE queen.messages m SET enqueued_at = m.enqueued_at - interval '2 h', expires_at = m.expires_at - interval '2 h',
 	visible_at = m.visible_at - interval '2 h', delivered_at = m.delivered_at - interval '2 h'
-FROM jobs j WHERE j.queue ~ '^rule skip (timed out|exhausted|expired)' AND j.message_id = m.message_id;
+FROM jobs j WHERE j.queue ~ '^rule skip (timed out|cancelled|exhausted|expired)' AND j.message_id = m.message_id;
 -- an application that starts meanwhile changes nothing
 SELECT verdict, count(*) FROM declared GROUP BY 1;
 CALL occur('rule skip %');

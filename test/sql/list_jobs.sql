@@ -167,5 +167,9 @@ SELECT attempts(
 SELECT bool_and((SELECT count(*) FROM queen.list_jobs('pages', after => format('j:%s:0:1:%s:%s:%3$s', stretch, a, b))) <= 48)
 FROM generate_series(0, 22) stretch, unnest('{-9223372036854775808, 0, 9223372036854775807}'::bigint[]) a, unnest('{-1, 9223372036854775807}'::bigint[]) b;
 
+-- A job at the end of time never expires, and does not keep the others from being listed.
+SELECT queen.enqueue('seen', '1', deliver_at => '294276-12-31', ttl => '3650 days') AS last \gset
+SELECT state, expires_at, queen.cancel_job(queue, message_id) FROM queen.list_jobs('seen', message_ids => ARRAY[:'last']::uuid[]);
+
 SELECT queen.cancel('not yet', :'later');
 SELECT count(queen.drop_queue(q)) FROM unnest('{seen, pages, far back, held, no jobs}'::text[]) q;

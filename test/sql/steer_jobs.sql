@@ -107,6 +107,40 @@ CALL queen.maintain();
 SELECT rest('sj lease'), count(*) AS notes FROM queen.job_keys JOIN queen.queues USING (log_id)
 WHERE name = 'sj lease' AND key_hash <> message_id;
 
+-- A delivery that is cut short is no failed attempt. A duplicate that was dropped for the job is cancelled with it.
+SELECT count(queen.create_queue('sj force', 'work', '{"keep_finished": "1 day", "dedup_until": "done"}'));
+SELECT put('sj force', 'twice', dedup_key => 'k'), grab('sj force');
+BEGIN;
+SELECT queen.enqueue('sj force', '"duplicate"', dedup_key => 'k') = id('twice');
+SAVEPOINT s;
+SELECT queen.cancel_job('sj force', id('twice'), force => true), grab('sj force');
+SELECT state, attempts, attempt_history FROM queen.get_job('sj force', id('twice'));
+ROLLBACK TO s;
+SELECT queen.acknowledge(message_id, receipt) FROM held;
+SELECT grab('sj force');
+COMMIT;
+
+-- A dead letter that a trigger keeps is neither doubled nor reported as cancelled.
+SELECT put('sj kept', 'evidence'), grab('sj kept');
+SELECT queen.fail(message_id, receipt, 'no') FROM held;
+CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$;
+CREATE TRIGGER keep BEFORE DELETE ON queen.dead_letters FOR EACH ROW EXECUTE FUNCTION keep();
+SELECT attempts($$SELECT queen.run_job('sj kept', id('evidence'))$$, $$SELECT queen.cancel_job('sj kept', id('evidence'))$$);
+SELECT queen.retry_dead('sj kept', 'no'), rest('sj kept');
+DROP TRIGGER keep ON queen.dead_letters;
+
+-- A cancelled job whose history a constraint refuses does not hold up the cleanup of others.
+SELECT count(queen.create_queue('sj refused', 'work', '{"keep_finished": "1 day"}'));
+SELECT put('sj refused', 'refused'), put('sj refused', 'allowed'), grab('sj refused');
+SELECT queen.cancel_job('sj refused', message_id) FROM held;
+ALTER TABLE queen.finished_jobs ADD CONSTRAINT refuses CHECK (message <> '"refused"');
+SELECT leases_end('sj refused');
+\set VERBOSITY sqlstate
+CALL queen.maintain();
+\set VERBOSITY default
+SELECT rest('sj refused'), history('sj refused');
+ALTER TABLE queen.finished_jobs DROP CONSTRAINT refuses;
+
 -- run_job makes a job of every state ready, with its id and key. Only a dead one gets fresh attempts.
 SELECT fill('sj run');
 SELECT state, queen.run_job('sj run', id(state)), queen.run_job('sj run', id(state)) FROM states;
