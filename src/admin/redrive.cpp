@@ -211,6 +211,7 @@ check_room(TupleTableSlot *slot, Letter *letter, bool to_group_only)
 LocalArray<Letter>
 take_letters(Redrive *redrive, const QueueRow *queue)
 {
+	const bool may_be_cancelled = queue->kind == QueueKind::work && !tables_are_before_1_2();
 	DeadScan *scan = &redrive->scan;
 	LocalArray<Letter> letters = {};
 
@@ -222,7 +223,7 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 
 		Letter letter = letter_of(scan->slot);
 		/* it may have been buried while it was being cancelled; a cancellation locks the note before the letter */
-		const bool cancelled = redrive->keep_ids && job_note_await_cancel(queue->log_id, letter.message_id);
+		const bool cancelled = may_be_cancelled && job_note_await_cancel(queue->log_id, letter.message_id);
 
 		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
 		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);

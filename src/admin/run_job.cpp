@@ -142,7 +142,7 @@ run_letter(Run *run, const Job *job)
 		return Steered::moved;
 	job_notes_clear(run->target.queue.log_id, job->id);
 	insert_message(run, job, 0);
-	delete_row(run->reader.dead, &job->slot->tts_tid);
+	job_delete_letter(&run->reader, job);
 	return Steered::ready;
 }
 

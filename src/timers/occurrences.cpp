@@ -79,7 +79,8 @@ last_job_remains(const RuleRow *rule, const DueTimer *timer, Snapshot snapshot, 
 		if (message_is_leased(&row, now) || row_is_locked(scan.slot))
 			remains = skip_while == SkipWhile::unfinished;
 		else
-			remains = job_due_end(&queue, &row, JobClaim::none, row.attempts, now) == JobEnd::none;
+			remains =
+				job_due_end(&queue, &row, job_note_claim(messages.table, scan.slot), row.attempts, now) == JobEnd::none;
 	}
 	index_scan_close(&scan);
 	message_table_close(&messages);
