@@ -245,6 +245,11 @@ class Checker:
                 WHERE queue = ANY (%s)
             UNION ALL SELECT message_id, 'dead', {seconds('dead_at')}, attempts FROM queen.dead_letters
                 WHERE queue = ANY (%s)""", list(WORK_QUEUES), list(WORK_QUEUES))]
+        places += [Place(*row) for row in self.rows("""
+            SELECT message_id, 'finished', NULL, attempts, state, result #>> '{}',
+                (SELECT count(*) FROM queen.job_attempts a
+                WHERE (a.queue_id, a.message_id, a.outcome) = (f.queue_id, f.message_id, 'failed'))
+            FROM queen.finished_jobs f""")]
         crashes = self.rows(f"SELECT {seconds('before')}, {seconds('after')} FROM soak.crashes")
         history = History(WORK_QUEUES, crashes, Cursor.exact)
         history.check(calls, places, self.rows(f"SELECT {seconds('clock_timestamp()')}")[0][0])

@@ -75,6 +75,10 @@ FALSE_HISTORIES = (
     ("verify", update_one("queen.log_segments", "partition_id = 1 << 30"), lambda checker: checker.verify(True)),
     ("job vanished", delete_one("soak.jobs", COMPLETED), lambda checker: checker.check_jobs(True)),
     ("job invented", JOB, lambda checker: checker.check_jobs(True)),
+    *((invariant, change, lambda checker: checker.check_jobs(True)) for invariant, change in (
+        ("history", update_one("queen.finished_jobs", "result = '0'", "state = 'completed'")),
+        ("history", "DELETE FROM queen.job_attempts"),
+        ("job seen", update_one("soak.jobs", "state = 'ready and dead'", "kind = 'look'")))),
 )
 
 

@@ -20,17 +20,23 @@ JOB_INVARIANTS = {
     "job ends twice": "a job is in one place, and after its end in none",
     "job shared": "a job is not delivered while a worker has it, or before its retry",
     "receipt": "a receipt works until its delivery ends, and no longer",
-    "attempts": "attempts are counted; none beyond the maximum, and a dead job has used them up or has expired",
+    "attempts": "attempts are counted unless postponed; none beyond the maximum, and no job dies early",
     "job time": "a job is due when its earliest producer asked, and is not delivered before that or after its ttl",
     "duplicate dropped": "a job is dropped or refused only for the one that holds its dedup_key",
     "duplicate added": "a job is added only if its dedup_key is free, or if it replaces the holder",
     "survivor": "a job does not start while the producer of its duplicate is open",
     "chain": "a job that enqueues its next run under its own dedup_key, and is then completed, has a next run",
     "replaced": "a job that was replaced is not delivered again",
+    "cancelled": "a cancelled job is not delivered, extended or revived afterwards",
+    "failed": "a job that its worker has given up is not delivered until somebody revives it",
+    "history": "the history has each finished job once, with its end, its result and its failed attempts",
+    "job seen": "a job is seen in exactly one state, and in one that it can have had",
+    "job announced": "wait_any names a queue that has a ready job",
     "in flight": "no more jobs are in flight than a limit allows, in a queue or for a key",
     "rate": "no more jobs are delivered than a rate allows, in a queue or for a key",
     "job order": "higher priorities go first, then the jobs of a key in their order; keys take turns",
 }
+ENDS = {"acknowledge": "completed", "cancel": "cancelled", "redrive": "absent"}  # the state after each kind of end
 CLOCK_DRIFT = 0.002  # seconds: rates go by the monotonic clock, and the history by the wall clock
 
 
@@ -59,6 +65,11 @@ class Call:
     attempt: int = None
     until: float = None
     expires_at: float = None
+    via: str = None
+    most: int = None
+    result: str = None
+    force: bool = None
+    state: str = None
 
     @property
     def due(self) -> float:
@@ -78,9 +89,12 @@ class Place:
     """A row of queen's tables that holds a job."""
 
     message_id: str
-    table: str  # messages, timers or dead
+    table: str  # messages, timers, dead or finished
     at: float = None  # when a timer is due, or a dead letter died
-    attempts: int = None  # of a dead letter
+    attempts: int = None  # of a dead letter or a finished job
+    state: str = None  # the rest is of a finished job
+    result: str = None
+    failures: int = 0  # attempts that it records as failed
 
 
 @dataclass
@@ -88,6 +102,7 @@ class Delivery:
     take: Call
     until: float  # no other worker gets the job before that
     held_until: float  # it is in flight at least until then
+    shortest: float  # no snapshot shows an earlier end of its visibility
     end: Call = None
 
 
@@ -102,6 +117,12 @@ class Job:
     end: Call = None
     death: Place = None
     aged: bool = False  # its default ttl was made to end
+    failed: Call = None  # the fail that it has not been revived from
+    revived: bool = False  # it may have been dead, and so have lost its dedup_key and taken it again
+    run_at: float = math.inf  # when it was first told to run now
+    runs: list = field(default_factory=list)
+    cancellings: list = field(default_factory=list)  # the calls that cancelled it while somebody had it
+    looks: list = field(default_factory=list)
 
     def __str__(self):
         return f"job {self.put.message_id} of {self.put.queue}"
@@ -112,7 +133,17 @@ class Job:
 
     @property
     def due(self) -> float:
-        return min(put.due for put in self.puts)
+        return min(self.run_at, *(put.due for put in self.puts))
+
+    @property
+    def max_attempts(self) -> int:
+        return self.put.most or self.queue.max_delivery_attempts
+
+    def ended_by(self, *kinds: str) -> list:
+        return [d.end for d in self.deliveries if d.end and d.end.kind in kinds]
+
+    def was_cancelled_for(self, call: Call) -> bool:
+        return any(call.sees(cancelling) for cancelling in self.cancellings)
 
     def ttl(self, put: Call) -> float:
         """Infinite unless the producer or the queue chose one."""
@@ -120,13 +151,13 @@ class Job:
 
     def expiry(self, put: Call) -> float:
         """The earliest time at which this producer accepts that the job expires."""
-        return put.due + self.ttl(put) - MICROSECOND
+        return min(put.due, self.run_at) + self.ttl(put) - MICROSECOND
 
     def was_waiting_for(self, call: Call) -> bool:
         """Can no worker have had it during the call, not even in a transaction that rolled back?"""
         if self.put.xid == call.xid:
             return not any(call.sees(d.take) for d in self.deliveries)
-        return all(call.at < put.due for put in self.puts if put.id < call.id)
+        return call.at < self.run_at and all(call.at < put.due for put in self.puts if put.id < call.id)
 
     def was_delivered_for(self, call: Call) -> bool:
         return any(call.sees(d.take) and not (d.end and d.end.kind == "requeue") for d in self.deliveries)
@@ -142,13 +173,16 @@ class History:
         self.jobs = {}
         self.holders = {}  # (queue, dedup_key) -> the job that was added last
         self.refusals = []
+        self.key_limits = collections.defaultdict(list)  # (queue, key) -> the calls of configure_key
         self.figures = collections.Counter()
 
     def check(self, calls: list, places: list, now: float):
         """calls are in the order of their ids. now is after the snapshot."""
         for call in calls:
-            if call.kind == "put":
-                self.put(call)
+            if call.via and call.done:
+                self.figures[f"by {call.via}"] += 1
+            if call.kind in ("put", "configure_key"):
+                getattr(self, call.kind)(call)
             else:
                 getattr(self, call.kind)(self.job(call.message_id), call)
         found = collections.defaultdict(list)
@@ -160,7 +194,13 @@ class History:
         by_queue = collections.defaultdict(list)
         for message_id, job in self.jobs.items():
             by_queue[job.put.queue].append(job)
-            self.check_fate(job, found[message_id], now)
+            kept = [place for place in found[message_id] if place.table == "finished"]
+            live = [place for place in found[message_id] if place.table != "finished"]
+            self.check_fate(job, live, now)
+            self.check_history(job, live, kept, now)
+            self.check_cancelled(job)
+            for look in job.looks:
+                self.check_look(job, look, live, now)
             self.check_deliveries(job)
             self.check_duplicates(job)
             self.check_successor(job)
@@ -184,6 +224,8 @@ class History:
     def put(self, call: Call):
         holder = self.holders.get((call.queue, call.dedup_key))
         if call.message_id in self.jobs:
+            if (job := self.jobs[call.message_id]).revived and job.put.dedup_key == call.dedup_key:
+                holder = self.holders[call.queue, call.dedup_key] = job
             if holder is not self.jobs[call.message_id] or call.on_duplicate != "drop":
                 raise Violation("duplicate dropped",
                                 f"call {call.id} with dedup_key {call.dedup_key} and {call.on_duplicate} "
@@ -208,15 +250,17 @@ class History:
 
     def take(self, job: Job, call: Call):
         self.check_alive(job, call)
+        if job.failed:
+            raise Violation("failed", f"{job} was delivered (call {call.id}) after call {job.failed.id}")
         if job.deliveries and call.at < job.deliveries[-1].until - MICROSECOND:
             raise Violation("job shared",
                             f"{job} came {job.deliveries[-1].until - call.at:.6f} s early (call {call.id})")
         if not job.attempts < call.attempt <= (job.attempts + 1 if self.exact else math.inf):
             raise Violation("attempts", f"{job} has attempt {call.attempt} after {job.attempts} (call {call.id})")
-        if call.attempt > job.queue.max_delivery_attempts:
+        if call.attempt > job.max_attempts:
             raise Violation("attempts", f"{job} has attempt {call.attempt} (call {call.id})")
         job.attempts = call.attempt
-        job.deliveries.append(Delivery(call, call.until, call.until))
+        job.deliveries.append(Delivery(call, call.until, call.until, call.until))
         self.figures["dequeued again"] += call.attempt > 1
 
     def acknowledge(self, job: Job, call: Call):
@@ -225,7 +269,17 @@ class History:
 
     def reject(self, job: Job, call: Call):
         if delivery := self.end_delivery(job, call):
-            delivery.until = call.began + job.queue.retry_delay
+            delivery.until = call.began + (job.queue.retry_delay if call.delay is None else call.delay)
+
+    def postpone(self, job: Job, call: Call):
+        if delivery := self.end_delivery(job, call):
+            delivery.until = call.began + call.delay
+            job.attempts -= 1
+            self.figures["jobs postponed"] += 1
+
+    def fail(self, job: Job, call: Call):
+        if self.end_delivery(job, call):
+            job.failed = call
 
     def requeue(self, job: Job, call: Call):
         if delivery := self.end_delivery(job, call):
@@ -235,10 +289,59 @@ class History:
     def change_visibility(self, job: Job, call: Call):
         if delivery := self.use_receipt(job, call):
             delivery.until = delivery.held_until = call.until
+            delivery.shortest = min(delivery.shortest, call.until)
+        elif job.cancellings and job.deliveries[-1].take.receipt == call.receipt:
+            self.revoke(job, call)
 
     def cancel(self, job: Job, call: Call):
         if call.done:
+            if not call.force:
+                self.check_not_held(job, call)
+            self.revoke(job, call)
             self.finish(job, call, "cancelled")
+
+    def cancelling(self, job: Job, call: Call):
+        if job.end is not None and call.sees(job.end):
+            self.check_alive(job, call)
+        job.cancellings.append(call)
+
+    def run(self, job: Job, call: Call):
+        """run_job or retry_dead has made the job ready. call.attempt is how many it has had by then."""
+        self.check_alive(job, call)
+        self.check_not_held(job, call)
+        was_dead = job.failed is not None or job.attempts >= job.max_attempts
+        # deliveries that rolled back, or its ttl, may have killed it unseen
+        may_have_died = was_dead or not self.exact or job.expiry(job.put) <= call.at
+        if (was_dead or call.attempt < job.attempts) and not (call.attempt == 0 and may_have_died):
+            raise Violation("attempts", f"{job} has {call.attempt} attempts after {job.attempts} (call {call.id})")
+        self.figures["jobs revived"] += was_dead
+        if job.deliveries:
+            job.deliveries[-1].until = min(job.deliveries[-1].until, call.began)
+        job.attempts, job.failed = min(job.attempts, call.attempt), None
+        job.revived |= call.attempt == 0 and may_have_died
+        job.run_at = min(job.run_at, call.began)
+        job.runs.append(call)
+
+    def look(self, job: Job, call: Call):
+        job.looks.append(call)
+
+    def wait(self, job: Job, call: Call):
+        """The only user of a queue has committed the job, and has then asked wait_any."""
+        if not call.done:
+            raise Violation("job announced", f"{job} was ready, and wait_any did not say so (call {call.id})")
+
+    def configure_key(self, call: Call):
+        self.key_limits[call.queue, call.key].append(call)
+
+    @staticmethod
+    def check_not_held(job: Job, call: Call):
+        if job.deliveries and (last := job.deliveries[-1]).end is None and call.at < last.until - MICROSECOND:
+            raise Violation("job shared", f"{job}: {call.kind} took it from its worker (call {call.id})")
+
+    @staticmethod
+    def revoke(job: Job, call: Call):
+        if job.deliveries and (last := job.deliveries[-1]).end is None:
+            last.end, last.held_until = call, min(last.held_until, call.began)
 
     def age(self, job: Job, call: Call):
         """SQL has moved the end of the default ttl to the present."""
@@ -266,11 +369,14 @@ class History:
         delivery = next((d for d in reversed(job.deliveries) if d.take.receipt == call.receipt), None)
         is_open = delivery is not None and delivery.end is None
         if not call.done:
-            if is_open and call.at < delivery.until - MICROSECOND and not self.may_be_replaced(job):
+            ends_it = call.kind == "change_visibility" and job.cancellings
+            if is_open and call.at < delivery.until - MICROSECOND and not (ends_it or self.may_be_replaced(job)):
                 raise Violation("receipt", f"{job}: {call.kind} refused a valid receipt (call {call.id})")
             return None
         if not is_open or delivery is not job.deliveries[-1] or call.began > delivery.until + MICROSECOND:
             raise Violation("receipt", f"{job}: {call.kind} took a receipt that had ended (call {call.id})")
+        if call.kind == "change_visibility" and job.was_cancelled_for(call):
+            raise Violation("cancelled", f"{job} was extended (call {call.id})")
         return delivery
 
     def end_delivery(self, job: Job, call: Call) -> Delivery | None:
@@ -292,22 +398,67 @@ class History:
             if not job.due - MICROSECOND <= places[0].at <= latest + MICROSECOND:
                 raise Violation("job time", f"{job} is due {places[0].at - job.due:.3f} s after it should be")
         elif not places and job.end is None:
-            if self.may_be_replaced(job):
-                self.figures["jobs replaced"] += 1
-            elif (all(job.expiry(put) <= now for put in job.puts) and job.queue.on_expiry == "delete"
-                  and job.attempts < job.queue.max_delivery_attempts):
-                self.figures["jobs expired"] += 1
-            else:
+            if not (ends := self.unseen_ends(job, now)):
                 raise Violation("job vanished", f"{job} is gone after {job.attempts} attempts (call {job.put.id})")
+            self.figures["jobs cancelled while held" if ends[0] == "cancelled" else f"jobs {ends[0]}"] += 1
+        elif places and job.failed:
+            raise Violation("failed", f"{job} is still in its queue after call {job.failed.id}")
+
+    def unseen_ends(self, job: Job, now: float) -> list:
+        """How it may have ended without a call of its own."""
+        expired = (all(job.expiry(put) <= now for put in job.puts) and job.queue.on_expiry == "delete"
+                   and job.attempts < job.max_attempts and not job.failed)
+        ends = {"cancelled": job.cancellings, "replaced": self.may_be_replaced(job), "expired": expired}
+        return [end for end, is_possible in ends.items() if is_possible]
+
+    def check_history(self, job: Job, live: list, kept: list, now: float):
+        is_due = job.queue.keep_finished is not None and not live and job.death is None
+        if len(kept) != is_due:
+            raise Violation("history", f"{job} has {len(kept)} rows, and is in {[place.table for place in live]}")
+        for row in kept:
+            if row.state not in ([ENDS[job.end.kind]] if job.end else self.unseen_ends(job, now)):
+                raise Violation("history", f"{job} is recorded as {row.state} after {job.end and job.end.kind}")
+            if row.state == "completed" and (row.attempts, row.result) != (job.attempts, job.end.result):
+                raise Violation("history", f"{job} was completed by attempt {job.attempts} with {job.end.result}, "
+                                           f"not by {row.attempts} with {row.result}")
+            if row.failures != len(failures := job.ended_by("reject", "fail")):
+                raise Violation("history", f"{job} has failed {len(failures)} times, not {row.failures}")
+            self.figures["jobs in the history"] += 1
+
+    @staticmethod
+    def check_cancelled(job: Job):
+        redrives = [job.end] if job.end and job.end.kind == "redrive" else []
+        for call in (*(delivery.take for delivery in job.deliveries), *job.runs, *redrives):
+            if job.was_cancelled_for(call):
+                raise Violation("cancelled", f"{job}: {call.kind} after its cancellation (call {call.id})")
+
+    def check_look(self, job: Job, look: Call, live: list, now: float):
+        ends = [ENDS[job.end.kind]] if job.end else []
+        if job.queue.keep_finished is None and not live:
+            ends.append("absent")
+        if job.end and look.sees(job.end):
+            possible = ends[-1:]
+        elif any(look.sees(d.take) and look.at < min(d.shortest, d.held_until) - MICROSECOND for d in job.deliveries):
+            possible = ["running"]
+        elif look.at < job.due - MICROSECOND and not job.end and not self.may_be_replaced(job):
+            possible = ["scheduled"]
+        else:
+            possible = ["ready", "running", "retrying", "dead", *ends, *self.unseen_ends(job, now)]
+            # a job that has expired is shown as such until its burial
+            possible += ["expired"] * (job.expiry(job.put) <= look.at)
+            possible += ["scheduled"] * bool(job.put.delay or job.ended_by("postpone"))
+        if look.state not in possible:
+            raise Violation("job seen", f"{job} was seen as {look.state}, not as one of {possible} (call {look.id})")
 
     def check_death(self, job: Job):
-        exhausted = job.death.attempts >= job.queue.max_delivery_attempts
-        # the producer of a duplicate may not have agreed to the deletion
-        expired = job.aged or (job.expiry(job.put) <= job.death.at
-                               and (job.queue.on_expiry == "dead" or bool(job.duplicates)))
-        if job.death.attempts < job.attempts or not (exhausted or expired):
+        exhausted = job.death.attempts >= job.max_attempts
+        # the producer of a duplicate may not have agreed to the deletion, nor a worker that has asked for a retry
+        is_kept = job.queue.on_expiry == "dead" or job.duplicates or job.ended_by("reject", "postpone")
+        expired = job.aged or (job.expiry(job.put) <= job.death.at and is_kept)
+        if job.death.attempts < job.attempts or not (exhausted or expired or job.failed):
             raise Violation("attempts", f"{job} died with {job.death.attempts} attempts; {job.attempts} were made")
-        self.figures["jobs dead" if exhausted else "jobs aged" if job.aged else "jobs dead by ttl"] += 1
+        how = "failed" if job.failed else "dead" if exhausted else "aged" if job.aged else "dead by ttl"
+        self.figures[f"jobs {how}"] += 1
 
     def check_deliveries(self, job: Job):
         for take in (delivery.take for delivery in job.deliveries):
@@ -333,7 +484,7 @@ class History:
                 if take.xid != put.xid and put.at < take.began and take.at < put.committed:
                     raise Violation("survivor", f"{job} started (call {take.id}) before call {put.id} had committed")
             if (job.end is not None and (job.end.kind, job.end.xid) == ("acknowledge", put.xid)
-                    and job.queue.dedup_until == "done"):
+                    and job.queue.dedup_until == "done" and not job.cancellings):
                 if job.successor is None or (job.successor.xid, job.successor.content) != (put.xid, put.content):
                     raise Violation("chain", f"{job} was completed, and its next run (call {put.id}) was dropped")
                 self.figures["jobs chained"] += 1
@@ -346,7 +497,9 @@ class History:
             reason = "has another key"
         elif job.end is not None and call.sees(job.end) and (until, job.end.kind) != ("window", "acknowledge"):
             reason = f"had ended by {job.end.kind}"
-        elif job.attempts >= job.queue.max_delivery_attempts and last and last.kind == "reject" and call.sees(last):
+        elif job.was_cancelled_for(call):
+            reason = "was cancelled"
+        elif (job.failed or job.attempts >= job.max_attempts and last and last.kind == "reject") and call.sees(last):
             reason = "was dead"
         elif until == "delivered" and job.was_delivered_for(call):
             reason = "had been delivered"
@@ -359,6 +512,8 @@ class History:
     @staticmethod
     def may_be_replaced(job: Job) -> bool:
         put = job.successor
+        if job.revived and job.put.dedup_key is not None:
+            return True
         if put is None or put.on_duplicate != "replace":
             return False
         if job.queue.dedup_until == "window":
@@ -368,7 +523,7 @@ class History:
     def check_successor(self, job: Job):
         """Another job was added with this one's key. If this one still held it, it must have been replaced."""
         put = job.successor
-        if put is None:
+        if put is None or job.revived or any(cancelling.began < put.at for cancelling in job.cancellings):
             return
         later = [call for d in job.deliveries for call in (d.take, d.end) if call is not None and call.began > put.at]
         # a job that has used up its attempts by rollbacks holds no key, but a crash gives them back
@@ -397,23 +552,41 @@ class History:
             if job.put.key is not None:
                 by_key[job.put.key].append(job)
         name = jobs[0].put.queue
-        self.check_in_flight(name, jobs, queue.max_in_flight)
+        self.check_in_flight(name, jobs, queue.max_in_flight, [])
         self.check_rate(name, jobs, queue.rate_limit, queue.rate_interval)
         for key, of_key in by_key.items():
-            self.check_in_flight(f"key {key} of {name}", of_key, queue.max_in_flight_per_key)
+            self.check_in_flight(f"key {key} of {name}", of_key, queue.max_in_flight_per_key,
+                                 self.key_limits[name, key])
             self.check_rate(f"key {key} of {name}", of_key, queue.rate_limit_per_key, queue.rate_interval_per_key)
 
-    def check_in_flight(self, name: str, jobs: list, limit: float):
-        if limit == math.inf:
+    @staticmethod
+    def limit_for(take: Call, of_queue: float, settings: list) -> float:
+        """The highest limit that may have held during the call. settings are calls of configure_key."""
+        limits = []
+        for index in range(bisect.bisect(settings, take.at, key=lambda call: call.began) - 1, -1, -1):
+            limits.append(of_queue if settings[index].most is None else settings[index].most)
+            if take.sees(settings[index]):
+                return max(limits)
+        return max([of_queue, *limits])
+
+    def check_in_flight(self, name: str, jobs: list, of_queue: float, settings: list):
+        if of_queue == math.inf:
             return
+        limits = {d.take.id: self.limit_for(d.take, of_queue, settings) for job in jobs for d in job.deliveries}
+        if barred := [take for take, limit in limits.items() if limit == 0]:
+            raise Violation("in flight", f"{name} was held, and had jobs delivered: calls {barred}")
         changes = [change for job in jobs for d in job.deliveries if d.take.at < d.held_until - MICROSECOND
                    for change in ((d.take.at, 1, d.take.id), (d.held_until - MICROSECOND, -1, d.take.id))]
         held = set()
         for _, change, take in sorted(changes):
             (held.add if change > 0 else held.remove)(take)
-            if len(held) > limit:
+            if change < 0:
+                continue
+            # a slow call may have taken its place under an earlier limit, before the others that it is counted with
+            if len(held) > (limit := max(limits[other] for other in held)):
                 raise Violation("in flight", f"{name} had {len(held)} of {limit}: calls {sorted(held)}")
             self.figures["in-flight limits reached"] += len(held) == limit
+            self.figures["limits of keys used"] += len(held) > of_queue
 
     def check_rate(self, name: str, jobs: list, limit: float, interval: float):
         if limit == math.inf:

@@ -129,6 +129,71 @@ case("job time", "a job keeps its later time", keyed(delay=99), keyed(), places=
 case(None, "a chain goes on", keyed(), take(), keyed(content="b"), ack(xid=2), keyed("b", xid=2), **DONE)
 case("chain", "a chain ends", keyed(), take(), keyed(content="b"), ack(xid=2), **DONE)
 
+# ---- verdicts and steering ----
+
+postpone, fail, cancelling, run, look, wait, limit = map(calls_of, (
+    "postpone", "fail", "cancelling", "run", "look", "wait", "configure_key"))
+case(None, "postponing uses no attempt", put(), take(), postpone(delay=0), take(), exact=True)
+case("attempts", "postponing uses an attempt", put(), take(), postpone(delay=0), take(attempt=2), exact=True)
+case("job shared", "a postponed job comes early", put(), take(), postpone(delay=5), take())
+case("job shared", "a worker's own delay is ignored", put(), take(), reject(delay=5), take(attempt=2))
+case(None, "a ttl ends during a retry delay", put(ttl=5), take(), reject(delay=9), places=dead(1))
+case(None, "a job has more attempts of its own", put(most=6), take(attempt=5))
+case("attempts", "a job's own maximum is ignored", put(most=1), take(), reject(), take(attempt=2))
+case(None, "a job is given up", put(), take(), fail(), places=dead(1))
+case("failed", "a job that was given up runs", put(), take(), fail(), take(attempt=2, at=9))
+case("failed", "a job that was given up stays", put(), take(), fail())
+case("job vanished", "a job that was given up has expired", put(ttl=5), take(), fail(), places=[])
+case(None, "a dead job runs again", put(), take(), fail(), run(attempt=0), take())
+case("attempts", "a revived job keeps its attempts", put(), take(), fail(), run(attempt=1))
+case("attempts", "a retrying job loses its attempts", put(), take(), reject(), run(attempt=0), exact=True)
+case(None, "a delayed job runs now", put(delay=99), run(attempt=0), take())
+case("job shared", "a running job is made ready", put(), take(), run())
+case("job ends twice", "a completed job is made ready", put(), take(), ack(), run())
+case("job shared", "a lease is revoked without force", put(), take(), cancel())
+case(None, "a lease is revoked by force", put(), take(), cancel(force=True), ack(done=False))
+case("receipt", "a revoked receipt works", put(), take(), cancel(force=True), reject())
+case(None, "a cancelled delivery is completed", put(), take(), cancelling(), ack())
+case(None, "a heartbeat ends a cancelled job", put(), take(), cancelling(), hide(done=False), ack(done=False),
+     places=[])
+case("receipt", "cancelling revokes a lease", put(), take(), cancelling(), ack(done=False))
+case("cancelled", "a cancelled job is extended", put(), take(), cancelling(), hide())
+case("cancelled", "a cancelled job is retried", put(), take(), cancelling(), reject(), take(attempt=2))
+case("cancelled", "a cancelled job is revived", put(), take(), cancelling(), fail(), run(attempt=0))
+case(None, "a job is taken while it is being cancelled", put(), cancelling(), take(snapshot="1:2:1"))
+case("job ends twice", "a completed job is being cancelled", put(), take(), ack(), cancelling())
+case("duplicate dropped", "dropped for a job that is cancelling", keyed(), take(), cancelling(), keyed(), **DONE)
+case("duplicate dropped", "dropped for a job that was given up", keyed(), take(), fail(), keyed(), places=dead(1),
+     **DONE)
+case("job announced", "wait_any overlooks a job", put(), wait(done=False))
+
+# ---- the history, and looking ----
+
+
+def finished(state: str = "completed", **changed) -> dict:
+    row = Place("a", "finished", **{"attempts": 2, "state": state, "result": "x", "failures": 1} | changed)
+    return {"places": [row], "keep_finished": 9999}
+
+
+LIFE = (put(), take(), reject(), take(attempt=2), ack(result="x"))
+case(None, "a job's history", *LIFE, **finished())
+case("history", "a finished job is not recorded", *LIFE, keep_finished=9999)
+case("history", "a job is recorded unasked", *LIFE, places=finished()["places"])
+case("history", "a waiting job is recorded", put(), places=[Place("a", "messages"), Place("a", "finished")],
+     keep_finished=9999)
+case("history", "another end is recorded", *LIFE, **finished("cancelled"))
+case("history", "an expired job is recorded as cancelled", put(ttl=5), **finished("cancelled", failures=0))
+case("history", "another result is recorded", *LIFE, **finished(result="y"))
+case("history", "a failure is not recorded", *LIFE, **finished(failures=0))
+case(None, "a job is seen in each state", put(delay=2), look(state="scheduled"), look(state="ready"), take(),
+     look(state="running"), ack(), look(state="absent"))
+case("job seen", "a job is seen twice", put(), look(state="ready and dead"))
+case("job seen", "a waiting job is not seen", put(), look(state="absent"))
+case("job seen", "a finished job is not seen", *LIFE, look(state="absent"), **finished())
+case("job seen", "a running job is seen as ready", put(), take(), look(state="ready"))
+case("job seen", "a delayed job is seen as ready", put(delay=9), look(state="ready"))
+case("job seen", "a completed job is seen as running", put(), take(), ack(), look(state="running"))
+
 # ---- limits and order ----
 
 TWO = (put(key="x"), put("b", key="x"), take(key="x"))
@@ -137,6 +202,12 @@ case("in flight", "too many of a key", *TWO, take("b", key="x"), max_in_flight_p
 case(None, "a place is free again", *TWO, reject(), take("b", key="x"), max_in_flight=1)
 case(None, "other keys have their own places", put(key="x"), put("b", key="y"), take(key="x"), take("b", key="y"),
      max_in_flight_per_key=1)
+case(None, "a key has a higher limit", limit(key="x", most=2), *TWO, take("b", key="x"), max_in_flight_per_key=1)
+case("in flight", "a key's lower limit is ignored", limit(key="x", most=1), *TWO, take("b", key="x"),
+     max_in_flight_per_key=2)
+case("in flight", "a key keeps a limit that was removed", limit(key="x", most=2), limit(key="x"), *TWO,
+     take("b", key="x"), max_in_flight_per_key=1)
+case("in flight", "a held key is delivered", limit(key="x", most=0), *TWO, max_in_flight_per_key=1)
 case("rate", "too fast in a queue", *TWO, take("b", key="x"), rate_limit=1, rate_interval=2)
 case("rate", "too fast for a key", *TWO, take("b", key="x"), rate_limit_per_key=1, rate_interval_per_key=2)
 case(None, "a slow call may lie in the next interval", *TWO, take("b", key="x", at=9), rate_limit=1, rate_interval=2)

@@ -53,6 +53,8 @@ KEYED = tuple(name for name, queue in QUEUES.items() if queue.window > 0)
 
 PRELOADED = "queen" in re.split(r"[, ]+", os.environ.get("PRELOAD") or "queen")
 PRIORITIES = ("high", "medium", "low")
+KEPT = 30 * 86400  # seconds: longer than any run
+TUNED = "tuned"
 
 
 @dataclass
@@ -60,6 +62,7 @@ class WorkQueue:
     weight: int = 0  # of what is enqueued and dequeued
     solo: bool = False  # one session has it to itself, so its order is known
     edited: bool = False  # priorities and expiry times are changed by SQL
+    steered: bool = False  # its jobs are cancelled and run by their ids
     keys: float = 0.3  # the share of jobs that have a key,
     ttls: float = 0.0  # and of those that have a ttl of their own
     # the rest are its options, with times in seconds; those that are None or infinite are not set
@@ -70,6 +73,7 @@ class WorkQueue:
     on_expiry: str = "delete"
     dedup_until: str = None  # without, no job has a dedup_key
     dedup_window: float = None
+    keep_finished: float = None
     max_in_flight: float = math.inf
     max_in_flight_per_key: float = math.inf
     rate_limit: float = math.inf
@@ -101,6 +105,10 @@ WORK_QUEUES = {name: queue for name, queue in {
     "until done": WorkQueue(3, ttls=0.1, dedup_until="done", max_delivery_attempts=3),
     "until delivered": WorkQueue(3, dedup_until="delivered"),
     "until window": WorkQueue(3, dedup_until="window", dedup_window=1, max_delivery_attempts=2),
+    "steered": WorkQueue(3, steered=True, ttls=0.2, keep_finished=KEPT, max_delivery_attempts=2),
+    "steered until done": WorkQueue(2, steered=True, dedup_until="done", keep_finished=KEPT, max_delivery_attempts=3),
+    # the limit of one key is changed all the time
+    TUNED: WorkQueue(2, steered=True, keys=0.9, max_in_flight_per_key=2),
     "ordered": WorkQueue(solo=True, keys=0.7),
 }.items() if PRELOADED or not queue.limited}
 

@@ -76,7 +76,8 @@ CREATE TABLE soak.timers (
 );
 
 -- Every call that concerns a job, written by the statement that makes it; jobs.Call has the same fields. id is drawn behind
--- the call, under the lock of the job's row or of its dedup_key, which is kept to the end.
+-- the call, under the lock of the job's row or of its dedup_key, which is kept to the end. The kinds look, wait and
+-- cancelling hold no lock.
 CREATE TABLE soak.jobs (
 	id         bigint  NOT NULL PRIMARY KEY DEFAULT nextval('soak.event_ids'),
 	tx         bigint  NOT NULL,
@@ -97,7 +98,12 @@ CREATE TABLE soak.jobs (
 	receipt    uuid,
 	attempt    integer,                           -- redrive: those of the dead letter …
 	until      timestamptz,                       -- the end of its visibility; redrive: … and when it died
-	expires_at timestamptz
+	expires_at timestamptz,
+	via        text,                              -- the function, if its name is not the kind
+	most       integer,                           -- put: its own maximum of attempts; configure_key: the key's limit
+	result     text,
+	force      boolean,
+	state      text                               -- look: those of the job's rows, or absent
 );
 CREATE INDEX ON soak.jobs (message_id);
 

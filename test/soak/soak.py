@@ -28,7 +28,7 @@ from pushers import KeyedPusher, Preparer, Pusher
 from queues import FOLLOWED, PRELOADED, QUEUES, WORK_QUEUES
 from timekeepers import FIRED, RULE, Timekeeper
 from watchers import COLLECTED, COLLECTED_NAMES, LOOK_NAMES, LOOKS, Collector, Owner, Watcher
-from workers import Ager, Canceller, Enqueuer, Finisher, JobRedriver, Soloist, Worker
+from workers import Ager, AnyWorker, Canceller, Enqueuer, Finisher, JobRedriver, Soloist, Steerer, Tuner, Worker
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 EVIDENCE = os.path.join(server.TOP, "build/soak")
@@ -63,7 +63,10 @@ LOG_CAST = (
 JOB_CAST = (
     (Enqueuer, 4),
     (Worker, 5),
+    (AnyWorker, 1),
     (Soloist, 1),
+    (Steerer, 2),
+    (Tuner, 1),
     (Canceller, 1),
     (Ager, 1),
     (JobRedriver, 2),
@@ -396,7 +399,10 @@ NEEDED = {
     "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "jobs aged": 0.05, "jobs expired": 0.05,
     "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs redriven": 0.05, "jobs refused": 0.1, "jobs chained": 0.05,
     "jobs in order": 1, "jobs dropped until done": 0.1, "jobs dropped until delivered": 0.1,
-    "jobs dropped until window": 0.1}
+    "jobs dropped until window": 0.1, "jobs postponed": 0.2, "jobs failed": 0.05, "jobs revived": 0.05,
+    "jobs cancelled while held": 0.03, "jobs in the history": 1, "by enqueue_many": 1, "by complete": 1,
+    "by retry": 0.2, "by dequeue_any": 1, "by wait_any": 0.1, "by cancel_job": 0.2, "by run_job": 0.2,
+    "by retry_dead": 0.05, "by get_job": 1, "by list_jobs": 1}
 KILLS = 0.2  # of clients, likewise
 
 
@@ -416,7 +422,7 @@ class Demand:
         if settings.hotlist != "off" and PRELOADED and not settings.only_jobs:
             self.lacking |= dict.fromkeys(("marks", "candidates", "cleared", "walks"), 1)
         if PRELOADED:
-            self.lacking |= dict.fromkeys(("in-flight limits reached", "rates reached"), 1)
+            self.lacking |= dict.fromkeys(("in-flight limits reached", "rates reached", "limits of keys used"), 1)
             self.lacking["collections since the last crash"] = 0.1 * settings.seconds
         if settings.small_pool:
             self.lacking["not fitting"] = 1

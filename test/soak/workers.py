@@ -8,12 +8,17 @@ import psycopg2
 
 from client import Actor, until
 from model import Violation
-from queues import PRIORITIES, WORK_QUEUES
+from queues import PRIORITIES, TUNED, WORK_QUEUES
 
 KEYS = ("big", "big", "big", "a", "b", "c", "d", "e")
 DEDUP_KEYS = 12
 DISTANT = 30 * 86400  # seconds: a delay that ends only if a duplicate shortens it
 SHARED = {name: queue.weight for name, queue in WORK_QUEUES.items() if not queue.solo}
+STEERED = [name for name, queue in WORK_QUEUES.items() if queue.steered]
+NO_JOB = "00000000-0000-0000-0000-000000000000"
+DELIVERY = "message_id, receipt, attempt, until, expires_at, content, priority, key"
+DELIVERED = """message_id, receipt, attempt, visible_until, expires_at, message #>> '{}', priority,
+    headers ->> 'queen_key'"""
 # what queen has added by itself in this transaction
 UNRECORDED = "queen.messages m WHERE NOT EXISTS (SELECT FROM soak.jobs j WHERE j.message_id = m.message_id)"
 SECONDS = "make_interval(secs => %s)"
@@ -23,8 +28,9 @@ class JobActor(Actor):
     """The operations on jobs. They run in a transaction, whose number they take."""
 
     def record(self, tx: int, kind: str, queue: str, columns: str, query: str, *args, **constants) -> list:
-        """Make a call by a query that returns these columns of soak.jobs, and write a row for each of its rows."""
-        constants |= {"tx": tx, "kind": kind, "queue": queue}
+        """Make a call by a query that returns these columns of soak.jobs, and write a row for each of its rows.
+        kind and queue are None if they are among the columns."""
+        constants |= {name: value for name, value in (("tx", tx), ("kind", kind), ("queue", queue)) if value}
         return self.rows(f"""
             WITH call AS MATERIALIZED ({query})
             INSERT INTO soak.jobs ({columns}, {', '.join(constants)})
@@ -78,12 +84,12 @@ class JobActor(Actor):
             self.record(tx, "refuse", queue, "message_id", "SELECT %s::uuid", holder,
                         dedup_key=job["dedup_key"], began=began, snapshot=snapshot)
 
-    def put(self, tx: int, queue: str, job: dict):
-        self.record(tx, "put", queue, "message_id", f"""
+    def put(self, tx: int, queue: str, job: dict) -> list:
+        return self.record(tx, "put", queue, "message_id", f"""
             SELECT queen.enqueue(%s, to_jsonb(%s::text), %s, {SECONDS}, delay => {SECONDS}, key => %s,
                 dedup_key => %s, on_duplicate => %s)""",
-                    queue, *(job[name] for name in ("content", "priority", "ttl", "delay", "key", "dedup_key",
-                                                    "on_duplicate")), **job)
+                           queue, *(job[name] for name in ("content", "priority", "ttl", "delay", "key", "dedup_key",
+                                                           "on_duplicate")), **job)
 
     def enqueue_batch(self, tx: int, queue: str):
         jobs = [self.some_job(queue) for _ in range(self.rng.randint(1, 15))]
@@ -96,21 +102,61 @@ class JobActor(Actor):
                     queue, arrays[0], shared["priority"], shared["ttl"], *arrays[1:], shared["on_duplicate"], *arrays,
                     **shared)
 
+    def enqueue_many(self, tx: int, queue: str):
+        jobs = [self.some_job(queue) | self.some_arguments(queue) for _ in range(self.rng.randint(1, 8))]
+        for job in jobs:
+            job["delay"] = self.rng.choices((None, self.rng.random()), (4, 1))[0]
+            job["most"] = None if job["dedup_key"] else self.rng.choices((None, 1, 6), (4, 1, 1))[0]
+        fields = {"content": "message", "most": "max_attempts"}
+        given = json.dumps([{fields.get(name, name): value for name, value in job.items()} for job in jobs])
+        columns = ", ".join(jobs[0])
+        self.record(tx, "put", queue, f"message_id, {columns}", f"""
+            SELECT added.message_id, {columns}
+            FROM queen.enqueue_many(%s, %s) WITH ORDINALITY added
+                JOIN jsonb_populate_recordset(NULL::soak.jobs, %s) WITH ORDINALITY j USING (ordinality)
+            ORDER BY ordinality""", queue, given, json.dumps(jobs), via="enqueue_many")
+
     def enqueue_some(self, tx: int, queue: str):
         """Single calls take their dedup keys in order, as the manual says. A batch need not."""
-        if self.rng.random() < 0.2:
-            self.maybe_undone(lambda: self.enqueue_batch(tx, queue))
+        if self.rng.random() < 0.25:
+            self.maybe_undone(lambda: self.rng.choice((self.enqueue_batch, self.enqueue_many))(tx, queue))
             return
         jobs = [self.some_job(queue) for _ in range(self.rng.randint(1, 2))]
         for job in sorted(jobs, key=lambda job: job["dedup_key"] or ""):
             self.maybe_undone(lambda job=job: self.enqueue(tx, queue, job))
 
     def take(self, tx: int, queue: str, most: int, wait: float = 0) -> list:
-        columns = "message_id, receipt, attempt, until, expires_at, content, priority, key"
-        return self.record(tx, "take", queue, columns, """
-            SELECT message_id, receipt, attempt, visible_until, expires_at, message #>> '{}', priority,
-                headers ->> 'queen_key'
-            FROM queen.dequeue(%s, %s, wait => %s * interval '1 s')""", queue, most, wait)
+        return self.record(tx, "take", queue, DELIVERY, f"""
+            SELECT {DELIVERED} FROM queen.dequeue(%s, %s, wait => %s * interval '1 s')""", queue, most, wait)
+
+    def take_any(self, tx: int, queues: list, finished: list) -> list:
+        """Completes the finished deliveries in the same call, each with its receipt as the result."""
+        ids, receipts = [d[0] for d in finished], [d[1] for d in finished]
+        rows = self.record(tx, None, None, f"kind, queue, done, result, {DELIVERY}", f"""
+            WITH taken AS MATERIALIZED (
+                SELECT * FROM queen.dequeue_any(%s, %s, in_order => %s, message_ids => %s::uuid[],
+                    receipts => %s::uuid[], results => %s::jsonb[]))
+            SELECT 'acknowledge', (SELECT queue FROM soak.jobs j WHERE j.message_id = f.message_id LIMIT 1),
+                message_id NOT IN (SELECT message_id FROM taken WHERE receipt IS NULL), receipt::text,
+                message_id, receipt, NULL, NULL, NULL, NULL, NULL, NULL
+            FROM unnest(%s::uuid[], %s::uuid[]) f (message_id, receipt)
+            UNION ALL SELECT 'take', queue, true, NULL, {DELIVERED} FROM taken WHERE receipt IS NOT NULL""",
+                           queues, self.rng.randint(1, 12), self.rng.random() < 0.2, ids, receipts,
+                           [json.dumps(receipt) for receipt in receipts], ids, receipts, via="dequeue_any")
+        return rows[len(finished):]
+
+    def wait_any(self, queues: list, timeout: float) -> list:
+        return self.rows(f"CALL queen.wait_any(%s, timeout => {SECONDS})", queues, timeout)[0][0]
+
+    def give_verdict(self, tx: int, function: str, queue: str, message_id: str, receipt: str):
+        delay = self.rng.choice((0, 0.05, 0.3))
+        kind, argument, value, noted = {
+            "complete": ("acknowledge", "to_jsonb(%s::text)", receipt, {"result": receipt}),
+            "retry": ("reject", SECONDS, delay, {"delay": delay}),
+            "postpone": ("postpone", SECONDS, delay, {"delay": delay}),
+            "fail": ("fail", "%s", "given up", {})}[function]
+        self.record(tx, kind, queue, "done", f"SELECT queen.{function}(%s, %s, {argument})", message_id, receipt, value,
+                    message_id=message_id, receipt=receipt, via=function, **noted)
 
     def end(self, tx: int, kind: str, queue: str, message_id: str, receipt: str):
         self.record(tx, kind, queue, "done", f"SELECT queen.{kind}(%s, %s)", message_id, receipt,
@@ -126,6 +172,11 @@ class JobActor(Actor):
         self.record(tx, "change_visibility", queue, "until, done",
                     f"SELECT until, until IS NOT NULL FROM queen.change_visibility(%s, %s, {SECONDS}) until",
                     message_id, receipt, self.rng.choice((0, 0.1, 1.2)), message_id=message_id, receipt=receipt)
+
+    def configure_key(self, tx: int, most: int | None):
+        self.record(tx, "configure_key", TUNED, "key", "SELECT %s FROM queen.configure_key(%s, %s, %s)",
+                    KEYS[0], TUNED, KEYS[0], json.dumps({"max_in_flight_per_key": most}),
+                    message_id=NO_JOB, most=most)
 
     def cancel(self, tx: int, queue: str, message_id: str):
         self.record(tx, "cancel", queue, "done", "SELECT queen.cancel(%s, %s) = 'cancelled'", queue, message_id,
@@ -151,6 +202,8 @@ class Worker(JobActor):
     """Takes in one transaction and ends in another, or in the same one; forgets some."""
 
     role = "worker"
+    ENDS = {"acknowledge": 14, "complete": 14, "reject": 3, "retry": 3, "postpone": 2, "fail": 1, "requeue": 2,
+            "heartbeat": 3, "forget": 1}
 
     def step(self):
         queue = self.some_queue()
@@ -191,14 +244,32 @@ class Worker(JobActor):
             return []
         kept = []
         for delivery in sorted(deliveries):
-            kind = self.rng.choices(("acknowledge", "reject", "requeue", "heartbeat", "forget"), (28, 6, 2, 3, 1))[0]
+            kind = self.rng.choices(tuple(self.ENDS), tuple(self.ENDS.values()))[0]
             if kind == "heartbeat":
                 self.maybe_undone(lambda d=delivery: self.change_visibility(tx, queue, *d))
+            elif kind in ("complete", "retry", "postpone", "fail"):
+                self.maybe_undone(lambda k=kind, d=delivery: self.give_verdict(tx, k, queue, *d))
             elif kind != "forget":
                 self.maybe_undone(lambda k=kind, d=delivery: self.end(tx, k, queue, *d))
             if self.rng.random() < (0.8 if kind == "heartbeat" else 0.03):
                 kept.append(delivery)
         return kept
+
+
+class AnyWorker(JobActor):
+    """Serves all queues on one connection, and completes each batch in the call that takes the next."""
+
+    role = "any-worker"
+
+    def step(self):
+        queues, held = list(SHARED), []
+        self.wait_any(queues, 0.05)
+        while not self.settings.stop.is_set():
+            held = self.transaction(lambda tx, h=held: self.take_any(tx, queues, h),
+                                    end=self.some_end() if self.rng.random() < 0.3 else "commit")
+            self.pause(0.03)
+            if not held:
+                return
 
 
 class Soloist(JobActor):
@@ -212,7 +283,17 @@ class Soloist(JobActor):
 
     def step(self):
         self.transaction(self.work, end=self.some_end())
+        if self.rng.random() < 0.2:
+            self.announce()
         self.pause(0.03)
+
+    def announce(self):
+        """The session remembers the queue as it last saw it, which is often empty."""
+        job = self.some_job(self.queue) | self.some_arguments(self.queue) | {"delay": None}
+        ((message_id, _),) = self.transaction(lambda tx: self.put(tx, self.queue, job))
+        told = self.queue in self.wait_any([*SHARED, self.queue], 0)
+        self.transaction(lambda tx: self.record(tx, "wait", self.queue, "done", "SELECT %s", told,
+                                                message_id=message_id, via="wait_any"))
 
     def work(self, tx: int):
         for _ in range(self.rng.randint(1, 3)):
@@ -235,6 +316,85 @@ class Canceller(JobActor):
             self.transaction(lambda tx, q=queue, m=message_id: self.cancel(tx, q, m), self.some_isolation(),
                              self.some_end())
         self.pause(0.05)
+
+
+class Steerer(JobActor):
+    """Cancels, runs and looks at jobs to which something has just happened, and revives dead ones."""
+
+    role = "steerer"
+
+    def step(self):
+        queue = self.rng.choice(STEERED)
+        recent = [row[0] for row in self.rows("""
+            SELECT message_id FROM soak.jobs WHERE queue = %s AND kind IN ('put', 'take', 'reject', 'postpone', 'fail')
+            ORDER BY id DESC LIMIT 12""", queue)]
+        if recent:
+            act = self.rng.choices((self.cancel_job, self.run_job, self.retry_dead, self.get_job, self.list_jobs),
+                                   (4, 4, 1, 2, 1))[0]
+            self.transaction(lambda tx: self.linger(act(tx, queue, recent)), end=self.some_end())
+        self.pause(0.02)
+
+    def linger(self, _):
+        """Workers and producers must meet what is not committed yet."""
+        if self.rng.random() < 0.2:
+            self.pause(0.02)
+
+    def cancel_job(self, tx: int, queue: str, recent: list):
+        message_id, force = self.rng.choice(recent), self.rng.random() < 0.2
+        self.record(tx, None, queue, "kind, done", """
+            SELECT CASE verdict WHEN 'cancelling' THEN verdict ELSE 'cancel' END, verdict LIKE 'cancel%%'
+            FROM queen.cancel_job(%s, %s, %s) verdict""", queue, message_id, force,
+                    message_id=message_id, force=force, via="cancel_job")
+
+    def run_job(self, tx: int, queue: str, recent: list):
+        """With a correction, so that it locks even a job that is ready."""
+        message_id = self.rng.choice(recent)
+        self.record(tx, "run", queue, "attempt", """
+            SELECT (SELECT attempts FROM queen.get_job(%s, %s) WHERE verdict IS NOT NULL)
+            FROM queen.run_job(%s, %s, headers => '{"run": true}') verdict WHERE verdict = 'ready'""",
+                    queue, message_id, queue, message_id, message_id=message_id, via="run_job")
+
+    def retry_dead(self, tx: int, queue: str, _):
+        ((began, snapshot, answer),) = self.rows("""
+            SELECT statement_timestamp(), pg_current_snapshot(),
+                queen.retry_dead(%s, before => 'infinity', max_rows => 3)""", queue)
+        answer -= len(self.record(tx, "run", queue, "message_id, attempt", """
+            SELECT message_id, delivery_attempts FROM queen.messages WHERE xmin = pg_current_xact_id()::xid""",
+                                  began=began, snapshot=snapshot, via="retry_dead"))
+        if answer != 0:
+            self.note("violation", "answers", f"retry_dead of {queue} answered {answer} more than it revived")
+
+    def get_job(self, tx: int, queue: str, recent: list):
+        self.look(tx, queue, recent, "get_job", "wanted, queen.get_job(%s, id)")
+
+    def list_jobs(self, tx: int, queue: str, recent: list):
+        """A search by content, which walks through all tables while the jobs move."""
+        self.look(tx, queue, recent, "list_jobs", """
+            queen.list_jobs(%s, matching => '$ == $contents[*]', max_rows => 1000, vars => (
+                SELECT jsonb_build_object('contents', jsonb_agg(content)) FROM soak.jobs
+                WHERE message_id IN (TABLE wanted) AND kind = 'put'))""")
+
+    def look(self, tx: int, queue: str, ids: list, function: str, call: str):
+        self.record(tx, "look", queue, "message_id, state", f"""
+            WITH wanted AS (SELECT DISTINCT unnest(%s::uuid[]) AS id),
+                seen AS MATERIALIZED (SELECT message_id AS id, state FROM {call})
+            SELECT id, coalesce(string_agg(state, ' and '), 'absent') FROM wanted LEFT JOIN seen USING (id)
+            GROUP BY id""", ids, queue, via=function)
+
+
+class Tuner(JobActor):
+    """Holds the busiest key of a queue, lowers and raises its limit, and takes that back."""
+
+    role = "tuner"
+
+    def connected(self):
+        self.alone()
+
+    def step(self):
+        if TUNED in WORK_QUEUES:
+            self.transaction(lambda tx: self.configure_key(tx, self.rng.choice((0, 1, 5, 5, None))),
+                             end=self.some_end())
+        self.pause(0.3)
 
 
 class Ager(JobActor):
@@ -273,8 +433,9 @@ class JobRedriver(JobActor):
         for _, old, attempts, dead_at in letters:
             self.record(tx, "redrive", queue, "content, key", f"SELECT {what} {new}", old,
                         message_id=old, attempt=attempts, until=dead_at)
-            answer -= len(self.record(tx, "put", queue, "message_id, content, key, priority", f"""
-                SELECT message_id, {what}, (%s::text[])[4 - priority] {new}""", list(PRIORITIES), old, began=began))
+            answer -= len(self.record(tx, "put", queue, "message_id, content, key, priority, most", f"""
+                SELECT message_id, {what}, (%s::text[])[4 - priority], (headers ->> 'queen_max_attempts')::int
+                {new}""", list(PRIORITIES), old, began=began))
         if answer != 0:
             self.note("violation", "answers", f"redrive of {queue} answered {answer} more than it added")
         self.pause(0.02)
@@ -300,6 +461,8 @@ class Finisher(JobActor):
             self.transaction(lambda tx, q=queue, m=message_id: self.cancel(tx, q, m))
 
     def work_off(self):
+        if TUNED in WORK_QUEUES:
+            self.transaction(lambda tx: self.configure_key(tx, None))
         # a job whose delivery rolled back is READY, and yet waits for this long
         time.sleep(max(queue.retry_delay for queue in WORK_QUEUES.values()))
         while left := self.left():
