@@ -38,6 +38,11 @@ ALTER TABLE queen.log_cursors ADD COLUMN a text;
 ALTER TABLE queen.dead_letters ADD COLUMN a text;
 ALTER TABLE queen.log_timers ADD COLUMN a text;
 ALTER TABLE queen.log_timer_rules ADD COLUMN a text;
+ALTER TABLE queen.finished_jobs ADD COLUMN a text;
+ALTER TABLE queen.job_attempts ADD COLUMN a text;
+ALTER TABLE queen.key_limits ADD COLUMN a text;
+CREATE INDEX dba_11 ON queen.finished_jobs (message_id) WHERE state = 'expired';
+CREATE INDEX dba_12 ON queen.log_timers (message_id) WHERE attempts > 0;
 CREATE INDEX dba_1 ON queen.log_segments (partition_id, base_offset DESC);
 CREATE INDEX dba_2 ON queen.log_segments (partition_id, base_offset) WHERE length(blob) > 1000000;
 CREATE INDEX dba_3 ON queen.log_segments USING brin (partition_id, base_offset);
@@ -54,6 +59,13 @@ REINDEX INDEX CONCURRENTLY queen.queues_tenant_name_key;
 REINDEX INDEX CONCURRENTLY queen.log_timers_visible_at_idx;
 SELECT s.verdict, queen.cancel('added', 'k') FROM queen.schedule('added', 'k', '1', delay => '1 hour') s;
 SELECT s.verdict, queen.fire_timers() FROM queen.schedule('timer', 'k', '0', delay => '0') s;
+REINDEX TABLE CONCURRENTLY queen.finished_jobs;
+REINDEX INDEX CONCURRENTLY queen.log_timers_message_id_idx;
+SELECT queen.create_queue('jobs', 'work', '{"keep_finished": "1 h"}');
+SELECT queen.enqueue('jobs', '1', delay => '1 h') AS id \gset
+SELECT queen.run_job('jobs', :'id');
+SELECT queen.retry(message_id, receipt, '1 h', 'no'), queen.cancel_job('jobs', message_id) FROM queen.dequeue('jobs', 1, '1 h');
+SELECT state, attempt_history -> 0 ->> 'error' AS error FROM queen.get_job('jobs', :'id');
 -- An index that is gone is named.
 BEGIN;
 DROP INDEX queen.log_timers_visible_at_idx;
@@ -138,10 +150,10 @@ ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO regress_schema_owner;
 CREATE EXTENSION queen;
 SELECT nspname, a FROM pg_namespace, aclexplode(nspacl) a WHERE nspname = 'queen' AND a.grantee NOT IN (nspowner, 'pg_monitor'::regrole);
 SELECT c.oid::regclass, a FROM pg_class c, aclexplode(relacl) a WHERE relnamespace = 'queen'::regnamespace AND a.grantee NOT IN (relowner, 'pg_monitor'::regrole);
-SELECT p.oid::regprocedure, a FROM pg_proc p, aclexplode(proacl) a WHERE pronamespace = 'queen'::regnamespace AND a.grantee NOT IN (proowner, 'pg_monitor'::regrole);
+SELECT p.oid::regprocedure, a.grantee FROM pg_proc p, aclexplode(proacl) a WHERE pronamespace = 'queen'::regnamespace AND a.grantee NOT IN (proowner, 'pg_monitor'::regrole) ORDER BY proname;
 SELECT t.oid::regtype, a FROM pg_type t, aclexplode(typacl) a WHERE t.oid = 'queen.message'::regtype AND a.grantee <> typowner;
 -- Even so a dump is made without a warning of rights that it cannot carry: none is recorded on a table's row type.
-SELECT t.oid::regtype FROM pg_init_privs i JOIN pg_type t ON t.oid = objoid AND classoid = 'pg_type'::regclass WHERE i.objoid NOT IN ('queen.message'::regtype, 'queen.delivery'::regtype, 'queen.queue_grant'::regtype, 'queen.own_statistics'::regtype);
+SELECT t.oid::regtype FROM pg_init_privs i JOIN pg_type t ON t.oid = objoid AND classoid = 'pg_type'::regclass WHERE i.objoid NOT IN ('queen.message'::regtype, 'queen.delivery'::regtype, 'queen.job'::regtype, 'queen.queue_grant'::regtype, 'queen.own_statistics'::regtype);
 DROP OWNED BY regress_schema_owner;
 ALTER DEFAULT PRIVILEGES REVOKE ALL ON TABLES FROM PUBLIC;
 DROP ROLE regress_schema_owner, regress_schema_super;

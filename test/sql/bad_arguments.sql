@@ -7,12 +7,16 @@
 SELECT count(queen.push('bad', to_jsonb(i))) FROM generate_series(0, 9) i;
 SELECT count(*) FROM take('bad');
 SELECT queen.create_queue('bad work', 'work');
+SELECT count(queen.enqueue('bad work', '1'));
+CREATE TABLE held AS SELECT message_id, receipt FROM queen.dequeue('bad work', 1, '1 h');
+CREATE FUNCTION job() RETURNS uuid RETURN (SELECT message_id FROM held);
+CREATE FUNCTION receipt() RETURNS uuid RETURN (SELECT receipt FROM held);
 
 -- NULL for every argument of every function that has a value for each: 22004, or the argument's default.
 CREATE TABLE calls (n int, function text, arguments text[], names text[]);
 INSERT INTO calls VALUES
 	(1, 'create_queue', ARRAY['''bad''', '''log''', '''{}'''], '{queue,kind,options}'),
-	(1, 'declare_queue', ARRAY['''bad''', '''log'''], '{queue,kind}'),
+	(1, 'declare_queue', ARRAY['''bad''', '''log''', '''{}'''], '{queue,kind,options}'),
 	(2, 'configure', ARRAY['''bad''', '''{}'''], '{queue,options}'),
 	(3, 'push', ARRAY['''bad''', '''1''', '''p''', '''{}'''], '{queue,message,partition,headers}'),
 	(4, 'push_batch', ARRAY['''bad''', '''[1]''', '''p''', '''{}'''], '{queue,messages,partition,headers}'),
@@ -85,7 +89,52 @@ INSERT INTO calls VALUES
 	(66, 'release_all', ARRAY['ARRAY[lease()]'], '{leases}'),
 	(67, 'bucket', ARRAY['''bad''', '''p'''], '{queue,partition}'),
 	(68, 'skip', ARRAY['''bad''', '''default''', '''Default''', '99'], '{queue,consumer_group,partition,msg_offset}'),
-	(69, 'idempotency_key', ARRAY['gen_random_uuid()', '''{}'''], '{message_id,headers}');
+	(69, 'idempotency_key', ARRAY['gen_random_uuid()', '''{}'''], '{message_id,headers}'),
+	(200, 'enqueue_bytes', ARRAY['''bad work''', '''x''', '''high''', '''1 h''', '''{}''', '''1 h''', 'NULL', '''k''', '''d''', '''drop''', '2'],
+		'{queue,payload,priority,ttl,headers,delay,deliver_at,key,dedup_key,on_duplicate,max_attempts}'),
+	(201, 'enqueue_many', ARRAY['''bad work''', '''[{"message": 1}]'''], '{queue,jobs}'),
+	(202, 'schedule_bytes', ARRAY['''bad work''', '''k''', '''x''', '''2200-01-01''', 'NULL', '''Default''', '''low''', '''1 h''', '''{}''', '''keep''', '''k'''],
+		'{queue,timer_key,payload,deliver_at,delay,partition,priority,ttl,headers,mode,key}'),
+	(203, 'declare_cron', ARRAY['''bad work''', '''k''', '''@hourly''', '''1''', '''UTC''', '''skip''', '''Default''', '''{}''', '''k''', '''{}'''],
+		'{queue,timer_key,cron,message,timezone,misfire,partition,headers,key,options}'),
+	(204, 'list_cron_rules', ARRAY['''bad work''', '''a''', '1'], '{queue,after_key,max_rows}'),
+	(205, 'complete', ARRAY['job()', 'receipt()', '''1'''], '{message_id,receipt,result}'),
+	(206, 'complete_batch', ARRAY['ARRAY[job()]', 'ARRAY[receipt()]', '''{1}'''], '{message_ids,receipts,results}'),
+	(207, 'retry', ARRAY['job()', 'receipt()', '''1 s''', '''e'''], '{message_id,receipt,delay,error}'),
+	(208, 'postpone', ARRAY['job()', 'receipt()', '''1 s'''], '{message_id,receipt,delay}'),
+	(209, 'fail', ARRAY['job()', 'receipt()', '''e'''], '{message_id,receipt,error}'),
+	(210, 'dequeue_any', ARRAY['''{bad work}''', '1', '''1 s''', '''0''', 'true', 'ARRAY[job()]', 'ARRAY[receipt()]', '''{1}'''],
+		'{queues,max_messages,visibility,wait,in_order,message_ids,receipts,results}'),
+	(211, 'get_job', ARRAY['''bad work''', 'job()'], '{queue,message_id}'),
+	(212, 'list_jobs', ARRAY['''bad work''', '''ready''', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''e''', '''low''', 'NULL', 'NULL', '''oldest''', 'NULL', '1', '1'],
+		'{queue,state,key,containing,headers,matching,vars,error,priority,message_ids,dedup_key,order_by,after,max_rows,max_examined}'),
+	(213, 'count_jobs', ARRAY['''bad work''', '''ready''', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''e''', '''low'''],
+		'{queue,state,key,containing,headers,matching,vars,error,priority}'),
+	(214, 'cancel_job', ARRAY['''bad work''', 'job()', 'true'], '{queue,message_id,force}'),
+	(215, 'cancel_jobs', ARRAY['''bad work''', '''ready''', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''e''', '''low''', 'true'],
+		'{queue,state,key,containing,headers,matching,vars,error,priority,force}'),
+	(216, 'run_job', ARRAY['''bad work''', 'job()', '''1''', 'NULL', '''{}''', '''low'''],
+		'{queue,message_id,message,payload,headers,priority}'),
+	(217, 'configure_key', ARRAY['''bad work''', '''k''', '''{"rate_limit_per_key": null}'''], '{queue,key,options}'),
+	(218, 'list_key_limits', ARRAY['''bad work''', '''k''', 'NULL', '1'], '{queue,key,after,max_rows}'),
+	(219, 'describe_queues', ARRAY['''bad work'''], '{queue}'),
+	(220, 'list_dead_causes', ARRAY['''bad work''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],
+		'{queue,cause,consumer_group,partition,key,containing,headers,matching,vars,since,before,after,max_rows,max_examined}'),
+	(221, 'search_dead', ARRAY['''bad work''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],
+		'{queue,cause,consumer_group,partition,key,containing,headers,matching,vars,since,before,after,max_rows,max_examined}'),
+	(222, 'retry_dead', ARRAY['''bad work''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', '1', 'true'],
+		'{queue,cause,consumer_group,partition,key,containing,headers,matching,vars,since,before,max_rows,to_group_only}'),
+	(223, 'delete_dead', ARRAY['''bad work''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', '1'],
+		'{queue,cause,consumer_group,partition,key,containing,headers,matching,vars,since,before,max_rows}'),
+	(224, 'list_messages', ARRAY['''bad''', '1', '''Default''', '''2020-01-01''', 'now()', 'ARRAY[job()]', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''oldest''', 'NULL', '1'],
+		'{queue,max_rows,partition,since,until,message_ids,containing,headers,matching,vars,order_by,after,max_examined}'),
+	(225, 'follow', ARRAY['''bad''', '''Default''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''now''', '1', '1'],
+		'{queue,partition,containing,headers,matching,vars,after,max_rows,max_examined}'),
+	(226, 'list_partitions', ARRAY['''bad''', '1', '''D''', '''default''', 'NULL'],
+		'{queue,max_rows,prefix,consumer_group,after}'),
+	(227, 'throughput', ARRAY['''bad''', '''default''', '''1 h''', '''1 min''', 'now()', '''00000000-0000-0000-0000-000000000000'''],
+		'{queue,consumer_group,period,step,until,tenant}');
+SET client_min_messages = error;
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
 	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('name_rights', 'held_grants', 'store_grants', 'change_statistics_right');
@@ -113,7 +162,38 @@ SELECT attempts(
 	'SELECT queen.ack_all(ARRAY[lease(), NULL])',
 	$$SELECT queen.purge_dead('bad', dead_ids => '{1,NULL}')$$,
 	$$SELECT queen.redrive('bad', dead_ids => '{NULL}')$$,
-	$$SELECT queen.redrive('bad', dead_ids => '{{1,2},{3,NULL}}')$$);
+	$$SELECT queen.redrive('bad', dead_ids => '{{1,2},{3,NULL}}')$$,
+	$$SELECT queen.complete_batch(ARRAY[job(), NULL], ARRAY[receipt(), receipt()])$$,
+	$$SELECT queen.complete_batch(ARRAY[job()], '{NULL}')$$,
+	$$SELECT queen.complete_batch(ARRAY[job()], ARRAY[receipt()], '{1, 2}')$$,
+	$$SELECT queen.dequeue_any('{bad work, NULL}')$$,
+	$$SELECT queen.list_jobs('bad work', message_ids => '{NULL}')$$,
+	$$SELECT queen.list_messages('bad', message_ids => '{NULL}')$$);
+CALL queen.wait_any(NULL);
+CALL queen.wait_any('{bad, NULL}');
+CALL queen.wait_any('{bad}', '{a, b}');
+CALL queen.wait_any('{bad}', timeout => '-1 s');
+
+-- Each argument in turn gets the extreme and malformed values of its type. The call may succeed, or refuse the value; this shows all else.
+CREATE TABLE extremes (type regtype, literals text[]);
+INSERT INTO extremes VALUES
+	('text', ARRAY['', E'\t', repeat('x', 100000), '-1', '9223372036854775807:9223372036854775807']),
+	('integer', '{0, -2147483648, 2147483647}'),
+	('interval', '{-178000000 years, 178000000 years, -1 us}'),
+	('timestamptz', '{-infinity, infinity, 4713-01-01 BC, 294276-01-01}'),
+	('jsonb', ARRAY['null', '1', '""', '[]', '[[]]', '[null]', '{"": null}']),
+	('jsonpath', '{strict $.a.b, $missing, 1 / 0}'),
+	('uuid', '{00000000-0000-0000-0000-000000000000, ffffffff-ffff-ffff-ffff-ffffffffffff}'),
+	('bytea', '{""}'),
+	('text[]', ARRAY['{}', '{""}', '{{a}, {b}}']),
+	('uuid[]', ARRAY['{}', format('{{%1$s}, {%1$s}}', job())]),
+	('jsonb[]', ARRAY['{}', '{{1}, {2}}', '{NULL}']);
+SELECT c.function, c.names[i], left(literal, 30), answer
+FROM (SELECT c.*, i, literal FROM calls c JOIN pg_proc p ON p.proname = c.function AND p.pronamespace = 'queen'::regnamespace,
+		generate_subscripts(c.arguments, 1) i, extremes e, unnest(e.literals) literal WHERE c.n >= 200 AND e.type = p.proargtypes[i - 1] OFFSET 0) c,
+	rolled_back(format('SELECT queen.%s(%s)', c.function, array_to_string(c.arguments[:i - 1] || quote_literal(literal) || c.arguments[i + 1:], ', '))) answer
+WHERE answer !~ '^(ok|22|42622|42704|42809|54000)' ORDER BY c.n, i, literal;
+RESET client_min_messages;
 
 -- Roles: the name as it is, of a role that is there.
 SELECT attempts(
@@ -317,3 +397,4 @@ SELECT attempts(
 SELECT stored('bad');
 SELECT queue, partitions FROM queen.list_queues() WHERE queue LIKE 'bad%';
 SELECT queen.ack(lease());
+SELECT queen.complete(job(), receipt());

@@ -136,6 +136,31 @@ ROLLBACK PREPARED 'queen regress peek';
 SELECT count(queen.push('context', '"on it goes"'));
 SELECT queen.ack(lease());
 
+-- Each function for jobs, in a read-only transaction and in a security-restricted operation.
+SELECT count(queen.enqueue('context jobs', '1'));
+CREATE TABLE job_calls AS
+SELECT n, split_part(call, '(', 1) AS function, 'SELECT queen.' || format(call, 'context jobs', d.message_id, d.receipt) AS call
+FROM queen.dequeue('context jobs', 1, '1 h') d, unnest(ARRAY[
+	$$enqueue_bytes(%L, 'x')$$, $$enqueue_many(%L, '[]')$$, $$schedule_bytes(%L, 'k', 'x', delay => '1 h')$$, $$declare_cron(%L, 'k', '@yearly', '1')$$,
+	$$declare_queue(%L, 'work', '{"keep_finished": 60}')$$, $$configure_key(%L, 'k', 'null')$$, $$dequeue_any(ARRAY[%L])$$, $$complete(%2$L, %3$L)$$,
+	$$complete_batch('{%2$s}', '{%3$s}')$$, $$retry(%2$L, %3$L)$$, $$postpone(%2$L, %3$L, '0')$$, $$fail(%2$L, %3$L)$$, $$cancel_job(%L, %L)$$,
+	$$cancel_jobs(%L, 'ready')$$, $$run_job(%L, %L)$$, $$retry_dead(%L, 'e')$$, $$delete_dead(%L, 'e')$$,
+	$$get_job(%L, %L)$$, $$list_jobs(%L)$$, $$count_jobs(%L)$$, $$list_dead_causes(%L)$$, $$search_dead(%L)$$, $$list_key_limits(%L)$$,
+	$$list_cron_rules(%L)$$, $$describe_queues(%L)$$, $$throughput(%L)$$, $$list_messages('context')$$, $$follow('context', after => 'now')$$,
+	$$list_partitions('context')$$]) WITH ORDINALITY u (call, n);
+CREATE VIEW job_answers AS SELECT n, function, (SELECT left(a, 5) FROM attempt(call) a LIMIT 1) AS answer FROM job_calls;
+BEGIN READ ONLY;
+SELECT answer, string_agg(function, ' ' ORDER BY n) FROM job_answers GROUP BY answer ORDER BY answer;
+SELECT pg_current_xact_id_if_assigned();
+COMMIT;
+CREATE MATERIALIZED VIEW restricted AS TABLE job_answers WITH NO DATA;
+REFRESH MATERIALIZED VIEW restricted;
+SELECT answer, string_agg(function, ' ' ORDER BY n) FROM restricted GROUP BY answer ORDER BY answer;
+BEGIN ISOLATION LEVEL REPEATABLE READ;
+SELECT function, answer FROM job_answers WHERE answer <> 'ok' ORDER BY n;
+ROLLBACK;
+SELECT queen.drop_queue('context jobs');
+
 -- Security-restricted operations: expressions of an index, materialized views, also as another owner.
 CREATE FUNCTION sneak(what text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN

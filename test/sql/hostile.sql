@@ -69,6 +69,19 @@ SELECT msg_offset, payload FROM queen.peek('q', 'p');
 SELECT consumer_group, lag FROM queen.list_groups('q');
 SELECT partition, lag, state FROM queen.lag('q', 'g');
 SELECT queue, partitions, options ->> 'lease_time' FROM queen.list_queues();
+SELECT message FROM queen.list_messages('q', matching => '$ == $n', vars => '{"n": 2}');
+SELECT partition, lag FROM queen.list_partitions('q', consumer_group => 'g');
+SELECT missed FROM queen.follow('q', after => 'now');
+SELECT queen.declare_queue('w', 'work', '{"keep_finished": "1 h", "record_producer": true}') IS NOT NULL AS declared;
+SELECT count(*) FROM queen.enqueue_many('w', '[{"message": 1, "ttl": "1 h"}, {"payload": "AA=="}, {"message": 3, "deliver_at": "2200-01-01"}]');
+SELECT verdict FROM queen.declare_cron('w', 'k', '@yearly', '1', options => '{"ttl": "1 h"}');
+SELECT queen.complete(message_id, receipt, '1') FROM queen.dequeue_any('{w}', 1, '1 h');
+SELECT queen.fail(message_id, receipt, 'error 1') FROM queen.dequeue_any('{w}', 1, '1 h');
+SELECT cause, queen.retry_dead('w', cause) FROM queen.list_dead_causes('w');
+CALL queen.wait_any('{w}', timeout => '0');
+SELECT state, queen.run_job('w', message_id, headers => '{}'), queen.cancel_job('w', message_id) FROM queen.list_jobs('w');
+SELECT count(*) FROM queen.pg_stat_queen_limits;
+SELECT count(*) FROM queen.verify();
 SELECT count(*) FROM queen.status() WHERE item OPERATOR(pg_catalog.=) 'version';
 SELECT count(*) FROM queen.list_rights() WHERE right_of OPERATOR(pg_catalog.=) 'producer';
 SELECT queen.grant_producer('regress_queen_victim'), queen.grant_consumer('regress_queen_victim'), queen.grant_admin('regress_queen_victim');
@@ -86,7 +99,7 @@ RESET client_min_messages;
 SELECT queen.push('q', '1') IS NOT NULL AS pushed;
 RESET search_path;
 DISCARD TEMP;
-SELECT p.oid::regprocedure, grantee FROM pg_proc p, aclexplode(coalesce(proacl, acldefault('f', proowner))) WHERE pronamespace = 'queen'::regnamespace AND grantee = 0;
+SELECT p.oid::regprocedure, grantee FROM pg_proc p, aclexplode(coalesce(proacl, acldefault('f', proowner))) WHERE pronamespace = 'queen'::regnamespace AND grantee = 0 ORDER BY proname;
 SELECT count(*) AS hostile FROM pg_depend d JOIN pg_depend h ON (h.classid, h.objid) = (d.refclassid, d.refobjid) AND h.refobjid = 'hostile'::regnamespace
 JOIN pg_depend m ON (m.classid, m.objid) = (d.classid, d.objid) AND m.deptype = 'e';
 

@@ -36,6 +36,26 @@ SELECT count(queen.push('odd dead', to_jsonb(name), name)) FROM names;
 SELECT count(queen.nack(m.lease, error => m.partition, dead => true)) FROM queen.pop('odd dead', 'odd', 1000, max_partitions => 1000) m;
 SELECT count(*) FROM names JOIN queen.dead_letters d ON d.queue = 'odd dead' AND d.partition = name AND d.error = name AND d.message = to_jsonb(name);
 
+-- Listings resume after each of them.
+WITH RECURSIVE page AS (
+	SELECT partition, resume_after FROM queen.list_partitions('odd', 1)
+	UNION ALL SELECT n.partition, n.resume_after FROM page p, queen.list_partitions('odd', 1, after => p.resume_after) n)
+SELECT count(*), count(DISTINCT name) FROM page LEFT JOIN names ON name = partition;
+WITH RECURSIVE page AS (
+	SELECT partition, resume_after FROM queen.list_messages('odd', 1, order_by => 'partition')
+	UNION ALL SELECT n.partition, n.resume_after FROM page p, queen.list_messages('odd', 1, order_by => 'partition', after => p.resume_after) n)
+SELECT count(*), count(DISTINCT name) FROM page LEFT JOIN names ON name = partition;
+SELECT n, name FROM names WHERE NOT EXISTS (SELECT FROM queen.list_partitions('odd', prefix => name) WHERE partition = name)
+	OR EXISTS (SELECT FROM queen.list_partitions('odd', prefix => name) WHERE NOT starts_with(partition, name));
+-- As a job's key or dedup_key, each selects that job only; as its error, it is kept as it is.
+SELECT count(*) FROM queen.enqueue_many('odd jobs', (SELECT jsonb_agg(jsonb_build_object('message', name, 'key', name, 'dedup_key', name)) FROM names));
+SELECT n, name FROM names
+WHERE ARRAY(SELECT message FROM queen.list_jobs('odd jobs', key => name) UNION ALL SELECT message FROM queen.list_jobs('odd jobs', dedup_key => name))
+	<> ARRAY[to_jsonb(name), to_jsonb(name)];
+SELECT count(queen.fail(message_id, receipt, message #>> '{}')) FROM queen.dequeue_any('{odd jobs}', 100, '1 h');
+SELECT count(*) FROM names, queen.search_dead('odd jobs', key => name) d WHERE d.error = name;
+SELECT sum(queen.retry_dead('odd jobs', key => name)), sum(queen.cancel_jobs('odd jobs', key => name)) FROM names;
+
 -- In messages of errors they are whole, or cut at a character.
 SELECT attempts(
 	$$SELECT queen.peek('no " queue')$$,

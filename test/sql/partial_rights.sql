@@ -21,6 +21,13 @@ SELECT attempts($$SELECT queen.dequeue('jobs')$$, $$SELECT queen.count_messages(
 	$$SELECT queen.reject(message_id, receipt) FROM delivered$$, $$SELECT queen.change_visibility(message_id, receipt, '0') FROM delivered$$,
 	$$SELECT queen.acknowledge_batch(ARRAY[message_id], ARRAY[receipt]) FROM delivered$$, $$SELECT queen.notify_channel('jobs')$$);
 CALL queen.wait('jobs', timeout => '0');
+SELECT attempts($$SELECT queen.complete(message_id, receipt) FROM delivered$$, $$SELECT queen.retry(message_id, receipt) FROM delivered$$,
+	$$SELECT queen.postpone(message_id, receipt, '0') FROM delivered$$, $$SELECT queen.fail(message_id, receipt) FROM delivered$$,
+	$$SELECT queen.complete_batch(ARRAY[message_id], ARRAY[receipt]) FROM delivered$$, $$SELECT queen.dequeue_any('{jobs}')$$,
+	$$SELECT queen.dequeue_any('{}', message_ids => ARRAY[message_id], receipts => ARRAY[receipt]) FROM delivered$$,
+	$$SELECT queen.list_jobs('jobs')$$, $$SELECT queen.count_jobs('jobs')$$, $$SELECT queen.describe_queues('jobs')$$);
+CALL queen.wait_any('{jobs}', timeout => '0');
+CALL queen.wait_any('{jobs}', '{default}', '0');
 RESET ROLE;
 SELECT queen.grant_consumer('regress_queen_part', queue => 'jobs');
 SET ROLE regress_queen_part;

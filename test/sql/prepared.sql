@@ -117,3 +117,36 @@ BEGIN;
 SELECT queen.unschedule_cron('prepared', 'k');
 PREPARE TRANSACTION 'queen six';
 SELECT queen.count_timers('prepared'), (SELECT count(*) FROM queen.list_crons('prepared')) AS rules;
+
+-- nor is a job added, ended or steered
+\set VERBOSITY sqlstate
+SELECT count(*) FROM queen.enqueue_batch('prepared jobs', '[1, 2]');
+SELECT message_id AS dead, queen.fail(message_id, receipt, 'e') FROM queen.dequeue('prepared jobs', 1, '1 h') \gset
+SELECT message_id AS id, receipt FROM queen.dequeue('prepared jobs', 1, '1 h') \gset
+BEGIN; SELECT count(queen.enqueue_bytes('prepared jobs', 'x')); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT count(*) FROM queen.enqueue_many('prepared jobs', '[{"message": 1}]'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT verdict FROM queen.schedule_bytes('prepared jobs', 'k', 'x', delay => '1 h'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT verdict FROM queen.declare_cron('prepared jobs', 'k', '@yearly', '1'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT count(queen.declare_queue('prepared jobs', 'work', '{"keep_finished": 60}')); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT count(queen.configure_key('prepared jobs', 'k', 'null')); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT count(*) FROM queen.dequeue_any('{prepared jobs}'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.complete(:'id', :'receipt'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.complete_batch(ARRAY[:'id'::uuid], ARRAY[:'receipt'::uuid]); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.retry(:'id', :'receipt'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.postpone(:'id', :'receipt', '1 h'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.fail(:'id', :'receipt'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.cancel_job('prepared jobs', :'id'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.cancel_jobs('prepared jobs', 'running'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.run_job('prepared jobs', :'dead'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.retry_dead('prepared jobs', 'e'); PREPARE TRANSACTION 'queen jobs';
+BEGIN; SELECT queen.delete_dead('prepared jobs', 'e'); PREPARE TRANSACTION 'queen jobs';
+\set VERBOSITY default
+-- but it may be looked at, and none of the above has changed it
+BEGIN;
+SELECT state, attempts FROM queen.get_job('prepared jobs', :'id');
+SELECT message, state FROM queen.list_jobs('prepared jobs');
+SELECT cause, count FROM queen.list_dead_causes('prepared jobs');
+SELECT message FROM queen.list_messages('prepared', 1);
+PREPARE TRANSACTION 'queen jobs';
+COMMIT PREPARED 'queen jobs';
+SELECT queen.drop_queue('prepared jobs');

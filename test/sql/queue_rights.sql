@@ -24,6 +24,8 @@ CREATE FUNCTION argument(name text, named text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'consumer_group' THEN '''g'''
 		WHEN 'message' THEN '''1'''
 		WHEN 'messages' THEN '''[1]'''
+		WHEN 'jobs' THEN '''[{"message": 1}]'''
+		WHEN 'key' THEN '''k'''
 		WHEN 'payload' THEN '''\x00'''
 		WHEN 'options' THEN '''{}'''
 		WHEN 'kind' THEN '''log'''
@@ -38,8 +40,8 @@ CREATE FUNCTION argument(name text, named text) RETURNS text LANGUAGE sql AS $$
 $$;
 CREATE FUNCTION call(routine oid, named text) RETURNS text LANGUAGE sql AS $$
 	SELECT format('%s queen.%I(%s%s)', CASE p.prokind WHEN 'p' THEN 'CALL' ELSE 'SELECT' END, p.proname,
-		string_agg(a.name || ' => ' || argument(a.name, named), ', ' ORDER BY a.i), CASE WHEN p.proname = 'schedule' THEN ', delay => ''1 h''' END)
-	FROM pg_proc p, unnest(p.proargnames) WITH ORDINALITY a (name, i) WHERE p.oid = routine AND a.i <= p.pronargs - p.pronargdefaults GROUP BY p.oid
+		string_agg(a.name || ' => ' || argument(a.name, named), ', ' ORDER BY a.i), CASE WHEN p.proname IN ('schedule', 'schedule_bytes') THEN ', delay => ''1 h''' END)
+	FROM pg_proc p, unnest(p.proargnames) WITH ORDINALITY a (name, i) WHERE p.oid = routine AND a.i <= greatest(p.pronargs - p.pronargdefaults, 1) GROUP BY p.oid
 $$;
 -- What became of a call, which is rolled back.
 CREATE FUNCTION outcome(call text) RETURNS text LANGUAGE plpgsql AS $$
@@ -61,17 +63,24 @@ SELECT queen.create_queue('orders.new'), queen.create_queue('other');
 SELECT routine FROM named WHERE call(oid, '') IS NULL;
 -- These name none: they go by a lease or a receipt, show the queues that the role may use, or are not for such roles.
 SELECT string_agg(r.routine, ' ' ORDER BY r.routine) FROM queen.list_rights() r WHERE r.right_of <> 'owner' AND r.routine NOT IN (SELECT routine FROM named);
+SET client_min_messages = warning;
 SET ROLE regress_queen_ops;
 SELECT count(*) > 35 AS functions, count(*) FILTER (WHERE outcome(call(oid, 'orders.new')) ~ 'permission') AS refused_own,
 	string_agg(routine, ' ') FILTER (WHERE outcome(call(oid, 'other')) IS DISTINCT FROM 'permission denied for queue "other"') AS not_refused,
 	string_agg(routine, ' ') FILTER (WHERE outcome(call(oid, 'none')) IS DISTINCT FROM 'permission denied for queue "none"') AS not_refused_where_there_is_none
 FROM named;
 SELECT queue FROM queen.list_queues();
+SELECT queue FROM queen.describe_queues();
+-- One forbidden queue in a list refuses the call.
+SELECT attempts($$SELECT queen.dequeue_any('{orders.none}')$$, $$SELECT queen.dequeue_any('{orders.none, none}')$$,
+	$$SELECT queen.throughput('orders.new')$$, $$SELECT queen.throughput('other')$$, $$SELECT queen.throughput('none')$$);
+CALL queen.wait_any('{orders.new, other}', timeout => '0');
 SELECT attempts($$SELECT queen.unsubscribe(NULL, 'g')$$, $$CALL queen.maintain()$$, $$SELECT * FROM queen.status()$$, $$SELECT * FROM queen.list_grants()$$);
 -- A role that is not limited notices nothing.
 SET ROLE regress_queen_all;
 SELECT count(*) FILTER (WHERE outcome(call(oid, 'other')) ~ 'permission') AS refused FROM named;
 RESET ROLE;
+RESET client_min_messages;
 
 -- ---- a producer, a consumer group, and a member of both ----
 
@@ -85,6 +94,10 @@ SELECT attempts($$SELECT * FROM queen.pop('orders')$$, $$SELECT queen.subscribe(
 	$$SELECT queen.push('orders', '1')$$);
 CALL queen.wait('orders', 'other');
 CALL queen.wait('other', 'billing');
+CALL queen.wait_any('{orders, orders}', '{billing, other}', '0');
+CALL queen.wait_any('{orders}', '{billing}', '0');
+SELECT attempts($$SELECT queen.list_messages('orders')$$, $$SELECT queen.follow('orders', after => 'now')$$, $$SELECT queen.list_partitions('orders')$$,
+	$$SELECT queen.list_partitions('orders', consumer_group => 'billing')$$, $$SELECT queen.list_partitions('orders', consumer_group => 'other')$$);
 SELECT message FROM queen.peek('orders');
 SET ROLE regress_queen_member;
 SELECT count(queen.push('orders', '4')), count(*) FROM queen.pop('orders', 'billing', auto_ack => true);

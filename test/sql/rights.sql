@@ -1,4 +1,4 @@
--- Rights: nothing is for PUBLIC; EXECUTE and USAGE on the schema are all that an application needs.
+-- Rights: nothing is for PUBLIC, except two functions that check the rights of others; EXECUTE and USAGE on the schema are all that an application needs.
 \getenv inputdir PG_ABS_SRCDIR
 \set topic rights
 \set helpers :inputdir /sql/helpers.inc
@@ -10,8 +10,8 @@ CREATE ROLE regress_queen_watch IN ROLE pg_monitor;
 GRANT USAGE ON SCHEMA test_rights TO PUBLIC;
 GRANT SELECT, INSERT, DELETE ON taken TO PUBLIC;
 
--- A role with no rights: of no function, table, view or sequence.
-SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'queen'::regnamespace AND has_function_privilege('regress_queen_nobody', oid, 'EXECUTE');
+-- A role with no rights: of no other function, table, view or sequence.
+SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'queen'::regnamespace AND has_function_privilege('regress_queen_nobody', oid, 'EXECUTE') ORDER BY proname;
 SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'v')
 	AND has_any_column_privilege('regress_queen_nobody', oid, 'SELECT, INSERT, UPDATE, REFERENCES');
 SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'v')
@@ -96,6 +96,11 @@ SELECT attempts(
 	$$SELECT queen.revoke_admin('regress_queen_app')$$,
 	$$SELECT queen.change_rights('regress_queen_nobody', 'admin', true)$$,
 	$$SELECT * FROM queen.stat_blocked()$$,
+	$$SELECT * FROM queen.stat_queue_states()$$,
+	$$SELECT * FROM queen.stat_group_states()$$,
+	$$SELECT * FROM queen.finished_jobs$$,
+	$$SELECT * FROM queen.job_attempts$$,
+	$$SELECT * FROM queen.key_limits$$,
 	$$SELECT * FROM queen.pg_stat_queen_blocked$$,
 	$$SELECT * FROM queen.queues$$,
 	$$SELECT * FROM queen.log_partitions$$,
@@ -227,7 +232,26 @@ SELECT attempts(
 	$$SELECT queen.purge_queue('rights given')$$,
 	$$SELECT * FROM queen.list_queues()$$,
 	$$CALL queen.maintain()$$);
+-- A producer follows and cancels a job by its id; a consumer lists and ends jobs; the rest is an admin's.
+SET ROLE regress_queen_producer;
+SELECT count(*) FROM queen.enqueue_many('rights jobs', '[{"message": 1}]');
+SELECT queen.enqueue_bytes('rights jobs', 'x') AS id \gset
+SELECT state, queen.cancel_job(queue, message_id) FROM queen.get_job('rights jobs', :'id');
+SELECT attempts(
+	$$SELECT queen.list_jobs('rights jobs')$$,
+	$$SELECT queen.cancel_jobs('rights jobs', 'ready')$$,
+	$$SELECT queen.declare_queue('rights jobs', 'work', '{"keep_finished": 60}')$$);
+SET ROLE regress_queen_consumer;
+SELECT queen.fail(message_id, receipt, 'no') FROM queen.dequeue_any('{rights jobs}', 1, '1 h');
+SELECT message, state FROM queen.list_jobs('rights jobs');
+SELECT attempts(
+	$$SELECT queen.cancel_job('rights jobs', gen_random_uuid())$$,
+	$$SELECT queen.run_job('rights jobs', gen_random_uuid())$$,
+	$$SELECT queen.retry_dead('rights jobs', 'no')$$,
+	$$SELECT queen.configure_key('rights jobs', 'k', 'null')$$,
+	$$SELECT queen.throughput('rights jobs')$$);
 SET ROLE :admin;
+SELECT queen.retry_dead('rights jobs', 'no'), queen.cancel_jobs('rights jobs', 'ready'), queen.drop_queue('rights jobs');
 SELECT queen.seek('rights given', 'g', 0, 'p'), queen.pause('rights given'), queen.resume('rights given'), queen.unsubscribe('rights given', 'g');
 SELECT queen.purge_queue('rights given'), queen.configure('rights given', '{}') IS NOT NULL AS configured, queen.drop_queue('rights given');
 SELECT count(*) > 0 AS ok FROM queen.status();

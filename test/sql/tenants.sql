@@ -101,6 +101,32 @@ RESET queen.tenant;
 SELECT tenant, queue, msg_offset FROM queen.dead_letters WHERE queue = 'tenants';
 SELECT tenant, queue, msg_offset FROM queen.pg_stat_queen_blocked WHERE queue = 'tenants';
 
+-- Ids and receipts of another tenant's jobs reach nothing, in any state, although the queues have the same name.
+SET queen.tenant = :'a';
+SELECT queen.create_queue('tenant jobs', 'work', '{"keep_finished": "1 h"}');
+SELECT count(*) FROM queen.enqueue_many('tenant jobs', '[{"message": 1}, {"message": 2}, {"message": 3}, {"message": 4}, {"message": 5, "delay": 9999}]');
+SELECT queen.complete(message_id, receipt, '"secret"') FROM queen.dequeue('tenant jobs', 1, '1 h');
+SELECT queen.fail(message_id, receipt, 'secret') FROM queen.dequeue('tenant jobs', 1, '1 h');
+SELECT message_id AS id, receipt FROM queen.dequeue_any('{tenant jobs}', 1, '1 h') \gset
+SELECT array_agg(message_id) AS ids FROM queen.list_jobs('tenant jobs') \gset
+SET queen.tenant = :'b';
+SELECT count(*) FROM queen.dequeue_any('{tenant jobs}');
+SELECT attempts($$SELECT queen.list_jobs('tenant jobs')$$, $$SELECT queen.throughput('tenant jobs')$$);
+SELECT queen.create_queue('tenant jobs', 'work', '{"keep_finished": "1 h"}');
+CALL queen.wait_any('{tenant jobs}', timeout => '0');
+SELECT (SELECT count(*) FROM queen.get_job('tenant jobs', id)), (SELECT count(*) FROM queen.find('tenant jobs', id)),
+	queen.run_job('tenant jobs', id), queen.cancel_job('tenant jobs', id, true) FROM unnest(:'ids'::uuid[]) id;
+SELECT count(*) FROM queen.list_jobs('tenant jobs', message_ids => :'ids');
+SELECT queen.complete(:'id', :'receipt'), queen.retry(:'id', :'receipt'), queen.postpone(:'id', :'receipt', '0'), queen.fail(:'id', :'receipt');
+SELECT receipt FROM queen.dequeue_any('{tenant jobs}', message_ids => ARRAY[:'id'::uuid], receipts => ARRAY[:'receipt'::uuid]);
+SELECT queen.cancel_jobs('tenant jobs', 'scheduled, ready, running, dead'), queen.retry_dead('tenant jobs', 'secret'),
+	queen.delete_dead('tenant jobs', 'secret'), queen.drop_queue('tenant jobs');
+CALL queen.maintain();
+SET queen.tenant = :'a';
+SELECT message, state, result, last_error FROM queen.list_jobs('tenant jobs') ORDER BY message;
+SELECT queen.drop_queue('tenant jobs');
+RESET queen.tenant;
+
 -- The setting: a uuid or nothing.
 SELECT attempts(
 	$$SET queen.tenant = 'no uuid'$$,
@@ -182,6 +208,11 @@ SELECT attempts(
 	$$SELECT queen.enqueue('third', '1', delay => '1 h')$$,
 	$$SELECT queen.schedule('third', 'k', '1', delay => '1 h')$$,
 	$$SELECT queen.schedule_cron('third', 'k', '@hourly', '1')$$,
+	$$SELECT queen.enqueue_bytes('third', 'x')$$,
+	$$SELECT queen.enqueue_many('third', '[{"message": 1, "delay": 9999}]')$$,
+	$$SELECT queen.schedule_bytes('third', 'k', 'x', delay => '1 h')$$,
+	$$SELECT queen.declare_cron('third', 'k', '@hourly', '1')$$,
+	$$SELECT queen.declare_queue('third', 'work', '{"keep_finished": 60}')$$,
 	$$SELECT queen.subscribe('third', 'g')$$);
 SELECT count(queen.push('limited', '1')), count(queen.enqueue('limited work', '1'));
 -- A timer takes the place of its queue at once.

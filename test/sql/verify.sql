@@ -106,6 +106,14 @@ SELECT * FROM damaged('UPDATE queen.log_cursors SET batch_end = 10 FROM mine WHE
 SELECT * FROM damaged('UPDATE queen.log_cursors SET batch_count = 3 FROM mine WHERE group_id = g');
 SELECT * FROM damaged('UPDATE queen.log_cursors SET attempts = -1 FROM mine WHERE group_id = g');
 
+-- The history of jobs, and the limits of keys.
+SELECT * FROM damaged('INSERT INTO queen.job_attempts (queue_id, message_id, serial, ended_at, attempt, outcome) SELECT q, gen_random_uuid(), 1, now(), 1, ''failed'' FROM mine');
+SELECT * FROM damaged('INSERT INTO queen.key_limits (queue_id, key_hash, changed_at, max_in_flight, key) SELECT q, 1, now(), 0, ''k'' FROM mine');
+SELECT masked(answer) FROM unnest(ARRAY['state = ''lost''', 'priority = 0', 'message = NULL', 'message_id = queen.enqueue(''verify history'', ''2'')']) change,
+	damaged($$SELECT queen.create_queue('verify history', 'work', '{"keep_finished": "1 h"}')$$,
+		$$SELECT queen.cancel_job('verify history', queen.enqueue('verify history', '1'))$$,
+		format('UPDATE queen.finished_jobs f SET %s FROM queen.queues q WHERE q.queue_id = f.queue_id AND q.name = ''verify history''', change));
+
 -- A group that lost its state gets nothing; repaired, it begins anew. One that lost its identity goes on.
 BEGIN;
 DELETE FROM queen.log_cursors USING mine WHERE group_id = g;

@@ -16,6 +16,12 @@ $sql->(q{SELECT queen.push_batch('q', '[0, 1, 2]')});
 my $lease = $sql->(q{SELECT DISTINCT lease FROM queen.pop('q', 'g', 2, lease_time => '1 h')});
 my $nacked = $sql->(q{SELECT queen.nack(lease, delay => '1 h') FROM queen.pop('q', 'blocked')});
 is($nacked, 'retry', 'a head is blocked');
+my ($job, $receipt) = split /\|/, $sql->(q{
+	SELECT FROM queen.create_queue('w', 'work', '{"keep_finished": "1 h"}'), queen.configure_key('w', 'k', '{"max_in_flight_per_key": 0}');
+	SELECT FROM queen.enqueue_batch('w', '[1, 2, 3]'), queen.declare_cron('w', 'k', '0 0 29 2 *', '4');
+	SELECT FROM queen.dequeue('w', 1, '1 h') d, queen.complete(d.message_id, d.receipt);
+	SELECT FROM queen.dequeue('w', 1, '1 h') d, queen.fail(d.message_id, d.receipt, 'no');
+	SELECT message_id, receipt FROM queen.dequeue('w', 1, '1 h')}) =~ s/^\s+//r;
 
 $primary->backup('base');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
@@ -31,13 +37,21 @@ foreach my $call (
 	"queen.ack('$lease', 0)", "queen.ack_all(ARRAY['$lease'::uuid])", "queen.nack('$lease')", "queen.extend('$lease')",
 	"queen.release('$lease')", "queen.create_queue('other')", "queen.create_queue('q')", "queen.configure('q', '{}')",
 	"queen.subscribe('q', 'g')", "queen.unsubscribe('q', 'g')", "queen.seek('q', 'g', 0)", "queen.seek_to_time('q', 'g', 'now')",
-	"queen.seek_to_end('q', 'g')", "queen.pause('q')", "queen.resume('q', 'g')")
+	"queen.seek_to_end('q', 'g')", "queen.pause('q')", "queen.resume('q', 'g')",
+	"queen.enqueue_bytes('w', 'x')", "queen.enqueue_many('w', '[]')", "queen.schedule_bytes('w', 'k', 'x', now())", "queen.declare_cron('w', 'k', '\@daily', '1')",
+	"queen.declare_queue('w', 'work', '{}')", "queen.configure_key('w', 'k', 'null')", "queen.dequeue_any('{w}')", "queen.complete_batch('{$job}', '{$receipt}')",
+	(map { "queen.$_('$job', '$receipt')" } qw(complete retry fail)), "queen.postpone('$job', '$receipt', '0')", "queen.cancel_job('w', '$job')",
+	"queen.run_job('w', '$job')", "queen.cancel_jobs('w', 'ready')", "queen.retry_dead('w', 'no')", "queen.delete_dead('w', 'no')")
 {
 	my (undef, undef, $err) = $standby->psql('postgres', "\\set VERBOSITY sqlstate\nSELECT $call");
 	like($err, qr/ERROR:\s+25006/, "on a standby $call is refused");
 }
 is($there->(q{SELECT string_agg(msg_offset || ':' || message, ' ' ORDER BY msg_offset) FROM queen.peek('q')}), '0:0 1:1 2:2', 'peek works there');
-is($there->(q{SELECT queue || partitions FROM queen.list_queues()}), 'q1', 'list_queues too');
+is($there->(q{SELECT queue || partitions FROM queen.list_queues() WHERE kind = 'log'}), 'q1', 'list_queues too');
+my $looks = join '', map { "SELECT $_;" } "state FROM queen.get_job('w', '$job')", q{message, state, last_error FROM queen.list_jobs('w')},
+  q{* FROM queen.count_jobs('w')}, (map { "* FROM queen.$_('w')" } qw(list_dead_causes search_dead list_key_limits list_cron_rules)),
+  q{queue, options FROM queen.describe_queues()}, q{message FROM queen.list_messages('q')}, q{* FROM queen.list_partitions('q', consumer_group => 'g')};
+is($there->($looks), $sql->($looks), 'jobs, dead letters, limits, rules and messages look as on the primary');
 cmp_ok($there->(q{SELECT count(*) FROM queen.status()}), '>', 0, 'status too');
 is($there->(q{SELECT consumer_group || msg_offset FROM queen.pg_stat_queen_blocked}), 'blocked0', 'and what is blocked');
 is($there->(q{SELECT string_agg(concat_ws(' ', consumer_group, lag, leased, blocked), ', ') FROM queen.list_groups('q')}), 'blocked 3 0 1, g 3 1 0', 'and groups');
@@ -79,6 +93,7 @@ is($there->("SELECT queen.ack('$lease')"), '2', 'a lease of the old primary is a
 is($there->(q{SELECT string_agg(msg_offset::text, ' ') FROM queen.pop('q', 'g', 10, auto_ack => true)}), '2 3 4 6', 'its group goes on');
 is($there->(q{SELECT queen.push('q', '"new"') IS NOT NULL}), 't', 'a push is taken');
 is($there->(q{SELECT string_agg(msg_offset || ':' || message, ' ') FROM queen.pop('q', 'g', 10, auto_ack => true)}), '7:"new"', 'and delivered');
+is($there->("SELECT queen.complete('$job', '$receipt', '1'); SELECT state, result FROM queen.get_job('w', '$job')"), "t\ncompleted|1", 'a job of the old primary is completed');
 check_partitions($standby);
 check_cursors($standby);
 check_log($_) foreach $primary, $standby;

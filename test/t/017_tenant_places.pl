@@ -33,8 +33,8 @@ sub reached
 
 # Procedures cannot run in any of the places, and the results of the other three are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'list_rights', 'hotlist_reseed', 'idempotency_key')});
-my @readers = grep { /^(count_|list_|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'list_rights', 'hotlist_reseed', 'idempotency_key')});
+my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
 {
@@ -166,7 +166,7 @@ done_testing;
 
 __DATA__
 -- Three tenants with queues of the same names, and probe(), which finds out whose queues the code around it reaches.
-CREATE TABLE tenants (name text, tenant uuid, lease uuid, pushed uuid, message_id uuid, receipt uuid);
+CREATE TABLE tenants (name text, tenant uuid, lease uuid, pushed uuid, message_id uuid, receipt uuid, delayed uuid, position text);
 INSERT INTO tenants VALUES ('A', 'aaaaaaaa-aaaa-4aaa-aaaa-aaaaaaaaaaaa'), ('B', 'bbbbbbbb-bbbb-4bbb-bbbb-bbbbbbbbbbbb'), ('nil', '00000000-0000-0000-0000-000000000000');
 CREATE ROLE ta LOGIN;
 CREATE ROLE tb LOGIN;
@@ -195,10 +195,15 @@ BEGIN
 		PERFORM queen.push('shared', to_jsonb(t.mark)), queen.enqueue('jobs', to_jsonb(t.mark)) FROM generate_series(1, 5 + t.n);
 		PERFORM queen.schedule('shared', 'key' || i, to_jsonb(t.mark), now() - t.n * interval '1 h') FROM generate_series(1, t.n) i;
 		PERFORM queen.schedule_cron('shared', 'key1', '@hourly', to_jsonb(t.mark));
+		PERFORM queen.configure_key('jobs', t.mark, '{"max_in_flight_per_key": 1}');
 		COMMIT;
+		PERFORM queen.fail(d.message_id, d.receipt, t.mark) FROM queen.dequeue('jobs', visibility => '1 h') d;
 		PERFORM queen.nack(m.lease, dead => true) FROM queen.pop('shared', t.mark) m;
 		UPDATE tenants SET (lease, pushed) = (SELECT m.lease, m.message_id FROM queen.pop('shared', 'g') m),
 			(message_id, receipt) = (SELECT d.message_id, d.receipt FROM queen.dequeue('jobs', visibility => '1 h') d)
+		WHERE tenant = t.tenant;
+		UPDATE tenants SET delayed = queen.enqueue('jobs', to_jsonb(t.mark), delay => '1 day'),
+			position = (SELECT resume_after FROM queen.follow('shared', after => 'now'))
 		WHERE tenant = t.tenant;
 		PERFORM queen.push('shared', to_jsonb(t.mark), t.mark);
 		COMMIT;
@@ -208,15 +213,19 @@ $$;
 
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
-		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
+		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
 			WHEN routine = 'resume' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
 		WHEN 'message' THEN '1'
 		WHEN 'messages' THEN '[1]'
 		WHEN 'payload' THEN 'x'
+		WHEN 'jobs' THEN '[{"message": 1}]'
+		WHEN 'queues' THEN '{jobs}'
+		WHEN 'key' THEN 'k'
+		WHEN 'delay' THEN '1 h'
 		WHEN 'kind' THEN 'log'
-		WHEN 'options' THEN '{"dead_retention": 1}'
+		WHEN 'options' THEN CASE routine WHEN 'configure_key' THEN '{"max_in_flight_per_key": 1}' ELSE '{"dead_retention": 1}' END
 		WHEN 'timer_key' THEN 'key1'
 		WHEN 'prefix' THEN 'k'
 		WHEN 'cron' THEN '@daily'
@@ -225,7 +234,7 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'visibility' THEN '1 h'
 		WHEN 'lease' THEN t.lease::text
 		WHEN 'leases' THEN ARRAY[t.lease]::text
-		WHEN 'message_id' THEN CASE routine WHEN 'find' THEN t.pushed ELSE t.message_id END::text
+		WHEN 'message_id' THEN CASE routine WHEN 'find' THEN t.pushed WHEN 'run_job' THEN t.delayed WHEN 'cancel_job' THEN t.delayed ELSE t.message_id END::text
 		WHEN 'message_ids' THEN ARRAY[t.message_id]::text
 		WHEN 'receipt' THEN t.receipt::text
 		WHEN 'receipts' THEN ARRAY[t.receipt]::text
@@ -236,10 +245,12 @@ CREATE TABLE calls AS
 SELECT DISTINCT p.proname::text AS routine,
 	format(CASE p.prokind WHEN 'p' THEN 'CALL queen.%I(%s)' ELSE 'SELECT string_agg(r::text, '' '') FROM queen.%I(%s) r' END, p.proname,
 		concat_ws(', ', string_agg(quote_nullable(argument(a.name, p.proname, t)), ', ' ORDER BY a.i) FILTER (WHERE a.i > 0),
-			CASE p.proname WHEN 'schedule' THEN 'delay => ''1 h''' END)) AS call
+			CASE WHEN p.proname IN ('schedule', 'schedule_bytes') THEN 'delay => ''1 h''' WHEN p.proname = 'declare_cron' THEN '''1'''
+				WHEN p.proname = 'cancel_jobs' THEN '''ready''' WHEN p.proname IN ('retry_dead', 'delete_dead') THEN 'before => ''infinity'''
+				WHEN p.proname = 'follow' THEN format('after => %L', t.position) END)) AS call
 FROM tenants t, pg_proc p LEFT JOIN LATERAL unnest(p.proargnames) WITH ORDINALITY a (name, i) ON a.i <= p.pronargs - p.pronargdefaults
-WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^stat_' -- see 102_own_statistics
-GROUP BY t.name, p.oid;
+WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^(stat_|throughput)' -- see 102_own_statistics
+GROUP BY t.name, t.position, p.oid;
 
 -- Results that carry no mark are recognized by what each tenant gets itself.
 CREATE TABLE results (name text, call text, result text);
@@ -248,7 +259,7 @@ DECLARE
 	c record;
 	result text;
 BEGIN
-	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_messages', 'count_timers', 'list_timers', 'next_timer', 'notify_channel') LOOP
+	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_messages', 'count_jobs', 'count_timers', 'list_timers', 'next_timer', 'notify_channel') LOOP
 		PERFORM set_config('queen.tenant', c.tenant::text, false);
 		EXECUTE c.call INTO result;
 		INSERT INTO results VALUES (c.name, c.call, result);
@@ -265,6 +276,7 @@ BEGIN
 		UNION ALL SELECT q.tenant, g.ctid FROM queen.log_groups g JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT q.tenant, c.ctid FROM queen.log_cursors c JOIN queen.log_groups USING (group_id) JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT q.tenant, m.ctid FROM queen.messages m JOIN queen.queues q USING (log_id)
+		UNION ALL SELECT q.tenant, k.ctid FROM queen.key_limits k JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT tenant, ctid FROM queen.dead_letters
 		UNION ALL SELECT tenant, ctid FROM queen.log_timers
 		UNION ALL SELECT tenant, ctid FROM queen.log_timer_rules) r GROUP BY tenant) s);

@@ -38,7 +38,8 @@ check_copy($source, 'copy', $seen);
 # a server that has never seen it, by another superuser
 $other->safe_psql('postgres', 'CREATE DATABASE fresh');
 $other->command_ok([ 'pg_restore', @other, '-d', 'fresh', '-j2', '--exit-on-error', "$backups/directory" ], 'into a fresh server, in parallel');
-is($other->safe_psql('fresh', q{SELECT string_agg(p.oid::regproc::text, ' ') FROM pg_proc p WHERE pronamespace = 'queen'::regnamespace AND has_function_privilege('app', oid, 'execute')}),
+is($other->safe_psql('fresh', q{SELECT string_agg(p.oid::regproc::text, ' ') FROM pg_proc p WHERE pronamespace = 'queen'::regnamespace AND has_function_privilege('app', oid, 'execute')
+		AND NOT has_function_privilege('public', oid, 'execute')}),
 	'queen.lag', 'rights that were given are there, and no other');
 check_copy($other, 'fresh', $seen);
 

@@ -27,7 +27,7 @@ $sql->(q{
 	SELECT count(queen.enqueue('idle', to_jsonb(i))) FROM generate_series(1, 5000) i;
 	SELECT count(queen.schedule('later', 'k' || i, '1', delay => '1 day')) FROM generate_series(1, 5000) i;
 	SELECT queen.create_queue('live', options => '{"completed_retention": 0}'), queen.subscribe('live', 'default'),
-		queen.create_queue('work', 'work', '{"visibility_timeout": "1 h"}');
+		queen.create_queue('work', 'work', '{"visibility_timeout": "1 h", "keep_finished": "1 day"}');
 });
 my $load = load($node, '-c 4 -j 1 -R 100 -T 86400',
 	'push@6' => q{
@@ -58,7 +58,7 @@ SELECT queen.schedule_cron('rules', 'k' || :n, '0 0 1 1 *', '1');
 # pg_repack refuses a table without a key
 my @tables = $ENV{QUEEN_REPACKS}
 	? split(/\n/, $sql->(q{SELECT conrelid::regclass FROM pg_constraint WHERE connamespace = 'queen'::regnamespace AND contype = 'p'}))
-	: qw(queen.log_segments queen.log_cursors queen.messages queen.log_timers);
+	: qw(queen.log_segments queen.log_cursors queen.messages queen.log_timers queen.finished_jobs);
 wait_for_sql($node, 'SELECT count(*) > 10 FROM pushed', 'the load');
 foreach my $table ((@tables) x ($ENV{QUEEN_REPACKS} // 1))
 {
@@ -83,6 +83,7 @@ is($sql->(q{SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments JOI
 is($sql->("SELECT count(*) FROM queen.$_"), $buried, "no row of $_ is lost") foreach qw(dead_letters log_timer_rules);
 is($sql->(q{SELECT count(*) FROM pushed WHERE n NOT IN (SELECT n FROM got WHERE kind = 'log')}), 0, 'no message of a log is lost');
 is($sql->(q{SELECT count(*) FROM enqueued WHERE n NOT IN (SELECT n FROM got WHERE kind = 'work')}), 0, 'no message of a work queue is lost');
+is($sql->(q{SELECT count FROM queen.count_jobs('work', 'completed')}), $pushed, 'each job is in the history');
 is($sql->('SELECT count(*) FROM (SELECT FROM got GROUP BY kind, n HAVING count(*) > 1) twice'), 0, 'none came twice');
 is($sql->('SELECT * FROM queen.verify()'), '', 'the tables agree');
 $node->stop;

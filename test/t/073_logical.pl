@@ -22,6 +22,7 @@ foreach my $server ($there, $here)
 		CREATE TABLE orders (id int PRIMARY KEY);
 		SELECT queen.push('shared name', '"old"'), queen.enqueue('work', '"old"');
 		SELECT count(*) FROM queen.pop('shared name', auto_ack => true);
+		SELECT queen.configure('work', '{"keep_finished": "1 h"}'), queen.configure_key('work', 'k', '{"max_in_flight_per_key": 1}');
 	});
 }
 $there->('INSERT INTO orders VALUES (1); CREATE PUBLICATION p FOR ALL TABLES');
@@ -38,7 +39,9 @@ $here->(q{SELECT queen.push('mine', '1')});
 $there->(q{
 	SELECT queen.push('theirs', '1'), queen.push('shared name', '2');
 	SELECT count(*) FROM queen.pop('shared name', auto_ack => true);
+	SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue('work');
 	SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('work');
+	SELECT queen.configure_key('work', 'k', '{"max_in_flight_per_key": 2}');
 	SELECT queen.drop_queue('work');
 	TRUNCATE queen.dead_letters;
 	INSERT INTO orders VALUES (2);
@@ -47,6 +50,7 @@ $comes->(2, 'a table of the user waits for none of that');
 $open->query('COMMIT');
 $open->quit;
 is($here->("SELECT string_agg(queue, ', ' ORDER BY queue) FROM queen.list_queues()"), 'mine, shared name, work', 'the subscriber has its own queues');
+is($here->(q{SELECT count(*), (SELECT options -> 'max_in_flight_per_key' FROM queen.list_key_limits('work')) FROM queen.finished_jobs}), '0|1', '… history and limits');
 is($here->('SELECT * FROM queen.verify()') . $there->('SELECT * FROM queen.verify()'), '', 'and all tables agree, on both');
 $there->('CREATE TABLE later (id int); INSERT INTO later VALUES (1)');
 $here->('CREATE TABLE later (id int)');

@@ -53,7 +53,7 @@ sub rights_of
 	return join("\n", @lines, $extension ? () : $node->safe_psql($database, 'SELECT * FROM queen.list_grants()'));
 }
 
-$node->safe_psql('postgres', join('', map { "CREATE ROLE $_;" } @roles, 'nobody') . 'CREATE ROLE founder SUPERUSER; CREATE DATABASE app; CREATE DATABASE fresh');
+$node->safe_psql('postgres', join('', map { "CREATE ROLE $_;" } @roles, 'nobody', 'exporter') . 'CREATE ROLE founder SUPERUSER; CREATE DATABASE app; CREATE DATABASE fresh');
 my $queues = q{SELECT queen.create_queue(name) FROM unnest('{a, b, c}'::text[]) name;};
 my $of_1_0 = q{SELECT queen.grant_consumer('old_consumer'), queen.grant_admin('old_admin'), queen.grant_consumer('old_mixed');};
 my $of_1_1 = q{
@@ -63,7 +63,10 @@ my $of_1_1 = q{
 	ALTER ROLE renamed RENAME TO former;
 	SELECT queen.grant_consumer('former', queue => 'c');
 	ALTER ROLE former RENAME TO renamed;
-	DROP OWNED BY dropped;};
+	DROP OWNED BY dropped;
+	GRANT SELECT ON queen.pg_stat_queen_queues TO exporter;
+	GRANT USAGE ON SCHEMA queen TO exporter;
+	GRANT EXECUTE ON FUNCTION queen.stat_queues TO exporter;};
 $node->safe_psql('app', "SET ROLE founder; CREATE EXTENSION queen VERSION '1.0'; $queues $of_1_0 ALTER EXTENSION queen UPDATE TO '1.1'; $of_1_1");
 # what the same calls give in the newest version
 $node->safe_psql('fresh', "SET ROLE founder; CREATE EXTENSION queen; $queues $of_1_0 $of_1_1" . q{SELECT queen.change_statistics_right('partial'::regrole, false)});
@@ -97,6 +100,10 @@ is($node->safe_psql('app', q{
 		JOIN queen.list_rights() ON right_of = ANY (rights) WHERE NOT has_function_privilege(role, ('queen.' || routine)::regproc, 'EXECUTE')}),
 	'', 'roles of 1.0 have all functions of their rights');
 is($node->safe_psql('app', q{SELECT has_function_privilege('partial', 'queen.erase'::regproc, 'EXECUTE')}), 'f', 'what was revoked by hand stays revoked');
+is($node->safe_psql($_, 'SET ROLE exporter; SELECT count(scheduled) >= 0 FROM queen.pg_stat_queen_queues'), 't', "$_: a grant by hand for a view of 1.1 works")
+  foreach qw(app restored fresh);
+is($node->safe_psql('app', q{SET ROLE web; SELECT count(*) FROM queen.list_messages('a')}), '0', 'a limited role has the new functions');
+like(($node->psql('app', q{SET ROLE web; SELECT queen.list_messages('b')}))[2], qr/permission denied for queue/, '... for its queues only');
 # an admin that lacks a function gets no new ones, so leave it out
 $node->safe_psql($_, 'DROP OWNED BY partial') foreach qw(app fresh);
 is(compare_catalogs(rights_of('fresh'), rights_of('app')), '', 'all have what the same grants give in a fresh install, and nobody else has anything');

@@ -23,7 +23,8 @@ $sql->(qq{
 	SELECT queen.collect();
 	CREATE ROLE boss LOGIN;
 	ALTER ROLE boss SET queen.tenant = '$tenants{a}';
-	CREATE ROLE exporter LOGIN});
+	CREATE ROLE exporter LOGIN;
+	GRANT USAGE ON SCHEMA queen TO exporter});
 
 sub sees
 {
@@ -37,6 +38,7 @@ my $all = 'a:only_a a:same b:only_b b:same';
 $sql->(q{SELECT queen.grant_admin('boss')});
 sees('boss', 'a:only_a a:same', 'an admin sees its tenant');
 is($sql->(q{SELECT count(DISTINCT tenant) FROM (SELECT (queen.stat_groups()).*) s}, 'boss'), '1', '... also through the functions');
+is($sql->(q{SELECT count(DISTINCT tenant) FROM queen.stat_queue_states()}, 'boss'), '1', '... including those that PUBLIC may call');
 is($sql->(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND has_any_column_privilege('boss', oid, 'SELECT')}),
 	join(' ', map { "pg_stat_queen_$_" } qw(blocked consumers groups limits queues)), '... and may read nothing else');
 
@@ -48,9 +50,24 @@ $sql->(q{REVOKE pg_monitor FROM boss; SELECT queen.revoke_admin('boss', queue_pr
 like(($node->psql('postgres', 'SET ROLE boss; SELECT FROM queen.stat_queues()'))[2], qr/permission denied for function/, 'a former admin sees nothing');
 
 $sql->(join '', map { "GRANT EXECUTE ON FUNCTION queen.stat_$_ TO exporter; GRANT SELECT ON queen.pg_stat_queen_$_ TO exporter;" } qw(queues groups blocked limits));
+sees('exporter', $all, 'the grants of version 1.1 are enough for the views');
 $sql->('SELECT queen.update_grants()');
 $sql->(q{SELECT queen.grant_admin('exporter'), queen.revoke_admin('exporter'), queen.grant_admin('exporter')});
 sees('exporter', $all, 'a grant by hand shows all tenants, whether the role becomes an admin or ceases to be one');
+
+$sql->(q{
+	CREATE ROLE reader LOGIN;
+	GRANT USAGE ON SCHEMA queen TO reader;
+	GRANT SELECT ON queen.pg_stat_queen_queues, queen.pg_stat_queen_groups TO reader});
+foreach my $kind (qw(queue group))
+{
+	my $read = "SET ROLE reader; SELECT count(*) > 0 FROM queen.pg_stat_queen_${kind}s; RESET ROLE;";
+	my $right = "EXECUTE ON FUNCTION queen.stat_${kind}s";
+	my (undef, $out, $err) = $node->psql('postgres', "GRANT $right TO reader; $read REVOKE $right FROM reader; $read");
+
+	like("$out $err", qr/^t .*permission denied for function stat_${kind}s/, "revoking stat_${kind}s() closes its view, also in an open session");
+	like(($node->psql('postgres', "SET ROLE reader; SELECT queen.stat_${kind}_states()"))[2], qr/permission denied/, '... and its successor');
+}
 
 check_log($node);
 $node->stop;

@@ -16,6 +16,9 @@ $node->safe_psql('postgres', q{
 	SELECT queen.create_queue('limited', 'work', '{"max_in_flight_per_key": 5}'), queen.create_queue('told', options => '{"notify": true}');
 	SELECT queen.schedule('log', 'old', '0', delay => '1 h');
 	SELECT count(queen.push('leased', '0', p::text)), count(queen.enqueue('taken', '0', dedup_key => p::text)) FROM generate_series(1, 8) p;
+	SELECT queen.create_queue('kept', 'work', '{"keep_finished": "1 h"}');
+	SELECT count(*) FROM queen.enqueue_batch('kept', '[1, 2, 3, 4, 5, 6, 7, 8]');
+	CREATE TABLE kept AS SELECT row_number() OVER () AS n, message_id, receipt FROM queen.dequeue('kept', 8, '1 h');
 	CREATE TABLE leases AS SELECT row_number() OVER () AS n, lease FROM queen.pop('leased', max_messages => 8, max_partitions => 8, lease_time => '1 h');
 	CREATE TABLE receipts AS SELECT row_number() OVER () AS n, message_id, receipt FROM queen.dequeue('taken', 8, '1 h');
 });
@@ -64,6 +67,11 @@ independent("SELECT $_") foreach (
 	q{queen.enqueue('limited', '0', key => '#')},
 	q{queen.enqueue('new work #', '0')},
 	q{queen.enqueue_batch('work', '[1, 2]', dedup_keys => '["a#", "b#"]')},
+	q{queen.enqueue_bytes('work', 'x', dedup_key => '#')},
+	q{queen.enqueue_many('work', '[{"message": 1, "dedup_key": "#"}, {"message": 2, "delay": 9999}]')},
+	q{queen.cancel_job('kept', queen.enqueue('kept', '0', dedup_key => '#'))},
+	q{queen.run_job('kept', queen.enqueue('kept', '0', delay => '1 h'))},
+	q{queen.declare_cron('work', '#', '@daily', '0', options => '{"priority": "low"}')},
 	q{queen.schedule('log', '#', '0', delay => '1 h')},
 	q{queen.cancel('log', '#'), queen.cancel_prefix('log', '#/'), queen.schedule('log', '#', '0', delay => '1 h')},
 	q{queen.schedule_cron('log', '#', '@daily', '0')},
@@ -74,6 +82,9 @@ independent("SELECT $_") foreach (
 $n = 0;
 independent("SELECT $_, queen.enqueue('taken', '0'), queen.push('leased', '0', '1') FROM receipts WHERE n = #")
   foreach ('queen.acknowledge(message_id, receipt)', 'queen.reject(message_id, receipt)');
+$n = 0;
+independent("SELECT queen.$_, queen.enqueue('kept', '0') FROM kept WHERE n = #")
+  foreach (q{complete(message_id, receipt, '1')}, 'retry(message_id, receipt)', q{postpone(message_id, receipt, '1 h')}, 'fail(message_id, receipt)');
 $n = 0;
 independent("SELECT $_, queen.push('leased', '0', '#') FROM leases WHERE n = #") foreach ('queen.ack(lease)', 'queen.release(lease)');
 
@@ -91,6 +102,9 @@ my %skews = (
 	q{queen.count_timers('log')} => q{queen.schedule('log', '#', '0', delay => '1 h')},
 	q{queen.next_timer('none')} => q{queen.schedule('none', '#', '0', delay => '1 h')},
 	q{queen.count_messages('work')} => q{queen.enqueue('work', '0')},
+	q{queen.count_jobs('work')} => q{queen.enqueue('work', '0')},
+	q{queen.list_jobs('work', key => 'once')} => q{queen.enqueue('work', '0', key => 'once')},
+	q{queen.list_messages('log')} => q{queen.push('log', '0')},
 	q{queen.peek('log', max_messages => 1000)} => q{queen.push('log', '0')},
 	q{queen.list_queues()} => q{queen.create_queue('created #')});
 $n = 1000;

@@ -27,10 +27,14 @@ sub failures
 my $push = q{SELECT queen.push('log #', '0', dedup_key => 'k');};
 my $pop = q{SELECT queen.pop('log #', auto_ack => true);};
 my $enqueue = q{SELECT queen.create_queue('work #', 'work', '{"rate_limit": 9, "rate_interval": "1 h"}'); SELECT queen.enqueue('work #', '0', dedup_key => 'k');};
+my $keep = q{SELECT queen.configure('work #', '{"keep_finished": "1 h"}');};
 my %writes = (
 	(map { $_ => $push } qw(queues log_partitions log_segments log_txns)),
 	(map { $_ => $push . $pop } qw(log_groups log_consumers log_cursors)),
 	(map { $_ => $enqueue } qw(messages job_keys queue_priority_shards queue_priority_state_shard)),
+	finished_jobs => $enqueue . $keep . q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('work #', 1, '1 h');},
+	job_attempts => $enqueue . $keep . q{SELECT queen.retry(message_id, receipt) FROM queen.dequeue('work #', 1, '1 h');},
+	key_limits => $enqueue . q{SELECT queen.configure_key('work #', 'k', '{"max_in_flight_per_key": 1}');},
 	log_starts => $push . q{SELECT queen.configure('log #', '{"retention": "1 ms"}'), pg_sleep(0.002); CALL queen.maintain();},
 	log_dropped => $push . q{SELECT queen.drop_queue('log #');},
 	log_retired_groups => $push . $pop . q{SELECT queen.unsubscribe('log #', 'default');},

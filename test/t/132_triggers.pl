@@ -47,6 +47,7 @@ $sql->(qq{
 	BEGIN
 		PERFORM queen.push('orders', to_jsonb(NEW.id)), queen.enqueue('order jobs', to_jsonb(NEW.id)),
 			queen.schedule('orders', NEW.id::text, '0', delay => '1 h');
+		PERFORM queen.cancel_job('order jobs', message_id) FROM queen.enqueue_many('order jobs', '[{"message": 0}, {"message": 0, "delay": 9999}]');
 		IF NEW.id < 0 THEN
 			PERFORM queen.push('forbidden', '0');
 		END IF;
@@ -61,7 +62,7 @@ $publish->('INSERT INTO orders VALUES (2)');
 wait_for_sql($node, "SELECT count(*) = 2 OR $stopped FROM orders", 'the second order');
 is( $sql->(q{SELECT (SELECT string_agg(message::text, ' ') FROM queen.peek('orders')),
 		(SELECT sum(ready) FROM queen.count_messages('order jobs')), queen.count_timers('orders')}),
-	'1 2|2|2', 'a trigger pushes, enqueues and schedules, for copied rows and for streamed ones');
+	'1 2|2|2', 'a trigger pushes, enqueues, cancels and schedules, for copied rows and for streamed ones');
 if ($node->pg_version >= 16)
 {
 	$publish->('INSERT INTO orders VALUES (-1)');

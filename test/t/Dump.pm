@@ -98,6 +98,13 @@ sub fill_queues
 		SELECT queen.reject(message_id, receipt, 'é') FROM deliveries WHERE message IN ('"rejected"', '"over"');
 		SELECT queen.enqueue('work', '"low"', 'low', headers => '{"é": 1}'), queen.enqueue('work', '"first"'), queen.enqueue('work', '"second"');
 		SELECT queen.enqueue('work', '"later"', 'low', '3 h', deliver_at => '2200-01-01')});
+	# a history, and a key that is held
+	$sql->(q{SELECT queen.create_queue('kept', 'work', '{"keep_finished": "20 days", "message_ttl": "20 days"}');
+		SELECT queen.configure_key('kept', 'é', '{"max_in_flight_per_key": 0}');
+		SELECT queen.enqueue_many('kept', '[{"message": "done"}, {"payload": "AP8=", "max_attempts": 9}, {"message": "held", "key": "é"}]');
+		SELECT queen.retry(message_id, receipt, '0', 'é') FROM queen.dequeue('kept', 1, '1 h');
+		SELECT queen.complete(message_id, receipt, '{"é": 1}') FROM queen.dequeue('kept', 1, '1 h');
+		SELECT queen.postpone(message_id, receipt, '10 days') FROM queen.dequeue('kept', 1, '1 h')});
 	my $held = $sql->(q{SELECT message_id || ' ' || receipt FROM deliveries WHERE message = '"held"'});
 	wait_for_sql($node, q{SELECT state = 'ready' FROM queen.lag('groups', 'over')}, 'the short lease to end');
 	return { held => $held, lease => $lease, over => $over, original => $original };
@@ -161,6 +168,7 @@ SQL
 		map({ "SELECT * FROM queen.lag('groups', '$_')" } 'early', 'late', 'timed', 'paused', 'leases', 'over', 'nacks'),
 		map({ "SELECT partition, msg_offset, message_id, md5(message::text), md5(payload), headers, enqueued_at FROM queen.peek($_, max_messages => 100)" }
 			"$odd, $odd", "'all', 'keys'", "'all'", "'groups'", "'aged', 'begins late'", "'purged'"),
+		q{SELECT message_id, state, message, payload, max_attempts, attempt_history, result FROM queen.list_jobs('kept')}, q{SELECT * FROM queen.list_key_limits('kept')},
 		q{SELECT * FROM queen.peek_timer('later', 'k')}, q{SELECT * FROM queen.list_crons('later')},
 		"SELECT tenant, queue, partition, consumer_group, msg_offset, reason, attempts, blocked_until, error FROM queen.pg_stat_queen_blocked WHERE reason = 'retry delay'");
 
@@ -272,6 +280,8 @@ sub check_copy
 	$node->poll_query_until($database, q{SELECT queen.count_timers('later') = 0 AND last_at IS NOT NULL FROM queen.list_crons('later')}) or die 'timers do not fire';
 	is($there->(q{SELECT string_agg(message::text, ' ' ORDER BY message::text) FROM queen.peek('later')}), '"rule" "timer"', "$database: a timer and a rule are pushed");
 	is($there->(q{SELECT next_at > now() FROM queen.list_crons('later')}), 't', "$database: and the rule goes on");
+
+	is($there->(q{SELECT count(*) FROM queen.dequeue('kept', 10)}), '0', "$database: a held key and a postponed job still wait");
 
 	# keys, holes, beginnings
 	is($there->(q{SELECT queen.push('all', '"again"', 'keys', dedup_key => 'k')}), $seen->{original}, "$database: a dedup_key keeps others away");
