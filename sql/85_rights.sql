@@ -529,15 +529,6 @@ BEGIN
 			EXECUTE format('GRANT USAGE ON TYPE queen.job TO %s', holder.roles);
 		END IF;
 	END LOOP;
-	-- two views call new functions since version 1.2, and must go on working for roles that were granted the old ones by hand
-	FOR holder IN
-		SELECT v.successor, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
-		FROM (VALUES ('queen.stat_queues()'::regprocedure, 'queen.stat_queue_states()'), ('queen.stat_groups()', 'queen.stat_group_states()')) v (oid, successor)
-			JOIN pg_proc p USING (oid), aclexplode(p.proacl || '{}'::aclitem[]) a
-		WHERE a.grantee <> p.proowner
-	LOOP
-		EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', holder.successor, holder.role);
-	END LOOP;
 	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
 	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of = 'admin');
 END

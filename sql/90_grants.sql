@@ -69,3 +69,6 @@ GRANT SELECT ON queen.pg_stat_queen_storage TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_tenants TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_timers TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_workers TO pg_monitor;
+
+-- These two ask whether the caller may call stat_queues() and stat_groups(), which their views called until version 1.1.
+GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states() TO PUBLIC;

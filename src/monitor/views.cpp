@@ -76,6 +76,8 @@ QUEEN_FUNCTION(queen_reset_state_stats)
 Datum
 queen_stat_queues(PG_FUNCTION_ARGS)
 {
+	check_released_right(fcinfo);
+
 	const Oid install_id = own_install_id();
 	const EventCountsState counting = event_counts_state();
 	Collection state = published_collection(install_id);
@@ -139,6 +141,8 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 Datum
 queen_stat_groups(PG_FUNCTION_ARGS)
 {
+	check_released_right(fcinfo);
+
 	const Oid install_id = own_install_id();
 	const EventCountsState counting = event_counts_state();
 	Collection state = published_collection(install_id);

@@ -18,8 +18,12 @@ namespace queen
 namespace
 {
 
-/* They name no group, but every group of a log queue needs them. Other such functions are those of work queues. */
-constexpr const char *functions_of_any_group[] = {"peek", "notify_channel"};
+/* They name no group, and serve every group of a log queue. Other such functions are those of work queues. */
+constexpr const char *functions_of_any_group[] = {"peek", "list_messages", "follow", "list_partitions",
+												  "notify_channel"};
+
+/* A view's function that PUBLIC may call, and the released one whose privileges decide in its place. */
+constexpr const char *successors[][2] = {{"stat_queue_states", "stat_queues"}, {"stat_group_states", "stat_groups"}};
 
 constexpr const char *right_names[] = {"producer", "consumer", "admin"};
 
@@ -36,6 +40,8 @@ struct Call
 	bool all_queues;
 	bool all_statistics;
 	bool serves_any_group;
+	bool is_granted;
+	const char *lacks; /* of a successor: the released function, if the role may not call that */
 	LocalArray<StoredGrant> grants;
 };
 
@@ -109,6 +115,7 @@ grants_of(Oid role)
 void
 add_grantee(Call *call, Oid grantee, const char *function, Right right)
 {
+	call->is_granted = true;
 	call->all_statistics |= !stored.own_statistics.has(grantee);
 	if (!stored.limited.has(grantee))
 	{
@@ -132,16 +139,30 @@ read_call(CallKey key, Right right)
 
 	/* the extension was dropped meanwhile: the caller will find out */
 	if (!HeapTupleIsValid(row))
-		return {key, true, true};
+		return {key, true, true, false, true};
 
 	const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(row);
 	bool is_null;
 	const Datum value = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proacl, &is_null);
 
+	for (const auto &[successor, released] : successors)
+		if (strcmp(successor, NameStr(routine->proname)) == 0)
+		{
+			const Oid function =
+				GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(released),
+								PointerGetDatum(&routine->proargtypes), ObjectIdGetDatum(routine->pronamespace));
+
+			ReleaseSysCache(row);
+			if (OidIsValid(function))
+				call = read_call({key.role, function}, right);
+			call.key = key;
+			call.lacks = call.is_granted ? nullptr : released;
+			return call;
+		}
 	for (const char *name : functions_of_any_group)
 		call.serves_any_group |= strcmp(name, NameStr(routine->proname)) == 0;
 	if (is_null || has_privs_of_role(key.role, routine->proowner))
-		call.all_queues = call.all_statistics = true;
+		call.is_granted = call.all_queues = call.all_statistics = true;
 	else
 	{
 		const Acl *acl = DatumGetAclP(value);
@@ -327,6 +348,13 @@ raise_work_queue_denied()
 	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("permission denied for work queues"),
 					errdetail("%s", group_detail)));
 	pg_unreachable();
+}
+
+void
+check_released_right(FunctionCallInfo fcinfo)
+{
+	if (const char *released = current_call(fcinfo, Right::admin)->lacks)
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, released);
 }
 
 bool

@@ -52,6 +52,12 @@ void check_receipt_right(FunctionCallInfo fcinfo);
 /* 42501: the current role has only a grant for a consumer group. */
 [[noreturn]] void raise_work_queue_denied();
 
+/*
+ * For a function that has replaced a released one in a view, and that PUBLIC may therefore call: 42501 unless the
+ * current role may call the released one. Grants that were written for the older version then stay valid.
+ */
+void check_released_right(FunctionCallInfo fcinfo);
+
 /* Does the current role call this function of statistics for all tenants, and not as an admin? */
 bool sees_all_statistics(FunctionCallInfo fcinfo);
 

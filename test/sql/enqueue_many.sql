@@ -24,7 +24,7 @@ END
 $$;
 
 -- Each job has its own options, and keeps them and its id through its timer.
-CREATE TABLE added AS SELECT * FROM queen.enqueue_many('many', '[
+CREATE TABLE added AS SELECT * FROM queen.enqueue_many('many jobs', '[
 	{"message": {"a": 1}},
 	{"message": null, "priority": null, "ttl": 7200},
 	{"message": null, "payload": "AP8K", "priority": "high", "max_attempts": 25},
@@ -32,14 +32,14 @@ CREATE TABLE added AS SELECT * FROM queen.enqueue_many('many', '[
 	{"payload": "", "deliver_at": "2100-01-01T00:00:00Z"},
 	{"message": "soon", "delay": 3600.5}]') WITH ORDINALITY e (message_id, duplicate, n);
 SELECT count(*), bool_or(duplicate), array_agg(message_id ORDER BY n) = array_agg(message_id ORDER BY message_id) FROM added;
-SELECT n, t.message, t.payload, t.headers FROM added, queen.peek_timer('many', message_id::text) t ORDER BY n;
-SELECT max(deliver_at) - min(deliver_at) FROM queen.list_timers('many') WHERE deliver_at < '2099-01-01';
-CALL fire('many');
+SELECT n, t.message, t.payload, t.headers FROM added, queen.peek_timer('many jobs', message_id::text) t ORDER BY n;
+SELECT max(deliver_at) - min(deliver_at) FROM queen.list_timers('many jobs') WHERE deliver_at < '2099-01-01';
+CALL fire('many jobs');
 SELECT n, d.message, d.payload, d.headers, d.priority, date_trunc('hour', expires_at - enqueued_at)
-FROM queen.dequeue('many', 10, '1 h') d FULL JOIN added USING (message_id) ORDER BY n;
-SELECT count(*) FROM queen.enqueue_many('many', '[]');
-SELECT (queen.enqueue_many('many', jsonb_agg(r))).duplicate FROM (VALUES (NULL::jsonb, '\x5c00'::bytea)) r (message, payload);
-SELECT drain('many');
+FROM queen.dequeue('many jobs', 10, '1 h') d FULL JOIN added USING (message_id) ORDER BY n;
+SELECT count(*) FROM queen.enqueue_many('many jobs', '[]');
+SELECT (queen.enqueue_many('many jobs', jsonb_agg(r))).duplicate FROM (VALUES (NULL::jsonb, '\x5c00'::bytea)) r (message, payload);
+SELECT drain('many jobs');
 
 -- Duplicates, of earlier jobs and within the call. The jobs keep their order, although their keys are claimed in another.
 SELECT queen.enqueue('many dedup', '"old"', dedup_key => 'old') AS old \gset
@@ -76,10 +76,10 @@ SELECT count(*) FROM queen.list_queues() WHERE queue = 'many bad';
 -- Batches are traced like single jobs.
 BEGIN;
 SET LOCAL queen.traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
-SELECT count(*) FROM queen.enqueue_many('many', '[{"message": 1}]');
-SELECT count(*) FROM queen.enqueue_batch('many', '[2, 3]', key => 'all', keys => '[null, "own"]');
+SELECT count(*) FROM queen.enqueue_many('many jobs', '[{"message": 1}]');
+SELECT count(*) FROM queen.enqueue_batch('many jobs', '[2, 3]', key => 'all', keys => '[null, "own"]');
 COMMIT;
-SELECT drain('many') ORDER BY 1;
+SELECT drain('many jobs') ORDER BY 1;
 
 -- Every way in records the producer where the queue asks for it, and removes a forged one.
 SELECT count(queen.create_queue('many producer ' || r, 'work', jsonb_build_object('record_producer', r))) FROM unnest('{t, f}'::boolean[]) r;
@@ -164,5 +164,5 @@ RESET queen.auto_create;
 SELECT queue, kind FROM queen.list_queues() WHERE queue IN ('many later', 'many missing');
 SELECT queen.cancel(queue, timer_key) FROM queen.log_timers WHERE queue = 'many missing';
 
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'many%';
+SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'many %';
 CALL queen.maintain();

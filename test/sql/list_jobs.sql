@@ -124,13 +124,13 @@ SELECT grow_old('last');
 SELECT message FROM queen.list_jobs('far back', 'expired');
 
 -- ---- reasons end with their causes ----
-SELECT count(queen.enqueue('held', to_jsonb(c), p, key => k))
+SELECT count(queen.enqueue('held jobs', to_jsonb(c), p, key => k))
 FROM (VALUES ('taken', 'high', NULL), ('a', 'medium', NULL), ('b', 'medium', NULL), ('c', 'medium', 'k'), ('d', 'low', NULL)) v (c, p, k);
-SELECT message FROM queen.dequeue('held', 1, '1 h');
-SELECT queen.pause('held');
-SELECT DISTINCT wait_reason, wait_detail FROM queen.list_jobs('held', 'ready');
-SELECT queen.resume('held');
-SELECT message, wait_reason, wait_detail FROM queen.list_jobs('held', 'ready');
+SELECT message FROM queen.dequeue('held jobs', 1, '1 h');
+SELECT queen.pause('held jobs');
+SELECT DISTINCT wait_reason, wait_detail FROM queen.list_jobs('held jobs', 'ready');
+SELECT queen.resume('held jobs');
+SELECT message, wait_reason, wait_detail FROM queen.list_jobs('held jobs', 'ready');
 
 -- ---- a queue that exists only as delayed jobs ----
 SELECT queen.enqueue('not yet', '1', delay => '1 h') AS later \gset

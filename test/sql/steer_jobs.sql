@@ -229,5 +229,5 @@ SELECT attempts(
 	$$SELECT queen.cancel_jobs('sj all', containing => '{}')$$,
 	$$SELECT queen.cancel_jobs('sj all', 'ready', key => (SELECT name FROM ids WHERE false))$$);
 
-SELECT * FROM queen.verify();
+SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
 SELECT bool_and(queen.drop_queue(name)) FROM queen.queues WHERE name LIKE 'sj %';

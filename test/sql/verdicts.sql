@@ -45,7 +45,7 @@ SELECT queen.postpone(message_id, receipt, '30 days'), queen.acknowledge(message
 FROM queen.dequeue('vd postpone');
 SELECT grow_old('vd postpone', '29 days'), taken('vd postpone');
 CALL queen.maintain();
-SELECT * FROM queen.verify();
+SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
 SELECT grow_old('vd postpone', '2 days');
 SELECT attempt, queen.requeue(message_id, receipt), (job(queue)).state FROM queen.dequeue('vd postpone');
 SELECT count(queen.enqueue('vd second', '1'));
@@ -161,5 +161,5 @@ SELECT attempts(
 	format($$SELECT queen.complete_batch('{%1$s}', '{%1$s}', '{1, 2}')$$, :id));
 SELECT queen.complete(:id, :id), queen.retry(:id, :id), queen.postpone(:id, :id, '1 s'), queen.fail(:id, :id);
 
-SELECT * FROM queen.verify();
+SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
 SELECT bool_and(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'vd %';

@@ -59,6 +59,9 @@ BEGIN
 END
 $$;
 
+-- These two ask whether the caller may call stat_queues() and stat_groups(), which their views called until version 1.1.
+GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states() TO PUBLIC;
+
 CREATE FUNCTION pg_temp.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';
 
 -- Version 1.1 went by the oid in a row, and took any role with a row for limited. queen.adopt_grants() goes by the name, and by the type.
