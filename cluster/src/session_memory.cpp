@@ -15,7 +15,8 @@ namespace
 {
 
 /* sql/30_map.sql says what they mean */
-constexpr const char *const topics[] = {"owner", "epoch", "away_until", "map_read_at", "next_node", "introduced", "work_queue"};
+constexpr const char *const topics[] = {"owner",	 "epoch",	   "away_until", "map_read_at",
+										"next_node", "introduced", "work_queue"};
 
 struct Cell
 {

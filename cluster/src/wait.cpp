@@ -207,9 +207,10 @@ begin_procedure(FunctionCallInfo fcinfo, const char *name)
 
 	if (call == nullptr || !IsA(call, CallContext) || call->atomic || IsSubTransaction() ||
 		(MyXactFlags & XACT_FLAGS_PIPELINING) != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_TRANSACTION_TERMINATION),
-						errmsg("queen_cluster.%s() cannot run inside a transaction block, a function or a pipeline", name),
-						errhint("It commits before it sleeps: CALL it on its own.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_TRANSACTION_TERMINATION),
+				 errmsg("queen_cluster.%s() cannot run inside a transaction block, a function or a pipeline", name),
+				 errhint("It commits before it sleeps: CALL it on its own.")));
 	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
 	return BlessTupleDesc(desc);
