@@ -38,7 +38,8 @@ def ways_in(p: Session) -> None:
     p.rows("SELECT purge_queue('many')")
     for field in ('"key": "a"', '"dedup_key": "y"', '"headers": {"queen_key": "a"}', '"key": null'):
         p.rows("SELECT enqueue_many('many', %s) FROM generate_series(1, 20)", f'[{{"message": 1, {field}}}]')
-        check(f"and routes a job with {field}", {int(job[2][-2:]) for job in q.take()} == {q.home()}, "null" not in field)
+        check(f"and routes a job with {field}",
+              {int(job[2][-2:]) for job in q.take()} == {q.home()}, "null" not in field)
     p.rows("SELECT enqueue_many('many', '[{\"message\": 1, \"delay\": 9999}]') FROM generate_series(1, 9)")
     p.rows("SELECT enqueue_bytes('many', 'x', delay => '1 day') FROM generate_series(1, 9)")
     check("delayed jobs and bytes", p.rows("SELECT * FROM count_jobs('many', 'scheduled')"), [("scheduled", 18)])
@@ -263,7 +264,8 @@ def bad_input(p: Session) -> None:
             f"SELECT retry_dead('listed', 'a', max_rows => {NOTHING.format('integer')})": "22004",
             f"SELECT cancel_jobs('steer', 'ready', {NOTHING.format('text')})": "22004",
             f"SELECT throughput({NOTHING.format('text')})": "22004",
-            f"SELECT complete_batch({some}, {some}, '{{1, 2}}')": "22023", f"SELECT complete_batch({some}, {some})": "00000",
+            f"SELECT complete_batch({some}, {some}, '{{1, 2}}')": "22023",
+            f"SELECT complete_batch({some}, {some})": "00000",
             f"SELECT dequeue_any('{{}}', message_ids => {some})": "22004", "SELECT dequeue_any('{}')": "00000",
             "SELECT dequeue_any(NULL)": "22004", "SELECT dequeue_any('{seen}')": "42809",
             "CALL wait_any(NULL)": "22004", "CALL wait_any('{null}')": "22004", "CALL wait_any('{a}', '{}')": "22023",
@@ -285,7 +287,7 @@ def steering(proxy: Server, p: Session, own: Session, watcher: Session, nodes: l
 
 
 def updated_cluster(servers: list[Server]) -> None:
-    """A cluster of version 1.1 in other databases of the same servers. Its first node is the proxy, and is updated last."""
+    """A cluster of 1.1 in other databases of the same servers. Its first node is the proxy, and is updated last."""
     def connect(server: Server, user: str = "postgres") -> Session:
         session = server.session(user, "old")
         session.rows("SET search_path = public, queen_cluster")
