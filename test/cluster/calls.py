@@ -219,6 +219,7 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
     check("no rights without a grant", connect(proxy, "nobody").sqlstate("SELECT queen_cluster.push('q','1')"), "42501")
     shop.rows("SELECT push('mine', '1', k) FROM unnest(%s) k", keys)
     for statement in ("SELECT push('q', '1')", "SELECT pop('mine')", "CALL wait('mine')", "SELECT drop_queue('mine')",
+                      "CALL wait_any('{mine}')",
                       "CALL rebalance()", "SELECT grant_admin('shop')", "SELECT FROM pg_stat_queen_queues",
                       "SELECT message FROM outbox", "INSERT INTO outbox (role) VALUES ('postgres')",
                       "SELECT queen_proxy.move_buckets(0, 1, '{1}', '0')"):
