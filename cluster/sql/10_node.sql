@@ -146,21 +146,9 @@ BEGIN
 END
 $$;
 
--- One check of queen.wait_any. Returns the places in the list that are ready.
-CREATE FUNCTION queen_node.which_have_work(queues text[], consumer_groups text[])
-RETURNS SETOF bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-	PERFORM queen_node.check_right('queen.wait_any');
-	IF queues IS NULL THEN
-		RAISE EXCEPTION 'queues must not be null' USING ERRCODE = 'null_value_not_allowed';
-	ELSIF cardinality(queues) <> cardinality(consumer_groups) THEN
-		RAISE EXCEPTION 'queues and consumer_groups have different numbers of elements' USING ERRCODE = 'invalid_parameter_value',
-			HINT = 'Give the group of each queue, in the same order; null stands for "default".';
-	END IF;
-	PERFORM queen_node.check_scope(q, coalesce(g, 'default'), 'queen.wait_any') FROM unnest(queues, consumer_groups) u (q, g);
-	RETURN QUERY SELECT n FROM unnest(queues, consumer_groups) WITH ORDINALITY u (q, g, n) WHERE queen_node.look_for_work(q, coalesce(g, 'default'), NULL);
-END
-$$;
+-- One check of queen.wait_any, which cannot be called from a function.
+CREATE FUNCTION queen_node.which_have_work(queues text[], consumer_groups text[], OUT ready_queues text[], OUT ready_groups text[])
+LANGUAGE C AS '$libdir/queen', 'queen_node_which_have_work';
 
 CREATE FUNCTION queen_node.set_application(name text) RETURNS text RETURN set_config('application_name', name, false);
 

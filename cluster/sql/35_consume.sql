@@ -120,12 +120,12 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	nodes integer[] := queen_proxy.nodes_in_turn('Default', NULL);
 	failed integer := 0;
-	places bigint[];
+	answers queen_proxy.which_have_work_row[];
 	n integer;
 BEGIN
 	FOREACH n IN ARRAY nodes LOOP
 		BEGIN
-			places := places || ARRAY(SELECT result FROM queen_proxy.which_have_work(queen_proxy.introduced(n), queues, consumer_groups));
+			answers := answers || ARRAY(SELECT r FROM queen_proxy.which_have_work(queen_proxy.introduced(n), queues, consumer_groups) r WHERE r.ready_queues <> '{}');
 		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
 			failed := failed + 1;
 			IF NOT queen_proxy.skip_node(failed, nodes, SQLSTATE, SQLERRM) THEN
@@ -134,7 +134,8 @@ BEGIN
 		END;
 	END LOOP;
 	SELECT coalesce(array_agg(q ORDER BY place), '{}'), coalesce(array_agg(coalesce(g, 'default') ORDER BY place), '{}') INTO ready_queues, ready_groups
-	FROM unnest(queues, consumer_groups) WITH ORDINALITY u (q, g, place) WHERE place IN (SELECT unnest(places));
+	FROM unnest(queues, consumer_groups) WITH ORDINALITY u (q, g, place)
+	WHERE answers <> '{}' AND (q, coalesce(g, 'default')) IN (SELECT unnest(a.ready_queues), unnest(a.ready_groups) FROM unnest(answers) a);
 END
 $$;
 

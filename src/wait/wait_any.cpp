@@ -1,5 +1,5 @@
 /*
- * wait_any.cpp: CALL queen.wait_any().
+ * wait_any.cpp: CALL queen.wait_any(), and its single check for a proxy.
  *
  * Raises. Commits after its looks, and sleeps without a snapshot, a transaction id or a lock. Runs in backends.
  */
@@ -28,6 +28,7 @@ constexpr hot::Micros activity_interval = USECS_PER_HOUR;
 /* The state of a call. */
 struct WaitAny
 {
+	bool is_function; /* which cannot commit */
 	QueueSet *set;
 	bool sleeps;
 	bool must_commit; /* the transaction has a snapshot or locks */
@@ -168,7 +169,7 @@ look_at_memory(QueueSet *set, SetMember *member)
 void
 commit(WaitAny *wait)
 {
-	if (!wait->must_commit)
+	if (!wait->must_commit || wait->is_function)
 		return;
 	SPI_commit();
 	/* SPI_commit has started a new transaction, which is idle while we sleep */
@@ -239,25 +240,14 @@ names_cell(const WaitAny *wait, Name SetMember::*name)
 	return datum_cell(PointerGetDatum(construct_array(names, wait->ready.count, TEXTOID, -1, false, TYPALIGN_INT)));
 }
 
-} // namespace
-
-QUEEN_FUNCTION(queen_wait_any)
-
-/* CALL queen.wait_any(queues, consumer_groups, timeout, INOUT ready_queues, INOUT ready_groups) */
+/* Returns the row (ready_queues, ready_groups) for fcinfo. The list and the grants are those of call. */
 Datum
-queen_wait_any(PG_FUNCTION_ARGS)
+wait_for_list(FunctionCallInfo fcinfo, FunctionCallInfo call, int64 timeout)
 {
-	WaitAny wait = {};
+	WaitAny wait = {.is_function = call != fcinfo};
 	const WaitCalls calls = {look, &wait};
-
-	guard_procedure(fcinfo, "queen.wait_any()", "It commits before it sleeps: CALL it on its own.");
-	guard_take("queen.wait_any()");
-	if (PG_ARGISNULL(2))
-		raise_null_argument("timeout");
-
-	const int64 timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, wait_most);
 	/* the caller's memory context outlives the commits */
-	QueueList *list = queue_list_open(fcinfo, true);
+	QueueList *list = queue_list_open(call, true);
 
 	wait.set = list->set;
 	wait.sleeps = timeout > 0;
@@ -278,6 +268,40 @@ queen_wait_any(PG_FUNCTION_ARGS)
 	MemoryContextDelete(wait.per_look);
 	queue_list_close(list);
 	return result;
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_wait_any)
+QUEEN_FUNCTION(queen_node_which_have_work)
+
+/* CALL queen.wait_any(queues, consumer_groups, timeout, INOUT ready_queues, INOUT ready_groups) */
+Datum
+queen_wait_any(PG_FUNCTION_ARGS)
+{
+	guard_procedure(fcinfo, "queen.wait_any()", "It commits before it sleeps: CALL it on its own.");
+	guard_take("queen.wait_any()");
+	if (PG_ARGISNULL(2))
+		raise_null_argument("timeout");
+	return wait_for_list(fcinfo, fcinfo, interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, wait_most));
+}
+
+/* queen_node.which_have_work(queues, consumer_groups): one check of queen.wait_any(), under the caller's grants for that */
+Datum
+queen_node_which_have_work(PG_FUNCTION_ARGS)
+{
+	auto *call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(2));
+	FmgrInfo info = {};
+
+	info.fn_oid = DatumGetObjectId(DirectFunctionCall1(regprocin, CStringGetDatum("queen.wait_any")));
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(info.fn_oid),
+										  CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_PROCEDURE, "wait_any");
+	guard_take("queen.wait_any()");
+	InitFunctionCallInfoData(*call, &info, 2, InvalidOid, nullptr, nullptr);
+	call->args[0] = fcinfo->args[0];
+	call->args[1] = fcinfo->args[1];
+	return wait_for_list(fcinfo, call, 0);
 }
 
 } // namespace queen
