@@ -174,7 +174,8 @@ RESET queen.flush_timeout;
 
 -- Settings.
 SELECT name, boot_val, unit, context, vartype, min_val, max_val FROM pg_settings
-WHERE name LIKE 'queen.%' AND name NOT IN ('queen.hotlist_size', 'queen.hotlist_window_batch', 'queen.limits_size', 'queen.state_groups', 'queen.state_queues') -- 030, 062 and 092 look at these, which are set at the start
+WHERE name LIKE 'queen.%' AND name NOT IN ('queen.hotlist_size', 'queen.hotlist_window_batch', 'queen.limits_size', 'queen.state_groups', 'queen.state_queues',
+	'queen.state_consumers', 'queen.throughput_size') -- 030, 062, 092, 162 and 163 look at these, which are set at the start
 ORDER BY name COLLATE "C";
 -- The server's own words differ from version to version.
 SELECT left(attempt, 6) AS sqlstate FROM attempt('SET queen.flush_timeout = -1');
