@@ -49,6 +49,7 @@ constinit struct
 	bool at_rings;
 	uint32 database_slot;
 	uint64 held;
+	uint32 epoch; /* counts news for all keys that concerns no other process */
 } me = {};
 
 uint32
@@ -197,6 +198,12 @@ board_init()
 	shared_memory_join(&part);
 }
 
+uint32
+board_epoch()
+{
+	return board->epoch.load() + me.epoch;
+}
+
 void
 board_post(uint64 key, uint32 wakes)
 {
@@ -226,7 +233,12 @@ void
 board_post_own(uint64 key)
 {
 	Assert(me.is_reader);
-	(key != 0 ? board->counters[(key >> 1) % board_counters] : board->epoch).fetch_add(1);
+	if (key == 0)
+	{
+		me.epoch++;
+		return;
+	}
+	board->counters[(key >> 1) % board_counters].fetch_add(1);
 	board->total.fetch_add(1);
 }
 

@@ -38,6 +38,9 @@ board_count(uint64 key)
 	return board == nullptr || key == 0 ? 0 : board->counters[(key >> 1) % board_counters].load();
 }
 
+/* Changes with news for all keys. Needs a board. */
+uint32 board_epoch();
+
 /* ---- posting ---- */
 
 inline constexpr uint32 wake_everybody = PG_UINT32_MAX;

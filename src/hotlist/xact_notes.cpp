@@ -258,6 +258,9 @@ play(const HotlistNote *note, bool committed, hot::Micros now)
 	else if (hotlist_exists())
 		play_aborted(note, now);
 	tell_gates(note);
+	/* after creating or dropping a queue, this process may follow keys that no one will post */
+	if (!committed && note->kind == HotlistNoteKind::tell_event && board_is_mine())
+		board_post_own(0);
 }
 
 void

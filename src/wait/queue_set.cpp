@@ -115,7 +115,7 @@ update(QueueSet *set, hot::Micros audit_after)
 	changed |= set->has_rings && tend_rings(set, now);
 
 	const uint64 total = board->total.load();
-	const uint32 epoch = board->epoch.load();
+	const uint32 epoch = board_epoch();
 
 	/* deadlines are kept by the monotonic clock, for leases and delays that end by the other */
 	if (set->clock.step() != 0 || epoch != set->epoch)

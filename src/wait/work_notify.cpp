@@ -53,7 +53,7 @@ bool
 is_outdated()
 {
 	return known.set == nullptr || known.set->install_id != own_install_id() ||
-		   known.count != board_count(known.set->also) || known.epoch != board->epoch.load();
+		   known.count != board_count(known.set->also) || known.epoch != board_epoch();
 }
 
 void
@@ -64,7 +64,7 @@ read_queues(hot::Micros began)
 	set->also = gate_key(News::notify, own_install_id(), 0);
 
 	const uint32 count = board_count(set->also);
-	const uint32 epoch = board->epoch.load();
+	const uint32 epoch = board_epoch();
 	Snapshot snapshot = register_latest_snapshot();
 
 	queues_each(snapshot, add_if_notified, set);

@@ -195,6 +195,15 @@ $sql->('SELECT queen.reject(' . take('retried') . ')');
 like($sql->("SELECT string_agg(queue, ' ') FROM queen.dequeue_any('{a,retried}', 4, '1 h');" x 2), qr/^retried$/m, 'a last attempt is delivered alone, by the second call at the latest');
 purge('a');
 
+foreach my $change ("create_queue('undone', 'work')", "drop_queue('undone')")
+{
+	my $take = "SELECT count(*) FROM queen.dequeue_any('{undone}', 1, '1 h')";
+
+	$other->query_safe("BEGIN; SELECT queen.$change; $take; ROLLBACK");
+	$sql->(put('undone'));
+	is($other->query_safe($take), 1, "a session forgets what it has seen after its own $change, if that is rolled back");
+}
+
 $sql->("SELECT count(queen.create_queue(q, 'work')) FROM unnest(" . names('many', 1000) . ') q');
 my $many = 'SELECT queue FROM queen.dequeue_any(' . names('many', 1000) . ", 5, '1 h')";
 my $lookups = "SELECT sum(pg_stat_get_xact_numscans(indexrelid)) FROM pg_index WHERE indrelid = 'queen.queues'::regclass";
