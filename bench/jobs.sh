@@ -35,7 +35,7 @@ fill() {
 		${verdict:+PERFORM $verdict FROM queen.dequeue('jobs', 1000, '6 h');}
 		COMMIT;
 	END LOOP; END \$\$" "CREATE TABLE picks AS SELECT row_number() OVER () AS n, message_id, resume_after
-		FROM queen.list_jobs('jobs', max_rows => $3 / 10 * 9, max_examined => $3) WITH ORDINALITY WHERE ordinality % ($3 / 1000) = 0" \
+		FROM queen.list_jobs('jobs', '$2', max_rows => $3 / 10 * 9, max_examined => $3) WITH ORDINALITY WHERE ordinality % ($3 / 1000) = 0" \
 		'ALTER TABLE picks ADD PRIMARY KEY (n)' 'VACUUM ANALYZE' CHECKPOINT
 }
 

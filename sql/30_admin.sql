@@ -31,12 +31,13 @@ COMMENT ON FUNCTION queen.list_queues() IS
 
 CREATE FUNCTION queen.describe_queues(queue text DEFAULT NULL,
 	OUT queue text, OUT kind text, OUT paused boolean, OUT options jsonb, OUT declared jsonb, OUT created_at timestamptz,
-	OUT messages bigint, OUT ready bigint, OUT in_flight bigint, OUT scheduled bigint, OUT dead bigint, OUT collected_at timestamptz)
+	OUT messages bigint, OUT ready bigint, OUT in_flight bigint, OUT scheduled bigint, OUT running bigint, OUT retrying bigint,
+	OUT dead bigint, OUT collected_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_describe_queues';
 COMMENT ON FUNCTION queen.describe_queues(text) IS
 'Returns the queues that the current role may consume from, by name, or the given one; a queue that does not exist has no row. options are those in force, and declared is what queen.declare_queue has asked for.
 
-It reads no messages. The counts are those of pg_stat_queen_queues, summed over the priorities, as of collected_at. They are null until the first collection after the queue was created or purged. queen.count_messages and queen.lag count on the spot.';
+It reads no messages. The counts are those of pg_stat_queen_queues, summed over the priorities, as of collected_at; as there, "scheduled", "running" and "retrying" are null for a log queue. All are null until the first collection after the queue was created or purged. queen.count_messages and queen.lag count on the spot.';
 
 CREATE FUNCTION queen.status(OUT item text, OUT state text, OUT detail text, OUT hint text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_status';

@@ -39,14 +39,14 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PAT
 COMMENT ON FUNCTION queen.enqueue_many(text, jsonb) IS
 'Adds jobs to a work queue, each with its own options, and returns a row for each, in their order. "duplicate" is true if the job''s dedup_key was taken: it was then dropped, and message_id is that of the earlier job, or it has replaced that job.
 
-"jobs" is a JSON array of objects with these fields. Each job needs either "message" or "payload"; a field that is null counts as missing.
+"jobs" is a JSON array of objects with these fields. Each job needs either "message" or "payload"; a field that is null counts as missing. The exception is a null "message" in an object that has no field "payload": that is the JSON value null.
 
 - "message": any JSON value.
 - "payload": bytes, as a string in base64 or in the hex format of bytea, which to_jsonb writes.
 - "priority", "headers", "key", dedup_key and on_duplicate: as in queen.enqueue.
 - "ttl" and "delay": a number of seconds, or an interval as a string. All delays count from the same moment.
 - deliver_at: a timestamp as a string.
-- max_attempts: 1 to 32767, in place of the queue''s max_delivery_attempts. It is delivered as the header queen_max_attempts.
+- max_attempts: 1 to 32767, in place of the queue''s max_delivery_attempts. It is delivered as the header queen_max_attempts; a header of that name that you pass yourself is ignored unless it is a positive integer.
 
 If a job is invalid or has an unknown field, nothing is added, and the error begins with the job''s index, such as jobs[0] for the first. Calls may have the same dedup keys in any order without deadlocking. Otherwise the call waits and fails as queen.enqueue does.';
 

@@ -67,7 +67,7 @@ CREATE TABLE queen.job_attempts (
 	ended_at        timestamptz NOT NULL,   -- after a rollback, when that was noticed
 	attempt         integer     NOT NULL,
 	pid             integer,
-	outcome         text        NOT NULL COLLATE "C",   -- failed, timed_out or rolled_back
+	outcome         text        NOT NULL COLLATE "C",   -- failed, timed_out, rolled_back or cancelled
 	application_name text       COLLATE "C",
 	role_name       text        COLLATE "C",
 	error           text        COLLATE "C",

@@ -36,12 +36,12 @@ CREATE TYPE queen.job AS (
 	resume_after    text
 );
 COMMENT ON TYPE queen.job IS
-'A job of a work queue, in any state: scheduled, ready, running, retrying, dead, completed, cancelled, expired or replaced. Jobs in the last four states are kept only if the queue has keep_finished. Without it, they are seen only until their cleanup, which makes an expired job dead unless on_expiry allows deleting it. Columns that do not apply are null.
+'A job of a work queue, in any state: scheduled, ready, running, retrying, dead, completed, cancelled, expired or replaced. Jobs in the last four states are kept only if the queue has keep_finished. Without it, they are seen only until their cleanup, which makes an expired job dead unless on_expiry allows deleting it. A job whose last attempt has timed out or rolled back is dead at once, but becomes a dead letter only at the next dequeue, cleanup, queen.retry_dead or queen.delete_dead. Columns that do not apply are null.
 
 - attempts counts the deliveries, a running one and those that rolled back included.
 - created_at is when the job was first enqueued or scheduled, to the millisecond; it is the same in all states and after a redrive. enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so. run_at is from when a waiting job can be delivered.
 - started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or with keep_finished, of the last one.
-- attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name.
+- attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name. The outcome is completed, failed, timed_out, rolled_back or cancelled.
 - pid and application_name name the session that runs the job, or whose open transaction holds it. They are null on a standby, and the name is null for a role that cannot read pg_stat_activity.
 - "producer" is the header queen_producer, which senders cannot forge while the queue has record_producer. timer_key is that of the timer or cron rule, until the job enters the queue.
 
@@ -80,7 +80,7 @@ Arguments:
   message_ids: selects these jobs, by index; they are returned in the order of their ids
   dedup_key: selects the last job that was enqueued with this dedup_key, for as long as the queue remembers the key
   order_by: "newest" or "oldest": which of the jobs that have ended come first
-  after: the resume_after of the last row of the previous call
+  after: the resume_after of the last row of the previous call, which must have had the same queue, criteria and order (22023)
   max_rows: the maximum number of jobs that are returned
   max_examined: after examining so many, the call ends with a NOTICE and a row that has only resume_after
 

@@ -49,7 +49,7 @@ COMMENT ON FUNCTION queen.dequeue_any(text[], integer, interval, interval, boole
 'Like queen.dequeue, from several work queues. The queues share max_messages equally, and the one whose last turn is longest ago comes first, whichever session served it. Priorities apply within each queue.
 
 Arguments:
-  queues: up to 1,000,000 work queues; one that is unknown, paused or at a limit is passed over. Pass the same array each time: the session then looks only at queues with news
+  queues: up to 1,000,000 work queues; one that is unknown, paused or at a limit is passed over, and one that is repeated counts once. Pass the same array each time: the session then looks only at queues with news
   max_messages: the maximum number of messages in all, 1 to 10000
   visibility: as in queen.dequeue; null means each queue''s visibility_timeout
   wait: how long to sleep if there is no message, up to 1 day. The call keeps its snapshot, which holds back vacuum, so prefer queen.wait_any
@@ -59,5 +59,7 @@ Arguments:
   results: their results, if any
 
 For each job that could not be completed, because its receipt was no longer valid, the result begins with a row that has only message_id. Such rows have no receipt, and do not count towards max_messages.
+
+An empty result does not prove that the queues are empty. If the call has made dead letters, or has stored the delay after a rollback, it does not wait, because that must be committed. If such a dead letter had a delivery that rolled back, the call returns no rows, even if other jobs are ready in any of the queues, and so do further calls for that queue in the same transaction. Commit, and call it again.
 
 A message that must be delivered alone is the only delivery of its call. Errors, all raised before anything is taken: 42809 for a log queue, 22004 for a null among the queues, 42501 without the right to consume from each of them.';

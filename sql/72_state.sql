@@ -89,7 +89,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.priority IS 'high, medium or low; n
 COMMENT ON COLUMN queen.pg_stat_queen_queues.ready IS 'Messages that wait for a consumer, even if the queue is paused or one of its options delays them. Exact for a work queue. For a log queue an estimate for the consumer group that has most to do; without a group, all retained messages.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.in_flight IS 'Messages that consumers have taken, and rejected or postponed ones that wait for their time. Exact, except that messages whose visibility has just expired may count for some time while an old snapshot is held.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.blocked IS 'Messages of a log queue that wait for a failed one before them; an estimate, for all groups together.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.exhausted IS 'Messages of a work queue that have no delivery left; the next dequeue that meets them makes them dead letters.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.exhausted IS 'Messages of a work queue that have no delivery left; the next dequeue or cleanup that meets them makes them dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.expired IS 'Messages of a work queue whose time to live is over and that are not deleted yet.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.oldest_ready_age IS 'How many seconds the oldest ready message has been in the queue; 0 if there is none. An estimate for work queues.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.oldest_in_flight_age IS 'How many seconds the oldest message in flight has been in the queue; 0 if there is none. While an old snapshot is held, messages of long transactions may be missing.';

@@ -32,7 +32,7 @@ Arguments:
   vars: an object with the values of the variables in the predicate
   erased: the result; omit it, or in PL/pgSQL pass a variable
 
-Works in short steps with a commit after each, while the queue stays in use. If it fails or is cancelled, call it again. Waits for open transactions that hold a selected message, have consumed from its partition, or have created a dead letter in the queue; queen.redrive waits for it. Must not be called in a transaction block (2D000).';
+It also makes dead letters of jobs that have no attempt left. Works in short steps with a commit after each, while the queue stays in use. If it fails or is cancelled, call it again. Waits for open transactions that hold a selected message, have consumed from its partition, or have created a dead letter in the queue; queen.redrive waits for it. Must not be called in a transaction block (2D000).';
 
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';

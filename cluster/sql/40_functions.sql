@@ -154,7 +154,8 @@ BEGIN
 				SELECT r.state, sum(count)::bigint FROM queen_proxy.all_count_jobs(%4$s) WITH ORDINALITY r GROUP BY 1 ORDER BY min(ordinality)$$),
 			('{describe_queues}', 'read', $$
 				SELECT r.queue, kind, bool_or(paused), (array_agg(options ORDER BY created_at))[1], (array_agg(declared ORDER BY created_at))[1], min(created_at),
-					sum(messages)::bigint, sum(ready)::bigint, sum(in_flight)::bigint, sum(scheduled)::bigint, sum(dead)::bigint, min(collected_at)
+					sum(messages)::bigint, sum(ready)::bigint, sum(in_flight)::bigint, sum(scheduled)::bigint, sum(running)::bigint,
+					sum(retrying)::bigint, sum(dead)::bigint, min(collected_at)
 				FROM %2$s GROUP BY r.queue, kind ORDER BY r.queue COLLATE "C"$$),
 			-- the same minutes on all nodes, whatever their clocks say
 			('{throughput}', 'read', $$

@@ -11,6 +11,7 @@
 #include "server/call_site.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
+#include "workqueue/cleaner.h"
 
 namespace queen
 {
@@ -86,8 +87,16 @@ struct Search
 void
 search_open(Search *search, FunctionCallInfo fcinfo)
 {
+	int64 position[2];
+
 	*search = {dead_selection_arguments(fcinfo, false), page_arguments(fcinfo, arg_max_rows, arg_max_examined)};
-	(void) position_argument(fcinfo, arg_after, position_kind, {&search->selection.choice.after, 1});
+	search->page.selection = selection_hash(fcinfo, 1);
+	if (position_argument(fcinfo, arg_after, position_kind, position))
+	{
+		if (position[1] != search->page.selection)
+			raise_bad_position(fcinfo, arg_after);
+		search->selection.choice.after = position[0];
+	}
 	InitMaterializedSRF(fcinfo, 0);
 	scan_open(&search->scan, &search->selection.choice, AccessShareLock);
 }
@@ -113,7 +122,8 @@ search_close(Search *search, FunctionCallInfo fcinfo)
 {
 	scan_close(&search->scan);
 	if (search->stopped)
-		return page_stop_early(fcinfo, &search->page, position_text(position_kind, {search->examined_to}));
+		return page_stop_early(fcinfo, &search->page,
+							   position_text(position_kind, {search->examined_to, search->page.selection}));
 	if (search->page.examined == 0)
 		notice_unknown_group(&search->selection.choice);
 	return (Datum) 0;
@@ -249,7 +259,7 @@ queen_search_dead(PG_FUNCTION_ARGS)
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 
 		put_letter(fcinfo, search.scan.slot, cause_cell(dead_cause(search.scan.slot)),
-				   position_text(position_kind, {search.examined_to}));
+				   position_text(position_kind, {search.examined_to, search.page.selection}));
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
 	}
@@ -301,7 +311,13 @@ queen_delete_dead(PG_FUNCTION_ARGS)
 	guard_write("queen.delete_dead()");
 
 	DeadSelection selection = dead_selection_arguments(fcinfo, true);
-	const int64 count = delete_letters(&selection, limit_argument(fcinfo, arg_after_selection));
+	const int64 most = limit_argument(fcinfo, arg_after_selection);
+	QueueRow queue;
+
+	if (queue_find(selection.choice.tenant, selection.choice.queue, &queue))
+		exhausted_bury_all(&queue);
+
+	const int64 count = delete_letters(&selection, most);
 
 	if (count == 0)
 		notice_unknown_group(&selection.choice);

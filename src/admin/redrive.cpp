@@ -16,6 +16,7 @@
 #include "server/settings.h"
 #include "server/uuids.h"
 #include "timer_store/timer_rows.h"
+#include "workqueue/cleaner.h"
 #include "workqueue/history.h"
 #include "workqueue/job_notes.h"
 #include "workqueue/put.h"
@@ -346,6 +347,8 @@ send_again(Redrive *redrive)
 	if (!hold_queue(choice, &queue))
 		return 0;
 	redrive->keep_ids &= queue.kind == QueueKind::work;
+	if (redrive->keep_ids)
+		exhausted_bury_all(&queue);
 	dead_scan_open(&redrive->scan, choice, RowExclusiveLock);
 	letters = take_letters(redrive, &queue);
 	redrive->has_more = letters.count == redrive->most && dead_scan_next(&redrive->scan);

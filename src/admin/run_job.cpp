@@ -12,6 +12,7 @@
 #include "server/json.h"
 #include "server/rights.h"
 #include "server/settings.h"
+#include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/job_notes.h"
 #include "workqueue/put.h"
@@ -193,6 +194,9 @@ run_message(Run *run, const Job *job)
 	/* a job in the delay after a rollback counts as ready, too */
 	const bool is_ready = job->state == JobState::ready && (job->rollbacks == 0 || job->run_at <= reader->now);
 
+	/* the answer must not depend on whether the cleanup has come by */
+	if (job->state == JobState::expired && job_may_vanish(&reader->queue, &job->row))
+		return Steered::finished;
 	if (job->state == JobState::running)
 		return Steered::running;
 	if (job->state == JobState::cancelled || job->state == JobState::replaced)

@@ -29,9 +29,6 @@ cancel_timer(JobReader *reader, const Job *job)
 	if (!job_lock_timer(reader, job, &row))
 		return Steered::moved;
 	job_end_delayed(&row, JobEnd::cancelled);
-	/* that leaves out timers with keys of their own, which queen.cancel() and schedule() end all the time */
-	if (job->timer_key.data != nullptr)
-		history_add_delayed(&reader->queue, &row, job_state_name(JobState::cancelled));
 	timer_delete(&reader->timers, &row);
 	return Steered::cancelled;
 }
@@ -75,6 +72,8 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 
 			/* a lease that is revoked has not timed out */
 			ended.nulls[message_col_receipt] |= is_leased;
+			if (is_leased)
+				history_add_cancelled(queue, row);
 			/* or producers would take the locked row for a running job, and drop their duplicates */
 			job_note_add(queue->log_id, job->id, JobNote::cancelled);
 			job_end(&reader->messages, queue, &ended, JobEnd::cancelled, job->attempts);

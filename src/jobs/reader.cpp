@@ -365,7 +365,10 @@ job_reader_require_queue(const JobReader *reader)
 
 	index_scan_close(&scan);
 	if (!has_timers && !dead_letters_wait_for(reader->tenant, reader->name))
-		raise_unknown_queue(reader->name);
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("queue \"%s\" does not exist", name_to_cstring(reader->name)),
+				 errhint("Create it with queen.create_queue(), or by a first enqueue with queen.auto_create on.")));
 }
 
 bool

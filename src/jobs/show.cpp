@@ -196,20 +196,21 @@ position_kind(const JobChoice *choice)
 }
 
 const char *
-resume_after(const JobChoice *choice, const WalkPosition &at)
+resume_after(const Page *page, const JobChoice *choice, const WalkPosition &at)
 {
-	return position_text(position_kind(choice), {at.stretch, at.split, at.skipped, at.key, at.tie[0], at.tie[1]});
+	return position_text(position_kind(choice),
+						 {page->selection, at.stretch, at.split, at.skipped, at.key, at.tie[0], at.tie[1]});
 }
 
 bool
-after_argument(FunctionCallInfo fcinfo, const JobChoice *choice, WalkPosition *at)
+after_argument(FunctionCallInfo fcinfo, const JobChoice *choice, int64 selection, WalkPosition *at)
 {
-	int64 numbers[6];
+	int64 numbers[7];
 
 	if (!position_argument(fcinfo, arg_after, position_kind(choice), numbers))
 		return false;
-	*at = {numbers[0], numbers[1], numbers[2], numbers[3], {numbers[4], numbers[5]}};
-	if (!job_walk_can_resume(*at))
+	*at = {numbers[1], numbers[2], numbers[3], numbers[4], {numbers[5], numbers[6]}};
+	if (numbers[0] != selection || !job_walk_can_resume(*at))
 		raise_bad_position(fcinfo, arg_after);
 	return true;
 }
@@ -258,12 +259,12 @@ put_page_of_ids(Showing *showing, const JobChoice *choice, Page *page, const Wal
 	{
 		if (!page->may_examine())
 		{
-			(void) page_stop_early(showing->fcinfo, page, resume_after(choice, at));
+			(void) page_stop_early(showing->fcinfo, page, resume_after(page, choice, at));
 			break;
 		}
 		if (job_find(&showing->reader, ids.items[at.key++], &job) && job_is_chosen(choice, &job))
 		{
-			put_job(showing, &job, resume_after(choice, at));
+			put_job(showing, &job, resume_after(page, choice, at));
 			page->rows++;
 		}
 		MemoryContextReset(per_job);
@@ -283,11 +284,11 @@ put_page(Showing *showing, const JobChoice *choice, Page *page, const WalkPositi
 	{
 		MemoryContext caller = MemoryContextSwitchTo(walk.per_job);
 
-		put_job(showing, &job, resume_after(choice, walk.at));
+		put_job(showing, &job, resume_after(page, choice, walk.at));
 		MemoryContextSwitchTo(caller);
 	}
 	if (walk.stopped_early)
-		(void) page_stop_early(showing->fcinfo, page, resume_after(choice, walk.at));
+		(void) page_stop_early(showing->fcinfo, page, resume_after(page, choice, walk.at));
 	job_walk_close(&walk);
 }
 
@@ -345,8 +346,9 @@ queen_list_jobs(PG_FUNCTION_ARGS)
 	choice.oldest_first = is_oldest_first(fcinfo);
 	/* a search must not miss anything */
 	choice.may_skip = !choice.filter.is_given && choice.error == nullptr;
+	page.selection = selection_hash(fcinfo, arg_after);
 
-	const WalkPosition *after = after_argument(fcinfo, &choice, &position) ? &position : nullptr;
+	const WalkPosition *after = after_argument(fcinfo, &choice, page.selection, &position) ? &position : nullptr;
 
 	showing_open(&showing, fcinfo, queue);
 	if (dedup_key.data != nullptr)

@@ -53,6 +53,22 @@ position_text(char kind, std::initializer_list<int64> numbers, const char *name)
 	return out.data;
 }
 
+int64
+selection_hash(FunctionCallInfo fcinfo, int count)
+{
+	uint32 hash = 0;
+
+	for (int argno = 0; argno < count; argno++)
+	{
+		const varlena *value = PG_ARGISNULL(argno) ? nullptr : PG_GETARG_VARLENA_PP(argno);
+
+		hash = hash_combine(hash, value == nullptr
+									  ? 0
+									  : hash_bytes((const uint8 *) VARDATA_ANY(value), (int) VARSIZE_ANY_EXHDR(value)));
+	}
+	return hash;
+}
+
 void
 raise_bad_position(FunctionCallInfo fcinfo, int argno)
 {

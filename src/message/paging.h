@@ -29,6 +29,7 @@ struct Page
 	int64 max_examined;
 	int64 rows;
 	int64 examined;
+	int64 selection = 0; /* from selection_hash, if the caller needs it */
 
 	bool
 	is_full() const
@@ -66,6 +67,12 @@ char *position_text(char kind, std::initializer_list<int64> numbers, const char 
  */
 bool position_argument(FunctionCallInfo fcinfo, int argno, char kind, std::span<int64> numbers,
 					   const char **name = nullptr);
+
+/*
+ * A number to put into positions, so that those of another list can be refused. It is made of the first count arguments,
+ * which must be of types of variable length: the queue, and those on which the meaning of a position depends.
+ */
+int64 selection_hash(FunctionCallInfo fcinfo, int count);
 
 /* The error of position_argument, for a position whose numbers make no sense. */
 [[noreturn]] void raise_bad_position(FunctionCallInfo fcinfo, int argno);

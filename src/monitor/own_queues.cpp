@@ -31,21 +31,25 @@ describe(FunctionCallInfo fcinfo, const QueueRow *queue, const Collection *colle
 {
 	const QueueState *state = collected(collection, queue);
 	const Jsonb *declared = queue_extra(queue, declared_extra);
-	const auto sum = [&](int64 QueueGauges::*gauge) -> Cell {
-		int64 total = 0;
+	const auto total = [&](int64 QueueGauges::*gauge) {
+		int64 result = 0;
 
-		if (state == nullptr)
-			return nullptr;
-		for (const QueueGauges &gauges : state->gauges)
-			total += gauges.*gauge;
-		return total;
+		if (state != nullptr)
+			for (const QueueGauges &gauges : state->gauges)
+				result += gauges.*gauge;
+		return result;
 	};
+	const auto sum = [&](int64 QueueGauges::*gauge) { return null_if(state == nullptr, total(gauge)); };
+	const auto jobs = [&](int64 count) { return null_if(state == nullptr || queue->kind != QueueKind::work, count); };
+	const int64 postponed = total(&QueueGauges::postponed);
+	const int64 retrying = total(&QueueGauges::retrying);
 
 	put_row(fcinfo,
 			{queue->name, datum_cell(queue->values[queue_col_kind]), queue->paused,
 			 datum_cell(queue_options_jsonb(queue)), datum_cell(PointerGetDatum(declared), declared == nullptr),
 			 queue->created_at, sum(&QueueGauges::messages), sum(&QueueGauges::ready), sum(&QueueGauges::in_flight),
-			 sum(&QueueGauges::timers), sum(&QueueGauges::dead), null_if(state == nullptr, collection->now)});
+			 jobs(total(&QueueGauges::timers) + postponed), jobs(total(&QueueGauges::in_flight) - postponed - retrying),
+			 jobs(retrying), sum(&QueueGauges::dead), null_if(state == nullptr, collection->now)});
 }
 
 } // namespace

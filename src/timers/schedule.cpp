@@ -70,7 +70,7 @@ work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_a
 
 /* Insert or replace a timer. If the old one is kept, message->id becomes its id. */
 TimerVerdict
-schedule(const TimerName *name, TimerMessage *message, Mode mode)
+schedule(const TimerName *name, TimerMessage *message, Mode mode, const QueueRow *queue)
 {
 	TimerVerdict verdict = TimerVerdict::scheduled;
 	TimerTable timers;
@@ -93,7 +93,7 @@ schedule(const TimerName *name, TimerMessage *message, Mode mode)
 	else if (lock == TimerLock::locked)
 	{
 		verdict = TimerVerdict::rescheduled;
-		job_end_delayed(&old, JobEnd::replaced);
+		job_end_delayed(&old, JobEnd::replaced, queue);
 		row.tid = old.tid;
 		row.values[timer_col_created_at] = old.values[timer_col_created_at];
 		timer_update(&timers, &row);
@@ -130,14 +130,14 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	message.content = PointerGetDatum(PG_GETARG_VARLENA_P(2));
 	message_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(message.content)), message.headers);
 	message.id = message_id_mint(message_id_time());
-	verdict = schedule(&name, &message, mode);
+	verdict = schedule(&name, &message, mode, exists ? &queue : nullptr);
 	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));
 }
 
 void
-cancel(TimerTable *timers, TimerRow *row)
+cancel(TimerTable *timers, TimerRow *row, const QueueRow *queue = nullptr)
 {
-	job_end_delayed(row);
+	job_end_delayed(row, JobEnd::cancelled, queue);
 	timer_delete(timers, row);
 }
 
@@ -217,6 +217,7 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 	Snapshot snapshot;
 	TimerTable timers;
 	IndexScan scan;
+	QueueRow queue_row;
 	Name prefix;
 	Name queue;
 	int64 count = 0;
@@ -224,6 +225,9 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 	guard_write("queen.cancel_prefix()");
 	queue = queue_argument(fcinfo, Right::producer);
 	prefix = name_argument(fcinfo, 1, "prefix");
+
+	const bool exists = queue_find(setting_tenant(), queue, &queue_row);
+
 	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen timer", ALLOCSET_DEFAULT_SIZES);
 	timer_table_open(&timers, RowExclusiveLock);
 	snapshot = register_latest_snapshot();
@@ -237,7 +241,7 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 		/* skip a timer that is being fired; one that was rescheduled meanwhile is still cancelled */
 		if (timer_lock(&timers, &found, &row) == TimerLock::locked)
 		{
-			cancel(&timers, &row);
+			cancel(&timers, &row, exists ? &queue_row : nullptr);
 			count++;
 		}
 		MemoryContextSwitchTo(caller);

@@ -14,7 +14,6 @@
 #include "upkeep/dropped.h"
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
-#include "workqueue/cleaner.h"
 #include "workqueue/dedup.h"
 
 namespace queen
@@ -166,6 +165,9 @@ maintain_step(MaintainPass *pass)
 			break;
 		case MaintainPhase::dead_letters:
 			more = dead_letters_step(pass);
+			break;
+		case MaintainPhase::exhausted:
+			more = exhausted_bury_step(&pass->burial, pass->began);
 			break;
 		case MaintainPhase::messages:
 			more = messages_step(pass);

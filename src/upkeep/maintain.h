@@ -6,6 +6,7 @@
 
 #include "server/pg.h"
 #include "upkeep/history_expiry.h"
+#include "workqueue/cleaner.h"
 
 namespace queen
 {
@@ -19,9 +20,10 @@ enum class MaintainPhase : int
 	job_keys,		/* those of work queues */
 	rates,			/* deliveries that no longer count towards a rate limit */
 	dead_letters,
-	messages, /* expired messages of work queues */
-	finished, /* jobs beyond keep_finished */
-	attempts, /* of jobs that are gone */
+	exhausted, /* jobs without attempts, which no dequeue has buried */
+	messages,  /* expired messages of work queues */
+	finished,  /* jobs beyond keep_finished */
+	attempts,  /* of jobs that are gone */
 	end,
 };
 
@@ -46,6 +48,7 @@ struct MaintainPass
 	int64 first_unfinished; /* the range of queues for the next round; 0: none */
 	int64 last_unfinished;
 	HistoryPosition history;
+	BurialPosition burial;
 };
 
 void maintain_begin(MaintainPass *pass, uint32 phases);

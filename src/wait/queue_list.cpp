@@ -69,6 +69,26 @@ keep_array(const QueueSet *set, ArrayType **array)
 	return elements;
 }
 
+/* Flags the elements that repeat an earlier one. */
+const bool *
+find_repeated(const Elements &queues)
+{
+	bool *repeated = (bool *) palloc0((Size) queues.count);
+	int *order = (int *) palloc(sizeof(int) * (Size) queues.count);
+	const auto name = [&](int i) {
+		return queues.nulls[i] ? std::string_view()
+							   : std::string_view(VARDATA_ANY(DatumGetPointer(queues.values[i])),
+												  VARSIZE_ANY_EXHDR(DatumGetPointer(queues.values[i])));
+	};
+
+	for (int i = 0; i < queues.count; i++)
+		order[i] = i;
+	std::sort(order, order + queues.count, [&](int a, int b) { return std::pair(name(a), a) < std::pair(name(b), b); });
+	for (int i = 1; i < queues.count; i++)
+		repeated[order[i]] = name(order[i]) == name(order[i - 1]);
+	return repeated;
+}
+
 QueueList *
 create(const QueueList *wanted)
 {
@@ -88,6 +108,10 @@ create(const QueueList *wanted)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("queues and consumer_groups have different numbers of elements"),
 						errhint("Give the group of each queue, in the same order; null stands for \"default\".")));
+
+	/* a repeated queue would get several shares of a dequeue */
+	const bool *repeated = list->has_groups ? nullptr : find_repeated(queues);
+
 	set->members.reserve(queues.count);
 	for (int i = 0; i < queues.count; i++)
 	{
@@ -96,6 +120,8 @@ create(const QueueList *wanted)
 		CHECK_FOR_INTERRUPTS();
 		if (queues.nulls[i])
 			raise_null_argument("an element of queues");
+		if (repeated != nullptr && repeated[i])
+			continue;
 		queue_set_add(set, &list->tenant, name_from_text(DatumGetTextPP(queues.values[i]), "queue"),
 					  has_group ? name_from_text(DatumGetTextPP(groups.values[i]), "consumer_group")
 								: name_from_cstring("default"));

@@ -86,17 +86,16 @@ step(Passes *passes, core::Micros now)
 }
 
 /*
- * Delete dropped and purged queues, unsubscribed groups, dead letters and history. The phases take turns, so that one
- * tenant's large drop does not delay the expiry of another's groups and dead letters.
+ * Delete dropped and purged queues, unsubscribed groups, dead letters and history, and bury exhausted jobs. The phases
+ * take turns, so that one tenant's large drop does not delay the expiry of another's groups and dead letters.
  */
 core::Micros
 clean_up(core::Micros now)
 {
-	static constinit Passes all[] = {{maintain_phase(MaintainPhase::dropped)},
-									 {maintain_phase(MaintainPhase::retired_groups)},
-									 {maintain_phase(MaintainPhase::dead_letters)},
-									 {maintain_phase(MaintainPhase::finished)},
-									 {maintain_phase(MaintainPhase::attempts), 20}};
+	static constinit Passes all[] = {
+		{maintain_phase(MaintainPhase::dropped)},	   {maintain_phase(MaintainPhase::retired_groups)},
+		{maintain_phase(MaintainPhase::dead_letters)}, {maintain_phase(MaintainPhase::exhausted), 100},
+		{maintain_phase(MaintainPhase::finished)},	   {maintain_phase(MaintainPhase::attempts), 20}};
 	static constinit Size turn = 0;
 	core::Micros next = core::never;
 

@@ -9,6 +9,7 @@
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "workqueue/ending.h"
+#include "workqueue/history.h"
 #include "workqueue/receipts.h"
 #include "workqueue/verdicts.h"
 
@@ -36,6 +37,7 @@ end_if_cancelled(ReceiptReader *reader)
 		return false;
 	row.nulls[message_col_receipt] = true;
 	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);
+	history_add_cancelled(&reader->queue, &row);
 	job_end(&reader->messages, &reader->queue, &row, JobEnd::cancelled, row.attempts);
 	return true;
 }

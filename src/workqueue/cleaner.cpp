@@ -1,9 +1,11 @@
 /*
- * cleaner.cpp: ending expired and cancelled messages, and deleting those of dropped or purged logs. See cleaner.h.
+ * cleaner.cpp: ending expired, exhausted and cancelled messages, and deleting those of dropped logs. See cleaner.h.
  *
  * Raises. Locks: the deleted rows, without waiting. Runs in backends and workers.
  */
 #include "workqueue/cleaner.h"
+
+#include <algorithm>
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
@@ -147,7 +149,150 @@ try_to_end(bool altered, End end)
 	return false;
 }
 
+/* A search for exhausted jobs reads these for each priority. */
+constexpr MarkedIndex burial_indexes[] = {MarkedIndex::in_flight, MarkedIndex::ready, MarkedIndex::keyed};
+constexpr int burial_stretches = priority_count * lengthof(burial_indexes);
+
+/* Rollbacks leave a job READY, but at the front. The search there ends after so many others. */
+constexpr int front_patience = 200;
+
+/* A step of that search. */
+struct Burials
+{
+	BurialPosition *at;
+	TimestampTz horizon; /* jobs that are hidden for longer are not read */
+	StepBudget budget = {most_rows, GetCurrentTimestamp() + step_time};
+	int looks = 0;
+};
+
+/* Returns false if the job has attempts left, or another transaction is using it. */
+bool
+bury_if_exhausted(MessageTable *messages, const QueueRow *queue, const IndexScan *scan, const MessageRow *row)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	TimestampTz unused;
+	const int32 aborted =
+		failed_delivery_message(messages->install_id, row->log_id, row->order, row_is_own(scan->slot), &unused);
+	const int32 deliveries = row->attempts + aborted;
+
+	if (message_is_leased(row, now) || !job_is_exhausted(queue, row, deliveries) ||
+		job_note_claim(messages->table, scan->slot) != JobClaim::none)
+		return false;
+	return try_to_end(records_are_altered(), [&] {
+		if (!message_delete_unless_locked(messages, row, scan->snapshot, queue->queue_id))
+			return false;
+		job_end(messages, queue, row, JobEnd::exhausted, deliveries);
+		if (aborted > 0)
+			failed_delivery_message_note(messages->install_id, row->log_id, row->order, false, aborted, 0);
+		return true;
+	});
+}
+
+/* Returns false if the step has ended within the stretch. */
+bool
+bury_in_stretch(Burials *step, MessageTable *messages, const QueueRow *queue, Snapshot snapshot)
+{
+	BurialPosition *at = step->at;
+	const int16 priority = (int16) (priority_high - at->stretch / (int) lengthof(burial_indexes));
+	const MarkKey key = {messages->install_id, queue->log_id, priority,
+						 burial_indexes[at->stretch % (int) lengthof(burial_indexes)]};
+	const bool in_flight = key.index == MarkedIndex::in_flight;
+	const int64 last = in_flight ? step->horizon : key.index == MarkedIndex::ready ? keyed_orders - 1 : PG_INT64_MAX;
+	/* jobs with a key are read in their order, too, and not by key */
+	const MarkedIndex index = in_flight ? MarkedIndex::in_flight : MarkedIndex::ready;
+	const int64 mark = Min(scan_mark(&key), step->horizon == DT_NOEND ? marked_scan_peek(&key) : core::mark_nothing);
+	int patience = front_patience;
+	bool done = true;
+	IndexScan scan;
+
+	at->from = std::max({at->from, mark, key.index == MarkedIndex::keyed ? keyed_orders : core::mark_bottom});
+	if (at->from > last || at->from == core::mark_nothing)
+		return true;
+
+	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen burial", ALLOCSET_DEFAULT_SIZES);
+
+	message_scan_open(&scan, messages, index, snapshot);
+	message_scan_start_until(&scan, index, queue->log_id, priority, at->from, last);
+	while ((in_flight || patience-- > 0) && index_scan_next(&scan))
+	{
+		MessageRow row;
+
+		message_row_read(scan.slot, &row);
+		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
+		done = step->budget.allows_row() && (step->looks++ < most_looks || message_key(&row) == at->from);
+		at->from = message_key(&row);
+		if (!done)
+			break;
+
+		MemoryContext caller = MemoryContextSwitchTo(per_row);
+
+		if (bury_if_exhausted(messages, queue, &scan, &row))
+		{
+			step->budget.deleted++;
+			patience = front_patience;
+		}
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(per_row);
+	}
+	index_scan_close(&scan);
+	MemoryContextDelete(per_row);
+	return done;
+}
+
+/* Returns false if the step has ended within the queue. */
+bool
+bury_in_queue(Burials *step, const QueueRow *queue)
+{
+	BurialPosition *at = step->at;
+	MessageTable messages;
+
+	if (queue->kind != QueueKind::work)
+		return true;
+	message_table_open(&messages, RowExclusiveLock);
+
+	Snapshot snapshot = register_latest_snapshot();
+
+	PushActiveSnapshot(snapshot);
+	while (at->stretch < burial_stretches && bury_in_stretch(step, &messages, queue, snapshot))
+		*at = {at->queue_id, at->stretch + 1};
+	PopActiveSnapshot();
+	UnregisterSnapshot(snapshot);
+	message_table_close(&messages);
+	return at->stretch == burial_stretches;
+}
+
 } // namespace
+
+bool
+exhausted_bury_step(BurialPosition *at, TimestampTz began)
+{
+	Burials step = {at, began};
+	QueueRow queue;
+
+	if (at->queue_id == 0)
+		pass.warned = false;
+	for (; step.looks < most_looks; step.looks += 2 * burial_stretches)
+	{
+		if (!queue_find_from(at->queue_id, &queue))
+			return false;
+		if (queue.queue_id != at->queue_id)
+			*at = {queue.queue_id};
+		if (!bury_in_queue(&step, &queue))
+			break;
+		*at = {queue.queue_id + 1};
+	}
+	return true;
+}
+
+void
+exhausted_bury_all(const QueueRow *queue)
+{
+	BurialPosition at;
+
+	pass.warned = false;
+	for (Burials step = {&at, DT_NOEND}; !bury_in_queue(&step, queue);)
+		step = {&at, DT_NOEND};
+}
 
 bool
 messages_expire_step(bool first, TimestampTz *next)

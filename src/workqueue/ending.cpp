@@ -63,14 +63,6 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 	dead_letter_insert(values, nulls);
 }
 
-/* Has everybody who wants the job done agreed that it is deleted when it expires? */
-bool
-may_vanish(const QueueRow *queue, const MessageRow *row, const core::Uuid &id)
-{
-	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
-		   !job_note_exists(row->log_id, id, JobNote::wanted);
-}
-
 /* The state in the history of a job that has left no dead letter. */
 const char *
 state_of(JobEnd end)
@@ -140,6 +132,13 @@ job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const Message
 }
 
 bool
+job_may_vanish(const QueueRow *queue, const MessageRow *row)
+{
+	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
+		   !job_note_exists(row->log_id, uuid_from_datum(row->values[message_col_id]), JobNote::wanted);
+}
+
+bool
 job_was_rolled_back(const MessageRow *row)
 {
 	const Datum error = row->values[message_col_last_error];
@@ -165,7 +164,7 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 		count(Event::expired);
 	if (end == JobEnd::cancelled || end == JobEnd::replaced)
 		count(end == JobEnd::cancelled ? Event::cancelled : Event::replaced);
-	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !may_vanish(queue, row, id)))
+	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !job_may_vanish(queue, row)))
 	{
 		insert_letter(queue, row, end, deliveries);
 		count(Event::dead);
@@ -183,25 +182,35 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 }
 
 void
-job_end_delayed(const TimerRow *timer, JobEnd end)
+job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue)
 {
 	const core::Uuid id = uuid_from_datum(timer->values[timer_col_message_id]);
-	QueueRow queue;
+	QueueRow found;
 
-	/* the key of a delayed job is its id */
+	/* an occurrence has its content in its rule */
+	if ((timer->nulls[timer_col_message] && timer->nulls[timer_col_payload]) ||
+		!is_default_partition(name_from_cstring(TextDatumGetCString(timer->values[timer_col_partition]))))
+		return;
+	if (queue == nullptr)
+	{
+		if (!queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
+						name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &found))
+			return;
+		queue = &found;
+	}
+	if (queue->kind != QueueKind::work)
+		return;
+	if (end != JobEnd::failed)
+		history_add_delayed(queue, timer, state_of(end));
+	/* the key of a job that was enqueued with a delay is its id */
 	if (timer->nulls[timer_col_priority] ||
 		strcmp(TextDatumGetCString(timer->values[timer_col_key]), uuid_text(id)) != 0)
 		return;
-	if (!queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
-					name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &queue))
-		return;
 	if (end == JobEnd::cancelled)
 		for (Event event : {Event::cancelled, Event::cancelled_early})
-			event_note_work(own_install_id(), queue.queue_id, DatumGetInt16(timer->values[timer_col_priority]), event,
+			event_note_work(own_install_id(), queue->queue_id, DatumGetInt16(timer->values[timer_col_priority]), event,
 							1);
-	job_note_add(queue.log_id, id, JobNote::lost);
-	if (end != JobEnd::failed)
-		history_add_delayed(&queue, timer, state_of(end));
+	job_note_add(queue->log_id, id, JobNote::lost);
 }
 
 } // namespace queen

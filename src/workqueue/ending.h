@@ -56,6 +56,9 @@ job_must_store_rollbacks(const QueueRow *queue, int64 remaining_delay)
 void job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
 						 int64 remaining_delay);
 
+/* Has everybody who wants the job done agreed that it is deleted when it expires? Otherwise it becomes a dead letter. */
+bool job_may_vanish(const QueueRow *queue, const MessageRow *row);
+
 /* Is the row's last error that of job_store_rollbacks? */
 bool job_was_rolled_back(const MessageRow *row);
 
@@ -66,10 +69,10 @@ bool job_was_rolled_back(const MessageRow *row);
 void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
 
 /*
- * Call when a timer's message will never be delivered. If it is a delayed job, this frees its dedup_key and
- * writes its history. Pass JobEnd::failed if the caller writes a dead letter.
+ * Call when a timer's message will never be delivered. If it is a job, this frees its dedup_key and writes its
+ * history. Pass JobEnd::failed if the caller writes a dead letter. The queue is looked up unless it is given.
  */
-void job_end_delayed(const TimerRow *timer, JobEnd end = JobEnd::cancelled);
+void job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue = nullptr);
 
 } // namespace queen
 

@@ -145,8 +145,9 @@ job_of_object(const JsonbValue *object, TimestampTz now)
 
 	const bool raw = !PG_ARGISNULL(arg_payload);
 
-	/* without a payload, null is a message like any other JSON value */
-	if (!raw && PG_ARGISNULL(arg_message) && has_field(object, "message", jbvNull, &null))
+	/* without a field for the payload, null is a message like any other JSON value */
+	if (!raw && PG_ARGISNULL(arg_message) && !has_field(object, "payload", jbvNull, &null) &&
+		has_field(object, "message", jbvNull, &null))
 		fcinfo->args[arg_message] = {JsonbPGetDatum(JsonbValueToJsonb(&null)), false};
 	if (raw != PG_ARGISNULL(arg_message))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),

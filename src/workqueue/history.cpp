@@ -263,6 +263,18 @@ history_add_failure(const QueueRow *queue, const MessageRow *row, Datum error)
 }
 
 void
+history_add_cancelled(const QueueRow *queue, const MessageRow *row)
+{
+	if (!keeps_history(queue))
+		return;
+
+	AttemptRow attempt = attempt_row(row->attempts, "cancelled", GetCurrentTimestamp());
+
+	attempt.set(attempt_col_started_at, row->values[message_col_delivered_at]);
+	insert_attempt(queue, row, &attempt);
+}
+
+void
 history_add_unreported(const QueueRow *queue, const MessageRow *row, int32 deliveries)
 {
 	if (!keeps_history(queue))

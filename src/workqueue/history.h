@@ -84,6 +84,9 @@ void history_add_letter(const QueueRow *queue, TupleTableSlot *letter, const cha
 /* Add the attempt whose failure this session reports. The row is locked. error is a text, or 0. */
 void history_add_failure(const QueueRow *queue, const MessageRow *row, Datum error);
 
+/* Add the running attempt that a cancellation ends. The caller has deleted the row. */
+void history_add_cancelled(const QueueRow *queue, const MessageRow *row);
+
 /*
  * Add the attempts that nobody has reported: the one whose receipt is still in the row, and those that rolled back, up
  * to number deliveries. Call this with the old version after replacing or deleting a row whose receipt is void.

@@ -167,8 +167,9 @@ SELECT attempts($$SELECT queen.list_messages('work')$$, $$SELECT queen.follow('w
 	$$SELECT queen.list_messages('q', after => 'O:1:1:1')$$, $$SELECT queen.list_partitions('q', after => 'a')$$,
 	$$SELECT queen.list_partitions('q', consumer_group => 'nobody')$$, $$SELECT queen.follow('q', after => 'F:1')$$);
 SELECT left(attempt(format('SELECT queen.follow(''q'', after => %L)', :'after')), 5) LIMIT 1;
-SELECT a, left(min(e), 5) FROM unnest('{"", N, N:1:1, N:1:1:1:, N:1:0:1, N:9223372036854775807:1:1, N:1:1:99999999999999999999}'::text[]) a,
-	attempt(format('SELECT queen.list_messages(''q'', after => %L)', a)) e WHERE e ~ '^\w' GROUP BY a ORDER BY a COLLATE "C";
+SELECT a, left(min(e), 5) FROM unnest('{"", N, N:1:1, N:1:1:1:#:, N:1:0:1:#, N:9223372036854775807:1:1:#, N:1:1:99999999999999999999:#}'::text[]) a,
+	(SELECT split_part(resume_after, ':', 5) FROM queen.list_messages('q', 1)) s (selection),
+	attempt(format('SELECT queen.list_messages(''q'', after => %L)', replace(a, '#', selection))) e WHERE e ~ '^\w' GROUP BY a ORDER BY a COLLATE "C";
 SELECT count(*) FROM queen.list_messages('q', since => 'infinity');
 SELECT count(*) FROM queen.list_messages('q', until => '-infinity', order_by => 'oldest');
 SELECT count(*) FROM (VALUES ('q'), ('wide'), ('work')) v (q) WHERE queen.drop_queue(q);

@@ -161,11 +161,12 @@ SELECT attempts(
 	$$SELECT queen.list_jobs('seen', order_by => 'priority')$$,
 	$$SELECT queen.list_jobs('seen', message_ids => '{}', dedup_key => 'k')$$,
 	$$SELECT queen.list_jobs('seen', max_rows => 0)$$,
-	$$SELECT queen.list_jobs('seen', after => 'j:99:0:0:0:0:0')$$,
+	$$SELECT queen.list_jobs('seen', after => 'j:0:0:0:0:0:0:0')$$,
 	$$SELECT queen.list_jobs('seen', after => 'j:0:0:0:0:0:0', order_by => 'oldest')$$);
 -- Any position is safe to go on from.
-SELECT bool_and((SELECT count(*) FROM queen.list_jobs('pages', after => format('j:%s:0:1:%s:%s:%3$s', stretch, a, b))) <= 48)
-FROM generate_series(0, 22) stretch, unnest('{-9223372036854775808, 0, 9223372036854775807}'::bigint[]) a, unnest('{-1, 9223372036854775807}'::bigint[]) b;
+SELECT bool_and((SELECT count(*) FROM queen.list_jobs('pages', after => format('j:%s:%s:0:1:%s:%s:%4$s', selection, stretch, a, b))) <= 48)
+FROM (SELECT split_part(resume_after, ':', 2) FROM queen.list_jobs('pages', max_rows => 1)) s (selection),
+	generate_series(0, 22) stretch, unnest('{-9223372036854775808, 0, 9223372036854775807}'::bigint[]) a, unnest('{-1, 9223372036854775807}'::bigint[]) b;
 
 -- A job at the end of time never expires, and does not keep the others from being listed.
 SELECT queen.enqueue('seen', '1', deliver_at => '294276-12-31', ttl => '3650 days') AS last \gset

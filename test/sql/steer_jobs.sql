@@ -114,7 +114,7 @@ BEGIN;
 SELECT queen.enqueue('sj force', '"duplicate"', dedup_key => 'k') = id('twice');
 SAVEPOINT s;
 SELECT queen.cancel_job('sj force', id('twice'), force => true), grab('sj force');
-SELECT state, attempts, attempt_history FROM queen.get_job('sj force', id('twice'));
+SELECT state, attempts, attempt_history -> 0 ->> 'outcome' FROM queen.get_job('sj force', id('twice'));
 ROLLBACK TO s;
 SELECT queen.acknowledge(message_id, receipt) FROM held;
 SELECT grab('sj force');
@@ -125,7 +125,8 @@ SELECT put('sj kept', 'evidence'), grab('sj kept');
 SELECT queen.fail(message_id, receipt, 'no') FROM held;
 CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$;
 CREATE TRIGGER keep BEFORE DELETE ON queen.dead_letters FOR EACH ROW EXECUTE FUNCTION keep();
-SELECT attempts($$SELECT queen.run_job('sj kept', id('evidence'))$$, $$SELECT queen.cancel_job('sj kept', id('evidence'))$$);
+SELECT regexp_replace(line, 'letter \d+', 'letter N')
+FROM attempts($$SELECT queen.run_job('sj kept', id('evidence'))$$, $$SELECT queen.cancel_job('sj kept', id('evidence'))$$) line;
 SELECT queen.retry_dead('sj kept', 'no'), rest('sj kept');
 DROP TRIGGER keep ON queen.dead_letters;
 

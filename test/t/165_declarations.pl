@@ -96,7 +96,7 @@ is(as('grouped', 'SELECT count(*) FROM queen.describe_queues()'), 0, 'a single g
 is(as('app', "SELECT declared, messages FROM queen.describe_queues('app.later')"), '{"message_ttl": "00:01:00"}|', 'sizes are unknown before a collection');
 sql("SELECT queen.enqueue('app.old', '2', priority => 'high'), queen.enqueue('app.old', '3', delay => '1 h'); SELECT queen.dequeue('app.old', 1, '1 h')");
 sql('SELECT queen.collect()');
-is(as('app', "SELECT queue, kind, messages, in_flight, scheduled, dead FROM queen.describe_queues() WHERE messages > 0"), "app.log|log|1|0|0|0\napp.old|work|2|1|1|0", 'then both kinds have them');
+is(as('app', "SELECT queue, kind, messages, in_flight, scheduled, dead FROM queen.describe_queues() WHERE messages > 0"), "app.log|log|1|0||0\napp.old|work|2|1|1|0", 'then both kinds have them');
 is(sql("SELECT queen.purge_queue('app.old'); SELECT messages IS NULL FROM queen.describe_queues('app.old')"), "t\nt", 'until a purge');
 is(sql("SET queen.tenant = '123e4567-e89b-12d3-a456-426614174000'; SELECT count(*) FROM queen.describe_queues()"), 0, 'other tenants see nothing');
 

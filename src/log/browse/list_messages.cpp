@@ -84,7 +84,7 @@ struct Listing : Browse
 char *
 resume_after(const Listing *listing, const Place &place)
 {
-	return position_text((char) listing->order, {place.at, place.partition_id, place.offset});
+	return position_text((char) listing->order, {place.at, place.partition_id, place.offset, listing->page.selection});
 }
 
 void
@@ -324,13 +324,13 @@ order_argument(FunctionCallInfo fcinfo)
 bool
 after_argument(const Listing *listing, Place *place)
 {
-	int64 numbers[3];
+	int64 numbers[4];
 
 	if (!position_argument(listing->fcinfo, arg_after, (char) listing->order, numbers))
 		return false;
 	*place = {numbers[0], numbers[1], numbers[2]};
-	if (!IS_VALID_TIMESTAMP(place->at) || place->partition_id <= 0 || place->offset < -1 ||
-		place->offset == PG_INT64_MAX)
+	if (numbers[3] != listing->page.selection || !IS_VALID_TIMESTAMP(place->at) || place->partition_id <= 0 ||
+		place->offset < -1 || place->offset == PG_INT64_MAX)
 		raise_bad_position(listing->fcinfo, arg_after);
 	place->offset += listing->step();
 	return true;
@@ -367,6 +367,7 @@ queen_list_messages(PG_FUNCTION_ARGS)
 	listing.backward = listing.order == Order::newest;
 	listing.from = listing.backward ? until : since;
 	listing.end = listing.backward ? since : until;
+	listing.page.selection = selection_hash(fcinfo, 1);
 	has_after = after_argument(&listing, &after);
 
 	InitMaterializedSRF(fcinfo, 0);
