@@ -183,6 +183,25 @@ closing_quote(Text text)
 	return none;
 }
 
+/*
+ * Is the quoted text between these the whole message? So it is on its own, in Python's KeyError: '...', and as the last
+ * argument in the repr of an exception, such as OSError(2, '...').
+ */
+bool
+is_whole_message(Text before, Text rest)
+{
+	const Text name = up_to(before, before.find_first_of(" ("));
+	const Text after = from(before, name.size());
+
+	if (rest.find_first_not_of(",)") != none)
+		return false;
+	if (before.empty())
+		return true;
+	if (std::none_of(name.begin(), name.end(), [](char c) { return c != lower(c); }))
+		return false;
+	return after == "(" || (after.starts_with('(') && after.ends_with(", ")) || (name.ends_with(':') && after == " ");
+}
+
 /* Copies lines to a cause. Each function that takes the rest of a line returns how many bytes it has used. */
 struct Writer
 {
@@ -267,9 +286,12 @@ struct Writer
 		const Text rest = from(text, inside.size() + 2);
 		const bool is_json_key =
 			rest.starts_with(':') && is_in(char_at(written(), written().find_last_not_of(' ')), "{,");
+		const bool is_message = !nested && is_whole_message(written(), rest);
 
 		put(up_to(text, 1));
-		if (!nested && (is_json_key || introduces_name(last_word)))
+		if (is_message)
+			put_line(inside);
+		else if (!nested && (is_json_key || introduces_name(last_word)))
 			put_line(inside, true);
 		else
 			put_variable();

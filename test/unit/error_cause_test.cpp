@@ -86,7 +86,22 @@ TEST(ErrorCause, Python)
 		{"HTTPSConnectionPool(host='api.example.com', port=443): Max retries exceeded with url: /v1/orders/4711 (Caused "
 		 "by ConnectTimeoutError(<urllib3.connection.HTTPSConnection object at 0x7f3a2c1b>, 'timed out'))",
 		 "HTTPSConnectionPool(host='?', port=?): Max retries exceeded with url: /?/orders/? (Caused "
-		 "by ConnectTimeoutError(<urllib3.connection.HTTPSConnection object at ?>, '?'))"},
+		 "by ConnectTimeoutError(<urllib3.connection.HTTPSConnection object at ?>, 'timed out'))"},
+	});
+}
+
+TEST(ErrorCause, ReducesAQuotedMessage)
+{
+	expect_causes({
+		{"ConnectionError('smtp down')", "ConnectionError('smtp down')"},
+		{"requests.Timeout('no answer after 30 s')", "requests.Timeout('no answer after ? s')"},
+		{"OSError(111, 'Connection refused')", "OSError(?, 'Connection refused')"},
+		{R"x(ValueError("invalid literal: 'abc'"))x", R"x(ValueError("invalid literal: '?'"))x"},
+		{"KeyError: 'iban'", "KeyError: 'iban'"},
+		{R"("order 7 is locked")", R"("order ? is locked")"},
+		{"KeyError: no user 'ann'", "KeyError: no user '?'"},
+		{"lookup('ann')", "lookup('?')"},
+		{"NotFound(name='ann')", "NotFound(name='?')"},
 	});
 }
 
