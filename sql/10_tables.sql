@@ -257,6 +257,7 @@ CREATE TABLE queen.log_timer_rules (
 	payload         bytea,
 	options         jsonb,                  -- src/timers/rule_options.h
 	last_message_id uuid,                   -- of the one that was pushed last
+	ahead           integer,                -- occurrences that were run or cancelled early, since one last fell due; null: none
 	skipped         bigint,                 -- occurrences, because of skip_while; null: none
 	last_skipped_at timestamptz,
 	PRIMARY KEY (tenant, queue, timer_key)

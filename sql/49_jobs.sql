@@ -41,6 +41,7 @@ COMMENT ON TYPE queen.job IS
 - attempts counts the deliveries, a running one and those that rolled back included.
 - created_at is when the job was first enqueued or scheduled, to the millisecond; it is the same in all states and after a redrive. enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so. run_at is from when a waiting job can be delivered.
 - started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or with keep_finished, of the last one.
+- last_error is the last one that a worker reported. After a delivery has timed out it begins with "timed out", until the job is delivered, run again or buried.
 - attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name. The outcome is completed, failed, timed_out, rolled_back or cancelled.
 - pid and application_name name the session that runs the job, or whose open transaction holds it. They are null on a standby, and the name is null for a role that cannot read pg_stat_activity.
 - "producer" is the header queen_producer, which senders cannot forge while the queue has record_producer. timer_key is that of the timer or cron rule, until the job enters the queue.
@@ -65,7 +66,7 @@ CREATE FUNCTION queen.list_jobs(queue text, state text DEFAULT NULL, key text DE
 	max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000)
 RETURNS SETOF queen.job LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_jobs';
 COMMENT ON FUNCTION queen.list_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, uuid[], text, text, text, integer, integer) IS
-'Lists the jobs of a work queue that meet all given criteria, as queen.get_job shows them. Ready jobs come first, about in the order of delivery; then running and retrying ones, and scheduled ones by their time; then each of the other states, the newest first.
+'Lists the jobs of a work queue that meet all given criteria, as queen.get_job shows them. Ready jobs come first, about in the order of delivery: higher priorities first, and within one the oldest first, so a job that was just enqueued is among the last. Then come running and retrying jobs, and scheduled ones, the earliest first. order_by changes none of this. It applies only to the jobs that have ended, which follow state by state.
 
 Arguments:
   queue: as for queen.get_job
@@ -91,4 +92,4 @@ CREATE FUNCTION queen.count_jobs(queue text, state text DEFAULT NULL, key text D
 	OUT state text, OUT count bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 9 AS 'MODULE_PATHNAME', 'queen_count_jobs';
 COMMENT ON FUNCTION queen.count_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text) IS
-'Counts the jobs that meet the criteria of queen.list_jobs, exactly and in one snapshot. Returns a row for each state that is asked for, even if it has no jobs. It reads all those jobs; pg_stat_queen_queues has totals as of the last collection, at no cost.';
+'Counts the jobs that meet the criteria of queen.list_jobs, exactly and in one snapshot. Returns a row for each state that is asked for, even if it has no jobs. Without keep_finished, "count" is null instead of 0 for completed, cancelled, expired and replaced jobs, which the queue does not keep. It reads all those jobs; pg_stat_queen_queues has totals as of the last collection, at no cost.';

@@ -36,34 +36,35 @@ The messages are added at the end of their partitions or of the work queue, in t
 
 Messages of work queues keep their priority and live for the queue''s message_ttl. Waits for a transaction that redrives or purges the same dead letters.';
 
-CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
-	key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
+	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
 	after text DEFAULT NULL, max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000,
 	OUT cause text, OUT count bigint, OUT first_dead_at timestamptz, OUT last_dead_at timestamptz,
 	OUT example_dead_id bigint, OUT example_message_id uuid, OUT example_error text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_dead_causes';
-COMMENT ON FUNCTION queen.list_dead_causes(text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
+COMMENT ON FUNCTION queen.list_dead_causes(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
 'Groups the dead letters of a queue by their cause, the most frequent first. The example is the latest letter of each. Takes the criteria of queen.search_dead; the sum of "count" is how many letters queen.retry_dead or queen.delete_dead would select by them.
 
-A cause is the first line of the error, or the exception of a Python traceback, with "?" in place of numbers, ids, times, addresses and quoted values. Status codes, and the names of columns, constraints and methods, stay. Java''s last "Caused by" is added. Only the first 64 kB of an error are read. Later versions may group differently, so do not store causes.
+A cause is the first line of the error, or the exception of a Python traceback, with "?" in place of numbers, ids, times, addresses and quoted values. Status codes, and the names of columns, constraints and methods, stay. A quoted text that is the whole message, as in Python''s repr of an exception, is reduced in the same way, not dropped. Java''s last "Caused by" is added. Only the first 64 kB of an error are read. Later versions may group differently, so do not store causes.
 
 Causes beyond max_rows share one more row, whose "cause" is null. After max_examined letters, the call ends with a NOTICE and a row that has only resume_after; pass that as "after" to count the rest.';
 
-CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
-	key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
+	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
 	after text DEFAULT NULL, max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000,
 	OUT dead_id bigint, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT message_id uuid,
 	OUT message jsonb, OUT payload bytea, OUT headers jsonb, OUT attempts integer, OUT error text,
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text, OUT cause text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_search_dead';
-COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
+COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
 'Returns the dead letters of a queue that meet all given criteria, the oldest first, with the columns of queen.list_dead and their cause.
 
 Arguments:
   queue: an unknown queue is an error (42704), unless it has dead letters of timers
-  cause: a cause from queen.list_dead_causes, or a whole error, which selects all errors like it
+  cause: selects those of this cause, exactly as queen.list_dead_causes shows it
+  error: selects those whose error contains this text
   consumer_group: selects the dead letters of this group of a log queue
   partition: selects those of this partition of a log queue
   key: selects the jobs with this key in a work queue
@@ -79,23 +80,23 @@ Arguments:
 
 A criterion for the other kind of queue is an error (42809).';
 
-CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
-	key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
+	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true)
+	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
-COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean) IS
-'Sends the dead letters that meet the criteria of queen.search_dead again, deletes them in the same transaction, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a query left null is an error (22004). To select all, pass before => ''infinity''.
+COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval) IS
+'Sends the dead letters that meet the criteria of queen.search_dead again, deletes them in the same transaction, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a query left null is an error (22004). To select all, pass before => ''infinity''. A call that selects nothing causes a NOTICE.
 
-Jobs become ready as by queen.run_job: they keep their ids, priorities and keys, and get fresh attempts. Messages of a log queue are pushed as by queen.redrive, with new ids, but by default only for the groups in which they failed. Waits for a transaction that is changing the same dead letters.';
+Jobs become ready as by queen.run_job, at once or after "delay" (up to a year; 42809 for a log queue). They keep their ids, priorities and keys, and get fresh attempts. Messages of a log queue are pushed as by queen.redrive, with new ids, but by default only for the groups in which they failed. Waits for a transaction that is changing the same dead letters.';
 
-CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
-	key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
+	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
 	max_rows integer DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_delete_dead';
-COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer) IS
-'Deletes the dead letters that meet the criteria of queen.search_dead, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a query left null is an error (22004). Waits for a transaction that is changing the same dead letters.';
+COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer) IS
+'Deletes the dead letters that meet the criteria of queen.search_dead, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a query left null is an error (22004). A call that selects nothing causes a NOTICE. Waits for a transaction that is changing the same dead letters.';
 
 CREATE FUNCTION queen.idempotency_key(message_id uuid, headers jsonb)
 RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_idempotency_key';

@@ -12,7 +12,7 @@ RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen
 COMMENT ON FUNCTION queen.purge_queue(text) IS
 'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers, dead letters and finished jobs stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.
 
-Delayed jobs are timers, so they stay, too. queen.cancel_jobs(queue, ''scheduled'') removes them.';
+In a work queue, the jobs that were enqueued with a delay or deliver_at are deleted, too, and all dedup keys are freed. That takes time for each delayed job, and enqueues wait meanwhile. The timers of queen.schedule and cron rules stay, as do the delayed messages of a log queue.';
 
 CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT NULL, partition text DEFAULT NULL, key text DEFAULT NULL,
 	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,

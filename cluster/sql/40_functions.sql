@@ -52,13 +52,13 @@ DECLARE
 	-- the oldest max_rows letters are those that search_dead lists first; without a criterion, the nodes raise the error
 	oldest_dead CONSTANT text := $$
 		SELECT coalesce(sum(result), 0)::bigint FROM (
-			SELECT result FROM %2$s WHERE max_rows IS NULL OR num_nonnulls($2, $3, $4, $5, $6, $7, $8, $10, $11) = 0
+			SELECT result FROM %2$s WHERE max_rows IS NULL OR num_nonnulls($2, $3, $4, $5, $6, $7, $8, $9, $11, $12) = 0
 			UNION ALL
 			SELECT result FROM (
 				SELECT (dead_id & 255)::integer AS node, count(*)::integer AS share
-				FROM queen_cluster.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, NULL, max_rows, 2147483647) WHERE max_rows IS NOT NULL
+				FROM queen_cluster.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, NULL, max_rows, 2147483647) WHERE max_rows IS NOT NULL
 				GROUP BY 1) s,
-				queen_proxy.%3$s(s.node, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, s.share, $$;
+				queen_proxy.%3$s(s.node, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, s.share, $$;
 	verdict CONSTANT text := $$SELECT result FROM %2$s ORDER BY array_position('{too_late, cancelled}', result) LIMIT 1$$;
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
@@ -111,7 +111,7 @@ BEGIN
 			('{resume, unsubscribe, drop_queue, purge_queue, hotlist_reseed}', 'change', any_true),
 			('{cancel_prefix, cancel_jobs, purge_dead, redrive}', 'change', total),
 			('{delete_dead}', 'change', oldest_dead || $$queen_proxy.recall('epoch', s.node))) r$$),
-			('{retry_dead}', 'change', oldest_dead || $$to_group_only, queen_proxy.recall('epoch', s.node))) r$$),
+			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, queen_proxy.recall('epoch', s.node))) r$$),
 			('{cancel, unschedule_cron}', 'change', verdict),
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
@@ -189,10 +189,10 @@ BEGIN
 			('list_jobs', 'queen.list_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node, epoch), $14, $15)'),
 			('list_messages', 'queen.list_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node, epoch), $13)'),
 			('follow', 'queen.follow($1, $2, $3, $4, $5, $6, queen_node.follower_position($7, node, epoch), $8, $9)'),
-			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node, epoch), $13 + ($13 = 100)::integer, $14)'),
+			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node, epoch), $14 + ($14 = 100)::integer, $15)'),
 			-- all causes, since one that is rare here may be frequent elsewhere; a node without a position has finished counting
-			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($12, node, epoch) own,
-				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, own, CASE WHEN $13 > 0 THEN 2147483647 ELSE $13 END, $14) c
+			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($13, node, epoch) own,
+				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, own, CASE WHEN $14 > 0 THEN 2147483647 ELSE $14 END, $15) c
 				WHERE $12 IS NULL OR own IS NOT NULL)'),
 			('list_dead', 'queen.list_dead($1, $2, nullif(($3 - node) >> 8, -1), $4)'),
 			('purge_dead', 'queen.purge_dead($1, $2, queen_node.own_dead_ids($3, node), $4)'),

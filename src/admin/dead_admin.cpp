@@ -126,6 +126,9 @@ search_close(Search *search, FunctionCallInfo fcinfo)
 							   position_text(position_kind, {search->examined_to, search->page.selection}));
 	if (search->page.examined == 0)
 		notice_unknown_group(&search->selection.choice);
+	/* an empty list speaks for itself, unless an error may have been mistaken for a cause */
+	if (search->page.rows == 0 && search->selection.cause != nullptr && PG_ARGISNULL(arg_after))
+		notice_no_match(&search->selection);
 	return (Datum) 0;
 }
 
@@ -320,7 +323,10 @@ queen_delete_dead(PG_FUNCTION_ARGS)
 	const int64 count = delete_letters(&selection, most);
 
 	if (count == 0)
+	{
 		notice_unknown_group(&selection.choice);
+		notice_no_match(&selection);
+	}
 	return Int64GetDatum(count);
 }
 

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "log/catalog/groups.h"
+#include "queue/node.h"
 #include "server/call_site.h"
 #include "server/rights.h"
 #include "server/settings.h"
@@ -21,6 +22,7 @@ namespace
 enum SelectionArgument : int
 {
 	arg_cause = 1,
+	arg_error,
 	arg_group,
 	arg_partition,
 	arg_key,
@@ -65,6 +67,22 @@ cause_of(Datum error)
 	cause.size = (Size) pg_mbcliplen(cause.data, (int) cause.size, (int) cause.size);
 	memset(cause.data + cause.size, 0, sizeof(cause.data) - cause.size);
 	return cause;
+}
+
+/* Does the letter's error contain this text? Keeps no memory. */
+bool
+has_error(TupleTableSlot *slot, const text *part)
+{
+	if (slot_attisnull(slot, dead_col_error + 1))
+		return false;
+
+	const Datum stored = slot_datum(slot, dead_col_error);
+	text *error = DatumGetTextPP(stored);
+	const Datum at = DirectFunctionCall2Coll(textpos, C_COLLATION_OID, PointerGetDatum(error), PointerGetDatum(part));
+
+	if (PointerGetDatum(error) != stored)
+		pfree(error);
+	return DatumGetInt32(at) > 0;
 }
 
 /* A criterion for the other kind of queue would silently select nothing. */
@@ -130,13 +148,15 @@ dead_selection_arguments(FunctionCallInfo fcinfo, bool changes)
 	};
 
 	if (given(arg_cause, "cause"))
-	{
 		selection.cause = PG_GETARG_TEXT_PP(arg_cause);
-		selection.of_error = cause_of(PointerGetDatum(selection.cause));
-		if (selection.of_error.size == 0)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cause must not be blank"),
-							errhint("Pass an error, or a cause that queen.list_dead_causes() has returned.")));
-	}
+	if (selection.cause != nullptr && view_of(selection.cause).empty())
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cause must not be empty"),
+						errhint("Pass a cause that queen.list_dead_causes() has returned.")));
+	if (given(arg_error, "error"))
+		selection.error = PG_GETARG_TEXT_PP(arg_error);
+	if (changes && selection.error != nullptr && view_of(selection.error).empty())
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("error must not be empty"),
+						errhint("%s", everything_hint)));
 	selection.choice.has_group = given(arg_group, "consumer_group");
 	if (selection.choice.has_group)
 		selection.choice.group = name_argument(fcinfo, arg_group, "consumer_group");
@@ -186,14 +206,26 @@ dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot)
 
 	if (dead_at < selection->since || dead_at >= selection->before)
 		return false;
-	if (selection->cause != nullptr)
-	{
-		const core::ErrorCause cause = dead_cause(slot);
-
-		if (view_of(cause) != view_of(selection->cause) && view_of(cause) != view_of(selection->of_error))
-			return false;
-	}
+	if (selection->cause != nullptr && view_of(dead_cause(slot)) != view_of(selection->cause))
+		return false;
+	if (selection->error != nullptr && !has_error(slot, selection->error))
+		return false;
 	return filter_match_slot(&selection->filter, &columns, slot);
+}
+
+void
+notice_no_match(const DeadSelection *selection)
+{
+	/* the proxy would pass it on, although other nodes may have such letters */
+	if (is_node())
+		return;
+	ereport(
+		NOTICE,
+		(errmsg("no dead letter of queue \"%s\" meets the criteria", name_to_cstring(selection->choice.queue)),
+		 selection->cause != nullptr
+			 ? errhint(
+				   "Pass a cause exactly as queen.list_dead_causes() shows it, or a part of an error as error => '...'.")
+			 : errhint("queen.list_dead_causes() shows which dead letters there are.")));
 }
 
 void

@@ -20,15 +20,15 @@ struct DeadSelection
 	Filter filter;
 	TimestampTz since = DT_NOBEGIN;
 	TimestampTz before = DT_NOEND;
-	const text *cause;		   /* null: any */
-	core::ErrorCause of_error; /* the cause of that text, in case it is a whole error */
+	const text *cause; /* null: any */
+	const text *error; /* a part of it; null: any */
 };
 
 /* Read the arguments queue, consumer_group and dead_ids; null means any. list_dead has no ids_arg. */
 DeadSelection dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg);
 
 /* The functions that select by cause share their first arguments, up to this one. */
-inline constexpr int arg_after_selection = 11;
+inline constexpr int arg_after_selection = 12;
 
 /* Read those. A function that changes letters needs at least one criterion (22023), and none that a query left null. */
 DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, bool changes);
@@ -41,6 +41,9 @@ bool dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot);
 
 /* Never empty, and padded with zeros. Needs an active snapshot; keeps no memory. */
 core::ErrorCause dead_cause(TupleTableSlot *slot);
+
+/* Say that nothing was selected, and how to find a criterion that matches. */
+void notice_no_match(const DeadSelection *selection);
 
 /* When nothing was found, point out a mistyped group. Version 1.0 accepted it, so this is not an error. */
 void notice_unknown_group(const DeadChoice *choice);

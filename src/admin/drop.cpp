@@ -23,6 +23,7 @@
 #include "server/guards.h"
 #include "server/rights.h"
 #include "server/settings.h"
+#include "server/timed_wait.h"
 #include "timer_store/timer_rules.h"
 #include "upkeep/dropped.h"
 
@@ -191,6 +192,21 @@ continue_offsets(const QueueRow *queue)
 	(void) log_start_raise(new_log_id, end);
 }
 
+/*
+ * Call this with the log locked. A producer with a dedup_key locks the log before a timer, so the other order would
+ * deadlock with it. A fire takes the timer first, but soon gives up waiting for the log, and leaves the timer to us.
+ */
+void
+delete_delayed_jobs(Name name)
+{
+	if (!within_flush_timeout([&] { (void) timers_delete_of_queue(setting_tenant(), name, true); }))
+		ereport(
+			ERROR,
+			(errcode(errcode_flush_timeout),
+			 errmsg("could not lock a delayed job of queue \"%s\" within queen.flush_timeout", name_to_cstring(name)),
+			 errdetail("Another open transaction has cancelled or changed it."), errhint("Retry the transaction.")));
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_drop_queue)
@@ -246,6 +262,8 @@ queen_purge_queue(PG_FUNCTION_ARGS)
 	if (found)
 	{
 		wait_for_writers(&queue);
+		if (queue.kind == QueueKind::work)
+			delete_delayed_jobs(name);
 		continue_offsets(&queue);
 		group_renew_all(queue.queue_id);
 		dropped_file_log(&queue, false);

@@ -41,6 +41,7 @@ struct Redrive
 	int64 most;
 	bool to_group_only;
 	bool keep_ids; /* of jobs; a message of a log needs a new one, since the original may still be there */
+	int64 delay;   /* of jobs */
 	DeadScan scan;
 	bool has_more; /* there are letters after the last one that was taken */
 };
@@ -60,7 +61,7 @@ hold_queue(DeadChoice *choice, QueueRow *queue)
 	while (wanted && !queue_hold(&queues, choice->tenant, choice->queue, queue))
 	{
 		if (!setting_auto_create || !dead_letters_wait_for(choice->tenant, choice->queue))
-			raise_unknown_queue(choice->queue);
+			raise_queue_not_found(choice->queue);
 		choice->queue_id = dead_of_no_queue;
 		wanted = dead_letters_any(choice, &kind);
 		if (wanted)
@@ -272,8 +273,9 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 	message_check_size(size, headers);
 	if (work != nullptr)
 	{
-		const WorkMessage message = {id, letters[0].priority, 0, raw, content, headers};
+		WorkMessage message = {id, letters[0].priority, 0, raw, content, headers};
 
+		message.postponed_by = redrive->delay;
 		if (redrive->keep_ids)
 			job_notes_clear(work->queue.log_id, id);
 		put_message(work, &message);
@@ -346,6 +348,8 @@ send_again(Redrive *redrive)
 	 */
 	if (!hold_queue(choice, &queue))
 		return 0;
+	if (redrive->delay > 0)
+		queue_check_kind(&queue, QueueKind::work, "Leave out delay, which is for work queues.");
 	redrive->keep_ids &= queue.kind == QueueKind::work;
 	if (redrive->keep_ids)
 		exhausted_bury_all(&queue);
@@ -392,16 +396,20 @@ queen_redrive(PG_FUNCTION_ARGS)
 	return Int64GetDatum(count);
 }
 
-/* queen.retry_dead(the arguments of a selection, max_rows, to_group_only) returns bigint */
+/* queen.retry_dead(the arguments of a selection, max_rows, to_group_only, delay) returns bigint */
 Datum
 queen_retry_dead(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.retry_dead()");
 
 	Redrive redrive = {dead_selection_arguments(fcinfo, true), limit_argument(fcinfo, arg_after_selection),
-					   to_group_only_argument(fcinfo, arg_after_selection + 1), true};
+					   to_group_only_argument(fcinfo, arg_after_selection + 1), true,
+					   postponement_argument(fcinfo, arg_after_selection + 2)};
+	const int64 count = send_again(&redrive);
 
-	return Int64GetDatum(send_again(&redrive));
+	if (count == 0)
+		notice_no_match(&redrive.selection);
+	return Int64GetDatum(count);
 }
 
 } // namespace queen

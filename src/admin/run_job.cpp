@@ -2,7 +2,7 @@
  * run_job.cpp: queen.run_job. ../jobs/README.md has the protocol.
  *
  * Raises. Locks, to the end of the transaction: the log, as an enqueue does; for a dead job, the queue's name against an
- * erasure; then the job's row. Never waits for a row of queen.messages. Runs in backends, at any isolation level.
+ * erasure; then the job's rule and row. Never waits for a row of queen.messages. Runs in backends, at any isolation level.
  */
 #include "erase/erase_lock.h"
 #include "jobs/steering.h"
@@ -23,9 +23,19 @@ namespace queen
 namespace
 {
 
+enum Argument : int
+{
+	arg_delay = 2,
+	arg_message,
+	arg_payload,
+	arg_headers,
+	arg_priority,
+};
+
 /* The state of a call. */
 struct Run
 {
+	int64 delay;
 	WorkMessage correction; /* members that are 0 stay as they are */
 	JobReader reader;
 	bool has_target;
@@ -37,15 +47,15 @@ correction_arguments(FunctionCallInfo fcinfo)
 {
 	WorkMessage correction = {};
 
-	if (!PG_ARGISNULL(2) && !PG_ARGISNULL(3))
+	if (!PG_ARGISNULL(arg_message) && !PG_ARGISNULL(arg_payload))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("both message and payload are given"),
 						errhint("A job holds either JSON or bytes.")));
-	correction.raw = !PG_ARGISNULL(3);
-	if (!PG_ARGISNULL(2) || correction.raw)
-		correction.content = PointerGetDatum(PG_GETARG_VARLENA_P(correction.raw ? 3 : 2));
-	correction.headers = headers_argument(fcinfo, 4);
-	if (!PG_ARGISNULL(5))
-		correction.priority = priority_argument(fcinfo, 5);
+	correction.raw = !PG_ARGISNULL(arg_payload);
+	if (!PG_ARGISNULL(arg_message) || correction.raw)
+		correction.content = PointerGetDatum(PG_GETARG_VARLENA_P(correction.raw ? arg_payload : arg_message));
+	correction.headers = headers_argument(fcinfo, arg_headers);
+	if (!PG_ARGISNULL(arg_priority))
+		correction.priority = priority_argument(fcinfo, arg_priority);
 	return correction;
 }
 
@@ -111,8 +121,46 @@ insert_message(Run *run, const Job *job, int64 ttl)
 	WorkMessage message = corrected(run, job);
 
 	message.ttl = ttl;
+	message.postponed_by = run->delay;
 	put_message(&run->target, &message);
 	message_table_flush(&run->target.messages);
+}
+
+Steered
+success(const Run *run)
+{
+	return run->delay > 0 ? Steered::scheduled : Steered::ready;
+}
+
+Steered
+run_occurrence(Run *run, const Job *job)
+{
+	Occurrence occurrence;
+	TimerRow row;
+
+	if (!job_lock_occurrence(&run->reader, job, &occurrence, &row))
+		return Steered::moved;
+	insert_message(run, job, row.nulls[timer_col_ttl] ? 0 : DatumGetInt64(row.values[timer_col_ttl]));
+	occurrence_pass(&run->reader.timers, &row, &occurrence, true);
+	return success(run);
+}
+
+/* It stays a timer, so that its key still cancels or replaces it. */
+void
+move_timer(Run *run, const Job *job, TimerRow *row)
+{
+	const WorkMessage message = corrected(run, job);
+	const TimestampTz now = GetCurrentTimestamp();
+
+	keyed_row_put(row, timer_col_deliver_at, TimestampTzGetDatum(now + run->delay));
+	keyed_row_put(row, timer_col_updated_at, TimestampTzGetDatum(now));
+	row->nulls[timer_col_retry_at] = row->nulls[timer_col_message] = row->nulls[timer_col_payload] = true;
+	keyed_row_put(row, message.raw ? timer_col_payload : timer_col_message, message.content);
+	if (message.headers != nullptr)
+		keyed_row_put(row, timer_col_headers, PointerGetDatum(message.headers));
+	if (run->correction.priority != 0)
+		keyed_row_put(row, timer_col_priority, Int16GetDatum(message.priority));
+	timer_update(&run->reader.timers, row);
 }
 
 Steered
@@ -126,6 +174,11 @@ run_timer(Run *run, Job *job)
 	/* a duplicate may have changed its priority and time to live while we waited */
 	timer_message_read(row.values, row.nulls, &locked);
 	job->priority = locked.priority;
+	if (run->delay > 0)
+	{
+		move_timer(run, job, &row);
+		return Steered::scheduled;
+	}
 	insert_message(run, job, locked.ttl);
 	timer_delete(&run->reader.timers, &row);
 	return Steered::ready;
@@ -144,7 +197,7 @@ run_letter(Run *run, const Job *job)
 	job_notes_clear(run->target.queue.log_id, job->id);
 	insert_message(run, job, 0);
 	job_delete_letter(&run->reader, job);
-	return Steered::ready;
+	return success(run);
 }
 
 void
@@ -174,7 +227,7 @@ make_ready(Run *run, const Job *job, MessageRow *row)
 	if (has_ended)
 	{
 		row->nulls[message_col_last_error] = true;
-		message_set_expiry(row, expiry_of_new(&reader->queue, 0, reader->now));
+		message_set_expiry(row, expiry_of_new(&reader->queue, 0, reader->now + run->delay));
 	}
 	/* deliveries that rolled back, and the delay after them, are remembered by the order */
 	if (has_ended || job->rollbacks > 0)
@@ -182,6 +235,18 @@ make_ready(Run *run, const Job *job, MessageRow *row)
 		row->order = put_next_order(&run->target) + (row->key_hash != 0 ? keyed_orders : 0);
 		row->values[message_col_order] = Int64GetDatum(row->order);
 	}
+}
+
+/* Hide the row of a job that no consumer has, as queen.postpone does. */
+void
+postpone(const Run *run, MessageRow *row)
+{
+	row->nulls[message_col_delivered_at] = true;
+	message_put_off(&run->reader.queue, row, run->delay);
+	if (row->expires_at <= row->visible_at)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("job would expire before the delay ends"),
+						errdetail("Its time to live ends at %s.", timestamptz_to_str(row->expires_at)),
+						errhint("Pass a shorter delay.")));
 }
 
 /* The row is updated rather than replaced, since a new row would not be checked for notes. */
@@ -201,15 +266,18 @@ run_message(Run *run, const Job *job)
 		return Steered::running;
 	if (job->state == JobState::cancelled || job->state == JobState::replaced)
 		return Steered::finished;
-	if (is_ready && correction->content == 0 && correction->headers == nullptr && correction->priority == 0)
+	if (is_ready && run->delay == 0 && correction->content == 0 && correction->headers == nullptr &&
+		correction->priority == 0)
 		return Steered::ready;
 	if (!message_lock(&reader->messages, &job->row, reader->snapshot, reader->queue.queue_id, false))
 		return row_is_locked(job->slot) ? Steered::running : Steered::moved;
 	correct_row(&row, corrected(run, job));
-	if (!is_ready)
+	if (!is_ready || run->delay > 0)
 		make_ready(run, job, &row);
+	if (run->delay > 0)
+		postpone(run, &row);
 	message_revise(&reader->messages, &job->row, &row, reader->queue.queue_id);
-	return Steered::ready;
+	return success(run);
 }
 
 Steered
@@ -217,8 +285,6 @@ run_job(Run *run, Job *job)
 {
 	const JobReader *reader = &run->reader;
 
-	if (job->place == JobPlace::timer && is_occurrence(job->timer.key))
-		return Steered::recurring;
 	if (job->place > JobPlace::dead)
 		return Steered::finished;
 	/* only now, so that a wrong id creates no queue; a drop or purge may have come first, so look again */
@@ -229,7 +295,7 @@ run_job(Run *run, Job *job)
 		return Steered::moved;
 	}
 	if (job->place == JobPlace::timer)
-		return run_timer(run, job);
+		return is_occurrence(job->timer.key) ? run_occurrence(run, job) : run_timer(run, job);
 	return job->place == JobPlace::message ? run_message(run, job) : run_letter(run, job);
 }
 
@@ -237,7 +303,7 @@ run_job(Run *run, Job *job)
 
 QUEEN_FUNCTION(queen_run_job)
 
-/* queen.run_job(queue, message_id, message, payload, headers, priority) returns text */
+/* queen.run_job(queue, message_id, delay, message, payload, headers, priority) returns text */
 Datum
 queen_run_job(PG_FUNCTION_ARGS)
 {
@@ -245,7 +311,7 @@ queen_run_job(PG_FUNCTION_ARGS)
 
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	const core::Uuid id = message_id_argument(fcinfo, 1);
-	Run run = {correction_arguments(fcinfo)};
+	Run run = {postponement_argument(fcinfo, arg_delay), correction_arguments(fcinfo)};
 
 	job_reader_open(&run.reader, queue, RowExclusiveLock);
 

@@ -141,7 +141,7 @@ erase_everywhere(Erasure *erasure)
 		return;
 	erase_dead_letters(erasure, dead_of_no_queue);
 	if (!erasure->name_is_known)
-		raise_unknown_queue(erasure->queue);
+		raise_queue_not_found(erasure->queue);
 }
 
 /* The lock belongs to the session, to outlast the commits. So an abort does not release it. */

@@ -19,13 +19,29 @@ namespace
 {
 
 Steered
+cancel_occurrence(JobReader *reader, const Job *job)
+{
+	Occurrence occurrence;
+	TimerRow row;
+
+	if (!job_lock_occurrence(reader, job, &occurrence, &row))
+		return Steered::moved;
+	/* the history needs the content, which is in the rule */
+	keyed_row_put(&row, job->message != 0 ? timer_col_message : timer_col_payload,
+				  job->message != 0 ? job->message : job->payload);
+	keyed_row_put(&row, timer_col_headers, job->headers);
+	history_add_delayed(&reader->queue, &row, job_state_name(JobState::cancelled));
+	occurrence_pass(&reader->timers, &row, &occurrence, false);
+	return Steered::cancelled;
+}
+
+Steered
 cancel_timer(JobReader *reader, const Job *job)
 {
 	TimerRow row;
 
-	/* it would come back when its rule is declared again, or checked after a restart */
 	if (is_occurrence(job->timer.key))
-		return Steered::recurring;
+		return cancel_occurrence(reader, job);
 	if (!job_lock_timer(reader, job, &row))
 		return Steered::moved;
 	job_end_delayed(&row, JobEnd::cancelled);

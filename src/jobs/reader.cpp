@@ -182,6 +182,17 @@ state_of_idle(const JobReader *reader, Job *job)
 									  : JobState::dead;
 }
 
+/* Nobody has reported an error for a delivery that timed out, so the row still has that of an earlier one, or 0. */
+Datum
+timeout_error(Datum earlier)
+{
+	constexpr const char *error = "timed out before its worker answered";
+
+	if (earlier == 0)
+		return CStringGetTextDatum(error);
+	return CStringGetTextDatum(psprintf("%s; last error: %s", error, TextDatumGetCString(earlier)));
+}
+
 bool
 read_message(const JobReader *reader, Job *job)
 {
@@ -209,7 +220,12 @@ read_message(const JobReader *reader, Job *job)
 		job->visible_until = row->visible_at;
 	}
 	else if (!row_is_replaced(slot) || !read_open_delivery(reader, job))
+	{
 		job->state = state_of_idle(reader, job);
+		/* every verdict removes the receipt */
+		if (!row->nulls[message_col_receipt])
+			job->last_error = timeout_error(job->last_error);
+	}
 	return true;
 }
 
@@ -365,10 +381,7 @@ job_reader_require_queue(const JobReader *reader)
 
 	index_scan_close(&scan);
 	if (!has_timers && !dead_letters_wait_for(reader->tenant, reader->name))
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("queue \"%s\" does not exist", name_to_cstring(reader->name)),
-				 errhint("Create it with queen.create_queue(), or by a first enqueue with queen.auto_create on.")));
+		raise_queue_not_found(reader->name);
 }
 
 bool

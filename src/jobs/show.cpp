@@ -378,8 +378,12 @@ queen_count_jobs(PG_FUNCTION_ARGS)
 	each_job(&reader, &walked, [&](const Job *job) { counts[(int) job->state]++; });
 	job_reader_close(&reader);
 	for (int state = 0; state < job_state_count; state++)
+	{
+		const bool is_kept = (JobState) state <= JobState::dead || keeps_history(&reader.queue);
+
 		if ((choice.states & state_bit((JobState) state)) != 0)
-			put_row(fcinfo, {job_state_name((JobState) state), counts[state]});
+			put_row(fcinfo, {job_state_name((JobState) state), null_if(!is_kept && counts[state] == 0, counts[state])});
+	}
 	return (Datum) 0;
 }
 

@@ -1,7 +1,7 @@
 /*
  * steering.cpp: following a job while others move it. See steering.h.
  *
- * Raises. Locks: a job's timer or dead letter, to the end of the transaction. Runs in backends.
+ * Raises. Locks: a job's rule, timer or dead letter, to the end of the transaction. Runs in backends.
  */
 #include "jobs/steering.h"
 
@@ -13,7 +13,7 @@ namespace queen
 Datum
 steered_datum(Steered verdict)
 {
-	constexpr const char *names[] = {"cancelled", "cancelling", "ready", "running", "recurring", "finished", "absent"};
+	constexpr const char *names[] = {"cancelled", "cancelling", "ready", "scheduled", "running", "finished", "absent"};
 
 	Assert(verdict != Steered::moved);
 	return CStringGetTextDatum(names[(int) verdict]);
@@ -25,6 +25,18 @@ job_lock_timer(JobReader *reader, const Job *job, TimerRow *row)
 	/* queen.schedule() may have given its key to another message */
 	return timer_lock(&reader->timers, &job->timer, row, RowWait::everybody) == TimerLock::locked &&
 		   uuid_from_datum(row->values[timer_col_message_id]) == job->id;
+}
+
+bool
+job_lock_occurrence(JobReader *reader, const Job *job, Occurrence *occurrence, TimerRow *row)
+{
+	if (!occurrence_await(occurrence, &job->timer, slot_int8(job->slot, timer_col_deliver_at)))
+		return false;
+	/* any change of the rule gives its occurrence a new id */
+	if (job_lock_timer(reader, job, row))
+		return true;
+	occurrence_close(occurrence);
+	return false;
 }
 
 bool

@@ -8,6 +8,7 @@
 
 #include "jobs/reader.h"
 #include "server/timed_wait.h"
+#include "timers/occurrences.h"
 
 namespace queen
 {
@@ -18,8 +19,8 @@ enum class Steered
 	cancelled,
 	cancelling,
 	ready,
+	scheduled,
 	running,
-	recurring,
 	finished,
 	absent,
 	moved, /* no answer yet: the job has changed since it was read */
@@ -29,6 +30,9 @@ Datum steered_datum(Steered verdict);
 
 /* Lock the timer of a job, waiting even for the firing process. Returns false if the job has left it. */
 bool job_lock_timer(JobReader *reader, const Job *job, TimerRow *row);
+
+/* The same for the next occurrence of a cron rule, and for its rule. If this returns true, occurrence_pass must follow. */
+bool job_lock_occurrence(JobReader *reader, const Job *job, Occurrence *occurrence, TimerRow *row);
 
 /* Lock the dead letter of a job, waiting if necessary. Returns false if it is gone. */
 bool job_lock_letter(JobReader *reader, const Job *job);

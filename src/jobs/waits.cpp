@@ -138,7 +138,7 @@ job_wait(WaitLook *look, const Job *job, const Session *holder)
 	const char *end = job->expires_at <= job->run_at ? " It will expire before then." : "";
 
 	if (job->state == JobState::scheduled)
-		return {"postponed", psprintf("Its worker has postponed it.%s", end), job->run_at};
+		return {"postponed", psprintf("It has been postponed.%s", end), job->run_at};
 	if (job->state == JobState::retrying)
 		return {"retry_delay", psprintf("An attempt has failed, and the time of the next has not come.%s", end),
 				job->run_at};

@@ -198,7 +198,7 @@ dead_queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
 	if (queue_find(tenant, name, row))
 		return true;
 	if (!dead_letters_wait_for(tenant, name))
-		raise_unknown_queue(name);
+		raise_queue_not_found(name);
 	row->queue_id = dead_of_no_queue;
 	return false;
 }

@@ -163,10 +163,18 @@ raise_unknown_queue(Name name)
 }
 
 void
+raise_queue_not_found(Name name)
+{
+	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", name_to_cstring(name)),
+					errhint("queen.list_queues() shows the existing queues.")));
+	pg_unreachable();
+}
+
+void
 queue_get(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
 	if (!queue_find(tenant, name, row))
-		raise_unknown_queue(name);
+		raise_queue_not_found(name);
 }
 
 void

@@ -144,6 +144,9 @@ void queue_tell(int64 queue_id);
 /* 42704: the queue does not exist. */
 [[noreturn]] void raise_unknown_queue(Name name);
 
+/* The same for a caller who looks at a queue or steers it, and so has probably mistyped its name. */
+[[noreturn]] void raise_queue_not_found(Name name);
+
 } // namespace queen
 
 #endif

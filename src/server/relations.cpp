@@ -50,9 +50,9 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 19, 18, 4, 7, 4, 7, 16, 11, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 20, 18, 4, 7, 4, 7, 16, 11, 7};
 
-constexpr int rule_columns_of_1_2 = 5;
+constexpr int rule_columns_of_1_2 = 6;
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {

@@ -12,7 +12,7 @@
 namespace queen
 {
 
-inline constexpr int max_named_columns = 19;
+inline constexpr int max_named_columns = 20;
 
 /* The first three columns are the key, by_key is the index on them. */
 struct KeyedTable

@@ -31,6 +31,12 @@ warn_if_unattended()
 					  errhint("Increase max_worker_processes, or call queen.fire_timers() regularly.")));
 }
 
+bool
+is_delayed(Name key, Datum message_id)
+{
+	return std::string_view(key.data, (Size) key.size) == uuid_text(uuid_from_datum(message_id));
+}
+
 } // namespace
 
 void
@@ -167,7 +173,7 @@ timer_delete(TimerTable *timers, TimerRow *row)
 }
 
 int64
-timers_delete_of_queue(const pg_uuid_t *tenant, Name queue)
+timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed)
 {
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen timer", ALLOCSET_DEFAULT_SIZES);
 	Snapshot snapshot = register_latest_snapshot();
@@ -184,14 +190,18 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 		ItemPointerData tid = scan.slot->tts_tid;
 		TimerRow row;
 
-		timer_wakeup_note(slot_int8(scan.slot, timer_col_visible_at));
-		if (delete_row_unless_changed(timers.table, &tid, snapshot))
-			count++;
-		/* changed meanwhile: a fired or cancelled timer is gone, a rescheduled one is found by its name */
-		else if (timer_lock(&timers, &name, &row, RowWait::everybody) == TimerLock::locked)
+		if (!only_delayed || is_delayed(name.key, slot_datum(scan.slot, timer_col_message_id)))
 		{
-			timer_delete(&timers, &row);
-			count++;
+			timer_wakeup_note(slot_int8(scan.slot, timer_col_visible_at));
+			if (delete_row_unless_changed(timers.table, &tid, snapshot))
+				count++;
+			/* changed meanwhile: a fired or cancelled timer is gone, a rescheduled one is found by its name */
+			else if (timer_lock(&timers, &name, &row, RowWait::everybody) == TimerLock::locked &&
+					 (!only_delayed || is_delayed(name.key, row.values[timer_col_message_id])))
+			{
+				timer_delete(&timers, &row);
+				count++;
+			}
 		}
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);

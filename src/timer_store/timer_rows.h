@@ -106,8 +106,11 @@ void timer_update(TimerTable *timers, TimerRow *row);
 /* Delete a locked row. */
 void timer_delete(TimerTable *timers, TimerRow *row);
 
-/* Delete a queue's timers except occurrences, waiting for locks and following updates. Returns their number. */
-int64 timers_delete_of_queue(const pg_uuid_t *tenant, Name queue);
+/*
+ * Delete a queue's timers except occurrences, or only the delayed messages, whose key is their id. Waits for locks and
+ * follows updates. Returns their number.
+ */
+int64 timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed = false);
 
 } // namespace queen
 

@@ -29,6 +29,7 @@ enum RuleColumn : int
 	rule_col_payload, /* this and the following ones since version 1.2 */
 	rule_col_options,
 	rule_col_last_id,
+	rule_col_ahead,
 	rule_col_skipped,
 	rule_col_last_skipped_at,
 	rule_cols,
@@ -42,6 +43,13 @@ inline int64
 rule_skipped(const RuleRow *rule)
 {
 	return rule->nulls[rule_col_skipped] ? 0 : DatumGetInt64(rule->values[rule_col_skipped]);
+}
+
+/* How many occurrences were run or cancelled before their time, since one last fell due. */
+inline int32
+rule_ahead(const RuleRow *rule)
+{
+	return rule->nulls[rule_col_ahead] ? 0 : DatumGetInt32(rule->values[rule_col_ahead]);
 }
 
 void rule_table_open(RuleTable *rules, LOCKMODE mode);

@@ -45,7 +45,8 @@ is_stranded(const RuleRow *rule, TimestampTz now, Recurrence *recurrence, Timest
 		!recurrence_next(recurrence, now + (recurrence->spec.elapsed ? elapsed_tolerance : daytime_tolerance),
 						 &furthest))
 		return false;
-	return DatumGetTimestampTz(rule->values[rule_col_next_at]) > furthest;
+	return DatumGetTimestampTz(rule->values[rule_col_next_at]) >
+		   recurrence_skip(recurrence, furthest, rule_ahead(rule));
 }
 
 /* Returns false if another transaction has locked the rule or its occurrence. Lowers *earliest to its new time. */

@@ -176,10 +176,17 @@ check_size(const RuleRow *row, TimestampTz next)
 					   occurrence_headers(row, next, next));
 }
 
+void
+keep_column(const RuleRow *old, RuleRow *row, RuleColumn column)
+{
+	row->values[column] = old->values[column];
+	row->nulls[column] = old->nulls[column];
+}
+
 /*
  * The next time of a rule that replaces another. An unchanged rule keeps its anchor and its pending time, so that an
  * application that declares its rules at every start does not postpone them. The time is never later than the one
- * computed from now, because the clock may have been ahead when it was stored.
+ * computed from now and the occurrences that were taken early, because the clock may have been ahead when it was stored.
  */
 TimestampTz
 keep_phase(const RuleRow *old, RuleRow *row, const Recurrence *recurrence, TimestampTz next)
@@ -191,16 +198,10 @@ keep_phase(const RuleRow *old, RuleRow *row, const Recurrence *recurrence, Times
 		strcmp(zone, pg_get_timezone_name(recurrence->zone)) != 0)
 		return next;
 	row->values[rule_col_anchor_at] = old->values[rule_col_anchor_at];
+	keep_column(old, row, rule_col_ahead);
 	if (recurrence_next(&before, GetCurrentTimestamp(), &next) && !old->nulls[rule_col_next_at])
-		next = Min(next, DatumGetTimestampTz(old->values[rule_col_next_at]));
+		next = Min(recurrence_skip(&before, next, rule_ahead(old)), DatumGetTimestampTz(old->values[rule_col_next_at]));
 	return next;
-}
-
-void
-keep_column(const RuleRow *old, RuleRow *row, RuleColumn column)
-{
-	row->values[column] = old->values[column];
-	row->nulls[column] = old->nulls[column];
 }
 
 /* Insert or update the rule and its occurrence. Returns false after a concurrent insert. */

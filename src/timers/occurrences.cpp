@@ -2,7 +2,7 @@
  * occurrences.cpp: due occurrences of rules. See occurrences.h and README.md.
  *
  * Raises. Locks: the rule's row, then the occurrence's, both without waiting. Runs in the pulse and in
- * fire_timers(); queen.schedule_cron() uses it to build rows.
+ * fire_timers(); queen.schedule_cron() uses it to build rows. run_job and cancel_job do wait for the rule.
  */
 #include "timers/occurrences.h"
 
@@ -87,17 +87,15 @@ last_job_remains(const RuleRow *rule, const DueTimer *timer, Snapshot snapshot, 
 	return remains;
 }
 
-} // namespace
-
 RuleState
-occurrence_open(Occurrence *occurrence, const DueTimer *timer)
+open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWait wait)
 {
-	const TimerName name = {&timer->tenant, timer->queue, {timer->key.data + 1, timer->key.size - 1}};
+	const TimerName name = {timer->tenant, timer->queue, {timer->key.data + 1, timer->key.size - 1}};
 	Recurrence recurrence;
 	TimerLock lock;
 
 	rule_table_open(&occurrence->rules, RowExclusiveLock);
-	lock = rule_lock(&occurrence->rules, &name, &occurrence->rule, RowWait::nobody);
+	lock = rule_lock(&occurrence->rules, &name, &occurrence->rule, wait);
 	if (lock != TimerLock::locked || !recurrence_of_rule(&occurrence->rule, &recurrence))
 	{
 		rule_table_close(&occurrence->rules);
@@ -105,11 +103,39 @@ occurrence_open(Occurrence *occurrence, const DueTimer *timer)
 			return RuleState::unreadable;
 		return lock == TimerLock::held ? RuleState::held : RuleState::gone;
 	}
-	occurrence->at = timer->deliver_at;
+	occurrence->at = at;
 	/* after now, so that one message stands for all missed ones; after this one, in case the clock was set back */
-	if (!recurrence_next(&recurrence, Max(GetCurrentTimestamp(), timer->deliver_at), &occurrence->next))
+	if (!recurrence_next(&recurrence, Max(GetCurrentTimestamp(), at), &occurrence->next))
 		occurrence->next = DT_NOEND;
 	return RuleState::ready;
+}
+
+[[noreturn]] void
+raise_unreadable()
+{
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("could not read the cron rule"),
+					errhint("The server may not know its time zone. queen.schedule_cron() replaces the rule.")));
+	pg_unreachable();
+}
+
+} // namespace
+
+RuleState
+occurrence_open(Occurrence *occurrence, const DueTimer *timer)
+{
+	const TimerName name = {&timer->tenant, timer->queue, timer->key};
+
+	return open_rule(occurrence, &name, timer->deliver_at, RowWait::nobody);
+}
+
+bool
+occurrence_await(Occurrence *occurrence, const TimerName *timer, TimestampTz at)
+{
+	const RuleState state = open_rule(occurrence, timer, at, RowWait::everybody);
+
+	if (state == RuleState::unreadable)
+		raise_unreadable();
+	return state == RuleState::ready;
 }
 
 void
@@ -167,7 +193,7 @@ occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row)
 }
 
 void
-occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed)
+occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed, int32 ahead)
 {
 	RuleRow *rule = &occurrence->rule;
 
@@ -186,7 +212,21 @@ occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence
 	rule->nulls[rule_col_next_at] = occurrence->next == DT_NOEND;
 	if (pushed)
 		keyed_row_put(rule, rule_col_last_at, TimestampTzGetDatum(occurrence->at));
+	keyed_row_put(rule, rule_col_ahead, Int32GetDatum(ahead));
+	rule->nulls[rule_col_ahead] = ahead == 0;
 	keyed_row_update(&occurrence->rules, rule);
+}
+
+void
+occurrence_pass(TimerTable *timers, const TimerRow *timer, Occurrence *occurrence, bool pushed)
+{
+	RuleRow *rule = &occurrence->rule;
+
+	if (pushed)
+		keyed_row_put(rule, rule_col_last_id, timer->values[timer_col_message_id]);
+	occurrence_renew(timers, timer->tid, occurrence, pushed,
+					 occurrence->at > GetCurrentTimestamp() ? rule_ahead(rule) + 1 : 0);
+	occurrence_close(occurrence);
 }
 
 OccurrenceEnd
@@ -202,8 +242,7 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 	if (state == RuleState::held)
 		return OccurrenceEnd::held;
 	if (state == RuleState::unreadable)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("could not read the cron rule"),
-						errhint("The server may not know its time zone. queen.schedule_cron() replaces the rule.")));
+		raise_unreadable();
 	if (state == RuleState::gone)
 		return delete_row_unless_locked(timers->table, &tid, snapshot) ? OccurrenceEnd::drop : OccurrenceEnd::held;
 	if (lock_row(timers->table, &tid, snapshot, false) != TM_Ok)

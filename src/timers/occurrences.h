@@ -35,7 +35,16 @@ void occurrence_close(Occurrence *occurrence);
 void occurrence_message(const Occurrence *occurrence, const core::Uuid &id, TimerMessage *message);
 
 /* Replace the occurrence's locked row by the next one, if any, and update the rule. */
-void occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed);
+void occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed, int32 ahead = 0);
+
+/*
+ * For a user who takes the occurrence at this time: lock its rule, waiting even for a fire. Returns false if the rule is
+ * gone, and raises 22023 if it cannot be read. Otherwise occurrence_close or occurrence_pass must follow.
+ */
+bool occurrence_await(Occurrence *occurrence, const TimerName *timer, TimestampTz at);
+
+/* Go on with the occurrence after this locked one, which that user has run or cancelled, and close. */
+void occurrence_pass(TimerTable *timers, const TimerRow *timer, Occurrence *occurrence, bool pushed);
 
 /* A new row for a rule's occurrence. */
 void occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row);

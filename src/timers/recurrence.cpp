@@ -106,4 +106,12 @@ recurrence_next(const Recurrence *recurrence, TimestampTz after, TimestampTz *ne
 	return true;
 }
 
+TimestampTz
+recurrence_skip(const Recurrence *recurrence, TimestampTz first, int32 ahead)
+{
+	while (ahead > 0 && recurrence_next(recurrence, first, &first))
+		ahead--;
+	return first;
+}
+
 } // namespace queen

@@ -29,6 +29,9 @@ bool recurrence_of_rule(const RuleRow *rule, Recurrence *recurrence);
 /* The first occurrence after a time. Returns false if there is none. Never raises. */
 bool recurrence_next(const Recurrence *recurrence, TimestampTz after, TimestampTz *next);
 
+/* The latest that a rule's next time can be, if first follows now and so many were taken ahead of time. Never raises. */
+TimestampTz recurrence_skip(const Recurrence *recurrence, TimestampTz first, int32 ahead);
+
 } // namespace queen
 
 #endif

@@ -294,7 +294,7 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 {
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
-	row->in_flight = false;
+	Assert(!row->in_flight || message_is_postponed(row));
 	row->attempts = 0;
 	row->values[message_col_log_id] = Int64GetDatum(row->log_id);
 	row->values[message_col_order] = Int64GetDatum(row->order);
@@ -304,7 +304,7 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 	fill_state(row);
 	table_writer_add(writer_of(messages), &messages->batch, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);
-	count(messages, row, 1, 0);
+	count(messages, row, !row->in_flight, row->in_flight);
 	scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
 }
 

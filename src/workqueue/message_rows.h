@@ -111,7 +111,7 @@ message_is_leased(const MessageRow *row, TimestampTz now)
 	return row->in_flight && !row->nulls[message_col_receipt] && row->visible_at > now;
 }
 
-/* Did its worker give it back with queen.postpone? It has not been delivered since, and visible_at may have passed. */
+/* Was it put off by queen.postpone, run_job or retry_dead? It has not been delivered since, and visible_at may have passed. */
 inline bool
 message_is_postponed(const MessageRow *row)
 {
@@ -131,7 +131,7 @@ void work_admission_open(Admission *admission, const QueueRow *queue);
 MarkKey message_mark(const MessageTable *messages, const MessageRow *row);
 int64 message_key(const MessageRow *row);
 
-/* Insert a READY message, at the latest when the table is closed. The commit wakes a waiter of queue_id. */
+/* Insert a READY or postponed message, at the latest when the table is closed. The commit wakes a waiter of queue_id. */
 void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
 
 /*

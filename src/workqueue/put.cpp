@@ -9,6 +9,7 @@
 #include "queue/drop_lock.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
+#include "server/call_site.h"
 #include "server/kept_array.h"
 #include "server/settings.h"
 #include "workqueue/counts/shard_choice.h"
@@ -147,9 +148,11 @@ put_message(PutTarget *target, const WorkMessage *message)
 		row.order += keyed_orders;
 	row.priority = message->priority != 0 ? message->priority : priority_medium;
 	memset(row.nulls, true, sizeof(row.nulls));
-	message_set_expiry(&row, expiry_of_new(&target->queue, message->ttl, target->now));
+	row.in_flight = message->postponed_by > 0;
+	row.visible_at = row.in_flight ? target->now + message->postponed_by : 0;
+	message_set_expiry(&row, expiry_of_new(&target->queue, message->ttl, target->now + message->postponed_by));
 	for (int column = message_col_id; column <= message_col_state; column++)
-		row.nulls[column] = false;
+		row.nulls[column] = column == message_col_delivered_at || column == message_col_receipt;
 	row.values[message_col_id] = PointerGetDatum(message->id.bytes);
 	row.values[message_col_enqueued_at] = TimestampTzGetDatum(target->now);
 	row.values[message_col_shard] = Int16GetDatum(target->shard);
@@ -192,6 +195,14 @@ ttl_argument(FunctionCallInfo fcinfo, int argno)
 	if (PG_ARGISNULL(argno))
 		return 0;
 	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "ttl", ttl_least, ttl_most);
+}
+
+int64
+postponement_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (!has_filter(fcinfo, argno, "delay"))
+		return 0;
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, delay_most);
 }
 
 int32

@@ -29,6 +29,7 @@ struct WorkMessage
 	TimestampTz deliver_at; /* for deduplication; 0: at once */
 	bool scheduled;			/* it has a time of its own, which may have passed */
 	bool duplicate;			/* set by work_dedup_claim: it was dropped, or it replaces another */
+	int64 postponed_by;		/* it enters the queue now, but is hidden for so long */
 };
 
 /* A queue that messages are put into. */
@@ -64,6 +65,9 @@ int16 priority_argument(FunctionCallInfo fcinfo, int argno);
 
 /* A time to live in microseconds; 0 when it is null. 22023. */
 int64 ttl_argument(FunctionCallInfo fcinfo, int argno);
+
+/* The delay of a job that is run again, in microseconds; 0 when it is null. 22023, and 22004 if a query left it null. */
+int64 postponement_argument(FunctionCallInfo fcinfo, int argno);
 
 /* A job's own maximum of attempts; 0 when it is null. 22023. */
 int32 max_attempts_argument(FunctionCallInfo fcinfo, int argno);

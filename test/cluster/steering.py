@@ -131,10 +131,10 @@ def lists(p: Session, nodes: list[Session]) -> None:
             FROM list_dead_causes('listed', after => %s, max_examined => 3)""", after)[0]
         counts.append(count)
     check("counting goes on only where it stopped", counts, [9, 3])
-    check("search_dead", found(p, "search_dead('listed', 'timeout after 1 ms', max_rows => 3)"), list(range(5, 12)))
+    check("search_dead", found(p, "search_dead('listed', 'timeout after ? ms', max_rows => 3)"), list(range(5, 12)))
     check("max_rows selects the oldest dead letters of the cluster",
           (p.rows("SELECT delete_dead('listed', before => 'infinity', max_rows => 2)"),
-           p.rows("SELECT retry_dead('listed', 'timeout after ? ms', max_rows => 4)"), q.messages()),
+           p.rows("SELECT retry_dead('listed', error => 'timeout', max_rows => 4, delay => '0')"), q.messages()),
           ([(2,)], [(4,)], [5, 6, 7, 8]))
     check("without it, all", (p.value("SELECT retry_dead('listed', 'b')"), q.messages(),
                               p.value("SELECT delete_dead('listed', before => 'infinity')")), (2, [3, 13], 4))

@@ -55,6 +55,7 @@ step o_run		{ SELECT queen.run_job('q', id) FROM job; }
 step duplicate	{ SELECT queen.enqueue('q', '2', dedup_key => 'k') = id AS dropped FROM job; }
 step retry_dead	{ SELECT queen.retry_dead('q', 'no'); }
 step redrive	{ SELECT queen.redrive('q'); }
+step purge		{ SELECT queen.purge_queue('q'); }
 step maintain	{ CALL queen.maintain(); }
 step rest		{ SELECT rest(); }
 
@@ -84,3 +85,5 @@ permutation delayed w_begin fire run w_commit rest
 permutation keyed begin cancel duplicate rollback begin cancel duplicate commit rest
 # A dead job that two sessions run at once runs once, and a cancellation follows it.
 permutation take fail begin run o_run commit rest take fail begin run retry_dead commit take fail begin run o_cancel commit rest
+# A purge waits for a fire or a cancellation that has a delayed job, and removes the job however that ends.
+permutation delayed w_begin fire purge w_commit take delayed w_begin fire purge w_rollback rest delayed begin cancel purge rollback rest

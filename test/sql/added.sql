@@ -57,7 +57,7 @@ SELECT count(queen.schedule('log', 't' || n, '1', delay => '0')) FROM generate_s
 SELECT queen.fire_timers();
 SELECT count(queen.configure('work', '{"keep_finished": "1 h"}')), count(queen.declare_cron('work', 'rule', '@yearly', '1', options => '{"priority": "low"}'));
 SELECT count(queen.complete(message_id, receipt, '1')) FROM queen.dequeue_any('{work}', 2, '1 h');
-SELECT count(queen.postpone(message_id, receipt, '1 h')), count(queen.run_job('work', message_id, '0')) FROM queen.dequeue('work', 2, '1 h');
+SELECT count(queen.postpone(message_id, receipt, '1 h')), count(queen.run_job('work', message_id, message => '0')) FROM queen.dequeue('work', 2, '1 h');
 SELECT count(queen.fail(message_id, receipt, 'no')) FROM queen.dequeue('work', 2, '1 h');
 SELECT queen.retry_dead('work', 'no', max_rows => 1), queen.cancel_jobs('work', 'dead');
 SELECT (SELECT count(*) FROM tool.finished_jobs) AS finished, (SELECT count(*) FROM tool.job_attempts) AS attempts;

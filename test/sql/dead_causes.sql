@@ -25,7 +25,10 @@ SELECT cause, count, resume_after IS NOT NULL FROM queen.list_dead_causes('dc', 
 SELECT max(resume_after) AS after FROM queen.list_dead_causes('dc', max_examined => 9) \gset
 SELECT sum(count) FROM queen.list_dead_causes('dc', after => :'after');
 
--- A cause and any error of that cause select the same.
+-- A cause must be given as it is listed; an error is selected by any part of it.
+SELECT count(*) FROM queen.search_dead('dc', error => 'at line 3');
+SELECT sum(count) FROM queen.list_dead_causes('dc', 'timeout after ? ms', 'after 7');
+SELECT queen.retry_dead('dc', 'timeout after 7 ms'), queen.delete_dead('dc', error => 'timeout after ? ms');
 SELECT message, cause FROM queen.search_dead('dc', 'timeout after ? ms');
 SELECT count(*) FROM queen.search_dead('dc', 'timeout after 12345 ms');
 SELECT count(*) FROM queen.list_dead_causes('dc') c, queen.search_dead('dc', c.cause);
@@ -36,11 +39,19 @@ SELECT message_id IS NULL, resume_after = :'after' FROM queen.search_dead('dc', 
 
 -- Retried jobs are the same jobs, with fresh attempts.
 CREATE TABLE earlier AS SELECT * FROM queen.search_dead('dc');
-SELECT queen.retry_dead('dc', 'order ? not found', max_rows => 2), queen.retry_dead('dc', 'order 1 not found', key => 'k1');
+SELECT queen.retry_dead('dc', 'order ? not found', max_rows => 2), queen.retry_dead('dc', error => 'not found', key => 'k1');
 SELECT d.message, d.attempt, d.priority, d.headers FROM queen.dequeue('dc', 100) d JOIN earlier USING (message_id) ORDER BY d.message;
 SELECT queen.delete_dead('dc', 'timeout after ? ms', max_rows => 1), queen.delete_dead('dc', 'no error was reported');
 SELECT string_agg(message ->> 'n', ' ') FROM queen.search_dead('dc');
 SELECT queen.retry_dead('dc', before => 'infinity'), queen.delete_dead('dc', before => 'infinity');
+
+-- Errors of one class stay apart, and jobs can be retried later.
+SELECT count(bury('dc repr', 1, format('ConnectionError(%L)', e))) FROM unnest('{smtp down,port 25 closed,port 587 closed}'::text[]) e;
+SELECT cause, count FROM queen.list_dead_causes('dc repr');
+SELECT queen.retry_dead('dc repr', error => 'port 25 ', delay => '30 days'), queen.retry_dead('dc repr', error => 'smtp', delay => '0');
+SELECT state, attempts, date_trunc('hour', run_at - enqueued_at), expires_at - run_at FROM queen.list_jobs('dc repr', 'ready, scheduled');
+SELECT count(*) FROM queen.dequeue('dc repr', 10);
+SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
 
 -- A message of a log goes only to the group in which it failed, unless all are asked for.
 SELECT count(queen.create_queue('dc log', options => '{"max_deliveries": 1}'));
@@ -58,6 +69,9 @@ SELECT attempts(
 	$$SELECT queen.retry_dead('dc')$$,
 	$$SELECT queen.delete_dead('dc', NULL, max_rows => 1)$$,
 	$$SELECT queen.delete_dead('dc', '')$$,
+	$$SELECT queen.delete_dead('dc', error => '')$$,
+	$$SELECT queen.retry_dead('dc', 'x', delay => '-1 s')$$,
+	$$SELECT queen.retry_dead('dc log', 'x', delay => '1 s')$$,
 	$$SELECT queen.delete_dead('dc', headers => '{}')$$,
 	$$SELECT queen.delete_dead('dc', (SELECT cause FROM earlier WHERE false), before => now())$$,
 	$$SELECT queen.retry_dead('dc', 'x', max_rows => 0)$$,
@@ -66,4 +80,4 @@ SELECT attempts(
 	$$SELECT queen.search_dead('dc', after => 'x')$$,
 	$$SELECT queen.list_dead_causes('dc unknown')$$);
 
-SELECT queen.drop_queue('dc'), queen.drop_queue('dc log');
+SELECT queen.drop_queue('dc'), queen.drop_queue('dc log'), queen.drop_queue('dc repr');

@@ -149,9 +149,24 @@ SELECT rest('sj run'), grab('sj run') <> '';
 SELECT message, attempt, message_id = id(message #>> '{}'), headers FROM held ORDER BY message;
 SELECT grab('sj run'), history('sj run');
 
+-- With a delay, it becomes ready later. A timer keeps its key, and the default time to live begins after the delay.
+SELECT fill('sj later');
+SELECT state, queen.run_job('sj later', id(state), '30 days', priority => 'low') FROM states;
+SELECT message, state, priority, attempts, timer_key, round(extract(epoch FROM run_at - now()) / 86400), expires_at - run_at
+FROM queen.list_jobs('sj later', 'scheduled') ORDER BY message;
+SELECT grab('sj later'), rest('sj later'), queen.enqueue('sj later', '2', dedup_key => 'dead') = id('dead');
+SELECT count(queen.run_job('sj later', id(state), '1 microsecond')) FROM states;
+SELECT grab('sj later') <> '';
+SELECT message, attempt, message_id = id(message #>> '{}') FROM held WHERE message NOT IN ('"timer"', '"delayed"') ORDER BY message;
+INSERT INTO ids SELECT 'brief', queen.enqueue('sj later', '"brief"', ttl => '1 h');
+\set VERBOSITY terse
+SELECT queen.run_job('sj later', id('brief'), '2 h');
+\set VERBOSITY default
+SELECT queen.run_job('sj later', id('brief'), '600');
+
 -- A correction applies in every state but running. It cannot change the key.
 SELECT fill('sj correct');
-SELECT state, queen.run_job('sj correct', id(state), to_jsonb('new ' || state), headers => '{"queen_key": "other", "a": 1}', priority => 'high')
+SELECT state, queen.run_job('sj correct', id(state), message => to_jsonb('new ' || state), headers => '{"queen_key": "other", "a": 1}', priority => 'high')
 FROM states;
 SELECT queen.run_job('sj correct', id('ready'), payload => '\x01'), queen.run_job('sj correct', id('dead'), headers => '{}');
 SELECT grab('sj correct') <> '';
@@ -187,10 +202,42 @@ SELECT queen.run_job('sj missing', id('ready')), queen.run_job('sj missing', id(
 SELECT grab('sj missing');
 SELECT expires_at - enqueued_at FROM held;
 
--- The next occurrence of a cron rule is left alone.
-SELECT count(queen.create_queue('sj cron', 'work')), count(queen.schedule_cron('sj cron', 'yearly', '@every 100h', '1'));
-SELECT queen.cancel_job(queue, message_id), queen.run_job(queue, message_id) FROM queen.log_timers WHERE queue = 'sj cron';
-SELECT queen.cancel_jobs('sj cron', 'scheduled'), rest('sj cron');
+-- The next occurrence of a cron rule is cancelled or run like any job, and the rule goes on with the one after it.
+SELECT count(queen.create_queue('sj cron', 'work', '{"keep_finished": "1 day"}'));
+CREATE VIEW declared AS SELECT next_at FROM queen.declare_cron('sj cron', 'rule', '@every 100h', '"cron"', options => '{"priority": "high", "ttl": "1 h"}');
+SELECT next_at AS first FROM declared \gset
+CREATE VIEW occurrence AS SELECT message_id, extract(epoch FROM run_at - :'first')::integer / 3600 AS hours FROM queen.list_jobs('sj cron', 'scheduled');
+SELECT queen.cancel_job('sj cron', message_id), queen.cancel_job('sj cron', message_id) FROM occurrence;
+SELECT hours, history('sj cron') FROM occurrence;
+INSERT INTO ids SELECT 'cron', message_id FROM occurrence;
+SELECT queen.run_job('sj cron', id('cron')), queen.run_job('sj cron', id('cron')), grab('sj cron');
+SELECT message_id = id('cron'), priority, expires_at - enqueued_at, headers ? 'queen_cron' FROM held;
+SELECT last_message_id = id('cron') FROM queen.list_cron_rules('sj cron');
+-- Neither declaring the rule again nor the session's first fire, which checks the clock, brings them back.
+SELECT next_at - :'first' FROM declared;
+SELECT count(queen.fire_timers());
+SELECT hours FROM occurrence;
+SELECT queen.cancel_jobs('sj cron', 'scheduled');
+SELECT hours FROM occurrence;
+-- A changed rule starts anew.
+SELECT next_at < :'first' FROM queen.schedule_cron('sj cron', 'rule', '@every 50h', '"cron"');
+
+-- A purge takes delayed jobs and their dedup keys along, but neither timers with keys nor rules, nor anything of a log.
+SELECT fill('sj purge'), count(queen.schedule_cron('sj purge', 'rule', '@every 100h', '1'));
+SELECT count(queen.create_queue('sj purge log')), count(queen.push('sj purge log', '1', delay => '1 h'));
+SELECT queen.purge_queue('sj purge'), queen.purge_queue('sj purge log'), rest('sj purge log');
+SELECT state, timer_key FROM queen.list_jobs('sj purge');
+SELECT queen.enqueue('sj purge', '2', delay => '1 h', dedup_key => 'delayed') <> id('delayed');
+
+-- A delivery that timed out shows as an error, and states that a queue does not keep have no count.
+SELECT count(queen.create_queue('sj timeout', 'work', '{"retry_delay": 0}')), put('sj timeout', 'slow'), grab('sj timeout');
+SELECT leases_end('sj timeout');
+SELECT state, last_error FROM queen.get_job('sj timeout', id('slow'));
+SELECT grab('sj timeout');
+SELECT queen.reject(message_id, receipt, 'no') FROM held;
+SELECT grab('sj timeout'), leases_end('sj timeout');
+SELECT last_error FROM queen.list_jobs('sj timeout', error => 'timed out');
+SELECT q, state, count FROM unnest('{sj timeout,sj cron}'::text[]) q, queen.count_jobs(q, 'dead, completed');
 
 -- cancel_jobs selects by state and by filter.
 SELECT fill('sj many');
@@ -221,7 +268,8 @@ SELECT attempts(
 	$$SELECT queen.cancel_job('sj log', id('ready'))$$,
 	$$SELECT queen.cancel_job('sj all', NULL)$$,
 	$$SELECT queen.cancel_job('sj all', id('ready'), NULL)$$,
-	$$SELECT queen.run_job('sj all', id('ready'), '1', '\x01')$$,
+	$$SELECT queen.run_job('sj all', id('ready'), NULL, '1', '\x01')$$,
+	$$SELECT queen.run_job('sj all', id('ready'), '2 years')$$,
 	$$SELECT queen.run_job('sj all', id('ready'), headers => '1')$$,
 	$$SELECT queen.run_job('sj all', id('ready'), priority => 'urgent')$$,
 	$$SELECT queen.cancel_jobs('sj all')$$,

@@ -103,7 +103,7 @@ $sql->("SELECT count(queen.enqueue('many', '0', delay => '1 day')), count(queen.
 foreach my $table (qw(dead_letters log_timers messages))
 {
 	my ($one, $other) = split /\n/, $sql->("SELECT message_id FROM queen.$table ORDER BY 1 DESC LIMIT 2");
-	my $rows = $sql->("BEGIN; SELECT FROM queen.cancel_job('many', '$one'), queen.run_job('many', '$other', '1');
+	my $rows = $sql->("BEGIN; SELECT FROM queen.cancel_job('many', '$one'), queen.run_job('many', '$other', message => '1');
 		SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE schemaname = 'queen'; COMMIT");
 
 	cmp_ok($rows, '<', 30, "a job is found by index in $table");
@@ -139,7 +139,7 @@ finish_load(
 		'work@4' => "BEGIN;\nSELECT work();\n\\sleep 2 ms\nCOMMIT;",
 		'undo' => "BEGIN;\nSELECT work();\n\\sleep 2 ms\nROLLBACK;",
 		'cancel' => "BEGIN;\nINSERT INTO verdicts SELECT id, queen.cancel_job('load', id) FROM busy_job() id ON CONFLICT DO NOTHING;\n\\sleep 1 ms\nCOMMIT;",
-		'run' => "SELECT queen.run_job('load', busy_job(), '1');",
+		'run' => "SELECT queen.run_job('load', busy_job(), message => '1');",
 		'retry' => "SELECT queen.retry_dead('load', 'no', max_rows => 1);"),
 	'producers, consumers, timers and admins meet');
 $sql->('CALL queen.maintain()');
