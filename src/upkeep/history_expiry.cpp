@@ -39,7 +39,7 @@ floor_of(Relation table, int64 queue_id)
 {
 	Floor *floor = &floors[(uint64) queue_id % lengthof(floors)];
 
-	if (!IsBackgroundWorker || floor->install_id != own_install_id() || floor->queue_id != queue_id ||
+	if (MyBgworkerEntry == nullptr || floor->install_id != own_install_id() || floor->queue_id != queue_id ||
 		!TransactionIdPrecedes(GetOldestNonRemovableTransactionId(table), floor->until))
 		*floor = {own_install_id(), queue_id, XidFromFullTransactionId(ReadNextFullTransactionId()), DT_NOBEGIN};
 	return floor;
