@@ -14,7 +14,7 @@ CREATE FUNCTION queen.cancel_jobs(queue text, state text DEFAULT NULL, key text 
 	force boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_jobs';
 COMMENT ON FUNCTION queen.cancel_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, boolean) IS
-'Cancels the jobs that meet all given criteria, as queen.cancel_job does, and returns their number. The criteria are those of queen.count_jobs, which tells beforehand how many there are. Without a state, they apply to scheduled, ready, running, retrying and dead jobs. At least one criterion is required (22023), and one that a query left null is an error (22004).
+'Cancels the jobs that meet all given criteria, as queen.cancel_job does, and returns their number. The criteria are those of queen.count_jobs, which tells beforehand how many there are. Without a state, they apply to scheduled, ready, running, retrying and dead jobs. At least one criterion is required (22023), and one that a subquery, column or aggregate left null is an error (22004). But a parameter or variable that is null counts as not given, so that the call selects more: check it first.
 
 Scheduled jobs include the timers of queen.schedule and the next occurrence of each cron rule. The rules stay, and go on with the occurrence after it. A selected job is cancelled even if its state changes during the call. To remove all messages of a large queue, queen.purge_queue is much faster.';
 
@@ -33,4 +33,4 @@ Arguments:
   headers: replaces its headers, except those whose names begin with "queen_"
   priority: high, medium or low
 
-A dead job gets fresh attempts, and lives for the queue''s message_ttl. It runs even if another job has taken its dedup_key meanwhile. The next occurrence of a cron rule runs instead of at its time, even despite skip_while, and the rule goes on with the one after it. Pause and limits still apply. Waits up to queen.flush_timeout (QN002) for a transaction that is changing the job''s timer, rule or dead letter, for a drop or purge, and, with a dead job, for queen.erase.';
+An expired job counts as dead if the cleanup would make it a dead letter, and as finished otherwise. A dead job gets fresh attempts, and lives for the queue''s message_ttl. It runs even if another job has taken its dedup_key meanwhile. The next occurrence of a cron rule runs instead of at its time, even despite skip_while, and the rule goes on with the one after it. Pause and limits still apply. Waits up to queen.flush_timeout (QN002) for a transaction that is changing the job''s timer, rule or dead letter, for a drop or purge, and, with a dead job, for queen.erase.';

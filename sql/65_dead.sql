@@ -86,9 +86,9 @@ CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text
 	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
 COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval) IS
-'Sends the dead letters that meet the criteria of queen.search_dead again, deletes them in the same transaction, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a query left null is an error (22004). To select all, pass before => ''infinity''. A call that selects nothing causes a NOTICE.
+'Sends the dead letters that meet the criteria of queen.search_dead again, deletes them in the same transaction, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a subquery, column or aggregate left null is an error (22004). But a parameter or variable that is null counts as not given, so that the call selects more: check it first. To select all, pass before => ''infinity''. A call that selects nothing causes a NOTICE.
 
-Jobs become ready as by queen.run_job, at once or after "delay" (up to a year; 42809 for a log queue). They keep their ids, priorities and keys, and get fresh attempts. Messages of a log queue are pushed as by queen.redrive, with new ids, but by default only for the groups in which they failed. Waits for a transaction that is changing the same dead letters.';
+Jobs that have no attempt left are made dead letters first, so the call may select more than queen.search_dead has shown. Jobs become ready as by queen.run_job, at once or after "delay" (up to a year; 42809 for a log queue). They keep their ids, priorities and keys, and get fresh attempts. Messages of a log queue are pushed as by queen.redrive, with new ids, but by default only for the groups in which they failed. Waits for a transaction that is changing the same dead letters.';
 
 CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -96,7 +96,7 @@ CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error tex
 	max_rows integer DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_delete_dead';
 COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer) IS
-'Deletes the dead letters that meet the criteria of queen.search_dead, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a query left null is an error (22004). A call that selects nothing causes a NOTICE. Waits for a transaction that is changing the same dead letters.';
+'Deletes the dead letters that meet the criteria of queen.search_dead, and returns their number. Like queen.retry_dead, it first makes dead letters of jobs that have no attempt left. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a subquery, column or aggregate left null is an error (22004). But a parameter or variable that is null counts as not given, so that the call selects more: check it first. A call that selects nothing causes a NOTICE. Waits for a transaction that is changing the same dead letters.';
 
 CREATE FUNCTION queen.idempotency_key(message_id uuid, headers jsonb)
 RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_idempotency_key';

@@ -193,7 +193,7 @@ BEGIN
 			-- all causes, since one that is rare here may be frequent elsewhere; a node without a position has finished counting
 			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($13, node, epoch) own,
 				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, own, CASE WHEN $14 > 0 THEN 2147483647 ELSE $14 END, $15) c
-				WHERE $12 IS NULL OR own IS NOT NULL)'),
+				WHERE $13 IS NULL OR own IS NOT NULL)'),
 			('list_dead', 'queen.list_dead($1, $2, nullif(($3 - node) >> 8, -1), $4)'),
 			('purge_dead', 'queen.purge_dead($1, $2, queen_node.own_dead_ids($3, node), $4)'),
 			('redrive', 'queen.redrive($1, $2, queen_node.own_dead_ids($3, node), $4, $5)')

@@ -145,6 +145,14 @@ $holder->quit;
 wait_until(sub { advance_clock(2); $node->reload; $sql->($is_clean) eq 't' }, 'a pass from the bottom');
 pass('afterwards it finds the one that it has skipped');
 
+# ---- the keeper buries what no consumer comes for ----
+
+$sql->(q{SELECT queen.create_queue('deserted', 'work', '{"max_delivery_attempts": 1}'); SELECT queen.enqueue('deserted', '1')});
+$sql->($take->('deserted'));
+advance_clock(7200, 'wall');
+wait_until(sub { advance_clock(2); $node->reload; $sql->(q{SELECT count(*) FROM queen.list_dead('deserted')}) == 1 }, 'a burial');
+pass('a job whose last attempt has timed out becomes a dead letter without a dequeue');
+
 is($sql->('SELECT * FROM queen.verify()'), '', 'the tables agree');
 $node->stop;
 check_log($node);
