@@ -5,6 +5,7 @@
  */
 #include "server/table_access.h"
 
+#include "server/index_predicates.h"
 #include "server/subtransaction.h"
 
 namespace queen
@@ -156,6 +157,7 @@ table_writer_open(TableWriter *writer, Relation table, int columns, bool specula
 	/* range table index 0: there is no range table, and an update of an indexed column would read it */
 	InitResultRelInfo(writer->rri, table, 0, nullptr, 0);
 	ExecOpenIndices(writer->rri, speculative);
+	index_predicates_supply(writer->rri);
 	writer->slot = table_slot_create(table, nullptr);
 	writer->altered = table_is_altered(table) ? altered_open(table, writer->estate, writer->rri, columns) : nullptr;
 	writer->arbiters = speculative ? find_arbiters(writer->rri) : NIL;
