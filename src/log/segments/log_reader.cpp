@@ -36,6 +36,7 @@ close_scan(LogReader *reader)
 		index_scan_close(&reader->scan);
 	reader->scan_open = false;
 	reader->scanning_forward = false;
+	reader->after_segment = false;
 	reader->ended = false;
 }
 
@@ -98,6 +99,18 @@ look_into_gap(LogReader *reader, int64 limit)
 	return gap;
 }
 
+/* Find a segment that begins before want and contains it. */
+bool
+find_segment_around(LogReader *reader)
+{
+	/* the lower bound keeps the scan from passing all segments that retention has deleted */
+	index_scan_start(
+		&reader->scan,
+		{reader->partition_id, {key_below, reader->want}, {key_above, reader->want - core::segment_max_frames}});
+	return index_scan_next(&reader->scan, BackwardScanDirection) &&
+		   slot_int8(reader->scan.slot, segment_col_end_offset) >= reader->want;
+}
+
 /* Find the segment that contains want, or the first one after it. Returns false if the snapshot sees none. */
 bool
 find_segment(LogReader *reader)
@@ -108,12 +121,7 @@ find_segment(LogReader *reader)
 		start_scan(reader, BTEqualStrategyNumber, reader->want);
 		if (index_scan_next(&reader->scan))
 			return true;
-		/* the lower bound keeps the scan from passing all segments that retention has deleted */
-		index_scan_start(
-			&reader->scan,
-			{reader->partition_id, {key_below, reader->want}, {key_above, reader->want - core::segment_max_frames}});
-		if (index_scan_next(&reader->scan, BackwardScanDirection) &&
-			slot_int8(reader->scan.slot, segment_col_end_offset) >= reader->want)
+		if (!reader->after_segment && find_segment_around(reader))
 			return true;
 		start_scan(reader, key_above, reader->want);
 		reader->scanning_forward = true;
@@ -164,6 +172,7 @@ log_reader_next(LogReader *reader)
 			return ReadResult::behind_push;
 		log_reader_take(reader, reader->scan.slot);
 		reader->want = reader->end + 1;
+		reader->after_segment = true;
 		reader->found = false;
 		return ReadResult::segment;
 	}

@@ -42,9 +42,10 @@ struct LogReader
 	IndexScan scan;
 	bool scan_open;
 	bool scanning_forward;
-	bool found; /* the last search met a row … */
-	bool ended; /* … or the end; going on after it would start over */
-	int64 want; /* the next offset to read */
+	bool after_segment; /* of this snapshot, so none that begins earlier contains want */
+	bool found;			/* the last search met a row … */
+	bool ended;			/* … or the end; going on after it would start over */
+	int64 want;			/* the next offset to read */
 	/* the current segment; blob points into the scan's slot */
 	int64 base;
 	int64 end;
