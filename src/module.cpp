@@ -76,6 +76,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::waiting, &queen::waiting_participant);
 	queen::transaction_join(queen::TransactionStage::work_put, &queen::put_participant);
 	queen::transaction_join(queen::TransactionStage::work_marks, &queen::scan_marks_participant);
+	queen::transaction_join(queen::TransactionStage::node_hints, &queen::node_participant);
 	queen::transaction_join(queen::TransactionStage::timer_wakeup, &queen::timer_wakeup_participant);
 	queen::transaction_join(queen::TransactionStage::timers_due, &queen::due_participant);
 	queen::transaction_join(queen::TransactionStage::timer_counts, &queen::timer_counts_participant);

@@ -212,8 +212,8 @@ node_note_work(const pg_uuid_t *tenant, Name queue)
 		any_hinted = hinted[hint_channel_of(tenant, queue)] = true;
 }
 
-void
-node_send_hints(bool committed)
+static void
+send_hints(bool committed)
 {
 	if (!any_hinted)
 		return;
@@ -223,6 +223,8 @@ node_send_hints(bool committed)
 	memset(hinted, 0, sizeof(hinted));
 	any_hinted = false;
 }
+
+const TransactionParticipant node_participant = {nullptr, nullptr, send_hints, nullptr, nullptr, nullptr};
 
 QUEEN_FUNCTION(queen_bucket)
 QUEEN_FUNCTION(queen_node_hint_channel)

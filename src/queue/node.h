@@ -8,6 +8,7 @@
 
 #include "server/errors.h"
 #include "server/pg.h"
+#include "server/xact.h"
 
 namespace queen
 {
@@ -35,8 +36,8 @@ void node_check_bucket(Name queue, Name partition);
 /* This transaction adds work to a queue: tell the proxies when it commits. */
 void node_note_work(const pg_uuid_t *tenant, Name queue);
 
-/* The transaction has ended. Never raises, allocates or waits. */
-void node_send_hints(bool committed);
+/* Sends those hints. */
+extern const TransactionParticipant node_participant;
 
 } // namespace queen
 

@@ -44,6 +44,7 @@ enum class TransactionStage : int
 	waiting,
 	work_put,
 	work_marks,
+	node_hints, /* after the hot-list and the marks, where a proxy that is woken will look */
 	timer_wakeup,
 	timers_due,
 	timer_counts,

@@ -13,7 +13,6 @@
 #include "log/push/segment_builder.h"
 #include "log/push/targets.h"
 #include "log/segments/tail_lock.h"
-#include "queue/node.h"
 #include "server/relations.h"
 #include "server/settings.h"
 #include "server/timed_wait.h"
@@ -245,7 +244,6 @@ ended(bool committed)
 	push_buffer_forget();
 	segment_builder_forget();
 	forget_push_locks();
-	node_send_hints(committed);
 }
 
 void
