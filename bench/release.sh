@@ -21,6 +21,7 @@ declare -A host=([current]=$PGHOST) postmaster=([current]=$QUEEN_SERVER_PID)
 until [ "${word:-}" = server ]; do
 	read -r word 'host[released]' 'postmaster[released]' <&"${COPROC[0]}" || { cat "$dir/release.log" >&2; die "$release does not start"; }
 done
+# shellcheck disable=SC2034 # the trap closes it
 input=${COPROC[1]} runner=$COPROC_PID
 trap 'exec {input}>&-; wait "$runner"; rm -rf "$dir"' EXIT
 

@@ -153,6 +153,8 @@ BEGIN READ ONLY;
 SELECT answer, string_agg(function, ' ' ORDER BY n) FROM job_answers GROUP BY answer ORDER BY answer;
 SELECT pg_current_xact_id_if_assigned();
 COMMIT;
+-- from PostgreSQL 17 on, a refresh empties the search path
+ALTER FUNCTION attempt SET search_path FROM CURRENT;
 CREATE MATERIALIZED VIEW restricted AS TABLE job_answers WITH NO DATA;
 REFRESH MATERIALIZED VIEW restricted;
 SELECT answer, string_agg(function, ' ' ORDER BY n) FROM restricted GROUP BY answer ORDER BY answer;

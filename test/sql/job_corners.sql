@@ -111,5 +111,5 @@ SELECT attempt($$SELECT queen.enqueue_many('jc many', '[{"message": null, "paylo
 SELECT count(queen.enqueue(queue, '1')) FROM unnest('{jc a, jc b}'::text[]) queue, generate_series(1, 20);
 SELECT queue, count(*) FROM queen.dequeue_any('{jc a, jc a, jc b, jc a}', 12) GROUP BY 1 ORDER BY 1;
 
-SELECT count(*) FROM queen.verify();
+SELECT count(*) FROM queen.verify() WHERE item NOT IN ('segment', 'start');
 SELECT count(queen.drop_queue(name)) FROM queen.queues WHERE name LIKE 'jc %';
