@@ -3,16 +3,17 @@
 #
 #   REPS, SECONDS_EACH: see bench/common.sh
 #   FEW=1000, MANY=1000000: the sizes that are compared, multiples of 1,000;   WORKED=20000: jobs of a consumer's run
-#   STATES="ready scheduled running retrying dead completed";   PARTS="size search beside"
+#   STATES="ready scheduled running retrying dead completed";   PARTS="size mixed search beside"
 #   a quick look: BENCHES=jobs REPS=1 SECONDS_EACH=1 MANY=50000 WORKED=2000 make bench
 #
-# Each size has a database of its own, and all its jobs are in one state. Calls pick from 900 jobs and positions all over the queue;
-# a cancellation is rolled back. The consumer takes and acknowledges single jobs; its own processor time is measured.
+# Each size has a database of its own, and all its jobs are in one state; in the part "mixed", a fifth are in each of five. Calls pick from 900
+# jobs and positions all over the queue; a cancellation is rolled back. The consumer takes and acknowledges single jobs; its own
+# processor time is measured.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
 few=${FEW:-1000} many=${MANY:-1000000} worked=${WORKED:-20000}
-states=${STATES:-ready scheduled running retrying dead completed} parts=${PARTS:-size search beside}
+states=${STATES:-ready scheduled running retrying dead completed} parts=${PARTS:-size mixed search beside}
 export PGOPTIONS='-c synchronous_commit=off -c client_min_messages=warning'
 home=$PGDATABASE
 
@@ -37,6 +38,21 @@ fill() {
 	END LOOP; END \$\$" "CREATE TABLE picks AS SELECT row_number() OVER () AS n, message_id, resume_after
 		FROM queen.list_jobs('jobs', '$2', max_rows => $3 / 10 * 9, max_examined => $3) WITH ORDINALITY WHERE ordinality % ($3 / 1000) = 0" \
 		'ALTER TABLE picks ADD PRIMARY KEY (n)' 'VACUUM ANALYZE' CHECKPOINT
+}
+
+# fill_mixed DATABASE COUNT. The leases end before the retries are due, as with the usual options.
+fill_mixed() {
+	PGDATABASE=$home use_database "$1"
+	export PGDATABASE=$1
+	make_messages
+	execute "DO \$\$ BEGIN FOR i IN 1..$2 / 500 LOOP
+		PERFORM queen.enqueue('jobs', message, 'low'), queen.enqueue('jobs', message, delay => '1 day') FROM messages;
+		PERFORM queen.enqueue('jobs', message) FROM messages, generate_series(1, 3);
+		PERFORM queen.dequeue('jobs', 100, '1 h');
+		PERFORM queen.retry(message_id, receipt, '2 h', 'timeout') FROM queen.dequeue('jobs', 100);
+		PERFORM queen.fail(message_id, receipt, 'timeout') FROM queen.dequeue('jobs', 100);
+		COMMIT;
+	END LOOP; END \$\$" 'VACUUM ANALYZE' CHECKPOINT
 }
 
 drop() { PGDATABASE=$home execute "DROP DATABASE $1 (FORCE)"; }
@@ -72,6 +88,24 @@ by_size() {
 		drop few
 		drop many
 	done
+	echo
+}
+
+mixed() {
+	local state
+	head_row "a mixed queue, first page of" "µs with $many" "with $few" ratio range
+	fill_mixed few "$few"
+	fill_mixed many "$many"
+	for state in ready scheduled running retrying dead; do
+		forget
+		for _ in $(seq "$reps"); do
+			time_of many many first_page -D "state=$state"
+			time_of few few first_page -D "state=$state"
+		done
+		row "$state" "$(compared many few)"
+	done
+	drop few
+	drop many
 	echo
 }
 
@@ -133,6 +167,7 @@ beside() {
 }
 
 [[ $parts != *size* ]] || by_size
+[[ $parts != *mixed* ]] || mixed
 if [[ $parts =~ search|beside ]]; then
 	fill many ready "$many"
 	[[ $parts != *search* ]] || searches
