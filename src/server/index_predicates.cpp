@@ -18,9 +18,10 @@ struct Compiled
 {
 	List *predicate;
 	ExprState *state;
+	Oid index; /* the last that had it: only a hint, which spares comparisons */
 };
 
-/* The extension has four; users may have added more. */
+/* The extension has five; users may have added more. */
 constinit Compiled compiled[16] = {};
 constinit size_t compiled_count = 0;
 
@@ -40,11 +41,15 @@ is_plain(const Node *condition)
 }
 
 ExprState *
-state_of(List *predicate)
+state_of(Oid index, List *predicate)
 {
-	for (size_t i = 0; i < compiled_count; i++)
-		if (equal(compiled[i].predicate, predicate))
-			return compiled[i].state;
+	for (bool hinted : {true, false})
+		for (size_t i = 0; i < compiled_count; i++)
+			if ((compiled[i].index == index) == hinted && equal(compiled[i].predicate, predicate))
+			{
+				compiled[i].index = index;
+				return compiled[i].state;
+			}
 	if (compiled_count == lengthof(compiled))
 		return nullptr;
 	for (int i = 0; i < list_length(predicate); i++)
@@ -56,7 +61,7 @@ state_of(List *predicate)
 	ExprState *state = ExecInitQual(kept, nullptr);
 
 	MemoryContextSwitchTo(caller);
-	compiled[compiled_count++] = {kept, state};
+	compiled[compiled_count++] = {kept, state, index};
 	return state;
 }
 
@@ -70,7 +75,7 @@ index_predicates_supply(ResultRelInfo *rri)
 		IndexInfo *info = rri->ri_IndexRelationInfo[i];
 
 		if (info->ii_Predicate != NIL)
-			info->ii_PredicateState = state_of(info->ii_Predicate);
+			info->ii_PredicateState = state_of(RelationGetRelid(rri->ri_IndexRelationDescs[i]), info->ii_Predicate);
 	}
 }
 

@@ -131,11 +131,22 @@ key_messages(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority)
 } // namespace
 
 void
-message_table_open(MessageTable *messages, LOCKMODE mode)
+message_table_open_by_id(MessageTable *messages, LOCKMODE mode)
 {
 	messages->install_id = own_install_id();
 	messages->table = open_table(Table::messages, mode);
 	messages->by_id = open_index(messages->table, {message_col_id + 1}, mode);
+	messages->ready = messages->in_flight = messages->by_expiry = messages->keyed = nullptr;
+	messages->writing = mode >= RowExclusiveLock;
+	messages->has_writer = false;
+	messages->batch = {};
+	messages->context = CurrentMemoryContext;
+}
+
+void
+message_table_open(MessageTable *messages, LOCKMODE mode)
+{
+	message_table_open_by_id(messages, mode);
 	messages->ready =
 		open_partial_index(messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_order + 1},
 						   message_col_state + 1, "READY", mode);
@@ -143,16 +154,11 @@ message_table_open(MessageTable *messages, LOCKMODE mode)
 		messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_visible_at + 1},
 		message_col_state + 1, "IN_FLIGHT", mode);
 	messages->by_expiry = open_index(messages->table, {message_col_expires_at + 1}, mode, false);
-	messages->keyed = nullptr;
 	if (!tables_are_of_1_0())
 		messages->keyed = open_partial_index(
 			messages->table,
 			{message_col_log_id + 1, message_col_priority + 1, message_col_key_hash + 1, message_col_order + 1},
 			message_col_state + 1, "READY", mode, message_col_key_hash + 1);
-	messages->writing = mode >= RowExclusiveLock;
-	messages->has_writer = false;
-	messages->batch = {};
-	messages->context = CurrentMemoryContext;
 }
 
 void
@@ -169,12 +175,9 @@ message_table_close(MessageTable *messages)
 		CommandCounterIncrement();
 		rollup_settle();
 	}
-	if (messages->keyed != nullptr)
-		index_close(messages->keyed, NoLock);
-	index_close(messages->by_expiry, NoLock);
-	index_close(messages->in_flight, NoLock);
-	index_close(messages->ready, NoLock);
-	index_close(messages->by_id, NoLock);
+	for (Relation index : {messages->keyed, messages->by_expiry, messages->in_flight, messages->ready, messages->by_id})
+		if (index != nullptr)
+			index_close(index, NoLock);
 	table_close(messages->table, NoLock);
 }
 
@@ -410,6 +413,7 @@ message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex ind
 		by = messages->keyed;
 	else if (index == MarkedIndex::expiry)
 		by = messages->by_expiry;
+	Assert(by != nullptr);
 	index_scan_open(scan, messages->table, by, snapshot);
 }
 

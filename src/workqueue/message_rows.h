@@ -99,6 +99,9 @@ void message_set_expiry(MessageRow *row, Expiry expiry);
 void message_table_open(MessageTable *messages, LOCKMODE mode);
 void message_table_close(MessageTable *messages);
 
+/* A cheaper way to open it, for a caller that finds messages only by their ids. */
+void message_table_open_by_id(MessageTable *messages, LOCKMODE mode);
+
 /* Make the messages that were inserted so far visible to this transaction. */
 void message_table_flush(MessageTable *messages);
 

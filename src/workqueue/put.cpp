@@ -100,7 +100,7 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 	node_note_work(tenant, queue);
 	target->shard = lock_queue(tenant, queue, may_create, &target->queue);
 	target->now = GetCurrentTimestamp();
-	message_table_open(&target->messages, RowExclusiveLock);
+	message_table_open_by_id(&target->messages, RowExclusiveLock);
 }
 
 bool
@@ -142,7 +142,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 	Assert(target->shard >= 0 && target->shard < most_shards);
 	row.log_id = target->queue.log_id;
 	row.order = message->order != 0 ? message->order % keyed_orders : put_next_order(target);
-	if (message->headers != nullptr && target->messages.keyed != nullptr)
+	if (message->headers != nullptr && !tables_are_of_1_0())
 		row.key_hash = key_hash_of(key_of(message->headers));
 	if (row.key_hash != 0)
 		row.order += keyed_orders;

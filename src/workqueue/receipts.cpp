@@ -58,7 +58,7 @@ find_queue(ReceiptReader *reader)
 void
 receipt_reader_open(ReceiptReader *reader)
 {
-	message_table_open(&reader->messages, RowExclusiveLock);
+	message_table_open_by_id(&reader->messages, RowExclusiveLock);
 	reader->snapshot = register_latest_snapshot();
 	reader->has_queue = false;
 	message_scan_open(&reader->scan, &reader->messages, MarkedIndex::none, reader->snapshot);
