@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # release.sh: queues that use nothing new, against a released version. Needs the git history, from which it builds that version.
 #
-#   REPS, SECONDS_EACH, SYNC: see bench/common.sh. A difference of a few per cent needs many short pairs: REPS=15 SECONDS_EACH=1
+#   REPS, SECONDS_EACH, SYNC: see bench/common.sh. A difference of a few per cent needs more pairs: REPS=9 SECONDS_EACH=2
 #   RELEASE=3cf8575           the commit to compare with, which is version 1.1
 #   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100"
 #
-# Each version has a server of its own, and they take turns. A round adds, takes and completes one message or a batch of 100, in three
-# commits. Speed is by the processor time of the whole server, so background work is included.
+# Each version has a server of its own and one client. Both run at the same time, so that a slow moment of the machine hits both.
+# A round adds, takes and completes one message or a batch of 100, in three commits. Speed is by the processor time of the whole
+# server, so background work is included.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
@@ -24,8 +25,6 @@ done
 # shellcheck disable=SC2034 # the trap closes it
 input=${COPROC[1]} runner=$COPROC_PID
 trap 'exec {input}>&-; wait "$runner"; rm -rf "$dir"' EXIT
-
-use() { PGHOST=${host[$1]} QUEEN_SERVER_PID=${postmaster[$1]} PGDATABASE=queen; }
 
 job_script() { # job_script NAME BATCH ENQUEUE
 	script "$1" "$3" \
@@ -48,20 +47,24 @@ message=$(answer "SELECT message FROM messages WHERE n = 1")
 json_array=$(answer "SELECT jsonb_agg(message ORDER BY n) FROM messages")
 
 # rounds VERSION SCRIPT BATCH SYNC: notes the messages for each second of processor time
-rounds() {
-	use "$1"
+rounds() (
+	samples=$dir dir=$dir/$1.run
+	mkdir -p "$dir"
+	cp "$samples/$2.sql" "$dir"
+	PGHOST=${host[$1]} QUEEN_SERVER_PID=${postmaster[$1]} PGDATABASE=queen
 	execute "VACUUM queen.messages, queen.log_cursors"
 	measure "$2" 1 "$4" -D message="$message" -D messages="$json_array"
-	note "$1" "$(quotient "$((scripts * $3 * 1000000))" "$server_us")"
-}
+	dir=$samples note "$1" "$(quotient "$((scripts * $3 * 1000000))" "$server_us")"
+)
 
 head_row queue synchronous_commit batch "messages a processor second" "$release" ratio range
 for sync in $syncs; do
 	for name in ${CASES:-jobs_1 jobs_100 keyed_1 log_1 log_100}; do
 		forget
 		for ((n = 0; n < reps; n++)); do
-			if ((n % 2)); then order="current released"; else order="released current"; fi
-			for version in $order; do rounds "$version" "$name" "${name#*_}" "$sync"; done
+			rounds released "$name" "${name#*_}" "$sync" &
+			rounds current "$name" "${name#*_}" "$sync"
+			wait $!
 		done
 		row "${name%_*}" "$sync" "${name#*_}" "$(compared current released)"
 	done
