@@ -309,6 +309,8 @@ CREATE INDEX messages_in_flight_idx ON queen.messages (log_id, priority, visible
 CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
 -- the leases of a key, for limits that shared memory has no room to count
 CREATE INDEX messages_key_in_flight_idx ON queen.messages (log_id, key_hash, visible_at) WHERE state = 'IN_FLIGHT' AND key_hash IS NOT NULL;
+-- so that a list of scheduled jobs does not pass all that run or wait for a retry
+CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible_at) WHERE state = 'IN_FLIGHT' AND delivered_at IS NULL;
 CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at);
 -- No update is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (

@@ -175,6 +175,16 @@ not_dead(JobWalk *walk)
 	return &walk->not_dead;
 }
 
+/* Are postponed jobs the only hidden ones that are wanted? */
+bool
+wants_only_postponed(const JobWalk *walk)
+{
+	constexpr JobStates others =
+		state_bit(JobState::ready) | state_bit(JobState::running) | state_bit(JobState::retrying) | pending_ends;
+
+	return (walk->choice->states & others) == 0;
+}
+
 void
 scan_open(JobWalk *walk, Range range, Snapshot snapshot)
 {
@@ -191,6 +201,13 @@ scan_open(JobWalk *walk, Range range, Snapshot snapshot)
 	else if (is_by_order(range))
 		message_scan_open(&walk->scan, messages, walk->key_hash != 0 ? MarkedIndex::keyed : MarkedIndex::ready,
 						  snapshot);
+	else if (walk->key_hash == 0 && range == Range::hidden && wants_only_postponed(walk))
+	{
+		walk->index = open_partial_index(
+			messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_visible_at + 1},
+			message_col_state + 1, "IN_FLIGHT", AccessShareLock, message_col_delivered_at + 1, IS_NULL);
+		index_scan_open(&walk->scan, messages->table, walk->index, snapshot);
+	}
 	else if (walk->key_hash == 0)
 		message_scan_open(&walk->scan, messages, MarkedIndex::in_flight, snapshot);
 	else

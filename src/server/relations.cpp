@@ -168,23 +168,24 @@ check_columns(Table table, Relation rel)
 						errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library.")));
 }
 
-/* The index predicate "column = value AND not_null IS NOT NULL". Column 0 leaves a condition out. */
+/* The index predicate "column = value AND tested IS [NOT] NULL". Column 0 leaves a condition out. */
 struct Predicate
 {
 	AttrNumber column;
 	const char *value; /* a literal */
-	AttrNumber not_null;
+	AttrNumber tested;
+	NullTestType test;
 
 	bool operator==(const Predicate &) const = default;
 };
 
 bool
-is_not_null_test(const Node *node, AttrNumber column)
+is_null_test(const Node *node, const Predicate *wanted)
 {
 	const NullTest *test = (const NullTest *) node;
 
-	return IsA(node, NullTest) && test->nulltesttype == IS_NOT_NULL && IsA(test->arg, Var) &&
-		   ((const Var *) test->arg)->varattno == column;
+	return IsA(node, NullTest) && test->nulltesttype == wanted->test && IsA(test->arg, Var) &&
+		   ((const Var *) test->arg)->varattno == wanted->tested;
 }
 
 bool
@@ -197,10 +198,9 @@ has_predicate(Relation index, const Predicate *wanted)
 
 	if (!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, nullptr))
 		predicate = RelationGetIndexPredicate(index);
-	if (wanted->column == 0 || list_length(predicate) != 1 + (wanted->not_null != 0) ||
-		!IsA(linitial(predicate), OpExpr))
+	if (wanted->column == 0 || list_length(predicate) != 1 + (wanted->tested != 0) || !IsA(linitial(predicate), OpExpr))
 		return wanted->column == 0 && predicate == NIL;
-	if (wanted->not_null != 0 && !is_not_null_test((const Node *) lsecond(predicate), wanted->not_null))
+	if (wanted->tested != 0 && !is_null_test((const Node *) lsecond(predicate), wanted))
 		return false;
 	comparison = (const OpExpr *) linitial(predicate);
 	if (comparison->opno != TextEqualOperator || !IsA(linitial(comparison->args), Var) ||
@@ -608,6 +608,7 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 
 	for (AttrNumber column : key)
 		search.columns = search.columns << 8 | (uint64) column;
+	search.columns = search.columns << 8 | (uint64) wanted.tested;
 
 	auto &known =
 		found[hash_combine(murmurhash32(search.table), murmurhash32((uint32) search.columns)) % lengthof(found)];
@@ -639,9 +640,9 @@ open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode,
 
 Relation
 open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
-				   LOCKMODE mode, AttrNumber not_null)
+				   LOCKMODE mode, AttrNumber tested, NullTestType test)
 {
-	return open_index_of(table, key, mode, false, {column, value, not_null});
+	return open_index_of(table, key, mode, false, {column, value, tested, test});
 }
 
 int64

@@ -141,9 +141,9 @@ bool install_was_dropped(Oid install_id);
  */
 Relation open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique = true);
 
-/* The same for a partial index WHERE column = value, of type text, AND not_null IS NOT NULL. Need not be unique. */
+/* The same for a partial index WHERE column = value, of type text, AND tested IS [NOT] NULL. Need not be unique. */
 Relation open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
-							LOCKMODE mode, AttrNumber not_null = 0);
+							LOCKMODE mode, AttrNumber tested = 0, NullTestType test = IS_NOT_NULL);
 
 /* The next id of a sequence; raises 2200H when it is used up. */
 int64 next_id(Sequence sequence);

@@ -127,8 +127,7 @@ foreach my $n (200, 5000)
 			SELECT message_id, resume_after FROM queen.list_jobs('q$n', '$state', max_rows => $n - 20) WITH ORDINALITY ORDER BY ordinality DESC LIMIT 1});
 
 		$cost{"get_job, $state"}{$n} = $pages->("queen.get_job('q$n', '$last')");
-		# postponed jobs come before timers, and lie among the running ones
-		$cost{"the first page, $state"}{$n} = $pages->("queen.list_jobs('q$n', '$state', max_rows => 10)") if $state ne 'scheduled';
+		$cost{"the first page, $state"}{$n} = $pages->("queen.list_jobs('q$n', '$state', max_rows => 10)");
 		$cost{"the last page, $state"}{$n} = $pages->("queen.list_jobs('q$n', '$state', after => '$after', max_rows => 10)");
 	}
 	$cost{'a key'}{$n} = $pages->("queen.list_jobs('q$n', 'ready, running', key => 'rare')");

@@ -1,5 +1,6 @@
 -- Looking at jobs.
 
+CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible_at) WHERE state = 'IN_FLIGHT' AND delivered_at IS NULL;
 CREATE INDEX log_timers_message_id_idx ON queen.log_timers (message_id);
 
 CREATE TYPE queen.job AS (
