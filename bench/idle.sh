@@ -5,7 +5,7 @@
 # partition, each of another queue. After SETTLE (10) seconds, in which rings are walked for the first time, the processor time of all of the server's
 # processes in IDLE_SECONDS (60) is read from /proc; the same before anybody waits, with the waiters as pops that wait, and with each in wait_any for
 # LIST (1000) log or work queues. The bar is 1 % of a core. Run it by
-# "make bench"; BENCHES=idle, QUEUES, PARTITIONS, WAITERS, LIST, SETTLE, IDLE_SECONDS.
+# "make bench"; BENCHES=idle, QUEUES, PARTITIONS, WAITERS, LIST, WARM_UP, SETTLE, IDLE_SECONDS.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
@@ -61,6 +61,9 @@ wait_all() {
 	answer "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND query LIKE '%queen.%' AND backend_type = 'client backend'" >/dev/null
 	wait "${pids[@]}" 2>/dev/null || true
 }
+
+# The keeper visits new partitions once, within the first two minutes. That belongs to creating them.
+sleep "${WARM_UP:-120}"
 
 head_row "who waits" "server, of a core"
 row nobody "$(cost)"
