@@ -50,9 +50,9 @@ void
 note_change(int64 queue_id, int64 key)
 {
 	const ChangeNote note = {scope_id(own_install_id(), queue_id), notes.count < most_key_notes ? key : no_key};
-	const ChangeNote *last = notes.count > 0 ? &notes.items[notes.count - 1] : nullptr;
 
-	if (last != nullptr && last->scope == note.scope && last->key == note.key)
+	if (notes.count > 0 && notes.items[notes.count - 1].scope == note.scope &&
+		notes.items[notes.count - 1].key == note.key)
 		return;
 	kept_array_reserve(&notes, 1);
 	notes.items[notes.count++] = note;

@@ -5,6 +5,8 @@
  */
 #include "timer_store/timer_rows.h"
 
+#include <string_view>
+
 #include "queue/node.h"
 #include "server/keeper_presence.h"
 #include "server/settings.h"

@@ -49,6 +49,7 @@ struct Place
 	int64 partition_id;
 	int64 offset;
 
+	/* NOLINTNEXTLINE(modernize-use-nullptr): clang-tidy 14 misreads the 0 that a defaulted comparison compares with */
 	auto operator<=>(const Place &) const = default;
 };
 
