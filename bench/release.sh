@@ -5,7 +5,7 @@
 #   RELEASE=3cf8575           the commit to compare with, which is version 1.1
 #   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100"
 #
-# Each version has a server of its own and one client. Both run at the same time, so that a slow moment of the machine hits both.
+# Each version has a server of its own and one client. Both run at once on one core, so that a slow moment of that core hits both.
 # A round adds, takes and completes one message or a batch of 100, in three commits. Speed is by the processor time of the whole
 # server, so background work is included.
 # shellcheck disable=SC2154 # common.sh sets them
@@ -24,7 +24,9 @@ until [ "${word:-}" = server ]; do
 done
 # shellcheck disable=SC2034 # the trap closes it
 input=${COPROC[1]} runner=$COPROC_PID
-trap 'exec {input}>&-; wait "$runner"; rm -rf "$dir"' EXIT
+cores=$(taskset -cp $$ | sed 's/.*: //')
+trap 'exec {input}>&-; wait "$runner"; taskset -cp "$cores" "${postmaster[current]}" >/dev/null; rm -rf "$dir"' EXIT
+for pid in $$ "${postmaster[@]}"; do taskset -cp "${cores%%[-,]*}" "$pid" >/dev/null; done
 
 job_script() { # job_script NAME BATCH ENQUEUE
 	script "$1" "$3" \
