@@ -80,7 +80,7 @@ void erase_timers(Erasure *erasure);
 void erase_work_messages(Erasure *erasure, int64 log_id, int64 queue_id);
 void erase_dead_letters(Erasure *erasure, int64 queue_id);
 
-/* Erase finished jobs, and then the attempts of all jobs that are gone, whoever has deleted them. */
+/* Erase finished jobs, and then the attempts of all jobs that no longer exist. */
 void erase_history(Erasure *erasure, int64 queue_id);
 
 /* segments.cpp */

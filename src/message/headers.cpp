@@ -40,7 +40,7 @@ headers_traced(Jsonb *headers)
 
 /*
  * The current role is the one whose rights allow the call. The session's would name only a pooler that uses SET ROLE, and
- * the owner of a SECURITY DEFINER function could send anything in the name of whoever calls it.
+ * the owner of a SECURITY DEFINER function could send anything in its caller's name.
  */
 Jsonb *
 headers_with_producer(Jsonb *headers, bool record_producer)

@@ -197,7 +197,7 @@ add_record(const MinuteRecord &record, void *arg)
 	*queue = {record.queue_id, record.backlog, record.oldest, true};
 }
 
-/* A minute that comes again, because the clock was set back, replaces the earlier one. */
+/* If the clock was set back, a repeated minute replaces the earlier one. */
 void
 end_sample(void *arg)
 {

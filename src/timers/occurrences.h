@@ -38,7 +38,7 @@ void occurrence_message(const Occurrence *occurrence, const core::Uuid &id, Time
 void occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed, int32 ahead = 0);
 
 /*
- * For a user who takes the occurrence at this time: lock its rule, waiting even for a fire. Returns false if the rule is
+ * Lock the rule of an occurrence that a user runs or cancels, waiting if it is being fired. Returns false if the rule is
  * gone, and raises 22023 if it cannot be read. Otherwise occurrence_close or occurrence_pass must follow.
  */
 bool occurrence_await(Occurrence *occurrence, const TimerName *timer, TimestampTz at);

@@ -1,7 +1,7 @@
 /*
  * queue_set.h: what a process knows about many queues, so that it has to look only at those with news.
  *
- * A set outlives calls and transactions. It is only a hint about where there is no work; whoever takes a message reads
+ * A set outlives calls and transactions. It is only a hint about where there is no work; a call that takes a message reads
  * the queue's row again. Without preloading there is no news, and each update forgets everything. Raises.
  */
 #ifndef QUEEN_WAIT_QUEUE_SET_H

@@ -1,7 +1,7 @@
 /*
  * queue_turns.h: when each work queue last had its turn in a dequeue_any of any session. Never raises.
  *
- * Shared, so that queues take turns also behind a pooler. Without preloading, nothing is remembered.
+ * Shared, so that turns stay fair across pooled sessions. Without preloading, nothing is remembered.
  */
 #ifndef QUEEN_WORKQUEUE_QUEUE_TURNS_H
 #define QUEEN_WORKQUEUE_QUEUE_TURNS_H
