@@ -127,7 +127,7 @@ class Trial:
     def expire_leases(self) -> None:
         """Leases last an hour, so that none is lost by chance. This ends those that a disruption has left behind."""
         self.sql("UPDATE queen.log_cursors SET lease_until = now() WHERE lease IS NOT NULL")
-        self.sql("UPDATE queen.messages SET visible_at = now() WHERE receipt IS NOT NULL")
+        self.sql("UPDATE queen.messages SET visible_at = delivered_at WHERE receipt IS NOT NULL")
 
     def hold(self, payment: int) -> None:
         self.sql("INSERT INTO held VALUES (%s)", payment)
