@@ -186,7 +186,7 @@ queen_list_queues(PG_FUNCTION_ARGS)
 	snapshot = register_latest_snapshot();
 	queue_table_open(&queues, AccessShareLock);
 	partition_table_open(&partitions, AccessShareLock);
-	index_scan_open(&scan, queues.table, queues.by_name, snapshot);
+	queue_scan_open(&scan, &queues, QueueIndex::by_name, snapshot);
 	index_scan_start(&scan, {setting_tenant()});
 	while (index_scan_next(&scan))
 	{

@@ -24,7 +24,7 @@ next_group(const EraHandle *cursors, int64 partition_id, int64 *group_id)
 	IndexScan scan;
 	bool found;
 
-	index_scan_open_dirty(&scan, cursors->identity, cursors->identity_index);
+	era_identity_scan_open(&scan, cursors, true);
 	found = index_scan_first(&scan, {partition_id, {key_above, *group_id}});
 	if (found)
 		*group_id = slot_int8(scan.slot, col_group_id);

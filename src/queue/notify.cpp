@@ -61,7 +61,7 @@ notify_all()
 	lock_extension();
 	snapshot = register_latest_snapshot();
 	queue_table_open(&queues, AccessShareLock);
-	index_scan_open(&scan, queues.table, queues.by_id, snapshot);
+	queue_scan_open(&scan, &queues, QueueIndex::by_id, snapshot);
 	index_scan_start(&scan);
 	while (index_scan_next(&scan))
 	{

@@ -18,18 +18,30 @@ void
 queue_table_open(QueueTable *queues, LOCKMODE mode)
 {
 	queues->table = open_table(Table::queues, mode);
-	queues->by_name = open_index(queues->table, {queue_col_tenant + 1, queue_col_name + 1}, mode);
-	queues->by_id = open_index(queues->table, {queue_col_id + 1}, mode);
-	queues->by_log = open_index(queues->table, {queue_col_log_id + 1}, mode);
+	queues->mode = mode;
 }
 
 void
 queue_table_close(QueueTable *queues)
 {
-	index_close(queues->by_log, NoLock);
-	index_close(queues->by_id, NoLock);
-	index_close(queues->by_name, NoLock);
 	table_close(queues->table, NoLock);
+}
+
+static Relation
+open_queue_index(const QueueTable *queues, QueueIndex by)
+{
+	if (by == QueueIndex::by_name)
+		return open_index(queues->table, {queue_col_tenant + 1, queue_col_name + 1}, queues->mode);
+	return open_index(queues->table,
+					  {by == QueueIndex::by_id ? AttrNumber{queue_col_id + 1} : AttrNumber{queue_col_log_id + 1}},
+					  queues->mode);
+}
+
+void
+queue_scan_open(IndexScan *scan, const QueueTable *queues, QueueIndex by, Snapshot snapshot)
+{
+	index_scan_open(scan, queues->table, open_queue_index(queues, by), snapshot);
+	scan->own_index = true;
 }
 
 void
@@ -53,37 +65,42 @@ queue_row_from_slot(TupleTableSlot *slot, QueueRow *row)
 }
 
 static bool
-find_by(QueueTable *queues, Relation index, IndexKeys keys, QueueRow *row)
+find_by(QueueTable *queues, QueueIndex by, IndexKeys keys, QueueRow *row)
 {
-	return find_row(queues->table, index, keys, [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+	Relation index = open_queue_index(queues, by);
+	const bool found =
+		find_row(queues->table, index, keys, [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+
+	index_close(index, NoLock);
+	return found;
 }
 
 bool
 queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	return find_by(queues, queues->by_name, {tenant, name}, row);
+	return find_by(queues, QueueIndex::by_name, {tenant, name}, row);
 }
 
 bool
 queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row)
 {
-	return find_by(queues, queues->by_id, {queue_id}, row);
+	return find_by(queues, QueueIndex::by_id, {queue_id}, row);
 }
 
 bool
 queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row)
 {
-	return find_by(queues, queues->by_log, {log_id}, row);
+	return find_by(queues, QueueIndex::by_log, {log_id}, row);
 }
 
 static bool
-open_and_find(Relation QueueTable::*index, IndexKeys keys, QueueRow *row)
+open_and_find(QueueIndex by, IndexKeys keys, QueueRow *row)
 {
 	QueueTable queues;
 	bool found;
 
 	queue_table_open(&queues, AccessShareLock);
-	found = find_by(&queues, queues.*index, keys, row);
+	found = find_by(&queues, by, keys, row);
 	queue_table_close(&queues);
 	return found;
 }
@@ -91,25 +108,25 @@ open_and_find(Relation QueueTable::*index, IndexKeys keys, QueueRow *row)
 bool
 queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	return open_and_find(&QueueTable::by_name, {tenant, name}, row);
+	return open_and_find(QueueIndex::by_name, {tenant, name}, row);
 }
 
 bool
 queue_find_by_id(int64 queue_id, QueueRow *row)
 {
-	return open_and_find(&QueueTable::by_id, {queue_id}, row);
+	return open_and_find(QueueIndex::by_id, {queue_id}, row);
 }
 
 bool
 queue_find_by_log(int64 log_id, QueueRow *row)
 {
-	return open_and_find(&QueueTable::by_log, {log_id}, row);
+	return open_and_find(QueueIndex::by_log, {log_id}, row);
 }
 
 bool
 queue_find_from(int64 queue_id, QueueRow *row)
 {
-	return open_and_find(&QueueTable::by_id, {{key_from, queue_id}}, row);
+	return open_and_find(QueueIndex::by_id, {{key_from, queue_id}}, row);
 }
 
 void
@@ -130,7 +147,8 @@ queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId 
 	QueueRow row;
 	LogState state = LogState::gone;
 
-	index_scan_open_dirty(&scan, queues->table, queues->by_id);
+	index_scan_open_dirty(&scan, queues->table, open_queue_index(queues, QueueIndex::by_id));
+	scan.own_index = true;
 	index_scan_start(&scan, {queue_id});
 	/* backwards, because the newest version tends to be the last */
 	while (state != LogState::alive && index_scan_next(&scan, BackwardScanDirection))
@@ -222,7 +240,12 @@ queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_cr
 	{
 		if (!may_create)
 			raise_unknown_queue(name);
-		if (look_for_creation(queues->table, queues->by_name, tenant, name, true, "queue") == Creation::absent)
+
+		Relation by_name = open_queue_index(queues, QueueIndex::by_name);
+		const Creation creation = look_for_creation(queues->table, by_name, tenant, name, true, "queue");
+
+		index_close(by_name, NoLock);
+		if (creation == Creation::absent)
 		{
 			quota_check_queues(tenant, name);
 			insert_queue(queues, tenant, name, kind);
@@ -235,8 +258,12 @@ static bool
 lock_if_exists(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row,
 			   LockTupleMode mode = LockTupleExclusive)
 {
-	return find_and_lock_row(queues->table, queues->by_name, {tenant, name}, mode,
-							 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+	Relation by_name = open_queue_index(queues, QueueIndex::by_name);
+	const bool found = find_and_lock_row(queues->table, by_name, {tenant, name}, mode,
+										 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+
+	index_close(by_name, NoLock);
+	return found;
 }
 
 static void

@@ -45,17 +45,25 @@ struct QueueRow
 	bool nulls[queue_cols];
 };
 
-/* queen.queues with its indexes. */
+/* queen.queues. Each lookup opens the one index that it needs, because a call has few fast-path locks to spare. */
 struct QueueTable
 {
 	Relation table;
-	Relation by_name;
-	Relation by_id;
-	Relation by_log;
+	LOCKMODE mode;
+};
+
+enum class QueueIndex
+{
+	by_name,
+	by_id,
+	by_log,
 };
 
 void queue_table_open(QueueTable *queues, LOCKMODE mode);
 void queue_table_close(QueueTable *queues);
+
+/* Like index_scan_open. */
+void queue_scan_open(IndexScan *scan, const QueueTable *queues, QueueIndex by, Snapshot snapshot = nullptr);
 
 /* Find by name or id with the latest snapshot. False when there is none. */
 bool queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);

@@ -32,10 +32,15 @@ int64
 count_queues(const pg_uuid_t *tenant)
 {
 	QueueTable queues;
-	int64 count;
+	IndexScan scan;
+	int64 count = 0;
 
 	queue_table_open(&queues, AccessShareLock);
-	count = index_count_rows(queues.table, queues.by_name, {tenant});
+	queue_scan_open(&scan, &queues, QueueIndex::by_name);
+	index_scan_start(&scan, {tenant});
+	while (index_scan_next(&scan))
+		count++;
+	index_scan_close(&scan);
 	queue_table_close(&queues);
 	return count;
 }

@@ -27,17 +27,10 @@ open_both(EraHandle *handle, const EraTable *def, LOCKMODE mode)
 	handle->def = def;
 	handle->identity = open_table(def->identity, mode);
 	handle->state = open_table(def->state, mode);
-	if (def->nkeys == 2)
-	{
-		handle->identity_index = open_index(handle->identity, {1, 2}, mode);
-		handle->state_index = open_index(handle->state, {1, 2, 3}, mode);
-	}
-	else
-	{
-		Assert(def->nkeys == era_max_keys);
-		handle->identity_index = open_index(handle->identity, {1, 2, 3}, mode);
-		handle->state_index = open_index(handle->state, {1, 2, 3, 4}, mode);
-	}
+	handle->mode = mode;
+	Assert(def->nkeys == 2 || def->nkeys == era_max_keys);
+	handle->state_index =
+		def->nkeys == 2 ? open_index(handle->state, {1, 2, 3}, mode) : open_index(handle->state, {1, 2, 3, 4}, mode);
 	handle->scan_open = false;
 	handle->writer_open = false;
 	handle->identity_writer_open = false;
@@ -64,9 +57,22 @@ era_close(EraHandle *handle)
 	if (handle->identity_writer_open)
 		table_writer_close(&handle->identity_writer);
 	index_close(handle->state_index, NoLock);
-	index_close(handle->identity_index, NoLock);
 	table_close(handle->state, NoLock);
 	table_close(handle->identity, NoLock);
+}
+
+/* Few calls read identities, so their index is not kept open. */
+void
+era_identity_scan_open(IndexScan *scan, const EraHandle *handle, bool dirty)
+{
+	Relation index = handle->def->nkeys == 2 ? open_index(handle->identity, {1, 2}, handle->mode)
+											 : open_index(handle->identity, {1, 2, 3}, handle->mode);
+
+	if (dirty)
+		index_scan_open_dirty(scan, handle->identity, index);
+	else
+		index_scan_open(scan, handle->identity, index);
+	scan->own_index = true;
 }
 
 static void
@@ -92,7 +98,7 @@ look_for_identity(EraHandle *handle)
 	IndexScan scan;
 	EraSeek result = EraSeek::absent;
 
-	index_scan_open_dirty(&scan, handle->identity, handle->identity_index);
+	era_identity_scan_open(&scan, handle, true);
 	if (find_identity(handle, &scan))
 		result = TransactionIdIsValid(scan.dirty.xmin) ? EraSeek::running : EraSeek::stale;
 	index_scan_close(&scan);
@@ -104,7 +110,7 @@ era_wait_for_creator(EraHandle *handle)
 {
 	IndexScan scan;
 
-	index_scan_open_dirty(&scan, handle->identity, handle->identity_index);
+	era_identity_scan_open(&scan, handle, true);
 	if (find_identity(handle, &scan))
 		wait_for_row_owner(&scan);
 	index_scan_close(&scan);
@@ -291,7 +297,7 @@ era_delete(EraHandle *handle)
 {
 	IndexScan scan;
 
-	index_scan_open(&scan, handle->identity, handle->identity_index);
+	era_identity_scan_open(&scan, handle, false);
 	delete_row(handle->state, &handle->tid);
 	/* SQL may have deleted the identity; an error here would stop all cleanup */
 	if (find_identity(handle, &scan))
@@ -305,7 +311,7 @@ era_forget_identity(EraHandle *handle)
 	IndexScan scan;
 	bool gone;
 
-	index_scan_open(&scan, handle->identity, handle->identity_index);
+	era_identity_scan_open(&scan, handle, false);
 	gone =
 		find_identity(handle, &scan) && delete_row_unless_locked(handle->identity, &scan.slot->tts_tid, scan.snapshot);
 	index_scan_close(&scan);

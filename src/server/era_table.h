@@ -35,8 +35,8 @@ struct EraTable
 struct EraHandle
 {
 	const EraTable *def;
+	LOCKMODE mode;
 	Relation identity;
-	Relation identity_index;
 	Relation state;
 	Relation state_index;
 	IndexScan scan; /* of the state, with the snapshot of the last seek */
@@ -73,6 +73,9 @@ void era_open(EraHandle *handle, const EraTable *def);
 /* The same with AccessShareLock, for era_seek alone: also on a standby. */
 void era_open_to_read(EraHandle *handle, const EraTable *def);
 void era_close(EraHandle *handle);
+
+/* Open a scan of the identities, with a dirty snapshot or else the latest. */
+void era_identity_scan_open(IndexScan *scan, const EraHandle *handle, bool dirty);
 
 /*
  * Find the newest state with a *latest* snapshot. Keep that registered until era_release_snapshot, so that pruning

@@ -8,6 +8,8 @@
  */
 #include "server/index_predicates.h"
 
+#include "server/relations.h"
+
 namespace queen
 {
 
@@ -18,7 +20,8 @@ struct Compiled
 {
 	List *predicate;
 	ExprState *state;
-	Oid index; /* the last that had it: only a hint, which spares comparisons */
+	Oid index;		   /* the last that had it, which spares comparisons … */
+	uint64 generation; /* … until any relation is invalidated */
 };
 
 /* The extension has five; users may have added more. */
@@ -43,13 +46,21 @@ is_plain(const Node *condition)
 ExprState *
 state_of(Oid index, List *predicate)
 {
-	for (bool hinted : {true, false})
-		for (size_t i = 0; i < compiled_count; i++)
-			if ((compiled[i].index == index) == hinted && equal(compiled[i].predicate, predicate))
-			{
-				compiled[i].index = index;
-				return compiled[i].state;
-			}
+	const uint64 generation = relations_generation();
+
+	for (size_t i = 0; i < compiled_count; i++)
+		if (compiled[i].index == index && compiled[i].generation == generation)
+		{
+			Assert(equal(compiled[i].predicate, predicate));
+			return compiled[i].state;
+		}
+	for (size_t i = 0; i < compiled_count; i++)
+		if (equal(compiled[i].predicate, predicate))
+		{
+			compiled[i].index = index;
+			compiled[i].generation = generation;
+			return compiled[i].state;
+		}
 	if (compiled_count == lengthof(compiled))
 		return nullptr;
 	for (int i = 0; i < list_length(predicate); i++)
@@ -61,7 +72,7 @@ state_of(Oid index, List *predicate)
 	ExprState *state = ExecInitQual(kept, nullptr);
 
 	MemoryContextSwitchTo(caller);
-	compiled[compiled_count++] = {kept, state, index};
+	compiled[compiled_count++] = {kept, state, index, generation};
 	return state;
 }
 

@@ -15,7 +15,7 @@ index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapsh
 	scan->index = index;
 	scan->own_snapshot = snapshot == nullptr ? register_latest_snapshot() : nullptr;
 	scan->snapshot = snapshot == nullptr ? scan->own_snapshot : snapshot;
-	scan->own_relations = false;
+	scan->own_table = scan->own_index = false;
 	scan->nkeys = 0;
 	scan->slot = table_slot_create(table, nullptr);
 	scan->desc = nullptr;
@@ -30,7 +30,7 @@ index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> 
 	Relation rel = open_table(table, mode);
 
 	index_scan_open(scan, rel, open_index(rel, key, mode, unique), snapshot);
-	scan->own_relations = true;
+	scan->own_table = scan->own_index = true;
 }
 
 void
@@ -196,11 +196,10 @@ index_scan_close(IndexScan *scan)
 	ExecDropSingleTupleTableSlot(scan->slot);
 	if (scan->own_snapshot != nullptr)
 		UnregisterSnapshot(scan->own_snapshot);
-	if (scan->own_relations)
-	{
+	if (scan->own_index)
 		index_close(scan->index, NoLock);
+	if (scan->own_table)
 		table_close(scan->table, NoLock);
-	}
 }
 
 bool

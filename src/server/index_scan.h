@@ -34,7 +34,8 @@ struct IndexScan
 	MemoryContext context; /* where the access method keeps its state: the one in which the scan was opened */
 	bool entries;		   /* index_scan_next_entry will be used */
 	Snapshot own_snapshot; /* to unregister when the scan is closed, or null */
-	bool own_relations;
+	bool own_table;		   /* to close with the scan */
+	bool own_index;
 	SnapshotData dirty; /* in a dirty scan, the transactions inserting (xmin) or changing (xmax) the current row */
 };
 

@@ -566,6 +566,12 @@ names_generation()
 	return names_changed;
 }
 
+uint64
+relations_generation()
+{
+	return invalidations;
+}
+
 void
 invalidate_names(Relation queues)
 {

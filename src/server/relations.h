@@ -123,6 +123,9 @@ void forget_push_locks();
  */
 uint64 names_generation();
 
+/* A counter that increases when any relation is invalidated. Never raises. */
+uint64 relations_generation();
+
 /* Call after changing a queue's row or deleting a queue or partition. Other sessions are invalidated at commit. */
 void invalidate_names(Relation queues);
 

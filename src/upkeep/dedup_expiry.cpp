@@ -40,7 +40,7 @@ windows_open(Windows *windows)
 	windows->of_log.create("queen windows of logs");
 	windows->of_partition.create("queen windows of partitions");
 	queue_table_open(&queues, AccessShareLock);
-	index_scan_open(&scan, queues.table, queues.by_id);
+	queue_scan_open(&scan, &queues, QueueIndex::by_id);
 	index_scan_start(&scan);
 	while (index_scan_next(&scan))
 	{
