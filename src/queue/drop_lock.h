@@ -11,7 +11,7 @@
 namespace queen
 {
 
-/* Block drops and purges. The caller must find the queue again afterwards. */
+/* Block drops and purges. The caller must check afterwards that the queue still has this log. */
 void drop_lock_shared(int64 log_id, const char *queue);
 
 /* The same without waiting. Returns false if the queue is being dropped or purged. */

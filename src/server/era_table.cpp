@@ -257,7 +257,7 @@ state_writer(EraHandle *handle)
 {
 	if (!handle->writer_open)
 	{
-		table_writer_open(&handle->writer, handle->state, handle->def->columns, false);
+		table_writer_open_to_update(&handle->writer, handle->state, handle->def->columns);
 		handle->writer_open = true;
 	}
 	return &handle->writer;

@@ -147,8 +147,26 @@ find_arbiters(const ResultRelInfo *rri)
 	return own;
 }
 
+/* They must stay open as long as the writer, whichever subtransaction first needs them. */
+static void
+open_indexes(TableWriter *writer, bool speculative = false)
+{
+	if (writer->has_indexes)
+		return;
+
+	MemoryContext caller = MemoryContextSwitchTo(GetMemoryChunkContext(writer->rri));
+	ResourceOwner current = CurrentResourceOwner;
+
+	CurrentResourceOwner = writer->owner;
+	ExecOpenIndices(writer->rri, speculative);
+	CurrentResourceOwner = current;
+	MemoryContextSwitchTo(caller);
+	index_predicates_supply(writer->rri);
+	writer->has_indexes = true;
+}
+
 void
-table_writer_open(TableWriter *writer, Relation table, int columns, bool speculative)
+table_writer_open_to_update(TableWriter *writer, Relation table, int columns)
 {
 	writer->table = table;
 	writer->columns = columns;
@@ -156,11 +174,20 @@ table_writer_open(TableWriter *writer, Relation table, int columns, bool specula
 	writer->rri = makeNode(ResultRelInfo);
 	/* range table index 0: there is no range table, and an update of an indexed column would read it */
 	InitResultRelInfo(writer->rri, table, 0, nullptr, 0);
-	ExecOpenIndices(writer->rri, speculative);
-	index_predicates_supply(writer->rri);
+	writer->owner = CurrentResourceOwner;
+	writer->has_indexes = false;
 	writer->slot = table_slot_create(table, nullptr);
 	writer->altered = table_is_altered(table) ? altered_open(table, writer->estate, writer->rri, columns) : nullptr;
-	writer->arbiters = speculative ? find_arbiters(writer->rri) : NIL;
+	writer->arbiters = NIL;
+}
+
+void
+table_writer_open(TableWriter *writer, Relation table, int columns, bool speculative)
+{
+	table_writer_open_to_update(writer, table, columns);
+	open_indexes(writer, speculative);
+	if (speculative)
+		writer->arbiters = find_arbiters(writer->rri);
 }
 
 void
@@ -233,6 +260,8 @@ write_heap(Relation table, Write write)
 static void
 insert_index_entries(TableWriter *writer, TupleTableSlot *slot)
 {
+	open_indexes(writer);
+
 	List *recheck = ExecInsertIndexTuples(writer->rri, writer->estate, 0, slot, NIL, nullptr);
 
 	if (writer->altered != nullptr)
@@ -424,6 +453,9 @@ insert_kept_keys(TableWriter *writer, ItemPointer tid)
 static void
 update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which)
 {
+	if (which != TU_None)
+		open_indexes(writer);
+
 	List *done = which == TU_All ? insert_kept_keys(writer, tid) : NIL;
 	List *recheck = NIL;
 
@@ -504,7 +536,7 @@ update_row(Relation table, ItemPointerData tid, int columns, const Datum *values
 {
 	TableWriter writer;
 
-	table_writer_open(&writer, table, columns, false);
+	table_writer_open_to_update(&writer, table, columns);
 	table_writer_update(&writer, &tid, values, nulls);
 	table_writer_close(&writer);
 }

@@ -63,6 +63,8 @@ struct TableWriter
 	int columns; /* the length of the caller's arrays */
 	EState *estate;
 	ResultRelInfo *rri;
+	ResourceOwner owner; /* of its indexes */
+	bool has_indexes;
 	AlteredTable *altered; /* null: nothing */
 	List *arbiters;		   /* the unique indexes of the extension */
 	TupleTableSlot *slot;
@@ -71,6 +73,9 @@ struct TableWriter
 /* speculative: table_writer_insert_unless_exists will be used */
 void table_writer_open(TableWriter *writer, Relation table, int columns, bool speculative);
 void table_writer_close(TableWriter *writer);
+
+/* Cheaper for updates that tend to be heap-only: the indexes are opened when the first entry is needed. */
+void table_writer_open_to_update(TableWriter *writer, Relation table, int columns);
 
 /* Insert; a duplicate key waits for the other inserter and raises, as INSERT does. */
 void table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls);

@@ -59,20 +59,21 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 	int16 shard;
 
 	queue_table_open(&queues, RowExclusiveLock);
-	queue_ensure(&queues, tenant, name, may_create, queue, QueueKind::work);
-	for (;;)
+	for (int64 locked = 0;;)
 	{
-		const int64 log_id = queue->log_id;
+		const uint64 generation = names_generation();
 
 		CHECK_FOR_INTERRUPTS();
-		queue_check_kind(queue, QueueKind::work, hint_for_enqueue);
-		note = note_of(log_id);
-		if (note != nullptr)
-			break;
-		drop_lock_shared(log_id, queue->name);
-		/* we may have waited for a drop or purge */
 		queue_ensure(&queues, tenant, name, may_create, queue, QueueKind::work);
-		if (queue->log_id == log_id)
+		queue_check_kind(queue, QueueKind::work, hint_for_enqueue);
+		note = note_of(queue->log_id);
+		if (note != nullptr || queue->log_id == locked)
+			break;
+		locked = queue->log_id;
+		drop_lock_shared(locked, queue->name);
+		/* a drop or purge that we have waited for sends its invalidation before it releases the lock */
+		AcceptInvalidationMessages();
+		if (names_generation() == generation)
 			break;
 	}
 	queue_table_close(&queues);
