@@ -19,7 +19,8 @@ queen_accepted = $(shell takes() { echo '$(queen_number_sign)include <stdio.h>' 
 	set -- $(1); if takes "$$@"; then echo "$$@"; else for option; do ! takes "$$option" || echo "$$option"; done; fi)
 
 # gnu++20, not c++20: the server's headers use typeof. No exception can exist in a process that longjmps.
-queen_cxxflags = -std=gnu++20 -fno-exceptions -fno-rtti -fvisibility=hidden -fvisibility-inlines-hidden \
+# -fno-plt: a single enqueue calls hundreds of the server's functions, and each stub on the way costs a line of the cache.
+queen_cxxflags = -std=gnu++20 -fno-exceptions -fno-rtti -fno-plt -fvisibility=hidden -fvisibility-inlines-hidden \
 	$(queen_warnings) $(if $(filter-out 0,$(WERROR)),-Werror)
 
 # -Wno-register, -Wno-deprecated-volatile: the server's headers say "register", and its macros count in volatile variables. Callbacks and PG_FUNCTION_ARGS have unused parameters by nature.

@@ -22,10 +22,9 @@ changes_column(const EraTable *def)
 }
 
 static void
-open_both(EraHandle *handle, const EraTable *def, LOCKMODE mode)
+open_state(EraHandle *handle, const EraTable *def, LOCKMODE mode)
 {
 	handle->def = def;
-	handle->identity = open_table(def->identity, mode);
 	handle->state = open_table(def->state, mode);
 	handle->mode = mode;
 	Assert(def->nkeys == 2 || def->nkeys == era_max_keys);
@@ -39,13 +38,13 @@ open_both(EraHandle *handle, const EraTable *def, LOCKMODE mode)
 void
 era_open(EraHandle *handle, const EraTable *def)
 {
-	open_both(handle, def, RowExclusiveLock);
+	open_state(handle, def, RowExclusiveLock);
 }
 
 void
 era_open_to_read(EraHandle *handle, const EraTable *def)
 {
-	open_both(handle, def, AccessShareLock);
+	open_state(handle, def, AccessShareLock);
 }
 
 void
@@ -55,24 +54,26 @@ era_close(EraHandle *handle)
 	if (handle->writer_open)
 		table_writer_close(&handle->writer);
 	if (handle->identity_writer_open)
+	{
 		table_writer_close(&handle->identity_writer);
+		table_close(handle->identity_writer.table, NoLock);
+	}
 	index_close(handle->state_index, NoLock);
 	table_close(handle->state, NoLock);
-	table_close(handle->identity, NoLock);
 }
 
-/* Few calls read identities, so their index is not kept open. */
 void
 era_identity_scan_open(IndexScan *scan, const EraHandle *handle, bool dirty)
 {
-	Relation index = handle->def->nkeys == 2 ? open_index(handle->identity, {1, 2}, handle->mode)
-											 : open_index(handle->identity, {1, 2, 3}, handle->mode);
+	Relation table = open_table(handle->def->identity, handle->mode);
+	Relation index =
+		handle->def->nkeys == 2 ? open_index(table, {1, 2}, handle->mode) : open_index(table, {1, 2, 3}, handle->mode);
 
 	if (dirty)
-		index_scan_open_dirty(scan, handle->identity, index);
+		index_scan_open_dirty(scan, table, index);
 	else
-		index_scan_open(scan, handle->identity, index);
-	scan->own_index = true;
+		index_scan_open(scan, table, index);
+	scan->own_table = scan->own_index = true;
 }
 
 static void
@@ -171,9 +172,10 @@ static constexpr BlockNumber bloated_ratio = 16;
 void
 era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, const bool *nulls, void *arg), void *arg)
 {
+	Relation identity = open_table(handle->def->identity, handle->mode);
 	const bool seeks =
-		RelationGetNumberOfBlocks(handle->state) / bloated_ratio > RelationGetNumberOfBlocks(handle->identity) + 1;
-	Relation table = seeks ? handle->identity : handle->state;
+		RelationGetNumberOfBlocks(handle->state) / bloated_ratio > RelationGetNumberOfBlocks(identity) + 1;
+	Relation table = seeks ? identity : handle->state;
 	TupleTableSlot *slot = table_slot_create(table, nullptr);
 	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
 
@@ -196,6 +198,7 @@ era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, c
 	}
 	table_endscan(scan);
 	ExecDropSingleTupleTableSlot(slot);
+	table_close(identity, NoLock);
 }
 
 bool
@@ -286,7 +289,7 @@ era_create(EraHandle *handle)
 	values[def->nkeys] = TimestampTzGetDatum(GetCurrentTimestamp());
 	if (!handle->identity_writer_open)
 	{
-		table_writer_open(&handle->identity_writer, handle->identity, def->nkeys + 1, true);
+		table_writer_open(&handle->identity_writer, open_table(def->identity, handle->mode), def->nkeys + 1, true);
 		handle->identity_writer_open = true;
 	}
 	return table_writer_insert_unless_exists(&handle->identity_writer, values, nulls);
@@ -301,7 +304,7 @@ era_delete(EraHandle *handle)
 	delete_row(handle->state, &handle->tid);
 	/* SQL may have deleted the identity; an error here would stop all cleanup */
 	if (find_identity(handle, &scan))
-		delete_row(handle->identity, &scan.slot->tts_tid);
+		delete_row(scan.table, &scan.slot->tts_tid);
 	index_scan_close(&scan);
 }
 
@@ -312,8 +315,7 @@ era_forget_identity(EraHandle *handle)
 	bool gone;
 
 	era_identity_scan_open(&scan, handle, false);
-	gone =
-		find_identity(handle, &scan) && delete_row_unless_locked(handle->identity, &scan.slot->tts_tid, scan.snapshot);
+	gone = find_identity(handle, &scan) && delete_row_unless_locked(scan.table, &scan.slot->tts_tid, scan.snapshot);
 	index_scan_close(&scan);
 	CommandCounterIncrement();
 	return gone;

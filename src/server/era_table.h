@@ -36,7 +36,6 @@ struct EraHandle
 {
 	const EraTable *def;
 	LOCKMODE mode;
-	Relation identity;
 	Relation state;
 	Relation state_index;
 	IndexScan scan; /* of the state, with the snapshot of the last seek */
@@ -67,7 +66,7 @@ enum class EraLock
 	locked,	 /* another transaction holds it (only without wait) */
 };
 
-/* Open and lock both tables (RowExclusiveLock). */
+/* Open the state with RowExclusiveLock. The identities, which few calls need, are locked likewise when they are used. */
 void era_open(EraHandle *handle, const EraTable *def);
 
 /* The same with AccessShareLock, for era_seek alone: also on a standby. */
