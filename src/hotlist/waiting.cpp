@@ -145,7 +145,7 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 	while (!found.ready && monotonic_now() < deadline && !(calls->in_transaction && tables_are_awaited()))
 	{
 		const hot::Micros now = monotonic_now();
-		const hot::Micros poll = Max(now + delay, rest);
+		const hot::Micros poll = Max(delay == max_delay ? next_poll(now, delay) : now + delay, rest);
 		bool event;
 
 		gates_answer();

@@ -36,6 +36,16 @@ struct WaitCalls
 	bool in_transaction;  /* it sleeps in its caller's transaction, and must make way for DDL */
 };
 
+/*
+ * The time of the next poll, at most delay from now. Idle waiters poll at the same moments, because waking a cold
+ * processor costs more than the poll itself.
+ */
+inline core::hotlist::Micros
+next_poll(core::hotlist::Micros now, core::hotlist::Micros delay)
+{
+	return (now / delay + 1) * delay;
+}
+
 /* Polling starts at queen.wait_poll_interval divided by this. */
 inline constexpr int64 first_poll_divisor = 10;
 

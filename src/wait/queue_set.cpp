@@ -354,7 +354,7 @@ queue_set_wait(QueueSet *set, const WaitCalls *calls, int64 timeout)
 		board_pass_on(0);
 		reported = reported || report_consumer(set, true);
 
-		const hot::Micros poll = Min(monotonic_now() + delay, reported ? hot::never : next_report(set, true));
+		const hot::Micros poll = Min(next_poll(monotonic_now(), delay), reported ? hot::never : next_report(set, true));
 
 		sleep_for_news(set, Min(poll, deadline), Min(rest, deadline));
 		delay = Min(2 * delay, max_delay);
