@@ -62,6 +62,16 @@ cmp_ok($next, '>=', 99 * $walk_took, 'after a walk, the next one waits for ninet
 # the keeper would pause after the walks of these, too
 $sql->("SELECT queen.drop_queue('big'), queen.drop_queue('q')");
 
+# Rings that are due together are walked in one step.
+$interval->('1 h');
+$sql->("SELECT queen.subscribe('small' || n, 'g') FROM generate_series(1, 100) n");
+$sql->("SELECT count(*) FROM generate_series(1, 100) n, queen.pop('small' || n, 'g')");
+my $walked = sub { $sql->("SELECT sum(reseeds) FROM queen.pg_stat_queen_hotlist WHERE queue LIKE 'small%'") };
+$interval->('1 s');
+wait_until(sub { my $before = $walked->(); $step->(); $walked->() > $before + 1 }, 'a step with several walks');
+pass('one step walks for several small queues');
+$sql->("SELECT count(queen.drop_queue('small' || n)) FROM generate_series(1, 100) n");
+
 # ---- what is gone ----
 
 $sql->("SELECT queen.subscribe('gone', 'g')");

@@ -291,7 +291,9 @@ my $wakes = "SELECT runs FROM queen.pg_stat_queen_workers WHERE task = 'wake' AN
 wait_until(\&is_quiet, 'silence');
 $loader->query_safe('INSERT INTO queen.log_segments SELECT * FROM queen.log_segments LIMIT 0');
 $sql->(put('loud'));
-wait_until(sub { $sql->($wakes) == $sql->("SELECT FROM pg_sleep(0.05); $wakes") }, 'the pulse to sleep');
+my $pulse = $sql->($wakes =~ s/runs/pid/r);
+# A pulse that spins and is stopped or starved also counts nothing, but the kernel does not show it as asleep.
+wait_until(sub { $sql->($wakes) == $sql->("SELECT FROM pg_sleep(0.05); $wakes") && slurp_file("/proc/$pulse/stat") =~ /\) S / }, 'the pulse to sleep');
 pass('news during a load of the tables lets the pulse sleep');
 $loader->quit;
 ok(heard($channel), '... and is announced afterwards');

@@ -8,6 +8,7 @@
 #include "hotlist/sweep.h"
 #include "log/pop/ring_walk.h"
 #include "server/clock.h"
+#include "server/containers.h"
 #include "server/relations.h"
 #include "server/settings.h"
 
@@ -19,19 +20,28 @@ namespace hot = core::hotlist;
 namespace
 {
 
-/* After a walk, pause for this many times its duration. */
+/* After walks, pause for this many times their duration. */
 constexpr int64 walk_share = 100;
 
-/* The pause when another session is already walking for the ring. */
-constexpr int64 look_again = USECS_PER_SEC;
+/* A step begins no further walk after so long. */
+constexpr hot::Micros step_time = 10 * 1000;
+
+/* Waking up costs ten times the walk of a small queue, so rings that fall due within so long are walked together. */
+constexpr int64 least_pause = USECS_PER_SEC;
 
 constinit ClockWatch clock_watch = {};
 
-/* Find the ring of these tables whose walk is due first. Returns when, or `never`. */
-hot::Micros
-first_due(Oid install_id, hot::Micros interval, ServedRing *first)
+struct DueRing
 {
-	hot::Micros due = hot::never;
+	hot::Micros at;
+	ServedRing served;
+};
+
+/* List the rings of these tables whose walks are due, in that order. Returns when the next is, or `never`. */
+hot::Micros
+list_due(Oid install_id, hot::Micros interval, hot::Micros now, LocalArray<DueRing> *due)
+{
+	hot::Micros next = hot::never;
 
 	for (uint32 i = 0; i < hot::ring_places(hotlist()); i++)
 	{
@@ -43,16 +53,19 @@ first_due(Oid install_id, hot::Micros interval, ServedRing *first)
 			continue;
 		at = hot::floor_due(hotlist(), served.ring, interval);
 		/* a walk is useless while the pool is full: pops use the tables until there is room */
-		if (at >= due || hot::owes(hotlist(), served.ring, at, interval) == hot::Owes::full)
+		if (at >= next || hot::owes(hotlist(), served.ring, at, interval) == hot::Owes::full)
 			continue;
-		due = at;
-		*first = served;
+		if (at > now)
+			next = at;
+		else
+			due->append({at, served});
 	}
-	return due;
+	due->sort_by(&DueRing::at);
+	return next;
 }
 
-/* Walk for the ring, or remove it if its queue or group is gone. Returns false if another session is walking. */
-bool
+/* Walk for the ring, or remove it if its queue or group is gone. Does nothing if another session is walking. */
+void
 walk_for(const ServedRing *served)
 {
 	QueueRow queue;
@@ -60,9 +73,9 @@ walk_for(const ServedRing *served)
 
 	if (queue_find_by_id(served->key.queue.queue_id, &queue) && group_find_by_id(served->key.group_id, &group) &&
 		group.queue_id == queue.queue_id)
-		return ring_walk(&queue, &group, served);
-	hot::forget_ring(hotlist(), served->key);
-	return true;
+		(void) ring_walk(&queue, &group, served);
+	else
+		hot::forget_ring(hotlist(), served->key);
 }
 
 } // namespace
@@ -72,21 +85,27 @@ ring_floor_step()
 {
 	const hot::Micros interval = hotlist_floor();
 	const hot::Micros began = hotlist_exists() ? monotonic_now() : 0;
-	ServedRing first = {};
-	hot::Micros due;
+	LocalArray<DueRing> due = {};
+	hot::Micros next;
 
 	/* candidates are parked by the monotonic clock, for delays that end by the other */
 	if (hotlist_exists() && clock_watch.step() > 0)
 		xact_notes_owe_all(own_install_id());
 	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;
-	due = first_due(own_install_id(), interval, &first);
+	next = list_due(own_install_id(), interval, began, &due);
 	/* a ring created from now on is due no sooner than one interval from now */
-	if (due > began)
-		return due == hot::never ? interval : Min(due - began, interval);
-	if (!walk_for(&first))
-		return look_again;
-	return (monotonic_now() - began) * walk_share;
+	if (due.count == 0)
+		return next == hot::never ? interval : Min(next - began, interval);
+	for (const DueRing &ring : due)
+	{
+		/* the walk for another group of its queue may have served it */
+		if (hot::floor_due(hotlist(), ring.served.ring, interval) <= began)
+			walk_for(&ring.served);
+		if (monotonic_now() - began >= step_time)
+			break;
+	}
+	return Max((monotonic_now() - began) * walk_share, Min(least_pause, interval / 10));
 }
 
 } // namespace queen

@@ -10,8 +10,8 @@ namespace queen
 {
 
 /*
- * Walk for the most overdue ring, if any. Returns the microseconds until the next call. After a walk that is a hundred
- * times its duration, so that walks use a hundredth of a core however many rings there are.
+ * Walk for the most overdue rings, if any. Returns the microseconds until the next call. After walks that is at least a
+ * hundred times their duration, so that they use at most a hundredth of a core however many rings there are.
  */
 int64 ring_floor_step();
 

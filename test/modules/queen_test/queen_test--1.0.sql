@@ -42,7 +42,7 @@ COMMENT ON FUNCTION queen_test_retention_watch_step() IS
 
 CREATE FUNCTION queen_test_ring_floor_step() RETURNS bigint LANGUAGE C VOLATILE AS '$libdir/queen', 'queen_ring_floor_step';
 COMMENT ON FUNCTION queen_test_ring_floor_step() IS
-'A walk for the ring of the hot-list whose floor is due for longest; in how many microseconds to come again.';
+'Walks for the rings of the hot-list whose floors are due; in how many microseconds to come again.';
 
 CREATE FUNCTION queen_test_false_clear(queue_id bigint, group_id bigint, partition_id bigint) RETURNS boolean LANGUAGE C VOLATILE STRICT AS '$libdir/queen', 'queen_false_clear';
 COMMENT ON FUNCTION queen_test_false_clear(bigint, bigint, bigint) IS
