@@ -181,7 +181,11 @@ sleep_for_news(QueueSet *set, hot::Micros until, hot::Micros rest)
 		update(set, audit_interval_asleep);
 	}
 	if (!queue_set_has_pending(set))
+	{
+		/* otherwise each poll would visit the members of the last look again */
+		set->pending.count = 0;
 		sleep_until(Min(until, set->until));
+	}
 	board_stop();
 	/* messages taken for a disconnected client would be stuck until their lease expires */
 	client_check();
