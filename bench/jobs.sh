@@ -40,7 +40,7 @@ fill() {
 		'ALTER TABLE picks ADD PRIMARY KEY (n)' 'VACUUM ANALYZE' CHECKPOINT
 }
 
-# fill_mixed DATABASE COUNT. The leases end before the retries are due, as with the usual options.
+# fill_mixed DATABASE COUNT LEASE. The retries are due in two hours.
 fill_mixed() {
 	PGDATABASE=$home use_database "$1"
 	export PGDATABASE=$1
@@ -48,7 +48,7 @@ fill_mixed() {
 	execute "DO \$\$ BEGIN FOR i IN 1..$2 / 500 LOOP
 		PERFORM queen.enqueue('jobs', message, 'low'), queen.enqueue('jobs', message, delay => '1 day') FROM messages;
 		PERFORM queen.enqueue('jobs', message) FROM messages, generate_series(1, 3);
-		PERFORM queen.dequeue('jobs', 100, '1 h');
+		PERFORM queen.dequeue('jobs', 100, '$3');
 		PERFORM queen.retry(message_id, receipt, '2 h', 'timeout') FROM queen.dequeue('jobs', 100);
 		PERFORM queen.fail(message_id, receipt, 'timeout') FROM queen.dequeue('jobs', 100);
 		COMMIT;
@@ -91,11 +91,12 @@ by_size() {
 	echo
 }
 
+# mixed LEASE
 mixed() {
 	local state
-	head_row "a mixed queue, first page of" "µs with $many" "with $few" ratio range
-	fill_mixed few "$few"
-	fill_mixed many "$many"
+	head_row "a mixed queue with leases of $1, first page of" "µs with $many" "with $few" ratio range
+	fill_mixed few "$few" "$1"
+	fill_mixed many "$many" "$1"
 	for state in ready scheduled running retrying dead; do
 		forget
 		for _ in $(seq "$reps"); do
@@ -167,7 +168,7 @@ beside() {
 }
 
 [[ $parts != *size* ]] || by_size
-[[ $parts != *mixed* ]] || mixed
+[[ $parts != *mixed* ]] || for lease in '1 h' '3 h'; do mixed "$lease"; done
 if [[ $parts =~ search|beside ]]; then
 	fill many ready "$many"
 	[[ $parts != *search* ]] || searches

@@ -304,13 +304,14 @@ CREATE TABLE queen.messages (
 );
 -- what can be taken, each state in its own order: a lease touches no entry of what was never delivered, and the reverse
 CREATE INDEX messages_ready_idx ON queen.messages (log_id, priority, enqueue_order) WHERE state = 'READY';
-CREATE INDEX messages_in_flight_idx ON queen.messages (log_id, priority, visible_at) WHERE state = 'IN_FLIGHT';
+-- each IN_FLIGHT row is in one of these three, so that a list of running jobs passes no retries, and the reverse
+CREATE INDEX messages_leased_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NOT NULL;
+CREATE INDEX messages_retrying_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NULL AND delivered_at IS NOT NULL;
+CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible_at) WHERE delivered_at IS NULL AND visible_at IS NOT NULL;
 -- new messages by key. The enqueue_order of these messages has 2^62 added, which sets them apart in messages_ready_idx
 CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
 -- the leases of a key, for limits that shared memory has no room to count
 CREATE INDEX messages_key_in_flight_idx ON queen.messages (log_id, key_hash, visible_at) WHERE state = 'IN_FLIGHT' AND key_hash IS NOT NULL;
--- so that a list of scheduled jobs does not pass all that run or wait for a retry
-CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible_at) WHERE state = 'IN_FLIGHT' AND delivered_at IS NULL;
 CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at);
 -- No update is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (

@@ -8,6 +8,7 @@
 #include "jobs/sessions.h"
 #include "message/dead_letters.h"
 #include "server/uuids.h"
+#include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
 
@@ -175,14 +176,16 @@ not_dead(JobWalk *walk)
 	return &walk->not_dead;
 }
 
-/* Are postponed jobs the only hidden ones that are wanted? */
-bool
-wants_only_postponed(const JobWalk *walk)
+/* The kinds of rows in which a stretch of in-flight messages can have the wanted states. */
+uint32
+kinds_of(const JobWalk *walk, Range range)
 {
-	constexpr JobStates others =
-		state_bit(JobState::ready) | state_bit(JobState::running) | state_bit(JobState::retrying) | pending_ends;
-
-	return (walk->choice->states & others) == 0;
+	if (range == Range::open)
+		return in_flight_leased;
+	if (range == Range::due || wants(walk, JobState::ready) || (walk->choice->states & pending_ends) != 0)
+		return in_flight_all;
+	return wants(walk, JobState::running) * in_flight_leased | wants(walk, JobState::retrying) * in_flight_retrying |
+		   wants(walk, JobState::scheduled) * in_flight_postponed;
 }
 
 void
@@ -201,22 +204,10 @@ scan_open(JobWalk *walk, Range range, Snapshot snapshot)
 	else if (is_by_order(range))
 		message_scan_open(&walk->scan, messages, walk->key_hash != 0 ? MarkedIndex::keyed : MarkedIndex::ready,
 						  snapshot);
-	else if (walk->key_hash == 0 && range == Range::hidden && wants_only_postponed(walk))
-	{
-		walk->index = open_partial_index(
-			messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_visible_at + 1},
-			message_col_state + 1, "IN_FLIGHT", AccessShareLock, message_col_delivered_at + 1, IS_NULL);
-		index_scan_open(&walk->scan, messages->table, walk->index, snapshot);
-	}
 	else if (walk->key_hash == 0)
-		message_scan_open(&walk->scan, messages, MarkedIndex::in_flight, snapshot);
+		in_flight_scan_open(&walk->scan, messages->table, kinds_of(walk, range), snapshot);
 	else
-	{
-		walk->index = open_partial_index(messages->table,
-										 {message_col_log_id + 1, message_col_key_hash + 1, message_col_visible_at + 1},
-										 message_col_state + 1, "IN_FLIGHT", AccessShareLock, message_col_key_hash + 1);
-		index_scan_open(&walk->scan, messages->table, walk->index, snapshot);
-	}
+		message_key_scan_open(&walk->scan, messages->table, snapshot);
 	walk->is_open = true;
 }
 
@@ -225,9 +216,6 @@ scan_close(JobWalk *walk)
 {
 	if (walk->is_open)
 		index_scan_close(&walk->scan);
-	if (walk->index != nullptr)
-		index_close(walk->index, NoLock);
-	walk->index = nullptr;
 	walk->is_open = false;
 }
 
@@ -378,7 +366,9 @@ is_listed_in_place(const JobWalk *walk, const MessageRow *row)
 	const int stretch = (priority_high - row->priority) * 3 + (int) range;
 
 	if (row->in_flight && row->visible_at > walk->at.split)
-		return true;
+		return (kinds_of(walk, Range::hidden) & (!row->nulls[message_col_receipt] ? in_flight_leased
+												 : message_is_postponed(row)	  ? in_flight_postponed
+																				  : in_flight_retrying)) != 0;
 	Assert(stretches[stretch].range == range && stretches[stretch].priority == row->priority);
 	return wants(walk, JobState::ready) && message_key(row) >= walk->read_from[stretch];
 }

@@ -65,7 +65,6 @@ struct JobWalk
 	int stretch;
 	bool is_open;
 	IndexScan scan;
-	Relation index;	  /* if the stretch has opened its own */
 	bool in_tie;	  /* the scan reads the rest of the position's key */
 	int64 patience;	  /* rows until the stretch is given up */
 	bool is_brief;	  /* it can hold only jobs that await their cleanup */

@@ -10,6 +10,7 @@
 #include "queue/consumers.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
+#include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/receipts.h"
 
@@ -144,7 +145,7 @@ count_jobs(ConsumerPass *pass)
 
 	shard_rows_each(pass->snapshot, add_shard, pass);
 	message_table_open(&messages, AccessShareLock);
-	message_scan_open(&scan, &messages, MarkedIndex::in_flight, pass->snapshot);
+	in_flight_scan_open(&scan, messages.table, in_flight_leased, pass->snapshot);
 	pass->logs.each([&](const BusyLog *log) {
 		QueueRow row;
 
@@ -157,9 +158,7 @@ count_jobs(ConsumerPass *pass)
 		{
 			if (!log->priorities[priority - priority_low])
 				continue;
-			/* twice the longest lease, in case the clock was set back; many jobs may wait longer for a retry */
-			message_scan_start_until(&scan, MarkedIndex::in_flight, log->log_id, priority, pass->now + 1,
-									 pass->now + 2 * visibility_most);
+			message_scan_start(&scan, MarkedIndex::in_flight, log->log_id, priority, pass->now + 1);
 			while (index_scan_next(&scan))
 				if (!slot_attisnull(scan.slot, message_col_receipt + 1))
 					add_job(pass, queue, scan.slot);

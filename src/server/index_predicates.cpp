@@ -24,7 +24,7 @@ struct Compiled
 	uint64 generation; /* … until any relation is invalidated */
 };
 
-/* The extension has five; users may have added more. */
+/* The extension has six; users may have added more. */
 constinit Compiled compiled[16] = {};
 constinit size_t compiled_count = 0;
 

@@ -8,6 +8,27 @@
 namespace queen
 {
 
+/* The parts of a merged scan. IndexScan::desc is that of the part whose entry was returned last. */
+struct MergedScans
+{
+	struct Part
+	{
+		Relation index;
+		IndexScanDesc desc;
+		bool must_advance;
+		bool has_entry;
+	};
+
+	Part items[3];
+	size_t count;
+
+	std::span<Part>
+	parts()
+	{
+		return {items, count};
+	}
+};
+
 void
 index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapshot)
 {
@@ -16,6 +37,7 @@ index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapsh
 	scan->own_snapshot = snapshot == nullptr ? register_latest_snapshot() : nullptr;
 	scan->snapshot = snapshot == nullptr ? scan->own_snapshot : snapshot;
 	scan->own_table = scan->own_index = false;
+	scan->merged = nullptr;
 	scan->nkeys = 0;
 	scan->slot = table_slot_create(table, nullptr);
 	scan->desc = nullptr;
@@ -31,6 +53,19 @@ index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> 
 
 	index_scan_open(scan, rel, open_index(rel, key, mode, unique), snapshot);
 	scan->own_table = scan->own_index = true;
+}
+
+void
+index_scan_open_merged(IndexScan *scan, Relation table, std::span<const Relation> indexes, Snapshot snapshot)
+{
+	index_scan_open(scan, table, indexes[0], snapshot);
+	scan->own_index = indexes.size() == 1;
+	if (scan->own_index)
+		return;
+	scan->merged = (MergedScans *) palloc0(sizeof(MergedScans));
+	Assert(indexes.size() <= lengthof(scan->merged->items));
+	for (Relation index : indexes)
+		scan->merged->items[scan->merged->count++].index = index;
 }
 
 void
@@ -99,24 +134,39 @@ snapshot_to_fetch(const IndexScan *scan)
 	return &not_dead;
 }
 
+static IndexScanDesc
+restart(IndexScan *scan, Relation index, IndexScanDesc desc)
+{
+	Snapshot snapshot = snapshot_to_fetch(scan);
+
+	if (desc == nullptr || desc->numberOfKeys != scan->nkeys)
+	{
+		if (desc != nullptr)
+			index_endscan(desc);
+		desc = index_beginscan(scan->table, index, snapshot, nullptr, scan->nkeys, 0, SO_NONE);
+	}
+	desc->xs_snapshot = snapshot;
+	/* the access method makes room for entries when it starts */
+	desc->xs_want_itup = scan->entries || scan->merged != nullptr;
+	/* a dead entry serves as well as a live one, and whole pages of them may follow */
+	desc->ignore_killed_tuples &= !scan->entries;
+	index_rescan(desc, scan->keys, scan->nkeys, nullptr, 0);
+	return desc;
+}
+
 void
 index_scan_start(IndexScan *scan)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->context);
-	Snapshot snapshot = snapshot_to_fetch(scan);
 
-	if (scan->desc == nullptr || scan->desc->numberOfKeys != scan->nkeys)
-	{
-		if (scan->desc != nullptr)
-			index_endscan(scan->desc);
-		scan->desc = index_beginscan(scan->table, scan->index, snapshot, nullptr, scan->nkeys, 0, SO_NONE);
-	}
-	scan->desc->xs_snapshot = snapshot;
-	/* the access method makes room for entries when it starts */
-	scan->desc->xs_want_itup = scan->entries;
-	/* a dead entry serves as well as a live one, and whole pages of them may follow */
-	scan->desc->ignore_killed_tuples &= !scan->entries;
-	index_rescan(scan->desc, scan->keys, scan->nkeys, nullptr, 0);
+	if (scan->merged == nullptr)
+		scan->desc = restart(scan, scan->index, scan->desc);
+	else
+		for (MergedScans::Part &part : scan->merged->parts())
+		{
+			part.desc = scan->desc = restart(scan, part.index, part.desc);
+			part.must_advance = true;
+		}
 	MemoryContextSwitchTo(caller);
 }
 
@@ -147,9 +197,70 @@ index_scan_first(IndexScan *scan, IndexKeys keys, ScanDirection direction)
 void
 index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot)
 {
+	Assert(scan->merged == nullptr);
 	scan->snapshot = snapshot;
 	if (scan->desc != nullptr)
 		scan->desc->xs_snapshot = snapshot;
+}
+
+static int64
+integer_of_entry(IndexScanDesc desc, int column)
+{
+	bool isnull;
+	const Datum value = index_getattr(desc->xs_itup, column + 1, desc->xs_itupdesc, &isnull);
+
+	Assert(!isnull && TupleDescAttr(desc->xs_itupdesc, column)->attbyval);
+	return desc->indexRelation->rd_opcintype[column] == INT2OID ? DatumGetInt16(value) : DatumGetInt64(value);
+}
+
+/* The order of a B-tree: by the key, and then by the row's place. */
+static bool
+entry_precedes(IndexScanDesc a, IndexScanDesc b)
+{
+	for (int column = 0; column < IndexRelationGetNumberOfKeyAttributes(a->indexRelation); column++)
+	{
+		const int64 of_a = integer_of_entry(a, column);
+		const int64 of_b = integer_of_entry(b, column);
+
+		if (of_a != of_b)
+			return of_a < of_b;
+	}
+	return ItemPointerCompare(&a->xs_heaptid, &b->xs_heaptid) < 0;
+}
+
+/* Entries are merged, not rows: to find the next row of each part, a scan might have to pass many dead ones. */
+static bool
+next_entry(IndexScan *scan, ScanDirection direction)
+{
+	MergedScans::Part *first = nullptr;
+
+	if (scan->merged == nullptr)
+		return index_getnext_tid(scan->desc, direction) != nullptr;
+	for (MergedScans::Part &part : scan->merged->parts())
+	{
+		if (part.must_advance)
+			part.has_entry = index_getnext_tid(part.desc, direction) != nullptr;
+		part.must_advance = false;
+		if (part.has_entry &&
+			(first == nullptr || entry_precedes(part.desc, first->desc) == ScanDirectionIsForward(direction)))
+			first = &part;
+	}
+	if (first == nullptr)
+		return false;
+	first->must_advance = true;
+	scan->desc = first->desc;
+	return true;
+}
+
+static bool
+next_version(IndexScan *scan, ScanDirection direction)
+{
+	if (scan->merged == nullptr)
+		return index_getnext_slot(scan->desc, direction, scan->slot);
+	while (scan->desc->xs_heap_continue || next_entry(scan, direction))
+		if (index_fetch_heap(scan->desc, scan->slot))
+			return true;
+	return false;
 }
 
 bool
@@ -162,7 +273,7 @@ index_scan_next(IndexScan *scan, ScanDirection direction)
 	{
 		CHECK_FOR_INTERRUPTS();
 		caller = MemoryContextSwitchTo(scan->context);
-		found = index_getnext_slot(scan->desc, direction, scan->slot);
+		found = next_version(scan, direction);
 		MemoryContextSwitchTo(caller);
 	} while (found && scan->desc->xs_snapshot != scan->snapshot &&
 			 !table_tuple_satisfies_snapshot(scan->table, scan->slot, scan->snapshot));
@@ -173,7 +284,7 @@ bool
 index_scan_next_entry(IndexScan *scan, ScanDirection direction)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->context);
-	const bool found = index_getnext_tid(scan->desc, direction) != nullptr;
+	const bool found = next_entry(scan, direction);
 
 	MemoryContextSwitchTo(caller);
 	return found;
@@ -190,7 +301,17 @@ index_scan_entry(const IndexScan *scan, AttrNumber column)
 void
 index_scan_close(IndexScan *scan)
 {
-	if (scan->desc != nullptr)
+	if (scan->merged != nullptr)
+	{
+		for (MergedScans::Part &part : scan->merged->parts())
+		{
+			if (part.desc != nullptr)
+				index_endscan(part.desc);
+			index_close(part.index, NoLock);
+		}
+		pfree(scan->merged);
+	}
+	else if (scan->desc != nullptr)
 		index_endscan(scan->desc);
 	scan->desc = nullptr;
 	ExecDropSingleTupleTableSlot(scan->slot);

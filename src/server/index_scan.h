@@ -36,6 +36,7 @@ struct IndexScan
 	Snapshot own_snapshot; /* to unregister when the scan is closed, or null */
 	bool own_table;		   /* to close with the scan */
 	bool own_index;
+	struct MergedScans *merged; /* null for a single index */
 	SnapshotData dirty; /* in a dirty scan, the transactions inserting (xmin) or changing (xmax) the current row */
 };
 
@@ -83,6 +84,12 @@ void index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot s
 /* The same, and open the table and its index on these columns (from 1), too. See open_index. */
 void index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode,
 					 Snapshot snapshot = nullptr, bool unique = true);
+
+/*
+ * Open a scan of up to three indexes on the same integer columns, as if they were one. No row may be in two of them. The
+ * scan closes them, and its direction may change only when it starts over.
+ */
+void index_scan_open_merged(IndexScan *scan, Relation table, std::span<const Relation> indexes, Snapshot snapshot);
 
 /* Open a scan that also sees what running transactions have written. */
 void index_scan_open_dirty(IndexScan *scan, Relation table, Relation index);

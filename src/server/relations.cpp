@@ -168,53 +168,50 @@ check_columns(Table table, Relation rel)
 						errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library.")));
 }
 
-/* The index predicate "column = value AND tested IS [NOT] NULL". Column 0 leaves a condition out. */
-struct Predicate
-{
-	AttrNumber column;
-	const char *value; /* a literal */
-	AttrNumber tested;
-	NullTestType test;
-
-	bool operator==(const Predicate &) const = default;
-};
-
 bool
-is_null_test(const Node *node, const Predicate *wanted)
+is_null_test(const Node *node, IndexPredicate::Test wanted)
 {
 	const NullTest *test = (const NullTest *) node;
 
-	return IsA(node, NullTest) && test->nulltesttype == wanted->test && IsA(test->arg, Var) &&
-		   ((const Var *) test->arg)->varattno == wanted->tested;
+	return IsA(node, NullTest) && test->nulltesttype == wanted.type && IsA(test->arg, Var) &&
+		   ((const Var *) test->arg)->varattno == wanted.column;
 }
 
 bool
-has_predicate(Relation index, const Predicate *wanted)
+is_comparison(const Node *node, const IndexPredicate *wanted)
 {
-	List *predicate = NIL;
-	const OpExpr *comparison;
-	const Var *column;
-	const Const *value;
+	const OpExpr *comparison = (const OpExpr *) node;
 
-	if (!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, nullptr))
-		predicate = RelationGetIndexPredicate(index);
-	if (wanted->column == 0 || list_length(predicate) != 1 + (wanted->tested != 0) || !IsA(linitial(predicate), OpExpr))
-		return wanted->column == 0 && predicate == NIL;
-	if (wanted->tested != 0 && !is_null_test((const Node *) lsecond(predicate), wanted))
-		return false;
-	comparison = (const OpExpr *) linitial(predicate);
-	if (comparison->opno != TextEqualOperator || !IsA(linitial(comparison->args), Var) ||
+	if (!IsA(node, OpExpr) || comparison->opno != TextEqualOperator || !IsA(linitial(comparison->args), Var) ||
 		!IsA(lsecond(comparison->args), Const))
 		return false;
-	column = (const Var *) linitial(comparison->args);
-	value = (const Const *) lsecond(comparison->args);
+
+	const Var *column = (const Var *) linitial(comparison->args);
+	const Const *value = (const Const *) lsecond(comparison->args);
+
 	return column->varattno == wanted->column && !value->constisnull &&
 		   strcmp(TextDatumGetCString(value->constvalue), wanted->value) == 0;
 }
 
+bool
+has_predicate(Relation index, const IndexPredicate *wanted)
+{
+	List *conditions = RelationGetIndexPredicate(index);
+	int at = 0;
+	const auto next = [&] { return (const Node *) list_nth(conditions, at++); };
+	bool match = list_length(conditions) ==
+				 (wanted->column != 0) + (wanted->tests[0].column != 0) + (wanted->tests[1].column != 0);
+
+	match = match && (wanted->column == 0 || is_comparison(next(), wanted));
+	for (const IndexPredicate::Test &test : wanted->tests)
+		match = match && (test.column == 0 || is_null_test(next(), test));
+	return match;
+}
+
 /* Can our scans and conflict checks rely on this index? A DBA may have created others on the same columns. */
 bool
-is_ours(Relation table, Relation index, std::initializer_list<AttrNumber> key, bool unique, const Predicate *wanted)
+is_ours(Relation table, Relation index, std::initializer_list<AttrNumber> key, bool unique,
+		const IndexPredicate *wanted)
 {
 	Form_pg_index form = index->rd_index;
 	bool match = form->indisvalid && form->indislive && form->indisunique >= unique &&
@@ -590,7 +587,8 @@ install_was_dropped(Oid install_id)
 }
 
 static Relation
-open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique, Predicate wanted)
+open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique,
+			  const IndexPredicate &wanted)
 {
 	/* the indexes that were found, until any relation is invalidated */
 	struct Search
@@ -599,7 +597,7 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 		uint64 columns;
 		Oid table;
 		bool unique;
-		Predicate predicate;
+		IndexPredicate predicate;
 
 		bool operator==(const Search &) const = default;
 	};
@@ -614,7 +612,8 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 
 	for (AttrNumber column : key)
 		search.columns = search.columns << 8 | (uint64) column;
-	search.columns = search.columns << 8 | (uint64) wanted.tested;
+	/* only for the hash: indexes on the same columns differ in their tests */
+	search.columns = search.columns << 8 | (uint64) (wanted.tests[0].column * 2 + wanted.tests[0].type);
 
 	auto &known =
 		found[hash_combine(murmurhash32(search.table), murmurhash32((uint32) search.columns)) % lengthof(found)];
@@ -641,14 +640,14 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 Relation
 open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique)
 {
-	return open_index_of(table, key, mode, unique, {0, nullptr});
+	return open_index_of(table, key, mode, unique, {});
 }
 
 Relation
-open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
-				   LOCKMODE mode, AttrNumber tested, NullTestType test)
+open_partial_index(Relation table, std::initializer_list<AttrNumber> key, const IndexPredicate &predicate,
+				   LOCKMODE mode)
 {
-	return open_index_of(table, key, mode, false, {column, value, tested, test});
+	return open_index_of(table, key, mode, false, predicate);
 }
 
 int64

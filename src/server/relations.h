@@ -144,9 +144,27 @@ bool install_was_dropped(Oid install_id);
  */
 Relation open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique = true);
 
-/* The same for a partial index WHERE column = value, of type text, AND tested IS [NOT] NULL. Need not be unique. */
-Relation open_partial_index(Relation table, std::initializer_list<AttrNumber> key, AttrNumber column, const char *value,
-							LOCKMODE mode, AttrNumber tested = 0, NullTestType test = IS_NOT_NULL);
+/* "column = value", of type text, AND each "column IS [NOT] NULL", in this order. Column 0 leaves a condition out. */
+struct IndexPredicate
+{
+	struct Test
+	{
+		AttrNumber column;
+		NullTestType type;
+
+		bool operator==(const Test &) const = default;
+	};
+
+	AttrNumber column;
+	const char *value; /* a literal */
+	Test tests[2];
+
+	bool operator==(const IndexPredicate &) const = default;
+};
+
+/* The same for a partial index, which need not be unique. */
+Relation open_partial_index(Relation table, std::initializer_list<AttrNumber> key, const IndexPredicate &predicate,
+							LOCKMODE mode);
 
 /* The next id of a sequence; raises 2200H when it is used up. */
 int64 next_id(Sequence sequence);

@@ -658,7 +658,7 @@ wait_for_row_owner(IndexScan *scan)
 	const TransactionId owner = inserted ? dirty->xmin : dirty->xmax;
 	ItemPointerData tid = scan->slot->tts_tid;
 
-	Assert(dirty->snapshot_type == SNAPSHOT_DIRTY && INTERRUPTS_CAN_BE_PROCESSED());
+	Assert(dirty->snapshot_type == SNAPSHOT_DIRTY && scan->merged == nullptr && INTERRUPTS_CAN_BE_PROCESSED());
 	/* hold no pins, which would block VACUUM */
 	ExecClearTuple(scan->slot);
 	index_endscan(scan->desc);

@@ -6,6 +6,7 @@
 #include "workqueue/leases.h"
 
 #include "limits/rate_rows.h"
+#include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/message_rows.h"
 
 namespace queen
@@ -38,19 +39,18 @@ read_work_leases(LeaseSearch *search)
 {
 	Relation table = open_table(Table::messages, AccessShareLock);
 	const bool by_key = search->key != ledger::no_key && has_key_indexes();
-	const AttrNumber second = by_key ? message_col_key_hash + 1 : message_col_priority + 1;
-	Relation index = open_partial_index(table, {message_col_log_id + 1, second, message_col_visible_at + 1},
-										message_col_state + 1, "IN_FLIGHT", AccessShareLock, by_key ? second : 0);
 	IndexScan scan;
 
-	index_scan_open(&scan, table, index, search->snapshot);
+	if (by_key)
+		message_key_scan_open(&scan, table, search->snapshot);
+	else
+		in_flight_scan_open(&scan, table, in_flight_leased, search->snapshot);
 	for (int64 value = by_key ? search->key : priority_low; value <= (by_key ? search->key : priority_high); value++)
 	{
 		index_scan_start(&scan, {search->log_id, value, {key_from, search->from}});
 		read_rows(search, &scan);
 	}
 	index_scan_close(&scan);
-	index_close(index, NoLock);
 	table_close(table, NoLock);
 }
 

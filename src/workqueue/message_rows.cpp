@@ -5,6 +5,7 @@
  */
 #include "workqueue/message_rows.h"
 
+#include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/rollup.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/leases.h"
@@ -17,7 +18,8 @@ namespace
 
 static_assert(message_col_log_id == counted_col_log_id && message_col_order == counted_col_order &&
 			  message_col_visible_at == counted_col_visible_at && message_col_priority == counted_col_priority &&
-			  message_col_shard == counted_col_shard && message_col_state == counted_col_state);
+			  message_col_shard == counted_col_shard && message_col_state == counted_col_state &&
+			  message_col_delivered_at == counted_col_delivered_at && message_col_receipt == counted_col_receipt);
 
 /* Without the column ttl_chosen, a default that was renewed is known by its length: whole weeks and a microsecond. */
 constexpr int64 renewed_ttl_mark = 1;
@@ -136,7 +138,7 @@ message_table_open_by_id(MessageTable *messages, LOCKMODE mode)
 	messages->install_id = own_install_id();
 	messages->table = open_table(Table::messages, mode);
 	messages->by_id = open_index(messages->table, {message_col_id + 1}, mode);
-	messages->ready = messages->in_flight = messages->by_expiry = messages->keyed = nullptr;
+	messages->ready = messages->by_expiry = messages->keyed = nullptr;
 	messages->writing = mode >= RowExclusiveLock;
 	messages->has_writer = false;
 	messages->batch = {};
@@ -149,16 +151,13 @@ message_table_open(MessageTable *messages, LOCKMODE mode)
 	message_table_open_by_id(messages, mode);
 	messages->ready =
 		open_partial_index(messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_order + 1},
-						   message_col_state + 1, "READY", mode);
-	messages->in_flight = open_partial_index(
-		messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_visible_at + 1},
-		message_col_state + 1, "IN_FLIGHT", mode);
+						   {message_col_state + 1, "READY"}, mode);
 	messages->by_expiry = open_index(messages->table, {message_col_expires_at + 1}, mode, false);
 	if (!tables_are_of_1_0())
 		messages->keyed = open_partial_index(
 			messages->table,
 			{message_col_log_id + 1, message_col_priority + 1, message_col_key_hash + 1, message_col_order + 1},
-			message_col_state + 1, "READY", mode, message_col_key_hash + 1);
+			{message_col_state + 1, "READY", {{message_col_key_hash + 1, IS_NOT_NULL}}}, mode);
 }
 
 void
@@ -175,7 +174,7 @@ message_table_close(MessageTable *messages)
 		CommandCounterIncrement();
 		rollup_settle();
 	}
-	for (Relation index : {messages->keyed, messages->by_expiry, messages->in_flight, messages->ready, messages->by_id})
+	for (Relation index : {messages->keyed, messages->by_expiry, messages->ready, messages->by_id})
 		if (index != nullptr)
 			index_close(index, NoLock);
 	table_close(messages->table, NoLock);
@@ -405,16 +404,27 @@ message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex ind
 {
 	Relation by = messages->by_id;
 
+	if (index == MarkedIndex::in_flight)
+		return in_flight_scan_open(scan, messages->table, in_flight_all, snapshot);
 	if (index == MarkedIndex::ready)
 		by = messages->ready;
-	else if (index == MarkedIndex::in_flight)
-		by = messages->in_flight;
 	else if (index == MarkedIndex::keyed)
 		by = messages->keyed;
 	else if (index == MarkedIndex::expiry)
 		by = messages->by_expiry;
 	Assert(by != nullptr);
 	index_scan_open(scan, messages->table, by, snapshot);
+}
+
+void
+message_key_scan_open(IndexScan *scan, Relation table, Snapshot snapshot)
+{
+	Relation index = open_partial_index(
+		table, {message_col_log_id + 1, message_col_key_hash + 1, message_col_visible_at + 1},
+		{message_col_state + 1, "IN_FLIGHT", {{message_col_key_hash + 1, IS_NOT_NULL}}}, AccessShareLock);
+
+	index_scan_open(scan, table, index, snapshot);
+	scan->own_index = true;
 }
 
 void

@@ -54,7 +54,6 @@ struct MessageTable
 	Relation table;
 	Relation by_id;
 	Relation ready;
-	Relation in_flight;
 	Relation by_expiry;
 	Relation keyed; /* null in version 1.0 */
 	bool writing;
@@ -168,7 +167,10 @@ void message_delete(MessageTable *messages, const MessageRow *row, int64 queue_i
 void message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex index, Snapshot snapshot);
 void message_scan_start(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, int64 from);
 
-/* The same with an upper bound, for the indexes on times. Does not visit dead entries after the bound. */
+/* Open a scan of the in-flight messages that have a key, by log_id, key_hash and visible_at. Needs version 1.2. */
+void message_key_scan_open(IndexScan *scan, Relation table, Snapshot snapshot);
+
+/* Like message_scan_start with an upper bound, for the indexes on times. Does not visit dead entries after the bound. */
 void message_scan_start_until(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, TimestampTz from,
 							  TimestampTz until);
 

@@ -133,7 +133,7 @@ is(join(', ', @rounds, $round->()), join(', ', ('0') x 5, ('0 1') x 5, '"old"'),
 # How much a counter of the dequeues' indexes grows by some PL/pgSQL. A session reports no statistics within a DO.
 my $counted = sub {
 	my ($counter, $code) = @_;
-	my $sum = "sum(pg_stat_get_xact_$counter(i)) FROM unnest('{queen.messages_ready_idx, queen.messages_in_flight_idx}'::regclass[]) i";
+	my $sum = "sum(pg_stat_get_xact_$counter(i)) FROM unnest('{queen.messages_ready_idx, queen.messages_leased_idx, queen.messages_retrying_idx, queen.messages_postponed_idx}'::regclass[]) i";
 
 	return $sql->("DO \$\$ DECLARE d queen.delivery; n bigint := $sum; BEGIN $code; PERFORM set_config('test.n', ((SELECT $sum) - n)::text, false); END \$\$; SHOW test.n");
 };

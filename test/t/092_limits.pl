@@ -247,12 +247,12 @@ stop_clock();
 sql(q{SELECT queen.create_queue('flaky', 'work', '{"retry_delay": 0}');
 	CREATE FUNCTION fail_once() RETURNS bigint LANGUAGE plpgsql AS $$
 	DECLARE
-		entries bigint := pg_stat_get_xact_tuples_returned('queen.messages_in_flight_idx'::regclass);
+		entries bigint := pg_stat_get_xact_tuples_returned('queen.messages_leased_idx'::regclass);
 	BEGIN
 		PERFORM queen.enqueue('flaky', '0');
 		PERFORM queen.reject(message_id, receipt) FROM queen.dequeue('flaky', 1, '1 h');
 		ASSERT (SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('flaky', 10, '1 h'));
-		RETURN pg_stat_get_xact_tuples_returned('queen.messages_in_flight_idx'::regclass) - entries;
+		RETURN pg_stat_get_xact_tuples_returned('queen.messages_leased_idx'::regclass) - entries;
 	END $$;
 	SELECT count(fail_once()) FROM generate_series(1, 200)});
 advance_clock(1);

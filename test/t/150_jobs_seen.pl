@@ -131,7 +131,27 @@ foreach my $n (200, 5000)
 		$cost{"the last page, $state"}{$n} = $pages->("queen.list_jobs('q$n', '$state', after => '$after', max_rows => 10)");
 	}
 	$cost{'a key'}{$n} = $pages->("queen.list_jobs('q$n', 'ready, running', key => 'rare')");
+
+	# Each state has five jobs that are due before all others, and five after them.
+	my %hide = (running => 'change_visibility', retrying => 'retry', scheduled => 'postpone');
+	foreach my $state (sort keys %hide)
+	{
+		my $hidden = sub {
+			my ($how, $count, $time) = @_;
+			return qq{SELECT queen.enqueue('$state$n', '0') FROM generate_series(1, $count);
+				SELECT queen.$hide{$how}(message_id, receipt, '$time') FROM queen.dequeue('$state$n', $count, '1 h');};
+		};
+
+		$sql->(join('', map({ $hidden->($state, 5, $_) } '1 h', '3 h'), map({ $hidden->($_, $n, '2 h') } grep { $_ ne $state } keys %hide))
+			  . 'VACUUM queen.messages');
+		$cost{"$state jobs among those of other states"}{$n} = $pages->("queen.list_jobs('$state$n', '$state')");
+		is($sql->("SELECT count(*) FROM queen.list_jobs('$state$n', '$state')"), 10, "$state jobs are found among $n of each other state");
+	}
 }
+is( $sql->(q{SELECT string_agg(state, ' ' ORDER BY n) FROM (
+		SELECT state, ordinality AS n, lag(state) OVER (ORDER BY ordinality) AS before
+		FROM queen.list_jobs('retrying200', 'running, retrying', max_rows => 1000) WITH ORDINALITY) j WHERE state IS DISTINCT FROM before}),
+	'retrying running retrying', 'hidden jobs of several states are listed in the order of their times');
 cmp_ok($cost{$_}{5000}, '<=', 2 * $cost{$_}{200}, "$_: no more pages in a large queue") foreach sort keys %cost;
 
 my $snapshot = background($node);
@@ -139,7 +159,7 @@ $fill->('drained', 10010);
 $snapshot->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $worker->query(q{BEGIN; SELECT count(*) FROM queen.dequeue('drained')});
 $sql->(q{SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('drained', 10000)});
-cmp_ok($pages->(q{queen.list_jobs('drained', max_rows => 5)}), '<', 80, 'under a held snapshot, a page starts behind the finished jobs');
+cmp_ok(2 * $pages->(q{queen.list_jobs('drained', max_rows => 5)}), '<', $pages->(q{queen.list_jobs('drained', containing => '0')}), 'under a held snapshot, a page starts behind the finished jobs');
 is($list->('message, state', q{'drained'}) =~ s/\d+ ready, //gr, '1 running', '... and still finds what an open transaction runs');
 is($why->(q{'drained', containing => '1'}), '1 running', '... as does a search');
 $snapshot->quit;

@@ -1,6 +1,9 @@
 -- Looking at jobs.
 
-CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible_at) WHERE state = 'IN_FLIGHT' AND delivered_at IS NULL;
+DROP INDEX IF EXISTS queen.messages_in_flight_idx;
+CREATE INDEX messages_leased_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NOT NULL;
+CREATE INDEX messages_retrying_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NULL AND delivered_at IS NOT NULL;
+CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible_at) WHERE delivered_at IS NULL AND visible_at IS NOT NULL;
 CREATE INDEX log_timers_message_id_idx ON queen.log_timers (message_id);
 
 CREATE TYPE queen.job AS (

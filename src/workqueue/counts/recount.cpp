@@ -19,6 +19,7 @@
 #include "server/result_rows.h"
 #include "server/settings.h"
 #include "workqueue/counts/shard_rows.h"
+#include "workqueue/counts/in_flight_scan.h"
 
 namespace queen
 {
@@ -59,20 +60,29 @@ add(Recount *recount, const ShardCounts &counts, int sign)
 		recount->drifts.enter({counts.log_id, counts.priority, counts.shard})->in_flight += sign * counts.in_flight;
 }
 
-/* Add one log's messages in one state, using that state's partial index. */
+/* Add the log's messages that a newly opened scan finds, and close it. */
 void
-add_messages(Recount *recount, Relation messages, AttrNumber order, const char *state, Snapshot snapshot)
+add_messages(Recount *recount, IndexScan *scan)
 {
-	Relation index = open_partial_index(messages, {counted_col_log_id + 1, counted_col_priority + 1, order},
-										counted_col_state + 1, state, AccessShareLock);
+	index_scan_start(scan, {recount->log_id});
+	while (index_scan_next(scan))
+		add(recount, counts_of_message(scan->slot), 1);
+	index_scan_close(scan);
+}
+
+void
+add_messages_of_log(Recount *recount, Relation messages, Snapshot snapshot)
+{
+	Relation ready =
+		open_partial_index(messages, {counted_col_log_id + 1, counted_col_priority + 1, counted_col_order + 1},
+						   {counted_col_state + 1, "READY"}, AccessShareLock);
 	IndexScan scan;
 
-	index_scan_open(&scan, messages, index, snapshot);
-	index_scan_start(&scan, {recount->log_id});
-	while (index_scan_next(&scan))
-		add(recount, counts_of_message(scan.slot), 1);
-	index_scan_close(&scan);
-	index_close(index, NoLock);
+	index_scan_open(&scan, messages, ready, snapshot);
+	add_messages(recount, &scan);
+	index_close(ready, NoLock);
+	in_flight_scan_open(&scan, messages, in_flight_all, snapshot);
+	add_messages(recount, &scan);
 }
 
 /* The corrections that the counts need, in the order in which shards are locked. */
@@ -90,10 +100,7 @@ measure(int64 log_id)
 	if (log_id == all_logs)
 		table_each(Table::messages, snapshot, [&](TupleTableSlot *slot) { add(&recount, counts_of_message(slot), 1); });
 	else
-	{
-		add_messages(&recount, messages, counted_col_order + 1, "READY", snapshot);
-		add_messages(&recount, messages, counted_col_visible_at + 1, "IN_FLIGHT", snapshot);
-	}
+		add_messages_of_log(&recount, messages, snapshot);
 	rollup_each(own_install_id(), snapshot, subtract, &recount);
 	UnregisterSnapshot(snapshot);
 	table_close(messages, NoLock);

@@ -20,6 +20,8 @@ extern const TransactionParticipant rollup_participant;
 inline constexpr int counted_col_log_id = 1;
 inline constexpr int counted_col_order = 2;
 inline constexpr int counted_col_visible_at = 5;
+inline constexpr int counted_col_delivered_at = 6;
+inline constexpr int counted_col_receipt = 7;
 inline constexpr int counted_col_priority = 8;
 inline constexpr int counted_col_shard = 9;
 inline constexpr int counted_col_state = 11;
