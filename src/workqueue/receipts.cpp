@@ -11,6 +11,33 @@
 namespace queen
 {
 
+namespace
+{
+
+/* Only a hint: the row may have been changed or moved since, or its place reused. */
+struct DeliveredRow
+{
+	uint16 tag;
+	ItemPointerData tid;
+};
+
+/* Slot and tag are random bytes of the receipt. */
+constinit DeliveredRow delivered_rows[4096] = {};
+
+DeliveredRow *
+delivered_row_of(const pg_uuid_t *receipt)
+{
+	return &delivered_rows[(size_t) (receipt->data[0] << 8 | receipt->data[1]) % lengthof(delivered_rows)];
+}
+
+uint16
+tag_of(const pg_uuid_t *receipt)
+{
+	return (uint16) (receipt->data[2] << 8 | receipt->data[3]);
+}
+
+} // namespace
+
 static void
 put_pid(pg_uuid_t *receipt, int pid)
 {
@@ -39,6 +66,31 @@ receipt_mint(pg_uuid_t *receipt)
 	receipt->data[8] = (unsigned char) ((receipt->data[8] & 0x3f) | 0x80);
 }
 
+void
+receipt_note_place(const pg_uuid_t *receipt, ItemPointerData tid)
+{
+	*delivered_row_of(receipt) = {tag_of(receipt), tid};
+}
+
+/* Fetch the message from where this session has delivered it, if it is still there. */
+static bool
+fetch_by_place(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
+{
+	DeliveredRow known = *delivered_row_of(receipt);
+	Relation table = reader->messages.table;
+	TupleTableSlot *slot = reader->scan.slot;
+
+	/* unlike our index scans, this fetch would take a predicate lock */
+	if (known.tag != tag_of(receipt) || !ItemPointerIsValid(&known.tid) || IsolationIsSerializable())
+		return false;
+	/* the table may have been rewritten or truncated */
+	if (reader->blocks == 0)
+		reader->blocks = RelationGetNumberOfBlocks(table);
+	return ItemPointerGetBlockNumber(&known.tid) < reader->blocks &&
+		   table_tuple_fetch_row_version(table, &known.tid, reader->snapshot, slot) &&
+		   memcmp(DatumGetUUIDP(slot_datum(slot, message_col_id)), message_id, UUID_LEN) == 0;
+}
+
 static bool
 is_valid(const MessageRow *row, const pg_uuid_t *receipt)
 {
@@ -60,6 +112,7 @@ receipt_reader_open(ReceiptReader *reader)
 {
 	message_table_open_by_id(&reader->messages, RowExclusiveLock);
 	reader->snapshot = register_latest_snapshot();
+	reader->blocks = 0;
 	reader->has_queue = false;
 	message_scan_open(&reader->scan, &reader->messages, MarkedIndex::none, reader->snapshot);
 }
@@ -75,7 +128,7 @@ receipt_reader_close(ReceiptReader *reader)
 bool
 receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
 {
-	if (!index_scan_first(&reader->scan, {message_id}))
+	if (!fetch_by_place(reader, message_id, receipt) && !index_scan_first(&reader->scan, {message_id}))
 		return false;
 	message_row_read(reader->scan.slot, &reader->row);
 	return is_valid(&reader->row, receipt) && find_queue(reader);

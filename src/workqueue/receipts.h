@@ -19,12 +19,16 @@ void receipt_mint(pg_uuid_t *receipt);
 /* May this process have generated the receipt? It has not if it started after the delivery. Never raises. */
 bool receipt_is_of(const pg_uuid_t *receipt, int pid);
 
+/* Remember where the row with a new receipt is, which spares this session's verdict the index. Never raises. */
+void receipt_note_place(const pg_uuid_t *receipt, ItemPointerData tid);
+
 /* Looks up messages by receipt, one after another. */
 struct ReceiptReader
 {
 	MessageTable messages;
 	Snapshot snapshot;
 	IndexScan scan;
+	BlockNumber blocks; /* of the table; 0 until it is needed */
 	bool has_queue;
 	QueueRow queue; /* the message's queue, cached for the next lookup */
 	MessageRow row; /* valid until the next lookup */

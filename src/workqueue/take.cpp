@@ -245,6 +245,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
 		return RowOutcome::gone;
+	receipt_note_place(&receipt, take->messages.writer.slot->tts_tid);
 	history_add_unreported(take->queue, &before, deliveries);
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,

@@ -154,6 +154,17 @@ wait_until(sub { advance_clock(2); $node->reload; $sql->(q{SELECT count(*) FROM 
 pass('a job whose last attempt has timed out becomes a dead letter without a dequeue');
 
 is($sql->('SELECT * FROM queen.verify()'), '', 'the tables agree');
+# ---- a session remembers where it has delivered its jobs ----
+
+my $deliver = q{SELECT queen.enqueue('placed', '0') FROM generate_series(1, 2000) \\g /dev/null
+	SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('placed', 1990) \\g /dev/null
+	CREATE TEMP TABLE taken AS SELECT * FROM queen.dequeue('placed', 10, '1 h');};
+my $acknowledge = 'SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, receipt)) FROM taken;';
+my $searches = q{pg_stat_get_xact_numscans('queen.messages_pkey'::regclass)};
+is($node->safe_psql('postgres', "$deliver BEGIN; SELECT $searches AS before \\gset\n $acknowledge SELECT $searches - :before < 10; COMMIT"),
+	"10\nt", 'verdicts in the session of the delivery need no index');
+is($node->safe_psql('postgres', "$deliver VACUUM FULL queen.messages; $acknowledge"), 10, '... and find jobs that have moved since');
+
 $node->stop;
 check_log($node);
 done_testing;
