@@ -37,13 +37,13 @@ struct WaitCalls
 };
 
 /*
- * The time of the next poll, at most delay from now. Idle waiters poll at the same moments, because waking a cold
- * processor costs more than the poll itself.
+ * The time of the next poll, at most delay from now. Where polls are only a safeguard, all waiters make them at the same
+ * moments, because waking a cold processor costs more than the poll. Where they find the work, they stay spread out.
  */
 inline core::hotlist::Micros
 next_poll(core::hotlist::Micros now, core::hotlist::Micros delay)
 {
-	return (now / delay + 1) * delay;
+	return gates_exist() ? (now / delay + 1) * delay : now + delay;
 }
 
 /* Polling starts at queen.wait_poll_interval divided by this. */

@@ -160,8 +160,7 @@ count_jobs(ConsumerPass *pass)
 				continue;
 			message_scan_start(&scan, MarkedIndex::in_flight, log->log_id, priority, pass->now + 1);
 			while (index_scan_next(&scan))
-				if (!slot_attisnull(scan.slot, message_col_receipt + 1))
-					add_job(pass, queue, scan.slot);
+				add_job(pass, queue, scan.slot);
 		}
 	});
 	index_scan_close(&scan);

@@ -1,8 +1,8 @@
 /*
  * index_predicates.cpp: compiled predicates of partial indexes. See index_predicates.h.
  *
- * Compiling those of queen.messages takes a tenth of a single enqueue or dequeue. They are found by their expressions, so
- * no change of a table or index can make one stale.
+ * Compiling those of queen.messages takes a tenth of a single enqueue or dequeue. After any invalidation they are found
+ * by their expressions, so no change of a table or index can make one stale.
  *
  * Raises. Locks: none. Runs in backends and workers.
  */

@@ -87,7 +87,8 @@ void index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNum
 
 /*
  * Open a scan of up to three indexes on the same integer columns, as if they were one. No row may be in two of them. The
- * scan closes them, and its direction may change only when it starts over.
+ * scan closes them, and its direction may change only when it starts over. It keeps a page of each pinned, for which
+ * VACUUM would wait, so do not wait long while it is open.
  */
 void index_scan_open_merged(IndexScan *scan, Relation table, std::span<const Relation> indexes, Snapshot snapshot);
 
