@@ -16,6 +16,25 @@ use Time::HiRes qw(time sleep);
 our @EXPORT = qw(new_node background load finish_load stop_load load_until drain wait_until wait_for_sql revive kill_and_revive
   check_log check_partitions check_cursors);
 
+# If the server refuses a connection, psql may exit before its input is written, and $node->psql dies. Try again then:
+# a short input is written at once, so none of it has been run.
+{
+	my $psql = \&PostgreSQL::Test::Cluster::psql;
+
+	no warnings 'redefine';
+	*PostgreSQL::Test::Cluster::psql = sub {
+		my $wants_list = wantarray;
+
+		while (1)
+		{
+			my @result = eval { $wants_list ? $psql->(@_) : scalar $psql->(@_) };
+
+			return $wants_list ? @result : $result[0] if @result;
+			die $@ unless $@ =~ /^ack Broken pipe/ && length($_[2]) < 4096;
+		}
+	};
+}
+
 # Do what $node->init does, but run initdb only once for all tests of a run, and copy its result.
 sub init_from_template
 {
