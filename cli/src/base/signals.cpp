@@ -1,0 +1,82 @@
+/*
+ * signals.cpp: requests to stop. See signals.h.
+ */
+#include "base/signals.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <csignal>
+#include <system_error>
+
+#include "base/error.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+std::atomic<bool> requested = false;
+int stop_pipe[2] = {-1, -1};
+
+void
+on_stop_signal(int number)
+{
+	const int saved_errno = errno;
+
+	if (requested.exchange(true))
+	{
+		std::signal(number, SIG_DFL);
+		std::raise(number);
+	}
+	[[maybe_unused]] const ssize_t written = write(stop_pipe[1], "", 1);
+	errno = saved_errno;
+}
+
+} // namespace
+
+void
+catch_stop_signals()
+{
+	struct sigaction action = {};
+
+	if (pipe2(stop_pipe, O_CLOEXEC | O_NONBLOCK) != 0)
+		throw std::system_error(errno, std::generic_category(), "could not create a pipe");
+	action.sa_handler = on_stop_signal;
+	sigaction(SIGINT, &action, nullptr);
+	sigaction(SIGTERM, &action, nullptr);
+	std::signal(SIGPIPE, SIG_IGN);
+}
+
+bool
+stop_requested()
+{
+	return requested;
+}
+
+void
+check_for_stop()
+{
+	if (requested)
+		throw Interrupted();
+}
+
+int
+stop_descriptor()
+{
+	return stop_pipe[0];
+}
+
+bool
+sleep_unless_stopped(std::chrono::milliseconds time)
+{
+	pollfd stop = {stop_pipe[0], POLLIN, 0};
+
+	poll(&stop, 1, static_cast<int>(time.count()));
+	return !requested;
+}
+
+} // namespace queen::cli

@@ -1,0 +1,28 @@
+/*
+ * signals.h: SIGINT and SIGTERM as requests to stop. A second one ends the process at once.
+ */
+#ifndef QUEEN_CLI_BASE_SIGNALS_H
+#define QUEEN_CLI_BASE_SIGNALS_H
+
+#include <chrono>
+
+namespace queen::cli
+{
+
+/* Call once, before any thread starts. A blocked system call then fails with EINTR. SIGPIPE is ignored. */
+void catch_stop_signals();
+
+bool stop_requested();
+
+/* Throws Interrupted after a request. */
+void check_for_stop();
+
+/* For poll: it becomes readable with the request, and stays so. */
+int stop_descriptor();
+
+/* Returns false if a request has cut the sleep short. */
+bool sleep_unless_stopped(std::chrono::milliseconds time);
+
+} // namespace queen::cli
+
+#endif

@@ -1,0 +1,128 @@
+/*
+ * text.cpp: making somebody else's text safe to show. See text.h.
+ */
+#include "base/text.h"
+
+#include <algorithm>
+#include <bit>
+#include <cassert>
+#include <cstdio>
+
+namespace queen::cli
+{
+
+namespace
+{
+
+void
+append_escape(std::string &out, const char *format, char32_t character)
+{
+	char escape[16];
+
+	std::snprintf(escape, sizeof(escape), format, static_cast<unsigned>(character));
+	out += escape;
+}
+
+/* Copy text, except that replace(character, bytes) appends for all but printable ASCII, and for quotes if asked. */
+template <bool quotes, typename Replace>
+void
+append_replaced(std::string &out, std::string_view text, Replace replace)
+{
+	const auto is_plain = [](char byte) { return byte >= ' ' && byte <= '~' && !(quotes && (byte == '"' || byte == '\\')); };
+
+	while (!text.empty())
+	{
+		const auto plain = static_cast<size_t>(std::find_if_not(text.begin(), text.end(), is_plain) - text.begin());
+
+		out += text.substr(0, plain);
+		text.remove_prefix(plain);
+		if (text.empty())
+			break;
+
+		const std::string_view before = text;
+		const char32_t character = take_character(text);
+
+		replace(character, before.substr(0, before.size() - text.size()));
+	}
+}
+
+} // namespace
+
+char32_t
+take_character(std::string_view &text)
+{
+	static constexpr char32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
+
+	assert(!text.empty());
+	const auto first = static_cast<unsigned char>(text[0]);
+	const auto size = static_cast<size_t>(std::countl_one(first));
+	char32_t character = first & (0x7fU >> size);
+	bool valid = size >= 2 && size <= 4 && size <= text.size();
+
+	for (size_t i = 1; valid && i < size; i++)
+	{
+		valid = (text[i] & 0xc0) == 0x80;
+		character = character << 6 | (text[i] & 0x3f);
+	}
+	valid = valid && character >= least[size] && character <= 0x10ffff && (character < 0xd800 || character > 0xdfff);
+	text.remove_prefix(valid ? size : 1);
+	return valid || size == 0 ? character : invalid_character;
+}
+
+bool
+is_control(char32_t character)
+{
+	return character < 0x20 || (character >= 0x7f && character < 0xa0) || (character >= 0x2028 && character <= 0x202e) ||
+		   (character >= 0x2066 && character <= 0x2069);
+}
+
+std::string
+for_terminal(std::string_view text, bool keep_newlines)
+{
+	std::string out;
+
+	append_replaced<false>(out, text, [&](char32_t character, std::string_view bytes) {
+		if (character == invalid_character)
+			append_escape(out, "\\x%02x", static_cast<unsigned char>(bytes[0]));
+		else if (!is_control(character) || (keep_newlines && (character == '\n' || character == '\t')))
+			out += bytes;
+		else if (character == '\n' || character == '\t' || character == '\r')
+			out += character == '\n' ? "\\n" : character == '\t' ? "\\t" : "\\r";
+		else
+			append_escape(out, character < 0x80 ? "\\x%02x" : "\\u%04x", character);
+	});
+	return out;
+}
+
+void
+append_json_string(std::string &out, std::string_view text)
+{
+	out += '"';
+	append_replaced<true>(out, text, [&](char32_t character, std::string_view bytes) {
+		if (character == '"' || character == '\\')
+			(out += '\\') += bytes;
+		else if (character == '\n')
+			out += "\\n";
+		else if (character == invalid_character || is_control(character))
+			append_escape(out, "\\u%04x", character == invalid_character ? 0xfffd : character);
+		else
+			out += bytes;
+	});
+	out += '"';
+}
+
+void
+append_json_value(std::string &out, std::string_view json)
+{
+	append_replaced<false>(out, json, [&](char32_t character, std::string_view bytes) {
+		/* below the space, JSON has only white space between its tokens */
+		if (character < ' ')
+			out += ' ';
+		else if (character == invalid_character || is_control(character))
+			append_escape(out, "\\u%04x", character == invalid_character ? 0xfffd : character);
+		else
+			out += bytes;
+	});
+}
+
+} // namespace queen::cli

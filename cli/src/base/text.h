@@ -1,0 +1,31 @@
+/*
+ * text.h: making somebody else's text safe to show.
+ */
+#ifndef QUEEN_CLI_BASE_TEXT_H
+#define QUEEN_CLI_BASE_TEXT_H
+
+#include <string>
+#include <string_view>
+
+namespace queen::cli
+{
+
+/* Remove the first character of a text that is not empty. A byte that begins no valid UTF-8 gives invalid_character. */
+char32_t take_character(std::string_view &text);
+inline constexpr char32_t invalid_character = 0xffffffff;
+
+/* Would a terminal obey the character, or reorder the line for it? */
+bool is_control(char32_t character);
+
+/* Write control characters and invalid bytes as escapes such as \x1b. */
+std::string for_terminal(std::string_view text, bool keep_newlines = false);
+
+/* Append a JSON string, with all control characters escaped. Invalid bytes become U+FFFD. */
+void append_json_string(std::string &out, std::string_view text);
+
+/* Append the server's output of a jsonb value, escaping the control characters that JSON allows in its strings. */
+void append_json_value(std::string &out, std::string_view json);
+
+} // namespace queen::cli
+
+#endif

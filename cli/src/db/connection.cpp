@@ -1,0 +1,316 @@
+/*
+ * connection.cpp: a connection to a database that has the extension. See connection.h.
+ */
+#include "db/connection.h"
+
+#include <poll.h>
+#include <sys/socket.h>
+
+#include <cstdio>
+#include <cstring>
+#include <utility>
+
+#include "base/signals.h"
+#include "base/text.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using Clock = std::chrono::steady_clock;
+
+/* A server that does not answer a cancellation within this time counts as lost. */
+constexpr std::chrono::seconds cancel_patience(5);
+
+constexpr const char *update_hint = "Run ALTER EXTENSION queen UPDATE in this database.";
+
+std::string
+field_of(const PGresult *result, int field)
+{
+	const char *text = PQresultErrorField(result, field);
+
+	return text != nullptr ? text : "";
+}
+
+Error
+error_of(const PGresult *result)
+{
+	Error error(field_of(result, PG_DIAG_MESSAGE_PRIMARY), field_of(result, PG_DIAG_MESSAGE_HINT));
+
+	error.detail = field_of(result, PG_DIAG_MESSAGE_DETAIL);
+	error.sqlstate = field_of(result, PG_DIAG_SQLSTATE);
+	return error;
+}
+
+std::string
+last_error(const PGconn *connection)
+{
+	std::string message = PQerrorMessage(connection);
+
+	return message.erase(message.find_last_not_of('\n') + 1);
+}
+
+void
+receive_notice(void *connection, const PGresult *result)
+{
+	const auto &on_notice = static_cast<Connection *>(connection)->on_notice;
+	const bool is_warning = field_of(result, PG_DIAG_SEVERITY_NONLOCALIZED) == "WARNING";
+
+	if (on_notice)
+		on_notice(is_warning, error_of(result));
+	else if (is_warning)
+		std::fprintf(stderr, "queen: warning: %s\n", for_terminal(error_of(result).what()).c_str());
+}
+
+/* Of two values for one keyword the later wins, and dbname may hold any keyword. */
+PGconn *
+connect(const ConnectionOptions &options)
+{
+	std::vector<const char *> keywords;
+	std::vector<const char *> values;
+	const auto add = [&](const char *keyword, const char *value) {
+		keywords.push_back(keyword);
+		values.push_back(value);
+	};
+	const auto add_given = [&](const char *keyword, const OptionalText &value) {
+		if (value)
+			add(keyword, value->c_str());
+	};
+
+	add("fallback_application_name", options.application_name.c_str());
+	if (std::getenv("PGCONNECT_TIMEOUT") == nullptr)
+		add("connect_timeout", "10");
+	/* notice a server that has vanished within a minute, not in hours */
+	add("keepalives_idle", "30");
+	add("keepalives_interval", "10");
+	add("keepalives_count", "3");
+	add_given("host", options.host);
+	add_given("port", options.port);
+	add_given("user", options.user);
+	add_given("dbname", options.dbname);
+	add_given("password", options.password);
+	add("client_encoding", "UTF8");
+	if (options.is_login)
+	{
+		/* libpq would replace an empty one by that of this process */
+		if (options.user.value_or("").empty() || options.password.value_or("").empty())
+			throw ConnectionError("a role and its password are needed");
+		add_given("user", options.user);
+	}
+	add(nullptr, nullptr);
+	return PQconnectdbParams(keywords.data(), values.data(), 1);
+}
+
+void
+request_cancel(PGconn *connection)
+{
+	const std::unique_ptr<PGcancel, void (*)(PGcancel *)> cancel(PQgetCancel(connection), PQfreeCancel);
+	char ignored[256];
+
+	if (cancel)
+		PQcancel(cancel.get(), ignored, sizeof(ignored));
+}
+
+} // namespace
+
+Connection::Connection(const ConnectionOptions &options)
+	: cancel_descriptor(stop_descriptor()), connection_(connect(options), PQfinish)
+{
+	if (PQstatus(get()) != CONNECTION_OK && PQconnectionNeedsPassword(get()) != 0)
+		throw PasswordNeeded(last_error(get()));
+	if (PQstatus(get()) != CONNECTION_OK)
+		throw ConnectionError(last_error(get()));
+	/* otherwise the server has trusted this process, whatever the visitor typed */
+	if (options.is_login && PQconnectionUsedPassword(get()) == 0)
+		throw ConnectionError("the server did not ask for the password of this role");
+	PQsetNoticeReceiver(get(), receive_notice, this);
+
+	const Result found = run("SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen'");
+
+	if (found.empty())
+		throw Error(std::string("extension queen is not installed in database \"") + PQdb(get()) + "\"",
+					"Choose another database with -d, or run CREATE EXTENSION queen in this one.");
+	version_ = found.value().text();
+}
+
+void
+Connection::throw_lost()
+{
+	throw ConnectionError("the connection to the server was lost: " + last_error(get()));
+}
+
+void
+Connection::throw_error(const Result &result)
+{
+	Error error = error_of(result.get());
+	const std::string severity = field_of(result.get(), PG_DIAG_SEVERITY_NONLOCALIZED);
+
+	if (error.sqlstate.empty())
+		throw_lost();
+	if (!is_alive() || severity == "FATAL" || severity == "PANIC")
+		throw ConnectionError(std::string("the connection to the server was lost: ") + error.what());
+	/* an undefined function, table or column */
+	if (is_before_1_2() && (error.sqlstate == "42883" || error.sqlstate == "42P01" || error.sqlstate == "42703"))
+	{
+		error.detail = "This needs version 1.2 of the extension, and the database has " + version_ + ".";
+		error.hint = update_hint;
+	}
+	throw Error(std::move(error));
+}
+
+void
+Connection::send(const Statement &statement, Format format)
+{
+	std::vector<const char *> values;
+	std::vector<int> lengths;
+	std::vector<int> formats;
+
+	for (const Statement::Parameter &parameter : statement.parameters())
+	{
+		values.push_back(parameter.data.c_str());
+		lengths.push_back(static_cast<int>(parameter.data.size()));
+		formats.push_back(parameter.binary ? 1 : 0);
+	}
+	if (PQsendQueryParams(get(), statement.text().c_str(), static_cast<int>(values.size()), nullptr, values.data(),
+						  lengths.data(), formats.data(), format == Format::binary ? 1 : 0) == 0)
+		throw_lost();
+}
+
+/* Returns true if the statement was cancelled because of cancel_descriptor. */
+bool
+Connection::await_result()
+{
+	Clock::time_point deadline = time_limit.count() > 0 ? Clock::now() + time_limit : Clock::time_point::max();
+	bool cancelled = false;
+	bool interrupted = false;
+
+	while (PQisBusy(get()) != 0 && is_alive())
+	{
+		pollfd ready[] = {{PQsocket(get()), POLLIN, 0}, {cancelled ? -1 : cancel_descriptor, POLLIN, 0}};
+		const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
+
+		poll(ready, std::size(ready), static_cast<int>(std::clamp<std::int64_t>(left, 0, INT32_MAX)));
+		if (ready[0].revents != 0)
+			PQconsumeInput(get());
+		else if (cancelled && Clock::now() >= deadline)
+			shutdown(PQsocket(get()), SHUT_RDWR);
+		else if (ready[1].revents != 0 || Clock::now() >= deadline)
+		{
+			request_cancel(get());
+			cancelled = true;
+			interrupted = ready[1].revents != 0;
+			deadline = Clock::now() + cancel_patience;
+		}
+	}
+	return interrupted;
+}
+
+Result
+Connection::receive()
+{
+	bool interrupted = false;
+	bool failed = false;
+	Result result;
+
+	/* an error can follow the rows, if the commit fails */
+	for (;;)
+	{
+		interrupted |= await_result();
+
+		Result next(PQgetResult(get()));
+
+		if (next.get() == nullptr)
+			break;
+		if (!failed)
+			result = next;
+		failed = PQresultStatus(result.get()) == PGRES_FATAL_ERROR;
+	}
+	if (failed && interrupted)
+		throw Interrupted();
+	if (failed || result.get() == nullptr)
+		throw_error(result);
+	return result;
+}
+
+Result
+Connection::run(const Statement &statement, Format format)
+{
+	send(statement, format);
+	return receive();
+}
+
+Result
+Connection::run(Sql sql)
+{
+	return run(Statement(sql));
+}
+
+const std::string &
+Connection::extension_version() const
+{
+	return version_;
+}
+
+bool
+Connection::is_before_1_2() const
+{
+	return version_ == "1.0" || version_ == "1.1";
+}
+
+void
+Connection::require_1_2(const std::string &what) const
+{
+	if (is_before_1_2())
+		throw Error(what + " needs version 1.2 of the extension, and the database has " + version_, update_hint);
+}
+
+bool
+Connection::is_alive() const
+{
+	return PQstatus(get()) == CONNECTION_OK;
+}
+
+Transaction::Transaction(Connection &connection, Sql begin) : connection_(connection)
+{
+	connection_.run(begin);
+}
+
+Transaction::~Transaction()
+{
+	if (!is_open_ || !connection_.is_alive())
+		return;
+
+	const int descriptor = std::exchange(connection_.cancel_descriptor, -1);
+
+	try
+	{
+		/* the server rolls back when it sees the end of the connection, whatever it is doing */
+		if (PQtransactionStatus(connection_.get()) == PQTRANS_ACTIVE)
+		{
+			shutdown(PQsocket(connection_.get()), SHUT_RDWR);
+			connection_.receive();
+		}
+		else
+			connection_.run("ROLLBACK");
+	}
+	catch (const std::exception &)
+	{
+		/* the connection is gone, and its transaction with it */
+	}
+	connection_.cancel_descriptor = descriptor;
+}
+
+void
+Transaction::commit()
+{
+	const int descriptor = std::exchange(connection_.cancel_descriptor, -1);
+	const std::shared_ptr<void> restore(nullptr, [&](void *) { connection_.cancel_descriptor = descriptor; });
+
+	is_open_ = false;
+	if (std::strcmp(PQcmdStatus(const_cast<PGresult *>(connection_.run("COMMIT").get())), "COMMIT") != 0)
+		throw Error("the transaction was rolled back after an error");
+}
+
+} // namespace queen::cli

@@ -1,0 +1,113 @@
+/*
+ * connection.h: a connection to a database that has the extension.
+ *
+ * It must work through a pooler in transaction mode, so nothing may outlast a transaction: no SET, no named prepared
+ * statement, no temporary table, no LISTEN. One thread uses a connection at a time.
+ */
+#ifndef QUEEN_CLI_DB_CONNECTION_H
+#define QUEEN_CLI_DB_CONNECTION_H
+
+#include <chrono>
+#include <functional>
+
+#include "base/error.h"
+#include "db/result.h"
+
+namespace queen::cli
+{
+
+/* What is left out comes from libpq's variables, service file and password file. */
+struct ConnectionOptions
+{
+	OptionalText dbname; /* or a connection string, or a URI */
+	OptionalText host;
+	OptionalText port;
+	OptionalText user;
+	OptionalText password;
+	std::string application_name = "queen";
+
+	/* user and password are a visitor's: they override dbname, and no credentials of this process are offered */
+	bool is_login = false;
+};
+
+/* The server wants a password, and none was given. */
+class PasswordNeeded : public ConnectionError
+{
+	using ConnectionError::ConnectionError;
+};
+
+enum class Format
+{
+	text,
+	binary,
+};
+
+class Connection
+{
+  public:
+	/* Throws ConnectionError, or Error if the database lacks the extension. */
+	explicit Connection(const ConnectionOptions &options);
+	Connection(const Connection &) = delete;
+	Connection &operator=(const Connection &) = delete;
+
+	/* Throws Error with the server's SQLSTATE, ConnectionError, or Interrupted. */
+	Result run(const Statement &statement, Format format = Format::text);
+	Result run(Sql sql);
+
+	/* The two halves of run, so that the caller can work meanwhile. */
+	void send(const Statement &statement, Format format = Format::text);
+	Result receive();
+
+	/* The version of the extension, as it was when the connection was made. */
+	const std::string &extension_version() const;
+	bool is_before_1_2() const;
+
+	/* Throws "WHAT needs version 1.2 …" with the statement that updates. */
+	void require_1_2(const std::string &what) const;
+
+	bool is_alive() const;
+
+	PGconn *
+	get() const
+	{
+		return connection_.get();
+	}
+
+	/* A statement is cancelled (57014) after so long; zero: never. */
+	std::chrono::milliseconds time_limit{};
+
+	/* A statement is cancelled, and throws Interrupted, once this is readable; -1: never. At first stop_descriptor(). */
+	int cancel_descriptor;
+
+	/* Gets the server's notices and warnings. Without it, warnings go to standard error. */
+	std::function<void(bool is_warning, const Error &)> on_notice;
+
+  private:
+	[[noreturn]] void throw_lost();
+	[[noreturn]] void throw_error(const Result &result);
+	bool await_result();
+
+	std::unique_ptr<PGconn, void (*)(PGconn *)> connection_;
+	std::string version_;
+};
+
+/* Rolls back unless it is committed. */
+class Transaction
+{
+  public:
+	explicit Transaction(Connection &connection, Sql begin = "BEGIN ISOLATION LEVEL READ COMMITTED");
+	Transaction(const Transaction &) = delete;
+	Transaction &operator=(const Transaction &) = delete;
+	~Transaction();
+
+	/* A request to stop does not cancel it. */
+	void commit();
+
+  private:
+	Connection &connection_;
+	bool is_open_ = true;
+};
+
+} // namespace queen::cli
+
+#endif

@@ -1,0 +1,87 @@
+"""What the tests of the program share. A test is a function that gets a new database; its docstring is its title."""
+import itertools
+import json
+import os
+import subprocess
+import sys
+import traceback
+from pathlib import Path
+
+import psycopg2
+
+sys.path.append(str(Path(__file__).parents[1] / "examples"))
+from servers import PATIENCE, Pooler, Postgres, until  # noqa: E402, F401
+
+tests = []
+numbers = itertools.count(1)
+
+
+def test(function):
+    tests.append(function)
+    return function
+
+
+class Database:
+    def __init__(self, version=None):
+        self.name = f"test{next(numbers)}"
+        self.environment = {**os.environ, "PGDATABASE": self.name, "LC_ALL": "C.UTF-8"}
+        self.sql(f"CREATE DATABASE {self.name}", dbname="postgres")
+        self.sql("CREATE EXTENSION queen" + (f" VERSION '{version}'" if version else ""))
+
+    def sql(self, query, *arguments, **connection):
+        """The rows of a statement, in a session of its own."""
+        session = psycopg2.connect(**{"dbname": self.name, **connection})
+        try:
+            session.autocommit = True
+            cursor = session.cursor()
+            cursor.execute(query, arguments or None)
+            return cursor.fetchall() if cursor.description else []
+        finally:
+            session.close()
+
+    def value(self, query, *arguments, **connection):
+        return self.sql(query, *arguments, **connection)[0][0]
+
+    def queen(self, *arguments, input=b"", status=0, **environment):
+        """Runs the program, which must end with this status. stdout and stderr are bytes."""
+        done = subprocess.run(["queen", *arguments], input=input.encode() if isinstance(input, str) else input,
+                              capture_output=True, env={**self.environment, **environment}, timeout=PATIENCE)
+        assert done.returncode == status, f"queen {arguments}: status {done.returncode}, {done.stderr[-2000:]!r}"
+        return done
+
+    def rows(self, *arguments, **options):
+        """What the program prints into a pipe."""
+        return [json.loads(line) for line in self.queen(*arguments, **options).stdout.splitlines()]
+
+    def error(self, *arguments, status=1, **options):
+        return self.queen(*arguments, status=status, **options).stderr.decode()
+
+
+def equal(got, expected):
+    assert got == expected, f"got {got!r:.2000}, expected {expected!r:.2000}"
+
+
+def contains(text, *parts):
+    for part in parts:
+        assert part in text, f"no {part!r} in {text!r:.2000}"
+
+
+def main():
+    failed = False
+    for function in tests:
+        title = f"{Path(sys.argv[0]).stem.removesuffix('_test')}: {function.__doc__}"
+        if os.environ.get("ONLY", "") not in title:
+            continue
+        try:
+            database = Database()
+            try:
+                function(database)
+            finally:
+                # which frees its background workers
+                database.sql(f"DROP DATABASE {database.name} WITH (FORCE)", dbname="postgres")
+            print("ok", title, flush=True)
+        except Exception:
+            failed = True
+            print("not ok", title, flush=True)
+            print(traceback.format_exc(), flush=True)
+    sys.exit(failed)
