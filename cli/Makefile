@@ -8,7 +8,8 @@
 PREFIX = /usr/local
 BUILD = ../build/cli
 PKG_CONFIG ?= pkg-config
-CXXFLAGS ?= -O2
+CLI_CXXFLAGS ?= -O2
+CXXFLAGS ?= $(CLI_CXXFLAGS)
 
 packages = libpq libcurl libcrypto libarchive simdjson cpp-httplib fmt
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" ../queen.control)
@@ -22,6 +23,8 @@ objects := $(patsubst src/%.cpp,$(BUILD)/obj/%.o,$(wildcard src/*.cpp src/*/*.cp
 
 all: $(BUILD)/queen
 
+-include assets.mk
+
 $(BUILD)/queen: $(objects)
 	$(CXX) -pthread $(CXXFLAGS) $(LDFLAGS) -Wl,--as-needed -o $@ $^ $(libraries)
 
@@ -30,9 +33,22 @@ $(BUILD)/flags: FORCE
 	@mkdir -p $(@D)
 	@echo '$(compile)' | cmp -s - $@ || echo '$(compile)' >$@
 
-$(BUILD)/obj/%.o: src/%.cpp $(BUILD)/flags
+# Parsing these headers is most of the work for each file, so they are precompiled.
+pch = $(BUILD)/precompiled.h
+pch_text = printf '\#include <%s>\n' algorithm chrono functional map memory mutex optional set string thread vector fmt/format.h
+
+# Rewritten when the compiler or any header changes. Times of files do not tell: packages install theirs with old ones.
+$(pch): FORCE
 	@mkdir -p $(@D)
-	$(compile) -MMD -MP -c -o $@ $<
+	@{ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile) -M -x c++ - | xargs ls -lL 2>/dev/null; } | cksum; } >$@.new
+	@cmp -s $@.new $@ || mv $@.new $@
+
+$(pch).gch: $(pch) $(BUILD)/flags
+	$(compile) -x c++-header -c -o $@ $<
+
+$(BUILD)/obj/%.o: src/%.cpp $(BUILD)/flags | $(pch).gch
+	@mkdir -p $(@D)
+	$(compile) -include $(pch) -MMD -MP -c -o $@ $<
 
 -include $(objects:.o=.d)
 

@@ -20,7 +20,8 @@ bool
 needs_next_word(const std::string &word)
 {
 	return std::any_of(common_options().begin(), common_options().end(), [&](const Option &option) {
-		return option.value != nullptr && (word == std::string("--") + option.name || word == std::string{'-', option.letter});
+		return option.value != nullptr &&
+			   (word == std::string("--") + option.name || word == std::string{'-', option.letter});
 	});
 }
 

@@ -28,7 +28,9 @@ template <bool quotes, typename Replace>
 void
 append_replaced(std::string &out, std::string_view text, Replace replace)
 {
-	const auto is_plain = [](char byte) { return byte >= ' ' && byte <= '~' && !(quotes && (byte == '"' || byte == '\\')); };
+	const auto is_plain = [](char byte) {
+		return byte >= ' ' && byte <= '~' && !(quotes && (byte == '"' || byte == '\\'));
+	};
 
 	while (!text.empty())
 	{
@@ -72,8 +74,8 @@ take_character(std::string_view &text)
 bool
 is_control(char32_t character)
 {
-	return character < 0x20 || (character >= 0x7f && character < 0xa0) || (character >= 0x2028 && character <= 0x202e) ||
-		   (character >= 0x2066 && character <= 0x2069);
+	return character < 0x20 || (character >= 0x7f && character < 0xa0) ||
+		   (character >= 0x2028 && character <= 0x202e) || (character >= 0x2066 && character <= 0x2069);
 }
 
 std::string

@@ -110,12 +110,16 @@ Arguments::Arguments(const Command &command, std::vector<std::string> words)
 		}
 		if (found == '?' || found == ':')
 		{
-			const std::string word = optopt > 0 && optopt < first_option ? std::string{'-', static_cast<char>(optopt)} : argv[optind - 1];
+			const std::string word =
+				optopt > 0 && optopt < first_option ? std::string{'-', static_cast<char>(optopt)} : argv[optind - 1];
 
 			throw UsageError(found == ':' ? "option " + word + " needs a value" : "invalid option " + word, see_help);
 		}
 
-		const Option &known = found >= first_option ? options[found - first_option] : *std::find_if(options.begin(), options.end(), [&](const Option &one) { return one.letter == found; });
+		const Option &known =
+			found >= first_option
+				? options[found - first_option]
+				: *std::find_if(options.begin(), options.end(), [&](const Option &one) { return one.letter == found; });
 
 		/* if the last one won, a repeated filter would select other messages than its user thinks */
 		if (known.value != nullptr && !known.repeats && has(known.name))
@@ -162,7 +166,9 @@ Arguments::integer(const char *option, std::int64_t otherwise, std::int64_t leas
 	if (!has(option))
 		return otherwise;
 	if (error != std::errc() || *end != '\0' || number < least || number > most)
-		throw bad_value(option, value, "It must be a whole number from " + std::to_string(least) + " to " + std::to_string(most) + ".");
+		throw bad_value(option, value,
+						"It must be a whole number from " + std::to_string(least) + " to " + std::to_string(most) +
+							".");
 	return number;
 }
 
@@ -170,9 +176,9 @@ std::chrono::milliseconds
 Arguments::duration(const char *option, std::chrono::milliseconds otherwise) const
 {
 	static const std::map<std::string_view, double> units = {
-		{"ms", 1},	  {"", 1e3},	   {"s", 1e3},		 {"sec", 1e3},		{"second", 1e3}, {"seconds", 1e3},
-		{"m", 6e4},	  {"min", 6e4},	   {"minute", 6e4},	 {"minutes", 6e4},	{"h", 36e5},	 {"hour", 36e5},
-		{"hours", 36e5}, {"d", 864e5}, {"day", 864e5}, {"days", 864e5}};
+		{"ms", 1},		 {"", 1e3},	   {"s", 1e3},		{"sec", 1e3},	  {"second", 1e3}, {"seconds", 1e3},
+		{"m", 6e4},		 {"min", 6e4}, {"minute", 6e4}, {"minutes", 6e4}, {"h", 36e5},	   {"hour", 36e5},
+		{"hours", 36e5}, {"d", 864e5}, {"day", 864e5},	{"days", 864e5}};
 	constexpr double most = 3650 * 864e5;
 	const std::string value = text(option).value_or("");
 	double number = 0;
