@@ -1,0 +1,139 @@
+/*
+ * rows.cpp: printing rows as a table, as NDJSON or as CSV. See rows.h.
+ */
+#include "output/rows.h"
+
+#include <utility>
+
+#include "base/text.h"
+#include "output/terminal.h"
+#include "output/values.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+struct Field
+{
+	int place;
+	const char *name;
+	ValueType type;
+};
+
+std::vector<Field>
+fields_of(const Result &result)
+{
+	std::vector<Field> fields;
+
+	for (int i = 0; i < result.columns(); i++)
+		if (result.column_name(i)[0] != '_')
+			fields.push_back({i, result.column_name(i), ValueType(result.column_type(i))});
+	return fields;
+}
+
+void
+append_ndjson(std::string &out, const Row &row, const std::vector<Field> &fields)
+{
+	out += '{';
+	for (const Field &field : fields)
+	{
+		out += &field == fields.data() ? "" : ",";
+		append_json_string(out, field.name);
+		append_json(out += ':', row[field.place], field.type);
+	}
+	out += "}\n";
+}
+
+void
+append_csv(std::string &out, const Row &row, const std::vector<Field> &fields)
+{
+	for (const Field &field : fields)
+	{
+		const std::string text = plain_text(row[field.place], field.type);
+		const bool is_number = field.type.kind != ValueKind::text && text.starts_with('-') &&
+							   text.find_first_not_of("0123456789.e+-") == std::string::npos;
+
+		out += &field == fields.data() ? "" : ",";
+		if (is_number)
+			out += text;
+		else if (!row[field.place].is_null())
+			append_csv_field(out, text);
+	}
+	out += '\n';
+}
+
+} // namespace
+
+RowFormat
+row_format(const Arguments &arguments)
+{
+	if (!arguments.has("format"))
+		return output_is_terminal() ? RowFormat::table : RowFormat::ndjson;
+
+	const std::string name = arguments.choice("format", {"table", "ndjson", "csv"});
+
+	return name == "table" ? RowFormat::table : name == "csv" ? RowFormat::csv : RowFormat::ndjson;
+}
+
+RowPrinter::RowPrinter(RowFormat format, std::vector<Column> columns) : format_(format), table_(std::move(columns))
+{
+}
+
+std::string
+RowPrinter::text(const Result &page, const std::vector<Row> &rows)
+{
+	const std::vector<Field> fields = fields_of(page);
+	std::string out;
+
+	count += std::ssize(rows);
+	if (format_ == RowFormat::table)
+		return table_.page(page, rows);
+	if (format_ == RowFormat::csv && !fields.empty() && !std::exchange(has_begun_, true))
+		for (const Field &field : fields)
+		{
+			append_csv_field(out, field.name);
+			out += &field == &fields.back() ? '\n' : ',';
+		}
+	for (const Row &row : rows)
+		(format_ == RowFormat::csv ? append_csv : append_ndjson)(out, row, fields);
+	return out;
+}
+
+void
+RowPrinter::print(const Result &page, const std::vector<Row> &rows)
+{
+	const std::string out = text(page, rows);
+
+	/* CSV has no escapes of its own */
+	write_output(format_ == RowFormat::csv && output_is_terminal() ? for_terminal(out, true) : out);
+}
+
+void
+RowPrinter::print(const Result &page, const std::function<bool(const Row &)> &wanted)
+{
+	std::vector<Row> rows;
+
+	for (const Row row : page)
+		if (!wanted || wanted(row))
+			rows.push_back(row);
+	print(page, rows);
+}
+
+void
+print_rows(RowFormat format, const Result &result, std::vector<Column> columns)
+{
+	RowPrinter(format, std::move(columns)).print(result);
+}
+
+void
+print_records(RowFormat format, const Result &result, const std::vector<Column> &columns)
+{
+	if (format != RowFormat::table)
+		return print_rows(format, result);
+	for (const Row row : result)
+		write_output((row == result[0] ? "" : "\n") + expanded(result, row, columns));
+}
+
+} // namespace queen::cli

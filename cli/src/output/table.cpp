@@ -1,0 +1,254 @@
+/*
+ * table.cpp: rows for people to read. See table.h.
+ */
+#include "output/table.h"
+
+#include <algorithm>
+#include <map>
+
+#include "base/text.h"
+#include "output/terminal.h"
+#include "output/units.h"
+#include "output/values.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr size_t gap = 2;
+
+/* Columns are given up to leave a long text this much, and it is never cut to less than the second. */
+constexpr size_t readable_width = 24;
+constexpr size_t least_width = 10;
+
+Colour
+colour_of(std::string_view state)
+{
+	static const std::map<std::string_view, Colour> colours = {
+		{"dead", Colour::red},		   {"error", Colour::red},		 {"critical", Colour::red},
+		{"disconnected", Colour::red}, {"retrying", Colour::yellow}, {"warning", Colour::yellow},
+		{"paused", Colour::yellow},	   {"running", Colour::blue},	 {"working", Colour::blue},
+		{"completed", Colour::green},  {"ok", Colour::green},		 {"cancelled", Colour::faint},
+		{"idle", Colour::faint}};
+	const auto found = colours.find(state);
+
+	return found != colours.end() ? found->second : Colour::none;
+}
+
+int
+place_of(const Result &result, const Column &column)
+{
+	return PQfnumber(result.get(), ('"' + column.name + '"').c_str());
+}
+
+ValueType
+type_of(const Result &result, const Column &column)
+{
+	return ValueType(result.column_type(place_of(result, column)));
+}
+
+/* Leave those that the result has, each with its title. */
+void
+resolve(std::vector<Column> &columns, const Result &result)
+{
+	if (columns.empty())
+		for (int i = 0; i < result.columns(); i++)
+			columns.push_back({result.column_name(i)});
+	std::erase_if(columns, [&](const Column &column) { return place_of(result, column) < 0; });
+	for (Column &column : columns)
+		if (column.title.empty())
+			column.title = column.name;
+}
+
+bool
+is_used(const Cell &cell, ValueType type)
+{
+	const std::string_view value = cell.view();
+
+	if (type.kind == ValueKind::text && !type.is_array)
+		return !value.empty();
+	return !value.empty() && value != "0" && value != "f" && value != "{}" && value != "[]";
+}
+
+bool
+is_number(ValueType type)
+{
+	return !type.is_array &&
+		   (type.kind == ValueKind::integer || type.kind == ValueKind::fraction || type.kind == ValueKind::interval);
+}
+
+bool
+may_be_cut(const Column &column, ValueType type)
+{
+	return column.show == Show::by_type && (type.is_array || type.kind == ValueKind::text ||
+											type.kind == ValueKind::json || type.kind == ValueKind::bytes);
+}
+
+/* Not yet safe for a terminal. */
+std::string
+readable(const Cell &cell, ValueType type, Show show)
+{
+	if (cell.is_null() || type.is_array || show == Show::whole)
+		return plain_text(cell, type);
+	if (show == Show::size)
+		return human_size(cell.integer());
+	if (show == Show::seconds)
+		return human_duration(cell.number());
+	switch (type.kind)
+	{
+		case ValueKind::boolean:
+			return cell.boolean() ? "yes" : "no";
+		case ValueKind::integer:
+			return human_count(cell.integer());
+		case ValueKind::fraction:
+			return human_number(cell.number());
+		case ValueKind::interval:
+			return human_duration(seconds_of(cell.view()));
+		case ValueKind::time:
+			return show == Show::age ? human_age(seconds_since(cell.view())) : short_time(cell.view());
+		default:
+			return plain_text(cell, type);
+	}
+}
+
+void
+end_line(std::string &out)
+{
+	out.erase(out.find_last_not_of(' ') + 1) += '\n';
+}
+
+} // namespace
+
+Table::Table(std::vector<Column> columns) : columns_(std::move(columns))
+{
+}
+
+std::vector<size_t>
+Table::layout(const Result &result) const
+{
+	const size_t room = output_width();
+	std::vector<size_t> widths = wanted_;
+	const auto capped = [&](size_t cap) {
+		std::vector<size_t> cut = widths;
+
+		for (size_t i = 0; i < cut.size(); i++)
+			if (may_be_cut(columns_[i], type_of(result, columns_[i])))
+				cut[i] = std::min(cut[i], cap);
+		return cut;
+	};
+	const auto fits = [&](size_t cap) {
+		size_t total = 0;
+
+		for (const size_t width : capped(cap))
+			total += width > 0 ? width + gap : 0;
+		return total <= room + gap;
+	};
+	size_t cap = room;
+
+	if (room == 0)
+		return widths;
+	for (size_t i = widths.size(); i-- > 0 && !fits(readable_width);)
+		if (columns_[i].keep == Keep::if_room)
+			widths[i] = 0;
+	while (cap > least_width && !fits(cap))
+		cap--;
+	return capped(cap);
+}
+
+std::string
+Table::page(const Result &result, const std::vector<Row> &rows)
+{
+	/* more than the widest terminal shows, even if each character has four bytes */
+	const size_t most_bytes = output_width() > 0 ? 4 * output_width() + 8 : std::string::npos;
+	std::vector<std::vector<std::string>> lines(rows.size());
+	std::vector<std::string> titles;
+	std::vector<bool> to_right;
+	std::string out;
+
+	if (rows.empty())
+		return out;
+	resolve(columns_, result);
+	wanted_.resize(columns_.size());
+	for (size_t i = 0; i < columns_.size(); i++)
+	{
+		const Column &column = columns_[i];
+		const int place = place_of(result, column);
+		const ValueType type(result.column_type(place));
+		bool is_shown = column.keep == Keep::always || wanted_[i] > 0;
+		size_t width = display_width(titles.emplace_back(for_terminal(column.title)));
+
+		for (size_t line = 0; line < rows.size(); line++)
+		{
+			const std::string text = readable(rows[line][place], type, column.show);
+
+			lines[line].push_back(for_terminal(may_be_cut(column, type) ? text.substr(0, most_bytes) : text));
+			width = std::max(width, display_width(lines[line].back()));
+			is_shown |= is_used(rows[line][place], type);
+		}
+		wanted_[i] = is_shown ? std::max(wanted_[i], width) : 0;
+		to_right.push_back(is_number(type));
+	}
+
+	const std::vector<size_t> widths = layout(result);
+	const auto append_line = [&](const std::vector<std::string> &cells, bool is_head) {
+		for (size_t i = 0; i < cells.size(); i++)
+		{
+			if (widths[i] == 0)
+				continue;
+
+			const std::string text = cut_to_width(cells[i], widths[i]);
+			const size_t padding = widths[i] - display_width(text);
+			const Colour colour = columns_[i].show == Show::state ? colour_of(text) : Colour::none;
+
+			out.append(to_right[i] ? padding : 0, ' ') += coloured(text, is_head ? Colour::bold : colour);
+			out.append((to_right[i] ? 0 : padding) + gap, ' ');
+		}
+		end_line(out);
+	};
+
+	if (!std::ranges::equal(widths, widths_, [](size_t now, size_t before) { return (now > 0) == (before > 0); }))
+		append_line(titles, true);
+	widths_ = widths;
+	for (const std::vector<std::string> &line : lines)
+		append_line(line, false);
+	return out;
+}
+
+std::string
+expanded(const Result &result, const Row &row, std::vector<Column> columns)
+{
+	std::string out;
+	size_t indent = 0;
+
+	resolve(columns, result);
+	std::erase_if(columns, [&](const Column &column) {
+		const Cell cell = row[place_of(result, column)];
+
+		return cell.is_null() || (column.keep != Keep::always && !is_used(cell, type_of(result, column)));
+	});
+	for (const Column &column : columns)
+		indent = std::max(indent, display_width(column.title) + gap);
+	for (const Column &column : columns)
+	{
+		const Cell cell = row[place_of(result, column)];
+		const ValueType type = type_of(result, column);
+		std::string text = readable(cell, type, column.show);
+
+		if (type.kind == ValueKind::json && !type.is_array)
+			text = indented_json(text, std::max(output_width(), indent + 60) - indent);
+		if (column.show == Show::age && !type.is_array)
+			text = short_time(cell.view()) + " (" + text + ")";
+		out += coloured(for_terminal(column.title), Colour::bold);
+		out.append(indent - display_width(column.title), ' ');
+		/* further lines are indented, so that a value cannot pass for another column */
+		for (const char byte :
+			 coloured(for_terminal(text, true), column.show == Show::state ? colour_of(text) : Colour::none))
+			(out += byte).append(byte == '\n' ? indent : 0, ' ');
+		end_line(out);
+	}
+	return out;
+}
+
+} // namespace queen::cli
