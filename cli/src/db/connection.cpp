@@ -133,6 +133,12 @@ Connection::Connection(const ConnectionOptions &options)
 		throw Error(std::string("extension queen is not installed in database \"") + PQdb(get()) + "\"",
 					"Choose another database with -d, or run CREATE EXTENSION queen in this one.");
 	version_ = found.value().text();
+
+	/* Other styles abbreviate time zones ambiguously. Poolers keep this setting for each of their clients. */
+	const char *date_style = PQparameterStatus(get(), "DateStyle");
+
+	if (date_style != nullptr && !std::string_view(date_style).starts_with("ISO"))
+		run("SET DateStyle = ISO");
 }
 
 void
