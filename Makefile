@@ -1,7 +1,8 @@
-# Makefile: builds queen.so and queen--VERSION.sql with PGXS; every other goal is a script in tools/.
+# Makefile: builds queen.so and queen--VERSION.sql with PGXS, and the program queen in cli/; every other goal is a script in tools/.
 #
 #   make                       build against the server that PG_CONFIG names
-#   make install               into that server (DESTDIR works)
+#   make install               into that server, and the program into PREFIX (DESTDIR works)
+#   make cli install-cli       the program alone, which needs no server; installs its libraries with apt first
 #   make installcheck          pg_regress and isolation tests on a running server that has test/regress.conf's settings,
 #                              after "make install-for-tests" and "make -C test/modules/queen_test install"
 #   make demo check bench soak on a private copy of the server, as root or not; install what is missing with apt first
@@ -9,18 +10,20 @@
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
 #   make check-release         every suite on every version, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
-#   make deb dist              a Debian package for each PostgreSQL that is here; an archive for PGXN
+#   make deb dist              Debian packages for each PostgreSQL that is here, and for the program; an archive for PGXN
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
 #   make lint tidy format unit the parts
 #   make reference             write the generated parts of docs/reference.md from the catalog of a fresh install
 #
 # Variables: PG_CONFIG or PG_MAJOR (which server), CXX (g++ or clang++), WERROR=1 (warnings are errors: CI),
+# CLI=yes or no (whether make and make install include the program; by default they do if its libraries are there),
+# PREFIX (/usr/local, or where the server is if you cannot write there),
 # for check: SUITES="regress tap", TESTS="names", KEEP=1 (see tools/check.sh), for check-versions: VERSIONS="17 18" too,
-# for demo: INPUT=file, KEY=json.path or column, RATE=events/s, ENCODING, SEPARATOR, HEADER, EVENTS (see demo/README.md),
+# for demo: INPUT=file, KEY=json.path or column, RATE=events/s, ENCODING, SEPARATOR, HEADER, EVENTS, UI=1 (see demo/README.md),
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="push hotlist wake idle held_snapshot retention timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
-script_goals := demo check check-all check-assert check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
+script_goals := cli install-cli demo check check-all check-assert check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
 
 ifneq ($(filter $(script_goals),$(MAKECMDGOALS)),)
 
@@ -51,13 +54,17 @@ check-versions:
 	@tools/need.sh versions
 	@tools/versions.sh $(VERSIONS)
 
+cli install-cli:
+	@tools/need.sh cli
+	+@$(MAKE) --no-print-directory -C cli $(if $(filter -j%,$(MAKEFLAGS)),,-j$$(nproc)) $(if $(filter install-cli,$@),install)
+
 demo:
 	@tools/need.sh demo
-	@tools/with_server.sh demo/demo.sh
+	@tools/with_program.sh tools/with_server.sh demo/demo.sh
 
 bench:
 	@tools/need.sh bench
-	@tools/with_server.sh -c shared_buffers=1GB -c max_wal_size=8GB $(if $(POOL),-c queen.hotlist_size=$(POOL)) bench/run.sh
+	@CLI_CXXFLAGS=-O2 tools/with_program.sh tools/with_server.sh -c shared_buffers=1GB -c max_wal_size=8GB $(if $(POOL),-c queen.hotlist_size=$(POOL)) bench/run.sh
 
 bench-core:
 	@tools/need.sh bench-core
@@ -251,6 +258,25 @@ install-cluster: $(cluster_library) installdirs-lib
 uninstall-cluster:
 	rm -f '$(DESTDIR)$(pkglibdir)/$(cluster_library)'
 .PHONY: install-cluster uninstall-cluster
+
+# ---- the program ----
+
+# Whoever installs into a server of their own may not be able to write to /usr/local.
+PREFIX ?= $(if $(DESTDIR)$(shell [ -w /usr/local/bin ] && echo yes),/usr/local,$(patsubst %/bin,%,$(bindir)))
+make_cli = $(MAKE) --no-print-directory -C $(here)/cli PREFIX='$(PREFIX)' $(if $(filter-out .,$(here)),BUILD='$(CURDIR)/build/cli')
+
+ifneq ($(CLI),no)
+all: all-program
+install: install-program
+uninstall: uninstall-program
+endif
+install-program: | all-program
+all-program install-program:
+	+@if [ '$(CLI)' = yes ] || $(make_cli) probe >/dev/null 2>&1; then $(make_cli) $(@:-program=); \
+	elif [ $@ = all-program ]; then echo 'The program queen is left out, because its libraries are missing: see cli/README.md.'; fi
+uninstall-program:
+	+@$(make_cli) uninstall
+.PHONY: all-program install-program uninstall-program
 
 # ---- the library of the tests: the same objects, and entry points that no release contains ----
 

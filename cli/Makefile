@@ -1,7 +1,8 @@
 # Makefile: builds the program queen. It needs no server, and nothing of the extension but its version.
 #
-#   make           ../build/cli/queen
-#   make install   into PREFIX, which is /usr/local (DESTDIR works)
+#   make           ../build/cli/queen, its manual page and its completion
+#   make install   into PREFIX, which is /usr/local (DESTDIR works); also uninstall
+#   make probe     fails unless the libraries are there
 #
 # Variables: CXX, CXXFLAGS, CPPFLAGS, LDFLAGS, PREFIX, BUILD (where the objects go), WERROR=1 (warnings are errors).
 
@@ -11,17 +12,23 @@ PKG_CONFIG ?= pkg-config
 CLI_CXXFLAGS ?= -O2
 CXXFLAGS ?= $(CLI_CXXFLAGS)
 
-packages = libpq libcurl libcrypto libarchive simdjson cpp-httplib fmt
+packages = libpq libcurl libcrypto libarchive 'simdjson >= 3' 'cpp-httplib >= 0.11' 'fmt >= 9'
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" ../queen.control)
 
 library_flags := $(patsubst -I%,-isystem%,$(shell $(PKG_CONFIG) --silence-errors --cflags $(packages)))
 libraries = $(shell $(PKG_CONFIG) --libs $(packages)) -lcsv
 warnings = -Wall -Wextra -Wshadow -Wno-missing-field-initializers $(if $(filter-out 0,$(WERROR)),-Werror)
-compile = $(CXX) -std=gnu++20 -pthread $(warnings) $(CPPFLAGS) $(CXXFLAGS) -Isrc $(library_flags) -DQUEEN_VERSION=\"$(version)\"
+compile = $(CXX) -std=gnu++20 -pthread $(warnings) $(CPPFLAGS) $(CXXFLAGS) -Isrc -I$(BUILD) $(library_flags) -DQUEEN_VERSION=\"$(version)\"
 
 objects := $(patsubst src/%.cpp,$(BUILD)/obj/%.o,$(wildcard src/*.cpp src/*/*.cpp src/*/*/*.cpp))
 
-all: $(BUILD)/queen
+shells = bash zsh fish
+
+all: $(BUILD)/queen $(BUILD)/queen.1 $(shells:%=$(BUILD)/completion.%)
+
+probe:
+	@$(PKG_CONFIG) --print-errors --exists $(packages)
+	@printf '#include <%s>\n' csv.h kainjow/mustache.hpp sys/prctl.h | $(compile) -M -x c++ - >/dev/null
 
 -include assets.mk
 
@@ -40,8 +47,8 @@ pch_text = printf '\#include <%s>\n' algorithm chrono functional map memory mute
 # Rewritten when the compiler or any header changes. Times of files do not tell: packages install theirs with old ones.
 $(pch): FORCE
 	@mkdir -p $(@D)
-	@{ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile) -M -x c++ - | xargs ls -lL 2>/dev/null; } | cksum; } >$@.new
-	@cmp -s $@.new $@ || mv $@.new $@
+	@{ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile) -M -x c++ - | xargs stat -L -c '%n %s %Y' 2>/dev/null; } | cksum; } >$@.new
+	@if cmp -s $@.new $@; then rm -f $@.new; else mv -f $@.new $@; fi
 
 $(pch).gch: $(pch) $(BUILD)/flags
 	$(compile) -x c++-header -c -o $@ $<
@@ -52,11 +59,35 @@ $(BUILD)/obj/%.o: src/%.cpp $(BUILD)/flags | $(pch).gch
 
 -include $(objects:.o=.d)
 
+# The metrics are defined once, for the exporter and for "queen metrics".
+$(BUILD)/metrics.inc: ../monitoring/queen_exporter.yaml metrics.awk
+	@mkdir -p $(@D)
+	@awk -f metrics.awk $< >$@.tmp && mv $@.tmp $@
+
+$(BUILD)/obj/metrics/scrape.o: $(BUILD)/metrics.inc
+
+$(BUILD)/queen.1: $(BUILD)/queen
+	@$< manual >$@.tmp && mv $@.tmp $@
+
+$(BUILD)/completion.%: $(BUILD)/queen
+	@$< completion $* >$@.tmp && mv $@.tmp $@
+
+# Debian's own packages have another folder for this.
+ZSH_DIR = share/zsh/site-functions
+installed = bin/queen:queen share/man/man1/queen.1:queen.1 share/bash-completion/completions/queen:completion.bash \
+	$(ZSH_DIR)/_queen:completion.zsh share/fish/vendor_completions.d/queen.fish:completion.fish
+
 install: all
-	install -D -m 755 $(BUILD)/queen '$(DESTDIR)$(PREFIX)/bin/queen'
+	@for file in $(installed); do \
+		case $$file in bin/*) mode=755 ;; *) mode=644 ;; esac; \
+		install -v -D -m $$mode "$(BUILD)/$${file#*:}" '$(DESTDIR)$(PREFIX)'/"$${file%:*}" || exit; \
+	done
+
+uninstall:
+	@for file in $(installed); do rm -f -v '$(DESTDIR)$(PREFIX)'/"$${file%:*}" || exit; done
 
 clean:
 	rm -rf $(BUILD)
 
 FORCE:
-.PHONY: all install clean FORCE
+.PHONY: all probe install uninstall clean FORCE

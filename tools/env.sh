@@ -93,7 +93,7 @@ unpack_from() (
 
 # make without the outer make's flags (a jobserver that we are no part of), with the choices that matter
 mk() {
-	local vars=("PG_CONFIG=$PG_CONFIG")
+	local vars=("PG_CONFIG=$PG_CONFIG" CLI=no)
 	[ -z "${CXX:-}" ] || vars+=("CXX=$CXX")
 	[ -z "${WERROR:-}" ] || vars+=("WERROR=$WERROR")
 	# shellcheck disable=SC2086 # MK_WRAP is a command with its options

@@ -2,11 +2,13 @@
 # need.sh SET…: sees to it that what the named sets need works, and installs the Debian packages of what doesn't.
 #
 #   build        compiler, server, its headers, libzstd, xxhash, libpq
-#   test         build + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack and pg_cron where Debian has them
+#   cli          compiler and the libraries of the program
+#   browser      Chromium, Node and npm
+#   test         build + cli + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack and pg_cron where Debian has them
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
-#   lint         build + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
+#   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, and lint
-#   demo, bench, soak   build + Python with psycopg 2; bench also PL/Proxy and PgQ
+#   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy and PgQ
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   bench-core   compiler, Google Benchmark
@@ -22,24 +24,28 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|server-sources|versions|lintian …"
+usage="usage: tools/need.sh build|cli|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|server-sources|versions|lintian …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-test=(gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
+cli=(make compiler pkg-config libpq-pc curl ssl archive simdjson cpp-httplib fmt csv kainjow-mustache)
+test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
 sanitizers=(gtest clang)
-lint=(clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)
+lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)
 parts=()
 for set in "$@"; do
 	case $set in
 		build) parts+=("${build[@]}") ;;
+		cli) parts+=("${cli[@]}") ;;
+		browser) parts+=(chromium npm) ;;
 		test) parts+=("${build[@]}" "${test[@]}") ;;
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}") ;;
-		bench) parts+=("${build[@]}" psycopg2 plproxy pgq3) ;;
-		demo | soak) parts+=("${build[@]}" psycopg2) ;;
-		docs) parts+=("${build[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
+		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3) ;;
+		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
+		soak) parts+=("${build[@]}" psycopg2) ;;
+		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go go-otel java django sqlalchemy rails laravel spring) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
@@ -77,13 +83,21 @@ links() {
 	say "int main() {}" >"$scratch/try.cpp"
 	$CXX "$scratch/try.cpp" -o "$scratch/try" "$@"
 }
+# provides MODULE HEADER: pkg-config knows the library, and it can be used as it says. It is enough to begin the header.
+provides() {
+	local flags
+	flags=$(pkg-config --cflags --libs "$1") || return
+	say "#if !__has_include(<$2>)"$'\n#error\n#endif\nint main() {}' >"$scratch/try.cpp"
+	# shellcheck disable=SC2086 # options
+	$CXX "$scratch/try.cpp" -o "$scratch/try" $flags
+}
 fuzzes() {
 	say 'extern "C" int LLVMFuzzerTestOneInput(const char *, unsigned long) { return 0; }' >"$scratch/try.cpp"
 	clang++ "$scratch/try.cpp" -o "$scratch/try" -fsanitize=fuzzer,address,undefined
 }
 works() {
 	case $1 in
-		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind) runs "$1" ;;
+		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | chromium | npm) runs "$1" ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;
 		client) runs "$(pg --bindir)"/{psql,pg_dump} "$(dirname "$(pg --pgxs)")/../test/regress/pg_regress" ;;
@@ -96,6 +110,15 @@ works() {
 		repack | cron) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pg_$1.control" ] ;;
 		plproxy) [[ ! $PG_CONFIG =~ ^/usr/lib/postgresql/(15|17|18)/ ]] || [ -e "$(pg --sharedir)/extension/plproxy.control" ] ;;
 		pgq3) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pgq.control" ] ;;
+		libpq-pc) provides libpq libpq-fe.h ;;
+		curl) provides libcurl curl/curl.h ;;
+		ssl) provides libcrypto openssl/hmac.h ;;
+		archive) provides libarchive archive.h ;;
+		simdjson) provides 'simdjson >= 3' simdjson.h ;;
+		cpp-httplib) provides 'cpp-httplib >= 0.11' httplib.h && includes brotli/decode.h && includes zlib.h ;;
+		fmt) provides 'fmt >= 9' fmt/format.h ;;
+		csv) includes csv.h && links -lcsv ;;
+		kainjow-mustache) includes kainjow/mustache.hpp ;;
 		xxhash) includes xxhash.h ;;
 		gtest) includes gtest/gtest.h && links -lgtest_main -lgtest ;;
 		benchmark) includes benchmark/benchmark.h && links -lbenchmark ;;
@@ -173,9 +196,11 @@ for part in "${missing[@]}"; do
 		server) packages+=("postgresql-$PG_MAJOR") ;;
 		client) packages+=("postgresql-client-$PG_MAJOR") ;;
 		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
-		zstd | lz4 | xxhash | gtest | benchmark) packages+=("lib$part-dev") ;;
+		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | simdjson | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
 		zlib) packages+=(zlib1g-dev) ;;
-		libpq) packages+=(libpq-dev) ;;
+		libpq | libpq-pc) packages+=(libpq-dev) ;;
+		cpp-httplib) packages+=(libcpp-httplib-dev libbrotli-dev zlib1g-dev) ;;
+		curl) installed libcurl4-gnutls-dev || installed libcurl4-nss-dev || packages+=(libcurl4-openssl-dev) ;; # they exclude each other
 		plproxy | pgq3 | repack | cron)
 			if [ -n "$can_install" ] && apt-get --simulate install "postgresql-$PG_MAJOR-$part" >/dev/null 2>&1; then
 				packages+=("postgresql-$PG_MAJOR-$part")

@@ -6,8 +6,8 @@
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
+[ -n "${QUEEN_PROGRAM:-}" ] || exec tools/with_program.sh test/cli/run.sh "$@"
 mk -s
-mk -s -C cli
 [ $# -gt 0 ] || mapfile -t all < <(names test/cli/*_test.py test/cli/*_test.js | sed 's/_test$//')
 
 run_file() {
@@ -19,5 +19,5 @@ run_file() {
 	return "$rc"
 }
 export -f run_file
-export PATH=$TOP/build/cli:$PATH
+export NODE_PATH=${NODE_PATH:-$TOP/build/npm-browser/node_modules}
 printf '%s\n' "$@" "${all[@]}" | xargs -P "$((JOBS + 1))" -I{} bash -c 'run_file {}'

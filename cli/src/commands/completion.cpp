@@ -1,0 +1,171 @@
+/*
+ * completion.cpp: the command "completion". The scripts of all shells ask the program, so that there is one set of rules.
+ */
+#include <algorithm>
+#include <cstdio>
+#include <cstdlib>
+
+#include "base/text.h"
+#include "command/command.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+/* Each of them quotes the answers, and offers files if there are none. */
+const char *
+script_of(const std::string &shell)
+{
+	if (shell == "bash")
+		return R"sh(_queen() {
+	local word
+	COMPREPLY=()
+	while IFS= read -r word; do
+		printf -v word %q "$word"
+		COMPREPLY+=("$word")
+	done < <("$1" completion -- "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+}
+complete -o default -F _queen queen
+)sh";
+	if (shell == "zsh")
+		return R"sh(#compdef queen
+_queen() {
+	local -a found=(${(f)"$(${(Q)words[1]} completion -- "${(@Q)words[2,CURRENT]}" 2>/dev/null)"})
+	compadd -a found || _files
+}
+if [[ $funcstack[1] == _queen ]]; then _queen; else compdef _queen queen; fi
+)sh";
+	if (shell == "fish")
+		return R"sh(function __queen_complete
+	set -l words (commandline -opc)
+	set -l last (commandline -ct)
+	$words[1] completion -- $words[2..] "$last" 2>/dev/null; or __fish_complete_path "$last"
+end
+complete -c queen -f -a '(__queen_complete)'
+)sh";
+	throw UsageError("unknown shell \"" + shell + "\"", "Valid shells are bash, zsh and fish.");
+}
+
+/* Bash splits --dbname=app into three words. */
+std::vector<std::string>
+without_equals_signs(std::vector<std::string> words)
+{
+	if (words.back() == "=")
+		words.emplace_back();
+	std::erase(words, "=");
+	return words;
+}
+
+bool
+takes_next_word(const std::vector<Option> &options, const std::string &word)
+{
+	return std::any_of(options.begin(), options.end(), [&](const Option &option) {
+		return option.value != nullptr &&
+			   (word == std::string("--") + option.name || word == std::string{'-', option.letter});
+	});
+}
+
+/* Nobody wants to wait long for a completion, or to be asked for a password. */
+std::vector<std::string>
+queues_beginning(const Arguments &typed, const std::string &prefix)
+{
+	std::vector<std::string> names;
+
+	setenv("PGCONNECT_TIMEOUT", "2", 1);
+
+	Connection connection(typed.connection_options());
+
+	connection.time_limit = std::chrono::seconds(2);
+	for (const Row row : connection.run(Statement("SELECT queue FROM queen.describe_queues() WHERE starts_with(queue, ")
+											.value(prefix)
+											.sql(") ORDER BY 1 LIMIT 1000")))
+		if (row[0].view() == for_terminal(row[0].view()))
+			names.push_back(row[0].text());
+	return names;
+}
+
+/* words: what follows the name of the program, up to the word that is being typed. */
+std::vector<std::string>
+candidates(std::vector<std::string> words)
+{
+	const std::string last = words.back();
+	std::vector<Option> options = common_options();
+	std::vector<std::string> found;
+	const Command *command = nullptr;
+	std::vector<std::string> rest = {"--help"};
+
+	words.pop_back();
+	for (size_t i = 0; i < words.size(); i++)
+	{
+		const auto named = std::find_if(all_commands().begin(), all_commands().end(),
+										[&](const Command &known) { return words[i] == known.name; });
+
+		if (words[i] == "--" || (takes_next_word(options, words[i]) && i + 1 == words.size()))
+			return {};
+		if (command == nullptr && named != all_commands().end())
+		{
+			command = &*named;
+			options.insert(options.end(), command->options.begin(), command->options.end());
+			continue;
+		}
+		rest.push_back(words[i]);
+		if (takes_next_word(options, words[i]))
+			rest.push_back(words[++i]);
+	}
+
+	if (last.starts_with('-'))
+		for (const Option &option : options)
+			found.push_back(std::string("--") + option.name);
+	else if (command == nullptr)
+		for (const Command &known : all_commands())
+			found.emplace_back(known.name);
+	else
+	{
+		const Arguments typed(*command, rest);
+		const std::string_view synopsis = command->operands;
+		const bool has_many = synopsis.find("QUEUE...") <= 1 || synopsis.starts_with("[QUEUE]...");
+
+		if (synopsis.find("QUEUE") <= 1 && (typed.operands.empty() || has_many))
+			found = queues_beginning(typed, last);
+	}
+	std::erase_if(found, [&](const std::string &word) { return !word.starts_with(last); });
+	return found;
+}
+
+ExitStatus
+run(const Arguments &arguments)
+{
+	if (arguments.program.empty())
+	{
+		if (arguments.operands.empty())
+			throw UsageError("no shell is named", "Valid shells are bash, zsh and fish.");
+		std::fputs(script_of(arguments.operands[0]), stdout);
+		return ExitStatus::ok;
+	}
+
+	const std::vector<std::string> found = candidates(without_equals_signs(arguments.program));
+
+	for (const std::string &word : found)
+		std::puts(word.c_str());
+	return found.empty() ? ExitStatus::failed : ExitStatus::ok;
+}
+
+const CommandEntry entry({
+	.name = "completion",
+	.section = Section::other,
+	.operands = "SHELL",
+	.least_operands = 0,
+	.most_operands = 1,
+	.summary = "print a script that completes commands, options and queues",
+	.description =
+		"Prints the script for bash, zsh or fish. Where queen is installed, new shells load it by themselves.",
+	.examples = {{"in this bash", "source <(queen completion bash)"}},
+	.run = run,
+	.takes_program = true,
+});
+
+} // namespace
+
+} // namespace queen::cli

@@ -1,0 +1,110 @@
+/*
+ * scrape.cpp: runs the queries of monitoring/queen_exporter.yaml. See scrape.h.
+ */
+#include "metrics/scrape.h"
+
+#include <fmt/format.h>
+
+namespace queen::cli
+{
+
+namespace
+{
+
+struct Column
+{
+	const char *name;
+	std::string_view usage; /* label, gauge or counter */
+	const char *help;
+};
+
+struct Family
+{
+	const char *name;
+	Sql query;
+	std::vector<Column> columns;
+};
+
+const std::vector<Family> &
+families()
+{
+	static const std::vector<Family> all = {
+#include "metrics.inc"
+	};
+
+	return all;
+}
+
+/* Prometheus takes an empty label for none. */
+std::string
+labels_of(const Family &family, const Row &row)
+{
+	std::string out;
+
+	for (const Column &column : family.columns)
+	{
+		if (column.usage != "label" || row[column.name].view().empty())
+			continue;
+		out += fmt::format("{}{}=\"", out.empty() ? "{" : ",", column.name);
+		for (const char c : row[column.name].view())
+		{
+			if (c == '\\' || c == '"' || c == '\n')
+				out += '\\';
+			out += c == '\n' ? 'n' : c;
+		}
+		out += '"';
+	}
+	return out.empty() ? out : out + '}';
+}
+
+void
+append_family(std::string &out, const Family &family, const Result &rows)
+{
+	std::vector<std::string> labels;
+
+	for (const Row row : rows)
+		labels.push_back(labels_of(family, row));
+	for (const Column &column : family.columns)
+	{
+		if (column.usage == "label" || rows.empty())
+			continue;
+
+		const std::string name = fmt::format("{}_{}", family.name, column.name);
+
+		out += fmt::format("# HELP {0} {1}\n# TYPE {0} {2}\n", name, column.help, column.usage);
+		for (int i = 0; i < rows.size(); i++)
+			if (const Cell value = rows[i][column.name]; !value.is_null())
+				out += fmt::format("{}{} {}\n", name, labels[i], value.view() == "Infinity" ? "+Inf" : value.view());
+	}
+}
+
+} // namespace
+
+Scrape
+scrape_metrics(Connection &connection)
+{
+	Scrape scrape;
+
+	for (const Family &family : families())
+	{
+		try
+		{
+			append_family(scrape.text, family, connection.run(family.query));
+		}
+		catch (const Error &error)
+		{
+			if (error.status != ExitStatus::failed)
+				throw;
+			scrape.failures.push_back(error);
+		}
+	}
+	if (scrape.failures.size() == families().size())
+		throw Error(scrape.failures.front());
+	scrape.text += fmt::format(
+		"# HELP queen_scrape_failed_queries Queries of this scrape that failed, and whose metrics are missing\n"
+		"# TYPE queen_scrape_failed_queries gauge\nqueen_scrape_failed_queries {}\n",
+		scrape.failures.size());
+	return scrape;
+}
+
+} // namespace queen::cli

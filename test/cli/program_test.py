@@ -1,0 +1,69 @@
+"""What all commands have in common: help, manual page, completion, connecting."""
+import os
+import re
+import subprocess
+
+from harness import contains, equal, main, test
+
+
+def commands(db):
+    return re.findall(r"^  ([a-z]+) {2,}", db.queen("--help").stdout.decode(), re.M)
+
+
+def completed(db, *words):
+    """What bash offers for the last word."""
+    script = 'source <(queen completion bash); COMP_WORDS=(queen "$@"); COMP_CWORD=$#; _queen queen; printf "%s\\n" "${COMPREPLY[@]}"'
+    done = subprocess.run(["bash", "-c", script, "bash", *words], env=db.environment, capture_output=True, text=True, check=True)
+    return [line for line in done.stdout.splitlines() if line]
+
+
+@test
+def help_and_manual(db):
+    """every command has help with an example, and all its options are in the manual page"""
+    page = db.queen("manual").stdout.decode().replace("\\&", "").replace("\\-", "-")
+    assert {"status", "ls", "show", "send", "tail", "export", "import", "dead", "work", "ui", "metrics"} <= set(commands(db))
+    for command in commands(db):
+        text = db.queen(command, "--help", PGHOST="/nowhere").stdout.decode()
+        contains(text, f"queen {command} ", "Examples:")
+        contains(page, f".SS queen {command} ", *re.findall(r"^ {2,6}(?:-\w, )?(--[a-z-]+)", text, re.M))
+
+
+@test
+def statuses(db):
+    """a wrong command line, a missing server and a missing extension have their own messages and statuses"""
+    contains(db.error("lst", status=2), 'unknown command "lst"')
+    contains(db.error("ls", "--colour", status=2), "--colour", "queen ls --help")
+    contains(db.error("ls", status=3, PGHOST="/nowhere"), "/nowhere")
+    contains(db.error("ls", "-d", "postgres"), "CREATE EXTENSION queen")
+
+
+@test
+def connecting(db):
+    """the database is named by an option, a URI, a connection string or a service"""
+    db.sql("SELECT queen.create_queue('here', 'work')")
+    host = os.environ["PGHOST"]
+    services = f"{host}/../services"
+    with open(services, "w") as file:
+        file.write(f"[shop]\nhost={host}\ndbname={db.name}\n")
+    elsewhere = {"PGHOST": "/nowhere", "PGDATABASE": "none", "PGSERVICEFILE": services}
+    for arguments in (["ls", "-h", host, "-d", db.name], ["-d", f"postgresql:///{db.name}?host={host}", "ls"],
+                      ["ls", f"--dbname=host={host} dbname={db.name}"], ["ls", "-d", "service=shop"]):
+        equal([row["queue"] for row in db.rows(*arguments, **elsewhere)], ["here"])
+
+
+@test
+def completion(db):
+    """bash completes commands, options and queues, whose names stay text"""
+    db.sql("SELECT queen.create_queue(name, 'work') FROM unnest(%s) name", ["mail", "ma $(touch x)", "ma\u202eil", "sms"])
+    equal(completed(db, "ex"), ["export"])
+    equal(completed(db, "-d", "ls", "wo"), ["workers", "work"])
+    equal(completed(db, "metrics", "--li"), ["--listen"])
+    equal(completed(db, "show", "m"), [r"ma\ \$\(touch\ x\)", "mail"])
+    equal(completed(db, "work", "mail", "s"), ["sms"])
+    equal(completed(db, "show", "--dbname", "=", "postgres", "m"), [])
+    # where nothing is offered, the shell offers files
+    equal(completed(db, "send", "mail", "m"), [])
+    equal(completed(db, "work", "mail", "--", "m"), [])
+
+
+main()
