@@ -86,8 +86,12 @@ install: all
 uninstall:
 	@for file in $(installed); do rm -f -v '$(DESTDIR)$(PREFIX)'/"$${file%:*}" || exit; done
 
+# for tools/tidy.sh, which runs in the top folder
+print-compile: $(BUILD)/metrics.inc
+	@echo $(subst -I,-Icli/,$(compile))
+
 clean:
 	rm -rf $(BUILD)
 
 FORCE:
-.PHONY: all probe install uninstall clean FORCE
+.PHONY: all probe install uninstall print-compile clean FORCE

@@ -5,9 +5,18 @@ set -euo pipefail
 case ${1:-} in
 	-h | --help) exec cat "$(dirname "$0")/README.md" ;;
 	'') ;;
-	*) echo "usage: [INPUT=file] [KEY=path|column] [RATE=events/s] make demo   (demo/demo.sh --help)" >&2 && exit 2 ;;
+	*) echo "usage: [INPUT=file] [KEY=path|column] [RATE=events/s] [UI=1] make demo   (demo/demo.sh --help)" >&2 && exit 2 ;;
 esac
 [ -n "${PGHOST:-}" ] || { echo "demo.sh: no server named by PGHOST; \"make demo\" starts one" >&2 && exit 2; }
 
 # Debian's python3, because the package python3-psycopg2 is for no other
-exec /usr/bin/python3 -B "$(dirname "$0")/run.py"
+/usr/bin/python3 -B "$(dirname "$0")/run.py"
+
+if [ "${UI:-0}" = 0 ]; then
+	printf '\nThis server is removed now. To look at the result in a browser, beside a live load of jobs, failures and timers:\n\n'
+	printf '    make demo UI=1\n'
+	exit
+fi
+printf '\nThe server keeps running, with a live load of jobs, failures and timers. Ctrl-C removes it.\n'
+printf 'In another terminal, try:  %q -h %q -U %q -d %q status\n\n' "$QUEEN_PROGRAM" "$PGHOST" "$PGUSER" "$PGDATABASE"
+exec "$(dirname "$0")/live.sh" queen ui

@@ -2,11 +2,11 @@
 # check.sh [--all | --rest]: builds queen and runs its tests, each suite counted. The last line is "N passed, N failed"; the exit
 # status says the same.
 #
-#   (no option)            what shows that queen works here: build unit demo regress isolation tap docs examples
+#   (no option)            what shows that queen works here: build unit regress isolation tap cli docs examples
 #   --rest                 what developers and CI run besides: linters, a second compiler, sanitizers, fuzzing, second passes, the soak
 #   --all                  both
-#   SUITES="regress tap"   only these of: lint python clang build symbols tidy unit model asan tsan fuzz demo regress isolation
-#                          regress_hotlist isolation_hotlist tap tap_more tap_long docs examples examples_pooled monitoring soak
+#   SUITES="regress tap"   only these of: lint python javascript clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist
+#                          isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples examples_pooled monitoring soak
 #   WITHOUT="tidy soak"    all that the option selects, except these
 #   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t, where the number is enough; alone, it picks
 #                          the suites too. A name that selects no test is an error.
@@ -31,15 +31,15 @@
 # lacks it. The last lines list those. Any other skip is a failure.
 #
 # Where tests lie: test/sql/NAME.sql with expected/NAME.out; test/specs/NAME.spec with expected/NAME.out (as
-# pg_isolation_regress wants it, so the names of both differ); test/t/NNN_name.pl; test/unit; test/demo; test/docs; test/modules/queen_test.
+# pg_isolation_regress wants it, so the names of both differ); test/t/NNN_name.pl; test/unit; test/cli; test/docs; test/modules/queen_test.
 # Order and groups: test/regress.schedule and test/isolation.schedule in pg_regress's format, else by name, one by one.
 # Settings of the regress and isolation servers: test/regress.conf; the same tests run once more, as regress_hotlist and
 # isolation_hotlist, with test/hotlist.conf added: no result may depend on where candidates come from. TAP tests make their own servers.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
-known="lint python clang build symbols tidy unit model asan tsan fuzz demo regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long docs examples examples_pooled monitoring soak"
-quick="build unit demo regress isolation tap docs examples"
+known="lint python javascript clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples examples_pooled monitoring soak"
+quick="build unit regress isolation tap cli docs examples"
 case ${1:-} in
 	'') chosen=$quick ;;
 	--all) chosen=$known ;;
@@ -53,6 +53,7 @@ about() {
 	case $1 in
 		lint) say "rules of the sources' text" ;;
 		python) say "linter and type checker of the Python files" ;;
+		javascript) say "linter of the pages' script and tests" ;;
 		clang) say "the extension built by clang++" ;;
 		build) say "the extension built for PostgreSQL $PG_MAJOR" ;;
 		symbols) say "what the library exports and needs" ;;
@@ -61,13 +62,15 @@ about() {
 		model) say "the hot-list against its model, ten times as long" ;;
 		asan | tsan) say "the same with a sanitizer" ;;
 		fuzz) say "the reader of segments, fed with damaged ones" ;;
-		demo) say "the demo's reader of files" ;;
 		regress) say "every SQL function" ;;
 		isolation) say "sessions that meet, in each order" ;;
 		*_hotlist) say "the same with queen preloaded" ;;
 		tap) say "crashes, standbys, workers, dumps, updates, clients that die" ;;
 		tap_more) say "the same in more detail" ;;
 		tap_long) say "load, and what takes its time" ;;
+		cli) say "the commands of the program queen" ;;
+		cli_more) say "the same in more detail" ;;
+		pages) say "the pages of queen ui, in Chromium" ;;
 		docs) say "the examples of the manual, directly and through a pooler" ;;
 		examples) say "the workers of examples/, killed and disconnected" ;;
 		examples_pooled) say "the same through a pooler" ;;
@@ -140,9 +143,10 @@ done
 
 sets=build skips=''
 case $suites in *lint* | *tidy* | *python* | *monitoring*) sets+=" lint" ;; esac
-case $suites in *unit* | *model* | *tap* | *demo* | *monitoring*) sets+=" test" ;; esac
+case $suites in *unit* | *model* | *tap* | *cli* | *pages* | *monitoring*) sets+=" test" ;; esac
 case $suites in *clang* | *asan* | *tsan* | *fuzz*) sets+=" sanitizers" ;; esac
 case $suites in *docs* | *examples*) sets+=" docs" ;; esac
+case $suites in *pages*) sets+=" browser" ;; *javascript*) sets+=" npm" ;; esac
 case ${CI:+$suites} in *docs* | *examples*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
 # shellcheck disable=SC2086 # a list
 tools/need.sh $sets
@@ -216,8 +220,9 @@ as_server_user() {
 
 suite_lint() { tools/lint.sh; }
 suite_python() { tools/lint_python.sh; }
+suite_javascript() { tools/lint_javascript.sh; }
 suite_tidy() { tools/tidy.sh; }
-suite_clang() { CXX=clang++ mk -s "${unoptimized[@]}" && say "ok clang++ builds"; }
+suite_clang() { CXX=clang++ mk -s "${unoptimized[@]}" && CXX=clang++ mk -s -C cli BUILD=../build/cli-clang CLI_CXXFLAGS=-O0 && say "ok clang++ builds"; }
 suite_build() { mk -s && say "ok $(head -c 60 build/flags | cut -d' ' -f1) builds"; }
 suite_symbols() { tools/symbols.sh; }
 
@@ -292,14 +297,20 @@ suite_tap_more() { tap tap_more $(tap_files tap_more); }
 # shellcheck disable=SC2046
 suite_tap_long() { tap tap_long $(tap_files tap_long); }
 
-suite_demo() { /usr/bin/python3 -B test/demo/source_test.py; }
+cli() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" test/cli/run.sh "$@"; }
+# shellcheck disable=SC2046 # a list
+suite_cli() { cli $(names test/cli/*_test.py | sed '/_long_test$/d; s/_test$//'); }
+# shellcheck disable=SC2046
+suite_cli_more() { cli $(names test/cli/*_long_test.py | sed 's/_test$//'); }
+# shellcheck disable=SC2046
+suite_pages() { tools/need_pages.sh && cli $(names test/cli/*_test.js | sed 's/_test$//'); }
 
-suite_docs() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/docs/run.sh; }
+suite_docs() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/docs/run.sh; }
 
 suite_examples() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py; }
 suite_examples_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py --pooled; }
 
-suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
+suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
 
 suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-30} timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/soak.sh; }
 
@@ -311,7 +322,7 @@ sum() { awk '{ n += $1 } END { print n + 0 }'; }
 count() {
 	local log=$1 p f failed_tests
 	case $2 in
-		lint | python | symbols | tidy | build | clang | fuzz | demo | docs | examples | examples_pooled | monitoring | soak)
+		lint | python | javascript | symbols | tidy | build | clang | fuzz | cli | cli_more | pages | docs | examples | examples_pooled | monitoring | soak)
 			p=$(grep '^ok ' "$log" | grep -vc ' # SKIP') f=$(grep -c '^not ok ' "$log")
 			;;
 		unit | model | asan | tsan)

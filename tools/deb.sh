@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # deb.sh: makes the Debian packages postgresql-NN-queen of the files as they are here, one for each PostgreSQL from 15 on
-# whose server headers are installed, and leaves them in build/deb. What the build needs is installed with apt first.
+# whose server headers are installed, and queen-cli, and leaves them in build/deb. What the build needs is installed with apt first.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
@@ -54,4 +54,6 @@ say "deb.sh: to install one of them, as root:"
 for v in "${versions[@]}"; do
 	for f in "build/deb/postgresql-$v-queen_"*.deb; do say "  apt install ./$f"; done
 done
+say "and the program, on any machine:"
+for f in build/deb/queen-cli_*.deb; do say "  apt install ./$f"; done
 say "Then: docs/getting-started.md"

@@ -22,12 +22,17 @@ cxx() { for d in "$@"; do [ ! -d "$d" ] || find "$d" -type f \( -name '*.h' -o -
 cxx src cluster | xargs -r perl tools/lint_src.pl || failed=1
 files sql cluster -name '*.sql' | xargs -r perl tools/lint_sql.pl || failed=1
 
+verdict "cli: dependencies run one way" "$(cxx cli/src | xargs awk -F '[/"]' '
+	BEGIN { for (n = split("base db command output input queries actions metrics transfer worker ui commands main.cpp", order, " "); n; n--) rank[order[n]] = n }
+	FNR == 1 { split(FILENAME, path, "/"); if (!(path[3] in rank)) print FILENAME ": its folder has no place in tools/lint.sh" }
+	/^#include ".*\// && rank[$2] > rank[path[3]] { print FILENAME ": " $0 }')"
+
 # but for documents, expected output, and what a release froze
-verdict "no file over 700 lines" "$(own '\.(c|cpp|h|inc|in|js|mk|p[lmy]|sh|spec|sql|ya?ml)$|(^|/)(Makefile|rules|run)$' | grep -v '^sql/released/' |
+verdict "no file over 700 lines" "$(own '\.(c|cpp|css|h|html|inc|in|js|mk|p[lmy]|sh|spec|sql|ya?ml)$|(^|/)(Makefile|rules|run)$' | grep -v '^sql/released/' |
 	xargs -r wc -l | awk '$1 > 700 && $2 != "total" { print $2 ": " $1 " lines" }')"
 
 verdict "no unfinished marks" "$(grep -rnIwE 'TO''DO|FIX''ME|X''XX' --exclude-dir=build --exclude-dir=.git \
-	Makefile mk src sql cluster test tools bench demo docs .ci 2>/dev/null || true)"
+	Makefile mk src sql cluster cli test tools bench demo docs .ci 2>/dev/null || true)"
 
 # ---- tests ----
 
@@ -112,7 +117,7 @@ fi
 
 if ! skip format; then
 	if our_clang clang-format; then
-		verdict "clang-format" "$(cxx src cluster test | xargs -r clang-format --dry-run 2>&1 | grep -E 'warning|error' | head -n 50 || true)"
+		verdict "clang-format" "$(cxx src cluster cli test | xargs -r clang-format --dry-run 2>&1 | grep -E 'warning|error' | head -n 50 || true)"
 	elif [ -n "${CI:-}" ] && ! command -v clang-format >/dev/null; then
 		verdict "clang-format" "clang-format is not installed"
 	else

@@ -3,7 +3,7 @@
 #
 #   build        compiler, server, its headers, libzstd, xxhash, libpq
 #   cli          compiler and the libraries of the program
-#   browser      Chromium, Node and npm
+#   npm, browser Node and npm; those and Chromium
 #   test         build + cli + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack and pg_cron where Debian has them
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
@@ -24,7 +24,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|server-sources|versions|lintian …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|server-sources|versions|lintian …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -37,6 +37,7 @@ for set in "$@"; do
 	case $set in
 		build) parts+=("${build[@]}") ;;
 		cli) parts+=("${cli[@]}") ;;
+		npm) parts+=(npm) ;;
 		browser) parts+=(chromium npm) ;;
 		test) parts+=("${build[@]}" "${test[@]}") ;;
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
@@ -97,7 +98,8 @@ fuzzes() {
 }
 works() {
 	case $1 in
-		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | chromium | npm) runs "$1" ;;
+		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | chromium) runs "$1" ;;
+		npm) runs node npm ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;
 		client) runs "$(pg --bindir)"/{psql,pg_dump} "$(dirname "$(pg --pgxs)")/../test/regress/pg_regress" ;;

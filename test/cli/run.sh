@@ -19,5 +19,5 @@ run_file() {
 	return "$rc"
 }
 export -f run_file
-export NODE_PATH=${NODE_PATH:-$TOP/build/npm-browser/node_modules}
+export NODE_PATH=${NODE_PATH:-$TOP/build/npm-pages/node_modules}
 printf '%s\n' "$@" "${all[@]}" | xargs -P "$((JOBS + 1))" -I{} bash -c 'run_file {}'

@@ -5,7 +5,8 @@
 #   upgrade   the package of each earlier release is replaced by this one with queues in use, preloaded and not
 #   archive   the PGXN archive, by pgxnclient
 #   git       git clone, make, sudo make install
-#   all       these four
+#   program   the program queen without a server: as a Debian package, and from a git URL
+#   all       these five
 #
 # SUITE=trixie and the like: another Debian than this machine's, for archive and git. The output is that of tools/parts.sh.
 . "$(dirname "$0")/../../tools/env.sh"
@@ -15,8 +16,8 @@ unset PG_MAJOR PG_CONFIG # this machine's
 
 declare -A commit_of=([1.0]=154046b [1.1]=3cf8575)
 
-case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git ;; esac
-for name; do [[ $name =~ ^(package|upgrade|archive|git)$ ]] || die "no such part: $name"; done
+case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git program ;; esac
+for name; do [[ $name =~ ^(package|upgrade|archive|git|program)$ ]] || die "no such part: $name"; done
 suite=${SUITE:-$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")}
 tools/fresh.sh --possible --suite="$suite"
 
@@ -72,8 +73,18 @@ test_archive() {
 		on_fresh_system "pgxnclient $compiler" "/srv/test/source.sh archive /srv/${archive##*/}"
 }
 
+publish() { [ -d "$srv/queen.git" ] || git clone -q --bare --no-hardlinks "$TOP" "$srv/queen.git"; }
+
+test_program() {
+	local deb
+	deb=$(make_deb . new) && cp build/deb/queen-cli_*.deb "$srv/queen-cli.deb" && publish &&
+		on_fresh_system "--download-only $deb /srv/queen-cli.deb" "/srv/test/program.sh package /srv/queen-cli.deb $deb" &&
+		on_fresh_system "make git && git config --global safe.directory '*' && git clone -q file:///srv/queen.git /root/queen &&
+			make -C /root/queen install-cli && rm -r /root/queen" "/srv/test/program.sh git"
+}
+
 test_git() {
-	git clone -q --bare --no-hardlinks "$TOP" "$srv/queen.git" && on_fresh_system "$compiler" "/srv/test/source.sh git file:///srv/queen.git"
+	publish && on_fresh_system "$compiler" "/srv/test/source.sh git file:///srv/queen.git"
 }
 
 for name; do

@@ -15,7 +15,7 @@ case $how in
 	git)
 		chown -R dev "${source#file://}" # git reads no other user's repository
 		check "git clone" as_user dev "git clone -q $source queen"
-		check "make" as_user dev "cd queen && make -j2"
+		check "make, without the libraries of the program" as_user dev "cd queen && make -j2 >../log && grep 'program queen is left out' ../log"
 		check "sudo make install" as_user dev "cd queen && sudo make install"
 		check "sudo make uninstall takes it away" as_user dev "cd queen && sudo make uninstall && ! ls /usr/share/postgresql/*/extension/queen* && sudo make install"
 		check "nothing of root's is left in the checkout" as_user dev "cd queen && make clean && [ -z \"\$(git status --porcelain --ignored)\" ]"

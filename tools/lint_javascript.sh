@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# lint_javascript.sh: ESLint on the files that eslint.config.js names. Prints "ok eslint" or "not ok eslint" with what was found.
+. "$(dirname "$0")/env.sh"
+cd "$TOP"
+
+tools/need_pages.sh
+export NODE_PATH=$TOP/build/npm-pages/node_modules
+verdict eslint "$("$NODE_PATH/.bin/eslint" --max-warnings 0 cli test/cli 2>&1 || say "eslint has failed")"
+exit "$failed"
