@@ -1,0 +1,139 @@
+/*
+ * action.cpp: the list of actions, and running one. See action.h.
+ */
+#include <algorithm>
+
+#include "actions/plan.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+struct Definition
+{
+	const char *name;
+	void (*plan)(Plan &);
+	const char *right;
+	std::vector<std::string_view> parameters; /* besides "queue" */
+};
+
+const std::vector<Definition> &
+definitions()
+{
+	static const std::vector<Definition> all = {
+		{"cancel-job", plan_cancel_job, "producer", {"id", "force"}},
+		{"cancel-jobs",
+		 plan_cancel_jobs,
+		 "admin",
+		 {"all", "state", "key", "containing", "headers", "matching", "error", "priority", "force"}},
+		{"run-job", plan_run_job, "admin", {"id", "delay", "priority"}},
+		{"correct", plan_correct, "admin", {"id", "message", "payload", "merge", "delay", "priority"}},
+		{"retry-dead",
+		 plan_retry_dead,
+		 "admin",
+		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since",
+		  "before", "max_rows", "delay"}},
+		{"discard-dead",
+		 plan_discard_dead,
+		 "admin",
+		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since",
+		  "before", "max_rows"}},
+		{"skip", plan_skip, "admin", {"group", "partition", "offset"}},
+		{"pause", plan_pause, "admin", {"group"}},
+		{"resume", plan_resume, "admin", {"group"}},
+		{"configure", plan_configure, "admin", {"option", "value", "options"}},
+		{"create-queue", plan_create_queue, "admin", {"kind", "options"}},
+		{"limit", plan_limit, "admin", {"key", "max_in_flight", "rate_limit", "rate_interval"}},
+		{"run-timer", plan_run_timer, "admin", {"timer"}},
+		{"cancel-timer", plan_cancel_timer, "producer", {"timer"}},
+		{"run-cron", plan_run_cron, "admin", {"timer", "id"}},
+		{"remove-cron", plan_remove_cron, "producer", {"timer"}},
+	};
+
+	return all;
+}
+
+const Definition &
+definition_for(const std::string &name, const ActionParameters &parameters)
+{
+	const auto found = std::ranges::find(definitions(), name, &Definition::name);
+
+	if (found == definitions().end())
+		throw UsageError("unknown action " + in_quotes(name));
+	/* a misspelt filter would select more than was meant */
+	for (const auto &[parameter, value] : parameters)
+		if (parameter != "queue" && std::ranges::count(found->parameters, parameter) == 0)
+			throw UsageError("action " + in_quotes(name) + " has no parameter " + in_quotes(parameter));
+	return *found;
+}
+
+/* Fills in the plan, then does the rest. The server's refusal names a function, and the user needs to know the right. */
+void
+follow(const Definition &definition, Plan &plan, const std::function<void()> &rest)
+{
+	try
+	{
+		if (definition.plan != plan_create_queue)
+			plan.required("queue");
+		definition.plan(plan);
+		if (!plan.obstacle.empty())
+			plan.statement = Statement();
+		rest();
+	}
+	catch (Error &error)
+	{
+		if (error.sqlstate == "42501")
+			error.hint = std::string("This needs the ") + definition.right + " right for queue " +
+						 in_quotes(plan.queue) + ", which the extension's owner gives with queen.grant_" +
+						 definition.right + "().";
+		throw;
+	}
+}
+
+Outcome
+carry_out(const Plan &plan)
+{
+	if (!plan.obstacle.empty())
+		return unchanged(plan.obstacle);
+	if (!plan.judge)
+	{
+		const auto blank = std::ranges::find(plan.inputs, "", &ActionInput::value);
+
+		throw UsageError(in_quotes((blank != plan.inputs.end() ? *blank : plan.inputs.at(0)).name) +
+						 " must not be empty");
+	}
+
+	Transaction transaction(plan.connection);
+	Outcome outcome = plan.judge(plan.connection.run(plan.statement));
+
+	if (outcome.count > 0)
+		transaction.commit();
+	outcome.sql = plan.statement.shown();
+	return outcome;
+}
+
+} // namespace
+
+Preview
+preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
+			   std::chrono::milliseconds patience)
+{
+	Plan plan(connection, parameters, patience);
+
+	follow(definition_for(name, parameters), plan, [] {});
+	return static_cast<const Preview &>(plan);
+}
+
+Outcome
+run_action(Connection &connection, const std::string &name, const ActionParameters &parameters)
+{
+	Plan plan(connection, parameters, std::nullopt);
+	Outcome outcome;
+
+	follow(definition_for(name, parameters), plan, [&] { outcome = carry_out(plan); });
+	return outcome;
+}
+
+} // namespace queen::cli

@@ -1,0 +1,73 @@
+/*
+ * action.h: the changes that a person can ask for, each defined once for the commands and the pages.
+ *
+ * An action is found by its name and takes texts. Both functions must be called outside a transaction. They throw
+ * UsageError for an unknown action, and for a parameter that is unknown, missing or invalid.
+ */
+#ifndef QUEEN_CLI_ACTIONS_ACTION_H
+#define QUEEN_CLI_ACTIONS_ACTION_H
+
+#include <map>
+
+#include "db/connection.h"
+
+namespace queen::cli
+{
+
+using ActionParameters = std::map<std::string, std::string>;
+
+/* A parameter that the person may fill in before confirming. */
+struct ActionInput
+{
+	std::string name;
+	std::string label;
+	std::string value;
+	std::string help;
+	bool is_multiline = false;
+	std::vector<std::string> choices; /* if any, the only valid values */
+};
+
+/* Something about what the action is aimed at, such as a job's state or its message. */
+struct ActionFact
+{
+	std::string label;
+	std::string value;
+};
+
+struct Preview
+{
+	std::string title;	 /* "Retry dead letters of queue "mail"" */
+	std::string verb;	 /* for the button: "Retry" */
+	std::string effect;	 /* sentences: what will happen, and whether it can be undone */
+	std::string touches; /* "12 dead letters", "at least 2,000,000 dead letters"; empty if it touches no message */
+	std::optional<std::int64_t> count; /* only if it is known exactly */
+	std::string obstacle;			   /* a sentence, if the action would change nothing; it is then not offered */
+	bool destroys = false;			   /* something is lost for good */
+	bool needs_consent = false;		   /* a command asks first: its arguments do not tell how much is at stake */
+	std::vector<ActionFact> facts;
+	std::vector<ActionInput> inputs;
+
+	/* For run_action: those given, the inputs' values, and the bounds that keep it to what is shown here. */
+	ActionParameters parameters;
+
+	/* What run_action runs for these parameters. Empty while there is an obstacle, or an input must be filled in. */
+	Statement statement;
+};
+
+struct Outcome
+{
+	bool succeeded = false; /* all that was asked for has happened */
+	std::string sentence;
+	std::int64_t count = 0; /* of the things that were changed */
+	std::string sql;		/* as it was run; empty if nothing was */
+};
+
+/* Only reads. It gives up counting after the time of patience. */
+Preview preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
+					   std::chrono::milliseconds patience = std::chrono::seconds(2));
+
+Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters);
+
+} // namespace queen::cli
+
+#endif

@@ -1,0 +1,393 @@
+/*
+ * dead_actions.cpp: retrying, correcting and discarding dead letters.
+ */
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+
+#include "actions/plan.h"
+#include "queries/dead_letters.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr const char *letter = "dead letter";
+constexpr const char *no_match = "No dead letter matches.";
+constexpr size_t longest_editable = 256 * 1024;
+
+struct Letters
+{
+	std::vector<std::string> dead_ids;
+	std::vector<std::string> message_ids;
+	std::int64_t missing = 0; /* ids that were given in vain */
+};
+
+void
+tell_letter(Plan &plan, const Row &row)
+{
+	plan.tell("Message id", row["message_id"]);
+	plan.tell("Group", row["consumer_group"]);
+	plan.tell("Partition", row["partition"]);
+	plan.tell("Error", row["error"]);
+}
+
+std::string
+no_such_letter(const Plan &plan, const std::string &id)
+{
+	return fmt::format("Queue {} has no dead letter {}.", in_quotes(plan.queue), id);
+}
+
+Letters
+find_letters(Plan &plan)
+{
+	const std::vector<std::string> ids = plan.ids();
+
+	if (!DeadSelection(plan.queue, plan.parameters).filters.empty() || plan.flag("all") || plan.optional("max_rows"))
+		throw UsageError("dead letters are selected either by their ids or by filters");
+	if (std::ssize(ids) > most_listed_dead)
+		throw UsageError("too many ids: " + std::to_string(ids.size()), "Select more than 100,000 by a filter.");
+
+	const Result rows = plan.connection.run(
+		Statement("SELECT dead_id, message_id")
+			.sql(ids.size() == 1 ? Sql(", consumer_group, partition, error, message, payload ") : Sql(" "))
+			.append(dead_letters_by_id(plan.queue, ids)));
+	std::set<std::string_view> found;
+	Letters letters;
+
+	for (const Row row : rows)
+	{
+		letters.dead_ids.push_back(row["dead_id"].text());
+		letters.message_ids.push_back(row["message_id"].text());
+		found.insert({row["dead_id"].view(), row["message_id"].view()});
+	}
+	if (ids.size() > 1)
+		letters.missing = std::ranges::count_if(ids, [&](const std::string &id) { return !found.contains(id); });
+	if (rows.empty())
+		plan.obstacle = ids.size() == 1 ? no_such_letter(plan, ids[0]) : "None of these ids is that of a dead letter.";
+	if (ids.size() == 1 && rows.size() == 1)
+	{
+		tell_letter(plan, rows[0]);
+		plan.tell("Message", rows[0]["message"]);
+		plan.tell("Payload", rows[0]["payload"]);
+	}
+	plan.touch(rows.size(), letter);
+	return letters;
+}
+
+/* Counts the letters, and keeps the action to them: later ones are left out, and so are any beyond their number. */
+void
+count_and_bound(Plan &plan)
+{
+	Statement now("SELECT to_json(least(clock_timestamp(), ");
+
+	now.value(plan.optional("before").value_or("infinity")).sql(")) #>> '{}'");
+	plan.parameters["before"] = plan.connection.run(now).value().text();
+
+	const DeadSelection selection(plan.queue, plan.parameters);
+	const std::optional<std::int64_t> most = plan.number("max_rows");
+	const auto found = plan.look(Statement("SELECT sum(count), bool_or(count IS NULL) FROM (")
+									 .append(selection.causes(plan.connection, 1, INT32_MAX))
+									 .sql(") c"));
+
+	if (!found || (*found)[0][1].boolean())
+	{
+		plan.touches = most ? "up to " + number_of(*most, letter) : "more dead letters than could be counted in time";
+		return;
+	}
+	plan.touch(std::min(found->value().integer(), most.value_or(INT32_MAX)), letter);
+	if (plan.count == 0)
+		plan.obstacle = no_match;
+	else
+		plan.parameters["max_rows"] = std::to_string(*plan.count);
+}
+
+/* The arguments of queen.retry_dead or queen.delete_dead; in version 1.1, of queen.redrive or queen.purge_dead. */
+Statement
+select_letters(Plan &plan)
+{
+	for (const auto &[name, value] : DeadSelection(plan.queue, plan.parameters).filters)
+		plan.facts.push_back({name, value});
+	if (!plan.flag("all") && plan.facts.empty())
+		throw UsageError("no dead letters are selected",
+						 "Give their ids or a filter, or select all of them explicitly.");
+	if (plan.is_preview)
+		count_and_bound(plan);
+	else
+		plan.parameters.try_emplace("before", "infinity");
+
+	const DeadSelection selection(plan.queue, plan.parameters);
+	const std::optional<std::int64_t> most = plan.number("max_rows");
+
+	if (plan.connection.is_before_1_2())
+	{
+		plan.effect += " Version 1.1 of the extension looks only at the oldest 100,000.";
+		return Statement()
+			.value(plan.queue)
+			.sql(", dead_ids => ARRAY(SELECT dead_id ")
+			.append(selection.listed())
+			.sql(" LIMIT ")
+			.value(most.value_or(most_listed_dead))
+			.sql(")");
+	}
+	return most ? selection.arguments().named("max_rows", *most) : selection.arguments();
+}
+
+/* The statement returns the number of letters. */
+void
+judge_by_count(Plan &plan, const char *done, const std::string &ending, const Letters &letters)
+{
+	plan.judge = [=, wanted = std::ssize(letters.dead_ids) + letters.missing](const Result &result) {
+		const std::int64_t count = result.value().integer();
+		const std::string sentence = fmt::format("{} {}{}.", done, number_of(count, letter), ending);
+
+		if (count == 0)
+			return unchanged(no_match);
+		if (count < wanted)
+			return Outcome{false, fmt::format("{} Of the ids, {} had none.", sentence, wanted - count), count};
+		return changed(count, sentence);
+	};
+}
+
+struct Content
+{
+	bool is_bytes;
+	std::string text;
+};
+
+/* Offers the old content for editing, and returns the new one unless it is blank. */
+std::optional<Content>
+ask_content(Plan &plan, const Row &old)
+{
+	const auto server = [&](Sql before, const std::string &json, Sql after) {
+		return plan.connection.run(Statement(before).value(json).sql(after)).value().optional();
+	};
+
+	if (plan.parameters.count("message") + plan.parameters.count("payload") + plan.parameters.count("merge") > 1)
+		throw UsageError("only one of \"message\", \"payload\" and \"merge\" can be given");
+	if (const OptionalText fields = plan.optional("merge"))
+	{
+		/* for anything but two objects, || would make an array */
+		if (!old["message"].view().starts_with('{') || server("SELECT jsonb_typeof(", *fields, "::jsonb)") != "object")
+			throw UsageError("only a JSON object can be merged, and only into a message that is one",
+							 "Give the whole message instead.");
+		plan.parameters.erase("merge");
+		plan.parameters["message"] =
+			plan.connection
+				.run(Statement("SELECT ").value(old["message"].text()).sql("::jsonb || ").value(*fields).sql("::jsonb"))
+				.value()
+				.text();
+	}
+
+	const bool is_bytes =
+		plan.parameters.contains("payload") || (!plan.parameters.contains("message") && old["message"].is_null());
+	const Cell content = old[is_bytes ? "payload" : "message"];
+	ActionInput input = is_bytes ? ActionInput{"payload", "Payload", "", "Bytes in hexadecimal, after \\x.", true}
+								 : ActionInput{"message", "Message", "", "JSON. It replaces the whole message.", true};
+
+	if (content.view().size() > longest_editable)
+		input.help += " The present one is too large to be edited here.";
+	else if (plan.is_preview && !content.is_null())
+		input.value = is_bytes ? content.text() : *server("SELECT jsonb_pretty(", content.text(), ")");
+
+	const OptionalText text = plan.ask(input);
+
+	if (!text)
+		return std::nullopt;
+	try
+	{
+		/* on one line, so that the SQL is legible */
+		return Content{is_bytes, is_bytes ? *text : *server("SELECT ", *text, "::jsonb")};
+	}
+	catch (const Error &error)
+	{
+		/* a preview that failed would lose what the person has typed */
+		if (!plan.is_preview || !error.sqlstate.starts_with("22"))
+			throw;
+		return Content{false, *text};
+	}
+}
+
+void
+correct_job(Plan &plan, std::string id)
+{
+	plan.connection.require_1_2("correcting a job");
+	plan.title = "Correct and retry a job of queue " + in_quotes(plan.queue);
+	plan.effect = "The job keeps its id, and a dead one gets fresh attempts. Its old message is not kept.";
+	if (is_dead_id(id))
+	{
+		const Result found =
+			plan.connection.run(Statement("SELECT message_id ").append(dead_letters_by_id(plan.queue, {id})));
+
+		if (found.empty())
+		{
+			plan.obstacle = no_such_letter(plan, id);
+			return;
+		}
+		id = found.value().text();
+	}
+
+	const Result job = look_at_job_to_run(plan, id);
+
+	if (!plan.obstacle.empty())
+		return;
+	std::erase_if(plan.facts,
+				  [](const ActionFact &fact) { return fact.label == "Message" || fact.label == "Payload"; });
+
+	const std::optional<Content> content = ask_content(plan, job[0]);
+	const OptionalText delay = plan.ask_delay();
+
+	if (!content)
+		return;
+	plan.statement = plan.call("run_job")
+						 .sql(", ")
+						 .value(id)
+						 .named(content->is_bytes ? Sql("payload") : Sql("message"), content->text)
+						 .named("delay", delay)
+						 .named("priority", plan.optional("priority"))
+						 .sql(")");
+	plan.judge = [id, delay](const Result &verdicts) {
+		Outcome outcome = judge_run_jobs(verdicts, {id}, delay);
+
+		if (outcome.succeeded)
+			outcome.sentence += " It has the corrected message.";
+		return outcome;
+	};
+}
+
+void
+refuse_for_log(const Plan &plan, const char *parameter)
+{
+	if (plan.parameters.contains(parameter))
+		throw UsageError(in_quotes(parameter) + " is only for the jobs of a work queue");
+}
+
+void
+correct_log_message(Plan &plan, const std::string &id)
+{
+	const Result found = plan.connection.run(Statement("SELECT * ").append(dead_letters_by_id(plan.queue, {id})));
+
+	refuse_for_log(plan, "delay");
+	refuse_for_log(plan, "priority");
+	plan.title = "Correct and retry a dead letter of queue " + in_quotes(plan.queue);
+	plan.effect = "The corrected message is added at the end of its partition with a new id, and every group gets it, "
+				  "even one that has completed the old one. The dead letter is deleted. This cannot be undone.";
+	plan.touch(found.size(), letter);
+	if (found.empty())
+	{
+		plan.obstacle = no_such_letter(plan, id);
+		return;
+	}
+	tell_letter(plan, found[0]);
+
+	const std::optional<Content> content = ask_content(plan, found[0]);
+	std::vector<std::string> dead_ids;
+
+	if (!content)
+		return;
+	/* a message that failed in several groups has a letter for each */
+	for (const Row row : found)
+		dead_ids.push_back(row["dead_id"].text());
+	plan.statement = plan.call(content->is_bytes ? Sql("push_bytes") : Sql("push"))
+						 .sql(", ")
+						 .value(content->text)
+						 .named("partition", found[0]["partition"].optional())
+						 .named("headers", found[0]["headers"].optional())
+						 .sql(") WHERE queen.purge_dead(")
+						 .value(plan.queue)
+						 .sql(", dead_ids => ")
+						 .array(dead_ids)
+						 .sql(") > 0");
+	plan.judge = [gone = no_such_letter(plan, id)](const Result &pushed) {
+		return pushed.empty() ? unchanged(gone)
+							  : changed(1, "The corrected message was sent with the id " + pushed.value().text() + ".");
+	};
+}
+
+} // namespace
+
+void
+plan_retry_dead(Plan &plan)
+{
+	const bool is_work = plan.kind() == "work";
+	const bool keeps_ids = is_work && !plan.connection.is_before_1_2();
+	const bool by_id = plan.parameters.contains("id");
+	const OptionalText delay = keeps_ids ? plan.ask_delay() : std::nullopt;
+	const Sql redrive_end =
+		is_work ? Sql(", max_rows => 100000)") : Sql(", max_rows => 100000, to_group_only => true)");
+
+	if (!is_work)
+		refuse_for_log(plan, "delay");
+	else if (plan.parameters.contains("delay"))
+		plan.connection.require_1_2("a delay");
+	plan.title = "Retry dead letters of queue " + in_quotes(plan.queue);
+	plan.verb = "Retry";
+	if (is_work)
+		plan.effect = keeps_ids ? "The jobs keep their ids and get fresh attempts." : "The jobs get new ids.";
+	else
+		plan.effect =
+			"The messages are added at the end of their partitions with new ids, only for the groups in which "
+			"they failed.";
+	plan.effect += " One that fails again becomes a dead letter again.";
+
+	const Letters letters = by_id ? find_letters(plan) : Letters();
+
+	if (by_id && keeps_ids)
+		plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
+							 .named("delay", delay)
+							 .sql(") IN ('ready', 'scheduled')) FROM unnest(")
+							 .array(letters.message_ids)
+							 .sql("::uuid[]) id, queen.get_job(")
+							 .value(plan.queue)
+							 .sql(", id) WHERE state = 'dead'");
+	else if (by_id)
+		plan.statement = plan.call("redrive").sql(", dead_ids => ").array(letters.dead_ids).sql(redrive_end);
+	else if (plan.connection.is_before_1_2())
+		plan.statement = Statement("SELECT queen.redrive(").append(select_letters(plan)).sql(redrive_end);
+	else
+		plan.statement =
+			Statement("SELECT queen.retry_dead(").append(select_letters(plan)).named("delay", delay).sql(")");
+	judge_by_count(plan, delay ? "Scheduled" : "Retried", delay ? " for a retry " + when_text(delay) : "", letters);
+}
+
+void
+plan_discard_dead(Plan &plan)
+{
+	const bool by_id = plan.parameters.contains("id");
+
+	plan.title = "Discard dead letters of queue " + in_quotes(plan.queue);
+	plan.verb = "Discard";
+	plan.effect = "The dead letters are deleted with their messages. This cannot be undone.";
+	plan.destroys = true;
+	plan.needs_consent = !by_id;
+
+	const Letters letters = by_id ? find_letters(plan) : Letters();
+
+	if (by_id)
+		plan.statement = plan.call("purge_dead").sql(", dead_ids => ").array(letters.dead_ids).sql(")");
+	else
+		plan.statement = Statement(plan.connection.is_before_1_2() ? Sql("SELECT queen.purge_dead(")
+																   : Sql("SELECT queen.delete_dead("))
+							 .append(select_letters(plan))
+							 .sql(")");
+	judge_by_count(plan, "Discarded", "", letters);
+}
+
+void
+plan_correct(Plan &plan)
+{
+	const std::vector<std::string> ids = plan.ids();
+
+	if (ids.size() > 1)
+		throw UsageError("only one message can be corrected at a time");
+	plan.verb = "Correct and retry";
+	if (plan.kind() == "work")
+		correct_job(plan, ids[0]);
+	else
+		correct_log_message(plan, ids[0]);
+}
+
+} // namespace queen::cli

@@ -1,0 +1,263 @@
+/*
+ * job_actions.cpp: cancelling and running the jobs of a work queue.
+ */
+#include <fmt/format.h>
+
+#include "actions/plan.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr size_t most_named_jobs = 5;
+
+/* "SELECT queen.FUNCTION(queue, id ARGUMENTS)", with a row for each job in their order. */
+Statement
+for_each_job(const Plan &plan, Sql function, const std::vector<std::string> &ids, const Statement &arguments)
+{
+	Statement statement = plan.call(function).sql(", ");
+
+	if (ids.size() == 1)
+		return statement.value(ids[0]).append(arguments).sql(")");
+	return statement.sql("id").append(arguments).sql(") FROM unnest(").array(ids).sql("::uuid[]) id");
+}
+
+/* What the answer of cancel_job or run_job says about a job that it has left alone. */
+std::string
+left_alone(const std::string &id, std::string_view verdict)
+{
+	if (verdict == "running")
+		return fmt::format("Job {} is running.", id);
+	if (verdict == "finished")
+		return fmt::format("Job {} has already finished.", id);
+	return fmt::format("There is no job {}: it has finished, or the id is wrong.", id);
+}
+
+bool
+is_change(std::string_view verdict)
+{
+	return verdict != "running" && verdict != "finished" && verdict != "absent";
+}
+
+/* say gets the jobs that were changed, as the subject of a sentence, and whether that is a plural. */
+Outcome
+judge_jobs(const Result &verdicts, const std::vector<std::string> &ids,
+		   const std::function<std::string(const std::string &, bool)> &say)
+{
+	std::string reasons;
+	size_t missed = 0;
+
+	for (int i = 0; i < verdicts.size(); i++)
+		if (!is_change(verdicts[i][0].view()) && ++missed <= most_named_jobs)
+			reasons += " " + left_alone(ids.at(i), verdicts[i][0].view());
+	if (missed > most_named_jobs)
+		reasons += fmt::format(" It was also too late for {} more.", missed - most_named_jobs);
+
+	const auto done = static_cast<std::int64_t>(ids.size() - missed);
+
+	if (done == 0)
+		return unchanged(reasons.substr(1));
+	if (missed > 0)
+		return {false, say(fmt::format("Only {} of {} jobs", done, ids.size()), done > 1) + reasons, done};
+	return changed(done, say(done == 1 ? "Job " + ids[0] : number_of(done, "job"), done > 1));
+}
+
+Result
+look_at_job(Plan &plan, const std::string &id)
+{
+	Result job = plan.connection.run(
+		Statement(
+			"SELECT state, message, payload, last_error, wait_detail, finished_at IS NOT NULL AND state <> 'dead' "
+			"AS has_ended FROM queen.get_job(")
+			.value(plan.queue)
+			.sql(", ")
+			.value(id)
+			.sql(")"));
+
+	plan.touch(1, "job");
+	if (job.empty())
+	{
+		plan.obstacle = left_alone(id, "absent");
+		plan.touch(0, "job");
+		return job;
+	}
+	plan.facts.push_back({"Job", id});
+	plan.tell("State", job[0]["state"]);
+	plan.tell("Message", job[0]["message"]);
+	plan.tell("Payload", job[0]["payload"]);
+	plan.tell("Last error", job[0]["last_error"]);
+	if (job[0]["has_ended"].boolean())
+	{
+		plan.obstacle = left_alone(id, "finished");
+		plan.touch(0, "job");
+	}
+	return job;
+}
+
+void
+count_jobs_in(Plan &plan, const std::vector<std::string> &ids, Sql states)
+{
+	const auto found = plan.look(Statement("SELECT count(*) FROM unnest(")
+									 .array(ids)
+									 .sql("::uuid[]) id, queen.get_job(")
+									 .value(plan.queue)
+									 .sql(", id) WHERE state IN ")
+									 .sql(states));
+
+	if (found)
+		plan.touch(found->value().integer(), "job");
+	else
+		plan.touches = "up to " + number_of(static_cast<std::int64_t>(ids.size()), "job");
+}
+
+/* The argument for a job that a worker has. */
+Statement
+ask_force(Plan &plan, bool may_be_running)
+{
+	plan.destroys = true;
+	if (may_be_running)
+		plan.ask({"force",
+				  "Revoke the lease of a running job",
+				  "no",
+				  "Otherwise its worker may still complete it. Either way it is not delivered again.",
+				  false,
+				  {"no", "yes"}});
+	return plan.flag("force") ? Statement(", force => true") : Statement();
+}
+
+} // namespace
+
+Result
+look_at_job_to_run(Plan &plan, const std::string &id)
+{
+	Result job = look_at_job(plan, id);
+
+	if (!job.empty() && job[0]["state"].view() == "running")
+	{
+		plan.obstacle = left_alone(id, "running");
+		plan.touch(0, "job");
+	}
+	return job;
+}
+
+Outcome
+judge_run_jobs(const Result &verdicts, const std::vector<std::string> &ids, const OptionalText &delay)
+{
+	return judge_jobs(verdicts, ids, [&](const std::string &jobs, bool plural) {
+		return delay ? fmt::format("{} will be ready to run {}.", jobs, when_text(delay))
+					 : fmt::format("{} {} ready to run.", jobs, plural ? "are" : "is");
+	});
+}
+
+void
+plan_cancel_job(Plan &plan)
+{
+	const std::vector<std::string> ids = plan.ids();
+	bool may_be_running = true;
+
+	plan.connection.require_1_2("cancelling a job");
+	plan.title = fmt::format("Cancel {} of queue {}", ids.size() == 1 ? "a job" : "jobs", in_quotes(plan.queue));
+	plan.effect =
+		"A cancelled job is not delivered again, and a dead one loses its dead letter. This cannot be undone.";
+	if (ids.size() > 1)
+		count_jobs_in(plan, ids, "('scheduled', 'ready', 'running', 'retrying', 'dead')");
+	else if (plan.is_preview)
+	{
+		const Result job = look_at_job(plan, ids[0]);
+
+		may_be_running = !job.empty() && job[0]["state"].view() == "running";
+	}
+	plan.statement = for_each_job(plan, "cancel_job", ids, ask_force(plan, may_be_running));
+	plan.verb = ids.size() == 1 ? "Cancel the job" : "Cancel the jobs";
+	plan.judge = [ids](const Result &verdicts) {
+		std::int64_t running = 0;
+
+		for (const Row verdict : verdicts)
+			running += verdict[0].view() == "cancelling" ? 1 : 0;
+		return judge_jobs(verdicts, ids, [&](const std::string &jobs, bool plural) {
+			if (running > 0 && ids.size() == 1)
+				return jobs + " will not be delivered again, but a worker has it and may still complete it.";
+			return fmt::format("{} {} cancelled.", jobs, plural ? "were" : "was") +
+				   (running > 0 ? fmt::format(" Workers may still complete {} of them.", running) : "");
+		});
+	};
+}
+
+void
+plan_cancel_jobs(Plan &plan)
+{
+	static constexpr Sql filters[] = {"state", "key", "containing", "headers", "matching", "error", "priority"};
+	constexpr const char *unfinished = "scheduled, ready, running, retrying, dead";
+	Statement criteria;
+
+	for (const Sql filter : filters)
+		if (const OptionalText value = plan.optional(std::string(filter.text)))
+		{
+			criteria.named(filter, value);
+			plan.facts.push_back({std::string(filter.text), *value});
+		}
+	if (!plan.flag("all") && plan.facts.empty())
+		throw UsageError("no jobs are selected", "Give their ids or a filter, or select all of them explicitly.");
+	if (!plan.optional("state"))
+		criteria.named("state", unfinished);
+	plan.connection.require_1_2("cancelling jobs");
+	plan.title =
+		fmt::format("Cancel {} jobs of queue {}", plan.facts.empty() ? "all" : "the matching", in_quotes(plan.queue));
+	plan.effect =
+		"The jobs that match when you confirm are not delivered again, and dead ones lose their dead letters. "
+		"This cannot be undone.";
+	plan.needs_consent = true;
+	plan.touches = "more jobs than could be counted in time";
+	if (const auto states = plan.look(Statement("SELECT state, count FROM queen.count_jobs(")
+										  .value(plan.queue)
+										  .append(criteria)
+										  .sql(") WHERE count > 0 AND state = ANY (string_to_array(")
+										  .value(unfinished)
+										  .sql(", ', '))")))
+	{
+		std::int64_t total = 0;
+		std::string parts;
+
+		for (const Row state : *states)
+		{
+			total += state["count"].integer();
+			parts += fmt::format(", {} {}", state["count"].view(), state["state"].view());
+		}
+		plan.touch(total, "job");
+		if (total == 0)
+			plan.obstacle = "No job matches.";
+		else
+			plan.touches += " (" + parts.substr(2) + ")";
+	}
+	plan.statement = plan.call("cancel_jobs").append(criteria).append(ask_force(plan, true)).sql(")");
+	plan.verb = "Cancel the jobs";
+	plan.judge = [](const Result &result) {
+		const std::int64_t count = result.value().integer();
+
+		return count == 0 ? unchanged("No job matches.") : changed(count, "Cancelled " + number_of(count, "job") + ".");
+	};
+}
+
+void
+plan_run_job(Plan &plan)
+{
+	const std::vector<std::string> ids = plan.ids();
+	const OptionalText delay = plan.ask_delay();
+
+	plan.connection.require_1_2("running a job");
+	plan.title = fmt::format("Run {} of queue {}", ids.size() == 1 ? "a job" : "jobs", in_quotes(plan.queue));
+	plan.verb = "Run";
+	plan.effect = "A job keeps its id, and a dead one gets fresh attempts. A pause or a limit still holds it back. "
+				  "Until a worker takes it, you can give it another time.";
+	if (ids.size() > 1)
+		count_jobs_in(plan, ids, "('scheduled', 'ready', 'retrying', 'dead')");
+	else if (plan.is_preview)
+		look_at_job_to_run(plan, ids[0]);
+	plan.statement = for_each_job(plan, "run_job", ids,
+								  Statement().named("delay", delay).named("priority", plan.optional("priority")));
+	plan.judge = [ids, delay](const Result &verdicts) { return judge_run_jobs(verdicts, ids, delay); };
+}
+
+} // namespace queen::cli

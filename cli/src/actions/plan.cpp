@@ -1,0 +1,209 @@
+/*
+ * plan.cpp: what the definitions of the actions share. See plan.h.
+ */
+#include "actions/plan.h"
+
+#include <algorithm>
+#include <charconv>
+#include <set>
+#include <utility>
+
+#include "base/text.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr size_t longest_fact = 2000;
+
+} // namespace
+
+Plan::Plan(Connection &to, ActionParameters given, std::optional<std::chrono::milliseconds> time_to_look)
+	: connection(to), is_preview(time_to_look.has_value()),
+	  patience_(time_to_look.value_or(std::chrono::milliseconds()))
+{
+	parameters = std::move(given);
+	queue = parameters.contains("queue") ? parameters["queue"] : "";
+}
+
+OptionalText
+Plan::optional(const std::string &name) const
+{
+	const auto found = parameters.find(name);
+
+	if (found == parameters.end())
+		return std::nullopt;
+	if (found->second.empty())
+		throw UsageError(in_quotes(name) + " must not be empty");
+	return found->second;
+}
+
+std::string
+Plan::required(const std::string &name) const
+{
+	const OptionalText value = optional(name);
+
+	if (!value)
+		throw UsageError(in_quotes(name) + " is missing");
+	return *value;
+}
+
+std::optional<std::int64_t>
+Plan::number(const std::string &name) const
+{
+	const OptionalText text = optional(name);
+	std::int64_t value = 0;
+
+	if (!text)
+		return std::nullopt;
+
+	const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
+
+	if (error != std::errc() || *end != '\0' || value < 0)
+		throw UsageError("invalid value " + in_quotes(*text) + " for " + in_quotes(name),
+						 "It must be a whole number that is not negative.");
+	return value;
+}
+
+bool
+Plan::flag(const std::string &name) const
+{
+	const std::string value = optional(name).value_or("no");
+
+	if (value != "yes" && value != "no")
+		throw UsageError("invalid value " + in_quotes(value) + " for " + in_quotes(name), "It must be yes or no.");
+	return value == "yes";
+}
+
+std::vector<std::string>
+Plan::ids() const
+{
+	constexpr const char *separators = ", \t\r\n";
+	const std::string list = required("id");
+	std::vector<std::string> found;
+	std::set<std::string> seen;
+
+	for (size_t at = 0; (at = list.find_first_not_of(separators, at)) != std::string::npos;)
+	{
+		const std::string id = list.substr(at, list.find_first_of(separators, at) - at);
+
+		at += id.size();
+		if (seen.insert(id).second)
+			found.push_back(id);
+	}
+	if (found.empty())
+		throw UsageError("\"id\" must not be empty");
+	return found;
+}
+
+OptionalText
+Plan::ask(ActionInput input)
+{
+	const std::string &value = parameters.try_emplace(input.name, input.value).first->second;
+
+	input.value = value;
+	inputs.push_back(std::move(input));
+	return value.find_first_not_of(" \t\r\n") == std::string::npos ? std::nullopt : OptionalText(value);
+}
+
+OptionalText
+Plan::ask_delay()
+{
+	return ask({"delay", "Delay", "", "For example: 10 minutes. Leave it blank for now."});
+}
+
+std::optional<Result>
+Plan::look(const Statement &query) const
+{
+	if (!is_preview)
+		return std::nullopt;
+
+	const std::chrono::milliseconds limit = std::exchange(connection.time_limit, patience_);
+	const std::shared_ptr<void> restore(nullptr, [&](void *) { connection.time_limit = limit; });
+
+	try
+	{
+		return connection.run(query);
+	}
+	catch (const Error &error)
+	{
+		if (error.sqlstate != "57014")
+			throw;
+		return std::nullopt;
+	}
+}
+
+void
+Plan::tell(const char *label, const Cell &value)
+{
+	const std::string_view text = value.view();
+	std::string_view rest = text;
+
+	while (!rest.empty() && text.size() - rest.size() < longest_fact)
+		take_character(rest);
+	if (!value.is_null())
+		facts.push_back({label, std::string(text.substr(0, text.size() - rest.size())) + (rest.empty() ? "" : "…")});
+}
+
+void
+Plan::touch(std::int64_t number, const char *noun)
+{
+	count = number;
+	touches = number_of(number, noun);
+}
+
+std::string
+Plan::kind() const
+{
+	const Result found = connection.run(
+		connection.is_before_1_2() ? Statement("SELECT kind FROM queen.list_queues() WHERE queue = ").value(queue)
+								   : Statement("SELECT kind FROM queen.describe_queues(").value(queue).sql(")"));
+
+	return found.empty() ? "" : found.value().text();
+}
+
+Statement
+Plan::call(Sql function) const
+{
+	return Statement("SELECT queen.").sql(function).sql("(").value(queue);
+}
+
+std::string
+in_quotes(const std::string &name)
+{
+	return "\"" + name + "\"";
+}
+
+std::string
+number_of(std::int64_t number, const char *noun)
+{
+	std::string digits = std::to_string(number);
+
+	for (size_t at = digits.size(); at > 3; at -= 3)
+		digits.insert(at - 3, ",");
+	return digits + " " + noun + (number == 1 ? "" : "s");
+}
+
+std::string
+when_text(const OptionalText &delay)
+{
+	if (!delay)
+		return "now";
+	return "in " + *delay + (delay->find_first_not_of("0123456789.") == std::string::npos ? " s" : "");
+}
+
+Outcome
+changed(std::int64_t count, std::string sentence)
+{
+	return {true, std::move(sentence), count};
+}
+
+Outcome
+unchanged(const std::string &reason)
+{
+	return {false, reason + " Nothing was changed."};
+}
+
+} // namespace queen::cli

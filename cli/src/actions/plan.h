@@ -1,0 +1,100 @@
+/*
+ * plan.h: what the definitions of the actions share.
+ *
+ * A definition is a function that fills in a Plan from its parameters. It runs for the preview and again for the
+ * change, so the two cannot differ. What only a person needs to know, it looks up only for the preview.
+ */
+#ifndef QUEEN_CLI_ACTIONS_PLAN_H
+#define QUEEN_CLI_ACTIONS_PLAN_H
+
+#include "actions/action.h"
+
+namespace queen::cli
+{
+
+struct Plan : Preview
+{
+	Plan(Connection &to, ActionParameters given, std::optional<std::chrono::milliseconds> time_to_look);
+
+	/* These refuse an empty value: a filter from an unset variable would select everything. */
+	OptionalText optional(const std::string &name) const;
+	std::string required(const std::string &name) const;
+	std::optional<std::int64_t> number(const std::string &name) const;
+	bool flag(const std::string &name) const;
+
+	/* The parameter "id", whose elements commas or spaces separate; each is there once. */
+	std::vector<std::string> ids() const;
+
+	/* Offers the input. Returns the parameter or else the input's value, unless that is blank. */
+	OptionalText ask(ActionInput input);
+	OptionalText ask_delay();
+
+	/* Nothing if it takes too long, or if this is no preview. */
+	std::optional<Result> look(const Statement &query) const;
+
+	/* Adds a fact, unless the value is null. */
+	void tell(const char *label, const Cell &value);
+
+	void touch(std::int64_t number, const char *noun);
+
+	/* "log" or "work"; empty if there is no such queue yet. */
+	std::string kind() const;
+
+	/* "SELECT queen.FUNCTION('queue'" */
+	Statement call(Sql function) const;
+
+	Connection &connection;
+	const bool is_preview;
+	std::string queue;
+
+	/* Reads the result of the statement. An outcome that has changed nothing is rolled back. */
+	std::function<Outcome(const Result &)> judge;
+
+  private:
+	std::chrono::milliseconds patience_;
+};
+
+std::string in_quotes(const std::string &name);
+
+/* "1 job", "2,500 jobs" */
+std::string number_of(std::int64_t number, const char *noun);
+
+/* "now", "in 10 minutes" */
+std::string when_text(const OptionalText &delay);
+
+Outcome changed(std::int64_t count, std::string sentence);
+Outcome unchanged(const std::string &reason);
+
+/* job_actions.cpp */
+void plan_cancel_job(Plan &plan);
+void plan_cancel_jobs(Plan &plan);
+void plan_run_job(Plan &plan);
+
+/* dead_actions.cpp */
+void plan_retry_dead(Plan &plan);
+void plan_discard_dead(Plan &plan);
+void plan_correct(Plan &plan);
+
+/* queue_actions.cpp */
+void plan_skip(Plan &plan);
+void plan_pause(Plan &plan);
+void plan_resume(Plan &plan);
+void plan_configure(Plan &plan);
+void plan_create_queue(Plan &plan);
+void plan_limit(Plan &plan);
+
+/* timer_actions.cpp */
+void plan_run_timer(Plan &plan);
+void plan_cancel_timer(Plan &plan);
+void plan_run_cron(Plan &plan);
+void plan_remove_cron(Plan &plan);
+
+/* The outcome of queen.run_job for these jobs, whose answers are the last column. */
+Outcome judge_run_jobs(const Result &verdicts, const std::vector<std::string> &ids, const OptionalText &delay);
+
+/* Shows a job, or says why it cannot be run. Returns its row, if there is one. */
+Result look_at_job_to_run(Plan &plan, const std::string &id);
+
+} // namespace queen::cli
+
+#endif

@@ -1,0 +1,214 @@
+/*
+ * timer_actions.cpp: running and cancelling timers and cron rules.
+ */
+#include <fmt/format.h>
+
+#include "actions/plan.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr const char *being_delivered = "It is too late: its message is being delivered at this moment.";
+
+std::string
+no_timer(const std::string &key)
+{
+	return fmt::format("There is no timer {}: it has fired or was cancelled, or the key is wrong.", in_quotes(key));
+}
+
+std::string
+no_rule(const std::string &key)
+{
+	return fmt::format("There is no cron rule {}.", in_quotes(key));
+}
+
+Statement
+from_timer(const Plan &plan, const std::string &key)
+{
+	return Statement(" FROM queen.peek_timer(").value(plan.queue).sql(", ").value(key).sql(")");
+}
+
+/* No function finds one rule, but the list can begin just before it. */
+Statement
+from_rule(const Plan &plan, const std::string &key)
+{
+	size_t last = key.size() - 1;
+
+	while (last > 0 && (key[last] & 0xc0) == 0x80)
+		last--;
+	return Statement(plan.connection.is_before_1_2() ? Sql(" FROM queen.list_crons(")
+													 : Sql(" FROM queen.list_cron_rules("))
+		.value(plan.queue)
+		.named("after_key", last > 0 ? OptionalText(key.substr(0, last)) : std::nullopt)
+		.sql(", max_rows => 100000) WHERE timer_key = ")
+		.value(key);
+}
+
+/* Shows the timer or rule, and returns its row if there is one. */
+Result
+look_at(Plan &plan, const std::string &key, bool is_rule)
+{
+	Result found =
+		plan.connection.run(is_rule ? Statement("SELECT *, next_at AS deliver_at").append(from_rule(plan, key))
+									: Statement("SELECT *").append(from_timer(plan, key)));
+
+	plan.touch(found.size(), is_rule ? "cron rule" : "timer");
+	plan.facts.push_back({"Key", key});
+	if (found.empty())
+	{
+		plan.obstacle = is_rule ? no_rule(key) : no_timer(key);
+		return found;
+	}
+	if (is_rule)
+		plan.tell("Rule", found[0]["cron"]);
+	plan.tell("Due", found[0]["deliver_at"]);
+	plan.tell("Message", found[0]["message"]);
+	return found;
+}
+
+/* A job may be scheduled for a work queue that does not exist yet. */
+bool
+is_job(const Plan &plan, const std::string &id)
+{
+	const std::string kind = plan.kind();
+
+	if (!kind.empty() || plan.connection.is_before_1_2())
+		return kind != "log";
+	try
+	{
+		return !plan.connection
+					.run(Statement("SELECT 1 FROM queen.get_job(").value(plan.queue).sql(", ").value(id).sql(")"))
+					.empty();
+	}
+	catch (const Error &error)
+	{
+		if (error.sqlstate != "42704" && error.sqlstate != "42809")
+			throw;
+		return false;
+	}
+}
+
+void
+run_as_job(Plan &plan, const std::string &id)
+{
+	plan.connection.require_1_2("running a job");
+	plan.statement = plan.call("run_job").sql(", ").value(id).sql(")");
+	plan.judge = [id](const Result &verdicts) { return judge_run_jobs(verdicts, {id}, std::nullopt); };
+}
+
+void
+cancel(Plan &plan, bool is_rule)
+{
+	const std::string key = plan.required("timer");
+
+	plan.destroys = true;
+	try
+	{
+		if (plan.is_preview)
+			look_at(plan, key, is_rule);
+	}
+	catch (const Error &error)
+	{
+		/* a producer may cancel what only an admin may see */
+		if (error.sqlstate != "42501")
+			throw;
+		plan.facts.push_back({"Key", key});
+	}
+	plan.statement = plan.call(is_rule ? Sql("unschedule_cron") : Sql("cancel")).sql(", ").value(key).sql(")");
+	plan.judge = [=](const Result &result) {
+		if (result.value().view() == "cancelled")
+			return changed(1, (is_rule ? "Removed the cron rule " : "Cancelled the timer ") + in_quotes(key) + ".");
+		if (result.value().view() == "too_late")
+			return unchanged(is_rule ? "A message of the rule is being delivered, so try again." : being_delivered);
+		return unchanged(is_rule ? no_rule(key) : no_timer(key));
+	};
+}
+
+} // namespace
+
+void
+plan_run_timer(Plan &plan)
+{
+	const std::string key = plan.required("timer");
+	const Result timer = look_at(plan, key, false);
+
+	plan.title = "Run a timer of queue " + in_quotes(plan.queue) + " now";
+	plan.verb = "Run now";
+	plan.effect = "Its message is delivered now instead of at its time. This cannot be undone.";
+	if (timer.empty())
+		return;
+	if (is_job(plan, timer[0]["message_id"].text()))
+		return run_as_job(plan, timer[0]["message_id"].text());
+	plan.effect = "Its message is delivered now instead of at its time, with a new id. This cannot be undone.";
+	plan.statement =
+		Statement(timer[0]["message"].is_null() ? Sql("SELECT (queen.schedule_bytes(") : Sql("SELECT (queen.schedule("))
+			.value(plan.queue)
+			.sql(timer[0]["message"].is_null() ? Sql(", timer_key, payload") : Sql(", timer_key, message"))
+			.sql(", delay => '0', partition => partition, headers => headers)).verdict")
+			.append(from_timer(plan, key));
+	/* "scheduled" means that the timer has fired meanwhile, and this second one is rolled back */
+	plan.judge = [key](const Result &result) {
+		if (result.empty() || result.value().view() == "scheduled")
+			return unchanged(no_timer(key));
+		if (result.value().view() == "too_late")
+			return unchanged(being_delivered);
+		return changed(1, "The timer " + in_quotes(key) + " is due now.");
+	};
+}
+
+void
+plan_cancel_timer(Plan &plan)
+{
+	plan.title = "Cancel a timer of queue " + in_quotes(plan.queue);
+	plan.verb = "Cancel the timer";
+	plan.effect = "Its message will never be delivered. This cannot be undone.";
+	cancel(plan, false);
+}
+
+void
+plan_run_cron(Plan &plan)
+{
+	const std::string key = plan.required("timer");
+	const Result rule = look_at(plan, key, true);
+
+	plan.title = "Run a cron rule of queue " + in_quotes(plan.queue) + " now";
+	plan.verb = "Run now";
+	if (rule.empty())
+		return;
+	if (is_job(plan, rule[0]["message_id"].text()))
+	{
+		plan.effect =
+			"The rule's next job runs now instead of at its time, and the rule goes on with the one after it. "
+			"This cannot be undone.";
+		/* the rule has a new next job after each run, so that repeating would use up its times one by one */
+		plan.parameters.try_emplace("id", rule[0]["message_id"].text());
+		if (plan.required("id") != rule[0]["message_id"].text())
+			plan.obstacle = "The rule has run meanwhile.";
+		return run_as_job(plan, plan.required("id"));
+	}
+	plan.effect = "The rule's message is sent once more, without the header queen_cron. Its next time stays as it is. "
+				  "This cannot be undone.";
+	plan.statement = plan.call(rule[0]["message"].is_null() ? Sql("push_bytes") : Sql("push"))
+						 .sql(rule[0]["message"].is_null() ? Sql(", payload") : Sql(", message"))
+						 .sql(", partition, headers)")
+						 .append(from_rule(plan, key));
+	plan.judge = [key](const Result &pushed) {
+		return pushed.empty() ? unchanged(no_rule(key))
+							  : changed(1, "The rule's message was sent with the id " + pushed.value().text() + ".");
+	};
+}
+
+void
+plan_remove_cron(Plan &plan)
+{
+	plan.title = "Remove a cron rule of queue " + in_quotes(plan.queue);
+	plan.verb = "Remove the rule";
+	plan.effect =
+		"The rule sends no more messages; those that it has sent stay. To undo this, you must declare it again.";
+	cancel(plan, true);
+}
+
+} // namespace queen::cli

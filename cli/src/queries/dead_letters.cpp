@@ -1,0 +1,132 @@
+/*
+ * dead_letters.cpp: selecting, grouping and reading the dead letters of a queue. See dead_letters.h.
+ */
+#include "queries/dead_letters.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+struct Filter
+{
+	const char *parameter;
+	Sql argument;
+	Sql condition; /* in version 1.1; the value and a parenthesis follow */
+};
+
+constexpr Filter known_filters[] = {
+	{"cause", "cause", "(cause = "},
+	{"error", "error", "0 < strpos(error, "},
+	{"group", "consumer_group", "(consumer_group = "},
+	{"partition", "partition", "(partition = "},
+	{"key", "key", "(headers ->> 'queen_key' = "},
+	{"containing", "containing", "(message @> "},
+	{"headers", "headers", "(headers @> "},
+	{"matching", "matching", "jsonb_path_match(message, silent => true, path => "},
+	{"since", "since", "(dead_at >= "},
+	{"before", "before", "(dead_at < "},
+};
+
+} // namespace
+
+DeadSelection::DeadSelection(std::string queue_name, const std::map<std::string, std::string> &parameters)
+	: queue(std::move(queue_name))
+{
+	for (const Filter &filter : known_filters)
+		if (const auto found = parameters.find(filter.parameter); found != parameters.end())
+		{
+			if (found->second.empty())
+				throw UsageError("\"" + found->first + "\" must not be empty");
+			filters.insert(*found);
+		}
+}
+
+Statement
+DeadSelection::arguments() const
+{
+	Statement list = Statement().value(queue);
+
+	for (const Filter &filter : known_filters)
+		if (filters.contains(filter.parameter))
+			list.named(filter.argument, filters.at(filter.parameter));
+	return list;
+}
+
+Statement
+DeadSelection::listed(const OptionalText &after, std::int64_t examined) const
+{
+	Statement from =
+		Statement("FROM (SELECT *, coalesce(nullif(split_part(error, E'\\n', 1), ''), '(no error)') AS cause, "
+				  "dead_id::text AS resume_after FROM queen.list_dead(")
+			.value(queue)
+			.named("after_id", after)
+			.named("max_rows", examined)
+			.sql(")) d WHERE true");
+
+	for (const Filter &filter : known_filters)
+		if (filters.contains(filter.parameter))
+			from.sql(" AND ").sql(filter.condition).value(filters.at(filter.parameter)).sql(")");
+	return from;
+}
+
+Statement
+DeadSelection::causes(const Connection &connection, std::int64_t max_rows, std::int64_t max_examined) const
+{
+	if (connection.is_before_1_2())
+		return Statement("SELECT CASE WHEN place <= ")
+			.value(max_rows)
+			.sql(" THEN cause END AS cause, sum(count)::bigint AS count, min(first) AS first_dead_at, "
+				 "max(last) AS last_dead_at, max(dead_id) AS example_dead_id, max(error) AS example_error "
+				 "FROM (SELECT cause, count(*), min(dead_at) AS first, max(dead_at) AS last, max(dead_id) AS dead_id, "
+				 "max(error) AS error, row_number() OVER (ORDER BY count(*) DESC, cause) AS place ")
+			.append(listed())
+			.sql(" GROUP BY cause) c GROUP BY 1 ORDER BY min(place)");
+	return Statement("SELECT cause, count, first_dead_at, last_dead_at, example_dead_id, example_error "
+					 "FROM queen.list_dead_causes(")
+		.append(arguments())
+		.named("max_rows", max_rows)
+		.named("max_examined", max_examined)
+		.sql(")");
+}
+
+Statement
+DeadSelection::page(const Connection &connection, const OptionalText &after, std::int64_t max_rows) const
+{
+	if (connection.is_before_1_2())
+		return listed(after, filters.empty() ? max_rows : most_listed_dead).sql(" LIMIT ").value(max_rows);
+	return Statement("FROM queen.search_dead(")
+		.append(arguments())
+		.named("after", after)
+		.named("max_rows", max_rows)
+		.sql(")");
+}
+
+bool
+is_dead_id(const std::string &id)
+{
+	/* a uuid without hyphens has 32 digits */
+	return id.size() < 19 && id.find_first_not_of("0123456789") == std::string::npos;
+}
+
+Statement
+dead_letters_by_id(const std::string &queue, const std::vector<std::string> &ids)
+{
+	std::vector<std::string> dead_ids;
+	std::vector<std::string> message_ids;
+
+	for (const std::string &id : ids)
+		(is_dead_id(id) ? dead_ids : message_ids).push_back(id);
+	return Statement("FROM (SELECT d.* FROM (SELECT unnest(")
+		.array(dead_ids)
+		.sql("::bigint[]) UNION SELECT f.dead_id FROM unnest(")
+		.array(message_ids)
+		.sql("::uuid[]) m, queen.find(")
+		.value(queue)
+		.sql(", m) f WHERE f.place = 'dead') wanted (id), queen.list_dead(")
+		.value(queue)
+		.sql(", after_id => greatest(id - 1, 0), max_rows => 1) d WHERE d.dead_id = id ORDER BY id) d");
+}
+
+} // namespace queen::cli

@@ -1,0 +1,47 @@
+/*
+ * dead_letters.h: selecting, grouping and reading the dead letters of a queue.
+ *
+ * Version 1.1 has no search. There, a cause is the first line of the error, and a filter sees the oldest 100,000.
+ */
+#ifndef QUEEN_CLI_QUERIES_DEAD_LETTERS_H
+#define QUEEN_CLI_QUERIES_DEAD_LETTERS_H
+
+#include <map>
+
+#include "db/connection.h"
+
+namespace queen::cli
+{
+
+inline constexpr std::int64_t most_listed_dead = 100000;
+
+class DeadSelection
+{
+  public:
+	/* Takes cause, error, group, partition, key, containing, headers, matching, since and before; none may be empty. */
+	DeadSelection(std::string queue_name, const std::map<std::string, std::string> &parameters);
+
+	/* "'queue', cause => …", for queen.search_dead and its relatives. */
+	Statement arguments() const;
+
+	/* For version 1.1: "FROM … WHERE …", with the columns of queen.search_dead. */
+	Statement listed(const OptionalText &after = {}, std::int64_t examined = most_listed_dead) const;
+
+	/* The columns of queen.list_dead_causes. A null cause stands for the rest, a null count for stopping early. */
+	Statement causes(const Connection &connection, std::int64_t max_rows, std::int64_t max_examined) const;
+
+	/* "FROM …", with the columns of queen.search_dead. A null dead_id stands for stopping early. */
+	Statement page(const Connection &connection, const OptionalText &after, std::int64_t max_rows) const;
+
+	std::string queue;
+	std::map<std::string, std::string> filters;
+};
+
+/* "FROM …", with the columns of queen.list_dead, for ids that are dead_ids or message ids. Each letter is there once. */
+Statement dead_letters_by_id(const std::string &queue, const std::vector<std::string> &ids);
+
+bool is_dead_id(const std::string &id);
+
+} // namespace queen::cli
+
+#endif
