@@ -52,8 +52,8 @@ const localTime = (date) =>
 function relativeTime(date) {
   const seconds = Math.abs(date - Date.now()) / 1000;
   if (seconds < 1) return "now";
-  const [size, unit] = seconds >= 172800 ? [86400, "days"] : seconds >= 5400 ? [3600, "h"] : seconds >= 60 ? [60, "min"] : [1, "s"];
-  const amount = `${Math.round(seconds / size)} ${unit}`;
+  const [size, unit] = seconds >= 172800 ? [86400, "d"] : seconds >= 5400 ? [3600, "h"] : seconds >= 59.5 ? [60, "m"] : [1, "s"];
+  const amount = Math.round(seconds / size) + unit;
   return date < Date.now() ? `${amount} ago` : `in ${amount}`;
 }
 
@@ -62,7 +62,7 @@ function showTimes(within) {
     const date = new Date(time.dateTime.replace(" ", "T").replace(/(:\d\d(\.\d+)?[+-]\d\d)$/, "$1:00"));
     if (isNaN(date)) continue;
     const [exact, relative] = [localTime(date), relativeTime(date)];
-    const text = time.matches(".clock") ? clock(date) : time.matches(".exact") ? exact : relative;
+    const text = time.matches(".exact") ? exact : relative;
     if (time.textContent !== text && !getSelection().containsNode(time, true)) time.textContent = text;
     time.title = `${time.matches(".exact") ? relative : exact} (${time.dateTime})`;
   }
@@ -104,8 +104,34 @@ function addCopyButton(source) {
   frame.append(source, button);
 }
 
+/* Charts. The values come from the table that each one has, latest first. */
+
+function showTooltip(plot, event) {
+  const { tHead, tBodies: [{ rows }] } = one("table", plot.parentElement);
+  const box = plot.getBoundingClientRect();
+  const at = Math.max(0, Math.min(rows.length - 1, Math.floor(((event.clientX - box.left) / box.width) * rows.length)));
+  const [time, ...values] = [...rows[rows.length - 1 - at].cells].map((cell) => cell.textContent);
+  const lines = all("th[class]", tHead).map((series, index) =>
+    element("div", "", element("span", `key ${series.className}`, series.textContent), element("b", "", values[index])));
+  const [cursor, tooltip] = [element("div", "cursor"), element("div", "tooltip", element("b", "", time), ...lines)];
+  const percent = (steps) => `${(100 * steps) / rows.length}%`;
+  Object.assign(cursor.style, { left: percent(at), width: percent(1) });
+  Object.assign(tooltip.style, at < rows.length / 2 ? { left: percent(at + 1.3) } : { right: percent(rows.length - at + 0.3) });
+  hideTooltip(plot);
+  plot.append(cursor, tooltip);
+}
+
+function hideTooltip(plot) {
+  for (const part of all(".cursor, .tooltip", plot)) part.remove();
+}
+
 function enhance(within) {
   showTimes(within);
+  for (const label of all("[data-time]", within)) label.textContent = clock(new Date(1000 * label.dataset.time));
+  for (const plot of all(".plot", within)) {
+    plot.onpointermove = plot.onpointerdown = (event) => showTooltip(plot, event);
+    plot.onpointerleave = () => hideTooltip(plot);
+  }
   all("pre.json, pre.sql, code.json", within).forEach(colour);
   all("pre.json, pre.sql, [data-copy]", within).forEach(addCopyButton);
 }
@@ -133,7 +159,7 @@ function replaceRegion(region, fresh) {
   const focused = region.contains(document.activeElement) ? document.activeElement : null;
   const heir = focused?.matches("a") && all("a", fresh).find((link) => link.getAttribute("href") === focused.getAttribute("href"));
   if (source === live.sources.get(region.id) || (focused && !heir) || (!selection.isCollapsed && selection.containsNode(region, true))) return;
-  if (one("details[open]:not([data-open]), :active", region) || all("input, select, textarea", region).some(isEdited)) return;
+  if (one("details[open]:not([data-open]), :active, .tooltip", region) || all("input, select, textarea", region).some(isEdited)) return;
 
   const scrolled = all(".table, pre", region).map((box) => [box.scrollLeft, box.scrollTop]);
   live.sources.set(region.id, source);
@@ -220,7 +246,7 @@ let previousKey = "";
 function onKey(event) {
   if (event.ctrlKey || event.metaKey || event.altKey || one("dialog[open]")) return;
   if (event.target.matches("input, select, textarea")) return void (event.key === "Escape" && event.target.blur());
-  const page = previousKey === "g" && all(".top [data-key]").find((link) => link.dataset.key === event.key);
+  const page = previousKey === "g" && all(".top nav a").find((link) => link.textContent[0].toLowerCase() === event.key);
   previousKey = event.key;
   if (page) page.click();
   else if (Object.hasOwn(shortcuts, event.key)) {
