@@ -94,10 +94,14 @@ connect(const ConnectionOptions &options)
 	add("client_encoding", "UTF8");
 	if (options.is_login)
 	{
-		/* libpq would replace an empty one by that of this process */
-		if (options.user.value_or("").empty() || options.password.value_or("").empty())
-			throw ConnectionError("a role and its password are needed");
+		/* libpq would replace an empty one by that of this process, and a zero byte ends it */
+		for (const std::string &text : {options.user.value_or(""), options.password.value_or("")})
+			if (text.empty() || text.find('\0') != std::string::npos)
+				throw LoginRefused("a role and its password are needed");
 		add_given("user", options.user);
+		/* a file that cannot exist; an empty name would mean the default certificate */
+		add("sslcert", "/dev/null/none");
+		add("gssencmode", "disable");
 	}
 	add(nullptr, nullptr);
 	return PQconnectdbParams(keywords.data(), values.data(), 1);
@@ -120,11 +124,13 @@ Connection::Connection(const ConnectionOptions &options)
 {
 	if (PQstatus(get()) != CONNECTION_OK && PQconnectionNeedsPassword(get()) != 0)
 		throw PasswordNeeded(last_error(get()));
+	if (PQstatus(get()) != CONNECTION_OK && options.is_login && PQconnectionUsedPassword(get()) != 0)
+		throw LoginRefused(last_error(get()));
 	if (PQstatus(get()) != CONNECTION_OK)
 		throw ConnectionError(last_error(get()));
 	/* otherwise the server has trusted this process, whatever the visitor typed */
 	if (options.is_login && PQconnectionUsedPassword(get()) == 0)
-		throw ConnectionError("the server did not ask for the password of this role");
+		throw LoginRefused("the server did not ask for the password of this role");
 	PQsetNoticeReceiver(get(), receive_notice, this);
 
 	const Result found = run("SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen'");
@@ -243,8 +249,17 @@ Connection::receive()
 Result
 Connection::run(const Statement &statement, Format format)
 {
+	std::optional<Transaction> read_only;
+
+	if (is_read_only && PQtransactionStatus(get()) == PQTRANS_IDLE)
+		read_only.emplace(*this, Sql("BEGIN"));
 	send(statement, format);
-	return receive();
+
+	Result result = receive();
+
+	if (read_only)
+		read_only->commit();
+	return result;
 }
 
 Result
@@ -280,7 +295,8 @@ Connection::is_alive() const
 
 Transaction::Transaction(Connection &connection, Sql begin) : connection_(connection)
 {
-	connection_.run(begin);
+	connection_.send(Statement(begin).sql(connection_.is_read_only ? Sql(" READ ONLY") : Sql("")));
+	connection_.receive();
 }
 
 Transaction::~Transaction()

@@ -36,6 +36,12 @@ class PasswordNeeded : public ConnectionError
 	using ConnectionError::ConnectionError;
 };
 
+/* The server does not let a visitor in, or would without a password. */
+class LoginRefused : public ConnectionError
+{
+	using ConnectionError::ConnectionError;
+};
+
 enum class Format
 {
 	text,
@@ -78,6 +84,9 @@ class Connection
 
 	/* A statement is cancelled, and throws Interrupted, once this is readable; -1: never. At first stop_descriptor(). */
 	int cancel_descriptor;
+
+	/* run and Transaction use READ ONLY transactions, at two more round trips for a statement outside one. */
+	bool is_read_only = false;
 
 	/* Gets the server's notices and warnings. Without it, warnings go to standard error. */
 	std::function<void(bool is_warning, const Error &)> on_notice;

@@ -30,6 +30,12 @@ Cell::is_null() const
 	return PQgetisnull(result_, row_, column_) != 0;
 }
 
+Oid
+Cell::type() const
+{
+	return PQftype(result_, column_);
+}
+
 std::string_view
 Cell::view() const
 {

@@ -22,6 +22,7 @@ class Cell
 	}
 
 	bool is_null() const;
+	Oid type() const;
 
 	/* These take null as empty, false or 0. */
 	std::string_view view() const;

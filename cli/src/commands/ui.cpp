@@ -1,0 +1,197 @@
+/*
+ * ui.cpp: queen ui, which serves the pages.
+ */
+#include <algorithm>
+#include <charconv>
+#include <cstdio>
+#include <cstring>
+
+#include <fmt/format.h>
+
+#include "command/command.h"
+#include "ui/site.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using namespace std::chrono_literals;
+
+constexpr int default_port = 8432;
+constexpr size_t least_token_bytes = 16;
+
+struct Endpoint
+{
+	std::string host = "127.0.0.1";
+	int port = default_port;
+};
+
+Endpoint
+endpoint_of(const std::string &text)
+{
+	const bool is_port = text.find_first_not_of("0123456789") == std::string::npos;
+	const size_t colon = text.find(':', text.starts_with('[') ? text.find(']') : 0);
+	const std::string port = is_port					  ? text
+							 : colon != std::string::npos ? text.substr(colon + 1)
+														  : std::to_string(default_port);
+	Endpoint endpoint;
+	const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), endpoint.port);
+
+	/* "localhost" has two addresses, and another user could listen on the second */
+	if (!is_port && ui::host_of(text) != "localhost")
+		endpoint.host = ui::host_of(text);
+	if (error != std::errc() || *end != '\0' || endpoint.port < 0 || endpoint.port > 65535 || endpoint.host.empty())
+		throw UsageError("invalid value \"" + text + "\" for option --listen",
+						 "It must be a port, an address or both, such as 8432, 0.0.0.0:8432 or [::1]:8432.");
+	return endpoint;
+}
+
+/* Returns the origin as a browser writes it, and sets the prefix of all links. */
+std::string
+adopt_public_url(const std::string &url)
+{
+	const bool is_https = url.starts_with("https://");
+	const size_t host_at = is_https ? std::strlen("https://") : std::strlen("http://");
+	const auto is_plain = [](unsigned char byte) { return std::isalnum(byte) != 0 || std::strchr("-._~:/[]", byte); };
+
+	if ((!is_https && !url.starts_with("http://")) || !std::all_of(url.begin(), url.end(), is_plain) ||
+		url.find("//", host_at) != std::string::npos || url[host_at] == '/' || ui::host_of(url.substr(host_at)).empty())
+		throw UsageError("invalid value \"" + url + "\" for option --public-url",
+						 "It must be an address such as https://ops.example.com/queen, without a query.");
+
+	std::string origin = url.substr(0, url.find('/', host_at));
+
+	ui::Url::prefix = url.substr(origin.size());
+	if (ui::Url::prefix.ends_with('/'))
+		ui::Url::prefix.pop_back();
+	std::transform(origin.begin(), origin.end(), origin.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	if (origin.ends_with(is_https ? ":443" : ":80"))
+		origin.erase(origin.rfind(':'));
+	return origin;
+}
+
+OptionalText
+given_token(const Arguments &arguments)
+{
+	const char *variable = std::getenv("QUEEN_UI_TOKEN");
+	std::string token = variable != nullptr ? variable : "";
+
+	if (const OptionalText name = arguments.text("token-file"))
+	{
+		const std::unique_ptr<FILE, int (*)(FILE *)> file(std::fopen(name->c_str(), "r"), std::fclose);
+		char line[1024] = "";
+
+		if (!file || (std::fgets(line, sizeof(line), file.get()) == nullptr && std::ferror(file.get()) != 0))
+			throw Error("could not read file \"" + *name + "\": " + std::strerror(errno));
+		token.assign(line, std::strcspn(line, "\r\n"));
+	}
+	else if (variable == nullptr)
+		return std::nullopt;
+	if (token.size() < least_token_bytes)
+		throw UsageError(fmt::format("the token has {} characters, and needs {}", token.size(), least_token_bytes),
+						 "\"openssl rand -hex 24\" makes a good one.");
+	return token;
+}
+
+std::unique_ptr<ui::HttpServer>
+listen_at(const Endpoint &endpoint, bool or_any_port)
+{
+	try
+	{
+		return std::make_unique<ui::HttpServer>(endpoint.host, endpoint.port);
+	}
+	catch (const Error &)
+	{
+		if (!or_any_port)
+			throw;
+	}
+	return std::make_unique<ui::HttpServer>(endpoint.host, 0);
+}
+
+ExitStatus
+run(const Arguments &arguments)
+{
+	const Endpoint endpoint = arguments.has("listen") ? endpoint_of(*arguments.text("listen")) : Endpoint();
+	const std::string origin = arguments.has("public-url") ? adopt_public_url(*arguments.text("public-url")) : "";
+	const bool is_public = !origin.empty() && !ui::is_loopback(ui::host_of(origin.substr(origin.find("//") + 2)));
+	const bool by_role = arguments.has("login") || is_public || !ui::is_loopback(endpoint.host);
+	ui::SiteOptions options = {.public_origin = origin,
+							   .is_read_only = arguments.has("read-only"),
+							   .time_limit = arguments.duration("timeout", 10s),
+							   .session_time = arguments.duration("session-time", by_role ? 12h : 30 * 24h)};
+	std::string query;
+
+	if (options.session_time == 0ms)
+		throw UsageError("option --session-time must be more than 0");
+	if (!ui::is_loopback(endpoint.host) && origin.empty())
+		throw UsageError("listening on " + endpoint.host + " needs --public-url",
+						 "Give the address that visitors open, such as https://ops.example.com/queen. They send their "
+						 "passwords, so it should be that of a proxy with TLS.");
+	for (const char *option : {"token-file", "username", "password"})
+		if (by_role && arguments.has(option))
+			throw UsageError(fmt::format("option --{} has no use where visitors log in as roles", option),
+							 "They do with --login, and wherever other machines can reach the pages.");
+	if (!by_role)
+	{
+		options.token = given_token(arguments);
+		/* one that was given lasts, and so must not get into a log */
+		if (!options.token)
+			query = "?token=" + options.token.emplace(ui::new_secret());
+		/* fails early, and asks for a password */
+		arguments.connect();
+	}
+	options.connection = arguments.connection_options();
+	options.connection.application_name = "queen ui";
+
+	const auto server = listen_at(endpoint, !arguments.has("listen") && origin.empty());
+	const std::string host = endpoint.host.find(':') != std::string::npos ? "[" + endpoint.host + "]" : endpoint.host;
+	const std::string local = fmt::format("http://{}:{}", host, server->port());
+
+	options.port = server->port();
+
+	ui::Site site(options);
+
+	if (is_public && origin.starts_with("http:"))
+		fmt::print(stderr, "queen: warning: without https, passwords and messages cross the network unencrypted\n");
+	fmt::print(stderr, "queen: listening on {}; press Ctrl-C to stop\n", local);
+	fmt::print("{}{}/{}\n", origin.empty() ? local : origin, ui::Url::prefix, query);
+	std::fflush(stdout);
+	server->serve([&](const ui::HttpRequest &request) { return site.answer(request); }, [&] { site.tidy(); });
+	return ExitStatus::ok;
+}
+
+const CommandEntry entry({
+	"ui",
+	Section::serve,
+	"",
+	0,
+	0,
+	"serve pages that show and steer the queues",
+	"Prints the address of the pages, and serves them until it is stopped.\n\n"
+	"By default only this machine can reach them, and the address holds a token. Whoever has the token acts with the "
+	"rights of your connection. The token is new at each start, unless it comes from --token-file or the variable "
+	"QUEEN_UI_TOKEN; then it is not printed.\n\n"
+	"If other machines can reach the pages, or with --login, each visitor logs in with a database role and its "
+	"password, and has that role's rights. Put a reverse proxy with TLS in front, and give its address as --public-url.",
+	{
+		{"listen", 0, "[ADDRESS:]PORT", "where to listen (default: 127.0.0.1:8432, or a free port if that is taken)"},
+		{"public-url", 0, "URL", "the address that visitors open, with its path if it has one"},
+		{"login", 0, nullptr, "let visitors log in as database roles, also on this machine"},
+		{"read-only", 0, nullptr, "offer no actions, and use read-only transactions"},
+		{"token-file", 0, "FILE", "take the token from the first line of this file"},
+		{"timeout", 0, "DURATION", "cancel a page's statement after this time (default: 10s; 0: never)"},
+		{"session-time", 0, "DURATION", "end a login after this time (default: 12h; with a token, 30d)"},
+	},
+	{
+		{"Look at the queues of database shop", "queen ui -d shop"},
+		{"The same, without a way to change anything", "queen ui -d shop --read-only"},
+		{"For a team, behind a reverse proxy", "queen ui -d shop -h db1 --public-url https://ops.example.com/queen"},
+	},
+	run,
+});
+
+} // namespace
+
+} // namespace queen::cli

@@ -1,0 +1,388 @@
+/*
+ * http.cpp: an HTTP server with limits. See http.h.
+ *
+ * cpp-httplib parses and writes. Its own loop bounds neither the size of a head nor the time of a request, and a few
+ * silent clients hold all its threads, so the sockets are handled here: a thread and one request for each connection.
+ */
+#include "ui/http.h"
+
+#include <httplib.h>
+#include <poll.h>
+
+#include <charconv>
+#include <list>
+
+#include <fmt/format.h>
+
+#include "base/signals.h"
+#include "base/text.h"
+#include "ui/peer.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+using Clock = std::chrono::steady_clock;
+using namespace std::chrono_literals;
+
+constexpr size_t most_clients = 128;
+constexpr size_t most_head_bytes = 32 * 1024;
+constexpr auto head_time = 10s;
+constexpr auto body_time = 60s;
+constexpr auto write_time = 30s; /* for each piece of a response */
+constexpr auto linger_time = 2s;
+
+/* Markup that got past the escaping could run no script, load nothing and send no form elsewhere. */
+const httplib::Headers safety_headers = {
+	{"Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
+								"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"},
+	{"Cross-Origin-Opener-Policy", "same-origin"},
+	{"Cross-Origin-Resource-Policy", "same-origin"},
+	{"Referrer-Policy", "same-origin"}, /* with no-referrer, our own forms would have the Origin "null" */
+	{"X-Content-Type-Options", "nosniff"},
+	{"X-Frame-Options", "DENY"},
+};
+
+/* A client's socket, from which only so many bytes are read, and only for so long. */
+class Client : public httplib::Stream
+{
+  public:
+	explicit Client(int socket) : socket_(socket)
+	{
+		allow(most_head_bytes, head_time);
+	}
+
+	~Client() override
+	{
+		close(socket_);
+	}
+
+	void
+	allow(size_t bytes, Clock::duration time)
+	{
+		allowed_ = bytes;
+		deadline_ = Clock::now() + time;
+	}
+
+	ssize_t
+	read(char *to, size_t size) override
+	{
+		if (unread_.empty() && await(POLLIN, deadline_))
+			unread_ = {buffer_, static_cast<size_t>(std::max<ssize_t>(recv(socket_, buffer_, sizeof(buffer_), 0), 0))};
+		size = unread_.copy(to, std::min(size, allowed_));
+		unread_.remove_prefix(size);
+		allowed_ -= size;
+		return size > 0 ? static_cast<ssize_t>(size) : -1;
+	}
+
+	ssize_t
+	write(const char *from, size_t size) override
+	{
+		const Clock::time_point deadline = Clock::now() + write_time;
+
+		for (size_t done = 0; done < size;)
+		{
+			const ssize_t sent = send(socket_, from + done, size - done, MSG_NOSIGNAL);
+
+			if (sent >= 0)
+				done += static_cast<size_t>(sent);
+			else if (errno != EAGAIN || !await(POLLOUT, deadline))
+				return -1;
+		}
+		return static_cast<ssize_t>(size);
+	}
+
+	/* Closing with unread input would reset the connection, and the client might never see why it was refused. */
+	void
+	linger()
+	{
+		char ignored[sizeof(buffer_)];
+
+		shutdown(socket_, SHUT_WR);
+		allow(SIZE_MAX, linger_time);
+		while (read(ignored, sizeof(ignored)) > 0)
+			;
+	}
+
+	socket_t
+	socket() const override
+	{
+		return socket_;
+	}
+
+	bool
+	is_readable() const override
+	{
+		return true;
+	}
+
+	bool
+	is_writable() const override
+	{
+		return true;
+	}
+
+	void
+	get_remote_ip_and_port(std::string &, int &) const override
+	{
+	}
+
+	void
+	get_local_ip_and_port(std::string &, int &) const override
+	{
+	}
+
+	std::thread thread;
+	std::atomic<bool> is_welcome = false; /* it is not being waited for, or has logged in */
+	std::atomic<bool> is_done = false;
+
+  private:
+	bool
+	await(short event, Clock::time_point deadline) const
+	{
+		pollfd ready[] = {{socket_, event, 0}, {stop_descriptor(), POLLIN, 0}};
+		const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
+
+		return left > 0 && poll(ready, std::size(ready), static_cast<int>(left)) > 0 && ready[0].revents != 0;
+	}
+
+	const int socket_;
+	char buffer_[16 * 1024];
+	std::string_view unread_;
+	size_t allowed_ = 0;
+	Clock::time_point deadline_;
+};
+
+thread_local Client *current_client;
+
+/* The library would also unpack a body, take one of any size in chunks, and refuse a form of more than 8 kB. */
+std::string
+read_body(Client &client, const HttpRequest &request, size_t most_bytes)
+{
+	const std::string length = request.header("content-length");
+	size_t size = 0;
+	const auto [end, error] = std::from_chars(length.data(), length.data() + length.size(), size);
+
+	if (error == std::errc::invalid_argument || *end != '\0' || request.headers.contains("transfer-encoding"))
+		throw Refusal(411, "the request does not state its length");
+	if (error != std::errc() || size > most_bytes)
+		throw Refusal(413, fmt::format("the request has {} bytes, and the limit is {}", length, most_bytes));
+
+	std::string body(size, '\0');
+
+	client.allow(size, body_time);
+	client.is_welcome = false;
+	for (size_t done = 0; done < size;)
+	{
+		const ssize_t got = client.read(body.data() + done, size - done);
+
+		if (got < 0)
+			throw Refusal(408, "the request did not arrive in time");
+		done += static_cast<size_t>(got);
+	}
+	client.is_welcome = true;
+	return body;
+}
+
+bool
+stream(const std::function<void(const Response::Write &)> &produce, httplib::DataSink &sink)
+{
+	try
+	{
+		produce([&](std::string_view piece) {
+			/* an empty chunk would end the response */
+			if (!piece.empty() && !sink.write(piece.data(), piece.size()))
+				throw Interrupted();
+		});
+		sink.done();
+		return true;
+	}
+	catch (const std::exception &error)
+	{
+		fmt::print(stderr, "queen: a download has failed: {}\n", for_terminal(error.what()));
+		return false;
+	}
+}
+
+void
+exchange(const std::function<Response(const HttpRequest &)> &answer, const httplib::Request &in, httplib::Response &out)
+{
+	Client &client = *current_client;
+	HttpRequest request = {in.method, in.target, {}, peer_address(client.socket()), peer_user(client.socket())};
+
+	for (const auto &[name, value] : in.headers)
+	{
+		std::string lower = name;
+
+		std::transform(name.begin(), name.end(), lower.begin(), [](unsigned char byte) { return std::tolower(byte); });
+		if (const auto [entry, is_new] = request.headers.try_emplace(lower, value); !is_new)
+			entry->second += (lower == "cookie" ? "; " : ", ") + value;
+	}
+	request.body = [&](size_t most_bytes) { return read_body(client, request, most_bytes); };
+	client.is_welcome = true;
+
+	Response response = answer(request);
+
+	out.status = response.status;
+	for (const auto &[name, value] : response.headers)
+		out.set_header(name, value);
+	if (!out.has_header("Cache-Control"))
+		out.set_header("Cache-Control", "no-store");
+	if (response.produce)
+		out.set_chunked_content_provider(
+			response.content_type,
+			[produce = std::move(response.produce)](size_t, httplib::DataSink &sink) { return stream(produce, sink); });
+	else
+		out.set_content(response.body, response.content_type);
+}
+
+/* Compression would let a response's size betray its secrets, and ranges would multiply it. */
+void
+simplify(httplib::Request &request)
+{
+	request.headers.erase("Accept-Encoding");
+	request.ranges.clear();
+}
+
+} // namespace
+
+class HttpServer::Engine : public httplib::Server
+{
+  public:
+	int
+	listener() const
+	{
+		return svr_sock_;
+	}
+
+	void
+	serve(Client &client)
+	{
+		current_client = &client;
+		try
+		{
+			process(*this, client);
+		}
+		catch (const std::exception &error)
+		{
+			fmt::print(stderr, "queen: a request has failed: {}\n", for_terminal(error.what()));
+		}
+		client.is_welcome = false;
+		client.linger();
+		client.is_done = true;
+	}
+
+	int port = 0;
+
+  private:
+	/* Later versions of the library also take the addresses. */
+	template <typename Self>
+	static void
+	process(Self &self, Client &client)
+	{
+		bool closed = false;
+
+		if constexpr (requires { self.process_request(client, true, closed, simplify); })
+			self.process_request(client, true, closed, simplify);
+		else
+			self.process_request(client, "", 0, "", 0, true, closed, simplify);
+	}
+};
+
+std::string
+HttpRequest::header(const std::string &name) const
+{
+	return headers.contains(name) ? headers.at(name) : "";
+}
+
+HttpServer::HttpServer(const std::string &address, int port) : engine_(std::make_unique<Engine>())
+{
+	/* not the library's SO_REUSEPORT, with which a second program would silently get half of the requests */
+	engine_->set_socket_options([](int socket) {
+		const int on = 1;
+
+		setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+	});
+	engine_->set_tcp_nodelay(true).set_default_headers(safety_headers);
+	engine_->port = port == 0 ? engine_->bind_to_any_port(address) : engine_->bind_to_port(address, port) ? port : -1;
+	if (engine_->port < 0)
+		throw Error(fmt::format("could not listen on {}, port {}: {}", address, port, std::strerror(errno)),
+					"Choose another address or port with --listen.");
+	/* the library's backlog is 5 */
+	listen(engine_->listener(), SOMAXCONN);
+	fcntl(engine_->listener(), F_SETFL, O_NONBLOCK);
+}
+
+HttpServer::~HttpServer()
+{
+	close(engine_->listener());
+}
+
+int
+HttpServer::port() const
+{
+	return engine_->port;
+}
+
+void
+HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy)
+{
+	std::list<Client> clients; /* the oldest first */
+	Clock::time_point tidied = Clock::now();
+
+	engine_->set_pre_routing_handler([&](const httplib::Request &in, httplib::Response &out) {
+		exchange(answer, in, out);
+		return httplib::Server::HandlerResponse::Handled;
+	});
+	while (!stop_requested())
+	{
+		pollfd ready[] = {{engine_->listener(), POLLIN, 0}, {stop_descriptor(), POLLIN, 0}};
+
+		poll(ready, std::size(ready), 1000);
+		clients.remove_if([](Client &client) { return client.is_done && (client.thread.join(), true); });
+		if (Clock::now() - tidied > 5s)
+		{
+			tidy();
+			tidied = Clock::now();
+		}
+		if (ready[0].revents == 0)
+			continue;
+		if (clients.size() >= most_clients)
+		{
+			/* the client that has kept us waiting for longest makes room */
+			const auto slowest =
+				std::find_if(clients.begin(), clients.end(), [](const Client &client) { return !client.is_welcome; });
+
+			if (slowest != clients.end())
+				shutdown(slowest->socket(), SHUT_RDWR);
+			sleep_unless_stopped(1ms);
+			continue;
+		}
+
+		const int socket = accept4(engine_->listener(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+
+		if (socket < 0)
+		{
+			sleep_unless_stopped(10ms); /* perhaps out of descriptors */
+			continue;
+		}
+
+		Client &client = clients.emplace_back(socket);
+
+		try
+		{
+			client.thread = std::thread([&] { engine_->serve(client); });
+		}
+		catch (const std::system_error &)
+		{
+			clients.pop_back(); /* out of threads */
+		}
+	}
+	shutdown(engine_->listener(), SHUT_RDWR);
+	for (Client &client : clients)
+		client.thread.join();
+}
+
+} // namespace queen::cli::ui

@@ -1,0 +1,59 @@
+/*
+ * http.h: an HTTP server whose clients cannot take more than their share of memory, time and threads.
+ */
+#ifndef QUEEN_CLI_UI_HTTP_H
+#define QUEEN_CLI_UI_HTTP_H
+
+#include "ui/page.h"
+
+namespace queen::cli::ui
+{
+
+struct HttpRequest
+{
+	/* Empty if there is none. The name is in lower case. */
+	std::string header(const std::string &name) const;
+
+	std::string method;
+	std::string target;
+	std::map<std::string, std::string> headers; /* repeated ones are joined */
+	std::string client;							/* its IP address */
+	std::optional<unsigned> local_user;			/* who owns the client's socket, if that is on this machine */
+
+	/* Reads it, so call it once, and only for a client that is welcome. Throws Refusal. */
+	std::function<std::string(size_t most_bytes)> body;
+};
+
+/* A request is not served. */
+class Refusal : public Error
+{
+  public:
+	Refusal(int code, const std::string &message, std::string advice = {})
+		: Error(message, std::move(advice)), http_status(code)
+	{
+	}
+
+	int http_status;
+};
+
+class HttpServer
+{
+  public:
+	/* Port 0 is any free one. Throws Error. */
+	HttpServer(const std::string &address, int port);
+	~HttpServer();
+
+	int port() const;
+
+	/* Until a stop is requested and the requests under way are answered. tidy is called every few seconds. */
+	void serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy);
+
+  private:
+	class Engine;
+
+	std::unique_ptr<Engine> engine_;
+};
+
+} // namespace queen::cli::ui
+
+#endif

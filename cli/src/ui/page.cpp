@@ -1,0 +1,143 @@
+/*
+ * page.cpp: the list of pages, their requests and their responses. See page.h.
+ */
+#include "ui/page.h"
+
+#include <charconv>
+
+#include <fmt/format.h>
+
+#include "ui/sessions.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+std::vector<Page> &
+registry()
+{
+	static std::vector<Page> pages;
+
+	return pages;
+}
+
+} // namespace
+
+PageEntry::PageEntry(Page page)
+{
+	registry().push_back(page);
+}
+
+const Page *
+page_at(std::string_view path)
+{
+	for (const Page &page : registry())
+		if (path == page.path)
+			return &page;
+	return nullptr;
+}
+
+Url
+way_back(const Url &from)
+{
+	const Url back = Url::parse(from.find("back").value_or(""));
+
+	return page_at(back.path) != nullptr ? back : Url();
+}
+
+Request::Request(Url address, std::shared_ptr<Session> visitor, bool read_only)
+	: url(std::move(address)), is_read_only(read_only), session(std::move(visitor))
+{
+}
+
+OptionalText
+Request::text(const char *name) const
+{
+	const OptionalText value = url.find(name);
+
+	return value == "" ? std::nullopt : value;
+}
+
+std::string
+Request::required(const char *name) const
+{
+	if (const OptionalText value = text(name))
+		return *value;
+	throw UsageError(fmt::format("the address lacks the parameter \"{}\"", name));
+}
+
+std::int64_t
+Request::integer(const char *name, std::int64_t otherwise, std::int64_t least, std::int64_t most) const
+{
+	const std::string value = text(name).value_or("");
+	std::int64_t number = 0;
+	const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), number);
+
+	if (value.empty())
+		return otherwise;
+	if (error != std::errc() || end != value.data() + value.size() || number < least || number > most)
+		throw UsageError(fmt::format("invalid value \"{}\" for parameter \"{}\"", value, name),
+						 fmt::format("It must be a whole number from {} to {}.", least, most));
+	return number;
+}
+
+Connection &
+Request::db()
+{
+	if (!connection_)
+		connection_ = session->pool->borrow();
+	return *connection_;
+}
+
+bool
+Request::part(Data &data, const std::function<void(Data &)> &fill)
+{
+	try
+	{
+		fill(data);
+		return true;
+	}
+	catch (const Error &error)
+	{
+		if (error.status == ExitStatus::no_connection || error.status == ExitStatus::interrupted)
+			throw;
+		data = {{"problem", session->pool->explained(error)}};
+		return false;
+	}
+}
+
+Data
+Request::action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters) const
+{
+	Url link = Url("/action", parameters).with("back", url.target());
+
+	link.parameters.emplace(link.parameters.begin(), "do", name);
+	return is_read_only ? Data() : Data(link);
+}
+
+Response
+Response::page(std::string name, std::string title, Data data)
+{
+	Response response = {.template_name = std::move(name), .data = std::move(data)};
+
+	response.data["title"] = title;
+	return response;
+}
+
+Response
+Response::redirect(const Url &to)
+{
+	return {.status = 303, .headers = {{"Location", to.text()}}};
+}
+
+Response
+Response::download(std::string_view file_name, std::string type, std::function<void(const Write &)> produce)
+{
+	return {.headers = {{"Content-Disposition", "attachment; filename*=UTF-8''" + percent_encoded(file_name)}},
+			.content_type = std::move(type),
+			.produce = std::move(produce)};
+}
+
+} // namespace queen::cli::ui

@@ -1,0 +1,118 @@
+/*
+ * page.h: what a page of queen ui is: an address, and a function from a request to a response.
+ *
+ * Each is a file pages/NAME.cpp with a template cli/assets/pages/NAME.html:
+ *
+ *	Response
+ *	show(Request &request)
+ *	{
+ *		Data data = {{"queue", request.required("queue")}};
+ *
+ *		request.part(data["rules"], [&](Data &part) { part["rows"] = request.db().run(…); });
+ *		return Response::page("schedules", "Schedules", data);
+ *	}
+ *
+ *	const PageEntry entry({"/schedules", show, "schedules"});
+ *
+ * An Error that leaves the function becomes a page of its own. Several requests are served at a time.
+ */
+#ifndef QUEEN_CLI_UI_PAGE_H
+#define QUEEN_CLI_UI_PAGE_H
+
+#include <functional>
+
+#include "db/connection.h"
+#include "ui/data.h"
+
+namespace queen::cli::ui
+{
+
+struct Session;
+
+/* Answered with status 404, like the server's "undefined object". A UsageError gets 400. */
+class NotFound : public Error
+{
+	using Error::Error;
+};
+
+class Request
+{
+  public:
+	Request(Url address, std::shared_ptr<Session> visitor, bool read_only);
+
+	/* A parameter of the address. An empty one, as a form sends it, counts as absent; url.find tells them apart. */
+	OptionalText text(const char *name) const;
+
+	/* These throw UsageError. */
+	std::string required(const char *name) const;
+	std::int64_t integer(const char *name, std::int64_t otherwise, std::int64_t least, std::int64_t most) const;
+
+	/* The visitor's connection until the response is sent. Its statements have a time limit, and no transaction. */
+	Connection &db();
+
+	/*
+	 * Fill one part of a page. If that throws an Error other than for the connection, the part has only the field
+	 * "problem" (which {{>problem}} shows), and the result is false.
+	 */
+	bool part(Data &data, const std::function<void(Data &)> &fill);
+
+	/* The link to /action?do=NAME&…, which returns to this page; false with --read-only, so that no button shows. */
+	Data action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters = {}) const;
+
+	const Url url;
+	const bool is_read_only;
+	const std::shared_ptr<Session> session;
+	std::vector<Url::Parameter> form; /* of a POST */
+
+  private:
+	std::shared_ptr<Connection> connection_;
+};
+
+struct Response
+{
+	/* Sends a piece of a download. Throws Interrupted if the visitor is gone. */
+	using Write = std::function<void(std::string_view)>;
+
+	/*
+	 * cli/assets/pages/NAME.html as {{content}} of cli/assets/layout.html. Both see data, and behind it title, here (the
+	 * address), in_SECTION, read_only, database, user, csrf, can_log_out, and bare (before a login).
+	 */
+	static Response page(std::string name, std::string title, Data data);
+
+	static Response redirect(const Url &to);
+
+	/* produce runs later, while the Request still lives. If it throws, the browser marks the download as failed. */
+	static Response download(std::string_view file_name, std::string type, std::function<void(const Write &)> produce);
+
+	int status = 200;
+	std::vector<std::pair<std::string, std::string>> headers;
+	std::string content_type = "text/html; charset=utf-8";
+	std::string body;
+	std::function<void(const Write &)> produce; /* instead of body */
+	std::string template_name;					/* likewise, with data */
+	Data data;
+};
+
+struct Page
+{
+	const char *path;
+	Response (*get)(Request &);
+	const char *section = ""; /* its entry of the navigation: overview, queues, messages, dead or schedules */
+	Response (*post)(Request &) = nullptr; /* called only with the right Origin and CSRF token, never if read-only */
+};
+
+/* Each page's file has one of these as a constant. */
+struct PageEntry
+{
+	explicit PageEntry(Page page);
+};
+
+/* Null if there is none. */
+const Page *page_at(std::string_view path);
+
+/* Where the parameter "back" leads, if that is one of the pages; otherwise to the overview. */
+Url way_back(const Url &from);
+
+} // namespace queen::cli::ui
+
+#endif

@@ -1,0 +1,116 @@
+/*
+ * pool.cpp: the few connections that the requests of one role share. See pool.h.
+ */
+#include "ui/pool.h"
+
+#include <poll.h>
+
+#include <fmt/format.h>
+
+#include "base/signals.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr int most_connections = 4;
+constexpr std::chrono::minutes connection_lifetime(1);
+constexpr std::chrono::seconds patience(30);
+
+} // namespace
+
+Pool::Pool(ConnectionOptions options, std::chrono::milliseconds time_limit, bool read_only)
+	: options_(std::move(options)), time_limit_(time_limit), read_only_(read_only)
+{
+}
+
+void
+Pool::close_old_connections()
+{
+	const std::lock_guard lock(mutex_);
+
+	std::erase_if(idle_, [](const Entry &entry) {
+		/* to an idle client the server speaks only to say goodbye */
+		pollfd socket = {PQsocket(entry.connection->get()), POLLIN, 0};
+
+		return Clock::now() - entry.opened > connection_lifetime || poll(&socket, 1, 0) != 0;
+	});
+}
+
+std::shared_ptr<Connection>
+Pool::borrow()
+{
+	close_old_connections();
+
+	const auto entry = std::make_shared<Entry>();
+	std::unique_lock lock(mutex_);
+
+	if (!returned_.wait_for(lock, patience, [&] { return borrowed_ < most_connections; }))
+		throw ConnectionError(fmt::format("all {} connections are busy with other requests", most_connections));
+	borrowed_++;
+	if (!idle_.empty())
+	{
+		*entry = std::move(idle_.back());
+		idle_.pop_back();
+	}
+	lock.unlock();
+
+	/* also frees the place if no connection comes about */
+	const std::shared_ptr<void> loan(nullptr, [this, entry](void *) { give_back(std::move(*entry)); });
+
+	check_for_stop();
+	if (!entry->connection)
+		*entry = {std::make_unique<Connection>(options_), Clock::now()};
+
+	Connection &connection = *entry->connection;
+
+	connection.time_limit = time_limit_;
+	connection.is_read_only = read_only_;
+	connection.cancel_descriptor = stop_descriptor();
+	connection.on_notice = [](bool, const Error &) {};
+
+	const std::lock_guard names_lock(mutex_);
+
+	names_ = {PQdb(connection.get()), PQuser(connection.get())};
+	return {loan, &connection};
+}
+
+void
+Pool::give_back(Entry entry)
+{
+	const std::lock_guard lock(mutex_);
+
+	/* who follows the advice to update must see its effect on the next page */
+	if (entry.connection && PQtransactionStatus(entry.connection->get()) == PQTRANS_IDLE &&
+		!entry.connection->is_before_1_2())
+		idle_.push_back(std::move(entry));
+	borrowed_--;
+	returned_.notify_one();
+}
+
+Error
+Pool::explained(Error error) const
+{
+	if (error.sqlstate != "57014")
+		return error;
+
+	Error late("the statement took too long and was cancelled",
+			   fmt::format("A page waits {:g} s for a statement (queen ui --timeout), or less if the server has a "
+						   "statement_timeout.",
+						   std::chrono::duration<double>(time_limit_).count()));
+
+	late.sqlstate = error.sqlstate;
+	return late;
+}
+
+Pool::Names
+Pool::names()
+{
+	const std::lock_guard lock(mutex_);
+
+	return names_;
+}
+
+} // namespace queen::cli::ui

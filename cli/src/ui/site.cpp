@@ -1,0 +1,370 @@
+/*
+ * site.cpp: decides who gets which page. See site.h.
+ */
+#include "ui/site.h"
+
+#include <arpa/inet.h>
+
+#include <algorithm>
+
+#include <fmt/format.h>
+
+#include "base/text.h"
+#include "ui/assets.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr size_t most_login_bytes = 8 * 1024;
+constexpr size_t most_form_bytes = 16 * 1024 * 1024; /* a corrected message; encoding can triple it */
+constexpr size_t most_role_bytes = 63;				 /* the server cuts off the rest */
+
+bool
+is_ip_address(const std::string &host)
+{
+	in6_addr ignored;
+
+	return inet_pton(AF_INET, host.c_str(), &ignored) == 1 || inet_pton(AF_INET6, host.c_str(), &ignored) == 1;
+}
+
+/* A proxy may pass the prefix on or take it off. */
+Url
+local_url(const std::string &target)
+{
+	Url url = Url::parse(target);
+
+	if (page_at(url.path) == nullptr && (url.path + "/").starts_with(Url::prefix + "/"))
+		url.path = url.path == Url::prefix ? "/" : url.path.substr(Url::prefix.size());
+	return url;
+}
+
+Url
+fields_of(const HttpRequest &http, size_t most_bytes)
+{
+	return Url::parse("?" + http.body(most_bytes));
+}
+
+/* They hold no secret, and the login page needs them. Templates are not served. */
+Response
+asset_at(const Url &url, const std::string &cached_tag)
+{
+	static const std::map<std::string, const char *> types = {
+		{"css", "text/css; charset=utf-8"}, {"js", "text/javascript; charset=utf-8"}, {"svg", "image/svg+xml"}};
+	const auto asset = assets.find(std::string_view(url.path).substr(std::size("/assets")));
+	const auto type = types.find(url.path.substr(url.path.rfind('.') + 1));
+
+	if (asset == assets.end() || type == types.end())
+		throw Refusal(404, "there is no such file");
+
+	const std::string tag = fmt::format("\"{}\"", assets_version);
+	const bool is_cached = cached_tag.ends_with(tag);
+
+	return {.status = is_cached ? 304 : 200,
+			.headers = {{"Cache-Control", "no-cache"}, {"ETag", tag}},
+			.content_type = type->second,
+			.body = std::string(is_cached ? "" : asset->second)};
+}
+
+/* The status and the title of the page that shows an error. */
+std::pair<int, const char *>
+kind_of(const Error &error)
+{
+	if (const auto *refusal = dynamic_cast<const Refusal *>(&error))
+		return {refusal->http_status, "Request refused"};
+	if (error.status == ExitStatus::no_connection)
+		return {503, "Waiting for the database"};
+	if (error.status == ExitStatus::interrupted)
+		return {503, "queen ui is stopping"};
+	if (dynamic_cast<const NotFound *>(&error) != nullptr || error.sqlstate == "42704")
+		return {404, "Not found"};
+	if (error.sqlstate == "42501")
+		return {403, "Permission denied"};
+	if (error.status == ExitStatus::usage || error.sqlstate.starts_with("22"))
+		return {400, "Invalid request"};
+	return {500, "This page cannot be shown"};
+}
+
+} // namespace
+
+std::string
+host_of(std::string_view authority)
+{
+	std::string host(authority.starts_with('[') ? authority.substr(1, authority.find(']') - 1)
+												: authority.substr(0, authority.find(':')));
+
+	std::transform(host.begin(), host.end(), host.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	return host;
+}
+
+bool
+is_loopback(const std::string &host)
+{
+	return host == "localhost" || host == "::1" || (host.starts_with("127.") && is_ip_address(host));
+}
+
+/* The port is in the cookie's name so that two of these programs on a host do not log each other's visitors out. */
+Site::Site(SiteOptions options)
+	: options_(std::move(options)), is_https_(options_.public_origin.starts_with("https:")),
+	  cookie_name_(
+		  fmt::format("{}queen-{}", is_https_ ? (Url::prefix.empty() ? "__Host-" : "__Secure-") : "", options_.port)),
+	  shared_pool_(options_.token
+					   ? std::make_shared<Pool>(options_.connection, options_.time_limit, options_.is_read_only)
+					   : nullptr)
+{
+}
+
+void
+Site::tidy()
+{
+	sessions_.tidy();
+	if (shared_pool_)
+		shared_pool_->close_old_connections();
+}
+
+void
+Site::check_source(const HttpRequest &http) const
+{
+	const std::string &origin = options_.public_origin;
+	const std::string host = host_of(http.header("host"));
+	const std::string site = http.header("sec-fetch-site");
+
+	/* whoever owns any other name can point it at this address, and is then of our origin */
+	if (host != "localhost" && !is_ip_address(host) &&
+		(origin.empty() || host != host_of(origin.substr(origin.find("//") + 2))))
+		throw Refusal(421, "these pages are not served under the name \"" + host + "\"",
+					  "Start queen ui with --public-url to give them a name.");
+	if (http.method != "GET" && http.method != "HEAD" && http.method != "POST")
+		throw Refusal(405, "only GET, HEAD and POST are served");
+	/* SameSite does not keep out another port of this host */
+	if (http.method == "POST" && http.header("origin") != (origin.empty() ? "http://" + http.header("host") : origin))
+		throw Refusal(403, "the form comes from another origin: \"" + http.header("origin") + "\"",
+					  "Behind a proxy, --public-url must be the address that the browser shows.");
+	if ((site == "cross-site" || site == "same-site") && http.header("sec-fetch-dest") != "document")
+		throw Refusal(403, "another site can link to these pages, but not load them");
+}
+
+std::shared_ptr<Session>
+Site::session_of(const HttpRequest &http)
+{
+	const std::string cookies = "; " + http.header("cookie");
+	const std::string start = "; " + cookie_name_ + "=";
+
+	/* there is one for each path that has set one */
+	for (size_t at = 0; (at = cookies.find(start, at)) != std::string::npos;)
+	{
+		at += start.size();
+
+		std::shared_ptr<Session> session = sessions_.find(cookies.substr(at, cookies.find(';', at) - at));
+
+		if (session && (!session->local_user || session->local_user == http.local_user))
+			return session;
+	}
+	return nullptr;
+}
+
+/* Lax, so that a link in a chat or an alert opens its page. */
+Response
+Site::with_cookie(Response response, const std::string &value) const
+{
+	response.headers.emplace_back("Set-Cookie",
+								  fmt::format("{}={}; Path={}; HttpOnly; SameSite=Lax{}{}", cookie_name_, value,
+											  Url::prefix.empty() ? "/" : Url::prefix, is_https_ ? "; Secure" : "",
+											  value.empty() ? "; Max-Age=0" : ""));
+	return response;
+}
+
+Response
+Site::login_page(const Url &back, int status, Data data) const
+{
+	data["by_token"] = options_.token.has_value();
+	data["submit"] = Url("/login", {{"back", back.target()}});
+
+	Response response = Response::page("login", "Log in", std::move(data));
+
+	response.status = status;
+	return response;
+}
+
+Response
+Site::log_in(const Visit &visit, const Url &fields, const Url &back)
+{
+	const auto session = std::make_shared<Session>();
+	const std::string role = fields.find("role").value_or("").substr(0, most_role_bytes);
+	const auto refuse = [&](int status, const char *message, const char *hint) {
+		return login_page(back, status, {{"problem", Error(message, hint)}, {"typed_role", role}});
+	};
+
+	if (options_.token)
+	{
+		if (!is_same_secret(fields.find("token").value_or(""), *options_.token))
+			return refuse(401, "The token is wrong.",
+						  "Unless it is given one, queen ui makes a new token at each start.");
+		session->pool = shared_pool_;
+	}
+	else
+	{
+		/* a proxy appends the address that it has seen */
+		const std::string forwarded = options_.public_origin.empty() ? "" : visit.http.header("x-forwarded-for");
+		const std::string client = forwarded.empty()
+									   ? visit.http.client
+									   : forwarded.substr(forwarded.find_last_of(", ") + 1, INET6_ADDRSTRLEN);
+		ConnectionOptions connection = options_.connection;
+
+		if (!throttle_.admit(client, role))
+			return refuse(429, "Too many logins have failed.", "Try again in a minute.");
+		connection.is_login = true;
+		connection.user = role;
+		connection.password = fields.find("password");
+		session->pool = std::make_shared<Pool>(connection, options_.time_limit, options_.is_read_only);
+		try
+		{
+			session->pool->borrow();
+		}
+		catch (const Error &error)
+		{
+			/* a stranger learns nothing about the server and its roles */
+			fmt::print(stderr, "queen: login of \"{}\" from {} failed: {}\n", for_terminal(role), for_terminal(client),
+					   for_terminal(error.what()));
+			return refuse(401, "The login has failed.",
+						  "The role or the password is wrong, or the database does not let the role in now. "
+						  "The log of queen ui has the reason.");
+		}
+		throttle_.forgive(client, role);
+	}
+	session->expires = Clock::now() + options_.session_time;
+	if (!is_https_)
+		session->local_user = visit.http.local_user;
+	if (visit.session)
+		sessions_.remove(*visit.session);
+	return with_cookie(Response::redirect(back), sessions_.add(session));
+}
+
+Response
+Site::route(Visit &visit)
+{
+	const HttpRequest &http = visit.http;
+	const Url &url = visit.url;
+	const Page *page = page_at(url.path);
+	const Url here = page != nullptr ? url.with("token", std::nullopt) : way_back(url);
+	const bool is_post = http.method == "POST";
+
+	check_source(http);
+	if (url.path.starts_with("/assets/"))
+		return asset_at(url, http.header("if-none-match"));
+	visit.session = session_of(http);
+	if (url.path == "/login" && is_post)
+		return log_in(visit, fields_of(http, most_login_bytes), here);
+	if (url.find("token") && options_.token && !visit.session)
+		return log_in(visit, url, here);
+	if (!visit.session)
+		return login_page(here, 401);
+	if (url.find("token") || url.path == "/login")
+		return Response::redirect(here);
+
+	const Url fields = is_post ? fields_of(http, most_form_bytes) : Url();
+
+	if (is_post && !is_same_secret(fields.find("csrf").value_or(""), visit.session->csrf))
+		throw Refusal(403, "the form belongs to another session", "Go back, reload the page and try again.");
+	if (is_post && url.path == "/logout")
+	{
+		sessions_.remove(*visit.session);
+		return with_cookie(Response::redirect(Url()), "");
+	}
+	if (page == nullptr)
+		throw NotFound("there is no page at this address");
+	if (is_post && page->post == nullptr)
+		throw Refusal(405, "this page takes no form");
+	if (page->post != nullptr && options_.is_read_only)
+		throw Refusal(403, "these pages are read-only", "queen ui was started with --read-only.");
+	visit.request = std::make_shared<Request>(url, visit.session, options_.is_read_only);
+	visit.request->form = fields.parameters;
+	return (is_post ? page->post : page->get)(*visit.request);
+}
+
+Response
+Site::failure(Visit &visit, const Error &error)
+{
+	const auto [status, title] = kind_of(error);
+
+	if (dynamic_cast<const LoginRefused *>(&error) != nullptr)
+	{
+		sessions_.remove(*std::exchange(visit.session, nullptr));
+		return login_page(visit.url, 401, {{"problem", Error("The database no longer accepts your login.")}});
+	}
+	/* no markup for a name that is not ours, or for a stranger */
+	if (!visit.session)
+		return {.status = status,
+				.content_type = "text/plain; charset=utf-8",
+				.body = fmt::format("{}\n{}\n", for_terminal(error.what()), error.hint)};
+
+	const bool retries = status == 503 && visit.http.method != "POST";
+	Response response =
+		Response::page("problem", title, {{"problem", visit.session->pool->explained(error)}, {"retries", retries}});
+
+	response.status = status;
+	if (retries)
+		response.headers = {{"Refresh", "2"}, {"Retry-After", "2"}};
+	return response;
+}
+
+void
+Site::dress(const Visit &visit, Response &response) const
+{
+	const Page *page = page_at(visit.url.path);
+	Data common = {{"bare", !visit.session}, {"read_only", options_.is_read_only}};
+
+	if (visit.session)
+	{
+		const Pool::Names names = visit.session->pool->names();
+
+		if (page != nullptr)
+			common[std::string("in_") + page->section] = true;
+		common["here"] = visit.url;
+		common["database"] = names.database;
+		common["user"] = names.role;
+		common["csrf"] = visit.session->csrf;
+		common["can_log_out"] = !options_.token;
+		/* not for a page that refreshes itself in another tab */
+		if (visit.http.header("x-queen-refresh").empty())
+			common["flash"] = visit.session->take_flash();
+	}
+	response.data["content"] =
+		Data::html(render("partials/flash", common) + render("pages/" + response.template_name, response.data, common));
+	response.body = render("layout", response.data, common);
+}
+
+Response
+Site::answer(const HttpRequest &http)
+{
+	Visit visit = {http, local_url(http.target)};
+	Response response;
+
+	try
+	{
+		response = route(visit);
+		if (!response.template_name.empty())
+			dress(visit, response);
+		if (response.produce)
+			response.produce = [request = visit.request, produce = response.produce](const Response::Write &write) {
+				produce(write);
+			};
+		return response;
+	}
+	catch (const Error &error)
+	{
+		response = failure(visit, error);
+	}
+	catch (const std::exception &error)
+	{
+		fmt::print(stderr, "queen: {}: {}\n", for_terminal(visit.url.path), for_terminal(error.what()));
+		response = failure(visit, Error(error.what()));
+	}
+	if (!response.template_name.empty())
+		dress(visit, response);
+	return response;
+}
+
+} // namespace queen::cli::ui
