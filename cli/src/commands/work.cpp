@@ -1,0 +1,191 @@
+/*
+ * work.cpp: the command "work", and its log.
+ */
+#include <fmt/format.h>
+
+#include <ctime>
+#include <set>
+
+#include "base/text.h"
+#include "command/command.h"
+#include "input/stream.h"
+#include "output/terminal.h"
+#include "output/units.h"
+#include "worker/endpoint.h"
+#include "worker/program.h"
+#include "worker/worker.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using namespace std::chrono_literals;
+
+std::vector<std::string>
+lines_of(const std::string &path)
+{
+	Stream file(path, Unpack::no);
+	std::vector<std::string> lines;
+
+	file.longest = size_t{1} << 20;
+	while (const auto line = file.next_line())
+		if (!line->text.empty())
+			lines.emplace_back(line->text);
+	if (lines.empty())
+		throw UsageError("file \"" + path + "\" is empty");
+	return lines;
+}
+
+HandlerFactory
+handlers_of(const Arguments &arguments)
+{
+	if (arguments.has("url") == !arguments.program.empty())
+		throw UsageError(arguments.has("url") ? "a program and --url cannot be used together" : "there is neither a program nor a URL",
+						 "Use \"queen work QUEUE -- PROGRAM\" or \"queen work QUEUE --url URL\".");
+	for (const char *option : {"header", "secret-file"})
+		if (arguments.has(option) && !arguments.has("url"))
+			throw UsageError(fmt::format("option --{} needs --url", option));
+	if (!arguments.has("url"))
+		return program_handlers(arguments.program, arguments.duration("timeout", 0s));
+
+	EndpointOptions endpoint = {.url = *arguments.text("url"), .timeout = arguments.duration("timeout", 1min)};
+
+	for (const std::string &header : arguments.all("header"))
+		for (const std::string &line : header.starts_with('@') ? lines_of(header.substr(1)) : std::vector{header})
+			endpoint.headers.push_back(line);
+	if (arguments.has("secret-file"))
+		endpoint.secrets = fmt::format("{}", fmt::join(lines_of(*arguments.text("secret-file")), " "));
+	else if (const char *secrets = std::getenv("QUEEN_WEBHOOK_SECRET"))
+		endpoint.secrets = secrets;
+	return endpoint_handlers(endpoint);
+}
+
+/* In UTC, or as the time of day here. */
+std::string
+time_now(bool in_full)
+{
+	timespec now = {};
+	std::tm parts = {};
+	char text[32];
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	std::strftime(text, sizeof(text), in_full ? "%FT%T" : "%T", (in_full ? gmtime_r : localtime_r)(&now.tv_sec, &parts));
+	return in_full ? fmt::format("{}.{:03}+00:00", text, now.tv_nsec / 1000000) : text;
+}
+
+std::string
+json_line(const Task &task, const char *outcome)
+{
+	const Delivery &delivery = task.delivery;
+	std::string line = "{\"time\":\"" + time_now(true) + "\"";
+	const auto add = [&](const char *name, const std::string &value, bool is_text = true) {
+		((line += ",\"") += name) += "\":";
+		if (is_text && !value.empty())
+			append_json_string(line, value);
+		else
+			line += value.empty() ? "null" : value;
+	};
+
+	add("queue", delivery.queue);
+	add("message_id", delivery.message_id);
+	add("key", delivery.key);
+	add("consumer_group", delivery.group);
+	add("partition", delivery.partition);
+	add("msg_offset", delivery.offset, false);
+	add("attempt", delivery.attempt, false);
+	add("outcome", outcome);
+	add("duration", fmt::format("{:.6f}", std::chrono::duration<double>(task.duration).count()), false);
+	add("error", task.verdict.error);
+	return line + "}\n";
+}
+
+std::string
+text_line(const Task &task, const char *outcome)
+{
+	const Delivery &delivery = task.delivery;
+	const std::string_view word = outcome;
+	const Colour colour = word == "completed" ? Colour::green : word == "dead" ? Colour::red : Colour::yellow;
+	const std::string place = delivery.is_job() ? delivery.key : delivery.partition + "@" + delivery.offset;
+	const auto column = [](const std::string &text) { return text.empty() ? "" : "  " + for_terminal(text); };
+
+	return time_now(false) + "  " + coloured(fmt::format("{:9}", word), colour) + column(delivery.queue) +
+		   column(delivery.message_id) + column(place) +
+		   column(human_duration(std::chrono::duration<double>(task.duration).count())) +
+		   column(delivery.attempt != "1" ? "attempt " + delivery.attempt : "") + column(task.verdict.error) + "\n";
+}
+
+ExitStatus
+run(const Arguments &arguments)
+{
+	const bool is_json = arguments.has("format") ? arguments.choice("format", {"text", "ndjson"}) == "ndjson" : !output_is_terminal();
+	WorkerOptions options = {
+		.group = arguments.text("group"),
+		.concurrency = static_cast<size_t>(arguments.integer("concurrency", 1, 1, 10000)),
+		.max_messages = arguments.integer("max-messages", INT64_MAX, 1, INT64_MAX),
+		.until_empty = arguments.has("until-empty"),
+		.stop_timeout = arguments.duration("stop-timeout", 25s),
+		.slows_after_failures = arguments.has("url"),
+		.make_handler = handlers_of(arguments),
+		.log = [&](const Task &task, const char *outcome) { write_output((is_json ? json_line : text_line)(task, outcome)); },
+	};
+	std::unique_ptr<Connection> connection = arguments.connect();
+	std::set<std::string> seen;
+
+	connection->require_1_2("queen work");
+	options.connection = arguments.connection_options();
+	for (const std::string &queue : arguments.operands)
+		if (seen.insert(queue).second)
+			options.queues.push_back(queue);
+	run_worker(std::move(connection), options);
+	return ExitStatus::ok;
+}
+
+const CommandEntry entry({
+	.name = "work",
+	.section = Section::serve,
+	.operands = "QUEUE... {-- PROGRAM [ARGUMENT]... | --url URL}",
+	.least_operands = 1,
+	.most_operands = any_number,
+	.summary = "run a program or call a URL for each message",
+	.description =
+		"Takes messages from queues of either kind, in fair shares, and runs a program or calls a URL for each. The "
+		"messages of a partition are handled one after the other, in order. The worker extends leases for as long as the "
+		"work takes, stops work whose job is cancelled or whose lease is lost, reconnects, and prints a line for each "
+		"message. A message may be delivered twice, but its idempotency key stays the same.\n"
+		"A program gets the message on standard input, and QUEEN_QUEUE, QUEEN_MESSAGE_ID, QUEEN_IDEMPOTENCY_KEY, "
+		"QUEEN_ATTEMPT, QUEEN_CONTENT_TYPE, QUEEN_HEADERS, QUEEN_KEY, QUEEN_GROUP, QUEEN_PARTITION, QUEEN_OFFSET, "
+		"QUEEN_TRACEPARENT and QUEEN_TRACESTATE in its environment. Exit status 0 completes the message, 65 makes it a dead "
+		"letter at once, and any other has it retried, with the end of standard error as its error.\n"
+		"A URL gets a POST. Status 2xx completes the message, 422 makes it a dead letter at once, and any other has it "
+		"retried; Retry-After says when. While the URL cannot be reached, or answers 429, 502, 503 or 504, the worker "
+		"pauses and uses up no attempts. With a secret from --secret-file or QUEEN_WEBHOOK_SECRET, requests are signed as "
+		"in Standard Webhooks.\n"
+		"After SIGTERM or SIGINT, the worker takes no more messages, and lets those in progress finish.",
+	.options =
+		{
+			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
+			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
+			{"timeout", 0, "TIME", "fail a message after so long; 0 means never (default: never for a program, 1min for a URL)"},
+			{"stop-timeout", 0, "TIME", "when stopping, end the work after so long and give its messages back (default: 25s)"},
+			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
+			{"max-messages", 'n', "N", "stop after N attempts, successful or not"},
+			{"url", 0, "URL", "post the messages to this URL"},
+			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
+			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},
+			{"format", 0, "FORMAT", "text or ndjson; by default text on a terminal, and ndjson elsewhere"},
+		},
+	.examples =
+		{
+			{"make thumbnails, four at a time", "queen work thumbnails -c 4 -- ./thumbnail.py"},
+			{"post each customer's payments in order", "queen work payments -g webhooks -c 20 --url http://localhost:8000/payments"},
+			{"work off a backlog, and stop", "queen work mail reports --until-empty -- bin/run-job"},
+		},
+	.run = run,
+	.takes_program = true,
+});
+
+} // namespace
+
+} // namespace queen::cli

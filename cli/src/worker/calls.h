@@ -1,0 +1,42 @@
+/*
+ * calls.h: the worker's SQL, which hides how the two kinds of queue differ. Each call is a transaction of its own.
+ */
+#ifndef QUEEN_CLI_WORKER_CALLS_H
+#define QUEEN_CLI_WORKER_CALLS_H
+
+#include "db/connection.h"
+#include "worker/task.h"
+
+namespace queen::cli
+{
+
+enum class QueueKind
+{
+	unknown, /* it does not exist yet */
+	log,
+	work,
+};
+
+QueueKind kind_of_queue(Connection &connection, const std::string &queue);
+
+/* The queues that may have a message, as soon as there is one. */
+std::vector<std::string> wait_for_messages(Connection &connection, const std::vector<std::string> &queues,
+										   const std::string &group, Milliseconds timeout);
+
+/* Each message of a log comes from another partition. */
+std::vector<Delivery> take_messages(Connection &connection, QueueKind kind, const std::string &queue,
+									const std::string &group, size_t most);
+
+/* Is anything ready, running or waiting for a retry? It reads the whole queue. */
+bool has_messages(Connection &connection, QueueKind kind, const std::string &queue, const std::string &group);
+
+/* These take deliveries of one kind, and return for each whether it was still held. */
+std::vector<bool> extend_leases(Connection &connection, const std::vector<Task *> &tasks);
+std::vector<bool> complete_messages(Connection &connection, const std::vector<Task *> &tasks);
+
+/* Record a verdict other than completed. Returns the outcome for the log, or null if the lease was lost. */
+const char *record_failure(Connection &connection, const Task &task);
+
+} // namespace queen::cli
+
+#endif

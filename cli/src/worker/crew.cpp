@@ -1,0 +1,122 @@
+/*
+ * crew.cpp: the threads that run handlers. See crew.h.
+ */
+#include "worker/crew.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+Verdict
+verdict_of(Handler &handler, const Task &task, const Bell &bell)
+{
+	if (Clock::now() >= task.held_until.load())
+		return {Verdict::interrupted, lease_ran_out};
+	try
+	{
+		return handler.handle(task, bell);
+	}
+	catch (const std::exception &error)
+	{
+		/* this machine is short of memory, processes or descriptors */
+		return {Verdict::unanswered, error.what()};
+	}
+}
+
+} // namespace
+
+Crew::Crew(size_t size, const HandlerFactory &make_handler, const Bell &bell) : bell_(bell), members_(size)
+{
+	for (Member &member : members_)
+		member.handler = make_handler();
+}
+
+Crew::~Crew()
+{
+	{
+		const std::lock_guard lock(mutex_);
+
+		is_ending_ = true;
+	}
+	for (Member &member : members_)
+	{
+		if (member.task != nullptr)
+			member.task->held_until = Clock::time_point();
+		member.bell.ring();
+		member.assigned.notify_one();
+	}
+	for (Member &member : members_)
+		if (member.thread.joinable())
+			member.thread.join();
+}
+
+size_t
+Crew::busy() const
+{
+	return busy_;
+}
+
+void
+Crew::start(Task &task)
+{
+	Member &member = *std::find_if(members_.begin(), members_.end(), [](Member &one) { return one.task == nullptr; });
+
+	if (!member.thread.joinable())
+		member.thread = std::thread([this, &member] { serve(member); });
+	{
+		const std::lock_guard lock(mutex_);
+
+		member.task = &task;
+		member.is_done = false;
+	}
+	busy_++;
+	member.assigned.notify_one();
+}
+
+std::vector<Task *>
+Crew::collect()
+{
+	const std::lock_guard lock(mutex_);
+	std::vector<Task *> done;
+
+	for (Member &member : members_)
+		if (member.task != nullptr && member.is_done)
+			done.push_back(std::exchange(member.task, nullptr));
+	busy_ -= done.size();
+	return done;
+}
+
+void
+Crew::notify(const Task &task) const
+{
+	for (const Member &member : members_)
+		if (member.task == &task)
+			member.bell.ring();
+}
+
+void
+Crew::serve(Member &member)
+{
+	std::unique_lock lock(mutex_);
+
+	for (;;)
+	{
+		member.assigned.wait(lock, [&] { return is_ending_ || (member.task != nullptr && !member.is_done); });
+		if (is_ending_)
+			return;
+
+		Task &task = *member.task;
+		const Clock::time_point start = Clock::now();
+
+		lock.unlock();
+		task.verdict = verdict_of(*member.handler, task, member.bell);
+		task.duration = Clock::now() - start;
+		lock.lock();
+		member.is_done = true;
+		bell_.ring();
+	}
+}
+
+} // namespace queen::cli

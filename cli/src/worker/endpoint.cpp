@@ -1,0 +1,376 @@
+/*
+ * endpoint.cpp: posts each message to a URL. See endpoint.h.
+ *
+ * The address comes from the command line alone: no redirect is followed, and what a message contributes to the headers
+ * is encoded. An error never names the URL, and quotes the response only with the credentials taken out.
+ */
+#include "worker/endpoint.h"
+
+#include <curl/curl.h>
+#include <strings.h>
+
+#include <fmt/format.h>
+
+#include <charconv>
+#include <cstring>
+#include <ctime>
+
+#include "base/error.h"
+#include "worker/signature.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using namespace std::chrono_literals;
+
+constexpr size_t longest_response = 256 * 1024; /* headers and body */
+constexpr size_t longest_quotation = 500;
+
+/* Servers refuse a request with more than 8 kB of headers. */
+constexpr size_t longest_message_headers = 4000;
+
+constexpr std::chrono::seconds longest_retry_after = 24h;
+constexpr Milliseconds connect_timeout = 10s;
+
+/* What all requests share. */
+struct Endpoint
+{
+	EndpointOptions options;
+	std::vector<std::string> keys;
+	std::vector<std::string> credentials; /* the longest first */
+};
+
+bool
+is_named(const std::string &header, std::string_view name)
+{
+	return strncasecmp(header.c_str(), name.data(), name.size()) == 0;
+}
+
+/* Returns its value. */
+std::string
+check_header(const std::string &header, size_t number)
+{
+	const size_t colon = header.find(':');
+	const auto is_token = [](unsigned char byte) { return std::isalnum(byte) || (byte != 0 && std::strchr("!#$%&'*+-.^_`|~", byte)); };
+	const auto is_control = [](unsigned char byte) { return std::iscntrl(byte) && byte != '\t'; };
+	const size_t value = header.find_first_not_of(" \t", colon + 1);
+
+	if (colon == 0 || colon == std::string::npos || value == std::string::npos ||
+		!std::all_of(header.data(), header.data() + colon, is_token) ||
+		std::any_of(header.begin(), header.end(), is_control))
+		throw UsageError(fmt::format("header {} of option --header is invalid", number),
+						 "It must be \"Name: value\", on one line, and the value must not be empty.");
+	for (const char *name : {"Content-Length:", "Transfer-Encoding:", "Idempotency-Key:", "webhook-id:",
+							 "webhook-timestamp:", "webhook-signature:", "traceparent:", "tracestate:", "Queen-"})
+		if (is_named(header, name))
+			throw UsageError(fmt::format("header {} cannot be set, because it describes the message", header.substr(0, colon)));
+	return header.substr(value, header.find_last_not_of(" \t") + 1 - value);
+}
+
+/* Add the text and its parts, unless they are too short to be secret. */
+void
+add_credentials(std::vector<std::string> &credentials, const std::string &text, const char *separators, size_t least)
+{
+	for (size_t at = 0, end = 0; at < text.size(); at = end + 1)
+	{
+		end = std::min(text.find_first_of(separators, at), text.size());
+		if (end - at >= least)
+			credentials.push_back(text.substr(at, end - at));
+	}
+	if (text.size() >= least)
+		credentials.push_back(text);
+}
+
+/* Returns what may be secret in it: some services have their token in the path. */
+std::vector<std::string>
+check_url(const std::string &text)
+{
+	const std::unique_ptr<CURLU, void (*)(CURLU *)> url(curl_url(), curl_url_cleanup);
+	const CURLUcode parsed = curl_url_set(url.get(), CURLUPART_URL, text.c_str(), 0);
+	const auto part = [&](CURLUPart which, unsigned flags) {
+		char *found = nullptr;
+
+		curl_url_get(url.get(), which, &found, flags);
+
+		const std::unique_ptr<char, void (*)(void *)> owner(found, curl_free);
+
+		return std::string(found != nullptr ? found : "");
+	};
+	const std::string scheme = part(CURLUPART_SCHEME, 0);
+	const std::string user = part(CURLUPART_USER, CURLU_URLDECODE);
+	const std::string password = part(CURLUPART_PASSWORD, CURLU_URLDECODE);
+	std::vector<std::string> credentials;
+
+	if (parsed != CURLUE_OK || (scheme != "http" && scheme != "https"))
+		throw UsageError(fmt::format("invalid value for option --url: {}",
+									 curl_url_strerror(parsed != CURLUE_OK ? parsed : CURLUE_UNSUPPORTED_SCHEME)),
+						 "It must begin with http:// or https://.");
+	for (const unsigned flags : {0, CURLU_URLDECODE})
+	{
+		add_credentials(credentials, part(password.empty() ? CURLUPART_USER : CURLUPART_PASSWORD, flags), "", 1);
+		add_credentials(credentials, part(CURLUPART_QUERY, flags), "&=", 6);
+		add_credentials(credentials, part(CURLUPART_PATH, flags), "/", 16);
+	}
+	if (!user.empty() || !password.empty())
+		credentials.push_back(base64_of(user + ":" + password));
+	return credentials;
+}
+
+/* Only what a header cannot carry is encoded, so that plain names and most JSON stay readable. */
+std::string
+percent_encoded(std::string_view text)
+{
+	std::string encoded;
+
+	for (size_t i = 0; i < text.size(); i++)
+	{
+		const auto byte = static_cast<unsigned char>(text[i]);
+
+		if ((byte > ' ' && byte <= '~' && byte != '%') || (byte == ' ' && i > 0 && i + 1 < text.size()))
+			encoded += text[i];
+		else
+			encoded += fmt::format("%{:02X}", byte);
+	}
+	return encoded;
+}
+
+class EndpointHandler : public Handler
+{
+  public:
+	explicit EndpointHandler(std::shared_ptr<const Endpoint> endpoint) : endpoint_(std::move(endpoint))
+	{
+		const Milliseconds timeout = endpoint_->options.timeout;
+
+		if (!multi_ || !easy_)
+			throw std::bad_alloc();
+		set(CURLOPT_URL, endpoint_->options.url.c_str());
+		set(CURLOPT_NOSIGNAL, 1L);
+		set(CURLOPT_TCP_KEEPALIVE, 1L);
+		set(CURLOPT_USERAGENT, "queen/" QUEEN_VERSION);
+		set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::min<std::int64_t>(timeout.count(), INT32_MAX)));
+		set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(connect_timeout.count()));
+		set(CURLOPT_HEADERFUNCTION, receive<false>);
+		set(CURLOPT_HEADERDATA, this);
+		set(CURLOPT_WRITEFUNCTION, receive<true>);
+		set(CURLOPT_WRITEDATA, this);
+		/* libcurl leaves this variable, which OpenSSL documents, to its callers */
+		if (const char *authorities = std::getenv("SSL_CERT_FILE"))
+			set(CURLOPT_CAINFO, authorities);
+	}
+
+	Verdict
+	handle(const Task &task, const Bell &bell) override
+	{
+		const HeaderList headers = headers_for(task.delivery);
+
+		body_.clear();
+		received_ = 0;
+		set(CURLOPT_HTTPHEADER, headers.get());
+		set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(task.delivery.body.size()));
+		set(CURLOPT_POSTFIELDS, task.delivery.body.data());
+
+		const std::optional<CURLcode> result = transfer(task, bell);
+		const long status = number(CURLINFO_RESPONSE_CODE);
+
+		/* the status is the answer, whatever has become of the body */
+		if (received_ > 0 && status >= 200)
+			return after_response(status);
+		if (!result)
+			return {Verdict::interrupted, task.interruption != nullptr ? task.interruption.load() : lease_ran_out};
+
+		const bool was_sent = number(CURLINFO_REQUEST_SIZE) > 0;
+		const long system_error = number(CURLINFO_OS_ERRNO);
+		std::string error = curl_easy_strerror(*result);
+
+		if (was_sent && *result == CURLE_OPERATION_TIMEDOUT)
+			return timed_out(endpoint_->options.timeout);
+		if (*result == CURLE_COULDNT_CONNECT && system_error != 0)
+			error = std::strerror(static_cast<int>(system_error));
+		return {was_sent ? Verdict::unanswered : Verdict::unavailable,
+				(was_sent ? "no response from the URL: " : "could not connect to the URL: ") + error};
+	}
+
+  private:
+	using HeaderList = std::unique_ptr<curl_slist, void (*)(curl_slist *)>;
+
+	template <typename Value>
+	void
+	set(CURLoption option, Value value)
+	{
+		if (const CURLcode result = curl_easy_setopt(easy_.get(), option, value); result != CURLE_OK)
+			throw Error(std::string("could not prepare the request: ") + curl_easy_strerror(result));
+	}
+
+	long
+	number(CURLINFO which) const
+	{
+		long value = 0;
+
+		curl_easy_getinfo(easy_.get(), which, &value);
+		return value;
+	}
+
+	template <bool is_body>
+	static size_t
+	receive(char *data, size_t, size_t size, void *handler) noexcept
+	{
+		auto &self = *static_cast<EndpointHandler *>(handler);
+
+		if (is_body)
+			self.body_.append(data, size);
+		self.received_ += size;
+		return self.received_ <= longest_response ? size : 0;
+	}
+
+	HeaderList
+	headers_for(const Delivery &delivery) const
+	{
+		const std::vector<std::string> &extra = endpoint_->options.headers;
+		const std::string timestamp = std::to_string(std::time(nullptr));
+		const std::string message_headers = percent_encoded(std::string_view(delivery.headers).substr(0, longest_message_headers + 1));
+		const bool has_type = std::any_of(extra.begin(), extra.end(), [](const std::string &header) { return is_named(header, "Content-Type:"); });
+		const std::pair<const char *, std::string> ours[] = {
+			{"Content-Type: ", has_type ? "" : delivery.content_type()},
+			{"Idempotency-Key: ", delivery.idempotency_key},
+			{"webhook-id: ", delivery.idempotency_key},
+			{"webhook-timestamp: ", timestamp},
+			{"webhook-signature: ", endpoint_->keys.empty() ? "" : signatures(endpoint_->keys, delivery.idempotency_key, timestamp, delivery.body)},
+			{"traceparent: ", delivery.traceparent},
+			{"tracestate: ", delivery.tracestate},
+			{"Queen-Queue: ", percent_encoded(delivery.queue)},
+			{"Queen-Message-Id: ", delivery.message_id},
+			{"Queen-Attempt: ", delivery.attempt},
+			{"Queen-Key: ", percent_encoded(delivery.key)},
+			{"Queen-Group: ", percent_encoded(delivery.group)},
+			{"Queen-Partition: ", percent_encoded(delivery.partition)},
+			{"Queen-Offset: ", delivery.offset},
+			{"Queen-Headers: ", message_headers.size() <= longest_message_headers ? message_headers : ""},
+		};
+		/* without this one, a large request would wait a second for a server that does not know 100 Continue */
+		HeaderList list(curl_slist_append(nullptr, "Expect:"), curl_slist_free_all);
+		const auto add = [&](const std::string &header) {
+			if (!list || curl_slist_append(list.get(), header.c_str()) == nullptr)
+				throw std::bad_alloc();
+		};
+
+		for (const auto &[name, value] : ours)
+			if (!value.empty())
+				add(name + value);
+		std::for_each(extra.begin(), extra.end(), add);
+		return list;
+	}
+
+	/* Returns nothing if the task was interrupted, which closes the connection. */
+	std::optional<CURLcode>
+	transfer(const Task &task, const Bell &bell)
+	{
+		std::optional<CURLcode> result;
+
+		curl_multi_add_handle(multi_.get(), easy_.get());
+		for (int count = 0; !result && task.interruption == nullptr && Clock::now() < task.held_until.load();)
+		{
+			curl_waitfd changed = {bell.get(), CURL_WAIT_POLLIN, 0};
+
+			if (curl_multi_perform(multi_.get(), &count) != CURLM_OK)
+				result = CURLE_OUT_OF_MEMORY;
+			else if (const CURLMsg *done = curl_multi_info_read(multi_.get(), &count))
+				result = done->data.result;
+			else
+				curl_multi_poll(multi_.get(), &changed, 1, milliseconds_until(task.held_until), nullptr);
+			if (changed.revents != 0)
+				bell.clear();
+		}
+		curl_multi_remove_handle(multi_.get(), easy_.get());
+		return result;
+	}
+
+	Verdict
+	after_response(long status)
+	{
+		if (status < 300)
+			return {Verdict::completed};
+
+		const Verdict::Kind kind = status == 422				   ? Verdict::hopeless
+								   : status == 429				   ? Verdict::unavailable
+								   : status >= 502 && status <= 504 ? Verdict::unanswered
+																   : Verdict::failed;
+
+		return {kind, fmt::format("HTTP status {}{}", status, status < 400 ? " (redirects are not followed)" : quotation()),
+				kind != Verdict::hopeless ? retry_after() : std::nullopt};
+	}
+
+	/* The start of the response. Error pages like to repeat the request. */
+	std::string
+	quotation()
+	{
+		for (const std::string &credential : endpoint_->credentials)
+			for (size_t at = 0; (at = body_.find(credential, at)) != std::string::npos; at += credential.size())
+				std::fill_n(body_.begin() + static_cast<std::ptrdiff_t>(at), credential.size(), '*');
+		body_.resize(std::min(body_.size(), longest_quotation));
+		body_.erase(body_.find_last_not_of(" \t\r\n") + 1);
+		return body_.empty() ? "" : ": " + body_;
+	}
+
+	std::string
+	response_header(const char *name) const
+	{
+		curl_header *header = nullptr;
+
+		return curl_easy_header(easy_.get(), name, 0, CURLH_HEADER, -1, &header) == CURLHE_OK ? header->value : "";
+	}
+
+	/* A date counts from the response's own, since the endpoint's clock may differ from ours. */
+	std::optional<Milliseconds>
+	retry_after() const
+	{
+		const std::string value = response_header("Retry-After");
+		std::int64_t seconds = longest_retry_after.count(); /* which a number that is out of range leaves as it is */
+
+		if (value.find_first_not_of("0123456789") != std::string::npos)
+		{
+			const std::time_t now = curl_getdate(response_header("Date").c_str(), nullptr);
+
+			seconds = curl_getdate(value.c_str(), nullptr) - (now >= 0 ? now : std::time(nullptr));
+		}
+		else
+			std::from_chars(value.data(), value.data() + value.size(), seconds);
+		if (value.empty() || seconds <= 0)
+			return std::nullopt;
+		return std::min(std::chrono::seconds(seconds), longest_retry_after);
+	}
+
+	const std::shared_ptr<const Endpoint> endpoint_;
+	const std::unique_ptr<CURLM, CURLMcode (*)(CURLM *)> multi_{curl_multi_init(), curl_multi_cleanup};
+	const std::unique_ptr<CURL, void (*)(CURL *)> easy_{curl_easy_init(), curl_easy_cleanup};
+	std::string body_;
+	size_t received_ = 0;
+};
+
+} // namespace
+
+HandlerFactory
+endpoint_handlers(const EndpointOptions &options)
+{
+	if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
+		throw Error("could not initialize libcurl");
+
+	Endpoint endpoint = {options, {}, check_url(options.url)};
+
+	for (size_t i = 0; i < options.headers.size(); i++)
+		add_credentials(endpoint.credentials, check_header(options.headers[i], i + 1), " =;,", 6);
+	if (options.secrets)
+	{
+		endpoint.keys = signing_keys(*options.secrets);
+		add_credentials(endpoint.credentials, *options.secrets, " \t\r\n_=", 6);
+	}
+	std::sort(endpoint.credentials.begin(), endpoint.credentials.end(),
+			  [](const std::string &one, const std::string &other) { return one.size() > other.size(); });
+	return [shared = std::make_shared<const Endpoint>(std::move(endpoint))] {
+		return std::make_unique<EndpointHandler>(shared);
+	};
+}
+
+} // namespace queen::cli

@@ -1,0 +1,120 @@
+/*
+ * task.h: one delivery of a message, from the moment it is taken until its verdict is recorded.
+ */
+#ifndef QUEEN_CLI_WORKER_TASK_H
+#define QUEEN_CLI_WORKER_TASK_H
+
+#include <atomic>
+#include <functional>
+#include <memory>
+
+#include "db/statement.h"
+#include "worker/system.h"
+
+namespace queen::cli
+{
+
+/* A text that does not apply is empty. */
+struct Delivery
+{
+	std::string queue;
+	std::string message_id;
+	std::string idempotency_key;
+	std::string attempt;
+	std::string key;
+	std::string group;
+	std::string partition;
+	std::string offset;
+	std::string headers;
+	std::string traceparent;
+	std::string tracestate;
+	std::string body;
+	bool is_json = false;
+
+	std::string token; /* the lease, or the receipt */
+	Milliseconds lease_time{};
+
+	bool
+	is_job() const
+	{
+		return partition.empty();
+	}
+
+	const char *
+	content_type() const
+	{
+		return is_json ? "application/json" : "application/octet-stream";
+	}
+};
+
+struct Verdict
+{
+	enum Kind
+	{
+		completed,
+		failed,
+		hopeless,	 /* a dead letter at once */
+		unanswered,	 /* the handler seems to be down, though this message may be the cause */
+		unavailable, /* the handler is down or busy, whatever the message */
+		interrupted, /* by the worker */
+		broken,		 /* the handler cannot work at all, so the worker stops */
+	};
+
+	Kind kind = interrupted;
+	std::string error;
+	std::optional<Milliseconds> delay; /* until the next delivery */
+
+	/* Otherwise the message is given back. */
+	bool
+	is_attempt() const
+	{
+		return kind == completed || kind == failed || kind == hopeless;
+	}
+};
+
+inline Verdict
+timed_out(Milliseconds timeout)
+{
+	return {Verdict::failed, "timed out after " + std::to_string(timeout.count()) + " ms"};
+}
+
+struct Task
+{
+	Delivery delivery;
+
+	/* The work must be dead by then, because the message may go to another worker. Heartbeats move it. */
+	std::atomic<Clock::time_point> held_until;
+
+	/* Set to a literal that says why the work is to end. */
+	std::atomic<const char *> interruption = nullptr;
+
+	/* The handler's thread sets these. */
+	Verdict verdict;
+	Clock::duration duration{};
+
+	/* The rest belongs to the main thread. */
+	size_t source = 0;
+	Clock::time_point heartbeat_at;
+	Clock::time_point record_at; /* a log has no postponement, so its lease is kept meanwhile */
+	bool is_decided = false;
+	bool is_lost = false;
+	bool is_in_doubt = false; /* the connection was lost while the verdict was being recorded */
+};
+
+inline constexpr const char *lease_ran_out = "the lease could not be extended in time";
+
+/* Does the work of one task at a time. */
+class Handler
+{
+  public:
+	virtual ~Handler() = default;
+
+	/* The bell rings when held_until or interruption has changed. */
+	virtual Verdict handle(const Task &task, const Bell &bell) = 0;
+};
+
+using HandlerFactory = std::function<std::unique_ptr<Handler>()>;
+
+} // namespace queen::cli
+
+#endif
