@@ -76,7 +76,7 @@ std::string escaped(std::string_view text);
 
 /*
  * Fill cli/assets/NAME.html. In it, {{>other}} is cli/assets/partials/other.html, and what is written as href="/,
- * src="/ or action="/ gets Url::prefix.
+ * src="/ or action="/ gets Url::prefix, which is also {{root}}.
  */
 std::string render(const std::string &name, const Data &data, const Data &fallback = {});
 

@@ -3,6 +3,7 @@
  */
 #include "ui/page.h"
 
+#include <algorithm>
 #include <charconv>
 
 #include <fmt/format.h>
@@ -27,7 +28,15 @@ registry()
 
 PageEntry::PageEntry(Page page)
 {
-	registry().push_back(page);
+	const auto is_later = [&](const Page &other) { return other.position > page.position; };
+
+	registry().insert(std::find_if(registry().begin(), registry().end(), is_later), page);
+}
+
+const std::vector<Page> &
+all_pages()
+{
+	return registry();
 }
 
 const Page *

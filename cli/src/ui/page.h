@@ -12,7 +12,7 @@
  *		return Response::page("schedules", "Schedules", data);
  *	}
  *
- *	const PageEntry entry({"/schedules", show, "schedules"});
+ *	const PageEntry entry({"/schedules", show, "Schedules", 50});
  *
  * An Error that leaves the function becomes a page of its own. Several requests are served at a time.
  */
@@ -74,8 +74,10 @@ struct Response
 	using Write = std::function<void(std::string_view)>;
 
 	/*
-	 * cli/assets/pages/NAME.html as {{content}} of cli/assets/layout.html. Both see data, and behind it title, here (the
-	 * address), in_SECTION, read_only, database, user, csrf, can_log_out, and bare (before a login).
+	 * cli/assets/pages/NAME.html as {{content}} of cli/assets/layout.html. Both see data, and behind it:
+	 *	title, page (NAME), here (the address), can_act, read_only, database, role, flash (what an action has done),
+	 *	navigation (label, url, path, current; none before a login), logout (where a form with the field csrf posts to;
+	 *	only after a login as a role), csrf, assets_version (for /assets/queen.css?v={{assets_version}}).
 	 */
 	static Response page(std::string name, std::string title, Data data);
 
@@ -97,7 +99,9 @@ struct Page
 {
 	const char *path;
 	Response (*get)(Request &);
-	const char *section = ""; /* its entry of the navigation: overview, queues, messages, dead or schedules */
+	const char *label = nullptr;		   /* in the navigation; null: not there */
+	int position = 0;					   /* overview 10, queues 20, messages 30, dead letters 40, schedules 50 */
+	const char *under = nullptr;		   /* without a label: the path of the entry that is marked as current */
 	Response (*post)(Request &) = nullptr; /* called only with the right Origin and CSRF token, never if read-only */
 };
 
@@ -106,6 +110,9 @@ struct PageEntry
 {
 	explicit PageEntry(Page page);
 };
+
+/* By position. */
+const std::vector<Page> &all_pages();
 
 /* Null if there is none. */
 const Page *page_at(std::string_view path);

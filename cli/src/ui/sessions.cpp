@@ -58,14 +58,14 @@ is_same_secret(std::string_view one, std::string_view other)
 }
 
 void
-Session::set_flash(Data outcome)
+Session::set_flash(Flash flash)
 {
 	const std::lock_guard lock(mutex_);
 
-	flash_ = std::move(outcome);
+	flash_ = std::move(flash);
 }
 
-Data
+Flash
 Session::take_flash()
 {
 	const std::lock_guard lock(mutex_);

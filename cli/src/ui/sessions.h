@@ -6,7 +6,6 @@
 
 #include <map>
 
-#include "ui/data.h"
 #include "ui/pool.h"
 
 namespace queen::cli::ui
@@ -18,11 +17,17 @@ std::string new_secret();
 /* Its time tells nothing about either text. */
 bool is_same_secret(std::string_view one, std::string_view other);
 
+struct Flash
+{
+	std::string text;
+	bool is_warning = false;
+};
+
 struct Session
 {
 	/* Keep the outcome of an action for the next page. It never travels in an address, where anybody could write one. */
-	void set_flash(Data outcome);
-	Data take_flash();
+	void set_flash(Flash flash);
+	Flash take_flash();
 
 	std::shared_ptr<Pool> pool;
 	Clock::time_point expires;
@@ -34,7 +39,7 @@ struct Session
 
   private:
 	std::mutex mutex_;
-	Data flash_;
+	Flash flash_;
 };
 
 class Sessions

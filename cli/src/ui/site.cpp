@@ -49,7 +49,7 @@ fields_of(const HttpRequest &http, size_t most_bytes)
 
 /* They hold no secret, and the login page needs them. Templates are not served. */
 Response
-asset_at(const Url &url, const std::string &cached_tag)
+asset_at(const Url &url)
 {
 	static const std::map<std::string, const char *> types = {
 		{"css", "text/css; charset=utf-8"}, {"js", "text/javascript; charset=utf-8"}, {"svg", "image/svg+xml"}};
@@ -58,14 +58,10 @@ asset_at(const Url &url, const std::string &cached_tag)
 
 	if (asset == assets.end() || type == types.end())
 		throw Refusal(404, "there is no such file");
-
-	const std::string tag = fmt::format("\"{}\"", assets_version);
-	const bool is_cached = cached_tag.ends_with(tag);
-
-	return {.status = is_cached ? 304 : 200,
-			.headers = {{"Cache-Control", "no-cache"}, {"ETag", tag}},
-			.content_type = type->second,
-			.body = std::string(is_cached ? "" : asset->second)};
+	return {
+		.headers = {{"Cache-Control", url.find("v") == assets_version ? "max-age=31536000, immutable" : "no-cache"}},
+		.content_type = type->second,
+		.body = std::string(asset->second)};
 }
 
 /* The status and the title of the page that shows an error. */
@@ -253,7 +249,7 @@ Site::route(Visit &visit)
 
 	check_source(http);
 	if (url.path.starts_with("/assets/"))
-		return asset_at(url, http.header("if-none-match"));
+		return asset_at(url);
 	visit.session = session_of(http);
 	if (url.path == "/login" && is_post)
 		return log_in(visit, fields_of(http, most_login_bytes), here);
@@ -314,25 +310,36 @@ void
 Site::dress(const Visit &visit, Response &response) const
 {
 	const Page *page = page_at(visit.url.path);
-	Data common = {{"bare", !visit.session}, {"read_only", options_.is_read_only}};
+	Data common = {{"page", response.template_name},
+				   {"can_act", !options_.is_read_only},
+				   {"read_only", options_.is_read_only},
+				   {"assets_version", assets_version}};
+	std::string warning;
 
 	if (visit.session)
 	{
 		const Pool::Names names = visit.session->pool->names();
+		const std::string current = page != nullptr && page->under != nullptr ? page->under : visit.url.path;
+		/* not for a page that refreshes itself in another tab */
+		const Flash flash = visit.http.header("x-queen-refresh").empty() ? visit.session->take_flash() : Flash();
 
-		if (page != nullptr)
-			common[std::string("in_") + page->section] = true;
+		for (const Page &entry : all_pages())
+			if (entry.label != nullptr)
+				common["navigation"].add({{"label", entry.label},
+										  {"url", Url(entry.path)},
+										  {"path", entry.path},
+										  {"current", current == entry.path}});
 		common["here"] = visit.url;
 		common["database"] = names.database;
-		common["user"] = names.role;
+		common["role"] = names.role;
 		common["csrf"] = visit.session->csrf;
-		common["can_log_out"] = !options_.token;
-		/* not for a page that refreshes itself in another tab */
-		if (visit.http.header("x-queen-refresh").empty())
-			common["flash"] = visit.session->take_flash();
+		common["logout"] = options_.token ? Data() : Data(Url("/logout"));
+		if (flash.is_warning)
+			warning = render("partials/problem", {{"problem", Error(flash.text)}});
+		else
+			common["flash"] = flash.text;
 	}
-	response.data["content"] =
-		Data::html(render("partials/flash", common) + render("pages/" + response.template_name, response.data, common));
+	response.data["content"] = Data::html(warning + render("pages/" + response.template_name, response.data, common));
 	response.body = render("layout", response.data, common);
 }
 

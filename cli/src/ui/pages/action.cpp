@@ -1,0 +1,188 @@
+/*
+ * action.cpp: the page on which any action is confirmed. GET shows what it would do, and POST does it.
+ */
+#include <fmt/format.h>
+
+#include "actions/action.h"
+#include "base/text.h"
+#include "ui/page.h"
+#include "ui/sessions.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+/* Nobody wants the retry of a million messages to be cancelled like a slow page. */
+constexpr std::chrono::minutes action_time_limit(10);
+
+/* Checkboxes repeat "id". Of any other repeated parameter, one value would be silently ignored. */
+ActionParameters
+parameters_of(const std::vector<Url::Parameter> &given)
+{
+	ActionParameters parameters;
+
+	for (const auto &[name, value] : given)
+	{
+		if (name == "do" || name == "back")
+			continue;
+
+		const auto [entry, is_new] = parameters.try_emplace(name, value);
+
+		if (!is_new && name != "id")
+			throw UsageError("parameter \"" + name + "\" is given more than once");
+		if (!is_new)
+			entry->second += "," + value;
+	}
+	return parameters;
+}
+
+/* What the confirmation has shown, and over it what was typed there. */
+ActionParameters
+confirmed_parameters(const Url &form)
+{
+	ActionParameters parameters = parameters_of(parse_parameters(form.find("shown").value_or("")));
+
+	for (auto [name, value] : form.parameters)
+	{
+		/* a browser sends each line break as CR LF */
+		std::erase(value, '\r');
+		if (name != "csrf" && name != "shown" && name != "preview")
+			parameters[name] = value;
+	}
+	return parameters;
+}
+
+Data
+data_of(const ActionInput &input, bool is_first)
+{
+	Data data = {{"name", input.name},
+				 {"label", input.label},
+				 {"value", Data::exact(input.value)},
+				 {"help", input.help},
+				 {"is_first", is_first},
+				 {"is_multiline", input.is_multiline || input.value.find('\n') != std::string::npos},
+				 {"has_choices", !input.choices.empty()}};
+
+	for (const std::string &choice : input.choices)
+		data["choices"].add({{"choice", choice}, {"is_chosen", choice == input.value}});
+	return data;
+}
+
+Response
+confirmation(const Request &request, const Preview &preview, const Data &problem = {})
+{
+	Url shown("");
+
+	shown.parameters.assign(preview.parameters.begin(), preview.parameters.end());
+
+	/* one encoded field, because a browser changes the line breaks in a name */
+	Data data = {{"shown", shown.target().erase(0, 1)},
+				 {"verb", preview.verb},
+				 {"effect", preview.effect},
+				 {"touches", preview.touches},
+				 {"obstacle", preview.obstacle},
+				 {"destroys", preview.destroys},
+				 {"sql", preview.statement.text().empty() ? "" : preview.statement.shown() + ";"},
+				 {"has_facts", !preview.facts.empty()},
+				 {"has_inputs", !preview.inputs.empty()},
+				 {"back", way_back(request.url)},
+				 {"problem", problem}};
+
+	for (const ActionFact &fact : preview.facts)
+		data["facts"].add({{"label", fact.label}, {"value", fact.value}});
+	for (const ActionInput &input : preview.inputs)
+		data["inputs"].add(data_of(input, &input == &preview.inputs.front()));
+	return Response::page("action", preview.title, std::move(data));
+}
+
+/* The confirmation again, with all that was typed, even if that is what the action cannot be previewed with. */
+Response
+confirmation_after(Request &request, const Url &form, const Error &error)
+{
+	const std::string name = request.required("do");
+	const ActionParameters typed = confirmed_parameters(form);
+	Preview preview;
+	Data ignored;
+
+	if (!request.part(ignored, [&](Data &) { preview = preview_action(request.db(), name, typed); }))
+	{
+		preview = preview_action(request.db(), name, parameters_of(request.url.parameters));
+		preview.statement = Statement();
+		for (ActionInput &input : preview.inputs)
+			if (typed.contains(input.name))
+				input.value = typed.at(input.name);
+	}
+
+	Response response = confirmation(request, preview, error);
+
+	response.status = error.sqlstate == "42501" ? 403 : 422;
+	return response;
+}
+
+/* A request to stop lets it finish. */
+Outcome
+carry_out(Request &request, const std::string &name, const ActionParameters &parameters)
+{
+	Connection &connection = request.db();
+	const std::chrono::milliseconds page_limit = connection.time_limit;
+	const std::shared_ptr<void> restore(nullptr, [&](void *) { connection.time_limit = page_limit; });
+
+	if (page_limit.count() > 0)
+		connection.time_limit = std::max<std::chrono::milliseconds>(page_limit, action_time_limit);
+	connection.cancel_descriptor = -1;
+	try
+	{
+		return run_action(connection, name, parameters);
+	}
+	catch (ConnectionError &error)
+	{
+		error.hint = "The action may or may not have been done. Look at the queue before you repeat it.";
+		throw;
+	}
+}
+
+Response
+show(Request &request)
+{
+	return confirmation(request,
+						preview_action(request.db(), request.required("do"), parameters_of(request.url.parameters)));
+}
+
+Response
+act(Request &request)
+{
+	const std::string name = request.required("do");
+	Url form;
+
+	form.parameters = request.form;
+
+	const ActionParameters parameters = confirmed_parameters(form);
+
+	try
+	{
+		if (form.find("preview"))
+			return confirmation(request, preview_action(request.db(), name, parameters));
+
+		const Outcome outcome = carry_out(request, name, parameters);
+
+		fmt::print(stderr, "queen: role \"{}\", {} on queue \"{}\": {}\n",
+				   for_terminal(request.session->pool->names().role), name, for_terminal(parameters.at("queue")),
+				   for_terminal(outcome.sentence));
+		request.session->set_flash({outcome.sentence, !outcome.succeeded});
+		return Response::redirect(way_back(request.url));
+	}
+	catch (const Error &error)
+	{
+		if (error.status == ExitStatus::no_connection || error.status == ExitStatus::interrupted)
+			throw;
+		return confirmation_after(request, form, error);
+	}
+}
+
+const PageEntry entry({.path = "/action", .get = show, .post = act});
+
+} // namespace
+
+} // namespace queen::cli::ui
