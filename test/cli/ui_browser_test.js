@@ -14,13 +14,12 @@ test('the token leaves the address', async (t) => {
 
 test('a confirmation keeps its SQL in step with its fields, and returns with the outcome', async (t) => {
   t.sql("SELECT queen.create_queue('mail', 'work')");
-  const page = await t.open('/action?do=configure&queue=mail&option=max_attempts');
+  const page = await t.open('/action?do=configure&queue=mail&option=max_deliveries');
 
   await page.getByLabel('Value').fill('17');
   await page.locator('pre.sql', { hasText: '17' }).waitFor();
-  await page.screenshot({ path: '/var/tmp/web-action.png' });
   await page.getByRole('button', { name: 'Change' }).click();
-  await page.getByRole('status').filter({ hasText: 'max_attempts' }).waitFor();
+  await page.getByRole('status').filter({ hasText: 'max_deliveries' }).waitFor();
 });
 
 main();

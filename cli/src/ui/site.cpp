@@ -314,7 +314,6 @@ Site::dress(const Visit &visit, Response &response) const
 				   {"can_act", !options_.is_read_only},
 				   {"read_only", options_.is_read_only},
 				   {"assets_version", assets_version}};
-	std::string warning;
 
 	if (visit.session)
 	{
@@ -334,12 +333,10 @@ Site::dress(const Visit &visit, Response &response) const
 		common["role"] = names.role;
 		common["csrf"] = visit.session->csrf;
 		common["logout"] = options_.token ? Data() : Data(Url("/logout"));
-		if (flash.is_warning)
-			warning = render("partials/problem", {{"problem", Error(flash.text)}});
-		else
-			common["flash"] = flash.text;
+		if (!flash.text.empty())
+			common["flash"] = {{"sentence", flash.text}, {"succeeded", !flash.is_warning}};
 	}
-	response.data["content"] = Data::html(warning + render("pages/" + response.template_name, response.data, common));
+	response.data["content"] = Data::html(render("pages/" + response.template_name, response.data, common));
 	response.body = render("layout", response.data, common);
 }
 
