@@ -69,27 +69,14 @@ definition_for(const std::string &name, const ActionParameters &parameters)
 	return *found;
 }
 
-/* Fills in the plan, then does the rest. The server's refusal names a function, and the user needs to know the right. */
 void
-follow(const Definition &definition, Plan &plan, const std::function<void()> &rest)
+fill(Plan &plan, const Definition &definition)
 {
-	try
-	{
-		if (definition.plan != plan_create_queue)
-			plan.required("queue");
-		definition.plan(plan);
-		if (!plan.obstacle.empty())
-			plan.statement = Statement();
-		rest();
-	}
-	catch (Error &error)
-	{
-		if (error.sqlstate == "42501")
-			error.hint = std::string("This needs the ") + definition.right + " right for queue " +
-						 in_quotes(plan.queue) + ", which the extension's owner gives with queen.grant_" +
-						 definition.right + "().";
-		throw;
-	}
+	if (definition.plan != plan_create_queue)
+		plan.required("queue");
+	definition.plan(plan);
+	if (!plan.obstacle.empty())
+		plan.statement = Statement();
 }
 
 Outcome
@@ -116,23 +103,43 @@ carry_out(const Plan &plan)
 
 } // namespace
 
+void
+needing_right(const std::string &right, const std::function<void()> &work)
+{
+	try
+	{
+		work();
+	}
+	catch (Error &error)
+	{
+		if (error.sqlstate == "42501")
+			error.hint = "This needs the " + right + " right for the queue, which queen.grant_" + right + "() gives.";
+		throw;
+	}
+}
+
 Preview
 preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
 			   std::chrono::milliseconds patience)
 {
+	const Definition &definition = definition_for(name, parameters);
 	Plan plan(connection, parameters, patience);
 
-	follow(definition_for(name, parameters), plan, [] {});
+	needing_right(definition.right, [&] { fill(plan, definition); });
 	return static_cast<const Preview &>(plan);
 }
 
 Outcome
 run_action(Connection &connection, const std::string &name, const ActionParameters &parameters)
 {
+	const Definition &definition = definition_for(name, parameters);
 	Plan plan(connection, parameters, std::nullopt);
 	Outcome outcome;
 
-	follow(definition_for(name, parameters), plan, [&] { outcome = carry_out(plan); });
+	needing_right(definition.right, [&] {
+		fill(plan, definition);
+		outcome = carry_out(plan);
+	});
 	return outcome;
 }
 

@@ -68,6 +68,9 @@ Preview preview_action(Connection &connection, const std::string &name, const Ac
 
 Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters);
 
+/* If the server refuses some of the work, it names a function. This adds the right that the role lacks. */
+void needing_right(const std::string &right, const std::function<void()> &work);
+
 } // namespace queen::cli
 
 #endif

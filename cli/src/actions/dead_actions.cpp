@@ -7,6 +7,7 @@
 #include <set>
 
 #include "actions/plan.h"
+#include "output/units.h"
 #include "queries/dead_letters.h"
 
 namespace queen::cli
@@ -95,7 +96,7 @@ count_and_bound(Plan &plan)
 
 	if (!found || (*found)[0][1].boolean())
 	{
-		plan.touches = most ? "up to " + number_of(*most, letter) : "more dead letters than could be counted in time";
+		plan.touches = most ? "up to " + counted(*most, letter) : "more dead letters than could be counted in time";
 		return;
 	}
 	plan.touch(std::min(found->value().integer(), most.value_or(INT32_MAX)), letter);
@@ -142,7 +143,7 @@ judge_by_count(Plan &plan, const char *done, const std::string &ending, const Le
 {
 	plan.judge = [=, wanted = std::ssize(letters.dead_ids) + letters.missing](const Result &result) {
 		const std::int64_t count = result.value().integer();
-		const std::string sentence = fmt::format("{} {}{}.", done, number_of(count, letter), ending);
+		const std::string sentence = fmt::format("{} {}{}.", done, counted(count, letter), ending);
 
 		if (count == 0)
 			return unchanged(no_match);

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include "actions/plan.h"
+#include "output/units.h"
 
 namespace queen::cli
 {
@@ -61,7 +62,7 @@ judge_jobs(const Result &verdicts, const std::vector<std::string> &ids,
 		return unchanged(reasons.substr(1));
 	if (missed > 0)
 		return {false, say(fmt::format("Only {} of {} jobs", done, ids.size()), done > 1) + reasons, done};
-	return changed(done, say(done == 1 ? "Job " + ids[0] : number_of(done, "job"), done > 1));
+	return changed(done, say(done == 1 ? "Job " + ids[0] : counted(done, "job"), done > 1));
 }
 
 Result
@@ -109,7 +110,7 @@ count_jobs_in(Plan &plan, const std::vector<std::string> &ids, Sql states)
 	if (found)
 		plan.touch(found->value().integer(), "job");
 	else
-		plan.touches = "up to " + number_of(static_cast<std::int64_t>(ids.size()), "job");
+		plan.touches = "up to " + counted(static_cast<std::int64_t>(ids.size()), "job");
 }
 
 /* The argument for a job that a worker has. */
@@ -236,7 +237,7 @@ plan_cancel_jobs(Plan &plan)
 	plan.judge = [](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
-		return count == 0 ? unchanged("No job matches.") : changed(count, "Cancelled " + number_of(count, "job") + ".");
+		return count == 0 ? unchanged("No job matches.") : changed(count, "Cancelled " + counted(count, "job") + ".");
 	};
 }
 

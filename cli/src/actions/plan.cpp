@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "base/text.h"
+#include "output/units.h"
 
 namespace queen::cli
 {
@@ -151,7 +152,7 @@ void
 Plan::touch(std::int64_t number, const char *noun)
 {
 	count = number;
-	touches = number_of(number, noun);
+	touches = counted(number, noun);
 }
 
 std::string
@@ -174,16 +175,6 @@ std::string
 in_quotes(const std::string &name)
 {
 	return "\"" + name + "\"";
-}
-
-std::string
-number_of(std::int64_t number, const char *noun)
-{
-	std::string digits = std::to_string(number);
-
-	for (size_t at = digits.size(); at > 3; at -= 3)
-		digits.insert(at - 3, ",");
-	return digits + " " + noun + (number == 1 ? "" : "s");
 }
 
 std::string

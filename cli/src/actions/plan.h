@@ -56,9 +56,6 @@ struct Plan : Preview
 
 std::string in_quotes(const std::string &name);
 
-/* "1 job", "2,500 jobs" */
-std::string number_of(std::int64_t number, const char *noun);
-
 /* "now", "in 10 minutes" */
 std::string when_text(const OptionalText &delay);
 

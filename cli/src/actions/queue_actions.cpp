@@ -80,8 +80,7 @@ compare_options(Plan &plan, const std::string &options)
 			"WHEN key NOT IN ('retention', 'completed_retention', 'dead_retention', 'group_expiry', 'keep_finished') "
 			"THEN false "
 			"WHEN key = 'keep_finished' AND 'off' IN (old.value, new.value) THEN old.value <> 'off' "
-			"WHEN new.value IS NULL THEN key NOT IN ('retention', 'group_expiry') AND old.value <> 'off' "
-			"OR key IN ('completed_retention', 'dead_retention') "
+			"WHEN new.value IS NULL THEN key NOT IN ('retention', 'group_expiry') "
 			"WHEN 'off' IN (old.value, new.value) THEN new.value <> 'off' "
 			"ELSE new.value::interval < old.value::interval END AS deletes FROM ")
 			.append(options_in_force(plan))
@@ -299,11 +298,14 @@ plan_limit(Plan &plan)
 		{"rate_limit", "Jobs in an interval", "", "A number, or off."},
 		{"rate_interval", "The interval", "", "For example: 1 minute."},
 	};
-	const OptionalText key = plan.ask({"key", "Key", "", "Any key is accepted, so check its spelling."});
+	const OptionalText key = plan.parameters["key"].empty()
+								 ? plan.ask({"key", "Key", "", "Any key is accepted, so check its spelling."})
+								 : plan.optional("key");
 	std::string options;
 
 	plan.connection.require_1_2("a limit for one key");
-	plan.title = "Change the limits of a key in queue " + in_quotes(plan.queue);
+	plan.title = fmt::format("Change the limits of {} in queue {}", key ? "key " + in_quotes(*key) : "a key",
+							 in_quotes(plan.queue));
 	plan.verb = "Change";
 	plan.effect = "The queue's max_in_flight and rate_limit still apply. You can change it back.";
 	for (ActionInput limit : limits)
@@ -320,11 +322,13 @@ plan_limit(Plan &plan)
 												   .named("key", key)
 												   .sql(", max_rows => 1))"));
 
-		limit.value = key ? now[0][1].text() : "";
-		limit.help += fmt::format(" Leave it blank for the queue's limit, which is {}.", now[0][0].view());
-		add_option(options, option, plan.ask(limit).value_or("default"));
+		if (key && plan.is_preview)
+			limit.value = now[0][1].optional().value_or("default");
+		limit.help += fmt::format(" \"default\" is the queue's: {}.", now[0][0].view());
+		if (const OptionalText value = plan.ask(limit))
+			add_option(options, option, *value);
 	}
-	if (!key)
+	if (!key || options.empty())
 		return;
 	plan.statement = plan.call("configure_key").sql(", ").value(*key).sql(", ").value(options).sql(")");
 	judge_options(plan, options, "Key " + in_quotes(*key));

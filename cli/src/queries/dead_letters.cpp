@@ -3,11 +3,16 @@
  */
 #include "queries/dead_letters.h"
 
+#include <algorithm>
+
 namespace queen::cli
 {
 
 namespace
 {
+
+constexpr std::int64_t page_bytes = 4 << 20;
+constexpr std::int64_t most_page_rows = 5000;
 
 struct Filter
 {
@@ -101,6 +106,63 @@ DeadSelection::page(const Connection &connection, const OptionalText &after, std
 		.named("after", after)
 		.named("max_rows", max_rows)
 		.sql(")");
+}
+
+void
+DeadSelection::read(Connection &connection, const std::function<bool(const Result &, std::vector<Row>)> &take) const
+{
+	/* messages can be large, so the pages grow only while they are small */
+	std::int64_t page_size = 10;
+
+	for (OptionalText after;;)
+	{
+		const Result found = connection.run(
+			Statement("SELECT ")
+				.value(queue)
+				.sql(
+					"::text AS queue, dead_id, message_id, consumer_group, partition, msg_offset, timer_key, priority, attempts, "
+					"enqueued_at, dead_at, cause, error, message, payload, headers, resume_after AS _after ")
+				.append(page(connection, after, page_size)));
+		std::vector<Row> letters;
+
+		for (const Row row : found)
+			if (!row["dead_id"].is_null())
+				letters.push_back(row);
+		if (!take(found, letters) || (found.size() < page_size && found.size() == std::ssize(letters)))
+			return;
+		after = found[found.size() - 1]["_after"].text();
+		page_size = std::clamp<std::int64_t>(page_size * page_bytes /
+												 static_cast<std::int64_t>(PQresultMemorySize(found.get())),
+											 1, std::min(page_size * 10, most_page_rows));
+	}
+}
+
+bool
+DeadSelection::fits(std::string_view kind) const
+{
+	return kind == "work" ? !filters.contains("group") && !filters.contains("partition") : !filters.contains("key");
+}
+
+Result
+queues_with_dead_letters(Connection &connection)
+{
+	constexpr Sql with_letters = " WHERE EXISTS (SELECT FROM queen.list_dead(queue, max_rows => 1)) ORDER BY ";
+
+	try
+	{
+		if (!connection.is_before_1_2())
+			return connection.run(Statement("SELECT queue, kind FROM queen.describe_queues()")
+									  .sql(with_letters)
+									  .sql("dead DESC NULLS LAST, queue"));
+	}
+	catch (const Error &error)
+	{
+		/* the role consumes from queues that it does not manage */
+		if (error.sqlstate != "42501")
+			throw;
+	}
+	/* slower, since it counts partitions */
+	return connection.run(Statement("SELECT queue, kind FROM queen.list_queues()").sql(with_letters).sql("queue"));
 }
 
 bool

@@ -33,6 +33,12 @@ class DeadSelection
 	/* "FROM …", with the columns of queen.search_dead. A null dead_id stands for stopping early. */
 	Statement page(const Connection &connection, const OptionalText &after, std::int64_t max_rows) const;
 
+	/* Passes all letters, page by page, until take returns false. These columns are those of downloads and pipes. */
+	void read(Connection &connection, const std::function<bool(const Result &, std::vector<Row>)> &take) const;
+
+	/* False if a filter is for the other kind of queue. */
+	bool fits(std::string_view kind) const;
+
 	std::string queue;
 	std::map<std::string, std::string> filters;
 };
@@ -41,6 +47,9 @@ class DeadSelection
 Statement dead_letters_by_id(const std::string &queue, const std::vector<std::string> &ids);
 
 bool is_dead_id(const std::string &id);
+
+/* queue and kind, of the queues that the role manages; those that had the most at the last collection come first. */
+Result queues_with_dead_letters(Connection &connection);
 
 } // namespace queen::cli
 

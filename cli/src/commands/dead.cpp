@@ -1,0 +1,237 @@
+/*
+ * dead.cpp: queen dead, which groups, lists, retries and discards dead letters.
+ */
+#include "commands/steering.h"
+#include "output/terminal.h"
+#include "queries/dead_letters.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr std::int64_t causes_by_default = 100;
+constexpr std::int64_t letters_in_a_table = 100;
+constexpr size_t queues_in_a_statement = 200;
+
+/* "2h" means two hours ago. */
+void
+take_time(Steering &steering, const Arguments &arguments, const char *option)
+{
+	steering.take({option});
+
+	const std::string value = arguments.text(option).value_or("");
+
+	if (value.empty() || std::isdigit(static_cast<unsigned char>(value.front())) == 0 ||
+		value.find_first_of("-:") != std::string::npos || std::isalpha(static_cast<unsigned char>(value.back())) == 0)
+		return;
+	steering.parameters[option] =
+		steering.connection().run(Statement("SELECT now() - ").value(value).sql("::interval")).value().text();
+}
+
+std::vector<DeadSelection>
+selections(Steering &steering)
+{
+	std::vector<DeadSelection> found;
+
+	if (steering.parameters.contains("queue"))
+		return {DeadSelection(steering.parameters["queue"], steering.parameters)};
+	for (const Row queue : queues_with_dead_letters(steering.connection()))
+	{
+		DeadSelection selection(queue["queue"].text(), steering.parameters);
+
+		if (selection.fits(queue["kind"].view()))
+			found.push_back(std::move(selection));
+	}
+	return found;
+}
+
+void
+show_causes(Steering &steering, std::int64_t limit)
+{
+	std::vector<Column> columns = {{"count"},
+								   {"_cause", Show::by_type, Keep::always, "cause"},
+								   {"first_dead_at", Show::age, Keep::if_room, "first"},
+								   {"last_dead_at", Show::age, Keep::always, "last"}};
+	Connection &connection = steering.connection();
+
+	if (!steering.parameters.contains("queue"))
+		columns.insert(columns.begin(), {"queue", Show::whole});
+
+	RowPrinter printer(steering.format, columns);
+	const std::vector<DeadSelection> all = selections(steering);
+
+	/* in one statement as far as possible, so that the columns of the table are aligned */
+	for (size_t first = 0; first < all.size(); first += queues_in_a_statement)
+	{
+		Statement query;
+
+		for (size_t i = first; i < std::min(all.size(), first + queues_in_a_statement); i++)
+			query.sql(i == first ? Sql("SELECT ") : Sql(" UNION ALL SELECT "))
+				.value(all[i].queue)
+				.sql("::text AS queue, *, coalesce(cause, '(other causes)') AS _cause FROM (")
+				.append(all[i].causes(connection, limit, INT32_MAX))
+				.sql(") c");
+		printer.print(connection.run(query.sql(" ORDER BY queue, count DESC, cause")));
+	}
+	if (printer.count == 0)
+		note("No dead letters were found.");
+}
+
+void
+show_letters_by_id(Steering &steering, const Arguments &arguments)
+{
+	const Result found =
+		steering.connection().run(Statement("SELECT ")
+									  .value(arguments.operands[0])
+									  .sql("::text AS queue, * ")
+									  .append(dead_letters_by_id(arguments.operands[0], {arguments.operands.begin() + 1,
+																						 arguments.operands.end()})));
+
+	if (found.empty())
+		throw Error("there is no such dead letter in queue \"" + arguments.operands[0] + "\"");
+	print_records(steering.format, found, {});
+}
+
+void
+list_letters(Steering &steering, std::int64_t limit, bool is_limit_given)
+{
+	RowPrinter printer(steering.format, {{"queue", Show::whole, Keep::if_room},
+										 {"dead_id", Show::whole},
+										 {"consumer_group", Show::by_type, Keep::if_used, "group"},
+										 {"partition", Show::by_type, Keep::if_used},
+										 {"dead_at", Show::age, Keep::always, "died"},
+										 {"error"},
+										 {"message", Show::by_type, Keep::if_used},
+										 {"payload", Show::by_type, Keep::if_used},
+										 {"attempts", Show::by_type, Keep::if_room},
+										 {"message_id", Show::whole, Keep::if_room}});
+	bool has_more = false;
+
+	for (const DeadSelection &selection : selections(steering))
+		selection.read(steering.connection(), [&](const Result &page, std::vector<Row> rows) {
+			has_more |= printer.count + std::ssize(rows) > limit;
+			while (printer.count + std::ssize(rows) > limit)
+				rows.pop_back();
+			printer.print(page, rows);
+			return !has_more;
+		});
+	if (printer.count == 0)
+		note("No dead letters were found.");
+	if (has_more && !is_limit_given)
+		note("These are the oldest. To see more, add --limit or a filter.");
+}
+
+void
+show(Steering &steering, const Arguments &arguments, std::int64_t limit)
+{
+	if (arguments.operands.size() > 1)
+	{
+		if (!DeadSelection("", steering.parameters).filters.empty())
+			throw UsageError("dead letters are selected either by their ids or by filters");
+		show_letters_by_id(steering, arguments);
+	}
+	else if (arguments.has("list"))
+		list_letters(steering,
+					 limit > 0							   ? limit
+					 : steering.format == RowFormat::table ? letters_in_a_table
+														   : INT64_MAX,
+					 limit > 0);
+	else
+		show_causes(steering, limit > 0 ? limit : causes_by_default);
+}
+
+ExitStatus
+change(Steering &steering, const Arguments &arguments)
+{
+	if (arguments.operands.empty())
+		throw UsageError("a queue is needed to retry or discard dead letters");
+	steering.take({"all", "delay", "message", "merge"});
+	steering.take_as("limit", "max_rows");
+	steering.take_ids();
+	if (!steering.parameters.contains("id") && !arguments.has("all") &&
+		DeadSelection("", steering.parameters).filters.empty())
+		throw UsageError("no dead letters are selected",
+						 "Give ids, \"-\" for ids from a pipe, a filter such as --error, or --all.");
+	if (arguments.has("discard"))
+	{
+		steering.refuse({"delay", "message", "merge"}, "with --discard");
+		return steering.perform("discard-dead");
+	}
+	if (!arguments.has("message") && !arguments.has("merge"))
+		return steering.perform("retry-dead");
+	if (arguments.operands.size() != 2 || arguments.has("all") ||
+		!DeadSelection("", steering.parameters).filters.empty())
+		throw UsageError("a correction needs the id of one dead letter, and no filter");
+	return steering.perform("correct");
+}
+
+ExitStatus
+dead(const Arguments &arguments)
+{
+	Steering steering(arguments);
+	const std::int64_t limit = arguments.integer("limit", 0, 1, INT32_MAX);
+
+	arguments.at_most_one_of({"list", "retry", "discard"});
+	arguments.at_most_one_of({"message", "merge"});
+	steering.take({"cause", "error", "group", "partition", "key", "containing", "headers", "matching"});
+	take_time(steering, arguments, "since");
+	take_time(steering, arguments, "before");
+	if (arguments.has("retry") || arguments.has("discard"))
+		return change(steering, arguments);
+	steering.refuse({"delay", "message", "merge", "dry-run", "yes"}, "without --retry or --discard");
+	needing_right("admin", [&] { show(steering, arguments, limit); });
+	return ExitStatus::ok;
+}
+
+const CommandEntry entry({
+	"dead",
+	Section::steer,
+	"[QUEUE [ID...]]",
+	0,
+	any_number,
+	"show dead letters by cause; retry or discard them",
+	"Counts the dead letters of a queue, or of all queues, by their cause: the error without its numbers, ids and quoted values. "
+	"--list prints the letters themselves, the oldest first; into a file or pipe, all of them.\n\n"
+	"--retry and --discard take ids, filters or --all. An id is a dead_id or a message's id, and \"-\" stands for those on "
+	"standard input. Letters that arrive while the command runs are left alone. A retried job keeps its id. A message of a log "
+	"queue is added at the end of its partition, for the groups in which it failed; a corrected one, for all groups.\n\n"
+	"With filters or a pipe, --discard asks first; without a terminal, it needs --yes. The exit status is 1 if there was "
+	"nothing to retry or discard.",
+	{
+		{"list", 0, nullptr, "print the dead letters instead of their causes"},
+		{"retry", 0, nullptr, "send them again"},
+		{"discard", 0, nullptr, "delete them for good"},
+		{"cause", 0, "CAUSE", "those of this cause, exactly as it is shown"},
+		{"error", 0, "TEXT", "those whose error contains this text"},
+		{"group", 0, "GROUP", "those of this consumer group"},
+		{"partition", 0, "PARTITION", "those of this partition"},
+		{"key", 0, "KEY", "jobs with this key"},
+		{"containing", 0, "JSON", "those whose message contains this value"},
+		{"headers", 0, "JSON", "those whose headers contain this object"},
+		{"matching", 0, "JSONPATH", "those for whose message this predicate is true"},
+		{"since", 0, "TIME", "those that died at this time or later; 2h means two hours ago"},
+		{"before", 0, "TIME", "those that died before this time"},
+		{"all", 0, nullptr, "all of the queue"},
+		{"limit", 'n', "N", "at most so many causes, or letters"},
+		{"delay", 0, "INTERVAL", "retry jobs after this time, such as 10min"},
+		{"message", 0, "JSON", "retry one letter with this message"},
+		{"merge", 0, "JSON", "retry one letter with these fields replaced or added"},
+		dry_run_option,
+		yes_option,
+		format_option,
+	},
+	{
+		{"Show why messages have died, in all queues", "queen dead"},
+		{"Retry the jobs that have timed out", "queen dead mail --retry --error timeout"},
+		{"Correct one and retry it", "queen dead mail 17 --retry --merge '{\"to\": \"ann@example.com\"}'"},
+		{"Save them for a spreadsheet", "queen dead mail --list --format csv >dead.csv"},
+		{"Discard those that are older than a week", "queen dead mail --discard --before 7d"},
+	},
+	dead,
+});
+
+} // namespace
+
+} // namespace queen::cli

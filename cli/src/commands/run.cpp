@@ -1,0 +1,67 @@
+/*
+ * run.cpp: queen run, which makes jobs, timers and cron rules due.
+ */
+#include "commands/steering.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+ExitStatus
+run(const Arguments &arguments)
+{
+	const bool has_ids = arguments.operands.size() > 1;
+	Steering steering(arguments);
+
+	arguments.at_most_one_of({"timer", "cron", "message", "merge"});
+	if (has_ids == (arguments.has("timer") || arguments.has("cron")))
+		throw UsageError(has_ids ? "ids cannot be used with --timer or --cron" : "nothing is selected",
+						 "Give either ids, \"-\" for ids from a pipe, --timer or --cron.");
+	if (!has_ids)
+	{
+		steering.refuse({"delay", "priority"}, "with --timer or --cron");
+		steering.take({"timer"});
+		steering.take_as("cron", "timer");
+		return steering.perform(arguments.has("cron") ? "run-cron" : "run-timer");
+	}
+	steering.take({"delay", "priority", "message", "merge"});
+	steering.take_ids();
+	return steering.perform(arguments.has("message") || arguments.has("merge") ? "correct" : "run-job");
+}
+
+const CommandEntry entry({
+	"run",
+	Section::steer,
+	"QUEUE [ID...]",
+	1,
+	any_number,
+	"run jobs now or later, or correct one",
+	"Makes scheduled, retrying or dead jobs ready, now or after a delay. They keep their ids, and dead ones get fresh attempts. "
+	"A pause or a limit still holds them back. The id \"-\" stands for the ids on standard input: one on each line, or the rows of queen ls.\n\n"
+	"In a work queue, --cron runs the rule's next job instead of at its time. In a log queue, it sends the rule's message once more.\n\n"
+	"The exit status is 1 if a job is running or has finished.",
+	{
+		{"delay", 0, "INTERVAL", "run them after this time, such as 10min"},
+		{"message", 0, "JSON", "replace the job's message"},
+		{"merge", 0, "JSON", "replace or add these fields of the job's message"},
+		{"priority", 0, "PRIORITY", "change the priority: high, medium or low"},
+		{"timer", 0, "KEY", "deliver this timer now, in a queue of either kind"},
+		{"cron", 0, "KEY", "run this cron rule now"},
+		dry_run_option,
+		format_option,
+	},
+	{
+		{"Run a scheduled job now", "queen run mail 01a22986-7a10-7c43-b7a5-0c48f6d34716"},
+		{"Retry it in ten minutes", "queen run mail 01a22986-7a10-7c43-b7a5-0c48f6d34716 --delay 10min"},
+		{"Correct a dead job and retry it",
+		 "queen run mail 01a22986-7a08-7e10-a41c-97b2d05e4711 --merge '{\"to\": \"ann@example.com\"}'"},
+		{"Stop waiting for the retries", "queen ls mail --state retrying | queen run mail -"},
+	},
+	run,
+});
+
+} // namespace
+
+} // namespace queen::cli

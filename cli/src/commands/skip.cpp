@@ -1,0 +1,49 @@
+/*
+ * skip.cpp: queen skip, for the message that holds up a partition.
+ */
+#include "commands/steering.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+ExitStatus
+skip(const Arguments &arguments)
+{
+	Steering steering(arguments);
+
+	steering.parameters.insert({{"group", "default"}, {"partition", "Default"}});
+	steering.take({"group", "partition", "offset"});
+	return steering.perform("skip");
+}
+
+const CommandEntry entry({
+	"skip",
+	Section::steer,
+	"QUEUE",
+	1,
+	1,
+	"set aside the message that holds up a partition",
+	"Makes the next message of a consumer group in a partition a dead letter, so that the partition continues at once.\n\n"
+	"The command is safe to repeat. With --offset, it skips that message or none. Without it, it asks before it skips "
+	"a message that is not waiting for a retry. The exit status is 1 if nothing was skipped.",
+	{
+		{"group", 0, "GROUP", "the consumer group, if not \"default\""},
+		{"partition", 0, "PARTITION", "the partition, if not \"Default\""},
+		{"offset", 0, "OFFSET", "skip the next message only if it has this offset"},
+		dry_run_option,
+		yes_option,
+		format_option,
+	},
+	{
+		{"Skip a message that keeps failing", "queen skip orders --group billing --partition customer-7"},
+		{"Skip one that kills its worker", "queen skip orders --group billing --partition customer-7 --offset 41"},
+	},
+	skip,
+});
+
+} // namespace
+
+} // namespace queen::cli

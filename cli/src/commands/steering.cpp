@@ -1,0 +1,210 @@
+/*
+ * steering.cpp: what the commands that change something share. See steering.h.
+ */
+#include "commands/steering.h"
+
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "base/signals.h"
+#include "base/text.h"
+#include "input/stream.h"
+#include "output/terminal.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr std::chrono::seconds time_to_count(10);
+constexpr size_t batch_bytes = 1 << 20;
+
+/* Each line begins with the prefix, whatever the texts contain. */
+std::string
+described(const Preview &preview, const std::string &prefix)
+{
+	std::string text;
+	const auto add = [&](const std::string &line) { text += prefix + for_terminal(line) + "\n"; };
+
+	add(preview.title + (preview.touches.empty() ? "" : ": " + preview.touches));
+	for (const ActionFact &fact : preview.facts)
+		add("  " + fact.label + ": " + fact.value);
+	if (const std::string &sentence = preview.obstacle.empty() ? preview.effect : preview.obstacle; !sentence.empty())
+		add(sentence);
+	return text;
+}
+
+} // namespace
+
+Steering::Steering(const Arguments &arguments) : format(row_format(arguments)), arguments_(arguments)
+{
+	if (const OptionalText queue = arguments.operand(0))
+		parameters["queue"] = *queue;
+}
+
+void
+Steering::take_as(const char *option, const char *parameter)
+{
+	const OptionalText value = arguments_.text(option);
+	const std::string_view name = option;
+
+	if (!value)
+		return;
+	if (value->empty() && name != "all" && name != "force")
+		throw UsageError(std::string("option --") + option + " must not be empty");
+	parameters[parameter] = value->empty() ? "yes" : *value;
+}
+
+void
+Steering::take(std::initializer_list<const char *> options)
+{
+	for (const char *option : options)
+		take_as(option, option);
+}
+
+void
+Steering::refuse(std::initializer_list<const char *> options, const char *what) const
+{
+	for (const char *option : options)
+		if (arguments_.has(option))
+			throw UsageError(std::string("option --") + option + " cannot be used " + what);
+}
+
+/* A line is an id, or a row in JSON, which the server takes apart. */
+std::string
+Steering::read_ids()
+{
+	Stream in("-");
+	std::vector<std::string> rows;
+	size_t bytes = 0;
+	std::string ids;
+	const auto flush = [&] {
+		for (const Row row :
+			 connection().run(Statement("SELECT coalesce(j ->> 'dead_id', j ->> 'message_id') FROM unnest(")
+								  .array(rows)
+								  .sql("::json[]) j")))
+		{
+			if (row[0].is_null())
+				throw UsageError("a row on standard input has no message_id");
+			ids += row[0].text() + ",";
+		}
+		rows.clear();
+		bytes = 0;
+	};
+
+	while (const auto line = in.next_line())
+	{
+		if (line->text.starts_with('{'))
+			bytes += rows.emplace_back(line->text).size();
+		else if (line->text.find_first_not_of("0123456789abcdefABCDEF- \t") != std::string_view::npos)
+			throw in.error_at(line->number, "neither an id nor a row in JSON",
+							  "Pipe the output of queen ls or queen dead --list, or one id on each line.");
+		else if (!line->text.empty())
+			(ids += line->text) += ',';
+		if (bytes > batch_bytes)
+			flush();
+	}
+	flush();
+	if (ids.empty())
+		throw Error("there are no ids on standard input");
+	has_piped_ids_ = true;
+	return ids;
+}
+
+void
+Steering::take_ids()
+{
+	for (size_t i = 1; i < arguments_.operands.size(); i++)
+	{
+		const std::string &id = arguments_.operands[i];
+
+		if (id.empty())
+			throw UsageError("an id must not be empty");
+		parameters["id"] += id == "-" ? read_ids() : id + ",";
+	}
+}
+
+Connection &
+Steering::connection()
+{
+	if (!connection_)
+		connection_ = arguments_.connect();
+	return *connection_;
+}
+
+void
+Steering::get_consent(const Preview &preview) const
+{
+	const bool has_person = isatty(STDERR_FILENO) != 0 && (has_piped_ids_ || isatty(STDIN_FILENO) != 0);
+	const std::unique_ptr<FILE, int (*)(FILE *)> terminal(has_person ? std::fopen("/dev/tty", "re") : nullptr,
+														  std::fclose);
+	char answer[16] = "";
+
+	if (!terminal)
+	{
+		UsageError error("this needs a confirmation, and there is no terminal to ask on",
+						 "Add --yes to do it, or --dry-run to see its SQL.");
+
+		error.detail = described(preview, "");
+		error.detail.pop_back();
+		throw UsageError(error);
+	}
+	std::fprintf(stderr, "%s%s? [y/N] ", described(preview, "").c_str(), preview.verb.c_str());
+
+	const std::string word = std::fgets(answer, sizeof(answer), terminal.get()) != nullptr ? answer : "";
+
+	check_for_stop();
+	if (word != "y\n" && word != "Y\n" && word != "yes\n")
+		throw Error("nothing was changed");
+}
+
+ExitStatus
+Steering::perform(const std::string &action)
+{
+	const Preview preview = preview_action(connection(), action, parameters, time_to_count);
+	Statement row = Statement("SELECT ")
+						.value(action)
+						.sql("::text AS action, ")
+						.value(parameters["queue"])
+						.sql("::text AS queue, ");
+
+	if (arguments_.has("dry-run"))
+	{
+		const std::string sql = preview.statement.shown();
+
+		if (format == RowFormat::table)
+			write_output(described(preview, "-- ") + (sql.empty() ? "" : sql + ";\n"));
+		else
+			print_rows(format,
+					   connection().run(row.value_or_null(preview.count ? OptionalText(std::to_string(*preview.count))
+																		: std::nullopt)
+											.sql("::bigint AS count, nullif(")
+											.value(sql)
+											.sql(", '') AS sql")));
+		if (format != RowFormat::table && !preview.obstacle.empty())
+			note(preview.obstacle);
+		return ExitStatus::ok;
+	}
+	if (!preview.obstacle.empty())
+		throw Error(preview.obstacle + " Nothing was changed.");
+	/* nobody has seen the ids that come through a pipe */
+	if ((preview.needs_consent || (preview.destroys && has_piped_ids_)) && !arguments_.has("yes"))
+		get_consent(preview);
+
+	const Outcome outcome = run_action(connection(), action, preview.parameters);
+
+	if (format != RowFormat::table && (outcome.succeeded || outcome.count > 0))
+		print_rows(
+			format,
+			connection().run(
+				row.value(outcome.count).sql("::bigint AS count, ").value(outcome.sentence).sql("::text AS outcome")));
+	if (!outcome.succeeded)
+		throw Error(outcome.sentence);
+	if (format == RowFormat::table)
+		write_output(for_terminal(outcome.sentence) + "\n");
+	return ExitStatus::ok;
+}
+
+} // namespace queen::cli

@@ -1,0 +1,408 @@
+"""The commands that change something: dead, cancel, run, skip, pause, resume, configure and limit."""
+import csv
+import io
+import json
+import os
+import pty
+import subprocess
+import tempfile
+import types
+
+from harness import Database, Pooler, contains, equal, main, test, until
+
+ABSENT = "01a22986-7a10-7c42-8f6e-a3d9e1c24715"
+HOSTILE = "=1+1<b>'\"\\\x1b[2J\u202e"
+
+
+def enqueue(db, message, queue="mail", **arguments):
+    named = "".join(f", {name} => %s" for name in arguments)
+    return db.value(f"SELECT queen.enqueue(%s, %s{named})", queue, json.dumps(message), *arguments.values())
+
+
+def kill_jobs(db, *errors, queue="mail", **connection):
+    """A dead job for each error; returns their ids."""
+    db.sql("SELECT queen.create_queue(%s, 'work', '{\"max_delivery_attempts\": 1}')", queue, **connection)
+    ids = []
+    for number, error in enumerate(errors):
+        ids.append(db.value("SELECT queen.enqueue(%s, %s)", queue, json.dumps({"n": number}), **connection))
+        db.sql("SELECT queen.reject(message_id, receipt, %s) FROM queen.dequeue(%s)", error, queue, **connection)
+    return ids
+
+
+def kill_messages(db, *errors, group="billing"):
+    """A message of the log "orders" for each error, which is dead for one group and completed by "audit"."""
+    for number, error in enumerate(errors):
+        db.sql("SELECT queen.push('orders', %s, 'p', '{\"h\": 1}')", json.dumps({"n": number}))
+        db.sql("SELECT queen.nack(lease, error => %s, dead => true) FROM queen.pop('orders', %s, 1, 'p')", error, group)
+    equal(len(pop(db, "audit")), len(errors))
+
+
+def pop(db, group):
+    return [row[0] for row in db.sql("SELECT message FROM queen.pop('orders', %s, 100, 'p', auto_ack => true)", group)]
+
+
+def job(db, id, columns="state"):
+    return (db.sql(f"SELECT {columns} FROM queen.get_job('mail', %s)", id) or [None])[0]
+
+
+def dead_errors(db, queue="mail", **connection):
+    return [row[0] for row in db.sql("SELECT error FROM queen.list_dead(%s)", queue, **connection)]
+
+
+def count(db, *arguments, **options):
+    (row,) = db.rows(*arguments, **options)
+    return row["count"]
+
+
+def ask(db, *arguments, answer, meanwhile=lambda: None):
+    """Runs the program on a terminal, and answers its question. Returns its status and all that it has printed."""
+    pid, terminal = pty.fork()
+    if pid == 0:
+        os.execvpe("sh", ["sh", "-c", *arguments], db.environment)
+    seen = b""
+    try:
+        while not seen.endswith(b"[y/N] "):
+            seen += os.read(terminal, 4096)
+        meanwhile()
+        os.write(terminal, answer)
+        while chunk := os.read(terminal, 4096):
+            seen += chunk
+    except OSError:     # the program has ended
+        pass
+    os.close(terminal)
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), seen.decode()
+
+
+@test
+def cancel_by_id(db):
+    """cancel takes ids, and too late is no success"""
+    running = enqueue(db, 0)
+    receipt = db.value("SELECT receipt FROM queen.dequeue('mail', 1, '1 hour')")
+    first, second = enqueue(db, 1), enqueue(db, 2, delay="1 day")
+    equal(db.rows("cancel", "mail", first),
+          [{"action": "cancel-job", "queue": "mail", "count": 1, "outcome": f"Job {first} was cancelled."}])
+    contains(db.error("cancel", "mail", first), "There is no job", "Nothing was changed")
+    contains(db.error("cancel", "mail", second, ABSENT), "Only 1 of 2 jobs was cancelled", ABSENT)
+    equal((job(db, first), job(db, second)), (None, None))
+    contains(db.rows("cancel", "mail", running)[0]["outcome"], "may still complete it")
+    db.queen("cancel", "mail", running, "--force")
+    equal(db.value("SELECT queen.acknowledge(%s, %s)", running, receipt), False)
+    contains(db.error("cancel", "mail", "4711"), "4711")
+
+
+@test
+def cancel_by_filter(db):
+    """cancel by a filter needs consent, and --dry-run prints SQL that does the same"""
+    kept = enqueue(db, {"a": 1}, key="small")
+    for delay in ("0", "1 day"):
+        enqueue(db, {"a": 1}, key=HOSTILE[:8], delay=delay)
+    contains(db.error("cancel", "mail", "--key", HOSTILE[:8], status=2), "2 jobs", "--yes")
+    (preview,) = db.rows("cancel", "mail", "--key", HOSTILE[:8], "--dry-run")
+    equal((preview["count"], db.value(preview["sql"])), (2, 2))
+    contains(db.error("cancel", "mail", "--containing", '{"a": 2}', "--yes"), "No job matches")
+    equal(job(db, kept), ("ready",))
+    equal(count(db, "cancel", "mail", "--all", "--yes"), 1)
+
+
+@test
+def nothing_by_accident(db):
+    """a forgotten argument or an empty filter destroys nothing"""
+    kill_jobs(db, "boom")
+    waiting = enqueue(db, 1, delay="1 day")
+    for words in (["cancel", "mail"], ["cancel", "mail", "--force"], ["cancel", "mail", ""], ["cancel", "mail", " "],
+                  ["cancel", "mail", "--error", ""], ["cancel", "mail", "--all", "--key", ""],
+                  ["cancel", "mail", ABSENT, "--all"], ["cancel", "mail", "--timer", ""], ["cancel", "", "--all"],
+                  ["dead", "mail", "--discard"], ["dead", "--discard", "--all"], ["dead", "mail", "--discard", "-n", "5"],
+                  ["dead", "mail", "", "--discard"], ["dead", "mail", "--discard", "--all", "--cause", ""],
+                  ["dead", "mail", "--discard", "--before", ""], ["dead", "mail", "1", "--discard", "--error", "x"],
+                  ["dead", "mail", "--retry"], ["dead", "mail", "--retry", "--discard", "--all"],
+                  ["dead", "mail", "--retry", "--all", "--message", "1"], ["configure", "mail", "dead_retention="]):
+        db.error(*words, "--yes", status=2)
+    db.error("run", "mail", waiting, "--delay", "", status=2)
+    db.error("pause", "mail", "--group", "", status=2)
+    contains(db.error("cancel", "mail", "-", "--yes", input="\n"), "no ids")
+    equal((dead_errors(db), job(db, waiting)), (["boom"], ("scheduled",)))
+
+
+@test
+def piped_ids(db):
+    """ids come through a pipe, bare or as rows"""
+    ids = [enqueue(db, {"message_id": ABSENT}, delay="1 day") for _ in range(3)]
+    rows = "\n".join(row[0] for row in db.sql("SELECT to_json(j)::text FROM queen.list_jobs('mail') j"))
+    equal(count(db, "run", "mail", "-", input=rows), 3)
+    equal([job(db, id) for id in ids], [("ready",)] * 3)
+    contains(db.error("cancel", "mail", "-", input=rows, status=2), "3 jobs", "--yes")
+    contains(db.error("cancel", "mail", "-", "-y", input=f"{ids[0]}\nmessage_id,state\n"), "line 2")
+    contains(db.error("cancel", "mail", "-", "-y", input='{"queue": "mail"}', status=2), "no message_id")
+    equal(count(db, "cancel", "mail", "-", "-y", input="\r\n".join(ids + ids)), 3)
+    kill_messages(db, "a", "b")
+    equal(count(db, "dead", "orders", "-", "--retry", input=db.queen("dead", "orders", "--list").stdout), 2)
+
+
+@test
+def asking(db):
+    """on a terminal the command asks, and touches no more than it has shown"""
+    kill_jobs(db, HOSTILE, HOSTILE)
+    status, seen = ask(db, 'queen dead mail --discard --error "$0"', HOSTILE, answer=b"\n")
+    equal((status, len(dead_errors(db))), (1, 2))
+    contains(seen, "2 dead letters", "cannot be undone")
+    assert "\x1b" not in seen and "\u202e" not in seen
+    status, seen = ask(db, "queen dead mail --discard --all", answer=b"y\n", meanwhile=lambda: kill_jobs(db, "later"))
+    equal((status, dead_errors(db)), (0, ["later"]))
+    contains(seen, "Discarded 2 dead letters.")
+    equal(ask(db, "queen dead mail --list | queen dead mail - --discard", answer=b"y\n")[0], 0)
+    equal(dead_errors(db), [])
+
+
+@test
+def bounds(db):
+    """letters that die after the preview are not taken in place of those that it counted"""
+    first, _ = kill_jobs(db, "a", "b")
+    (preview,) = db.rows("dead", "mail", "--discard", "--all", "--dry-run")
+    db.queen("cancel", "mail", first)
+    kill_jobs(db, "later")
+    equal((db.value(preview["sql"]), dead_errors(db)), (1, ["later"]))
+    contains(preview["sql"], "max_rows => 2")
+
+
+@test
+def run(db):
+    """run makes a job ready now or later, and corrects it without rounding its numbers"""
+    (dead,) = kill_jobs(db, "boom")
+    db.queen("run", "mail", dead, "--delay", "10min")
+    equal(job(db, dead, "state, run_at - now() BETWEEN '5 min' AND '10 min'"), ("scheduled", True))
+    db.queen("run", "mail", dead, "--merge", '{"big": 12345678901234567890.10}', "--priority", "high")
+    equal(job(db, dead, "state, message::text, priority"), ("ready", '{"n": 0, "big": 12345678901234567890.10}', "high"))
+    contains(db.error("run", "mail", dead, "--merge", "[1]", status=2), "only a JSON object")
+    contains(db.error("run", "mail", dead, "--message", "{oops"), "json")
+    contains(db.error("run", "mail", dead, "--delay", "soon"), "soon")
+    db.queen("run", "mail", dead, "--message", json.dumps(HOSTILE))
+    equal(db.value("SELECT message FROM queen.dequeue('mail', 1, '1 hour')"), HOSTILE)
+    contains(db.error("run", "mail", dead), "is running", "Nothing was changed")
+    contains(db.error("run", "mail", dead, ABSENT), "is running", "There is no job", "Nothing was changed")
+
+
+@test
+def causes(db):
+    """dead counts by cause, in one queue or all, and lists the letters"""
+    kill_jobs(db, "timeout after 5003 ms", "timeout after 17 ms", None, HOSTILE)
+    kill_messages(db, "no such product")
+    db.sql("SELECT queen.create_queue('healthy')")
+    rows = db.rows("dead")
+    equal([(row["queue"], row["count"]) for row in rows], [("mail", 2), ("mail", 1), ("mail", 1), ("orders", 1)])
+    equal([row["queue"] for row in db.rows("dead", "--group", "billing")], ["orders"])
+    equal([row["cause"] is None for row in db.rows("dead", "mail", "-n", "1")].count(True), 1)
+    equal(len(db.rows("dead", "--list")), 5)
+    equal(len(db.rows("dead", "--list", "-n", "3", "--since", "1h")), 3)
+    equal(db.rows("dead", "mail", "--list", "--before", "1 hour"), [])
+    equal(db.rows("dead", "mail", str(rows[0]["example_dead_id"]))[0]["error"], "timeout after 17 ms")
+    for words in ([], ["--list"], ["4"]):
+        assert b"\x1b" not in db.queen("dead", "mail", *words, "--format", "table").stdout
+    letters = list(csv.DictReader(io.StringIO(db.queen("dead", "mail", "--list", "--format", "csv").stdout.decode())))
+    assert letters[3]["error"].startswith("'=1+1"), letters[3]
+    for row in rows:
+        equal(count(db, "dead", row["queue"], "--retry", "--cause", row["cause"]), row["count"])
+    equal(db.rows("dead"), [])
+    contains(db.error("dead", "nowhere"), "nowhere")
+
+
+@test
+def many_letters(db):
+    """a list has all letters, each once, across pages"""
+    db.sql("SELECT count(*) FROM queen.enqueue_batch('mail', (SELECT jsonb_agg(n) FROM generate_series(1, 1110) n))")
+    db.sql("SELECT count(queen.fail(message_id, receipt, 'e')) FROM queen.dequeue('mail', 2000)")
+    letters = db.queen("dead", "mail", "--list").stdout
+    equal(sorted(json.loads(line)["message"] for line in letters.splitlines()), list(range(1, 1111)))
+    contains(db.queen("dead", "mail", "--list", "--format", "table").stderr.decode(), "--limit")
+    equal(count(db, "dead", "mail", "-", "--retry", input=letters), 1110)
+
+
+@test
+def retry_jobs(db):
+    """a retried job keeps its id, whether it is selected by id or by filter"""
+    ids = kill_jobs(db, "a", "b", "timeout 1", "timeout 2", "c", "d")
+    equal(count(db, "dead", "mail", "--retry", "--error", "timeout", "--delay", "1h", "-n", "1"), 1)
+    equal(count(db, "dead", "mail", ids[0], "2", "--retry"), 2)
+    db.queen("dead", "mail", "5", "--retry", "--merge", '{"ok": true}')
+    contains(db.error("dead", "mail", ids[0], "--discard"), "has no dead letter")
+    contains(db.error("dead", "mail", ids[0], ids[5], "--discard"), "Discarded 1 dead letter", "1 had none")
+    equal([job(db, id) for id in ids], [("ready",), ("ready",), ("scheduled",), ("dead",), ("ready",), None])
+    equal(job(db, ids[4], "message"), ({"n": 4, "ok": True},))
+
+
+@test
+def retry_log(db):
+    """a message of a log is retried only for the group in which it failed, and a corrected one for all"""
+    kill_messages(db, "a", "b", "c", "d")
+    letters = db.rows("dead", "orders", "--list")
+    db.queen("dead", "orders", letters[0]["message_id"], "--retry")
+    db.queen("dead", "orders", "--retry", "--group", "billing", "--error", "b")
+    equal((pop(db, "billing"), pop(db, "audit")), ([{"n": 0}, {"n": 1}], []))
+    contains(db.error("dead", "orders", "--retry", "--all", "--delay", "1h", status=2), "work queue")
+    correction = ["dead", "orders", str(letters[2]["dead_id"]), "--retry", "--message", '"right"']
+    sql = db.rows(*correction, "--dry-run")[0]["sql"]
+    db.queen(*correction)
+    equal(db.sql(sql), [])
+    equal(db.sql("SELECT message, headers FROM queen.pop('orders', 'audit', 9, 'p')"), [("right", {"h": 1})])
+    equal(dead_errors(db, "orders"), ["d"])
+
+
+@test
+def skip(db):
+    """skip is safe to repeat"""
+    db.sql("SELECT queen.push('orders', to_jsonb(n), p) FROM generate_series(0, 2) n, unnest('{p2,p}'::text[]) p")
+    db.sql("SELECT queen.nack(lease, error => 'poison', delay => '1 hour') FROM queen.pop('orders', 'billing', 1, 'p')")
+    words = ["skip", "orders", "--group", "billing", "--partition", "p"]
+    contains(db.rows(*words)[0]["outcome"], "offset 0")
+    contains(db.error(*words, status=2), "not waiting for a retry", "Offset: 1")
+    contains(db.error(*words, "--offset", "0"), "offset 1, not 0")
+    db.queen(*words, "--offset", "1")
+    equal((dead_errors(db, "orders")[0], pop(db, "billing")), ("poison", [2]))
+    contains(db.error(*words, "--yes"), "no message left")
+    contains(db.error("skip", "orders", "--group", "billing"), 'no partition "Default"')
+
+
+@test
+def pause(db):
+    """pause and resume take a queue or a group"""
+    kill_messages(db, "a")
+    db.sql("SELECT queen.push('orders', '1', 'p')")
+    db.queen("pause", "orders", "--group", "billing")
+    contains(db.error("pause", "orders", "--group", "billing"), "already paused")
+    contains(db.error("resume", "orders"), "not paused")
+    equal((pop(db, "billing"), pop(db, "audit")), ([], [1]))
+    db.queen("resume", "orders", "--group", "billing")
+    db.queen("pause", "orders", "--dry-run")
+    equal(pop(db, "billing"), [1])
+
+
+@test
+def configure(db):
+    """configure creates a queue, shows and sets options, and asks before it deletes"""
+    def options():
+        return {row["option"]: row["value"] for row in db.rows("configure", "mail")}
+
+    contains(db.error("configure", "mail"), "--create")
+    for _ in range(2):
+        db.queen("configure", "mail", "--create", "work", "keep_finished=1d")
+    contains(db.error("configure", "mail", "--create", "log"), "work")
+    contains(db.rows("configure", "mail", "max_in_flight=20", "notify=true", "retry_delay=1.5")[0]["outcome"],
+             "max_in_flight = 20, notify = true, retry_delay = 00:00:01.5")
+    contains(db.error("configure", "mail", "max_in_flight=1", "colour=red"), "colour")
+    equal(options()["max_in_flight"], 20)
+    db.queen("configure", "mail", "max_in_flight=default", "keep_finished=2d", "dead_retention=off")
+    for deleting in ("keep_finished=7", "keep_finished=off", "keep_finished=default", "dead_retention=1 year"):
+        contains(db.error("configure", "mail", deleting, status=2), "will be deleted")
+    db.error("configure", "mail", "--create", "work", "keep_finished=1h", status=2)
+    equal((options()["max_in_flight"], options()["keep_finished"]), ("off", "2 days"))
+    db.queen("configure", "mail", "keep_finished=off", "--yes")
+
+
+@test
+def limit(db):
+    """limit changes what is given, and keeps the key's other limits"""
+    db.queen("configure", "mail", "--create", "work", "max_in_flight_per_key=1")
+    for _ in range(4):
+        enqueue(db, 1, key="big-corp")
+    db.queen("limit", "mail", "big-corp", "--max-in-flight", "3")
+    db.queen("limit", "mail", "big-corp", "--rate-limit", "100", "--rate-interval", "1min")
+    db.queen("limit", "mail", "other", "--max-in-flight", "off")
+    equal([list(row.values())[:4] for row in db.rows("limit", "mail")],
+          [["big-corp", 3, 100, 60], ["other", "off", None, None]])
+    equal(db.value("SELECT count(*) FROM queen.dequeue('mail', 9)"), 3)
+    db.queen("limit", "mail", "big-corp", "--reset")
+    equal(db.rows("limit", "mail", "big-corp"), [])
+    db.error("limit", "mail", "--max-in-flight", "0", status=2)
+
+
+@test
+def timers(db):
+    """timers and cron rules of both kinds of queue are run and cancelled"""
+    db.sql("SELECT queen.create_queue('mail', 'work'), queen.create_queue('orders')")
+    for queue in ("mail", "orders"):
+        db.sql("SELECT queen.schedule(%s, k, '1', delay => '1 day'), queen.schedule_cron(%s, k, '@every 24h', '2') "
+               "FROM unnest('{é,éé,gone}'::text[]) k", queue, queue)
+        for option in ("--timer", "--cron"):
+            db.queen("run", queue, option, "éé")
+            db.queen("cancel", queue, option, "gone")
+            for command in ("run", "cancel"):
+                contains(db.error(command, queue, option, "gone"), "There is no", "Nothing was changed")
+    equal(db.sql("SELECT message FROM queen.list_jobs('mail', 'ready') ORDER BY 1"), [(1,), (2,)])
+    db.sql("SELECT queen.schedule_bytes('orders', 'b', '\\x00ff', delay => '1 day', partition => 'p', headers => '{\"h\": 1}')")
+    db.queen("run", "orders", "--timer", "b")
+    assert until(lambda: db.value("SELECT queen.count_timers('orders')") == 1)
+    equal(db.sql("SELECT message, payload::text, partition, headers FROM queen.list_messages('orders') ORDER BY 1"),
+          [(1, None, "Default", None), (2, None, "Default", None), (None, "\\x00ff", "p", {"h": 1})])
+    early = enqueue(db, 1, queue="unborn", delay="1 day")
+    contains(db.rows("run", "unborn", "--timer", early)[0]["outcome"], early)
+
+
+@test
+def rights(db):
+    """a role with few rights does what it may, and is told which right it lacks"""
+    kill_jobs(db, "mine", queue="shop.mail")
+    kill_jobs(db, "theirs")
+    waiting = enqueue(db, 1, delay="1 day")
+    db.sql("SELECT queen.schedule('mail', 't', '1', delay => '1 day')")
+    db.sql("CREATE ROLE sender LOGIN; CREATE ROLE shop LOGIN; SELECT queen.grant_producer('sender'), "
+           "queen.grant_admin('shop', queue_prefix => 'shop.'), queen.grant_consumer('shop', 'mail')")
+    for role in ("sender", "shop"):
+        for words in (["run", "mail", waiting], ["pause", "mail"], ["dead", "mail", "--retry", "--all"], ["dead", "mail"],
+                      ["limit", "mail"], ["cancel", "mail", "--all", "-y"]):
+            contains(db.error(*words, PGUSER=role), "admin")
+    db.queen("cancel", "mail", waiting, PGUSER="sender")
+    db.queen("cancel", "mail", "--timer", "t", PGUSER="sender")
+    equal([row["cause"] for row in db.rows("dead", PGUSER="shop")], ["mine"])
+
+
+@test
+def tenants(db):
+    """a second tenant sees and changes only its own queue of the same name"""
+    db.sql("CREATE ROLE tenant LOGIN; ALTER ROLE tenant SET queen.tenant = %s; SELECT queen.grant_admin('tenant')", ABSENT)
+    (theirs,) = kill_jobs(db, "theirs")
+    kill_jobs(db, "mine", user="tenant")
+    equal([row["cause"] for row in db.rows("dead", PGUSER="tenant")], ["mine"])
+    for id in (theirs, "1"):
+        db.error("dead", "mail", id, "--discard", PGUSER="tenant")
+    db.queen("dead", "mail", "--discard", "--all", "-y", PGUSER="tenant")
+    equal((dead_errors(db), dead_errors(db, user="tenant")), (["theirs"], []))
+
+
+@test
+def pooler(db):
+    """the commands work through a pooler in transaction mode"""
+    first, second = kill_jobs(db, "a", "b")
+    with tempfile.TemporaryDirectory() as directory:
+        bouncer = Pooler(directory, types.SimpleNamespace(port=db.value("SHOW port")))
+        try:
+            for words in (["dead"], ["dead", "mail", "--retry", "--error", "a"], ["run", "mail", second, "--merge", "{}"],
+                          ["cancel", "mail", first], ["pause", "mail"], ["limit", "mail", "k", "--max-in-flight", "1"]):
+                assert db.rows(*words, PGHOST="127.0.0.1", PGPORT=str(bouncer.port))
+        finally:
+            bouncer.stop()
+    equal((job(db, first), job(db, second)), (None, ("ready",)))
+
+
+@test
+def version_1_1(_):
+    """with version 1.1 the commands do what they can, or say what needs the update"""
+    db = Database(version="1.1")
+    ids = kill_jobs(db, "timeout\nat 1", "timeout\nat 2", "other", None)
+    kill_messages(db, "a", "b")
+    equal([(row["cause"], row["count"]) for row in db.rows("dead", "mail", "-n", "1")], [("timeout", 2), (None, 2)])
+    equal(len(db.rows("dead", "--list", "--matching", "$.n == 1", "--containing", "{}")), 2)
+    contains(db.error("dead", "mail", "--discard", "--error", "none", "-y"), "No dead letter matches")
+    equal(count(db, "dead", "mail", "--retry", "--cause", "timeout"), 2)
+    equal(count(db, "dead", "mail", ids[2], "--retry"), 1)
+    equal(count(db, "dead", "mail", "--discard", "--all", "-y"), 1)
+    equal(count(db, "dead", "orders", "--retry", "--group", "billing"), 2)
+    equal((len(pop(db, "billing")), pop(db, "audit")), (2, []))
+    db.queen("configure", "mail", "max_in_flight=2")
+    assert {"option": "max_in_flight", "value": 2} in db.rows("configure", "mail")
+    db.queen("pause", "mail")
+    for words in (["cancel", "mail", ABSENT], ["run", "mail", ABSENT], ["skip", "orders"], ["limit", "mail"],
+                  ["dead", "mail", "--retry", "--all", "--delay", "1h"]):
+        contains(db.error(*words), "needs version 1.2", "ALTER EXTENSION")
+
+
+main()
