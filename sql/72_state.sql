@@ -62,12 +62,13 @@ CREATE FUNCTION queen.stat_groups(OUT tenant uuid, OUT queue text, OUT consumer_
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
 COMMENT ON FUNCTION queen.stat_groups() IS 'Like queen.stat_group_states(), with the columns of version 1.1.';
 
-CREATE FUNCTION queen.stat_group_states(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT queue_id bigint, OUT group_id bigint, OUT paused boolean, OUT ready bigint,
+CREATE FUNCTION queen.stat_group_states(queue text DEFAULT NULL,
+	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT queue_id bigint, OUT group_id bigint, OUT paused boolean, OUT ready bigint,
 	OUT in_flight bigint, OUT blocked bigint, OUT oldest_ready_age double precision, OUT oldest_in_flight_age double precision, OUT collected_at timestamptz,
 	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead_lettered bigint, OUT stats_reset timestamptz, OUT unused boolean,
 	OUT consumers bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
-COMMENT ON FUNCTION queen.stat_group_states() IS 'The rows of pg_stat_queen_groups, read from shared memory. It needs the right to call queen.stat_groups().';
+COMMENT ON FUNCTION queen.stat_group_states(text) IS 'The rows of pg_stat_queen_groups, read from shared memory; with a queue, only those of that queue of the session''s tenant (42704 if it is unknown). It needs the right to call queen.stat_groups().';
 
 CREATE FUNCTION queen.stat_collector(OUT attempts bigint, OUT failures bigint, OUT last_attempt timestamptz, OUT collected_at timestamptz,
 	OUT snapshot_age double precision, OUT last_time double precision, OUT longest_time double precision, OUT total_time double precision,

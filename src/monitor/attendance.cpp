@@ -5,75 +5,93 @@
  */
 #include "monitor/attendance.h"
 
-#include "queue/consumers.h"
-
 namespace queen
 {
 
 namespace
 {
 
-struct AttendanceKey
-{
-	int64 queue_id;
-	int64 group_id;
-};
+/* In place of a group_id: the sum of all groups. */
+constexpr int64 any_group = -1;
 
-struct Attendance
+int64
+count_at(const Attendance *attendance, const AttendanceKey &key, bool busy)
 {
-	AttendanceKey key;
-	int64 consumers[2]; /* while no message is leased, and while some are */
-};
+	const AttendedPlace *place = attendance->places.find(key);
 
-bool
-is_busy(const QueueState &queue)
+	return place != nullptr && place->consumers[busy] > 0 ? place->consumers[busy] : attendance->none;
+}
+
+/* group_at(index) returns the queue's groups, up to before `end`. */
+template <typename GroupAt>
+int64
+count_queue(const Attendance *attendance, const QueueState &queue, int end, GroupAt group_at)
 {
-	int64 leased = 0;
+	if (attendance->places.find({queue.queue_id, any_group}) == nullptr)
+		return attendance->none;
 
-	for (const QueueGauges &gauges : queue.gauges)
-		leased += gauges.in_flight - gauges.postponed - gauges.retrying;
-	return leased > 0;
+	int64 count = Max(count_at(attendance, {queue.queue_id, 0}, queue.total.running() > 0), 0);
+
+	for (int i = queue.first_group; i < end; i++)
+		count += Max(attendance->of_group(queue, group_at(i)), 0);
+	return count > 0 ? count : attendance->none;
 }
 
 } // namespace
 
+int64
+Attendance::of_queue(const PublishedRows &rows, const QueueState &queue) const
+{
+	return count_queue(
+		this, queue, rows.end_of_groups(queue), [&](int i) -> auto & { return rows.group(i); });
+}
+
+int64
+Attendance::of_group(const QueueState &queue, const GroupState &group) const
+{
+	return count_at(this, {queue.queue_id, group.group_id}, group.gauges.in_flight > 0);
+}
+
+int64
+Attendance::of_new_queue(int64 queue_id) const
+{
+	return count_at(this, {queue_id, any_group}, true);
+}
+
+Attendance
+attendance_read(int64 queue_id)
+{
+	Attendance attendance = {consumers_read(queue_id)};
+	const Consumers &consumers = attendance.consumers;
+	const TimestampTz now = GetCurrentTimestamp();
+
+	attendance.none = consumers.known && consumers.incomplete == 0 ? 0 : consumers_unknown;
+	attendance.places.create("queen attendance");
+	for (const ConsumerEntry &entry : consumers.entries)
+		for (int64 group_id : {entry.group_id, any_group})
+		{
+			AttendedPlace *place = attendance.places.enter({entry.queue_id, group_id});
+
+			place->consumers[false] += entry.attends(now, false);
+			place->consumers[true] += entry.attends(now, true);
+		}
+	return attendance;
+}
+
 int
 attendance_count(Collection *collection)
 {
-	const Consumers consumers = consumers_read();
-	const TimestampTz now = GetCurrentTimestamp();
-	const int64 none = consumers.known && consumers.incomplete == 0 ? 0 : consumers_unknown;
-	LocalHash<Attendance, AttendanceKey> places = {};
-	const auto count_at = [&](const AttendanceKey &key, bool busy) {
-		const Attendance *place = places.find(key);
+	Attendance attendance = attendance_read();
+	const LocalArray<GroupState> &groups = collection->groups;
 
-		return place != nullptr ? place->consumers[busy] : 0;
-	};
-
-	places.create("queen attendance");
-	for (const ConsumerEntry &entry : consumers.entries)
-	{
-		Attendance *place = places.enter({entry.queue_id, entry.group_id});
-
-		place->consumers[false] += entry.attends(now, false);
-		place->consumers[true] += entry.attends(now, true);
-	}
 	for (QueueState &queue : collection->queues)
-		queue.consumers = count_at({queue.queue_id, 0}, is_busy(queue));
-	for (GroupState &group : collection->groups)
-	{
-		QueueState *queue = &collection->queues.items[group.queue];
-
-		group.consumers = count_at({queue->queue_id, group.group_id}, group.gauges.in_flight > 0);
-		queue->consumers += group.consumers;
-		if (group.consumers == 0)
-			group.consumers = none;
-	}
-	for (QueueState &queue : collection->queues)
-		if (queue.consumers == 0)
-			queue.consumers = none;
-	places.destroy();
-	return consumers.incomplete;
+		queue.consumers = count_queue(
+			&attendance, queue,
+			Min(queue.first_group + queue.group_count, groups.count), [&](int i) -> auto & { return groups.items[i]; });
+	for (GroupState &group : groups)
+		group.consumers = attendance.of_group(collection->queues.items[group.queue], group);
+	attendance.places.destroy();
+	return attendance.consumers.incomplete;
 }
 
 } // namespace queen

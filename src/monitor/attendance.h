@@ -4,10 +4,40 @@
 #ifndef QUEEN_MONITOR_ATTENDANCE_H
 #define QUEEN_MONITOR_ATTENDANCE_H
 
-#include "monitor/collection.h"
+#include "monitor/published.h"
+#include "queue/consumers.h"
 
 namespace queen
 {
+
+struct AttendanceKey
+{
+	int64 queue_id;
+	int64 group_id;
+};
+
+struct AttendedPlace
+{
+	AttendanceKey key;
+	int64 consumers[2]; /* while no message is leased, and while some are */
+};
+
+/* The consumers of a moment, by queue and group. Counts may be consumers_unknown. */
+struct Attendance
+{
+	Consumers consumers;
+	int64 none; /* what a count of 0 becomes */
+	LocalHash<AttendedPlace, AttendanceKey> places;
+
+	int64 of_queue(const PublishedRows &rows, const QueueState &queue) const;
+	int64 of_group(const QueueState &queue, const GroupState &group) const;
+
+	/* Of a queue that no collection has seen. */
+	int64 of_new_queue(int64 queue_id) const;
+};
+
+/* With a queue_id, only that queue's. Raises for memory only. */
+Attendance attendance_read(int64 queue_id = 0);
 
 /* Set the members `consumers`. Returns how many sessions may be missing from them. Raises for memory only. */
 int attendance_count(Collection *collection);

@@ -6,6 +6,8 @@
 #ifndef QUEEN_MONITOR_COLLECTION_H
 #define QUEEN_MONITOR_COLLECTION_H
 
+#include "core/event_counts.h"
+#include "core/ledger/ledger.h"
 #include "queue/priorities.h"
 #include "queue/queues.h"
 #include "server/containers.h"
@@ -36,9 +38,77 @@ struct QueueGauges : Gauges
 	/* those in flight that no consumer has */
 	int64 postponed = 0;
 	int64 retrying = 0;
+
+	int64
+	running() const
+	{
+		return in_flight - postponed - retrying;
+	}
 };
 
 inline constexpr int64 consumers_unknown = -1;
+
+/* For so long, a dead letter or an expiry is news. */
+inline constexpr int64 news_period = 15 * USECS_PER_MINUTE;
+
+/* A message or timer that has waited this long is late. */
+inline constexpr int64 late_after = USECS_PER_MINUTE;
+
+/* The events that a Trend follows. */
+inline constexpr core::Event trend_events[] = {core::Event::added,	   core::Event::completed, core::Event::rejected,
+											   core::Event::delivered, core::Event::dead,	   core::Event::expired};
+
+/* Indexes of trend_events. The first ones have rates. */
+enum TrendEvent : int
+{
+	trend_added,
+	trend_completed,
+	trend_failed,
+	trend_delivered,
+	trend_dead,
+	trend_expired,
+	trend_count,
+	trend_rates = trend_delivered,
+};
+
+/* What successive collections have seen of a queue or group: see trends.h. */
+struct Trend
+{
+	float rates[trend_rates];		/* per second */
+	core::ledger::Refusal at_limit; /* looked for only once messages are late */
+	TimestampTz waiting_since;		/* messages have been ready since then, as far as is certain */
+	TimestampTz watched_since;		/* 0: events are not counted */
+	TimestampTz last[trend_count];	/* the last collection that found new events; 0: none */
+	int64 lapsed;					/* the lesser number of this collection and the previous one */
+	uint64 counts[trend_count];
+	/* the older and the newer half of the time that the rates cover */
+	TimestampTz began[2];
+	float amounts[2][trend_rates];
+};
+
+/* Some of a queue's dead letters or timers, and the first and the last of their times. */
+struct Tally
+{
+	int64 count = 0;
+	TimestampTz first = DT_NOEND;
+	TimestampTz last = DT_NOBEGIN;
+};
+
+/* A partition that waits for a retry. */
+struct BlockedPartition
+{
+	int64 partition_id; /* 0: none */
+	int64 lag;
+};
+
+struct Blocks
+{
+	int64 long_ones = 0;			   /* partitions whose failing message will be long_block old at its retry */
+	TimestampTz oldest = DT_NOEND;	   /* when the oldest of those messages was pushed */
+	BlockedPartition largest[10] = {}; /* of all blocked partitions, by falling lag */
+};
+
+inline constexpr int64 long_block = 5 * USECS_PER_MINUTE;
 
 struct QueueState
 {
@@ -48,6 +118,16 @@ struct QueueState
 	QueueKind kind;
 	int16 max_attempts;
 	bool paused;
+	bool limited;
+	int32 first_group; /* its index in Collection.groups */
+	int32 group_count;
+	int64 partitions;
+	int64 delay;	   /* for which its options hold back each message */
+	QueueGauges total; /* of all priorities. A pass over many queues reads only the first members. */
+	Tally new_dead;
+	Tally late_timers;
+	Tally failing_timers;
+	Trend trend;
 	char name[max_name_bytes + 1];
 	QueueGauges gauges[priority_count]; /* lowest priority first; a log queue uses only the first */
 	double bytes;						/* of a log queue */
@@ -60,14 +140,17 @@ struct GroupState
 	int32 queue; /* its index in Collection.queues */
 	bool paused; /* the group itself; its queue may be paused, too */
 	bool unused; /* it has completed nothing in any existing partition */
-	char name[max_name_bytes + 1];
 	Gauges gauges;
+	Trend trend;
+	Blocks blocks;
+	char name[max_name_bytes + 1];
 	int64 consumers;
 };
 
 struct Collection
 {
 	TimestampTz now;			   /* the time that it describes */
+	TimestampTz dead_counted_at;   /* later dead letters may be missing; not published */
 	LocalArray<QueueState> queues; /* by queue_id */
 	LocalArray<GroupState> groups; /* by queue_id and group_id */
 };

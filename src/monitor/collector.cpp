@@ -6,10 +6,13 @@
  */
 #include "monitor/collector.h"
 
+#include "limits/admission.h"
 #include "monitor/ends_watch.h"
+#include "monitor/limit_view.h"
 #include "monitor/log_states.h"
 #include "monitor/published.h"
 #include "monitor/side_counts.h"
+#include "monitor/trends.h"
 #include "monitor/work_states.h"
 #include "server/clock.h"
 #include "server/relations.h"
@@ -53,10 +56,31 @@ add_queue(const QueueRow *row, void *collection)
 {
 	QueueState *queue =
 		((Collection *) collection)->queues.append({row->queue_id, row->log_id, row->tenant, row->kind});
+	const ledger::Limits limits = limits_of(row);
 
 	queue->max_attempts = (int16) Min(row->options.max_delivery_attempts, PG_INT16_MAX);
 	queue->paused = row->paused;
+	queue->limited = limits.count_permits() || limits.count_rates() || limits.overrides.any;
+	if (row->kind == QueueKind::log)
+		queue->delay = row->options.delayed_processing + row->options.window_buffer;
 	strlcpy(queue->name, row->name, sizeof(queue->name));
+}
+
+void
+add_up_priorities(QueueState *queue)
+{
+	QueueGauges *total = &queue->total;
+
+	for (const QueueGauges &gauges : queue->gauges)
+	{
+		for (int64 QueueGauges::*count : std::initializer_list<int64 QueueGauges::*>{
+				 &QueueGauges::ready, &QueueGauges::in_flight, &QueueGauges::blocked, &QueueGauges::exhausted,
+				 &QueueGauges::expired, &QueueGauges::lapsed, &QueueGauges::messages, &QueueGauges::dead,
+				 &QueueGauges::timers, &QueueGauges::postponed, &QueueGauges::retrying})
+			total->*count += gauges.*count;
+		total->oldest_ready = Min(total->oldest_ready, gauges.oldest_ready);
+		total->oldest_in_flight = Min(total->oldest_in_flight, gauges.oldest_in_flight);
+	}
 }
 
 /* A session leaves no work for later collections, and the keeper need not rest after it. */
@@ -83,6 +107,10 @@ run(bool in_session, const CollectionStart &start)
 	log_states_collect(&collection, snapshot);
 	side_counts_collect(&collection, snapshot, in_session);
 	UnregisterSnapshot(snapshot);
+	for (QueueState &queue : collection.queues)
+		add_up_priorities(&queue);
+	trends_collect(&collection);
+	limit_states_collect(&collection);
 	publish_collection({own_install_id(), start.at, in_session ? 0 : rest_after(start)}, &collection, collected);
 }
 

@@ -1,15 +1,18 @@
 /*
  * consumer_view.cpp: the rows of pg_stat_queen_consumers: the sessions of queue/consumers.h, and the leases they hold.
  *
- * Reads the cursors of all groups, and the messages in flight of all work queues.
+ * Reads the cursors of all groups, and the messages in flight of all work queues; or only those of one queue.
  *
  * Raises. Locks: AccessShareLock on tables; those of queue/consumers.cpp. Runs in backends; a standby has no rows.
  */
 #include "log/catalog/groups.h"
 #include "log/segments/cursors.h"
+#include "monitor/few_cursors.h"
 #include "queue/consumers.h"
+#include "server/call_site.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
+#include "server/settings.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/receipts.h"
@@ -78,6 +81,8 @@ struct ConsumerPass
 	TimestampTz now;
 	int64 stranger; /* stands for a pid that has no entry */
 	bool sees_details;
+	const QueueRow *only; /* null: all queues */
+	bool leases_unknown;  /* that queue has too many cursors to read */
 	LocalHash<Holder, HolderKey> holders;
 	LocalHash<ConsumedQueue> queues;
 	LocalHash<ConsumedGroup> groups;
@@ -143,7 +148,11 @@ count_jobs(ConsumerPass *pass)
 	MessageTable messages;
 	IndexScan scan;
 
-	shard_rows_each(pass->snapshot, add_shard, pass);
+	if (pass->only == nullptr)
+		shard_rows_each(pass->snapshot, add_shard, pass);
+	else if (pass->only->kind == QueueKind::work)
+		for (bool &is_busy : pass->logs.enter(pass->only->log_id)->priorities)
+			is_busy = true;
 	message_table_open(&messages, AccessShareLock);
 	in_flight_scan_open(&scan, messages.table, in_flight_leased, pass->snapshot);
 	pass->logs.each([&](const BusyLog *log) {
@@ -193,12 +202,20 @@ name_holder(uint64 key, int32 pid, void *pass)
 void
 count_leases(ConsumerPass *pass)
 {
+	LocalArray<CursorKey> keys = {};
 	EraHandle cursors;
 
 	era_open_to_read(&cursors, &cursor_table);
-	era_each(&cursors, pass->snapshot, add_cursor, pass);
+	if (pass->only == nullptr)
+		era_each(&cursors, pass->snapshot, add_cursor, pass);
+	else if (pass->only->kind == QueueKind::log)
+		pass->leases_unknown = !few_cursors_list(pass->only, pass->snapshot, &keys);
+	for (const CursorKey &key : keys)
+		if (era_seek(&cursors, {key.partition_id, key.group_id}, pass->snapshot) == EraSeek::found)
+			add_cursor(cursors.values, cursors.nulls, pass);
 	era_close(&cursors);
-	consumers_each_lease(name_holder, pass);
+	if (hash_get_num_entries(pass->leases.table) > 0)
+		consumers_each_lease(name_holder, pass);
 	pass->leases.each([&](const LogLease *lease) {
 		const int64 queue_id = group_of(pass, lease->group_id)->queue_id;
 		Holder *holder = pass->holders.find({queue_id, lease->group_id, lease->pid});
@@ -230,14 +247,15 @@ put_session(const ConsumerPass *pass, const pg_uuid_t *tenant, const char *queue
 		state = "waiting";
 		since = entry->waiting_since;
 	}
-	else if (held > 0)
+	else if (held > 0 || (pass->leases_unknown && entry->last_take == entry->last_call))
 	{
 		state = "working";
 		since = holder.leased_since != DT_NOEND ? holder.leased_since : entry->last_take;
 	}
-	put_row(pass->fcinfo, {tenant, queue, group, entry->pid, GetUserNameFromId(entry->role, true),
-						   entry->application_name, null_if(hidden, state), time_cell(since), held, entry->taken,
-						   time_cell(entry->last_take), time_cell(entry->last_call), time_cell(entry->first_call)});
+	put_row(pass->fcinfo,
+			{tenant, queue, group, entry->pid, GetUserNameFromId(entry->role, true), entry->application_name,
+			 null_if(hidden, state), time_cell(since), null_if(pass->leases_unknown, held), entry->taken,
+			 time_cell(entry->last_take), time_cell(entry->last_call), time_cell(entry->first_call)});
 }
 
 void
@@ -262,12 +280,18 @@ put_holder(ConsumerPass *pass, const Holder *holder)
 
 QUEEN_FUNCTION(queen_stat_consumers)
 
-/* queen.stat_consumers() returns setof record */
+/* queen.stat_consumers(queue) returns setof record */
 Datum
 queen_stat_consumers(PG_FUNCTION_ARGS)
 {
 	ConsumerPass pass = {fcinfo};
+	QueueRow only = {};
 
+	if (has_filter(fcinfo, 0, "queue"))
+	{
+		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
+		pass.only = &only;
+	}
 	InitMaterializedSRF(fcinfo, 0);
 	/* lock before the snapshot, as the collector does */
 	table_close(open_table(Table::messages, AccessShareLock), NoLock);
@@ -275,7 +299,7 @@ queen_stat_consumers(PG_FUNCTION_ARGS)
 	pass.snapshot = register_latest_snapshot();
 	pass.now = GetCurrentTimestamp();
 
-	const Consumers consumers = consumers_read();
+	const Consumers consumers = consumers_read(only.queue_id);
 
 	pass.stranger = consumers.incomplete > 0 ? holder_unknown : holder_disconnected;
 	pass.sees_details = !sees_all_statistics(fcinfo) || has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_STATS);

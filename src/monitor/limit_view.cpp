@@ -1,14 +1,18 @@
 /*
- * limit_view.cpp: queen.stat_limits, which shows the ledger with the names of queues, groups and keys.
+ * limit_view.cpp: the ledger with the names of queues, groups and keys, for the view, for one queue, and for collections.
  *
- * Raises. Locks: AccessShareLock on tables; the ledger's, briefly. Runs in backends; a standby's ledger is empty.
+ * Raises. Locks: AccessShareLock on tables; the ledger's, briefly. Runs in backends and the keeper; a standby's ledger is
+ * empty.
  */
+#include "monitor/limit_view.h"
+
 #include "limits/holds.h"
 #include "limits/overrides.h"
 #include "log/catalog/groups.h"
 #include "log/pop/leases.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
+#include "server/settings.h"
 #include "workqueue/keys.h"
 #include "workqueue/leases.h"
 #include "workqueue/message_rows.h"
@@ -29,7 +33,10 @@ struct Waiting
 
 struct LimitReport
 {
-	FunctionCallInfo fcinfo;
+	FunctionCallInfo fcinfo; /* null in a collection, which wants only `found` */
+	int64 rows_left = PG_INT64_MAX;
+	int64 most_keys = PG_INT64_MAX; /* of each scope */
+	Refusal found;
 	QueueTable queues;
 	MessageTable messages;
 	LocalHash<Waiting> retries; /* of the current queue; read when first needed */
@@ -141,12 +148,13 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 	int64 key = ledger::no_key;
 	bool has_permits = false;
 	int looked_up = 0;
+	int64 examined = 0;
 	int64 used = -1; /* the next key that may be at a limit */
 	int64 held = -1; /* the next that is held, which leaves no trace in the ledger */
 
 	admission_open_to_look(&admission, queue, group != nullptr ? group->group_id : 0,
 						   group != nullptr ? read_group_leases : read_work_leases);
-	if (!admission.limited)
+	if (!admission.limited || report->rows_left == 0)
 		return;
 	find_scope(admission.scope, [&](ledger::Ledger &, ledger::Scope &scope) {
 		has_permits = admission.limits.count_permits() && scope.limits.count_permits();
@@ -165,12 +173,20 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 			standing.verdict.why = Refusal::key_held;
 		if (key != ledger::no_key && standing.verdict.why != Refusal::none)
 			waiting = find_waiting(report, queue, key);
-		if (key == ledger::no_key || waiting.name.data != nullptr)
+		if (report->fcinfo == nullptr)
+		{
+			if (key == ledger::no_key || waiting.name.data != nullptr)
+				report->found = standing.verdict.why;
+		}
+		else if (key == ledger::no_key || waiting.name.data != nullptr)
+		{
+			report->rows_left--;
 			put_row(report->fcinfo, {&queue->tenant, queue->name, group != nullptr ? group->name : nullptr,
 									 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
 									 limit_name(standing.verdict.why), null_if(!has_permits, standing.in_flight),
 									 null_if(!known || limit.rate == 0, standing.delivered),
 									 null_if(waiting.since == DT_NOEND, waiting.since)});
+		}
 		if (used != ledger::no_key && used <= key)
 			used = next_key(report, queue, &admission, key, &looked_up);
 		if (held != ledger::no_key && held <= key)
@@ -178,7 +194,8 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 		key = used == ledger::no_key || held == ledger::no_key ? Max(used, held) : Min(used, held);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(report->per_key);
-	} while (key != ledger::no_key);
+	} while (key != ledger::no_key && report->found == Refusal::none && report->rows_left > 0 &&
+			 examined++ < report->most_keys);
 	report->retries.destroy();
 }
 
@@ -199,7 +216,50 @@ report_group(const GroupRow *group, void *arg)
 		report_scope(report, &queue, group);
 }
 
+void
+report_open(LimitReport *report)
+{
+	report->context = CurrentMemoryContext;
+	report->per_key = AllocSetContextCreate(CurrentMemoryContext, "queen limits of a key", ALLOCSET_DEFAULT_SIZES);
+	queue_table_open(&report->queues, AccessShareLock);
+	message_table_open(&report->messages, AccessShareLock);
+}
+
+void
+report_close(LimitReport *report)
+{
+	message_table_close(&report->messages);
+	queue_table_close(&report->queues);
+	MemoryContextDelete(report->per_key);
+}
+
 } // namespace
+
+void
+limit_states_collect(Collection *collection)
+{
+	LimitReport report = {nullptr, PG_INT64_MAX, 1000};
+	const auto look = [&](const QueueState &state, int64 group_id, const Gauges &gauges, Trend *trend) {
+		QueueRow queue;
+		GroupRow group;
+
+		if (!state.limited || gauges.oldest_ready > collection->now - late_after ||
+			!queue_find_by_id(&report.queues, state.queue_id, &queue) ||
+			(group_id != 0 && !group_find_by_id(group_id, &group)))
+			return;
+		report.found = Refusal::none;
+		report_scope(&report, &queue, group_id != 0 ? &group : nullptr);
+		trend->at_limit = report.found;
+	};
+
+	report_open(&report);
+	for (QueueState &queue : collection->queues)
+		if (queue.kind == QueueKind::work)
+			look(queue, 0, queue.total, &queue.trend);
+	for (GroupState &group : collection->groups)
+		look(collection->queues.items[group.queue], group.group_id, group.gauges, &group.trend);
+	report_close(&report);
+}
 
 QUEEN_FUNCTION(queen_stat_limit_overflows)
 
@@ -219,17 +279,37 @@ queen_stat_limits(PG_FUNCTION_ARGS)
 	Snapshot snapshot;
 
 	InitMaterializedSRF(fcinfo, 0);
-	report.context = CurrentMemoryContext;
-	report.per_key = AllocSetContextCreate(CurrentMemoryContext, "queen limits of a key", ALLOCSET_DEFAULT_SIZES);
-	queue_table_open(&report.queues, AccessShareLock);
-	message_table_open(&report.messages, AccessShareLock);
+	report_open(&report);
 	snapshot = register_latest_snapshot();
 	queues_each(snapshot, report_queue, &report);
 	groups_each(snapshot, report_group, &report);
 	UnregisterSnapshot(snapshot);
-	message_table_close(&report.messages);
-	queue_table_close(&report.queues);
+	report_close(&report);
 	return keep_visible_statistics(fcinfo);
+}
+
+QUEEN_FUNCTION(queen_list_limit_stats)
+
+/* queen.list_limit_stats(queue, max_rows) returns setof record */
+Datum
+queen_list_limit_stats(PG_FUNCTION_ARGS)
+{
+	const Name name = queue_argument(fcinfo, Right::admin);
+	LimitReport report = {fcinfo, count_argument(fcinfo, 1, "max_rows", 1, PG_INT32_MAX)};
+	QueueRow queue;
+	int count;
+
+	queue_get(setting_tenant(), name, &queue);
+	InitMaterializedSRF(fcinfo, 0);
+	report_open(&report);
+	report_queue(&queue, &report);
+
+	const GroupRow *groups = group_list(queue.queue_id, nullptr, &count);
+
+	for (const GroupRow &group : std::span(groups, (Size) count))
+		report_scope(&report, &queue, &group);
+	report_close(&report);
+	return (Datum) 0;
 }
 
 } // namespace queen

@@ -8,6 +8,8 @@
  */
 #include "monitor/log_states.h"
 
+#include <utility>
+
 #include "log/catalog/groups.h"
 #include "log/catalog/push_feed.h"
 #include "log/segments/cursors.h"
@@ -53,7 +55,9 @@ struct Result
 	int64 id;
 	QueueGauges gauges;
 	double bytes;
+	int64 partitions;
 	bool unused;
+	Blocks blocks;
 };
 
 /* Kept from one collection to the next. */
@@ -135,6 +139,23 @@ time_after(LogStatePass *pass, const Group *group, const WatchedEnds *ends, int6
 }
 
 void
+add_block(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const Cursor *cursor, int64 lag)
+{
+	Blocks *blocks = &group->state->blocks;
+	const TimestampTz pushed_at = time_after(pass, group, ends, ends->last - lag);
+	BlockedPartition added = {ends->partition_id, lag};
+
+	if (pushed_at <= cursor->blocked_until - long_block)
+	{
+		blocks->long_ones++;
+		blocks->oldest = Min(blocks->oldest, pushed_at);
+	}
+	for (BlockedPartition &kept : blocks->largest)
+		if (kept.partition_id == 0 || kept.lag < added.lag)
+			std::swap(kept, added);
+}
+
+void
 add_lag(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const Cursor *cursor)
 {
 	Gauges *gauges = &group->state->gauges;
@@ -148,6 +169,7 @@ add_lag(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const C
 	{
 		pass->valid_until = Min(pass->valid_until, cursor->blocked_until);
 		gauges->blocked += lag;
+		add_block(pass, group, ends, cursor, lag);
 		return;
 	}
 	oldest = time_after(pass, group, ends, committed);
@@ -231,7 +253,10 @@ add_partition(LogStatePass *pass, const WatchedEnds *ends)
 	QueueGauges *gauges;
 
 	CHECK_FOR_INTERRUPTS();
-	if (log == nullptr || messages <= 0)
+	if (log == nullptr)
+		return;
+	log->state->partitions++;
+	if (messages <= 0)
 		return;
 	gauges = &log->state->gauges[0];
 	gauges->messages += messages;
@@ -309,6 +334,7 @@ list_groups(LogStatePass *pass, Collection *collection)
 		QueueState *queue = &collection->queues.items[q];
 		Log *log;
 
+		queue->first_group = collection->groups.count;
 		if (queue->kind != QueueKind::log)
 			continue;
 		log = pass->logs.enter(queue->log_id);
@@ -325,6 +351,7 @@ list_groups(LogStatePass *pass, Collection *collection)
 			strlcpy(state->name, row->name, sizeof(state->name));
 			*group = {row->group_id, queue->log_id, row, state, bit, log->groups};
 			log->groups = group;
+			queue->group_count++;
 			hash = add_to_hash(hash, {row->group_id, row->queue_id, row->start_at});
 		}
 	}
@@ -337,9 +364,11 @@ save_results(const LogStatePass *pass, const Collection *collection, Inputs inpu
 	/* in case of an error on the way */
 	cache.valid_until = DT_NOBEGIN;
 	cache.logs.count = cache.groups.count = 0;
-	pass->logs.each([](const Log *log) { cache.logs.append({log->log_id, log->state->gauges[0], log->state->bytes}); });
+	pass->logs.each([](const Log *log) {
+		cache.logs.append({log->log_id, log->state->gauges[0], log->state->bytes, log->state->partitions});
+	});
 	for (const GroupState &group : collection->groups)
-		cache.groups.append({group.group_id, {group.gauges}, 0, group.unused});
+		cache.groups.append({group.group_id, {group.gauges}, 0, 0, group.unused, group.blocks});
 	cache.inputs = inputs;
 	cache.valid_until = pass->valid_until;
 }
@@ -352,12 +381,14 @@ restore_results(LogStatePass *pass)
 		{
 			log->state->gauges[0] = saved.gauges;
 			log->state->bytes = saved.bytes;
+			log->state->partitions = saved.partitions;
 		}
 	for (const Result &saved : cache.groups)
 		if (const Group *group = pass->groups.find(saved.id))
 		{
 			group->state->gauges = static_cast<const Gauges &>(saved.gauges);
 			group->state->unused = saved.unused;
+			group->state->blocks = saved.blocks;
 		}
 }
 

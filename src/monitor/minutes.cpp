@@ -19,7 +19,7 @@ constexpr const char *file_name = PGSTAT_STAT_PERMANENT_DIRECTORY "/queen_throug
 constexpr const char *temporary_name = PGSTAT_STAT_PERMANENT_DIRECTORY "/queen_throughput.tmp";
 
 /* Changes with the layout of a slot. */
-constexpr uint32 file_magic = 0x51540001;
+constexpr uint32 file_magic = 0x51540002;
 
 union MinuteSlot
 {
@@ -49,6 +49,24 @@ uint64
 next_mark(uint64 position)
 {
 	return position + 1 + slot_at(position).mark.records;
+}
+
+/* The position of the sample's first record whose queue_id is at least this one, or of the next mark. */
+uint64
+first_record(uint64 mark, int64 queue_id)
+{
+	uint64 low = mark + 1;
+
+	for (uint64 high = next_mark(mark); low < high;)
+	{
+		const uint64 middle = low + (high - low) / 2;
+
+		if (slot_at(middle).record.queue_id < queue_id)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
 }
 
 /* Write the mark after the head, with room for its records. The caller adds them, and then moves the head. */
@@ -220,7 +238,8 @@ minutes_append(const MinuteMark &mark, const MinuteRecord *records, void (*also)
 }
 
 bool
-minutes_read(Oid install_id, const MinuteMark &newest, int64 first, int64 last, const MinuteVisitor &visitor)
+minutes_read(Oid install_id, const MinuteMark &newest, int64 first, int64 last, int64 queue_id,
+			 const MinuteVisitor &visitor)
 {
 	uint64 from;
 	uint64 until = 0;
@@ -243,8 +262,9 @@ minutes_read(Oid install_id, const MinuteMark &newest, int64 first, int64 last, 
 			if (at >= until)
 				return;
 			visitor.begin(mark, visitor.arg);
-			for (uint32 i = 1; i <= mark.records; i++)
-				visitor.record(slot_at(at + i).record, visitor.arg);
+			for (uint64 i = queue_id != 0 ? first_record(at, queue_id) : at + 1;
+				 i <= at + mark.records && (queue_id == 0 || slot_at(i).record.queue_id == queue_id); i++)
+				visitor.record(slot_at(i).record, visitor.arg);
 			visitor.end(visitor.arg);
 		});
 	LWLockRelease(&memory->lock.lock);

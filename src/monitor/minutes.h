@@ -1,7 +1,7 @@
 /*
  * minutes.h: what happened in each minute, of all databases, in a ring in shared memory that survives a clean restart.
  *
- * A sample is a mark, followed by a record for each queue or group that has changed. The oldest samples make way for
+ * A sample is a mark, followed by a record for each queue or group that has changed, in the order of queue_id. The oldest samples make way for
  * new ones. Nothing here raises. install_id is own_install_id().
  */
 #ifndef QUEEN_MONITOR_MINUTES_H
@@ -34,8 +34,8 @@ inline constexpr int minute_counts = 5;
 
 struct MinuteRecord
 {
-	int64 queue_id;
-	uint32 group; /* a hash of its name, which outlives a purge, unlike its id; 0: the queue itself */
+	int64 queue_id; /* negative: a sum of queues */
+	uint32 group;	/* a hash of its name, which outlives a purge, unlike its id; 0: the queue itself */
 	uint32 counts[minute_counts];
 	int64 backlog;
 	TimestampTz oldest; /* without a backlog, 0 */
@@ -63,10 +63,11 @@ struct MinuteVisitor
 };
 
 /*
- * Visit the samples of this database that are needed to know the minutes from first to last, oldest first. Returns
+ * Visit the samples of this database that are needed to know the minutes from first to last, oldest first: the records of one queue_id, or with 0 all. Returns
  * false, without a visit, if `newest` is no longer the result of minutes_last.
  */
-bool minutes_read(Oid install_id, const MinuteMark &newest, int64 first, int64 last, const MinuteVisitor &visitor);
+bool minutes_read(Oid install_id, const MinuteMark &newest, int64 first, int64 last, int64 queue_id,
+				  const MinuteVisitor &visitor);
 
 /* The oldest minute that is kept, if an older one had to make way; otherwise DT_NOBEGIN. */
 TimestampTz minutes_cut_at();

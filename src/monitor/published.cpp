@@ -2,7 +2,7 @@
  * published.cpp: the state of queues in shared memory. See published.h; README.md says how databases share it.
  *
  * Raises for memory only. Locks: two LWLocks. A collector holds `filling` while it writes chunks that are not shown
- * yet, and also `showing` for the swap. Readers share `showing` while they copy. Laid out in the postmaster; written
+ * yet, and also `showing` for the swap. Readers share `showing` while they read. Laid out in the postmaster; written
  * by keepers and by queen.collect().
  */
 #include "monitor/published.h"
@@ -17,7 +17,7 @@ namespace queen
 namespace
 {
 
-constexpr int chunk_rows = 64;
+constexpr int chunk_rows = published_chunk_rows;
 
 int
 chunks_for(int rows)
@@ -74,12 +74,11 @@ struct RowPool
 	}
 
 	void
-	load(Chain chain, LocalArray<Row> *to) const
+	list(Chain chain, LocalArray<const Row *> *chunks) const
 	{
-		to->reserve(chain.rows);
-		to->count = chain.rows;
+		chunks->reserve(chunks_for(chain.rows));
 		for (int done = 0, chunk = chain.first; done < chain.rows; done += chunk_rows, chunk = next[chunk])
-			memcpy(to->items + done, rows + chunk * chunk_rows, sizeof(Row) * Min(chain.rows - done, chunk_rows));
+			chunks->append(rows + chunk * chunk_rows);
 	}
 
 	void
@@ -249,6 +248,33 @@ count_attempt(CollectorRecord *record, const CollectorAttempt &attempt, bool fai
 	record->total += record->last_took;
 }
 
+/* The first index from `low` on that is not before the sought one; `high` if there is none. */
+template <typename IsBefore>
+int
+bisect(int low, int high, IsBefore is_before)
+{
+	while (low < high)
+	{
+		const int middle = low + (high - low) / 2;
+
+		if (is_before(middle))
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+void
+copy_queue(const PublishedRows &rows, const QueueState &queue, Collection *copy)
+{
+	QueueState *added = copy->queues.append(queue);
+
+	added->first_group = copy->groups.count;
+	for (int i = queue.first_group; i < rows.end_of_groups(queue); i++)
+		copy->groups.append(rows.group(i))->queue = copy->queues.count - 1;
+}
+
 } // namespace
 
 void
@@ -310,20 +336,85 @@ published_failure(const CollectorAttempt &attempt, const ErrorData *error)
 	unlock_both();
 }
 
-Collection
-published_collection(Oid install_id)
+const QueueState *
+PublishedRows::find(int64 queue_id) const
 {
-	Collection copy = {};
+	const int at = bisect(0, queue_count, [&](int i) { return queue(i).queue_id < queue_id; });
 
+	return at < queue_count && queue(at).queue_id == queue_id ? &queue(at) : nullptr;
+}
+
+const GroupState *
+PublishedRows::find(const QueueState &of, int64 group_id) const
+{
+	const int at = bisect(of.first_group, end_of_groups(of), [&](int i) { return group(i).group_id < group_id; });
+
+	return at < end_of_groups(of) && group(at).group_id == group_id ? &group(at) : nullptr;
+}
+
+PublishedRows
+published_open(Oid install_id)
+{
+	PublishedRows rows = {};
+
+	if (memory == nullptr)
+		return rows;
+	lock(&memory->showing, LW_SHARED);
+
+	const PublishedSlot *slot = find(MyDatabaseId);
+
+	if (slot == nullptr || slot->install_id != install_id)
+		return rows;
+	rows = {slot->record.collected_at, slot->queues.rows, slot->groups.rows};
 	/* allocates under the lock: if that fails, nothing has changed and the abort releases the lock */
-	with_own_slot(LW_SHARED, [&](const PublishedSlot *slot) {
-		if (slot->install_id != install_id)
-			return;
-		copy.now = slot->record.collected_at;
-		memory->queues.load(slot->queues, &copy.queues);
-		memory->groups.load(slot->groups, &copy.groups);
-	});
+	memory->queues.list(slot->queues, &rows.queue_chunks);
+	memory->groups.list(slot->groups, &rows.group_chunks);
+	return rows;
+}
+
+void
+published_close(PublishedRows *rows)
+{
+	if (memory != nullptr)
+		unlock(&memory->showing);
+	if (rows->queue_chunks.items != nullptr)
+	{
+		pfree(rows->queue_chunks.items);
+		pfree(rows->group_chunks.items);
+	}
+	*rows = {};
+}
+
+Collection
+published_collection(Oid install_id, int64 queue_id)
+{
+	PublishedRows rows = published_open(install_id);
+	Collection copy = {rows.now};
+
+	if (queue_id == 0)
+	{
+		copy.queues.reserve(rows.queue_count);
+		copy.groups.reserve(rows.group_count);
+		for (int i = 0; i < rows.queue_count; i++)
+			copy_queue(rows, rows.queue(i), &copy);
+	}
+	else if (const QueueState *queue = rows.find(queue_id))
+		copy_queue(rows, *queue, &copy);
+	published_close(&rows);
 	return copy;
+}
+
+bool
+published_queue(const QueueRow *queue, QueueState *state, TimestampTz *collected_at)
+{
+	PublishedRows rows = published_open(own_install_id());
+	const QueueState *found = rows.find(queue->queue_id);
+	const bool is_current = found != nullptr && found->log_id == queue->log_id;
+
+	*state = is_current ? *found : QueueState{};
+	*collected_at = rows.now;
+	published_close(&rows);
+	return is_current;
 }
 
 bool

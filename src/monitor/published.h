@@ -1,7 +1,7 @@
 /*
  * published.h: the last collection of each database, in shared memory of a fixed size.
  *
- * Only collectors write, and readers copy. Without preload the memory is the session's own, and holds the result of its
+ * Only collectors write. Without preload the memory is the session's own, and holds the result of its
  * last queen.collect(). install_id is own_install_id().
  */
 #ifndef QUEEN_MONITOR_PUBLISHED_H
@@ -60,8 +60,50 @@ void publish_collection(const CollectorAttempt &attempt, const Collection *colle
 /* Record a failure; the last collection stays. Raises like publish_collection. */
 void published_failure(const CollectorAttempt &attempt, const ErrorData *error);
 
-/* A palloc'ed copy of this database's collection; empty if there is none. Raises for memory only. */
-Collection published_collection(Oid install_id);
+inline constexpr int published_chunk_rows = 64;
+
+/* This database's collection where it lies, which spares the copy of thousands of rows. Empty if there is none. */
+struct PublishedRows
+{
+	TimestampTz now;
+	int queue_count;
+	int group_count;
+	LocalArray<const QueueState *> queue_chunks;
+	LocalArray<const GroupState *> group_chunks;
+
+	const QueueState &
+	queue(int index) const
+	{
+		return queue_chunks.items[index / published_chunk_rows][index % published_chunk_rows];
+	}
+
+	const GroupState &
+	group(int index) const
+	{
+		return group_chunks.items[index / published_chunk_rows][index % published_chunk_rows];
+	}
+
+	/* The index after the queue's groups; before first_group if they were left out. */
+	int
+	end_of_groups(const QueueState &of) const
+	{
+		return Min(of.first_group + of.group_count, group_count);
+	}
+
+	/* These return null if there is none. */
+	const QueueState *find(int64 queue_id) const;
+	const GroupState *find(const QueueState &of, int64 group_id) const;
+};
+
+/* An LWLock is held until the close, so do not read tables or catalogs meanwhile. Raises for memory only. */
+PublishedRows published_open(Oid install_id);
+void published_close(PublishedRows *rows);
+
+/* A palloc'ed copy of the collection, or with a queue_id of that queue and its groups. Raises for memory only. */
+Collection published_collection(Oid install_id, int64 queue_id = 0);
+
+/* Copy a queue's row. Returns false if the queue was created or purged since. Raises for memory only. */
+bool published_queue(const QueueRow *queue, QueueState *state, TimestampTz *collected_at);
 
 /* Returns false, and zeros, if no collection was attempted. Never raises. */
 bool published_record(Oid install_id, CollectorRecord *record);

@@ -1,10 +1,12 @@
 /*
  * sampler.cpp: a sample at the end of each minute. See sampler.h; README.md says what is known when.
  *
- * Raises. Locks: AccessShareLock on the groups; those of published.cpp, minutes.cpp and queue/event_counts.cpp. The
+ * Raises. Locks: AccessShareLock on the queues and groups; those of published.cpp, minutes.cpp and queue/event_counts.cpp. The
  * keeper takes samples; backends gather one for the current minute.
  */
 #include "monitor/sampler.h"
+
+#include <algorithm>
 
 #include "log/catalog/groups.h"
 #include "monitor/published.h"
@@ -20,6 +22,8 @@ namespace
 
 constexpr Event sampled_events[minute_counts] = {Event::added, Event::delivered, Event::completed, Event::rejected,
 												 Event::dead};
+
+constexpr int64 sum_of_all = PG_INT64_MIN;
 
 /* The events of a longer time are those of no single minute, and an older collection does not describe one. */
 constexpr int64 longest_minute = 90 * USECS_PER_SEC;
@@ -49,68 +53,186 @@ record_of(Sample *sample, int64 queue_id, uint32 group)
 	return record;
 }
 
-void
-add_backlog(Sample *sample, int64 queue_id, uint32 group, const Gauges &gauges)
+/* The sum to which a queue belongs, beside that of all. */
+struct Member
 {
-	MinuteRecord *record;
+	int64 queue_id;
+	int64 sum_id;
+};
 
-	if (gauges.ready + gauges.blocked == 0)
+struct Gathering
+{
+	Sample *sample;
+	SampleScope scope;
+	MinuteRecord *sum;						   /* if the scope is a sum */
+	LocalArray<Member> members;				   /* the collected queues by id, if the scope needs their tenants */
+	LocalArray<core::EventCounts> uncollected; /* counts of other queues */
+
+	bool
+	needs_tenants() const
+	{
+		return scope.queue_id <= 0 && scope.queue_id != sum_of_all;
+	}
+};
+
+/* Call add(record) for the series in the scope that include a queue. */
+template <typename Add>
+void
+each_series(Gathering *gathering, const Member &member, Add add)
+{
+	const int64 wanted = gathering->scope.queue_id;
+
+	if (gathering->sum != nullptr)
+	{
+		if (wanted == sum_of_all || wanted == member.sum_id)
+			add(gathering->sum);
 		return;
-	record = record_of(sample, queue_id, group);
+	}
+	add(record_of(gathering->sample, member.queue_id, 0));
+	if (wanted != 0)
+		return;
+	add(record_of(gathering->sample, sum_of_all, 0));
+	if (member.sum_id != 0)
+		add(record_of(gathering->sample, member.sum_id, 0));
+}
+
+void
+add_backlog(MinuteRecord *record, const Gauges &gauges)
+{
 	record->oldest = record->backlog == 0 ? gauges.oldest_ready : Min(record->oldest, gauges.oldest_ready);
 	record->backlog += gauges.ready + gauges.blocked;
 }
 
 void
-gather_gauges(Sample *sample, bool with_groups)
+gather_queue(Gathering *gathering, const PublishedRows &rows, const QueueState &queue, int64 sum_id)
 {
-	MinuteMark *mark = &sample->mark;
-	CollectorRecord collector;
-
-	(void) published_record(mark->install_id, &collector);
-	if (collector.collected_at == 0 || mark->sampled - collector.collected > longest_minute)
+	if (!gathering->sample->mark.has_gauges || queue.total.ready + queue.total.blocked == 0)
 		return;
-
-	const Collection state = published_collection(mark->install_id);
-
-	mark->has_gauges = mark->is_full = true;
-	mark->has_groups = collector.left_out_groups == 0;
-	mark->collected_at = state.now;
-	for (const QueueState &queue : state.queues)
-	{
-		mark->last_queue = Max(mark->last_queue, queue.queue_id);
-		for (const Gauges &gauges : queue.gauges)
-			add_backlog(sample, queue.queue_id, 0, gauges);
-	}
-	if (collector.left_out_queues == 0)
-		mark->last_queue = PG_INT64_MAX;
-	if (with_groups)
-		for (const GroupState &group : state.groups)
-			add_backlog(sample, state.queues.items[group.queue].queue_id,
-						sample_group_hash(name_from_cstring(group.name)), group.gauges);
+	each_series(gathering, {queue.queue_id, sum_id}, [&](MinuteRecord *record) { add_backlog(record, queue.total); });
+	for (int i = queue.first_group; gathering->scope.with_groups && i < rows.end_of_groups(queue); i++)
+		if (const GroupState &group = rows.group(i); group.gauges.ready + group.gauges.blocked != 0)
+			add_backlog(record_of(gathering->sample, queue.queue_id, sample_group_hash(name_from_cstring(group.name))),
+						group.gauges);
 }
 
 void
-gather_counts(Sample *sample, bool with_groups)
+gather_gauges(Gathering *gathering)
 {
-	for (const core::EventCounts &counts : event_counts_read(sample->mark.install_id))
-	{
-		const bool is_group = counts.object.scope == EventScope::group;
-		bool changed = false;
-		MinuteRecord *record;
-		GroupRow group;
+	MinuteMark *mark = &gathering->sample->mark;
+	const pg_uuid_t *tenant = nullptr;
+	int64 sum_id = 0;
+	CollectorRecord collector;
 
-		for (Event event : sampled_events)
-			changed |= counts.unsampled[(int) event] != 0;
-		if (!changed || (is_group && !(with_groups && group_find_by_id(counts.object.id, &group))))
+	(void) published_record(mark->install_id, &collector);
+
+	PublishedRows rows = published_open(mark->install_id);
+
+	if (collector.collected_at != 0 && mark->sampled - collector.collected <= longest_minute)
+	{
+		mark->has_gauges = mark->is_full = true;
+		mark->has_groups = collector.left_out_groups == 0;
+		mark->collected_at = rows.now;
+		if (collector.left_out_queues == 0)
+			mark->last_queue = PG_INT64_MAX;
+		else if (rows.queue_count > 0)
+			mark->last_queue = rows.queue(rows.queue_count - 1).queue_id;
+	}
+	if (gathering->needs_tenants())
+		gathering->members.reserve(rows.queue_count);
+	for (int i = 0; gathering->scope.queue_id <= 0 && i < rows.queue_count; i++)
+	{
+		const QueueState &queue = rows.queue(i);
+
+		if (gathering->needs_tenants())
+		{
+			if (tenant == nullptr || memcmp(tenant, &queue.tenant, UUID_LEN) != 0)
+				sum_id = sample_sum_id(tenant = &queue.tenant);
+			gathering->members.append({queue.queue_id, sum_id});
+		}
+		gather_queue(gathering, rows, queue, sum_id);
+	}
+	if (const QueueState *queue = rows.find(gathering->scope.queue_id))
+		gather_queue(gathering, rows, *queue, 0);
+	published_close(&rows);
+}
+
+void
+add_counts(MinuteRecord *record, const core::EventCounts &counts)
+{
+	for (int i = 0; i < minute_counts; i++)
+		record->counts[i] += counts.unsampled[(int) sampled_events[i]];
+}
+
+void
+add_queue_counts(Gathering *gathering, const core::EventCounts &counts, int64 sum_id)
+{
+	if (gathering->sample->mark.has_counts)
+		each_series(gathering, {counts.object.queue_id, sum_id},
+					[&](MinuteRecord *record) { add_counts(record, counts); });
+}
+
+/* Runs under a lock, so it leaves the counts that need a table for later. */
+void
+gather_object(const core::EventCounts &counts, void *arg)
+{
+	Gathering *gathering = (Gathering *) arg;
+	const bool is_group = counts.object.scope == EventScope::group;
+	const LocalArray<Member> &members = gathering->members;
+	uint32 changes = 0;
+
+	for (Event event : sampled_events)
+		changes |= counts.unsampled[(int) event];
+	if (changes == 0 || (is_group && !gathering->scope.with_groups))
+		return;
+
+	const Member *member =
+		std::ranges::lower_bound(members.begin(), members.end(), counts.object.queue_id, {}, &Member::queue_id);
+	const bool is_member = member != members.end() && member->queue_id == counts.object.queue_id;
+
+	if (is_group || (!is_member && gathering->needs_tenants()))
+	{
+		gathering->uncollected.append(counts);
+		return;
+	}
+	if (gathering->scope.queue_id == 0)
+		gathering->sample->counted.append(counts);
+	add_queue_counts(gathering, counts, is_member ? member->sum_id : 0);
+}
+
+void
+gather_counts(Gathering *gathering)
+{
+	Sample *sample = gathering->sample;
+	const SampleScope &scope = gathering->scope;
+	const auto gather_one = [&](EventScope kind, int64 id) {
+		core::EventCounts counts;
+
+		if (event_counts_find({MyDatabaseId, sample->mark.install_id, kind, scope.queue_id, id}, &counts))
+			gather_object(counts, gathering);
+	};
+
+	if (scope.queue_id <= 0)
+		event_counts_each(sample->mark.install_id, gather_object, gathering);
+	else
+	{
+		gather_one(EventScope::log, 0);
+		gather_one(EventScope::group, scope.group_id);
+		for (int16 priority = priority_low; priority <= priority_high; priority++)
+			gather_one(EventScope::work, priority);
+	}
+	for (const core::EventCounts &counts : gathering->uncollected)
+	{
+		const int64 queue_id = counts.object.queue_id;
+		GroupRow group;
+		QueueRow queue;
+
+		if (counts.object.scope != EventScope::group)
+			add_queue_counts(gathering, counts, queue_find_by_id(queue_id, &queue) ? sample_sum_id(&queue.tenant) : 0);
+		else if (!group_find_by_id(counts.object.id, &group))
 			continue;
+		else if (sample->mark.has_counts)
+			add_counts(record_of(sample, queue_id, sample_group_hash(name_from_cstring(group.name))), counts);
 		sample->counted.append(counts);
-		if (!sample->mark.has_counts)
-			continue;
-		record =
-			record_of(sample, counts.object.queue_id, is_group ? sample_group_hash(name_from_cstring(group.name)) : 0);
-		for (int i = 0; i < minute_counts; i++)
-			record->counts[i] += counts.unsampled[(int) sampled_events[i]];
 	}
 }
 
@@ -176,10 +298,11 @@ mark_sampled(void *sample)
 void
 take_sample(const MinuteMark &last)
 {
-	Sample sample = sample_gather(last, true);
+	Sample sample = sample_gather(last, {0, 0, true});
 	MinuteMark *mark = &sample.mark;
-	const LocalArray<MinuteRecord> records = choose_records(&sample);
+	LocalArray<MinuteRecord> records = choose_records(&sample);
 
+	records.sort_by(&MinuteRecord::queue_id);
 	/* the first sample only opens a minute, which keeps what happened while the keeper was starting */
 	if (last.sampled == 0)
 	{
@@ -210,8 +333,14 @@ sample_group_hash(Name name)
 	return Max(hash_bytes((const unsigned char *) name.data, name.size), (uint32) 1);
 }
 
+int64
+sample_sum_id(const pg_uuid_t *tenant)
+{
+	return tenant == nullptr ? sum_of_all : (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0) | PG_INT64_MIN | 1;
+}
+
 Sample
-sample_gather(const MinuteMark &last, bool with_groups)
+sample_gather(const MinuteMark &last, const SampleScope &scope)
 {
 	Sample sample = {{MyDatabaseId, own_install_id()}};
 	MinuteMark *mark = &sample.mark;
@@ -222,8 +351,11 @@ sample_gather(const MinuteMark &last, bool with_groups)
 	/* after a gap, the collection describes the present */
 	mark->minute = mark->has_counts ? last.next_minute : mark->next_minute;
 	sample.series.create("queen sample");
-	gather_gauges(&sample, with_groups);
-	gather_counts(&sample, with_groups);
+
+	Gathering gathering = {&sample, scope, scope.queue_id < 0 ? record_of(&sample, scope.queue_id, 0) : nullptr};
+
+	gather_gauges(&gathering);
+	gather_counts(&gathering);
 	return sample;
 }
 

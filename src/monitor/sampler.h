@@ -35,8 +35,19 @@ struct Sample
 	LocalArray<core::EventCounts> counted; /* the event counts that went into it */
 };
 
+/* The queue_id of the series that adds up a tenant's queues, or with null all queues. */
+int64 sample_sum_id(const pg_uuid_t *tenant);
+
+/* The series that a sample needs. */
+struct SampleScope
+{
+	int64 queue_id; /* or that of a sum; 0: all series */
+	int64 group_id; /* of that queue */
+	bool with_groups;
+};
+
 /* What a sample would be now, given this database's last mark. */
-Sample sample_gather(const MinuteMark &last, bool with_groups);
+Sample sample_gather(const MinuteMark &last, const SampleScope &scope);
 
 /* For MinuteRecord.group. */
 uint32 sample_group_hash(Name name);

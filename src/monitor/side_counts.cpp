@@ -31,6 +31,9 @@ struct SideCounts
 {
 	SideCountsKey key;
 	int64 count[priority_count];
+	Tally new_dead;
+	Tally late_timers;
+	Tally failing_timers;
 };
 
 /* A table that is counted over and over. */
@@ -45,6 +48,8 @@ struct Counter
 	LocalHash<SideCounts, SideCountsKey> counted; /* by the last complete pass */
 	LocalHash<SideCounts, SideCountsKey> counting;
 	BlockNumber next;
+	TimestampTz counted_from; /* when these two passes began */
+	TimestampTz counting_from;
 };
 
 constinit Counter counters[] = {
@@ -63,6 +68,31 @@ key_of_name(const pg_uuid_t *tenant, Name name)
 }
 
 void
+add_to_tally(Tally *tally, const Tally &more)
+{
+	*tally = {tally->count + more.count, Min(tally->first, more.first), Max(tally->last, more.last)};
+}
+
+void
+tally_row(const Counter *counter, TupleTableSlot *slot, SideCounts *counts)
+{
+	const bool is_dead = counter->table == Table::dead_letters;
+	const TimestampTz at = is_dead ? slot_int8(slot, dead_col_dead_at) : slot_int8(slot, timer_col_deliver_at);
+
+	if (is_dead)
+	{
+		if (at > counter->counting_from - news_period)
+			add_to_tally(&counts->new_dead, {1, at, at});
+	}
+	else if (DatumGetInt32(slot_datum(slot, timer_col_attempts)) > 0)
+		add_to_tally(&counts->failing_timers, {1, at, at});
+	/* it may have been scheduled for the past */
+	else if (const TimestampTz due = Max(at, slot_int8(slot, timer_col_updated_at));
+			 Max(due, slot_int8(slot, timer_col_visible_at)) < counter->counting_from - late_after)
+		add_to_tally(&counts->late_timers, {1, due, due});
+}
+
+void
 count_row(Counter *counter, TupleTableSlot *slot)
 {
 	SideCountsKey key = {counter->queue_id_column < 0 ? dead_of_no_queue : slot_int8(slot, counter->queue_id_column)};
@@ -78,7 +108,11 @@ count_row(Counter *counter, TupleTableSlot *slot)
 	}
 	if (isnull || priority < priority_low || priority > priority_high)
 		priority = priority_medium;
-	counter->counting.enter(key)->count[priority - priority_low]++;
+
+	SideCounts *counts = counter->counting.enter(key);
+
+	counts->count[priority - priority_low]++;
+	tally_row(counter, slot, counts);
 }
 
 /* Count the blocks from counter->next to before `stop`, or about `limit` rows of them. */
@@ -123,6 +157,7 @@ advance(Counter *counter, Snapshot snapshot, bool whole)
 	{
 		counter->counting.create("queen side counts", TopMemoryContext);
 		counter->next = 0;
+		counter->counting_from = GetCurrentTimestamp();
 	}
 	if (counter->next < end)
 		count_blocks(counter, table, snapshot, whole ? end : Min(end, counter->next + max_blocks),
@@ -132,6 +167,7 @@ advance(Counter *counter, Snapshot snapshot, bool whole)
 		counter->counted.destroy();
 		counter->counted = counter->counting;
 		counter->counting = {};
+		counter->counted_from = counter->counting_from;
 	}
 	table_close(table, NoLock);
 }
@@ -141,8 +177,13 @@ add_to_queue(QueueState *queue, const SideCountsKey &key)
 {
 	for (const Counter &counter : counters)
 		if (const SideCounts *counts = counter.counted.find(key))
+		{
 			for (int i = 0; i < priority_count; i++)
 				queue->gauges[queue->kind == QueueKind::work ? i : 0].*counter.gauge += counts->count[i];
+			add_to_tally(&queue->new_dead, counts->new_dead);
+			add_to_tally(&queue->late_timers, counts->late_timers);
+			add_to_tally(&queue->failing_timers, counts->failing_timers);
+		}
 }
 
 } // namespace
@@ -169,6 +210,7 @@ side_counts_collect(Collection *collection, Snapshot snapshot, bool whole)
 {
 	for (Counter &counter : counters)
 		advance(&counter, snapshot, whole);
+	collection->dead_counted_at = counters[0].counted_from;
 	for (QueueState &queue : collection->queues)
 	{
 		add_to_queue(&queue, {queue.queue_id});

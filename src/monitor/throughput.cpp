@@ -53,7 +53,8 @@ struct Throughput
 {
 	FunctionCallInfo fcinfo;
 	const pg_uuid_t *tenant; /* null: all */
-	int64 queue_id;			 /* 0: all */
+	int64 queue_id;			 /* or that of a sum; 0: those in `queues` */
+	int64 group_id;
 	uint32 group;
 	int64 first; /* a minute */
 	int64 count;
@@ -97,19 +98,6 @@ until_argument(FunctionCallInfo fcinfo)
 	return minute_of(until - 1);
 }
 
-const pg_uuid_t *
-tenant_argument(FunctionCallInfo fcinfo)
-{
-	const pg_uuid_t *tenant = has_filter(fcinfo, arg_tenant, "tenant") ? PG_GETARG_UUID_P(arg_tenant) : nullptr;
-
-	if (sees_all_statistics(fcinfo))
-		return tenant;
-	if (tenant != nullptr && memcmp(tenant, setting_tenant(), UUID_LEN) != 0)
-		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("permission denied for other tenants"),
-						errhint("Leave out the argument tenant.")));
-	return setting_tenant();
-}
-
 void
 choose_queue(Throughput *call)
 {
@@ -129,6 +117,7 @@ choose_queue(Throughput *call)
 		queue_check_kind(&queue, QueueKind::log, "Leave out the argument consumer_group.");
 		if (!group_find(queue.queue_id, group_name, &group))
 			raise_unknown_group(queue.name, group_name);
+		call->group_id = group.group_id;
 		call->group = sample_group_hash(group_name);
 	}
 }
@@ -151,6 +140,12 @@ choose_all_queues(Throughput *call)
 	if (has_filter(call->fcinfo, arg_group, "consumer_group"))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("consumer_group requires a queue"),
 						errhint("Name the queue, or leave out consumer_group to add up all queues.")));
+	if (may_use_all_queues(call->fcinfo, Right::admin))
+	{
+		call->queue_id = sample_sum_id(call->tenant);
+		(void) call->queues.enter(call->queue_id);
+		return;
+	}
 	snapshot = register_latest_snapshot();
 	queues_each(snapshot, add_if_visible, call);
 	UnregisterSnapshot(snapshot);
@@ -231,8 +226,8 @@ read_samples(Throughput *call)
 	{
 		CHECK_FOR_INTERRUPTS();
 		newest = minutes_last(install_id);
-		open = sample_gather(newest, call->group != 0);
-	} while (!minutes_read(install_id, newest, call->first, call->first + call->count - 1, visitor));
+		open = sample_gather(newest, {call->queue_id, call->group_id, call->group != 0});
+	} while (!minutes_read(install_id, newest, call->first, call->first + call->count - 1, call->queue_id, visitor));
 	begin_sample(open.mark, call);
 	open.series.each([&](const Series *series) { add_record(series->record, call); });
 	end_sample(call);
@@ -277,7 +272,7 @@ queen_throughput(PG_FUNCTION_ARGS)
 {
 	const int64 period = minutes_argument(fcinfo, arg_period, "period");
 	const int64 step = minutes_argument(fcinfo, arg_step, "step");
-	Throughput call = {fcinfo, tenant_argument(fcinfo)};
+	Throughput call = {fcinfo, statistics_tenant_argument(fcinfo, arg_tenant)};
 
 	call.count = (period + step - 1) / step * step;
 	call.first = until_argument(fcinfo) + 1 - call.count;

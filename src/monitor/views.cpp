@@ -125,7 +125,7 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 							 time_or_null(events.since),
 							 gauges.lapsed,
 							 null_if(!work, gauges.timers + gauges.postponed),
-							 null_if(!work, gauges.in_flight - gauges.postponed - gauges.retrying),
+							 null_if(!work, gauges.running()),
 							 null_if(!work, gauges.retrying),
 							 events[Event::cancelled],
 							 events[Event::cancelled_early],
@@ -137,7 +137,7 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 	return keep_visible_statistics(fcinfo);
 }
 
-/* queen.stat_group_states() returns setof record; queen.stat_groups() has its first columns */
+/* queen.stat_group_states(queue) returns setof record; queen.stat_groups() has its first columns */
 Datum
 queen_stat_groups(PG_FUNCTION_ARGS)
 {
@@ -145,7 +145,12 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 
 	const Oid install_id = own_install_id();
 	const EventCountsState counting = event_counts_state();
-	Collection state = published_collection(install_id);
+	QueueRow only = {};
+
+	if (has_filter(fcinfo, 0, "queue"))
+		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
+
+	Collection state = published_collection(install_id, only.queue_id);
 
 	(void) attendance_count(&state);
 	InitMaterializedSRF(fcinfo, 0);

@@ -335,6 +335,19 @@ event_counts_read(Oid install_id)
 	return {all, count};
 }
 
+void
+event_counts_each(Oid install_id, void (*visit)(const core::EventCounts &counts, void *arg), void *arg)
+{
+	for (uint32 i = 0; head != nullptr && i < table_count; i++)
+		with_table(i, LW_SHARED, [&](auto &table) {
+			core::EventCounts counts;
+			uint32 at = 0;
+
+			while (core::event_read(table, MyDatabaseId, install_id, &at, &counts))
+				visit(counts, arg);
+		});
+}
+
 bool
 event_counts_find(const core::EventObject &object, core::EventCounts *found)
 {

@@ -41,6 +41,9 @@ bool event_counts_reset(Oid install_id, int64 queue_id, TimestampTz now);
 /* All counts of this database's tables, palloc'ed; none without shared memory. Raises for memory only. */
 std::span<core::EventCounts> event_counts_read(Oid install_id);
 
+/* Call visit for each of them, without a copy of all. It runs under a lock, and may raise for memory only. */
+void event_counts_each(Oid install_id, void (*visit)(const core::EventCounts &counts, void *arg), void *arg);
+
 /* Returns false if the object has no counts. Never raises. */
 bool event_counts_find(const core::EventObject &object, core::EventCounts *found);
 

@@ -9,6 +9,7 @@
  */
 #include "server/rights.h"
 
+#include "server/call_site.h"
 #include "server/settings.h"
 #include "server/stored_grants.h"
 
@@ -22,7 +23,7 @@ namespace
 constexpr const char *functions_of_any_group[] = {"peek", "list_messages", "follow", "list_partitions",
 												  "notify_channel"};
 
-/* A view's function that PUBLIC may call, and the released one whose privileges decide in its place. */
+/* A view's function that PUBLIC may call, and the released one, without arguments, whose privileges decide in its place. */
 constexpr const char *successors[][2] = {{"stat_queue_states", "stat_queues"}, {"stat_group_states", "stat_groups"}};
 
 constexpr const char *right_names[] = {"producer", "consumer", "admin"};
@@ -150,7 +151,7 @@ read_call(CallKey key, Right right)
 		{
 			const Oid function =
 				GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(released),
-								PointerGetDatum(&routine->proargtypes), ObjectIdGetDatum(routine->pronamespace));
+								PointerGetDatum(buildoidvector(nullptr, 0)), ObjectIdGetDatum(routine->pronamespace));
 
 			ReleaseSysCache(row);
 			if (OidIsValid(function))
@@ -281,6 +282,12 @@ may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue)
 	return covers(current_call(fcinfo, right), queue, nullptr);
 }
 
+bool
+may_use_all_queues(FunctionCallInfo fcinfo, Right right)
+{
+	return may_use_queue(fcinfo, right, {"", 0});
+}
+
 Oid
 grantee_for(const char *function, Right right, Name queue)
 {
@@ -361,6 +368,19 @@ bool
 sees_all_statistics(FunctionCallInfo fcinfo)
 {
 	return current_call(fcinfo, Right::admin)->all_statistics;
+}
+
+const pg_uuid_t *
+statistics_tenant_argument(FunctionCallInfo fcinfo, int argno)
+{
+	const pg_uuid_t *tenant = has_filter(fcinfo, argno, "tenant") ? PG_GETARG_UUID_P(argno) : nullptr;
+
+	if (sees_all_statistics(fcinfo))
+		return tenant;
+	if (tenant != nullptr && memcmp(tenant, setting_tenant(), UUID_LEN) != 0)
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("permission denied for other tenants"),
+						errhint("Leave out the argument tenant.")));
+	return setting_tenant();
 }
 
 Datum

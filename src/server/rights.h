@@ -37,6 +37,9 @@ void check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const N
 /* May the current role use the queue in that way? */
 bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue);
 
+/* The same for all queues, including future ones. */
+bool may_use_all_queues(FunctionCallInfo fcinfo, Right right);
+
 /*
  * The role to which the right to call another of our functions for this queue was granted: the current role, or else
  * one whose privileges it has. InvalidOid if there is none.
@@ -60,6 +63,9 @@ void check_released_right(FunctionCallInfo fcinfo);
 
 /* Does the current role call this function of statistics for all tenants, and not as an admin? */
 bool sees_all_statistics(FunctionCallInfo fcinfo);
+
+/* The tenant that such a function reports on, or null for all. An admin may name only its own (42501). */
+const pg_uuid_t *statistics_tenant_argument(FunctionCallInfo fcinfo, int argno);
 
 /*
  * Ends a function that has materialized statistics whose first columns are tenant and queue. If the current role calls

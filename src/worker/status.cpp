@@ -3,6 +3,8 @@
  *
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
+#include "worker/status.h"
+
 #include <algorithm>
 
 #include "hotlist/pool.h"
@@ -53,11 +55,11 @@ state_here(WorkerKind kind)
 }
 
 void
-put_worker(FunctionCallInfo fcinfo, WorkerKind kind, const char *detail)
+put_worker(StatusItems *items, WorkerKind kind, const char *detail)
 {
 	const char *state = state_here(kind);
 
-	put_row(fcinfo, {worker_name(kind), state, detail, worker_hint(state)});
+	items->append({worker_name(kind), state, detail, worker_hint(state)});
 }
 
 /*
@@ -88,22 +90,22 @@ waiting_for_slots()
 }
 
 void
-put_slots(FunctionCallInfo fcinfo, int waiting)
+put_slots(StatusItems *items, int waiting)
 {
 	const int taken = worker_slots_taken();
 	const bool enough = waiting == 0 && taken < max_worker_processes;
 
-	put_row(fcinfo, {"worker_slots", enough ? "enough" : "exhausted",
-					 psprintf("%d of %d are taken, and %d workers wait for one, in all databases.", taken,
-							  max_worker_processes, waiting),
-					 enough ? nullptr
-					 : waiting > 0
-						 ? slots_hint
-						 : "Increase max_worker_processes: the first pop of a consumer group needs one for a moment."});
+	items->append({"worker_slots", enough ? "enough" : "exhausted",
+				   psprintf("%d of %d are taken, and %d workers wait for one, in all databases.", taken,
+							max_worker_processes, waiting),
+				   enough ? nullptr
+				   : waiting > 0
+					   ? slots_hint
+					   : "Increase max_worker_processes: the first pop of a consumer group needs one for a moment."});
 }
 
 void
-put_workers(FunctionCallInfo fcinfo)
+put_workers(StatusItems *items)
 {
 	ProcessRecord launcher;
 	const char *obstacle;
@@ -114,60 +116,58 @@ put_workers(FunctionCallInfo fcinfo)
 	{
 		const char *state = registry_exists() ? "standby" : "not preloaded";
 
-		put_row(fcinfo,
-				{"workers", state, "Clean-up and timers run only if you call queen.maintain() and queen.fire_timers().",
-				 registry_exists() ? "They start when the standby is promoted." : preload_hint});
+		items->append({"workers", state,
+					   "Clean-up and timers run only if you call queen.maintain() and queen.fire_timers().",
+					   registry_exists() ? "They start when the standby is promoted." : preload_hint});
 		return;
 	}
 	registry_launcher(&launcher);
 	never_started = launcher.since == 0;
 	waiting = waiting_for_slots() + never_started;
-	put_row(fcinfo, {worker_name(WorkerKind::launcher), never_started ? "no slot" : process_state(nullptr, &launcher),
-					 "Starts the others, in all databases.",
-					 never_started							  ? slots_hint
-					 : launcher.state == WorkerState::running ? nullptr
-															  : "The postmaster restarts it after a second."});
+	items->append({worker_name(WorkerKind::launcher), never_started ? "no slot" : process_state(nullptr, &launcher),
+				   "Starts the others, in all databases.",
+				   never_started							? slots_hint
+				   : launcher.state == WorkerState::running ? nullptr
+															: "The postmaster restarts it after a second."});
 	if (loading_now())
-		put_row(fcinfo,
-				{"workers", "waiting",
-				 "A session has loaded rows into queen's tables, as pg_restore does, and may load more.",
-				 "Workers resume when it ends. pg_locks shows its pid at an advisory lock with objsubid 20832."});
-	put_worker(fcinfo, WorkerKind::keeper, "Cleans up in this database.");
-	put_worker(fcinfo, WorkerKind::pulse, "Wakes consumers and delivers timers in this database.");
-	put_slots(fcinfo, waiting);
+		items->append({"workers", "waiting",
+					   "A session has loaded rows into queen's tables, as pg_restore does, and may load more.",
+					   "Workers resume when it ends. pg_locks shows its pid at an advisory lock with objsubid 20832."});
+	put_worker(items, WorkerKind::keeper, "Cleans up in this database.");
+	put_worker(items, WorkerKind::pulse, "Wakes consumers and delivers timers in this database.");
+	put_slots(items, waiting);
 	obstacle = pulse_obstacle(never_started);
 	if (setting_timers && strcmp(obstacle, "no slot") == 0 && strcmp(state_here(WorkerKind::keeper), "running") == 0)
-		put_row(fcinfo,
-				{"timers", "slow", "The keeper looks for due timers once a second, because the pulse is not running.",
-				 slots_hint});
+		items->append({"timers", "slow",
+					   "The keeper looks for due timers once a second, because the pulse is not running.", slots_hint});
 	else if (setting_timers && strcmp(obstacle, "running") != 0)
-		put_row(fcinfo, {"timers", "stopped", "No timer fires in this database: its queen pulse is not running.",
-						 worker_hint(obstacle)});
+		items->append({"timers", "stopped", "No timer fires in this database: its queen pulse is not running.",
+					   worker_hint(obstacle)});
 }
 
 /* What the configuration has switched off. */
 void
-put_switches(FunctionCallInfo fcinfo)
+put_switches(StatusItems *items)
 {
 	if (!setting_preloaded())
 		return;
 	if (!setting_timers)
-		put_row(fcinfo, {"timers", "off", "Timers fire only if you call queen.fire_timers().",
-						 "Set queen.timers = on and reload the configuration."});
+		items->append({"timers", "off", "Timers fire only if you call queen.fire_timers().",
+					   "Set queen.timers = on and reload the configuration."});
 	if (setting_maintain_interval == 0)
-		put_row(fcinfo, {"cleaning", "off", "Old messages are deleted only if you call queen.maintain().",
-						 "Set queen.maintain_interval above 0 and reload the configuration."});
+		items->append({"cleaning", "off", "Old messages are deleted only if you call queen.maintain().",
+					   "Set queen.maintain_interval above 0 and reload the configuration."});
 	if (!hotlist_exists())
-		put_row(fcinfo, {"hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
-						 "Set queen.hotlist_size above 0 and restart the server."});
+		items->append({"hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
+					   "Set queen.hotlist_size above 0 and restart the server."});
 	else if (!setting_hotlist)
-		put_row(fcinfo, {"hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
-						 "Set queen.hotlist = on."});
+		items->append({"hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
+					   "Set queen.hotlist = on."});
 }
 
 /* The state of queues, as far as it is known. */
 void
-put_state(FunctionCallInfo fcinfo)
+put_state(StatusItems *items)
 {
 	const char *detail = "The state of queues, for pg_stat_queen_queues and pg_stat_queen_groups.";
 	CollectorRecord record;
@@ -176,32 +176,31 @@ put_state(FunctionCallInfo fcinfo)
 	(void) published_record(own_install_id(), &record);
 	left_out = record.left_out_queues + record.left_out_groups;
 	if (record.failing)
-		put_row(fcinfo,
-				{"state", "failing", detail, "pg_stat_queen_collector and the server's log say why, and since when."});
+		items->append(
+			{"state", "failing", detail, "pg_stat_queen_collector and the server's log say why, and since when."});
 	else if (!published_has_slot())
-		put_row(fcinfo, {"state", "no room",
-						 psprintf("Statistics are kept for at most %d databases.", published_most_databases),
-						 "Drop the extension where it is not used, or leave such a database out of queen.databases."});
+		items->append({"state", "no room",
+					   psprintf("Statistics are kept for at most %d databases.", published_most_databases),
+					   "Drop the extension where it is not used, or leave such a database out of queen.databases."});
 	else if (left_out > 0)
-		put_row(fcinfo, {"state", "incomplete",
-						 psprintf("%lld queues and %lld groups are left out.", (long long) record.left_out_queues,
-								  (long long) record.left_out_groups),
-						 "Increase queen.state_queues and queen.state_groups, and restart the server."});
+		items->append({"state", "incomplete",
+					   psprintf("%lld queues and %lld groups are left out.", (long long) record.left_out_queues,
+								(long long) record.left_out_groups),
+					   "Increase queen.state_queues and queen.state_groups, and restart the server."});
 	else if (!setting_preloaded())
-		put_row(fcinfo,
-				{"state", "by hand", "queen.collect() collects it for the session that calls it.", preload_hint});
+		items->append({"state", "by hand", "queen.collect() collects it for the session that calls it.", preload_hint});
 	else if (RecoveryInProgress())
-		put_row(fcinfo, {"state", "standby", "Only queen.collect() collects it here, and no events are counted.",
-						 "Monitor queues on the primary."});
+		items->append({"state", "standby", "Only queen.collect() collects it here, and no events are counted.",
+					   "Monitor queues on the primary."});
 	else if (setting_collect_interval == 0)
-		put_row(fcinfo, {"state", "off", detail, "Set queen.collect_interval to have it collected."});
+		items->append({"state", "off", detail, "Set queen.collect_interval to have it collected."});
 	else
-		put_row(fcinfo, {"state", record.collected_at == 0 ? "none yet" : "collected", detail, nullptr});
+		items->append({"state", record.collected_at == 0 ? "none yet" : "collected", detail, nullptr});
 }
 
 /* This tenant's work queues and groups whose messages have waited for a minute, and that nobody consumes from. */
 void
-put_consumers(FunctionCallInfo fcinfo)
+put_consumers(StatusItems *items)
 {
 	Collection state = published_collection(own_install_id());
 	const int incomplete = attendance_count(&state);
@@ -222,58 +221,76 @@ put_consumers(FunctionCallInfo fcinfo)
 			count++ == 0)
 			first = psprintf("group \"%s\" of queue \"%s\"", group.name, state.queues.items[group.queue].name);
 	if (count > 0)
-		put_row(
-			fcinfo,
+		items->append(
 			{"consumers", "missing",
 			 psprintf("Work queues and groups with waiting messages and no consumer: %d, such as %s.", count, first),
 			 "Start their workers. See the column consumers of pg_stat_queen_queues and pg_stat_queen_groups."});
 	if (incomplete > 0)
-		put_row(fcinfo,
-				{"consumers", "incomplete",
-				 psprintf("Sessions of which pg_stat_queen_consumers does not show every queue: %d.", incomplete),
-				 "Increase queen.state_consumers, and restart the server."});
+		items->append({"consumers", "incomplete",
+					   psprintf("Sessions of which pg_stat_queen_consumers does not show every queue: %d.", incomplete),
+					   "Increase queen.state_consumers, and restart the server."});
 }
 
 /* Only when there is something to say. */
 void
-put_throughput(FunctionCallInfo fcinfo)
+put_throughput(StatusItems *items)
 {
 	const TimestampTz cut_at = minutes_cut_at();
 
 	if (cut_at > GetCurrentTimestamp() - USECS_PER_DAY)
-		put_row(fcinfo, {"throughput", "short",
-						 psprintf("There is no room for the minutes before %s.", timestamptz_to_str(cut_at)),
-						 "Increase queen.throughput_size, and restart the server."});
+		items->append({"throughput", "short",
+					   psprintf("There is no room for the minutes before %s.", timestamptz_to_str(cut_at)),
+					   "Increase queen.throughput_size, and restart the server."});
 }
 
 /* The same. */
 void
-put_limits(FunctionCallInfo fcinfo)
+put_limits(StatusItems *items)
 {
 	const int overflows = ledger_overflows(own_install_id());
 
 	if (overflows > 0)
-		put_row(fcinfo,
-				{"limits", "overflowing",
-				 psprintf("Queues or groups whose keys, leases or rates did not fit into memory in the last five "
-						  "minutes: %d. Their limits hold, and deliveries take longer.",
-						  overflows),
-				 "Increase queen.limits_size, and restart the server."});
+		items->append({"limits", "overflowing",
+					   psprintf("Queues or groups whose keys, leases or rates did not fit into memory in the last five "
+								"minutes: %d. Their limits hold, and deliveries take longer.",
+								overflows),
+					   "Increase queen.limits_size, and restart the server."});
 }
 
 /* The same. */
 void
-put_tables(FunctionCallInfo fcinfo)
+put_tables(StatusItems *items)
 {
 	const char *added = added_columns();
 
 	if (added != nullptr)
-		put_row(fcinfo, {"tables", "altered", psprintf("Columns that are not the extension's: %s.", added),
-						 "A dump with these columns cannot be restored into a new database. Drop them, or create the "
-						 "extension and add them there before pg_restore."});
+		items->append({"tables", "altered", psprintf("Columns that are not the extension's: %s.", added),
+					   "A dump with these columns cannot be restored into a new database. Drop them, or create the "
+					   "extension and add them there before pg_restore."});
 }
 
 } // namespace
+
+StatusItems
+status_of_installation()
+{
+	StatusItems items = {};
+
+	if (const char *older = older_catalog_version())
+		items.append({"extension", older, "New functions, indexes and repairs of rights are missing.",
+					  "Run ALTER EXTENSION queen UPDATE."});
+	items.append({"preload", setting_preloaded() ? "on" : "off",
+				  setting_preloaded()
+					  ? "The library is in shared_preload_libraries."
+					  : "There is no hot-list and there are no background workers. Everything else works.",
+				  setting_preloaded() ? nullptr : preload_hint});
+	put_workers(&items);
+	put_switches(&items);
+	put_state(&items);
+	put_limits(&items);
+	put_tables(&items);
+	return items;
+}
 
 QUEEN_FUNCTION(queen_status)
 
@@ -290,21 +307,13 @@ queen_status(PG_FUNCTION_ARGS)
 		put_row(fcinfo, {"library", "too old", newer, newer_catalog_hint});
 		return (Datum) 0;
 	}
-	if (const char *older = older_catalog_version())
-		put_row(fcinfo, {"extension", older, "New functions, indexes and repairs of rights are missing.",
-						 "Run ALTER EXTENSION queen UPDATE."});
-	put_row(fcinfo,
-			{"preload", setting_preloaded() ? "on" : "off",
-			 setting_preloaded() ? "The library is in shared_preload_libraries."
-								 : "There is no hot-list and there are no background workers. Everything else works.",
-			 setting_preloaded() ? nullptr : preload_hint});
-	put_workers(fcinfo);
-	put_switches(fcinfo);
-	put_state(fcinfo);
-	put_consumers(fcinfo);
-	put_throughput(fcinfo);
-	put_limits(fcinfo);
-	put_tables(fcinfo);
+
+	StatusItems items = status_of_installation();
+
+	put_consumers(&items);
+	put_throughput(&items);
+	for (const StatusItem &item : items)
+		put_row(fcinfo, {item.item, item.state, item.detail, item.hint});
 	put_row(fcinfo, {"tenant", DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(setting_tenant(false)))),
 					 "The setting queen.tenant of this session.", nullptr});
 	put_row(fcinfo, {"queues", psprintf("%lld", (long long) count_queues(setting_tenant(false))),

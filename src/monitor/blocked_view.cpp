@@ -1,7 +1,7 @@
 /*
- * blocked.cpp: the rows of pg_stat_queen_blocked.
+ * blocked_view.cpp: the rows of pg_stat_queen_blocked, and queen.list_blocked.
  *
- * Raises. No locks but the tables'. Runs in backends and on a standby. Reads all cursors and all messages of work
+ * Raises. No locks but the tables'. Runs in backends and on a standby. The view reads all cursors and all messages of work
  * queues, with the latest snapshot: the statement's own may be older, and would show a cursor twice when its era moved
  * in this transaction.
  */
@@ -11,10 +11,12 @@
 #include "log/segments/log_reader.h"
 #include "log/segments/tail_lock.h"
 #include "message/failed_deliveries.h"
+#include "monitor/few_cursors.h"
 #include "queue/queues.h"
 #include "server/containers.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
+#include "server/settings.h"
 #include "workqueue/message_rows.h"
 
 namespace queen
@@ -103,7 +105,16 @@ struct BlockedReport
 	SegmentTable segments;
 	EraHandle cursors;
 	Snapshot snapshot;
+	int64 queue_id; /* 0: all */
+	int64 rows_left = PG_INT64_MAX;
 };
+
+/* Counts the row, if it is wanted. */
+bool
+admit_row(BlockedReport *report, const QueueRow *queue)
+{
+	return (report->queue_id == 0 || report->queue_id == queue->queue_id) && report->rows_left-- > 0;
+}
 
 /* Add a row if the cursor is blocked. */
 void
@@ -117,7 +128,8 @@ report_cursor(BlockedReport *report, int64 partition_id, int64 group_id, Transac
 
 	/* a cursor without names is about to be cleaned up */
 	if (block.reason == nullptr || !partition_find_by_id(&report->partitions, partition_id, &partition) ||
-		!group_find_by_id(group_id, &group) || !queue_find_by_id(&report->queues, group.queue_id, &queue))
+		!group_find_by_id(group_id, &group) || !queue_find_by_id(&report->queues, group.queue_id, &queue) ||
+		!admit_row(report, &queue))
 		return;
 	put_row(report->fcinfo, {&queue.tenant, queue.name, partition.name, group.name, block.offset, block.reason,
 							 cursor_deliveries(cursor, block.offset), null_if(has_xid, cursor->blocked_until),
@@ -148,7 +160,10 @@ report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
 {
 	BlockedReport *report = (BlockedReport *) arg;
 	Cursor cursor;
+	GroupRow group;
 
+	if (report->queue_id != 0 && (!group_find_by_id(group_id, &group) || group.queue_id != report->queue_id))
+		return;
 	cursor.committed = head - 1;
 	if (era_seek(&report->cursors, {partition_id, group_id}, report->snapshot) == EraSeek::absent)
 		report_cursor(report, partition_id, group_id, InvalidTransactionId, &cursor);
@@ -163,7 +178,7 @@ report_append(int64 partition_id, TransactionId holder, void *arg)
 	QueueRow queue;
 
 	if (partition_find_by_id(&report->partitions, partition_id, &partition) &&
-		queue_find_by_log(&report->queues, partition.log_id, &queue))
+		queue_find_by_log(&report->queues, partition.log_id, &queue) && admit_row(report, &queue))
 		put_row(report->fcinfo,
 				{&queue.tenant, queue.name, partition.name, nullptr, nullptr, "append lock", nullptr, nullptr, nullptr,
 				 datum_cell(TransactionIdGetDatum(holder), !TransactionIdIsValid(holder))});
@@ -207,8 +222,33 @@ report_jobs(BlockedReport *report)
 	reported.destroy();
 }
 
+void
+report_open(BlockedReport *report)
+{
+	report->now = GetCurrentTimestamp();
+	queue_table_open(&report->queues, AccessShareLock);
+	partition_table_open(&report->partitions, AccessShareLock);
+	segment_table_open(&report->segments);
+	era_open_to_read(&report->cursors, &cursor_table);
+	report->snapshot = register_latest_snapshot();
+}
+
+/* Adds the rows that need no cursor. */
+void
+report_close(BlockedReport *report)
+{
+	failed_delivery_each(own_install_id(), report_failed, report);
+	era_close(&report->cursors);
+	UnregisterSnapshot(report->snapshot);
+	tail_lock_each_blocking(report_append, report);
+	segment_table_close(&report->segments);
+	partition_table_close(&report->partitions);
+	queue_table_close(&report->queues);
+}
+
 } // namespace
 
+QUEEN_FUNCTION(queen_list_blocked)
 QUEEN_FUNCTION(queen_stat_blocked)
 
 /*
@@ -222,12 +262,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 	SnapshotData dirty;
 
 	InitMaterializedSRF(fcinfo, 0);
-	report.now = GetCurrentTimestamp();
-	queue_table_open(&report.queues, AccessShareLock);
-	partition_table_open(&report.partitions, AccessShareLock);
-	segment_table_open(&report.segments);
-	era_open_to_read(&report.cursors, &cursor_table);
-	report.snapshot = register_latest_snapshot();
+	report_open(&report);
 	scan_table(Table::log_cursors, report.snapshot, [&](TupleTableSlot *slot) {
 		int64 keys[2];
 		Cursor cursor;
@@ -235,10 +270,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 		cursor_read_slot(slot, keys, &cursor);
 		report_cursor(&report, keys[0], keys[1], holder_of(slot), &cursor);
 	});
-	failed_delivery_each(own_install_id(), report_failed, &report);
-	era_close(&report.cursors);
 	report_jobs(&report);
-	UnregisterSnapshot(report.snapshot);
 	InitDirtySnapshot(dirty);
 	/* cursors that running transactions are creating */
 	scan_table(Table::log_consumers, &dirty, [&](TupleTableSlot *slot) {
@@ -247,11 +279,40 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 		if (TransactionIdIsValid(dirty.xmin))
 			report_cursor(&report, slot_int8(slot, 0), slot_int8(slot, 1), dirty.xmin, &cursor);
 	});
-	tail_lock_each_blocking(report_append, &report);
-	segment_table_close(&report.segments);
-	partition_table_close(&report.partitions);
-	queue_table_close(&report.queues);
+	report_close(&report);
 	return keep_visible_statistics(fcinfo);
+}
+
+/* queen.list_blocked(queue, max_rows) returns the same columns */
+Datum
+queen_list_blocked(PG_FUNCTION_ARGS)
+{
+	const Name name = queue_argument(fcinfo, Right::admin);
+	BlockedReport report = {fcinfo};
+	LocalArray<CursorKey> keys = {};
+	QueueRow queue;
+
+	report.rows_left = count_argument(fcinfo, 1, "max_rows", 1, PG_INT32_MAX);
+	queue_get(setting_tenant(), name, &queue);
+	InitMaterializedSRF(fcinfo, 0);
+	if (queue.kind != QueueKind::log)
+		return (Datum) 0;
+	report.queue_id = queue.queue_id;
+	report_open(&report);
+	if (!few_cursors_list(&queue, report.snapshot, &keys))
+		keys = few_cursors_blocked(&queue);
+	for (const CursorKey &key : keys)
+	{
+		Cursor cursor;
+
+		if (report.rows_left <= 0 ||
+			era_seek(&report.cursors, {key.partition_id, key.group_id}, report.snapshot) != EraSeek::found)
+			continue;
+		cursor_read(&report.cursors, &cursor);
+		report_cursor(&report, key.partition_id, key.group_id, holder_of(report.cursors.scan.slot), &cursor);
+	}
+	report_close(&report);
+	return (Datum) 0;
 }
 
 } // namespace queen
