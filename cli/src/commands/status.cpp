@@ -1,0 +1,161 @@
+/*
+ * status.cpp: the command "status".
+ */
+#include <algorithm>
+#include <set>
+
+#include "base/text.h"
+#include "output/rows.h"
+#include "output/terminal.h"
+#include "output/units.h"
+#include "queries/statistics.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr std::int64_t problems_on_terminal = 20;
+
+/* The worst is 0. What a later version may add counts least. */
+int
+rank_of(std::string_view severity)
+{
+	return severity == "critical" ? 0 : severity == "warning" ? 1 : 2;
+}
+
+Statement
+problems_of(const std::set<std::string> &queues)
+{
+	Statement statement(
+		"SELECT severity, code, tenant, queue, consumer_group, since, message, detail, hint, tenant <> ");
+
+	statement.sql(queries::own_tenant).sql(" AS _is_foreign FROM ");
+	if (queues.empty())
+		return statement.sql("queen.list_problems(max_rows => 2147483647)");
+	/* each call also returns the problems of the database */
+	return statement.sql("unnest(")
+		.array(std::vector(queues.begin(), queues.end()))
+		.sql("::text[]) WITH ORDINALITY q (name, n), queen.list_problems(q.name, 2147483647) WITH ORDINALITY p "
+			 "WHERE p.queue IS NOT NULL OR q.n = 1 "
+			 "ORDER BY array_position('{critical,warning}', severity), q.n, p.ordinality");
+}
+
+Result
+find_problems(Connection &connection, const Statement &statement)
+{
+	const Result problems = connection.run(statement);
+	bool lacks_collector = false;
+
+	for (const Row &problem : problems)
+		lacks_collector |= problem["code"].view() == "not_preloaded" || problem["code"].view() == "standby";
+	if (!lacks_collector)
+		return problems;
+	if (!connection.run("SELECT has_function_privilege('queen.collect()', 'EXECUTE')").value().boolean())
+	{
+		note("the queues were not examined: nothing collects their state here, and this role may not call "
+			 "queen.collect()");
+		return problems;
+	}
+
+	/* without preloading, only the session that collects sees the result */
+	const Transaction transaction(connection);
+
+	connection.run("SELECT queen.collect()");
+	return connection.run(statement);
+}
+
+std::string
+paragraph(const Row &problem)
+{
+	constexpr Colour colours[] = {Colour::red, Colour::yellow, Colour::blue};
+	const std::string indent(10, ' ');
+	std::string severity = for_terminal(problem["severity"].view());
+	const auto line = [&](const char *column, Colour colour) {
+		return problem[column].is_null() ? "" : indent + coloured(for_terminal(problem[column].view()), colour) + "\n";
+	};
+
+	severity.resize(std::max(indent.size(), severity.size() + 1), ' ');
+	return coloured(severity, colours[rank_of(problem["severity"].view())]) +
+		   coloured(for_terminal(problem["message"].view()), Colour::bold) +
+		   (problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")\n" : "\n") +
+		   line("detail", Colour::none) + line("hint", Colour::faint);
+}
+
+ExitStatus
+run(const Arguments &arguments)
+{
+	const RowFormat format = row_format(arguments);
+	const std::string fail_on = arguments.choice("fail-on", {"warning", "critical", "notice", "never"});
+	const std::int64_t limit = arguments.integer(
+		"limit", output_is_terminal() && !arguments.has("all") ? problems_on_terminal : INT64_MAX, 1, INT64_MAX);
+	std::vector<Row> shown;
+	Result problems;
+
+	arguments.at_most_one_of({"limit", "all"});
+
+	const auto connection = arguments.connect();
+
+	connection->require_1_2("queen status");
+	try
+	{
+		problems = find_problems(*connection, problems_of({arguments.operands.begin(), arguments.operands.end()}));
+	}
+	catch (Error &error)
+	{
+		if (error.sqlstate == "42501" && error.hint.empty())
+			error.hint = "It needs the admin right (queen.grant_admin), or membership in pg_monitor.";
+		throw;
+	}
+	for (int i = 0; i < problems.size() && i < limit; i++)
+		shown.push_back(problems[i]);
+
+	const bool fails =
+		!problems.empty() && fail_on != "never" && rank_of(problems[0]["severity"].view()) <= rank_of(fail_on);
+
+	try
+	{
+		if (format != RowFormat::table)
+			RowPrinter(format).print(problems, shown);
+		else if (shown.empty())
+			write_output(coloured("Nothing needs attention.", Colour::green) + "\n");
+		else
+			for (const Row &problem : shown)
+				write_output((problem == shown.front() ? "" : "\n") + paragraph(problem));
+		if (problems.size() > limit)
+			note("and " + counted(problems.size() - limit, "more problem") + "; --all shows them");
+	}
+	catch (const OutputClosed &)
+	{
+		/* the exit status must still tell */
+	}
+	return fails ? ExitStatus::needs_attention : ExitStatus::ok;
+}
+
+const CommandEntry entry({
+	.name = "status",
+	.section = Section::look,
+	.operands = "[QUEUE...]",
+	.least_operands = 0,
+	.most_operands = any_number,
+	.summary = "say what needs attention, why, and what to do",
+	.description =
+		"Lists the problems of the database and of all queues that you may see, or of the given ones, the worst first. "
+		"Each is critical, a warning or a notice. The exit status is 4 if there is a critical problem or a warning.\n\n"
+		"It reads no messages, and judges by the state that is collected every 15 seconds. It needs the admin right, or "
+		"membership in pg_monitor, which sees all tenants.",
+	.options = {{"fail-on", 0, "SEVERITY",
+				 "the least severity for exit status 4: critical, warning (the default), notice or never"},
+				{"limit", 'n', "N", "at most so many problems; by default 20 on a terminal, and all elsewhere"},
+				{"all", 'a', nullptr, "all problems, on a terminal too"},
+				format_option},
+	.examples = {{"everything", "queen status"},
+				 {"a health check for two queues", "queen status mail orders --fail-on critical"},
+				 {"the queues without a worker", "queen status | jq -r 'select(.code == \"no_consumer\").queue'"}},
+	.run = run,
+});
+
+} // namespace
+
+} // namespace queen::cli

@@ -1,0 +1,55 @@
+/*
+ * statistics.h: problems, totals and pages of queues, and the parts of one queue, in the session's tenant.
+ *
+ * All of them need version 1.2, and the right of an admin or pg_monitor. None takes longer with more jobs or partitions.
+ * The results have the columns of the SQL functions, which docs/reference.md describes.
+ */
+#ifndef QUEEN_CLI_QUERIES_STATISTICS_H
+#define QUEEN_CLI_QUERIES_STATISTICS_H
+
+#include "db/connection.h"
+
+namespace queen::cli::queries
+{
+
+/* The session's tenant as an expression. Without it, members of pg_monitor get all tenants. */
+inline constexpr Sql own_tenant = "coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid";
+
+/* queen.list_problems. Those of the database have a null queue, and are included even if a queue is given. */
+Result problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows);
+
+/* queen.sum_queue_stats */
+Result queue_totals(Connection &connection);
+
+struct QueueSelection
+{
+	OptionalText queue = {};
+	OptionalText search = {};
+	std::string order_by = "name"; /* or backlog, age, rate, dead */
+	bool unattended = false;
+	OptionalText after = {};
+	std::int64_t max_rows = 100;
+};
+
+/* queen.list_queue_stats */
+Result queue_stats(Connection &connection, const QueueSelection &selection);
+
+/* queen.throughput of all queues together. */
+Result total_throughput(Connection &connection, const std::string &period = "1 hour",
+						const std::string &step = "1 minute");
+
+/* As pg_stat_queen_groups, the greatest backlog first. */
+Result groups_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
+
+/* As pg_stat_queen_consumers. */
+Result workers_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
+
+/* queen.list_blocked */
+Result blocked_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
+
+/* queen.list_limit_stats */
+Result limits_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
+
+} // namespace queen::cli::queries
+
+#endif
