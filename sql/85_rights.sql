@@ -128,6 +128,11 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('stat_group_states', 'owner'),
 		('stat_consumers', 'owner'),
 		('throughput', 'owner'),
+		('list_problems', 'owner'),
+		('list_queue_stats', 'owner'),
+		('sum_queue_stats', 'owner'),
+		('list_blocked', 'owner'),
+		('list_limit_stats', 'owner'),
 		('stat_collector', 'owner'),
 		('reset_collector_stats', 'owner'),
 		('change_rights', 'owner'),
@@ -314,9 +319,11 @@ COMMENT ON FUNCTION queen.adopt_grants() IS
 CREATE FUNCTION queen.change_statistics_right(role_id oid, give boolean)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	-- each of these asks sees_all_statistics()
+	-- each of these shows an admin only its own tenant and queues
 	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
-		queen.stat_queue_states(), queen.stat_group_states(), queen.stat_consumers(), "queen.throughput(text, text, interval, interval, timestamptz, uuid)"}';
+		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
+		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
+		"queen.list_blocked(text, integer)", "queen.list_limit_stats(text, integer)"}';
 	views CONSTANT text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
 		queen.pg_stat_queen_consumers';
 	is_marked boolean := EXISTS (

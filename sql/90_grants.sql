@@ -51,9 +51,14 @@ GRANT EXECUTE ON FUNCTION queen.stat_events_memory() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_timers() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_workers() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_queue_states() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_group_states() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_consumers() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.stat_group_states(text) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.stat_consumers(text) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.throughput(text, text, interval, interval, timestamptz, uuid) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.list_problems(text, integer, uuid) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.list_queue_stats(text, text, text, boolean, text, integer) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.sum_queue_stats() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.list_blocked(text, integer) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.list_limit_stats(text, integer) TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_aborted TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_blocked TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_events TO pg_monitor;
@@ -71,4 +76,4 @@ GRANT SELECT ON queen.pg_stat_queen_timers TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_workers TO pg_monitor;
 
 -- These two ask whether the caller may call stat_queues() and stat_groups(), which their views called until version 1.1.
-GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states() TO PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states(text) TO PUBLIC;

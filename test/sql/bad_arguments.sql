@@ -133,7 +133,13 @@ INSERT INTO calls VALUES
 	(226, 'list_partitions', ARRAY['''bad''', '1', '''D''', '''default''', 'NULL'],
 		'{queue,max_rows,prefix,consumer_group,after}'),
 	(227, 'throughput', ARRAY['''bad''', '''default''', '''1 h''', '''1 min''', 'now()', '''00000000-0000-0000-0000-000000000000'''],
-		'{queue,consumer_group,period,step,until,tenant}');
+		'{queue,consumer_group,period,step,until,tenant}'),
+	(228, 'list_problems', ARRAY['''bad''', '1', '''00000000-0000-0000-0000-000000000000'''], '{queue,max_rows,tenant}'),
+	(229, 'list_queue_stats', ARRAY['NULL', '''a''', '''age''', 'false', 'NULL', '1'], '{queue,search,order_by,unattended,after,max_rows}'),
+	(230, 'list_blocked', ARRAY['''bad''', '1'], '{queue,max_rows}'),
+	(231, 'list_limit_stats', ARRAY['''bad''', '1'], '{queue,max_rows}'),
+	(232, 'stat_consumers', ARRAY['''bad'''], '{queue}'),
+	(233, 'stat_group_states', ARRAY['''bad'''], '{queue}');
 SET client_min_messages = error;
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'

@@ -36,7 +36,8 @@ BEGIN
 		object (classid, objid, kind, name, acl, is_statistics) AS (
 			SELECT tableoid, oid, 'SCHEMA', oid::regnamespace::text, nspacl, false FROM pg_namespace
 			UNION ALL
-			SELECT tableoid, oid, 'ROUTINE', oid::regprocedure::text, coalesce(proacl, acldefault('f', proowner)), starts_with(proname, 'stat_') OR proname = 'throughput'
+			SELECT tableoid, oid, 'ROUTINE', oid::regprocedure::text, coalesce(proacl, acldefault('f', proowner)), starts_with(proname, 'stat_')
+				OR proname IN ('throughput', 'list_problems', 'list_queue_stats', 'sum_queue_stats', 'list_blocked', 'list_limit_stats')
 			FROM pg_proc WHERE pronamespace = 'queen'::regnamespace
 			UNION ALL
 			SELECT tableoid, oid, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, oid::regclass::text, relacl, starts_with(relname, 'pg_stat_')
@@ -60,7 +61,7 @@ END
 $$;
 
 -- These two ask whether the caller may call stat_queues() and stat_groups(), which their views called until version 1.1.
-GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states() TO PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states(text) TO PUBLIC;
 
 CREATE FUNCTION pg_temp.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';
 
