@@ -57,7 +57,7 @@ class Trial {
     return psql(query, { PGDATABASE: this.database, ...environment });
   }
 
-  // Starts a queen ui, and returns { address (with the token), origin, log, stop() }.
+  // Starts a queen ui, and returns { address (with the token), origin, local (where it listens), log, stop() }.
   async serve(args = [], environment = {}) {
     const listen = args.includes('--listen') ? [] : ['--listen', '0'];
     const child = spawn('queen', ['ui', ...listen, ...args],
@@ -70,6 +70,7 @@ class Trial {
     [server.address] = await Promise.race([once(readline.createInterface(child.stdout), 'line'), ended]);
     assert.equal(typeof server.address, 'string', server.log);
     server.origin = new URL(server.address).origin;
+    await until(() => (server.local = /listening on (\S+);/.exec(server.log)?.[1]));
     return server;
   }
 

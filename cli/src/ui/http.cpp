@@ -6,11 +6,16 @@
  */
 #include "ui/http.h"
 
+#include <fcntl.h>
 #include <httplib.h>
 #include <poll.h>
 
+#include <algorithm>
+#include <atomic>
 #include <charconv>
+#include <cstring>
 #include <list>
+#include <thread>
 
 #include <fmt/format.h>
 
@@ -33,6 +38,7 @@ constexpr auto head_time = 10s;
 constexpr auto body_time = 60s;
 constexpr auto write_time = 30s; /* for each piece of a response */
 constexpr auto linger_time = 2s;
+constexpr auto grace_time = 500ms; /* before a client may have to make room for another */
 
 /* Markup that got past the escaping could run no script, load nothing and send no form elsewhere. */
 const httplib::Headers safety_headers = {
@@ -69,6 +75,8 @@ class Client : public httplib::Stream
 	ssize_t
 	read(char *to, size_t size) override
 	{
+		if (allowed_ == 0)
+			return 0;
 		if (unread_.empty() && await(POLLIN, deadline_))
 			unread_ = {buffer_, static_cast<size_t>(std::max<ssize_t>(recv(socket_, buffer_, sizeof(buffer_), 0), 0))};
 		size = unread_.copy(to, std::min(size, allowed_));
@@ -135,17 +143,23 @@ class Client : public httplib::Stream
 	}
 
 	std::thread thread;
-	std::atomic<bool> is_welcome = false; /* it is not being waited for, or has logged in */
+	const Clock::time_point accepted = Clock::now();
+	std::atomic<bool> is_awaited = false;
 	std::atomic<bool> is_done = false;
 
   private:
 	bool
-	await(short event, Clock::time_point deadline) const
+	await(short event, Clock::time_point deadline)
 	{
 		pollfd ready[] = {{socket_, event, 0}, {stop_descriptor(), POLLIN, 0}};
 		const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
 
-		return left > 0 && poll(ready, std::size(ready), static_cast<int>(left)) > 0 && ready[0].revents != 0;
+		is_awaited = true;
+		/* EINTR: the signal that asks for a stop */
+		while (left > 0 && poll(ready, std::size(ready), static_cast<int>(left)) < 0 && errno == EINTR)
+			;
+		is_awaited = false;
+		return ready[0].revents != 0;
 	}
 
 	const int socket_;
@@ -173,7 +187,6 @@ read_body(Client &client, const HttpRequest &request, size_t most_bytes)
 	std::string body(size, '\0');
 
 	client.allow(size, body_time);
-	client.is_welcome = false;
 	for (size_t done = 0; done < size;)
 	{
 		const ssize_t got = client.read(body.data() + done, size - done);
@@ -182,7 +195,6 @@ read_body(Client &client, const HttpRequest &request, size_t most_bytes)
 			throw Refusal(408, "the request did not arrive in time");
 		done += static_cast<size_t>(got);
 	}
-	client.is_welcome = true;
 	return body;
 }
 
@@ -221,7 +233,6 @@ exchange(const std::function<Response(const HttpRequest &)> &answer, const httpl
 			entry->second += (lower == "cookie" ? "; " : ", ") + value;
 	}
 	request.body = [&](size_t most_bytes) { return read_body(client, request, most_bytes); };
-	client.is_welcome = true;
 
 	Response response = answer(request);
 
@@ -236,6 +247,18 @@ exchange(const std::function<Response(const HttpRequest &)> &answer, const httpl
 			[produce = std::move(response.produce)](size_t, httplib::DataSink &sink) { return stream(produce, sink); });
 	else
 		out.set_content(response.body, response.content_type);
+}
+
+/* The library refuses these by itself, with an empty page. */
+httplib::Server::HandlerResponse
+explain_refusal(const httplib::Request &, httplib::Response &out)
+{
+	if (!out.body.empty() || (out.status != 400 && out.status != 414))
+		return httplib::Server::HandlerResponse::Unhandled;
+	out.set_content(out.status == 414 ? "the address has more than 8 kB\n"
+									  : "the request is malformed or incomplete, or its headers are too large\n",
+					"text/plain");
+	return httplib::Server::HandlerResponse::Handled;
 }
 
 /* Compression would let a response's size betray its secrets, and ranges would multiply it. */
@@ -269,7 +292,6 @@ class HttpServer::Engine : public httplib::Server
 		{
 			fmt::print(stderr, "queen: a request has failed: {}\n", for_terminal(error.what()));
 		}
-		client.is_welcome = false;
 		client.linger();
 		client.is_done = true;
 	}
@@ -306,6 +328,7 @@ HttpServer::HttpServer(const std::string &address, int port) : engine_(std::make
 		setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
 	});
 	engine_->set_tcp_nodelay(true).set_default_headers(safety_headers);
+	engine_->set_error_handler(httplib::Server::HandlerWithResponse(explain_refusal));
 	engine_->port = port == 0 ? engine_->bind_to_any_port(address) : engine_->bind_to_port(address, port) ? port : -1;
 	if (engine_->port < 0)
 		throw Error(fmt::format("could not listen on {}, port {}: {}", address, port, std::strerror(errno)),
@@ -351,11 +374,11 @@ HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, co
 			continue;
 		if (clients.size() >= most_clients)
 		{
-			/* the client that has kept us waiting for longest makes room */
-			const auto slowest =
-				std::find_if(clients.begin(), clients.end(), [](const Client &client) { return !client.is_welcome; });
+			/* the oldest of those that keep us waiting makes room */
+			const auto slowest = std::find_if(clients.begin(), clients.end(),
+											  [](const Client &client) { return client.is_awaited.load(); });
 
-			if (slowest != clients.end())
+			if (slowest != clients.end() && Clock::now() - slowest->accepted > grace_time)
 				shutdown(slowest->socket(), SHUT_RDWR);
 			sleep_unless_stopped(1ms);
 			continue;

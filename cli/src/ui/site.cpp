@@ -6,6 +6,7 @@
 #include <arpa/inet.h>
 
 #include <algorithm>
+#include <utility>
 
 #include <fmt/format.h>
 
@@ -231,7 +232,7 @@ Site::log_in(const Visit &visit, const Url &fields, const Url &back)
 		throttle_.forgive(client, role);
 	}
 	session->expires = Clock::now() + options_.session_time;
-	if (!is_https_)
+	if (options_.public_origin.empty())
 		session->local_user = visit.http.local_user;
 	if (visit.session)
 		sessions_.remove(*visit.session);

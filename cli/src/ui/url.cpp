@@ -9,11 +9,16 @@
 
 #include <fmt/format.h>
 
+#include "base/error.h"
+
 namespace queen::cli::ui
 {
 
 namespace
 {
+
+/* More than fit in an address. A form of short ones would need thirty times its size in memory. */
+constexpr size_t most_parameters = 10000;
 
 std::string
 decoded(std::string_view text)
@@ -71,6 +76,8 @@ parse_parameters(std::string_view encoded)
 		std::string_view rest = take_until(encoded, '&');
 		const std::string_view name = take_until(rest, '=');
 
+		if (parameters.size() == most_parameters)
+			throw UsageError(fmt::format("the form has more than {} fields", most_parameters));
 		if (!name.empty())
 			parameters.emplace_back(decoded(name), decoded(rest));
 	}

@@ -42,7 +42,7 @@ class Url
 	static inline std::string prefix;
 };
 
-/* Of a query, or of the body of a form. */
+/* Of a query, or of the body of a form. Throws UsageError if there are too many. */
 std::vector<Url::Parameter> parse_parameters(std::string_view encoded);
 
 std::string percent_encoded(std::string_view text);

@@ -1,0 +1,102 @@
+"""The page of queen ui that confirms an action."""
+import json
+
+from harness import Database, contains, equal, main, test
+from site_harness import PAUSE, Site, address
+
+RETRY = address("/action", do="retry-dead", queue="mail", all="yes")
+
+
+def kill(db, count, queue="mail"):
+    """The ids of so many new dead jobs."""
+    db.sql("SELECT queen.create_queue(%s, 'work')", queue)
+    db.sql("SELECT queen.enqueue(%s, jsonb_build_object('n', n)) FROM generate_series(1, %s) n", queue, count)
+    return [row[0] for row in db.sql(
+        "SELECT message_id::text, queen.fail(message_id, receipt, 'boom') FROM queen.dequeue(%s, %s)", queue, count)]
+
+
+def dead(db, queue="mail"):
+    return db.value("SELECT count(*) FROM queen.list_dead(%s)", queue)
+
+
+@test
+def way_back(db):
+    """it returns only to one of the pages"""
+    kill(db, 1)
+    with Site(db) as site:
+        visitor = site.visitor()
+        for back, location in (("https://other.example/", "/"), ("//other.example", "/"), ("/\\other.example", "/"),
+                               ("javascript:alert(1)", "/"), ("/logout", "/"), ("/action\r\nA: b", "/"),
+                               ("/action?a=\r\nA: b", "/action?a=%0D%0AA%3A%20b")):
+            target = address("/action", do="pause", queue="mail", back=back)
+            contains(visitor.get(target).body, f'href="{location}">Back')
+            equal(visitor.confirm(target).headers["Location"], location)
+            equal(site.stranger().post(address("/login", back=back), {"token": site.token}).headers["Location"], location)
+
+
+@test
+def selection(db):
+    """several ids add up; a missing, empty, repeated or unknown filter selects nothing"""
+    ids = kill(db, 3)
+    with Site(db) as site:
+        visitor = site.visitor()
+        csrf = visitor.form(PAUSE)["csrf"]
+        for query in ("", "&id=", "&error=", "&eror=boom&all=yes", "&error=a&error=boom"):
+            target = "/action?do=discard-dead&queue=mail" + query
+            equal((query, visitor.get(target).status), (query, 400))
+            assert visitor.post(target, {"csrf": csrf, "shown": "queue=mail" + query}).status in (400, 422)
+        equal([visitor.get(target).status for target in ("/action", "/action?do=none&queue=mail")], [400, 400])
+        equal(dead(db), 3)
+        contains(visitor.outcome(visitor.confirm(address("/action", do="discard-dead", queue="mail", id=ids[:2]))).text,
+                 "Discarded 2 dead letters.")
+
+
+@test
+def inputs(db):
+    """what is typed shows in the SQL, survives an error, and may be large"""
+    job, = kill(db, 1)
+    target = address("/action", do="correct", queue="mail", id=job)
+    with Site(db) as site:
+        visitor = site.visitor()
+        contains(visitor.confirm(target, message='{"n": 7}', preview="yes").text, """message => '{"n": 7}'""")
+        for typed in ({"message": '{"n": </textarea>'}, {"message": '{"n": 8}', "delay": "soon"}):
+            refused = visitor.confirm(target, **typed)
+            equal(refused.status, 422)
+            contains(refused.text, "invalid input syntax", typed["message"])
+        equal(dead(db), 1)
+
+        message = {"text": "ü\u202e" * 500000}
+        equal(visitor.confirm(target, message=json.dumps(message, ensure_ascii=False)).status, 303)
+        equal(db.value("SELECT message FROM queen.dequeue('mail')"), message)
+
+
+@test
+def text(db):
+    """names and messages stay text, and hidden characters show"""
+    name = "<b a='\">&amp;{{>flash}}{{csrf}}\u202e %41+"
+    job, = kill(db, 1, name)
+    with Site(db) as site:
+        visitor = site.visitor()
+        target = address("/action", do="pause", queue=name)
+        for page in (visitor.get(target), visitor.outcome(visitor.confirm(target))):
+            contains(page.body, "&lt;b a=&#39;&quot;&gt;&amp;amp;{{&gt;flash}}{{csrf}}\\u202e %41+")
+        visitor.confirm(address("/action", do="discard-dead", queue=name, id=job))
+        equal(dead(db, name), 0)
+        contains(visitor.get("/action?do=%1B%FF%00").text, 'unknown action "\\x1b\\xff')
+
+
+@test
+def old_version(_):
+    """against version 1.1 it does what it can, names the update, and sees it at once"""
+    db = Database(version="1.1")
+    db.sql("""SELECT queen.create_queue('mail', 'work'), queen.enqueue('mail', '{}')""")
+    cancel = address("/action", do="cancel-jobs", queue="mail", all="yes")
+    with Site(db) as site:
+        visitor = site.visitor()
+        contains(visitor.outcome(visitor.confirm(PAUSE)).text, 'Paused queue "mail".')
+        contains(visitor.get(cancel).text, "ALTER EXTENSION queen UPDATE")
+        db.sql("ALTER EXTENSION queen UPDATE")
+        equal(visitor.get(cancel).status, 200)
+
+
+main()

@@ -1,0 +1,90 @@
+"""queen ui where visitors log in as database roles. Roles outlast a test's database, so each test has its own."""
+import re
+import tempfile
+
+from harness import contains, equal, main, test, until
+from site_harness import PAUSE, Site, add_role, address, sessions
+
+ADMIN = "grant_admin(%s)"
+PUBLIC = "https://ops.example.com"
+
+
+@test
+def tenants(db):
+    """a visitor sees and changes only the queues of their tenant"""
+    add_role(db, "shop", ADMIN)
+    db.sql("ALTER ROLE shop SET queen.tenant = '6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10'")
+    shop = {"user": "shop", "password": "shop's"}
+    db.sql("SELECT queen.create_queue('mail', 'work'), queen.create_queue('payroll', 'work')")
+    db.sql("SELECT queen.create_queue('mail', 'work')", **shop)
+    with Site(db, "--login") as site:
+        visitor = site.visitor("shop")
+        for page in ("/", "/queues", "/messages", "/dead", "/schedules"):
+            assert "payroll" not in visitor.get(page).body, page
+        equal(visitor.get(address("/action", do="cancel-jobs", queue="payroll", all="yes")).status, 404)
+        visitor.confirm(PAUSE)
+    query = "SELECT paused FROM queen.describe_queues() WHERE queue = 'mail'"
+    equal((db.value(query), db.value(query, **shop)), (False, True))
+
+
+@test
+def no_credentials(db):
+    """neither the process's passwords nor the server's trust let a visitor in"""
+    add_role(db, "cat", ADMIN)
+    with tempfile.NamedTemporaryFile("w") as file:
+        print("*:*:*:*:cat's", file=file, flush=True)
+        with Site(db, "--login", "-d", f"dbname={db.name} user=cat password='cat\\'s'", PGUSER="cat",
+                  PGPASSWORD="cat's", PGPASSFILE=file.name) as site:
+            stranger = site.stranger()
+            attempts = (("cat", ""), ("cat", "\0"), ("cat", "wrong"), ("", "cat's"), ("\0", "cat's"),
+                        ("postgres", "cat's"), ("none", "cat's"), ("x user=cat", "cat's"))
+            answers = [stranger.log_in(role, password) for role, password in attempts]
+            equal({(answer.status, answer.text) for answer in answers}, {(401, answers[0].text)})
+            equal((stranger.cookie, stranger.get("/?token=").status), (None, 401))
+            contains(site.log(), 'login of "postgres" from 127.0.0.1 failed: the server did not ask for the password')
+            site.visitor("cat")
+
+
+@test
+def ending(db):
+    """a session ends with its logout, its time, and its password"""
+    db.sql("SELECT queen.create_queue('mail', 'work')")
+    add_role(db, "dan", ADMIN)
+    with Site(db, "--login") as site:
+        visitor = site.visitor("dan")
+        cookie = visitor.cookie
+        equal(visitor.post("/logout", {}).status, 403)
+        contains(visitor.post("/logout", visitor.form(PAUSE)).headers["Set-Cookie"], "Max-Age=0")
+        equal(visitor.get(PAUSE, Cookie=cookie).status, 401)
+        assert until(lambda: sessions(db) == 0, 30)
+
+        with Site(db, "--login", "--session-time", "1ms") as brief:
+            hasty = brief.visitor("dan")
+            assert until(lambda: hasty.get(PAUSE).status == 401, 30)
+
+        visitor = site.visitor("dan")
+        db.sql("ALTER ROLE dan PASSWORD 'new'")
+        db.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'dan'")
+        assert until(lambda: sessions(db) == 0)
+        contains(visitor.get(PAUSE).text, "no longer accepts your login")
+        db.sql("ALTER ROLE dan PASSWORD %s", "dan's")
+        equal(visitor.get(PAUSE).status, 401)
+
+
+@test
+def throttle(db):
+    """guessing is throttled for each client, and does not lock the role's owner out"""
+    add_role(db, "eve")
+    with Site(db, "--public-url", PUBLIC) as site:
+        def status(role, password, client):
+            return site.stranger().log_in(role, password, X_Forwarded_For=client).status
+
+        # what precedes the proxy's own entry is the client's invention
+        equal([status("eve", "guess", f"198.51.100.{n}, 192.0.2.1") for n in range(6)], [401] * 5 + [429])
+        equal(status("eve", "eve's", "192.0.2.1"), 429)
+        equal([status("eve", "eve's", "192.0.2.2") for _ in range(6)], [303] * 6)
+        equal([status(f"role{n}", "", "192.0.2.3") for n in range(21)], [401] * 20 + [429])
+        equal([status("fay", "", f"203.0.113.{n}") for n in range(101)], [401] * 100 + [429])
+
+
+main()
