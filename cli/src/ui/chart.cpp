@@ -43,6 +43,12 @@ round_duration(double least)
 	return found != std::end(round_durations) ? *found : day * round_number(least / day);
 }
 
+bool
+is_known(const std::optional<double> &sample)
+{
+	return sample.has_value();
+}
+
 std::string
 utc(std::int64_t seconds, const char *format)
 {
@@ -189,6 +195,17 @@ time_axis(const Chart &chart)
 	return svg;
 }
 
+/* Names a long gap at the start, which would otherwise look like a time without messages. */
+std::string
+gap_label(const Chart &chart)
+{
+	const Samples &samples = chart.series[0].samples;
+	const auto gap = std::ranges::find_if(samples, is_known) - samples.begin();
+	const double percent = 100.0 * static_cast<double>(gap) / static_cast<double>(samples.size());
+
+	return percent < 25 ? "" : fmt::format(R"(<text class="gap" x="{:.1f}%" y="46%">no data</text>)", percent / 2);
+}
+
 std::string
 shown(const Chart &chart, const std::optional<double> &sample)
 {
@@ -238,13 +255,13 @@ chart_html(const Chart &chart)
 	return fmt::format(R"(<figure class="chart"><figcaption><h3>{0}</h3>{1}</figcaption>)"
 					   R"(<div class="plot"><svg role="img" aria-label="Chart: {0}. A table of the values follows.">{2}{3}{4}</svg></div>)"
 					   R"(<details><summary>Values</summary><div class="table" tabindex="0"><table>{5}</table></div></details></figure>)",
-					   chart.title, legend, value_axis(chart, spacing, top), time_axis(chart), marks(chart, top), table(chart));
+					   chart.title, legend, value_axis(chart, spacing, top), time_axis(chart) + gap_label(chart), marks(chart, top), table(chart));
 }
 
 std::string
 sparkline_html(const Samples &samples)
 {
-	if (std::ranges::count_if(samples, [](const auto &sample) { return sample.has_value(); }) < 2)
+	if (std::ranges::count_if(samples, is_known) < 2)
 		return "";
 
 	const double peak = **std::ranges::max_element(samples);

@@ -1,0 +1,330 @@
+/*
+ * figures.cpp: what the overview, the list of queues and a queue's page have in common. See figures.h.
+ */
+#include "ui/figures.h"
+
+#include <algorithm>
+#include <cmath>
+
+#include "output/units.h"
+#include "output/values.h"
+#include "ui/chart.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr int few_findings = 4;
+constexpr int most_findings = 500;
+
+/* A chart of a server that has just started leaves out the time before, but keeps so many steps. */
+constexpr int fewest_steps = 20;
+
+/* Where a problem of a queue is looked into; others lead to the queue's page. */
+struct Remedy
+{
+	std::string_view code;
+	const char *label;
+	const char *page;
+	const char *anchor;
+	const char *advice = nullptr; /* in place of a hint that names the SQL for what that page shows */
+};
+
+constexpr Remedy remedies[] = {
+	{"no_consumer", "Workers", "/queue", "#workers"},
+	{"stalled", "Workers", "/queue", "#workers", "Its workers are stuck, or every attempt fails. See what they hold."},
+	{"lapsed_messages", "Workers", "/queue", "#workers"},
+	{"old_backlog", "Backlog", "/queue", "#charts"},
+	{"unused_group", "Groups", "/queue", "#groups"},
+	{"at_limit", "Limits", "/queue", "#limits", "More workers will not help. Raise the limit if it is too low."},
+	{"paused", "Queue", "/queue", "", "Resume it when the reason for the pause is gone."},
+	{"blocked_partitions", "Partitions", "/queue", "#blocked", "Fix the cause of the error, or skip the message."},
+	{"expired_jobs", "Options", "/queue", "#options"},
+	{"new_dead_letters", "Causes", "/dead", "", "Fix the cause, then retry them."},
+	{"many_dead_letters", "Causes", "/dead", "", "Retry or discard them."},
+	{"late_timers", "Schedules", "/schedules", ""},
+	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},
+};
+
+bool
+is_denied(const Error &error)
+{
+	return error.sqlstate == "42501";
+}
+
+/* source yields queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, messages, age and collected_at. */
+Result
+queues_from(Connection &db, Sql source, const queries::QueueSelection &selection)
+{
+	Statement statement("SELECT *, age AS oldest_ready_age, queue AS resume_after, NULL AS consumers, NULL AS blocked, "
+						"NULL AS partitions, NULL AS consumer_groups, NULL AS added_rate, NULL AS completed_rate, NULL AS failed_rate FROM (");
+
+	statement.sql(source).sql(") q WHERE strpos(lower(queue), lower(").value(selection.search.value_or("")).sql(")) > 0");
+	if (selection.queue)
+		statement.sql(" AND queue = ").value(*selection.queue);
+	if (selection.after)
+		statement.sql(" AND queue COLLATE \"C\" > ").value(*selection.after);
+	return db.run(statement.sql(" ORDER BY queue COLLATE \"C\" LIMIT ").value(selection.max_rows));
+}
+
+Result
+described_queues(Connection &db, const queries::QueueSelection &selection)
+{
+	try
+	{
+		return queues_from(db, "SELECT *, NULL AS age FROM queen.describe_queues()", selection);
+	}
+	catch (Error &error)
+	{
+		if (is_denied(error))
+			error.hint = "Seeing queues needs the consumer right (queen.grant_consumer), the admin right, or pg_monitor.";
+		throw;
+	}
+}
+
+/* In version 1.1, pg_monitor has the figures of the last collection, and an admin has the names. */
+Result
+queues_of_1_1(Connection &db, const queries::QueueSelection &selection)
+{
+	try
+	{
+		Result rows = queues_from(
+			db,
+			"SELECT queue, kind, bool_or(paused) AS paused, sum(ready) AS ready, sum(in_flight) AS in_flight, NULL AS scheduled, "
+			"NULL AS running, NULL AS retrying, sum(dead) AS dead, sum(messages) AS messages, max(oldest_ready_age) AS age, "
+			"max(collected_at) AS collected_at FROM queen.pg_stat_queen_queues "
+			"WHERE tenant = coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid GROUP BY queue, kind",
+			selection);
+
+		if (!rows.empty() || !db.run("SELECT has_function_privilege('queen.list_queues()', 'EXECUTE')").value().boolean())
+			return rows;
+	}
+	catch (const Error &error)
+	{
+		if (!is_denied(error))
+			throw;
+	}
+	return queues_from(db,
+					   "SELECT queue, kind, NULL AS paused, NULL AS ready, NULL AS in_flight, NULL AS scheduled, NULL AS running, "
+					   "NULL AS retrying, NULL AS dead, NULL AS messages, NULL AS age, NULL AS collected_at FROM queen.list_queues()",
+					   selection);
+}
+
+std::optional<double>
+sample_of(const Cell &cell, double divisor = 1)
+{
+	return cell.is_null() || divisor <= 0 ? std::nullopt : std::optional(cell.number() / divisor);
+}
+
+/* What was added to each queue in the whole minutes of the last hour. */
+std::vector<Samples>
+recent_additions(Connection &db, const std::vector<std::string> &names)
+{
+	std::vector<Samples> all(names.size());
+
+	for (const Row row : db.run(Statement("SELECT q.n, t.added FROM unnest(")
+									.array(names)
+									.sql("::text[]) WITH ORDINALITY q (name, n), queen.throughput(q.name, until => "
+										 "date_trunc('minute', now())) t WHERE t.added IS NOT NULL ORDER BY q.n, t.start_at")))
+		all[row["n"].integer() - 1].push_back(row["added"].number());
+	return all;
+}
+
+void
+add_remedy(Data &finding, const Request &request, Row problem)
+{
+	const std::string queue = problem["queue"].text();
+	const Remedy *known = std::ranges::find(remedies, problem["code"].view(), &Remedy::code);
+	const Remedy remedy = known != std::end(remedies) ? *known : Remedy{"", "Queue", "/queue", ""};
+	const Url url(remedy.page, {{remedy.page == std::string_view("/queue") ? "name" : "queue", queue}});
+
+	if (remedy.advice != nullptr)
+		finding["advice"] = remedy.advice;
+
+	/* A group may be stopped by its own pause, by its queue's, or by both. The queue's page shows which. */
+	if (remedy.code == "paused" && problem["consumer_group"].is_null())
+		finding["resume"] = request.action("resume", {{"queue", queue}});
+	if (url.path != request.url.path || *remedy.anchor != '\0')
+		finding["remedy"] = {{"label", remedy.label}, {"url", url.text() + remedy.anchor}};
+}
+
+} // namespace
+
+Data
+count_of(const Cell &count)
+{
+	return count.is_null() ? Data() : Data(human_count(count.integer()));
+}
+
+Data
+rate_of(const Cell &per_second)
+{
+	const double per_minute = per_second.number() * 60;
+
+	return per_second.is_null() ? Data() : Data(human_number(per_minute < 1 ? per_minute : std::round(per_minute)));
+}
+
+Data
+age_of(const Cell &seconds)
+{
+	return seconds.number() > 0 ? Data(human_duration(seconds.number())) : Data();
+}
+
+Data
+workers_of(const Cell &count)
+{
+	return count.is_null() ? Data() : Data(counted(count.integer(), "worker"));
+}
+
+Data
+time_of(const Cell &time)
+{
+	return time.is_null() ? Data() : Data{{"iso", iso_time(time.view())}, {"text", short_time(time.view())}};
+}
+
+Queues
+find_queues(Connection &db, const queries::QueueSelection &selection)
+{
+	try
+	{
+		db.require_1_2("showing all figures");
+
+		Result rows = queries::queue_stats(db, selection);
+
+		/* A role may manage some queues and only consume from others. */
+		if (!rows.empty() || !selection.queue)
+			return {rows};
+		return {described_queues(db, selection), Error("the role does not manage this queue")};
+	}
+	catch (const Error &error)
+	{
+		if (db.is_before_1_2())
+			return {queues_of_1_1(db, selection), error};
+		if (!is_denied(error))
+			throw;
+		return {described_queues(db, selection), error};
+	}
+}
+
+Data
+queue_figures(Row queue)
+{
+	const std::string name = queue["queue"].text();
+	const bool is_log = queue["kind"].view() == "log";
+	const Url messages("/messages", {{"queue", name}});
+	const auto counter = [&](const char *column, const Url &url) -> Data {
+		return {{"count", count_of(queue[column])}, {"url", url}, {"is_zero", queue[column].integer() == 0}};
+	};
+	const auto in_state = [&](const char *column, const char *state) {
+		return counter(column, is_log ? messages : messages.with("state", state));
+	};
+	const Url schedules("/schedules", {{"queue", name}});
+	const bool has_backlog = queue["ready"].integer() > 0;
+
+	return {{"name", name},
+			{"page_url", Url("/queue", {{"name", name}})},
+			{"schedules_url", schedules},
+			{"kind", queue["kind"]},
+			{"is_log", is_log},
+			{"is_paused", queue["paused"].boolean()},
+			{"is_unattended", has_backlog && queue["consumers"].view() == "0"},
+			{"ready", in_state("ready", "ready")},
+			{"running", in_state(queue["running"].is_null() ? "in_flight" : "running", "running")},
+			{"scheduled", is_log ? counter("scheduled", schedules) : in_state("scheduled", "scheduled")},
+			{"retrying", in_state("retrying", "retrying")},
+			{"dead", counter("dead", Url("/dead", {{"queue", name}}))},
+			{"oldest", age_of(queue["oldest_ready_age"])},
+			{"workers", count_of(queue["consumers"])},
+			{"workers_text", workers_of(queue["consumers"])},
+			{"added_rate", rate_of(queue["added_rate"])},
+			{"completed_rate", rate_of(queue["completed_rate"])},
+			{"failed_rate", rate_of(queue["failed_rate"])},
+			{"collected", time_of(queue["collected_at"])}};
+}
+
+Data
+queue_table(Request &request, const Queues &queues, int max_rows)
+{
+	std::vector<std::string> names;
+	Data table;
+
+	for (int at = 0; at < std::min(queues.rows.size(), max_rows); at++)
+		names.push_back(queues.rows[at]["queue"].text());
+
+	std::vector<Samples> additions(names.size());
+	Data ignored;
+
+	/* This fails if one of the queues has just been dropped; the table then has no sparklines. */
+	if (!queues.handicap)
+		request.part(ignored, [&](Data &) { additions = recent_additions(request.db(), names); });
+	for (size_t at = 0; at < names.size(); at++)
+		table["rows"].add(queue_figures(queues.rows[static_cast<int>(at)]))["sparkline"] = Data::html(sparkline_html(additions[at]));
+	table["has_rows"] = !names.empty();
+	table["has_stats"] = !queues.handicap;
+	return table;
+}
+
+std::int64_t
+add_findings(Data &part, Request &request, const OptionalText &queue)
+{
+	const bool wants_all = request.text("problems") == "all";
+	const Result problems = queries::problems(request.db(), queue, wants_all ? most_findings : few_findings);
+	const std::int64_t total = problems.empty() ? 0 : problems[0]["total"].integer();
+
+	for (const Row problem : problems)
+	{
+		const std::string_view severity = problem["severity"].view();
+		Data &finding = part["findings"].add({{"severity", severity},
+											  {"tone", severity == "notice" ? "info" : severity},
+											  {"what", problem["message"]},
+											  {"why", problem["detail"]},
+											  {"advice", problem["hint"]}});
+
+		if (!problem["queue"].is_null())
+			add_remedy(finding, request, problem);
+	}
+	part["total"] = total > 0 ? human_count(total) : "";
+	if (total > problems.size())
+		part["more"] = {{"count", human_count(total - problems.size())},
+						{"all_url", wants_all ? Data() : Data(request.url.with("problems", "all"))}};
+	return total;
+}
+
+void
+add_charts(Data &part, const Result &throughput, int step_minutes)
+{
+	int first = 0;
+
+	while (first < throughput.size() && throughput[first]["added"].is_null())
+		first++;
+	if (first == throughput.size())
+		return;
+	first = std::max(0, std::min(first, throughput.size() - fewest_steps));
+
+	const auto samples = [&](const char *column, bool is_rate) {
+		Samples all;
+
+		for (int at = first; at < throughput.size(); at++)
+			all.push_back(sample_of(throughput[at][column], is_rate ? throughput[at]["minutes"].number() : 1));
+		return all;
+	};
+	const std::int64_t start = std::llround(epoch_of(throughput[first]["start_at"].view()));
+	const std::int64_t step = std::int64_t{60} * step_minutes;
+
+	part["rate_chart"] = Data::html(chart_html({.title = "Messages per minute",
+												.start = start,
+												.step = step,
+												.series = {{"Completed", "completed", Mark::bars, samples("completed", true)},
+														   {"Failed", "failed", Mark::bars, samples("failed", true)},
+														   {"Dead", "dead", Mark::bars, samples("dead", true)},
+														   {"Added", "added", Mark::line, samples("added", true)}},
+												.is_growing = true}));
+	part["backlog_chart"] =
+		Data::html(chart_html({"Backlog", start, step, {{"Waiting", "backlog", Mark::area, samples("backlog", false)}}}));
+	part["age_chart"] = Data::html(
+		chart_html({"Age of the oldest ready message", start, step, {{"Age", "age", Mark::area, samples("oldest_age", false)}}, true}));
+}
+
+} // namespace queen::cli::ui

@@ -1,0 +1,49 @@
+/*
+ * figures.h: what the overview, the list of queues and a queue's page have in common.
+ */
+#ifndef QUEEN_CLI_UI_FIGURES_H
+#define QUEEN_CLI_UI_FIGURES_H
+
+#include "queries/statistics.h"
+#include "ui/page.h"
+
+namespace queen::cli::ui
+{
+
+/* Null gives no value, which the templates show as a dash. */
+Data count_of(const Cell &count);
+Data rate_of(const Cell &per_second); /* per minute */
+Data workers_of(const Cell &count);	  /* "3 workers" */
+
+/* Likewise; so does an age of 0, which means that nothing waits. */
+Data age_of(const Cell &seconds);
+
+/* For a time element: iso and text. */
+Data time_of(const Cell &time);
+
+struct Queues
+{
+	Result rows; /* with the columns of queen.list_queue_stats */
+
+	/* Why they come from another function, which has fewer figures, only the order of names, and reads all queues. */
+	std::optional<Error> handicap;
+};
+
+/* The best that the role and the extension's version allow. */
+Queues find_queues(Connection &db, const queries::QueueSelection &selection);
+
+/* One of those rows, with its links. */
+Data queue_figures(Row queue);
+
+/* For partials/queue_table.html: the first of those rows, with sparklines. */
+Data queue_table(Request &request, const Queues &queues, int max_rows);
+
+/* For partials/findings.html: the worst problems, or all if the address has problems=all. Returns their number. */
+std::int64_t add_findings(Data &part, Request &request, const OptionalText &queue);
+
+/* Add the charts rate, backlog and age of a result of queen.throughput, or none if it knows nothing. */
+void add_charts(Data &part, const Result &throughput, int step_minutes);
+
+} // namespace queen::cli::ui
+
+#endif

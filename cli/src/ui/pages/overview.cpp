@@ -1,0 +1,87 @@
+/*
+ * overview.cpp: the first page: what needs attention, the throughput, and the queues that stand out.
+ *
+ * It must cost the same with any number of queues, jobs and partitions, so it asks for sums and for the first few of a list.
+ */
+#include "output/units.h"
+#include "ui/figures.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr int busiest_queues = 8;
+constexpr int unattended_queues = 3;
+
+Data
+totals_of(Row sum)
+{
+	return {{"queues", counted(sum["queues"].integer(), "queue")},
+			{"workers", workers_of(sum["consumers"])},
+			{"paused", sum["paused"].integer() > 0 ? count_of(sum["paused"]) : Data()},
+			{"ready", count_of(sum["ready"])},
+			{"oldest", age_of(sum["oldest_ready_age"])},
+			{"running", count_of(sum["running"])},
+			{"scheduled", count_of(sum["scheduled"])},
+			{"retrying", count_of(sum["retrying"])},
+			{"dead", count_of(sum["dead"])},
+			{"has_dead", sum["dead"].integer() > 0},
+			{"added_rate", rate_of(sum["added_rate"])},
+			{"completed_rate", rate_of(sum["completed_rate"])},
+			{"failed_rate", rate_of(sum["failed_rate"])},
+			{"collected", time_of(sum["collected_at"])}};
+}
+
+void
+add_statistics(Data &data, Request &request)
+{
+	Connection &db = request.db();
+
+	request.part(data["totals"], [&](Data &part) {
+		const Result sum = queries::queue_totals(db);
+
+		if (sum[0]["queues"].is_null())
+			return;
+		part["sum"] = totals_of(sum[0]);
+		if (sum[0]["unattended"].integer() == 0)
+			return;
+		data["unattended"]["count"] = count_of(sum[0]["unattended"]);
+		for (const Row queue : queries::queue_stats(db, {.order_by = "age", .unattended = true, .max_rows = unattended_queues}))
+			data["unattended"]["rows"].add(queue_figures(queue));
+	});
+	request.part(data["attention"], [&](Data &part) { part["is_well"] = add_findings(part, request, std::nullopt) == 0; });
+	request.part(data["throughput"], [&](Data &part) {
+		part["is_shown"] = true;
+		add_charts(part, queries::total_throughput(db), 1);
+	});
+}
+
+Response
+show(Request &request)
+{
+	Data data = {{"create", request.action("create-queue")}};
+	bool has_statistics = false;
+
+	request.part(data["busiest"], [&](Data &part) {
+		Queues queues = find_queues(request.db(), {.order_by = "rate", .max_rows = busiest_queues});
+
+		/* Only the order of names has the queues that no collection has seen. */
+		if (queues.rows.empty())
+			queues = find_queues(request.db(), {.max_rows = busiest_queues});
+		part = queue_table(request, queues, busiest_queues);
+		data["is_empty"] = queues.rows.empty();
+		data["handicap"] = queues.handicap ? Data{{"problem", *queues.handicap}} : Data();
+		has_statistics = !queues.handicap;
+	});
+	if (has_statistics)
+		add_statistics(data, request);
+	return Response::page("overview", "Overview", data);
+}
+
+const PageEntry entry({"/", show, "Overview", 10});
+
+} // namespace
+
+} // namespace queen::cli::ui

@@ -1,0 +1,338 @@
+/*
+ * queue.cpp: the page of one queue, of either kind.
+ *
+ * It must cost the same with any number of queues, jobs and partitions. Only where there are no statistics does it count.
+ */
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "output/units.h"
+#include "output/values.h"
+#include "ui/figures.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr int listed_rows = 20;
+constexpr int most_rows = 1000;
+
+/* With more partitions times groups, queen.list_blocked returns only the worst of each group. */
+constexpr int fully_searched = 1000;
+
+struct Period
+{
+	std::string_view name;
+	const char *label;
+	int step_minutes;
+};
+
+constexpr Period periods[] = {{"1h", "1 hour", 1}, {"6h", "6 hours", 5}, {"1d", "1 day", 15}};
+
+class QueuePage
+{
+  public:
+	QueuePage(Request &request, const Queues &found)
+		: request_(request), db_(request.db()), queue_(found.rows[0]), name_(queue_["queue"].text()),
+		  is_log_(queue_["kind"].view() == "log"), has_statistics_(!found.handicap)
+	{
+	}
+
+	Data data(const Period &period);
+
+  private:
+	void count_now(Data &data);
+	void add_history(Data &part, const Period &period);
+	void add_groups(Data &part);
+	void add_blocked(Data &part);
+	void add_limits(Data &part);
+	void add_key_limits(Data &part);
+	void add_workers(Data &part);
+	void add_options(Data &part);
+
+	int rows_of(const char *list) const;
+	void add_rows(Data &part, const char *list, const Result &rows, const std::function<Data(Row)> &convert) const;
+
+	Request &request_;
+	Connection &db_;
+	const Row queue_;
+	const std::string name_;
+	const bool is_log_;
+	const bool has_statistics_;
+};
+
+/* As one word for a shell. */
+std::string
+shell_word(const std::string &text)
+{
+	std::string word = "'";
+
+	if (text.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/") == std::string::npos)
+		return text;
+	for (const char byte : text)
+		word += byte == '\'' ? "'\\''" : std::string(1, byte);
+	return word + "'";
+}
+
+/* A list is short unless the address has all=LIST. */
+int
+QueuePage::rows_of(const char *list) const
+{
+	return request_.text("all") == list ? most_rows : listed_rows;
+}
+
+void
+QueuePage::add_rows(Data &part, const char *list, const Result &rows, const std::function<Data(Row)> &convert) const
+{
+	const int limit = rows_of(list);
+
+	for (int at = 0; at < std::min(rows.size(), limit); at++)
+		part["rows"].add(convert(rows[at]));
+	part["has_rows"] = !rows.empty();
+	part["is_empty"] = rows.empty();
+	if (rows.size() > limit)
+		part["cut"] = {{"shown", human_count(limit)},
+					   {"all_url", limit == most_rows ? "" : request_.url.with("all", list).text() + "#" + list}};
+}
+
+/* For a work queue that is new, or on a server that collects no statistics. */
+void
+QueuePage::count_now(Data &data)
+{
+	const Result counts = db_.run(
+		db_.is_before_1_2()
+			? Statement("SELECT unnest('{ready,running}'::text[]) AS state, unnest(ARRAY[sum(ready), sum(in_flight)]) AS count "
+						"FROM queen.count_messages(")
+				  .value(name_)
+				  .sql(")")
+			: Statement("SELECT * FROM queen.count_jobs(").value(name_).sql(", 'ready, running, scheduled, retrying, dead')"));
+
+	for (const Row row : counts)
+		data[row["state"].text()]["count"] = count_of(row["count"]);
+}
+
+void
+QueuePage::add_history(Data &part, const Period &period)
+{
+	const OptionalText group = request_.text("group");
+
+	for (const Period &choice : periods)
+		part["periods"].add({{"label", choice.label},
+							 {"url", request_.url.with("period", std::string(choice.name))},
+							 {"current", &choice == &period}});
+	if (group)
+		part["of_group"] = {{"group", group}, {"url", request_.url.with("group", std::nullopt)}};
+	add_charts(part,
+			   db_.run(Statement("SELECT * FROM queen.throughput(")
+						   .value(name_)
+						   .named("consumer_group", group)
+						   .named("period", period.label)
+						   .named("step", fmt::format("{} minutes", period.step_minutes))
+						   .sql(")")),
+			   period.step_minutes);
+}
+
+void
+QueuePage::add_groups(Data &part)
+{
+	const Result groups =
+		has_statistics_ && !queue_["collected_at"].is_null()
+			? queries::groups_of(db_, name_, rows_of("groups") + 1)
+			: db_.run(Statement("SELECT consumer_group, paused, lag AS ready, NULL AS in_flight, NULL AS blocked, NULL AS completed, "
+								"NULL AS consumers, NULL AS unused, extract(epoch FROM now() - oldest_at) AS oldest_ready_age "
+								"FROM queen.list_groups(")
+						  .value(name_)
+						  .sql(") ORDER BY 1"));
+
+	add_rows(part, "groups", groups, [&](Row row) -> Data {
+		const std::string group = row["consumer_group"].text();
+		const bool is_paused = row["paused"].boolean();
+
+		return {{"group", group},
+				{"charts_url", has_statistics_ ? request_.url.with("group", group).text() + "#charts" : ""},
+				{"is_paused", is_paused},
+				{"is_unused", row["unused"].boolean()},
+				{"is_unattended", row["ready"].integer() > 0 && row["consumers"].view() == "0"},
+				{"lag", human_count(row["ready"].integer() + row["in_flight"].integer() + row["blocked"].integer())},
+				{"in_flight", count_of(row["in_flight"])},
+				{"held_up", count_of(row["blocked"])},
+				{"oldest", age_of(row["oldest_ready_age"])},
+				{"completed", count_of(row["completed"])},
+				{"workers", count_of(row["consumers"])},
+				{"toggle", request_.action(is_paused ? "resume" : "pause", {{"queue", name_}, {"group", group}})}};
+	});
+}
+
+void
+QueuePage::add_blocked(Data &part)
+{
+	const int max_rows = rows_of("blocked") + 1;
+	const Result blocked =
+		db_.is_before_1_2()
+			? db_.run(Statement("SELECT * FROM queen.stat_blocked() WHERE tenant = "
+								"coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid AND queue = ")
+						  .value(name_)
+						  .sql(" LIMIT ")
+						  .value(max_rows))
+			: queries::blocked_of(db_, name_, max_rows);
+
+	part["is_sample"] = !db_.is_before_1_2() && queue_["partitions"].integer() * queue_["consumer_groups"].integer() > fully_searched;
+	add_rows(part, "blocked", blocked, [&](Row row) -> Data {
+		const OptionalText partition = row["partition"].optional();
+		const OptionalText group = row["consumer_group"].optional();
+		const bool can_skip = row["reason"].view() == "retry delay" && !db_.is_before_1_2();
+
+		return {{"partition", partition},
+				{"url", Url("/messages", {{"queue", name_}, {"partition", partition}})},
+				{"group", group},
+				{"offset", row["msg_offset"]},
+				{"reason", row["reason"]},
+				{"xid", row["blocking_xid"]},
+				{"attempts", row["attempts"]},
+				{"error", row["error"]},
+				{"until", time_of(row["blocked_until"])},
+				{"skip", can_skip ? request_.action("skip", {{"queue", name_}, {"group", group}, {"partition", partition},
+															 {"offset", row["msg_offset"].optional()}})
+								  : Data()}};
+	});
+}
+
+void
+QueuePage::add_limits(Data &part)
+{
+	add_rows(part, "limits", queries::limits_of(db_, name_, rows_of("limits") + 1), [&](Row row) -> Data {
+		const OptionalText key = row["key"].optional();
+
+		return {{"key", key},
+				{"group", row["consumer_group"]},
+				{"url", Url("/messages", {{"queue", name_}, {"key", key}})},
+				{"at_limit", row["at_limit"]},
+				{"in_flight", count_of(row["in_flight"])},
+				{"delivered", count_of(row["delivered"])},
+				{"since", time_of(row["waiting_since"])},
+				{"change", key ? request_.action("limit", {{"queue", name_}, {"key", key}}) : Data()}};
+	});
+}
+
+void
+QueuePage::add_key_limits(Data &part)
+{
+	const Result keys = db_.run(Statement("SELECT key, (SELECT string_agg(o.key || ' ' || o.value, ', ') FROM jsonb_each_text(options) o) "
+										  "AS limits FROM queen.list_key_limits(")
+									.value(name_)
+									.named("max_rows", rows_of("own-limits") + 1)
+									.sql(")"));
+
+	add_rows(part, "own-limits", keys, [&](Row row) -> Data {
+		return {{"key", row["key"]},
+				{"own_limits", row["limits"]},
+				{"change", request_.action("limit", {{"queue", name_}, {"key", row["key"].text()}})}};
+	});
+}
+
+void
+QueuePage::add_workers(Data &part)
+{
+	add_rows(part, "workers", queries::workers_of(db_, name_, rows_of("workers") + 1), [&](Row row) -> Data {
+		return {{"application", row["application_name"]},
+				{"pid", row["pid"]},
+				{"worker_role", row["role"]},
+				{"group", row["consumer_group"]},
+				{"state", row["state"]},
+				{"held", count_of(row["held"])},
+				{"taken", count_of(row["taken"])},
+				{"last_take", time_of(row["last_take"])}};
+	});
+}
+
+void
+QueuePage::add_options(Data &part)
+{
+	Statement options("SELECT o.key, o.value FROM ");
+
+	if (db_.is_before_1_2())
+		options.sql("queen.list_queues() q");
+	else
+		options.sql("queen.describe_queues(").value(name_).sql(") q");
+	for (const Row row : db_.run(options.sql(", jsonb_each_text(q.options) o WHERE q.queue = ").value(name_).sql(" ORDER BY o.key COLLATE \"C\"")))
+	{
+		const std::string_view value = row["value"].view();
+		const bool is_time = value.size() >= 8 && value[2] == ':' && value[5] == ':';
+
+		part["rows"].add({{"option", row["key"]},
+						  {"value", is_time ? human_duration(seconds_of(value)) : std::string(value)},
+						  {"is_off", value == "off" || value == "false"},
+						  {"change", request_.action("configure", {{"queue", name_}, {"option", row["key"].text()}})}});
+	}
+}
+
+Data
+QueuePage::data(const Period &period)
+{
+	Data data = queue_figures(queue_);
+	const auto part = [&](const char *name, void (QueuePage::*fill)(Data &)) {
+		request_.part(data[name], [&](Data &into) { (this->*fill)(into); });
+	};
+	const Url messages("/messages", {{"queue", name_}});
+
+	data["word"] = shell_word(name_);
+	data["messages_url"] = messages;
+	data["completed_url"] = is_log_ ? messages : messages.with("state", "completed");
+	data["toggle"] = request_.action(queue_["paused"].boolean() ? "resume" : "pause", {{"queue", name_}});
+	data["held_up"] = count_of(queue_["blocked"]);
+	data["stored"] = count_of(queue_["messages"]);
+	data["partitions"] = queue_["partitions"].is_null() ? "" : counted(queue_["partitions"].integer(), "partition");
+
+	if (!is_log_ && queue_["collected_at"].is_null())
+		request_.part(data["counting"], [&](Data &) { count_now(data); });
+	if (is_log_ && (has_statistics_ || db_.is_before_1_2()))
+	{
+		part("groups", &QueuePage::add_groups);
+		part("blocked", &QueuePage::add_blocked);
+	}
+	part("options", &QueuePage::add_options);
+	if (!has_statistics_)
+		return data;
+
+	request_.part(data["attention"], [&](Data &into) { add_findings(into, request_, name_); });
+	request_.part(data["history"], [&](Data &into) { add_history(into, period); });
+	part("sessions", &QueuePage::add_workers);
+	part("limits", &QueuePage::add_limits);
+	if (!is_log_)
+	{
+		part("key_limits", &QueuePage::add_key_limits);
+		data["limit_key"] = request_.action("limit", {{"queue", name_}});
+	}
+	return data;
+}
+
+Response
+show(Request &request)
+{
+	const std::string name = request.required("name");
+	const std::string period_name = request.text("period").value_or("1h");
+	const Period *period = std::ranges::find(periods, period_name, &Period::name);
+
+	if (period == std::end(periods))
+		throw UsageError(fmt::format("invalid value \"{}\" for parameter \"period\"", period_name), "It must be 1h, 6h or 1d.");
+
+	const Queues found = find_queues(request.db(), {.queue = name, .max_rows = 1});
+
+	if (found.rows.empty())
+		throw NotFound(fmt::format("queue \"{}\" does not exist", name),
+					   "It may have been dropped, belong to another tenant, or be closed to this role.");
+
+	Data data = QueuePage(request, found).data(*period);
+
+	data["handicap"] = found.handicap ? Data{{"problem", *found.handicap}} : Data();
+	return Response::page("queue", name, data);
+}
+
+const PageEntry entry({.path = "/queue", .get = show, .under = "/queues"});
+
+} // namespace
+
+} // namespace queen::cli::ui
