@@ -51,8 +51,24 @@ const httplib::Headers safety_headers = {
 	{"X-Frame-Options", "DENY"},
 };
 
+/* What one version or another of the library wants of a stream, and does not need here. */
+struct PlainStream : httplib::Stream
+{
+	// clang-format off
+	// NOLINTBEGIN(modernize-use-override)
+	bool is_readable() const { return true; }
+	bool is_writable() const { return true; }
+	bool wait_readable() const { return true; }
+	bool wait_writable() const { return true; }
+	time_t duration() const { return 0; }
+	void get_remote_ip_and_port(std::string &, int &) const {}
+	void get_local_ip_and_port(std::string &, int &) const {}
+	// NOLINTEND(modernize-use-override)
+	// clang-format on
+};
+
 /* A client's socket, from which only so many bytes are read, and only for so long. */
-class Client : public httplib::Stream
+class Client : public PlainStream
 {
   public:
 	explicit Client(int socket) : socket_(socket)
@@ -118,28 +134,6 @@ class Client : public httplib::Stream
 	socket() const override
 	{
 		return socket_;
-	}
-
-	bool
-	is_readable() const override
-	{
-		return true;
-	}
-
-	bool
-	is_writable() const override
-	{
-		return true;
-	}
-
-	void
-	get_remote_ip_and_port(std::string &, int &) const override
-	{
-	}
-
-	void
-	get_local_ip_and_port(std::string &, int &) const override
-	{
 	}
 
 	std::thread thread;
