@@ -73,7 +73,6 @@ class Client : public PlainStream
   public:
 	explicit Client(int socket) : socket_(socket)
 	{
-		allow(most_head_bytes, head_time);
 	}
 
 	~Client() override
@@ -81,24 +80,46 @@ class Client : public PlainStream
 		close(socket_);
 	}
 
+	/*
+	 * Receive the head, which is all that the library gets to read, and hide two headers from it. A long Range overflows
+	 * the stack of its regular expression, and compression would let the size of a response betray its secrets.
+	 */
 	void
-	allow(size_t bytes, Clock::duration time)
+	receive_head()
 	{
-		allowed_ = bytes;
-		deadline_ = Clock::now() + time;
+		const std::string_view blank_line = "\r\n\r\n";
+		size_t end = std::string::npos;
+
+		for (size_t seen = 0; end == std::string::npos && seen < most_head_bytes && receive(accepted + head_time);)
+		{
+			end = input_.find(blank_line, seen - std::min(seen, blank_line.size()));
+			seen = input_.size();
+		}
+		head_size_ = std::min(end != std::string::npos ? end + blank_line.size() : input_.size(), most_head_bytes);
+		for (size_t at = 0; (at = input_.find('\n', at)) < head_size_; at++)
+			for (const char *hidden : {"\nRange:", "\nAccept-Encoding:"})
+				if (strncasecmp(&input_[at], hidden, std::strlen(hidden)) == 0)
+					input_[at + 1] = '_';
+	}
+
+	/* Empty if it does not arrive in time. */
+	OptionalText
+	receive_body(size_t size)
+	{
+		const Clock::time_point deadline = Clock::now() + body_time;
+
+		while (input_.size() < head_size_ + size)
+			if (!receive(deadline))
+				return std::nullopt;
+		return input_.substr(head_size_, size);
 	}
 
 	ssize_t
 	read(char *to, size_t size) override
 	{
-		if (allowed_ == 0)
-			return 0;
-		if (unread_.empty() && await(POLLIN, deadline_))
-			unread_ = {buffer_, static_cast<size_t>(std::max<ssize_t>(recv(socket_, buffer_, sizeof(buffer_), 0), 0))};
-		size = unread_.copy(to, std::min(size, allowed_));
-		unread_.remove_prefix(size);
-		allowed_ -= size;
-		return size > 0 ? static_cast<ssize_t>(size) : -1;
+		size = input_.copy(to, std::min(size, head_size_ - taken_), taken_);
+		taken_ += size;
+		return static_cast<ssize_t>(size);
 	}
 
 	ssize_t
@@ -122,12 +143,11 @@ class Client : public PlainStream
 	void
 	linger()
 	{
-		char ignored[sizeof(buffer_)];
+		const Clock::time_point deadline = Clock::now() + linger_time;
 
 		shutdown(socket_, SHUT_WR);
-		allow(SIZE_MAX, linger_time);
-		while (read(ignored, sizeof(ignored)) > 0)
-			;
+		while (receive(deadline))
+			input_.clear();
 	}
 
 	socket_t
@@ -156,11 +176,21 @@ class Client : public PlainStream
 		return ready[0].revents != 0;
 	}
 
+	bool
+	receive(Clock::time_point deadline)
+	{
+		char piece[16 * 1024];
+		const ssize_t size = await(POLLIN, deadline) ? recv(socket_, piece, sizeof(piece), 0) : 0;
+
+		if (size > 0)
+			input_.append(piece, static_cast<size_t>(size));
+		return size > 0;
+	}
+
 	const int socket_;
-	char buffer_[16 * 1024];
-	std::string_view unread_;
-	size_t allowed_ = 0;
-	Clock::time_point deadline_;
+	std::string input_;
+	size_t head_size_ = 0;
+	size_t taken_ = 0;
 };
 
 thread_local Client *current_client;
@@ -177,19 +207,9 @@ read_body(Client &client, const HttpRequest &request, size_t most_bytes)
 		throw Refusal(411, "the request does not state its length");
 	if (error != std::errc() || size > most_bytes)
 		throw Refusal(413, fmt::format("the request has {} bytes, and the limit is {}", length, most_bytes));
-
-	std::string body(size, '\0');
-
-	client.allow(size, body_time);
-	for (size_t done = 0; done < size;)
-	{
-		const ssize_t got = client.read(body.data() + done, size - done);
-
-		if (got < 0)
-			throw Refusal(408, "the request did not arrive in time");
-		done += static_cast<size_t>(got);
-	}
-	return body;
+	if (OptionalText body = client.receive_body(size))
+		return std::move(*body);
+	throw Refusal(408, "the request did not arrive in time");
 }
 
 bool
@@ -255,14 +275,6 @@ explain_refusal(const httplib::Request &, httplib::Response &out)
 	return httplib::Server::HandlerResponse::Handled;
 }
 
-/* Compression would let a response's size betray its secrets, and ranges would multiply it. */
-void
-simplify(httplib::Request &request)
-{
-	request.headers.erase("Accept-Encoding");
-	request.ranges.clear();
-}
-
 } // namespace
 
 class HttpServer::Engine : public httplib::Server
@@ -280,6 +292,7 @@ class HttpServer::Engine : public httplib::Server
 		current_client = &client;
 		try
 		{
+			client.receive_head();
 			process(*this, client);
 		}
 		catch (const std::exception &error)
@@ -300,10 +313,10 @@ class HttpServer::Engine : public httplib::Server
 	{
 		bool closed = false;
 
-		if constexpr (requires { self.process_request(client, true, closed, simplify); })
-			self.process_request(client, true, closed, simplify);
+		if constexpr (requires { self.process_request(client, true, closed, nullptr); })
+			self.process_request(client, true, closed, nullptr);
 		else
-			self.process_request(client, "", 0, "", 0, true, closed, simplify);
+			self.process_request(client, "", 0, "", 0, true, closed, nullptr);
 	}
 };
 
