@@ -42,7 +42,8 @@ HandlerFactory
 handlers_of(const Arguments &arguments)
 {
 	if (arguments.has("url") == !arguments.program.empty())
-		throw UsageError(arguments.has("url") ? "a program and --url cannot be used together" : "there is neither a program nor a URL",
+		throw UsageError(arguments.has("url") ? "a program and --url cannot be used together"
+											  : "there is neither a program nor a URL",
 						 "Use \"queen work QUEUE -- PROGRAM\" or \"queen work QUEUE --url URL\".");
 	for (const char *option : {"header", "secret-file"})
 		if (arguments.has(option) && !arguments.has("url"))
@@ -71,7 +72,8 @@ time_now(bool in_full)
 	char text[32];
 
 	clock_gettime(CLOCK_REALTIME, &now);
-	std::strftime(text, sizeof(text), in_full ? "%FT%T" : "%T", (in_full ? gmtime_r : localtime_r)(&now.tv_sec, &parts));
+	std::strftime(text, sizeof(text), in_full ? "%FT%T" : "%T",
+				  (in_full ? gmtime_r : localtime_r)(&now.tv_sec, &parts));
 	return in_full ? fmt::format("{}.{:03}+00:00", text, now.tv_nsec / 1000000) : text;
 }
 
@@ -119,7 +121,8 @@ text_line(const Task &task, const char *outcome)
 ExitStatus
 run(const Arguments &arguments)
 {
-	const bool is_json = arguments.has("format") ? arguments.choice("format", {"text", "ndjson"}) == "ndjson" : !output_is_terminal();
+	const bool is_json =
+		arguments.has("format") ? arguments.choice("format", {"text", "ndjson"}) == "ndjson" : !output_is_terminal();
 	WorkerOptions options = {
 		.group = arguments.text("group"),
 		.concurrency = static_cast<size_t>(arguments.integer("concurrency", 1, 1, 10000)),
@@ -128,7 +131,8 @@ run(const Arguments &arguments)
 		.stop_timeout = arguments.duration("stop-timeout", 25s),
 		.slows_after_failures = arguments.has("url"),
 		.make_handler = handlers_of(arguments),
-		.log = [&](const Task &task, const char *outcome) { write_output((is_json ? json_line : text_line)(task, outcome)); },
+		.log = [&](const Task &task,
+				   const char *outcome) { write_output((is_json ? json_line : text_line)(task, outcome)); },
 	};
 	std::unique_ptr<Connection> connection = arguments.connect();
 	std::set<std::string> seen;
@@ -167,8 +171,10 @@ const CommandEntry entry({
 		{
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
-			{"timeout", 0, "TIME", "fail a message after so long; 0 means never (default: never for a program, 1min for a URL)"},
-			{"stop-timeout", 0, "TIME", "when stopping, end the work after so long and give its messages back (default: 25s)"},
+			{"timeout", 0, "TIME",
+			 "fail a message after so long; 0 means never (default: never for a program, 1min for a URL)"},
+			{"stop-timeout", 0, "TIME",
+			 "when stopping, end the work after so long and give its messages back (default: 25s)"},
 			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
 			{"max-messages", 'n', "N", "stop after N attempts, successful or not"},
 			{"url", 0, "URL", "post the messages to this URL"},
@@ -179,7 +185,8 @@ const CommandEntry entry({
 	.examples =
 		{
 			{"make thumbnails, four at a time", "queen work thumbnails -c 4 -- ./thumbnail.py"},
-			{"post each customer's payments in order", "queen work payments -g webhooks -c 20 --url http://localhost:8000/payments"},
+			{"post each customer's payments in order",
+			 "queen work payments -g webhooks -c 20 --url http://localhost:8000/payments"},
 			{"work off a backlog, and stop", "queen work mail reports --until-empty -- bin/run-job"},
 		},
 	.run = run,

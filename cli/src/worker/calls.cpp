@@ -13,7 +13,7 @@ namespace queen::cli
 namespace
 {
 
-constexpr const char *lease_is_lost = "QN001";
+using Tasks = std::vector<Task *>;
 
 std::string
 interval_of(Milliseconds time)
@@ -23,7 +23,7 @@ interval_of(Milliseconds time)
 
 /* "$1, $2": the message ids and the tokens. */
 Statement
-ids_and_tokens(const std::vector<Task *> &tasks)
+ids_and_tokens(const Tasks &tasks)
 {
 	std::vector<std::string> ids;
 	std::vector<std::string> tokens;
@@ -36,14 +36,30 @@ ids_and_tokens(const std::vector<Task *> &tasks)
 	return Statement().array(ids).sql("::uuid[], ").array(tokens).sql("::uuid[]");
 }
 
-std::vector<bool>
-booleans_of(const Result &result)
+/*
+ * Run the SELECT that make builds. Its row for each task has true, false if the delivery is lost, or "dead". One delivery
+ * that is lost or locked can roll back the others, so then each is tried by itself.
+ */
+std::vector<Answer>
+answers_to(Connection &connection, const Tasks &tasks, const std::function<Statement(const Tasks &)> &make)
 {
-	std::vector<bool> values;
+	std::vector<Answer> answers;
 
-	for (const Row row : result)
-		values.push_back(row[0].boolean());
-	return values;
+	try
+	{
+		for (const Row row : connection.run(make(tasks).sql(" WHERE set_config('lock_timeout', '50ms', true) <> ''")))
+			answers.push_back(row[0].view() == "dead" ? Answer::dead : row[0].boolean() ? Answer::done : Answer::lost);
+	}
+	catch (const Error &error)
+	{
+		if (error.sqlstate != "QN001" && error.sqlstate != "55P03")
+			throw;
+		if (tasks.size() == 1)
+			return {error.sqlstate == "QN001" ? Answer::lost : Answer::locked};
+		for (Task *task : tasks)
+			answers.push_back(answers_to(connection, {task}, make).at(0));
+	}
+	return answers;
 }
 
 /* Senders can set any header, and these go on into variables and HTTP headers. */
@@ -78,51 +94,50 @@ delivery_of(const Row &row)
 	return delivery;
 }
 
-const char *
-record_for_job(Connection &connection, const Task &task, const std::string &error)
+OptionalText
+delay_of(const Verdict &verdict)
 {
-	const Verdict &verdict = task.verdict;
-	const Statement job = Statement().value(task.delivery.message_id).sql(", ").value(task.delivery.token);
-	const OptionalText delay = verdict.delay ? OptionalText(interval_of(*verdict.delay)) : std::nullopt;
-	Statement call;
-
-	if (!verdict.is_attempt())
-	{
-		call.sql(delay ? Sql("SELECT queen.postpone(") : Sql("SELECT queen.requeue(")).append(job);
-		return connection.run(call.named("delay", delay).sql(")")).value().boolean() ? "returned" : nullptr;
-	}
-	call.sql(verdict.kind == Verdict::failed ? Sql("queen.retry(") : Sql("queen.fail(")).append(job);
-
-	/* only the job's state tells whether this was its last attempt */
-	const Result state = connection.run(Statement("SELECT CASE WHEN ")
-											.append(call.named("delay", delay).named("error", error))
-											.sql(") THEN EXISTS (SELECT FROM queen.get_job(")
-											.value(task.delivery.queue)
-											.sql(", ")
-											.value(task.delivery.message_id)
-											.sql(") WHERE state = 'dead') END"));
-
-	return state.value().is_null() ? nullptr : state.value().boolean() ? "dead" : "failed";
+	return verdict.delay ? OptionalText(interval_of(*verdict.delay)) : std::nullopt;
 }
 
-const char *
-record_for_log(Connection &connection, const Task &task, const std::string &error)
+Statement
+giving_back(const Task &task)
 {
-	const Verdict &verdict = task.verdict;
+	const Delivery &delivery = task.delivery;
 
-	if (!verdict.is_attempt())
-	{
-		const Statement call = Statement("SELECT queen.release_all(ARRAY[").value(task.delivery.token).sql("::uuid])");
+	if (!delivery.is_job())
+		return Statement("SELECT queen.release_all(ARRAY[").value(delivery.token).sql("::uuid]) > 0");
+	return Statement(task.verdict.delay ? Sql("SELECT queen.postpone(") : Sql("SELECT queen.requeue("))
+		.value(delivery.message_id)
+		.sql(", ")
+		.value(delivery.token)
+		.named("delay", delay_of(task.verdict))
+		.sql(")");
+}
 
-		return connection.run(call).value().integer() > 0 ? "returned" : nullptr;
-	}
+Statement
+failing(const Task &task, const std::string &error)
+{
+	const Delivery &delivery = task.delivery;
+	const bool is_last = task.verdict.kind == Verdict::hopeless;
+	const Statement rest =
+		Statement().value(delivery.token).named("error", error).named("delay", delay_of(task.verdict));
 
-	Statement call = Statement("SELECT queen.nack(").value(task.delivery.token).named("error", error);
-
-	if (verdict.delay)
-		call.named("delay", interval_of(*verdict.delay));
-	call.sql(verdict.kind == Verdict::hopeless ? Sql(", dead => true)") : Sql(")"));
-	return connection.run(call).value().view() == "dead" ? "dead" : "failed";
+	if (!delivery.is_job())
+		return Statement("SELECT CASE queen.nack(")
+			.append(rest)
+			.named("dead", is_last ? "true" : "false")
+			.sql(") WHEN 'dead' THEN 'dead' ELSE 't' END");
+	/* only the job's state tells whether this was its last attempt */
+	return Statement(is_last ? Sql("SELECT CASE WHEN queen.fail(") : Sql("SELECT CASE WHEN queen.retry("))
+		.value(delivery.message_id)
+		.sql(", ")
+		.append(rest)
+		.sql(") THEN coalesce((SELECT state FROM queen.list_jobs(")
+		.value(delivery.queue)
+		.sql(", 'dead', message_ids => ARRAY[")
+		.value(delivery.message_id)
+		.sql("::uuid]) LIMIT 1), 't') END");
 }
 
 } // namespace
@@ -130,9 +145,19 @@ record_for_log(Connection &connection, const Task &task, const std::string &erro
 QueueKind
 kind_of_queue(Connection &connection, const std::string &queue)
 {
-	const Result found = connection.run(Statement("SELECT kind FROM queen.describe_queues(").value(queue).sql(")"));
+	try
+	{
+		const Result found = connection.run(Statement("SELECT kind FROM queen.describe_queues(").value(queue).sql(")"));
 
-	return found.empty() ? QueueKind::unknown : found.value().view() == "log" ? QueueKind::log : QueueKind::work;
+		return found.empty() ? QueueKind::unknown : found.value().view() == "log" ? QueueKind::log : QueueKind::work;
+	}
+	catch (const Error &error)
+	{
+		/* a right that is limited to a consumer group does not cover this call, and is of use only for a log */
+		if (error.sqlstate != "42501")
+			throw;
+		return QueueKind::log;
+	}
 }
 
 std::vector<std::string>
@@ -197,71 +222,66 @@ has_messages(Connection &connection, QueueKind kind, const std::string &queue, c
 		call.sql("queen.lag(").value(queue).named("consumer_group", group).sql(") WHERE lag > 0)");
 	else
 		call.sql("queen.count_messages(").value(queue).sql(") WHERE ready + in_flight > 0)");
-	return kind != QueueKind::unknown && connection.run(call).value().boolean();
-}
-
-std::vector<bool>
-extend_leases(Connection &connection, const std::vector<Task *> &tasks)
-{
-	std::vector<std::string> times(tasks.size());
-
-	std::transform(tasks.begin(), tasks.end(), times.begin(),
-				   [](const Task *task) { return interval_of(task->delivery.lease_time); });
-	return booleans_of(connection.run(Statement(tasks.at(0)->delivery.is_job()
-													? Sql("SELECT queen.change_visibility(id, token, span) IS NOT NULL")
-													: Sql("SELECT queen.extend_all(ARRAY[token], span) <> '{}'"))
-										  .sql(" FROM unnest(")
-										  .append(ids_and_tokens(tasks))
-										  .sql(", ")
-										  .array(times)
-										  .sql("::interval[]) held(id, token, span)")));
-}
-
-std::vector<bool>
-complete_messages(Connection &connection, const std::vector<Task *> &tasks)
-{
-	const Statement held = ids_and_tokens(tasks);
-
-	if (tasks.at(0)->delivery.is_job())
-		return booleans_of(connection.run(Statement("SELECT queen.acknowledge_batch(").append(held).sql(")")));
 	try
 	{
-		return booleans_of(connection.run(
-			Statement("SELECT queen.ack(token) >= 0 FROM unnest(").append(held).sql(") held(id, token)")));
+		return kind != QueueKind::unknown && connection.run(call).value().boolean();
 	}
 	catch (const Error &error)
 	{
-		if (error.sqlstate != lease_is_lost)
+		/* it has been dropped */
+		if (error.sqlstate != "42704" && error.sqlstate != "42809")
 			throw;
+		return false;
 	}
-
-	/* a lost lease has rolled back the others, too */
-	std::vector<bool> completed(tasks.size());
-
-	for (size_t i = 0; tasks.size() > 1 && i < tasks.size(); i++)
-		completed[i] = complete_messages(connection, {tasks[i]})[0];
-	return completed;
 }
 
-const char *
-record_failure(Connection &connection, const Task &task)
+std::vector<Answer>
+extend_leases(Connection &connection, const Tasks &tasks)
+{
+	return answers_to(connection, tasks, [](const Tasks &some) {
+		std::vector<std::string> times(some.size());
+
+		std::transform(some.begin(), some.end(), times.begin(),
+					   [](const Task *task) { return interval_of(task->delivery.lease_time); });
+		return Statement(some.at(0)->delivery.is_job()
+							 ? Sql("SELECT queen.change_visibility(id, token, span) IS NOT NULL")
+							 : Sql("SELECT queen.extend_all(ARRAY[token], span) <> '{}'"))
+			.sql(" FROM unnest(")
+			.append(ids_and_tokens(some))
+			.sql(", ")
+			.array(times)
+			.sql("::interval[]) held(id, token, span)");
+	});
+}
+
+std::vector<Answer>
+complete_messages(Connection &connection, const Tasks &tasks)
+{
+	return answers_to(connection, tasks, [](const Tasks &some) {
+		const Statement held = ids_and_tokens(some);
+
+		if (some.at(0)->delivery.is_job())
+			return Statement("SELECT queen.acknowledge_batch(").append(held).sql(")");
+		return Statement("SELECT queen.ack(token) >= 0 FROM unnest(").append(held).sql(") held(id, token)");
+	});
+}
+
+Answer
+record_failure(Connection &connection, Task &task)
 {
 	const char *encoding = PQparameterStatus(connection.get(), "server_encoding");
 	std::string error = for_terminal(task.verdict.error, true);
 
 	/* another encoding may lack some of its characters */
 	if (encoding == nullptr || std::strcmp(encoding, "UTF8") != 0)
-		std::replace_if(error.begin(), error.end(), [](char byte) { return (byte & 0x80) != 0; }, '?');
-	try
-	{
-		return task.delivery.is_job() ? record_for_job(connection, task, error) : record_for_log(connection, task, error);
-	}
-	catch (const Error &refusal)
-	{
-		if (refusal.sqlstate != lease_is_lost)
-			throw;
-		return nullptr;
-	}
+		std::replace_if(
+			error.begin(), error.end(), [](char byte) { return (byte & 0x80) != 0; }, '?');
+
+	const auto make = [&](const Tasks &) {
+		return task.verdict.is_attempt() ? failing(task, error) : giving_back(task);
+	};
+
+	return answers_to(connection, {&task}, make).at(0);
 }
 
 } // namespace queen::cli

@@ -30,12 +30,20 @@ std::vector<Delivery> take_messages(Connection &connection, QueueKind kind, cons
 /* Is anything ready, running or waiting for a retry? It reads the whole queue. */
 bool has_messages(Connection &connection, QueueKind kind, const std::string &queue, const std::string &group);
 
-/* These take deliveries of one kind, and return for each whether it was still held. */
-std::vector<bool> extend_leases(Connection &connection, const std::vector<Task *> &tasks);
-std::vector<bool> complete_messages(Connection &connection, const std::vector<Task *> &tasks);
+enum class Answer
+{
+	done,
+	dead,	/* done, and the message is a dead letter now */
+	lost,	/* the server no longer knows the delivery */
+	locked, /* by another transaction, for which the other deliveries must not wait */
+};
 
-/* Record a verdict other than completed. Returns the outcome for the log, or null if the lease was lost. */
-const char *record_failure(Connection &connection, const Task &task);
+/* These two take deliveries of one kind. */
+std::vector<Answer> extend_leases(Connection &connection, const std::vector<Task *> &tasks);
+std::vector<Answer> complete_messages(Connection &connection, const std::vector<Task *> &tasks);
+
+/* Record a verdict other than completed. */
+Answer record_failure(Connection &connection, Task &task);
 
 } // namespace queen::cli
 

@@ -54,7 +54,9 @@ std::string
 check_header(const std::string &header, size_t number)
 {
 	const size_t colon = header.find(':');
-	const auto is_token = [](unsigned char byte) { return std::isalnum(byte) || (byte != 0 && std::strchr("!#$%&'*+-.^_`|~", byte)); };
+	const auto is_token = [](unsigned char byte) {
+		return std::isalnum(byte) || (byte != 0 && std::strchr("!#$%&'*+-.^_`|~", byte));
+	};
 	const auto is_control = [](unsigned char byte) { return std::iscntrl(byte) && byte != '\t'; };
 	const size_t value = header.find_first_not_of(" \t", colon + 1);
 
@@ -66,7 +68,8 @@ check_header(const std::string &header, size_t number)
 	for (const char *name : {"Content-Length:", "Transfer-Encoding:", "Idempotency-Key:", "webhook-id:",
 							 "webhook-timestamp:", "webhook-signature:", "traceparent:", "tracestate:", "Queen-"})
 		if (is_named(header, name))
-			throw UsageError(fmt::format("header {} cannot be set, because it describes the message", header.substr(0, colon)));
+			throw UsageError(
+				fmt::format("header {} cannot be set, because it describes the message", header.substr(0, colon)));
 	return header.substr(value, header.find_last_not_of(" \t") + 1 - value);
 }
 
@@ -230,14 +233,18 @@ class EndpointHandler : public Handler
 	{
 		const std::vector<std::string> &extra = endpoint_->options.headers;
 		const std::string timestamp = std::to_string(std::time(nullptr));
-		const std::string message_headers = percent_encoded(std::string_view(delivery.headers).substr(0, longest_message_headers + 1));
-		const bool has_type = std::any_of(extra.begin(), extra.end(), [](const std::string &header) { return is_named(header, "Content-Type:"); });
+		const std::string message_headers =
+			percent_encoded(std::string_view(delivery.headers).substr(0, longest_message_headers + 1));
+		const bool has_type = std::any_of(extra.begin(), extra.end(),
+										  [](const std::string &header) { return is_named(header, "Content-Type:"); });
 		const std::pair<const char *, std::string> ours[] = {
 			{"Content-Type: ", has_type ? "" : delivery.content_type()},
 			{"Idempotency-Key: ", delivery.idempotency_key},
 			{"webhook-id: ", delivery.idempotency_key},
 			{"webhook-timestamp: ", timestamp},
-			{"webhook-signature: ", endpoint_->keys.empty() ? "" : signatures(endpoint_->keys, delivery.idempotency_key, timestamp, delivery.body)},
+			{"webhook-signature: ",
+			 endpoint_->keys.empty() ? ""
+									 : signatures(endpoint_->keys, delivery.idempotency_key, timestamp, delivery.body)},
 			{"traceparent: ", delivery.traceparent},
 			{"tracestate: ", delivery.tracestate},
 			{"Queen-Queue: ", percent_encoded(delivery.queue)},
@@ -293,12 +300,13 @@ class EndpointHandler : public Handler
 		if (status < 300)
 			return {Verdict::completed};
 
-		const Verdict::Kind kind = status == 422				   ? Verdict::hopeless
-								   : status == 429				   ? Verdict::unavailable
+		const Verdict::Kind kind = status == 422					? Verdict::hopeless
+								   : status == 429					? Verdict::unavailable
 								   : status >= 502 && status <= 504 ? Verdict::unanswered
-																   : Verdict::failed;
+																	: Verdict::failed;
 
-		return {kind, fmt::format("HTTP status {}{}", status, status < 400 ? " (redirects are not followed)" : quotation()),
+		return {kind,
+				fmt::format("HTTP status {}{}", status, status < 400 ? " (redirects are not followed)" : quotation()),
 				kind != Verdict::hopeless ? retry_after() : std::nullopt};
 	}
 

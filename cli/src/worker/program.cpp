@@ -362,7 +362,8 @@ class Run
 				return imposed.value_or(Verdict{Verdict::interrupted, interruption ? interruption : lease_ran_out});
 			if (!imposed && (interruption != nullptr || now >= signal_at))
 			{
-				imposed = interruption != nullptr ? Verdict{Verdict::interrupted, interruption} : timed_out(program_.timeout);
+				imposed =
+					interruption != nullptr ? Verdict{Verdict::interrupted, interruption} : timed_out(program_.timeout);
 				kill(-pid_, SIGTERM);
 				signal_at = now + kill_delay;
 			}

@@ -37,6 +37,7 @@ constexpr Milliseconds longest_heartbeat_interval = 5s;
 /* While some queues keep the worker busy, it looks this often whether the others have messages. */
 constexpr Milliseconds look_interval = 100ms;
 
+constexpr Milliseconds locked_interval = 250ms;
 constexpr Milliseconds statement_limit = 2min;
 constexpr Milliseconds first_retry = 50ms;
 constexpr Milliseconds longest_retry = 5s;
@@ -125,7 +126,7 @@ class Worker
 	void use_database();
 	void report_trouble(const Error &error);
 	void record_verdicts();
-	void finish(Task &task, const char *outcome);
+	void finish(Task &task, Answer answer);
 	void send_heartbeats();
 	size_t room() const;
 	void take();
@@ -148,7 +149,7 @@ class Worker
 	std::int64_t messages_left_;
 	std::uint64_t turns_ = 0;
 	int failures_ = 0;	  /* of the database, in a row */
-	int vain_waits_ = 0; /* in a row, after which nothing could be taken */
+	int vain_waits_ = 0;  /* in a row, after which nothing could be taken */
 	std::string trouble_; /* as last reported */
 	Clock::time_point wake_at_;
 	Clock::time_point retry_at_;
@@ -161,8 +162,9 @@ class Worker
 
 Worker::Worker(std::unique_ptr<Connection> connection, const WorkerOptions &options)
 	: options_(options), group_(options.group.value_or("default")), sources_(options.queues.size()),
-	  crew_(options.concurrency, options.make_handler, bell_), waiter_(options.connection, options.queues, group_, bell_),
-	  throttle_(options.slows_after_failures), messages_left_(options.max_messages)
+	  crew_(options.concurrency, options.make_handler, bell_),
+	  waiter_(options.connection, options.queues, group_, bell_), throttle_(options.slows_after_failures),
+	  messages_left_(options.max_messages)
 {
 	adopt(std::move(connection));
 	/* this refuses a bad name, a missing right and a standby before anything is taken */
@@ -176,7 +178,8 @@ Worker::Worker(std::unique_ptr<Connection> connection, const WorkerOptions &opti
 	}
 	if (options_.group &&
 		std::all_of(sources_.begin(), sources_.end(), [](const Source &one) { return one.kind == QueueKind::work; }))
-		throw UsageError(fmt::format("option --group is for log queues, and \"{}\" is a work queue", options_.queues[0]));
+		throw UsageError(
+			fmt::format("option --group is for log queues, and \"{}\" is a work queue", options_.queues[0]));
 }
 
 void
@@ -226,12 +229,12 @@ Worker::run()
 		bell_.clear();
 		collect();
 		hear_waiter();
-		if (stop_requested())
+		if (stop_requested() || (messages_left_ == 0 && crew_.busy() == 0))
 			begin_stop();
 		continue_stop();
 		if (is_due(retry_at_))
 			use_database();
-		if (tasks_.empty() && (stop_at_ != never || messages_left_ == 0))
+		if (tasks_.empty() && stop_at_ != never)
 			break;
 
 		pollfd ready[] = {{bell_.get(), POLLIN, 0}, {stop_at_ == never ? stop_descriptor() : -1, POLLIN, 0}};
@@ -255,7 +258,7 @@ Worker::collect()
 		if (!verdict.is_attempt())
 			messages_left_++;
 		if (!verdict.is_attempt() && verdict.delay && !task->delivery.is_job())
-			task->record_at = Clock::now() + *verdict.delay;
+			task->give_back_at = Clock::now() + *verdict.delay;
 		if (verdict.kind == Verdict::broken)
 			fail(Error(verdict.error));
 		task->is_decided = true;
@@ -293,7 +296,7 @@ Worker::begin_stop()
 	wake_at_ = Clock::now();
 	if (crew_.busy() > 0 && stop_requested())
 		note(fmt::format("queen: waiting up to {} s for the messages in progress ({}); a second signal kills them",
-									 std::chrono::duration<double>(options_.stop_timeout).count(), crew_.busy()));
+						 std::chrono::duration<double>(options_.stop_timeout).count(), crew_.busy()));
 }
 
 /* Stop as on request, and then throw the first such error. */
@@ -313,10 +316,8 @@ Worker::continue_stop()
 		interrupt(task, "the worker was stopped");
 	if (!is_due(stop_at_ + stop_allowance) || tasks_.empty())
 		return;
-
-	const std::string hint = fmt::format("They will be delivered again when their leases end. The last error was: {}", trouble_);
-
-	throw fatal_.value_or(Error(fmt::format("could not record the outcome of all messages ({} left)", tasks_.size()), hint,
+	throw fatal_.value_or(Error(fmt::format("could not record the outcome of all messages ({} left)", tasks_.size()),
+								"They will be delivered again when their leases end.",
 								connection_ ? ExitStatus::failed : ExitStatus::no_connection));
 }
 
@@ -378,31 +379,45 @@ Worker::record_verdicts()
 	std::vector<Task *> others;
 
 	for (Task *task : decided_)
-		if (task->verdict.kind == Verdict::completed)
-			completed[task->delivery.is_job()].push_back(task);
-		else if (stop_at_ != never || task->is_lost || is_due(task->record_at))
-			others.push_back(task);
+		if (is_due(task->record_at) && (stop_at_ != never || task->is_lost || is_due(task->give_back_at)))
+			(task->verdict.kind == Verdict::completed ? completed[task->delivery.is_job()] : others).push_back(task);
 	for (const std::vector<Task *> &batch : completed)
 	{
-		const std::vector<bool> held = batch.empty() ? std::vector<bool>() : complete_messages(*connection_, batch);
+		const std::vector<Answer> answers =
+			batch.empty() ? std::vector<Answer>() : complete_messages(*connection_, batch);
 
 		for (size_t i = 0; i < batch.size(); i++)
-			finish(*batch[i], held.at(i) ? "completed" : nullptr);
+			finish(*batch[i], answers.at(i));
 	}
 	for (Task *task : others)
 		finish(*task, record_failure(*connection_, *task));
 }
 
-/* outcome: null if the server no longer knows the delivery. */
-void
-Worker::finish(Task &task, const char *outcome)
+const char *
+outcome_of(const Task &task, Answer answer)
 {
+	if (answer == Answer::lost)
+		return task.is_in_doubt && !task.is_lost ? "unknown" : "lost";
+	if (answer == Answer::dead)
+		return "dead";
+	return task.verdict.kind == Verdict::completed ? "completed" : task.verdict.is_attempt() ? "failed" : "returned";
+}
+
+void
+Worker::finish(Task &task, Answer answer)
+{
+	if (answer == Answer::locked)
+	{
+		task.record_at = Clock::now() + locked_interval;
+		is_due(task.record_at);
+		return;
+	}
 	/* the partition's next message is free now */
 	if (!task.delivery.is_job())
 		sources_[task.source].is_ready = true;
 	try
 	{
-		options_.log(task, outcome != nullptr ? outcome : task.is_in_doubt && !task.is_lost ? "unknown" : "lost");
+		options_.log(task, outcome_of(task, answer));
 	}
 	catch (const Error &error)
 	{
@@ -447,13 +462,13 @@ Worker::send_heartbeats()
 			continue;
 
 		const Clock::time_point sent = Clock::now();
-		const std::vector<bool> held = extend_leases(*connection_, batch);
+		const std::vector<Answer> answers = extend_leases(*connection_, batch);
 
 		for (size_t i = 0; i < batch.size(); i++)
 		{
 			Task &task = *batch[i];
 
-			task.is_lost = !held.at(i);
+			task.is_lost = answers.at(i) == Answer::lost;
 			if (task.is_lost)
 			{
 				interrupt(task, of_jobs ? "the job was cancelled, or its delivery has ended" : "the lease was lost");
@@ -461,11 +476,11 @@ Worker::send_heartbeats()
 				if (!of_jobs)
 					task.held_until = sent;
 			}
+			else if (answers[i] == Answer::locked)
+				task.heartbeat_at = Clock::now() + locked_interval;
 			else if (Clock::now() < task.held_until.load())
-			{
 				hold(task, sent);
-				wake_at_ = std::min(wake_at_, task.heartbeat_at);
-			}
+			wake_at_ = std::min(wake_at_, task.heartbeat_at);
 			crew_.notify(task);
 		}
 	}
@@ -561,7 +576,8 @@ Worker::wait_for_more()
 
 		for (size_t i = 0; i < sources_.size() && !has_more; i++)
 		{
-			identify(i);
+			if (sources_[i].kind == QueueKind::unknown)
+				identify(i);
 			has_more = has_messages(*connection_, sources_[i].kind, options_.queues[i], group_);
 		}
 		if (!has_more)
