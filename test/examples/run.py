@@ -34,7 +34,7 @@ HOUR = 3600
 CUSTOMERS, POISON = 10, 7       # as in the producers
 # the payments that workers are busy with when things happen: one customer's, so they come in this order
 AT_KILL, AT_RESTART, AT_POOLER_RESTART = (PAYMENTS // 4 // CUSTOMERS * CUSTOMERS * n for n in (1, 2, 3))
-KINDS = ("worker", "http_worker", "job_worker")
+KINDS = ("worker", "job_worker")
 OTHER_SESSIONS = """SELECT 1 FROM pg_stat_activity
     WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"""
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
@@ -46,7 +46,7 @@ class Failure(Exception):
 
 
 class Trial:
-    """One language, with its database, HTTP services and processes."""
+    """One language, with its database, HTTP service and processes."""
 
     def __init__(self, language: str, directory: str, server: Postgres, port: int) -> None:
         self.language, self.directory, self.server = language, directory, server
@@ -54,14 +54,13 @@ class Trial:
         self.conn: Any = None
         self.processes: list[subprocess.Popen[bytes]] = []
         self.workers: list[tuple[str, subprocess.Popen[bytes]]] = []
-        self.services = {"http_worker": Service(), "job_worker": Service()}
+        self.service = Service()
         self.extra_payments = itertools.count(PAYMENTS)
         self.environment = {
             **{name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
             "PGHOST": "127.0.0.1", "PGPORT": str(port), "PGDATABASE": language,
             "JDBC_URL": f"jdbc:postgresql://127.0.0.1:{port}/{language}?user={os.environ['PGUSER']}&prepareThreshold=0",
-            "WEBHOOK_URL": self.services["http_worker"].url, "MAIL_URL": self.services["job_worker"].url,
-            "NODE_PATH": languages.NODE_PATH}
+            "MAIL_URL": self.service.url, "NODE_PATH": languages.NODE_PATH}
 
     def say(self, verdict: str, what: str) -> None:
         print(f"{verdict} {self.language}: {what}\n", end="", flush=True)   # one write, because threads share stdout
@@ -121,31 +120,26 @@ class Trial:
             process.wait()
 
     def set_lease(self, seconds: int) -> None:
-        self.sql("SELECT queen.configure('payments', %s), queen.configure('mails', %s)",
-                 json.dumps({"lease_time": seconds}), json.dumps({"visibility_timeout": seconds}))
+        self.sql("SELECT queen.configure('mails', %s)", json.dumps({"visibility_timeout": seconds}))
 
     def expire_leases(self) -> None:
         """Leases last an hour, so that none is lost by chance. This ends those that a disruption has left behind."""
-        self.sql("UPDATE queen.log_cursors SET lease_until = now() WHERE lease IS NOT NULL")
         self.sql("UPDATE queen.messages SET visible_at = delivered_at WHERE receipt IS NOT NULL")
 
     def hold(self, payment: int) -> None:
         self.sql("INSERT INTO held VALUES (%s)", payment)
-        for service in self.services.values():
-            service.gates[payment] = threading.Event()
+        self.service.gates[payment] = threading.Event()
 
     def reach(self, payment: int) -> None:
         self.wait_for(f"each kind of worker is busy with payment {payment}",
-                      lambda: all(service.requests[payment] for service in self.services.values())
-                      and (payment,) in self.sql("TABLE holding"))
+                      lambda: self.service.requests[payment] and (payment,) in self.sql("TABLE holding"))
 
     def let_go(self, payment: int) -> None:
         self.sql("DELETE FROM held WHERE payment = %s", payment)
         self.answer(payment)
 
     def answer(self, payment: int) -> None:
-        for service in self.services.values():
-            service.gates[payment].set()
+        self.service.gates[payment].set()
 
     def begin_long_work(self, lease: int) -> int:
         """Makes one more payment, without a traceparent, and holds up the workers that take it."""
@@ -164,8 +158,8 @@ class Trial:
             UNION ALL SELECT 1 FROM queen.count_messages('mails') WHERE ready + in_flight + exhausted > 0"""))
 
     def effects(self, kind: str) -> list[tuple[int, str | None]]:
-        if kind in self.services:
-            return self.services[kind].effects()
+        if kind == "job_worker":
+            return self.service.effects()
         return self.sql("SELECT payment, traceparent FROM bookings ORDER BY position")
 
     # ---- the steps ----
@@ -230,35 +224,31 @@ class Trial:
                 self.check(sorted(done, key=lambda n: n % CUSTOMERS) == sorted(expected, key=lambda n: n % CUSTOMERS),
                            f"{kind}: each customer's in order", done)
             self.check(set(traces) == {TRACEPARENT}, f"{kind}: with the producer's traceparent", set(traces))
-        for kind, service in self.services.items():
-            self.check(service.tracestates == {TRACESTATE}, f"{kind}: and its tracestate", service.tracestates)
-        self.check(all(service.requests[AT_KILL] > 1 for service in self.services.values()),
-                   "the requests of killed workers were repeated")
+        self.check(self.service.tracestates == {TRACESTATE}, "job_worker: and its tracestate", self.service.tracestates)
+        self.check(self.service.requests[AT_KILL] > 1, "the requests of killed workers were repeated")
         dead = self.sql("SELECT q, message -> 'id' FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)")
-        self.check(sorted(dead) == [("mails", POISON), ("payments", POISON), ("payments", POISON)],
+        self.check(sorted(dead) == [("mails", POISON), ("payments", POISON)],
                    "only the payment that always fails is a dead letter", dead)
-        errors = self.sql("""SELECT error FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)
-            WHERE consumer_group IS DISTINCT FROM 'billing'""")
+        errors = self.sql("SELECT error FROM queen.list_dead('mails')")
         self.check(all(error and "422" in error for error, in errors),
                    "with the worker's error, whatever bytes it has", errors)
-        self.check('"amount"' in self.log("worker") and all(
-            any("422" in line.partition("failed:")[2] for line in self.log(kind).splitlines())
-            for kind in self.services), "the logs say why it failed")
+        self.check('"amount"' in self.log("worker")
+                   and any("422" in line.partition("failed:")[2] for line in self.log("job_worker").splitlines()),
+                   "the logs say why it failed")
 
     def redrive(self) -> None:
         for _ in range(2):
-            self.sql("SELECT queen.redrive('mails'), queen.redrive('payments', 'webhooks', to_group_only => true)")
-            self.wait_for("the redriven messages have failed again", lambda: len(self.sql(
-                "SELECT 1 FROM unnest('{mails,payments}'::text[]) q, queen.list_dead(q)")) == 3)
-        for kind, service in self.services.items():
-            self.check(len(service.keys[POISON]) == 1, f"{kind}: the idempotency key stays through redrives",
-                       service.keys[POISON])
+            self.sql("SELECT queen.redrive('mails')")
+            self.wait_for("the redriven job has failed again",
+                          lambda: self.sql("SELECT 1 FROM queen.list_dead('mails')"))
+        self.check(len(self.service.keys[POISON]) == 1, "job_worker: the idempotency key stays through redrives",
+                   self.service.keys[POISON])
 
     def take_other_job(self) -> None:
         """Only handle may know what a job contains."""
         self.sql("""SELECT queen.enqueue('mails', '{"id": "of another kind", "amount": 1}')""")
         self.drain()
-        self.check(self.services["job_worker"].requests["of another kind"] == 1,
+        self.check(self.service.requests["of another kind"] == 1,
                    "job_worker: a job that is no payment is done once")
 
     def idle(self) -> None:
@@ -278,13 +268,12 @@ class Trial:
 
     def keeps_lease(self, lease: int) -> bool:
         def repeated() -> bool:
-            return any(service.requests[payment] > 1 for service in self.services.values())
+            return self.service.requests[payment] > 1
 
         payment = self.begin_long_work(lease)
         [(goal,)] = self.sql("SELECT now() + make_interval(secs => %s)", 2 * lease)
-        self.wait_for("the leases are extended after their first end, or lost", lambda: repeated() or self.sql("""
-            SELECT 1 FROM queen.log_cursors, queen.messages WHERE least(lease_until, visible_at) > %s
-                AND lease IS NOT NULL AND receipt IS NOT NULL""", goal))
+        self.wait_for("the lease is extended after its first end, or lost", lambda: repeated() or self.sql(
+            "SELECT 1 FROM queen.messages WHERE visible_at > %s AND receipt IS NOT NULL", goal))
         self.let_go(payment)
         self.drain()
         return not repeated() and all(self.effects(kind).count((payment, None)) == 1 for kind in KINDS)
@@ -310,7 +299,6 @@ class Trial:
             self.wait_for("the workers' statements have ended",
                           lambda: not self.sql(OTHER_SESSIONS + " AND state <> 'idle'"))
             for kind, call in zip(KINDS, (f"pop('payments', 'billing', partition => '{payment}')",
-                                          f"pop('payments', 'webhooks', partition => '{payment}') WHERE attempt = 1",
                                           "dequeue('mails', 100) WHERE attempt = 1")):
                 if (payment,) in self.sql(f"SELECT message -> 'id' FROM queen.{call}"):
                     given_back.add(kind)
