@@ -16,6 +16,8 @@ namespace queen::cli
 namespace
 {
 
+using namespace queries;
+
 constexpr const char *letter = "dead letter";
 constexpr const char *no_match = "No dead letter matches.";
 constexpr size_t longest_editable = 256 * 1024;
@@ -111,7 +113,7 @@ Statement
 select_letters(Plan &plan)
 {
 	for (const auto &[name, value] : DeadSelection(plan.queue, plan.parameters).filters)
-		plan.facts.push_back({name, value});
+		plan.tell_filter(name, value);
 	if (!plan.flag("all") && plan.facts.empty())
 		throw UsageError("no dead letters are selected",
 						 "Give their ids or a filter, or select all of them explicitly.");
@@ -137,12 +139,37 @@ select_letters(Plan &plan)
 	return most ? selection.arguments().named("max_rows", *most) : selection.arguments();
 }
 
-/* The statement returns the number of letters. */
+/* Unlike queen.redrive, this keeps their ids. A job that somebody has retried meanwhile is left alone. */
+Statement
+run_dead_jobs(const Plan &plan, const std::vector<std::string> &ids, const OptionalText &delay)
+{
+	Statement run = Statement("SELECT queen.run_job(queue, message_id").named("delay", delay).sql(") FROM ");
+
+	if (ids.size() == 1)
+		run.sql("queen.get_job(").value(plan.queue).sql(", ").value(ids[0]);
+	else
+		run.sql("unnest(").array(ids).sql("::uuid[]) id, queen.get_job(").value(plan.queue).sql(", id");
+	return run.sql(") WHERE state = 'dead'");
+}
+
+/* The result is a number of letters, or an answer of queen.run_job for each. */
+std::int64_t
+count_in(const Result &result)
+{
+	std::int64_t count = 0;
+
+	if (result.column_name(0) != std::string_view("run_job"))
+		return result.value().integer();
+	for (const Row verdict : result)
+		count += verdict[0].view() == "ready" || verdict[0].view() == "scheduled" ? 1 : 0;
+	return count;
+}
+
 void
 judge_by_count(Plan &plan, const char *done, const std::string &ending, const Letters &letters)
 {
 	plan.judge = [=, wanted = std::ssize(letters.dead_ids) + letters.missing](const Result &result) {
-		const std::int64_t count = result.value().integer();
+		const std::int64_t count = count_in(result);
 		const std::string sentence = fmt::format("{} {}{}.", done, counted(count, letter), ending);
 
 		if (count == 0)
@@ -337,13 +364,7 @@ plan_retry_dead(Plan &plan)
 	const Letters letters = by_id ? find_letters(plan) : Letters();
 
 	if (by_id && keeps_ids)
-		plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
-							 .named("delay", delay)
-							 .sql(") IN ('ready', 'scheduled')) FROM unnest(")
-							 .array(letters.message_ids)
-							 .sql("::uuid[]) id, queen.get_job(")
-							 .value(plan.queue)
-							 .sql(", id) WHERE state = 'dead'");
+		plan.statement = run_dead_jobs(plan, letters.message_ids, delay);
 	else if (by_id)
 		plan.statement = plan.call("redrive").sql(", dead_ids => ").array(letters.dead_ids).sql(redrive_end);
 	else if (plan.connection.is_before_1_2())

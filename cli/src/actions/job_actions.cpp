@@ -197,7 +197,7 @@ plan_cancel_jobs(Plan &plan)
 		if (const OptionalText value = plan.optional(std::string(filter.text)))
 		{
 			criteria.named(filter, value);
-			plan.facts.push_back({std::string(filter.text), *value});
+			plan.tell_filter(std::string(filter.text), *value);
 		}
 	if (!plan.flag("all") && plan.facts.empty())
 		throw UsageError("no jobs are selected", "Give their ids or a filter, or select all of them explicitly.");

@@ -112,7 +112,7 @@ Plan::ask(ActionInput input)
 OptionalText
 Plan::ask_delay()
 {
-	return ask({"delay", "Delay", "", "For example: 10 minutes. Leave it blank for now."});
+	return ask({"delay", "Delay", "", "For example: 10 minutes. Blank means at once."});
 }
 
 std::optional<Result>
@@ -146,6 +146,13 @@ Plan::tell(const char *label, const Cell &value)
 		take_character(rest);
 	if (!value.is_null())
 		facts.push_back({label, std::string(text.substr(0, text.size() - rest.size())) + (rest.empty() ? "" : "…")});
+}
+
+void
+Plan::tell_filter(std::string name, const std::string &value)
+{
+	name[0] = static_cast<char>(std::toupper(name[0]));
+	facts.push_back({name, value});
 }
 
 void

@@ -34,6 +34,7 @@ struct Plan : Preview
 
 	/* Adds a fact, unless the value is null. */
 	void tell(const char *label, const Cell &value);
+	void tell_filter(std::string name, const std::string &value);
 
 	void touch(std::int64_t number, const char *noun);
 

@@ -91,7 +91,7 @@ compare_options(Plan &plan, const std::string &options)
 	plan.effect = "It applies at once, and you can change it back.";
 	for (const Row option : found.value_or(Result()))
 	{
-		plan.facts.push_back({option["key"].text() + " is now", option["old"].text()});
+		plan.facts.push_back({"Present " + option["key"].text(), option["old"].text()});
 		if (!option["deletes"].boolean())
 			continue;
 		plan.effect = fmt::format("What is older than the new {} will be deleted, and that cannot be undone.",

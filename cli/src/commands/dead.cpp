@@ -11,6 +11,8 @@ namespace queen::cli
 namespace
 {
 
+using namespace queries;
+
 constexpr std::int64_t causes_by_default = 100;
 constexpr std::int64_t letters_in_a_table = 100;
 constexpr size_t queues_in_a_statement = 200;
@@ -51,9 +53,10 @@ void
 show_causes(Steering &steering, std::int64_t limit)
 {
 	std::vector<Column> columns = {{"count"},
-								   {"_cause", Show::by_type, Keep::always, "cause"},
+
 								   {"first_dead_at", Show::age, Keep::if_room, "first"},
-								   {"last_dead_at", Show::age, Keep::always, "last"}};
+								   {"last_dead_at", Show::age, Keep::always, "last"},
+								   {"_cause", Show::whole, Keep::always, "cause"}};
 	Connection &connection = steering.connection();
 
 	if (!steering.parameters.contains("queue"))

@@ -5,7 +5,9 @@
 
 #include <algorithm>
 
-namespace queen::cli
+#include "queries/managed_queues.h"
+
+namespace queen::cli::queries
 {
 
 namespace
@@ -146,23 +148,12 @@ DeadSelection::fits(std::string_view kind) const
 Result
 queues_with_dead_letters(Connection &connection)
 {
-	constexpr Sql with_letters = " WHERE EXISTS (SELECT FROM queen.list_dead(queue, max_rows => 1)) ORDER BY ";
-
-	try
-	{
-		if (!connection.is_before_1_2())
-			return connection.run(Statement("SELECT queue, kind FROM queen.describe_queues()")
-									  .sql(with_letters)
-									  .sql("dead DESC NULLS LAST, queue"));
-	}
-	catch (const Error &error)
-	{
-		/* the role consumes from queues that it does not manage */
-		if (error.sqlstate != "42501")
-			throw;
-	}
-	/* slower, since it counts partitions */
-	return connection.run(Statement("SELECT queue, kind FROM queen.list_queues()").sql(with_letters).sql("queue"));
+	return over_managed_queues(connection, [](Sql queues) {
+		return Statement("SELECT queue, kind FROM ")
+			.sql(queues)
+			.sql(
+				" WHERE EXISTS (SELECT FROM queen.list_dead(queue, max_rows => 1)) ORDER BY dead DESC NULLS LAST, queue");
+	});
 }
 
 bool
@@ -191,4 +182,4 @@ dead_letters_by_id(const std::string &queue, const std::vector<std::string> &ids
 		.sql(", after_id => greatest(id - 1, 0), max_rows => 1) d WHERE d.dead_id = id ORDER BY id) d");
 }
 
-} // namespace queen::cli
+} // namespace queen::cli::queries

@@ -10,7 +10,7 @@
 
 #include "db/connection.h"
 
-namespace queen::cli
+namespace queen::cli::queries
 {
 
 inline constexpr std::int64_t most_listed_dead = 100000;
@@ -51,6 +51,6 @@ bool is_dead_id(const std::string &id);
 /* queue and kind, of the queues that the role manages; those that had the most at the last collection come first. */
 Result queues_with_dead_letters(Connection &connection);
 
-} // namespace queen::cli
+} // namespace queen::cli::queries
 
 #endif

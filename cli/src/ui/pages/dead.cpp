@@ -1,0 +1,256 @@
+/*
+ * dead.cpp: the page of dead letters, by cause, of all queues or of one; and their download.
+ */
+#include <algorithm>
+
+#include "actions/action.h"
+#include "output/rows.h"
+#include "output/units.h"
+#include "queries/dead_letters.h"
+#include "ui/figures.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+using queries::DeadSelection;
+
+constexpr int queues_per_page = 10;
+constexpr int causes_per_queue = 5;
+constexpr int causes_of_one_queue = 20;
+constexpr int most_causes = 1000;
+constexpr int letters_per_page = 50;
+
+/* Finding a letter's cause takes a few microseconds, and a page must not wait for millions. */
+constexpr int most_examined = 100000;
+
+DeadSelection
+selection_of(const Request &request, const std::string &queue)
+{
+	ActionParameters given;
+
+	for (const auto &[name, value] : request.url.parameters)
+		if (!value.empty())
+			given.try_emplace(name, value);
+	return {queue, given};
+}
+
+Url
+with_selection(Url url, const DeadSelection &selection)
+{
+	url.parameters.emplace_back("queue", selection.queue);
+	url.parameters.insert(url.parameters.end(), selection.filters.begin(), selection.filters.end());
+	return url;
+}
+
+/* The links to look at a selection, to retry it and to discard it. */
+void
+add_links(Data &data, const Request &request, const DeadSelection &selection)
+{
+	const OptionalText all = selection.filters.empty() ? OptionalText("yes") : std::nullopt;
+
+	data["url"] = with_selection(Url("/dead"), selection);
+	for (const auto &[field, action] : {std::pair("retry", "retry-dead"), std::pair("discard", "discard-dead")})
+		data[field] = request.is_read_only
+						  ? Data()
+						  : Data(with_selection(Url("/action", {{"do", action}, {"all", all}}), selection)
+									 .with("back", request.url.with("after", {}).target()));
+}
+
+/* For partials/causes.html. Returns the number of letters that were counted. */
+std::int64_t
+add_causes(Data &part, Request &request, const DeadSelection &selection, int max_rows, int max_examined)
+{
+	const Result causes = request.db().run(selection.causes(request.db(), max_rows, max_examined));
+	std::int64_t total = 0;
+	std::int64_t largest = 1;
+	bool is_partial = false;
+
+	for (const Row cause : causes)
+	{
+		total += cause["count"].integer();
+		largest = std::max(largest, cause["count"].integer());
+		is_partial |= cause["count"].is_null();
+	}
+	for (const Row cause : causes)
+	{
+		if (cause["count"].is_null())
+			continue;
+
+		DeadSelection narrower = selection;
+		Data &row = part["causes"].add({{"cause", cause["cause"]},
+										{"count", count_of(cause["count"])},
+										{"share", std::max<std::int64_t>(2, cause["count"].integer() * 100 / largest)},
+										{"first", time_of(cause["first_dead_at"])},
+										{"last", time_of(cause["last_dead_at"])}});
+
+		if (!cause["cause"].is_null())
+			narrower.filters["cause"] = cause["cause"].text();
+		add_links(row, request, narrower);
+		if (cause["cause"].is_null())
+			row["url"] = with_selection(Url("/dead"), selection).with("causes", "all");
+	}
+	is_partial |= request.db().is_before_1_2() && total == queries::most_listed_dead;
+	part["total"] = human_count(total) + (is_partial ? "+" : "");
+	part["has_causes"] = total > 0;
+	part["is_partial"] = is_partial;
+	part["count_all"] = max_examined < INT32_MAX && !request.db().is_before_1_2()
+							? Data(with_selection(Url("/dead"), selection).with("causes", "all"))
+							: Data();
+	return total;
+}
+
+void
+add_letters(Data &part, Request &request, const DeadSelection &selection)
+{
+	const Result letters = request.db().run(
+		Statement(
+			"SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
+			"left(error, 1000) AS error, cause,  left(message::text, 300) AS message, octet_length(payload) AS bytes ")
+			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
+	const bool can_correct = !request.db().is_before_1_2();
+
+	for (int i = 0; i < letters.size(); i++)
+	{
+		const Row letter = letters[i];
+		const OptionalText id = letter["dead_id"].optional();
+
+		if (!id || i == letters_per_page)
+		{
+			part["next"] = request.url.with("after", (id ? letters[i - 1] : letter)["resume_after"].text());
+			break;
+		}
+		part["has_letters"] = true;
+		part["letters"].add(
+			{{"id", id},
+			 {"url", Url("/message", {{"queue", selection.queue}, {"id", letter["message_id"].text()}})},
+			 {"died", time_of(letter["dead_at"])},
+			 {"attempts", counted(letter["attempts"].integer(), "attempt")},
+			 {"group", letter["consumer_group"]},
+			 {"partition", letter["partition"]},
+			 {"timer", letter["timer_key"]},
+			 {"error", letter["error"]},
+			 /* the first line of a traceback says nothing */
+			 {"summary", letter[letter["error"].view().find('\n') == std::string_view::npos ? "error" : "cause"]},
+			 {"message", letter["bytes"].is_null() ? letter["message"].text() : human_size(letter["bytes"].integer())},
+			 {"retry", request.action("retry-dead", {{"queue", selection.queue}, {"id", id}})},
+			 {"correct", can_correct || !letter["consumer_group"].is_null()
+							 ? request.action("correct", {{"queue", selection.queue}, {"id", id}})
+							 : Data()},
+			 {"discard", request.action("discard-dead", {{"queue", selection.queue}, {"id", id}})}});
+	}
+	part["first_page"] = request.text("after") ? Data(request.url.with("after", {})) : Data();
+}
+
+Response
+show_queue(Request &request, const std::string &queue)
+{
+	const DeadSelection selection = selection_of(request, queue);
+	const bool wants_all = request.text("causes") == "all";
+	Data data = {{"queue", queue},
+				 {"exact_queue", Data::exact(queue)},
+				 {"queue_url", Url("/queue", {{"name", queue}})},
+				 {"unfiltered", Url("/dead", {{"queue", queue}})},
+				 {"is_filtered", !selection.filters.empty()},
+				 {"back", Data::exact(request.url.target())},
+				 {"ndjson", with_selection(Url("/dead/download"), selection).with("format", "ndjson")},
+				 {"csv", with_selection(Url("/dead/download"), selection).with("format", "csv")}};
+	bool has_letters = true;
+
+	add_links(data, request, selection);
+	for (const auto &[name, value] : selection.filters)
+		if (name == "error" || name == "containing")
+			data["typed_" + name] = Data::exact(value);
+		else
+			data["filters"].add({{"name", name},
+								 {"value", value},
+								 {"exact", Data::exact(value)},
+								 {"without", request.url.with(name, {}).with("after", {})}});
+	/* without the right, or the queue, there is nothing to show */
+	needing_right("admin", [&] {
+		request.db().run(Statement("SELECT FROM queen.list_dead(").value(queue).sql(", max_rows => 1)"));
+	});
+	request.part(data["grouped"], [&](Data &part) {
+		has_letters = add_causes(part, request, selection, wants_all ? most_causes : causes_of_one_queue,
+								 wants_all ? INT32_MAX : most_examined) > 0;
+	});
+	request.part(data["listed"], [&](Data &part) { add_letters(part, request, selection); });
+	data["is_empty"] = !has_letters && selection.filters.empty();
+	return Response::page("dead_queue", "Dead letters of " + queue, std::move(data));
+}
+
+Response
+show(Request &request)
+{
+	if (const OptionalText queue = request.text("queue"))
+		return show_queue(request, *queue);
+
+	const int first = static_cast<int>(request.integer("from", 0, 0, INT32_MAX - queues_per_page));
+	Result queues;
+
+	needing_right("admin", [&] { queues = queries::queues_with_dead_letters(request.db()); });
+
+	Data data = {{"is_empty", queues.empty()}, {"queue_count", counted(queues.size(), "queue")}};
+
+	for (int i = first; i < std::min(queues.size(), first + queues_per_page); i++)
+	{
+		const DeadSelection selection(queues[i]["queue"].text(), {});
+		Data &card = data["queues"].add({{"queue", selection.queue}, {"kind", queues[i]["kind"]}});
+
+		add_links(card, request, selection);
+		request.part(card["grouped"], [&](Data &part) {
+			add_causes(part, request, selection, causes_per_queue, most_examined / queues_per_page);
+		});
+	}
+	if (first > 0)
+		data["previous"] = request.url.with("from", std::to_string(std::max(0, first - queues_per_page)));
+	if (first + queues_per_page < queues.size())
+		data["next"] = request.url.with("from", std::to_string(first + queues_per_page));
+	data["has_pages"] = first > 0 || queues.size() > queues_per_page;
+	return Response::page("dead", "Dead letters", std::move(data));
+}
+
+/* A queue's name may hold slashes, quotes, or characters that reverse the ending as it is shown. */
+std::string
+file_name_for(std::string queue, const std::string &format)
+{
+	std::ranges::replace_if(
+		queue, [](unsigned char byte) { return byte >= 0x80 || (std::isalnum(byte) == 0 && byte != '-'); }, '_');
+	return "dead-" + queue.substr(0, 100) + "." + format;
+}
+
+Response
+download(Request &request)
+{
+	const DeadSelection selection = selection_of(request, request.required("queue"));
+	const std::string format = request.required("format");
+	const bool is_csv = format == "csv";
+
+	if (!is_csv && format != "ndjson")
+		throw UsageError("invalid format \"" + format + "\"", "Valid formats are ndjson and csv.");
+	/* now an error can still become a page */
+	needing_right("admin", [&] { request.db().run(Statement("SELECT ").append(selection.page(request.db(), {}, 1))); });
+	return Response::download(file_name_for(selection.queue, format),
+							  is_csv ? "text/csv; charset=utf-8" : "application/x-ndjson",
+							  [&request, selection, is_csv](const Response::Write &write) {
+								  RowPrinter printer(is_csv ? RowFormat::csv : RowFormat::ndjson);
+
+								  /* without a byte order mark, Excel does not take it for UTF-8 */
+								  if (is_csv)
+									  write("\xef\xbb\xbf");
+								  selection.read(request.db(), [&](const Result &page, const std::vector<Row> &rows) {
+									  if (const std::string text = printer.text(page, rows); !text.empty())
+										  write(text);
+									  return true;
+								  });
+							  });
+}
+
+const PageEntry entry({"/dead", show, "Dead letters", 40});
+const PageEntry download_entry({.path = "/dead/download", .get = download, .under = "/dead"});
+
+} // namespace
+
+} // namespace queen::cli::ui

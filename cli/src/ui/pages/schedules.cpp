@@ -1,0 +1,244 @@
+/*
+ * schedules.cpp: the page of cron rules and timers, of all queues or of one.
+ */
+#include "actions/action.h"
+#include "output/units.h"
+#include "output/values.h"
+#include "queries/managed_queues.h"
+#include "ui/figures.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr int rows_per_page = 50;
+constexpr int queues_per_page = 10;
+constexpr int timers_per_queue = 5;
+
+constexpr Sql content_columns = "left(message::text, 200) AS message, octet_length(payload) AS bytes ";
+
+std::string
+content_of(const Row &row)
+{
+	return row["bytes"].is_null() ? row["message"].text() : human_size(row["bytes"].integer());
+}
+
+/* For partials/more_rows.html. */
+void
+add_paging(Data &part, const Request &request, const Url &first_page, const std::optional<Url> &next)
+{
+	const bool is_first = first_page.target() == request.url.target();
+
+	part["has_pages"] = next || !is_first;
+	part["first_page"] = is_first ? Data() : Data(first_page);
+	part["next"] = next ? Data(*next) : Data();
+}
+
+/* One row more than a page, in the order of queue and key. */
+Result
+find_rules(Request &request, const OptionalText &queue)
+{
+	const OptionalText after_queue = queue ? queue : request.text("rules_queue");
+	const auto query = [&](const Statement &queues) {
+		return Statement("SELECT queue, timer_key, cron, timezone, next_at, last_at, last_error, ")
+			.sql(content_columns)
+			.sql("FROM (SELECT queue FROM ")
+			.append(queues)
+			.sql(" WHERE queue COLLATE \"C\" >= ")
+			.value(after_queue.value_or(""))
+			.sql(" ORDER BY queue COLLATE \"C\") q, LATERAL (SELECT *")
+			.sql(request.db().is_before_1_2() ? Sql(", NULL::bytea AS payload FROM queen.list_crons(")
+											  : Sql(" FROM queen.list_cron_rules("))
+			.sql("queue, CASE WHEN queue = ")
+			.value(after_queue.value_or(""))
+			.sql(" THEN ")
+			.value_or_null(request.text("rules_after"))
+			.sql(" END, ")
+			.value(rows_per_page + 1)
+			.sql(")) r ORDER BY queue COLLATE \"C\", timer_key COLLATE \"C\" LIMIT ")
+			.value(rows_per_page + 1);
+	};
+
+	if (queue)
+		return request.db().run(query(Statement("(SELECT ").value(*queue).sql("::text AS queue) q")));
+	return queries::over_managed_queues(request.db(), [&](Sql queues) { return query(Statement(queues)); });
+}
+
+void
+add_rules(Data &part, Request &request, const OptionalText &queue)
+{
+	const Result rules = find_rules(request, queue);
+	std::optional<Url> next;
+
+	for (int i = 0; i < std::min(rules.size(), rows_per_page); i++)
+	{
+		const Row rule = rules[i];
+		const std::string name = rule["queue"].text();
+		const std::string key = rule["timer_key"].text();
+
+		part["rows"].add({{"name", name},
+						  {"url", Url("/schedules", {{"queue", name}})},
+						  {"key", key},
+						  {"cron", rule["cron"]},
+						  {"timezone", rule["cron"].view().starts_with("@every") ? Data() : rule["timezone"]},
+						  {"due", time_of(rule["next_at"])},
+						  {"last", time_of(rule["last_at"])},
+						  {"error", rule["last_error"]},
+						  {"content", content_of(rule)},
+						  {"run", request.action("run-cron", {{"queue", name}, {"timer", key}})},
+						  {"remove", request.action("remove-cron", {{"queue", name}, {"timer", key}})}});
+		if (i + 1 == rows_per_page && rules.size() > rows_per_page)
+			next = request.url.with("rules_queue", name).with("rules_after", key);
+	}
+	part["has_rows"] = !rules.empty();
+	add_paging(part, request, request.url.with("rules_queue", {}).with("rules_after", {}), next);
+}
+
+/* Only for the jobs of a work queue does SQL have the order of time. */
+Statement
+timers_query(const std::string &queue, bool as_jobs, const OptionalText &key, const OptionalText &after, int max_rows)
+{
+	if (as_jobs)
+		return Statement("SELECT timer_key, message_id, run_at AS deliver_at, resume_after, NULL AS partition, "
+						 "CASE WHEN wait_reason = 'timer_failed' THEN last_error END AS last_error, "
+						 "headers ? 'queen_cron' AND timer_key IS NOT NULL AS is_of_rule, ")
+			.sql(content_columns)
+			.sql("FROM queen.list_jobs(")
+			.value(queue)
+			.sql(", 'scheduled'")
+			.named("after", after)
+			.named("max_rows", max_rows)
+			.sql(")");
+
+	Statement query = Statement("SELECT t.timer_key, t.message_id, t.deliver_at, t.timer_key AS resume_after, "
+								"nullif(t.partition, 'Default') AS partition, t.last_error, false AS is_of_rule, ")
+						  .sql(content_columns);
+
+	if (key)
+		return query.sql("FROM queen.peek_timer(").value(queue).sql(", ").value(*key).sql(") t");
+	return query.sql("FROM queen.list_timers(")
+		.value(queue)
+		.named("after_key", after)
+		.named("max_rows", max_rows)
+		.sql(") l, queen.peek_timer(")
+		.value(queue)
+		.sql(", l.timer_key) t");
+}
+
+Data
+timer_row(const Request &request, const std::string &queue, const Row &timer, bool as_job)
+{
+	const std::string id = timer["message_id"].text();
+	const OptionalText key = timer["timer_key"].optional();
+	const bool is_of_rule = timer["is_of_rule"].boolean();
+
+	return {{"key", key == id ? Data() : key}, /* a delayed message has no key of its own */
+			{"is_of_rule", is_of_rule},
+			{"url", Url("/message", {{"queue", queue}, {"id", id}})},
+			{"due", time_of(timer["deliver_at"])},
+			{"is_late", seconds_since(timer["deliver_at"].view()) > 60},
+			{"partition", timer["partition"]},
+			{"error", timer["last_error"]},
+			{"content", content_of(timer)},
+			{"run", as_job ? request.action("run-job", {{"queue", queue}, {"id", id}})
+						   : request.action("run-timer", {{"queue", queue}, {"timer", key}})},
+			{"cancel", as_job ? request.action("cancel-job", {{"queue", queue}, {"id", id}})
+							  : request.action("cancel-timer", {{"queue", queue}, {"timer", key}})}};
+}
+
+/* For partials/timers.html. Returns where the next page begins, if there is one. */
+OptionalText
+add_timers(Data &part, Request &request, const std::string &queue, bool is_work, int max_rows)
+{
+	const OptionalText key = request.text("key");
+	const bool as_jobs = is_work && !key && !request.db().is_before_1_2();
+	const Result timers = request.db().run(timers_query(queue, as_jobs, key, request.text("after"), max_rows + 1));
+
+	part["is_by_time"] = as_jobs;
+	for (int i = 0; i < timers.size(); i++)
+	{
+		if (i == max_rows || timers[i]["message_id"].is_null())
+			return timers[i == max_rows ? i - 1 : i]["resume_after"].text();
+		part["has_rows"] = true;
+		part["rows"].add(timer_row(request, queue, timers[i], as_jobs));
+	}
+	return std::nullopt;
+}
+
+void
+add_timers_of_one_queue(Data &part, Request &request, const std::string &queue)
+{
+	/* a queue may have timers before it exists */
+	const bool is_work =
+		!request.db().is_before_1_2() &&
+		!request.db()
+			 .run(Statement("SELECT FROM queen.describe_queues(").value(queue).sql(") WHERE kind = 'work'"))
+			 .empty();
+	const OptionalText after = add_timers(part, request, queue, is_work, rows_per_page);
+
+	add_paging(part, request, request.url.with("after", {}),
+			   after ? std::optional(request.url.with("after", after)) : std::nullopt);
+}
+
+/* The queues whose next timer is due first. */
+void
+add_timers_of_all_queues(Data &part, Request &request)
+{
+	const std::int64_t first = request.integer("from", 0, 0, INT32_MAX);
+	const Result queues = queries::over_managed_queues(request.db(), [&](Sql all) {
+		return Statement("SELECT queue, kind FROM ")
+			.sql(all)
+			.sql(
+				" WHERE EXISTS (SELECT FROM queen.list_timers(queue, max_rows => 1)) ORDER BY queen.next_timer(queue), queue OFFSET ")
+			.value(first)
+			.sql(" LIMIT ")
+			.value(queues_per_page + 1);
+	});
+
+	for (int i = 0; i < std::min(queues.size(), queues_per_page); i++)
+	{
+		const std::string queue = queues[i]["queue"].text();
+		Data &card = part["cards"].add(
+			{{"name", queue}, {"kind", queues[i]["kind"]}, {"all_url", Url("/schedules", {{"queue", queue}})}});
+
+		request.part(card["timers"], [&](Data &timers) {
+			timers["has_more"] =
+				add_timers(timers, request, queue, queues[i]["kind"].view() == "work", timers_per_queue).has_value();
+		});
+	}
+	part["has_cards"] = !queues.empty();
+	add_paging(part, request, request.url.with("from", {}),
+			   queues.size() > queues_per_page
+				   ? std::optional(request.url.with("from", std::to_string(first + queues_per_page)))
+				   : std::nullopt);
+}
+
+Response
+show(Request &request)
+{
+	const OptionalText queue = request.text("queue");
+	Data data = {{"queue", queue}};
+	const auto part = [&](const char *name, const std::function<void(Data &)> &fill) {
+		request.part(data[name], [&](Data &target) { needing_right("admin", [&] { fill(target); }); });
+	};
+
+	part("rules", [&](Data &rules) { add_rules(rules, request, queue); });
+	if (!queue)
+	{
+		part("queues", [&](Data &queues) { add_timers_of_all_queues(queues, request); });
+		return Response::page("schedules", "Schedules", std::move(data));
+	}
+	data["exact_queue"] = Data::exact(*queue);
+	data["queue_url"] = Url("/queue", {{"name", queue}});
+	data["typed_key"] = Data::exact(request.text("key").value_or(""));
+	part("one_queue", [&](Data &timers) { add_timers_of_one_queue(timers, request, *queue); });
+	return Response::page("schedules", "Schedules of " + *queue, std::move(data));
+}
+
+const PageEntry entry({"/schedules", show, "Schedules", 50});
+
+} // namespace
+
+} // namespace queen::cli::ui
