@@ -1,0 +1,48 @@
+/*
+ * search.cpp: queen search, for those who do not know where a message is.
+ */
+#include "looking/listing.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+ExitStatus
+search(const Arguments &arguments)
+{
+	const auto db = arguments.connect();
+
+	db->require_1_2("searching");
+
+	queries::MessageSelection selection = selection_of(*db, arguments, true);
+
+	queries::add_search_or_id(*db, arguments.operand(1), selection, arguments.operands[0]);
+	print_messages(*db, arguments, arguments.operand(1), selection, true);
+	return ExitStatus::ok;
+}
+
+const CommandEntry entry({
+	"search",
+	Section::look,
+	"TEXT [QUEUE]",
+	1,
+	2,
+	"find jobs and messages by their content, in all queues",
+	"Searches jobs in every state, and the messages, dead letters and timers of log queues: in all queues that the "
+	"role may read, or in one. It takes nothing, but reads the messages one by one.\n"
+	"TEXT is words and numbers that must all occur among the values of a JSON message, at any depth and in any case. "
+	"Double quotes keep words together. 4711 finds the number and \"order-4711\", but not 47110. TEXT may also be a "
+	"JSON object or array that the message must contain, a jsonpath predicate, or a message id. Messages of bytes are "
+	"found only by their id.",
+	with_selection_options({}, true),
+	{{"Where is order 4711, and what has become of it?", "queen search 4711"},
+	 {"Only where it is the value of \"order\"", "queen search '{\"order\": 4711}'"},
+	 {"Large payments that have failed", "queen search '$.amount > 1000' payments --state dead"}},
+	search,
+});
+
+} // namespace
+
+} // namespace queen::cli

@@ -1,0 +1,350 @@
+/*
+ * show.cpp: queen show, for all about one queue, job or message.
+ */
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "looking/listing.h"
+#include "output/terminal.h"
+#include "output/values.h"
+#include "queries/statistics.h"
+#include "queries/waits.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using namespace queries;
+
+constexpr int section_rows = 100;
+
+/* A list that belongs to a record: a table below it, or in NDJSON an array within it. */
+struct Detail
+{
+	const char *name;
+	const char *title;
+	std::vector<Column> columns;
+	std::function<Result()> read;
+};
+
+/* A list that the role may not see is null in NDJSON. CSV has no place for any. */
+void
+print_record(RowFormat format, const Result &result, const Row &row, const std::vector<Column> &columns,
+			 const std::string &remark, const std::vector<Detail> &details)
+{
+	std::string out = format == RowFormat::table ? expanded(result, row, columns) + remark : "";
+
+	if (format == RowFormat::csv)
+		return RowPrinter(format).print(result, std::vector{row});
+	if (format == RowFormat::ndjson)
+		(out = RowPrinter(format).text(result, {row})).resize(out.size() - 2);
+	for (const Detail &detail : details)
+	{
+		const std::string title = "\n" + coloured(detail.title, Colour::bold) + "\n";
+		std::string lines;
+		bool is_denied = false;
+
+		try
+		{
+			const Result list = detail.read();
+			std::vector<Row> rows;
+
+			for (const Row one : list)
+				rows.push_back(one);
+			lines = RowPrinter(format, detail.columns).text(list, rows);
+		}
+		catch (const Error &error)
+		{
+			if (error.sqlstate != "42501")
+				throw;
+			is_denied = true;
+		}
+		if (format == RowFormat::table)
+			out += is_denied ? title + "This needs the admin right.\n" : lines.empty() ? "" : title + lines;
+		else
+		{
+			std::ranges::replace(lines, '\n', ',');
+			out += fmt::format(",\"{}\":{}", detail.name,
+							   is_denied ? "null" : "[" + lines.substr(0, lines.size() - 1) + "]");
+		}
+	}
+	write_output(format == RowFormat::table ? out : out + "}\n");
+}
+
+void
+show_queue(Connection &db, RowFormat format, const std::string &queue, const Result &found)
+{
+	const bool is_log = found[0]["kind"].view() == "log";
+	const Column group = {"consumer_group", Show::whole, Keep::if_used, "group"};
+	std::vector<Detail> details;
+
+	if (is_log)
+		details.push_back({"groups", "Consumer groups", group_columns(), [&] {
+							   return db.run(Statement("SELECT * FROM queen.list_groups(").value(queue).sql(")"));
+						   }});
+	if (is_log && !db.is_before_1_2())
+		details.push_back({"blocked_partitions",
+						   "Blocked partitions",
+						   {group,
+							{"partition", Show::whole},
+							{"msg_offset", Show::whole, Keep::always, "offset"},
+							{"reason"},
+							{"blocked_until", Show::age, Keep::if_room, "retry"},
+							{"blocking_pid", Show::whole, Keep::if_used, "pid"},
+							{"error", Show::by_type, Keep::if_used}},
+						   [&] { return blocked_of(db, queue, section_rows); }});
+	if (!db.is_before_1_2())
+		details.push_back({"limits",
+						   "Limits",
+						   {group,
+							{"key", Show::whole, Keep::if_used},
+							{"at_limit"},
+							{"in_flight"},
+							{"delivered", Show::by_type, Keep::if_used},
+							{"waiting_since", Show::age, Keep::if_room}},
+						   [&] { return limits_of(db, queue, section_rows); }});
+	if (!is_log && !db.is_before_1_2())
+		details.push_back({"key_limits",
+						   "Keys with limits of their own",
+						   {{"key", Show::whole}, {"options"}, {"changed_at", Show::age, Keep::if_room, "changed"}},
+						   [&] {
+							   return db.run(Statement("SELECT key, options, changed_at FROM queen.list_key_limits(")
+												 .value(queue)
+												 .named("max_rows", section_rows)
+												 .sql(")"));
+						   }});
+	print_record(format, found, found[0],
+				 {{"queue"},
+				  {"kind"},
+				  {"paused"},
+				  {"scheduled"},
+				  {"ready"},
+				  {is_log || db.is_before_1_2() ? "in_flight" : "running"},
+				  {"retrying"},
+				  {"blocked", Show::by_type, Keep::if_used},
+				  {"dead"},
+				  {is_log ? "messages" : ""},
+				  {"partitions"},
+				  {"consumers", Show::by_type, Keep::always, "workers"},
+				  {"oldest_ready_age", Show::seconds, Keep::if_used, "oldest"},
+				  {"added_rate", Show::by_type, Keep::always, "added/s"},
+				  {"completed_rate", Show::by_type, Keep::always, "completed/s"},
+				  {"failed_rate", Show::by_type, Keep::if_used, "failed/s"},
+				  {"collected_at", Show::age},
+				  {"created_at", Show::age},
+				  {"options"}},
+				 "", details);
+}
+
+std::string
+shell_word(const std::string &word)
+{
+	static constexpr const char *plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/@";
+	std::string quoted = "'";
+
+	if (word.find_first_not_of(plain) == std::string::npos)
+		return word;
+	for (const char byte : word)
+		quoted += byte == '\'' ? "'\\''" : std::string(1, byte);
+	return quoted + "'";
+}
+
+std::string
+command_for(Remedy remedy, const Row &job)
+{
+	const std::string name = job["queue"].text();
+	const std::string queue = (name.starts_with('-') ? "-- " : "") + shell_word(name);
+
+	switch (remedy)
+	{
+		case Remedy::run:
+			return fmt::format("queen run {} {}", queue, job["message_id"].view());
+		case Remedy::resume:
+			return "queen resume " + queue;
+		case Remedy::raise_limit:
+			return fmt::format("queen configure {} {}=N", queue, job["wait_reason"].view());
+		case Remedy::raise_key_limit:
+			return fmt::format("queen limit {} {} --{} N", queue, shell_word(job["key"].text()),
+							   job["wait_reason"].view() == "rate_limit_per_key" ? "rate-limit" : "max-in-flight");
+		case Remedy::see_workers:
+			return "queen workers " + queue;
+		case Remedy::see_status:
+			return "queen status";
+		default:
+			return "";
+	}
+}
+
+std::string
+remark_on(const Row &job)
+{
+	const Explanation explanation = explain_job(job);
+	const std::string command = command_for(explanation.remedy, job);
+
+	return fmt::format("\n{}\n{}{}",
+					   coloured(for_terminal(explanation.why), explanation.is_trouble ? Colour::red : Colour::bold),
+					   explanation.advice.empty() ? "" : explanation.advice + "\n",
+					   command.empty() ? "" : "  " + for_terminal(command) + "\n");
+}
+
+void
+show_message(Connection &db, RowFormat format, const FoundMessage &found)
+{
+	const bool is_job = found.part.source == Source::jobs;
+	std::vector<Detail> details;
+
+	/* in NDJSON, attempt_history has them */
+	if (is_job && format == RowFormat::table)
+		details.push_back({"",
+						   "Attempts",
+						   {{"attempt"},
+							{"outcome", Show::state},
+							{"started_at", Show::age, Keep::always, "started"},
+							{"duration"},
+							{"application_name", Show::by_type, Keep::if_room, "worker"},
+							{"error", Show::by_type, Keep::if_used}},
+						   [&] { return attempts_of(db, found.row); }});
+	if (found.part.source == Source::log)
+		details.push_back({"groups",
+						   "Consumer groups",
+						   {{"consumer_group", Show::whole, Keep::always, "group"},
+							{"state", Show::state},
+							{"ahead", Show::by_type, Keep::if_used},
+							{"attempts", Show::by_type, Keep::if_used},
+							{"retry_at", Show::age, Keep::if_used, "retry"},
+							{"error", Show::by_type, Keep::if_used}},
+						   [&] { return standings_of(db, found.row); }});
+	print_record(format, found.result, found.row,
+				 {{"queue"},
+				  {"message_id"},
+				  {"state", Show::state},
+				  {"partition"},
+				  {"msg_offset", Show::whole},
+				  {"consumer_group"},
+				  {"key"},
+				  {"priority"},
+				  {"attempts"},
+				  {"max_attempts"},
+				  {"created_at", Show::age},
+				  {is_job ? "run_at" : "enqueued_at", Show::age},
+				  {is_job ? "started_at" : "wait_until", Show::age},
+				  {"visible_until", Show::age},
+				  {"finished_at", Show::age},
+				  {"expires_at", Show::age},
+				  {"duration"},
+				  {"pid", Show::whole},
+				  {"application_name"},
+				  {"producer"},
+				  {"timer_key"},
+				  {"headers", Show::by_type, Keep::if_used},
+				  {"message"},
+				  {"payload"},
+				  {"result"},
+				  {"last_error"}},
+				 is_job ? remark_on(found.row) : "", details);
+}
+
+void
+print_content(const Row &row)
+{
+	const bool is_json = !row["message"].is_null();
+	const std::string content = is_json ? row["message"].text() : row["payload"].bytes();
+
+	write_output(output_is_terminal() ? for_terminal(content, true) + "\n" : is_json ? content + "\n" : content);
+}
+
+std::string
+id_at_offset(Connection &db, const Arguments &arguments)
+{
+	const std::string partition = arguments.text("partition").value_or("Default");
+	const std::int64_t offset = arguments.integer("offset", 0, 0, INT64_MAX);
+	const Result found = run_with_right(db, "consumer",
+										Statement("SELECT message_id FROM queen.peek(")
+											.value(arguments.operands[0])
+											.named("partition", partition)
+											.named("from_offset", offset)
+											.sql(", max_messages => 1) WHERE msg_offset = ")
+											.value(offset));
+
+	if (found.empty())
+		throw Error(fmt::format("partition \"{}\" has no message at offset {}", partition, offset),
+					"\"queen ls QUEUE --partitions\" shows the offsets that are retained.");
+	return found.value().text();
+}
+
+ExitStatus
+show(const Arguments &arguments)
+{
+	const RowFormat format = row_format(arguments);
+	OptionalText queue = arguments.operand(0);
+	OptionalText id = arguments.operand(1);
+
+	arguments.at_most_one_of({"raw", "format"});
+	if (id && arguments.has("offset"))
+		throw UsageError("an id and --offset cannot be used together");
+	if (!id && !arguments.has("offset") && !is_uuid(*queue) && (arguments.has("raw") || arguments.has("partition")))
+		throw UsageError("a message is needed", "Add its id, or --offset.");
+
+	const auto db = arguments.connect();
+
+	if (arguments.has("offset"))
+		id = id_at_offset(*db, arguments);
+	if (!id)
+	{
+		/* a role that is limited to some queues may not even ask about other names */
+		const auto is_named = [&](const QueueName &other) { return other.name == *queue; };
+
+		if (!is_uuid(*queue) || (!db->is_before_1_2() && std::ranges::any_of(queue_names(*db, {}), is_named)))
+		{
+			const Result found = describe_queues(*db, queue);
+
+			if (found.empty())
+				throw no_such_queue(*queue);
+			show_queue(*db, format, *queue, found);
+			return ExitStatus::ok;
+		}
+		std::swap(id, queue);
+	}
+
+	const std::optional<FoundMessage> found = find_message(*db, queue, *id, arguments.text("partition"));
+
+	if (!found)
+		throw Error(fmt::format("there is no message {} in {}", *id,
+								queue ? "queue \"" + *queue + "\"" : "any queue that this role may read"),
+					"Its transaction may not have committed, or it is gone: a finished job is kept only with the "
+					"option keep_finished.");
+	if (arguments.has("raw"))
+		print_content(found->row);
+	else
+		show_message(*db, format, *found);
+	return ExitStatus::ok;
+}
+
+const CommandEntry entry({
+	"show",
+	Section::look,
+	"[QUEUE] [ID]",
+	1,
+	2,
+	"show a queue, or one job or message",
+	"With a queue, shows its counts, options, consumer groups, and the first 100 blocked partitions and limits.\n"
+	"With an id, shows that job with its attempts, why it is not running and what to do; or that message of a log with "
+	"where each group stands. If the queue is left out, all queues are searched. The exit status is 1 if there is no "
+	"such message.",
+	{{"partition", 0, "NAME", "the partition of the message"},
+	 {"offset", 0, "N", "the message at this offset, in place of an id"},
+	 {"raw", 0, nullptr, "print only the content: JSON and a newline, or the very bytes"},
+	 format_option},
+	{{"A queue", "queen show mail"},
+	 {"Why is this job not running?", "queen show 01a22986-7a10-7c42-8f6e-a3d9e1c24715"},
+	 {"Save a message of a log", "queen show orders --partition customer-7 --offset 0 --raw >order.json"}},
+	show,
+});
+
+} // namespace
+
+} // namespace queen::cli

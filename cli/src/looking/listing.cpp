@@ -1,0 +1,248 @@
+/*
+ * listing.cpp: the options that select messages, and printing those. See listing.h.
+ */
+#include "looking/listing.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/signals.h"
+#include "output/terminal.h"
+#include "output/units.h"
+
+namespace queen::cli
+{
+
+using namespace queries;
+
+namespace
+{
+
+constexpr std::int64_t rows_on_terminal = 100;
+
+/* Messages can have many megabytes. */
+constexpr int page_rows = 200;
+
+std::vector<Column>
+message_columns(bool of_all_queues, bool only_log)
+{
+	std::vector<Column> columns = {{"message_id"},
+								   {"state", Show::state},
+								   {"partition", Show::by_type, Keep::if_room},
+								   {"attempts", Show::by_type, Keep::if_room},
+								   {"duration", Show::by_type, Keep::if_room},
+								   {"created_at", Show::age, Keep::if_room, "created"},
+								   {"wait_until", Show::age, Keep::if_room, "due"},
+								   {"key", Show::by_type, Keep::if_room},
+								   {"consumer_group", Show::by_type, Keep::if_room, "group"},
+								   {"_content", Show::by_type, Keep::always, "message"},
+								   {"_why", Show::by_type, Keep::if_used, "why"}};
+
+	if (only_log)
+		return {{"partition"},
+				{"msg_offset", Show::whole, Keep::always, "offset"},
+				{"created_at", Show::age, Keep::always, "pushed"},
+				{"message_id", Show::by_type, Keep::if_room},
+				{"_content", Show::by_type, Keep::always, "message"}};
+	if (of_all_queues)
+		columns.insert(columns.begin(), {"queue"});
+	return columns;
+}
+
+/* Returns false if the limit has left rows out. */
+bool
+print_part(Connection &db, RowPrinter &printer, const Part &part, const MessageSelection &selection, Shape shape,
+		   std::int64_t limit)
+{
+	OptionalText after;
+
+	do
+	{
+		const int wanted = static_cast<int>(std::min<std::int64_t>(limit - printer.count, page_rows));
+		const MessagePage page = read_messages(db, part, selection, shape, after, std::max(wanted, 1));
+
+		if (wanted == 0 && !page.rows.empty())
+			return false;
+		printer.print(page.result, page.rows);
+		check_for_stop();
+		check_output();
+		after = page.after;
+	} while (after && printer.count < limit);
+	return !after;
+}
+
+} // namespace
+
+std::vector<Option>
+with_selection_options(std::vector<Option> options, bool for_lists)
+{
+	options.insert(
+		options.end(),
+		{{"state", 0, "STATE",
+		  "in one of these states, separated by commas: scheduled, ready, running, retrying, dead, completed, "
+		  "cancelled, expired, replaced; in a log retained, dead, scheduled",
+		  true},
+		 {"key", 0, "KEY", "jobs with this key"},
+		 {"priority", 0, "PRIORITY", "jobs of this priority: high, medium or low"},
+		 {"partition", 0, "NAME", "in this partition of a log"},
+		 {"containing", 0, "JSON", "whose content contains this JSON, as with @>"},
+		 {"matching", 0, "JSONPATH", "for whose content this predicate is true"},
+		 {"headers", 0, "JSON", "whose headers contain this object"},
+		 {"error", 0, "TEXT", "whose last error contains this text"}});
+	if (for_lists)
+		options.insert(options.end(),
+					   {{"id", 0, "ID", "with this id; may be repeated", true},
+						{"since", 0, "TIME", "created at this time or later; 2h means two hours ago"},
+						{"before", 0, "TIME", "created before this time"},
+						{"oldest-first", 0, nullptr, "begin with a log's oldest message, or the job that ended first"},
+						{"limit", 'n', "N", "at most so many rows; by default 100 on a terminal, and all elsewhere"},
+						{"all", 'a', nullptr, "all rows, on a terminal too"}});
+	options.push_back(format_option);
+	return options;
+}
+
+OptionalText
+time_option(Connection &db, const Arguments &arguments, const char *option)
+{
+	const OptionalText text = arguments.text(option);
+	Statement time("SELECT ");
+
+	if (!text)
+		return text;
+	try
+	{
+		const std::int64_t milliseconds = arguments.duration(option, {}).count();
+
+		time.sql("now() - interval '1 ms' * ").value(milliseconds);
+	}
+	catch (const UsageError &)
+	{
+		time.value(*text).sql("::timestamptz");
+	}
+	try
+	{
+		return db.run(time).value().text();
+	}
+	catch (const Error &error)
+	{
+		if (!error.sqlstate.starts_with("22"))
+			throw;
+		throw UsageError(fmt::format("invalid value \"{}\" for option --{}", *text, option),
+						 "It must be a time such as \"2026-12-26 14:00\" or today, or a duration such as 10min or 2h.");
+	}
+}
+
+MessageSelection
+selection_of(Connection &db, const Arguments &arguments, bool for_lists)
+{
+	MessageSelection selection;
+	/* the list may be on its way to "queen cancel", and an empty text is most likely an unset variable */
+	const auto filter = [&](const char *option) {
+		if (arguments.text(option) == "")
+			throw UsageError(fmt::format("option --{} must not be empty", option));
+		return arguments.text(option);
+	};
+
+	for (const std::string &states : arguments.all("state"))
+		selection.add_states(states);
+	selection.key = filter("key");
+	selection.priority = filter("priority");
+	selection.partition = filter("partition");
+	selection.containing = filter("containing");
+	selection.matching = filter("matching");
+	selection.headers = filter("headers");
+	selection.error = filter("error");
+	if (!for_lists)
+		return selection;
+	selection.ids = arguments.all("id");
+	selection.since = time_option(db, arguments, "since");
+	selection.before = time_option(db, arguments, "before");
+	selection.oldest_first = arguments.has("oldest-first");
+	return selection;
+}
+
+void
+check_selection(const QueueName &queue, const MessageSelection &selection)
+{
+	if (parts_of(queue, selection).empty())
+		throw UsageError(
+			fmt::format("these options select nothing in {} queue \"{}\"", queue.is_log ? "log" : "work", queue.name),
+			queue.is_log ? "Its messages have no key or priority, and are retained, dead or scheduled."
+						 : "Partitions and the state retained exist only in log queues.");
+}
+
+std::int64_t
+limit_of(const Arguments &arguments)
+{
+	arguments.at_most_one_of({"limit", "all"});
+	return arguments.integer("limit", output_is_terminal() && !arguments.has("all") ? rows_on_terminal : INT64_MAX, 1,
+							 INT64_MAX);
+}
+
+void
+note_limit(const Arguments &arguments)
+{
+	if (!arguments.has("limit"))
+		note(fmt::format("Only the first {} are shown; --limit or --all shows more.", rows_on_terminal));
+}
+
+void
+print_messages(Connection &db, const Arguments &arguments, const OptionalText &queue, MessageSelection selection,
+			   bool every_state)
+{
+	const RowFormat format = row_format(arguments);
+	const std::int64_t limit = limit_of(arguments);
+	const std::vector<QueueName> queues = queue_names(db, queue);
+	const bool states_are_given = !selection.states.empty();
+	const bool of_one_log = queue && queues[0].is_log;
+
+	if (of_one_log && !every_state && !states_are_given && !selection.error)
+		selection.states = {"retained"};
+	if (queue)
+		check_selection(queues[0], selection);
+
+	const bool only_log = of_one_log && selection.states == std::vector<std::string>{"retained"};
+	const bool is_native = queue && !every_state && (only_log || !of_one_log);
+	const Shape shape = format == RowFormat::table ? Shape::brief : is_native ? Shape::native : Shape::common;
+	RowPrinter printer(format, message_columns(!queue, only_log));
+	Progress progress;
+	bool lacks_right = false;
+
+	for (const QueueName &name : queues)
+		for (const Part &part : parts_of(name, selection))
+			try
+			{
+				if (progress.is_due())
+					progress.show(fmt::format("searching queue {} of {}", human_count(&name - queues.data() + 1),
+											  human_count(std::ssize(queues))));
+				if (!print_part(db, printer, part, selection, shape, limit))
+					return note_limit(arguments);
+			}
+			catch (const Error &error)
+			{
+				if (!is_out_of_reach(error) || (queue && (states_are_given || !every_state)))
+					throw;
+				lacks_right |= error.sqlstate == "42501";
+			}
+	if (printer.count == 0 && format == RowFormat::table)
+		note(of_one_log ? "No messages found."
+						: "Nothing found. Jobs that have finished are kept only with the option keep_finished.");
+	if (lacks_right)
+		note("The dead letters and timers of log queues were left out, because they need the admin right.");
+}
+
+std::vector<Column>
+group_columns()
+{
+	return {{"consumer_group", Show::whole, Keep::always, "group"},
+			{"paused", Show::by_type, Keep::if_used},
+			{"lag"},
+			{"oldest_at", Show::age, Keep::always, "oldest"},
+			{"partitions"},
+			{"leased"},
+			{"blocked"},
+			{"active_at", Show::age, Keep::if_room, "active"}};
+}
+
+} // namespace queen::cli

@@ -1,0 +1,337 @@
+/*
+ * messages.cpp: selecting jobs and messages. See messages.h.
+ */
+#include "queries/messages.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace queen::cli::queries
+{
+
+namespace
+{
+
+/* For criteria that the server's function lacks, so many rows are tested at a time. */
+constexpr int rows_to_test = 1000;
+
+/* As in queen.find: a message is pushed no more than this before the time in its id. */
+constexpr std::int64_t id_margin_seconds = 600;
+
+/* Beyond this, queen.list_groups takes too long for a page that refreshes itself. */
+constexpr std::int64_t few_partitions = 10'000;
+
+constexpr Sql common_columns =
+	"queue, message_id, state, key, partition, msg_offset, consumer_group, priority, attempts, created_at, "
+	"finished_at, duration, wait_reason, wait_detail, wait_until, timer_key, ";
+
+/* Ids are UUIDs of version 7, which begin with their time in milliseconds. */
+std::int64_t
+earliest_push(const std::vector<std::string> &ids)
+{
+	std::int64_t earliest = INT64_MAX;
+
+	for (const std::string &id : ids)
+		earliest = std::min<std::int64_t>(
+			earliest, is_uuid(id) && id[14] == '7' ? std::stoll(id.substr(0, 8) + id.substr(9, 4), nullptr, 16) : 0);
+	return earliest / 1000 - id_margin_seconds;
+}
+
+Statement
+job_arguments(const Part &part, const MessageSelection &selection)
+{
+	std::vector<std::string> states = selection.states;
+
+	std::erase(states, "retained");
+	return Statement()
+		.value(part.queue)
+		.named("state", states.empty() ? OptionalText() : fmt::format("{}", fmt::join(states, ",")))
+		.named("key", selection.key)
+		.named("error", selection.error)
+		.named("priority", selection.priority)
+		.append(selection.content_arguments());
+}
+
+/* A call of the source's function, with the same names for the same things. */
+Statement
+source_of(const Part &part, const MessageSelection &selection, const OptionalText &after, int max_rows,
+		  int max_examined)
+{
+	Statement source;
+
+	if (part.source == Source::jobs)
+		source
+			.sql("SELECT *, NULL::text AS partition, NULL::bigint AS msg_offset, NULL::text AS consumer_group "
+				 "FROM queen.list_jobs(")
+			.append(job_arguments(part, selection));
+	else
+		source.sql("SELECT ").value(part.queue).sql("::text AS queue, NULL::text AS key, NULL::interval AS duration, ");
+	if (part.source == Source::log_timers)
+		return source
+			.sql("t.*, t.timer_key AS resume_after, p.message, p.payload, p.headers, 'scheduled' AS state, "
+				 "NULL::bigint AS msg_offset, NULL::text AS consumer_group, NULL::text AS priority, "
+				 "NULL::timestamptz AS finished_at, 'scheduled' AS wait_reason, "
+				 "'Its time has not come.' AS wait_detail, coalesce(t.retry_at, t.deliver_at) AS wait_until "
+				 "FROM queen.list_timers(")
+			.value(part.queue)
+			.named("after_key", after)
+			.named("max_rows", max_rows)
+			.sql(") t LEFT JOIN queen.peek_timer(")
+			.value(part.queue)
+			.sql(", t.timer_key) p ON true");
+	if (part.source != Source::jobs)
+		source
+			.sql("*, enqueued_at AS created_at, NULL::text AS wait_reason, NULL::text AS wait_detail, "
+				 "NULL::timestamptz AS wait_until, ")
+			.sql(part.source == Source::log
+					 ? Sql("'retained' AS state, NULL::text AS consumer_group, NULL::text AS priority, "
+						   "NULL::integer AS attempts, NULL::timestamptz AS finished_at, NULL::text AS last_error, "
+						   "NULL::text AS timer_key FROM queen.list_messages(")
+					 : Sql("'dead' AS state, dead_at AS finished_at, error AS last_error FROM queen.search_dead("))
+			.value(part.queue)
+			.named("partition", selection.partition)
+			.append(selection.content_arguments());
+	if (part.source == Source::log_dead)
+		source.named("error", selection.error);
+	else
+		source.named("order_by", selection.oldest_first ? "oldest" : "newest");
+	if (part.source != Source::log_dead && !selection.ids.empty())
+		source.sql(", message_ids => ").array(selection.ids);
+	if (part.source == Source::log)
+		source.named("since", selection.since).named("until", selection.before);
+	if (part.source == Source::log && !selection.since && !selection.ids.empty())
+		source.sql(", since => to_timestamp(").value(earliest_push(selection.ids)).sql(")");
+	return source.named("after", after).named("max_rows", max_rows).named("max_examined", max_examined).sql(")");
+}
+
+/* The criteria that the source's function lacks, each after an AND. */
+Statement
+tests_of(const Part &part, const MessageSelection &selection)
+{
+	Statement tests;
+	const auto test = [&](Sql before, const OptionalText &value, Sql after = "") {
+		if (value)
+			tests.sql(" AND ").sql(before).value(*value).sql(after);
+	};
+
+	if (part.source == Source::log)
+		return tests;
+	test("created_at >= ", selection.since);
+	test("created_at < ", selection.before);
+	if (part.source != Source::jobs && !selection.ids.empty())
+		tests.sql(" AND message_id = ANY (").array(selection.ids).sql(")");
+	if (part.source != Source::log_timers)
+		return tests;
+	test("partition = ", selection.partition);
+	test("strpos(last_error, ", selection.error, ") > 0");
+	test("message @> ", selection.containing, "::jsonb");
+	test("headers @> ", selection.headers, "::jsonb");
+	test("message @@ ", selection.matching, "::jsonpath");
+	return tests;
+}
+
+Statement
+columns_of(Source source, Shape shape)
+{
+	if (shape == Shape::native && source == Source::jobs)
+		return Statement("queue, message_id, state, message, payload, headers, priority, key, attempts, max_attempts, "
+						 "wait_reason, wait_detail, wait_until, created_at, enqueued_at, run_at, started_at, "
+						 "visible_until, finished_at, expires_at, duration, last_error, attempt_history, result, pid, "
+						 "application_name, producer, timer_key");
+	if (shape == Shape::native && source == Source::log)
+		return Statement("queue, partition, msg_offset, message_id, message, payload, headers, enqueued_at");
+	if (shape != Shape::brief)
+		return Statement(common_columns).sql("last_error, message, payload, headers");
+	return Statement(common_columns)
+		.sql("left(last_error, 1000) AS last_error, left(coalesce(CASE WHEN state IN ('retrying', 'dead') THEN "
+			 "last_error END, nullif(wait_reason, state), last_error), 1000) AS _why, ")
+		.sql(content_column);
+}
+
+const char *
+right_for(Source source)
+{
+	return source == Source::jobs || source == Source::log ? "consumer" : "admin";
+}
+
+std::optional<FoundMessage>
+find_in(Connection &db, const Part &part, const MessageSelection &selection)
+{
+	OptionalText after;
+
+	do
+	{
+		const MessagePage page = read_messages(db, part, selection, Shape::native, after, 1);
+
+		if (!page.rows.empty())
+			return FoundMessage{part, page.result, page.rows[0]};
+		after = page.after;
+	} while (after);
+	return std::nullopt;
+}
+
+} // namespace
+
+std::vector<Part>
+parts_of(const QueueName &queue, const MessageSelection &selection)
+{
+	const auto is_of_job = [](const std::string &state) { return state != "retained"; };
+	std::vector<Part> parts;
+
+	if (!queue.is_log && !selection.partition &&
+		(selection.states.empty() || std::ranges::any_of(selection.states, is_of_job)))
+		parts.push_back({queue.name, Source::jobs});
+	if (!queue.is_log || selection.key || selection.priority)
+		return parts;
+	if (selection.has_state("retained") && !selection.error)
+		parts.push_back({queue.name, Source::log});
+	if (selection.has_state("dead"))
+		parts.push_back({queue.name, Source::log_dead});
+	if (selection.has_state("scheduled"))
+		parts.push_back({queue.name, Source::log_timers});
+	return parts;
+}
+
+MessagePage
+read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
+			  const OptionalText &after, int max_rows, int max_examined)
+{
+	const Statement tests = tests_of(part, selection);
+	/* one more tells whether this page is the last */
+	const int asked = std::max(max_rows + 1, tests.parameters().empty() ? 0 : rows_to_test);
+	MessagePage page;
+
+	page.result = run_with_right(db, right_for(part.source),
+								 Statement("SELECT ")
+									 .append(columns_of(part.source, shape))
+									 .sql(", resume_after AS _after, message_id IS NOT NULL")
+									 .append(tests)
+									 .sql(" AS _wanted FROM (")
+									 .append(source_of(part, selection, after, asked, max_examined))
+									 .sql(") m"));
+	for (const Row row : page.result)
+	{
+		if (row["_wanted"].boolean() && std::ssize(page.rows) == max_rows)
+			return page;
+		if (row["_wanted"].boolean())
+			page.rows.push_back(row);
+		page.after = row["_after"].optional();
+		if (row["message_id"].is_null())
+			return page;
+	}
+	if (page.result.size() < asked)
+		page.after.reset();
+	return page;
+}
+
+Result
+count_messages(Connection &db, const Part &part, const MessageSelection &selection, int limit)
+{
+	if (part.source == Source::jobs && selection.ids.empty() && !selection.since && !selection.before)
+		return db.run(Statement("SELECT * FROM queen.count_jobs(").append(job_arguments(part, selection)).sql(")"));
+	/* where the limit applies before the tests do, only a complete list gives a count */
+	return db.run(Statement("SELECT state, CASE WHEN count(*) = count(message_id) AND (count(*) < ")
+					  .value(limit)
+					  .sql(") THEN count(*) FILTER (WHERE true")
+					  .append(tests_of(part, selection))
+					  .sql(") END AS count FROM (")
+					  .append(source_of(part, selection, {}, limit, most_examined))
+					  .sql(") m GROUP BY state"));
+}
+
+bool
+is_out_of_reach(const Error &error)
+{
+	return error.sqlstate == "42501" || error.sqlstate == "42704";
+}
+
+std::optional<FoundMessage>
+find_message(Connection &db, const OptionalText &queue, const std::string &id, const OptionalText &partition)
+{
+	const MessageSelection selection = {.ids = {id}, .partition = partition, .oldest_first = true};
+	std::vector<Part> parts;
+
+	db.require_1_2("finding a message");
+	if (!is_uuid(id))
+		throw UsageError("invalid message id \"" + id + "\"", "An id is a UUID, as in the column message_id.");
+	if (queue && !may_call(db, "list_jobs") && may_call(db, "get_job"))
+	{
+		const Result job = db.run(Statement("SELECT ")
+									  .append(columns_of(Source::jobs, Shape::native))
+									  .sql(" FROM queen.get_job(")
+									  .value(*queue)
+									  .sql(", ")
+									  .value(id)
+									  .sql(")"));
+
+		return job.empty() ? std::nullopt : std::optional(FoundMessage{{*queue, Source::jobs}, job, job[0]});
+	}
+	for (const QueueName &name : queue_names(db, queue))
+		std::ranges::copy(parts_of(name, selection), std::back_inserter(parts));
+	/* jobs are found by index, and the others by reading */
+	std::ranges::stable_sort(parts, {}, &Part::source);
+	for (const Part &part : parts)
+		try
+		{
+			if (std::optional<FoundMessage> found = find_in(db, part, selection))
+				return found;
+		}
+		catch (const Error &error)
+		{
+			if (!is_out_of_reach(error))
+				throw;
+		}
+	return std::nullopt;
+}
+
+Result
+attempts_of(Connection &db, const Row &job)
+{
+	return db.run(Statement("SELECT *, ended_at - started_at AS duration FROM jsonb_to_recordset(")
+					  .value(job["attempt_history"].optional().value_or("[]"))
+					  .sql("::jsonb) a (attempt integer, outcome text, error text, started_at timestamptz, "
+						   "ended_at timestamptz, pid integer, application_name text, role_name text)"));
+}
+
+Result
+standings_of(Connection &db, const Row &message)
+{
+	const Statement arguments = Statement("WITH m (queue, partition, id, at) AS MATERIALIZED (VALUES (")
+									.value(message["queue"].text())
+									.sql("::text, ")
+									.value(message["partition"].text())
+									.sql("::text, ")
+									.value(message["message_id"].text())
+									.sql("::uuid, ")
+									.value(message["msg_offset"].integer())
+									.sql("::bigint))");
+	const Result size = run_with_right(
+		db, "admin",
+		Statement("SELECT max(partitions) FROM queen.list_queue_stats(").value(message["queue"].text()).sql(")"));
+
+	return run_with_right(
+		db, "admin",
+		Statement(arguments)
+			.sql(
+				", dead AS MATERIALIZED (SELECT d.* FROM m, queen.find(m.queue, m.id, m.partition) f, "
+				"queen.list_dead(m.queue, after_id => f.dead_id - 1, max_rows => 1) d "
+				"WHERE f.place = 'dead' AND d.dead_id = f.dead_id), "
+				"blocked AS MATERIALIZED (SELECT b.* FROM m, queen.list_blocked(m.queue, 1000) b "
+				"WHERE b.partition = m.partition AND b.reason = 'retry delay') "
+				"SELECT g.consumer_group, CASE WHEN d.dead_id IS NOT NULL THEN 'dead' "
+				"WHEN p.committed >= m.at THEN 'done' "
+				"WHEN p.state = 'blocked' THEN CASE WHEN coalesce(b.msg_offset, p.committed + 1) = m.at "
+				"THEN 'retrying' ELSE 'blocked' END WHEN p.state = 'leased' THEN 'leased' "
+				"WHEN g.paused OR q.paused THEN 'paused' ELSE 'waiting' END AS state, "
+				"CASE WHEN p.committed < m.at THEN m.at - p.committed - 1 END AS ahead, "
+				"coalesce(d.attempts, b.attempts) AS attempts, coalesce(d.error, b.error) AS error, "
+				"b.blocked_until AS retry_at, d.dead_id FROM m CROSS JOIN queen.describe_queues(m.queue) q CROSS JOIN ")
+			.sql(size.value().integer() > few_partitions ? Sql("queen.stat_group_states(m.queue)")
+														 : Sql("queen.list_groups(m.queue)"))
+			.sql(" g CROSS JOIN queen.list_partitions(m.queue, 1, m.partition, g.consumer_group) p "
+				 "LEFT JOIN dead d ON d.consumer_group = g.consumer_group "
+				 "LEFT JOIN blocked b ON b.consumer_group = g.consumer_group AND p.committed < m.at ORDER BY 1"));
+}
+
+} // namespace queen::cli::queries

@@ -1,0 +1,148 @@
+/*
+ * queue_list.cpp: the queues of the session's tenant. See queue_list.h.
+ */
+#include "queries/queue_list.h"
+
+#include <fmt/format.h>
+
+#include "queries/statistics.h"
+
+namespace queen::cli::queries
+{
+
+namespace
+{
+
+constexpr std::int64_t all_rows = INT32_MAX;
+
+Result
+describe_old_queues(Connection &db, const OptionalText &queue)
+{
+	Statement statement("SELECT q.queue, q.kind, ");
+
+	if (may_call(db, "stat_queues"))
+		statement
+			.sql("s.paused, s.ready, s.in_flight, s.dead, s.messages, s.oldest_ready_age, q.options, "
+				 "q.created_at, s.collected_at FROM queen.list_queues() q LEFT JOIN (SELECT queue, bool_or(paused) "
+				 "AS paused, sum(ready)::bigint AS ready, sum(in_flight)::bigint AS in_flight, sum(dead)::bigint "
+				 "AS dead, sum(messages)::bigint AS messages, max(oldest_ready_age) AS oldest_ready_age, "
+				 "max(collected_at) AS collected_at FROM queen.pg_stat_queen_queues "
+				 "WHERE tenant = ")
+			.sql(own_tenant)
+			.sql(" GROUP BY 1) s USING (queue)");
+	else
+		statement.sql("q.options, q.created_at, NULL::timestamptz AS collected_at FROM queen.list_queues() q");
+	if (queue)
+		statement.sql(" WHERE q.queue = ").value(*queue);
+	return run_with_right(db, "admin", statement.sql(" ORDER BY 1"));
+}
+
+} // namespace
+
+Result
+run_with_right(Connection &db, const char *right, const Statement &statement)
+{
+	try
+	{
+		return db.run(statement);
+	}
+	catch (Error &error)
+	{
+		if (error.sqlstate == "42501" && error.hint.empty())
+			error.hint = fmt::format("This needs the {0} right, which queen.grant_{0}() gives.", right);
+		throw;
+	}
+}
+
+bool
+may_call(Connection &db, const char *function)
+{
+	return db
+		.run(Statement("SELECT bool_or(has_function_privilege(oid, 'EXECUTE')) FROM pg_catalog.pg_proc "
+					   "WHERE pronamespace = 'queen'::regnamespace AND proname = ")
+				 .value(function))
+		.value()
+		.boolean();
+}
+
+Error
+no_such_queue(const std::string &queue)
+{
+	Error error("queue \"" + queue + "\" does not exist", "\"queen ls\" lists the queues.");
+
+	error.sqlstate = "42704";
+	return error;
+}
+
+std::vector<QueueName>
+queue_names(Connection &db, const OptionalText &queue)
+{
+	std::vector<QueueName> names;
+
+	for (const Row row : run_with_right(
+			 db, "consumer", Statement("SELECT queue, kind FROM queen.describe_queues(").value_or_null(queue).sql(")")))
+		names.push_back({row["queue"].text(), row["kind"].view() == "log"});
+	if (!queue || !names.empty())
+		return names;
+	/* jobs can be scheduled for a queue that does not exist yet */
+	try
+	{
+		db.run(Statement("SELECT FROM queen.list_jobs(").value(*queue).sql(", max_rows => 1)"));
+	}
+	catch (const Error &error)
+	{
+		if (error.sqlstate == "42704")
+			throw no_such_queue(*queue);
+		throw;
+	}
+	return {{*queue, false}};
+}
+
+Result
+describe_queues(Connection &db, const OptionalText &queue)
+{
+	if (db.is_before_1_2())
+		return describe_old_queues(db, queue);
+
+	const bool has_statistics = may_call(db, "list_queue_stats");
+	const Statement statistics =
+		Statement("queen.list_queue_stats(").value_or_null(queue).named("max_rows", all_rows).sql(")");
+
+	if (has_statistics && !may_call(db, "describe_queues"))
+		return db.run(Statement("SELECT queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, "
+								"messages, blocked, partitions, consumers, oldest_ready_age, added_rate, "
+								"completed_rate, failed_rate, NULL::jsonb AS options, "
+								"NULL::timestamptz AS created_at, collected_at FROM ")
+						  .append(statistics));
+
+	Statement statement(
+		"SELECT d.queue, d.kind, d.paused, coalesce(c.ready, d.ready) AS ready, "
+		"coalesce(c.running + c.retrying, d.in_flight) AS in_flight, coalesce(c.scheduled, d.scheduled) AS scheduled, "
+		"coalesce(c.running, d.running) AS running, coalesce(c.retrying, d.retrying) AS retrying, "
+		"coalesce(c.dead, d.dead) AS dead, coalesce(c.ready + c.running + c.retrying, d.messages) AS messages, "
+		"s.blocked, s.partitions, s.consumers, s.oldest_ready_age, s.added_rate, s.completed_rate, s.failed_rate, "
+		"d.options, d.created_at, d.collected_at FROM queen.describe_queues(");
+
+	statement.value_or_null(queue).sql(") d LEFT JOIN ");
+	if (has_statistics)
+		statement.append(statistics);
+	else
+		statement.sql("jsonb_to_recordset('[]')");
+	return run_with_right(
+		db, "consumer",
+		statement
+			.sql(has_statistics ? Sql(" s")
+								: Sql(" s (queue text, blocked bigint, partitions bigint, consumers bigint, "
+									  "oldest_ready_age float8, added_rate float8, completed_rate float8, "
+									  "failed_rate float8)"))
+			.sql(" USING (queue), LATERAL (SELECT max(count) FILTER (WHERE state = 'ready') AS ready, "
+				 "max(count) FILTER (WHERE state = 'scheduled') AS scheduled, "
+				 "max(count) FILTER (WHERE state = 'running') AS running, "
+				 "max(count) FILTER (WHERE state = 'retrying') AS retrying, "
+				 "max(count) FILTER (WHERE state = 'dead') AS dead "
+				 "FROM queen.count_jobs(d.queue, 'scheduled, ready, running, retrying, dead') WHERE d.kind = 'work'")
+			.sql(queue ? Sql("") : Sql(" AND d.collected_at IS NULL"))
+			.sql(") c ORDER BY d.queue COLLATE \"C\""));
+}
+
+} // namespace queen::cli::queries

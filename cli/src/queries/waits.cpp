@@ -1,0 +1,108 @@
+/*
+ * waits.cpp: "why is this not running?", in words. See waits.h.
+ */
+#include "queries/waits.h"
+
+#include <fmt/format.h>
+
+#include <map>
+
+#include "output/units.h"
+#include "output/values.h"
+
+namespace queen::cli::queries
+{
+
+namespace
+{
+
+/* By wait_reason. The server has the sentence for why; a reason of a later version goes without advice. */
+const std::map<std::string_view, Explanation> &
+advice_for_waits()
+{
+	constexpr const char *raise = "Raise that limit, or wait.";
+	constexpr const char *raise_for_key = "Raise the limit for this key, or wait.";
+	constexpr const char *more_workers = "If the line moves too slowly, start more workers.";
+	static const std::map<std::string_view, Explanation> advice = {
+		{"scheduled", {"", "Wait, or run it now.", Remedy::run}},
+		{"postponed", {"", "Wait, or run it now.", Remedy::run}},
+		{"retry_delay", {"", "If the cause of the error is gone, you can run it now.", Remedy::run}},
+		{"no_timer_worker", {"", "Check that the background workers are running.", Remedy::see_status, true}},
+		{"timer_failed", {"", "Remove the cause of its error.", Remedy::none, true}},
+		{"open_transaction", {"", "Wait for that transaction, or end its session.", Remedy::see_workers}},
+		{"paused", {"", "Resume the queue.", Remedy::resume, true}},
+		{"max_in_flight", {"", raise, Remedy::raise_limit}},
+		{"rate_limit", {"", raise, Remedy::raise_limit}},
+		{"max_in_flight_per_key", {"", raise_for_key, Remedy::raise_key_limit}},
+		{"rate_limit_per_key", {"", raise_for_key, Remedy::raise_key_limit}},
+		{"no_consumer", {"", "Start a worker for the queue.", Remedy::see_workers, true}},
+		{"higher_priority", {"", more_workers, Remedy::see_workers}},
+		{"in_line", {"", more_workers, Remedy::see_workers}},
+		{"session_ended", {"", "If its worker has died, it is delivered again after that.", Remedy::see_workers}}};
+
+	return advice;
+}
+
+Explanation
+explain_wait(const Row &job)
+{
+	const auto found = advice_for_waits().find(job["wait_reason"].view());
+	Explanation explanation = found != advice_for_waits().end() ? found->second : Explanation();
+	const double age = job["wait_until"].is_null() ? 0 : seconds_since(job["wait_until"].view());
+
+	explanation.why = job["wait_detail"].text();
+	if (age <= -1)
+		explanation.why += fmt::format(" The wait ends {}.", human_age(age));
+	return explanation;
+}
+
+} // namespace
+
+Explanation
+explain_job(const Row &job)
+{
+	const std::string_view state = job["state"].view();
+	const std::string took =
+		job["duration"].is_null() ? "" : human_duration(std::max(0.0, seconds_of(job["duration"].view())));
+
+	if (!job["wait_reason"].is_null())
+		return explain_wait(job);
+	if (state == "running")
+		return {took.empty() ? "It is running." : "It has been running for " + took + "."};
+	if (state == "dead")
+		return {job["attempts"].integer() == 0
+					? "It became a dead letter without being tried."
+					: "It became a dead letter after " + counted(job["attempts"].integer(), "attempt") + ".",
+				"Remove the cause of its error, or correct the message, and run it again.", Remedy::run, true};
+	if (state == "completed")
+		return {took.empty() ? "It has been completed." : "It has been completed, which took " + took + "."};
+	if (state == "expired")
+		return {"Its time to live ended before it was completed."};
+	if (state == "replaced")
+		return {"A later job with the same dedup_key has replaced it."};
+	return {fmt::format("It has been {}.", state)};
+}
+
+std::string
+explain_standing(const Row &standing)
+{
+	const std::string_view state = standing["state"].view();
+	const std::int64_t ahead = standing["ahead"].integer();
+
+	if (state == "done")
+		return "The group has completed it, or has started after it.";
+	if (state == "dead")
+		return "It became a dead letter after " + counted(standing["attempts"].integer(), "attempt") + ".";
+	if (state == "retrying")
+		return "It has failed, and its partition waits for the retry.";
+	if (state == "blocked")
+		return "An earlier message of its partition has failed, and waits for a retry.";
+	if (state == "paused")
+		return "Deliveries are paused.";
+	if (state == "leased")
+		return ahead == 0 ? "A consumer is working on it." : "A consumer is working on its partition.";
+	return ahead == 0 ? "It is the next of its partition."
+					  : "It waits for " + counted(ahead, "earlier message") + " of its partition.";
+}
+
+} // namespace queen::cli::queries
