@@ -1,0 +1,372 @@
+/*
+ * messages.cpp: the page with one search over every state of both kinds of queue.
+ */
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "output/units.h"
+#include "output/values.h"
+#include "queries/messages.h"
+#include "ui/page.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+using namespace queries;
+using namespace std::chrono_literals;
+using Time = std::chrono::steady_clock;
+
+constexpr int page_rows = 50;
+
+/* Among all queues, one with many matches must not hide the others. */
+constexpr int rows_per_part = 5;
+
+/* A search that takes longer shows what it has, and a link to go on. */
+constexpr auto search_time = 2s;
+constexpr int examined_per_call = 100'000;
+
+/* The tabs get exact counts only if that is cheap. */
+constexpr auto count_time = 500ms;
+constexpr std::int64_t few_messages = 20'000;
+constexpr size_t few_queues = 100;
+
+constexpr const char *filters[] = {"search", "id", "key", "partition", "error"};
+
+using Counts = std::map<std::string, std::optional<std::int64_t>>;
+
+/* One request's search. */
+class Search
+{
+  public:
+	explicit Search(Request &request);
+
+	void fill_tabs(Data &data);
+	void fill_rows(Data &data);
+	void fill_actions(Data &data) const;
+
+  private:
+	Counts exact_counts();
+	Counts collected_counts(Data &data);
+	void add_row(Data &rows, const Row &row, Source source);
+	void read_one_queue(Data &data);
+	void read_all_queues(Data &data);
+	MessagePage read(const Part &part, const OptionalText &after, int max_rows);
+	Url first_page() const;
+
+	Request &request_;
+	Connection &db_;
+	const OptionalText queue_;
+	const std::vector<QueueName> queues_;
+	MessageSelection selection_;
+	bool is_filtered_ = false;
+	Time::time_point deadline_;
+	int shown_ = 0;
+	bool lacks_right_ = false;
+	std::vector<std::string> waiting_; /* the shown jobs that could run now */
+};
+
+Search::Search(Request &request)
+	: request_(request), db_(request.db()), queue_(request.text("queue")), queues_(queue_names(db_, queue_))
+{
+	is_filtered_ = std::ranges::any_of(filters, [&](const char *name) { return request.text(name).has_value(); });
+	selection_.key = request.text("key");
+	selection_.partition = request.text("partition");
+	selection_.error = request.text("error");
+	if (const OptionalText state = request.text("state"))
+		selection_.add_states(*state);
+	if (const OptionalText id = request.text("id"))
+		selection_.ids = {*id};
+	if (const OptionalText text = request.text("search"))
+		add_search_or_id(db_, queue_, selection_, *text);
+}
+
+Url
+Search::first_page() const
+{
+	return request_.url.with("part", {}).with("after", {});
+}
+
+/* Of every state, whichever is selected. Empty if that would take too long. */
+Counts
+Search::exact_counts()
+{
+	const std::chrono::milliseconds usual_limit = std::exchange(db_.time_limit, count_time);
+	const std::shared_ptr<void> restore(nullptr, [&](void *) { db_.time_limit = usual_limit; });
+	const Time::time_point deadline = Time::now() + count_time;
+	MessageSelection any_state = selection_;
+	Counts counts;
+
+	any_state.states.clear();
+	for (const char *state : message_states)
+		counts[state] = 0;
+	for (const QueueName &queue : queues_)
+		for (const Part &part : parts_of(queue, any_state))
+			try
+			{
+				if (Time::now() > deadline)
+					return {};
+				for (const Row row : count_messages(db_, part, any_state, few_messages))
+				{
+					std::optional<std::int64_t> &count = counts[row["state"].text()];
+
+					/* a work queue without history has null for the jobs that it does not keep */
+					if (row["count"].is_null() && part.source != Source::jobs)
+						count.reset();
+					else if (count)
+						*count += row["count"].integer();
+				}
+			}
+			catch (const Error &error)
+			{
+				if (error.sqlstate == "57014")
+					return {};
+				if (!is_out_of_reach(error))
+					throw;
+				if (queue_ && part.source != Source::jobs)
+					counts[part.source == Source::log_dead ? "dead" : "scheduled"].reset();
+			}
+	return counts;
+}
+
+Counts
+Search::collected_counts(Data &data)
+{
+	const Result sums =
+		db_.run(Statement("SELECT sum(scheduled) AS scheduled, sum(ready) FILTER (WHERE kind = 'work') AS ready, "
+						  "sum(running) AS running, sum(retrying) AS retrying, sum(dead) AS dead, "
+						  "sum(messages) FILTER (WHERE kind = 'log') AS retained, max(collected_at) AS collected_at "
+						  "FROM queen.describe_queues(")
+					.value_or_null(queue_)
+					.sql(")"));
+	Counts counts;
+
+	for (const char *state : {"scheduled", "ready", "running", "retrying", "dead", "retained"})
+		if (!sums[0][state].is_null())
+			counts[state] = sums[0][state].integer();
+	data["collected_at"] = sums[0]["collected_at"];
+	return counts;
+}
+
+void
+Search::fill_tabs(Data &data)
+{
+	const bool has_logs = std::ranges::any_of(queues_, &QueueName::is_log);
+	const bool has_jobs = !std::ranges::all_of(queues_, &QueueName::is_log);
+	const OptionalText current = request_.text("state");
+	Counts counts = is_filtered_ ? Counts() : collected_counts(data);
+	std::int64_t total = 0;
+
+	for (const auto &[state, count] : counts)
+		total += *count;
+	if (total <= few_messages && (is_filtered_ || queues_.size() <= few_queues))
+		if (Counts exact = exact_counts(); !exact.empty())
+		{
+			counts = std::move(exact);
+			data["collected_at"] = {};
+		}
+	data["tabs"].add({{"label", "All"}, {"url", first_page().with("state", {})}, {"current", !current}, {"count", ""}});
+	for (std::string state : message_states)
+	{
+		const std::optional<std::int64_t> count = counts[state];
+		const bool applies = state == "retained" ? has_logs : has_jobs || state == "dead" || state == "scheduled";
+		const bool is_rare = state == "expired" || state == "replaced";
+		Data tab = {{"url", first_page().with("state", state)},
+					{"current", current == state},
+					{"count", count ? human_count(*count) : ""}};
+
+		if (current != state && (!applies || (is_rare && count == 0)))
+			continue;
+		state[0] = static_cast<char>(std::toupper(state[0]));
+		tab["label"] = state;
+		data["tabs"].add(tab);
+	}
+}
+
+void
+Search::add_row(Data &rows, const Row &row, Source source)
+{
+	const std::string queue = row["queue"].text();
+	const std::string id = row["message_id"].text();
+	const std::string_view state = row["state"].view();
+	const bool is_job = source == Source::jobs;
+	const bool can_run = is_job && (state == "scheduled" || state == "retrying" || state == "dead");
+	const bool can_cancel = can_run || (is_job && (state == "ready" || state == "running"));
+	Data &item = rows.add({
+		{"url", Url("/message", {{"queue", queue}, {"id", id}, {"partition", row["partition"].optional()}})},
+		/* ids begin with their time, so their ends tell them apart */
+		{"short_id", id.substr(id.size() - 8)},
+		{"queue_url", first_page().with("queue", queue)},
+		{"took", row["duration"].is_null() ? "" : human_duration(std::max(0.0, seconds_of(row["duration"].view())))},
+		{"tries", row["attempts"].integer() > 1 ? counted(row["attempts"].integer(), "attempt") : ""},
+		{"run", can_run ? request_.action("run-job", {{"queue", queue}, {"id", id}}) : Data()},
+		{"cancel", can_cancel ? request_.action("cancel-job", {{"queue", queue}, {"id", id}}) : Data()},
+	});
+
+	for (const char *column : {"queue", "message_id", "state", "key", "partition", "msg_offset", "consumer_group",
+							   "created_at", "wait_detail", "wait_until", "last_error", "_content"})
+		item[column] = row[column];
+	if (can_run)
+		waiting_.push_back(id);
+	shown_++;
+}
+
+MessagePage
+Search::read(const Part &part, const OptionalText &after, int max_rows)
+{
+	try
+	{
+		return read_messages(db_, part, selection_, Shape::brief, after, max_rows, examined_per_call);
+	}
+	catch (const Error &error)
+	{
+		if (!is_out_of_reach(error))
+			throw;
+		lacks_right_ |= error.sqlstate == "42501";
+		return {Result(), {}, {}};
+	}
+}
+
+void
+Search::read_one_queue(Data &data)
+{
+	const std::vector<Part> parts = parts_of(queues_[0], selection_);
+	size_t at = request_.integer("part", 0, 0, 2);
+	OptionalText after = request_.text("after");
+
+	while (at < parts.size() && shown_ < page_rows && Time::now() < deadline_)
+	{
+		const MessagePage page = read(parts[at], after, page_rows - shown_);
+
+		for (const Row &row : page.rows)
+			add_row(data["rows"], row, parts[at].source);
+		after = page.after;
+		at += !after;
+	}
+	if (at < parts.size())
+		data["next"] = request_.url.with("part", std::to_string(at)).with("after", after);
+}
+
+void
+Search::read_all_queues(Data &data)
+{
+	const OptionalText after = request_.text("after");
+
+	for (const QueueName &queue : queues_)
+	{
+		bool has_more = false;
+
+		if (after && queue.name <= *after)
+			continue;
+		for (const Part &part : parts_of(queue, selection_))
+		{
+			const MessagePage page = read(part, {}, rows_per_part);
+
+			for (const Row &row : page.rows)
+				add_row(data["rows"], row, part.source);
+			has_more |= page.after.has_value();
+		}
+		if (has_more)
+			data["rows"].add({{"more", first_page().with("queue", queue.name)}, {"queue", queue.name}});
+		if ((shown_ >= page_rows || Time::now() > deadline_) && &queue != &queues_.back())
+		{
+			data["next"] = request_.url.with("after", queue.name);
+			return;
+		}
+	}
+}
+
+void
+Search::fill_rows(Data &data)
+{
+	deadline_ = Time::now() + search_time;
+	if (queue_)
+		read_one_queue(data);
+	else
+		read_all_queues(data);
+	data["has_rows"] = !data["rows"].empty();
+	data["shown"] = human_count(shown_);
+	data["stopped_early"] = !data["next"].empty() && shown_ < page_rows;
+	data["first"] = request_.text("after") || request_.text("part") ? Data(first_page()) : Data();
+	data["lacks_right"] = lacks_right_;
+	data["no_queues"] = queues_.empty();
+	data["is_filtered"] = is_filtered_;
+	data["in_errors"] = request_.text("search") && !selection_.error
+							? Data(first_page().with("search", {}).with("error", request_.text("search")))
+							: Data();
+	data["has_jobs"] = !std::ranges::all_of(queues_, &QueueName::is_log);
+}
+
+/* For all that match, which the page of the action counts. */
+void
+Search::fill_actions(Data &data) const
+{
+	const OptionalText state = request_.text("state");
+	const auto for_all = [&](const char *action, const OptionalText &states) {
+		return request_.action(action, {{"queue", queue_},
+										{"state", states},
+										{"key", selection_.key},
+										{"partition", selection_.partition},
+										{"error", selection_.error},
+										{"containing", selection_.containing},
+										{"matching", selection_.matching},
+										{"all", is_filtered_ || states ? OptionalText() : "yes"}});
+	};
+	const auto is_unfinished = [](const std::string &one) {
+		return one == "scheduled" || one == "ready" || one == "running" || one == "retrying" || one == "dead";
+	};
+
+	/* the actions take ids or criteria, but not both */
+	if (!queue_ || shown_ == 0 || !selection_.ids.empty())
+		return;
+	if (state == "dead")
+		data["retry_all"] = for_all("retry-dead", {});
+	else if (!waiting_.empty())
+		data["run_all"] =
+			request_.action("run-job", {{"queue", queue_}, {"id", fmt::format("{}", fmt::join(waiting_, ","))}});
+	data["run_count"] = waiting_.size();
+	if (!queues_[0].is_log && (is_filtered_ || state) && std::ranges::all_of(selection_.states, is_unfinished))
+		data["cancel_all"] = for_all("cancel-jobs", state);
+}
+
+Response
+show(Request &request)
+{
+	constexpr size_t most_suggestions = 500;
+	const Time::time_point start = Time::now();
+	const OptionalText queue = request.text("queue");
+	Data data = {{"chosen_queue", queue},
+				 {"chosen_state", request.text("state")},
+				 {"queue_page", Url("/queue", {{"name", queue}})},
+				 {"everywhere", request.url.with("queue", {}).with("part", {}).with("after", {})},
+				 {"unfiltered", Url("/messages", {{"queue", queue}})}};
+
+	for (const char *name : filters)
+		data["form"][name] = Data::exact(request.text(name).value_or(""));
+	data["form"]["queue"] = Data::exact(queue.value_or(""));
+	request.part(data["list"], [&](Data &list) {
+		request.db().require_1_2("Searching messages");
+
+		Search search(request);
+
+		search.fill_rows(list);
+		search.fill_tabs(list);
+		search.fill_actions(list);
+		for (const Row row : request.db().run(
+				 Statement("SELECT queue FROM queen.describe_queues() LIMIT ").value(std::int64_t{most_suggestions})))
+			data["suggestions"].add({{"name", row["queue"]}});
+	});
+	/* an open page keeps the server busy for a twentieth of the time at most */
+	data["refresh"] = std::max<std::int64_t>(3, 20 * (Time::now() - start) / 1s);
+	return Response::page("messages", queue ? "Messages of " + *queue : "Messages", data);
+}
+
+const PageEntry entry({"/messages", show, "Messages", 30});
+
+} // namespace
+
+} // namespace queen::cli::ui

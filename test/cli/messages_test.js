@@ -1,0 +1,186 @@
+// The pages messages and message.
+'use strict';
+
+const fs = require('node:fs');
+const { assert, literal, main, test } = require('./browser');
+
+// The queues of docs/on-call.md.
+function shop(t) {
+  t.sql(`
+    SELECT queen.create_queue('mail', 'work', '{"keep_finished": "1 day", "max_in_flight_per_key": 1}');
+    SELECT queen.enqueue('mail', '{"order": 4711}', headers => '{"trace": "t-1"}');
+    SELECT queen.retry(message_id, receipt, '0', 'timeout') FROM queen.dequeue('mail');
+    SELECT queen.fail(message_id, receipt, 'invalid address') FROM queen.dequeue('mail');
+    SELECT queen.enqueue_many('mail', '[{"message": {"order": 4714}, "key": "big-corp"},
+      {"message": {"order": 4715}, "key": "big-corp"}, {"message": {"order": 4716}, "delay": "1 day"}]');
+    SELECT queen.dequeue('mail', visibility => '1 hour');
+    SELECT queen.create_queue('orders', 'log', '{"retry_delay": "10 minutes"}');
+    SELECT queen.push('orders', '{"ref": "order-4711"}', partition => 'customer-7');
+    SELECT queen.push('orders', '{"ref": "order-4712"}', partition => 'customer-8');
+    SELECT queen.nack(lease, error => 'no such product') FROM queen.pop('orders', 'billing', partition => 'customer-7');
+    SELECT queen.ack(lease) FROM queen.pop('orders', 'audit', partition => 'customer-7');`);
+}
+
+const contents = (page) => page.locator('#results tbody code').allTextContents();
+const tabs = async (page) => (await page.locator('.tabs a').allTextContents()).join(', ');
+const shows = async (page, selector, pattern) => assert.match(await page.locator(selector).innerText(), pattern);
+const idOf = (t, order) => t.sql(`SELECT message_id FROM queen.list_jobs('mail', containing => '{"order": ${order}}')`);
+
+async function follow(page, name) {
+  await page.goto(await page.getByRole('link', { name }).first().getAttribute('href'));
+}
+
+async function confirm(page) {
+  await page.locator('form.confirm button.primary').click();
+  await page.locator('#flash').waitFor();
+}
+
+test('a typed number finds a job and a message, and the job tells its story', async (t) => {
+  shop(t);
+  const page = await t.open('/messages');
+
+  await page.getByLabel('Content or id').fill('4711');
+  await page.keyboard.press('Enter');
+  await page.waitForURL(/search=4711/);
+  assert.deepEqual(await contents(page), ['{"order": 4711}', '{"ref": "order-4711"}']);
+  await follow(page, '{"order": 4711}');
+  await shows(page, '#why', /dead letter after 2 attempts/);
+  await shows(page, '.timeline', /Created.*Attempt 1 failed.*timeout.*Attempt 2 failed.*invalid address.*Dead/s);
+  await shows(page, 'main', /"trace": "t-1"/);
+});
+
+test('tabs count and select, and so does each field', async (t) => {
+  shop(t);
+  t.sql('SELECT queen.collect()');
+  const page = await t.open('/messages?queue=mail');
+
+  assert.match(await tabs(page), /^All, Scheduled 1, Ready 1, Running 1, Retrying 0, Dead 1, Completed/);
+  await follow(page, /^Ready/);
+  assert.deepEqual(await contents(page), ['{"order": 4715}']);
+  for (const [query, orders] of [['key=big-corp', '4715,4714'], ['partition=customer-8', '4712'], ['error=address', '4711'],
+    [`search=${idOf(t, 4716)}`, '4716'], ['search={"order":4714}', '4714'], ['state=retained', '4712,4711']]) {
+    await page.goto(`/messages?${query}`);
+    assert.equal((await contents(page)).map((text) => text.match(/\d+/)).join(), orders, query);
+  }
+  await page.goto('/messages?queue=mail&search=address');
+  await shows(page, '.empty', /Nothing matches/);
+  await follow(page, 'Search the errors');
+  assert.deepEqual(await contents(page), ['{"order": 4711}']);
+  await page.goto('/messages?search={broken');
+  await shows(page, '.problem', /json/);
+  assert.equal(await page.getByLabel('Content or id').inputValue(), '{broken');
+});
+
+test('pages lead through a queue once, and through all queues', async (t) => {
+  t.sql(`SELECT queen.push_batch('log', (SELECT jsonb_agg(n) FROM generate_series(1, 70) n));
+    SELECT queen.schedule('log', 't' || n, to_jsonb(n), delay => '1 day') FROM generate_series(71, 120) n;
+    SELECT queen.enqueue('q' || n, to_jsonb(n)) FROM generate_series(121, 180) n;`);
+  const page = await t.open('/messages?queue=log');
+  const walk = async () => {
+    const seen = await contents(page);
+
+    for (const next = page.locator('[rel=next]'); await next.count(); seen.push(...await contents(page))) {
+      await page.goto(await next.getAttribute('href'));
+    }
+    return [seen.length, new Set(seen).size];
+  };
+
+  assert.deepEqual(await walk(), [120, 120]);
+  await page.goto('/messages');
+  await shows(page, '#results', /More in log/);
+  assert.deepEqual(await walk(), [70, 70]);
+});
+
+test('an empty page says what to do, and fills by itself', async (t) => {
+  const page = await t.open('/messages');
+
+  await shows(page, '.empty', /No queues yet.*queen send/s);
+  t.sql(`SELECT queen.enqueue('mail', '"fresh"')`);
+  await page.getByText('"fresh"').waitFor();
+});
+
+test('a job says why it waits, and can be run and cancelled, alone or with all that match', async (t) => {
+  shop(t);
+  const page = await t.open(`/message?id=${idOf(t, 4715)}`);
+  const states = () => t.sql("SELECT string_agg(state, ',' ORDER BY message) FROM queen.list_jobs('mail')");
+
+  await shows(page, '#why', /Why is it not running\? Its key has reached the max_in_flight_per_key of 1/);
+  await follow(page, "Change the key's limit");
+  await shows(page, 'form.confirm', /big-corp/);
+  await page.goto('/messages?queue=mail&state=scheduled');
+  await follow(page, 'Run now');
+  await confirm(page);
+  assert.equal(states(), 'dead,running,ready,ready');
+  await page.goto('/messages?queue=mail&state=ready&search=4716');
+  await follow(page, 'Cancel all that match');
+  await confirm(page);
+  assert.equal(states(), 'dead,running,ready,cancelled');
+  await page.goto('/messages?queue=mail&state=dead');
+  await follow(page, 'Retry all that match');
+  await confirm(page);
+  t.sql(`SELECT queen.configure('mail', '{"keep_finished": "off"}')`);
+  await page.goto(`/message?queue=mail&id=${idOf(t, 4715)}`);
+  await follow(page, 'Cancel');
+  await confirm(page);
+  await shows(page, '.empty', /It is gone/);
+});
+
+test('a message of a log shows where each group stands, and can be skipped and retried', async (t) => {
+  shop(t);
+  const page = await t.open('/messages?queue=orders');
+
+  await follow(page, 'order-4711');
+  await shows(page, '#groups', /audit\s+done.*billing\s+retrying.*no such product/s);
+  await follow(page, /^Skip$/);
+  await confirm(page);
+  await shows(page, '#groups', /billing\s+dead/);
+  await follow(page, 'Retry');
+  await confirm(page);
+  assert.equal(t.sql("SELECT count(*) FROM queen.list_dead('orders')"), '0');
+});
+
+test('markup, escapes and bytes stay text', async (t) => {
+  const nasty = '"><img src=x onerror=alert(1)>{{id}}&amp;';
+  const [queue, text] = [literal(nasty), literal(`${nasty}\x1b[31m`)];
+
+  t.sql(`SELECT queen.enqueue(${queue}, to_jsonb(${text}::text), key => ${queue});
+    SELECT queen.fail(message_id, receipt, ${text}) FROM queen.dequeue(${queue});`);
+  const page = await t.open(`/messages?${new URLSearchParams({ queue: nasty, key: nasty, error: nasty })}`);
+
+  for (const link of [/onerror.*u001b/, 'Messages']) {
+    assert.ok((await page.locator('main').innerText()).includes(`${nasty}\\x1b[31m`));
+    assert.equal(await page.locator('main img').count(), 0);
+    await follow(page, link);
+  }
+  await page.goto(`/message?id=${t.sql(String.raw`SELECT queen.enqueue_bytes('bytes', '\x00ff3c623e')`)}`);
+  await shows(page, '#content pre', /00 ff 3c 62 3e +\.\.<b>/);
+  const [download] = await Promise.all([page.waitForEvent('download'), page.getByText('Download').click()]);
+
+  assert.equal(fs.readFileSync(await download.path(), 'hex'), '00ff3c623e');
+});
+
+test('few rights, a second tenant and --read-only each show their part', async (t) => {
+  shop(t);
+  t.sql(`CREATE ROLE reader LOGIN; SELECT queen.grant_consumer('reader', queue => 'orders');
+    CREATE ROLE other LOGIN; SELECT queen.grant_admin('other');
+    ALTER ROLE other SET queen.tenant = '6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10';`);
+  const reader = await t.open('/messages?search=4711', { environment: { PGUSER: 'reader' } });
+
+  assert.deepEqual(await contents(reader), ['{"ref": "order-4711"}']);
+  await shows(reader, '#results', /need the admin right/);
+  await follow(reader, 'order-4711');
+  await shows(reader, '#content', /order-4711/);
+  await shows(reader, '#groups', /admin/);
+  await shows(await t.open(`/message?id=${idOf(t, 4711)}`, { environment: { PGUSER: 'other' } }), 'h1', /No such message/);
+  const watcher = await t.open('/messages?queue=mail&state=scheduled', { args: ['--read-only'] });
+
+  assert.equal(await watcher.locator('a[href*="/action"]').count(), 0);
+  await follow(watcher, '4716');
+  assert.equal(await watcher.locator('a[href*="/action"]').count(), 0);
+});
+
+test('with version 1.1, the page asks for the update', async (t) => {
+  await shows(await t.open('/messages'), 'main', /needs version 1\.2.*ALTER EXTENSION/s);
+}, { version: '1.1' });
+
+main();
