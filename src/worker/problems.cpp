@@ -176,7 +176,7 @@ add_hotlist(LocalArray<Problem> *problems)
 	if (!hotlist_exists())
 		return;
 	core::hotlist::pool_statistics(hotlist(), &pool);
-	if (pool.refused_slots > 0 && pool.slots_used * 10 >= pool.slots * 9)
+	if (pool.refused_slots > 0 && pool.slots_used * 5 >= pool.slots * 4)
 		problems->append({Severity::warning, "hotlist_full", "The hot-list is full",
 						  "Not all partitions with work fit into it, so pops take longer. Nothing is lost.",
 						  "Increase queen.hotlist_size, and restart the server."});
