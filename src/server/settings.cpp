@@ -321,10 +321,10 @@ settings_init()
 			   "A session has one for each queue or group that it consumes from. Each takes about 150 bytes.");
 	define_int("queen.state_groups", &setting_state_groups, 64, 1000000, at_start(), 0,
 			   "Sets the number of consumer groups with statistics, of all databases.",
-			   "Each takes about 950 bytes. Each database reserves room for 64 at a time.");
+			   "Each takes about 1,650 bytes. Each database reserves room for 64 at a time.");
 	define_int("queen.state_queues", &setting_state_queues, 64, 1000000, at_start(), 0,
 			   "Sets the number of queues with statistics, of all databases.",
-			   "Each takes about 2,100 bytes. Each database reserves room for 64 at a time.");
+			   "Each takes about 2,850 bytes. Each database reserves room for 64 at a time.");
 	DefineCustomStringVariable("queen.tenant", "Sets the tenant whose queues the session uses, a UUID.",
 							   "A superuser sets it for a role with ALTER ROLE ... SET.", &tenant_text, "", PGC_SUSET,
 							   0, check_tenant, assign_tenant, nullptr);

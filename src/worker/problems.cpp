@@ -4,6 +4,7 @@
  * Raises. Locks: those of status.cpp and monitor/queue_problems.cpp. Runs in backends, also on a standby.
  */
 #include "hotlist/pool.h"
+#include "log/catalog/groups.h"
 #include "monitor/published.h"
 #include "monitor/queue_problems.h"
 #include "server/call_site.h"
@@ -168,15 +169,36 @@ add_horizon(LocalArray<Problem> *problems, bool sees_holder)
 					  "End the transaction, or drop the replication slot. pg_stat_queen_storage names it."});
 }
 
+/* A full pool alone is no problem: it keeps the rings of dropped and idle groups until their room is needed. */
+bool
+lacks_hotlist_room()
+{
+	namespace hot = core::hotlist;
+	hot::PoolStatistics pool;
+
+	if (!hotlist_exists())
+		return false;
+	hot::pool_statistics(hotlist(), &pool);
+	if (pool.refused_slots == 0 || pool.slots_used * 5 < pool.slots * 4)
+		return false;
+	for (uint32 i = 0; i < hot::ring_places(hotlist()); i++)
+	{
+		hot::RingStatistics ring;
+		GroupRow group;
+
+		if (hot::ring_statistics(hotlist(), i, &ring) && ring.key.queue.database == MyDatabaseId &&
+			ring.key.queue.install_id == own_install_id() &&
+			(ring.owes == hot::Owes::incomplete || ring.owes == hot::Owes::full) &&
+			group_find_by_id(ring.key.group_id, &group))
+			return true;
+	}
+	return false;
+}
+
 void
 add_hotlist(LocalArray<Problem> *problems)
 {
-	core::hotlist::PoolStatistics pool;
-
-	if (!hotlist_exists())
-		return;
-	core::hotlist::pool_statistics(hotlist(), &pool);
-	if (pool.refused_slots > 0 && pool.slots_used * 5 >= pool.slots * 4)
+	if (lacks_hotlist_room())
 		problems->append({Severity::warning, "hotlist_full", "The hot-list is full",
 						  "Not all partitions with work fit into it, so pops take longer. Nothing is lost.",
 						  "Increase queen.hotlist_size, and restart the server."});

@@ -51,3 +51,7 @@ COMMENT ON FUNCTION queen_test_false_clear(bigint, bigint, bigint) IS
 CREATE FUNCTION queen_test_option_rows(OUT name text, OUT kind text, OUT type text, OUT minimum bigint, OUT maximum bigint, OUT meaning text) RETURNS SETOF record LANGUAGE C VOLATILE AS '$libdir/queen', 'queen_option_rows';
 COMMENT ON FUNCTION queen_test_option_rows() IS
 'The rows of queue_options.inc.';
+
+CREATE FUNCTION queen_test_use_xids(count integer) RETURNS void LANGUAGE C VOLATILE STRICT AS 'MODULE_PATHNAME';
+COMMENT ON FUNCTION queen_test_use_xids(integer) IS
+'Use up so many transaction ids, much faster than transactions would.';

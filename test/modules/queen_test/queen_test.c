@@ -6,6 +6,7 @@
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/pg_database.h"
 #include "executor/spi.h"
@@ -26,6 +27,7 @@ PG_FUNCTION_INFO_V1(queen_test_close_gate);
 PG_FUNCTION_INFO_V1(queen_test_run_at_commit);
 PG_FUNCTION_INFO_V1(queen_test_fail_at_commit);
 PG_FUNCTION_INFO_V1(queen_test_lock_seeks);
+PG_FUNCTION_INFO_V1(queen_test_use_xids);
 
 typedef struct LateQuery
 {
@@ -126,5 +128,15 @@ queen_test_lock_seeks(PG_FUNCTION_ARGS)
 
 	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, (uint32) (id >> 32), (uint32) id, 0x5154);
 	(void) LockAcquire(&tag, ExclusiveLock, false, false);
+	PG_RETURN_VOID();
+}
+
+/* Nothing uses or commits them, so they count as aborted. */
+Datum
+queen_test_use_xids(PG_FUNCTION_ARGS)
+{
+	(void) GetTopTransactionId();
+	for (int32 i = 0; i < PG_GETARG_INT32(0); i++)
+		(void) GetNewTransactionId(true);
 	PG_RETURN_VOID();
 }

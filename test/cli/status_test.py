@@ -1,0 +1,112 @@
+"""queen status. The rules of each problem are tested in test/t/166_problems.pl."""
+import os
+import tempfile
+
+from harness import Database, Pooler, Postgres, contains, equal, main, test, until
+
+server = Postgres()
+os.environ["PGPORT"] = str(server.port)
+
+ATTENTION = 4
+OTHER = "00000000-0000-0000-0000-000000000001"
+
+
+def with_problems(db):
+    db.sql("SELECT queen.enqueue(q, '1') FROM unnest('{held,lost,mail,fine}'::text[]) q")
+    db.sql("SELECT queen.pause('held'), queen.fail(message_id, receipt) FROM queen.dequeue('mail')")
+    db.sql("UPDATE queen.messages SET enqueued_at = now() - interval '3 h' "
+           "WHERE log_id = (SELECT log_id FROM queen.queues WHERE name = 'lost')")
+    db.sql("SELECT queen.collect()")
+    assert until(lambda: db.value("SELECT count(*) FROM queen.list_problems()") == 3)
+
+
+def codes(db, *arguments, status=ATTENTION, **environment):
+    return [row["code"] for row in db.rows("status", *arguments, status=status, **environment)]
+
+
+@test
+def healthy(db):
+    """a healthy database prints no row, and succeeds"""
+    db.sql("SELECT queen.enqueue('mail', '1')")
+    assert until(lambda: db.value("SELECT ready FROM queen.sum_queue_stats()") == 1)
+    equal(db.rows("status"), [])
+    equal(db.queen("status", "--format", "table").stdout, b"Nothing needs attention.\n")
+
+
+@test
+def worst_first(db):
+    """problems come worst first, with what, why and what to do"""
+    with_problems(db)
+    rows = db.rows("status", status=ATTENTION)
+    equal([(row["severity"], row["code"], row["queue"]) for row in rows],
+          [("critical", "no_consumer", "lost"), ("warning", "new_dead_letters", "mail"), ("notice", "paused", "held")])
+    equal(list(rows[0]), "severity code tenant queue consumer_group since message detail hint".split())
+    done = db.queen("status", "--format", "table", "-n", "1", status=ATTENTION)
+    equal(done.stdout.decode().splitlines(), ['critical  Queue "lost" has no consumer',
+                                              "          1 job has waited for 3 hours.",
+                                              "          Start its workers, and check that they ask for this name."])
+    contains(done.stderr.decode(), "2 more problems")
+
+
+@test
+def exit_status(db):
+    """the exit status follows the chosen queues and severity"""
+    with_problems(db)
+    equal(codes(db, "fine", status=0), [])
+    equal(codes(db, "held", status=0), ["paused"])
+    equal(codes(db, "held", "--fail-on", "notice"), ["paused"])
+    equal(codes(db, "held", "mail", "mail"), ["new_dead_letters", "paused"])
+    equal(codes(db, "mail", "--fail-on", "critical", status=0), ["new_dead_letters"])
+    equal(len(codes(db, "--fail-on", "never", status=0)), 3)
+    contains(db.error("status", "--fail-on", "error", status=2), "critical")
+    contains(db.error("status", "mial"), '"mial" does not exist')
+
+
+@test
+def database_once(db):
+    """a problem of the database is shown once for several queues"""
+    with_problems(db)
+    db.sql("ALTER TABLE queen.log_starts ADD note text")
+    equal(codes(db, "fine", "mail"), ["new_dead_letters", "altered_tables"])
+
+
+@test
+def rights(db):
+    """a role sees its own queues and tenant, or learns which right it lacks"""
+    with_problems(db)
+    db.sql(f"SET queen.tenant = '{OTHER}'; SELECT queen.enqueue(U&'\\202e', '1'), queen.pause(U&'\\202e')")
+    db.sql("SELECT queen.collect()")
+    db.sql("CREATE ROLE clerk LOGIN; CREATE ROLE app LOGIN; CREATE ROLE monitor LOGIN IN ROLE pg_monitor;"
+           "SELECT queen.grant_admin('clerk', 'mail'), queen.grant_consumer('app')")
+    equal(codes(db, PGUSER="clerk"), ["new_dead_letters"])
+    contains(db.error("status", PGUSER="app"), "permission denied", "pg_monitor")
+    text = db.queen("status", "--format", "table", status=ATTENTION, PGUSER="monitor").stdout.decode()
+    contains(text, f"is paused (tenant {OTHER})\n", '"held" is paused\n')
+    assert "\u202e" not in text
+
+
+@test
+def old_version(_):
+    """version 1.1 needs the update"""
+    contains(Database(version="1.1").error("status"), "needs version 1.2", "ALTER EXTENSION queen UPDATE")
+
+
+@test
+def not_preloaded(db):
+    """without preloading it collects by itself, also through a pooler"""
+    with_problems(db)
+    db.sql("CREATE ROLE boss LOGIN; SELECT queen.grant_admin('boss')")
+    # the last test, since this stays
+    db.sql("ALTER SYSTEM SET shared_preload_libraries = plpgsql")
+    server.stop()
+    server.start()
+    with tempfile.TemporaryDirectory() as directory:
+        pooler = Pooler(directory, server)
+        try:
+            equal(codes(db, "mail", PGHOST="127.0.0.1", PGPORT=str(pooler.port)), ["not_preloaded", "new_dead_letters"])
+        finally:
+            pooler.stop()
+    contains(db.error("status", status=ATTENTION, PGUSER="boss"), "were not examined")
+
+
+main()
