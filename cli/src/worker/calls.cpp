@@ -83,7 +83,7 @@ delivery_of(const Row &row)
 		.offset = row["msg_offset"].text(),
 		.headers = row["headers"].text(),
 		.traceparent = if_printable(row["traceparent"].text()),
-		.body = row["payload"].is_null() ? row["message"].text() : row["payload"].bytes(),
+		.body = row[row["payload"].is_null() ? "message" : "payload"].text(),
 		.is_json = row["payload"].is_null(),
 		.token = row["token"].text(),
 		.lease_time = Milliseconds(row["lease_time"].integer()),
@@ -203,12 +203,15 @@ take_messages(Connection &connection, QueueKind kind, const std::string &queue, 
 			.value(queue)
 			.named("max_messages", std::to_string(most))
 			.sql("))");
-	call.sql(" SELECT queue, message_id, queen.idempotency_key(message_id, headers), attempt, key, consumer_group,"
-			 " partition, msg_offset, message, payload, coalesce(headers, '{}') AS headers, token,"
+	/* in the text format a payload would have twice its size, so the format is binary and all else is cast to text */
+	call.sql(" SELECT queue, message_id::text, queen.idempotency_key(message_id, headers)::text, attempt::text, key,"
+			 " consumer_group, partition, msg_offset::text, message::text, payload, token::text,"
+			 " coalesce(headers::text, '{}') AS headers,"
 			 " CASE WHEN length(headers ->> 'traceparent') <= 512 THEN headers ->> 'traceparent' END AS traceparent,"
 			 " CASE WHEN length(headers ->> 'tracestate') <= 512 THEN headers ->> 'tracestate' END AS tracestate,"
-			 " greatest(1000, (1000 * extract(epoch FROM until - clock_timestamp()))::int) AS lease_time FROM taken");
-	for (const Row row : connection.run(call))
+			 " greatest(1000, (1000 * extract(epoch FROM until - clock_timestamp()))::int)::text AS lease_time"
+			 " FROM taken");
+	for (const Row row : connection.run(call, Format::binary))
 		deliveries.push_back(delivery_of(row));
 	return deliveries;
 }

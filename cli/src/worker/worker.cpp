@@ -207,7 +207,6 @@ Worker::mark_ready(const std::vector<std::string> &queues)
 {
 	for (const std::string &queue : queues)
 		sources_[source_named_.at(queue)].is_ready = true;
-	look_at_ = Clock::now() + look_interval;
 }
 
 /* Has the time come? If not, the loop wakes up for it. */
@@ -274,6 +273,7 @@ Worker::hear_waiter()
 	if (!news || stop_at_ != never)
 		return;
 	mark_ready(news->ready);
+	look_at_ = std::max(look_at_, Clock::now() + look_interval);
 	/* neither a server that is down nor a message that cannot be taken may make the worker spin */
 	vain_waits_ = news->ready.empty() && !news->error ? 0 : vain_waits_ + 1;
 	wait_at_ = Clock::now() + (news->error ? backoff(vain_waits_, first_retry, longest_retry)
@@ -507,7 +507,13 @@ Worker::take()
 
 	if (std::any_of(sources_.begin(), sources_.end(), is_ready) &&
 		!std::all_of(sources_.begin(), sources_.end(), is_ready) && Clock::now() >= look_at_)
+	{
+		const Clock::time_point start = Clock::now();
+
 		mark_ready(wait_for_messages(*connection_, options_.queues, group_, 0ms));
+		/* with thousands of queues, looking must not take up most of the time */
+		look_at_ = start + std::max<Clock::duration>(look_interval, 10 * (Clock::now() - start));
+	}
 
 	const auto rank = [](const Source &source) { return std::pair(source.running, source.last_turn); };
 	size_t candidates = 0;
