@@ -1,0 +1,531 @@
+/*
+ * json_file.cpp: the messages in a JSON file. See json_file.h.
+ *
+ * simdjson wants a whole document in memory, and a file may be one array of any size. So this finds where each message
+ * begins and ends, and leaves the rest to JsonChecker.
+ */
+#include "input/json_file.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "input/json_value.h"
+#include "input/words.h"
+#include "output/units.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+constexpr int end_of_input = -1;
+
+/* How much of the first object is held in memory to find out whether it is a message or has the messages. */
+constexpr size_t survey_most = 8 << 20;
+
+struct SyntaxError : Error
+{
+	explicit SyntaxError(const Error &error) : Error(error)
+	{
+	}
+};
+
+struct SurveyEnds
+{
+};
+
+struct Survey
+{
+	std::vector<std::pair<std::string, std::int64_t>> arrays; /* of objects: the path, and how many */
+	std::int64_t others = 0;
+	bool is_whole = true;
+};
+
+/* Where a value ends, or where it turns out that it does not. */
+struct Extent
+{
+	size_t end;
+	const char *fault = nullptr;
+};
+
+constexpr const char *cut_off = "the input ends";
+
+std::string_view
+content_of(std::string_view line)
+{
+	for (const std::string_view mark : {byte_order_mark, std::string_view("\x1e")})
+		if (line.starts_with(mark))
+			line.remove_prefix(mark.size());
+	return trimmed(line);
+}
+
+/* Do most lines hold an object each? Then a bad line does not hide where the next message begins. */
+bool
+has_object_lines(const Sample &sample)
+{
+	size_t objects = 0;
+
+	for (const std::string_view line : sample.lines)
+		objects += line.starts_with('{') && (line.ends_with('}') || line.ends_with("},")) &&
+				   trimmed(line.substr(1)).starts_with('"');
+	return objects > 0 && 2 * objects >= sample.lines.size();
+}
+
+class JsonFile
+{
+  public:
+	JsonFile(Reading &reading, const Sample &sample)
+		: reading_(reading), in_(reading.in), checker_(reading), takes_any_(reading.options.kind == InputKind::json),
+		  has_lines_(has_object_lines(sample)),
+		  may_be_wrapped_(!has_lines_ || (sample.extension != ".ndjson" && sample.extension != ".jsonl"))
+	{
+	}
+
+	void read();
+
+  private:
+	int byte(size_t at);
+	int peek();
+	bool take(char wanted);
+	Error fault_at(size_t at, std::int64_t begun, const char *what);
+	Extent scan();
+	std::string_view step_over_value();
+
+	template <typename Each>
+	void each_part(char closing, Each each);
+	template <typename Each>
+	void each_member(Each each);
+
+	void skip();
+	void survey(const std::string &path);
+	std::string find_root();
+	Error which_root() const;
+	bool ends_its_line(size_t at);
+	void message();
+	void walk(std::string_view path, bool is_element);
+
+	Reading &reading_;
+	Stream &in_;
+	JsonChecker checker_;
+	Message message_;
+	const bool takes_any_; /* and not only objects */
+	const bool has_lines_;
+	const bool may_be_wrapped_;
+	size_t at_ = 0; /* in the window; only the survey leaves what it has passed unconsumed */
+	int depth_ = 0;
+	bool is_surveying_ = false;
+	Survey survey_;
+	bool has_found_root_ = false;
+};
+
+int
+JsonFile::byte(size_t at)
+{
+	while (at >= in_.window().size())
+		if (!in_.more())
+			return end_of_input;
+	return static_cast<unsigned char>(in_.window()[at]);
+}
+
+/* The next byte that is not white space, the mark of a joined file or a JSON text sequence, or a Markdown fence. */
+int
+JsonFile::peek()
+{
+	for (;; at_++)
+	{
+		if (!is_surveying_)
+			in_.consume(std::exchange(at_, 0));
+		else if (at_ > survey_most)
+			throw SurveyEnds();
+
+		const int next = byte(at_);
+
+		if (next == 0xef && byte(at_ + 1) == 0xbb && byte(at_ + 2) == 0xbf)
+			at_ += 2;
+		else if (next == '`' && depth_ == 0 && byte(at_ + 1) == '`' && byte(at_ + 2) == '`')
+		{
+			while (byte(at_ + 1) >= '`' && byte(at_ + 1) <= 'z')
+				at_++;
+		}
+		else if (next != ' ' && next != '\n' && next != '\r' && next != '\t' && next != 0x1e)
+			return next;
+	}
+}
+
+bool
+JsonFile::take(char wanted)
+{
+	const bool is_next = peek() == wanted;
+
+	at_ += is_next;
+	return is_next;
+}
+
+Error
+JsonFile::fault_at(size_t at, std::int64_t begun, const char *what)
+{
+	const std::int64_t line = in_.line(at);
+
+	if (at >= in_.window().size())
+		return in_.error_at(begun, "the input ends before what begins here does", "Is the file complete?");
+
+	Error error = in_.error_at(line, fmt::format("invalid JSON: {} {}", what, excerpt(in_.window().substr(at))));
+
+	if (line > begun && at > 0)
+		error.detail = fmt::format("The message begins in line {}.", begun);
+	return error;
+}
+
+/* It stops early where a bracket or quote must be missing, so that a broken line does not swallow the rest. */
+Extent
+JsonFile::scan()
+{
+	const int first = peek();
+	size_t at = at_;
+	size_t string = 0; /* where the open one begins, plus 1 */
+	size_t depth = 0;
+	char last = ',';
+
+	if (first != '{' && first != '[' && first != '"')
+	{
+		while (byte(at) != end_of_input && !is_one_of(byte(at), " \t\r\n,]}"))
+			at++;
+		return {at, at == at_ ? "a value is missing before" : nullptr};
+	}
+	while (byte(at) != end_of_input)
+	{
+		const char *const text = in_.window().data();
+
+		for (const size_t size = in_.window().size(); at < size; at++)
+		{
+			const char next = text[at];
+
+			if (string != 0)
+			{
+				if (next > '"' && next != '\\')
+					continue;
+				if (next == '\n' || next == '\r')
+					return {string - 1, "the line ends in the string"};
+				at += next == '\\';
+				if (next != '"')
+					continue;
+				string = 0;
+			}
+			else if (next == '"')
+				string = at + 1;
+			else if (next == '{' || next == '[')
+			{
+				if (last != ',' && last != ':' && last != '[')
+					return {at, "a comma or a bracket is missing before"};
+				depth++;
+			}
+			else if (next == '}' || next == ']')
+				depth--;
+			else if (static_cast<unsigned char>(next) <= ' ')
+				continue;
+			if (depth == 0 && string == 0)
+				return {at + 1};
+			last = next;
+		}
+	}
+	return {in_.window().size(), cut_off};
+}
+
+std::string_view
+JsonFile::step_over_value()
+{
+	const Extent extent = scan();
+
+	if (extent.fault != nullptr)
+		throw SyntaxError(fault_at(extent.end, in_.line(), extent.fault));
+
+	const size_t begin = std::exchange(at_, extent.end);
+
+	return in_.window().substr(begin, extent.end - begin);
+}
+
+/* Of the array or object that comes next. A comma after the last part loses nothing, and is accepted. */
+template <typename Each>
+void
+JsonFile::each_part(char closing, Each each)
+{
+	const std::int64_t begun = in_.line();
+
+	if (++depth_ > deepest_json)
+		throw SyntaxError(in_.error_at(begun, "too many nested arrays or objects"));
+	at_++;
+	while (!take(closing))
+	{
+		if (peek() == end_of_input)
+			throw SyntaxError(fault_at(at_, begun, cut_off));
+		each();
+		if (!take(',') && peek() != closing)
+			throw SyntaxError(fault_at(
+				at_, begun, closing == ']' ? "a comma or ] is missing before" : "a comma or } is missing before"));
+	}
+	depth_--;
+}
+
+template <typename Each>
+void
+JsonFile::each_member(Each each)
+{
+	each_part('}', [&] {
+		if (peek() != '"')
+			throw SyntaxError(fault_at(at_, in_.line(), "a name in double quotes is missing before"));
+
+		const std::string name = checker_.text_of(step_over_value());
+
+		if (!take(':'))
+			throw SyntaxError(fault_at(at_, in_.line(), "a colon is missing before"));
+		each(name);
+	});
+}
+
+/* In parts, because it may be larger than the memory. */
+void
+JsonFile::skip()
+{
+	if (peek() == '{')
+		each_member([&](const std::string &) { skip(); });
+	else if (peek() == '[')
+		each_part(']', [&] { skip(); });
+	else
+		step_over_value();
+}
+
+void
+JsonFile::survey(const std::string &path)
+{
+	if (peek() == '{')
+		return each_member([&](const std::string &name) { survey(path.empty() ? name : path + "." + name); });
+	if (peek() != '[')
+	{
+		step_over_value();
+		survey_.others++;
+		return;
+	}
+
+	bool has_only_objects = true;
+
+	survey_.arrays.emplace_back(path, 0);
+	each_part(']', [&] {
+		if (has_only_objects && peek() != '{' && peek() != 'n')
+		{
+			has_only_objects = false;
+			survey_.arrays.pop_back();
+			survey_.others++;
+		}
+		if (has_only_objects)
+			survey_.arrays.back().second++;
+		step_over_value();
+	});
+}
+
+Error
+JsonFile::which_root() const
+{
+	std::string hint;
+
+	for (size_t i = 0; i < std::min<size_t>(survey_.arrays.size(), 10); i++)
+	{
+		const auto &[path, count] = survey_.arrays[i];
+
+		hint += fmt::format("--root {} for the {} in \"{}\", ", path,
+							survey_.is_whole ? counted(count, "object") : "objects", path);
+	}
+	return Error(in_.bytes.name + " has an object with other objects in it; which are the messages?",
+				 "Say " + hint + "or --root . if the whole object is one message.");
+}
+
+/* The path to the messages; empty if they are at the top. */
+std::string
+JsonFile::find_root()
+{
+	const auto is_filled = [](const auto &array) { return array.second > 0; };
+	const auto is_alone = [&] {
+		while (reading_.options.is_in_a_hurry && trimmed(in_.window().substr(at_)).empty())
+		{
+			if (!in_.bytes.is_ready_by(Moment::clock::now() + hurried_patience))
+				return false;
+			if (!in_.more())
+				break;
+		}
+		return peek() == end_of_input;
+	};
+	bool is_wrapped = true;
+
+	if (!may_be_wrapped_ || peek() != '{')
+		return "";
+	is_surveying_ = true;
+	try
+	{
+		survey("");
+		is_wrapped = !survey_.arrays.empty() && is_alone();
+	}
+	catch (const SurveyEnds &)
+	{
+		survey_.is_whole = false;
+	}
+	catch (const SyntaxError &)
+	{
+		/* the reading will come to it */
+		is_wrapped = false;
+	}
+	is_surveying_ = false;
+	at_ = 0;
+	depth_ = 0;
+
+	const bool has_one_part = survey_.arrays.size() == 1 && survey_.others == 0;
+
+	if (!is_wrapped || (!has_one_part && std::none_of(survey_.arrays.begin(), survey_.arrays.end(), is_filled)))
+		return "";
+	if (!has_one_part || !is_filled(survey_.arrays[0]))
+		throw which_root();
+	reading_.notes.push_back("the messages are the objects in \"" + survey_.arrays[0].first + "\"");
+	return survey_.arrays[0].first;
+}
+
+/* Or does another object follow? Otherwise what seems to be a message is only the beginning of a bad line. */
+bool
+JsonFile::ends_its_line(size_t at)
+{
+	while (is_one_of(byte(at), " \t,"))
+		at++;
+	return byte(at) == end_of_input || is_one_of(byte(at), "\r\n{[\x1e\xef");
+}
+
+void
+JsonFile::message()
+{
+	const bool is_line = has_lines_ && depth_ == 0;
+	const bool is_wanted = takes_any_ || peek() == '{';
+	const Extent extent = is_wanted || !is_line ? scan() : Extent{0};
+	std::optional<Error> error;
+
+	message_.line = in_.line();
+	if (extent.fault != nullptr && is_line && in_.line(extent.end) > message_.line)
+		error = in_.error_at(message_.line, "invalid JSON: the line ends before its object does");
+	else if (extent.fault != nullptr)
+		error = fault_at(extent.end, message_.line, extent.fault);
+	else if (!is_wanted)
+		error = in_.error_at(message_.line, "expected a JSON object, but found " + excerpt(in_.window()),
+							 "For messages that are not objects, say --input json (the elements of an array) or "
+							 "--input ndjson (a value in each line).");
+	else if (is_line && !takes_any_ && !ends_its_line(extent.end))
+		error = fault_at(extent.end, message_.line, "after the object comes");
+	else
+	{
+		message_.content = in_.window().substr(0, extent.end);
+		error = checker_.check(message_);
+	}
+	if (error && extent.fault != nullptr && !is_line)
+		throw Error(std::move(*error));
+	if (error)
+		reading_.refuse(*error);
+	else
+		reading_.take(message_);
+	if (error && is_line && (extent.fault != nullptr || in_.line(extent.end) == message_.line))
+		in_.next_line();
+	else
+		at_ = extent.end;
+}
+
+void
+JsonFile::walk(std::string_view path, bool is_element)
+{
+	const int next = peek();
+	size_t inner = 1;
+
+	/* among lines of objects, "[INFO] started" is a bad line and not a broken array */
+	while (has_lines_ && depth_ == 0 && next == '[' && is_one_of(byte(inner), white_space))
+		inner++;
+	has_found_root_ |= path.empty();
+	if (next == '[' && !(takes_any_ && is_element && path.empty()) &&
+		(!has_lines_ || depth_ > 0 || takes_any_ || is_one_of(byte(inner), "{[]")))
+		each_part(']', [&] { walk(path, true); });
+	else if (path.empty() || next != '{')
+		message();
+	else
+		each_member([&](const std::string &name) {
+			if (const auto below = path_below(path, name))
+				walk(*below, false);
+			else if (!survey_.is_whole)
+				throw which_root();
+			else
+				skip();
+		});
+}
+
+void
+JsonFile::read()
+{
+	std::string root = reading_.options.root ? *reading_.options.root : find_root();
+
+	root.erase(0, root.find_first_not_of('.'));
+	root.erase(root.find_last_not_of('.') + 1);
+	reading_.kind = root.empty() ? "JSON" : "JSON in \"" + root + "\"";
+	while (peek() != end_of_input)
+	{
+		walk(root, false);
+		take(',');
+		if (!root.empty() && !survey_.is_whole && peek() != end_of_input)
+			throw which_root();
+	}
+	if (!root.empty() && !has_found_root_)
+		throw Error("--root " + root + ": " + in_.bytes.name + " has nothing there");
+}
+
+} // namespace
+
+bool
+looks_like_json(const Sample &sample)
+{
+	const bool has_fence = sample.lines.size() > 1 && sample.lines[0].starts_with("```");
+	const std::string_view first = content_of(sample.lines.at(has_fence ? 1 : 0));
+	const std::string_view text = sample.text.substr(first.data() - sample.text.data());
+	const size_t start = std::min(text.find_first_not_of("[ \t\r\n"), text.size());
+	const std::string_view inner = text.substr(start);
+
+	for (const char *extension : {".json", ".ndjson", ".jsonl", ".geojson"})
+		if (sample.extension == extension)
+			return true;
+	if (inner.starts_with('{') && trimmed(inner.substr(1)).find_first_of("\"}") == 0)
+		return true;
+	/* not as lines of text, even if it is not what is wanted: {'a': 1}, [1, 2], or objects below a warning */
+	return (first.starts_with('{') && (first.ends_with('}') || first.size() == 1)) || first == "[" ||
+		   (first.starts_with('[') && first.ends_with(']') &&
+			(inner.starts_with('"') || first.find_first_not_of("[]{}0123456789.,- ") == std::string_view::npos)) ||
+		   has_object_lines(sample);
+}
+
+void
+read_json(Reading &reading, const Sample &sample)
+{
+	JsonFile(reading, sample).read();
+}
+
+void
+read_ndjson(Reading &reading)
+{
+	JsonChecker checker(reading);
+	Message message;
+
+	reading.kind = "NDJSON";
+	while (const auto line = reading.in.next_line())
+	{
+		message.line = line->number;
+		message.content = content_of(line->text);
+		if (message.content.empty())
+			continue;
+		if (const auto error = checker.check(message))
+			reading.refuse(*error);
+		else
+			reading.take(message);
+	}
+}
+
+} // namespace queen::cli

@@ -1,0 +1,155 @@
+/*
+ * messages.cpp: chooses the reader for a file, and reads those that are plain bytes. See messages.h.
+ */
+#include "input/messages.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "input/json_file.h"
+#include "input/json_value.h"
+#include "input/table_file.h"
+#include "input/words.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+/* Bytes that are not UTF-8 are written as \xNN, so that different words stay different. */
+std::string
+word_of(std::string_view line, size_t number)
+{
+	std::string_view word;
+
+	for (; number > 0; number--)
+	{
+		line = trimmed(line);
+		word = line.substr(0, line.find_first_of(white_space));
+		line.remove_prefix(word.size());
+		if (word.empty())
+			break;
+	}
+	return is_utf8(word) ? std::string(word) : for_terminal(word);
+}
+
+void
+read_lines(Reading &reading)
+{
+	const std::vector<Field> &fields = reading.options.fields;
+	Message message = {0, {}, false, std::vector<std::string>(fields.size())};
+
+	reading.kind = "lines of text";
+	for (const Field &field : fields)
+		if (ordinal_of(field.name) == 0)
+			throw Error(fmt::format("{}: {} is read as lines of text, so this must be the number of a word, from 1",
+									field.as_given(), reading.in.bytes.name),
+						"If it is a table, say what is between its columns, as in --separator comma.");
+	while (const auto line = reading.in.next_line())
+	{
+		if (trimmed(line->text).empty())
+			continue;
+		message.line = line->number;
+		message.content = line->text.substr(0, line->text.find_last_not_of('\r') + 1);
+		for (size_t i = 0; i < fields.size(); i++)
+			message.values[i] = word_of(message.content, ordinal_of(fields[i].name));
+		reading.take(message);
+	}
+}
+
+void
+take_bytes(Reading &reading, std::string_view bytes)
+{
+	if (!reading.options.fields.empty())
+		throw UsageError("option " + reading.options.fields[0].option + " cannot be used for bytes");
+	reading.kind = "bytes";
+	reading.take({1, bytes, false});
+}
+
+/* Logs have escape sequences, and runs of zero bytes after a crash. */
+bool
+is_binary(std::string_view text)
+{
+	const size_t controls = std::count_if(text.begin(), text.end(), [](char byte) {
+		return (byte > 0 && byte < '\a') || (byte > '\r' && byte < '\x1b');
+	});
+
+	return 50 * controls > text.size();
+}
+
+/* The input has turned out to be no table and no JSON. */
+void
+check_for_text(const Reading &reading, const Sample &sample)
+{
+	const std::string &name = reading.in.bytes.name;
+	const std::string start = in_lower_case(trimmed(sample.lines[0]).substr(0, 20));
+	constexpr const char *hint =
+		"Say --input bytes to send it as one message, or --input lines for one from each line.";
+
+	if (reading.options.header_line)
+		throw Error(fmt::format("--header-line {}: {} does not look like a table", *reading.options.header_line, name),
+					"If it is one, say what is between its columns, as in --separator comma.");
+	if (is_binary(sample.text))
+		throw Error(name + " is not text", hint);
+	if (start.starts_with("<?xml") || start.starts_with("<html") || start.starts_with("<!doctype"))
+		throw Error(name + " is XML or HTML", hint);
+}
+
+} // namespace
+
+void
+read_messages(Reading &reading)
+{
+	const ReadOptions &options = reading.options;
+	Stream &in = reading.in;
+
+	in.longest = largest_message;
+	if (options.kind == InputKind::bytes)
+	{
+		while (in.more())
+			;
+		return take_bytes(reading, in.window());
+	}
+
+	const Sample sample = take_sample(in, options);
+
+	reading.kind = "empty";
+	if (sample.lines.empty())
+		return;
+	if (options.kind == InputKind::lines)
+		return read_lines(reading);
+	if (options.kind == InputKind::ndjson)
+		return read_ndjson(reading);
+	if (options.kind == InputKind::json || (options.kind == InputKind::unknown && looks_like_json(sample)))
+		return read_json(reading, sample);
+	if (options.root)
+		throw Error(fmt::format("--root {} is for JSON, which {} is not", *options.root, in.bytes.name));
+	if (const std::optional<Layout> layout = find_layout(reading, sample))
+		return read_table(reading, *layout);
+	check_for_text(reading, sample);
+	reading.notes.emplace_back("each line is a message of bytes, because this is neither JSON nor a table");
+	read_lines(reading);
+}
+
+void
+read_message(Reading &reading, const std::string &text)
+{
+	Message message = {1, text};
+
+	if (reading.options.kind == InputKind::bytes)
+		return take_bytes(reading, text);
+	reading.kind = "JSON";
+	if (std::optional<Error> error = JsonChecker(reading).check(message))
+	{
+		if (error->hint.empty())
+			error->hint =
+				"A JSON string needs its quotes, as in '\"hello\"'. Say --input bytes to send the text as it is.";
+		throw Error(std::move(*error));
+	}
+	reading.take(message);
+}
+
+} // namespace queen::cli

@@ -1,0 +1,89 @@
+/*
+ * messages.h: the messages in a file as people have it: JSON, a table or lines of text. docs/files.md has the rules.
+ */
+#ifndef QUEEN_CLI_INPUT_MESSAGES_H
+#define QUEEN_CLI_INPUT_MESSAGES_H
+
+#include <vector>
+
+#include "input/stream.h"
+
+namespace queen::cli
+{
+
+/* The server takes no larger message. */
+inline constexpr size_t largest_message = size_t{256} << 20;
+
+/* A value that is to be taken from each message. */
+struct Field
+{
+	std::string option; /* that asks for it, for messages */
+	std::string name;	/* a path of names, the name or number of a column, or the number of a word */
+
+	std::string
+	as_given() const
+	{
+		return option + " " + name;
+	}
+};
+
+enum class InputKind
+{
+	unknown,
+	json,
+	ndjson,
+	csv,
+	lines,
+	bytes,
+};
+
+/* What the user has said. The rest is found out. */
+struct ReadOptions
+{
+	InputKind kind = InputKind::unknown;
+	std::string encoding;
+	char separator = 0;
+	bool has_quotes = true;
+	std::optional<std::int64_t> header_line;
+	std::optional<std::string> root;
+	std::vector<Field> fields;
+
+	/* Decide from what a slow pipe has brought so far, rather than wait for more. */
+	bool is_in_a_hurry = false;
+
+	/* Put the members of a message in jsonb's order, which spares the server a sixth of its parsing. */
+	bool sorts_members = false;
+};
+
+struct Message
+{
+	std::int64_t line = 0; /* where it begins */
+	std::string_view content;
+	bool is_json = true;
+	std::vector<std::string> values; /* of the fields; empty where the message has none */
+};
+
+struct Reading
+{
+	Stream &in;
+	const ReadOptions &options;
+	std::function<void(const Message &)> take;
+
+	/* Gets what is wrong with one message. If it returns, the reading goes on with the next. */
+	std::function<void(const Error &)> refuse;
+
+	/* These are filled in on the way. */
+	std::string kind;				/* in words */
+	std::vector<std::string> names; /* that a field can have */
+	std::vector<std::string> notes; /* what the user should know */
+};
+
+/* Throws if the input is ambiguous, or so broken that the next message cannot be found. */
+void read_messages(Reading &reading);
+
+/* The only message is this text: a JSON value, unless the options ask for bytes. */
+void read_message(Reading &reading, const std::string &text);
+
+} // namespace queen::cli
+
+#endif

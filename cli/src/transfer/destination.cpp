@@ -1,0 +1,195 @@
+/*
+ * destination.cpp: the queue that "queen send" sends to. See destination.h.
+ */
+#include "transfer/destination.h"
+
+#include <arpa/inet.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using Batch = std::span<const Outgoing>;
+using Part = std::string Outgoing::*;
+
+constexpr Oid bytea_oid = 17;
+constexpr Oid text_oid = 25;
+
+bool
+any_has(Batch batch, Part part)
+{
+	return std::any_of(batch.begin(), batch.end(), [&](const Outgoing &one) { return !(one.*part).empty(); });
+}
+
+/* In the binary format, which neither side has to escape. An empty route or key is null. */
+std::string
+array_of(Batch batch, Part part, Oid type)
+{
+	std::string array;
+	const auto add = [&](size_t number) {
+		const std::uint32_t swapped = htonl(static_cast<std::uint32_t>(number));
+
+		array.append(reinterpret_cast<const char *>(&swapped), sizeof(swapped));
+	};
+
+	for (const size_t word : {size_t{1}, size_t{1}, size_t{type}, batch.size(), size_t{1}})
+		add(word);
+	for (const Outgoing &one : batch)
+	{
+		add((one.*part).empty() && part != &Outgoing::content ? UINT32_MAX : (one.*part).size());
+		array += one.*part;
+	}
+	return array;
+}
+
+/* A call for each message: push_batch takes only one partition, and is no faster. */
+Statement
+single_calls(const Destination &to, Batch batch, bool is_json)
+{
+	const bool has_routes = any_has(batch, &Outgoing::route);
+	const bool has_keys = any_has(batch, &Outgoing::dedup_key);
+	Statement statement(has_keys ? Sql("SELECT NULL, ") : Sql("SELECT 0, "));
+
+	statement.sql(batch.size() == 1 ? Sql("(queen.") : Sql("count(queen."))
+		.sql(to.is_work ? Sql("enqueue") : Sql("push"))
+		.sql(is_json ? Sql("(") : Sql("_bytes("))
+		.value(to.queue)
+		.sql(is_json ? Sql(", content::jsonb") : Sql(", content"))
+		.named("headers", to.headers)
+		.named("delay", to.delay)
+		.named("deliver_at", to.deliver_at)
+		.named("priority", to.priority)
+		.named("ttl", to.ttl)
+		.named("on_duplicate", to.on_duplicate);
+	if (has_routes)
+		statement.sql(to.is_work ? Sql(", key => route") : Sql(", partition => route"));
+	if (has_keys)
+		statement.sql(", dedup_key => dedup_key");
+	/* in the select list, unnest stores no copy of its rows */
+	statement.sql(")) FROM (SELECT unnest(")
+		.binary(array_of(batch, &Outgoing::content, is_json ? text_oid : bytea_oid))
+		.sql(is_json ? Sql("::text[]) AS content") : Sql("::bytea[]) AS content"));
+	if (has_routes)
+		statement.sql(", unnest(").binary(array_of(batch, &Outgoing::route, text_oid)).sql("::text[]) AS route");
+	if (has_keys)
+		statement.sql(", unnest(")
+			.binary(array_of(batch, &Outgoing::dedup_key, text_oid))
+			.sql("::text[]) AS dedup_key");
+	statement.sql(") batch");
+	return statement;
+}
+
+/* The fastest way, for jobs that need none of what enqueue_batch lacks. */
+Statement
+batch_of_jobs(const Destination &to, Batch batch)
+{
+	Statement statement("SELECT 0, count(*) FROM queen.enqueue_batch(");
+	std::string messages = "[";
+	std::string keys = "[";
+
+	for (const Outgoing &one : batch)
+	{
+		messages.append(one.content) += ',';
+		if (one.route.empty())
+			keys += "null";
+		else
+			append_json_string(keys, one.route);
+		keys += ',';
+	}
+	messages.back() = keys.back() = ']';
+	statement.value(to.queue).sql(", ").value(std::move(messages)).named("priority", to.priority).named("ttl", to.ttl);
+	statement.named("on_duplicate", to.on_duplicate);
+	if (any_has(batch, &Outgoing::route))
+		statement.named("keys", keys);
+	statement.sql(")");
+	return statement;
+}
+
+void
+add_field(std::string &job, const char *name, const std::string &text)
+{
+	job.append(",\"").append(name).append("\":");
+	append_json_string(job, text);
+}
+
+Statement
+many_jobs(const Destination &to, Batch batch, bool is_json)
+{
+	const std::pair<const char *, const OptionalText &> options[] = {{"delay", to.delay},
+																	 {"deliver_at", to.deliver_at},
+																	 {"priority", to.priority},
+																	 {"ttl", to.ttl},
+																	 {"on_duplicate", to.on_duplicate}};
+	std::string common = to.headers ? ",\"headers\":" + *to.headers : "";
+	std::string jobs = "[";
+
+	for (const auto &[name, value] : options)
+		if (value)
+			add_field(common, name, *value);
+	if (to.max_attempts != 0)
+		common += ",\"max_attempts\":" + std::to_string(to.max_attempts);
+	for (const Outgoing &one : batch)
+	{
+		if (is_json)
+			jobs.append("{\"message\":").append(one.content);
+		else
+		{
+			jobs += "{\"payload\":\"\\\\x";
+			for (const unsigned char byte : one.content)
+				(jobs += "0123456789abcdef"[byte >> 4]) += "0123456789abcdef"[byte & 15];
+			jobs += '"';
+		}
+		if (!one.route.empty())
+			add_field(jobs, "key", one.route);
+		if (!one.dedup_key.empty())
+			add_field(jobs, "dedup_key", one.dedup_key);
+		jobs.append(common).append("},");
+	}
+	jobs.back() = ']';
+
+	Statement statement(batch.size() == 1 ? Sql("SELECT duplicate::int, message_id")
+										  : Sql("SELECT count(*) FILTER (WHERE duplicate), NULL"));
+
+	statement.sql(" FROM queen.enqueue_many(").value(to.queue).sql(", ").value(std::move(jobs)).sql(")");
+	return statement;
+}
+
+} // namespace
+
+/* A producer may call nothing that describes a queue. But an empty batch fails in a way that tells. */
+OptionalText
+kind_for_sending(Connection &connection, const std::string &queue)
+{
+	const Transaction never_committed(connection);
+
+	connection.run(Statement("SELECT set_config('queen.auto_create', 'off', true), set_config('queen_send.queue', ")
+					   .value(queue)
+					   .sql(", true)"));
+	/* caught in the server, whose log would otherwise get an error for every run */
+	connection.run(R"(DO $$
+		BEGIN
+			PERFORM queen.enqueue_batch(current_setting('queen_send.queue'), '[]');
+			PERFORM set_config('queen_send.kind', 'work', true);
+		EXCEPTION
+			WHEN wrong_object_type THEN PERFORM set_config('queen_send.kind', 'log', true);
+			WHEN undefined_object THEN PERFORM set_config('queen_send.kind', '', true);
+		END $$)");
+	return connection.run("SELECT nullif(current_setting('queen_send.kind'), '')").value().optional();
+}
+
+Statement
+send_statement(const Connection &connection, const Destination &to, Batch batch, bool is_json)
+{
+	if (to.is_work && is_json && batch.size() > 1 && !to.headers && !to.delay && !to.deliver_at &&
+		to.max_attempts == 0 && !any_has(batch, &Outgoing::dedup_key))
+		return batch_of_jobs(to, batch);
+	return to.is_work && !connection.is_before_1_2() ? many_jobs(to, batch, is_json) : single_calls(to, batch, is_json);
+}
+
+} // namespace queen::cli

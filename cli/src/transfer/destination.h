@@ -1,0 +1,47 @@
+/*
+ * destination.h: the queue that "queen send" sends to, and the statement that sends a batch there.
+ */
+#ifndef QUEEN_CLI_TRANSFER_DESTINATION_H
+#define QUEEN_CLI_TRANSFER_DESTINATION_H
+
+#include <span>
+
+#include "db/connection.h"
+
+namespace queen::cli
+{
+
+struct Outgoing
+{
+	std::int64_t line;
+	std::string content;
+	std::string route;	   /* the partition or the key; empty for none */
+	std::string dedup_key; /* empty for none */
+};
+
+/* The options hold for all messages, and are the server's to check. */
+struct Destination
+{
+	std::string queue;
+	bool is_work = false;
+	bool needs_creating = false; /* the first message will not create it */
+	std::string route;			 /* for messages without one of their own */
+	OptionalText headers;		 /* as the server has printed them */
+	OptionalText delay;
+	OptionalText deliver_at;
+	OptionalText priority;
+	OptionalText ttl;
+	OptionalText on_duplicate;
+	std::int64_t max_attempts = 0;
+};
+
+/* "log", "work", or nothing if there is no such queue. Needs only the right to send to it. */
+OptionalText kind_for_sending(Connection &connection, const std::string &queue);
+
+/* Its row has the number of duplicates, which is null if the server does not tell, and the id of a single message. */
+Statement send_statement(const Connection &connection, const Destination &to, std::span<const Outgoing> batch,
+						 bool is_json);
+
+} // namespace queen::cli
+
+#endif

@@ -1,0 +1,444 @@
+"""How queen send reads files as people have them. --dry-run shows it, and needs no server."""
+import bz2
+import codecs
+import csv
+import gzip
+import io
+import json
+import lzma
+import os
+import random
+import subprocess
+import sys
+import tarfile
+import tempfile
+import traceback
+import zipfile
+from pathlib import Path
+
+from harness import PATIENCE, contains, equal, test, tests
+
+FOLDER = tempfile.TemporaryDirectory()
+ROWS = [{"id": "007", "customer": "Anna Müller", "city": "Köln", "sum": "1,50"},
+        {"id": "008", "customer": "Bo \"B\" Li", "city": "York; UK", "sum": "=1+1"},
+        {"id": "009", "customer": "Anna Müller", "city": "Bonn\nam Rhein", "sum": "12345678901234567890.10"}]
+GOOD = '{"a": 1}\n'
+
+
+def table(separator, rows=ROWS, end="\r\n"):
+    """The rows as a spreadsheet writes them."""
+    def cell(text):
+        return '"' + text.replace('"', '""') + '"' if any(c in text for c in f'{separator}"\n') else text
+
+    return "".join(separator.join(map(cell, row)) + end for row in [list(rows[0]), *(row.values() for row in rows)])
+
+
+def run(name, content, *options, key=None, status=0):
+    """The name "-" is a pipe."""
+    content = content if isinstance(content, bytes) else content.encode()
+    if name != "-":
+        Path(FOLDER.name, name).write_bytes(content)
+    done = subprocess.run(["queen", "send", "q", name, "--dry-run", *options, *(["--key-from", key] if key else [])],
+                          input=content if name == "-" else b"", cwd=FOLDER.name, capture_output=True, timeout=PATIENCE,
+                          env={**os.environ, "PGHOST": FOLDER.name})
+    assert done.returncode == status, f"{name} {content[:200]!r} {options}: status {done.returncode}, {done.stderr!r}"
+    return done
+
+
+def column(name):
+    return lambda *arguments, **options: [json.loads(line)[name] for line in run(*arguments, **options).stdout.splitlines()]
+
+
+messages, keys, lines = column("message"), column("key"), column("line")
+
+
+def payloads(*arguments, **options):
+    return [bytes.fromhex(text[2:]) for text in column("payload")(*arguments, **options)]
+
+
+def notes(*arguments, **options):
+    return run(*arguments, **options).stderr.decode()
+
+
+def fails(parts, *arguments, status=1, **options):
+    contains(notes(*arguments, status=status, **options), *parts)
+
+
+@test
+def arrays():
+    """JSON: an array, joined arrays, and the line in which each message begins"""
+    for indent in (None, 0, 2):
+        equal(messages("a.json", json.dumps(ROWS, indent=indent)), ROWS)
+        equal(messages("-", json.dumps(ROWS, indent=indent)), ROWS)
+    equal(messages("-", "```json\n" + json.dumps({"rows": ROWS}, indent=1) + "\n```\n"), ROWS)
+    equal(lines("a.json", '[\n{"a": 1},\n\n{"a":\n2}, {"a": 3}]'), [2, 4, 5])
+    equal(messages("a.json", '[{"a": 1}]\n[{"a": 2}, {"a": 3},]'), [{"a": 1}, {"a": 2}, {"a": 3}])
+
+
+@test
+def borders():
+    """JSON: messages across the borders of buffers stay whole, wherever they are cut"""
+    draw = random.Random(1)
+    events = [{"n": n, "text": "é\\\"}]" * draw.randrange(200)} for n in range(2000)]
+    equal(messages("a.json", json.dumps(events, ensure_ascii=False)), events)
+    events = [{"a": [True, None, -1.5e-7, "é\\\"\n"]}, {"b": {}}]
+    text = json.dumps({"n": {"m": events}}, ensure_ascii=False)
+    for cut in range(len(text)):
+        equal(messages("a.json", "{" + " " * ((1 << 18) - cut) + text[1:]), events)
+
+
+@test
+def wrapped():
+    """JSON: an array inside an object is taken if it is all there is, and else the user is asked"""
+    equal(messages("a.json", json.dumps({"events": ROWS})), ROWS)
+    equal(messages("-", json.dumps({"hits": {"hits": ROWS}}, indent=1)), ROWS)
+    text = json.dumps({"count": 3, "results": ROWS, "links": [{"next": 2}]})
+    fails(["--root results for the 3 objects", "--root links for the 1 object", "--root . "], "a.json", text)
+    fails(["--root results", "--root . "], "a.json", json.dumps({"count": 3, "results": ROWS}))
+    fails(["--root events"], "a.json", '{"events": []}')
+    equal(messages("a.json", text, "--root", "results"), ROWS)
+    equal(messages("a.json", text + text, "--root", ".results"), ROWS + ROWS)
+    equal(messages("a.json", text, "--root", "."), [json.loads(text)])
+    equal(messages("a.json", '{"n": 0, "r\\u00e9s": []}', "--root", "rés"), [])
+    fails(["--root nothing", "has nothing there"], "a.json", text, "--root", "nothing")
+    fails(["--root x is for JSON"], "a.csv", table(","), "--root", "x")
+
+
+@test
+def wrapped_large():
+    """JSON: what follows a large array in its object is not left out silently"""
+    array = json.dumps([{"text": "x" * 100000}] * 100)
+    contains(notes("-", '{"events": %s}' % array, "--format", "table"), "would send 100 messages")
+    for rest in (', "next": 2}', '}\n{"events": []}'):
+        fails(["--root events"], "-", '{"events": %s%s' % (array, rest), "--format", "table")
+
+
+@test
+def objects():
+    """JSON: objects one after the other keep the arrays in them"""
+    equal(messages("a.json", '{"id": 1, "tags": ["x"], "more": []}'), [{"id": 1, "tags": ["x"], "more": []}])
+    events = [{"items": [{"a": 1}]}, {"items": [{"a": 2}]}]
+    for name, count in (("a.ndjson", 2), ("-", 2), ("a.ndjson", 1)):
+        equal(messages(name, "\n".join(map(json.dumps, events[:count]))), events[:count])
+    text = "\r\n" + "\r\n\r\n".join(map(json.dumps, ROWS))
+    equal((messages("a.ndjson", text), lines("a.ndjson", text)), (ROWS, [2, 4, 6]))
+    equal(messages("a.ndjson", "\n".join(json.dumps(row, indent=1) for row in ROWS)), ROWS)
+    for between in (",\n", "", " ", "\r", "\n\ufeff", "\n\x1e"):
+        equal(messages("a.txt", between.join(map(json.dumps, ROWS))), ROWS)
+
+
+@test
+def other_values():
+    """JSON: values that are no objects need --input, which says what an array is"""
+    for text in ("[1, 2]\n[3]\n", '["a"]', "[\n1\n]"):
+        fails(["expected a JSON object", "--input json", "--input ndjson"], "-", text)
+    equal(messages("-", '[1, [2], "x", null]\n[3]\n', "--input", "json"), [1, [2], "x", None, 3])
+    equal(messages("-", '[1, [2]]\n\n"x"\n3', "--input", "ndjson"), [[1, [2]], "x", 3])
+    equal(messages("-", '{"ids": [1, 2], "n": 2}', "--input", "json", "--root", "ids"), [1, 2])
+    for text in ("1, 2", "1] [2", "1]", "tru", "01", '"a" "b"'):
+        fails(["line 1: invalid JSON"], "-", text, "--input", "ndjson")
+
+
+@test
+def json_keys():
+    """JSON: numbers are not converted, and a field is a path"""
+    text = '{"a": 12345678901234567890.10, "b": 1e400, "c": 7.0, "d": -123456789012345678901234567890}'
+    contains(run("a.ndjson", text, key="a").stdout.decode(), text, '"12345678901234567890.10"')
+    text = ('{"u": {"id": 7}, "a.b": "x", "a": {"b": "y"}} {"u": {"id": 7.0}} {"u": {"id": "\\u0037"}} {"u": {"id": true}} '
+            '{"u": null} {"u": {"id": ""}}')
+    equal(keys("a.ndjson", text, "--key", "none", key="u.id"), ["7", "7", "7", "true", "none", "none"])
+    equal(keys("a.ndjson", text, "--key", "none", key="a.b")[0], "x")
+    contains(notes("a.ndjson", text, "--key", "none", key="u.id"), "2 messages without a value")
+    fails(["line 1", "--key-from u leads to an object", "u.id"], "a.ndjson", text, key="u")
+    text = '[{"u": {"id": 7}, "b": 1, "c": []}]'
+    fails(["line 1", "--key-from user", "There are u.id, b.", "--key names"], "a.json", text, key="user")
+    fails(["--key-from user: no message has", "There are u.id, b."], "a.json", text, "--key", "none", key="user")
+
+
+@test
+def json_mistakes():
+    """JSON: a mistake is named with its line"""
+    for text, parts in (
+            (GOOD + '\n{"a": 1 "b": 2}', ["line 3", 'invalid JSON at "b": 2']),
+            (GOOD + '{"a":\n 1\n "b": 2}', ["line 4", "begins in line 2"]),
+            (GOOD + "[1]", ["line 2", "expected a JSON object", "[1]"]),
+            (GOOD + "started\n", ["line 2", "started"]),
+            (GOOD + '{"a": NaN}', ["line 2", "NaN", "null"]),
+            (GOOD + '{"a": "x', ["line 2", "complete?"]),
+            (GOOD + '{"a": "x\n' + GOOD, ["line 2", "ends in the string"]),
+            (GOOD + '{"a": 1\n' + GOOD, ["line 2", "ends before its object"]),
+            (GOOD + '{"a": "C:\\data"}', ["line 2", "escape"]),
+            (GOOD + '{"a": "x\ty"}', ["line 2", "0x09"]),
+            (GOOD + '{"a": "\\u0000"}', ["line 2", "cannot store \\u0000"]),
+            (GOOD + '{"a": "\\ud800"}', ["line 2", "escape"]),
+            (GOOD + '{"a": [1}]', ["line 2", "invalid JSON"]),
+            (GOOD + '{"a": 1,}', ["line 2", "invalid JSON"]),
+            (GOOD + '{"a": }', ["line 2", "invalid JSON"]),
+            ("{'a': 1}", ["line 1", "invalid JSON"]),
+            ("a warning\n" + GOOD + GOOD, ["line 1", "a warning"]),
+            ("[" + GOOD, ["line 1", "complete?"]),
+            ('{"events": [{"a": 1}', ["line 1", "complete?"]),
+            ("[" + GOOD + GOOD + "]", ["line 2", "] is missing"]),
+            ('{"a": ' * 100000, ["line 1"]),
+            ('{"a": ' * 100000 + "1" + "}" * 100000, ["too many nested"]),
+            ("[" * 100000 + GOOD, ["too many nested"])):
+        fails(parts, "-", text)
+
+
+@test
+def skipping():
+    """--skip-bad loses only the bad lines, and stops where it cannot tell where the next message begins"""
+    bad = ['{"a": 1', '{"a": "x', '{"a": [1,', "[INFO] started", '{"a": 1}, "b": {"c": 1}}', '{"a": x}', "}", '{"a":']
+    text = GOOD * 3 + "".join(line + "\n" + GOOD for line in bad)
+    equal(lines("-", text, "--skip-bad"), [1, 2, 3, *range(5, 20, 2)])
+    equal(notes("-", text, "--skip-bad").count("skipped standard input, line"), len(bad))
+    equal(messages("-", '[{"a": x}, 5,\n{"a": 1}]', "--skip-bad"), [{"a": 1}])
+    fails(["line 3"], "-", '{\n "a": [\n  {"b": "x},\n  {"b": 2}\n ]\n}', "--skip-bad")
+    equal(lines("a.csv", b'a,b\n1,"x"y\n2,\xfc\n3,\0\n4,z\n', "--skip-bad"), [5])
+    fails(["line 2", "goes on to line 3"], "a.csv", 'a,b\n1,"x\n2,"y"\n', "--skip-bad")
+    fails(["every message"], "a.json", "x\ny\n", "--skip-bad")
+
+
+@test
+def separators():
+    """tables: each usual separator, whatever the file is called"""
+    for separator in ",;\t|":
+        for name in ("a.csv", "a.txt", "-"):
+            equal(messages(name, table(separator)), ROWS)
+        equal(keys("a.csv", table(separator), key="customer"), [row["customer"] for row in ROWS])
+    equal(lines("a.csv", table(",", ROWS[2:] + ROWS[:2]) + ",,,\r\n\r\n1,2"), [2, 4, 5, 8])
+    equal(messages("a.csv", "id,tags,note\n1,a;b,x\n2,c;d\n3,e;f\n")[1:], [{"id": "2", "tags": "c;d"}, {"id": "3", "tags": "e;f"}])
+    equal(messages("a.csv", "May, 2026\n\nid;sum\n1;1,50\n2;2,50\n"), [{"id": "1", "sum": "1,50"}, {"id": "2", "sum": "2,50"}])
+    equal(messages("a.csv", "name\nAnn\nBob\n"), [{"name": "Ann"}, {"name": "Bob"}])
+    equal(messages("a.csv", "id;name\n1;\n2;\n"), [{"id": "1", "name": ""}, {"id": "2", "name": ""}])
+
+
+@test
+def separator_is_asked():
+    """tables: two separators that fit equally well are not guessed"""
+    text = "a;b,c;d\n1;2,3;4\n"
+    equal(messages("a.csv", text, key="d"), [{"a": "1", "b,c": "2,3", "d": "4"}])
+    fails(["--separator comma or --separator semicolon"], "a.csv", text)
+    equal(messages("a.csv", text, "--separator", "comma"), [{"a;b": "1;2", "c;d": "3;4"}])
+    fails(["--separator dot", "comma, semicolon, tab, pipe"], "a.csv", text, "--separator", "dot", status=2)
+    for text in ("17,Ann\n18,Bob\n", "id,name\n"):
+        fails(["--input csv", "--input lines"], "-", text)
+
+
+@test
+def table_keys():
+    """tables: a field is a column's name or number"""
+    for key in ("customer", "2", " Customer "):
+        equal(keys("a.csv", table(";"), key=key)[1], "Bo \"B\" Li")
+    for key in ("client", "0", "5"):
+        fails([f"--key-from {key}", "id, customer, city, sum", "1 to 4"], "a.csv", table(";"), key=key)
+    equal(keys("a.csv", "2,id\n,1\nx ,2\n", "--key", "none", key="2"), ["none", "x"])
+    fails(["no message has", "id, name"], "a.csv", "id,name\n1,\n2,\n", "--key", "none", key="name")
+    for text in ("Sales of May\n\nid, name\n1, Ann\n", "name, id\nAnn, 1\n"):
+        equal(set(messages("a.txt", text)), {None})
+        equal(messages("a.txt", text, key="name"), [{"id": "1", "name": "Ann"}])
+
+
+@test
+def column_names():
+    """tables: missing and repeated names, short and long rows, spaces"""
+    text = "id,name,,name\n1,Ann,x,y\n2,Bob,,\n"
+    equal(messages("a.csv", text), [{"id": "1", "name": "Ann", "column 3": "x", "name (2)": "y"},
+                                    {"id": "2", "name": "Bob", "name (2)": ""}])
+    fails(["2 columns of that name", "--key-from 2 or --key-from 4"], "a.csv", text, key="name")
+    equal(messages("a.csv", "id,\"full\nname\",\n1,x,\n"), [{"id": "1", "full name": "x"}])
+    text = "id,name,city\n1\n2,Bob,Ulm,x,,y\n3,Cy,Bonn,,\n"
+    equal(messages("a.csv", text), [{"id": "1"}, {"id": "2", "name": "Bob", "city": "Ulm", "column 4": "x", "column 6": "y"},
+                                    {"id": "3", "name": "Cy", "city": "Bonn"}])
+    contains(notes("a.csv", text), "1 row with fewer cells than there are columns (first in line 2)", "1 row with more cells")
+    equal(messages("a.csv", "id, name, city\n1, \"Li, Bo\", York\n"), [{"id": "1", "name": "Li, Bo", "city": "York"}])
+    equal(messages("a.csv", "id,name\n1, Bo\n"), [{"id": "1", "name": " Bo"}])
+    equal(messages("a.txt", " id \t name\n1\tAnn\n"), [{"id": "1", "name": "Ann"}])
+
+
+@test
+def above_the_names():
+    """tables: sep= lines, titles, Markdown's fences, joined files"""
+    for separator in ";!":
+        equal(messages("a.csv", f"sep={separator}\r\n" + table(separator)), ROWS)
+    for title in ("Sales of May\r\n\r\n", "Sales of May;;;\r\n;;;\r\n", "\r\n", '"Sales\nof May"\r\n'):
+        for name in ("a.csv", "-"):
+            equal(messages(name, title + table(";")), ROWS)
+        equal("what is above is left out" in notes("a.csv", title + table(";")), bool(title.strip()))
+    equal(messages("a.csv", "```csv\n" + table(",") + "```\n"), ROWS)
+    equal(messages("a.csv", table(",") + table(",")), ROWS + ROWS)
+    equal(messages("a.csv", 2 * ("\ufeff" + table(","))), ROWS + ROWS)
+
+
+@test
+def names_are_asked():
+    """tables: a first row that may or may not have the names is not guessed"""
+    text = "by,Ann\n" + table(",")
+    fails(["line 1 (by, Ann)", "line 2 (id, customer, city, sum)", "--header-line 1 or --header-line 2"], "a.csv", text)
+    equal(messages("a.csv", text, "--header-line", "2"), ROWS)
+    equal(messages("a.csv", text, key="customer"), ROWS)
+    fails(["--header-line 9"], "a.csv", text, "--header-line", "9")
+    text = "17,Ann\n18,Bob\n"
+    for data in (text, "17,Ann\n", "ann@example.com\nbob@example.com\n", "Ann,paid\nBob,paid\n"):
+        fails(["line 1", "--header-line 1 if", "--header-line 0 if"], "a.csv", data)
+    expected = [{"column 1": "17", "column 2": "Ann"}, {"column 1": "18", "column 2": "Bob"}]
+    equal(messages("a.csv", text, "--header-line", "0", key="2"), expected)
+    equal(messages("a.csv", "sep=,\n" + text, "--header-line", "0"), expected)
+    equal(messages("a.csv", text, "--header-line", "1"), [{"17": "18", "Ann": "Bob"}])
+
+
+@test
+def units_and_totals():
+    """tables: a row of units or of totals is not sent silently"""
+    rows = [{"id": "1", "name": "Ann", "sum": "2.50"}, {"id": "2", "name": "Bo", "sum": "4"}]
+    text = "id,name,sum\n,,EUR\n1,Ann,2.50\n2,Bo,4\n"
+    fails(["line 2", "units", "--header-line 1", "--resume-after 1"], "a.csv", text)
+    equal(messages("a.csv", text, "--header-line", "1", "--resume-after", "1"), rows)
+    text = table(",", rows) + "Total,,6.50\r\n,,\r\n"
+    fails(["line 4", "totals", "--header-line 1", "--skip-bad"], "a.csv", text)
+    equal(messages("a.csv", text, "--skip-bad"), rows)
+    equal(lines("a.csv", text, "--header-line", "1"), [2, 3, 4])
+    equal(lines("a.csv", "firm,city,sum\nTotal,,1\nShell,,2\nTotal,Paris,3\n"), [2, 3, 4])
+
+
+@test
+def quotes():
+    """tables: quotes that do not fit, and the line ends of old Macs"""
+    fails(["line 3", "never closed"], "a.csv", "id,name\n1,Ann\n2,\"Bob\n3,Cy\n")
+    fails(["line 2", "written twice", "--no-quotes"], "a.csv", "id,size\n1,\"5\" wide\"\n")
+    equal(messages("a.csv", "id,size\n1,5\" wide\n"), [{"id": "1", "size": "5\" wide"}])
+    equal(messages("a.tsv", 'id\ttext\n1\t"Hi" she said\n', "--no-quotes"), [{"id": "1", "text": '"Hi" she said'}])
+    equal(messages("a.csv", table(",", end="\r")), ROWS)
+    fails(["line 3:", "0xFC"], "a.csv", b"id,name\r1,Ann\r2,M\xfcller\r")
+
+
+@test
+def logs():
+    """text: logs are lines, although they have commas"""
+    for line in ('10.0.0.{n} - - [24/Dec/2026:13:35:00 +0000] "GET / HTTP/1.1" 200 1 "-" "Mozilla/5.0 (X11; Linux) '
+                 'AppleWebKit/537.36 (KHTML, like Gecko)"', "2026-12-24 10:00:00,00{n} INFO started",
+                 "Dec 24 10:00:0{n} host app[{n}]: started, listening", "[Thu Dec 24 13:35:0{n} 2026] [error] no such file, sorry",
+                 "INFO,started,{n}", "level=info msg=started, n={n}", "{n}"):
+        raw = [line.replace("{n}", str(n)).encode() for n in range(1, 5)]
+        equal(payloads("a.log", b"\n".join(raw)), raw)
+        equal(keys("a.log", b"\n".join(raw), key="1"), [text.split()[0].decode() for text in raw])
+    for text in ("Hello, world\nGood, then\n", "INFO,started,web\nINFO,stopped,mail\n"):
+        equal(messages("a.txt", text), [None, None])
+
+
+@test
+def text_lines():
+    """text: bytes stay as they are, and a field is the number of a word"""
+    text = b"a M\xfcller\r\n\r\nb M\xe4ller \nc\n"
+    equal(payloads("a.txt", text), [b"a M\xfcller", b"b M\xe4ller ", b"c"])
+    equal(keys("a.txt", text, "--key", "none", key="2"), ["M\\xfcller", "M\\xe4ller", "none"])
+    equal(lines("a.txt", text), [1, 3, 4])
+    equal((payloads("a.txt", "a 1\rb 2\r"), lines("a.txt", "a 1\rb 2\r")), ([b"a 1", b"b 2"], [1, 2]))
+    fails(["--key-from user", "number of a word", "--separator"], "a.log", "a b\nc d\n", key="user")
+    fails(["--key-from 7: no message"], "a.log", "a b\nc d e\n", "--key", "none", key="7")
+    equal(payloads("a.csv", "a,b\n1,2\n", "--input", "lines"), [b"a,b", b"1,2"])
+    packed = gzip.compress(b"a\r\n")
+    equal(payloads("a.gz", packed, "--input", "bytes"), [packed])
+
+
+@test
+def unicode():
+    """encodings: UTF-8, UTF-16 and UTF-32 are recognized"""
+    texts = {"a.csv": table(";"), "a.txt": table("\t"), "-": json.dumps(ROWS, indent=1)}
+    for mark, encoding in ((b"", "utf-8"), (codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"),
+                           (codecs.BOM_UTF16_BE, "utf-16-be"), (b"", "utf-16-le"), (b"", "utf-16-be"),
+                           (codecs.BOM_UTF32_LE, "utf-32-le"), (codecs.BOM_UTF32_BE, "utf-32-be")):
+        for name, text in texts.items():
+            equal(messages(name, mark + text.encode(encoding), key="id"), ROWS)
+        equal(payloads("a.log", mark + "one ä\r\ntwo\r\n".encode(encoding)), ["one ä".encode(), b"two"])
+    fails(["line 2", "middle of a character"], "a.csv", "a,b\n1,2".encode("utf-16")[:-1])
+
+
+@test
+def other_encodings():
+    """encodings: others have to be named"""
+    rows = [{"id": "1", "name": "x" * 100}] * 3000 + [{"id": "2", "name": "Müller"}]
+    for name, text, line in (("a.csv", table(",", rows), 3002),
+                             ("a.ndjson", "\n".join(json.dumps(row, ensure_ascii=False) for row in rows), 3001)):
+        raw = text.encode("windows-1252")
+        fails([f"line {line}:", "0xFC", "--encoding windows-1252", "Müller"], name, raw)
+        equal(messages(name, raw, "--encoding", "windows-1252"), rows)
+    for encoding, text in (("latin_1", "ü"), ("latin-1", "ü"), ("cp1252", "€"), ("mac_roman", "ü"), ("shift_jis", "日本"),
+                           ("utf-16-le", "日本"), ("utf-8-sig", "ü"), ("iso8859_15", "€"), ("euc_kr", "한")):
+        equal(payloads("a.log", text.encode(encoding), "--encoding", encoding), [text.encode()])
+    fails(["line 2", "0x81"], "a.log", b"a\nb\x81", "--encoding", "windows-1252")
+    for encoding in ("ansi8", "ascii//IGNORE"):
+        fails([f"--encoding {encoding}", "windows-1252"], "a.csv", "a,b\n", "--encoding", encoding, status=2)
+
+
+@test
+def packed():
+    """packed files are unpacked, also from a pipe, and refused if they are not whole"""
+    text = table(",").encode()
+    for pack in (gzip.compress, bz2.compress, lzma.compress):
+        equal(messages("a.csv.gz", pack(text)), ROWS)
+        equal(messages("-", pack(text[:50]) + pack(text[50:])), ROWS)
+        equal(messages("-", pack(b"")), [])
+        for length in (12, 60, -3):
+            fails(["could not unpack a.csv.gz", "truncated"], "a.csv.gz", pack(text)[:length])
+    equal(messages("a.csv.gz", text), ROWS)
+    equal(payloads("-", "BZh is a word\n"), [b"BZh is a word"])
+
+
+@test
+def foreign():
+    """workbooks, archives and other binary files are refused"""
+    for member, parts in (("[Content_Types].xml", ["Excel workbook", "CSV"]), ("mimetype", ["OpenDocument", "CSV"])):
+        with zipfile.ZipFile(data := io.BytesIO(), "w") as archive:
+            archive.writestr(member, "application/vnd.oasis.opendocument.spreadsheet")
+        fails(parts, "a.csv", data.getvalue())
+    with tarfile.open(fileobj=(data := io.BytesIO()), mode="w:gz") as archive:
+        archive.addfile(tarfile.TarInfo("a.csv"))
+    fails(["tar archive"], "a.tgz", data.getvalue())
+    fails(["not text", "--input bytes"], "a.jpg", random.Random(1).randbytes(5000))
+    fails(["XML or HTML"], "a.xls", "<html>\n<table>\n")
+
+
+@test
+def empty():
+    """input without messages is no error"""
+    for content in (b"", b"\n \n", codecs.BOM_UTF8, "id,name\n", "[]"):
+        contains(notes("a.json" if content == "[]" else "a.csv", content), "would send 0 messages")
+
+
+@test
+def random_tables():
+    """random tables in random dialects come back equal"""
+    draw = random.Random(33)
+    pieces = ["a", "Zoë", "日本", "😀", " ", ",", ";", "\t", "|", '"', "'", "\n", "\r\n", "\\", "007", "1,5", "=1", "\x1b"]
+    for _ in range(150):
+        names = ["id", *draw.sample(["name", "city", "Größe", "unit price", "note"], draw.randint(1, 5))]
+        rows = [{name: str(n) if name == "id" else "".join(draw.choices(pieces, k=draw.randrange(5))) for name in names}
+                for n in range(draw.randint(1, 30))]
+        separator, end = draw.choice(",;\t|"), draw.choice(["\n", "\r\n", "\r"])
+        quoting = draw.choice([csv.QUOTE_MINIMAL, csv.QUOTE_ALL])
+        text = draw.choice(["", "", f"sep={separator}{end}", f"Report{end}{end}"])
+        for cells in [names, *(row.values() for row in rows)]:
+            csv.writer(line := io.StringIO(), delimiter=separator, quoting=quoting).writerow(cells)
+            text += line.getvalue()[:-2] + end + draw.choice([""] * 8 + [end, separator * len(names) + end])
+        data = text.removesuffix(draw.choice(["", end])).encode(draw.choice(["utf-8", "utf-8-sig", "utf-16", "utf-16-be"]))
+        got = messages(draw.choice(["a.csv", "-"]), draw.choice([bytes, gzip.compress])(data))
+        assert got == rows, f"{text!r} was read as {got!r}"
+
+
+def main():
+    """As the harness's, but without a database for each test."""
+    failed = False
+    for function in tests:
+        title = f"read: {function.__doc__}"
+        if os.environ.get("ONLY", "") in title:
+            try:
+                function()
+                print("ok", title, flush=True)
+            except Exception:
+                failed = True
+                print("not ok", title, traceback.format_exc(), sep=" ", flush=True)
+    sys.exit(failed)
+
+
+main()

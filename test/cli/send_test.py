@@ -1,0 +1,257 @@
+"""queen send with a server: what arrives, what does not, and what it says."""
+import json
+import signal
+import subprocess
+import tempfile
+import types
+from pathlib import Path
+
+from harness import PATIENCE, Database, Pooler, contains, equal, main, test, until
+
+KINDS = ("log", "work")
+MANY = 12000  # more than two batches
+
+
+def numbered(count, bad=None):
+    return "".join((bad or {}).get(n, f'{{"user": {{"id": "u{n % 7}"}}, "n": {n}}}') + "\n" for n in range(1, count + 1))
+
+
+def arrived(db, kind, columns="(message ->> 'n')::int", queue=None):
+    """In the order of each partition, or of the work queue."""
+    source = ("queen.pop(%s, 'g' || md5(random()::text), 100000, max_partitions => 100)" if kind == "log" else
+              "queen.messages JOIN (SELECT log_id FROM queen.queues WHERE name = %s) q USING (log_id) ORDER BY enqueue_order")
+    return [row[0] if len(row) == 1 else row for row in db.sql(f"SELECT {columns} FROM {source}", queue or kind)]
+
+
+def create(db):
+    for kind in KINDS:
+        db.sql("SELECT queen.create_queue(%s, %s)", kind, kind)
+
+
+def route(kind):
+    return "--partition" if kind == "log" else "--key"
+
+
+def start(db, *arguments):
+    return subprocess.Popen(["queen", "send", *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                            stderr=subprocess.PIPE, env=db.environment, bufsize=0)
+
+
+def sends_everything(db, **environment):
+    for kind in KINDS:
+        result, = db.rows("send", kind, "--create", kind, route(kind) + "-from", "user.id", input=numbered(MANY), **environment)
+        equal(result, {"queue": kind, "sent": MANY, "duplicates": 0, "skipped": 0, "resume_after": MANY, "message_id": None})
+        got = arrived(db, kind, ("partition" if kind == "log" else "headers ->> 'queen_key'") + ", (message ->> 'n')::int")
+        equal(sorted(got, key=lambda row: row[0]), sorted((f"u{n % 7}", n) for n in range(1, MANY + 1)))
+        db.queen("send", "h" + kind, "--create", kind, "--headers", '{"h": 1}', input=numbered(2), **environment)
+        equal(arrived(db, kind, "headers", "h" + kind), [{"h": 1}, {"h": 1}])
+        contains(db.error("send", kind, input=numbered(9, {5: "{\"n\": 1e999999}"}), **environment), "line 5: ")
+
+
+@test
+def order(db):
+    """a file arrives whole, in its order for each partition or key"""
+    sends_everything(db)
+
+
+@test
+def old_version(_):
+    """against version 1.1"""
+    db = Database(version="1.1")
+    sends_everything(db)
+    contains(db.error("send", "work", input="text"), "needs version 1.2")
+    contains(db.error("send", "work", "-m", "1", "--max-attempts", "2"), "needs version 1.2")
+
+
+@test
+def pooled(db):
+    """through a pooler"""
+    with tempfile.TemporaryDirectory() as directory:
+        pooler = Pooler(directory, types.SimpleNamespace(port=db.value("SHOW port")))
+        try:
+            sends_everything(db, PGHOST="127.0.0.1", PGPORT=str(pooler.port))
+        finally:
+            pooler.stop()
+
+
+@test
+def one_message(db):
+    """one message, as JSON or as bytes, with its id"""
+    create(db)
+    for kind in KINDS:
+        result, = db.rows("send", kind, "-m", '"hello"')
+        equal(arrived(db, kind, "message_id::text, message"), [(result["message_id"], "hello")])
+        db.queen("send", kind, "-m", "null")
+        db.queen("send", kind, "-m", "hello", "--input", "bytes")
+        db.queen("send", kind, "--input", "bytes", input=bytes(range(256)))
+        db.queen("send", kind, "--input", "bytes")
+        db.queen("send", kind, input=b"a\xff\nb \\\n")
+        equal(arrived(db, kind, "message::text, encode(payload, 'hex')")[1:],
+              [("null", None), (None, b"hello".hex()), (None, bytes(range(256)).hex()), (None, ""), (None, "61ff"), (None, "62205c")])
+        contains(db.queen("send", kind, "-m", "1", "--format", "table").stdout.decode(), f"sent 1 message to {kind}: ")
+    contains(db.error("send", "log", "-m", "hello"), "invalid JSON", "--input bytes")
+    contains(db.error("send", "log", '{"a": 1}', status=2), "--message")
+
+
+@test
+def unchanged(db):
+    """numbers and text arrive unchanged"""
+    create(db)
+    texts = ['{"long": 12345678901234567890.10, "b": 1e400 , "a": "é\\"\\\\\\n😀\\ud83d\\ude00", "b": [1.0, {"z": 1, "y": 2}]\t}',
+             '{"\\u0061": 1, "a": 2, "": 3}', "{}", '{ "a" : "}" }']
+    for kind in KINDS:
+        db.queen("send", kind, input="\n".join(texts))
+        db.queen("send", kind, "--input", "csv", input='zip;n;"a ""b"""\n007;1,50;"x\r\n\\y"\n1\n')
+        expected = [*texts, json.dumps({"zip": "007", "n": "1,50", 'a "b"': "x\r\n\\y"}), '{"zip": "1"}']
+        equal(arrived(db, kind, "message::text"), [db.value("SELECT %s::jsonb::text", text) for text in expected])
+
+
+@test
+def options(db):
+    """priority, ttl, attempts, delay and headers"""
+    create(db)
+    db.queen("send", "work", "--priority", "high", "--ttl", "1h", "--key", "k", input=numbered(2))
+    db.queen("send", "work", "--priority", "low", "--ttl", "1h", "--max-attempts", "3", "--headers", '{"a": 1}', input=numbered(2))
+    equal(db.sql("SELECT priority, key, max_attempts = 3, headers -> 'a', expires_at - enqueued_at = '1h' FROM queen.list_jobs('work')"),
+          2 * [("high", "k", False, None, True)] + 2 * [("low", None, True, 1, True)])
+    for kind in KINDS:
+        db.queen("send", "later" + kind, "--create", kind, "--delay", "1h", input=numbered(2))
+        db.queen("send", "later" + kind, "--create", kind, "--deliver-at", "2100-01-01", input=numbered(1))
+        equal(db.value("SELECT count(*) FROM queen.list_timers(%s)", "later" + kind), 3)
+    db.queen("send", "log", "--delay", "1ms", input=numbered(2500))
+    assert until(lambda: len(arrived(db, "log")) == 2500)
+    equal(arrived(db, "log"), list(range(1, 2501)))
+
+
+@test
+def bad_options(db):
+    """a bad option is not blamed on a line, and not skipped"""
+    create(db)
+    for arguments, part in ((["work", "--priority", "urgent"], "invalid priority"), (["log", "--delay", "soon"], "interval"),
+                            (["work", "--ttl", "x", "--delay", "1"], "ttl"), (["log", "--partition", "x" * 300], "255"),
+                            (["log", "--headers", "[1]"], "--headers"), (["work", "--headers", '{}, "key": 1'], "--headers"),
+                            (["log", "--key", "k"], "--partition"), (["work", "--partition-from", "n"], "--key-from"),
+                            (["log", "--partition", ""], "empty"), (["log", "--dedup-key", "k"], "--dedup-key-from"),
+                            (["log", "--input", "lines", "--root", "x"], "--root")):
+        for more in ([], ["--skip-bad"]):
+            error = db.error("send", *arguments, *more, input=numbered(3), status=2)
+            contains(error, part)
+            assert "line 1" not in error, error
+    equal(arrived(db, "log") + arrived(db, "work"), [])
+
+
+@test
+def mistyped(db):
+    """a queue is created only on request"""
+    contains(db.error("send", "odrers", input=numbered(3)), '"odrers" does not exist', "--create")
+    contains(db.error("send", "q", "--create", "work", input=numbered(3, {3: "x"})), "line 3")
+    equal(db.sql("SELECT queue FROM queen.list_queues()"), [])
+    for kind in KINDS:
+        for _ in range(2):
+            db.queen("send", kind, "--create", kind, "-m", '{"n": 1}', PGOPTIONS="-c queen.auto_create=off")
+        equal(arrived(db, kind), [1, 1])
+    contains(db.error("send", "log", "--create", "work", "-m", "1"), "is a log queue")
+
+
+@test
+def few_rights(db):
+    """a producer of one queue can send to it, and to no other"""
+    create(db)
+    for kind, other in (KINDS, KINDS[::-1]):
+        db.sql(f"CREATE ROLE sends_{kind} LOGIN; SELECT queen.grant_producer('sends_{kind}', '{kind}')")
+        db.queen("send", kind, input=numbered(2), PGUSER=f"sends_{kind}")
+        contains(db.error("send", other, "--skip-bad", input=numbered(2), PGUSER=f"sends_{kind}"), "permission denied")
+    equal([arrived(db, kind) for kind in KINDS], [[1, 2], [1, 2]])
+
+
+@test
+def all_or_nothing(db):
+    """a bad line is named and nothing is sent, even if only the server refuses it"""
+    create(db)
+    for kind in KINDS:
+        for line, bad in ((MANY, "{"), (7001, '{"user": {"id": "a"}, "n": 1e999999}'), (6000, '{"user": {"id": "a\\tb"}}'),
+                          (3, '{"user": {"id": "\\u0000"}}'), (9000, "{}")):
+            contains(db.error("send", kind, route(kind) + "-from", "user.id", input=numbered(MANY, {line: bad})),
+                     f"standard input, line {line}: ", "Nothing was sent.")
+        equal(arrived(db, kind), [])
+
+
+@test
+def skipping(db):
+    """--skip-bad sends each of the others once, in order"""
+    create(db)
+    bad = {1: '{"n": 1e999999}', 2: "x", 5001: '{"n": 1e999999}', 5002: '{"n": 1e999999}', MANY: '{"n": 1e999999}'}
+    for kind in KINDS:
+        done = db.queen("send", kind, "--skip-bad", input=numbered(MANY, bad))
+        result = json.loads(done.stdout)
+        equal((result["sent"], result["skipped"]), (MANY - len(bad), len(bad)))
+        contains(done.stderr.decode(), *(f"skipped standard input, line {line}: " for line in bad))
+        equal(arrived(db, kind), [n for n in range(1, MANY + 1) if n not in bad])
+
+
+@test
+def resuming(db):
+    """--commit-every says where to go on, and --resume-after goes on there"""
+    create(db)
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory, "a.ndjson")
+        for kind, bad in zip(KINDS, ("{", '{"n": 1e999999}')):
+            path.write_text(numbered(50, {27: bad}))
+            done = db.queen("send", kind, path, "--commit-every", "10", status=1)
+            contains(done.stderr.decode(), "line 27", "--resume-after 20")
+            equal((json.loads(done.stdout)["resume_after"], arrived(db, kind)), (20, list(range(1, 21))))
+            path.write_text(numbered(50))
+            equal(db.rows("send", kind, path, "--resume-after", "20")[0]["sent"], 30)
+            equal(arrived(db, kind), list(range(1, 51)))
+        contains(db.error("send", "log", path, "--resume-after", "51"), "has only 50 messages")
+
+
+@test
+def duplicates(db):
+    """dedup keys drop messages, or name the line"""
+    create(db)
+    for kind in KINDS:
+        db.queen("send", kind, "--dedup-key-from", "n", input=numbered(3))
+        result, = db.rows("send", kind, "--dedup-key-from", "n", input=numbered(5))
+        equal((result["sent"], result["duplicates"]), (2, 3) if kind == "work" else (5, None))
+        equal(arrived(db, kind), [1, 2, 3, 4, 5])
+    db.sql("""SELECT queen.create_queue('strict', 'log', '{"dedup": "error"}')""")
+    for arguments in (["strict"], ["new", "--create", "work", "--on-duplicate", "error"]):
+        contains(db.error("send", *arguments, "--dedup-key-from", "n", input=numbered(5100, {5050: '{"n": 7}'})), "line 5050: ")
+
+
+@test
+def slow_pipe(db):
+    """with --commit-every, messages from a slow pipe get out while it is open"""
+    create(db)
+    for kind, lines in (("log", [b'{"n": 1, "a": [{}]}\n', b'{"n": 2}\n{"n"', b": 3}\n"]), ("work", [b"n,m\n1,x\n", b"2,x\n3", b",x\n"])):
+        with start(db, kind, "--commit-every", "1000") as process:
+            for count, line in enumerate(lines, 1):
+                process.stdin.write(line)
+                assert until(lambda: len(arrived(db, kind)) == count), line
+            process.send_signal(signal.SIGINT)
+            equal(process.wait(PATIENCE), 130)
+        equal(arrived(db, kind), [1, 2, 3])
+
+
+@test
+def cut_short(db):
+    """Ctrl-C or a lost connection sends nothing"""
+    create(db)
+    backend = "FROM pg_stat_activity WHERE application_name = 'queen' AND datname = current_database()"
+    for status in (130, 3):
+        with start(db, "work") as process:
+            process.stdin.write(numbered(MANY).encode())
+            assert until(lambda: db.value(f"SELECT count(backend_xid) {backend}"))
+            if status == 130:
+                process.send_signal(signal.SIGINT)
+            else:
+                db.sql(f"SELECT pg_terminate_backend(pid, 60000) {backend}")
+                process.stdin.close()
+            equal(process.wait(PATIENCE), status)
+            contains(process.stderr.read().decode(), "Nothing was sent.")
+        assert until(lambda: not db.value(f"SELECT count(*) {backend}"))
+        equal(arrived(db, "work"), [])
+
+
+main()
