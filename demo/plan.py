@@ -9,8 +9,8 @@ from typing import Any, FrozenSet, List, NamedTuple, Optional, Tuple
 import psycopg2
 
 from common import QUEUE, connect
+from events import NO_KEY, Event, InputError, Source
 from partition import MOST_PARTITIONS, SHARED_PARTITIONS
-from source import NO_KEY, Event, InputError, Source
 
 LIVE_SECONDS = 8  # how long a small input is stretched to
 LIVE_MOST = 40000  # events that are few enough for that
@@ -88,8 +88,6 @@ def prepare(source: Source) -> Plan:
     connection.commit()
 
     total, total_bytes, no_key = load_expected(connection, source)
-    if source.has_key and no_key == total:
-        raise InputError(source.no_such_key())
     cursor.execute("SELECT count(DISTINCT key) FROM demo.expected")
     keys = cursor.fetchone()[0]
 

@@ -12,9 +12,9 @@ from multiprocessing.connection import Connection
 from typing import Any, List, Optional, Tuple
 
 from common import QUEUE, Busy, Counters, connect
+from events import Source
 from partition import partition_of
 from plan import Plan
-from source import Source
 
 Row = Tuple[int, str, Optional[str], Optional[bytes]]  # number, partition, message, payload
 

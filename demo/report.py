@@ -6,9 +6,8 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from common import CONSUMERS, PRODUCERS, QUEUE
+from events import Source
 from plan import Plan
-from source import Source
-from source.event import listed
 
 if TYPE_CHECKING:
     from run import Run
@@ -72,16 +71,16 @@ def introduce(source: Source, plan: Plan) -> None:
     """What the input is, and what will happen to it."""
     print()
     keys = f"{count(plan.keys, 'key')} (key: {source.key_name})"
-    if not source.has_key:
-        keys = f"no KEY, so all in one partition; KEY may be {listed(source.key_choices(), 8)}"
+    if not source.key_name:
+        keys = f"no KEY, so all in one partition; KEY may be {source.fields}"
     row("Input", f"{', '.join(source.files)} ({source.kind})", f"{count(plan.total, 'event')} with {keys}")
-    if plan.no_key and source.has_key:
+    if plan.no_key and source.key_name:
         row("", f"{count(plan.no_key, 'event')} without a key: together in one partition")
-    for note in source.notes():
+    for note in source.notes:
         row("", note)
     row("Pace", f"{plan.rate:,.0f} events/s, like live events; RATE=0 for no limit" if plan.rate else "no limit")
     print()
-    partitions = "one partition for each key" if source.has_key else "one partition"
+    partitions = "one partition for each key" if source.key_name else "one partition"
     if plan.shared:
         partitions = f"{plan.keys:,} keys share {plan.partitions:,} partitions"
     row("Queue", f'"{QUEUE}": {partitions}; order is kept within a partition')

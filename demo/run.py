@@ -5,6 +5,7 @@ end checks and sums up what happened.
 """
 
 import ctypes
+import io
 import multiprocessing
 import os
 import signal
@@ -19,10 +20,10 @@ import report
 from checks import Checks
 from common import CONSUMERS, PRODUCERS, Counters, connect
 from consumer import LEASE_TIME, Audit, Counter
+from dpkg import DpkgLog
+from events import InputError, Source, file_source
 from plan import Plan, prepare
 from producer import produce, read_input
-from source import InputError, Options, Source, open_source
-from source.event import print_anything
 
 PR_SET_PDEATHSIG = 1  # of prctl(2)
 GIVE_UP_AFTER = 30  # seconds without any progress
@@ -145,7 +146,7 @@ class Run:
 def main() -> int:
     # with a handler, daemon processes are ended with their parent
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    source = open_source(os.environ.get("INPUT", ""), Options.from_environment())
+    source = file_source(os.environ["INPUT"]) if os.environ.get("INPUT") else DpkgLog()
     plan = prepare(source)
     report.introduce(source, plan)
 
@@ -175,7 +176,9 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    print_anything()
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            stream.reconfigure(errors="backslashreplace")  # for what the locale cannot show
     try:
         sys.exit(main())
     except InputError as error:

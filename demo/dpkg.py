@@ -6,9 +6,7 @@ import os
 import re
 from typing import Dict, Iterator, List
 
-from .event import Event, InputError, Source
-from .file import InputFile
-from .lines import Text
+from events import OPTIONS, Event, InputError, Source
 
 DPKG_LOG = "/var/log/dpkg.log"
 
@@ -16,32 +14,25 @@ DPKG_LOG = "/var/log/dpkg.log"
 class DpkgLog(Source):
     """dpkg.log with its rotated predecessors, oldest first, as JSON; the key is package:architecture."""
 
-    kind = "log of the package manager"
-    has_key = True
-    key_name = "package:architecture"
-
     def __init__(self) -> None:
         def age(path: str) -> int:
             number = re.search(r"\.(\d+)(\.gz)?$", path)
             return int(number.group(1)) if number else 0
 
+        given = ", ".join(f"{name}={os.environ[name]}" for name in OPTIONS if os.environ.get(name))
+        if given:
+            raise InputError(f"{given} needs INPUT=file; the default input has its own key")
         files = sorted(glob.glob(DPKG_LOG + "*"), key=age, reverse=True)
-        self.files = [path for path in files if os.path.getsize(path)]
+        super().__init__([path for path in files if os.path.getsize(path)], ["--input=lines"], "package:architecture")
         if not self.files:
             raise InputError(f"there is no {DPKG_LOG} here, or it is empty: name a file, as in\n"
                              "  make demo INPUT=events.ndjson KEY=user.id\n  make demo INPUT=access.log KEY=1")
 
     def events(self) -> Iterator[Event]:
-        number = 0
-        for path in self.files:
-            for event in Text(InputFile(path), "").events():
-                number += 1
-                entry = self.parse((event.payload or b"").decode("utf-8", "replace").replace("\0", "\ufffd").split())
-                message = json.dumps(entry, ensure_ascii=False)
-                yield Event(number, event.line, entry.get("package", "dpkg"), message, None)
-
-    def no_such_key(self) -> str:
-        return f"{DPKG_LOG} names no package"
+        for event in super().events():
+            entry = self.parse((event.payload or b"").decode("utf-8", "replace").replace("\0", "\ufffd").split())
+            yield event._replace(key=entry.get("package", "dpkg"), message=json.dumps(entry, ensure_ascii=False), payload=None)
+        self.kind = "log of the package manager"
 
     @staticmethod
     def parse(word: List[str]) -> Dict[str, str]:
