@@ -66,6 +66,20 @@ class Visitor:
         assert answer.status == 303, answer.text
         return self.get(answer.headers["Location"])
 
+    def crawl(self, *start):
+        """{link: answer} for all that links lead to, with one link for each path, queue and set of parameters."""
+        waiting, shapes, answers = list(start), set(), {}
+        while waiting:
+            link = html.unescape(waiting.pop())
+            path, _, query = link.partition("?")
+            shape = (path, *((name, name in ("do", "queue", "name") and value)
+                             for name, value in sorted(urllib.parse.parse_qsl(query))))
+            if shape not in shapes:
+                shapes.add(shape)
+                answers[link] = self.get(link)
+                waiting += re.findall(r' (?:href|src|action|formaction)="(/[^"#]*)', answers[link].body)
+        return answers
+
     def log_in(self, role, password, **headers):
         return self.post("/login", {"role": role, "password": password}, **headers)
 
@@ -105,6 +119,19 @@ class Site:
 
     def connect(self):
         return socket.create_connection(("127.0.0.1", self.port), timeout=PATIENCE)
+
+
+def fill(database):
+    """Both kinds of queue, with a waiting message and a failed one each, and a timer."""
+    database.sql("""SELECT queen.create_queue('mail', 'work'), queen.create_queue('orders', 'log')""")
+    database.sql("""SELECT queen.enqueue_batch('mail', '[{"to": "ann"}, {"to": "bob"}]'), queen.push('orders', '{}')""")
+    database.sql("SELECT queen.fail(message_id, receipt, 'no such address') FROM queen.dequeue('mail')")
+    database.sql("SELECT queen.nack(lease, error => 'no such product') FROM queen.pop('orders', 'billing')")
+    database.sql("SELECT queen.schedule('mail', 'reminder', '{}', delay => '1 day')")
+
+
+def is_paused(database, **connection):
+    return database.value("SELECT paused FROM queen.describe_queues('mail')", **connection)
 
 
 def add_role(database, name, *grants):

@@ -20,6 +20,29 @@ def dead(db, queue="mail"):
 
 
 @test
+def counted(db):
+    """it shows the count and the SQL, does no more than it has shown, and returns with the outcome, once"""
+    kill(db, 3)
+    with Site(db) as site:
+        visitor = site.visitor()
+        target = RETRY + "&back=%2Fdead%3Fqueue%3Dmail"
+        contains(visitor.get(target).text, "3 dead letters", "SELECT queen.retry_dead('mail'")
+        form = visitor.form(target)
+        kill(db, 2)
+        done = visitor.post(target, form)
+        equal((done.headers["Location"], dead(db)), ("/dead?queue=mail", 2))
+        for page in (site.visitor().get("/"), visitor.get("/", X_Queen_Refresh="1")):
+            assert "Retried" not in page.text
+        contains(visitor.outcome(done).text, "Retried 3 dead letters.")
+        assert "Retried" not in visitor.outcome(done).text
+        contains(site.log(), 'role "postgres", retry-dead on queue "mail": Retried 3 dead letters.')
+
+        again = visitor.outcome(visitor.post(target, form))
+        contains(again.body, 'class="notice warning"', "Nothing was changed.")
+        equal(dead(db), 2)
+
+
+@test
 def way_back(db):
     """it returns only to one of the pages"""
     kill(db, 1)

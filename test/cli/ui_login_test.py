@@ -1,12 +1,27 @@
 """queen ui where visitors log in as database roles. Roles outlast a test's database, so each test has its own."""
-import re
 import tempfile
 
 from harness import contains, equal, main, test, until
-from site_harness import PAUSE, Site, add_role, address, sessions
+from site_harness import PAUSE, Site, add_role, address, fill, is_paused, sessions
 
 ADMIN = "grant_admin(%s)"
 PUBLIC = "https://ops.example.com"
+
+
+@test
+def own_rights(db):
+    """each visitor has their own connection and rights, and is told which right is missing"""
+    db.sql("SELECT queen.create_queue('mail', 'work')")
+    add_role(db, "ann", ADMIN)
+    add_role(db, "bob", "grant_producer(%s)")
+    with Site(db, "--login") as site:
+        equal((site.token, sessions(db)), ("", 0))
+        ann, bob = site.visitor("ann"), site.visitor("bob")
+        refused = bob.confirm(PAUSE)
+        equal(refused.status, 403)
+        contains(refused.text, "bob@", "needs the admin right")
+        contains(ann.outcome(ann.confirm(PAUSE)).text, "ann@", 'Paused queue "mail".')
+        equal(sessions(db, "usename NOT IN ('ann', 'bob')"), 0)
 
 
 @test
@@ -19,12 +34,10 @@ def tenants(db):
     db.sql("SELECT queen.create_queue('mail', 'work')", **shop)
     with Site(db, "--login") as site:
         visitor = site.visitor("shop")
-        for page in ("/", "/queues", "/messages", "/dead", "/schedules"):
-            assert "payroll" not in visitor.get(page).body, page
+        equal([link for link, answer in visitor.crawl("/").items() if "payroll" in answer.body], [])
         equal(visitor.get(address("/action", do="cancel-jobs", queue="payroll", all="yes")).status, 404)
         visitor.confirm(PAUSE)
-    query = "SELECT paused FROM queen.describe_queues() WHERE queue = 'mail'"
-    equal((db.value(query), db.value(query, **shop)), (False, True))
+    equal((is_paused(db), is_paused(db, **shop)), (False, True))
 
 
 @test
@@ -85,6 +98,26 @@ def throttle(db):
         equal([status("eve", "eve's", "192.0.2.2") for _ in range(6)], [303] * 6)
         equal([status(f"role{n}", "", "192.0.2.3") for n in range(21)], [401] * 20 + [429])
         equal([status("fay", "", f"203.0.113.{n}") for n in range(101)], [401] * 100 + [429])
+
+
+@test
+def proxy(db):
+    """behind a proxy, links have the prefix, the cookie is secure, and only the public origin may post"""
+    fill(db)
+    add_role(db, "gus", ADMIN)
+    with Site(db, "--public-url", "https://OPS.example.com:443/queen/") as site:
+        equal(site.address, f"{PUBLIC}/queen/")
+        visitor = site.stranger()
+        equal(visitor.log_in("gus", "gus's", Origin=f"http://127.0.0.1:{site.port}").status, 403)
+        answer = visitor.log_in("gus", "gus's", Host="ops.example.com")
+        equal(answer.headers["Location"], "/queen/")
+        contains(answer.headers["Set-Cookie"], "__Secure-queen", "; Path=/queen;", "; Secure")
+        equal(visitor.get("/queen/", Host="example.com").status, 421)
+        # the proxy may take the prefix off, or not
+        equal([visitor.get(target).status for target in ("/queen", "/queen" + PAUSE, PAUSE)], [200] * 3)
+        links = visitor.crawl("/queen/")
+        equal([link for link in links if not link.startswith("/queen/")], [])
+        contains({link.partition("?")[0] for link in links}, "/queen/message", "/queen/action", "/queen/logout")
 
 
 main()

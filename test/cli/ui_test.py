@@ -7,25 +7,12 @@ import subprocess
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Pooler, Postgres, contains, equal, main, test, until
+from harness import contains, equal, main, test, until
 from servers import AS_USER
-from site_harness import PAUSE, Answer, Site, address, locked, sessions
+from site_harness import PAUSE, Answer, Site, address, fill, is_paused, locked, sessions
 
-PAGES = ["/", "/queues", "/queue?name=mail", "/queue?name=orders", "/messages?queue=mail", "/messages?queue=orders",
-         "/dead", "/dead?queue=mail", "/schedules", "/schedules?queue=mail"]
 RETRY = address("/action", do="retry-dead", queue="mail", all="yes")
 ALL_QUEUES = "LOCK queen.queues"
-
-
-def fill(db):
-    db.sql("""SELECT queen.create_queue('mail', 'work'), queen.create_queue('orders', 'log')""")
-    db.sql("""SELECT queen.enqueue_batch('mail', '[{"to": "ann"}, {"to": "bob"}]'), queen.push('orders', '{}')""")
-    db.sql("SELECT queen.fail(message_id, receipt, 'no such address') FROM queen.dequeue('mail')")
-    db.sql("SELECT queen.nack(lease, error => 'no such product') FROM queen.pop('orders', 'billing')")
-
-
-def is_paused(db):
-    return db.value("SELECT paused FROM queen.describe_queues() WHERE queue = 'mail'")
 
 
 def raw(site, request):
@@ -46,7 +33,7 @@ def token(db):
         for guess in ("", site.token[:-1], site.token + "0", site.token + "%00", site.token.upper()):
             equal(stranger.get(f"/queues?token={guess}").status, 401)
             equal(stranger.post("/login", {"token": guess}).status, 401)
-        for page in (*PAGES, "/nowhere"):
+        for page in ("/", "/dead?queue=mail", PAUSE, "/nowhere"):
             answer = stranger.get(page, Cookie=f"queen-{site.port}={site.token}")
             equal((answer.status, db.name in answer.body, "no such" in answer.body), (401, False, False))
         equal(stranger.post(PAUSE, form).status, 401)

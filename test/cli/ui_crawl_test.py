@@ -1,0 +1,116 @@
+"""Every page that links lead to, under the conditions in which parts of it cannot work."""
+import contextlib
+import os
+import re
+import subprocess
+import tempfile
+
+from harness import Database, Pooler, Postgres, contains, equal, main, test
+from servers import AS_USER
+from site_harness import PAUSE, Site, add_role, fill, is_paused
+
+START = ("/", "/queue?name=mail", "/queue?name=orders", "/messages?queue=mail", "/dead?queue=mail", "/schedules?queue=mail")
+
+
+def crawl(visitor, *statuses):
+    """The pages. The target of a form is asked for without its fields, which may be refused."""
+    answers = visitor.crawl(*START)
+    equal([(link, answer.status, answer.text.split()[:80]) for link, answer in answers.items()
+           if answer.status not in (200, 303, *statuses) and link not in ("/action", "/logout")], [])
+    return {link: answer for link, answer in answers.items() if answer.status == 200 and "/assets/" not in link}
+
+
+def with_problems(pages):
+    return [link for link, page in pages.items() if 'warning problem"' in page.body]
+
+
+@test
+def read_only(db):
+    """with --read-only all pages show, none offers an action, none is done, and the server would refuse a write"""
+    fill(db)
+    with Site(db, "--read-only") as site:
+        visitor = site.visitor()
+        pages = crawl(visitor)
+        equal(with_problems(pages), [])
+        equal([link for link, page in pages.items() if re.search(r'/action\?|name="do"', page.body)], [])
+        equal(visitor.get(PAUSE).status, 403)
+
+        arguments, result = db.sql("SELECT pg_get_function_arguments(f), pg_get_function_result(f) "
+                                   "FROM to_regproc('queen.describe_queues') f")[0]
+        db.sql(f"""CREATE TABLE written (n int);
+                   ALTER FUNCTION queen.describe_queues RENAME TO described;
+                   CREATE FUNCTION queen.describe_queues({arguments}) RETURNS {result} LANGUAGE sql
+                   AS 'INSERT INTO public.written VALUES (1); SELECT * FROM queen.described($1)'""")
+        contains(visitor.get("/queue?name=mail").text, "in a read-only transaction")
+
+
+@test
+def read_only_form(db):
+    """with --read-only, a form with a valid CSRF token is refused too"""
+    fill(db)
+    add_role(db, "ann", "grant_admin(%s)")
+    with Site(db, "--read-only", "--login") as site:
+        visitor = site.visitor("ann")
+        answer = visitor.post(PAUSE, {"csrf": visitor.get("/").field("csrf"), "shown": "queue=mail"})
+        contains(answer.text, "these pages are read-only")
+        equal((answer.status, is_paused(db)), (403, False))
+
+
+@test
+def few_rights(db):
+    """a role with few rights or none gets no page that fails for another reason"""
+    fill(db)
+    for role, *grants in (("bob", "grant_consumer(%s, 'mail')"), ("cat", "grant_admin(%s, 'orders')"), ("dan",)):
+        add_role(db, role, *grants)
+    with Site(db, "--login") as site:
+        for role in ("bob", "cat", "dan"):
+            contains(crawl(site.visitor(role), 403, 404), "/")
+
+
+@test
+def old_version(_):
+    """against version 1.1, a page that cannot be shown names the update"""
+    db = Database(version="1.1")
+    db.sql("SELECT queen.create_queue('mail', 'work'), queen.enqueue('mail', '{}'), queen.push('orders', '{}')")
+    with Site(db) as site:
+        answers = site.visitor().crawl(*START)
+        equal([link for link, answer in answers.items() if answer.status >= 500 and "UPDATE" not in answer.text], [])
+        equal(answers["/"].status, 200)
+
+
+@test
+def pooled(db):
+    """pages and actions work through a pooler in transaction mode"""
+    fill(db)
+    server = Postgres()
+    os.environ["PGPORT"] = db.environment["PGPORT"] = str(server.port)
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
+        pooler = Pooler(directory, server)
+        stack.callback(pooler.stop)
+        for arguments in (["--read-only"], []):
+            visitor = stack.enter_context(Site(db, "-h", "127.0.0.1", "-p", str(pooler.port), *arguments)).visitor()
+            equal(with_problems(crawl(visitor)), [])
+        contains(visitor.outcome(visitor.confirm(PAUSE)).text, 'Paused queue "mail".')
+
+
+@test
+def standby(db):
+    """a standby without the preloaded library shows the pages, and says why it cannot act"""
+    fill(db)
+    folder = os.path.dirname(os.environ["QUEEN_SERVER_DATA"])
+
+    def run(*command):
+        subprocess.run([AS_USER, *command], cwd=folder, check=True)
+
+    run("pg_basebackup", "-h", folder, "-p", os.environ["PGPORT"], "-U", "postgres", "-D", "standby", "-RN", "-c", "fast")
+    run("pg_ctl", "-s", "-D", "standby", "-l", "standby.log", "-o", "-p 1 -c shared_preload_libraries=", "start")
+    try:
+        with Site(db, "-p", "1") as site:
+            visitor = site.visitor()
+            crawl(visitor)
+            contains(visitor.confirm(PAUSE).text, "read-only transaction")
+    finally:
+        run("pg_ctl", "-s", "-D", "standby", "-m", "immediate", "stop")
+
+
+main()
