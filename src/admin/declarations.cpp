@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "hotlist/xact_notes.h"
 #include "server/json.h"
 
 namespace queen
@@ -214,6 +215,29 @@ declaration_overrule(QueueRow *row, Jsonb *options)
 		(void) set_extra(row, configured_extra, configured);
 	}
 	queue_options_merge(row, changes);
+}
+
+Jsonb *
+declaration_overruled(const QueueRow *row)
+{
+	Jsonb *overruled = DatumGetJsonbP(jsonb_parse("{}"));
+
+	jsonb_each_member(DatumGetJsonbP(queue_options_jsonb(row)), [&](const char *name, JsonbValue *value) {
+		if (is_overruled(row, name))
+			overruled = jsonb_with(overruled, name, json_of(value));
+	});
+	return overruled;
+}
+
+void
+queue_write_options(QueueTable *queues, QueueRow *row)
+{
+	queue_write_locked(queues, row);
+	xact_notes_set_changed();
+	xact_notes_owe_queue(own_install_id(), row->queue_id);
+	/* the option may just have been turned on */
+	if (row->kind == QueueKind::work && row->options.notify)
+		xact_notes_tell_event(gate_key(News::notify, own_install_id(), 0));
 }
 
 } // namespace queen

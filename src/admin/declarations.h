@@ -24,6 +24,12 @@ bool declaration_merge(QueueRow *row, Jsonb *options, bool may_delete, bool repo
 /* Merge an admin's options into the row. They prevail over declared ones, and a null restores the declared value. */
 void declaration_overrule(QueueRow *row, Jsonb *options);
 
+/* The options that are an admin's, with their values. */
+Jsonb *declaration_overruled(const QueueRow *row);
+
+/* Write a locked row whose options have changed, and tell those who wait. */
+void queue_write_options(QueueTable *queues, QueueRow *row);
+
 } // namespace queen
 
 #endif

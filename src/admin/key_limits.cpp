@@ -3,8 +3,9 @@
  *
  * Raises. Locks: the queue's row, if a limit changes. Runs in backends; listing also on a standby.
  */
+#include "admin/key_limits.h"
+
 #include "limits/admission.h"
-#include "limits/overrides.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
@@ -89,9 +90,10 @@ merged(const QueueRow *queue, Override own, Jsonb *changes)
 	return own;
 }
 
-/* Leaves out what is inherited. */
+} // namespace
+
 Datum
-to_jsonb(const Override &own)
+key_options_jsonb(const Override &own)
 {
 	Jsonb *object = DatumGetJsonbP(jsonb_parse("{}"));
 
@@ -104,32 +106,16 @@ to_jsonb(const Override &own)
 	return JsonbPGetDatum(object);
 }
 
-} // namespace
-
-QUEEN_FUNCTION(queen_configure_key)
-QUEEN_FUNCTION(queen_list_key_limits)
-
-/* queen.configure_key(queue, key, options jsonb) returns jsonb */
-Datum
-queen_configure_key(PG_FUNCTION_ARGS)
+Override
+key_configure(Name queue_name, Name key, Jsonb *changes)
 {
+	const int64 hash = key_hash_of(key);
 	QueueTable queues;
 	QueueRow queue;
 	Override own;
-
-	guard_write("queen.configure_key()");
-
-	const Name name = queue_argument(fcinfo, Right::admin);
-	const Name key = name_argument(fcinfo, 1, "key");
-	const int64 hash = key_hash_of(key);
-
-	if (PG_ARGISNULL(2))
-		raise_null_argument("options");
-
-	Jsonb *changes = PG_GETARG_JSONB_P(2);
 	const auto is_change = [&](bool found) {
 		if (!found)
-			raise_unknown_queue(name);
+			raise_unknown_queue(queue_name);
 		check_work_queue(&queue);
 
 		const Override before = override_find(queue.queue_id, hash);
@@ -140,8 +126,8 @@ queen_configure_key(PG_FUNCTION_ARGS)
 
 	queue_table_open(&queues, RowExclusiveLock);
 	/* a call that changes nothing waits for nobody */
-	if (is_change(queue_find(&queues, setting_tenant(), name, &queue)) &&
-		is_change(queue_lock(&queues, setting_tenant(), name, &queue)))
+	if (is_change(queue_find(&queues, setting_tenant(), queue_name, &queue)) &&
+		is_change(queue_lock(&queues, setting_tenant(), queue_name, &queue)))
 	{
 		/* every dequeue would fail, whatever its key */
 		if (shared_ledger == nullptr && own != ledger::no_override)
@@ -154,7 +140,24 @@ queen_configure_key(PG_FUNCTION_ARGS)
 	for (const KeyOption &option : key_options)
 		if (own.*option.value == Override::inherited)
 			own.*option.value = per_key_options(&queue).*option.value;
-	return to_jsonb(own);
+	return own;
+}
+
+QUEEN_FUNCTION(queen_configure_key)
+QUEEN_FUNCTION(queen_list_key_limits)
+
+/* queen.configure_key(queue, key, options jsonb) returns jsonb */
+Datum
+queen_configure_key(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.configure_key()");
+
+	const Name name = queue_argument(fcinfo, Right::admin);
+	const Name key = name_argument(fcinfo, 1, "key");
+
+	if (PG_ARGISNULL(2))
+		raise_null_argument("options");
+	return key_options_jsonb(key_configure(name, key, PG_GETARG_JSONB_P(2)));
 }
 
 /* queen.list_key_limits(queue, key, after, max_rows) returns setof (key, options, changed_at, resume_after) */
@@ -187,7 +190,7 @@ queen_list_key_limits(PG_FUNCTION_ARGS)
 
 		/* only a row that was asked for by its key can fail this */
 		if (strcmp(TextDatumGetCString(key.datum), name_to_cstring(after)) > 0)
-			put_row(fcinfo, {key, datum_cell(to_jsonb(override_from_slot(scan.slot))),
+			put_row(fcinfo, {key, datum_cell(key_options_jsonb(override_from_slot(scan.slot))),
 							 slot_cell(scan.slot, key_limit_col_changed_at), key});
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);

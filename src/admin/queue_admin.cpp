@@ -4,7 +4,6 @@
  * Raises. Locks: a queue's row while its options change. Runs in backends.
  */
 #include "admin/declarations.h"
-#include "hotlist/xact_notes.h"
 #include "log/catalog/partitions.h"
 #include "queue/queues.h"
 #include "server/errors.h"
@@ -43,23 +42,12 @@ ensure_kind(QueueTable *queues, Name name, QueueKind kind, bool may_create, Queu
 }
 
 void
-write_options(QueueTable *queues, QueueRow *row)
-{
-	queue_write_locked(queues, row);
-	xact_notes_set_changed();
-	xact_notes_owe_queue(own_install_id(), row->queue_id);
-	/* the option may just have been turned on */
-	if (row->kind == QueueKind::work && row->options.notify)
-		xact_notes_tell_event(gate_key(News::notify, own_install_id(), 0));
-}
-
-void
 configure(QueueTable *queues, Name name, Jsonb *options, QueueRow *row)
 {
 	if (!queue_lock(queues, setting_tenant(), name, row))
 		raise_unknown_queue(name);
 	declaration_overrule(row, options);
-	write_options(queues, row);
+	queue_write_options(queues, row);
 }
 
 Jsonb *
@@ -97,7 +85,7 @@ declare(QueueTable *queues, Name name, QueueKind kind, Jsonb *options, Oid consu
 	if (is_new)
 		declaration_begin(&row, consumer);
 	if (declaration_merge(&row, options, may_delete, true) || is_new)
-		write_options(queues, &row);
+		queue_write_options(queues, &row);
 	return true;
 }
 

@@ -296,8 +296,7 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 {
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
-	Assert(!row->in_flight || message_is_postponed(row));
-	row->attempts = 0;
+	Assert(row->nulls[message_col_receipt]);
 	row->values[message_col_log_id] = Int64GetDatum(row->log_id);
 	row->values[message_col_order] = Int64GetDatum(row->order);
 	row->values[message_col_priority] = Int16GetDatum(row->priority);

@@ -133,7 +133,7 @@ void work_admission_open(Admission *admission, const QueueRow *queue);
 MarkKey message_mark(const MessageTable *messages, const MessageRow *row);
 int64 message_key(const MessageRow *row);
 
-/* Insert a READY or postponed message, at the latest when the table is closed. The commit wakes a waiter of queue_id. */
+/* Insert a message that has no receipt, at the latest when the table is closed. The commit wakes a waiter of queue_id. */
 void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
 
 /*

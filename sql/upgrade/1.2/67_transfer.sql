@@ -1,0 +1,4 @@
+-- Exports and imports.
+
+-- as installed: export_queue
+-- as installed: import_queue

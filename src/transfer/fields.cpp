@@ -1,0 +1,231 @@
+/*
+ * fields.cpp: the fields of each type of line, in the order in which they are written. See fields.h.
+ *
+ * Only constants.
+ */
+#include "transfer/fields.h"
+
+#include "message/dead_letters.h"
+#include "timer_store/timer_rules.h"
+#include "workqueue/history.h"
+
+namespace queen
+{
+
+namespace
+{
+
+using enum FieldKind;
+
+constexpr bool required = true;
+constexpr bool optional = false;
+
+/* Leaves room for all that will ever be pushed after it. */
+constexpr int64 most_offset = INT64CONST(1) << 62;
+
+/* Far above max_deliveries, and far from overflowing. */
+constexpr int64 most_deliveries = 1000000000;
+
+/* The fifth failure makes a timer a dead letter. */
+constexpr int64 most_timer_failures = 4;
+
+/* Finding a rule's next time takes a step for each, and cannot be interrupted. */
+constexpr int64 most_ahead = 1000000;
+
+static_assert(cron_line_next_id == rule_cols && most_line_columns > cron_line_next_id);
+static_assert(most_line_columns >= message_cols && most_line_columns >= dead_cols);
+
+constexpr Field queue_fields[] = {
+	{"format", queue_line_format, FieldKind::text, required},
+	{"version", queue_line_version, integer, required, 1, PG_INT32_MAX},
+	{"export_id", queue_line_export_id, uuid, required},
+	{"exported_at", queue_line_exported_at, time},
+	{"queue", queue_line_name, name, required},
+	{"kind", queue_line_kind, name, required},
+	{"created_at", queue_line_created_at, time},
+	{"options", queue_line_options, object},
+	{"declared", queue_line_declared, object},
+	{"paused", queue_line_paused, boolean},
+	{"first_offset", queue_line_first_offset, bigint, optional, 0, most_offset},
+};
+
+constexpr Field group_fields[] = {
+	{"consumer_group", group_line_name, name, required},
+	{"start_at", group_line_start_at, far_time},
+	{"paused", group_line_paused, boolean},
+	{"expires", group_line_expires, seconds, optional, USECS_PER_MINUTE, retention_most},
+};
+
+constexpr Field key_limit_fields[] = {
+	{"key", key_limit_line_key, name, required},
+	{"options", key_limit_line_options, object, required},
+};
+
+constexpr Field partition_fields[] = {
+	{"partition", partition_line_name, name, required},
+	{"first_offset", partition_line_first_offset, bigint, optional, 0, most_offset},
+	{"deleted_until", partition_line_deleted_until, time},
+};
+
+constexpr Field message_fields[] = {
+	{"partition", message_line_partition, name, required},
+	{"msg_offset", message_line_offset, bigint, required, 0, most_offset},
+	{"message_id", message_line_id, uuid, required},
+	{"enqueued_at", message_line_enqueued_at, time, required},
+	{"to_group_only", message_line_to_group_only, boolean},
+	{"headers", message_line_headers, object},
+	{"message", message_line_message, message},
+	{"payload", message_line_payload, payload},
+};
+
+constexpr Field position_fields[] = {
+	{"partition", position_line_partition, name, required},
+	{"consumer_group", position_line_group, name, required},
+	{"committed", position_line_committed, bigint, required, -1, most_offset},
+	{"has_completed", position_line_has_completed, boolean},
+	{"attempt_offset", position_line_attempt_offset, bigint, optional, -1, most_offset},
+	{"attempts", position_line_attempts, bigint, optional, 0, most_deliveries},
+	{"delivered_to", position_line_delivered_to, bigint, optional, -1, most_offset},
+	{"retry_at", position_line_retry_at, time},
+	{"last_error", position_line_last_error, FieldKind::text},
+};
+
+constexpr Field dedup_key_fields[] = {
+	{"partition", dedup_line_partition, name},
+	{"hash", dedup_line_hash, uuid, required},
+	{"message_id", dedup_line_message_id, uuid, required},
+	{"enqueued_at", dedup_line_at, time, required},
+};
+
+constexpr Field job_fields[] = {
+	{"message_id", message_col_id, uuid, required},
+	{"state", message_col_state, name, required},
+	{"priority", message_col_priority, priority, required},
+	{"attempts", message_col_attempts, smallint, required, 0, delivery_attempts_most},
+	{"enqueued_at", message_col_enqueued_at, time, required},
+	{"expires_at", message_col_expires_at, far_time, required},
+	{"ttl_chosen", message_col_ttl_chosen, boolean},
+	{"started_at", message_col_delivered_at, time},
+	{"run_at", message_col_visible_at, far_time},
+	{"last_error", message_col_last_error, FieldKind::text},
+	{"headers", message_col_headers, object},
+	{"message", message_col_message, message},
+	{"payload", message_col_payload, payload},
+};
+
+constexpr Field job_note_fields[] = {
+	{"message_id", note_line_message_id, uuid, required},
+	{"note", note_line_note, name, required},
+};
+
+constexpr Field finished_job_fields[] = {
+	{"message_id", finished_col_message_id, uuid, required},
+	{"state", finished_col_state, name, required},
+	{"priority", finished_col_priority, priority, required},
+	{"attempts", finished_col_attempts, smallint, required, 0, delivery_attempts_most},
+	{"enqueued_at", finished_col_enqueued_at, far_time, required},
+	{"started_at", finished_col_started_at, time},
+	{"finished_at", finished_col_finished_at, time, required},
+	{"pid", finished_col_pid, integer, optional, 0, PG_INT32_MAX},
+	{"application_name", finished_col_application_name, FieldKind::text},
+	{"role_name", finished_col_role_name, FieldKind::text},
+	{"last_error", finished_col_last_error, FieldKind::text},
+	{"result", finished_col_result, json},
+	{"headers", finished_col_headers, object},
+	{"message", finished_col_message, message},
+	{"payload", finished_col_payload, payload},
+};
+
+constexpr Field attempt_fields[] = {
+	{"message_id", attempt_col_message_id, uuid, required},
+	{"serial", attempt_col_serial, bigint, required, 1, most_offset},
+	{"attempt", attempt_col_attempt, integer, required, 0, most_deliveries},
+	{"outcome", attempt_col_outcome, name, required},
+	{"started_at", attempt_col_started_at, time},
+	{"ended_at", attempt_col_ended_at, time, required},
+	{"pid", attempt_col_pid, integer, optional, 0, PG_INT32_MAX},
+	{"application_name", attempt_col_application_name, FieldKind::text},
+	{"role_name", attempt_col_role_name, FieldKind::text},
+	{"error", attempt_col_error, FieldKind::text},
+};
+
+constexpr Field timer_fields[] = {
+	{"timer_key", timer_col_key, name, required},
+	{"message_id", timer_col_message_id, uuid, required},
+	{"partition", timer_col_partition, name, required},
+	{"deliver_at", timer_col_deliver_at, far_time, required},
+	{"priority", timer_col_priority, priority},
+	{"ttl", timer_col_ttl, seconds, optional, 1, PG_INT64_MAX / 2},
+	{"attempts", timer_col_attempts, integer, required, 0, most_timer_failures},
+	{"retry_at", timer_col_retry_at, far_time},
+	{"last_error", timer_col_last_error, FieldKind::text},
+	{"created_at", timer_col_created_at, time, required},
+	{"updated_at", timer_col_updated_at, time, required},
+	{"headers", timer_col_headers, object},
+	{"message", timer_col_message, message},
+	{"payload", timer_col_payload, payload},
+};
+
+constexpr Field cron_fields[] = {
+	{"timer_key", rule_col_key, name, required},
+	{"cron", rule_col_cron, FieldKind::text, required},
+	{"timezone", rule_col_timezone, name, required},
+	{"misfire", rule_col_misfire, name, required},
+	{"partition", rule_col_partition, name, required},
+	{"options", rule_col_options, object},
+	{"anchor_at", rule_col_anchor_at, time, required},
+	{"next_at", rule_col_next_at, far_time},
+	{"next_message_id", cron_line_next_id, uuid},
+	{"last_at", rule_col_last_at, far_time},
+	{"last_message_id", rule_col_last_id, uuid},
+	{"ahead", rule_col_ahead, integer, optional, 0, most_ahead},
+	{"skipped", rule_col_skipped, bigint, optional, 0, most_offset},
+	{"last_skipped_at", rule_col_last_skipped_at, far_time},
+	{"created_at", rule_col_created_at, time, required},
+	{"updated_at", rule_col_updated_at, time, required},
+	{"headers", rule_col_headers, object},
+	{"message", rule_col_message, message},
+	{"payload", rule_col_payload, payload},
+};
+
+constexpr Field dead_letter_fields[] = {
+	{"message_id", dead_col_message_id, uuid, required},
+	{"kind", dead_col_kind, name, required},
+	{"partition", dead_col_partition, name},
+	{"consumer_group", dead_col_consumer_group, name},
+	{"msg_offset", dead_col_msg_offset, bigint, optional, 0, most_offset},
+	{"timer_key", dead_col_timer_key, name},
+	{"priority", dead_col_priority, priority},
+	{"attempts", dead_col_attempts, integer, required, 0, PG_INT32_MAX},
+	{"error", dead_col_error, FieldKind::text},
+	{"enqueued_at", dead_col_enqueued_at, far_time, required},
+	{"dead_at", dead_col_dead_at, time, required},
+	{"headers", dead_col_headers, object},
+	{"message", dead_col_message, message},
+	{"payload", dead_col_payload, payload},
+};
+
+constexpr Field end_fields[] = {{"counts", end_line_counts, object, required}};
+
+} // namespace
+
+constinit const LineFields line_fields[] = {
+	{"queue", queue_fields},
+	{"group", group_fields},
+	{"key_limit", key_limit_fields},
+	{"partition", partition_fields},
+	{"message", message_fields},
+	{"erased", std::span(message_fields).first(message_line_enqueued_at + 1)},
+	{"position", position_fields},
+	{"dedup_key", dedup_key_fields},
+	{"job", job_fields},
+	{"job_note", job_note_fields},
+	{"finished_job", finished_job_fields},
+	{"attempt", attempt_fields},
+	{"timer", timer_fields},
+	{"cron", cron_fields},
+	{"dead_letter", dead_letter_fields},
+	{"end", end_fields},
+};
+
+} // namespace queen

@@ -1,0 +1,105 @@
+/*
+ * import.h: an import, which goes on over several calls of one transaction. README.md has its rules. All functions raise.
+ */
+#ifndef QUEEN_TRANSFER_IMPORT_H
+#define QUEEN_TRANSFER_IMPORT_H
+
+#include "core/segment.h"
+#include "log/catalog/partitions.h"
+#include "server/era_table.h"
+#include "transfer/lines.h"
+#include "workqueue/put.h"
+
+namespace queen
+{
+
+/* The partition of the last line of that type. */
+struct ImportedPartition
+{
+	int64 id; /* 0: none yet */
+	char name[max_name_bytes + 1];
+	bool is_new; /* this import has created it, so nobody else can append to it */
+	int64 next_offset;
+	TimestampTz newest_at;
+	bool has_messages;	 /* of the export */
+	core::Uuid first_id; /* of the messages that it had before */
+};
+
+/* What lasts from the first line to the last. */
+struct ImportState
+{
+	MemoryContext context;
+	MemoryContextCallback on_end;
+	SubTransactionId sub;
+	int64 line_number;
+	int64 queue_id; /* 0 before the first line */
+	int64 log_id;
+	bool adds;		 /* to a queue that has content, whose settings stay */
+	uint64 id_shift; /* 0: jobs and timers keep their ids */
+	int64 positions_left_out;
+	ImportedPartition partition;
+	LineCounts counts;
+};
+
+/* Messages that will be one segment. */
+struct PendingSegment
+{
+	MemoryContext context;
+	core::Frame *frames;
+	uint32 count;
+	int64 base;
+	TimestampTz created_at;
+	Size raw;
+	Size content;
+};
+
+/* The tables in which an id may be in use. */
+inline constexpr int id_table_count = 4;
+
+/* One call, with what it has opened. */
+struct Import
+{
+	ImportState *state;
+	MemoryContext context;
+	QueueRow queue;
+	PartitionTable partitions;
+	TableWriter segments;
+	EraHandle cursors;
+	PendingSegment segment;
+	PutTarget jobs;
+	SnapshotData dirty;
+	IndexScan ids[id_table_count];
+};
+
+/* ---- import_log.cpp ---- */
+
+void import_log_open(Import *in);
+void import_log_close(Import *in);
+void import_group(Import *in, const Line *line);
+void import_partition(Import *in, const Line *line);
+void import_message(Import *in, const Line *line);
+void import_position(Import *in, const Line *line);
+void import_log_key(Import *in, Line *line);
+
+/* ---- import_rows.cpp ---- */
+
+void import_ids_open(Import *in);
+void import_ids_close(Import *in);
+void import_job(Import *in, Line *line);
+void import_job_key(Import *in, Line *line);
+void import_job_note(Import *in, Line *line);
+void import_finished_job(Import *in, Line *line);
+void import_attempt(Import *in, Line *line);
+void import_timer(Import *in, Line *line);
+void import_cron(Import *in, Line *line);
+void import_dead_letter(Import *in, Line *line);
+
+/* Insert the line as a row of its table, unless a unique key is taken. */
+bool import_row(Table which, int columns, const Line *line);
+
+/* 23505: the queue has this message. */
+[[noreturn]] void raise_already_there(const Import *in, const core::Uuid &id);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,304 @@
+/*
+ * import_log.cpp: importing the groups, partitions, messages, positions and dedup keys of a log. See import.h.
+ *
+ * Raises. Locks, to the end of the transaction: the names of new groups and partitions. Runs in backends.
+ */
+#include "hotlist/xact_notes.h"
+#include "log/catalog/groups.h"
+#include "log/catalog/push_feed.h"
+#include "log/push/dedup.h"
+#include "log/push/push_message.h"
+#include "log/push/pushed_partitions.h"
+#include "log/push/segment_builder.h"
+#include "log/segments/cursors.h"
+#include "log/segments/log_reader.h"
+#include "log/segments/segment_rows.h"
+#include "log/segments/starts.h"
+#include "queue/event_counts.h"
+#include "queue/notify.h"
+#include "server/uuids.h"
+#include "transfer/import.h"
+
+namespace queen
+{
+
+namespace
+{
+
+void
+write_segment(Import *in)
+{
+	PendingSegment *segment = &in->segment;
+	const QueueRow *queue = &in->queue;
+
+	if (segment->count == 0)
+		return;
+
+	MemoryContext caller = MemoryContextSwitchTo(segment->context);
+	const int64 partition_id = in->state->partition.id;
+	const Oid install_id = RelationGetRelid(in->segments.table);
+	const bool nulls[segment_cols] = {};
+	Datum values[segment_cols];
+
+	values[segment_col_partition_id] = Int64GetDatum(partition_id);
+	values[segment_col_base_offset] = Int64GetDatum(segment->base);
+	values[segment_col_end_offset] = Int64GetDatum(segment->base + segment->count - 1);
+	values[segment_col_created_at] = TimestampTzGetDatum(segment->created_at);
+	values[segment_col_blob] = segment_blob({segment->frames, segment->count}, queue->options.compression);
+	pushed_partitions_reserve();
+	table_writer_insert(&in->segments, values, nulls);
+	/* the feed is in the order of time, so it gets the present; its readers learn that it does not tell all */
+	pushed_partitions_note(install_id, queue->queue_id, partition_id, segment->count, GetCurrentTimestamp(),
+						   queue->options.notify ? queue_channel(&queue->tenant, queue->name, (int) strlen(queue->name))
+												 : 0);
+	push_feed_note_unlisted();
+	event_note_log(install_id, queue->queue_id, Event::added, segment->count);
+	event_note_log(install_id, queue->queue_id, Event::bytes, segment->content);
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(segment->context);
+	segment->count = 0;
+	segment->raw = segment->content = 0;
+}
+
+core::ByteView
+copy_of(MemoryContext context, core::ByteView bytes)
+{
+	uint8 *copy = (uint8 *) MemoryContextAlloc(context, bytes.size());
+
+	if (!bytes.empty())
+		memcpy(copy, bytes.data(), bytes.size());
+	return {copy, bytes.size()};
+}
+
+core::ByteView
+bytes_of(const Line *line, int column)
+{
+	if (!line->has(column))
+		return {};
+
+	const varlena *value = (const varlena *) DatumGetPointer(line->values[column]);
+
+	return {(const uint8 *) VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)};
+}
+
+void
+add_frame(Import *in, core::Frame frame, int64 offset, TimestampTz at)
+{
+	PendingSegment *segment = &in->segment;
+
+	if (segment->count == core::segment_max_frames || offset != segment->base + segment->count ||
+		at != segment->created_at || frame.addressed ||
+		segment->raw + core::frame_raw_bound(frame) > core::segment_target_raw)
+		write_segment(in);
+	if (segment->count == 0)
+	{
+		segment->base = offset;
+		segment->created_at = at;
+	}
+	frame.headers = copy_of(segment->context, frame.headers);
+	frame.payload = copy_of(segment->context, frame.payload);
+	segment->frames[segment->count++] = frame;
+	segment->raw += core::frame_raw_bound(frame);
+	segment->content += frame.headers.size() + frame.payload.size();
+	if (frame.addressed)
+		write_segment(in);
+}
+
+/* Raise if the partition has the message, and note the id of its first one. Reads all of it. */
+void
+check_absent(Import *in, const core::Uuid &id)
+{
+	ImportedPartition *partition = &in->state->partition;
+	bool is_first = true;
+	SegmentTable segments;
+	LogReader reader;
+
+	segment_table_open(&segments);
+	log_reader_open(&reader, &segments, partition->id, 0);
+	while (log_reader_next(&reader) == ReadResult::segment)
+	{
+		SegmentFrames frames;
+		core::Frame frame;
+		int64 offset;
+
+		segment_frames_open(&frames, &reader, reader.base, in->queue.name, partition->name);
+		for (; segment_frames_next_any(&frames, &frame, &offset); is_first = false)
+		{
+			if (frame.message_id == id)
+				raise_already_there(in, id);
+			if (is_first)
+				partition->first_id = frame.message_id;
+		}
+		segment_frames_close(&frames);
+	}
+	log_reader_close(&reader);
+	segment_table_close(&segments);
+}
+
+/* Others may push to the partition, so this is a push too. Two ranges of a log overlap if one begins in the other. */
+void
+push_frame(Import *in, const core::Frame &frame, const Jsonb *headers)
+{
+	ImportedPartition *partition = &in->state->partition;
+
+	if (!partition->has_messages)
+		check_absent(in, frame.message_id);
+	else if (frame.message_id == partition->first_id)
+		raise_already_there(in, frame.message_id);
+	if (!frame.erased)
+		push_buffer_add(push_target(name_from_cstring(in->queue.name), name_from_cstring(partition->name)),
+						&frame.message_id, frame.raw, headers, frame.payload.data(), frame.payload.size(), nullptr,
+						frame.addressed);
+}
+
+ImportedPartition *
+partition_of(const Import *in, const Line *line, int column)
+{
+	ImportedPartition *partition = &in->state->partition;
+
+	if (strcmp(line->cstring(column), partition->name) != 0)
+		raise_bad_line(psprintf("partition \"%s\" has not begun, or has ended", line->cstring(column)),
+					   "The lines of a partition follow its line of type \"partition\".");
+	return partition;
+}
+
+} // namespace
+
+void
+import_log_open(Import *in)
+{
+	partition_table_open(&in->partitions, RowExclusiveLock);
+	table_writer_open(&in->segments, open_table(Table::log_segments, RowExclusiveLock), segment_cols, false);
+	era_open(&in->cursors, &cursor_table);
+	in->segment.context = AllocSetContextCreate(in->context, "queen import segment", ALLOCSET_DEFAULT_SIZES);
+	in->segment.frames = (core::Frame *) palloc(sizeof(core::Frame) * core::segment_max_frames);
+}
+
+void
+import_log_close(Import *in)
+{
+	write_segment(in);
+	era_close(&in->cursors);
+	table_writer_close(&in->segments);
+	table_close(in->segments.table, NoLock);
+	partition_table_close(&in->partitions);
+	push_write_through();
+}
+
+void
+import_group(Import *in, const Line *line)
+{
+	const QueueRow *queue = &in->queue;
+	const Name name = line->name(group_line_name);
+	const TimestampTz start_at = line->int8(group_line_start_at);
+	GroupRow group;
+	const bool is_new =
+		group_subscribe(&queue->tenant, queue->queue_id, name, line->has(group_line_start_at) ? &start_at : nullptr,
+						line->int8(group_line_expires), &group);
+
+	if (line->is_true(group_line_paused) && (is_new || !in->state->adds))
+		(void) group_set_paused(queue->name, queue->queue_id, name, true);
+}
+
+void
+import_partition(Import *in, const Line *line)
+{
+	ImportedPartition *partition = &in->state->partition;
+	const LogStart start = {line->int8(partition_line_first_offset),
+							line->int8(partition_line_deleted_until, DT_NOBEGIN)};
+	PartitionRow row;
+
+	write_segment(in);
+
+	const bool is_new =
+		partition_ensure(&in->partitions, &in->queue.tenant, in->queue.log_id, line->name(partition_line_name), &row);
+
+	if (!is_new && !in->state->adds)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("partition \"%s\" already exists", row.name),
+				 errdetail("It is in the export twice, or a producer has just created it.")));
+	*partition = {
+		.id = row.partition_id, .is_new = is_new, .next_offset = start.offset, .newest_at = start.last_created_at};
+	strlcpy(partition->name, row.name, sizeof(partition->name));
+	if (is_new && (start.offset > 0 || line->has(partition_line_deleted_until)))
+		log_start_write(partition->id, &start);
+}
+
+void
+import_message(Import *in, const Line *line)
+{
+	ImportedPartition *partition = partition_of(in, line, message_line_partition);
+	const int64 offset = line->int8(message_line_offset);
+	const TimestampTz at = line->int8(message_line_enqueued_at);
+	const bool raw = line->has(message_line_payload);
+	const core::Frame frame = {uuid_from_datum(line->values[message_line_id]),
+							   raw,
+							   line->has(message_line_headers),
+							   bytes_of(line, message_line_headers),
+							   bytes_of(line, raw ? message_line_payload : message_line_message),
+							   line->is_true(message_line_to_group_only),
+							   line->type == LineType::erased};
+
+	if (offset < partition->next_offset)
+		raise_bad_line(psprintf("msg_offset %lld is out of order", (long long) offset),
+					   psprintf("The partition goes on at %lld or later.", (long long) partition->next_offset));
+	if (at < partition->newest_at)
+		raise_bad_line("enqueued_at is before that of the previous message");
+	if (partition->is_new)
+		add_frame(in, frame, offset, at);
+	else
+		push_frame(in, frame, line->jsonb(message_line_headers));
+	partition->next_offset = offset + 1;
+	partition->newest_at = at;
+	partition->has_messages = true;
+}
+
+void
+import_position(Import *in, const Line *line)
+{
+	const ImportedPartition *partition = partition_of(in, line, position_line_partition);
+	Cursor cursor;
+	GroupRow group;
+
+	cursor.committed = line->int8(position_line_committed);
+	cursor.has_last_lease = line->is_true(position_line_has_completed);
+	cursor.attempt_offset = line->int8(position_line_attempt_offset, -1);
+	cursor.attempts = (int32) line->int8(position_line_attempts);
+	cursor.delivered_to = line->int8(position_line_delivered_to, cursor.committed);
+	cursor.blocked = line->has(position_line_retry_at);
+	cursor.blocked_until = line->int8(position_line_retry_at);
+	if (line->has(position_line_last_error))
+		cursor.last_error = DatumGetTextPP(line->values[position_line_last_error]);
+	if (Max(cursor.committed, Max(cursor.attempt_offset, cursor.delivered_to)) >= partition->next_offset)
+		raise_bad_line("the position is after the end of its partition");
+	if (!group_find(in->queue.queue_id, line->name(position_line_group), &group))
+		raise_unknown_group(in->queue.name, line->name(position_line_group));
+	if (!partition->is_new)
+	{
+		in->state->positions_left_out++;
+		return;
+	}
+
+	MemoryContext caller = MemoryContextSwitchTo(in->context);
+	Snapshot snapshot = register_latest_snapshot();
+	const bool is_new = era_seek(&in->cursors, {partition->id, group.group_id}, snapshot) == EraSeek::absent &&
+						era_create(&in->cursors);
+
+	era_release_snapshot(&in->cursors);
+	UnregisterSnapshot(snapshot);
+	if (!is_new)
+		raise_bad_line(psprintf("group \"%s\" has two positions in this partition", group.name));
+	cursor_store(&in->cursors, &cursor);
+	era_insert_state(&in->cursors);
+	MemoryContextSwitchTo(caller);
+}
+
+void
+import_log_key(Import *in, Line *line)
+{
+	static_assert((int) dedup_line_partition == txn_col_partition_id && dedup_line_at + 1 == txn_cols);
+	line->set(txn_col_partition_id, Int64GetDatum(partition_of(in, line, dedup_line_partition)->id));
+	(void) import_row(Table::log_txns, txn_cols, line);
+}
+
+} // namespace queen

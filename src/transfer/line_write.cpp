@@ -1,0 +1,145 @@
+/*
+ * line_write.cpp: a line of an export as JSON, whatever the session's settings are. See lines.h.
+ *
+ * Raises. No locks. Runs in backends, also on a standby.
+ */
+#include "queue/priorities.h"
+#include "server/json.h"
+#include "server/uuids.h"
+#include "transfer/fields.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* The server's encode() breaks lines. */
+void
+append_base64(StringInfo out, const bytea *value)
+{
+	constexpr char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+	const uint8 *from = (const uint8 *) VARDATA_ANY(value);
+	const int size = (int) VARSIZE_ANY_EXHDR(value);
+
+	enlargeStringInfo(out, (size + 2) / 3 * 4);
+
+	char *to = out->data + out->len;
+
+	for (int left = size; left > 0; left -= 3, from += 3)
+	{
+		const int bits = from[0] << 16 | (left > 1 ? from[1] << 8 : 0) | (left > 2 ? from[2] : 0);
+
+		*to++ = digits[bits >> 18];
+		*to++ = digits[bits >> 12 & 63];
+		*to++ = left > 1 ? digits[bits >> 6 & 63] : '=';
+		*to++ = left > 2 ? digits[bits & 63] : '=';
+	}
+	out->len = (int) (to - out->data);
+}
+
+void
+append_quoted(StringInfo out, const char *word)
+{
+	appendStringInfoCharMacro(out, '"');
+	appendStringInfoString(out, word);
+	appendStringInfoCharMacro(out, '"');
+}
+
+void
+append_integer(StringInfo out, int64 value)
+{
+	char digits[MAXINT8LEN + 1];
+
+	appendBinaryStringInfo(out, digits, pg_lltoa(value, digits));
+}
+
+void
+append_value(StringInfo out, FieldKind kind, Datum value)
+{
+	constexpr int utc = 0;
+	char time[MAXDATELEN + 1];
+
+	switch (kind)
+	{
+		case FieldKind::name:
+		case FieldKind::text:
+			return escape_json(out, TextDatumGetCString(value));
+		case FieldKind::message:
+		case FieldKind::json:
+		case FieldKind::object:
+			(void) JsonbToCString(out, &DatumGetJsonbP(value)->root, 0);
+			return;
+		case FieldKind::payload:
+			appendStringInfoChar(out, '"');
+			append_base64(out, DatumGetByteaPP(value));
+			return appendStringInfoChar(out, '"');
+		case FieldKind::uuid:
+			return append_quoted(out, uuid_text(DatumGetUUIDP(value)));
+		case FieldKind::time:
+		case FieldKind::far_time:
+			return append_quoted(out, JsonEncodeDateTime(time, value, TIMESTAMPTZOID, &utc));
+		case FieldKind::smallint:
+			return append_integer(out, DatumGetInt16(value));
+		case FieldKind::integer:
+			return append_integer(out, DatumGetInt32(value));
+		case FieldKind::bigint:
+			return append_integer(out, DatumGetInt64(value));
+		case FieldKind::seconds:
+			append_integer(out, DatumGetInt64(value) / USECS_PER_SEC);
+			if (const int fraction = (int) (DatumGetInt64(value) % USECS_PER_SEC); fraction != 0)
+				appendStringInfo(out, ".%06d", fraction);
+			return;
+		case FieldKind::boolean:
+			return appendStringInfoString(out, DatumGetBool(value) ? "true" : "false");
+		case FieldKind::priority:
+			return append_quoted(out, priority_text(DatumGetInt16(value)));
+	}
+}
+
+/* A stored -infinity means that there is no such time, and false is the default of every flag. */
+bool
+is_left_out(const Line *line, const Field &field)
+{
+	if (field.kind == FieldKind::time || field.kind == FieldKind::far_time)
+		return line->int8(field.column, DT_NOBEGIN) == DT_NOBEGIN;
+	return field.kind == FieldKind::boolean ? !line->is_true(field.column) : !line->has(field.column);
+}
+
+} // namespace
+
+Jsonb *
+line_counts_jsonb(const LineCounts *counts)
+{
+	Jsonb *object = DatumGetJsonbP(jsonb_parse("{}"));
+
+	for (int type = (int) LineType::queue + 1; type < (int) LineType::end; type++)
+		if (counts->of[type] > 0)
+			object = jsonb_with(object, line_fields[type].type, psprintf("%lld", (long long) counts->of[type]));
+	return object;
+}
+
+text *
+line_write(const Line *line)
+{
+	const LineFields &of = line_fields[(int) line->type];
+	StringInfoData out;
+
+	initStringInfo(&out);
+	appendStringInfoSpaces(&out, VARHDRSZ);
+	appendStringInfoString(&out, "{\"type\":");
+	append_quoted(&out, of.type);
+	for (const Field &field : of.fields)
+		if (!is_left_out(line, field))
+		{
+			appendStringInfoCharMacro(&out, ',');
+			append_quoted(&out, field.name);
+			appendStringInfoCharMacro(&out, ':');
+			append_value(&out, field.kind, line->values[field.column]);
+		}
+	appendStringInfoChar(&out, '}');
+	SET_VARSIZE(out.data, out.len);
+	return (text *) out.data;
+}
+
+} // namespace queen
