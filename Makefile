@@ -142,6 +142,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/55_wait.sql \
 	sql/60_ack.sql \
 	sql/65_dead.sql \
+	sql/67_transfer.sql \
 	sql/70_views.sql \
 	sql/71_events.sql \
 	sql/72_state.sql \

@@ -74,6 +74,8 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('configure', 'admin'),
 		('configure_key', 'admin'),
 		('list_key_limits', 'admin'),
+		('export_queue', 'admin'),
+		('import_queue', 'admin'),
 		('drop_queue', 'admin'),
 		('purge_queue', 'admin'),
 		('pause', 'admin'),

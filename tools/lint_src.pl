@@ -18,7 +18,7 @@ sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(
 
 # A file may include those of its own folder, and of the folders before it. The last one is src itself.
 my @order = (qw(core server hotlist queue limits message timer_store log/catalog log/segments log/push log/pop
-	log/browse workqueue/counts workqueue wait timers jobs upkeep erase admin monitor worker cluster), '');
+	log/browse workqueue/counts workqueue wait timers jobs upkeep erase admin transfer monitor worker cluster), '');
 my %rank = map { $order[$_] => $_ } 0 .. $#order;
 sub folder_of { return $_[0] =~ m{^((?:log|workqueue)/[^/]+|[^/]+)/} ? $1 : ''; }
 

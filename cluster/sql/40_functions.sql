@@ -175,6 +175,8 @@ BEGIN
 				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
 			-- PL/Proxy cannot call a procedure that commits
 			('{erase}', 'refuse', 'Call queen.erase() on each node, once the outboxes are empty and while no buckets are moving.'),
+			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
+			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
 			-- the waits are in 35_consume.sql, and idempotency_key is above

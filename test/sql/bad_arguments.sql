@@ -139,7 +139,9 @@ INSERT INTO calls VALUES
 	(230, 'list_blocked', ARRAY['''bad''', '1'], '{queue,max_rows}'),
 	(231, 'list_limit_stats', ARRAY['''bad''', '1'], '{queue,max_rows}'),
 	(232, 'stat_consumers', ARRAY['''bad'''], '{queue}'),
-	(233, 'stat_group_states', ARRAY['''bad'''], '{queue}');
+	(233, 'stat_group_states', ARRAY['''bad'''], '{queue}'),
+	(240, 'export_queue', ARRAY['''bad'''], '{queue}'),
+	(241, 'import_queue', ARRAY['''bad''', '''''', 'false', 'false'], '{queue,lines,append,new_ids}');
 SET client_min_messages = error;
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'

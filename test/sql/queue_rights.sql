@@ -29,6 +29,7 @@ CREATE FUNCTION argument(name text, named text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'payload' THEN '''\x00'''
 		WHEN 'options' THEN '''{}'''
 		WHEN 'kind' THEN '''log'''
+		WHEN 'lines' THEN ''''''
 		WHEN 'timer_key' THEN '''k'''
 		WHEN 'prefix' THEN '''k'''
 		WHEN 'cron' THEN '''@daily'''

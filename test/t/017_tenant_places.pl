@@ -34,7 +34,7 @@ sub reached
 # Procedures cannot run in any of the places, and the results of the other three are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
 my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'list_rights', 'hotlist_reseed', 'idempotency_key')});
-my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
+my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
 {
@@ -214,7 +214,7 @@ $$;
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
 		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
-			WHEN routine = 'resume' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue') THEN 'new' ELSE 'shared' END
+			WHEN routine = 'resume' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
 		WHEN 'message' THEN '1'
@@ -222,6 +222,8 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'payload' THEN 'x'
 		WHEN 'jobs' THEN '[{"message": 1}]'
 		WHEN 'queues' THEN '{jobs}'
+		WHEN 'lines' THEN '{"type": "queue", "format": "queen-export", "version": 1, "export_id": "00000000-0000-7000-8000-000000000000", "queue": "new", "kind": "log"}
+			{"type": "end", "counts": {}}'
 		WHEN 'key' THEN 'k'
 		WHEN 'delay' THEN '1 h'
 		WHEN 'kind' THEN 'log'

@@ -222,10 +222,18 @@ Connection::await_result()
 Result
 Connection::receive()
 {
+	return receive({});
+}
+
+Result
+Connection::receive(const std::function<void(const Result &)> &on_row)
+{
 	bool interrupted = false;
 	bool failed = false;
 	Result result;
 
+	if (on_row)
+		PQsetSingleRowMode(get());
 	/* an error can follow the rows, if the commit fails */
 	for (;;)
 	{
@@ -235,6 +243,8 @@ Connection::receive()
 
 		if (next.get() == nullptr)
 			break;
+		if (on_row && PQresultStatus(next.get()) == PGRES_SINGLE_TUPLE)
+			on_row(next);
 		if (!failed)
 			result = next;
 		failed = PQresultStatus(result.get()) == PGRES_FATAL_ERROR;

@@ -64,6 +64,9 @@ class Connection
 	void send(const Statement &statement, Format format = Format::text);
 	Result receive();
 
+	/* Pass each row on as it arrives, and keep none. If on_row throws, only a Transaction's end may follow. */
+	Result receive(const std::function<void(const Result &)> &on_row);
+
 	/* The version of the extension, as it was when the connection was made. */
 	const std::string &extension_version() const;
 	bool is_before_1_2() const;
