@@ -1,7 +1,9 @@
 """queen ui where visitors log in as database roles. Roles outlast a test's database, so each test has its own."""
+import os
 import tempfile
+from pathlib import Path
 
-from harness import contains, equal, main, test, until
+from harness import Pooler, Postgres, contains, equal, main, test, until
 from site_harness import PAUSE, Site, add_role, address, fill, is_paused, sessions
 
 ADMIN = "grant_admin(%s)"
@@ -118,6 +120,33 @@ def proxy(db):
         links = visitor.crawl("/queen/")
         equal([link for link in links if not link.startswith("/queen/")], [])
         contains({link.partition("?")[0] for link in links}, "/queen/message", "/queen/action", "/queen/logout")
+
+
+@test
+def pooled(db):
+    """a login works through a pooler, unless that would give the visitor another role"""
+    add_role(db, "hal", ADMIN)
+    server = Postgres()
+    os.environ["PGPORT"] = db.environment["PGPORT"] = str(server.port)
+    with tempfile.TemporaryDirectory() as directory:
+        pooler = Pooler(directory, server)
+        pooler.stop()
+        Path(directory, "users").write_text('"hal" "hal\'s"\n', encoding="utf-8")
+        Path(directory, "users").chmod(0o644)
+        ini = Path(directory, "pgbouncer.ini")
+        own = f"[databases]\nown = host={os.environ['PGHOST']} port={server.port} dbname={db.name}"
+        ini.write_text(ini.read_text(encoding="utf-8").replace("[databases]", own)
+                       .replace("auth_type = any", "auth_type = scram-sha-256\nauth_file = users"), encoding="utf-8")
+        pooler.start()
+        try:
+            through = ["--login", "-h", "127.0.0.1", "-p", str(pooler.port)]
+            with Site(db, *through, "-d", "own") as site:
+                contains(site.visitor("hal").get("/").text, "hal@own")
+            with Site(db, *through) as site:
+                equal(site.stranger().log_in("hal", "hal's").status, 401)
+                contains(site.log(), 'the connection belongs to role "postgres"')
+        finally:
+            pooler.stop()
 
 
 main()

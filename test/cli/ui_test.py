@@ -189,6 +189,33 @@ def time_limit(db):
 
 
 @test
+def one_part(db):
+    """a part that takes too long leaves the rest of its page"""
+    fill(db)
+    with Site(db, "--timeout", "1s") as site, locked(db, "LOCK queen.log_timers"):
+        visitor = site.visitor()
+        # on a busy machine, the other statements of the page may need a second try
+        assert until(lambda: (page := visitor.get("/schedules?queue=mail")).status == 200 and "took too long" in page.text)
+
+
+@test
+def broken_download(db):
+    """a download that loses its connection does not look complete"""
+    db.sql("SELECT queen.create_queue('mail', 'work')")
+    db.sql("SELECT queen.enqueue('mail', to_jsonb(repeat('a', 10000))) FROM generate_series(1, 3000)")
+    db.sql("SELECT queen.fail(message_id, receipt, 'boom') FROM queen.dequeue('mail', 3000)")
+    with Site(db, "--timeout", "0") as site, contextlib.closing(http.client.HTTPConnection("127.0.0.1", site.port)) as link:
+        link.request("GET", "/dead/download?queue=mail&format=ndjson", headers={"Cookie": site.visitor().cookie})
+        # more than the sockets hold, so the program waits for us
+        response = link.getresponse()
+        db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'queen ui'")
+        try:
+            raise AssertionError(f"got {len(response.read())} bytes as if they were all")
+        except http.client.IncompleteRead:
+            contains(site.log(), "a download has failed")
+
+
+@test
 def pool(db):
     """many requests share four connections, and one that the server has ended is not used again"""
     fill(db)

@@ -19,6 +19,18 @@ constexpr int most_connections = 4;
 constexpr std::chrono::minutes connection_lifetime(1);
 constexpr std::chrono::seconds patience(30);
 
+std::unique_ptr<Connection>
+connect(const ConnectionOptions &options)
+{
+	auto connection = std::make_unique<Connection>(options);
+
+	/* a pooler can be set up to check each client's password, and then use one role for all */
+	if (options.is_login)
+		if (const std::string role = connection->run("SELECT session_user").value().text(); role != options.user)
+			throw LoginRefused("the connection belongs to role \"" + role + "\"");
+	return connection;
+}
+
 } // namespace
 
 Pool::Pool(ConnectionOptions options, std::chrono::milliseconds time_limit, bool read_only)
@@ -62,7 +74,7 @@ Pool::borrow()
 
 	check_for_stop();
 	if (!entry->connection)
-		*entry = {std::make_unique<Connection>(options_), Clock::now()};
+		*entry = {connect(options_), Clock::now()};
 
 	Connection &connection = *entry->connection;
 
