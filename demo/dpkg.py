@@ -31,7 +31,8 @@ class DpkgLog(Source):
     def events(self) -> Iterator[Event]:
         for event in super().events():
             entry = self.parse((event.payload or b"").decode("utf-8", "replace").replace("\0", "\ufffd").split())
-            yield event._replace(key=entry.get("package", "dpkg"), message=json.dumps(entry, ensure_ascii=False), payload=None)
+            yield event._replace(key=entry.get("package", "dpkg"), message=json.dumps(entry, ensure_ascii=False),
+                                 payload=None)
         self.kind = "log of the package manager"
 
     @staticmethod

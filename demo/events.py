@@ -34,7 +34,8 @@ def in_terms_of_make(text: str) -> str:
     text = re.sub(r"--input bytes to .*, or (?=--input lines)", "", text).replace("--input lines", "SEPARATOR=none")
     text = re.sub(r"(?<=[.:] )[A-Z][^.\n]*--(input|no-quotes|skip-bad|resume-after).*", "", text)
     for variable, option in OPTIONS.items():
-        text = re.sub(rf"option {option}\b", variable, text).replace(f"{option} ", f"{variable}=").replace(option, variable)
+        text = re.sub(rf"option {option}\b", variable, text)
+        text = text.replace(f"{option} ", f"{variable}=").replace(option, variable)
     return "\n".join(line for line in re.sub(r"(?m)^queen: \w+: ", "", text).splitlines() if line.strip())
 
 

@@ -46,7 +46,8 @@ def run(name, content, *options, key=None, status=0):
 
 
 def column(name):
-    return lambda *arguments, **options: [json.loads(line)[name] for line in run(*arguments, **options).stdout.splitlines()]
+    return lambda *arguments, **options: [json.loads(line)[name] for line in run(*arguments,
+                                                                                 **options).stdout.splitlines()]
 
 
 messages, keys, lines = column("message"), column("key"), column("line")
@@ -96,6 +97,7 @@ def wrapped():
     fails(["--root results for the 3 objects", "--root links for the 1 object", "--root . "], "a.json", text)
     fails(["--root results", "--root . "], "a.json", json.dumps({"count": 3, "results": ROWS}))
     fails(["--root events"], "a.json", '{"events": []}')
+    fails(["expected a JSON object, but found 5"], "a.json", '{"events": [{"a": 1}, 5]}')
     equal(messages("a.json", text, "--root", "results"), ROWS)
     equal(messages("a.json", text + text, "--root", ".results"), ROWS + ROWS)
     equal(messages("a.json", text, "--root", "."), [json.loads(text)])
@@ -144,8 +146,8 @@ def json_keys():
     """JSON: numbers are not converted, and a field is a path"""
     text = '{"a": 12345678901234567890.10, "b": 1e400, "c": 7.0, "d": -123456789012345678901234567890}'
     contains(run("a.ndjson", text, key="a").stdout.decode(), text, '"12345678901234567890.10"')
-    text = ('{"u": {"id": 7}, "a.b": "x", "a": {"b": "y"}} {"u": {"id": 7.0}} {"u": {"id": "\\u0037"}} {"u": {"id": true}} '
-            '{"u": null} {"u": {"id": ""}}')
+    text = ('{"u": {"id": 7}, "a.b": "x", "a": {"b": "y"}} {"u": {"id": 7.0}} {"u": {"id": "\\u0037"}} '
+            '{"u": {"id": true}} {"u": null} {"u": {"id": ""}}')
     equal(keys("a.ndjson", text, "--key", "none", key="u.id"), ["7", "7", "7", "true", "none", "none"])
     equal(keys("a.ndjson", text, "--key", "none", key="a.b")[0], "x")
     contains(notes("a.ndjson", text, "--key", "none", key="u.id"), "2 messages without a value")
@@ -207,8 +209,10 @@ def separators():
             equal(messages(name, table(separator)), ROWS)
         equal(keys("a.csv", table(separator), key="customer"), [row["customer"] for row in ROWS])
     equal(lines("a.csv", table(",", ROWS[2:] + ROWS[:2]) + ",,,\r\n\r\n1,2"), [2, 4, 5, 8])
-    equal(messages("a.csv", "id,tags,note\n1,a;b,x\n2,c;d\n3,e;f\n")[1:], [{"id": "2", "tags": "c;d"}, {"id": "3", "tags": "e;f"}])
-    equal(messages("a.csv", "May, 2026\n\nid;sum\n1;1,50\n2;2,50\n"), [{"id": "1", "sum": "1,50"}, {"id": "2", "sum": "2,50"}])
+    equal(messages("a.csv", "id,tags,note\n1,a;b,x\n2,c;d\n3,e;f\n")[1:],
+          [{"id": "2", "tags": "c;d"}, {"id": "3", "tags": "e;f"}])
+    equal(messages("a.csv", "May, 2026\n\nid;sum\n1;1,50\n2;2,50\n"),
+          [{"id": "1", "sum": "1,50"}, {"id": "2", "sum": "2,50"}])
     equal(messages("a.csv", "name\nAnn\nBob\n"), [{"name": "Ann"}, {"name": "Bob"}])
     equal(messages("a.csv", "id;name\n1;\n2;\n"), [{"id": "1", "name": ""}, {"id": "2", "name": ""}])
 
@@ -248,9 +252,11 @@ def column_names():
     fails(["2 columns of that name", "--key-from 2 or --key-from 4"], "a.csv", text, key="name")
     equal(messages("a.csv", "id,\"full\nname\",\n1,x,\n"), [{"id": "1", "full name": "x"}])
     text = "id,name,city\n1\n2,Bob,Ulm,x,,y\n3,Cy,Bonn,,\n"
-    equal(messages("a.csv", text), [{"id": "1"}, {"id": "2", "name": "Bob", "city": "Ulm", "column 4": "x", "column 6": "y"},
-                                    {"id": "3", "name": "Cy", "city": "Bonn"}])
-    contains(notes("a.csv", text), "1 row with fewer cells than there are columns (first in line 2)", "1 row with more cells")
+    equal(messages("a.csv", text),
+          [{"id": "1"}, {"id": "2", "name": "Bob", "city": "Ulm", "column 4": "x", "column 6": "y"},
+           {"id": "3", "name": "Cy", "city": "Bonn"}])
+    contains(notes("a.csv", text), "1 row with fewer cells than there are columns (first in line 2)",
+             "1 row with more cells")
     equal(messages("a.csv", "id, name, city\n1, \"Li, Bo\", York\n"), [{"id": "1", "name": "Li, Bo", "city": "York"}])
     equal(messages("a.csv", "id,name\n1, Bo\n"), [{"id": "1", "name": " Bo"}])
     equal(messages("a.txt", " id \t name\n1\tAnn\n"), [{"id": "1", "name": "Ann"}])
@@ -317,7 +323,8 @@ def logs():
     """text: logs are lines, although they have commas"""
     for line in ('10.0.0.{n} - - [24/Dec/2026:13:35:00 +0000] "GET / HTTP/1.1" 200 1 "-" "Mozilla/5.0 (X11; Linux) '
                  'AppleWebKit/537.36 (KHTML, like Gecko)"', "2026-12-24 10:00:00,00{n} INFO started",
-                 "Dec 24 10:00:0{n} host app[{n}]: started, listening", "[Thu Dec 24 13:35:0{n} 2026] [error] no such file, sorry",
+                 "Dec 24 10:00:0{n} host app[{n}]: started, listening",
+                 "[Thu Dec 24 13:35:0{n} 2026] [error] no such file, sorry",
                  "INFO,started,{n}", "level=info msg=started, n={n}", "{n}"):
         raw = [line.replace("{n}", str(n)).encode() for n in range(1, 5)]
         equal(payloads("a.log", b"\n".join(raw)), raw)
@@ -421,7 +428,8 @@ def random_tables():
         for cells in [names, *(row.values() for row in rows)]:
             csv.writer(line := io.StringIO(), delimiter=separator, quoting=quoting).writerow(cells)
             text += line.getvalue()[:-2] + end + draw.choice([""] * 8 + [end, separator * len(names) + end])
-        data = text.removesuffix(draw.choice(["", end])).encode(draw.choice(["utf-8", "utf-8-sig", "utf-16", "utf-16-be"]))
+        data = text.removesuffix(draw.choice(["", end])).encode(draw.choice(["utf-8", "utf-8-sig", "utf-16",
+                                                                             "utf-16-be"]))
         got = messages(draw.choice(["a.csv", "-"]), draw.choice([bytes, gzip.compress])(data))
         assert got == rows, f"{text!r} was read as {got!r}"
 

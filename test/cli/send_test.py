@@ -13,13 +13,15 @@ MANY = 12000  # more than two batches
 
 
 def numbered(count, bad=None):
-    return "".join((bad or {}).get(n, f'{{"user": {{"id": "u{n % 7}"}}, "n": {n}}}') + "\n" for n in range(1, count + 1))
+    return "".join((bad or {}).get(n, f'{{"user": {{"id": "u{n % 7}"}}, "n": {n}}}') + "\n" for n in range(1,
+                                                                                                           count + 1))
 
 
 def arrived(db, kind, columns="(message ->> 'n')::int", queue=None):
     """In the order of each partition, or of the work queue."""
     source = ("queen.pop(%s, 'g' || md5(random()::text), 100000, max_partitions => 100)" if kind == "log" else
-              "queen.messages JOIN (SELECT log_id FROM queen.queues WHERE name = %s) q USING (log_id) ORDER BY enqueue_order")
+              "queen.messages JOIN (SELECT log_id FROM queen.queues WHERE name = %s) q USING (log_id) "
+              "ORDER BY enqueue_order")
     return [row[0] if len(row) == 1 else row for row in db.sql(f"SELECT {columns} FROM {source}", queue or kind)]
 
 
@@ -39,9 +41,12 @@ def start(db, *arguments):
 
 def sends_everything(db, **environment):
     for kind in KINDS:
-        result, = db.rows("send", kind, "--create", kind, route(kind) + "-from", "user.id", input=numbered(MANY), **environment)
-        equal(result, {"queue": kind, "sent": MANY, "duplicates": 0, "skipped": 0, "resume_after": MANY, "message_id": None})
-        got = arrived(db, kind, ("partition" if kind == "log" else "headers ->> 'queen_key'") + ", (message ->> 'n')::int")
+        result, = db.rows("send", kind, "--create", kind, route(kind) + "-from", "user.id", input=numbered(MANY),
+                          **environment)
+        equal(result,
+              {"queue": kind, "sent": MANY, "duplicates": 0, "skipped": 0, "resume_after": MANY, "message_id": None})
+        got = arrived(db, kind,
+                      ("partition" if kind == "log" else "headers ->> 'queen_key'") + ", (message ->> 'n')::int")
         equal(sorted(got, key=lambda row: row[0]), sorted((f"u{n % 7}", n) for n in range(1, MANY + 1)))
         db.queen("send", "h" + kind, "--create", kind, "--headers", '{"h": 1}', input=numbered(2), **environment)
         equal(arrived(db, kind, "headers", "h" + kind), [{"h": 1}, {"h": 1}])
@@ -87,8 +92,11 @@ def one_message(db):
         db.queen("send", kind, "--input", "bytes")
         db.queen("send", kind, input=b"a\xff\nb \\\n")
         equal(arrived(db, kind, "message::text, encode(payload, 'hex')")[1:],
-              [("null", None), (None, b"hello".hex()), (None, bytes(range(256)).hex()), (None, ""), (None, "61ff"), (None, "62205c")])
+              [("null", None), (None, b"hello".hex()), (None, bytes(range(256)).hex()), (None, ""), (None, "61ff"),
+               (None, "62205c")])
         contains(db.queen("send", kind, "-m", "1", "--format", "table").stdout.decode(), f"sent 1 message to {kind}: ")
+    db.queen("send", "work", "--input", "bytes", "--max-attempts", "2", input=bytes(2 << 20))
+    equal(arrived(db, "work", "length(payload), headers")[-1], (2 << 20, {"queen_max_attempts": 2}))
     contains(db.error("send", "log", "-m", "hello"), "invalid JSON", "--input bytes")
     contains(db.error("send", "log", '{"a": 1}', status=2), "--message")
 
@@ -97,7 +105,8 @@ def one_message(db):
 def unchanged(db):
     """numbers and text arrive unchanged"""
     create(db)
-    texts = ['{"long": 12345678901234567890.10, "b": 1e400 , "a": "é\\"\\\\\\n😀\\ud83d\\ude00", "b": [1.0, {"z": 1, "y": 2}]\t}',
+    texts = ['{"long": 12345678901234567890.10, "b": 1e400 , "a": "é\\"\\\\\\n😀\\ud83d\\ude00", '
+             '"b": [1.0, {"z": 1, "y": 2}]\t}',
              '{"\\u0061": 1, "a": 2, "": 3}', "{}", '{ "a" : "}" }']
     for kind in KINDS:
         db.queen("send", kind, input="\n".join(texts))
@@ -111,8 +120,10 @@ def options(db):
     """priority, ttl, attempts, delay and headers"""
     create(db)
     db.queen("send", "work", "--priority", "high", "--ttl", "1h", "--key", "k", input=numbered(2))
-    db.queen("send", "work", "--priority", "low", "--ttl", "1h", "--max-attempts", "3", "--headers", '{"a": 1}', input=numbered(2))
-    equal(db.sql("SELECT priority, key, max_attempts = 3, headers -> 'a', expires_at - enqueued_at = '1h' FROM queen.list_jobs('work')"),
+    db.queen("send", "work", "--priority", "low", "--ttl", "1h", "--max-attempts", "3", "--headers", '{"a": 1}',
+             input=numbered(2))
+    equal(db.sql("SELECT priority, key, max_attempts = 3, headers -> 'a', expires_at - enqueued_at = '1h' "
+                 "FROM queen.list_jobs('work')"),
           2 * [("high", "k", False, None, True)] + 2 * [("low", None, True, 1, True)])
     for kind in KINDS:
         db.queen("send", "later" + kind, "--create", kind, "--delay", "1h", input=numbered(2))
@@ -127,9 +138,11 @@ def options(db):
 def bad_options(db):
     """a bad option is not blamed on a line, and not skipped"""
     create(db)
-    for arguments, part in ((["work", "--priority", "urgent"], "invalid priority"), (["log", "--delay", "soon"], "interval"),
+    for arguments, part in ((["work", "--priority", "urgent"], "invalid priority"),
+                            (["log", "--delay", "soon"], "interval"),
                             (["work", "--ttl", "x", "--delay", "1"], "ttl"), (["log", "--partition", "x" * 300], "255"),
-                            (["log", "--headers", "[1]"], "--headers"), (["work", "--headers", '{}, "key": 1'], "--headers"),
+                            (["log", "--headers", "[1]"], "--headers"), (["work", "--headers", '{}, "key": 1'],
+                                                                         "--headers"),
                             (["log", "--key", "k"], "--partition"), (["work", "--partition-from", "n"], "--key-from"),
                             (["log", "--partition", ""], "empty"), (["log", "--dedup-key", "k"], "--dedup-key-from"),
                             (["log", "--input", "lines", "--root", "x"], "--root")):
@@ -169,7 +182,8 @@ def all_or_nothing(db):
     """a bad line is named and nothing is sent, even if only the server refuses it"""
     create(db)
     for kind in KINDS:
-        for line, bad in ((MANY, "{"), (7001, '{"user": {"id": "a"}, "n": 1e999999}'), (6000, '{"user": {"id": "a\\tb"}}'),
+        for line, bad in ((MANY, "{"), (7001, '{"user": {"id": "a"}, "n": 1e999999}'),
+                          (6000, '{"user": {"id": "a\\tb"}}'),
                           (3, '{"user": {"id": "\\u0000"}}'), (9000, "{}")):
             contains(db.error("send", kind, route(kind) + "-from", "user.id", input=numbered(MANY, {line: bad})),
                      f"standard input, line {line}: ", "Nothing was sent.")
@@ -217,14 +231,16 @@ def duplicates(db):
         equal(arrived(db, kind), [1, 2, 3, 4, 5])
     db.sql("""SELECT queen.create_queue('strict', 'log', '{"dedup": "error"}')""")
     for arguments in (["strict"], ["new", "--create", "work", "--on-duplicate", "error"]):
-        contains(db.error("send", *arguments, "--dedup-key-from", "n", input=numbered(5100, {5050: '{"n": 7}'})), "line 5050: ")
+        contains(db.error("send", *arguments, "--dedup-key-from", "n", input=numbered(5100, {5050: '{"n": 7}'})),
+                 "line 5050: ")
 
 
 @test
 def slow_pipe(db):
     """with --commit-every, messages from a slow pipe get out while it is open"""
     create(db)
-    for kind, lines in (("log", [b'{"n": 1, "a": [{}]}\n', b'{"n": 2}\n{"n"', b": 3}\n"]), ("work", [b"n,m\n1,x\n", b"2,x\n3", b",x\n"])):
+    for kind, lines in (("log", [b'{"n": 1, "a": [{}]}\n', b'{"n": 2}\n{"n"', b": 3}\n"]),
+                        ("work", [b"n,m\n1,x\n", b"2,x\n3", b",x\n"])):
         with start(db, kind, "--commit-every", "1000") as process:
             for count, line in enumerate(lines, 1):
                 process.stdin.write(line)

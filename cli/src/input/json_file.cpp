@@ -309,20 +309,19 @@ JsonFile::survey(const std::string &path)
 		return;
 	}
 
-	bool has_only_objects = true;
+	bool is_empty = true;
 
 	survey_.arrays.emplace_back(path, 0);
 	each_part(']', [&] {
-		if (has_only_objects && peek() != '{' && peek() != 'n')
-		{
-			has_only_objects = false;
-			survey_.arrays.pop_back();
-			survey_.others++;
-		}
-		if (has_only_objects)
-			survey_.arrays.back().second++;
+		is_empty = false;
+		survey_.arrays.back().second += peek() == '{';
 		step_over_value();
 	});
+	if (!is_empty && survey_.arrays.back().second == 0)
+	{
+		survey_.arrays.pop_back();
+		survey_.others++;
+	}
 }
 
 Error
@@ -381,7 +380,8 @@ JsonFile::find_root()
 
 	const bool has_one_part = survey_.arrays.size() == 1 && survey_.others == 0;
 
-	if (!is_wrapped || (!has_one_part && std::none_of(survey_.arrays.begin(), survey_.arrays.end(), is_filled)))
+	if (!is_wrapped ||
+		((!has_one_part || !survey_.is_whole) && std::none_of(survey_.arrays.begin(), survey_.arrays.end(), is_filled)))
 		return "";
 	if (!has_one_part || !is_filled(survey_.arrays[0]))
 		throw which_root();

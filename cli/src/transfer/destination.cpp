@@ -67,6 +67,8 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 		.named("priority", to.priority)
 		.named("ttl", to.ttl)
 		.named("on_duplicate", to.on_duplicate);
+	if (to.max_attempts != 0)
+		statement.named("max_attempts", to.max_attempts);
 	if (has_routes)
 		statement.sql(to.is_work ? Sql(", key => route") : Sql(", partition => route"));
 	if (has_keys)
@@ -189,6 +191,9 @@ send_statement(const Connection &connection, const Destination &to, Batch batch,
 	if (to.is_work && is_json && batch.size() > 1 && !to.headers && !to.delay && !to.deliver_at &&
 		to.max_attempts == 0 && !any_has(batch, &Outgoing::dedup_key))
 		return batch_of_jobs(to, batch);
+	/* in JSON, large bytes would exceed what a jsonb can hold; a batch ends with its first large message */
+	if (!is_json && batch.back().content.size() > 1 << 20)
+		return single_calls(to, batch, is_json);
 	return to.is_work && !connection.is_before_1_2() ? many_jobs(to, batch, is_json) : single_calls(to, batch, is_json);
 }
 

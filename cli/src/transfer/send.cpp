@@ -7,7 +7,6 @@
 
 #include <utility>
 
-#include "base/signals.h"
 #include "base/text.h"
 #include "input/sample.h"
 #include "input/words.h"
@@ -40,7 +39,7 @@ class Intake
 
 	void read();
 	void skip(const Error &error);
-	void print_notes() const;
+	void print_notes();
 
 	Reading reading;
 	std::int64_t seen = 0; /* bad ones too: what --resume-after counts */
@@ -133,9 +132,9 @@ Intake::read()
 }
 
 void
-Intake::print_notes() const
+Intake::print_notes()
 {
-	for (const std::string &text : reading.notes)
+	for (const std::string &text : std::exchange(reading.notes, {}))
 		note(text);
 }
 
@@ -209,6 +208,7 @@ send_messages(Connection &connection, Stream &in, const SendPlan &plan)
 		resume_after = intake.seen;
 		skipped = intake.skipped;
 		in.alarm = Moment::max();
+		intake.print_notes();
 	};
 	if (plan.skips_bad)
 		sender.on_refused = [&](const Error &error) { intake.skip(error); };
@@ -236,8 +236,15 @@ send_messages(Connection &connection, Stream &in, const SendPlan &plan)
 		{
 			outcome = fmt::format("Sent so far: {}. To go on, give the same input with --resume-after {}.",
 								  counted(sender.committed.accepted, "message"), resume_after);
-			if (plan.format != RowFormat::table && !stop_requested())
-				print_result(plan, sender.committed, skipped, resume_after);
+			try
+			{
+				if (plan.format != RowFormat::table)
+					print_result(plan, sender.committed, skipped, resume_after);
+			}
+			catch (const Error &)
+			{
+				/* a closed output must not hide the failure */
+			}
 		}
 		if (sender.is_committing && error.status == ExitStatus::no_connection)
 			outcome = fmt::format("The connection was lost during a commit, so messages {} to {} of the input were "
@@ -246,7 +253,6 @@ send_messages(Connection &connection, Stream &in, const SendPlan &plan)
 		error.detail += (error.detail.empty() ? "" : " ") + outcome;
 		throw;
 	}
-	intake.print_notes();
 	print_result(plan, sender.committed, skipped, resume_after);
 }
 
