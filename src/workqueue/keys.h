@@ -20,7 +20,19 @@ inline constexpr int64 last_key_hash = INT64CONST(1) << 62;
 inline Jsonb *
 headers_with_key(Jsonb *headers, Name key)
 {
-	return jsonb_with(headers, key_header, json_string(name_to_cstring(key)));
+	JsonbPair pair = {};
+	JsonbValue object = {};
+
+	/* built without the parser, because a batch does this for each job */
+	pair.key.type = pair.value.type = jbvString;
+	pair.key.val.string = {(int) strlen(key_header), const_cast<char *>(key_header)};
+	pair.value.val.string = {(int) key.size, const_cast<char *>(key.data)};
+	object.type = jbvObject;
+	object.val.object = {1, &pair};
+
+	const Datum own = JsonbPGetDatum(JsonbValueToJsonb(&object));
+
+	return DatumGetJsonbP(headers == nullptr ? own : DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(headers), own));
 }
 
 /* The same with the argument "key", if it is given. */
