@@ -388,6 +388,10 @@ def packed():
         equal(messages("-", pack(b"")), [])
         for length in (12, 60, -3):
             fails(["could not unpack a.csv.gz", "truncated"], "a.csv.gz", pack(text)[:length])
+    stored = gzip.compress(text, compresslevel=0)
+    fails(["damaged"], "a.csv.gz", stored.replace(b"Anna", b"Anne"))
+    fails(["damaged"], "a.csv.gz", stored + text)
+    equal(messages("a.csv.gz", stored + bytes(100)), ROWS)
     equal(messages("a.csv.gz", text), ROWS)
     equal(payloads("-", "BZh is a word\n"), [b"BZh is a word"])
 

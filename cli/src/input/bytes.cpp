@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <zlib.h>
 
 #include <algorithm>
 #include <cstring>
@@ -32,7 +33,7 @@ struct Packing
 };
 
 constexpr Packing packings[] = {
-	{"gzip", "\x1f\x8b", archive_read_support_filter_gzip},
+	{"gzip", "\x1f\x8b", nullptr}, /* by zlib, because libarchive ignores its checksum */
 	{"bzip2", "BZh?1AY&SY", archive_read_support_filter_bzip2},
 	{"bzip2", "BZh?\x17rE8P\x90", archive_read_support_filter_bzip2}, /* of an empty file */
 	{"xz", "\3757zXZ\0"sv, archive_read_support_filter_xz},
@@ -165,13 +166,23 @@ Bytes::look_for_packing()
 
 	packing_ = found->name;
 	block_.resize(1 << 16);
+	if (found->enable == nullptr)
+	{
+		gzip_.reset(new z_stream(), [](z_stream *stream) {
+			inflateEnd(stream);
+			delete stream;
+		});
+		if (inflateInit2(gzip_.get(), 16 + MAX_WBITS) != Z_OK)
+			throw std::bad_alloc();
+		return;
+	}
 	archive_.reset(archive_read_new());
 	found->enable(archive_.get());
 	archive_read_support_format_raw(archive_.get());
 	archive_read_support_format_empty(archive_.get());
 	if (archive_read_open(archive_.get(), this, nullptr, read_block, nullptr) != ARCHIVE_OK ||
 		archive_filter_count(archive_.get()) < 2)
-		throw_damaged();
+		throw_damaged(archive_error_string(archive_.get()));
 
 	const int status = archive_read_next_header(archive_.get(), &entry);
 
@@ -181,11 +192,11 @@ Bytes::look_for_packing()
 		has_ended_ = true;
 	}
 	else if (status != ARCHIVE_OK)
-		throw_damaged();
+		throw_damaged(archive_error_string(archive_.get()));
 }
 
 void
-Bytes::throw_damaged()
+Bytes::throw_damaged(const char *why)
 {
 	if (failure_)
 		std::rethrow_exception(failure_);
@@ -194,9 +205,43 @@ Bytes::throw_damaged()
 					(has_ended_ ? "truncated or damaged" : "damaged"),
 				"Check that the file was written or copied to its end.");
 
-	if (const char *why = archive_error_string(archive_.get()))
+	if (why != nullptr)
 		error.detail = why;
 	throw Error(std::move(error));
+}
+
+/* Joined files follow each other, perhaps with zeros between them. */
+size_t
+Bytes::read_gzip(char *to, size_t most)
+{
+	z_stream &stream = *gzip_;
+
+	stream.next_out = reinterpret_cast<Bytef *>(to);
+	stream.avail_out = static_cast<uInt>(most);
+	while (stream.avail_out == most)
+	{
+		if (stream.avail_in == 0)
+		{
+			stream.next_in = reinterpret_cast<Bytef *>(block_.data());
+			stream.avail_in = static_cast<uInt>(read_stored(block_.data(), block_.size()));
+		}
+		if (stream.avail_in == 0 && stream.total_in == 0)
+			break;
+		if (stream.total_in == 0 && *stream.next_in == 0)
+		{
+			stream.next_in++;
+			stream.avail_in--;
+			continue;
+		}
+
+		const int status = inflate(&stream, Z_NO_FLUSH);
+
+		if (status == Z_STREAM_END)
+			inflateReset(&stream);
+		else if (status != Z_OK)
+			throw_damaged(stream.msg);
+	}
+	return most - stream.avail_out;
 }
 
 size_t
@@ -204,21 +249,23 @@ Bytes::read(char *to, size_t most)
 {
 	if (may_be_packed_)
 		look_for_packing();
-	if (!archive_)
+	if (!archive_ && !gzip_)
 		return read_stored(to, most);
 	check_for_stop();
+	if (gzip_)
+		return read_gzip(to, most);
 
 	const la_ssize_t count = archive_read_data(archive_.get(), to, most);
 
 	if (count < 0)
-		throw_damaged();
+		throw_damaged(archive_error_string(archive_.get()));
 	return static_cast<size_t>(count);
 }
 
 bool
 Bytes::is_ready_by(Moment deadline)
 {
-	return archive_ || has_ended_ || !first_.empty() || wait_for(descriptor_, deadline);
+	return archive_ || gzip_ || has_ended_ || !first_.empty() || wait_for(descriptor_, deadline);
 }
 
 } // namespace queen::cli

@@ -11,6 +11,7 @@
 #include <string>
 
 struct archive;
+struct z_stream_s;
 
 namespace queen::cli
 {
@@ -44,8 +45,9 @@ class Bytes
 
   private:
 	size_t read_stored(char *to, size_t most);
+	size_t read_gzip(char *to, size_t most);
 	void look_for_packing();
-	[[noreturn]] void throw_damaged();
+	[[noreturn]] void throw_damaged(const char *why);
 
 	int descriptor_ = 0;
 	bool may_be_packed_;
@@ -55,6 +57,7 @@ class Bytes
 	std::string block_;
 	std::exception_ptr failure_; /* which must not pass through libarchive */
 	std::unique_ptr<archive, int (*)(archive *)> archive_;
+	std::shared_ptr<z_stream_s> gzip_;
 };
 
 } // namespace queen::cli
