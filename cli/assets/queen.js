@@ -190,20 +190,23 @@ async function fetchRegions() {
   return "";
 }
 
-function scheduleRefresh() {
+/* A page that is slow to make keeps the server busy for a tenth of the time at most. */
+function scheduleRefresh(took = 0) {
+  const wanted = 1000 * Math.min(...all("[data-live]").map((region) => Number(region.dataset.live) || 5));
   clearTimeout(live.timer);
-  live.timer = setTimeout(refresh, 1000 * Math.min(...all("[data-live]").map((region) => Number(region.dataset.live) || 5), 60));
+  live.timer = setTimeout(refresh, Math.min(Math.max(wanted, 9 * took), 60000));
 }
 
 async function refresh() {
   if (live.isPaused || live.isBusy || document.hidden) return;
+  const began = performance.now();
   live.isBusy = true;
   try {
     live.trouble = await fetchRegions();
   } finally {
     live.isBusy = false;
     showLiveState();
-    scheduleRefresh();
+    scheduleRefresh(performance.now() - began);
   }
 }
 

@@ -19,7 +19,7 @@ async function openStill(t, address) {
 
 // Lets a refresh fall due and end.
 async function tick(page) {
-  await page.clock.runFor(5000);
+  await page.clock.fastForward(60000);
   await until(() => page.evaluate('!live.isBusy'));
 }
 

@@ -102,8 +102,6 @@ test('a log shows the lag of its groups, which are paused and charted one by one
   assert.equal((await tilesOf(page)).Stored, '3');
   await confirm(page, link(page, shipping, 'Pause'));
   assert.equal(t.sql("SELECT consumer_group FROM queen.list_groups('orders') WHERE paused"), 'shipping');
-  t.sql(COLLECT);
-  await page.reload();
   await confirm(page, link(page, shipping, 'Resume'));
   assert.equal(t.sql("SELECT count(*) FROM queen.list_groups('orders') WHERE paused"), '0');
   await link(page, shipping, 'shipping').click();

@@ -150,6 +150,7 @@ QueuePage::add_groups(Data &part)
 	add_rows(part, "groups", groups, [&](Row row) -> Data {
 		const std::string group = row["consumer_group"].text();
 		const bool is_paused = row["paused"].boolean();
+		const Data toggle = request_.action(is_paused ? "resume" : "pause", {{"queue", name_}, {"group", group}});
 
 		return {{"group", group},
 				{"charts_url", has_statistics_ ? request_.url.with("group", group).text() + "#charts" : ""},
@@ -162,7 +163,8 @@ QueuePage::add_groups(Data &part)
 				{"oldest", age_of(row["oldest_ready_age"])},
 				{"completed", count_of(row["completed"])},
 				{"workers", count_of(row["consumers"])},
-				{"toggle", request_.action(is_paused ? "resume" : "pause", {{"queue", name_}, {"group", group}})}};
+				/* While the queue is paused, the statistics do not tell whether the group is. */
+				{"toggle", queue_["paused"].boolean() ? Data() : toggle}};
 	});
 }
 
@@ -236,6 +238,7 @@ QueuePage::add_key_limits(Data &part)
 void
 QueuePage::add_workers(Data &part)
 {
+	part["is_unknown"] = queue_["consumers"].is_null();
 	add_rows(part, "workers", queries::workers_of(db_, name_, rows_of("workers") + 1), [&](Row row) -> Data {
 		return {{"application", row["application_name"]},
 				{"pid", row["pid"]},
