@@ -23,7 +23,8 @@ namespace
 constexpr int most_grid_lines = 4;
 constexpr int most_time_labels = 6;
 constexpr std::int64_t day = 86400;
-constexpr std::int64_t round_durations[] = {1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, day};
+constexpr std::int64_t round_durations[] = {1,	 2,	  5,	10,	  15,	30,	   60,	  120,	 300,
+											600, 900, 1800, 3600, 7200, 10800, 21600, 43200, day};
 
 /* The smallest of 1, 2, 5, 10, 20 and so on that is at least so large. */
 std::int64_t
@@ -175,8 +176,9 @@ value_axis(const Chart &chart, double spacing, double top)
 	{
 		const double value = line * spacing;
 
-		svg += fmt::format(R"(<line x2="100%" y1="{0:.1f}%" y2="{0:.1f}%"/><text class="value" x="-8" y="{0:.1f}%">{1}</text>)",
-						   100 - value / top * 100, chart.is_duration && line > 0 ? human_duration(value) : human_number(value));
+		svg += fmt::format(
+			R"(<line x2="100%" y1="{0:.1f}%" y2="{0:.1f}%"/><text class="value" x="-8" y="{0:.1f}%">{1}</text>)",
+			100 - value / top * 100, chart.is_duration && line > 0 ? human_duration(value) : human_number(value));
 	}
 	return svg;
 }
@@ -188,10 +190,11 @@ time_axis(const Chart &chart)
 	const std::int64_t spacing = std::max(chart.step, round_duration(static_cast<double>(span) / most_time_labels));
 	std::string svg;
 
-	for (std::int64_t time = (chart.start + spacing - 1) / spacing * spacing; time < chart.start + span; time += spacing)
+	for (std::int64_t time = (chart.start + spacing - 1) / spacing * spacing; time < chart.start + span;
+		 time += spacing)
 		svg += fmt::format(R"(<text class="time" x="{:.1f}%" y="100%" dy="18" data-time="{}">{}</text>)",
-						   100.0 * static_cast<double>(time - chart.start + chart.step / 2) / static_cast<double>(span), time,
-						   utc(time, "%H:%M UTC"));
+						   100.0 * static_cast<double>(time - chart.start + chart.step / 2) / static_cast<double>(span),
+						   time, utc(time, "%H:%M UTC"));
 	return svg;
 }
 
@@ -244,18 +247,22 @@ std::string
 chart_html(const Chart &chart)
 {
 	const double peak = std::max(peak_of(chart), 1.0);
-	const auto spacing = static_cast<double>((chart.is_duration ? round_duration : round_number)(peak / most_grid_lines));
+	const auto spacing =
+		static_cast<double>((chart.is_duration ? round_duration : round_number)(peak / most_grid_lines));
 	const double top = std::ceil(peak / spacing) * spacing;
 	std::string legend;
 
 	if (chart.series.size() > 1)
 		for (const Series &series : chart.series)
-			legend += fmt::format(R"(<span class="key {}{}">{}</span>)", series.tone, series.mark == Mark::bars ? "" : " thin", series.name);
+			legend += fmt::format(R"(<span class="key {}{}">{}</span>)", series.tone,
+								  series.mark == Mark::bars ? "" : " thin", series.name);
 
-	return fmt::format(R"(<figure class="chart"><figcaption><h3>{0}</h3>{1}</figcaption>)"
-					   R"(<div class="plot"><svg role="img" aria-label="Chart: {0}. A table of the values follows.">{2}{3}{4}</svg></div>)"
-					   R"(<details><summary>Values</summary><div class="table" tabindex="0"><table>{5}</table></div></details></figure>)",
-					   chart.title, legend, value_axis(chart, spacing, top), time_axis(chart) + gap_label(chart), marks(chart, top), table(chart));
+	return fmt::format(
+		R"(<figure class="chart"><figcaption><h3>{0}</h3>{1}</figcaption>)"
+		R"(<div class="plot"><svg role="img" aria-label="Chart: {0}. A table of the values follows.">{2}{3}{4}</svg></div>)"
+		R"(<details><summary>Values</summary><div class="table" tabindex="0"><table>{5}</table></div></details></figure>)",
+		chart.title, legend, value_axis(chart, spacing, top), time_axis(chart) + gap_label(chart), marks(chart, top),
+		table(chart));
 }
 
 std::string
@@ -267,9 +274,10 @@ sparkline_html(const Samples &samples)
 	const double peak = **std::ranges::max_element(samples);
 	const double top = std::max(peak, 1.0);
 
-	return fmt::format(R"(<svg class="sparkline added" viewBox="0 0 {} 100" preserveAspectRatio="none" role="img" aria-label="peak {}">{}{}</svg>)",
-					   samples.size(), human_number(peak), path_element("area", outline(samples, 0, samples.size(), top, true)),
-					   path_element("line", outline(samples, 0, samples.size(), top, false)));
+	return fmt::format(
+		R"(<svg class="sparkline added" viewBox="0 0 {} 100" preserveAspectRatio="none" role="img" aria-label="peak {}">{}{}</svg>)",
+		samples.size(), human_number(peak), path_element("area", outline(samples, 0, samples.size(), top, true)),
+		path_element("line", outline(samples, 0, samples.size(), top, false)));
 }
 
 } // namespace queen::cli::ui

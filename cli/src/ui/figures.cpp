@@ -58,10 +58,14 @@ is_denied(const Error &error)
 Result
 queues_from(Connection &db, Sql source, const queries::QueueSelection &selection)
 {
-	Statement statement("SELECT *, age AS oldest_ready_age, queue AS resume_after, NULL AS consumers, NULL AS blocked, "
-						"NULL AS partitions, NULL AS consumer_groups, NULL AS added_rate, NULL AS completed_rate, NULL AS failed_rate FROM (");
+	Statement statement(
+		"SELECT *, age AS oldest_ready_age, queue AS resume_after, NULL AS consumers, NULL AS blocked, "
+		"NULL AS partitions, NULL AS consumer_groups, NULL AS added_rate, NULL AS completed_rate, NULL AS failed_rate FROM (");
 
-	statement.sql(source).sql(") q WHERE strpos(lower(queue), lower(").value(selection.search.value_or("")).sql(")) > 0");
+	statement.sql(source)
+		.sql(") q WHERE strpos(lower(queue), lower(")
+		.value(selection.search.value_or(""))
+		.sql(")) > 0");
 	if (selection.queue)
 		statement.sql(" AND queue = ").value(*selection.queue);
 	if (selection.after)
@@ -79,7 +83,8 @@ described_queues(Connection &db, const queries::QueueSelection &selection)
 	catch (Error &error)
 	{
 		if (is_denied(error))
-			error.hint = "Seeing queues needs the consumer right (queen.grant_consumer), the admin right, or pg_monitor.";
+			error.hint =
+				"Seeing queues needs the consumer right (queen.grant_consumer), the admin right, or pg_monitor.";
 		throw;
 	}
 }
@@ -98,7 +103,8 @@ queues_of_1_1(Connection &db, const queries::QueueSelection &selection)
 			"WHERE tenant = coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid GROUP BY queue, kind",
 			selection);
 
-		if (!rows.empty() || !db.run("SELECT has_function_privilege('queen.list_queues()', 'EXECUTE')").value().boolean())
+		if (!rows.empty() ||
+			!db.run("SELECT has_function_privilege('queen.list_queues()', 'EXECUTE')").value().boolean())
 			return rows;
 	}
 	catch (const Error &error)
@@ -106,10 +112,11 @@ queues_of_1_1(Connection &db, const queries::QueueSelection &selection)
 		if (!is_denied(error))
 			throw;
 	}
-	return queues_from(db,
-					   "SELECT queue, kind, NULL AS paused, NULL AS ready, NULL AS in_flight, NULL AS scheduled, NULL AS running, "
-					   "NULL AS retrying, NULL AS dead, NULL AS messages, NULL AS age, NULL AS collected_at FROM queen.list_queues()",
-					   selection);
+	return queues_from(
+		db,
+		"SELECT queue, kind, NULL AS paused, NULL AS ready, NULL AS in_flight, NULL AS scheduled, NULL AS running, "
+		"NULL AS retrying, NULL AS dead, NULL AS messages, NULL AS age, NULL AS collected_at FROM queen.list_queues()",
+		selection);
 }
 
 std::optional<double>
@@ -124,10 +131,11 @@ recent_additions(Connection &db, const std::vector<std::string> &names)
 {
 	std::vector<Samples> all(names.size());
 
-	for (const Row row : db.run(Statement("SELECT q.n, t.added FROM unnest(")
-									.array(names)
-									.sql("::text[]) WITH ORDINALITY q (name, n), queen.throughput(q.name, until => "
-										 "date_trunc('minute', now())) t WHERE t.added IS NOT NULL ORDER BY q.n, t.start_at")))
+	for (const Row row :
+		 db.run(Statement("SELECT q.n, t.added FROM unnest(")
+					.array(names)
+					.sql("::text[]) WITH ORDINALITY q (name, n), queen.throughput(q.name, until => "
+						 "date_trunc('minute', now())) t WHERE t.added IS NOT NULL ORDER BY q.n, t.start_at")))
 		all[row["n"].integer() - 1].push_back(row["added"].number());
 	return all;
 }
@@ -260,7 +268,8 @@ queue_table(Request &request, const Queues &queues, int max_rows)
 	if (!queues.handicap)
 		request.part(ignored, [&](Data &) { additions = recent_additions(request.db(), names); });
 	for (size_t at = 0; at < names.size(); at++)
-		table["rows"].add(queue_figures(queues.rows[static_cast<int>(at)]))["sparkline"] = Data::html(sparkline_html(additions[at]));
+		table["rows"].add(queue_figures(queues.rows[static_cast<int>(at)]))["sparkline"] =
+			Data::html(sparkline_html(additions[at]));
 	table["has_rows"] = !names.empty();
 	table["has_stats"] = !queues.handicap;
 	return table;
@@ -313,18 +322,22 @@ add_charts(Data &part, const Result &throughput, int step_minutes)
 	const std::int64_t start = std::llround(epoch_of(throughput[first]["start_at"].view()));
 	const std::int64_t step = std::int64_t{60} * step_minutes;
 
-	part["rate_chart"] = Data::html(chart_html({.title = "Messages per minute",
-												.start = start,
-												.step = step,
-												.series = {{"Completed", "completed", Mark::bars, samples("completed", true)},
-														   {"Failed", "failed", Mark::bars, samples("failed", true)},
-														   {"Dead", "dead", Mark::bars, samples("dead", true)},
-														   {"Added", "added", Mark::line, samples("added", true)}},
-												.is_growing = true}));
-	part["backlog_chart"] =
-		Data::html(chart_html({"Backlog", start, step, {{"Waiting", "backlog", Mark::area, samples("backlog", false)}}}));
-	part["age_chart"] = Data::html(
-		chart_html({"Age of the oldest ready message", start, step, {{"Age", "age", Mark::area, samples("oldest_age", false)}}, true}));
+	part["rate_chart"] =
+		Data::html(chart_html({.title = "Messages per minute",
+							   .start = start,
+							   .step = step,
+							   .series = {{"Completed", "completed", Mark::bars, samples("completed", true)},
+										  {"Failed", "failed", Mark::bars, samples("failed", true)},
+										  {"Dead", "dead", Mark::bars, samples("dead", true)},
+										  {"Added", "added", Mark::line, samples("added", true)}},
+							   .is_growing = true}));
+	part["backlog_chart"] = Data::html(
+		chart_html({"Backlog", start, step, {{"Waiting", "backlog", Mark::area, samples("backlog", false)}}}));
+	part["age_chart"] = Data::html(chart_html({"Age of the oldest ready message",
+											   start,
+											   step,
+											   {{"Age", "age", Mark::area, samples("oldest_age", false)}},
+											   true}));
 }
 
 } // namespace queen::cli::ui

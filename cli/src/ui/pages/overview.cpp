@@ -48,10 +48,12 @@ add_statistics(Data &data, Request &request)
 		if (sum[0]["unattended"].integer() == 0)
 			return;
 		data["unattended"]["count"] = count_of(sum[0]["unattended"]);
-		for (const Row queue : queries::queue_stats(db, {.order_by = "age", .unattended = true, .max_rows = unattended_queues}))
+		for (const Row queue :
+			 queries::queue_stats(db, {.order_by = "age", .unattended = true, .max_rows = unattended_queues}))
 			data["unattended"]["rows"].add(queue_figures(queue));
 	});
-	request.part(data["attention"], [&](Data &part) { part["is_well"] = add_findings(part, request, std::nullopt) == 0; });
+	request.part(data["attention"],
+				 [&](Data &part) { part["is_well"] = add_findings(part, request, std::nullopt) == 0; });
 	request.part(data["throughput"], [&](Data &part) {
 		part["is_shown"] = true;
 		add_charts(part, queries::total_throughput(db), 1);

@@ -70,7 +70,8 @@ shell_word(const std::string &text)
 {
 	std::string word = "'";
 
-	if (text.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/") == std::string::npos)
+	if (text.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/") ==
+		std::string::npos)
 		return text;
 	for (const char byte : text)
 		word += byte == '\'' ? "'\\''" : std::string(1, byte);
@@ -104,11 +105,14 @@ QueuePage::count_now(Data &data)
 {
 	const Result counts = db_.run(
 		db_.is_before_1_2()
-			? Statement("SELECT unnest('{ready,running}'::text[]) AS state, unnest(ARRAY[sum(ready), sum(in_flight)]) AS count "
-						"FROM queen.count_messages(")
+			? Statement(
+				  "SELECT unnest('{ready,running}'::text[]) AS state, unnest(ARRAY[sum(ready), sum(in_flight)]) AS count "
+				  "FROM queen.count_messages(")
 				  .value(name_)
 				  .sql(")")
-			: Statement("SELECT * FROM queen.count_jobs(").value(name_).sql(", 'ready, running, scheduled, retrying, dead')"));
+			: Statement("SELECT * FROM queen.count_jobs(")
+				  .value(name_)
+				  .sql(", 'ready, running, scheduled, retrying, dead')"));
 
 	for (const Row row : counts)
 		data[row["state"].text()]["count"] = count_of(row["count"]);
@@ -141,11 +145,13 @@ QueuePage::add_groups(Data &part)
 	const Result groups =
 		has_statistics_ && !queue_["collected_at"].is_null()
 			? queries::groups_of(db_, name_, rows_of("groups") + 1)
-			: db_.run(Statement("SELECT consumer_group, paused, lag AS ready, NULL AS in_flight, NULL AS blocked, NULL AS completed, "
-								"NULL AS consumers, NULL AS unused, extract(epoch FROM now() - oldest_at) AS oldest_ready_age "
-								"FROM queen.list_groups(")
-						  .value(name_)
-						  .sql(") ORDER BY 1"));
+			: db_.run(
+				  Statement(
+					  "SELECT consumer_group, paused, lag AS ready, NULL AS in_flight, NULL AS blocked, NULL AS completed, "
+					  "NULL AS consumers, NULL AS unused, extract(epoch FROM now() - oldest_at) AS oldest_ready_age "
+					  "FROM queen.list_groups(")
+					  .value(name_)
+					  .sql(") ORDER BY 1"));
 
 	add_rows(part, "groups", groups, [&](Row row) -> Data {
 		const std::string group = row["consumer_group"].text();
@@ -174,14 +180,17 @@ QueuePage::add_blocked(Data &part)
 	const int max_rows = rows_of("blocked") + 1;
 	const Result blocked =
 		db_.is_before_1_2()
-			? db_.run(Statement("SELECT * FROM queen.stat_blocked() WHERE tenant = "
-								"coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid AND queue = ")
-						  .value(name_)
-						  .sql(" LIMIT ")
-						  .value(max_rows))
+			? db_.run(
+				  Statement(
+					  "SELECT * FROM queen.stat_blocked() WHERE tenant = "
+					  "coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid AND queue = ")
+					  .value(name_)
+					  .sql(" LIMIT ")
+					  .value(max_rows))
 			: queries::blocked_of(db_, name_, max_rows);
 
-	part["is_sample"] = !db_.is_before_1_2() && queue_["partitions"].integer() * queue_["consumer_groups"].integer() > fully_searched;
+	part["is_sample"] =
+		!db_.is_before_1_2() && queue_["partitions"].integer() * queue_["consumer_groups"].integer() > fully_searched;
 	add_rows(part, "blocked", blocked, [&](Row row) -> Data {
 		const OptionalText partition = row["partition"].optional();
 		const OptionalText group = row["consumer_group"].optional();
@@ -196,7 +205,9 @@ QueuePage::add_blocked(Data &part)
 				{"attempts", row["attempts"]},
 				{"error", row["error"]},
 				{"until", time_of(row["blocked_until"])},
-				{"skip", can_skip ? request_.action("skip", {{"queue", name_}, {"group", group}, {"partition", partition},
+				{"skip", can_skip ? request_.action("skip", {{"queue", name_},
+															 {"group", group},
+															 {"partition", partition},
 															 {"offset", row["msg_offset"].optional()}})
 								  : Data()}};
 	});
@@ -222,11 +233,12 @@ QueuePage::add_limits(Data &part)
 void
 QueuePage::add_key_limits(Data &part)
 {
-	const Result keys = db_.run(Statement("SELECT key, (SELECT string_agg(o.key || ' ' || o.value, ', ') FROM jsonb_each_text(options) o) "
-										  "AS limits FROM queen.list_key_limits(")
-									.value(name_)
-									.named("max_rows", rows_of("own-limits") + 1)
-									.sql(")"));
+	const Result keys = db_.run(
+		Statement("SELECT key, (SELECT string_agg(o.key || ' ' || o.value, ', ') FROM jsonb_each_text(options) o) "
+				  "AS limits FROM queen.list_key_limits(")
+			.value(name_)
+			.named("max_rows", rows_of("own-limits") + 1)
+			.sql(")"));
 
 	add_rows(part, "own-limits", keys, [&](Row row) -> Data {
 		return {{"key", row["key"]},
@@ -260,7 +272,9 @@ QueuePage::add_options(Data &part)
 		options.sql("queen.list_queues() q");
 	else
 		options.sql("queen.describe_queues(").value(name_).sql(") q");
-	for (const Row row : db_.run(options.sql(", jsonb_each_text(q.options) o WHERE q.queue = ").value(name_).sql(" ORDER BY o.key COLLATE \"C\"")))
+	for (const Row row : db_.run(options.sql(", jsonb_each_text(q.options) o WHERE q.queue = ")
+									 .value(name_)
+									 .sql(" ORDER BY o.key COLLATE \"C\"")))
 	{
 		const std::string_view value = row["value"].view();
 		const bool is_time = value.size() >= 8 && value[2] == ':' && value[5] == ':';
@@ -320,7 +334,8 @@ show(Request &request)
 	const Period *period = std::ranges::find(periods, period_name, &Period::name);
 
 	if (period == std::end(periods))
-		throw UsageError(fmt::format("invalid value \"{}\" for parameter \"period\"", period_name), "It must be 1h, 6h or 1d.");
+		throw UsageError(fmt::format("invalid value \"{}\" for parameter \"period\"", period_name),
+						 "It must be 1h, 6h or 1d.");
 
 	const Queues found = find_queues(request.db(), {.queue = name, .max_rows = 1});
 

@@ -23,14 +23,16 @@ show(Request &request)
 											   .after = request.text("after"),
 											   .max_rows = page_size + 1};
 	const Url first_page = request.url.with("after", std::nullopt);
-	Data data = {{"search", Data::exact(selection.search.value_or(""))},
-				 {"order", request.text("order")},
-				 {"only_unattended", selection.unattended},
-				 {"is_filtered", selection.search || selection.unattended || selection.after || selection.order_by != "name"},
-				 {"create", request.action("create-queue")}};
+	Data data = {
+		{"search", Data::exact(selection.search.value_or(""))},
+		{"order", request.text("order")},
+		{"only_unattended", selection.unattended},
+		{"is_filtered", selection.search || selection.unattended || selection.after || selection.order_by != "name"},
+		{"create", request.action("create-queue")}};
 
 	for (const auto &[order, label] : orders)
-		data["orders"].add({{"label", label}, {"url", first_page.with("order", order)}, {"current", selection.order_by == order}});
+		data["orders"].add(
+			{{"label", label}, {"url", first_page.with("order", order)}, {"current", selection.order_by == order}});
 
 	request.part(data["list"], [&](Data &part) {
 		const Queues queues = find_queues(request.db(), selection);
