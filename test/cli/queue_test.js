@@ -23,7 +23,7 @@ test('a work queue has a tile for each state, which leads to its jobs', async (t
   assert.deepEqual([Ready, Running, Scheduled, Retrying, Dead], ['6', '3', '4', '2', '1']);
   for (const state of ['ready', 'running', 'scheduled', 'retrying', 'completed'])
     assert.equal(await page.locator(`.stat.${state}`).getAttribute('href'), `/messages?queue=mail&state=${state}`);
-  for (const address of new Set(await page.locator('main a:is([href^="/queue"], [href^="/action"])').evaluateAll((all) => all.map((a) => a.href))))
+  for (const address of new Set(await page.locator('main a').evaluateAll((all) => all.map((a) => a.href))))
     assert.equal((await page.request.get(address)).status(), 200, address);
 });
 

@@ -10,9 +10,10 @@ const path = require('node:path');
 const { launch } = require('./browser');
 
 const DESK = { width: 1280, height: 1000 };
+const TALL = { width: 1280, height: 1176 };
 const PICTURES = {
-  'overview': ['/', 'light', DESK],
-  'overview-dark': ['/', 'dark', DESK],
+  'overview': ['/', 'light', TALL],
+  'overview-dark': ['/', 'dark', TALL],
   'overview-phone': ['/', 'light', { width: 375, height: 812 }],
   'queue': ['/queue?name=orders', 'dark', DESK],
   'messages': ['/messages?queue=mail', 'light', DESK],
