@@ -68,7 +68,7 @@ CREATE FUNCTION queen.stat_group_states(queue text DEFAULT NULL,
 	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead_lettered bigint, OUT stats_reset timestamptz, OUT unused boolean,
 	OUT consumers bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
-COMMENT ON FUNCTION queen.stat_group_states(text) IS 'The rows of pg_stat_queen_groups, read from shared memory; with a queue, only those of that queue of the session''s tenant (42704 if it is unknown). It needs the right to call queen.stat_groups().';
+COMMENT ON FUNCTION queen.stat_group_states(text) IS 'The rows of pg_stat_queen_groups, read from shared memory; with a queue, only those of that queue of the session''s tenant (42704 if it is unknown), and with their current pauses. It needs the right to call queen.stat_groups().';
 
 CREATE FUNCTION queen.stat_collector(OUT attempts bigint, OUT failures bigint, OUT last_attempt timestamptz, OUT collected_at timestamptz,
 	OUT snapshot_age double precision, OUT last_time double precision, OUT longest_time double precision, OUT total_time double precision,

@@ -6,6 +6,7 @@
  *
  * Raises. Locks: those of published.cpp and queue/event_counts.cpp. Runs in backends, also on a standby.
  */
+#include "log/catalog/groups.h"
 #include "monitor/attendance.h"
 #include "monitor/published.h"
 #include "queue/event_counts.h"
@@ -160,6 +161,10 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 		const Gauges &gauges = group.gauges;
 		const EventCells events =
 			events_of(counting, {MyDatabaseId, install_id, EventScope::group, queue.queue_id, group.group_id});
+		GroupRow row = {};
+
+		/* Whoever has just paused a group looks at its queue next, and must not wait for a collection. */
+		const bool is_current = only.queue_id != 0 && group_find_by_id(group.group_id, &row);
 
 		CHECK_FOR_INTERRUPTS();
 		put_row(fcinfo, {&queue.tenant,
@@ -167,7 +172,7 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 						 group.name,
 						 queue.queue_id,
 						 group.group_id,
-						 queue.paused || group.paused,
+						 is_current ? only.paused || row.paused : queue.paused || group.paused,
 						 gauges.ready,
 						 gauges.in_flight,
 						 gauges.blocked,
