@@ -103,3 +103,9 @@ SELECT count(*) FROM queen.list_queues() WHERE queue = 'full';
 
 -- what is out of range
 SELECT left(attempt, 6) AS sqlstate FROM attempt($$ SET queen.push_buffer_size = '1kB' $$);
+-- memory stays bounded although new partitions keep appearing between the messages
+BEGIN;
+SET LOCAL queen.push_buffer_size = '1MB';
+SELECT count(queen.push('sorted', to_jsonb(repeat('x', 10000)), (n / 10)::text)) FROM generate_series(1, 6000) n;
+SELECT sum(total_bytes) < 30 * 1024 * 1024 AS bounded FROM pg_backend_memory_contexts WHERE name LIKE 'queen push buffer%';
+ROLLBACK;

@@ -93,6 +93,7 @@ struct Buffer
 	VoidRecord *voided; /* the newest */
 	FrameFile file;
 	LocalArray<Savepoint> savepoints;
+	MemoryContext frames; /* null while there are few */
 };
 
 constinit Buffer buffer = {};
@@ -108,6 +109,16 @@ open_buffer()
 	if (context == nullptr)
 		context =
 			GenerationContextCreate(TopMemoryContext, "queen push buffer", 0, context_keeps, ALLOCSET_DEFAULT_MAXSIZE);
+}
+
+/* Many frames get a context of their own: a name between them would keep their block from being freed by a spill. */
+MemoryContext
+context_for_frames()
+{
+	if (buffer.frames == nullptr && buffer.bytes > context_keeps * 3 / 4)
+		buffer.frames =
+			GenerationContextCreate(context, "queen push buffer frames", 0, context_keeps, ALLOCSET_DEFAULT_MAXSIZE);
+	return buffer.frames != nullptr ? buffer.frames : context;
 }
 
 uint32
@@ -378,7 +389,8 @@ push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, co
 
 	Assert(!addressed || headers != nullptr);
 	note_savepoint();
-	frame = (BufferedFrame *) MemoryContextAlloc(context, sizeof(BufferedFrame) + headers_size + payload_size);
+	frame =
+		(BufferedFrame *) MemoryContextAlloc(context_for_frames(), sizeof(BufferedFrame) + headers_size + payload_size);
 	bytes = (uint8 *) (frame + 1);
 	if (headers_size > 0)
 		memcpy(bytes, VARDATA_ANY(headers), headers_size);
