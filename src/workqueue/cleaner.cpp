@@ -75,7 +75,8 @@ end_cancelled_message(const QueueRow *queue, const core::Uuid &id, Snapshot snap
 
 	message_table_open(&messages, RowExclusiveLock);
 	message_scan_open(&scan, &messages, MarkedIndex::none, snapshot);
-	if (index_scan_first(&scan, {&id}))
+	/* an imported note can name any id */
+	if (index_scan_first(&scan, {&id}) && slot_int8(scan.slot, message_col_log_id) == queue->log_id)
 	{
 		message_row_read(scan.slot, &row);
 		gone = !message_is_leased(&row, GetCurrentTimestamp()) &&

@@ -131,7 +131,9 @@ lock_earlier(PutTarget *target, TimerTable *timers, Earlier *earlier)
 		message_scan_open(&earlier->scan, &target->messages, MarkedIndex::none, nullptr);
 		if (delayed)
 			return fate;
-		if (!index_scan_first(&earlier->scan, {&earlier->id}))
+		/* an imported key can name the job of another queue */
+		if (!index_scan_first(&earlier->scan, {&earlier->id}) ||
+			slot_int8(earlier->scan.slot, message_col_log_id) != target->queue.log_id)
 			return job_note_exists(target->queue.log_id, earlier->id, JobNote::lost) ? Fate::lost : Fate::done;
 		if (lock_message(target, earlier, &fate))
 			return fate;

@@ -131,6 +131,20 @@ def only_timers(database):
 
 
 @test
+def dead_timers(database):
+    """a timer that has failed arrives with its failures, and a dead one can be sent again"""
+    database.sql("""SELECT queen.schedule('q', k, '1', delay => '1 h', partition => 'p') FROM unnest('{a,b}'::text[]) k;
+                    SELECT queen.create_queue('q', 'work');
+                    UPDATE queen.log_timers SET attempts = 4, last_error = 'earlier', deliver_at = '2020-01-01',
+                        retry_at = CASE timer_key WHEN 'a' THEN now() ELSE '2999-01-01' END""")
+    assert until(lambda: database.sql("SELECT queen.fire_timers()") and database.sql("TABLE queen.dead_letters"))
+    with another() as copy:
+        copy.queen("import", input=database.queen("export", "q").stdout)
+        same(stored(Session(copy), "q"), stored(Session(database), "q"), "rows")
+        equal(copy.value("SELECT queen.redrive('q')"), 1)
+
+
+@test
 def one_snapshot(database):
     """an export is of one moment, and blocks nobody while its reader waits"""
     session = Session(database, options="-c lock_timeout=1")

@@ -270,6 +270,22 @@ def rights(database):
 
 
 @test
+def foreign_ids(database):
+    """a dedup key or a note that names the job of another queue has no hold on it"""
+    fill(database)
+    rows = database.rows("export", "work")
+    first, second = (row["message_id"] for row in rows if row["type"] == "job")
+    key, = (row for row in rows if row["type"] == "dedup_key")
+    database.queen("import", "--queue", "other", input=lines([
+        rows[0] | {"created_at": None}, key | {"message_id": first},
+        {"type": "job_note", "message_id": second, "note": "cancelled"},
+        {"type": "end", "counts": {"dedup_key": 1, "job_note": 1}}]))
+    database.sql("SELECT queen.enqueue('other', '5', dedup_key => 'k', on_duplicate => 'replace')")
+    database.sql("CALL queen.maintain()")
+    equal(contents(database, "work"), [2, 3, 4, 1])
+
+
+@test
 def interrupted(database):
     """an import that is interrupted leaves nothing, and nobody sees it before its end"""
     database.sql("SELECT queen.enqueue('q', to_jsonb(repeat('x', 1000))) FROM generate_series(1, 6000)")
