@@ -41,6 +41,9 @@ test('rules and timers of both kinds of queue are shown, run and cancelled', asy
   await until(() => t.sql("SELECT message FROM queen.list_messages('orders') ORDER BY 1") === '"orders a"\n"rule"');
   assert.equal(t.sql("SELECT state, message FROM queen.list_jobs('mail')"), 'ready|"mail a"\nscheduled|"mail z"');
   assert.equal(t.sql("SELECT timer_key FROM queen.list_timers('orders')"), 'z');
+  t.sql("SELECT queen.cancel('mail', 'z'), queen.postpone(message_id, receipt, '1 hour') FROM queen.dequeue('mail')");
+  await page.reload();
+  assert.deepEqual(await texts(timers('mail'), 'a.mono'), ['"mail a"']);
 });
 
 test('pages have each rule and timer once, and a key is found', async (t) => {

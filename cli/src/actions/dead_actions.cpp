@@ -20,6 +20,7 @@ using namespace queries;
 
 constexpr const char *letter = "dead letter";
 constexpr const char *no_match = "No dead letter matches.";
+constexpr std::int64_t quickly_counted = 50000;
 constexpr size_t longest_editable = 256 * 1024;
 
 struct Letters
@@ -92,16 +93,24 @@ count_and_bound(Plan &plan)
 
 	const DeadSelection selection(plan.queue, plan.parameters);
 	const std::optional<std::int64_t> most = plan.number("max_rows");
-	const auto found = plan.look(Statement("SELECT sum(count), bool_or(count IS NULL) FROM (")
-									 .append(selection.causes(plan.connection, 1, INT32_MAX))
-									 .sql(") c"));
+	const auto count_up_to = [&](std::int64_t examined) {
+		return plan.look(Statement("SELECT sum(count), bool_or(count IS NULL) FROM (")
+							 .append(selection.causes(plan.connection, 1, examined))
+							 .sql(") c"));
+	};
+	std::optional<Result> found = count_up_to(INT32_MAX);
 
-	if (!found || (*found)[0][1].boolean())
+	if (!found)
+		found = count_up_to(quickly_counted);
+
+	const std::int64_t seen = found ? found->value().integer() : 0;
+
+	if ((!found || (*found)[0][1].boolean()) && seen < most.value_or(INT64_MAX))
 	{
-		plan.touches = most ? "up to " + counted(*most, letter) : "more dead letters than could be counted in time";
+		plan.touches = seen > 0 ? "at least " + counted(seen, letter) : "an unknown number of dead letters";
 		return;
 	}
-	plan.touch(std::min(found->value().integer(), most.value_or(INT32_MAX)), letter);
+	plan.touch(std::min(seen, most.value_or(INT32_MAX)), letter);
 	if (plan.count == 0)
 		plan.obstacle = no_match;
 	else

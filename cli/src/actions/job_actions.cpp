@@ -210,7 +210,7 @@ plan_cancel_jobs(Plan &plan)
 		"The jobs that match when you confirm are not delivered again, and dead ones lose their dead letters. "
 		"This cannot be undone.";
 	plan.needs_consent = true;
-	plan.touches = "more jobs than could be counted in time";
+	plan.touches = "an unknown number of jobs";
 	if (const auto states = plan.look(Statement("SELECT state, count FROM queen.count_jobs(")
 										  .value(plan.queue)
 										  .append(criteria)

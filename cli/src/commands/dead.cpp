@@ -2,6 +2,7 @@
  * dead.cpp: queen dead, which groups, lists, retries and discards dead letters.
  */
 #include "commands/steering.h"
+#include "looking/listing.h"
 #include "output/terminal.h"
 #include "queries/dead_letters.h"
 
@@ -16,21 +17,6 @@ using namespace queries;
 constexpr std::int64_t causes_by_default = 100;
 constexpr std::int64_t letters_in_a_table = 100;
 constexpr size_t queues_in_a_statement = 200;
-
-/* "2h" means two hours ago. */
-void
-take_time(Steering &steering, const Arguments &arguments, const char *option)
-{
-	steering.take({option});
-
-	const std::string value = arguments.text(option).value_or("");
-
-	if (value.empty() || std::isdigit(static_cast<unsigned char>(value.front())) == 0 ||
-		value.find_first_of("-:") != std::string::npos || std::isalpha(static_cast<unsigned char>(value.back())) == 0)
-		return;
-	steering.parameters[option] =
-		steering.connection().run(Statement("SELECT now() - ").value(value).sql("::interval")).value().text();
-}
 
 std::vector<DeadSelection>
 selections(Steering &steering)
@@ -178,9 +164,11 @@ dead(const Arguments &arguments)
 
 	arguments.at_most_one_of({"list", "retry", "discard"});
 	arguments.at_most_one_of({"message", "merge"});
-	steering.take({"cause", "error", "group", "partition", "key", "containing", "headers", "matching"});
-	take_time(steering, arguments, "since");
-	take_time(steering, arguments, "before");
+	steering.take(
+		{"cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since", "before"});
+	for (const char *option : {"since", "before"})
+		if (arguments.has(option))
+			steering.parameters[option] = *time_option(steering.connection(), arguments, option);
 	if (arguments.has("retry") || arguments.has("discard"))
 		return change(steering, arguments);
 	steering.refuse({"delay", "message", "merge", "dry-run", "yes"}, "without --retry or --discard");

@@ -201,7 +201,8 @@ show(Request &request)
 
 		add_links(card, request, selection);
 		request.part(card["grouped"], [&](Data &part) {
-			add_causes(part, request, selection, causes_per_queue, most_examined / queues_per_page);
+			add_causes(part, request, selection, causes_per_queue,
+					   most_examined / std::min(queues.size(), queues_per_page));
 		});
 	}
 	if (first > 0)

@@ -19,6 +19,10 @@ constexpr int timers_per_queue = 5;
 
 constexpr Sql content_columns = "left(message::text, 200) AS message, octet_length(payload) AS bytes ";
 
+/* A job that was postponed is scheduled without being a timer. */
+constexpr Sql or_has_postponed_jobs = " OR CASE WHEN kind = 'work' THEN EXISTS "
+									  "(SELECT FROM queen.list_jobs(queue, 'scheduled') WHERE timer_key IS NULL) END";
+
 std::string
 content_of(const Row &row)
 {
@@ -190,8 +194,9 @@ add_timers_of_all_queues(Data &part, Request &request)
 	const Result queues = queries::over_managed_queues(request.db(), [&](Sql all) {
 		return Statement("SELECT queue, kind FROM ")
 			.sql(all)
-			.sql(
-				" WHERE EXISTS (SELECT FROM queen.list_timers(queue, max_rows => 1)) ORDER BY queen.next_timer(queue), queue OFFSET ")
+			.sql(" WHERE EXISTS (SELECT FROM queen.list_timers(queue, max_rows => 1))")
+			.sql(request.db().is_before_1_2() ? Sql("") : or_has_postponed_jobs)
+			.sql(" ORDER BY queen.next_timer(queue), queue OFFSET ")
 			.value(first)
 			.sql(" LIMIT ")
 			.value(queues_per_page + 1);
