@@ -12,6 +12,7 @@ declare -A queues=([small]=10 [large]=${QUEUES:-10000}) jobs=([small]=10 [large]
 declare -A partitions=([small]=10 [large]=${PARTITIONS:-1000000}) address=()
 declare -A paths=([overview]=/ ['work queue']='/queue?name=jobs' ['log queue']='/queue?name=log' ['list of queues']=/queues)
 pages=(overview 'work queue' 'log queue' 'list of queues')
+declare -A bars=(['list of queues']='none: it shows more rows')
 home=$PGDATABASE
 export PGOPTIONS='-c synchronous_commit=off -c client_min_messages=error' QUEEN_UI_TOKEN=$RANDOM-$RANDOM-$RANDOM-of-the-benchmark
 
@@ -80,7 +81,7 @@ for size in small large; do
 	fill "$size"
 	start_workers "$size"
 	queen ui --listen 127.0.0.1:0 >"$dir/$size.ui" 2>&1 &
-	until address[$size]=$(grep -o '127\.0\.0\.1:[0-9]*' "$dir/$size.ui"); do
+	until address[$size]=$(grep -m 1 -oE '127\.0\.0\.1:[0-9]+' "$dir/$size.ui"); do
 		kill -0 $! || die "queen ui has ended: $(cat "$dir/$size.ui")"
 		sleep 0.1
 	done
@@ -94,14 +95,14 @@ errors=$(grep -c ERROR: "$QUEEN_SERVER_LOG" || true)
 for _ in $(seq "$reps"); do
 	for size in small large; do
 		add_messages "$size"
-		for page in "${pages[@]}"; do note "$size $page" "$(response_time "$size" "${paths[$page]}")"; done
+		for page in "${pages[@]}"; do response_time "$size" "${paths[$page]}" >>"$dir/$size $page.sample"; done
 	done
 done
 [ "$(grep -c ERROR: "$QUEEN_SERVER_LOG")" = "$errors" ] || die "a part of a page has failed: $(grep ERROR: "$QUEEN_SERVER_LOG" | tail -n 1)"
 
 head_row page "${queues[large]} queues, ${jobs[large]} jobs, ${partitions[large]} partitions (ms)" 'ten of each (ms)' ratio range bar
 for page in "${pages[@]}"; do
-	row "$page" "$(median "large $page" 1)" "$(median "small $page" 1)" "$(compared "large $page" "small $page" | cut -d '|' -f 3- | xargs)" '≤ 5'
+	row "$page" "$(median "large $page" 1)" "$(median "small $page" 1)" "$(compared "large $page" "small $page" | cut -d '|' -f 3- | xargs)" "${bars[$page]:-≤ 5}"
 done
 echo
 echo "The large database has $(answer 'SELECT max(total) FROM queen.list_problems()') problems." \

@@ -14,10 +14,17 @@ namespace
 /* In place of a group_id: the sum of all groups. */
 constexpr int64 any_group = -1;
 
+Size
+filter_index(int64 queue_id)
+{
+	return (Size) queue_id % lengthof(Attendance{}.may_have_place);
+}
+
 int64
 count_at(const Attendance *attendance, const AttendanceKey &key, bool busy)
 {
-	const AttendedPlace *place = attendance->places.find(key);
+	const AttendedPlace *place =
+		attendance->may_have_place[filter_index(key.queue_id)] ? attendance->places.find(key) : nullptr;
 
 	return place != nullptr && place->consumers[busy] > 0 ? place->consumers[busy] : attendance->none;
 }
@@ -27,7 +34,7 @@ template <typename GroupAt>
 int64
 count_queue(const Attendance *attendance, const QueueState &queue, int end, GroupAt group_at)
 {
-	if (attendance->places.find({queue.queue_id, any_group}) == nullptr)
+	if (!attendance->may_have_place[filter_index(queue.queue_id)])
 		return attendance->none;
 
 	int64 count = Max(count_at(attendance, {queue.queue_id, 0}, queue.total.running() > 0), 0);
@@ -72,6 +79,7 @@ attendance_read(int64 queue_id)
 		{
 			AttendedPlace *place = attendance.places.enter({entry.queue_id, group_id});
 
+			attendance.may_have_place[filter_index(entry.queue_id)] = true;
 			place->consumers[false] += entry.attends(now, false);
 			place->consumers[true] += entry.attends(now, true);
 		}

@@ -28,6 +28,7 @@ struct Attendance
 	Consumers consumers;
 	int64 none; /* what a count of 0 becomes */
 	LocalHash<AttendedPlace, AttendanceKey> places;
+	bool may_have_place[16384]; /* by the low bits of a queue_id; spares a pass over all queues most lookups */
 
 	int64 of_queue(const PublishedRows &rows, const QueueState &queue) const;
 	int64 of_group(const QueueState &queue, const GroupState &group) const;

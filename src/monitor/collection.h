@@ -123,7 +123,7 @@ struct QueueState
 	int32 group_count;
 	int64 partitions;
 	int64 delay;	   /* for which its options hold back each message */
-	QueueGauges total; /* of all priorities. A pass over many queues reads only the first members. */
+	QueueGauges total; /* of all priorities */
 	Tally new_dead;
 	Tally late_timers;
 	Tally failing_timers;
@@ -133,6 +133,9 @@ struct QueueState
 	double bytes;						/* of a log queue */
 	int64 consumers;					/* not collected: see attendance.h */
 };
+
+/* The bytes of a QueueState that a pass over all queues reads: those before Trend.counts, roughly. */
+inline constexpr Size queue_state_head = 320;
 
 struct GroupState
 {

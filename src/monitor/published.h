@@ -83,6 +83,24 @@ struct PublishedRows
 		return group_chunks.items[index / published_chunk_rows][index % published_chunk_rows];
 	}
 
+	/* Call visit(queue) in the order of ids. Rows are too far apart for the processor to fetch them ahead by itself. */
+	template <typename Visit>
+	void
+	each_queue(Visit visit) const
+	{
+		constexpr int ahead = 6;
+		constexpr int line = 64;
+
+		for (int i = 0; i < queue_count; i++)
+		{
+			const char *next = (const char *) &queue(Min(i + ahead, queue_count - 1));
+
+			for (Size at = 0; at < queue_state_head; at += line)
+				__builtin_prefetch(next + at);
+			visit(queue(i));
+		}
+	}
+
 	/* The index after the queue's groups; before first_group if they were left out. */
 	int
 	end_of_groups(const QueueState &of) const

@@ -396,9 +396,9 @@ queue_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queu
 	PublishedRows rows = published_open(own_install_id());
 	int64 added = 0;
 
-	for (int i = 0; queue_id == 0 && i < rows.queue_count; i++)
-		examine_queue(&search, rows, rows.queue(i));
-	if (const QueueState *queue = rows.find(queue_id))
+	if (queue_id == 0)
+		rows.each_queue([&](const QueueState &queue) { examine_queue(&search, rows, queue); });
+	else if (const QueueState *queue = rows.find(queue_id))
 		examine_queue(&search, rows, *queue);
 	examine_consumers(&search, rows, queue_id);
 	published_close(&rows);

@@ -236,15 +236,13 @@ list_by_rank(QueueListing *listing)
 	QueueTable queues;
 
 	ranks.reserve(rows.queue_count);
-	for (int i = 0; i < rows.queue_count; i++)
-	{
-		const QueueState &queue = rows.queue(i);
+	rows.each_queue([&](const QueueState &queue) {
 		const Rank rank = rank_of(queue, listing->order);
 
 		if ((!has_after || rank < Rank{after[0], after[1]}) && is_visible(listing, &queue.tenant, queue.name) &&
 			is_sought(listing, queue.name) && (!listing->only_unattended || is_unattended(listing, rows, queue)))
 			ranks.append(rank);
-	}
+	});
 	published_close(&rows);
 	std::make_heap(ranks.begin(), ranks.end());
 	queue_table_open(&queues, AccessShareLock);
@@ -285,10 +283,15 @@ count_sessions(const QueueListing *listing, const PublishedRows &rows)
 	LocalArray<int32> pids = {};
 
 	for (const ConsumerEntry &entry : listing->attendance.consumers.entries)
-		if (const QueueState *queue = rows.find(entry.queue_id); queue != nullptr &&
-																 entry.attends(now, queue->total.running() > 0) &&
-																 is_visible(listing, &queue->tenant, queue->name))
+	{
+		/* a session's entries are mostly adjacent */
+		const bool is_counted = pids.count > 0 && pids.end()[-1] == entry.pid;
+		const QueueState *queue = is_counted ? nullptr : rows.find(entry.queue_id);
+
+		if (queue != nullptr && entry.attends(now, queue->total.running() > 0) &&
+			is_visible(listing, &queue->tenant, queue->name))
 			pids.append(entry.pid);
+	}
 	std::sort(pids.begin(), pids.end());
 	return pids.count == 0 ? listing->attendance.none : std::unique(pids.begin(), pids.end()) - pids.begin();
 }
@@ -336,14 +339,15 @@ queen_sum_queue_stats(PG_FUNCTION_ARGS)
 	int64 unattended = 0;
 
 	figures.has_rates = now != 0 && listing.attendance.consumers.known;
-	for (int i = 0; i < rows.queue_count; i++)
-		if (const QueueState &queue = rows.queue(i); is_visible(&listing, &queue.tenant, queue.name))
+	rows.each_queue([&](const QueueState &queue) {
+		if (is_visible(&listing, &queue.tenant, queue.name))
 		{
 			figures.add(queue);
 			queues++;
 			paused += queue.paused;
 			unattended += is_unattended(&listing, rows, queue);
 		}
+	});
 	published_close(&rows);
 	return make_row(
 		fcinfo, {known(queues), known(paused), null_if(listing.attendance.none == consumers_unknown, known(unattended)),

@@ -139,19 +139,17 @@ gather_gauges(Gathering *gathering)
 	}
 	if (gathering->needs_tenants())
 		gathering->members.reserve(rows.queue_count);
-	for (int i = 0; gathering->scope.queue_id <= 0 && i < rows.queue_count; i++)
-	{
-		const QueueState &queue = rows.queue(i);
-
-		if (gathering->needs_tenants())
-		{
-			if (tenant == nullptr || memcmp(tenant, &queue.tenant, UUID_LEN) != 0)
-				sum_id = sample_sum_id(tenant = &queue.tenant);
-			gathering->members.append({queue.queue_id, sum_id});
-		}
-		gather_queue(gathering, rows, queue, sum_id);
-	}
-	if (const QueueState *queue = rows.find(gathering->scope.queue_id))
+	if (gathering->scope.queue_id <= 0)
+		rows.each_queue([&](const QueueState &queue) {
+			if (gathering->needs_tenants())
+			{
+				if (tenant == nullptr || memcmp(tenant, &queue.tenant, UUID_LEN) != 0)
+					sum_id = sample_sum_id(tenant = &queue.tenant);
+				gathering->members.append({queue.queue_id, sum_id});
+			}
+			gather_queue(gathering, rows, queue, sum_id);
+		});
+	else if (const QueueState *queue = rows.find(gathering->scope.queue_id))
 		gather_queue(gathering, rows, *queue, 0);
 	published_close(&rows);
 }
