@@ -47,7 +47,7 @@ my @banned = (
 	[ qr/\b(?:throw|try|catch)\b/, 'no exception can exist here' ],
 	[ qr/(?<!operator )\bnew\b/, 'memory comes from contexts or is handed in' ],
 	[ qr/(?<!= )(?<!=)\bdelete\b/, 'memory comes from contexts or is handed in' ],
-	[ qr/\bstd::(?:string|vector|map|set|unordered_\w+|deque|list|function|shared_ptr|unique_ptr|make_\w+)\b/,
+	[ qr/\bstd::(?:string|vector|map|set|unordered_\w+|deque|list|function|shared_ptr|unique_ptr|make_(?!heap)\w+)\b/,
 		'hides malloc from memory contexts and leaks when an error jumps' ],
 	[ qr/\bstd::(?:mutex|thread|condition_variable|async|jthread)\b/, 'no threads in a server' ],
 	[ qr/\bstatic\s+std::(?!u?int\w*_t\b|size_t\b|byte\b)/, 'a constructor at dlopen, or a destructor at exit' ],
