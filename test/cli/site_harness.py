@@ -135,7 +135,7 @@ def is_paused(database, **connection):
 
 
 def add_role(database, name, *grants):
-    """A role that the server asks for its password, which is its name with 's. A grant is a call with %s for the role."""
+    """A role that the server asks for its password, "NAME's". A grant is a call with %s for the role."""
     def is_asked():
         try:
             return not database.value("SELECT true", user=name)

@@ -54,7 +54,8 @@ def way_back(db):
             target = address("/action", do="pause", queue="mail", back=back)
             contains(visitor.get(target).body, f'href="{location}">Back')
             equal(visitor.confirm(target).headers["Location"], location)
-            equal(site.stranger().post(address("/login", back=back), {"token": site.token}).headers["Location"], location)
+            login = site.stranger().post(address("/login", back=back), {"token": site.token})
+            equal(login.headers["Location"], location)
 
 
 @test

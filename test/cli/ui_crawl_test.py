@@ -9,7 +9,8 @@ from harness import Database, Pooler, Postgres, contains, equal, main, test
 from servers import AS_USER
 from site_harness import PAUSE, Site, add_role, fill, is_paused
 
-START = ("/", "/queue?name=mail", "/queue?name=orders", "/messages?queue=mail", "/dead?queue=mail", "/schedules?queue=mail")
+START = ("/", "/queue?name=mail", "/queue?name=orders", "/messages?queue=mail", "/dead?queue=mail",
+         "/schedules?queue=mail")
 
 
 def crawl(visitor, *statuses):
@@ -102,7 +103,8 @@ def standby(db):
     def run(*command):
         subprocess.run([AS_USER, *command], cwd=folder, check=True)
 
-    run("pg_basebackup", "-h", folder, "-p", os.environ["PGPORT"], "-U", "postgres", "-D", "standby", "-RN", "-c", "fast")
+    run("pg_basebackup", "-h", folder, "-p", os.environ["PGPORT"], "-U", "postgres", "-D", "standby",
+        "-RN", "-c", "fast")
     run("pg_ctl", "-s", "-D", "standby", "-l", "standby.log", "-o", "-p 1 -c shared_preload_libraries=", "start")
     try:
         with Site(db, "-p", "1") as site:

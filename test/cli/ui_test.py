@@ -3,6 +3,7 @@ import contextlib
 import http.client
 import os
 import re
+import resource
 import subprocess
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -166,7 +167,7 @@ def slow_clients(db):
     fill(db)
     with Site(db) as site, contextlib.ExitStack() as stack:
         visitor = site.visitor()
-        login = f"POST /login HTTP/1.1\r\nHost: 127.0.0.1:{site.port}\r\nOrigin: {site.origin}\r\nContent-Length: 9\r\n\r\n"
+        login = "POST /login HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost\r\nContent-Length: 9\r\n\r\n"
         slow = [stack.enter_context(site.connect()) for _ in range(200)]
         for link in slow:
             link.sendall(login.encode())
@@ -195,7 +196,8 @@ def one_part(db):
     with Site(db, "--timeout", "1s") as site, locked(db, "LOCK queen.log_timers"):
         visitor = site.visitor()
         # on a busy machine, the other statements of the page may need a second try
-        assert until(lambda: (page := visitor.get("/schedules?queue=mail")).status == 200 and "took too long" in page.text)
+        assert until(lambda: (page := visitor.get("/schedules?queue=mail")).status == 200
+                     and "took too long" in page.text)
 
 
 @test
@@ -204,7 +206,8 @@ def broken_download(db):
     db.sql("SELECT queen.create_queue('mail', 'work')")
     db.sql("SELECT queen.enqueue('mail', to_jsonb(repeat('a', 10000))) FROM generate_series(1, 3000)")
     db.sql("SELECT queen.fail(message_id, receipt, 'boom') FROM queen.dequeue('mail', 3000)")
-    with Site(db, "--timeout", "0") as site, contextlib.closing(http.client.HTTPConnection("127.0.0.1", site.port)) as link:
+    with Site(db, "--timeout", "0") as site:
+        link = http.client.HTTPConnection("127.0.0.1", site.port)
         link.request("GET", "/dead/download?queue=mail&format=ndjson", headers={"Cookie": site.visitor().cookie})
         # more than the sockets hold, so the program waits for us
         response = link.getresponse()
@@ -265,4 +268,6 @@ def start(db):
         contains(db.error("ui", "--listen", str(site.port)), "Address already in use")
 
 
+# the stack that a thread gets with "ulimit -s unlimited", which a long Range header must not overflow
+resource.setrlimit(resource.RLIMIT_STACK, (2**21, resource.getrlimit(resource.RLIMIT_STACK)[1]))
 main()
