@@ -21,8 +21,10 @@ namespace
 
 constexpr std::int64_t rows_on_terminal = 100;
 
-/* Messages can have many megabytes. */
-constexpr int page_rows = 200;
+/* A page can cost a look at every partition, and a message can have megabytes. So pages grow while they stay small. */
+constexpr int least_page_rows = 100;
+constexpr int most_page_rows = 25'600;
+constexpr size_t page_bytes = 8 << 20;
 
 std::vector<Column>
 message_columns(bool of_all_queues, bool only_log)
@@ -53,8 +55,9 @@ message_columns(bool of_all_queues, bool only_log)
 /* Returns false if the limit has left rows out. */
 bool
 print_part(Connection &db, RowPrinter &printer, const Part &part, const MessageSelection &selection, Shape shape,
-		   std::int64_t limit)
+		   std::int64_t limit, Progress &progress)
 {
+	int page_rows = least_page_rows;
 	OptionalText after;
 
 	do
@@ -67,7 +70,11 @@ print_part(Connection &db, RowPrinter &printer, const Part &part, const MessageS
 		printer.print(page.result, page.rows);
 		check_for_stop();
 		check_output();
+		if (progress.is_due())
+			progress.show(fmt::format("reading queue {}; {} found", part.queue, human_count(printer.count)));
 		after = page.after;
+		page_rows = PQresultMemorySize(page.result.get()) < page_bytes ? page_rows * 2 : page_rows / 2;
+		page_rows = std::clamp(page_rows, least_page_rows, most_page_rows);
 	} while (after && printer.count < limit);
 	return !after;
 }
@@ -213,10 +220,7 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 		for (const Part &part : parts_of(name, selection))
 			try
 			{
-				if (progress.is_due())
-					progress.show(fmt::format("searching queue {} of {}", human_count(&name - queues.data() + 1),
-											  human_count(std::ssize(queues))));
-				if (!print_part(db, printer, part, selection, shape, limit))
+				if (!print_part(db, printer, part, selection, shape, limit, progress))
 					return note_limit(arguments);
 			}
 			catch (const Error &error)

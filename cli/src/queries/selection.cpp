@@ -135,8 +135,8 @@ add_search_or_id(Connection &db, const OptionalText &queue, MessageSelection &se
 {
 	const std::string word(trimmed(text));
 
-	/* messages often contain the uuids of other things */
-	if (is_uuid(word) && selection.ids.empty() && find_message(db, queue, word))
+	/* messages often contain the uuids of other things; those of queen have version 7 */
+	if (is_uuid(word) && word[14] == '7' && selection.ids.empty() && find_message(db, queue, word))
 		selection.ids = {word};
 	else
 		selection.add_search(text);
