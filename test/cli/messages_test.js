@@ -112,17 +112,28 @@ test('a job says why it waits, and can be run and cancelled, alone or with all t
   await confirm(page);
   assert.equal(states(), 'dead,running,ready,ready');
   await page.goto('/messages?queue=mail&state=ready&search=4716');
-  await follow(page, 'Cancel all that match');
+  await follow(page, 'Cancel all');
   await confirm(page);
   assert.equal(states(), 'dead,running,ready,cancelled');
   await page.goto('/messages?queue=mail&state=dead');
-  await follow(page, 'Retry all that match');
+  await follow(page, 'Retry all');
   await confirm(page);
   t.sql(`SELECT queen.configure('mail', '{"keep_finished": "off"}')`);
   await page.goto(`/message?queue=mail&id=${idOf(t, 4715)}`);
   await follow(page, 'Cancel');
   await confirm(page);
   await shows(page, '.empty', /It is gone/);
+});
+
+test('Run all now runs the matching jobs of every page, and no others', async (t) => {
+  t.sql(`SELECT queen.enqueue('mail', jsonb_build_object('to', CASE WHEN n <= 70 THEN 'ann' ELSE 'bo' END), delay => '1 day')
+    FROM generate_series(1, 75) n`);
+  const page = await t.open('/messages?queue=mail&state=scheduled&search=ann');
+
+  await follow(page, 'Run all now');
+  await shows(page, 'form.confirm', /70 jobs/);
+  await confirm(page);
+  assert.equal(t.sql("SELECT string_agg(count::text, ',' ORDER BY state) FROM queen.count_jobs('mail', 'ready, scheduled')"), '70,5');
 });
 
 test('a message of a log shows where each group stands, and can be skipped and retried', async (t) => {

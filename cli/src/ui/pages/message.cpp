@@ -226,10 +226,13 @@ fill_groups(Request &request, Data &groups, const Row &message)
 			 {"retry", for_letter("retry-dead")},
 			 {"mend", for_letter("correct")},
 			 {"is_blocked", state == "blocked"},
-			 {"skip", !can_skip ? Data()
-								: request.action("skip", {{"queue", queue},
-														  {"group", group},
-														  {"partition", message["partition"].text()}})}});
+			 {"skip", !can_skip
+						  ? Data()
+						  : request.action("skip", {{"queue", queue},
+													{"group", group},
+													{"partition", message["partition"].text()},
+													{"offset", state == "retrying" ? message["msg_offset"].optional()
+																				   : std::nullopt}})}});
 	}
 	groups["has_rows"] = !groups["rows"].empty();
 }

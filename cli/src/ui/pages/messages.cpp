@@ -1,8 +1,6 @@
 /*
  * messages.cpp: the page with one search over every state of both kinds of queue.
  */
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -39,6 +37,12 @@ constexpr const char *filters[] = {"search", "id", "key", "partition", "error"};
 
 using Counts = std::map<std::string, std::optional<std::int64_t>>;
 
+bool
+is_unfinished(std::string_view state)
+{
+	return state == "scheduled" || state == "ready" || state == "running" || state == "retrying" || state == "dead";
+}
+
 /* One request's search. */
 class Search
 {
@@ -67,7 +71,6 @@ class Search
 	Time::time_point deadline_;
 	int shown_ = 0;
 	bool lacks_right_ = false;
-	std::vector<std::string> waiting_; /* the shown jobs that could run now */
 };
 
 Search::Search(Request &request)
@@ -195,7 +198,7 @@ Search::add_row(Data &rows, const Row &row, Source source)
 	const std::string_view state = row["state"].view();
 	const bool is_job = source == Source::jobs;
 	const bool can_run = is_job && (state == "scheduled" || state == "retrying" || state == "dead");
-	const bool can_cancel = can_run || (is_job && (state == "ready" || state == "running"));
+	const bool can_cancel = is_job && is_unfinished(state);
 	Data &item = rows.add({
 		{"url", Url("/message", {{"queue", queue}, {"id", id}, {"partition", row["partition"].optional()}})},
 		/* ids begin with their time, so their ends tell them apart */
@@ -203,6 +206,7 @@ Search::add_row(Data &rows, const Row &row, Source source)
 		{"queue_url", first_page().with("queue", queue)},
 		{"took", row["duration"].is_null() ? "" : human_duration(std::max(0.0, seconds_of(row["duration"].view())))},
 		{"tries", row["attempts"].integer() > 1 ? counted(row["attempts"].integer(), "attempt") : ""},
+		{"retry", source == Source::log_dead ? request_.action("retry-dead", {{"queue", queue}, {"id", id}}) : Data()},
 		{"run", can_run ? request_.action("run-job", {{"queue", queue}, {"id", id}}) : Data()},
 		{"cancel", can_cancel ? request_.action("cancel-job", {{"queue", queue}, {"id", id}}) : Data()},
 	});
@@ -210,8 +214,6 @@ Search::add_row(Data &rows, const Row &row, Source source)
 	for (const char *column : {"queue", "message_id", "state", "key", "partition", "msg_offset", "consumer_group",
 							   "created_at", "wait_detail", "wait_until", "last_error", "_content"})
 		item[column] = row[column];
-	if (can_run)
-		waiting_.push_back(id);
 	shown_++;
 }
 
@@ -298,7 +300,8 @@ Search::fill_rows(Data &data)
 	data["in_errors"] = request_.text("search") && !selection_.error
 							? Data(first_page().with("search", {}).with("error", request_.text("search")))
 							: Data();
-	data["has_jobs"] = !std::ranges::all_of(queues_, &QueueName::is_log);
+	data["may_have_finished"] = !std::ranges::all_of(queues_, &QueueName::is_log) &&
+								(selection_.has_state("completed") || selection_.has_state("cancelled"));
 }
 
 /* For all that match, which the page of the action counts. */
@@ -316,21 +319,17 @@ Search::fill_actions(Data &data) const
 										{"matching", selection_.matching},
 										{"all", is_filtered_ || states ? OptionalText() : "yes"}});
 	};
-	const auto is_unfinished = [](const std::string &one) {
-		return one == "scheduled" || one == "ready" || one == "running" || one == "retrying" || one == "dead";
-	};
 
 	/* the actions take ids or criteria, but not both */
 	if (!queue_ || shown_ == 0 || !selection_.ids.empty())
 		return;
 	if (state == "dead")
 		data["retry_all"] = for_all("retry-dead", {});
-	else if (!waiting_.empty())
-		data["run_all"] =
-			request_.action("run-job", {{"queue", queue_}, {"id", fmt::format("{}", fmt::join(waiting_, ","))}});
-	data["run_count"] = waiting_.size();
+	if (!queues_[0].is_log && (state == "scheduled" || state == "retrying"))
+		data["run_all"] = for_all("run-jobs", state);
 	if (!queues_[0].is_log && (is_filtered_ || state) && std::ranges::all_of(selection_.states, is_unfinished))
 		data["cancel_all"] = for_all("cancel-jobs", state);
+	data["has_actions"] = !data["retry_all"].empty() || !data["cancel_all"].empty();
 }
 
 Response
