@@ -128,6 +128,22 @@ ask_force(Plan &plan, bool may_be_running)
 	return plan.flag("force") ? Statement(", force => true") : Statement();
 }
 
+/* The filters that are given, as arguments of queen.count_jobs. They also become facts. */
+Statement
+criteria_of(Plan &plan)
+{
+	static constexpr Sql filters[] = {"state", "key", "containing", "headers", "matching", "error", "priority"};
+	Statement criteria;
+
+	for (const Sql filter : filters)
+		if (const OptionalText value = plan.optional(std::string(filter.text)))
+		{
+			criteria.named(filter, value);
+			plan.tell_filter(std::string(filter.text), *value);
+		}
+	return criteria;
+}
+
 } // namespace
 
 Result
@@ -189,16 +205,9 @@ plan_cancel_job(Plan &plan)
 void
 plan_cancel_jobs(Plan &plan)
 {
-	static constexpr Sql filters[] = {"state", "key", "containing", "headers", "matching", "error", "priority"};
 	constexpr const char *unfinished = "scheduled, ready, running, retrying, dead";
-	Statement criteria;
+	Statement criteria = criteria_of(plan);
 
-	for (const Sql filter : filters)
-		if (const OptionalText value = plan.optional(std::string(filter.text)))
-		{
-			criteria.named(filter, value);
-			plan.tell_filter(std::string(filter.text), *value);
-		}
 	if (!plan.flag("all") && plan.facts.empty())
 		throw UsageError("no jobs are selected", "Give their ids or a filter, or select all of them explicitly.");
 	if (!plan.optional("state"))
@@ -259,6 +268,43 @@ plan_run_job(Plan &plan)
 	plan.statement = for_each_job(plan, "run_job", ids,
 								  Statement().named("delay", delay).named("priority", plan.optional("priority")));
 	plan.judge = [ids, delay](const Result &verdicts) { return judge_run_jobs(verdicts, ids, delay); };
+}
+
+void
+plan_run_jobs(Plan &plan)
+{
+	const std::string state = plan.required("state");
+	const Statement selection = Statement().value(plan.queue).append(criteria_of(plan));
+	const OptionalText delay = plan.ask_delay();
+
+	if (state != "scheduled" && state != "retrying")
+		throw UsageError("invalid state " + in_quotes(state), "It must be scheduled or retrying.");
+	plan.connection.require_1_2("running jobs");
+	plan.title = fmt::format("Run the matching jobs of queue {}", in_quotes(plan.queue));
+	plan.verb = "Run";
+	plan.effect = "The jobs that match when you confirm lose the times at which they were due. Scheduled ones include "
+				  "timers and the next job of each cron rule. A pause or a limit still holds them back.";
+	plan.needs_consent = true;
+	plan.touches = "more jobs than could be counted in time";
+	if (const auto count = plan.look(Statement("SELECT count FROM queen.count_jobs(").append(selection).sql(")")))
+	{
+		plan.touch(count->value().integer(), "job");
+		if (count->value().integer() == 0)
+			plan.obstacle = "No job matches.";
+	}
+	plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
+						 .named("delay", delay)
+						 .sql(") IN ('ready', 'scheduled')) FROM queen.list_jobs(")
+						 .append(selection)
+						 .named("max_rows", INT32_MAX)
+						 .named("max_examined", INT32_MAX)
+						 .sql(")");
+	plan.judge = [delay](const Result &result) {
+		const std::int64_t count = result.value().integer();
+
+		return count == 0 ? unchanged("No job matches.")
+						  : changed(count, fmt::format("{} can run {}.", counted(count, "job"), when_text(delay)));
+	};
 }
 
 } // namespace queen::cli

@@ -67,6 +67,7 @@ Outcome unchanged(const std::string &reason);
 void plan_cancel_job(Plan &plan);
 void plan_cancel_jobs(Plan &plan);
 void plan_run_job(Plan &plan);
+void plan_run_jobs(Plan &plan);
 
 /* dead_actions.cpp */
 void plan_retry_dead(Plan &plan);
