@@ -2,6 +2,7 @@
 import os
 import re
 import subprocess
+import tempfile
 
 from harness import contains, equal, main, test
 
@@ -42,10 +43,9 @@ def connecting(db):
     """the database is named by an option, a URI, a connection string or a service"""
     db.sql("SELECT queen.create_queue('here', 'work')")
     host = os.environ["PGHOST"]
-    services = f"{host}/../services"
-    with open(services, "w") as file:
-        file.write(f"[shop]\nhost={host}\ndbname={db.name}\n")
-    elsewhere = {"PGHOST": "/nowhere", "PGDATABASE": "none", "PGSERVICEFILE": services}
+    services = tempfile.NamedTemporaryFile("w", buffering=1)
+    services.write(f"[shop]\nhost={host}\ndbname={db.name}\n")
+    elsewhere = {"PGHOST": "/nowhere", "PGDATABASE": "none", "PGSERVICEFILE": services.name}
     for arguments in (["ls", "-h", host, "-d", db.name], ["-d", f"postgresql:///{db.name}?host={host}", "ls"],
                       ["ls", f"--dbname=host={host} dbname={db.name}"], ["ls", "-d", "service=shop"]):
         equal([row["queue"] for row in db.rows(*arguments, **elsewhere)], ["here"])

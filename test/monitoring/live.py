@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A real Prometheus scrapes the real exporter, evaluates the alerts and answers the dashboard's queries: first while
+"""A real Prometheus scrapes "queen metrics", evaluates the alerts and answers the dashboard's queries: first while
 queues are busy and healthy, then with dead consumers, a misspelt group, a poisoned partition and an open transaction.
 Inside tools/with_server.sh; prints "ok …" and "not ok …".
 """
@@ -95,11 +95,7 @@ def start(directory: str, exporter_port: int, port: int) -> Iterator[subprocess.
         json.dump({"global": intervals, "rule_files": ["alerts.yaml"], "scrape_configs": [
             {"job_name": "queen", "static_configs": [{"targets": [f"127.0.0.1:{exporter_port}"]}]}]}, f)  # is YAML
     log = open(os.path.join(directory, "log"), "w", encoding="utf-8")
-    queries = os.path.join(MONITORING, "queen_exporter.yaml")
-    yield subprocess.Popen(
-        [os.path.join(BIN, "prometheus-postgres-exporter"), f"--extend.query-path={queries}",
-         "--disable-default-metrics", "--disable-settings-metrics", f"--web.listen-address=127.0.0.1:{exporter_port}"],
-        env={"DATA_SOURCE_NAME": source + " sslmode=disable"}, stdout=log, stderr=log)
+    yield subprocess.Popen(["queen", "metrics", "-d", source, "--listen", str(exporter_port)], stdout=log, stderr=log)
     yield subprocess.Popen(
         [os.path.join(BIN, "prometheus"), f"--config.file={config}", f"--storage.tsdb.path={directory}/data",
          f"--web.listen-address=127.0.0.1:{port}"], stdout=log, stderr=log)

@@ -27,7 +27,8 @@ on_stop_signal(int number)
 {
 	const int saved_errno = errno;
 
-	if (requested.exchange(true))
+	/* timeout(1), for one, sends SIGTERM twice */
+	if (requested.exchange(true) && number == SIGINT)
 	{
 		std::signal(number, SIG_DFL);
 		std::raise(number);

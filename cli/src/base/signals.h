@@ -1,5 +1,5 @@
 /*
- * signals.h: SIGINT and SIGTERM as requests to stop. A second one ends the process at once.
+ * signals.h: SIGINT and SIGTERM as requests to stop. A SIGINT after that ends the process at once.
  */
 #ifndef QUEEN_CLI_BASE_SIGNALS_H
 #define QUEEN_CLI_BASE_SIGNALS_H

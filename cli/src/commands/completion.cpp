@@ -161,7 +161,7 @@ const CommandEntry entry({
 	.summary = "print a script that completes commands, options and queues",
 	.description =
 		"Prints the script for bash, zsh or fish. Where queen is installed, new shells load it by themselves.",
-	.examples = {{"in this bash", "source <(queen completion bash)"}},
+	.examples = {{"Load it into this bash", "source <(queen completion bash)"}},
 	.run = run,
 	.takes_program = true,
 });

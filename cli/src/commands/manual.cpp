@@ -139,7 +139,7 @@ const CommandEntry entry({
 	.most_operands = 0,
 	.summary = "print the source of the manual page",
 	.description = "Prints the manual page in the format of man. Where queen is installed, \"man queen\" shows it.",
-	.examples = {{"read it without installing", "queen manual | man -l -"}},
+	.examples = {{"Read it without installing", "queen manual | man -l -"}},
 	.run = run,
 });
 

@@ -1,11 +1,14 @@
 /*
  * metrics.cpp: the command "metrics".
  */
-#include <cstdio>
+#include <mutex>
+#include <utility>
 
-#include "base/text.h"
 #include "command/command.h"
 #include "metrics/scrape.h"
+#include "output/terminal.h"
+#include "ui/endpoint.h"
+#include "ui/http.h"
 
 namespace queen::cli
 {
@@ -13,12 +16,73 @@ namespace queen::cli
 namespace
 {
 
+constexpr int default_port = 8433;
+constexpr std::chrono::seconds query_time(10);
+
+ui::Response
+plain(int status, std::string text)
+{
+	return {.status = status, .content_type = "text/plain; version=0.0.4; charset=utf-8", .body = std::move(text)};
+}
+
+/* Each scrape connects anew, and so notices a restart, a failover and an update. */
+void
+serve(const ui::Endpoint &endpoint, const ConnectionOptions &options)
+{
+	ui::HttpServer server(endpoint.host, endpoint.port);
+	std::mutex one_at_a_time;
+	std::string last_failure;
+	const auto report = [&](const std::string &failure) {
+		if (std::exchange(last_failure, failure) != failure && !failure.empty())
+			note(failure);
+	};
+
+	note("listening on " + ui::origin_of({endpoint.host, server.port()}) + "/metrics");
+	server.serve(
+		[&](const ui::HttpRequest &request) {
+			/* a web page could reach the loopback interface under a name of its own */
+			if (ui::is_loopback(endpoint.host) && !ui::is_loopback(ui::host_of(request.header("host"))))
+				return plain(403, "Use the name localhost.\n");
+			if (request.method != "GET" || request.target.substr(0, request.target.find('?')) != "/metrics")
+				return plain(404, "The metrics are at /metrics.\n");
+
+			const std::lock_guard lock(one_at_a_time);
+
+			try
+			{
+				Connection connection(options);
+
+				connection.time_limit = query_time;
+
+				Scrape scrape = scrape_metrics(connection);
+
+				report(scrape.failures.empty() ? "" : scrape.failures.front().what());
+				return plain(200, std::move(scrape.text));
+			}
+			catch (const Error &error)
+			{
+				report(error.what());
+				return plain(503, "The database does not answer. The log of \"queen metrics\" says why.\n");
+			}
+		},
+		[] {});
+}
+
 ExitStatus
 run(const Arguments &arguments)
 {
+	if (const OptionalText listen = arguments.text("listen"))
+	{
+		/* the server need not be up yet */
+		if (arguments.has("password"))
+			arguments.connect();
+		serve(ui::endpoint_of(*listen, default_port), arguments.connection_options());
+		return ExitStatus::ok;
+	}
+
 	const Scrape scrape = scrape_metrics(*arguments.connect());
 
-	std::fputs(scrape.text.c_str(), stdout);
+	write_output(scrape.text);
 	if (!scrape.failures.empty())
 		throw Error(scrape.failures.front());
 	return ExitStatus::ok;
@@ -31,8 +95,13 @@ const CommandEntry entry({
 	.least_operands = 0,
 	.most_operands = 0,
 	.summary = "print or serve the metrics for Prometheus",
-	.description = "Prints the metrics of the database in Prometheus' text format. Connect as a member of pg_monitor.",
-	.examples = {{"once", "queen metrics"}},
+	.description =
+		"Prints the metrics of the database in Prometheus' text format. Connect as a member of pg_monitor.\n"
+		"With --listen, serves them at /metrics until it is stopped. Whoever can reach the port sees the names "
+		"and figures of the queues, but no message. While the database is down, the answer is 503.",
+	.options = {{"listen", 0, "[ADDRESS:]PORT", "serve them here; a port alone is on 127.0.0.1"}},
+	.examples = {{"Print them once", "queen metrics -d shop"},
+				 {"For a Prometheus on another machine", "queen metrics -d shop -U prometheus --listen 0.0.0.0:8433"}},
 	.run = run,
 });
 

@@ -2,13 +2,13 @@
  * ui.cpp: queen ui, which serves the pages.
  */
 #include <algorithm>
-#include <charconv>
 #include <cstdio>
 #include <cstring>
 
 #include <fmt/format.h>
 
 #include "command/command.h"
+#include "ui/endpoint.h"
 #include "ui/site.h"
 
 namespace queen::cli
@@ -21,32 +21,6 @@ using namespace std::chrono_literals;
 
 constexpr int default_port = 8432;
 constexpr size_t least_token_bytes = 16;
-
-struct Endpoint
-{
-	std::string host = "127.0.0.1";
-	int port = default_port;
-};
-
-Endpoint
-endpoint_of(const std::string &text)
-{
-	const bool is_port = text.find_first_not_of("0123456789") == std::string::npos;
-	const size_t colon = text.find(':', text.starts_with('[') ? text.find(']') : 0);
-	const std::string port = is_port					  ? text
-							 : colon != std::string::npos ? text.substr(colon + 1)
-														  : std::to_string(default_port);
-	Endpoint endpoint;
-	const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), endpoint.port);
-
-	/* "localhost" has two addresses, and another user could listen on the second */
-	if (!is_port && ui::host_of(text) != "localhost")
-		endpoint.host = ui::host_of(text);
-	if (error != std::errc() || *end != '\0' || endpoint.port < 0 || endpoint.port > 65535 || endpoint.host.empty())
-		throw UsageError("invalid value \"" + text + "\" for option --listen",
-						 "It must be a port, an address or both, such as 8432, 0.0.0.0:8432 or [::1]:8432.");
-	return endpoint;
-}
 
 /* Returns the origin as a browser writes it, and sets the prefix of all links. */
 std::string
@@ -96,7 +70,7 @@ given_token(const Arguments &arguments)
 }
 
 std::unique_ptr<ui::HttpServer>
-listen_at(const Endpoint &endpoint, bool or_any_port)
+listen_at(const ui::Endpoint &endpoint, bool or_any_port)
 {
 	try
 	{
@@ -113,7 +87,7 @@ listen_at(const Endpoint &endpoint, bool or_any_port)
 ExitStatus
 run(const Arguments &arguments)
 {
-	const Endpoint endpoint = arguments.has("listen") ? endpoint_of(*arguments.text("listen")) : Endpoint();
+	const ui::Endpoint endpoint = ui::endpoint_of(arguments.text("listen").value_or("localhost"), default_port);
 	const std::string origin = arguments.has("public-url") ? adopt_public_url(*arguments.text("public-url")) : "";
 	const bool is_public = !origin.empty() && !ui::is_loopback(ui::host_of(origin.substr(origin.find("//") + 2)));
 	const bool by_role = arguments.has("login") || is_public || !ui::is_loopback(endpoint.host);
@@ -146,8 +120,7 @@ run(const Arguments &arguments)
 	options.connection.application_name = "queen ui";
 
 	const auto server = listen_at(endpoint, !arguments.has("listen") && origin.empty());
-	const std::string host = endpoint.host.find(':') != std::string::npos ? "[" + endpoint.host + "]" : endpoint.host;
-	const std::string local = fmt::format("http://{}:{}", host, server->port());
+	const std::string local = ui::origin_of({endpoint.host, server->port()});
 
 	options.port = server->port();
 

@@ -95,7 +95,9 @@ scrape_metrics(Connection &connection)
 		{
 			if (error.status != ExitStatus::failed)
 				throw;
-			scrape.failures.push_back(error);
+			/* an older version lacks the function, and has no such metrics */
+			if (!connection.is_before_1_2() || error.sqlstate != "42883")
+				scrape.failures.push_back(error);
 		}
 	}
 	if (scrape.failures.size() == families().size())

@@ -3,13 +3,14 @@
  */
 #include "ui/site.h"
 
-#include <arpa/inet.h>
+#include <netinet/in.h>
 
 #include <algorithm>
 #include <utility>
 
 #include <fmt/format.h>
 
+#include "ui/endpoint.h"
 #include "base/text.h"
 #include "ui/assets.h"
 
@@ -22,14 +23,6 @@ namespace
 constexpr size_t most_login_bytes = 8 * 1024;
 constexpr size_t most_form_bytes = 16 * 1024 * 1024; /* a corrected message; encoding can triple it */
 constexpr size_t most_role_bytes = 63;				 /* the server cuts off the rest */
-
-bool
-is_ip_address(const std::string &host)
-{
-	in6_addr ignored;
-
-	return inet_pton(AF_INET, host.c_str(), &ignored) == 1 || inet_pton(AF_INET6, host.c_str(), &ignored) == 1;
-}
 
 /* A proxy may pass the prefix on or take it off. */
 Url
@@ -85,22 +78,6 @@ kind_of(const Error &error)
 }
 
 } // namespace
-
-std::string
-host_of(std::string_view authority)
-{
-	std::string host(authority.starts_with('[') ? authority.substr(1, authority.find(']') - 1)
-												: authority.substr(0, authority.find(':')));
-
-	std::transform(host.begin(), host.end(), host.begin(), [](unsigned char byte) { return std::tolower(byte); });
-	return host;
-}
-
-bool
-is_loopback(const std::string &host)
-{
-	return host == "localhost" || host == "::1" || (host.starts_with("127.") && is_ip_address(host));
-}
 
 /* The port is in the cookie's name so that two of these programs on a host do not log each other's visitors out. */
 Site::Site(SiteOptions options)

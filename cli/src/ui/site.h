@@ -21,10 +21,6 @@ struct SiteOptions
 	std::chrono::milliseconds session_time;
 };
 
-/* The host of "host:port" or "[host]:port", in lower case. */
-std::string host_of(std::string_view authority);
-bool is_loopback(const std::string &host);
-
 class Site
 {
   public:

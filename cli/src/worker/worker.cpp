@@ -295,7 +295,7 @@ Worker::begin_stop()
 	stop_at_ = Clock::now() + options_.stop_timeout;
 	wake_at_ = Clock::now();
 	if (crew_.busy() > 0 && stop_requested())
-		note(fmt::format("queen: waiting up to {} s for the messages in progress ({}); a second signal kills them",
+		note(fmt::format("queen: waiting up to {} s for the messages in progress ({}); Ctrl-C kills them",
 						 std::chrono::duration<double>(options_.stop_timeout).count(), crew_.busy()));
 }
 

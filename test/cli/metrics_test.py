@@ -1,0 +1,116 @@
+"""queen metrics. test/monitoring/live.py has a real Prometheus scrape it."""
+import http.client
+import os
+import re
+import socket
+import subprocess
+from pathlib import Path
+
+from harness import PATIENCE, Database, contains, equal, main, test, until
+
+TOP = Path(__file__).parents[2]
+ODD = 'a "quoted" \\ né'
+
+
+def fill(db):
+    db.sql("SELECT queen.enqueue('mail', '1') FROM generate_series(1, 3)")
+    db.sql("SELECT queen.push(%s, '1'), queen.subscribe(%s, 'billing')", ODD, ODD)
+    db.sql("SELECT queen.collect()")
+    db.sql("DO $$ BEGIN CREATE ROLE watcher LOGIN IN ROLE pg_monitor; EXCEPTION WHEN duplicate_object THEN END $$")
+
+
+def series(text):
+    """By name and labels, without those that are empty, unknown, or the exporter's own."""
+    found = {}
+    for name, labels, value in re.findall(r"^(queen_\w+)(?:\{(.*)\})? (\S+)$", text, re.M):
+        pairs = re.findall(r'(\w+)="((?:[^"\\]|\\.)*)"', labels)
+        if value != "NaN":
+            found[name, frozenset(pair for pair in pairs if pair[1] and pair[0] != "server")] = float(value)
+    return found
+
+
+def get(port, path="/metrics", **headers):
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
+    try:
+        connection.request("GET", path, headers=headers)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    except ConnectionRefusedError:
+        return 0, ""
+    finally:
+        connection.close()
+
+
+@test
+def as_exporter(db):
+    """the series are those of the exporter, and so are the counts of the queues"""
+    fill(db)
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        port = free.getsockname()[1]
+    source = f"host={os.environ['PGHOST']} user=watcher dbname={db.name} sslmode=disable"
+    exporter = subprocess.Popen(
+        [TOP / "build/unpacked/usr/bin/prometheus-postgres-exporter", f"--extend.query-path={TOP}/monitoring/queen_exporter.yaml",
+         "--disable-default-metrics", "--disable-settings-metrics", f"--web.listen-address=127.0.0.1:{port}"],
+        env={"DATA_SOURCE_NAME": source}, stderr=subprocess.DEVNULL)
+
+    def agree():
+        nonlocal ours
+        theirs = series(get(port)[1])
+        ours = series(db.queen("metrics", "-U", "watcher").stdout.decode())
+        equal(ours.pop(("queen_scrape_failed_queries", frozenset())), 0)
+        return ours.keys() == theirs.keys() and all(ours[key] == theirs[key] for key in ours if key[0].endswith("_messages"))
+
+    ours = {}
+    try:
+        assert until(agree)
+    finally:
+        exporter.kill()
+        exporter.wait()
+    labels = {("datname", db.name), ("queue", "mail"), ("priority", "medium")}
+    equal(ours["queen_queue_ready_messages", frozenset(labels)], 3)
+    labels = {("datname", db.name), ("queue", r'a \"quoted\" \\ né'), ("consumer_group", "billing")}
+    equal(ours["queen_group_ready_messages", frozenset(labels)], 1)
+
+
+@test
+def listening(db):
+    """a scrape fails while the database refuses, says nothing of the cause, and works again afterwards"""
+    fill(db)
+    server = subprocess.Popen(["queen", "metrics", "-U", "watcher", "--listen", "0"], env=db.environment, stderr=subprocess.PIPE, text=True)
+    try:
+        port = int(re.search(r"127\.0\.0\.1:(\d+)/metrics", server.stderr.readline())[1])
+        contains(get(port)[1], "# TYPE queen_queue_messages_added_total counter", 'queue="mail"')
+        equal([get(port, "/")[0], get(port, Host="elsewhere.example")[0]], [404, 403])
+        db.sql(f"REVOKE CONNECT ON DATABASE {db.name} FROM PUBLIC")
+        status, text = get(port)
+        assert status == 503 and db.name not in text, text
+        contains(server.stderr.readline(), "permission denied")
+        db.sql(f"GRANT CONNECT ON DATABASE {db.name} TO PUBLIC")
+        equal(get(port)[0], 200)
+        server.terminate()
+        equal(server.wait(PATIENCE), 0)
+    finally:
+        server.kill()
+
+
+@test
+def few_rights(db):
+    """a role without pg_monitor gets what it may see, and an error for the rest"""
+    fill(db)
+    db.sql("CREATE ROLE owner LOGIN; SELECT queen.grant_admin('owner')")
+    done = db.queen("metrics", "-U", "owner", status=1)
+    contains(done.stdout.decode(), 'queue="mail"')
+    contains(done.stderr.decode(), "permission denied")
+    assert series(done.stdout.decode())["queen_scrape_failed_queries", frozenset()] > 0
+
+
+@test
+def old_version(_):
+    """version 1.1 has its metrics"""
+    old = Database(version="1.1")
+    fill(old)
+    contains(old.queen("metrics", "-U", "watcher").stdout.decode(), 'queue="mail",priority="medium"} 3\n')
+
+
+main()
