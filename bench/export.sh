@@ -31,10 +31,10 @@ fill() {
 		'VACUUM ANALYZE' CHECKPOINT
 }
 
-# The private memory of the program's backend in kB, and the server's temporary files in bytes, ten times a second.
+# The private memory of the program's backend in kB, and the server's temporary files in bytes, four times a second.
 watch_backend() {
 	local pid=
-	while sleep 0.1; do
+	while sleep 0.25; do
 		[ -n "$pid" ] || pid=$(answer "SELECT pid FROM pg_stat_activity WHERE application_name = 'queen' AND datname = current_database()")
 		sed -n 's/^RssAnon:[^0-9]*\([0-9]*\).*/\1/p' "/proc/${pid:-none}/status" >>"$dir/$1_backend.sample" 2>/dev/null || true
 		{ du -sb "$QUEEN_SERVER_DATA/base/pgsql_tmp" 2>/dev/null || true; } | cut -f1 >>"$dir/$1_files.sample"

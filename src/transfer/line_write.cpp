@@ -3,6 +3,9 @@
  *
  * Raises. No locks. Runs in backends, also on a standby.
  */
+#include <algorithm>
+#include <string_view>
+
 #include "queue/priorities.h"
 #include "server/json.h"
 #include "server/uuids.h"
@@ -38,12 +41,63 @@ append_base64(StringInfo out, const bytea *value)
 	out->len = (int) (to - out->data);
 }
 
+/* For a text that needs no escapes. */
 void
-append_quoted(StringInfo out, const char *word)
+append_quoted(StringInfo out, std::string_view plain)
 {
-	appendStringInfoCharMacro(out, '"');
-	appendStringInfoString(out, word);
-	appendStringInfoCharMacro(out, '"');
+	enlargeStringInfo(out, (int) plain.size() + 2);
+	out->data[out->len++] = '"';
+	memcpy(out->data + out->len, plain.data(), plain.size());
+	out->len += (int) plain.size();
+	out->data[out->len++] = '"';
+}
+
+void
+append_string(StringInfo out, std::string_view string)
+{
+	if (std::ranges::any_of(string, [](unsigned char c) { return c < ' ' || c == '"' || c == '\\'; }))
+		escape_json(out, pnstrdup(string.data(), string.size()));
+	else
+		append_quoted(out, string);
+}
+
+void
+append_scalar(StringInfo out, const JsonbValue *value)
+{
+	if (value->type == jbvString)
+		append_string(out, {value->val.string.val, (Size) value->val.string.len});
+	else if (value->type == jbvNumeric)
+		appendStringInfoString(out,
+							   DatumGetCString(DirectFunctionCall1(numeric_out, NumericGetDatum(value->val.numeric))));
+	else
+		appendStringInfoString(out, value->type == jbvNull ? "null" : value->val.boolean ? "true" : "false");
+}
+
+/* As jsonb_out prints it. That copies each string and escapes it byte by byte, which is most of an export's time. */
+void
+append_jsonb(StringInfo out, Jsonb *json)
+{
+	JsonbIterator *iterator = JsonbIteratorInit(&json->root);
+	const char *separator = "";
+	JsonbValue value;
+
+	if (JB_ROOT_IS_SCALAR(json) && JsonbExtractScalar(&json->root, &value))
+		return append_scalar(out, &value);
+	for (JsonbIteratorToken token; (token = JsonbIteratorNext(&iterator, &value, false)) != WJB_DONE;)
+	{
+		const bool begins = token == WJB_BEGIN_OBJECT || token == WJB_BEGIN_ARRAY;
+		const bool ends = token == WJB_END_OBJECT || token == WJB_END_ARRAY;
+
+		for (const char *c = ends ? "" : separator; *c != '\0'; c++)
+			appendStringInfoCharMacro(out, *c);
+		if (begins)
+			appendStringInfoChar(out, token == WJB_BEGIN_OBJECT ? '{' : '[');
+		else if (ends)
+			appendStringInfoChar(out, token == WJB_END_OBJECT ? '}' : ']');
+		else
+			append_scalar(out, &value);
+		separator = begins ? "" : token == WJB_KEY ? ": " : ", ";
+	}
 }
 
 void
@@ -64,12 +118,11 @@ append_value(StringInfo out, FieldKind kind, Datum value)
 	{
 		case FieldKind::name:
 		case FieldKind::text:
-			return escape_json(out, TextDatumGetCString(value));
+			return append_string(out, TextDatumGetCString(value));
 		case FieldKind::message:
 		case FieldKind::json:
 		case FieldKind::object:
-			(void) JsonbToCString(out, &DatumGetJsonbP(value)->root, 0);
-			return;
+			return append_jsonb(out, DatumGetJsonbP(value));
 		case FieldKind::payload:
 			appendStringInfoChar(out, '"');
 			append_base64(out, DatumGetByteaPP(value));
