@@ -79,6 +79,7 @@ minute_passes();
 is(column($all, 5, q{'log', 'g'}), '7/0/0/0/0/7 0/4/4/0/0/3 0/0/0/0/0/3 0/1/1/0/0/0 0/0/0/0/0/0', 'a purge ends the backlog and keeps the history');
 $sql->(q{SELECT queen.drop_queue('log'); SELECT queen.push('log', '1')});
 is(column('added', 5, q{'log'}), '0 0 0 0 1', 'a new queue does not inherit the history of its name');
+is(column('added', 5, 'NULL'), '17 0 0 0 1', '... and the sum keeps that of the dropped one');
 
 # ---- rights and arguments
 

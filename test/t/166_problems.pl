@@ -141,6 +141,10 @@ is( collected(q{ALTER TABLE queen.messages ADD CONSTRAINT never CHECK (false); S
 is(collected(q{ALTER TABLE queen.messages DROP CONSTRAINT never; SELECT queen.cancel('brief', 't')}), 'notice timers_off', '... and is cancelled');
 set('queen.timers = on');
 becomes('', 'timers are switched on');
+set('queen.maintain_interval = 0');
+becomes('notice cleaning_off', 'the clean-up is switched off');
+$sql->('ALTER SYSTEM RESET queen.maintain_interval; SELECT pg_reload_conf()');
+becomes('', '... and on');
 new_worker();
 start_over();
 
