@@ -112,7 +112,8 @@ def nothing_by_accident(db):
     for words in (["cancel", "mail"], ["cancel", "mail", "--force"], ["cancel", "mail", ""], ["cancel", "mail", " "],
                   ["cancel", "mail", "--error", ""], ["cancel", "mail", "--all", "--key", ""],
                   ["cancel", "mail", ABSENT, "--all"], ["cancel", "mail", "--timer", ""], ["cancel", "", "--all"],
-                  ["dead", "mail", "--discard"], ["dead", "--discard", "--all"], ["dead", "mail", "--discard", "-n", "5"],
+                  ["dead", "mail", "--discard"], ["dead", "--discard", "--all"],
+                  ["dead", "mail", "--discard", "-n", "5"],
                   ["dead", "mail", "", "--discard"], ["dead", "mail", "--discard", "--all", "--cause", ""],
                   ["dead", "mail", "--discard", "--before", ""], ["dead", "mail", "1", "--discard", "--error", "x"],
                   ["dead", "mail", "--retry"], ["dead", "mail", "--retry", "--discard", "--all"],
@@ -172,7 +173,8 @@ def run(db):
     db.queen("run", "mail", dead, "--delay", "10min")
     equal(job(db, dead, "state, run_at - now() BETWEEN '5 min' AND '10 min'"), ("scheduled", True))
     db.queen("run", "mail", dead, "--merge", '{"big": 12345678901234567890.10}', "--priority", "high")
-    equal(job(db, dead, "state, message::text, priority"), ("ready", '{"n": 0, "big": 12345678901234567890.10}', "high"))
+    equal(job(db, dead, "state, message::text, priority"),
+          ("ready", '{"n": 0, "big": 12345678901234567890.10}', "high"))
     contains(db.error("run", "mail", dead, "--merge", "[1]", status=2), "only a JSON object")
     contains(db.error("run", "mail", dead, "--message", "{oops"), "json")
     contains(db.error("run", "mail", dead, "--delay", "soon"), "soon")
@@ -263,6 +265,17 @@ def skip(db):
 
 
 @test
+def skip_past_retries(db):
+    """skip passes over what was retried for another group"""
+    kill_messages(db, "a")
+    db.queen("dead", "orders", "--retry", "--all")
+    db.sql("SELECT queen.push('orders', '1', 'p')")
+    for group, offset in (("audit", 2), ("billing", 1)):
+        (row,) = db.rows("skip", "orders", "--group", group, "--partition", "p", "-y")
+        contains(row["outcome"], f"offset {offset}")
+
+
+@test
 def pause(db):
     """pause and resume take a queue or a group"""
     kill_messages(db, "a")
@@ -328,7 +341,8 @@ def timers(db):
             for command in ("run", "cancel"):
                 contains(db.error(command, queue, option, "gone"), "There is no", "Nothing was changed")
     equal(db.sql("SELECT message FROM queen.list_jobs('mail', 'ready') ORDER BY 1"), [(1,), (2,)])
-    db.sql("SELECT queen.schedule_bytes('orders', 'b', '\\x00ff', delay => '1 day', partition => 'p', headers => '{\"h\": 1}')")
+    db.sql("SELECT queen.schedule_bytes('orders', 'b', '\\x00ff', delay => '1 day', "
+           "partition => 'p', headers => '{\"h\": 1}')")
     db.queen("run", "orders", "--timer", "b")
     assert until(lambda: db.value("SELECT queen.count_timers('orders')") == 1)
     equal(db.sql("SELECT message, payload::text, partition, headers FROM queen.list_messages('orders') ORDER BY 1"),
@@ -347,8 +361,8 @@ def rights(db):
     db.sql("CREATE ROLE sender LOGIN; CREATE ROLE shop LOGIN; SELECT queen.grant_producer('sender'), "
            "queen.grant_admin('shop', queue_prefix => 'shop.'), queen.grant_consumer('shop', 'mail')")
     for role in ("sender", "shop"):
-        for words in (["run", "mail", waiting], ["pause", "mail"], ["dead", "mail", "--retry", "--all"], ["dead", "mail"],
-                      ["limit", "mail"], ["cancel", "mail", "--all", "-y"]):
+        for words in (["run", "mail", waiting], ["pause", "mail"], ["dead", "mail", "--retry", "--all"],
+                      ["dead", "mail"], ["limit", "mail"], ["cancel", "mail", "--all", "-y"]):
             contains(db.error(*words, PGUSER=role), "admin")
     db.queen("cancel", "mail", waiting, PGUSER="sender")
     db.queen("cancel", "mail", "--timer", "t", PGUSER="sender")
@@ -358,7 +372,8 @@ def rights(db):
 @test
 def tenants(db):
     """a second tenant sees and changes only its own queue of the same name"""
-    db.sql("CREATE ROLE tenant LOGIN; ALTER ROLE tenant SET queen.tenant = %s; SELECT queen.grant_admin('tenant')", ABSENT)
+    db.sql("CREATE ROLE tenant LOGIN; ALTER ROLE tenant SET queen.tenant = %s", ABSENT)
+    db.sql("SELECT queen.grant_admin('tenant')")
     (theirs,) = kill_jobs(db, "theirs")
     kill_jobs(db, "mine", user="tenant")
     equal([row["cause"] for row in db.rows("dead", PGUSER="tenant")], ["mine"])
@@ -375,8 +390,9 @@ def pooler(db):
     with tempfile.TemporaryDirectory() as directory:
         bouncer = Pooler(directory, types.SimpleNamespace(port=db.value("SHOW port")))
         try:
-            for words in (["dead"], ["dead", "mail", "--retry", "--error", "a"], ["run", "mail", second, "--merge", "{}"],
-                          ["cancel", "mail", first], ["pause", "mail"], ["limit", "mail", "k", "--max-in-flight", "1"]):
+            for words in (["dead"], ["dead", "mail", "--retry", "--error", "a"],
+                          ["run", "mail", second, "--merge", "{}"], ["cancel", "mail", first],
+                          ["pause", "mail"], ["limit", "mail", "k", "--max-in-flight", "1"]):
                 assert db.rows(*words, PGHOST="127.0.0.1", PGPORT=str(bouncer.port))
         finally:
             bouncer.stop()

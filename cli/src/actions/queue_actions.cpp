@@ -141,16 +141,25 @@ look_at_next_message(Plan &plan, const std::string &group, const std::string &pa
 {
 	const std::optional<std::int64_t> offset = plan.number("offset");
 	/* in the order of bytes, a name comes before all others that begin with it */
-	const Result next =
-		plan.connection.run(Statement("SELECT p.state, m.* FROM queen.list_partitions(")
-								.value(plan.queue)
-								.sql(", 1")
-								.named("prefix", partition)
-								.named("consumer_group", group)
-								.sql(") p LEFT JOIN queen.peek(")
-								.value(plan.queue)
-								.sql(", p.partition, p.committed + 1, 1) m ON true WHERE p.partition = ")
-								.value(partition));
+	Statement query = Statement("SELECT p.state, m.* FROM queen.list_partitions(")
+						  .value(plan.queue)
+						  .sql(", 1")
+						  .named("prefix", partition)
+						  .named("consumer_group", group)
+						  .sql(") p LEFT JOIN queen.peek(")
+						  .value(plan.queue);
+
+	query.sql(", p.partition, greatest(p.committed + 1, ").value(offset.value_or(0)).sql("), 100) m ON ");
+	/* the group passes over the dead letters that were retried for other groups */
+	query
+		.sql("NOT coalesce(m.headers -> 'queen_redriven' @> jsonb_build_object('to_group_only', true, "
+			 "'new_message_id', m.message_id) AND NOT m.headers #> '{queen_redriven,consumer_groups}' ? ")
+		.value(group)
+		.sql(", false) WHERE p.partition = ")
+		.value(partition)
+		.sql(" ORDER BY m.msg_offset LIMIT 1");
+
+	const Result next = plan.connection.run(query);
 
 	plan.touch(0, "message");
 	if (next.empty())
