@@ -4,7 +4,6 @@ import io
 import json
 import os
 import pty
-import subprocess
 import tempfile
 import types
 
