@@ -8,9 +8,9 @@ from harness import Database
 
 NAMES = ["Default", 'a "quoted" \\ name', "größe 😀", " ", "x" * 255, "null", "a,b:{c}", "\u2028"]
 TEXTS = ["", "boom", "two\nlines\r\n\ttab", "\x1b[31m \x7f \u009b", 'back\\slash "quote" \\u0041', "日本語 😀"]
-VALUES = ["null", "true", "0", "-0.0", "1.500", "1e400", "123456789012345678901234567890.000000000000000000001", '""', "[]",
-          "{}", '"null"', '{"type": "end", "counts": {}}', '{"a": [1, {"b": null}], "": "}],:"}', '"ends in \\\\"',
-          "[" * 200 + "]" * 200, *map(json.dumps, TEXTS)]
+VALUES = ["null", "true", "0", "-0.0", "1.500", "1e400", "123456789012345678901234567890.000000000000000000001",
+          '""', "[]", "{}", '"null"', '{"type": "end", "counts": {}}', '{"a": [1, {"b": null}], "": "}],:"}',
+          '"ends in \\\\"', "[" * 200 + "]" * 200, *map(json.dumps, TEXTS)]
 
 OPTIONS = {
     "both": {"retry_delay": [0, "1 h", "exponential"], "retry_delay_base": ["10 s"], "retry_delay_max": ["2 h"],
