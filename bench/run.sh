@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # run.sh: what "make bench" runs, on a server of its own. Prints Markdown tables; docs/benchmarks.md keeps them with their
 # date and machine. Speeds differ between machines and hours: only ratios of one run mean something.
-# BENCHES="push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse export state activity pages worker release cluster peers node_peers" picks; peers, only with PGMQ=dir, needs pgmq's sources there, and
+# BENCHES="push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release cluster peers node_peers" picks; peers, only with PGMQ=dir, needs pgmq's sources there, and
 # node_peers, only with PEERS=dir, their packages. Each script's head says what else can be set.
 set -euo pipefail
 [ -z "${PGMQ:-}" ] || PGMQ=$(cd "$PGMQ" && pwd)
 [ -z "${PEERS:-}" ] || PEERS=$(cd "$PEERS" && pwd)
 cd "$(dirname "$0")"
 
-for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse export state activity pages worker release cluster ${PGMQ:+peers} ${PEERS:+node_peers}}; do
+for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release cluster ${PGMQ:+peers} ${PEERS:+node_peers}}; do
 	case $bench in
 		push) printf '## Commits with pushes against bare INSERTs\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
@@ -32,6 +32,7 @@ for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention t
 		keys) printf '## Keys in work queues\n\n' ;;
 		limits) printf '## Limits with many keys\n\n' ;;
 		rights) printf '## Rights for single queues\n\n' ;;
+		send) printf '## Sending files against \\copy\n\n' ;;
 		export) printf '## Export and import against \\copy\n\n' ;;
 		browse) printf '## Looking at a log\n\n' ;;
 		worker) printf '## Programs and URLs as workers\n\n' ;;

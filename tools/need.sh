@@ -28,7 +28,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-cli=(make compiler pkg-config libpq-pc curl ssl archive simdjson cpp-httplib fmt csv kainjow-mustache)
+cli=(make compiler pkg-config libpq-pc curl ssl archive zlib simdjson cpp-httplib fmt csv kainjow-mustache)
 test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)

@@ -79,7 +79,7 @@ help_of(const Command &command)
 	std::string out = std::string("Usage:\n  queen ") + command.name + " [OPTION]... " + command.operands + "\n";
 
 	for (std::string paragraph; std::getline(description, paragraph);)
-		out += "\n" + wrapped("", paragraph, 0);
+		out += paragraph.empty() ? "" : "\n" + wrapped("", paragraph, 0);
 	out += list_of("Options", command.options) + list_of("Connection options", common_options());
 	out += command.examples.empty() ? "" : "\nExamples:\n";
 	for (const Example &example : command.examples)

@@ -24,7 +24,8 @@ roff(std::string_view text, const char *between_lines = "\n")
 		switch (c)
 		{
 			case '\n':
-				(out += between_lines) += "\\&";
+				if (!out.ends_with("\n\\&"))
+					(out += between_lines) += "\\&";
 				break;
 			case '\\':
 				out += "\\e";
