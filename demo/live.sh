@@ -4,7 +4,7 @@
 # Some things go wrong on purpose: mails fail, a partition of the orders is blocked, and nobody works on the invoices.
 set -euo pipefail
 
-[ $# -gt 0 ] && [ -n "${PGHOST:-}" ] || { echo "usage: tools/with_server.sh demo/live.sh COMMAND…" >&2 && exit 2; }
+[[ $# -gt 0 && -n ${PGHOST:-} ]] || { echo "usage: tools/with_server.sh demo/live.sh COMMAND…" >&2 && exit 2; }
 psql -qX -v ON_ERROR_STOP=1 -o /dev/null -f "$(dirname "$0")/live.sql"
 
 # A procedure does not notice that its client has gone.

@@ -4,5 +4,5 @@
 
 mkdir -p "$TOP/build/npm-pages"
 cd "$TOP/build/npm-pages"
-! node -e 'require("playwright-core"), require("eslint"), require("@eslint/js"), require("globals")' 2>/dev/null || exit 0
+! env -u NODE_PATH node -e 'require("playwright-core"), require("eslint"), require("@eslint/js"), require("globals")' 2>/dev/null || exit 0
 npm install --prefix . --silent --no-audit --ignore-scripts playwright-core@1 eslint@9 @eslint/js@9 globals@15

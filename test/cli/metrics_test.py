@@ -50,7 +50,8 @@ def as_exporter(db):
         port = free.getsockname()[1]
     source = f"host={os.environ['PGHOST']} user=watcher dbname={db.name} sslmode=disable"
     exporter = subprocess.Popen(
-        [TOP / "build/unpacked/usr/bin/prometheus-postgres-exporter", f"--extend.query-path={TOP}/monitoring/queen_exporter.yaml",
+        [TOP / "build/unpacked/usr/bin/prometheus-postgres-exporter",
+         f"--extend.query-path={TOP}/monitoring/queen_exporter.yaml",
          "--disable-default-metrics", "--disable-settings-metrics", f"--web.listen-address=127.0.0.1:{port}"],
         env={"DATA_SOURCE_NAME": source}, stderr=subprocess.DEVNULL)
 
@@ -59,7 +60,8 @@ def as_exporter(db):
         theirs = series(get(port)[1])
         ours = series(db.queen("metrics", "-U", "watcher").stdout.decode())
         equal(ours.pop(("queen_scrape_failed_queries", frozenset())), 0)
-        return ours.keys() == theirs.keys() and all(ours[key] == theirs[key] for key in ours if key[0].endswith("_messages"))
+        counts = [key for key in ours if key[0].endswith("_messages")]
+        return ours.keys() == theirs.keys() and all(ours[key] == theirs[key] for key in counts)
 
     ours = {}
     try:
@@ -77,7 +79,8 @@ def as_exporter(db):
 def listening(db):
     """a scrape fails while the database refuses, says nothing of the cause, and works again afterwards"""
     fill(db)
-    server = subprocess.Popen(["queen", "metrics", "-U", "watcher", "--listen", "0"], env=db.environment, stderr=subprocess.PIPE, text=True)
+    server = subprocess.Popen(["queen", "metrics", "-U", "watcher", "--listen", "0"], env=db.environment,
+                              stderr=subprocess.PIPE, text=True)
     try:
         port = int(re.search(r"127\.0\.0\.1:(\d+)/metrics", server.stderr.readline())[1])
         contains(get(port)[1], "# TYPE queen_queue_messages_added_total counter", 'queue="mail"')

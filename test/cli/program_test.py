@@ -13,8 +13,10 @@ def commands(db):
 
 def completed(db, *words):
     """What bash offers for the last word."""
-    script = 'source <(queen completion bash); COMP_WORDS=(queen "$@"); COMP_CWORD=$#; _queen queen; printf "%s\\n" "${COMPREPLY[@]}"'
-    done = subprocess.run(["bash", "-c", script, "bash", *words], env=db.environment, capture_output=True, text=True, check=True)
+    script = '''source <(queen completion bash); COMP_WORDS=(queen "$@"); COMP_CWORD=$#
+                _queen queen; printf "%s\\n" "${COMPREPLY[@]}"'''
+    done = subprocess.run(["bash", "-c", script, "bash", *words], env=db.environment, capture_output=True, text=True)
+    equal(done.stderr, "")
     return [line for line in done.stdout.splitlines() if line]
 
 
@@ -22,7 +24,7 @@ def completed(db, *words):
 def help_and_manual(db):
     """every command has help with an example, and all its options are in the manual page"""
     page = db.queen("manual").stdout.decode().replace("\\&", "").replace("\\-", "-")
-    assert {"status", "ls", "show", "send", "tail", "export", "import", "dead", "work", "ui", "metrics"} <= set(commands(db))
+    contains(commands(db), "status", "ls", "show", "send", "tail", "export", "import", "dead", "work", "ui", "metrics")
     for command in commands(db):
         text = db.queen(command, "--help", PGHOST="/nowhere").stdout.decode()
         contains(text, f"queen {command} ", "Examples:")
@@ -54,7 +56,8 @@ def connecting(db):
 @test
 def completion(db):
     """bash completes commands, options and queues, whose names stay text"""
-    db.sql("SELECT queen.create_queue(name, 'work') FROM unnest(%s) name", ["mail", "ma $(touch x)", "ma\u202eil", "sms"])
+    db.sql("SELECT queen.create_queue(name, 'work') FROM unnest(%s) name",
+           ["mail", "ma $(touch x)", "ma\u202eil", "sms"])
     equal(completed(db, "ex"), ["export"])
     equal(completed(db, "-d", "ls", "wo"), ["workers", "work"])
     equal(completed(db, "metrics", "--li"), ["--listen"])
