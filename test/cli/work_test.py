@@ -319,6 +319,35 @@ def taken_away(db):
 
 
 @test
+def dropped(db):
+    """the verdicts for a queue that has been dropped hold up no others"""
+    create(db)
+    for status in (0, 1, 65):
+        send(db, status, partition=str(status))
+    with Worker(db, *BOTH, "other", "-c", "6", "--", "sh", "-c", HELD[2] + '; exit "$m"') as worker:
+        worker.started(6)
+        db.sql("SELECT queen.drop_queue('jobs'), queen.drop_queue('log')")
+        worker.let_go()
+        equal([row["outcome"] for row in worker.log(6)], ["lost"] * 6)
+        db.sql("SELECT queen.enqueue('other', '0')")
+        equal(worker.log(7)[6]["outcome"], "completed")
+
+
+@test
+def refused_verdict(db):
+    """a verdict that the server keeps refusing holds up no others"""
+    create(db)
+    db.sql("ALTER TABLE queen.dead_letters ADD CONSTRAINT refusing CHECK (false)")
+    send(db, 65, queues=["log"], partition="refused")
+    with Worker(db, *BOTH, "--", *EXIT) as worker:
+        worker.wait(lambda: "refusing" in worker.notes())
+        send(db, 0)
+        equal(worker.outcomes(2), [("jobs", 1, "completed"), ("log", 1, "completed")])
+        db.sql("ALTER TABLE queen.dead_letters DROP CONSTRAINT refusing")
+        equal(worker.log(3)[2]["outcome"], "dead")
+
+
+@test
 def locked(db):
     """a delivery that an open transaction has locked holds up no others"""
     create(db)

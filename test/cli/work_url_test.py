@@ -158,6 +158,23 @@ def down(db):
 
 
 @test
+def shutting_down(db):
+    """an endpoint that finishes its last requests while it refuses new ones uses up no attempts either"""
+    def answer(request):
+        if request.body == b"1":
+            may_finish.wait()
+        return 204 if request.body == b"1" else 502
+
+    may_finish = threading.Event()
+    create(db, attempts=1)
+    send(db, 1, 2, queues=["jobs"])
+    with Endpoint(answer) as endpoint, Worker(db, "jobs", "-c", "2", "--url", endpoint.url) as worker:
+        worker.log(1)
+        may_finish.set()
+        equal([row["outcome"] for row in worker.log(3)[:3]], ["returned", "completed", "returned"])
+
+
+@test
 def to_blame(db):
     """a message that alone gets 502 while others succeed uses up its attempts"""
     def is_dead():

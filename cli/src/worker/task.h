@@ -94,9 +94,11 @@ struct Task
 
 	/* The rest belongs to the main thread. */
 	size_t source = 0;
+	Clock::time_point taken_at;
 	Clock::time_point heartbeat_at;
 	Clock::time_point record_at;
 	Clock::time_point give_back_at; /* a log has no postponement, so its lease is kept meanwhile */
+	int refusals = 0;				/* of its verdict, by the server */
 	bool is_decided = false;
 	bool is_lost = false;
 	bool is_in_doubt = false; /* the connection was lost while the verdict was being recorded */

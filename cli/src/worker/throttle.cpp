@@ -29,7 +29,7 @@ Throttle::pause(const Task &task, Milliseconds least)
 	const Clock::time_point now = Clock::now();
 
 	/* the tasks that were running when it went down count as one */
-	if (now - task.duration >= paused_at_ || pauses_ == 0)
+	if (task.taken_at >= paused_at_ || pauses_ == 0)
 	{
 		pauses_++;
 		paused_at_ = now;
@@ -46,7 +46,7 @@ Throttle::judge(Task &task)
 
 	if (verdict.kind == Verdict::completed || verdict.kind == Verdict::hopeless)
 	{
-		answers_++;
+		answered_at_ = std::max(answered_at_, task.taken_at);
 		pauses_ = 0;
 		failing_.clear();
 		suspects_.erase(id);
@@ -63,10 +63,10 @@ Throttle::judge(Task &task)
 		if (suspects_.size() == most_suspects)
 			suspects_.clear();
 
-		Suspect &suspect = suspects_.try_emplace(id, Suspect{answers_, 0}).first->second;
+		Suspect &suspect = suspects_[id];
 
-		/* others have got through since this one last did not */
-		if (std::exchange(suspect.answers, answers_) != answers_ && verdict.kind == Verdict::unanswered)
+		/* only later requests speak against it: an endpoint that shuts down still answers those that it has */
+		if (std::exchange(suspect.returned_at, Clock::now()) < answered_at_ && verdict.kind == Verdict::unanswered)
 		{
 			verdict.kind = Verdict::failed;
 			return;

@@ -37,14 +37,14 @@ class Throttle
   private:
 	struct Suspect
 	{
-		std::uint64_t answers; /* as of its last delivery */
-		int returns;
+		Clock::time_point returned_at = never;
+		int returns = 0;
 	};
 
 	void pause(const Task &task, Milliseconds least);
 
 	const bool minds_failures_;
-	std::uint64_t answers_ = 0;
+	Clock::time_point answered_at_; /* when the latest message that got an answer was taken */
 	int pauses_ = 0;
 	Clock::time_point paused_at_;
 	std::set<std::string> failing_; /* the messages that have failed since the last answer */

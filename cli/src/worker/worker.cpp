@@ -390,7 +390,19 @@ Worker::record_verdicts()
 			finish(*batch[i], answers.at(i));
 	}
 	for (Task *task : others)
-		finish(*task, record_failure(*connection_, *task));
+		try
+		{
+			finish(*task, record_failure(*connection_, *task));
+		}
+		catch (const Error &error)
+		{
+			if (is_fatal(error) || needs_new_connection(error))
+				throw;
+			/* the cause may be this message alone: copying a large one can outlast a statement_timeout */
+			warn(fmt::format("message {}: {}; trying again", task->delivery.message_id, error.what()));
+			task->record_at = Clock::now() + backoff(++task->refusals, first_retry, longest_retry);
+			is_due(task->record_at);
+		}
 }
 
 const char *
@@ -564,6 +576,7 @@ Worker::take_from(size_t index, size_t most)
 
 		task.delivery = std::move(delivery);
 		task.source = index;
+		task.taken_at = sent;
 		hold(task, sent);
 		crew_.start(task);
 		source.running++;
