@@ -1,6 +1,8 @@
 """queen metrics. test/monitoring/live.py has a real Prometheus scrape it."""
+import contextlib
 import http.client
 import os
+import pty
 import re
 import socket
 import subprocess
@@ -95,6 +97,21 @@ def listening(db):
         equal(server.wait(PATIENCE), 0)
     finally:
         server.kill()
+
+
+@test
+def terminal(db):
+    """on a terminal, the name of a queue stays text"""
+    db.sql("SELECT queen.enqueue(%s, '1')", "a\u202eb")
+    db.sql("SELECT queen.collect()")
+    ours, theirs = pty.openpty()
+    with subprocess.Popen(["queen", "metrics"], env=db.environment, stdout=theirs):
+        os.close(theirs)
+        shown = b""
+        with contextlib.suppress(OSError):  # which is how a terminal ends
+            while chunk := os.read(ours, 65536):
+                shown += chunk
+    contains(shown.decode(), 'queue="a\\u202eb"')
 
 
 @test

@@ -4,6 +4,7 @@
 #include <mutex>
 #include <utility>
 
+#include "base/text.h"
 #include "command/command.h"
 #include "metrics/scrape.h"
 #include "output/terminal.h"
@@ -82,7 +83,7 @@ run(const Arguments &arguments)
 
 	const Scrape scrape = scrape_metrics(*arguments.connect());
 
-	write_output(scrape.text);
+	write_output(output_is_terminal() ? for_terminal(scrape.text, true) : scrape.text);
 	if (!scrape.failures.empty())
 		throw Error(scrape.failures.front());
 	return ExitStatus::ok;
