@@ -1,7 +1,9 @@
 /*
  * main.cpp: finds the command, runs it, and reports its error.
  */
-#include <algorithm>
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <cstdio>
 #include <cstring>
 
@@ -15,14 +17,13 @@ namespace queen::cli
 namespace
 {
 
-/* Is it a common option whose value is the next word? */
-bool
-needs_next_word(const std::string &word)
+/* Otherwise a pipe or a socket would take the number of a closed one. Using them still fails. */
+void
+occupy_standard_descriptors()
 {
-	return std::any_of(common_options().begin(), common_options().end(), [&](const Option &option) {
-		return option.value != nullptr &&
-			   (word == std::string("--") + option.name || word == std::string{'-', option.letter});
-	});
+	for (const int descriptor : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
+		if (fcntl(descriptor, F_GETFD) < 0)
+			open("/dev/null", descriptor == STDIN_FILENO ? O_WRONLY : O_RDONLY);
 }
 
 const Command &
@@ -53,7 +54,7 @@ run(std::vector<std::string> words)
 	if (words.size() == 2 && words[0] == "help")
 		return print(help_of(command_named(words[1])));
 	while (at < words.size() && words[at].starts_with('-'))
-		at += needs_next_word(words[at]) ? 2 : 1;
+		at += takes_next_word(common_options(), words[at]) ? 2 : 1;
 	if (at >= words.size())
 	{
 		std::fputs(help_overview().c_str(), stderr);
@@ -81,6 +82,7 @@ run_and_report(int argc, char **argv)
 {
 	try
 	{
+		occupy_standard_descriptors();
 		catch_stop_signals();
 
 		const ExitStatus status = run({argv + 1, argv + argc});

@@ -12,9 +12,9 @@ def commands(db):
 
 
 def completed(db, *words):
-    """What bash offers for the last word."""
-    script = '''source <(queen completion bash); COMP_WORDS=(queen "$@"); COMP_CWORD=$#
-                _queen queen; printf "%s\\n" "${COMPREPLY[@]}"'''
+    """What bash offers for the last word, of which it replaces only what follows a colon."""
+    script = '''source <(queen completion bash); COMP_LINE="queen $*"; COMP_POINT=${#COMP_LINE}; last=${!#}
+                _queen queen "${last##*:}"; printf "%s\\n" "${COMPREPLY[@]}"'''
     done = subprocess.run(["bash", "-c", script, "bash", *words], env=db.environment, capture_output=True, text=True)
     equal(done.stderr, "")
     return [line for line in done.stdout.splitlines() if line]
@@ -41,6 +41,14 @@ def statuses(db):
 
 
 @test
+def closed_output(db):
+    """output to a closed descriptor fails, and does not go to whatever has been opened since"""
+    db.sql("SELECT queen.create_queue('here', 'work')")
+    done = subprocess.run(["sh", "-c", "queen ls <&- >&-"], env=db.environment, capture_output=True, text=True)
+    contains(done.stderr, "could not write to standard output")
+
+
+@test
 def connecting(db):
     """the database is named by an option, a URI, a connection string or a service"""
     db.sql("SELECT queen.create_queue('here', 'work')")
@@ -57,13 +65,16 @@ def connecting(db):
 def completion(db):
     """bash completes commands, options and queues, whose names stay text"""
     db.sql("SELECT queen.create_queue(name, 'work') FROM unnest(%s) name",
-           ["mail", "ma $(touch x)", "ma\u202eil", "sms"])
+           ["mail", "ma $(touch x)", "ma\u202eil", "sms:high"])
     equal(completed(db, "ex"), ["export"])
     equal(completed(db, "-d", "ls", "wo"), ["workers", "work"])
     equal(completed(db, "metrics", "--li"), ["--listen"])
     equal(completed(db, "show", "m"), [r"ma\ \$\(touch\ x\)", "mail"])
-    equal(completed(db, "work", "mail", "s"), ["sms"])
-    equal(completed(db, "show", "--dbname", "=", "postgres", "m"), [])
+    equal(completed(db, "work", "mail", "s"), ["sms:high"])
+    equal(completed(db, "show", "sms:h"), ["high"])
+    equal(completed(db, "show", r"ma\ "), [r"ma\ \$\(touch\ x\)"])
+    equal(len(completed(db, "show", "-d", f"postgresql:///{db.name}", "")), 3)
+    equal(completed(db, "show", "--dbname=postgres", "m"), [])
     # where nothing is offered, the shell offers files
     equal(completed(db, "send", "mail", "m"), [])
     equal(completed(db, "work", "mail", "--", "m"), [])

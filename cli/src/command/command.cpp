@@ -77,6 +77,15 @@ common_options()
 	return options;
 }
 
+bool
+takes_next_word(const std::vector<Option> &options, const std::string &word)
+{
+	return std::any_of(options.begin(), options.end(), [&](const Option &option) {
+		return option.value != nullptr &&
+			   (word == std::string("--") + option.name || word == std::string{'-', option.letter});
+	});
+}
+
 Arguments::Arguments(const Command &command, std::vector<std::string> words)
 {
 	const std::string see_help = std::string("Try \"queen ") + command.name + " --help\".";

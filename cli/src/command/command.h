@@ -69,6 +69,9 @@ const std::vector<Command> &all_commands();
 /* Every command has these too. They may also precede its name. */
 const std::vector<Option> &common_options();
 
+/* Is the word one of these options, and its value the next word? */
+bool takes_next_word(const std::vector<Option> &options, const std::string &word);
+
 /* A parsed command line. Options are asked for by their long names; a bad value throws UsageError. */
 class Arguments
 {

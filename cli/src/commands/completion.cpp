@@ -20,12 +20,17 @@ script_of(const std::string &shell)
 {
 	if (shell == "bash")
 		return R"sh(_queen() {
-	local word
+	local line=${COMP_LINE:0:COMP_POINT} words word kept
+	# COMP_WORDS is also split at : and =, and the answers replace only the last such piece
+	read -a words <<<"$line"
+	[[ $line != *[^\\]' ' ]] || words+=('')
+	read word <<<"$2"
+	kept=${words[-1]%"$word"}
 	COMPREPLY=()
 	while IFS= read -r word; do
-		printf -v word %q "$word"
+		printf -v word %q "${word#"$kept"}"
 		COMPREPLY+=("$word")
-	done < <("$1" completion -- "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+	done < <("${1/#\~/$HOME}" completion -- "${words[@]:1}" 2>/dev/null)
 }
 complete -o default -F _queen queen
 )sh";
@@ -46,25 +51,6 @@ end
 complete -c queen -f -a '(__queen_complete)'
 )sh";
 	throw UsageError("unknown shell \"" + shell + "\"", "Valid shells are bash, zsh and fish.");
-}
-
-/* Bash splits --dbname=app into three words. */
-std::vector<std::string>
-without_equals_signs(std::vector<std::string> words)
-{
-	if (words.back() == "=")
-		words.emplace_back();
-	std::erase(words, "=");
-	return words;
-}
-
-bool
-takes_next_word(const std::vector<Option> &options, const std::string &word)
-{
-	return std::any_of(options.begin(), options.end(), [&](const Option &option) {
-		return option.value != nullptr &&
-			   (word == std::string("--") + option.name || word == std::string{'-', option.letter});
-	});
 }
 
 /* Nobody wants to wait long for a completion, or to be asked for a password. */
@@ -145,7 +131,7 @@ run(const Arguments &arguments)
 		return ExitStatus::ok;
 	}
 
-	const std::vector<std::string> found = candidates(without_equals_signs(arguments.program));
+	const std::vector<std::string> found = candidates(arguments.program);
 
 	for (const std::string &word : found)
 		std::puts(word.c_str());
