@@ -17,6 +17,14 @@ if [ "${UI:-0}" = 0 ]; then
 	printf '    make demo UI=1\n'
 	exit
 fi
-printf '\nThe server keeps running, with a live load of jobs, failures and timers. Ctrl-C removes it.\n'
-printf 'In another terminal, try:  %q -h %q -U %q -d %q status\n\n' "$QUEEN_PROGRAM" "$PGHOST" "$PGUSER" "$PGDATABASE"
+cat <<END
+
+The server keeps running until Ctrl-C, with the live load of a small shop. Things to try in the pages:
+the mail of order 4711 has died, a partition of the orders is blocked, and nobody works on the invoices.
+Or, in another terminal:
+
+    export PGHOST=${PGHOST@Q} PGUSER=$PGUSER PGDATABASE=$PGDATABASE PATH=$(printf %q "${QUEEN_PROGRAM%/*}"):\$PATH
+    queen status
+
+END
 exec "$(dirname "$0")/live.sh" queen ui

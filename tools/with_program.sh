@@ -6,7 +6,10 @@
 . "$(dirname "$0")/env.sh"
 
 folder=build/cli
-[ -n "${CLI_CXXFLAGS:-}" ] || folder=build/cli-quick
+case ${CLI_CXXFLAGS:-} in
+	'') folder+=-quick ;;
+	*sanitize*) folder+=-sanitized ;;
+esac
 [ -e "$TOP/$folder/queen" ] || say "Compiling the program queen …" >&2
 mk -s -C "$TOP/cli" "BUILD=../$folder" "CLI_CXXFLAGS=${CLI_CXXFLAGS:--O0 -D_GLIBCXX_ASSERTIONS}" >&2
 export QUEEN_PROGRAM=$TOP/$folder/queen PATH=$TOP/$folder:$PATH

@@ -29,7 +29,9 @@ bin=$(tools/tree.sh "$run/tree")
 export RUN_PATH=$bin RUN_HOME=$run/server
 finish() {
 	trap - EXIT INT TERM
-	(cd / && "$TOP/tools/as_user.sh" pg_ctl -D "$run/server/data" -m fast -w stop >/dev/null 2>&1) || true
+	local mode=immediate # a checkpoint is of no use to data that is removed
+	[ -z "${KEEP:-}" ] || mode=fast
+	(cd / && "$TOP/tools/as_user.sh" pg_ctl -D "$run/server/data" -m "$mode" -w stop >/dev/null 2>&1) || true
 	if [ -n "${KEEP:-}" ]; then say "kept: $run"; else rm -rf "$run"; fi
 }
 trap finish EXIT
