@@ -171,6 +171,10 @@ def show_job(db):
              "queen limit mail big-corp --max-in-flight N")
     contains(on_terminal(db, "show", "mail", ids[4711]), "a dead letter after 1 attempt.", "Attempts\n", "failed",
              "invalid address", f"queen run mail {ids[4711]}")
+    db.sql("""SELECT queen.enqueue('mail', '1', key => '-k'),
+                     queen.configure_key('mail', '-k', '{"max_in_flight_per_key": 0}')""")
+    held, = db.rows("ls", "mail", "--key", "-k")
+    contains(on_terminal(db, "show", held["message_id"]), "queen limit --max-in-flight N -- mail -k")
     equal(db.rows("show", ids[4711])[0]["attempt_history"][0]["error"], "invalid address")
     contains(db.error("show", "01a22986-7a10-7c42-8f6e-a3d9e1c24715"), "no message", "keep_finished")
     db.sql("SELECT queen.create_queue(%s)", ids[4711])

@@ -4,6 +4,8 @@ import io
 import json
 import os
 import pty
+import re
+import subprocess
 import tempfile
 import types
 
@@ -100,7 +102,9 @@ def cancel_by_filter(db):
     equal((preview["count"], db.value(preview["sql"])), (2, 2))
     contains(db.error("cancel", "mail", "--containing", '{"a": 2}', "--yes"), "No job matches")
     equal(job(db, kept), ("ready",))
-    equal(count(db, "cancel", "mail", "--all", "--yes"), 1)
+    enqueue(db, 2, delay="1 day")
+    equal(count(db, "cancel", "mail", "--state", "ready", "--state", "scheduled", "--dry-run"), 2)
+    equal(count(db, "cancel", "mail", "--all", "--yes"), 2)
 
 
 @test
@@ -116,9 +120,15 @@ def nothing_by_accident(db):
                   ["dead", "mail", "", "--discard"], ["dead", "mail", "--discard", "--all", "--cause", ""],
                   ["dead", "mail", "--discard", "--before", ""], ["dead", "mail", "1", "--discard", "--error", "x"],
                   ["dead", "mail", "--retry"], ["dead", "mail", "--retry", "--discard", "--all"],
-                  ["dead", "mail", "--retry", "--all", "--message", "1"], ["configure", "mail", "dead_retention="]):
+                  ["dead", "mail", "--retry", "--all", "--message", "1"], ["configure", "mail", "dead_retention="],
+                  ["cancel", "mail", "--state", "", "--state", "dead"], ["cancel", "mail", "--containing", "{ }"],
+                  ["dead", "mail", "--discard", "--error", " "], ["dead", "mail", "--discard", "--headers", "{}"],
+                  ["dead", "mail", "--discard", "--before", "30"], ["dead", "mail", "--discard", "--before", "d"]):
         db.error(*words, "--yes", status=2)
-    db.error("run", "mail", waiting, "--delay", "", status=2)
+    for blank in "", " ":
+        db.error("run", "mail", waiting, "--delay", blank, status=2)
+    for words in (["ls", "mail", "--containing", "{}"], ["ls", "mail", "--error", " "], ["search", "{}", "mail"]):
+        contains(db.error(*words, status=2), "empty")
     db.error("pause", "mail", "--group", "", status=2)
     contains(db.error("cancel", "mail", "-", "--yes", input="\n"), "no ids")
     equal((dead_errors(db), job(db, waiting)), (["boom"], ("scheduled",)))
@@ -137,6 +147,43 @@ def piped_ids(db):
     equal(count(db, "cancel", "mail", "-", "-y", input="\r\n".join(ids + ids)), 3)
     kill_messages(db, "a", "b")
     equal(count(db, "dead", "orders", "-", "--retry", input=db.queen("dead", "orders", "--list").stdout), 2)
+
+
+@test
+def piped_letters(db):
+    """a piped dead letter stands for its job, and for no letter of another group"""
+    ids = kill_jobs(db, "a", "b")
+    equal(count(db, "run", "mail", "-", input=db.queen("dead", "mail", "--list", "--error", "a").stdout), 1)
+    equal([row["error"] for row in db.rows("dead", "mail", "-", input=ids[1])], ["b"])
+    equal(count(db, "dead", "mail", ids[1].upper(), ids[1], "--retry"), 1)
+    db.sql("SELECT queen.push('orders', '1')")
+    for group in "billing", "audit":
+        db.sql("SELECT queen.nack(lease, error => %s, dead => true) FROM queen.pop('orders', %s)", group, group)
+    listed = db.queen("ls", "orders", "--state", "dead", "--error", "billing").stdout
+    db.queen("dead", "orders", "-", "--discard", "--yes", input=listed)
+    equal(dead_errors(db, "orders"), ["audit"])
+
+
+@test
+def closed_pipe(db):
+    """a partial change fails even if nobody reads its outcome"""
+    reader, writer = os.pipe()
+    os.close(reader)
+    done = subprocess.run(["queen", "cancel", "mail", enqueue(db, 1), ABSENT], stdout=writer, stderr=subprocess.PIPE,
+                          env=db.environment)
+    os.close(writer)
+    equal((done.returncode, b"Only 1 of 2" in done.stderr), (1, True))
+
+
+@test
+def letters_of_options(db):
+    """an option has the same letter in all commands"""
+    letters = {}
+    for letter, name in re.findall(r"^  (-\w,|   ) --([\w-]+)", "".join(
+            db.queen(command, "--help").stdout.decode()
+            for command in re.findall(r"^  ([a-z]+)  ", db.queen("--help").stdout.decode(), re.M)), re.M):
+        letters.setdefault(name, set()).add(letter)
+    equal((letters["group"], [name for name in letters if len(letters[name]) > 1]), ({"-g,"}, []))
 
 
 @test
@@ -214,7 +261,8 @@ def many_letters(db):
     db.sql("SELECT count(queen.fail(message_id, receipt, 'e')) FROM queen.dequeue('mail', 2000)")
     letters = db.queen("dead", "mail", "--list").stdout
     equal(sorted(json.loads(line)["message"] for line in letters.splitlines()), list(range(1, 1111)))
-    contains(db.queen("dead", "mail", "--list", "--format", "table").stderr.decode(), "--limit")
+    contains(ask(db, "queen dead mail --list", answer=b"")[1], "Only the first 100")
+    assert len(ask(db, "queen dead mail --list --all", answer=b"")[1].splitlines()) > 1110
     equal(count(db, "dead", "mail", "-", "--retry", input=letters), 1110)
 
 
@@ -308,6 +356,9 @@ def configure(db):
     db.error("configure", "mail", "--create", "work", "keep_finished=1h", status=2)
     equal((options()["max_in_flight"], options()["keep_finished"]), ("off", "2 days"))
     db.queen("configure", "mail", "keep_finished=off", "--yes")
+    db.sql("""SELECT queen.declare_queue('orders', 'log', '{"retention": "1 hour"}')""")
+    db.queen("configure", "orders", "retention=off", "group_expiry=default")
+    contains(db.error("configure", "orders", "retention=default", status=2), "will be deleted")
 
 
 @test
@@ -405,7 +456,7 @@ def version_1_1(_):
     ids = kill_jobs(db, "timeout\nat 1", "timeout\nat 2", "other", None)
     kill_messages(db, "a", "b")
     equal([(row["cause"], row["count"]) for row in db.rows("dead", "mail", "-n", "1")], [("timeout", 2), (None, 2)])
-    equal(len(db.rows("dead", "--list", "--matching", "$.n == 1", "--containing", "{}")), 2)
+    equal(len(db.rows("dead", "--list", "--matching", "$.n == 1", "--containing", '{"n": 1}')), 2)
     contains(db.error("dead", "mail", "--discard", "--error", "none", "-y"), "No dead letter matches")
     equal(count(db, "dead", "mail", "--retry", "--cause", "timeout"), 2)
     equal(count(db, "dead", "mail", ids[2], "--retry"), 1)

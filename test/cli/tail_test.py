@@ -73,9 +73,8 @@ def log(db):
     equal(db.sql("SELECT * FROM queen.list_groups('log')"), [])
 
 
-@test
-def seam(db):
-    """a message that arrives between taking the position and reading the last ones is printed once"""
+def at_the_seam(db, newest):
+    """What tail prints if the messages from 2 on arrive between taking the position and reading the last ones."""
     push(db, 1, 1)
     # a stand-in that pushes at just that moment
     db.sql("""ALTER FUNCTION queen.list_messages RENAME TO list_before;
@@ -87,12 +86,24 @@ def seam(db):
     gate.cursor().execute("SELECT pg_advisory_xact_lock(1)")
     with Tail(db, "log", "-n", "2") as tail:
         tail.wait_for(lambda: db.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory'"))
-        db.sql("SELECT queen.push_batch('log', '[2, 3, 4]')")
+        db.sql("SELECT queen.push_batch('log', %s)", json.dumps(list(range(2, newest))))
         gate.close()
-        tail.wait_for(lambda: 4 in tail.messages())
-        push(db, 5, 5)
-        tail.wait_for(lambda: 5 in tail.messages())
-    equal(tail.messages(), [2, 3, 4, 5])
+        tail.wait_for(lambda: newest - 1 in tail.messages())
+        db.sql("SELECT queen.push('log', %s)", str(newest))
+        tail.wait_for(lambda: newest in tail.messages())
+    return tail.messages()
+
+
+@test
+def seam(db):
+    """a message that arrives between taking the position and reading the last ones is printed once"""
+    equal(at_the_seam(db, 5), [2, 3, 4, 5])
+
+
+@test
+def burst(db):
+    """a burst of several pages at that moment keeps its order"""
+    equal(at_the_seam(db, 1500), list(range(2, 1501)))
 
 
 @test

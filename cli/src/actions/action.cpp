@@ -107,21 +107,6 @@ carry_out(const Plan &plan)
 
 } // namespace
 
-void
-needing_right(const std::string &right, const std::function<void()> &work)
-{
-	try
-	{
-		work();
-	}
-	catch (Error &error)
-	{
-		if (error.sqlstate == "42501")
-			error.hint = "This needs the " + right + " right for the queue, which queen.grant_" + right + "() gives.";
-		throw;
-	}
-}
-
 Preview
 preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
 			   std::chrono::milliseconds patience)

@@ -9,7 +9,7 @@
 
 #include <map>
 
-#include "db/connection.h"
+#include "queries/queue_list.h"
 
 namespace queen::cli
 {
@@ -68,8 +68,10 @@ Preview preview_action(Connection &connection, const std::string &name, const Ac
 
 Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters);
 
-/* If the server refuses some of the work, it names a function. This adds the right that the role lacks. */
-void needing_right(const std::string &right, const std::function<void()> &work);
+/* The ids of a list, which commas or spaces separate; each is there once, in lower case. Throws if there is none. */
+std::vector<std::string> ids_in(std::string list);
+
+using queries::needing_right;
 
 } // namespace queen::cli
 

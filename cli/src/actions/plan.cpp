@@ -4,6 +4,7 @@
 #include "actions/plan.h"
 
 #include <algorithm>
+#include <cctype>
 #include <charconv>
 #include <set>
 #include <utility>
@@ -81,22 +82,7 @@ Plan::flag(const std::string &name) const
 std::vector<std::string>
 Plan::ids() const
 {
-	constexpr const char *separators = ", \t\r\n";
-	const std::string list = required("id");
-	std::vector<std::string> found;
-	std::set<std::string> seen;
-
-	for (size_t at = 0; (at = list.find_first_not_of(separators, at)) != std::string::npos;)
-	{
-		const std::string id = list.substr(at, list.find_first_of(separators, at) - at);
-
-		at += id.size();
-		if (seen.insert(id).second)
-			found.push_back(id);
-	}
-	if (found.empty())
-		throw UsageError("\"id\" must not be empty");
-	return found;
+	return ids_in(required("id"));
 }
 
 OptionalText
@@ -176,6 +162,27 @@ Statement
 Plan::call(Sql function) const
 {
 	return Statement("SELECT queen.").sql(function).sql("(").value(queue);
+}
+
+std::vector<std::string>
+ids_in(std::string list)
+{
+	constexpr const char *separators = ", \t\r\n";
+	std::vector<std::string> found;
+	std::set<std::string> seen;
+
+	std::ranges::transform(list, list.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	for (size_t at = 0; (at = list.find_first_not_of(separators, at)) != std::string::npos;)
+	{
+		const std::string id = list.substr(at, list.find_first_of(separators, at) - at);
+
+		at += id.size();
+		if (seen.insert(id).second)
+			found.push_back(id);
+	}
+	if (found.empty())
+		throw UsageError("\"id\" must not be empty");
+	return found;
 }
 
 std::string

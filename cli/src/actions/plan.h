@@ -22,7 +22,7 @@ struct Plan : Preview
 	std::optional<std::int64_t> number(const std::string &name) const;
 	bool flag(const std::string &name) const;
 
-	/* The parameter "id", whose elements commas or spaces separate; each is there once. */
+	/* Those of the parameter "id". */
 	std::vector<std::string> ids() const;
 
 	/* Offers the input. Returns the parameter or else the input's value, unless that is blank. */

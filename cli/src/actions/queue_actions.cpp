@@ -74,9 +74,17 @@ options_in_force(const Plan &plan)
 void
 compare_options(Plan &plan, const std::string &options)
 {
-	const auto found = plan.look(
+	if (!plan.is_preview)
+		return;
+
+	const Statement declared =
+		plan.connection.is_before_1_2()
+			? Statement("NULL")
+			: Statement("(SELECT declared ->> key FROM queen.describe_queues(").value(plan.queue).sql("))");
+	/* "default" restores what queen.declare_queue has asked for, if anything */
+	const Result found = plan.connection.run(
 		Statement(
-			"SELECT key, old.value AS old, new.value AS new, CASE "
+			"SELECT key, old.value AS old, CASE "
 			"WHEN key NOT IN ('retention', 'completed_retention', 'dead_retention', 'group_expiry', 'keep_finished') "
 			"THEN false "
 			"WHEN key = 'keep_finished' AND 'off' IN (old.value, new.value) THEN old.value <> 'off' "
@@ -84,12 +92,14 @@ compare_options(Plan &plan, const std::string &options)
 			"WHEN 'off' IN (old.value, new.value) THEN new.value <> 'off' "
 			"ELSE new.value::interval < old.value::interval END AS deletes FROM ")
 			.append(options_in_force(plan))
-			.sql(" old JOIN jsonb_each_text(")
+			.sql(" old JOIN (SELECT key, coalesce(value, ")
+			.append(declared)
+			.sql(") AS value FROM jsonb_each_text(")
 			.value(options)
-			.sql(") new USING (key)"));
+			.sql(")) new USING (key)"));
 
 	plan.effect = "It applies at once, and you can change it back.";
-	for (const Row option : found.value_or(Result()))
+	for (const Row option : found)
 	{
 		plan.facts.push_back({"Present " + option["key"].text(), option["old"].text()});
 		if (!option["deletes"].boolean())

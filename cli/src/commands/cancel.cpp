@@ -47,18 +47,19 @@ const CommandEntry entry({
 	"cancel jobs, a timer or a cron rule",
 	"Cancels the jobs with these ids, or those that match all filters. The id \"-\" stands for the ids on standard input: "
 	"one on each line, or the rows of queen ls. A running job is not delivered again, but its worker may still complete it. "
-	"A dead job loses its dead letter. Nothing that is cancelled can be brought back.\n\n"
+	"A dead job loses its dead letter. Scheduled jobs include timers, and the next job of each cron rule. "
+	"Nothing that is cancelled can be brought back.\n\n"
 	"With filters or a pipe, the command asks first; without a terminal, it needs --yes. "
 	"The exit status is 1 if it was too late for a job, or if none matched.",
 	{
-		{"state", 0, "STATES", "jobs in these states: scheduled, ready, running, retrying, dead"},
+		{"state", 0, "STATES", "jobs in these states: scheduled, ready, running, retrying, dead", true},
 		{"key", 0, "KEY", "jobs with this key"},
 		{"containing", 0, "JSON", "jobs whose message contains this value"},
 		{"headers", 0, "JSON", "jobs whose headers contain this object"},
 		{"matching", 0, "JSONPATH", "jobs for whose message this predicate is true"},
 		{"error", 0, "TEXT", "jobs whose last error contains this text"},
 		{"priority", 0, "PRIORITY", "jobs of this priority: high, medium or low"},
-		{"all", 0, nullptr, "all jobs that have not finished, dead ones included"},
+		{"all", 'a', nullptr, "all jobs that have not finished, dead ones included"},
 		{"force", 0, nullptr, "revoke the lease of a running job, so that its worker cannot complete it"},
 		{"timer", 0, "KEY", "cancel this timer, in a queue of either kind"},
 		{"cron", 0, "KEY", "remove this cron rule"},

@@ -14,8 +14,6 @@ namespace
 
 using namespace queries;
 
-constexpr std::int64_t causes_by_default = 100;
-constexpr std::int64_t letters_in_a_table = 100;
 constexpr size_t queues_in_a_statement = 200;
 
 std::vector<DeadSelection>
@@ -39,7 +37,6 @@ void
 show_causes(Steering &steering, std::int64_t limit)
 {
 	std::vector<Column> columns = {{"count"},
-
 								   {"first_dead_at", Show::age, Keep::if_room, "first"},
 								   {"last_dead_at", Show::age, Keep::always, "last"},
 								   {"_cause", Show::whole, Keep::always, "cause"}};
@@ -60,7 +57,7 @@ show_causes(Steering &steering, std::int64_t limit)
 			query.sql(i == first ? Sql("SELECT ") : Sql(" UNION ALL SELECT "))
 				.value(all[i].queue)
 				.sql("::text AS queue, *, coalesce(cause, '(other causes)') AS _cause FROM (")
-				.append(all[i].causes(connection, limit, INT32_MAX))
+				.append(all[i].causes(connection, std::min<std::int64_t>(limit, INT32_MAX), INT32_MAX))
 				.sql(") c");
 		printer.print(connection.run(query.sql(" ORDER BY queue, count DESC, cause")));
 	}
@@ -69,23 +66,24 @@ show_causes(Steering &steering, std::int64_t limit)
 }
 
 void
-show_letters_by_id(Steering &steering, const Arguments &arguments)
+show_letters_by_id(Steering &steering)
 {
+	const std::string &queue = steering.parameters["queue"];
 	const Result found =
 		steering.connection().run(Statement("SELECT ")
-									  .value(arguments.operands[0])
+									  .value(queue)
 									  .sql("::text AS queue, * ")
-									  .append(dead_letters_by_id(arguments.operands[0], {arguments.operands.begin() + 1,
-																						 arguments.operands.end()})));
+									  .append(dead_letters_by_id(queue, ids_in(steering.parameters["id"]))));
 
 	if (found.empty())
-		throw Error("there is no such dead letter in queue \"" + arguments.operands[0] + "\"");
+		throw Error("there is no such dead letter in queue \"" + queue + "\"");
 	print_records(steering.format, found, {});
 }
 
 void
-list_letters(Steering &steering, std::int64_t limit, bool is_limit_given)
+list_letters(Steering &steering, const Arguments &arguments)
 {
+	const std::int64_t limit = limit_of(arguments);
 	RowPrinter printer(steering.format, {{"queue", Show::whole, Keep::if_room},
 										 {"dead_id", Show::whole},
 										 {"consumer_group", Show::by_type, Keep::if_used, "group"},
@@ -99,36 +97,35 @@ list_letters(Steering &steering, std::int64_t limit, bool is_limit_given)
 	bool has_more = false;
 
 	for (const DeadSelection &selection : selections(steering))
+	{
 		selection.read(steering.connection(), [&](const Result &page, std::vector<Row> rows) {
-			has_more |= printer.count + std::ssize(rows) > limit;
+			has_more = printer.count + std::ssize(rows) > limit;
 			while (printer.count + std::ssize(rows) > limit)
 				rows.pop_back();
 			printer.print(page, rows);
 			return !has_more;
 		});
+		if (has_more)
+			return note_limit(arguments);
+	}
 	if (printer.count == 0)
 		note("No dead letters were found.");
-	if (has_more && !is_limit_given)
-		note("These are the oldest. To see more, add --limit or a filter.");
 }
 
 void
-show(Steering &steering, const Arguments &arguments, std::int64_t limit)
+show(Steering &steering, const Arguments &arguments)
 {
 	if (arguments.operands.size() > 1)
 	{
 		if (!DeadSelection("", steering.parameters).filters.empty())
 			throw UsageError("dead letters are selected either by their ids or by filters");
-		show_letters_by_id(steering, arguments);
+		steering.take_ids(true);
+		show_letters_by_id(steering);
 	}
 	else if (arguments.has("list"))
-		list_letters(steering,
-					 limit > 0							   ? limit
-					 : steering.format == RowFormat::table ? letters_in_a_table
-														   : INT64_MAX,
-					 limit > 0);
+		list_letters(steering, arguments);
 	else
-		show_causes(steering, limit > 0 ? limit : causes_by_default);
+		show_causes(steering, limit_of(arguments));
 }
 
 ExitStatus
@@ -138,7 +135,7 @@ change(Steering &steering, const Arguments &arguments)
 		throw UsageError("a queue is needed to retry or discard dead letters");
 	steering.take({"all", "delay", "message", "merge"});
 	steering.take_as("limit", "max_rows");
-	steering.take_ids();
+	steering.take_ids(true);
 	if (!steering.parameters.contains("id") && !arguments.has("all") &&
 		DeadSelection("", steering.parameters).filters.empty())
 		throw UsageError("no dead letters are selected",
@@ -160,8 +157,8 @@ ExitStatus
 dead(const Arguments &arguments)
 {
 	Steering steering(arguments);
-	const std::int64_t limit = arguments.integer("limit", 0, 1, INT32_MAX);
 
+	arguments.integer("limit", 0, 1, INT32_MAX);
 	arguments.at_most_one_of({"list", "retry", "discard"});
 	arguments.at_most_one_of({"message", "merge"});
 	steering.take(
@@ -172,7 +169,7 @@ dead(const Arguments &arguments)
 	if (arguments.has("retry") || arguments.has("discard"))
 		return change(steering, arguments);
 	steering.refuse({"delay", "message", "merge", "dry-run", "yes"}, "without --retry or --discard");
-	needing_right("admin", [&] { show(steering, arguments, limit); });
+	needing_right("admin", [&] { show(steering, arguments); });
 	return ExitStatus::ok;
 }
 
@@ -196,7 +193,7 @@ const CommandEntry entry({
 		{"discard", 0, nullptr, "delete them for good"},
 		{"cause", 0, "CAUSE", "those of this cause, exactly as it is shown"},
 		{"error", 0, "TEXT", "those whose error contains this text"},
-		{"group", 0, "GROUP", "those of this consumer group"},
+		{"group", 'g', "GROUP", "those of this consumer group"},
 		{"partition", 0, "PARTITION", "those of this partition"},
 		{"key", 0, "KEY", "jobs with this key"},
 		{"containing", 0, "JSON", "those whose message contains this value"},
@@ -204,10 +201,10 @@ const CommandEntry entry({
 		{"matching", 0, "JSONPATH", "those for whose message this predicate is true"},
 		{"since", 0, "TIME", "those that died at this time or later; 2h means two hours ago"},
 		{"before", 0, "TIME", "those that died before this time"},
-		{"all", 0, nullptr, "all of the queue"},
-		{"limit", 'n', "N", "at most so many causes, or letters"},
+		{"all", 'a', nullptr, "all of them; in a list, on a terminal too"},
+		{"limit", 'n', "N", "at most so many letters, or causes of each queue"},
 		{"delay", 0, "INTERVAL", "retry jobs after this time, such as 10min"},
-		{"message", 0, "JSON", "retry one letter with this message"},
+		{"message", 'm', "JSON", "retry one letter with this message"},
 		{"merge", 0, "JSON", "retry one letter with these fields replaced or added"},
 		dry_run_option,
 		yes_option,

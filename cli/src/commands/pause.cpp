@@ -27,7 +27,7 @@ const CommandEntry pause_entry({
 	"stop the deliveries of a queue or a group",
 	"Stops deliveries until queen resume. Messages are still accepted, and workers can finish those that they have. "
 	"The exit status is 1 if it was paused already.",
-	{{"group", 0, "GROUP", "pause only this consumer group of a log queue"}, dry_run_option, format_option},
+	{{"group", 'g', "GROUP", "pause only this consumer group of a log queue"}, dry_run_option, format_option},
 	{
 		{"Pause a queue", "queen pause mail"},
 		{"Pause one consumer group", "queen pause orders --group billing"},
@@ -44,7 +44,7 @@ const CommandEntry resume_entry({
 	"let a paused queue or group deliver again",
 	"Undoes queen pause. A queue and its groups are paused independently, so give the same arguments. "
 	"The exit status is 1 if it was not paused.",
-	{{"group", 0, "GROUP", "resume this consumer group of a log queue"}, dry_run_option, format_option},
+	{{"group", 'g', "GROUP", "resume this consumer group of a log queue"}, dry_run_option, format_option},
 	{
 		{"Resume a queue", "queen resume mail"},
 		{"Resume one consumer group", "queen resume orders --group billing"},

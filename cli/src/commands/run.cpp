@@ -44,7 +44,7 @@ const CommandEntry entry({
 	"The exit status is 1 if a job is running or has finished.",
 	{
 		{"delay", 0, "INTERVAL", "run them after this time, such as 10min"},
-		{"message", 0, "JSON", "replace the job's message"},
+		{"message", 'm', "JSON", "replace the job's message"},
 		{"merge", 0, "JSON", "replace or add these fields of the job's message"},
 		{"priority", 0, "PRIORITY", "change the priority: high, medium or low"},
 		{"timer", 0, "KEY", "deliver this timer now, in a queue of either kind"},

@@ -158,6 +158,7 @@ command_for(Remedy remedy, const Row &job)
 {
 	const std::string name = job["queue"].text();
 	const std::string queue = (name.starts_with('-') ? "-- " : "") + shell_word(name);
+	const char *option = job["wait_reason"].view() == "rate_limit_per_key" ? "--rate-limit N" : "--max-in-flight N";
 
 	switch (remedy)
 	{
@@ -168,8 +169,9 @@ command_for(Remedy remedy, const Row &job)
 		case Remedy::raise_limit:
 			return fmt::format("queen configure {} {}=N", queue, job["wait_reason"].view());
 		case Remedy::raise_key_limit:
-			return fmt::format("queen limit {} {} --{} N", queue, shell_word(job["key"].text()),
-							   job["wait_reason"].view() == "rate_limit_per_key" ? "rate-limit" : "max-in-flight");
+			if (name.starts_with('-') || job["key"].view().starts_with('-'))
+				return fmt::format("queen limit {} -- {} {}", option, shell_word(name), shell_word(job["key"].text()));
+			return fmt::format("queen limit {} {} {}", queue, shell_word(job["key"].text()), option);
 		case Remedy::see_workers:
 			return "queen workers " + queue;
 		case Remedy::see_status:
@@ -335,8 +337,8 @@ const CommandEntry entry({
 	"With an id, shows that job with its attempts, why it is not running and what to do; or that message of a log with "
 	"where each group stands. If the queue is left out, all queues are searched. The exit status is 1 if there is no "
 	"such message.",
-	{{"partition", 0, "NAME", "the partition of the message"},
-	 {"offset", 0, "N", "the message at this offset, in place of an id"},
+	{{"partition", 0, "PARTITION", "the partition of the message"},
+	 {"offset", 0, "OFFSET", "the message at this offset, in place of an id"},
 	 {"raw", 0, nullptr, "print only the content: JSON and a newline, or the very bytes"},
 	 format_option},
 	{{"A queue", "queen show mail"},

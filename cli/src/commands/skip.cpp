@@ -30,7 +30,7 @@ const CommandEntry entry({
 	"The command is safe to repeat. With --offset, it skips that message or none. Without it, it asks before it skips "
 	"a message that is not waiting for a retry. The exit status is 1 if nothing was skipped.",
 	{
-		{"group", 0, "GROUP", "the consumer group, if not \"default\""},
+		{"group", 'g', "GROUP", "the consumer group, if not \"default\""},
 		{"partition", 0, "PARTITION", "the partition, if not \"Default\""},
 		{"offset", 0, "OFFSET", "skip the next message only if it has this offset"},
 		dry_run_option,

@@ -3,6 +3,7 @@
  */
 #include "commands/steering.h"
 
+#include <fmt/format.h>
 #include <unistd.h>
 
 #include <cstdio>
@@ -10,7 +11,9 @@
 #include "base/signals.h"
 #include "base/text.h"
 #include "input/stream.h"
+#include "looking/listing.h"
 #include "output/terminal.h"
+#include "transfer/local_rows.h"
 
 namespace queen::cli
 {
@@ -36,6 +39,16 @@ described(const Preview &preview, const std::string &prefix)
 	return text;
 }
 
+std::string
+states_of(const Arguments &arguments)
+{
+	queries::MessageSelection selection;
+
+	for (const std::string &states : arguments.all("state"))
+		selection.add_states(states);
+	return fmt::format("{}", fmt::join(selection.states, ", "));
+}
+
 } // namespace
 
 Steering::Steering(const Arguments &arguments) : format(row_format(arguments)), arguments_(arguments)
@@ -47,14 +60,16 @@ Steering::Steering(const Arguments &arguments) : format(row_format(arguments)), 
 void
 Steering::take_as(const char *option, const char *parameter)
 {
-	const OptionalText value = arguments_.text(option);
 	const std::string_view name = option;
 
-	if (!value)
+	if (!arguments_.has(option))
 		return;
-	if (value->empty() && name != "all" && name != "force")
-		throw UsageError(std::string("option --") + option + " must not be empty");
-	parameters[parameter] = value->empty() ? "yes" : *value;
+	if (name == "all" || name == "force")
+		parameters[parameter] = "yes";
+	else if (name == "state")
+		parameters[parameter] = states_of(arguments_);
+	else
+		parameters[parameter] = *filled_option(arguments_, option);
 }
 
 void
@@ -72,19 +87,21 @@ Steering::refuse(std::initializer_list<const char *> options, const char *what) 
 			throw UsageError(std::string("option --") + option + " cannot be used " + what);
 }
 
-/* A line is an id, or a row in JSON, which the server takes apart. */
+/*
+ * A line is an id, or a row in JSON, which the server takes apart. A message of a log has a dead letter for each group
+ * in which it failed, and only the dead_id tells them apart.
+ */
 std::string
-Steering::read_ids()
+Steering::read_ids(bool of_dead_letters)
 {
+	const Sql id = of_dead_letters ? Sql("coalesce(j ->> 'dead_id', j ->> 'message_id')") : Sql("j ->> 'message_id'");
 	Stream in("-");
 	std::vector<std::string> rows;
 	size_t bytes = 0;
 	std::string ids;
 	const auto flush = [&] {
 		for (const Row row :
-			 connection().run(Statement("SELECT coalesce(j ->> 'dead_id', j ->> 'message_id') FROM unnest(")
-								  .array(rows)
-								  .sql("::json[]) j")))
+			 connection().run(Statement("SELECT ").sql(id).sql(" FROM unnest(").array(rows).sql("::json[]) j")))
 		{
 			if (row[0].is_null())
 				throw UsageError("a row on standard input has no message_id");
@@ -114,7 +131,7 @@ Steering::read_ids()
 }
 
 void
-Steering::take_ids()
+Steering::take_ids(bool of_dead_letters)
 {
 	for (size_t i = 1; i < arguments_.operands.size(); i++)
 	{
@@ -122,7 +139,7 @@ Steering::take_ids()
 
 		if (id.empty())
 			throw UsageError("an id must not be empty");
-		parameters["id"] += id == "-" ? read_ids() : id + ",";
+		parameters["id"] += id == "-" ? read_ids(of_dead_letters) : id + ",";
 	}
 }
 
@@ -160,15 +177,24 @@ Steering::get_consent(const Preview &preview) const
 		throw Error("nothing was changed");
 }
 
+/* Without the server, so that an interrupt or a lost connection cannot hide a change that is committed. */
+void
+Steering::print_row(const std::string &action, std::optional<std::int64_t> count, const char *column,
+					const std::string &text) const
+{
+	Result row;
+
+	add_local_row(row, {{"action", LocalType::text, action},
+						{"queue", LocalType::text, parameters.at("queue")},
+						{"count", LocalType::bigint, count ? OptionalText(std::to_string(*count)) : std::nullopt},
+						{column, LocalType::text, text.empty() ? std::nullopt : OptionalText(text)}});
+	print_rows(format, row);
+}
+
 ExitStatus
 Steering::perform(const std::string &action)
 {
 	const Preview preview = preview_action(connection(), action, parameters, time_to_count);
-	Statement row = Statement("SELECT ")
-						.value(action)
-						.sql("::text AS action, ")
-						.value(parameters["queue"])
-						.sql("::text AS queue, ");
 
 	if (arguments_.has("dry-run"))
 	{
@@ -177,12 +203,7 @@ Steering::perform(const std::string &action)
 		if (format == RowFormat::table)
 			write_output(described(preview, "-- ") + (sql.empty() ? "" : sql + ";\n"));
 		else
-			print_rows(format,
-					   connection().run(row.value_or_null(preview.count ? OptionalText(std::to_string(*preview.count))
-																		: std::nullopt)
-											.sql("::bigint AS count, nullif(")
-											.value(sql)
-											.sql(", '') AS sql")));
+			print_row(action, preview.count, "sql", sql);
 		if (format != RowFormat::table && !preview.obstacle.empty())
 			note(preview.obstacle);
 		return ExitStatus::ok;
@@ -195,11 +216,15 @@ Steering::perform(const std::string &action)
 
 	const Outcome outcome = run_action(connection(), action, preview.parameters);
 
-	if (format != RowFormat::table && (outcome.succeeded || outcome.count > 0))
-		print_rows(
-			format,
-			connection().run(
-				row.value(outcome.count).sql("::bigint AS count, ").value(outcome.sentence).sql("::text AS outcome")));
+	try
+	{
+		if (format != RowFormat::table && (outcome.succeeded || outcome.count > 0))
+			print_row(action, outcome.count, "outcome", outcome.sentence);
+	}
+	catch (const OutputClosed &)
+	{
+		/* the exit status must still tell */
+	}
 	if (!outcome.succeeded)
 		throw Error(outcome.sentence);
 	if (format == RowFormat::table)

@@ -19,12 +19,12 @@ class Steering
   public:
 	explicit Steering(const Arguments &arguments);
 
-	/* Makes each option that was given a parameter of that name. An empty value is refused. */
+	/* Makes each option that was given a parameter of that name. An empty value is refused. A flag becomes "yes". */
 	void take(std::initializer_list<const char *> options);
 	void take_as(const char *option, const char *parameter);
 
 	/* The operands after the queue become the parameter "id"; "-" stands for those on standard input. */
-	void take_ids();
+	void take_ids(bool of_dead_letters = false);
 
 	/* Throws if one of the options was given, since it does not go with what is named. */
 	void refuse(std::initializer_list<const char *> options, const char *what) const;
@@ -38,7 +38,9 @@ class Steering
 	const RowFormat format;
 
   private:
-	std::string read_ids();
+	std::string read_ids(bool of_dead_letters);
+	void print_row(const std::string &action, std::optional<std::int64_t> count, const char *column,
+				   const std::string &text) const;
 	void get_consent(const Preview &preview) const;
 
 	const Arguments &arguments_;

@@ -77,13 +77,18 @@ LogFollower::read_on(Connection &db, const std::string &after) const
 	return db.run(call("queen.follow(").named("after", after).named("max_rows", page_rows).sql(")"));
 }
 
-/* The last messages were read after the position was taken, so some of them may be ahead of it. */
+/*
+ * The last messages were read after the position was taken, so some of them may be ahead of it. If more than a page is
+ * ahead, they are left to come in their turn.
+ */
 void
 LogFollower::print_last(const Result &last, const Result &first_page)
 {
 	std::set<std::string_view> coming;
 	std::vector<Row> rows;
 
+	if (first_page.size() > page_rows)
+		return;
 	for (const Row row : first_page)
 		coming.insert(row["message_id"].view());
 	for (int i = last.size(); i-- > 0;)

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cctype>
 
 #include "base/signals.h"
 #include "output/terminal.h"
@@ -86,13 +87,13 @@ with_selection_options(std::vector<Option> options, bool for_lists)
 {
 	options.insert(
 		options.end(),
-		{{"state", 0, "STATE",
+		{{"state", 0, "STATES",
 		  "in one of these states, separated by commas: scheduled, ready, running, retrying, dead, completed, "
 		  "cancelled, expired, replaced; in a log retained, dead, scheduled",
 		  true},
 		 {"key", 0, "KEY", "jobs with this key"},
 		 {"priority", 0, "PRIORITY", "jobs of this priority: high, medium or low"},
-		 {"partition", 0, "NAME", "in this partition of a log"},
+		 {"partition", 0, "PARTITION", "in this partition of a log"},
 		 {"containing", 0, "JSON", "whose content contains this JSON, as with @>"},
 		 {"matching", 0, "JSONPATH", "for whose content this predicate is true"},
 		 {"headers", 0, "JSON", "whose headers contain this object"},
@@ -110,22 +111,39 @@ with_selection_options(std::vector<Option> options, bool for_lists)
 }
 
 OptionalText
+filled_option(const Arguments &arguments, const char *option)
+{
+	static constexpr std::string_view names[] = {"key", "group", "partition", "timer", "cron"};
+	const OptionalText text = arguments.text(option);
+	const std::string_view name = option;
+	std::string rest = text.value_or("");
+
+	if (std::ranges::find(names, name) == std::end(names))
+		std::erase_if(rest, [](unsigned char byte) { return std::isspace(byte) != 0; });
+	if (text && (rest.empty() || ((name == "containing" || name == "headers") && (rest == "{}" || rest == "[]"))))
+		throw UsageError(fmt::format("option --{} must not be empty", option));
+	return text;
+}
+
+OptionalText
 time_option(Connection &db, const Arguments &arguments, const char *option)
 {
-	const OptionalText text = arguments.text(option);
-	Statement time("SELECT ");
+	const OptionalText text = filled_option(arguments, option);
 
 	if (!text)
 		return text;
+
+	Statement time = Statement("SELECT ").value(*text).sql("::timestamptz");
+
 	try
 	{
-		const std::int64_t milliseconds = arguments.duration(option, {}).count();
-
-		time.sql("now() - interval '1 ms' * ").value(milliseconds);
+		/* nobody means seconds by "--before 30" */
+		if (text->find_first_not_of("0123456789. ") != std::string::npos)
+			time = Statement("SELECT now() - interval '1 ms' * ").value(arguments.duration(option, {}).count());
 	}
 	catch (const UsageError &)
 	{
-		time.value(*text).sql("::timestamptz");
+		/* it is no duration, but may be a time */
 	}
 	try
 	{
@@ -135,8 +153,9 @@ time_option(Connection &db, const Arguments &arguments, const char *option)
 	{
 		if (!error.sqlstate.starts_with("22"))
 			throw;
-		throw UsageError(fmt::format("invalid value \"{}\" for option --{}", *text, option),
-						 "It must be a time such as \"2026-12-26 14:00\" or today, or a duration such as 10min or 2h.");
+		throw UsageError(
+			fmt::format("invalid value \"{}\" for option --{}", *text, option),
+			"It must be a time such as \"2026-12-26 14:00\" or today, or a duration with a unit, such as 2h or 7d.");
 	}
 }
 
@@ -144,12 +163,8 @@ MessageSelection
 selection_of(Connection &db, const Arguments &arguments, bool for_lists)
 {
 	MessageSelection selection;
-	/* the list may be on its way to "queen cancel", and an empty text is most likely an unset variable */
-	const auto filter = [&](const char *option) {
-		if (arguments.text(option) == "")
-			throw UsageError(fmt::format("option --{} must not be empty", option));
-		return arguments.text(option);
-	};
+	/* the list may be on its way to "queen cancel" */
+	const auto filter = [&](const char *option) { return filled_option(arguments, option); };
 
 	for (const std::string &states : arguments.all("state"))
 		selection.add_states(states);
@@ -222,6 +237,9 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 			{
 				if (!print_part(db, printer, part, selection, shape, limit, progress))
 					return note_limit(arguments);
+				/* only the note needs to know whether there are more */
+				if (printer.count == limit && arguments.has("limit"))
+					return;
 			}
 			catch (const Error &error)
 			{

@@ -19,6 +19,9 @@ std::vector<Option> with_selection_options(std::vector<Option> options, bool for
 /* All of these options but search_option. */
 queries::MessageSelection selection_of(Connection &db, const Arguments &arguments, bool for_lists);
 
+/* Refuses what an unset variable would leave: a blank text, or JSON that every message contains. */
+OptionalText filled_option(const Arguments &arguments, const char *option);
+
 /* The time that an option gives, as itself or as a duration before now. */
 OptionalText time_option(Connection &db, const Arguments &arguments, const char *option);
 

@@ -92,8 +92,6 @@ readable(const Cell &cell, ValueType type, Show show)
 {
 	if (cell.is_null() || type.is_array || show == Show::whole)
 		return plain_text(cell, type);
-	if (show == Show::size)
-		return human_size(cell.integer());
 	if (show == Show::seconds)
 		return human_duration(cell.number());
 	switch (type.kind)

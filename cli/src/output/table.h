@@ -14,7 +14,6 @@ enum class Show
 	by_type, /* integers are counts; text and JSON may be cut */
 	whole,	 /* as it is and never cut, because people copy it: a name, an offset, a pid */
 	state,	 /* a word such as ready, dead or error, in its colour */
-	size,	 /* bytes */
 	seconds, /* a number as a duration */
 	age,	 /* a time as "3m ago" or "in 2h" */
 };

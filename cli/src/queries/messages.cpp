@@ -24,7 +24,7 @@ constexpr std::int64_t few_partitions = 10'000;
 
 constexpr Sql common_columns =
 	"queue, message_id, state, key, partition, msg_offset, consumer_group, priority, attempts, created_at, "
-	"finished_at, duration, wait_reason, wait_detail, wait_until, timer_key, ";
+	"finished_at, duration, wait_reason, wait_detail, wait_until, timer_key, dead_id, ";
 
 /* Ids are UUIDs of version 7, which begin with their time in milliseconds. */
 std::int64_t
@@ -62,8 +62,8 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 
 	if (part.source == Source::jobs)
 		source
-			.sql("SELECT *, NULL::text AS partition, NULL::bigint AS msg_offset, NULL::text AS consumer_group "
-				 "FROM queen.list_jobs(")
+			.sql("SELECT *, NULL::text AS partition, NULL::bigint AS msg_offset, NULL::text AS consumer_group, "
+				 "NULL::bigint AS dead_id FROM queen.list_jobs(")
 			.append(job_arguments(part, selection));
 	else
 		source.sql("SELECT ").value(part.queue).sql("::text AS queue, NULL::text AS key, NULL::interval AS duration, ");
@@ -71,7 +71,7 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 		return source
 			.sql("t.*, t.timer_key AS resume_after, p.message, p.payload, p.headers, 'scheduled' AS state, "
 				 "NULL::bigint AS msg_offset, NULL::text AS consumer_group, NULL::text AS priority, "
-				 "NULL::timestamptz AS finished_at, 'scheduled' AS wait_reason, "
+				 "NULL::timestamptz AS finished_at, NULL::bigint AS dead_id, 'scheduled' AS wait_reason, "
 				 "'Its time has not come.' AS wait_detail, coalesce(t.retry_at, t.deliver_at) AS wait_until "
 				 "FROM queen.list_timers(")
 			.value(part.queue)
@@ -87,7 +87,7 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 			.sql(part.source == Source::log
 					 ? Sql("'retained' AS state, NULL::text AS consumer_group, NULL::text AS priority, "
 						   "NULL::integer AS attempts, NULL::timestamptz AS finished_at, NULL::text AS last_error, "
-						   "NULL::text AS timer_key FROM queen.list_messages(")
+						   "NULL::text AS timer_key, NULL::bigint AS dead_id FROM queen.list_messages(")
 					 : Sql("'dead' AS state, dead_at AS finished_at, error AS last_error FROM queen.search_dead("))
 			.value(part.queue)
 			.named("partition", selection.partition)

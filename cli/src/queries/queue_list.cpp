@@ -39,19 +39,28 @@ describe_old_queues(Connection &db, const OptionalText &queue)
 
 } // namespace
 
-Result
-run_with_right(Connection &db, const char *right, const Statement &statement)
+void
+needing_right(const char *right, const std::function<void()> &work)
 {
 	try
 	{
-		return db.run(statement);
+		work();
 	}
 	catch (Error &error)
 	{
 		if (error.sqlstate == "42501" && error.hint.empty())
-			error.hint = fmt::format("This needs the {0} right, which queen.grant_{0}() gives.", right);
+			error.hint = fmt::format("This needs the {0} right for the queue, which queen.grant_{0}() gives.", right);
 		throw;
 	}
+}
+
+Result
+run_with_right(Connection &db, const char *right, const Statement &statement)
+{
+	Result result;
+
+	needing_right(right, [&] { result = db.run(statement); });
+	return result;
 }
 
 bool

@@ -9,7 +9,8 @@
 namespace queen::cli::queries
 {
 
-/* Run it. If the server refuses, the hint names the right: producer, consumer or admin. */
+/* If the server refuses, it names a function. These add the right that the role lacks: producer, consumer or admin. */
+void needing_right(const char *right, const std::function<void()> &work);
 Result run_with_right(Connection &db, const char *right, const Statement &statement);
 
 /* Has the role been granted this function of the extension, for any queue? */

@@ -100,6 +100,8 @@ MessageSelection::add_search(std::string_view text)
 	std::vector<std::string> predicates;
 
 	text = trimmed(text);
+	if (text.find_first_not_of("{}[] \t\r\n") == std::string_view::npos)
+		throw UsageError("the text to search for is empty");
 	if (text.starts_with('{') || (text.starts_with('[') && text.ends_with(']')))
 		return set_once(containing, std::string(text), "containing");
 	if (text.starts_with("$.") || text.starts_with("$[") || text.starts_with("exists($"))
