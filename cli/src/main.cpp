@@ -6,6 +6,7 @@
 
 #include <cstdio>
 #include <cstring>
+#include <map>
 
 #include "base/signals.h"
 #include "base/text.h"
@@ -29,10 +30,21 @@ occupy_standard_descriptors()
 const Command &
 command_named(const std::string &name)
 {
+	/* what other tools have a command for */
+	static const std::map<std::string_view, const char *> hints = {
+		{"retry", "Use \"queen dead QUEUE --retry\" for dead letters, and \"queen run\" for jobs that wait."},
+		{"stats", "Use \"queen status\", \"queen ls\" or \"queen throughput\"."},
+		{"list", "Use \"queen ls\"."},
+		{"create", "Use \"queen send --create\", or in SQL: SELECT queen.create_queue('QUEUE', 'work');"},
+		{"purge", "Only SQL does that: SELECT queen.purge_queue('QUEUE');"},
+		{"drop", "Only SQL does that: SELECT queen.drop_queue('QUEUE');"},
+	};
+
 	for (const Command &command : all_commands())
 		if (name == command.name)
 			return command;
-	throw UsageError("unknown command \"" + name + "\"", "\"queen --help\" lists the commands.");
+	throw UsageError("unknown command \"" + name + "\"",
+					 hints.contains(name) ? hints.at(name) : "\"queen --help\" lists the commands.");
 }
 
 ExitStatus

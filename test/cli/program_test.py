@@ -35,6 +35,7 @@ def help_and_manual(db):
 def statuses(db):
     """a wrong command line, a missing server and a missing extension have their own messages and statuses"""
     contains(db.error("lst", status=2), 'unknown command "lst"')
+    contains(db.error("retry", "mail", status=2), "queen dead QUEUE --retry")
     contains(db.error("ls", "--colour", status=2), "--colour", "queen ls --help")
     contains(db.error("ls", status=3, PGHOST="/nowhere"), "/nowhere")
     contains(db.error("ls", "-d", "postgres"), "CREATE EXTENSION queen")

@@ -138,13 +138,15 @@ def cannot_start(db):
     contains(db.error("work", *BOTH, "--", "echo hello"), "no such program in PATH", "sh -c")
     with tempfile.TemporaryDirectory() as directory:
         contains(db.error("work", *BOTH, "--", directory), "Is a directory")
-        script = Path(directory, "script")
+        script = Path(directory, "script-of-ours")
         for text, mode, cause in [("#!/bin/sh\n", 0o644, "Permission denied"), ("exit 0\n", 0o755, "begins with #!"),
                                   ("#!/no/python\n", 0o755, "interpreter"),
                                   ("#!/usr/bin/env no-python\n", 0o755, "exit status 127")]:
             script.write_text(text)
             script.chmod(mode)
             contains(db.error("work", *BOTH, "-c", "2", "--", str(script)), "could not start", cause)
+        with contextlib.chdir(directory):
+            contains(db.error("work", *BOTH, "--", "script-of-ours"), "./script-of-ours")
     equal(next_attempts(db), [("jobs", 1), ("log", 1)])
 
 
@@ -424,10 +426,10 @@ def output(db):
     create(db)
     send(db, 65, 0, 0)
     terminal, other_side = pty.openpty()
-    subprocess.run(["queen", "work", "log", "-n", "1", "--", "sh", "-c", r'printf "a\033[2J\nb" >&2; exit 65'],
+    subprocess.run(["queen", "work", "log", "-n", "1", "--", "sh", "-c", r'printf "a\nb\033[2J" >&2; exit 65'],
                    check=True, stdout=other_side, stderr=subprocess.DEVNULL, env=db.environment, timeout=PATIENCE)
     os.close(other_side)
-    contains(os.read(terminal, 1000).decode(), "dead", "  log  ", "  p@0  ", "exit status 65: a\\x1b[2J\\nb\r\n")
+    contains(os.read(terminal, 1000).decode(), "dead", "  log  ", "  p@0  ", "exit status 65: b\\x1b[2J\r\n")
     reader, writer = os.pipe()
     os.close(reader)
     done = subprocess.run(["queen", "work", "log", "--", "true"], stdout=writer, stderr=subprocess.PIPE,

@@ -42,9 +42,10 @@ HandlerFactory
 handlers_of(const Arguments &arguments)
 {
 	if (arguments.has("url") == !arguments.program.empty())
-		throw UsageError(arguments.has("url") ? "a program and --url cannot be used together"
-											  : "there is neither a program nor a URL",
-						 "Use \"queen work QUEUE -- PROGRAM\" or \"queen work QUEUE --url URL\".");
+		throw UsageError(
+			arguments.has("url") ? "a program and --url cannot be used together"
+								 : "there is neither a program nor a URL",
+			"Put two hyphens before a program, as in \"queen work QUEUE -- PROGRAM\", or use \"queen work QUEUE --url URL\".");
 	for (const char *option : {"header", "secret-file"})
 		if (arguments.has(option) && !arguments.has("url"))
 			throw UsageError(fmt::format("option --{} needs --url", option));
@@ -103,6 +104,18 @@ json_line(const Task &task, const char *outcome)
 	return line + "}\n";
 }
 
+/* A program's output is on the terminal already, so its last line is enough. */
+std::string
+shortened(const std::string &error)
+{
+	const size_t cause_end = error.find(": ");
+	const size_t last_break = error.rfind('\n');
+
+	if (error.starts_with("HTTP") || last_break == std::string::npos || last_break < cause_end)
+		return error;
+	return error.substr(0, cause_end + 2) + error.substr(last_break + 1);
+}
+
 std::string
 text_line(const Task &task, const char *outcome)
 {
@@ -115,7 +128,8 @@ text_line(const Task &task, const char *outcome)
 	return time_now(false) + "  " + coloured(fmt::format("{:9}", word), colour) + column(delivery.queue) +
 		   column(delivery.message_id) + column(place) +
 		   column(human_duration(std::chrono::duration<double>(task.duration).count())) +
-		   column(delivery.attempt != "1" ? "attempt " + delivery.attempt : "") + column(task.verdict.error) + "\n";
+		   column(delivery.attempt != "1" || word == "failed" ? "attempt " + delivery.attempt : "") +
+		   column(shortened(task.verdict.error)) + "\n";
 }
 
 ExitStatus
@@ -142,6 +156,8 @@ run(const Arguments &arguments)
 	for (const std::string &queue : arguments.operands)
 		if (seen.insert(queue).second)
 			options.queues.push_back(queue);
+	if (!is_json)
+		note(fmt::format("queen: taking messages from database \"{}\"", PQdb(connection->get())));
 	run_worker(std::move(connection), options);
 	return ExitStatus::ok;
 }
@@ -176,7 +192,7 @@ const CommandEntry entry({
 			{"stop-timeout", 0, "TIME",
 			 "when stopping, end the work after so long and give its messages back (default: 25s)"},
 			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
-			{"max-messages", 'n', "N", "stop after N attempts, successful or not"},
+			{"max-messages", 'n', "N", "stop after N attempts, successful or not; a message given back is none"},
 			{"url", 0, "URL", "post the messages to this URL"},
 			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
 			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},

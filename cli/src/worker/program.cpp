@@ -80,7 +80,9 @@ path_of(const std::string &name)
 			return path;
 	}
 	throw Error(fmt::format("could not start \"{}\": there is no such program in PATH", name),
-				"Give a program and its arguments as separate words. For a shell command, use sh -c 'COMMAND'.");
+				can_run(name)
+					? fmt::format("For the one in this directory, write ./{}.", name)
+					: "Give a program and its arguments as separate words. For a shell command, use sh -c 'COMMAND'.");
 }
 
 /* The worker's own, in which no variable is left over from another message. */
