@@ -106,6 +106,9 @@ else
 
 here := $(patsubst %/,%,$(dir $(lastword $(MAKEFILE_LIST))))
 
+# PGXS replaces these, and make would pass its values on to the program's build in place of the caller's.
+callers_flags := $(foreach name,CXXFLAGS CPPFLAGS LDFLAGS,$(if $(filter environment,$(origin $(name))),$(name)='$(subst ','\'',$($(name)))'))
+
 # Debian's /usr/bin/pg_config is a wrapper that answers for the newest version, so the versioned one is named.
 ifndef PG_CONFIG
 ifdef PG_MAJOR
@@ -264,7 +267,7 @@ uninstall-cluster:
 
 # Whoever installs into a server of their own may not be able to write to /usr/local.
 PREFIX ?= $(if $(DESTDIR)$(shell [ -w /usr/local/bin ] && echo yes),/usr/local,$(patsubst %/bin,%,$(bindir)))
-make_cli = $(MAKE) --no-print-directory -C $(here)/cli PREFIX='$(PREFIX)' $(if $(filter-out .,$(here)),BUILD='$(CURDIR)/build/cli')
+make_cli = $(MAKE) --no-print-directory -C $(here)/cli $(callers_flags) PREFIX='$(PREFIX)' $(if $(filter-out .,$(here)),BUILD='$(CURDIR)/build/cli')
 
 ifneq ($(CLI),no)
 all: all-program
@@ -272,9 +275,13 @@ install: install-program
 uninstall: uninstall-program
 endif
 install-program: | all-program
-all-program install-program:
-	+@if [ '$(CLI)' = yes ] || $(make_cli) probe >/dev/null 2>&1; then $(make_cli) $(@:-program=); \
-	elif [ $@ = all-program ]; then echo 'The program queen is left out, because its libraries are missing: see cli/README.md.'; fi
+with_program = [ '$(CLI)' = yes ] || $(make_cli) probe >/dev/null 2>&1
+all-program:
+	+@if $(with_program); then $(make_cli); else echo 'The program queen is left out, because its libraries are missing: see cli/README.md.'; fi
+# The right to write into the server's folders is enough, unless the program was asked for.
+install-program:
+	+@if $(with_program); then $(make_cli) install $(if $(filter yes,$(CLI))$(filter command,$(origin PREFIX)),,|| \
+		echo 'The program queen is left out, because it could not be installed into $(PREFIX): choose another PREFIX.'); fi
 uninstall-program:
 	+@$(make_cli) uninstall
 .PHONY: all-program install-program uninstall-program

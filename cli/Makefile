@@ -12,7 +12,7 @@ PKG_CONFIG ?= pkg-config
 CLI_CXXFLAGS ?= -O2
 CXXFLAGS ?= $(CLI_CXXFLAGS)
 
-packages = libpq libcurl libcrypto libarchive zlib 'simdjson >= 3' 'cpp-httplib >= 0.11' 'fmt >= 9'
+packages = libpq 'libcurl >= 7.84' libcrypto libarchive zlib 'simdjson >= 3' 'cpp-httplib >= 0.11' 'fmt >= 9'
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" ../queen.control)
 
 library_flags := $(patsubst -I%,-isystem%,$(shell $(PKG_CONFIG) --silence-errors --cflags $(packages)))

@@ -8,7 +8,7 @@
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, and lint
-#   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy and PgQ
+#   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ and Node
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   bench-core   compiler, Google Benchmark
@@ -43,7 +43,7 @@ for set in "$@"; do
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}") ;;
-		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3) ;;
+		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3 node) ;;
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
@@ -98,7 +98,7 @@ fuzzes() {
 }
 works() {
 	case $1 in
-		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | chromium) runs "$1" ;;
+		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | chromium | node) runs "$1" ;;
 		npm) runs node npm ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;
@@ -113,7 +113,7 @@ works() {
 		plproxy) [[ ! $PG_CONFIG =~ ^/usr/lib/postgresql/(15|17|18)/ ]] || [ -e "$(pg --sharedir)/extension/plproxy.control" ] ;;
 		pgq3) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pgq.control" ] ;;
 		libpq-pc) provides libpq libpq-fe.h ;;
-		curl) provides libcurl curl/curl.h ;;
+		curl) provides 'libcurl >= 7.84' curl/curl.h ;;
 		ssl) provides libcrypto openssl/hmac.h ;;
 		archive) provides libarchive archive.h ;;
 		simdjson) provides 'simdjson >= 3' simdjson.h ;;
@@ -200,6 +200,7 @@ for part in "${missing[@]}"; do
 		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
 		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | simdjson | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
 		zlib) packages+=(zlib1g-dev) ;;
+		node) packages+=(nodejs) ;;
 		libpq | libpq-pc) packages+=(libpq-dev) ;;
 		cpp-httplib) packages+=(libcpp-httplib-dev libbrotli-dev zlib1g-dev) ;;
 		curl) installed libcurl4-gnutls-dev || installed libcurl4-nss-dev || packages+=(libcurl4-openssl-dev) ;; # they exclude each other
