@@ -56,6 +56,8 @@ def files(database):
             with open(path, "rb") as file:
                 assert unpack(file.read()).startswith(b'{"type"') if unpack else file.read(2) == b"\x28\xb5"
             contains(database.queen("import", path, "--queue", f"copy{suffix}").stderr.decode(), "imported 3 messages")
+            contains(database.error("send", "log", path), "is the export of a queue", "queen import")
+        contains(database.error("export", "log", path, status=2), "put -o before it")
         os.chmod(f"{directory}/log", 0o600)
         os.symlink("log", f"{directory}/link")
         database.queen("export", "work", "-o", f"{directory}/link")

@@ -34,6 +34,8 @@ run(const Arguments &arguments)
 	const std::string &queue = arguments.operands[0];
 	const std::string path = arguments.text("output").value_or("-");
 
+	if (const OptionalText file = arguments.operand(1))
+		throw UsageError("too many arguments", "To write the file \"" + *file + "\", put -o before it.");
 	if (path.empty())
 		throw UsageError("the name of the output file is empty");
 
@@ -58,7 +60,7 @@ const CommandEntry entry({
 	.section = Section::move,
 	.operands = "QUEUE",
 	.least_operands = 1,
-	.most_operands = 1,
+	.most_operands = 2, /* for a better error */
 	.summary = "write all that a queue holds, for queen import or jq",
 	.description =
 		"Writes a queue's options, messages, groups and their positions, jobs, timers, cron rules and dead letters as "

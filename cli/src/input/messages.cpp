@@ -123,6 +123,9 @@ read_messages(Reading &reading)
 		return read_lines(reading);
 	if (options.kind == InputKind::ndjson)
 		return read_ndjson(reading);
+	if (options.kind == InputKind::unknown && sample.lines[0].starts_with(R"({"type":"queue","format":"queen-export")"))
+		throw Error(in.bytes.name + " is the export of a queue",
+					"\"queen import\" loads it. Say --input ndjson to send each of its lines as a message.");
 	if (options.kind == InputKind::json || (options.kind == InputKind::unknown && looks_like_json(sample)))
 		return read_json(reading, sample);
 	if (options.root)
@@ -138,11 +141,12 @@ void
 read_message(Reading &reading, const std::string &text)
 {
 	Message message = {1, text};
+	JsonChecker checker(reading); /* which may own the message's content */
 
 	if (reading.options.kind == InputKind::bytes)
 		return take_bytes(reading, text);
 	reading.kind = "JSON";
-	if (std::optional<Error> error = JsonChecker(reading).check(message))
+	if (std::optional<Error> error = checker.check(message))
 	{
 		if (error->hint.empty())
 			error->hint =
