@@ -69,3 +69,5 @@ for files in 'orders.ndjson orders.ndjson' 'orders.csv csv.ndjson'; do
 done
 timed texts psql -qX -v ON_ERROR_STOP=1 -c "\\copy texts FROM '$dir/orders.csv' CSV HEADER"
 row 'orders.csv into text columns' – "$(median texts 1)" – – – – –
+export PGDATABASE=postgres
+dropdb --force send

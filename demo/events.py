@@ -34,9 +34,32 @@ def in_terms_of_make(text: str) -> str:
     text = re.sub(r"--input bytes to .*, or (?=--input lines)", "", text).replace("--input lines", "SEPARATOR=none")
     text = re.sub(r"(?<=[.:] )[A-Z][^.\n]*--(input|no-quotes|skip-bad|resume-after).*", "", text)
     for variable, option in OPTIONS.items():
-        text = re.sub(rf"option {option}\b", variable, text)
+        text = re.sub(rf"(?:options? |(?<=[A-Z] and )){option}\b", variable, text)
         text = text.replace(f"{option} ", f"{variable}=").replace(option, variable)
     return "\n".join(line for line in re.sub(r"(?m)^queen: \w+: ", "", text).splitlines() if line.strip())
+
+
+def dry_run(path: str, options: List[str]) -> List[str]:
+    """The command that reads a file."""
+    return ["queen", "send", "--dry-run", *options, "--", "events", path]
+
+
+def likely_answers(path: str, options: List[str]) -> List[str]:
+    """The option that settles a lesser doubt of the program. Nothing is at stake here, so the demo goes on."""
+    def ask(*more: str) -> str:
+        done = subprocess.run(dry_run(path, ["--format=table", *options, *more]), capture_output=True, encoding="utf-8")
+        return done.stderr if done.returncode else ""
+
+    question = ask()
+    found = re.search(r"(?m)^queen: hint: .*?(--input lines|--header-line [1-9]\d*(?= (to send|if it is|if these)))",
+                      question)
+    if not found:
+        return []
+    answer = found[1].replace(" ", "=")
+    if ask(answer):
+        return []
+    print(f"{in_terms_of_make(question).splitlines()[0]}\n  going on with {in_terms_of_make(found[1])}")
+    return [answer]
 
 
 class Source:
@@ -65,7 +88,7 @@ class Source:
 
     def read(self, path: str) -> Iterator[str]:
         """The lines that the program prints for a file."""
-        command = ["queen", "send", "--dry-run", "--format=ndjson", *self.options, "--", "events", path]
+        command = dry_run(path, ["--format=ndjson", *self.options])
         with tempfile.TemporaryFile("w+", encoding="utf-8") as remarks:
             with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=remarks, encoding="utf-8") as program:
                 yield from program.stdout or ()
@@ -103,4 +126,5 @@ def file_source(path: str) -> Source:
         given["ENCODING"] = codecs.lookup(given["ENCODING"]).name  # Python has more aliases than iconv
     except LookupError:
         pass
-    return Source([path], options + [f"{OPTIONS[name]}={value}" for name, value in given.items()], given.get("KEY", ""))
+    options += [f"{OPTIONS[name]}={value}" for name, value in given.items()]
+    return Source([path], options + likely_answers(path, options), given.get("KEY", ""))

@@ -1,6 +1,7 @@
 """How queen send reads files as people have them. --dry-run shows it, and needs no server."""
 import bz2
 import codecs
+import contextlib
 import csv
 import gzip
 import io
@@ -15,8 +16,12 @@ import tempfile
 import traceback
 import zipfile
 from pathlib import Path
+from unittest import mock
 
 from harness import PATIENCE, contains, equal, test, tests
+
+sys.path.append(str(Path(__file__).parents[2] / "demo"))
+import events as demo_input  # noqa: E402
 
 FOLDER = tempfile.TemporaryDirectory()
 ROWS = [{"id": "007", "customer": "Anna Müller", "city": "Köln", "sum": "1,50"},
@@ -103,6 +108,8 @@ def wrapped():
     equal(messages("a.json", text, "--root", "."), [json.loads(text)])
     equal(messages("a.json", '{"n": 0, "r\\u00e9s": []}', "--root", "rés"), [])
     fails(["--root nothing", "has nothing there"], "a.json", text, "--root", "nothing")
+    contains(notes("a.json", text + '\n{"error": 503}\n' + text, "--root", "results"),
+             '1 value without "results"; left out (first in line 2)')
     fails(["--root x is for JSON"], "a.csv", table(","), "--root", "x")
 
 
@@ -177,7 +184,7 @@ def json_mistakes():
             (GOOD + '{"a": 1,}', ["line 2", "invalid JSON"]),
             (GOOD + '{"a": }', ["line 2", "invalid JSON"]),
             ("{'a': 1}", ["line 1", "invalid JSON"]),
-            ("a warning\n" + GOOD + GOOD, ["line 1", "a warning"]),
+            ("a warning\n" + GOOD + GOOD, ["line 1", "a warning", "--input lines"]),
             ("[" + GOOD, ["line 1", "complete?"]),
             ('{"events": [{"a": 1}', ["line 1", "complete?"]),
             ("[" + GOOD + GOOD + "]", ["line 2", "] is missing"]),
@@ -227,6 +234,7 @@ def separator_is_asked():
     fails(["--separator dot", "comma, semicolon, tab, pipe"], "a.csv", text, "--separator", "dot", status=2)
     for text in ("17,Ann\n18,Bob\n", "id,name\n"):
         fails(["--input csv", "--input lines"], "-", text)
+    fails(["is a.txt a table"], "a.txt", "Name:\tComing?\nAnn\tyes\nBob\tno\n".encode("utf-16"))
 
 
 @test
@@ -239,7 +247,7 @@ def table_keys():
     equal(keys("a.csv", "2,id\n,1\nx ,2\n", "--key", "none", key="2"), ["none", "x"])
     fails(["no message has", "id, name"], "a.csv", "id,name\n1,\n2,\n", "--key", "none", key="name")
     for text in ("Sales of May\n\nid, name\n1, Ann\n", "name, id\nAnn, 1\n"):
-        equal(set(messages("a.txt", text)), {None})
+        fails(["--input csv", "--input lines"], "a.txt", text)
         equal(messages("a.txt", text, key="name"), [{"id": "1", "name": "Ann"}])
 
 
@@ -285,12 +293,45 @@ def names_are_asked():
     equal(messages("a.csv", text, key="customer"), ROWS)
     fails(["--header-line 9"], "a.csv", text, "--header-line", "9")
     text = "17,Ann\n18,Bob\n"
-    for data in (text, "17,Ann\n", "ann@example.com\nbob@example.com\n", "Ann,paid\nBob,paid\n"):
+    for data in (text, "17,Ann\n", "ann@example.com\nbob@example.com\n", "Ann,paid\nBob,paid\n",
+                 "ORD-17,Ann\nORD-18,Bob\n", "0.5,1e-5\n0.3,0.2\n", "17,.5\n18,1\n", "17,NULL\n18,5\n",
+                 "17,B12\n18,42\n19,C7\n"):
         fails(["line 1", "--header-line 1 if", "--header-line 0 if"], "a.csv", data)
     expected = [{"column 1": "17", "column 2": "Ann"}, {"column 1": "18", "column 2": "Bob"}]
     equal(messages("a.csv", text, "--header-line", "0", key="2"), expected)
     equal(messages("a.csv", "sep=,\n" + text, "--header-line", "0"), expected)
     equal(messages("a.csv", text, "--header-line", "1"), [{"17": "18", "Ann": "Bob"}])
+
+
+@test
+def unlike_names():
+    """tables: labels, titles and too few names are not taken for the names, nor a name for a title"""
+    labels = "".join(f"{label}:;{label.upper()}\n" for label in "abcdefghijklmno") + "Balance;5\n\n"
+    for count in (1, 30):
+        fails(["or in line 18 (day, text, sum)"], "a.csv", labels + "day;text;sum\n" + count * "1.5.2026;rent;7\n")
+    fails(["line 2", "--header-line 2 if they are the column names"], "a.csv", "Report,May\nid,sum\n1,2\n3,4\n")
+    fails(["line 1", "3 cells", "names only 2"], "a.csv", '"a","b"\n"1",5,6\n"2",7,8\n', key="a")
+    equal(messages("a.csv", ",name\n0,Ann\n1,Bob\n")[0], {"column 1": "0", "name": "Ann"})
+    fails(["--header-line 1 or --header-line 2"], "a.csv", ",name\nx,Ann\ny,Bob\n")
+    for name, cells in (("name", ["Müller, Anna", "Li, Bo"]), ("price", ["1,50", "2,50"]), ("tags", ["a;b", "c;d"])):
+        text = "\n".join([name, *cells])
+        fails(["line 1", "only column", "--separator tab"], "a.csv", text)
+        equal(messages("a.csv", text, "--separator", "tab"), [{name: cell} for cell in cells])
+    equal(messages("a.csv", "Sales\nid,sum\n1,2\n"), [{"id": "1", "sum": "2"}])
+    equal(messages("a.csv", 2 * "\ufeffname,city\nAnn,York\n"), 2 * [{"name": "Ann", "city": "York"}])
+    equal(lines("a.csv", "name,age\nAnn,n/a\nBob,5\nCy,7\n"), [2, 3, 4])
+    equal(lines("a.csv", "name,zip\nAnn,SW1\nBob,123\nCy,456\n\x1a"), [2, 3, 4])
+    equal(lines("a.csv", "a,b\na,b,\na,b,c\n", "--header-line", "1"), [3])
+
+
+@test
+def printed():
+    """tables: the rules and counts that psql, sqlcmd and Markdown print are no messages"""
+    for text in ("id|name\n1|Ann\n(1 row)\n", " id | name \n----+------\n  1 | Ann\n(1 row)\n\n",
+                 "id,name\n--,----\n1,Ann\n\n(1 rows affected)\n", "| id | name |\n|---:|:---|\n| 1 | Ann |\n"):
+        equal(messages("-", text), [{"id": "1", "name": "Ann"}])
+        contains(notes("-", text), "left out")
+    equal(lines("a.csv", "a,b\nx,---\n-,-\n(2 rows),y\n"), [2, 3, 4])
 
 
 @test
@@ -304,6 +345,7 @@ def units_and_totals():
     fails(["line 4", "totals", "--header-line 1", "--skip-bad"], "a.csv", text)
     equal(messages("a.csv", text, "--skip-bad"), rows)
     equal(lines("a.csv", text, "--header-line", "1"), [2, 3, 4])
+    fails(["line 3", "totals"], "a.csv", "id,sum\n1,2\nTotal,2\n")
     equal(lines("a.csv", "firm,city,sum\nTotal,,1\nShell,,2\nTotal,Paris,3\n"), [2, 3, 4])
 
 
@@ -415,6 +457,30 @@ def empty():
     """input without messages is no error"""
     for content in (b"", b"\n \n", codecs.BOM_UTF8, "id,name\n", "[]"):
         contains(notes("a.json" if content == "[]" else "a.csv", content), "would send 0 messages")
+
+
+@test
+def demo():
+    """the demo settles lesser doubts by itself, and names its own variables for the others"""
+    def read(name, text, **variables):
+        Path(FOLDER.name, name).write_text(text)
+        with mock.patch.dict(os.environ, variables, clear=True, PATH=os.environ["PATH"]), \
+                contextlib.redirect_stdout(io.StringIO()):
+            try:
+                return [(event.key, event.message and json.loads(event.message), event.payload)
+                        for event in demo_input.file_source(f"{FOLDER.name}/{name}").events()]
+            except demo_input.InputError as error:
+                return str(error)
+
+    equal(read("a.csv", "id,n,sum\n,,EUR\nTotal,,2\n", KEY="id"),
+          [("(none)", {"id": "", "n": "", "sum": "EUR"}, None), ("Total", {"id": "Total", "n": "", "sum": "2"}, None)])
+    for line in ("<?xml ?>", "{'a': 1}"):
+        equal(read("a.log", line, KEY="1"), [(line.split()[0], None, line.encode())])
+    equal(read("a.csv", "a,b\n", SEPARATOR="none"), [("(none)", None, b"a,b")])
+    equal(read("a.json", '{"n": 1, "d": [{"k": 7.0}]}', EVENTS="d", KEY="k"), [("7", {"k": 7.0}, None)])
+    contains(read("a.csv", "17,Ann\n18,Bob\n"), "HEADER=1 if", "HEADER=0 if")
+    contains(read("a.log", GOOD + "x\n"), "line 2")
+    contains(read("a.json", GOOD, HEADER="1", EVENTS="."), "HEADER and EVENTS cannot")
 
 
 @test

@@ -74,13 +74,42 @@ has_object_lines(const Sample &sample)
 	return objects > 0 && 2 * objects >= sample.lines.size();
 }
 
+std::string_view
+first_line_of(const Sample &sample)
+{
+	const bool has_fence = sample.lines.size() > 1 && sample.lines[0].starts_with("```");
+
+	return content_of(sample.lines.at(has_fence ? 1 : 0));
+}
+
+/* What the input begins with, inside its arrays. */
+std::string_view
+first_value_of(const Sample &sample)
+{
+	const std::string_view text = sample.text.substr(first_line_of(sample).data() - sample.text.data());
+
+	return text.substr(std::min(text.find_first_not_of("[ \t\r\n"), text.size()));
+}
+
+bool
+is_surely_json(const Sample &sample)
+{
+	const std::string_view value = first_value_of(sample);
+
+	for (const char *extension : {".json", ".ndjson", ".jsonl", ".geojson"})
+		if (sample.extension == extension)
+			return true;
+	return value.starts_with('{') && trimmed(value.substr(1)).find_first_of("\"}") == 0;
+}
+
 class JsonFile
 {
   public:
 	JsonFile(Reading &reading, const Sample &sample)
 		: reading_(reading), in_(reading.in), checker_(reading), takes_any_(reading.options.kind == InputKind::json),
 		  has_lines_(has_object_lines(sample)),
-		  may_be_wrapped_(!has_lines_ || (sample.extension != ".ndjson" && sample.extension != ".jsonl"))
+		  may_be_wrapped_(!has_lines_ || (sample.extension != ".ndjson" && sample.extension != ".jsonl")),
+		  may_be_text_(!takes_any_ && !is_surely_json(sample))
 	{
 	}
 
@@ -114,11 +143,12 @@ class JsonFile
 	const bool takes_any_; /* and not only objects */
 	const bool has_lines_;
 	const bool may_be_wrapped_;
+	const bool may_be_text_;
 	size_t at_ = 0; /* in the window; only the survey leaves what it has passed unconsumed */
 	int depth_ = 0;
 	bool is_surveying_ = false;
 	Survey survey_;
-	bool has_found_root_ = false;
+	bool has_found_root_ = false; /* in the current value at the top */
 };
 
 int
@@ -422,6 +452,8 @@ JsonFile::message()
 		message_.content = in_.window().substr(0, extent.end);
 		error = checker_.check(message_);
 	}
+	if (error && may_be_text_)
+		error->hint += std::string(error->hint.empty() ? "" : " ") + "If this is text, say --input lines.";
 	if (error && extent.fault != nullptr && !is_line)
 		throw Error(std::move(*error));
 	if (error)
@@ -468,15 +500,30 @@ JsonFile::read()
 	root.erase(0, root.find_first_not_of('.'));
 	root.erase(root.find_last_not_of('.') + 1);
 	reading_.kind = root.empty() ? "JSON" : "JSON in \"" + root + "\"";
+
+	std::int64_t with_root = 0;
+	std::int64_t without_root = 0;
+	std::int64_t first_without = 0;
+
 	while (peek() != end_of_input)
 	{
+		const std::int64_t line = in_.line();
+
 		walk(root, false);
+		if (std::exchange(has_found_root_, false))
+			with_root++;
+		else if (without_root++ == 0)
+			first_without = line;
 		take(',');
 		if (!root.empty() && !survey_.is_whole && peek() != end_of_input)
 			throw which_root();
 	}
-	if (!root.empty() && !has_found_root_)
+	if (!root.empty() && with_root == 0)
 		throw Error("--root " + root + ": " + in_.bytes.name + " has nothing there");
+	/* such as the error that a server has given in place of one page */
+	if (without_root > 0)
+		reading_.notes.push_back(fmt::format("{} without \"{}\"; left out (first in line {})",
+											 counted(without_root, "value"), root, first_without));
 }
 
 } // namespace
@@ -484,21 +531,15 @@ JsonFile::read()
 bool
 looks_like_json(const Sample &sample)
 {
-	const bool has_fence = sample.lines.size() > 1 && sample.lines[0].starts_with("```");
-	const std::string_view first = content_of(sample.lines.at(has_fence ? 1 : 0));
-	const std::string_view text = sample.text.substr(first.data() - sample.text.data());
-	const size_t start = std::min(text.find_first_not_of("[ \t\r\n"), text.size());
-	const std::string_view inner = text.substr(start);
+	const std::string_view first = first_line_of(sample);
 
-	for (const char *extension : {".json", ".ndjson", ".jsonl", ".geojson"})
-		if (sample.extension == extension)
-			return true;
-	if (inner.starts_with('{') && trimmed(inner.substr(1)).find_first_of("\"}") == 0)
+	if (is_surely_json(sample))
 		return true;
 	/* not as lines of text, even if it is not what is wanted: {'a': 1}, [1, 2], or objects below a warning */
 	return (first.starts_with('{') && (first.ends_with('}') || first.size() == 1)) || first == "[" ||
 		   (first.starts_with('[') && first.ends_with(']') &&
-			(inner.starts_with('"') || first.find_first_not_of("[]{}0123456789.,- ") == std::string_view::npos)) ||
+			(first_value_of(sample).starts_with('"') ||
+			 first.find_first_not_of("[]{}0123456789.,- ") == std::string_view::npos)) ||
 		   has_object_lines(sample);
 }
 

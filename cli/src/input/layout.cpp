@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <span>
 #include <utility>
 
@@ -46,9 +47,9 @@ declared_separator(std::string_view text)
 
 /* Mistakes are left to the reading of the table. */
 std::vector<SampleRow>
-rows_of(const Reading &reading, const Sample &sample, char separator)
+rows_of(const Reading &reading, const Sample &sample, char separator, bool is_spaced = false)
 {
-	RowParser parser({separator, reading.options.has_quotes}, false);
+	RowParser parser({separator, reading.options.has_quotes, is_spaced}, false);
 	std::vector<SampleRow> rows;
 	std::int64_t line = 1;
 	std::int64_t begun = 1;
@@ -60,7 +61,8 @@ rows_of(const Reading &reading, const Sample &sample, char separator)
 
 		rest.remove_prefix(text.size());
 		line += text.find(reading.in.line_end) != std::string_view::npos;
-		if (parser.feed(is_declaration ? "\n" : text) != RowParser::State::row)
+		if (parser.feed(is_declaration ? "\n" : text.substr(text.starts_with(byte_order_mark) ? 3 : 0)) !=
+			RowParser::State::row)
 			continue;
 
 		SampleRow row = {std::exchange(begun, line), {parser.cells.begin(), parser.cells.end()}};
@@ -72,7 +74,7 @@ rows_of(const Reading &reading, const Sample &sample, char separator)
 			row.filled++;
 			row.width = i + 1;
 		}
-		if (row.filled > 0)
+		if (row.filled > 0 && !is_rule(parser.cells) && !is_row_count(parser.cells))
 			rows.push_back(std::move(row));
 	}
 	return rows;
@@ -115,6 +117,11 @@ is_number(std::string_view cell)
 		rest = trimmed(rest.substr(1));
 	if (!rest.empty() && is_one_of(rest.back(), "Z%)"))
 		rest.remove_suffix(1);
+	if (rest.starts_with('.'))
+		rest.remove_prefix(1);
+	if (const size_t last = rest.find_last_not_of("0123456789+-");
+		last < rest.size() - 1 && is_one_of(rest[last], "eE"))
+		rest = rest.substr(0, last);
 	return rest.find_first_of(digits) == 0 && rest.find_first_not_of("0123456789.,:/ 'T+-") == std::string_view::npos;
 }
 
@@ -158,6 +165,45 @@ is_over_numbers(const SampleRow &row, Rows below)
 	return false;
 }
 
+bool
+is_missing(std::string_view cell)
+{
+	static const std::set<std::string> words = {"",	  "-",	 "?",	 "\\n",	 "#n/a",   "n/a",
+												"na", "nan", "none", "null", "unknown"};
+
+	return words.contains(in_lower_case(trimmed(cell)));
+}
+
+/* The same, but with nothing else in that column, so that the text can hardly be one of its values. */
+bool
+is_over_only_numbers(const SampleRow &row, Rows below)
+{
+	for (size_t i = 0; i < row.cells.size(); i++)
+	{
+		size_t numbers = 0;
+		size_t values = 0;
+
+		for (const SampleRow &other : below)
+			if (i < other.cells.size() && other.cells != row.cells && !is_missing(other.cells[i]))
+			{
+				values++;
+				numbers += is_number(other.cells[i]);
+			}
+		if (numbers > 0 && numbers == values && !is_missing(row.cells[i]) && !is_number(row.cells[i]))
+			return true;
+	}
+	return false;
+}
+
+/* As ORD-17 and ORD-18 do. */
+bool
+differ_only_in_digits(std::string one, std::string other)
+{
+	const auto is_digit = [](char byte) { return is_one_of(byte, digits); };
+
+	return std::erase_if(one, is_digit) > 0 && std::erase_if(other, is_digit) > 0 && one == other;
+}
+
 /* No column is called so. */
 bool
 is_address_or_id(std::string_view cell)
@@ -169,11 +215,11 @@ is_address_or_id(std::string_view cell)
 		   (cell.size() >= 24 && cell.find_first_not_of("0123456789abcdefABCDEF-") == std::string_view::npos);
 }
 
-/* Is the row like those below it: numbers over numbers, addresses over addresses, or the same text again? */
+/* Is the row like those below it: numbers over numbers, addresses over addresses, or much the same text? */
 bool
 is_like_data(const SampleRow &row, Rows below)
 {
-	if (is_over_numbers(row, below))
+	if (is_over_only_numbers(row, below))
 		return false;
 	if (below.empty())
 		return std::any_of(row.cells.begin(), row.cells.end(),
@@ -182,6 +228,7 @@ is_like_data(const SampleRow &row, Rows below)
 		for (size_t i = 0; other.cells != row.cells && i < std::min(row.cells.size(), other.cells.size()); i++)
 			if ((is_number(row.cells[i]) && is_number(other.cells[i])) ||
 				(is_address_or_id(row.cells[i]) && is_address_or_id(other.cells[i])) ||
+				differ_only_in_digits(row.cells[i], other.cells[i]) ||
 				(row.cells[i] == other.cells[i] && !trimmed(row.cells[i]).empty()))
 				return true;
 	return false;
@@ -214,8 +261,43 @@ first_full_row(Rows rows)
 	return found == rows.end() || usual_width(rows) < 2 ? 0 : found - rows.begin();
 }
 
+Error
+which_line(const Reading &reading, const SampleRow &one, const SampleRow &other)
+{
+	return Error(fmt::format("{}: are the column names in line {} ({}) or in line {} ({})?", reading.in.bytes.name,
+							 one.line, listed(one.cells, 5), other.line, listed(other.cells, 5)),
+				 fmt::format("Say --header-line {} or --header-line {}.", one.line, other.line));
+}
+
+/* One cell right above the table may be no title, but a column's name. Returns true if it surely is. */
+bool
+is_name_above(const Reading &reading, Rows rows, char separator)
+{
+	const SampleRow &above = rows[0];
+	const SampleRow &row = rows[1];
+	const bool is_data = is_like_data(row, rows_below(rows, 1));
+
+	if (row.line != above.line + 1 || has_field(row, reading.options) || is_over_only_numbers(row, rows_below(rows, 1)))
+		return false;
+	/* beside an index, which has none */
+	if (above.width == 2 && usual_width(rows) == 2)
+	{
+		if (!is_data && !has_field(above, reading.options))
+			throw which_line(reading, above, row);
+		return true;
+	}
+	/* a spreadsheet quotes only its own separator, which a single column does not show */
+	if (above.cells.size() == 1 && is_plain_name(above.cells[0]) &&
+		(usual_width(rows) == 2 || row.cells[1].starts_with(' ')))
+		throw reading.in.error_at(
+			above.line, "is this a title, or the name of the only column: " + excerpt(above.cells[0]) + "?",
+			fmt::format("Say --header-line {} if it is a title, or --separator {} if there is only one column.",
+						is_data ? 0 : row.line, separator == '\t' ? "pipe" : "tab"));
+	return false;
+}
+
 const SampleRow &
-find_names(const Reading &reading, Rows rows)
+find_names(const Reading &reading, Rows rows, char separator)
 {
 	const size_t width = usual_width(rows);
 	const size_t first = first_full_row(rows);
@@ -223,21 +305,21 @@ find_names(const Reading &reading, Rows rows)
 
 	if (has_field(row, reading.options) && row.filled >= width)
 		return row;
-	for (size_t i = first + 1; row.filled < width && i < std::min(rows.size(), first + 11); i++)
+	if (first == 1 && is_name_above(reading, rows, separator))
+		return rows[0];
+	for (size_t i = first + 1; i < std::min(rows.size(), first + 101); i++)
 	{
 		const SampleRow &other = rows[i];
 
-		if (other.filled < width)
+		/* the pairs of label and value above a bank statement may be many, and outnumber its rows */
+		if (other.filled < width || (other.filled <= row.width && (row.filled >= width || i > first + 10)))
 			continue;
 		if (has_field(other, reading.options) && !has_field(row, reading.options))
 			return other;
 		/* a row of names lacks one only above an index, as pandas and R write it */
 		if (std::none_of(other.cells.begin(), other.cells.end(), is_number) &&
 			(is_over_numbers(other, rows_below(rows, i)) || (row.width < width && !has_field(row, reading.options))))
-			throw Error(fmt::format("{}: are the column names in line {} ({}) or in line {} ({})?",
-									reading.in.bytes.name, row.line, listed(row.cells, 5), other.line,
-									listed(other.cells, 5)),
-						fmt::format("Say --header-line {} or --header-line {}.", row.line, other.line));
+			throw which_line(reading, row, other);
 	}
 	if (!has_field(row, reading.options) && is_like_data(row, rows_below(rows, first)))
 		throw reading.in.error_at(
@@ -255,6 +337,35 @@ is_like_units(const SampleRow &row, Rows below)
 			(is_number(row.cells[i]) || below.empty() || i >= below[0].cells.size() || !is_number(below[0].cells[i])))
 			return false;
 	return !below.empty() && row.filled < below[0].filled;
+}
+
+/* Throws unless the rows below these names are the messages, and the names those of their cells. */
+void
+check_below_names(const Reading &reading, Rows rows)
+{
+	const SampleRow &names = rows[0];
+	const SampleRow &row = rows[1];
+	const Rows below = rows_below(rows, 1);
+	const size_t width = usual_width(rows);
+	const bool has_digits = std::any_of(row.cells.begin(), row.cells.end(), [](const std::string &cell) {
+		return cell.find_first_of(digits) != std::string::npos;
+	});
+
+	/* R leaves out the first name, so that all others would go to the wrong cells */
+	if (names.cells.size() < width)
+		throw reading.in.error_at(
+			names.line,
+			fmt::format("most rows have {} cells, and this one names only {}: {}", width, names.cells.size(),
+						listed(names.cells, 5)),
+			fmt::format("Add what is missing, or say --header-line {} if these are the names of the first columns.",
+						names.line));
+	if (is_like_units(row, below) ||
+		(below.size() > 1 && row.cells != names.cells && !has_digits && is_over_only_numbers(row, below)))
+		throw reading.in.error_at(
+			row.line, "are these units or names, or is it the first message: " + listed(row.cells, 5) + "?",
+			fmt::format("Say --header-line {} if it is a message, or --header-line {} if they are the column names. "
+						"To leave it out, say --header-line {} --resume-after 1.",
+						names.line, row.line, names.line));
 }
 
 bool
@@ -289,6 +400,19 @@ is_plain_table(Rows rows, char separator)
 		   std::all_of(row.cells.begin(), row.cells.end(), is_name) && !is_like_data(row, rows_below(rows, first));
 }
 
+/* Without a file's name to go by, even rows are reason enough to ask. A named file needs a sign of column names. */
+bool
+may_be_table(const Reading &reading, Rows rows, char separator)
+{
+	const size_t first = first_full_row(rows);
+	const Rows below = rows_below(rows, first);
+
+	return is_regular(rows) && first <= 10 &&
+		   (reading.in.bytes.size < 0 || reading.in.bytes.name == "standard input" ||
+			is_over_only_numbers(rows[first], below) ||
+			(separator == '\t' && !below.empty() && !is_like_data(rows[first], below)));
+}
+
 /* 0 if this is no table. */
 char
 find_separator(const Reading &reading, const Sample &sample)
@@ -299,7 +423,7 @@ find_separator(const Reading &reading, const Sample &sample)
 	/* how many rows it separates, how many into equally many cells, how many at the end, and a field among the names */
 	std::tuple<size_t, size_t, size_t, bool> best_score = {};
 	std::vector<char> best;
-	bool may_be_table = false;
+	bool is_in_doubt = false;
 
 	if (const char declared = declared_separator(sample.text))
 		return declared;
@@ -313,7 +437,7 @@ find_separator(const Reading &reading, const Sample &sample)
 			continue;
 		if (has_tabs && separator == '\t')
 			return separator;
-		may_be_table |= is_regular(rows) && first_full_row(rows) <= 10;
+		is_in_doubt |= may_be_table(reading, rows, separator);
 		if (!is_table && !is_named && !is_plain_table(rows, separator))
 			continue;
 
@@ -333,8 +457,8 @@ find_separator(const Reading &reading, const Sample &sample)
 								name_of_separator(best[1])));
 	if (!best.empty())
 		return best[0];
-	if (!is_table && may_be_table && reading.in.bytes.name == "standard input" && !options.header_line)
-		throw Error("is standard input a table, or lines of text?",
+	if (!is_table && is_in_doubt && !options.header_line)
+		throw Error("is " + reading.in.bytes.name + " a table, or lines of text?",
 					"Say --input csv to send each row as a JSON object, or --input lines to send each line as bytes.");
 	if (!is_table)
 		return 0;
@@ -355,6 +479,28 @@ name_of_separator(char separator)
 		if (separator == usual)
 			return name;
 	return nullptr;
+}
+
+bool
+is_rule(const std::vector<std::string_view> &cells)
+{
+	const auto is_drawn = [](std::string_view cell) {
+		return cell.find_first_not_of("-+: ") == std::string_view::npos;
+	};
+	const auto is_long = [](std::string_view cell) { return cell.find("---") != std::string_view::npos; };
+
+	return std::all_of(cells.begin(), cells.end(), is_drawn) && std::any_of(cells.begin(), cells.end(), is_long);
+}
+
+bool
+is_row_count(const std::vector<std::string_view> &cells)
+{
+	if (cells.size() != 1 || !cells[0].starts_with('('))
+		return false;
+
+	const std::string_view words = cells[0].substr(std::min(cells[0].find_first_not_of(digits, 1), cells[0].size()));
+
+	return words == " row)" || words == " rows)" || words == " row affected)" || words == " rows affected)";
 }
 
 std::string
@@ -400,21 +546,24 @@ find_layout(const Reading &reading, const Sample &sample)
 								reading.in.bytes.name),
 					"It is the number of the line with the column names, or 0 if there is none.");
 
-	const SampleRow &names = options.header_line ? *given : find_names(reading, rows);
+	const SampleRow &names = options.header_line ? *given : find_names(reading, rows, separator);
 
-	const size_t next = &names - rows.data() + 1;
-
-	if (!options.header_line && next < rows.size() && is_like_units(rows[next], rows_below(rows, next)))
-		throw reading.in.error_at(
-			rows[next].line, "are these units, or is it the first message: " + listed(rows[next].cells, 5) + "?",
-			fmt::format("Say --header-line {} if it is a message. Also say --resume-after 1 to leave it out.",
-						names.line));
 	layout.first_line = names.line;
 	layout.has_names = true;
 	layout.has_titles = &names != rows.data();
 	layout.dialect.is_spaced =
-		names.cells.size() > 1 && separator != ' ' &&
-		std::all_of(names.cells.begin() + 1, names.cells.end(), [](const auto &cell) { return cell.starts_with(' '); });
+		names.width > 1 && separator != ' ' &&
+		std::all_of(names.cells.begin() + 1, names.cells.begin() + static_cast<std::ptrdiff_t>(names.width),
+					[](const auto &cell) { return cell.starts_with(' '); });
+	if (!options.header_line)
+	{
+		/* once more, because a quote after a space may now begin a cell */
+		std::vector<SampleRow> table = rows_of(reading, sample, separator, layout.dialect.is_spaced);
+
+		std::erase_if(table, [&](const SampleRow &row) { return row.line < names.line; });
+		if (table.size() > 1)
+			check_below_names(reading, table);
+	}
 	return layout;
 }
 

@@ -28,6 +28,12 @@ struct Layout
 /* Nothing if this is no table. Throws if it can be read in two ways. */
 std::optional<Layout> find_layout(const Reading &reading, const Sample &sample);
 
+/* The dashes below the names, as psql and Markdown draw them. */
+bool is_rule(const std::vector<std::string_view> &cells);
+
+/* "(3 rows)", which psql and sqlcmd print below a table. */
+bool is_row_count(const std::vector<std::string_view> &cells);
+
 /* A column's name with single spaces for all its white space. */
 std::string clean_name(std::string_view cell);
 

@@ -41,6 +41,12 @@ struct Oddity
 	std::int64_t first_line = 0;
 };
 
+bool
+is_blank(std::string_view cell)
+{
+	return trimmed(cell).empty();
+}
+
 class TableFile
 {
   public:
@@ -73,6 +79,7 @@ class TableFile
 	Oddity short_ = {"with fewer cells than there are columns"};
 	Oddity long_ = {"with more cells than there are columns; the rest is called \"column N\""};
 	Oddity repeated_ = {"with the column names once more; left out"};
+	Oddity drawn_ = {"with only dashes, or the number of rows; left out"};
 };
 
 bool
@@ -185,13 +192,15 @@ TableFile::column_of(const Field &field) const
 bool
 TableFile::repeats_the_names() const
 {
+	const std::vector<std::string_view> &cells = parser_.cells;
 	const auto is_name = [](const TableColumn &column, std::string_view cell) { return column.cell == cell; };
 
-	return layout_.has_names && columns_.size() > 1 && parser_.cells.size() >= columns_.size() &&
-		   std::equal(columns_.begin(), columns_.end(), parser_.cells.begin(), is_name);
+	return layout_.has_names && columns_.size() > 1 && cells.size() >= columns_.size() &&
+		   std::equal(columns_.begin(), columns_.end(), cells.begin(), is_name) &&
+		   std::all_of(cells.begin() + std::ssize(columns_), cells.end(), is_blank);
 }
 
-/* The last row, if it begins with such a word and has gaps. */
+/* The last row, if it begins with such a word and has gaps, or no room for any. */
 bool
 TableFile::is_row_of_totals()
 {
@@ -199,7 +208,8 @@ TableFile::is_row_of_totals()
 	const std::vector<std::string_view> &cells = parser_.cells;
 	const std::string blank = std::string(white_space) + layout_.dialect.separator;
 
-	if (cells.size() < 2 || cells[0].size() > 12 || std::find(cells.begin(), cells.end(), "") == cells.end() ||
+	if (cells.size() < 2 || cells[0].size() > 12 ||
+		(cells.size() > 2 && std::find(cells.begin(), cells.end(), "") == cells.end()) ||
 		!words.contains(in_lower_case(trimmed(cells[0]))))
 		return false;
 	while (in_.window().find_first_not_of(blank) == std::string_view::npos)
@@ -260,7 +270,6 @@ void
 TableFile::read()
 {
 	const char *const separator = name_of_separator(layout_.dialect.separator);
-	const auto is_blank = [](std::string_view cell) { return trimmed(cell).empty(); };
 
 	reading_.kind = separator != nullptr ? fmt::format("a table with {}s", separator)
 										 : fmt::format("a table with \"{}\"", layout_.dialect.separator);
@@ -285,16 +294,19 @@ TableFile::read()
 			reading_.refuse(*fault_);
 		else if (repeats_the_names())
 			count(repeated_);
+		else if ((columns_.size() > 1 && is_rule(cells)) || is_row_count(cells))
+			count(drawn_);
 		else if (!reading_.options.header_line && is_row_of_totals())
 			reading_.refuse(
 				in_.error_at(message_.line, "the last row looks like totals, not like a message",
 							 fmt::format("Say --header-line {} to send all rows. Say --skip-bad to leave it out.",
 										 layout_.first_line)));
-		/* the second is the end of a table that was copied from Markdown */
-		else if (!std::all_of(cells.begin(), cells.end(), is_blank) && !(cells.size() == 1 && cells[0] == "```"))
+		/* a table that was copied from Markdown ends with a fence, and one from DOS with Ctrl-Z */
+		else if (!std::all_of(cells.begin(), cells.end(), is_blank) &&
+				 !(cells.size() == 1 && (cells[0] == "```" || cells[0] == "\x1a")))
 			take_row();
 	}
-	for (const Oddity &oddity : {short_, long_, repeated_})
+	for (const Oddity &oddity : {short_, long_, repeated_, drawn_})
 		if (oddity.count > 0)
 			reading_.notes.push_back(
 				fmt::format("{} {} (first in line {})", counted(oddity.count, "row"), oddity.what, oddity.first_line));
