@@ -158,8 +158,10 @@ function replaceRegion(region, fresh) {
   const selection = getSelection();
   const focused = region.contains(document.activeElement) ? document.activeElement : null;
   const heir = focused?.matches("a") && all("a", fresh).find((link) => link.getAttribute("href") === focused.getAttribute("href"));
-  if (source === live.sources.get(region.id) || (focused && !heir) || (!selection.isCollapsed && selection.containsNode(region, true))) return;
-  if (one("details[open]:not([data-open]), :active, .tooltip", region) || all("input, select, textarea", region).some(isEdited)) return;
+  /* A click leaves the focus on its button, where nobody sees or needs it. */
+  const wouldLoseFocus = !heir && focused?.matches(":focus-visible");
+  if (source === live.sources.get(region.id) || wouldLoseFocus || (!selection.isCollapsed && selection.containsNode(region, true))) return;
+  if (one("details[open], :active, .tooltip", region) || all("input, select, textarea", region).some(isEdited)) return;
 
   const scrolled = all(".table, pre", region).map((box) => [box.scrollLeft, box.scrollTop]);
   live.sources.set(region.id, source);
@@ -179,7 +181,8 @@ async function fetchRegions() {
   }
   if (response.status === 401 || response.redirected) return "Your session has ended: reload to log in.";
   if (response.status === 503) return "The database does not answer.";
-  if (!response.ok) return `Refreshing failed: ${one("h1", page)?.textContent ?? response.status}.`;
+  /* The page of a message that is gone has status 404, and says so in its region. */
+  if (!response.ok && !one("[data-live]", page)) return `Refreshing failed: ${one("h1", page)?.textContent ?? response.status}.`;
   if (live.isPaused) return "";
   for (const region of all("[data-live]")) {
     const fresh = page.getElementById(region.id);

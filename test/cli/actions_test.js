@@ -2,6 +2,7 @@
 'use strict';
 
 const { test, main, assert, until } = require('./browser');
+const { press, succeed } = require('./looks');
 
 // A ready, a scheduled and two dead jobs; a log with a dead letter and a blocked partition; timers and rules in both.
 const SHOP = `
@@ -19,12 +20,6 @@ const idOf = (t, message) => t.sql(`SELECT message_id FROM queen.list_jobs('mail
 const states = (t, message) => t.sql(`SELECT state FROM queen.list_jobs('mail', containing => '${message}')`);
 const address = (action, parameters) => `/action?${new URLSearchParams({ do: action, ...parameters, back: '/schedules' })}`;
 
-async function press(page) {
-  await page.locator('#action button.primary').click();
-  await page.locator('#flash').waitFor();
-  return [await page.locator('#flash.ok').count() === 1, await page.locator('#flash').innerText()];
-}
-
 // Opens an action, fills in its inputs, waits for that SQL, and confirms it.
 async function act(page, action, parameters, { touches, sql, fill = {} }) {
   await page.goto(address(action, parameters));
@@ -35,10 +30,7 @@ async function act(page, action, parameters, { touches, sql, fill = {} }) {
     await (await field.locator('option').count() > 0 ? field.selectOption(value) : field.fill(value));
   }
   await page.locator('#sql').getByText(sql).waitFor();
-
-  const [succeeded, sentence] = await press(page);
-
-  assert.ok(succeeded, sentence);
+  await succeed(page);
 }
 
 async function openShop(t) {

@@ -60,7 +60,7 @@ class Trial {
   // Starts a queen ui, and returns { address (with the token), origin, local (where it listens), log, stop() }.
   async serve(args = [], environment = {}) {
     const listen = args.includes('--listen') ? [] : ['--listen', '0'];
-    const child = spawn('queen', ['ui', ...listen, ...args],
+    const child = spawn('queen', ['ui', '--timeout', `${PATIENCE}ms`, ...listen, ...args],
       { env: { ...process.env, PGDATABASE: this.database, ...environment } });
     const ended = once(child, 'close');
     const server = { log: '', stop: () => { child.kill(); return ended; } };

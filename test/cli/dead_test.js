@@ -3,6 +3,7 @@
 
 const fs = require('node:fs');
 const { test, main, assert, literal } = require('./browser');
+const { succeed } = require('./looks');
 
 const HOSTILE = '=1+1<img src=x onerror=alert(1)>\'"&x=\x1b[2J';
 const TENANT = '6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10';
@@ -21,8 +22,7 @@ const click = (within, name) => within.getByRole('link', { name, exact: true }).
 
 async function confirm(page, touches) {
   assert.equal(await page.locator('#touches').innerText(), touches);
-  await page.locator('#action button.primary').click();
-  await page.locator('#flash.ok').waitFor();
+  await succeed(page);
 }
 
 async function download(page, name) {

@@ -2,6 +2,7 @@
 import contextlib
 import os
 import re
+import shlex
 import tempfile
 from pathlib import Path
 
@@ -95,6 +96,31 @@ def some_queues(db):
         contains(words(visitor, "/queue?name=orders"), "no such product")
         contains(words(visitor, "/queue?name=mail"), "Ready 2 ", "admin right")
         assert visitor.get(address("/queue", name="secret")).status in (403, 404)
+
+
+@test
+def limits_of_monitor(db):
+    """a monitor sees which key is at its limit, and that key is not taken for one with limits of its own"""
+    db.sql("""SELECT queen.create_queue('mail', 'work', '{"max_in_flight_per_key": 1}')""")
+    db.sql("SELECT queen.enqueue('mail', '1', key => 'big') FROM generate_series(1, 2)")
+    db.sql("SELECT queen.dequeue('mail', 2, '1 hour')")
+    db.sql("CREATE ROLE watcher LOGIN IN ROLE pg_monitor")
+    db.sql("SELECT queen.collect()")
+    with Site(db, PGUSER="watcher") as site:
+        page = site.visitor().get("/queue?name=mail")
+    contains(page.text, "big", "max_in_flight_per_key", "list_key_limits")
+    assert "Its own limits" not in page.text
+
+
+@test
+def like_an_option(db):
+    """in the commands to copy, a name is not taken for an option"""
+    db.sql("SELECT queen.enqueue('-d other', '4711')")
+    with Site(db) as site:
+        page = site.visitor().get(address("/queue", name="-d other"))
+    commands = re.findall(r"queen (\w+) (.*d other')", page.text)
+    equal(commands, [(name, "-- '-d other'") for name in ("tail", "send", "export")])
+    contains(db.queen("export", *shlex.split(commands[-1][1])).stdout, b"4711")
 
 
 @test

@@ -8,8 +8,8 @@ const add = (t, queue) => t.sql(`SELECT queen.enqueue('${queue}', '1'); SELECT q
 const focused = (page) => page.evaluate('document.activeElement.ariaLabel ?? document.activeElement.textContent');
 
 // A page whose timers run only in tick.
-async function openStill(t, address) {
-  const page = await t.open(address);
+async function openStill(t, address, options) {
+  const page = await t.open(address, options);
 
   await page.clock.install({ time: 0 });
   await page.clock.pauseAt(3600000);
@@ -103,6 +103,22 @@ test('a refresh keeps the focus, a selection and open details', async (t) => {
   add(t, 'mail');
   await tick(page);
   assert.equal(await page.evaluate('String(getSelection())'), '2');
+
+  await page.goto('/schedules?queue=mail');
+  await page.keyboard.press('/');
+  t.sql("SELECT queen.schedule('mail', 'reminder', '1', delay => '1 day')");
+  await tick(page);
+  assert.equal(await page.evaluate('document.activeElement.name'), 'key');
+});
+
+test('a job is followed until it is gone, also after a click on Copy', async (t) => {
+  const id = t.sql("SELECT queen.enqueue('mail', '1')");
+  const page = await openStill(t, `/message?id=${id}`, { permissions: ['clipboard-write'] });
+
+  await page.getByRole('button', { name: 'Copy' }).first().click();
+  t.sql("SELECT queen.complete(message_id, receipt) FROM queen.dequeue('mail')");
+  await tick(page);
+  assert.deepEqual([await textOf(page, 'h1'), await textOf(page, '#live')], ['No such message', 'Live']);
 });
 
 test('a page says when it cannot be refreshed, keeps what it has, and recovers', async (t) => {

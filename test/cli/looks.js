@@ -1,4 +1,4 @@
-// What the tests of the overview, of the queues and of the frame ask of a page.
+// What several tests ask of a page, and do with one.
 'use strict';
 
 const { assert } = require('./browser');
@@ -25,12 +25,24 @@ async function tilesOf(page) {
     (all) => all.map((tile) => [tile.children[0].textContent, tile.children[1].textContent])));
 }
 
+// Confirms the action that the page shows, and returns [succeeded, sentence] once the next page has loaded.
+async function press(page) {
+  await page.locator('#action button.primary').click();
+  await page.locator('#flash').waitFor();
+  await page.waitForLoadState();
+  return [await page.locator('#flash.ok').count() === 1, await page.locator('#flash').innerText()];
+}
+
+// The same for an action that must succeed.
+async function succeed(page) {
+  assert.ok(...await press(page));
+}
+
 // Follows a link to an action and confirms it, which leads back.
 async function confirm(page, link, fields = {}) {
   await link.click();
   for (const [name, value] of Object.entries(fields)) await page.locator(`#action [name=${name}]`).fill(value);
-  await page.locator('#action .primary').click();
-  await page.locator('#flash.ok').waitFor();
+  await succeed(page);
 }
 
 async function assertFitsPhone(page) {
@@ -38,4 +50,4 @@ async function assertFitsPhone(page) {
   assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 375, page.url());
 }
 
-module.exports = { HOSTILE, assertFitsPhone, confirm, rowsOf, textOf, tilesOf };
+module.exports = { HOSTILE, assertFitsPhone, confirm, press, rowsOf, succeed, textOf, tilesOf };

@@ -3,6 +3,7 @@
 
 const fs = require('node:fs');
 const { assert, literal, main, test } = require('./browser');
+const { succeed } = require('./looks');
 
 // The queues of docs/on-call.md.
 function shop(t) {
@@ -28,11 +29,6 @@ const idOf = (t, order) => t.sql(`SELECT message_id FROM queen.list_jobs('mail',
 
 async function follow(page, name) {
   await page.goto(await page.getByRole('link', { name }).first().getAttribute('href'));
-}
-
-async function confirm(page) {
-  await page.locator('form.confirm button.primary').click();
-  await page.locator('#flash').waitFor();
 }
 
 test('a typed number finds a job and a message, and the job tells its story', async (t) => {
@@ -109,19 +105,19 @@ test('a job says why it waits, and can be run and cancelled, alone or with all t
   await shows(page, 'form.confirm', /big-corp/);
   await page.goto('/messages?queue=mail&state=scheduled');
   await follow(page, 'Run now');
-  await confirm(page);
+  await succeed(page);
   assert.equal(states(), 'dead,running,ready,ready');
   await page.goto('/messages?queue=mail&state=ready&search=4716');
   await follow(page, 'Cancel all');
-  await confirm(page);
+  await succeed(page);
   assert.equal(states(), 'dead,running,ready,cancelled');
   await page.goto('/messages?queue=mail&state=dead');
   await follow(page, 'Retry all');
-  await confirm(page);
+  await succeed(page);
   t.sql(`SELECT queen.configure('mail', '{"keep_finished": "off"}')`);
   await page.goto(`/message?queue=mail&id=${idOf(t, 4715)}`);
   await follow(page, 'Cancel');
-  await confirm(page);
+  await succeed(page);
   await shows(page, '.empty', /It is gone/);
 });
 
@@ -132,7 +128,7 @@ test('Run all now runs the matching jobs of every page, and no others', async (t
 
   await follow(page, 'Run all now');
   await shows(page, 'form.confirm', /70 jobs/);
-  await confirm(page);
+  await succeed(page);
   assert.equal(t.sql("SELECT string_agg(count::text, ',' ORDER BY state) FROM queen.count_jobs('mail', 'ready, scheduled')"), '70,5');
 });
 
@@ -143,10 +139,10 @@ test('a message of a log shows where each group stands, and can be skipped and r
   await follow(page, 'order-4711');
   await shows(page, '#groups', /audit\s+done.*billing\s+retrying.*no such product/s);
   await follow(page, /^Skip$/);
-  await confirm(page);
+  await succeed(page);
   await shows(page, '#groups', /billing\s+dead/);
   await follow(page, 'Retry');
-  await confirm(page);
+  await succeed(page);
   assert.equal(t.sql("SELECT count(*) FROM queen.list_dead('orders')"), '0');
 });
 

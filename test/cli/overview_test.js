@@ -2,7 +2,7 @@
 'use strict';
 
 const { assert, literal, main, test, until } = require('./browser');
-const { HOSTILE, assertFitsPhone, confirm, rowsOf, textOf, tilesOf } = require('./looks');
+const { HOSTILE, assertFitsPhone, confirm, rowsOf, succeed, textOf, tilesOf } = require('./looks');
 
 const COLLECT = 'SELECT queen.collect();';
 const AGE = "UPDATE queen.messages SET enqueued_at = now() - interval '1 hour';";
@@ -15,8 +15,7 @@ test('an empty database says how to begin, and its button creates a queue', asyn
   await page.getByRole('link', { name: 'Create a queue' }).click();
   await page.locator('[name=queue]').fill('first');
   await page.locator('[name=kind]').selectOption('work');
-  await page.locator('#action .primary').click();
-  await page.locator('#flash.ok').waitFor();
+  await succeed(page);
   assert.deepEqual(await names(page, '#busiest'), ['first']);
 });
 

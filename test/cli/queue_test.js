@@ -32,6 +32,8 @@ test('charts have a period, gaps for what is unknown, a table and a tooltip', as
   const page = await t.open('/queue?name=mail', { timezoneId: 'Asia/Kolkata' });
   const backlog = '.chart:has(h3:text-is("Backlog"))';
 
+  // a refresh could move the chart on by a minute while it is read
+  await page.keyboard.press('p');
   await until(async () => await page.reload() && (await rowsOf(page, backlog))[0]?.[1] === '12');
   assert.deepEqual(await page.locator(`${backlog} text.value`).allTextContents(), ['0', '5', '10', '15']);
   assert.equal((await rowsOf(page, backlog)).at(-1)[1], 'unknown');

@@ -2,6 +2,7 @@
 'use strict';
 
 const { test, main, assert, literal, until } = require('./browser');
+const { succeed } = require('./looks');
 
 const HOSTILE = '=<img src=x onerror=alert(1)>\'"&timer=x';
 const TENANT = '6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10';
@@ -11,8 +12,7 @@ const click = (within, name) => within.getByRole('link', { name, exact: true }).
 
 async function act(page, row, name) {
   await click(row, name);
-  await page.locator('#action button.primary').click();
-  await page.locator('#flash.ok').waitFor();
+  await succeed(page);
 }
 
 test('rules and timers of both kinds of queue are shown, run and cancelled', async (t) => {

@@ -88,6 +88,8 @@ class Site:
     """For a with statement, at whose end the program must stop with status 0."""
 
     def __init__(self, database, *arguments, listen="0", **environment):
+        if "--timeout" not in arguments:
+            arguments += ("--timeout", str(PATIENCE))
         self.errors = tempfile.NamedTemporaryFile()
         self.process = subprocess.Popen(["queen", "ui", "--listen", listen, *arguments], stdout=subprocess.PIPE,
                                         stderr=self.errors, env={**database.environment, **environment}, text=True)

@@ -41,6 +41,30 @@ test('the token leaves the address, and a link from elsewhere opens its page', a
   assert.equal(await page.locator('h1').textContent(), 'Pause queue "mail"');
 });
 
+test('a browser is told why it is refused: no token, another Host, or too large', async (t) => {
+  const server = await t.serve();
+  const page = await t.visitor();
+  const logIn = async (token) => {
+    await page.getByLabel('Token').fill(token);
+    await page.getByRole('button', { name: 'Log in' }).click();
+  };
+
+  // Chromium takes any name that ends in .localhost for loopback
+  for (const [address, status, text] of [
+    [server.address.replace('127.0.0.1', 'other.localhost'), 421, 'not served under the name "other.localhost"'],
+    [`${server.address}&${'a'.repeat(9000)}`, 414, 'the address has more than 8 kB'],
+    [`${server.origin}/queues`, 401, 'enter its token'],
+  ]) {
+    assert.equal((await page.goto(address)).status(), status);
+    await page.getByText(text).waitFor();
+  }
+  await logIn('a'.repeat(9000));
+  await page.getByText('the limit is 8192').waitFor();
+  await page.goto(`${server.origin}/queues`);
+  await logIn(new URL(server.address).searchParams.get('token'));
+  await page.getByRole('heading', { name: 'Queues', exact: true }).waitFor();
+});
+
 test('a page on another port can neither post, read nor frame', async (t) => {
   t.sql("SELECT queen.create_queue('mail', 'work')");
   const page = await t.open(PAUSE);

@@ -22,6 +22,7 @@ def own_rights(db):
         refused = bob.confirm(PAUSE)
         equal(refused.status, 403)
         contains(refused.text, "bob@", "needs the admin right")
+        contains(site.log(), 'role "bob", pause on queue "mail": error: permission denied')
         contains(ann.outcome(ann.confirm(PAUSE)).text, "ann@", 'Paused queue "mail".')
         equal(sessions(db, "usename NOT IN ('ann', 'bob')"), 0)
 

@@ -6,11 +6,12 @@ import re
 import resource
 import subprocess
 import tempfile
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import contains, equal, main, test, until
 from servers import AS_USER
-from site_harness import PAUSE, Answer, Site, address, fill, is_paused, locked, sessions
+from site_harness import PAUSE, Answer, Site, Visitor, address, fill, is_paused, locked, sessions
 
 RETRY = address("/action", do="retry-dead", queue="mail", all="yes")
 ALL_QUEUES = "LOCK queen.queues"
@@ -70,7 +71,7 @@ def given_token(db):
                 equal(site.stranger().get(address("/", token=secret)).status, 303)
     contains(db.error("ui", status=2, QUEEN_UI_TOKEN=""), "the token has 0 characters")
     contains(db.error("ui", "--token-file", "/dev/null", status=2), "the token has 0 characters")
-    contains(db.error("ui", "--token-file", file.name), "could not read file", file.name)
+    contains(db.error("ui", "--token-file", file.name), "could not open file", file.name)
 
 
 def other_user(db):
@@ -248,6 +249,23 @@ def stop(db):
             site.process.terminate()
             equal(page.result().status, 503)
         equal((action.result().status, site.process.wait(), is_paused(db)), (303, 0, True))
+
+
+@test
+def closed_log(db):
+    """an action reports its outcome although nobody reads the log any more"""
+    fill(db)
+    with subprocess.Popen(["queen", "ui", "--listen", "0"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          env=db.environment, text=True) as process:
+        try:
+            process.stdout.readline()
+            origin, port, first = re.match(r"(\S+:(\d+))(\S+)", process.stdout.readline()).groups()
+            process.stdout.close()
+            visitor = Visitor(types.SimpleNamespace(origin=origin, port=int(port)))
+            visitor.get(first)
+            contains(visitor.outcome(visitor.confirm(PAUSE)).text, 'Paused queue "mail".')
+        finally:
+            process.terminate()
 
 
 @test

@@ -2,12 +2,13 @@
  * ui.cpp: queen ui, which serves the pages.
  */
 #include <algorithm>
-#include <cstdio>
 #include <cstring>
 
 #include <fmt/format.h>
 
 #include "command/command.h"
+#include "input/stream.h"
+#include "output/terminal.h"
 #include "ui/endpoint.h"
 #include "ui/site.h"
 
@@ -50,21 +51,17 @@ OptionalText
 given_token(const Arguments &arguments)
 {
 	const char *variable = std::getenv("QUEEN_UI_TOKEN");
-	std::string token = variable != nullptr ? variable : "";
+	OptionalText token = variable != nullptr ? OptionalText(variable) : std::nullopt;
 
 	if (const OptionalText name = arguments.text("token-file"))
 	{
-		const std::unique_ptr<FILE, int (*)(FILE *)> file(std::fopen(name->c_str(), "r"), std::fclose);
-		char line[1024] = "";
+		Stream file(*name, Unpack::no);
 
-		if (!file || (std::fgets(line, sizeof(line), file.get()) == nullptr && std::ferror(file.get()) != 0))
-			throw Error("could not read file \"" + *name + "\": " + std::strerror(errno));
-		token.assign(line, std::strcspn(line, "\r\n"));
+		file.longest = size_t{1} << 20;
+		token = file.next_line().value_or(Line()).text;
 	}
-	else if (variable == nullptr)
-		return std::nullopt;
-	if (token.size() < least_token_bytes)
-		throw UsageError(fmt::format("the token has {} characters, and needs {}", token.size(), least_token_bytes),
+	if (token && token->size() < least_token_bytes)
+		throw UsageError(fmt::format("the token has {} characters, and needs {}", token->size(), least_token_bytes),
 						 "\"openssl rand -hex 24\" makes a good one.");
 	return token;
 }
@@ -127,10 +124,9 @@ run(const Arguments &arguments)
 	ui::Site site(options);
 
 	if (is_public && origin.starts_with("http:"))
-		fmt::print(stderr, "queen: warning: without https, passwords and messages cross the network unencrypted\n");
-	fmt::print(stderr, "queen: listening on {}; press Ctrl-C to stop\n", local);
-	fmt::print("{}{}/{}\n", origin.empty() ? local : origin, ui::Url::prefix, query);
-	std::fflush(stdout);
+		note("queen: warning: without https, passwords and messages cross the network unencrypted");
+	note("queen: listening on " + local + "; press Ctrl-C to stop");
+	write_output(fmt::format("{}{}/{}\n", origin.empty() ? local : origin, ui::Url::prefix, query));
 	server->serve([&](const ui::HttpRequest &request) { return site.answer(request); }, [&] { site.tidy(); });
 	return ExitStatus::ok;
 }

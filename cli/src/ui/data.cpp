@@ -60,17 +60,6 @@ Data::Data(const Cell &cell) : Data(cell.type() == boolean_type ? Data(cell.bool
 {
 }
 
-Data::Data(const Result &rows)
-{
-	for (const Row row : rows)
-	{
-		Data &item = add();
-
-		for (int column = 0; column < rows.columns(); column++)
-			item[rows.column_name(column)] = row[column];
-	}
-}
-
 Data::Data(const Error &error)
 	: fields_{{"message", error.what()}, {"detail", error.detail}, {"hint", error.hint}, {"sqlstate", error.sqlstate}}
 {

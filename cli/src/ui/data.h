@@ -3,6 +3,7 @@
  *
  * A text is escaped when it becomes Data, so {{name}} is right everywhere between tags and in a quoted attribute, and
  * {{{name}}} is the same. Null, false, an empty text and an empty list all count as false in {{#name}} and {{^name}}.
+ * A name that a section's value lacks is looked up around it, so do not nest parts that have fields of the same name.
  */
 #ifndef QUEEN_CLI_UI_DATA_H
 #define QUEEN_CLI_UI_DATA_H
@@ -44,7 +45,6 @@ class Data
 
 	Data(const Url &url);
 	Data(const Cell &cell);	  /* a boolean is one here too */
-	Data(const Result &rows); /* a list, whose items have the columns as fields */
 	Data(const Error &error); /* message, detail, hint, sqlstate */
 	Data(std::initializer_list<std::pair<const std::string, Data>> fields);
 	// NOLINTEND(google-explicit-constructor)
@@ -76,7 +76,7 @@ std::string escaped(std::string_view text);
 
 /*
  * Fill cli/assets/NAME.html. In it, {{>other}} is cli/assets/partials/other.html, and what is written as href="/,
- * src="/ or action="/ gets Url::prefix, which is also {{root}}.
+ * src="/ or action="/ gets Url::prefix.
  */
 std::string render(const std::string &name, const Data &data, const Data &fallback = {});
 

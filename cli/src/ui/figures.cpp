@@ -1,5 +1,5 @@
 /*
- * figures.cpp: what the overview, the list of queues and a queue's page have in common. See figures.h.
+ * figures.cpp: the figures, tables and charts that several pages show. See figures.h.
  */
 #include "ui/figures.h"
 
@@ -56,13 +56,13 @@ is_denied(const Error &error)
 
 /* source yields queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, messages, age and collected_at. */
 Result
-queues_from(Connection &db, Sql source, const queries::QueueSelection &selection)
+queues_from(Connection &db, const Statement &source, const queries::QueueSelection &selection)
 {
 	Statement statement(
 		"SELECT *, age AS oldest_ready_age, queue AS resume_after, NULL AS consumers, NULL AS blocked, "
 		"NULL AS partitions, NULL AS consumer_groups, NULL AS added_rate, NULL AS completed_rate, NULL AS failed_rate FROM (");
 
-	statement.sql(source)
+	statement.append(source)
 		.sql(") q WHERE strpos(lower(queue), lower(")
 		.value(selection.search.value_or(""))
 		.sql(")) > 0");
@@ -78,7 +78,7 @@ described_queues(Connection &db, const queries::QueueSelection &selection)
 {
 	try
 	{
-		return queues_from(db, "SELECT *, NULL AS age FROM queen.describe_queues()", selection);
+		return queues_from(db, Statement("SELECT *, NULL AS age FROM queen.describe_queues()"), selection);
 	}
 	catch (Error &error)
 	{
@@ -95,13 +95,12 @@ queues_of_1_1(Connection &db, const queries::QueueSelection &selection)
 {
 	try
 	{
-		Result rows = queues_from(
-			db,
-			"SELECT queue, kind, bool_or(paused) AS paused, sum(ready) AS ready, sum(in_flight) AS in_flight, NULL AS scheduled, "
-			"NULL AS running, NULL AS retrying, sum(dead) AS dead, sum(messages) AS messages, max(oldest_ready_age) AS age, "
-			"max(collected_at) AS collected_at FROM queen.pg_stat_queen_queues "
-			"WHERE tenant = coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid GROUP BY queue, kind",
-			selection);
+		Statement sums(
+			"SELECT queue, kind, bool_or(paused) AS paused, sum(ready) AS ready, sum(in_flight) AS in_flight, "
+			"NULL AS scheduled, NULL AS running, NULL AS retrying, sum(dead) AS dead, sum(messages) AS messages, "
+			"max(oldest_ready_age) AS age, max(collected_at) AS collected_at "
+			"FROM queen.pg_stat_queen_queues WHERE tenant = ");
+		Result rows = queues_from(db, sums.sql(queries::own_tenant).sql(" GROUP BY queue, kind"), selection);
 
 		if (!rows.empty() ||
 			!db.run("SELECT has_function_privilege('queen.list_queues()', 'EXECUTE')").value().boolean())
@@ -114,8 +113,9 @@ queues_of_1_1(Connection &db, const queries::QueueSelection &selection)
 	}
 	return queues_from(
 		db,
-		"SELECT queue, kind, NULL AS paused, NULL AS ready, NULL AS in_flight, NULL AS scheduled, NULL AS running, "
-		"NULL AS retrying, NULL AS dead, NULL AS messages, NULL AS age, NULL AS collected_at FROM queen.list_queues()",
+		Statement(
+			"SELECT queue, kind, NULL AS paused, NULL AS ready, NULL AS in_flight, NULL AS scheduled, NULL AS running, "
+			"NULL AS retrying, NULL AS dead, NULL AS messages, NULL AS age, NULL AS collected_at FROM queen.list_queues()"),
 		selection);
 }
 
@@ -184,6 +184,18 @@ Data
 workers_of(const Cell &count)
 {
 	return count.is_null() ? Data() : Data(counted(count.integer(), "worker"));
+}
+
+std::string
+duration_of(const Cell &interval)
+{
+	return interval.is_null() ? "" : human_duration(std::max(0.0, seconds_of(interval.view())));
+}
+
+std::string
+excerpt_of(Row row)
+{
+	return row["bytes"].is_null() ? row["message"].text() : human_size(row["bytes"].integer());
 }
 
 Data

@@ -1,5 +1,5 @@
 /*
- * figures.h: what the overview, the list of queues and a queue's page have in common.
+ * figures.h: the figures, tables and charts that several pages show.
  */
 #ifndef QUEEN_CLI_UI_FIGURES_H
 #define QUEEN_CLI_UI_FIGURES_H
@@ -17,6 +17,12 @@ Data workers_of(const Cell &count);	  /* "3 workers" */
 
 /* Likewise; so does an age of 0, which means that nothing waits. */
 Data age_of(const Cell &seconds);
+
+/* Empty for null. */
+std::string duration_of(const Cell &interval);
+
+/* The column message, or for a binary one the size in the column bytes. */
+std::string excerpt_of(Row row);
 
 /* For a time element: iso and text. */
 Data time_of(const Cell &time);

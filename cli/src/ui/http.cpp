@@ -20,7 +20,7 @@
 #include <fmt/format.h>
 
 #include "base/signals.h"
-#include "base/text.h"
+#include "output/terminal.h"
 #include "ui/peer.h"
 
 namespace queen::cli::ui
@@ -227,7 +227,7 @@ stream(const std::function<void(const Response::Write &)> &produce, httplib::Dat
 	}
 	catch (const std::exception &error)
 	{
-		fmt::print(stderr, "queen: a download has failed: {}\n", for_terminal(error.what()));
+		note(fmt::format("queen: a download has failed: {}", error.what()));
 		return false;
 	}
 }
@@ -297,7 +297,7 @@ class HttpServer::Engine : public httplib::Server
 		}
 		catch (const std::exception &error)
 		{
-			fmt::print(stderr, "queen: a request has failed: {}\n", for_terminal(error.what()));
+			note(fmt::format("queen: a request has failed: {}", error.what()));
 		}
 		client.linger();
 		client.is_done = true;

@@ -8,7 +8,7 @@
  *	{
  *		Data data = {{"queue", request.required("queue")}};
  *
- *		request.part(data["rules"], [&](Data &part) { part["rows"] = request.db().run(…); });
+ *		request.part(data["rules"], [&](Data &part) { part["count"] = request.db().run(…).value(); });
  *		return Response::page("schedules", "Schedules", data);
  *	}
  *
@@ -75,7 +75,7 @@ struct Response
 
 	/*
 	 * cli/assets/pages/NAME.html as {{content}} of cli/assets/layout.html. Both see data, and behind it:
-	 *	title, page (NAME), here (the address), can_act, read_only, database, role, flash (for {{>flash}}),
+	 *	title, here (the address), can_act, read_only, database, role, flash (for {{>flash}}),
 	 *	navigation (label, url, path, current; none before a login), logout (where a form with the field csrf posts to;
 	 *	only after a login as a role), csrf, assets_version (for /assets/queen.css?v={{assets_version}}).
 	 */

@@ -10,9 +10,10 @@
 
 #include <fmt/format.h>
 
-#include "ui/endpoint.h"
 #include "base/text.h"
+#include "output/terminal.h"
 #include "ui/assets.h"
+#include "ui/endpoint.h"
 
 namespace queen::cli::ui
 {
@@ -200,8 +201,7 @@ Site::log_in(const Visit &visit, const Url &fields, const Url &back)
 		catch (const Error &error)
 		{
 			/* a stranger learns nothing about the server and its roles */
-			fmt::print(stderr, "queen: login of \"{}\" from {} failed: {}\n", for_terminal(role), for_terminal(client),
-					   for_terminal(error.what()));
+			note(fmt::format("queen: login of \"{}\" from {} failed: {}", role, client, error.what()));
 			return refuse(401, "The login has failed.",
 						  "The role or the password is wrong, or the database does not let the role in now. "
 						  "The log of queen ui has the reason.");
@@ -288,10 +288,8 @@ void
 Site::dress(const Visit &visit, Response &response) const
 {
 	const Page *page = page_at(visit.url.path);
-	Data common = {{"page", response.template_name},
-				   {"can_act", !options_.is_read_only},
-				   {"read_only", options_.is_read_only},
-				   {"assets_version", assets_version}};
+	Data common = {
+		{"can_act", !options_.is_read_only}, {"read_only", options_.is_read_only}, {"assets_version", assets_version}};
 
 	if (visit.session)
 	{
@@ -341,7 +339,7 @@ Site::answer(const HttpRequest &http)
 	}
 	catch (const std::exception &error)
 	{
-		fmt::print(stderr, "queen: {}: {}\n", for_terminal(visit.url.path), for_terminal(error.what()));
+		note(fmt::format("queen: {}: {}", visit.url.path, error.what()));
 		response = failure(visit, Error(error.what()));
 	}
 	if (!response.template_name.empty())

@@ -62,8 +62,7 @@ class Template : public mustache::context<std::string>
 std::string
 render(const std::string &name, const Data &data, const Data &fallback)
 {
-	const mustache::data layers[] = {Template::converted({{"root", Url::prefix}}), Template::converted(fallback),
-									 Template::converted(data)};
+	const mustache::data layers[] = {Template::converted(fallback), Template::converted(data)};
 	mustache::mustache parsed(Template::source(name));
 	Template context;
 

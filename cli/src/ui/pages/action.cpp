@@ -4,7 +4,7 @@
 #include <fmt/format.h>
 
 #include "actions/action.h"
-#include "base/text.h"
+#include "output/terminal.h"
 #include "ui/page.h"
 #include "ui/sessions.h"
 
@@ -121,24 +121,33 @@ confirmation_after(Request &request, const Url &form, const Error &error)
 	return response;
 }
 
-/* A request to stop lets it finish. */
+/* Logs it, also if it fails. A request to stop lets it finish. */
 Outcome
 carry_out(Request &request, const std::string &name, const ActionParameters &parameters)
 {
 	Connection &connection = request.db();
 	const std::chrono::milliseconds page_limit = connection.time_limit;
 	const std::shared_ptr<void> restore(nullptr, [&](void *) { connection.time_limit = page_limit; });
+	const auto log = [&](const std::string &sentence) {
+		note(fmt::format("queen: role \"{}\", {} on queue \"{}\": {}", request.session->pool->names().role, name,
+						 parameters.contains("queue") ? parameters.at("queue") : "", sentence));
+	};
 
 	if (page_limit.count() > 0)
 		connection.time_limit = std::max<std::chrono::milliseconds>(page_limit, action_time_limit);
 	connection.cancel_descriptor = -1;
 	try
 	{
-		return run_action(connection, name, parameters);
+		Outcome outcome = run_action(connection, name, parameters);
+
+		log(outcome.sentence);
+		return outcome;
 	}
-	catch (ConnectionError &error)
+	catch (Error &error)
 	{
-		error.hint = "The action may or may not have been done. Look at the queue before you repeat it.";
+		if (error.status == ExitStatus::no_connection)
+			error.hint = "The action may or may not have been done. Look at the queue before you repeat it.";
+		log(fmt::format("error: {}", error.what()));
 		throw;
 	}
 }
@@ -167,9 +176,6 @@ act(Request &request)
 
 		const Outcome outcome = carry_out(request, name, parameters);
 
-		fmt::print(stderr, "queen: role \"{}\", {} on queue \"{}\": {}\n",
-				   for_terminal(request.session->pool->names().role), name, for_terminal(parameters.at("queue")),
-				   for_terminal(outcome.sentence));
 		request.session->set_flash({outcome.sentence, !outcome.succeeded});
 		return Response::redirect(way_back(request.url));
 	}

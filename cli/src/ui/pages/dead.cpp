@@ -108,7 +108,7 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 	const Result letters = request.db().run(
 		Statement(
 			"SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
-			"left(error, 1000) AS error, cause,  left(message::text, 300) AS message, octet_length(payload) AS bytes ")
+			"left(error, 1000) AS error, cause, left(message::text, 300) AS message, octet_length(payload) AS bytes ")
 			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
 	const bool can_correct = !request.db().is_before_1_2();
 
@@ -134,7 +134,7 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 			 {"error", letter["error"]},
 			 /* the first line of a traceback says nothing */
 			 {"summary", letter[letter["error"].view().find('\n') == std::string_view::npos ? "error" : "cause"]},
-			 {"message", letter["bytes"].is_null() ? letter["message"].text() : human_size(letter["bytes"].integer())},
+			 {"message", excerpt_of(letter)},
 			 {"retry", request.action("retry-dead", {{"queue", selection.queue}, {"id", id}})},
 			 {"correct", can_correct || !letter["consumer_group"].is_null()
 							 ? request.action("correct", {{"queue", selection.queue}, {"id", id}})

@@ -10,7 +10,7 @@
 #include "output/values.h"
 #include "queries/messages.h"
 #include "queries/waits.h"
-#include "ui/page.h"
+#include "ui/figures.h"
 
 namespace queen::cli::ui
 {
@@ -85,12 +85,6 @@ fill_content(const Request &request, Data &data, const Row &row)
 	data["shown_headers"] = json_of(row["headers"]);
 }
 
-std::string
-took(const Cell &duration)
-{
-	return duration.is_null() ? "" : human_duration(std::max(0.0, seconds_of(duration.view())));
-}
-
 void
 fill_timeline(Connection &db, Data &timeline, const Row &job)
 {
@@ -114,7 +108,7 @@ fill_timeline(Connection &db, Data &timeline, const Row &job)
 	for (const Row attempt : attempts)
 	{
 		std::string outcome = attempt["outcome"].text();
-		const std::string time = took(attempt["duration"]);
+		const std::string time = duration_of(attempt["duration"]);
 
 		std::ranges::replace(outcome, '_', ' ');
 		add(outcome == "completed" || outcome == "cancelled" ? outcome : "failed",
@@ -194,7 +188,7 @@ fill_job(Request &request, Data &data, const Row &job)
 	data["correct"] = action(can_change, "correct");
 	data["cancel"] = action(can_change || state == "running", "cancel-job");
 	data["shown_result"] = json_of(job["result"]);
-	data["took"] = took(job["duration"]);
+	data["took"] = duration_of(job["duration"]);
 	fill_timeline(request.db(), data["timeline"], job);
 	data["has_timeline"] = true;
 }

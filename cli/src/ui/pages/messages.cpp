@@ -5,9 +5,8 @@
 #include <utility>
 
 #include "output/units.h"
-#include "output/values.h"
 #include "queries/messages.h"
-#include "ui/page.h"
+#include "ui/figures.h"
 
 namespace queen::cli::ui
 {
@@ -204,7 +203,7 @@ Search::add_row(Data &rows, const Row &row, Source source)
 		/* ids begin with their time, so their ends tell them apart */
 		{"short_id", id.substr(id.size() - 8)},
 		{"queue_url", first_page().with("queue", queue)},
-		{"took", row["duration"].is_null() ? "" : human_duration(std::max(0.0, seconds_of(row["duration"].view())))},
+		{"took", duration_of(row["duration"])},
 		{"tries", row["attempts"].integer() > 1 ? counted(row["attempts"].integer(), "attempt") : ""},
 		{"retry", source == Source::log_dead ? request_.action("retry-dead", {{"queue", queue}, {"id", id}}) : Data()},
 		{"run", can_run ? request_.action("run-job", {{"queue", queue}, {"id", id}}) : Data()},
@@ -336,7 +335,6 @@ Response
 show(Request &request)
 {
 	constexpr size_t most_suggestions = 500;
-	const Time::time_point start = Time::now();
 	const OptionalText queue = request.text("queue");
 	Data data = {{"chosen_queue", queue},
 				 {"chosen_state", request.text("state")},
@@ -359,8 +357,6 @@ show(Request &request)
 				 Statement("SELECT queue FROM queen.describe_queues() LIMIT ").value(std::int64_t{most_suggestions})))
 			data["suggestions"].add({{"name", row["queue"]}});
 	});
-	/* an open page keeps the server busy for a twentieth of the time at most */
-	data["refresh"] = std::max<std::int64_t>(3, 20 * (Time::now() - start) / 1s);
 	return Response::page("messages", queue ? "Messages of " + *queue : "Messages", data);
 }
 

@@ -178,16 +178,13 @@ void
 QueuePage::add_blocked(Data &part)
 {
 	const int max_rows = rows_of("blocked") + 1;
-	const Result blocked =
-		db_.is_before_1_2()
-			? db_.run(
-				  Statement(
-					  "SELECT * FROM queen.stat_blocked() WHERE tenant = "
-					  "coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid AND queue = ")
-					  .value(name_)
-					  .sql(" LIMIT ")
-					  .value(max_rows))
-			: queries::blocked_of(db_, name_, max_rows);
+	const Result blocked = db_.is_before_1_2() ? db_.run(Statement("SELECT * FROM queen.stat_blocked() WHERE tenant = ")
+															 .sql(queries::own_tenant)
+															 .sql(" AND queue = ")
+															 .value(name_)
+															 .sql(" LIMIT ")
+															 .value(max_rows))
+											   : queries::blocked_of(db_, name_, max_rows);
 
 	part["is_sample"] =
 		!db_.is_before_1_2() && queue_["partitions"].integer() * queue_["consumer_groups"].integer() > fully_searched;
@@ -295,7 +292,9 @@ QueuePage::data(const Period &period)
 	};
 	const Url messages("/messages", {{"queue", name_}});
 
-	data["word"] = shell_word(name_);
+	/* Such a name would be taken for an option. queen work cannot be given it, since its "--" begins the program. */
+	data["is_like_option"] = name_.starts_with('-');
+	data["word"] = (name_.starts_with('-') ? "-- " : "") + shell_word(name_);
 	data["messages_url"] = messages;
 	data["completed_url"] = is_log_ ? messages : messages.with("state", "completed");
 	data["toggle"] = request_.action(queue_["paused"].boolean() ? "resume" : "pause", {{"queue", name_}});

@@ -2,7 +2,6 @@
  * schedules.cpp: the page of cron rules and timers, of all queues or of one.
  */
 #include "actions/action.h"
-#include "output/units.h"
 #include "output/values.h"
 #include "queries/managed_queues.h"
 #include "ui/figures.h"
@@ -22,12 +21,6 @@ constexpr Sql content_columns = "left(message::text, 200) AS message, octet_leng
 /* A job that was postponed is scheduled without being a timer. */
 constexpr Sql or_has_postponed_jobs = " OR CASE WHEN kind = 'work' THEN EXISTS "
 									  "(SELECT FROM queen.list_jobs(queue, 'scheduled') WHERE timer_key IS NULL) END";
-
-std::string
-content_of(const Row &row)
-{
-	return row["bytes"].is_null() ? row["message"].text() : human_size(row["bytes"].integer());
-}
 
 /* For partials/more_rows.html. */
 void
@@ -90,7 +83,7 @@ add_rules(Data &part, Request &request, const OptionalText &queue)
 						  {"due", time_of(rule["next_at"])},
 						  {"last", time_of(rule["last_at"])},
 						  {"error", rule["last_error"]},
-						  {"content", content_of(rule)},
+						  {"content", excerpt_of(rule)},
 						  {"run", request.action("run-cron", {{"queue", name}, {"timer", key}})},
 						  {"remove", request.action("remove-cron", {{"queue", name}, {"timer", key}})}});
 		if (i + 1 == rows_per_page && rules.size() > rows_per_page)
@@ -145,7 +138,7 @@ timer_row(const Request &request, const std::string &queue, const Row &timer, bo
 			{"is_late", seconds_since(timer["deliver_at"].view()) > 60},
 			{"partition", timer["partition"]},
 			{"error", timer["last_error"]},
-			{"content", content_of(timer)},
+			{"content", excerpt_of(timer)},
 			{"run", as_job ? request.action("run-job", {{"queue", queue}, {"id", id}})
 						   : request.action("run-timer", {{"queue", queue}, {"timer", key}})},
 			{"cancel", as_job ? request.action("cancel-job", {{"queue", queue}, {"id", id}})
