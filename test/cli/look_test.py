@@ -152,6 +152,8 @@ def search(db):
           [("mail", "dead", "invalid address"), ("orders", "retained", None)])
     equal([(row["state"], row["consumer_group"]) for row in rows[2:]], [("dead", "billing")])
     equal({tuple(row) for row in rows}, {tuple(rows[0])})
+    head, *lines = db.queen("search", "4711", "--format", "table").stdout.decode().splitlines()
+    equal([line.index(row["message_id"]) for line, row in zip(lines, rows)], [head.index("message_id")] * 3)
     other = "01a22986-7a10-7c42-8f6e-a3d9e1c24715"
     db.sql("SELECT queen.enqueue('mail', %s)", json.dumps({"text": f'a.b (c\\ "{other}" -1.5'}))
     for text, count in (("ann@EXAMPLE", 1), ("ann 4711", 1), ("ann 4712", 0), ('"ann 4711"', 0), ("471", 0),
@@ -198,6 +200,9 @@ def show_log(db):
     equal((column(queue["groups"], "consumer_group"), column(queue["blocked_partitions"], "partition")),
           (["audit", "billing"], ["customer-7"]))
     contains(on_terminal(db, "show", "orders"), '"retry_delay": "00:10:00"', "Consumer groups", "no such product")
+    for options in [], ["--partition", "customer-7", "--offset", "0"]:
+        contains(on_terminal(db, "show", "orders", *options),
+                 "queen skip orders --group billing --partition customer-7 --offset 0")
     db.sql("SELECT queen.skip('orders', 'billing', 'customer-7')")
     equal([standing[1] for standing in standings("0")], ["done", "dead"])
     db.sql("""SELECT queen.configure_key('mail', 'vip', '{"max_in_flight_per_key": 9}')""")

@@ -44,7 +44,8 @@ def worst_first(db):
     done = db.queen("status", "--format", "table", "-n", "1", status=ATTENTION)
     equal(done.stdout.decode().splitlines(), ['critical  Queue "lost" has no consumer',
                                               "          1 job has waited for 3 hours.",
-                                              "          Start its workers, and check that they ask for this name."])
+                                              "          Start its workers, and check that they ask for this name.",
+                                              "          See: queen workers lost"])
     contains(done.stderr.decode(), "2 more problems")
 
 

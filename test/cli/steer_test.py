@@ -88,7 +88,7 @@ def cancel_by_id(db):
     contains(db.rows("cancel", "mail", running)[0]["outcome"], "may still complete it")
     db.queen("cancel", "mail", running, "--force")
     equal(db.value("SELECT queen.acknowledge(%s, %s)", running, receipt), False)
-    contains(db.error("cancel", "mail", "4711"), "4711")
+    contains(db.error("cancel", "mail", "4711", status=2), "4711", "whole message_id")
 
 
 @test
@@ -100,7 +100,8 @@ def cancel_by_filter(db):
     contains(db.error("cancel", "mail", "--key", HOSTILE[:8], status=2), "2 jobs", "--yes")
     (preview,) = db.rows("cancel", "mail", "--key", HOSTILE[:8], "--dry-run")
     equal((preview["count"], db.value(preview["sql"])), (2, 2))
-    contains(db.error("cancel", "mail", "--containing", '{"a": 2}', "--yes"), "No job matches")
+    equal(count(db, "cancel", "mail", "--containing", '{"a": 2}', "--yes"), 0)
+    equal([count(db, "cancel", "mail", "--search", text, "--dry-run") for text in ("1", "2")], [1, 0])
     equal(job(db, kept), ("ready",))
     enqueue(db, 2, delay="1 day")
     equal(count(db, "cancel", "mail", "--state", "ready", "--state", "scheduled", "--dry-run"), 2)
@@ -130,7 +131,9 @@ def nothing_by_accident(db):
     for words in (["ls", "mail", "--containing", "{}"], ["ls", "mail", "--error", " "], ["search", "{}", "mail"]):
         contains(db.error(*words, status=2), "empty")
     db.error("pause", "mail", "--group", "", status=2)
-    contains(db.error("cancel", "mail", "-", "--yes", input="\n"), "no ids")
+    for words in (["cancel", "mail", "-"], ["dead", "mail", "-", "--discard"], ["dead", "mail", "-", "--retry", "-a"]):
+        equal(count(db, *words, "--yes", input="\n"), 0)
+    db.error("cancel", "mail", "--search", "", "--yes", status=2)
     equal((dead_errors(db), job(db, waiting)), (["boom"], ("scheduled",)))
 
 
@@ -241,6 +244,7 @@ def causes(db):
     equal([row["queue"] for row in db.rows("dead", "--group", "billing")], ["orders"])
     equal([row["cause"] is None for row in db.rows("dead", "mail", "-n", "1")].count(True), 1)
     equal(len(db.rows("dead", "--list")), 5)
+    equal([row["message"] for row in db.rows("dead", "--list", "--search", "3")], [{"n": 3}])
     equal(len(db.rows("dead", "--list", "-n", "3", "--since", "1h")), 3)
     equal(db.rows("dead", "mail", "--list", "--before", "1 hour"), [])
     equal(db.rows("dead", "mail", str(rows[0]["example_dead_id"]))[0]["error"], "timeout after 17 ms")
@@ -308,7 +312,8 @@ def skip(db):
     db.queen(*words, "--offset", "1")
     equal((dead_errors(db, "orders")[0], pop(db, "billing")), ("poison", [2]))
     contains(db.error(*words, "--yes"), "no message left")
-    contains(db.error("skip", "orders", "--group", "billing"), 'no partition "Default"')
+    contains(db.error("skip", "orders", "--group", "billing"), 'no partition "Default"', "queen show orders")
+    assert "subscribe" not in db.error("skip", "orders")
 
 
 @test
@@ -328,8 +333,7 @@ def pause(db):
     kill_messages(db, "a")
     db.sql("SELECT queen.push('orders', '1', 'p')")
     db.queen("pause", "orders", "--group", "billing")
-    contains(db.error("pause", "orders", "--group", "billing"), "already paused")
-    contains(db.error("resume", "orders"), "not paused")
+    equal((count(db, "pause", "orders", "-g", "billing"), count(db, "resume", "orders")), (0, 0))
     equal((pop(db, "billing"), pop(db, "audit")), ([], [1]))
     db.queen("resume", "orders", "--group", "billing")
     db.queen("pause", "orders", "--dry-run")
@@ -457,7 +461,7 @@ def version_1_1(_):
     kill_messages(db, "a", "b")
     equal([(row["cause"], row["count"]) for row in db.rows("dead", "mail", "-n", "1")], [("timeout", 2), (None, 2)])
     equal(len(db.rows("dead", "--list", "--matching", "$.n == 1", "--containing", '{"n": 1}')), 2)
-    contains(db.error("dead", "mail", "--discard", "--error", "none", "-y"), "No dead letter matches")
+    equal(count(db, "dead", "mail", "--discard", "--error", "none", "-y"), 0)
     equal(count(db, "dead", "mail", "--retry", "--cause", "timeout"), 2)
     equal(count(db, "dead", "mail", ids[2], "--retry"), 1)
     equal(count(db, "dead", "mail", "--discard", "--all", "-y"), 1)

@@ -2,6 +2,7 @@
  * cancel.cpp: queen cancel, for jobs, timers and cron rules.
  */
 #include "commands/steering.h"
+#include "looking/listing.h"
 
 namespace queen::cli
 {
@@ -23,19 +24,24 @@ cancel(const Arguments &arguments)
 		if (has_ids)
 			throw UsageError("ids cannot be used with --timer or --cron");
 		steering.refuse(filters, "with --timer or --cron");
+		steering.refuse({"search"}, "with --timer or --cron");
 		steering.take({"timer"});
 		steering.take_as("cron", "timer");
 		return steering.perform(arguments.has("cron") ? "remove-cron" : "cancel-timer");
 	}
 	if (has_ids)
+	{
 		steering.refuse(filters, "with ids");
+		steering.refuse({"search"}, "with ids");
+	}
 	steering.take(filters);
+	steering.take_search();
 	steering.take({"force"});
 	steering.take_ids();
 	if (steering.parameters.size() == (arguments.has("force") ? 2 : 1))
 		throw UsageError("nothing is selected",
-						 "Give ids, \"-\" for ids from a pipe, a filter such as --key, or --all.");
-	return steering.perform(has_ids ? "cancel-job" : "cancel-jobs");
+						 "After the queue, give ids, \"-\" for ids from a pipe, a filter such as --key, or --all.");
+	return steering.perform(has_ids ? "cancel-job" : "cancel-jobs", !has_ids);
 }
 
 const CommandEntry entry({
@@ -50,10 +56,11 @@ const CommandEntry entry({
 	"A dead job loses its dead letter. Scheduled jobs include timers, and the next job of each cron rule. "
 	"Nothing that is cancelled can be brought back.\n\n"
 	"With filters or a pipe, the command asks first; without a terminal, it needs --yes. "
-	"The exit status is 1 if it was too late for a job, or if none matched.",
+	"The exit status is 1 if it was too late for a job that was named by its id.",
 	{
 		{"state", 0, "STATES", "jobs in these states: scheduled, ready, running, retrying, dead", true},
 		{"key", 0, "KEY", "jobs with this key"},
+		search_option,
 		{"containing", 0, "JSON", "jobs whose message contains this value"},
 		{"headers", 0, "JSON", "jobs whose headers contain this object"},
 		{"matching", 0, "JSONPATH", "jobs for whose message this predicate is true"},

@@ -102,12 +102,15 @@ list_letters(Steering &steering, const Arguments &arguments)
 			has_more = printer.count + std::ssize(rows) > limit;
 			while (printer.count + std::ssize(rows) > limit)
 				rows.pop_back();
-			printer.print(page, rows);
+			printer.gather(page, rows);
 			return !has_more;
 		});
 		if (has_more)
-			return note_limit(arguments);
+			break;
 	}
+	printer.flush();
+	if (has_more)
+		note_limit(arguments);
 	if (printer.count == 0)
 		note("No dead letters were found.");
 }
@@ -120,7 +123,8 @@ show(Steering &steering, const Arguments &arguments)
 		if (!DeadSelection("", steering.parameters).filters.empty())
 			throw UsageError("dead letters are selected either by their ids or by filters");
 		steering.take_ids(true);
-		show_letters_by_id(steering);
+		if (!steering.parameters["id"].empty())
+			show_letters_by_id(steering);
 	}
 	else if (arguments.has("list"))
 		list_letters(steering, arguments);
@@ -143,10 +147,10 @@ change(Steering &steering, const Arguments &arguments)
 	if (arguments.has("discard"))
 	{
 		steering.refuse({"delay", "message", "merge"}, "with --discard");
-		return steering.perform("discard-dead");
+		return steering.perform("discard-dead", arguments.operands.size() == 1);
 	}
 	if (!arguments.has("message") && !arguments.has("merge"))
-		return steering.perform("retry-dead");
+		return steering.perform("retry-dead", arguments.operands.size() == 1);
 	if (arguments.operands.size() != 2 || arguments.has("all") ||
 		!DeadSelection("", steering.parameters).filters.empty())
 		throw UsageError("a correction needs the id of one dead letter, and no filter");
@@ -163,6 +167,7 @@ dead(const Arguments &arguments)
 	arguments.at_most_one_of({"message", "merge"});
 	steering.take(
 		{"cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since", "before"});
+	steering.take_search();
 	for (const char *option : {"since", "before"})
 		if (arguments.has(option))
 			steering.parameters[option] = *time_option(steering.connection(), arguments, option);
@@ -185,8 +190,8 @@ const CommandEntry entry({
 	"--retry and --discard take ids, filters or --all. An id is a dead_id or a message's id, and \"-\" stands for those on "
 	"standard input. Letters that arrive while the command runs are left alone. A retried job keeps its id. A message of a log "
 	"queue is added at the end of its partition, for the groups in which it failed; a corrected one, for all groups.\n\n"
-	"With filters or a pipe, --discard asks first; without a terminal, it needs --yes. The exit status is 1 if there was "
-	"nothing to retry or discard.",
+	"With filters or a pipe, --discard asks first; without a terminal, it needs --yes. The exit status is 1 if an id "
+	"has no dead letter.",
 	{
 		{"list", 0, nullptr, "print the dead letters instead of their causes"},
 		{"retry", 0, nullptr, "send them again"},
@@ -196,6 +201,7 @@ const CommandEntry entry({
 		{"group", 'g', "GROUP", "those of this consumer group"},
 		{"partition", 0, "PARTITION", "those of this partition"},
 		{"key", 0, "KEY", "jobs with this key"},
+		search_option,
 		{"containing", 0, "JSON", "those whose message contains this value"},
 		{"headers", 0, "JSON", "those whose headers contain this object"},
 		{"matching", 0, "JSONPATH", "those for whose message this predicate is true"},

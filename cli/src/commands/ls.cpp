@@ -86,6 +86,8 @@ list_queues(Connection &db, const Arguments &arguments)
 				 {"paused", Show::by_type, Keep::if_used},
 				 {"ready"},
 				 {"in_flight"},
+				 {"retrying", Show::by_type, Keep::if_room},
+				 {"blocked", Show::by_type, Keep::if_used},
 				 {"scheduled", Show::by_type, Keep::if_used},
 				 {"dead"},
 				 {"oldest_ready_age", Show::seconds, Keep::if_room, "oldest"},

@@ -15,7 +15,7 @@ switch_deliveries(const Arguments &arguments, const char *action)
 	Steering steering(arguments);
 
 	steering.take({"group"});
-	return steering.perform(action);
+	return steering.perform(action, true);
 }
 
 const CommandEntry pause_entry({
@@ -25,8 +25,7 @@ const CommandEntry pause_entry({
 	1,
 	1,
 	"stop the deliveries of a queue or a group",
-	"Stops deliveries until queen resume. Messages are still accepted, and workers can finish those that they have. "
-	"The exit status is 1 if it was paused already.",
+	"Stops deliveries until queen resume. Messages are still accepted, and workers can finish those that they have.",
 	{{"group", 'g', "GROUP", "pause only this consumer group of a log queue"}, dry_run_option, format_option},
 	{
 		{"Pause a queue", "queen pause mail"},
@@ -42,8 +41,7 @@ const CommandEntry resume_entry({
 	1,
 	1,
 	"let a paused queue or group deliver again",
-	"Undoes queen pause. A queue and its groups are paused independently, so give the same arguments. "
-	"The exit status is 1 if it was not paused.",
+	"Undoes queen pause. A queue and its groups are paused independently, so give the same arguments.",
 	{{"group", 'g', "GROUP", "resume this consumer group of a log queue"}, dry_run_option, format_option},
 	{
 		{"Resume a queue", "queen resume mail"},

@@ -18,7 +18,7 @@ run(const Arguments &arguments)
 	arguments.at_most_one_of({"timer", "cron", "message", "merge"});
 	if (has_ids == (arguments.has("timer") || arguments.has("cron")))
 		throw UsageError(has_ids ? "ids cannot be used with --timer or --cron" : "nothing is selected",
-						 "Give either ids, \"-\" for ids from a pipe, --timer or --cron.");
+						 "After the queue, give either ids, \"-\" for ids from a pipe, --timer or --cron.");
 	if (!has_ids)
 	{
 		steering.refuse({"delay", "priority"}, "with --timer or --cron");

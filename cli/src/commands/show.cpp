@@ -7,6 +7,7 @@
 
 #include "base/text.h"
 #include "looking/listing.h"
+#include "output/shell.h"
 #include "output/terminal.h"
 #include "output/values.h"
 #include "queries/statistics.h"
@@ -29,6 +30,7 @@ struct Detail
 	const char *title;
 	std::vector<Column> columns;
 	std::function<Result()> read;
+	std::function<std::string(const Row &)> command = {}; /* what would set the row aside, or empty */
 };
 
 /* A list that the role may not see is null in NDJSON. CSV has no place for any. */
@@ -56,6 +58,14 @@ print_record(RowFormat format, const Result &result, const Row &row, const std::
 			for (const Row one : list)
 				rows.push_back(one);
 			lines = RowPrinter(format, detail.columns).text(list, rows);
+			if (format == RowFormat::table && detail.command)
+				for (const Row &one : rows)
+					if (const std::string command = detail.command(one); !command.empty())
+					{
+						lines += "If the cause of the error cannot be removed, make the message a dead letter:\n  " +
+								 for_terminal(command) + "\n";
+						break;
+					}
 		}
 		catch (const Error &error)
 		{
@@ -73,6 +83,14 @@ print_record(RowFormat format, const Result &result, const Row &row, const std::
 		}
 	}
 	write_output(format == RowFormat::table ? out : out + "}\n");
+}
+
+std::string
+skip_command(const std::string &queue, const std::string &group, const Row &message)
+{
+	return shell_command(
+		"skip", {queue},
+		{"--group", group, "--partition", message["partition"].text(), "--offset", message["msg_offset"].text()});
 }
 
 void
@@ -96,7 +114,12 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 							{"blocked_until", Show::age, Keep::if_room, "retry"},
 							{"blocking_pid", Show::whole, Keep::if_used, "pid"},
 							{"error", Show::by_type, Keep::if_used}},
-						   [&] { return blocked_of(db, queue, section_rows); }});
+						   [&] { return blocked_of(db, queue, section_rows); },
+						   [&](const Row &blocked) {
+							   return blocked["reason"].view() == "retry delay"
+										  ? skip_command(queue, blocked["consumer_group"].text(), blocked)
+										  : "";
+						   }});
 	if (!db.is_before_1_2())
 		details.push_back({"limits",
 						   "Limits",
@@ -141,39 +164,24 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 }
 
 std::string
-shell_word(const std::string &word)
-{
-	static constexpr const char *plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/@";
-	std::string quoted = "'";
-
-	if (word.find_first_not_of(plain) == std::string::npos)
-		return word;
-	for (const char byte : word)
-		quoted += byte == '\'' ? "'\\''" : std::string(1, byte);
-	return quoted + "'";
-}
-
-std::string
 command_for(Remedy remedy, const Row &job)
 {
-	const std::string name = job["queue"].text();
-	const std::string queue = (name.starts_with('-') ? "-- " : "") + shell_word(name);
-	const char *option = job["wait_reason"].view() == "rate_limit_per_key" ? "--rate-limit N" : "--max-in-flight N";
+	const std::string queue = job["queue"].text();
+	const std::string reason = job["wait_reason"].text();
 
 	switch (remedy)
 	{
 		case Remedy::run:
-			return fmt::format("queen run {} {}", queue, job["message_id"].view());
+			return shell_command("run", {queue, job["message_id"].text()});
 		case Remedy::resume:
-			return "queen resume " + queue;
+			return shell_command("resume", {queue});
 		case Remedy::raise_limit:
-			return fmt::format("queen configure {} {}=N", queue, job["wait_reason"].view());
+			return shell_command("configure", {queue, reason + "=N"});
 		case Remedy::raise_key_limit:
-			if (name.starts_with('-') || job["key"].view().starts_with('-'))
-				return fmt::format("queen limit {} -- {} {}", option, shell_word(name), shell_word(job["key"].text()));
-			return fmt::format("queen limit {} {} {}", queue, shell_word(job["key"].text()), option);
+			return shell_command("limit", {queue, job["key"].text()},
+								 {reason == "rate_limit_per_key" ? "--rate-limit" : "--max-in-flight", "N"});
 		case Remedy::see_workers:
-			return "queen workers " + queue;
+			return shell_command("workers", {queue});
 		case Remedy::see_status:
 			return "queen status";
 		default:
@@ -219,7 +227,12 @@ show_message(Connection &db, RowFormat format, const FoundMessage &found)
 							{"attempts", Show::by_type, Keep::if_used},
 							{"retry_at", Show::age, Keep::if_used, "retry"},
 							{"error", Show::by_type, Keep::if_used}},
-						   [&] { return standings_of(db, found.row); }});
+						   [&] { return standings_of(db, found.row); },
+						   [&](const Row &group) {
+							   return group["state"].view() == "retrying"
+										  ? skip_command(found.part.queue, group["consumer_group"].text(), found.row)
+										  : "";
+						   }});
 	print_record(format, found.result, found.row,
 				 {{"queue"},
 				  {"message_id"},

@@ -2,6 +2,7 @@
  * skip.cpp: queen skip, for the message that holds up a partition.
  */
 #include "commands/steering.h"
+#include "output/shell.h"
 
 namespace queen::cli
 {
@@ -16,7 +17,20 @@ skip(const Arguments &arguments)
 
 	steering.parameters.insert({{"group", "default"}, {"partition", "Default"}});
 	steering.take({"group", "partition", "offset"});
-	return steering.perform("skip");
+	try
+	{
+		return steering.perform("skip");
+	}
+	catch (Error &error)
+	{
+		/* the server would advise creating the group "default" */
+		if ((!arguments.has("group") || !arguments.has("partition")) && error.status == ExitStatus::failed &&
+			(error.sqlstate == "42704" || error.hint.empty()))
+			error.hint =
+				"Name the group and the partition with --group and --partition. The blocked ones are shown by: " +
+				shell_command("show", {arguments.operands[0]});
+		throw;
+	}
 }
 
 const CommandEntry entry({

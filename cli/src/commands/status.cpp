@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "output/rows.h"
+#include "output/shell.h"
 #include "output/terminal.h"
 #include "output/units.h"
 #include "queries/statistics.h"
@@ -66,12 +67,32 @@ find_problems(Connection &connection, const Statement &statement)
 	return connection.run(statement);
 }
 
+/* The server's hints name SQL functions. This is the next step on the command line, or empty. */
+std::string
+command_for(const Row &problem)
+{
+	const std::string_view code = problem["code"].view();
+	const std::vector<std::string> queue = {problem["queue"].text()};
+
+	/* in this session, the name would mean another queue */
+	if (problem["queue"].is_null() || problem["_is_foreign"].boolean())
+		return "";
+	if (code == "new_dead_letters" || code == "many_dead_letters")
+		return shell_command("dead", queue);
+	if (code == "late_timers" || code == "failing_timers")
+		return shell_command("ls", queue, {"--timers"});
+	if (code == "no_consumer" || code == "stalled" || code == "old_backlog" || code == "open_transaction")
+		return shell_command("workers", queue);
+	return shell_command("show", queue);
+}
+
 std::string
 paragraph(const Row &problem)
 {
 	constexpr Colour colours[] = {Colour::red, Colour::yellow, Colour::blue};
 	const std::string indent(10, ' ');
 	std::string severity = for_terminal(problem["severity"].view());
+	const std::string command = command_for(problem);
 	const auto line = [&](const char *column, Colour colour) {
 		return problem[column].is_null() ? "" : indent + coloured(for_terminal(problem[column].view()), colour) + "\n";
 	};
@@ -80,7 +101,8 @@ paragraph(const Row &problem)
 	return coloured(severity, colours[rank_of(problem["severity"].view())]) +
 		   coloured(for_terminal(problem["message"].view()), Colour::bold) +
 		   (problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")\n" : "\n") +
-		   line("detail", Colour::none) + line("hint", Colour::faint);
+		   line("detail", Colour::none) + line("hint", Colour::faint) +
+		   (command.empty() ? "" : indent + "See: " + for_terminal(command) + "\n");
 }
 
 ExitStatus

@@ -13,6 +13,7 @@
 #include "input/stream.h"
 #include "looking/listing.h"
 #include "output/terminal.h"
+#include "queries/dead_letters.h"
 #include "transfer/local_rows.h"
 
 namespace queen::cli
@@ -80,6 +81,21 @@ Steering::take(std::initializer_list<const char *> options)
 }
 
 void
+Steering::take_search()
+{
+	queries::MessageSelection selection = {.containing = arguments_.text("containing"),
+										   .matching = arguments_.text("matching")};
+
+	if (!arguments_.has("search"))
+		return;
+	selection.add_search(*arguments_.text("search"));
+	if (selection.containing)
+		parameters["containing"] = *selection.containing;
+	if (selection.matching)
+		parameters["matching"] = *selection.matching;
+}
+
+void
 Steering::refuse(std::initializer_list<const char *> options, const char *what) const
 {
 	for (const char *option : options)
@@ -124,8 +140,6 @@ Steering::read_ids(bool of_dead_letters)
 			flush();
 	}
 	flush();
-	if (ids.empty())
-		throw Error("there are no ids on standard input");
 	has_piped_ids_ = true;
 	return ids;
 }
@@ -139,6 +153,12 @@ Steering::take_ids(bool of_dead_letters)
 
 		if (id.empty())
 			throw UsageError("an id must not be empty");
+		if (id != "-")
+			for (const std::string &one : ids_in(id))
+				if (!queries::is_uuid(one) && !(of_dead_letters && queries::is_dead_id(one)))
+					throw UsageError(
+						"invalid id \"" + one + "\"",
+						"Give the whole message_id, which is a UUID. \"queen search\" finds it by content.");
 		parameters["id"] += id == "-" ? read_ids(of_dead_letters) : id + ",";
 	}
 }
@@ -192,8 +212,39 @@ Steering::print_row(const std::string &action, std::optional<std::int64_t> count
 }
 
 ExitStatus
-Steering::perform(const std::string &action)
+Steering::report(const std::string &action, const Outcome &outcome) const
 {
+	try
+	{
+		if (format != RowFormat::table && (outcome.succeeded || outcome.count > 0))
+			print_row(action, outcome.count, "outcome", outcome.sentence);
+	}
+	catch (const OutputClosed &)
+	{
+		/* the exit status must still tell */
+	}
+	if (!outcome.succeeded)
+		throw Error(outcome.sentence);
+	if (format == RowFormat::table)
+		write_output(for_terminal(outcome.sentence) + "\n");
+	return ExitStatus::ok;
+}
+
+ExitStatus
+Steering::perform(const std::string &action, bool may_be_idle)
+{
+	if (parameters.contains("id") && parameters["id"].empty())
+	{
+		const std::string sentence = "There are no ids on standard input.";
+
+		if (!arguments_.has("dry-run"))
+			return report(action, {true, sentence});
+		if (format != RowFormat::table)
+			print_row(action, 0, "sql", "");
+		note(sentence);
+		return ExitStatus::ok;
+	}
+
 	const Preview preview = preview_action(connection(), action, parameters, time_to_count);
 
 	if (arguments_.has("dry-run"))
@@ -209,27 +260,15 @@ Steering::perform(const std::string &action)
 		return ExitStatus::ok;
 	}
 	if (!preview.obstacle.empty())
-		throw Error(preview.obstacle + " Nothing was changed.");
+		return report(action, {may_be_idle, preview.obstacle + " Nothing was changed."});
 	/* nobody has seen the ids that come through a pipe */
 	if ((preview.needs_consent || (preview.destroys && has_piped_ids_)) && !arguments_.has("yes"))
 		get_consent(preview);
 
-	const Outcome outcome = run_action(connection(), action, preview.parameters);
+	Outcome outcome = run_action(connection(), action, preview.parameters);
 
-	try
-	{
-		if (format != RowFormat::table && (outcome.succeeded || outcome.count > 0))
-			print_row(action, outcome.count, "outcome", outcome.sentence);
-	}
-	catch (const OutputClosed &)
-	{
-		/* the exit status must still tell */
-	}
-	if (!outcome.succeeded)
-		throw Error(outcome.sentence);
-	if (format == RowFormat::table)
-		write_output(for_terminal(outcome.sentence) + "\n");
-	return ExitStatus::ok;
+	outcome.succeeded |= may_be_idle;
+	return report(action, outcome);
 }
 
 } // namespace queen::cli

@@ -23,6 +23,9 @@ class Steering
 	void take(std::initializer_list<const char *> options);
 	void take_as(const char *option, const char *parameter);
 
+	/* --search, as the parameter "containing" or "matching". Call it after those are taken. */
+	void take_search();
+
 	/* The operands after the queue become the parameter "id"; "-" stands for those on standard input. */
 	void take_ids(bool of_dead_letters = false);
 
@@ -31,8 +34,8 @@ class Steering
 
 	Connection &connection();
 
-	/* Throws Error unless the action has succeeded. */
-	ExitStatus perform(const std::string &action);
+	/* Throws Error unless the action has succeeded. An empty pipe is no failure, nor with may_be_idle an empty match. */
+	ExitStatus perform(const std::string &action, bool may_be_idle = false);
 
 	ActionParameters parameters;
 	const RowFormat format;
@@ -41,6 +44,7 @@ class Steering
 	std::string read_ids(bool of_dead_letters);
 	void print_row(const std::string &action, std::optional<std::int64_t> count, const char *column,
 				   const std::string &text) const;
+	ExitStatus report(const std::string &action, const Outcome &outcome) const;
 	void get_consent(const Preview &preview) const;
 
 	const Arguments &arguments_;

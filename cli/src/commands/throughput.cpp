@@ -85,15 +85,18 @@ throughput(const Arguments &arguments)
 									.sql(queries::own_tenant)
 									.sql(")"));
 
-	print_rows(format, steps,
-			   {{"_time", Show::whole, Keep::always, "from"},
-				{"added"},
-				{"delivered"},
-				{"completed"},
-				{"failed"},
-				{"dead"},
-				{"backlog"},
-				{"oldest_age", Show::seconds, Keep::always, "oldest"}});
+	bool has_begun = format != RowFormat::table;
+
+	RowPrinter(format, {{"_time", Show::whole, Keep::always, "from"},
+						{"added"},
+						{"delivered"},
+						{"completed"},
+						{"failed"},
+						{"dead"},
+						{"backlog"},
+						{"oldest_age", Show::seconds, Keep::always, "oldest"}})
+		.print(steps,
+			   [&](const Row &row) { return has_begun |= !row["added"].is_null() || !row["backlog"].is_null(); });
 	if (format == RowFormat::table)
 		print_total(steps);
 	return ExitStatus::ok;

@@ -128,8 +128,8 @@ class JobFollower
 		: following_(std::move(following)),
 		  printer_(following_.format, {{"message_id"},
 									   {"state", Show::state},
-									   {"attempts", Show::by_type, Keep::if_room},
-									   {"duration", Show::by_type, Keep::if_room},
+									   {"attempts"},
+									   {"duration"},
 									   {"_content", Show::by_type, Keep::always, "message"},
 									   {"_why", Show::by_type, Keep::always, "why"}})
 	{

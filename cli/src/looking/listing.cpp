@@ -68,7 +68,7 @@ print_part(Connection &db, RowPrinter &printer, const Part &part, const MessageS
 
 		if (wanted == 0 && !page.rows.empty())
 			return false;
-		printer.print(page.result, page.rows);
+		printer.gather(page.result, page.rows);
 		check_for_stop();
 		check_output();
 		if (progress.is_due())
@@ -236,10 +236,13 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 			try
 			{
 				if (!print_part(db, printer, part, selection, shape, limit, progress))
+				{
+					printer.flush();
 					return note_limit(arguments);
+				}
 				/* only the note needs to know whether there are more */
 				if (printer.count == limit && arguments.has("limit"))
-					return;
+					return printer.flush();
 			}
 			catch (const Error &error)
 			{
@@ -247,9 +250,14 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 					throw;
 				lacks_right |= error.sqlstate == "42501";
 			}
+	printer.flush();
 	if (printer.count == 0 && format == RowFormat::table)
-		note(of_one_log ? "No messages found."
-						: "Nothing found. Jobs that have finished are kept only with the option keep_finished.");
+		note(fmt::format("Nothing found.{}{}",
+						 selection.matching || selection.containing ? " Only the values of JSON messages are searched."
+																	: "",
+						 !of_one_log && selection.has_state("completed")
+							 ? " Completed jobs are kept only with the option keep_finished."
+							 : ""));
 	if (lacks_right)
 		note("The dead letters and timers of log queues were left out, because they need the admin right.");
 }
@@ -263,8 +271,7 @@ group_columns()
 			{"oldest_at", Show::age, Keep::always, "oldest"},
 			{"partitions"},
 			{"leased"},
-			{"blocked"},
-			{"active_at", Show::age, Keep::if_room, "active"}};
+			{"blocked", Show::by_type, Keep::always, "blocked_partitions"}};
 }
 
 } // namespace queen::cli

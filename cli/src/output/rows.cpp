@@ -15,6 +15,9 @@ namespace queen::cli
 namespace
 {
 
+constexpr size_t most_gathered = 100;
+constexpr std::chrono::seconds longest_gathering(2);
+
 struct Field
 {
 	int place;
@@ -119,6 +122,32 @@ RowPrinter::print(const Result &page, const std::function<bool(const Row &)> &wa
 		if (!wanted || wanted(row))
 			rows.push_back(row);
 	print(page, rows);
+}
+
+void
+RowPrinter::gather(const Result &page, const std::vector<Row> &rows)
+{
+	const auto now = std::chrono::steady_clock::now();
+
+	if (format_ != RowFormat::table)
+		return print(page, rows);
+	if (gathered_rows_.empty())
+		gathered_since_ = now;
+	if (!rows.empty())
+		gathered_pages_.push_back(page);
+	gathered_rows_.insert(gathered_rows_.end(), rows.begin(), rows.end());
+	count += std::ssize(rows);
+	if (gathered_rows_.size() >= most_gathered || (output_is_terminal() && now - gathered_since_ > longest_gathering))
+		flush();
+}
+
+void
+RowPrinter::flush()
+{
+	if (!gathered_rows_.empty())
+		write_output(table_.page(gathered_pages_[0], gathered_rows_));
+	gathered_rows_.clear();
+	gathered_pages_.clear();
 }
 
 void

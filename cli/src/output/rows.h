@@ -38,6 +38,10 @@ class RowPrinter
 	void print(const Result &page, const std::function<bool(const Row &)> &wanted = {});
 	void print(const Result &page, const std::vector<Row> &rows);
 
+	/* For small pages: a table waits for more rows, so that a short list has one layout. The caller ends with flush. */
+	void gather(const Result &page, const std::vector<Row> &rows);
+	void flush();
+
 	/* What print would write, for a download. */
 	std::string text(const Result &page, const std::vector<Row> &rows);
 
@@ -48,6 +52,9 @@ class RowPrinter
 	RowFormat format_;
 	Table table_;
 	bool has_begun_ = false;
+	std::vector<Result> gathered_pages_;
+	std::vector<Row> gathered_rows_;
+	std::chrono::steady_clock::time_point gathered_since_;
 };
 
 void print_rows(RowFormat format, const Result &result, std::vector<Column> columns = {});
