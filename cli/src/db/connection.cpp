@@ -86,6 +86,8 @@ connect(const ConnectionOptions &options)
 	add("keepalives_idle", "30");
 	add("keepalives_interval", "10");
 	add("keepalives_count", "3");
+	/* no keepalives are sent while a statement is unacknowledged */
+	add("tcp_user_timeout", "60000");
 	add_given("host", options.host);
 	add_given("port", options.port);
 	add_given("user", options.user);
