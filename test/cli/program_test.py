@@ -50,6 +50,16 @@ def closed_output(db):
 
 
 @test
+def sql_ascii(db):
+    """bytes that are not UTF-8 are blamed on the encoding of the database"""
+    db.sql("CREATE DATABASE unchecked ENCODING SQL_ASCII LOCALE 'C' TEMPLATE template0")
+    db.sql("CREATE EXTENSION queen; SELECT queen.enqueue('old', convert_from('\\x22fc22', 'SQL_ASCII')::jsonb)",
+           dbname="unchecked")
+    contains(db.error("ls", "old", "-d", "unchecked"), "0xfc", "SQL_ASCII")
+    db.sql("DROP DATABASE unchecked WITH (FORCE)")
+
+
+@test
 def connecting(db):
     """the database is named by an option, a URI, a connection string or a service"""
     db.sql("SELECT queen.create_queue('here', 'work')")

@@ -117,6 +117,20 @@ def restarts(db):
 
 
 @test
+def serializable(db):
+    """the worker uses READ COMMITTED whatever the default is, but leaves a pooler's sessions as they are"""
+    create(db)
+    db.sql(f"ALTER DATABASE {db.name} SET default_transaction_isolation = serializable")
+    with Worker(db, *BOTH, "--", "true") as worker:
+        worker.wait(lambda: is_waiting(db))
+        send(db, 1)
+        equal(worker.outcomes(2), DONE)
+        worker.stop()
+    with pooler() as (_, pooled):
+        contains(db.error("work", *BOTH, *pooled, "--", "true"), "ALTER ROLE")
+
+
+@test
 def long_outage(db):
     """work is ended when its lease cannot be extended, and a stop does not wait for the server"""
     create(db, lease=2, attempts=1000)

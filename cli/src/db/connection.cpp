@@ -171,6 +171,10 @@ Connection::throw_error(const Result &result)
 		error.detail = "This needs version 1.2 of the extension, and the database has " + version_ + ".";
 		error.hint = update_hint;
 	}
+	if (const char *encoding = PQparameterStatus(get(), "server_encoding");
+		error.sqlstate == "22021" && encoding != nullptr && std::strcmp(encoding, "SQL_ASCII") == 0)
+		error.hint =
+			"This program handles only UTF-8, and a database in SQL_ASCII can hold other bytes, which psql shows.";
 	throw Error(std::move(error));
 }
 

@@ -142,6 +142,15 @@ failing(const Task &task, const std::string &error)
 
 } // namespace
 
+void
+use_read_committed(Connection &connection)
+{
+	/* a pooler makes up the process id that it announces */
+	connection.run(Statement("SELECT set_config('default_transaction_isolation', 'read committed', false)"
+							 " WHERE pg_backend_pid() = ")
+					   .value(PQbackendPID(connection.get())));
+}
+
 QueueKind
 kind_of_queue(Connection &connection, const std::string &queue)
 {

@@ -17,6 +17,9 @@ enum class QueueKind
 	work,
 };
 
+/* Taking and waiting need it. Behind a pooler, where the setting would reach other clients, it does nothing. */
+void use_read_committed(Connection &connection);
+
 QueueKind kind_of_queue(Connection &connection, const std::string &queue);
 
 /* The queues that may have a message, as soon as there is one. */

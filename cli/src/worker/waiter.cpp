@@ -75,6 +75,8 @@ Waiter::serve()
 Waiter::News
 Waiter::wait()
 {
+	bool is_set_up = false;
+
 	try
 	{
 		if (!connection_)
@@ -82,13 +84,15 @@ Waiter::wait()
 			connection_ = std::make_unique<Connection>(options_);
 			connection_->cancel_descriptor = cancel_.get();
 			connection_->time_limit = 2 * longest_wait;
+			use_read_committed(*connection_);
 		}
+		is_set_up = true;
 		return {wait_for_messages(*connection_, queues_, group_, longest_wait)};
 	}
 	catch (const Error &error)
 	{
 		/* the role's statement_timeout is shorter than the wait */
-		if (error.sqlstate == "57014")
+		if (error.sqlstate == "57014" && is_set_up)
 			return {};
 		connection_.reset();
 		return {{}, error};

@@ -185,10 +185,11 @@ Worker::Worker(std::unique_ptr<Connection> connection, const WorkerOptions &opti
 void
 Worker::adopt(std::unique_ptr<Connection> connection)
 {
-	connection_ = std::move(connection);
 	/* a request to stop must not cancel a verdict */
-	connection_->cancel_descriptor = -1;
-	connection_->time_limit = statement_limit;
+	connection->cancel_descriptor = -1;
+	connection->time_limit = statement_limit;
+	use_read_committed(*connection);
+	connection_ = std::move(connection);
 }
 
 void
@@ -620,7 +621,17 @@ run_worker(std::unique_ptr<Connection> connection, const WorkerOptions &options)
 	getrlimit(RLIMIT_NOFILE, &files);
 	files.rlim_cur = files.rlim_max;
 	setrlimit(RLIMIT_NOFILE, &files);
-	Worker(std::move(connection), options).run();
+	try
+	{
+		Worker(std::move(connection), options).run();
+	}
+	catch (Error &error)
+	{
+		if (error.sqlstate == "25000")
+			error.hint =
+				"Behind a pooler, the worker's role needs ALTER ROLE … SET default_transaction_isolation = 'read committed'.";
+		throw;
+	}
 }
 
 } // namespace queen::cli
