@@ -76,14 +76,16 @@ test('the letters of a cause: pages, search, and actions for one or some', async
   await letter(3).getByRole('checkbox').check();
   await page.getByRole('button', { name: 'Discard selected' }).click();
   await confirm(page, '2 dead letters');
-  await page.getByLabel('Message contains').fill('{"n": 1}');
+  await page.getByLabel('Message contains').fill('1');
   await page.getByRole('button', { name: 'Search' }).click();
-  await page.waitForURL(/containing/);
+  await page.waitForURL(/search/);
+  await page.goto(await page.locator('.causes a').first().getAttribute('href'));
+  assert.equal(await page.getByLabel('Message contains').inputValue(), '1');
   await click(page, 'Discard all that match');
   await confirm(page, '1 dead letter');
   await page.getByText('No dead letter matches').waitFor();
   assert.equal(errors(t, 'mail').split('\n').length, 49);
-  await page.goto('/dead?queue=mail&containing={oops');
+  await page.goto('/dead?queue=mail&search={oops');
   assert.match(await page.locator('#causes .problem').innerText(), /json/);
 });
 

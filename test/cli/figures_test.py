@@ -83,6 +83,25 @@ def paused_group(db):
 
 
 @test
+def after_a_change(db):
+    """until the next collection, the pages say that their counts are from before the visitor's change"""
+    fill(db)
+    with restarted(db, "queen.collect_interval = '1h'"), Site(db) as site:
+        def marks():
+            return [("before your change" in words(visitor, target)) for target in ("/", "/queue?name=orders")]
+
+        visitor = site.visitor()
+        db.sql("SELECT queen.collect()")
+        contains(words(visitor, "/queues"), "orders log blocked")
+        equal(marks(), [False, False])
+        visitor.confirm(address("/action", do="skip", queue="orders", group="billing", partition="Default"))
+        equal(marks(), [True, True])
+        db.sql("SELECT queen.collect()")
+        equal(marks(), [False, False])
+        assert "blocked" not in words(visitor, "/queues")
+
+
+@test
 def some_queues(db):
     """an admin of one queue sees only that on the overview, and the counts of one that it consumes from"""
     fill(db)

@@ -33,8 +33,10 @@ async function follow(page, name) {
 
 test('a typed number finds a job and a message, and the job tells its story', async (t) => {
   shop(t);
-  const page = await t.open('/messages');
+  const page = await t.open('/queues?search=4712');
 
+  await follow(page, 'Search the messages');
+  assert.deepEqual(await contents(page), ['{"ref": "order-4712"}']);
   await page.getByLabel('Content or id').fill('4711');
   await page.keyboard.press('Enter');
   await page.waitForURL(/search=4711/);
@@ -43,6 +45,9 @@ test('a typed number finds a job and a message, and the job tells its story', as
   await shows(page, '#why', /dead letter after 2 attempts/);
   await shows(page, '.timeline', /Created.*Attempt 1 failed.*timeout.*Attempt 2 failed.*invalid address.*Dead/s);
   await shows(page, 'main', /"trace": "t-1"/);
+  await follow(page, 'Retry');
+  await succeed(page);
+  await shows(page, 'h1', /ready/);
 });
 
 test('tabs count and select, and so does each field', async (t) => {

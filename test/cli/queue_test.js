@@ -114,12 +114,15 @@ test('a log shows the lag of its groups, which are paused and charted one by one
   assert.equal((await rowsOf(page, '#groups')).length, 2);
 });
 
-test('a blocked partition shows its error, and skip takes that very message', async (t) => {
+test('a blocked partition shows its error and leads to its message, and skip takes that very message', async (t) => {
   t.sql(ORDERS);
   const page = await t.open('/queue?name=orders');
 
   assert.deepEqual((await rowsOf(page, '#blocked'))[0].slice(0, 6), ['customer-7', 'billing', '0', 'retry delay', 'no such product', '1']);
   assert.match(await link(page, '#blocked', 'Skip').getAttribute('href'), /&offset=0&/);
+  await page.goto(await link(page, '#blocked', 'customer-7').getAttribute('href'));
+  assert.match(await textOf(page, '#groups'), /billing retrying .*no such product/);
+  await page.goto('/queue?name=orders');
   await confirm(page, link(page, '#blocked', 'Skip'));
   assert.match(await textOf(page, '#blocked'), /No partition is blocked/);
 });

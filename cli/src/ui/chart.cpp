@@ -193,7 +193,8 @@ time_axis(const Chart &chart)
 	for (std::int64_t time = (chart.start + spacing - 1) / spacing * spacing; time < chart.start + span;
 		 time += spacing)
 		svg += fmt::format(R"(<text class="time" x="{:.1f}%" y="100%" dy="18" data-time="{}">{}</text>)",
-						   100.0 * static_cast<double>(time - chart.start + chart.step / 2) / static_cast<double>(span),
+						   100.0 * (static_cast<double>(time - chart.start) + 0.5 * static_cast<double>(chart.step)) /
+							   static_cast<double>(span),
 						   time, utc(time, "%H:%M UTC"));
 	return svg;
 }

@@ -9,6 +9,7 @@
 #include "output/units.h"
 #include "output/values.h"
 #include "ui/chart.h"
+#include "ui/sessions.h"
 
 namespace queen::cli::ui
 {
@@ -204,6 +205,12 @@ time_of(const Cell &time)
 	return time.is_null() ? Data() : Data{{"iso", iso_time(time.view())}, {"text", short_time(time.view())}};
 }
 
+bool
+is_outdated(const Request &request, const Cell &collected_at)
+{
+	return !collected_at.is_null() && epoch_of(collected_at.view()) < request.session->last_change;
+}
+
 Queues
 find_queues(Connection &db, const queries::QueueSelection &selection)
 {
@@ -249,6 +256,7 @@ queue_figures(Row queue)
 			{"kind", queue["kind"]},
 			{"is_log", is_log},
 			{"is_paused", queue["paused"].boolean()},
+			{"is_blocked", queue["blocked"].integer() > 0},
 			{"is_unattended", has_backlog && queue["consumers"].view() == "0"},
 			{"ready", in_state("ready", "ready")},
 			{"running", in_state(queue["running"].is_null() ? "in_flight" : "running", "running")},

@@ -27,6 +27,9 @@ std::string excerpt_of(Row row);
 /* For a time element: iso and text. */
 Data time_of(const Cell &time);
 
+/* Has the visitor changed something since these counts were collected? */
+bool is_outdated(const Request &request, const Cell &collected_at);
+
 struct Queues
 {
 	Result rows; /* with the columns of queen.list_queue_stats */

@@ -127,7 +127,7 @@ Request::action(const char *name, std::initializer_list<std::pair<const char *, 
 }
 
 Response
-Response::page(std::string name, std::string title, Data data)
+Response::page(std::string name, const std::string &title, Data data)
 {
 	Response response = {.template_name = std::move(name), .data = std::move(data)};
 

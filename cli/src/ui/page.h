@@ -79,7 +79,7 @@ struct Response
 	 *	navigation (label, url, path, current; none before a login), logout (where a form with the field csrf posts to;
 	 *	only after a login as a role), csrf, assets_version (for /assets/queen.css?v={{assets_version}}).
 	 */
-	static Response page(std::string name, std::string title, Data data);
+	static Response page(std::string name, const std::string &title, Data data);
 
 	static Response redirect(const Url &to);
 

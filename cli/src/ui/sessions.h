@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLI_UI_SESSIONS_H
 #define QUEEN_CLI_UI_SESSIONS_H
 
+#include <atomic>
 #include <map>
 
 #include "ui/pool.h"
@@ -36,6 +37,9 @@ struct Session
 	std::optional<unsigned> local_user;
 
 	const std::string csrf = new_secret();
+
+	/* When its last action was done, in seconds since the epoch. */
+	std::atomic<double> last_change = 0;
 
   private:
 	std::mutex mutex_;

@@ -176,6 +176,9 @@ act(Request &request)
 
 		const Outcome outcome = carry_out(request, name, parameters);
 
+		if (outcome.count > 0)
+			request.session->last_change =
+				std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count();
 		request.session->set_flash({outcome.sentence, !outcome.succeeded});
 		return Response::redirect(way_back(request.url));
 	}

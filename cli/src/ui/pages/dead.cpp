@@ -7,6 +7,7 @@
 #include "output/rows.h"
 #include "output/units.h"
 #include "queries/dead_letters.h"
+#include "queries/messages.h"
 #include "ui/figures.h"
 
 namespace queen::cli::ui
@@ -26,6 +27,9 @@ constexpr int letters_per_page = 50;
 /* Finding a letter's cause takes a few microseconds, and a page must not wait for millions. */
 constexpr int most_examined = 100000;
 
+/* The parameter "search" is that of the page of messages, and takes the place of these filters. */
+constexpr const char *content_filters[] = {"containing", "matching"};
+
 DeadSelection
 selection_of(const Request &request, const std::string &queue)
 {
@@ -34,6 +38,16 @@ selection_of(const Request &request, const std::string &queue)
 	for (const auto &[name, value] : request.url.parameters)
 		if (!value.empty())
 			given.try_emplace(name, value);
+	if (const OptionalText text = request.text("search"))
+	{
+		queries::MessageSelection search;
+
+		search.add_search(*text);
+		for (const char *name : content_filters)
+			given.erase(name);
+		given[search.containing ? "containing" : "matching"] =
+			search.containing ? *search.containing : *search.matching;
+	}
 	return {queue, given};
 }
 
@@ -45,13 +59,25 @@ with_selection(Url url, const DeadSelection &selection)
 	return url;
 }
 
+/* With the search as it was typed. */
+Url
+page_of(const Request &request, const DeadSelection &selection)
+{
+	Url url = with_selection(Url("/dead", {{"search", request.text("search")}}), selection);
+
+	if (request.text("search"))
+		for (const char *name : content_filters)
+			url = url.with(name, {});
+	return url;
+}
+
 /* The links to look at a selection, to retry it and to discard it. */
 void
 add_links(Data &data, const Request &request, const DeadSelection &selection)
 {
 	const OptionalText all = selection.filters.empty() ? OptionalText("yes") : std::nullopt;
 
-	data["url"] = with_selection(Url("/dead"), selection);
+	data["url"] = page_of(request, selection);
 	for (const auto &[field, action] : {std::pair("retry", "retry-dead"), std::pair("discard", "discard-dead")})
 		data[field] = request.is_read_only
 						  ? Data()
@@ -90,14 +116,14 @@ add_causes(Data &part, Request &request, const DeadSelection &selection, int max
 			narrower.filters["cause"] = cause["cause"].text();
 		add_links(row, request, narrower);
 		if (cause["cause"].is_null())
-			row["url"] = with_selection(Url("/dead"), selection).with("causes", "all");
+			row["url"] = page_of(request, selection).with("causes", "all");
 	}
 	is_partial |= request.db().is_before_1_2() && total == queries::most_listed_dead;
 	part["total"] = human_count(total) + (is_partial ? "+" : "");
 	part["has_causes"] = total > 0;
 	part["is_partial"] = is_partial;
 	part["count_all"] = max_examined < INT32_MAX && !request.db().is_before_1_2()
-							? Data(with_selection(Url("/dead"), selection).with("causes", "all"))
+							? Data(page_of(request, selection).with("causes", "all"))
 							: Data();
 	return total;
 }
@@ -157,13 +183,14 @@ show_queue(Request &request, const std::string &queue)
 				 {"back", Data::exact(request.url.target())},
 				 {"ndjson", with_selection(Url("/dead/download"), selection).with("format", "ndjson")},
 				 {"csv", with_selection(Url("/dead/download"), selection).with("format", "csv")}};
+	const Url here = page_of(request, selection);
 	bool has_letters = true;
 
 	add_links(data, request, selection);
-	for (const auto &[name, value] : selection.filters)
-		if (name == "error" || name == "containing")
+	for (const auto &[name, value] : here.parameters)
+		if (name == "error" || name == "search")
 			data["typed_" + name] = Data::exact(value);
-		else
+		else if (name != "queue")
 			data["filters"].add({{"name", name},
 								 {"value", value},
 								 {"exact", Data::exact(value)},

@@ -166,7 +166,8 @@ fill_job(Request &request, Data &data, const Row &job)
 {
 	const std::string_view state = job["state"].view();
 	const Explanation explanation = explain_job(job);
-	const bool can_run = state == "scheduled" || state == "retrying" || state == "dead";
+	const bool is_dead = state == "dead";
+	const bool can_run = state == "scheduled" || state == "retrying" || is_dead;
 	const bool can_change = can_run || state == "ready";
 	const auto action = [&](bool applies, const char *name, const OptionalText &delay = {}) {
 		return !applies
@@ -176,17 +177,18 @@ fill_job(Request &request, Data &data, const Row &job)
 	};
 
 	data["why"] = {{"question", can_change},
-				   {"tone", state == "dead"			 ? "error"
+				   {"tone", is_dead					 ? "error"
 							: explanation.is_trouble ? "warning"
 							: state == "completed"	 ? "ok"
 													 : "info"},
 				   {"sentence", explanation.why},
 				   {"advice", explanation.advice},
 				   {"remedy", remedy_of(request, explanation.remedy, job)}};
-	data["run"] = action(can_run, "run-job");
+	data["run"] = action(can_run, is_dead ? "retry-dead" : "run-job");
 	data["later"] = action(can_change, "run-job", "10 minutes");
 	data["correct"] = action(can_change, "correct");
-	data["cancel"] = action(can_change || state == "running", "cancel-job");
+	data["cancel"] = action(can_change || state == "running", is_dead ? "discard-dead" : "cancel-job");
+	data["is_letter"] = is_dead;
 	data["shown_result"] = json_of(job["result"]);
 	data["took"] = duration_of(job["duration"]);
 	fill_timeline(request.db(), data["timeline"], job);
@@ -248,9 +250,32 @@ fill_outside_log(const Request &request, Data &data, const Row &row)
 	data["is_letter"] = is_dead;
 }
 
+/* Of the message that blocks a partition, only the offset is known. */
+Response
+redirect_to_id(Request &request)
+{
+	const std::string queue = request.required("queue");
+	const std::string partition = request.required("partition");
+	const std::int64_t offset = request.integer("offset", 0, 0, INT64_MAX);
+	const Result found = run_with_right(request.db(), "consumer",
+										Statement("SELECT message_id FROM queen.peek(")
+											.value(queue)
+											.named("partition", partition)
+											.named("from_offset", offset)
+											.sql(", max_messages => 1) WHERE msg_offset = ")
+											.value(offset));
+
+	if (found.empty())
+		throw NotFound(fmt::format("partition \"{}\" has no message at offset {}", partition, offset));
+	return Response::redirect(request.url.with("offset", {}).with("id", found.value().text()));
+}
+
 Response
 show(Request &request)
 {
+	if (request.text("offset"))
+		return redirect_to_id(request);
+
 	const std::string id = request.required("id");
 	const std::optional<FoundMessage> found =
 		find_message(request.db(), request.text("queue"), id, request.text("partition"));

@@ -196,8 +196,9 @@ Search::add_row(Data &rows, const Row &row, Source source)
 	const std::string id = row["message_id"].text();
 	const std::string_view state = row["state"].view();
 	const bool is_job = source == Source::jobs;
-	const bool can_run = is_job && (state == "scheduled" || state == "retrying" || state == "dead");
-	const bool can_cancel = is_job && is_unfinished(state);
+	const bool is_dead = state == "dead";
+	const bool can_run = is_job && (state == "scheduled" || state == "retrying");
+	const bool can_cancel = is_job && is_unfinished(state) && !is_dead;
 	Data &item = rows.add({
 		{"url", Url("/message", {{"queue", queue}, {"id", id}, {"partition", row["partition"].optional()}})},
 		/* ids begin with their time, so their ends tell them apart */
@@ -205,7 +206,8 @@ Search::add_row(Data &rows, const Row &row, Source source)
 		{"queue_url", first_page().with("queue", queue)},
 		{"took", duration_of(row["duration"])},
 		{"tries", row["attempts"].integer() > 1 ? counted(row["attempts"].integer(), "attempt") : ""},
-		{"retry", source == Source::log_dead ? request_.action("retry-dead", {{"queue", queue}, {"id", id}}) : Data()},
+		{"retry", is_dead ? request_.action("retry-dead", {{"queue", queue}, {"id", id}}) : Data()},
+		{"discard", is_dead ? request_.action("discard-dead", {{"queue", queue}, {"id", id}}) : Data()},
 		{"run", can_run ? request_.action("run-job", {{"queue", queue}, {"id", id}}) : Data()},
 		{"cancel", can_cancel ? request_.action("cancel-job", {{"queue", queue}, {"id", id}}) : Data()},
 	});

@@ -45,6 +45,7 @@ add_statistics(Data &data, Request &request)
 		if (sum[0]["queues"].is_null())
 			return;
 		part["sum"] = totals_of(sum[0]);
+		data["is_outdated"] = is_outdated(request, sum[0]["collected_at"]);
 		if (sum[0]["unattended"].integer() == 0)
 			return;
 		data["unattended"]["count"] = count_of(sum[0]["unattended"]);

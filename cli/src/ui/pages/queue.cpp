@@ -194,7 +194,10 @@ QueuePage::add_blocked(Data &part)
 		const bool can_skip = row["reason"].view() == "retry delay" && !db_.is_before_1_2();
 
 		return {{"partition", partition},
-				{"url", Url("/messages", {{"queue", name_}, {"partition", partition}})},
+				{"url",
+				 can_skip ? Url("/message",
+								{{"queue", name_}, {"partition", partition}, {"offset", row["msg_offset"].optional()}})
+						  : Url("/messages", {{"queue", name_}, {"partition", partition}})},
 				{"group", group},
 				{"offset", row["msg_offset"]},
 				{"reason", row["reason"]},
@@ -295,6 +298,7 @@ QueuePage::data(const Period &period)
 	/* Such a name would be taken for an option. queen work cannot be given it, since its "--" begins the program. */
 	data["is_like_option"] = name_.starts_with('-');
 	data["word"] = (name_.starts_with('-') ? "-- " : "") + shell_word(name_);
+	data["is_outdated"] = is_outdated(request_, queue_["collected_at"]);
 	data["messages_url"] = messages;
 	data["completed_url"] = is_log_ ? messages : messages.with("state", "completed");
 	data["toggle"] = request_.action(queue_["paused"].boolean() ? "resume" : "pause", {{"queue", name_}});

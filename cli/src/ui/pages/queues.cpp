@@ -26,6 +26,7 @@ show(Request &request)
 	Data data = {
 		{"search", Data::exact(selection.search.value_or(""))},
 		{"order", request.text("order")},
+		{"in_messages", selection.search ? Data(Url("/messages", {{"search", selection.search}})) : Data()},
 		{"only_unattended", selection.unattended},
 		{"is_filtered", selection.search || selection.unattended || selection.after || selection.order_by != "name"},
 		{"create", request.action("create-queue")}};
