@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "output/shell.h"
 #include "output/units.h"
 #include "output/values.h"
 #include "ui/figures.h"
@@ -63,20 +64,6 @@ class QueuePage
 	const bool is_log_;
 	const bool has_statistics_;
 };
-
-/* As one word for a shell. */
-std::string
-shell_word(const std::string &text)
-{
-	std::string word = "'";
-
-	if (text.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/") ==
-		std::string::npos)
-		return text;
-	for (const char byte : text)
-		word += byte == '\'' ? "'\\''" : std::string(1, byte);
-	return word + "'";
-}
 
 /* A list is short unless the address has all=LIST. */
 int
@@ -295,9 +282,11 @@ QueuePage::data(const Period &period)
 	};
 	const Url messages("/messages", {{"queue", name_}});
 
-	/* Such a name would be taken for an option. queen work cannot be given it, since its "--" begins the program. */
-	data["is_like_option"] = name_.starts_with('-');
-	data["word"] = (name_.starts_with('-') ? "-- " : "") + shell_word(name_);
+	for (const char *command : {"tail", "send", "export"})
+		data["command"][command] = shell_command(command, {name_});
+	/* The "--" that guards such a name would begin the program. */
+	if (!name_.starts_with('-'))
+		data["command"]["work"] = shell_command("work", {name_});
 	data["is_outdated"] = is_outdated(request_, queue_["collected_at"]);
 	data["messages_url"] = messages;
 	data["completed_url"] = is_log_ ? messages : messages.with("state", "completed");
