@@ -102,6 +102,7 @@ def wrapped():
     fails(["--root results for the 3 objects", "--root links for the 1 object", "--root . "], "a.json", text)
     fails(["--root results", "--root . "], "a.json", json.dumps({"count": 3, "results": ROWS}))
     fails(["--root events"], "a.json", '{"events": []}')
+    fails(["--root data"], "-", '{"data": [], "total": 0}')
     fails(["expected a JSON object, but found 5"], "a.json", '{"events": [{"a": 1}, 5]}')
     equal(messages("a.json", text, "--root", "results"), ROWS)
     equal(messages("a.json", text + text, "--root", ".results"), ROWS + ROWS)
@@ -310,6 +311,8 @@ def unlike_names():
     for count in (1, 30):
         fails(["or in line 18 (day, text, sum)"], "a.csv", labels + "day;text;sum\n" + count * "1.5.2026;rent;7\n")
     fails(["line 2", "--header-line 2 if they are the column names"], "a.csv", "Report,May\nid,sum\n1,2\n3,4\n")
+    fails(["or in line 4 (sku, qty)"], "a.csv", "Customer,ACME\nDate,2026-01-02\n\nsku,qty\nA1,3\n")
+    fails(["line 1", "first column", "--header-line 1 if it is a name"], "a.csv", "name,\nAnn,vip\nBob,new\n")
     fails(["line 1", "3 cells", "names only 2"], "a.csv", '"a","b"\n"1",5,6\n"2",7,8\n', key="a")
     equal(messages("a.csv", ",name\n0,Ann\n1,Bob\n")[0], {"column 1": "0", "name": "Ann"})
     fails(["--header-line 1 or --header-line 2"], "a.csv", ",name\nx,Ann\ny,Bob\n")

@@ -97,6 +97,10 @@ def one_message(db):
         contains(db.queen("send", kind, "-m", "1", "--format", "table").stdout.decode(), f"sent 1 message to {kind}: ")
     db.queen("send", "work", "--input", "bytes", "--max-attempts", "2", input=bytes(2 << 20))
     equal(arrived(db, "work", "length(payload), headers")[-1], (2 << 20, {"queen_max_attempts": 2}))
+    with open("/dev/full", "w") as full, \
+            subprocess.Popen(["queen", "send", "log", "-m", "1"], stdout=full, stderr=subprocess.PIPE,
+                             env=db.environment, text=True) as process:
+        contains(process.stderr.read(), "No space left", "The messages were sent.")
     contains(db.error("send", "log", "-m", "hello"), "invalid JSON", "--input bytes")
     contains(db.error("send", "log", '{"a": 1}', status=2), "--message")
 
@@ -164,6 +168,8 @@ def mistyped(db):
         for _ in range(2):
             db.queen("send", kind, "--create", kind, "-m", '{"n": 1}', PGOPTIONS="-c queen.auto_create=off")
         equal(arrived(db, kind), [1, 1])
+        db.queen("send", "empty" + kind, "--create", kind)
+        equal(db.value("SELECT kind FROM queen.list_queues() WHERE queue = %s", "empty" + kind), kind)
     contains(db.error("send", "log", "--create", "work", "-m", "1"), "is a log queue")
 
 

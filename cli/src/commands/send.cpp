@@ -143,6 +143,7 @@ fit_to_queue(const Arguments &arguments, Connection &connection, Destination &to
 	if (arguments.has("create") && kind != wanted)
 		throw Error(fmt::format("queue \"{}\" exists, and is a {} queue", to.queue, kind));
 	to.is_work = kind == "work";
+	to.is_new = !found;
 	if (const char *option = first_given(arguments, to.is_work ? for_log_queues : for_work_queues))
 		throw UsageError(
 			fmt::format("option --{} cannot be used with \"{}\", which is a {} queue", option, to.queue, kind),

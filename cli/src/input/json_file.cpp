@@ -26,6 +26,9 @@ constexpr int end_of_input = -1;
 /* How much of the first object is held in memory to find out whether it is a message or has the messages. */
 constexpr size_t survey_most = 8 << 20;
 
+constexpr std::string_view usual_roots[] = {"data",		"events",  "features", "hits", "items",
+											"messages", "records", "results",  "rows", "value"};
+
 struct SyntaxError : Error
 {
 	explicit SyntaxError(const Error &error) : Error(error)
@@ -375,6 +378,13 @@ std::string
 JsonFile::find_root()
 {
 	const auto is_filled = [](const auto &array) { return array.second > 0; };
+	/* an answer without results must not become a message */
+	const auto may_be_root = [&](const auto &array) {
+		const std::string name = in_lower_case(array.first.substr(array.first.rfind('.') + 1));
+
+		return is_filled(array) ||
+			   std::find(std::begin(usual_roots), std::end(usual_roots), name) != std::end(usual_roots);
+	};
 	const auto is_alone = [&] {
 		while (reading_.options.is_in_a_hurry && trimmed(in_.window().substr(at_)).empty())
 		{
@@ -410,8 +420,8 @@ JsonFile::find_root()
 
 	const bool has_one_part = survey_.arrays.size() == 1 && survey_.others == 0;
 
-	if (!is_wrapped ||
-		((!has_one_part || !survey_.is_whole) && std::none_of(survey_.arrays.begin(), survey_.arrays.end(), is_filled)))
+	if (!is_wrapped || ((!has_one_part || !survey_.is_whole) &&
+						std::none_of(survey_.arrays.begin(), survey_.arrays.end(), may_be_root)))
 		return "";
 	if (!has_one_part || !is_filled(survey_.arrays[0]))
 		throw which_root();

@@ -195,6 +195,13 @@ is_over_only_numbers(const SampleRow &row, Rows below)
 	return false;
 }
 
+bool
+has_digits(const SampleRow &row)
+{
+	return std::any_of(row.cells.begin(), row.cells.end(),
+					   [](const std::string &cell) { return cell.find_first_of(digits) != std::string::npos; });
+}
+
 /* As ORD-17 and ORD-18 do. */
 bool
 differ_only_in_digits(std::string one, std::string other)
@@ -286,6 +293,11 @@ is_name_above(const Reading &reading, Rows rows, char separator)
 			throw which_line(reading, above, row);
 		return true;
 	}
+	if (above.cells.size() == 2 && usual_width(rows) == 2 && is_plain_name(above.cells[0]))
+		throw reading.in.error_at(
+			above.line, "is this a title, or the name of the first column: " + excerpt(above.cells[0]) + "?",
+			fmt::format("Say --header-line {} if it is a title, or --header-line {} if it is a name.",
+						is_data ? 0 : row.line, above.line));
 	/* a spreadsheet quotes only its own separator, which a single column does not show */
 	if (above.cells.size() == 1 && is_plain_name(above.cells[0]) &&
 		(usual_width(rows) == 2 || row.cells[1].starts_with(' ')))
@@ -312,7 +324,11 @@ find_names(const Reading &reading, Rows rows, char separator)
 		const SampleRow &other = rows[i];
 
 		/* the pairs of label and value above a bank statement may be many, and outnumber its rows */
-		if (other.filled < width || (other.filled <= row.width && (row.filled >= width || i > first + 10)))
+		const bool begins_table = other.line > rows[i - 1].line + 1 && other.cells != row.cells &&
+								  is_over_only_numbers(other, rows_below(rows, i)) && !has_digits(other);
+
+		if (other.filled < width ||
+			(other.filled <= row.width && ((row.filled >= width && !begins_table) || i > first + 10)))
 			continue;
 		if (has_field(other, reading.options) && !has_field(row, reading.options))
 			return other;
@@ -347,9 +363,6 @@ check_below_names(const Reading &reading, Rows rows)
 	const SampleRow &row = rows[1];
 	const Rows below = rows_below(rows, 1);
 	const size_t width = usual_width(rows);
-	const bool has_digits = std::any_of(row.cells.begin(), row.cells.end(), [](const std::string &cell) {
-		return cell.find_first_of(digits) != std::string::npos;
-	});
 
 	/* R leaves out the first name, so that all others would go to the wrong cells */
 	if (names.cells.size() < width)
@@ -360,7 +373,7 @@ check_below_names(const Reading &reading, Rows rows)
 			fmt::format("Add what is missing, or say --header-line {} if these are the names of the first columns.",
 						names.line));
 	if (is_like_units(row, below) ||
-		(below.size() > 1 && row.cells != names.cells && !has_digits && is_over_only_numbers(row, below)))
+		(below.size() > 1 && row.cells != names.cells && !has_digits(row) && is_over_only_numbers(row, below)))
 		throw reading.in.error_at(
 			row.line, "are these units or names, or is it the first message: " + listed(row.cells, 5) + "?",
 			fmt::format("Say --header-line {} if it is a message, or --header-line {} if they are the column names. "

@@ -24,6 +24,7 @@ struct Destination
 {
 	std::string queue;
 	bool is_work = false;
+	bool is_new = false;
 	bool needs_creating = false; /* the first message will not create it */
 	std::string route;			 /* for messages without one of their own */
 	OptionalText headers;		 /* as the server has printed them */

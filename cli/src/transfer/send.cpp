@@ -227,6 +227,8 @@ send_messages(Connection &connection, Stream &in, const SendPlan &plan)
 		commit();
 		if (sender.committed.accepted == 0 && skipped > 0)
 			throw all_were_bad(in);
+		if (sender.committed.accepted == 0 && plan.to.is_new)
+			sender.create_queue();
 	}
 	catch (Error &error)
 	{
@@ -253,7 +255,15 @@ send_messages(Connection &connection, Stream &in, const SendPlan &plan)
 		error.detail += (error.detail.empty() ? "" : " ") + outcome;
 		throw;
 	}
-	print_result(plan, sender.committed, skipped, resume_after);
+	try
+	{
+		print_result(plan, sender.committed, skipped, resume_after);
+	}
+	catch (Error &error)
+	{
+		error.detail = "The messages were sent.";
+		throw;
+	}
 }
 
 void

@@ -67,8 +67,18 @@ Sender::begin()
 {
 	transaction_.emplace(connection_);
 	if (to_.needs_creating)
-		connection_.run(
-			Statement("SELECT queen.create_queue(").value(to_.queue).sql(to_.is_work ? Sql(", 'work')") : Sql(")")));
+		create_queue();
+}
+
+void
+Sender::create_queue()
+{
+	/* a producer may declare a queue, but not call create_queue */
+	const bool may_declare = !to_.needs_creating && !connection_.is_before_1_2();
+
+	connection_.run(Statement(may_declare ? Sql("SELECT queen.declare_queue(") : Sql("SELECT queen.create_queue("))
+						.value(to_.queue)
+						.sql(to_.is_work ? Sql(", 'work')") : Sql(", 'log')")));
 }
 
 void

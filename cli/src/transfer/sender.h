@@ -29,6 +29,9 @@ class Sender
 	void add(Outgoing message, bool is_json);
 	void commit();
 
+	/* For a new queue that no message has created. */
+	void create_queue();
+
 	/* If it is set, a message that the server refuses is passed over. Otherwise its error is thrown. */
 	std::function<void(const Error &)> on_refused;
 
