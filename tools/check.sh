@@ -6,7 +6,7 @@
 #   --rest                 what developers and CI run besides: linters, a second compiler, sanitizers, fuzzing, second passes, the soak
 #   --all                  both
 #   SUITES="regress tap"   only these of: lint python javascript clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist
-#                          isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples examples_pooled monitoring soak
+#                          isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples docs_pooled examples_pooled monitoring soak
 #   WITHOUT="tidy soak"    all that the option selects, except these
 #   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t, where the number is enough; alone, it picks
 #                          the suites too. A name that selects no test is an error.
@@ -38,7 +38,7 @@
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
-known="lint python javascript clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples examples_pooled monitoring soak"
+known="lint python javascript clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples docs_pooled examples_pooled monitoring soak"
 quick="build unit regress isolation tap cli docs examples"
 case ${1:-} in
 	'') chosen=$quick ;;
@@ -68,12 +68,13 @@ about() {
 		tap) say "crashes, standbys, workers, dumps, updates, clients that die" ;;
 		tap_more) say "the same in more detail" ;;
 		tap_long) say "load, and what takes its time" ;;
-		cli) say "the commands of the program queen" ;;
-		cli_more) say "the same in more detail" ;;
+		cli) say "the program queen: sending, working, acting through its pages" ;;
+		cli_more) say "all its commands, with sanitizers" ;;
 		pages) say "the pages of queen ui, in Chromium" ;;
-		docs) say "the examples of the manual, directly and through a pooler" ;;
+		docs) say "the examples of the manual" ;;
 		examples) say "the workers of examples/, killed and disconnected" ;;
-		examples_pooled) say "the same through a pooler" ;;
+		docs_pooled) say "the examples of the manual, through a pooler" ;;
+		examples_pooled) say "the workers of examples/, through a pooler" ;;
 		monitoring) say "dashboard and alerts, asked of a real Prometheus" ;;
 		soak) say "random load with crashes, checked against a model" ;;
 	esac
@@ -100,7 +101,7 @@ first="082 080 040 042 021 045 014 060 034 035"
 # These are for developers: half of all TAP tests' time.
 long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082 111"
 # These would make "make check" too slow, but depend on the version of PostgreSQL.
-more="009 014 015 016 017 018 031 032 033 034 035 040 042 060 091 092 093 100 101 110 120 121 122 123 124 130 131 132 133 140 152 154 156 158 160 162 163 164 165 166"
+more="009 014 015 016 017 018 031 032 033 034 035 040 042 043 048 060 064 072 080 091 092 093 100 101 110 120 121 122 123 124 130 131 132 133 140 152 154 156 158 160 162 163 164 165 166 168"
 tap_files() { # SUITE
 	local f is n
 	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do
@@ -144,7 +145,7 @@ done
 sets=build skips=''
 case $suites in *lint* | *tidy* | *python* | *monitoring*) sets+=" lint" ;; esac
 case $suites in *unit* | *model* | *tap* | *cli* | *pages* | *monitoring*) sets+=" test" ;; esac
-case $suites in *clang* | *asan* | *tsan* | *fuzz*) sets+=" sanitizers" ;; esac
+case $suites in *clang* | *cli_more* | *pages* | *asan* | *tsan* | *fuzz*) sets+=" sanitizers" ;; esac
 case $suites in *docs* | *examples*) sets+=" docs" ;; esac
 case $suites in *pages*) sets+=" browser" ;; *javascript*) sets+=" npm" ;; esac
 case ${CI:+$suites} in *docs* | *examples*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
@@ -222,7 +223,7 @@ suite_lint() { tools/lint.sh; }
 suite_python() { tools/lint_python.sh; }
 suite_javascript() { tools/lint_javascript.sh; }
 suite_tidy() { tools/tidy.sh; }
-suite_clang() { CXX=clang++ mk -s "${unoptimized[@]}" && CXX=clang++ mk -s -C cli BUILD=../build/cli-clang CLI_CXXFLAGS=-O0 && say "ok clang++ builds"; }
+suite_clang() { CXX=clang++ mk -s "${unoptimized[@]}" && say "ok clang++ builds"; }
 suite_build() { mk -s && say "ok $(head -c 60 build/flags | cut -d' ' -f1) builds"; }
 suite_symbols() { tools/symbols.sh; }
 
@@ -298,16 +299,21 @@ suite_tap_more() { tap tap_more $(tap_files tap_more); }
 suite_tap_long() { tap tap_long $(tap_files tap_long); }
 
 cli() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" test/cli/run.sh "$@"; }
-# shellcheck disable=SC2046 # a list
-suite_cli() { cli $(names test/cli/*_test.py | sed '/_long_test$/d; s/_test$//'); }
-# shellcheck disable=SC2046
-suite_cli_more() { cli $(names test/cli/*_long_test.py | sed 's/_test$//'); }
-# shellcheck disable=SC2046
-suite_pages() { tools/need_pages.sh && cli $(names test/cli/*_test.js | sed 's/_test$//'); }
+# sanitized ENDING: all test files of that language. A finding ends the program with a status that no test expects.
+sanitized() {
+	export CLI_CXX=clang++ CLI_CXXFLAGS='-O0 -gline-tables-only -fsanitize=address,undefined -fno-sanitize-recover=all'
+	export ASAN_OPTIONS=exitcode=99 UBSAN_OPTIONS=exitcode=99
+	# shellcheck disable=SC2046 # a list
+	cli $(names test/cli/*_test."$1" | sed 's/_test$//')
+}
+suite_cli() { cli program send work ui_action; }
+suite_cli_more() { sanitized py; }
+suite_pages() { tools/need_pages.sh && sanitized js; }
 
 suite_docs() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/docs/run.sh; }
 
 suite_examples() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py; }
+suite_docs_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/docs/run.sh --pooled; }
 suite_examples_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py --pooled; }
 
 suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
@@ -322,7 +328,7 @@ sum() { awk '{ n += $1 } END { print n + 0 }'; }
 count() {
 	local log=$1 p f failed_tests
 	case $2 in
-		lint | python | javascript | symbols | tidy | build | clang | fuzz | cli | cli_more | pages | docs | examples | examples_pooled | monitoring | soak)
+		lint | python | javascript | symbols | tidy | build | clang | fuzz | cli | cli_more | pages | docs | examples | docs_pooled | examples_pooled | monitoring | soak)
 			p=$(grep '^ok ' "$log" | grep -vc ' # SKIP') f=$(grep -c '^not ok ' "$log")
 			;;
 		unit | model | asan | tsan)

@@ -15,7 +15,7 @@ mkdir -p "$passed"
 find "$passed" -type f -mtime +30 -delete
 core=$(CXX=clang++ WERROR='' mk -s print-core-compile) server=$(CXX=clang++ WERROR='' mk -s print-server-compile)
 libpq=$(pg --includedir)
-cli=$(CXX=clang++ WERROR='' mk -s -C cli BUILD=../build/cli-clang print-compile)
+cli=$(CXX=clang++ WERROR='' mk -s -C cli BUILD=../build/cli-tidy print-compile)
 tidy() {
 	local file=$1 flags=$server sum findings
 	case $file in src/core/*) flags=$core ;; cluster/*) flags+=" -idirafter $libpq" ;; cli/*) flags=$cli ;; esac
