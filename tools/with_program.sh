@@ -11,6 +11,6 @@ case ${CLI_CXXFLAGS:-} in
 	*sanitize*) folder+=-sanitized ;;
 esac
 [ -e "$TOP/$folder/queen" ] || say "Compiling the program queen …" >&2
-CXX=${CLI_CXX:-${CXX:-}} mk -s -C "$TOP/cli" "BUILD=../$folder" "CLI_CXXFLAGS=${CLI_CXXFLAGS:--O0 -D_GLIBCXX_ASSERTIONS}" >&2
+CXX=${CLI_CXX:-${CXX:-g++}} mk -s -C "$TOP/cli" "BUILD=../$folder" "CLI_CXXFLAGS=${CLI_CXXFLAGS:--O0 -D_GLIBCXX_ASSERTIONS}" >&2
 export QUEEN_PROGRAM=$TOP/$folder/queen PATH=$TOP/$folder:$PATH
 exec "$@"
