@@ -10,7 +10,7 @@ Call it in the select list, where it returns each line at once; in FROM, the ser
 CREATE FUNCTION queen.import_queue(queue text, lines text, append boolean DEFAULT false, new_ids boolean DEFAULT false)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_import_queue';
 COMMENT ON FUNCTION queen.import_queue(text, text, boolean, boolean) IS
-'Loads the lines of queen.export_queue into a queue, which it creates if necessary. The command "queen import" calls it. Pass any number of whole lines in each call, and make all calls in one transaction, with no savepoint between them. The call that gets the last line returns the number of lines of each type, and the others return null. If no call has returned the counts, the export is truncated: roll back.
+'Loads the lines of queen.export_queue into a queue, which it creates if necessary. The command "queen import" calls it. Pass any number of whole lines in each call, and make all calls in one transaction, with no savepoint between them. The call that gets the last line returns the number of lines of each type, and the others return null. Without the last line, the commit fails (22023).
 
 A queue that has content is refused (55000), unless "append" is true. With new_ids, or if the exported queue is another one of this database, jobs and timers get new ids.
 

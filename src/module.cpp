@@ -25,6 +25,7 @@
 #include "timer_store/timer_wakeup.h"
 #include "timers/counts.h"
 #include "timers/due.h"
+#include "transfer/import.h"
 #include "worker/events.h"
 #include "worker/launcher.h"
 #include "worker/registry.h"
@@ -67,6 +68,7 @@ _PG_init(void)
 	queen::keeper_presence_init();
 	queen::registry_init();
 	queen::transaction_init();
+	queen::transaction_join(queen::TransactionStage::import, &queen::import_participant);
 	queen::transaction_join(queen::TransactionStage::log_push, &queen::push_participant);
 	queen::transaction_join(queen::TransactionStage::log_cursors, &queen::cursor_changes_participant);
 	queen::transaction_join(queen::TransactionStage::failed_deliveries, &queen::failed_delivery_participant);

@@ -35,6 +35,7 @@ struct TransactionParticipant
 /* The participants, in the order in which they flush: one order for all keeps their locks from deadlocking. */
 enum class TransactionStage : int
 {
+	import, /* writes nothing */
 	log_push,
 	log_cursors,
 	failed_deliveries, /* before the stages that wake other sessions, so that those see the counts */

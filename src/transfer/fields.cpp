@@ -70,7 +70,7 @@ constexpr Field partition_fields[] = {
 constexpr Field message_fields[] = {
 	{"partition", message_line_partition, name, required},
 	{"msg_offset", message_line_offset, bigint, required, 0, most_offset},
-	{"message_id", message_line_id, uuid, required},
+	{"message_id", message_line_id, id, required},
 	{"enqueued_at", message_line_enqueued_at, time, required},
 	{"to_group_only", message_line_to_group_only, boolean},
 	{"headers", message_line_headers, object},
@@ -93,12 +93,12 @@ constexpr Field position_fields[] = {
 constexpr Field dedup_key_fields[] = {
 	{"partition", dedup_line_partition, name},
 	{"hash", dedup_line_hash, uuid, required},
-	{"message_id", dedup_line_message_id, uuid, required},
+	{"message_id", dedup_line_message_id, id, required},
 	{"enqueued_at", dedup_line_at, time, required},
 };
 
 constexpr Field job_fields[] = {
-	{"message_id", message_col_id, uuid, required},
+	{"message_id", message_col_id, id, required},
 	{"state", message_col_state, name, required},
 	{"priority", message_col_priority, priority, required},
 	{"attempts", message_col_attempts, smallint, required, 0, delivery_attempts_most},
@@ -114,12 +114,12 @@ constexpr Field job_fields[] = {
 };
 
 constexpr Field job_note_fields[] = {
-	{"message_id", note_line_message_id, uuid, required},
+	{"message_id", note_line_message_id, id, required},
 	{"note", note_line_note, name, required},
 };
 
 constexpr Field finished_job_fields[] = {
-	{"message_id", finished_col_message_id, uuid, required},
+	{"message_id", finished_col_message_id, id, required},
 	{"state", finished_col_state, name, required},
 	{"priority", finished_col_priority, priority, required},
 	{"attempts", finished_col_attempts, smallint, required, 0, delivery_attempts_most},
@@ -137,7 +137,7 @@ constexpr Field finished_job_fields[] = {
 };
 
 constexpr Field attempt_fields[] = {
-	{"message_id", attempt_col_message_id, uuid, required},
+	{"message_id", attempt_col_message_id, id, required},
 	{"serial", attempt_col_serial, bigint, required, 1, most_offset},
 	{"attempt", attempt_col_attempt, integer, required, 0, most_deliveries},
 	{"outcome", attempt_col_outcome, name, required},
@@ -151,7 +151,7 @@ constexpr Field attempt_fields[] = {
 
 constexpr Field timer_fields[] = {
 	{"timer_key", timer_col_key, name, required},
-	{"message_id", timer_col_message_id, uuid, required},
+	{"message_id", timer_col_message_id, id, required},
 	{"partition", timer_col_partition, name, required},
 	{"deliver_at", timer_col_deliver_at, far_time, required},
 	{"priority", timer_col_priority, priority},
@@ -175,9 +175,9 @@ constexpr Field cron_fields[] = {
 	{"options", rule_col_options, object},
 	{"anchor_at", rule_col_anchor_at, time, required},
 	{"next_at", rule_col_next_at, far_time},
-	{"next_message_id", cron_line_next_id, uuid},
+	{"next_message_id", cron_line_next_id, id},
 	{"last_at", rule_col_last_at, far_time},
-	{"last_message_id", rule_col_last_id, uuid},
+	{"last_message_id", rule_col_last_id, id},
 	{"ahead", rule_col_ahead, integer, optional, 0, most_ahead},
 	{"skipped", rule_col_skipped, bigint, optional, 0, most_offset},
 	{"last_skipped_at", rule_col_last_skipped_at, far_time},
@@ -189,7 +189,7 @@ constexpr Field cron_fields[] = {
 };
 
 constexpr Field dead_letter_fields[] = {
-	{"message_id", dead_col_message_id, uuid, required},
+	{"message_id", dead_col_message_id, id, required},
 	{"kind", dead_col_kind, name, required},
 	{"partition", dead_col_partition, name},
 	{"consumer_group", dead_col_consumer_group, name},

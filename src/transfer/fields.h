@@ -19,6 +19,7 @@ enum class FieldKind
 	json,
 	object,
 	uuid,
+	id,		  /* of a message: a uuid of version 7, since lookups refuse any other */
 	time,	  /* from 1970 to 9999, so that adding a duration cannot overflow */
 	far_time, /* any finite one, since a user has chosen it */
 	smallint,

@@ -234,6 +234,7 @@ begin(Import *in, const ImportArguments *arguments, const Line *line)
 		take_settings(&queue, line);
 	if (arguments->new_ids || is_copy(&queue, line))
 		state->id_shift = id_shift_of(&queue);
+	state->began = GetCurrentTimestamp();
 	state->queue_id = queue.queue_id;
 	state->log_id = queue.log_id;
 	queue_write_options(&queues, &queue);
@@ -375,7 +376,18 @@ flag_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 	return PG_GETARG_BOOL(argno);
 }
 
+void
+check_ended()
+{
+	if (current != nullptr && current->queue_id != 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("line %lld: the export ends without its last line", (long long) current->line_number),
+						errhint("Pass all lines in one transaction. The file may be truncated.")));
+}
+
 } // namespace
+
+const TransactionParticipant import_participant = {.flush = check_ended, .prepare = check_ended};
 
 QUEEN_FUNCTION(queen_import_queue)
 

@@ -7,6 +7,7 @@
 #include "core/segment.h"
 #include "log/catalog/partitions.h"
 #include "server/era_table.h"
+#include "server/xact.h"
 #include "transfer/lines.h"
 #include "workqueue/put.h"
 
@@ -32,7 +33,8 @@ struct ImportState
 	MemoryContextCallback on_end;
 	SubTransactionId sub;
 	int64 line_number;
-	int64 queue_id; /* 0 before the first line */
+	TimestampTz began; /* a later time of a log or a dead letter is stored as this one */
+	int64 queue_id;	   /* 0 before the first line */
 	int64 log_id;
 	bool adds;		 /* to a queue that has content, whose settings stay */
 	uint64 id_shift; /* 0: jobs and timers keep their ids */
@@ -70,6 +72,9 @@ struct Import
 	SnapshotData dirty;
 	IndexScan ids[id_table_count];
 };
+
+/* Refuses to commit an import that has not got its last line. */
+extern const TransactionParticipant import_participant;
 
 /* ---- import_log.cpp ---- */
 

@@ -190,7 +190,7 @@ import_group(Import *in, const Line *line)
 {
 	const QueueRow *queue = &in->queue;
 	const Name name = line->name(group_line_name);
-	const TimestampTz start_at = line->int8(group_line_start_at);
+	const TimestampTz start_at = Min(line->int8(group_line_start_at), in->state->began);
 	GroupRow group;
 	const bool is_new =
 		group_subscribe(&queue->tenant, queue->queue_id, name, line->has(group_line_start_at) ? &start_at : nullptr,
@@ -205,7 +205,7 @@ import_partition(Import *in, const Line *line)
 {
 	ImportedPartition *partition = &in->state->partition;
 	const LogStart start = {line->int8(partition_line_first_offset),
-							line->int8(partition_line_deleted_until, DT_NOBEGIN)};
+							Min(line->int8(partition_line_deleted_until, DT_NOBEGIN), in->state->began)};
 	PartitionRow row;
 
 	write_segment(in);
@@ -244,8 +244,11 @@ import_message(Import *in, const Line *line)
 					   psprintf("The partition goes on at %lld or later.", (long long) partition->next_offset));
 	if (at < partition->newest_at)
 		raise_bad_line("enqueued_at is before that of the previous message");
+	if (frame.addressed && !frame.has_headers)
+		raise_bad_line("to_group_only needs the header queen_redriven");
+	/* later pushes would inherit a time in the future, and pass it to the push feed, which all databases share */
 	if (partition->is_new)
-		add_frame(in, frame, offset, at);
+		add_frame(in, frame, offset, Min(at, in->state->began));
 	else
 		push_frame(in, frame, line->jsonb(message_line_headers));
 	partition->next_offset = offset + 1;

@@ -33,7 +33,6 @@ enum IdTable : int
 enum class Holder
 {
 	nobody,
-	this_import,
 	this_queue,
 	other_queue,
 };
@@ -103,7 +102,7 @@ holder_of(Import *in, IdTable table)
 		is_own = table == ids_of_jobs ? slot_int8(slot, message_col_log_id) == own->log_id
 									  : slot_int8(slot, finished_col_queue_id) == own->queue_id;
 	if (is_own)
-		return row_is_own(slot) ? Holder::this_import : Holder::this_queue;
+		return Holder::this_queue;
 	if (table == ids_of_timers || !is_committed)
 		return Holder::other_queue;
 	if (table == ids_of_letters)
@@ -124,12 +123,9 @@ holder_of(Import *in, IdTable table)
 	return Holder::nobody;
 }
 
-/*
- * Timers and dead letters become jobs with their ids, so an id must be unique among all of these, in all queues. Only
- * a letter may have the id of a job that has also finished, because it was cancelled while it failed.
- */
+/* Timers and dead letters become jobs with their ids, so an id must be unique among all of these, in all queues. */
 void
-claim_id(Import *in, const core::Uuid &id, bool is_letter = false)
+claim_id(Import *in, const core::Uuid &id)
 {
 	for (IdTable table : {ids_of_jobs, ids_of_timers, ids_of_finished, ids_of_letters})
 		for (index_scan_start(&in->ids[table], {&id}); index_scan_next(&in->ids[table]);)
@@ -140,8 +136,7 @@ claim_id(Import *in, const core::Uuid &id, bool is_letter = false)
 				ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
 								errmsg("id %s is in use in another queue of this database", uuid_text(id)),
 								errhint("Import with the option new_ids.")));
-			if (holder == Holder::this_queue ||
-				(holder == Holder::this_import && !(is_letter && table >= ids_of_finished)))
+			if (holder == Holder::this_queue)
 				raise_already_there(in, id);
 		}
 }
@@ -400,10 +395,12 @@ import_dead_letter(Import *in, Line *line)
 	if (has_group)
 		check_letter_absent(in, line);
 	else
-		claim_id(in, take_timer_id(in, line, dead_col_message_id, dead_col_timer_key), true);
+		claim_id(in, take_timer_id(in, line, dead_col_message_id, dead_col_timer_key));
 	if (has_group && partition_find(&in->partitions, in->queue.log_id, line->name(dead_col_partition), &partition))
 		line->set(dead_col_partition_id, Int64GetDatum(partition.partition_id));
 	line->set(dead_col_dead_id, Int64GetDatum(next_id(Sequence::dead_ids)));
+	/* the expiry of letters stops at the first that is too young */
+	line->set(dead_col_dead_at, TimestampTzGetDatum(Min(line->int8(dead_col_dead_at), in->state->began)));
 	line->set(dead_col_tenant, UUIDPGetDatum(&in->queue.tenant));
 	line->set(dead_col_queue_id, Int64GetDatum(in->queue.queue_id));
 	line->set(dead_col_queue, CStringGetTextDatum(in->queue.name));

@@ -9,10 +9,12 @@
 #include <algorithm>
 #include <string_view>
 
+#include "core/uuid7.h"
 #include "message/arguments.h"
 #include "queue/priorities.h"
 #include "server/json.h"
 #include "server/json_fields.h"
+#include "server/uuids.h"
 #include "transfer/fields.h"
 
 namespace queen
@@ -175,6 +177,16 @@ typed_from(Text value, PGFunction input)
 }
 
 Datum
+id_from(Text value)
+{
+	const Datum id = typed_from(value, uuid_in);
+
+	if (!core::uuid7_is_one(uuid_from_datum(id)))
+		raise_not(value, "a UUID of version 7");
+	return id;
+}
+
+Datum
 time_from(Text value, TimestampTz least, TimestampTz end)
 {
 	const Datum at = typed_from(value, timestamptz_in);
@@ -240,6 +252,8 @@ datum_from(Text value, const Field &field)
 									   CStringGetTextDatum("base64"));
 		case FieldKind::uuid:
 			return typed_from(value, uuid_in);
+		case FieldKind::id:
+			return id_from(value);
 		case FieldKind::time:
 			return time_from(value, year_1970, year_10000);
 		case FieldKind::far_time:

@@ -128,6 +128,7 @@ append_value(StringInfo out, FieldKind kind, Datum value)
 			append_base64(out, DatumGetByteaPP(value));
 			return appendStringInfoChar(out, '"');
 		case FieldKind::uuid:
+		case FieldKind::id:
 			return append_quoted(out, uuid_text(DatumGetUUIDP(value)));
 		case FieldKind::time:
 		case FieldKind::far_time:

@@ -97,12 +97,14 @@ end_cancelled_letter(const QueueRow *queue, const core::Uuid &id, Snapshot snaps
 	bool gone = true;
 
 	index_scan_open(&scan, Table::dead_letters, {dead_col_message_id + 1}, RowExclusiveLock, snapshot, false);
-	if (index_scan_first(&scan, {&id}) && slot_int8(scan.slot, dead_col_queue_id) == queue->queue_id)
-	{
-		gone = delete_row_unless_locked(scan.table, &scan.slot->tts_tid, snapshot);
-		if (gone)
-			history_add_letter(queue, scan.slot, "cancelled");
-	}
+	/* after an import, letters of other queues may have the same id */
+	for (index_scan_start(&scan, {&id}); gone && index_scan_next(&scan);)
+		if (slot_int8(scan.slot, dead_col_queue_id) == queue->queue_id)
+		{
+			gone = delete_row_unless_locked(scan.table, &scan.slot->tts_tid, snapshot);
+			if (gone)
+				history_add_letter(queue, scan.slot, "cancelled");
+		}
 	index_scan_close(&scan);
 	return gone;
 }

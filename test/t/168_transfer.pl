@@ -5,6 +5,7 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use JSON::PP;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
@@ -42,9 +43,66 @@ is(state_of("BEGIN; @{[part('b', 'log', 1, 4)]}; SAVEPOINT s; @{[part('b', 'log'
 is(state_of("BEGIN; @{[part('b', 'log', 1, 4)]}; @{[part('a', 'log', 5, 9)]}"), '55000', 'nor under another name');
 is(state_of("BEGIN; @{[part('b', 'log', 1, 4)]}; SELECT queen.$_('b'); @{[part('b', 'log', 5, 9)]}"), '55000', "nor after $_")
 	for qw(drop_queue purge_queue);
+is(state_of(part('b', 'log', 1, 7)) . sql(q{SELECT count(*) FROM queen.queues WHERE name = 'b'}), '220230', 'it cannot be committed without its last line');
+is(state_of("BEGIN; SAVEPOINT s; @{[part('b', 'work', 1, 2)]}; RELEASE s; COMMIT"), '22023', '... even after a savepoint has been released');
 sql("BEGIN; @{[part('b', 'log', 1, 4)]}; SELECT queen.push('b', '4'); @{[part('b', 'log', 5, 9)]}; COMMIT");
 is(sql(content('b')), '1 2 3 4', 'a push of the same transaction follows the imported messages');
 is(state_of("SELECT queen.import_queue('c', NULL)"), '22004', 'null lines are refused');
+
+# files that were edited
+my $id = '01000000-0000-7000-8000-000000000000';
+my $past = '2020-01-01T00:00Z';
+my $future = '9999-01-01T00:00Z';
+
+# Lines are hashes of fields; the first and the last line are added.
+sub import_of
+{
+	my ($queue, $kind, @lines) = @_;
+	my %counts;
+
+	$counts{ $_->{type} }++ for @lines;
+	my $first = { type => 'queue', format => 'queen-export', version => 1, export_id => sql('SELECT gen_random_uuid()'), queue => $queue, kind => $kind };
+	my $text = join("\n", map { encode_json($_) } $first, @lines, { type => 'end', counts => \%counts });
+	return "SELECT queen.import_queue('$queue', '$text', append => true)";
+}
+
+sub partition { return { type => 'partition', partition => 'Default', @_ } }
+sub message { return { type => 'message', partition => 'Default', msg_offset => 0, message_id => $id, enqueued_at => $past, message => 1, @_ } }
+
+sub letter
+{
+	return { type => 'dead_letter', kind => 'log', partition => 'Default', consumer_group => 'g', msg_offset => 0, message_id => $id, attempts => 1,
+		enqueued_at => $past, dead_at => $past, message => 1, @_ };
+}
+
+is(state_of(import_of('b', 'log', partition(), message(to_group_only => \1))), '22023', 'a message for one group must name it');
+sql(import_of('nobody', 'log', partition(), message(to_group_only => \1, headers => { queen_redriven => ['g'] })));
+is(sql(q{SELECT count(*) FROM queen.pop('nobody', 'g')}), '0', '... or no group gets it');
+my $finished = { type => 'finished_job', message_id => $id, state => 'completed', priority => 'low', attempts => 1, enqueued_at => $past, finished_at => $past, message => 1 };
+is(state_of(import_of('twice', 'work', $finished, letter(kind => 'work', consumer_group => undef, msg_offset => undef))), '23505', 'a finished job is no dead letter');
+is(state_of(import_of('b', 'log', partition(), message(message_id => $id =~ s/-7/-4/r))), '22023', 'an id must be one that lookups accept');
+sql(import_of('ahead', 'log', { type => 'group', consumer_group => 'g', start_at => $future }, partition(), message(enqueued_at => $future),
+	partition(partition => 'empty', deleted_until => $future), letter(dead_at => $future)));
+sql(q{SELECT queen.push('ahead', '2'), queen.push('ahead', '3', 'empty')});
+is(sql(q{SELECT count(*) FROM queen.export_queue('ahead') line WHERE line ~ '"9999-'}), '0', 'times in the future do not get into a log or its dead letters');
+sql(import_of('gap', 'log', partition(), message(), message(msg_offset => 1 << 61, message => 2), message(msg_offset => 1 << 62, message => 3)));
+is( sql(q{SELECT string_agg(message::text, ' ') FROM queen.pop('gap', 'g', 9, auto_ack => true); SELECT sum(lag) FROM queen.list_groups('gap')}),
+	"1 2 3\n0", 'a pop passes any gap');
+
+my $job = sql(q{SELECT queen.enqueue('cancelled', '1')});
+sql(import_of('shadow', 'log', letter(message_id => $job, dead_at => $future)));
+sql(q{SELECT queen.fail(message_id, receipt) FROM queen.dequeue('cancelled')});
+sql(import_of('cancelled', 'work', { type => 'job_note', message_id => $job, note => 'cancelled' }) . '; CALL queen.maintain()');
+is(sql("SELECT string_agg(queue, ' ') FROM queen.dead_letters WHERE message_id = '$job'"), 'shadow', "another queue's letter does not hide that of a cancelled job");
+
+# every type of line, for the server with assertions
+foreach my $kind (qw(log work))
+{
+	my $text = slurp_file("$FindBin::RealBin/../cli/exports/version_1_$kind.ndjson");
+
+	sql("SELECT queen.import_queue('all_$kind', \$lines\$$text\$lines\$)");
+	is(sql("SELECT count(*) FROM queen.export_queue('all_$kind')"), $text =~ tr/\n//, "all lines of a $kind queue come back");
+}
 
 # other sessions
 sql(q{SELECT queen.subscribe('c', 'g'); SELECT queen.pop('c', 'g')});

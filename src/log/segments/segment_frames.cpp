@@ -161,7 +161,7 @@ segment_count_messages(const LogReader *reader, int64 from, int64 to)
 	return count;
 }
 
-/* Is a group in headers -> "queen_redriven" -> "consumer_groups"? */
+/* Is a group in headers -> "queen_redriven" -> "consumer_groups"? An import may have put anything there. */
 static bool
 headers_list_group(core::ByteView headers, const char *consumer_group)
 {
@@ -176,7 +176,7 @@ headers_list_group(core::ByteView headers, const char *consumer_group)
 	group.val.string.val = const_cast<char *>(consumer_group);
 	group.val.string.len = (int) strlen(consumer_group);
 	return getKeyJsonValueFromContainer(&copy->root, "queen_redriven", 14, &redriven) != nullptr &&
-		   redriven.type == jbvBinary &&
+		   redriven.type == jbvBinary && JsonContainerIsObject(redriven.val.binary.data) &&
 		   getKeyJsonValueFromContainer(redriven.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&
 		   groups.type == jbvBinary &&
 		   findJsonbValueFromContainer(groups.val.binary.data, JB_FARRAY, &group) != nullptr;
