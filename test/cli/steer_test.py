@@ -122,6 +122,7 @@ def nothing_by_accident(db):
                   ["dead", "mail", "--discard", "--before", ""], ["dead", "mail", "1", "--discard", "--error", "x"],
                   ["dead", "mail", "--retry"], ["dead", "mail", "--retry", "--discard", "--all"],
                   ["dead", "mail", "--retry", "--all", "--message", "1"], ["configure", "mail", "dead_retention="],
+                  ["configure", "mail", "dead_retention=7"],
                   ["cancel", "mail", "--state", "", "--state", "dead"], ["cancel", "mail", "--containing", "{ }"],
                   ["dead", "mail", "--discard", "--error", " "], ["dead", "mail", "--discard", "--headers", "{}"],
                   ["dead", "mail", "--discard", "--before", "30"], ["dead", "mail", "--discard", "--before", "d"]):
@@ -355,7 +356,7 @@ def configure(db):
     contains(db.error("configure", "mail", "max_in_flight=1", "colour=red"), "colour")
     equal(options()["max_in_flight"], 20)
     db.queen("configure", "mail", "max_in_flight=default", "keep_finished=2d", "dead_retention=off")
-    for deleting in ("keep_finished=7", "keep_finished=off", "keep_finished=default", "dead_retention=1 year"):
+    for deleting in ("keep_finished=7s", "keep_finished=off", "keep_finished=default", "dead_retention=1 year"):
         contains(db.error("configure", "mail", deleting, status=2), "will be deleted")
     db.error("configure", "mail", "--create", "work", "keep_finished=1h", status=2)
     equal((options()["max_in_flight"], options()["keep_finished"]), ("off", "2 days"))

@@ -31,6 +31,10 @@ json_of_value(const std::string &value)
 void
 add_option(std::string &object, const std::string &name, const std::string &value)
 {
+	/* the server would read "retention=7" as seconds, and delete nearly everything */
+	if ((name.ends_with("retention") || name == "group_expiry" || name == "keep_finished" || name == "message_ttl") &&
+		value != "0" && value.find_first_not_of("0123456789. ") == std::string::npos)
+		throw UsageError("invalid value " + in_quotes(value) + " for " + name, "Add a unit, as in 12h or 7d.");
 	object = object.empty() ? "{" : object.substr(0, object.size() - 1) + ", ";
 	append_json_string(object, name);
 	object += ": " + json_of_value(value) + "}";
