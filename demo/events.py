@@ -13,6 +13,8 @@ NO_KEY = "(none)"
 # the variables of make, and the options of queen send that they stand for
 OPTIONS = {"KEY": "--key-from", "ENCODING": "--encoding", "SEPARATOR": "--separator", "HEADER": "--header-line",
            "EVENTS": "--root"}
+FOR_TABLES = {"SEPARATOR", "HEADER"}
+ICONV_NAMES = {"mac-roman": "macintosh", "mac-latin2": "mac-centraleurope", "mac-iceland": "mac-is"}
 
 
 class InputError(Exception):
@@ -123,8 +125,13 @@ def file_source(path: str) -> Source:
         options.append("--input=lines")
         del given["SEPARATOR"]
     try:
-        given["ENCODING"] = codecs.lookup(given["ENCODING"]).name  # Python has more aliases than iconv
+        encoding = codecs.lookup(given["ENCODING"]).name  # Python has more aliases than iconv
+        given["ENCODING"] = ICONV_NAMES.get(encoding, encoding)
     except LookupError:
         pass
+    if "EVENTS" in given and given.keys() & FOR_TABLES:  # the program refuses what does not apply to the file
+        as_json = [f"{OPTIONS[name]}={given[name]}" for name in given.keys() & {"ENCODING", "EVENTS"}]
+        trial = subprocess.run(dry_run(path, as_json), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        given = {name: given[name] for name in given.keys() - (FOR_TABLES if trial.returncode == 0 else {"EVENTS"})}
     options += [f"{OPTIONS[name]}={value}" for name, value in given.items()]
     return Source([path], options + likely_answers(path, options), given.get("KEY", ""))

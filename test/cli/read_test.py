@@ -483,7 +483,10 @@ def demo():
     equal(read("a.json", '{"n": 1, "d": [{"k": 7.0}]}', EVENTS="d", KEY="k"), [("7", {"k": 7.0}, None)])
     contains(read("a.csv", "17,Ann\n18,Bob\n"), "HEADER=1 if", "HEADER=0 if")
     contains(read("a.log", GOOD + "x\n"), "line 2")
-    contains(read("a.json", GOOD, HEADER="1", EVENTS="."), "HEADER and EVENTS cannot")
+    equal(read("a.json", '{"d": [{"k": 7}]}', HEADER="1", EVENTS="d"), [("(none)", {"k": 7}, None)])
+    equal(read("a.csv", "k,n\n7,8\n", HEADER="1", EVENTS="d"), [("(none)", {"k": "7", "n": "8"}, None)])
+    equal(read("a.csv", "k,n\né,8\n", ENCODING="mac_latin2"),
+          [("(none)", {"k": "é".encode().decode("mac_latin2"), "n": "8"}, None)])
 
 
 @test

@@ -64,7 +64,7 @@ struct Outcome
 
 /* Only reads. It gives up counting after the time of patience. */
 Preview preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
-					   std::chrono::milliseconds patience = std::chrono::seconds(2));
+					   std::chrono::milliseconds patience);
 
 Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters);
 

@@ -136,7 +136,7 @@ ExitStatus
 run(const Arguments &arguments)
 {
 	const bool is_json =
-		arguments.has("format") ? arguments.choice("format", {"text", "ndjson"}) == "ndjson" : !output_is_terminal();
+		arguments.has("format") ? arguments.choice("format", {"table", "ndjson"}) == "ndjson" : !output_is_terminal();
 	WorkerOptions options = {
 		.group = arguments.text("group"),
 		.concurrency = static_cast<size_t>(arguments.integer("concurrency", 1, 1, 10000)),
@@ -187,16 +187,16 @@ const CommandEntry entry({
 		{
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
-			{"timeout", 0, "TIME",
+			{"timeout", 0, "DURATION",
 			 "fail a message after so long; 0 means never (default: never for a program, 1min for a URL)"},
-			{"stop-timeout", 0, "TIME",
+			{"stop-timeout", 0, "DURATION",
 			 "when stopping, end the work after so long and give its messages back (default: 25s)"},
 			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
 			{"max-messages", 'n', "N", "stop after N attempts, successful or not; a message given back is none"},
 			{"url", 0, "URL", "post the messages to this URL"},
 			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
 			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},
-			{"format", 0, "FORMAT", "text or ndjson; by default text on a terminal, and ndjson elsewhere"},
+			{"format", 0, "FORMAT", "table or ndjson; by default a table on a terminal, and ndjson elsewhere"},
 		},
 	.examples =
 		{

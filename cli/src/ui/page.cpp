@@ -100,6 +100,12 @@ Request::db()
 	return *connection_;
 }
 
+std::chrono::milliseconds
+Request::patience()
+{
+	return db().time_limit.count() > 0 ? db().time_limit / 5 : std::chrono::hours(1);
+}
+
 bool
 Request::part(Data &data, const std::function<void(Data &)> &fill)
 {

@@ -50,6 +50,9 @@ class Request
 	/* The visitor's connection until the response is sent. Its statements have a time limit, and no transaction. */
 	Connection &db();
 
+	/* For what a page can do without, such as a count or the rest of a search: a fifth of the time limit. */
+	std::chrono::milliseconds patience();
+
 	/*
 	 * Fill one part of a page. If that throws an Error other than for the connection, the part has only the field
 	 * "problem" (which {{>problem}} shows), and the result is false.

@@ -106,9 +106,10 @@ confirmation_after(Request &request, const Url &form, const Error &error)
 	Preview preview;
 	Data ignored;
 
-	if (!request.part(ignored, [&](Data &) { preview = preview_action(request.db(), name, typed); }))
+	if (!request.part(ignored,
+					  [&](Data &) { preview = preview_action(request.db(), name, typed, request.patience()); }))
 	{
-		preview = preview_action(request.db(), name, parameters_of(request.url.parameters));
+		preview = preview_action(request.db(), name, parameters_of(request.url.parameters), request.patience());
 		preview.statement = Statement();
 		for (ActionInput &input : preview.inputs)
 			if (typed.contains(input.name))
@@ -155,8 +156,8 @@ carry_out(Request &request, const std::string &name, const ActionParameters &par
 Response
 show(Request &request)
 {
-	return confirmation(request,
-						preview_action(request.db(), request.required("do"), parameters_of(request.url.parameters)));
+	return confirmation(request, preview_action(request.db(), request.required("do"),
+												parameters_of(request.url.parameters), request.patience()));
 }
 
 Response
@@ -172,7 +173,7 @@ act(Request &request)
 	try
 	{
 		if (form.find("preview"))
-			return confirmation(request, preview_action(request.db(), name, parameters));
+			return confirmation(request, preview_action(request.db(), name, parameters, request.patience()));
 
 		const Outcome outcome = carry_out(request, name, parameters);
 

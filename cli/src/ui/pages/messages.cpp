@@ -15,7 +15,6 @@ namespace
 {
 
 using namespace queries;
-using namespace std::chrono_literals;
 using Time = std::chrono::steady_clock;
 
 constexpr int page_rows = 50;
@@ -23,12 +22,10 @@ constexpr int page_rows = 50;
 /* Among all queues, one with many matches must not hide the others. */
 constexpr int rows_per_part = 5;
 
-/* A search that takes longer shows what it has, and a link to go on. */
-constexpr auto search_time = 2s;
+/* A search that takes too long shows what it has, and a link to go on. */
 constexpr int examined_per_call = 100'000;
 
 /* The tabs get exact counts only if that is cheap. */
-constexpr auto count_time = 500ms;
 constexpr std::int64_t few_messages = 20'000;
 constexpr size_t few_queues = 100;
 
@@ -97,6 +94,7 @@ Search::first_page() const
 Counts
 Search::exact_counts()
 {
+	const std::chrono::milliseconds count_time = request_.patience() / 4;
 	const std::chrono::milliseconds usual_limit = std::exchange(db_.time_limit, count_time);
 	const std::shared_ptr<void> restore(nullptr, [&](void *) { db_.time_limit = usual_limit; });
 	const Time::time_point deadline = Time::now() + count_time;
@@ -286,7 +284,7 @@ Search::read_all_queues(Data &data)
 void
 Search::fill_rows(Data &data)
 {
-	deadline_ = Time::now() + search_time;
+	deadline_ = Time::now() + request_.patience();
 	if (queue_)
 		read_one_queue(data);
 	else
