@@ -133,9 +133,11 @@ def paging(db):
     equal(len({row["partition"] for row in db.rows("ls", "log", "--partitions")}), 1400)
     equal([len(db.rows("ls", *arguments, "-n", "1001")) for arguments in (["jobs"], ["log", "--partitions"])],
           [1001, 1001])
-    lines = on_terminal(db, "ls", "jobs").splitlines()
-    equal((len(lines), lines[-1]), (102, "Only the first 100 are shown; --limit or --all shows more."))
-    equal(len(on_terminal(db, "ls", "jobs", "--all").splitlines()), 1401)
+    # a table repeats its head when a column widens, as that of the age may
+    shown = on_terminal(db, "ls", "jobs")
+    equal(shown.count(" ready "), 100)
+    equal(shown.splitlines()[-1], "Only the first 100 are shown; --limit or --all shows more.")
+    equal(on_terminal(db, "ls", "jobs", "--all").count(" ready "), 1400)
     assert "Only" not in on_terminal(db, "ls", "jobs", "--matching", "$ <= 100")
     done = subprocess.run("queen ls jobs | head -1; exit ${PIPESTATUS[0]}", shell=True, executable="bash",
                           env=db.environment, capture_output=True)
