@@ -42,10 +42,10 @@ else
 fi
 
 install_into() { mk -s "$@" install "DESTDIR=$dir" >/dev/null; }
+exec {lock}<"$TOP/Makefile" && flock "$lock" # this builds, and tests start several servers at once
 install_into -C "$TOP" install-for-tests
 module=$TOP/test/modules/queen_test
 if [ -f "$module/Makefile" ]; then
-	exec {lock}<"$module/Makefile" && flock "$lock" # tests start several servers at once
 	mk -s -C "$module" clean >/dev/null # small, and nothing there knows which compiler and server it was built for
 	cc=$(pg --cc)
 	if command -v "${cc%% *}" >/dev/null; then cc=; fi # a server from elsewhere names a compiler that is not here, and its options

@@ -151,8 +151,8 @@ def too_large(db):
                                 (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: -1\r\n\r\n", 411),
                                 (f"POST {PAUSE} HTTP/1.1\r\n{head}Transfer-Encoding: chunked\r\n\r\n", 411),
                                 (f"GET /?{'a' * 9000} HTTP/1.1\r\n{head}\r\n", 414),
-                                (f"GET /?{'a' * 100000}", 414),
-                                (f"GET / HTTP/1.1\r\n{head}" + "A: b\r\n" * 10000 + "\r\n", 400)):
+                                (f"GET /?{'a' * 100000}", 431),
+                                (f"GET / HTTP/1.1\r\n{head}" + "A: b\r\n" * 10000 + "\r\n", 431)):
             answer = raw(site, request.encode())
             equal((answer.status, answer.text != ""), (status, True))
         form = visitor.form(PAUSE)

@@ -51,6 +51,11 @@ const httplib::Headers safety_headers = {
 	{"X-Frame-Options", "DENY"},
 };
 
+/* Some versions of the library would close the connection without a word. */
+constexpr std::string_view head_refusal = "HTTP/1.1 431 Request Header Fields Too Large\r\n"
+										  "Connection: close\r\nContent-Type: text/plain\r\n\r\n"
+										  "The address and the headers of the request are too large.\n";
+
 /* What one version or another of the library wants of a stream, and does not need here. */
 struct PlainStream : httplib::Stream
 {
@@ -83,8 +88,9 @@ class Client : public PlainStream
 	/*
 	 * Receive the head, which is all that the library gets to read, and hide two headers from it. A long Range overflows
 	 * the stack of its regular expression, and compression would let the size of a response betray its secrets.
+	 * Returns false if the head is too large.
 	 */
-	void
+	bool
 	receive_head()
 	{
 		const std::string_view blank_line = "\r\n\r\n";
@@ -95,11 +101,12 @@ class Client : public PlainStream
 			end = input_.find(blank_line, seen - std::min(seen, blank_line.size()));
 			seen = input_.size();
 		}
-		head_size_ = std::min(end != std::string::npos ? end + blank_line.size() : input_.size(), most_head_bytes);
+		head_size_ = end != std::string::npos ? end + blank_line.size() : input_.size();
 		for (size_t at = 0; (at = input_.find('\n', at)) < head_size_; at++)
 			for (const char *hidden : {"\nRange:", "\nAccept-Encoding:"})
 				if (strncasecmp(&input_[at], hidden, std::strlen(hidden)) == 0)
 					input_[at + 1] = '_';
+		return head_size_ < most_head_bytes;
 	}
 
 	/* Empty if it does not arrive in time. */
@@ -292,8 +299,10 @@ class HttpServer::Engine : public httplib::Server
 		current_client = &client;
 		try
 		{
-			client.receive_head();
-			process(*this, client);
+			if (client.receive_head())
+				process(*this, client);
+			else
+				client.write(head_refusal.data(), head_refusal.size());
 		}
 		catch (const std::exception &error)
 		{
