@@ -21,7 +21,7 @@ enum class ExitStatus
 	interrupted = 130,
 };
 
-/* The texts may contain anything; whoever shows them makes them safe. */
+/* The texts may contain anything; the caller must escape them for display. */
 class Error : public std::runtime_error
 {
   public:

@@ -98,7 +98,7 @@ const CommandEntry entry({
 	.summary = "print or serve the metrics for Prometheus",
 	.description =
 		"Prints the metrics of the database in Prometheus' text format. Connect as a member of pg_monitor.\n"
-		"With --listen, serves them at /metrics until it is stopped. Whoever can reach the port sees the names "
+		"With --listen, serves them at /metrics until it is stopped. Anyone who reaches the port sees the names "
 		"and figures of the queues, but no message. While the database is down, the answer is 503.",
 	.options = {{"listen", 0, "[ADDRESS:]PORT", "serve them here; a port alone is on 127.0.0.1"}},
 	.examples = {{"Print them once", "queen metrics -d shop"},

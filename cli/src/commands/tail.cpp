@@ -21,7 +21,7 @@ using Clock = std::chrono::steady_clock;
 /* A look that takes long is followed by a pause this many times as long, so that watching costs the server little. */
 constexpr int rest_factor = 4;
 
-/* While the server is away, a pooler answers with class 08 or 57P. A standby raises 40001 to go on with its recovery. */
+/* While the server is down, a pooler answers with class 08 or 57P. A standby raises 40001 on a recovery conflict. */
 bool
 is_outage(const Error &error)
 {

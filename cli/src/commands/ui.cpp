@@ -139,7 +139,7 @@ const CommandEntry entry({
 	0,
 	"serve pages that show and steer the queues",
 	"Prints the address of the pages, and serves them until it is stopped.\n\n"
-	"By default only this machine can reach them, and the address holds a token. Whoever has the token acts with the "
+	"By default only this machine can reach them, and the address holds a token. Anyone with the token acts with the "
 	"rights of your connection. The token is new at each start, unless it comes from --token-file or the variable "
 	"QUEEN_UI_TOKEN; then it is not printed.\n\n"
 	"If other machines can reach the pages, or with --login, each visitor logs in with a database role and its "

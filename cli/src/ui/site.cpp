@@ -106,7 +106,7 @@ Site::check_source(const HttpRequest &http) const
 	const std::string host = host_of(http.header("host"));
 	const std::string site = http.header("sec-fetch-site");
 
-	/* whoever owns any other name can point it at this address, and is then of our origin */
+	/* Any other name could be pointed at this address (DNS rebinding), and would then be our origin. */
 	if (host != "localhost" && !is_ip_address(host) &&
 		(origin.empty() || host != host_of(origin.substr(origin.find("//") + 2))))
 		throw Refusal(421, "these pages are not served under the name \"" + host + "\"",

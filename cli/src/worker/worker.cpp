@@ -52,7 +52,7 @@ warn(const std::string &text)
 	note("queen: warning: " + text);
 }
 
-/* Rights, settings or the extension are wrong, and waiting will not mend them. */
+/* Rights, settings or the extension are wrong, and waiting will not fix them. */
 bool
 is_fatal(const Error &error)
 {

@@ -220,7 +220,7 @@ fill_groups(Request &request, Data &groups, const Row &message)
 			 {"error", standing["error"]},
 			 {"retry_at", standing["retry_at"]},
 			 {"retry", for_letter("retry-dead")},
-			 {"mend", for_letter("correct")},
+			 {"correct_letter", for_letter("correct")},
 			 {"is_blocked", state == "blocked"},
 			 {"skip", !can_skip
 						  ? Data()

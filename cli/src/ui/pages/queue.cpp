@@ -152,7 +152,7 @@ QueuePage::add_groups(Data &part)
 				{"is_unattended", row["ready"].integer() > 0 && row["consumers"].view() == "0"},
 				{"lag", human_count(row["ready"].integer() + row["in_flight"].integer() + row["blocked"].integer())},
 				{"in_flight", count_of(row["in_flight"])},
-				{"held_up", count_of(row["blocked"])},
+				{"blocked_messages", count_of(row["blocked"])},
 				{"oldest", age_of(row["oldest_ready_age"])},
 				{"completed", count_of(row["completed"])},
 				{"workers", count_of(row["consumers"])},
@@ -291,7 +291,7 @@ QueuePage::data(const Period &period)
 	data["messages_url"] = messages;
 	data["completed_url"] = is_log_ ? messages : messages.with("state", "completed");
 	data["toggle"] = request_.action(queue_["paused"].boolean() ? "resume" : "pause", {{"queue", name_}});
-	data["held_up"] = count_of(queue_["blocked"]);
+	data["blocked_messages"] = count_of(queue_["blocked"]);
 	data["stored"] = count_of(queue_["messages"]);
 	data["partitions"] = queue_["partitions"].is_null() ? "" : counted(queue_["partitions"].integer(), "partition");
 
