@@ -217,8 +217,8 @@ pch_inputs = build/flags $(here)/src/server/pg.h $(here)/src/server/compat.h
 # Rewritten when the compiler or any header changes. Times of files do not tell: packages install theirs with old ones.
 $(pch): FORCE
 	@mkdir -p $(@D)
-	@{ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile_server) -E -P -dD -x c++ -; } | cksum; } >$@.new
-	@cmp -s $@.new $@ || mv $@.new $@
+	@text=$$({ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile_server) -E -P -dD -x c++ -; } | cksum; }); \
+		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
 
 $(pch).gch: $(pch) $(pch_inputs)
 	$(compile_server) -x c++-header -c -o $@ $<

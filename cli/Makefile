@@ -47,8 +47,8 @@ pch_text = printf '\#include <%s>\n' algorithm chrono functional map memory mute
 # Rewritten when the compiler or any header changes. Times of files do not tell: packages install theirs with old ones.
 $(pch): FORCE
 	@mkdir -p $(@D)
-	@{ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile) -M -x c++ - | xargs stat -L -c '%n %s %Y' 2>/dev/null; } | cksum; } >$@.new
-	@if cmp -s $@.new $@; then rm -f $@.new; else mv -f $@.new $@; fi
+	@text=$$({ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile) -M -x c++ - | xargs stat -L -c '%n %s %Y' 2>/dev/null; } | cksum; }); \
+		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
 
 $(pch).gch: $(pch) $(BUILD)/flags
 	$(compile) -x c++-header -c -o $@ $<

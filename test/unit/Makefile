@@ -81,8 +81,8 @@ headers = printf '\#include <%s>\n' gtest/gtest.h algorithm random thread
 # with a checksum, as in the main Makefile
 $(pch): FORCE
 	@mkdir -p $(@D)
-	@{ $(headers); printf '// '; { $(compiler) --version; $(headers) | $(compile_test) -E -P -dD -x c++ -; } | cksum; } >$@.new
-	@cmp -s $@.new $@ || mv $@.new $@
+	@text=$$({ $(headers); printf '// '; { $(compiler) --version; $(headers) | $(compile_test) -E -P -dD -x c++ -; } | cksum; }); \
+		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
 FORCE:
 
 $(pch).gch: $(pch) $(root)/test/unit/Makefile
