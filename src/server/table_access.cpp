@@ -5,7 +5,7 @@
  */
 #include "server/table_access.h"
 
-#include "server/index_predicates.h"
+#include "server/index_writer.h"
 #include "server/subtransaction.h"
 
 namespace queen
@@ -101,93 +101,26 @@ dirty_row_owner(const SnapshotData *dirty, TupleTableSlot *slot)
 	return TransactionIdIsValid(dirty->xmin) || row_is_own(slot) ? RowOwner::running : RowOwner::committed;
 }
 
-static bool
-has_same_columns(Relation a, Relation b)
-{
-	bool same = a->rd_index->indnkeyatts == b->rd_index->indnkeyatts;
-
-	for (int i = 0; same && i < a->rd_index->indnkeyatts; i++)
-		same = a->rd_index->indkey.values[i] == b->rd_index->indkey.values[i] &&
-			   a->rd_indcollation[i] == b->rd_indcollation[i] && a->rd_opfamily[i] == b->rd_opfamily[i];
-	return same;
-}
-
-/* Is it one of the extension's, or a copy of one, which REINDEX CONCURRENTLY builds beside it under another name? */
-static bool
-is_own_unique_index(const ResultRelInfo *rri, Relation index)
-{
-	if (!index->rd_index->indisunique)
-		return false;
-	if (index->rd_index->indisprimary || is_own_constraint(RelationGetRelationName(index)))
-		return true;
-	if (!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, nullptr) ||
-		!heap_attisnull(index->rd_indextuple, Anum_pg_index_indexprs, nullptr))
-		return false;
-	for (int i = 0; i < rri->ri_NumIndices; i++)
-	{
-		Relation own = rri->ri_IndexRelationDescs[i];
-
-		if ((own->rd_index->indisprimary ||
-			 (own->rd_index->indisunique && is_own_constraint(RelationGetRelationName(own)))) &&
-			has_same_columns(own, index))
-			return true;
-	}
-	return false;
-}
-
-/* Only a conflict in our own unique indexes means that the row exists. Users' constraints raise their errors. */
-static List *
-find_arbiters(const ResultRelInfo *rri)
-{
-	List *own = NIL;
-
-	for (int i = 0; i < rri->ri_NumIndices; i++)
-		if (is_own_unique_index(rri, rri->ri_IndexRelationDescs[i]))
-			own = lappend_oid(own, RelationGetRelid(rri->ri_IndexRelationDescs[i]));
-	return own;
-}
-
-/* They must stay open as long as the writer, whichever subtransaction first needs them. */
-static void
-open_indexes(TableWriter *writer, bool speculative = false)
-{
-	if (writer->has_indexes)
-		return;
-
-	MemoryContext caller = MemoryContextSwitchTo(GetMemoryChunkContext(writer->rri));
-	ResourceOwner current = CurrentResourceOwner;
-
-	CurrentResourceOwner = writer->owner;
-	ExecOpenIndices(writer->rri, speculative);
-	CurrentResourceOwner = current;
-	MemoryContextSwitchTo(caller);
-	index_predicates_supply(writer->rri);
-	writer->has_indexes = true;
-}
-
 void
 table_writer_open_to_update(TableWriter *writer, Relation table, int columns)
 {
+	*writer = {};
 	writer->table = table;
 	writer->columns = columns;
-	writer->estate = CreateExecutorState();
-	writer->rri = makeNode(ResultRelInfo);
-	/* range table index 0: there is no range table, and an update of an indexed column would read it */
-	InitResultRelInfo(writer->rri, table, 0, nullptr, 0);
 	writer->owner = CurrentResourceOwner;
-	writer->has_indexes = false;
 	writer->slot = table_slot_create(table, nullptr);
-	writer->altered = table_is_altered(table) ? altered_open(table, writer->estate, writer->rri, columns) : nullptr;
-	writer->arbiters = NIL;
+	if (table_is_altered(table))
+	{
+		writer_need_executor(writer);
+		writer->altered = altered_open(table, writer->estate, writer->rri, columns);
+	}
 }
 
 void
 table_writer_open(TableWriter *writer, Relation table, int columns, bool speculative)
 {
 	table_writer_open_to_update(writer, table, columns);
-	open_indexes(writer, speculative);
-	if (speculative)
-		writer->arbiters = find_arbiters(writer->rri);
+	index_writer_open(writer, speculative);
 }
 
 void
@@ -195,9 +128,17 @@ table_writer_close(TableWriter *writer)
 {
 	if (writer->altered != nullptr)
 		altered_close(writer->altered);
-	ExecCloseIndices(writer->rri);
+	index_writer_close(writer);
 	ExecDropSingleTupleTableSlot(writer->slot);
-	FreeExecutorState(writer->estate);
+	if (writer->estate != nullptr)
+		FreeExecutorState(writer->estate);
+}
+
+static void
+end_row(TableWriter *writer)
+{
+	if (writer->estate != nullptr)
+		ResetPerTupleExprContext(writer->estate);
 }
 
 /* SET NOT NULL does not make a table count as altered, since it looks like the extension's own constraints. */
@@ -260,9 +201,7 @@ write_heap(Relation table, Write write)
 static void
 insert_index_entries(TableWriter *writer, TupleTableSlot *slot)
 {
-	open_indexes(writer);
-
-	List *recheck = ExecInsertIndexTuples(writer->rri, writer->estate, 0, slot, NIL, nullptr);
+	List *recheck = index_writer_insert(writer, slot);
 
 	if (writer->altered != nullptr)
 		altered_after_insert(writer->altered, slot, recheck);
@@ -277,7 +216,7 @@ table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls)
 		write_heap(writer->table, [&] { simple_table_tuple_insert(writer->table, writer->slot); });
 		insert_index_entries(writer, writer->slot);
 	}
-	ResetPerTupleExprContext(writer->estate);
+	end_row(writer);
 }
 
 void
@@ -316,7 +255,7 @@ table_writer_flush(TableWriter *writer, RowBatch *batch)
 	for (int i = 0; i < batch->count; i++)
 	{
 		insert_index_entries(writer, batch->slots[i]);
-		ResetPerTupleExprContext(writer->estate);
+		end_row(writer);
 		ExecClearTuple(batch->slots[i]);
 	}
 	batch->count = 0;
@@ -329,34 +268,6 @@ row_batch_close(RowBatch *batch)
 	for (int i = 0; i < batch->made; i++)
 		ExecDropSingleTupleTableSlot(batch->slots[i]);
 	*batch = {};
-}
-
-/* The caller will look for the row by the key that it passed, and would insert it again and again. */
-static void
-refuse_changed_key(const TableWriter *writer, const Datum *values, const bool *nulls)
-{
-	slot_getallattrs(writer->slot);
-	for (int i = 0; i < writer->rri->ri_NumIndices; i++)
-	{
-		Relation index = writer->rri->ri_IndexRelationDescs[i];
-
-		if (!list_member_oid(writer->arbiters, RelationGetRelid(index)))
-			continue;
-		for (int key = 0; key < index->rd_index->indnkeyatts; key++)
-		{
-			const int column = index->rd_index->indkey.values[key] - 1;
-			const FormData_pg_attribute *attribute = TupleDescAttr(RelationGetDescr(writer->table), column);
-
-			Assert(column >= 0 && column < writer->columns);
-			if (nulls[column] != writer->slot->tts_isnull[column] ||
-				(!nulls[column] && !datum_image_eq(values[column], writer->slot->tts_values[column],
-												   attribute->attbyval, attribute->attlen)))
-				ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-								errmsg("a trigger of table \"%s\" changed column \"%s\", by which queen finds the row",
-									   RelationGetRelationName(writer->table), NameStr(attribute->attname)),
-								errhint("Make the BEFORE trigger leave the column as it is, or drop it.")));
-		}
-	}
 }
 
 bool
@@ -376,101 +287,14 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 	token = SpeculativeInsertionLockAcquire(xid);
 	write_heap(writer->table, [&] {
 		table_tuple_insert_speculative(writer->table, writer->slot, GetCurrentCommandId(true), 0, nullptr, token);
-		recheck = ExecInsertIndexTuples(writer->rri, writer->estate, EIIT_NO_DUPE_ERROR, writer->slot, writer->arbiters,
-										&conflict);
+		recheck = index_writer_insert_speculative(writer, &conflict);
 		table_tuple_complete_speculative(writer->table, writer->slot, token, !conflict);
 	});
 	SpeculativeInsertionLockRelease(xid);
 	if (writer->altered != nullptr && !conflict)
 		altered_after_insert(writer->altered, writer->slot, recheck);
-	ResetPerTupleExprContext(writer->estate);
+	end_row(writer);
 	return !conflict;
-}
-
-static bool
-has_same_key(const TableWriter *writer, ItemPointer tid, Relation index)
-{
-	TupleTableSlot *old = table_slot_create(writer->table, nullptr);
-	bool same = table_tuple_fetch_row_version(writer->table, tid, SnapshotAny, old);
-
-	for (int i = 0; same && i < index->rd_index->indnkeyatts; i++)
-	{
-		const int column = index->rd_index->indkey.values[i] - 1;
-		const FormData_pg_attribute *attribute = TupleDescAttr(old->tts_tupleDescriptor, column);
-
-		same = datum_image_eq(slot_datum(old, column), slot_datum(writer->slot, column), attribute->attbyval,
-							  attribute->attlen);
-	}
-	ExecDropSingleTupleTableSlot(old);
-	return same;
-}
-
-/* Is it an index on whole columns, in which every row has an entry that was checked to be unique? */
-static bool
-is_plain_key(Relation table, Relation index, const IndexInfo *info)
-{
-	const Form_pg_index form = index->rd_index;
-	bool plain = form->indisunique && form->indimmediate && form->indisvalid && info->ii_ReadyForInserts &&
-				 info->ii_Expressions == NIL && info->ii_Predicate == NIL;
-
-	for (int i = 0; plain && i < form->indnkeyatts; i++)
-		plain = TupleDescAttr(RelationGetDescr(table), form->indkey.values[i] - 1)->attnotnull;
-	return plain;
-}
-
-/*
- * If an update has kept a unique key, insert its entry without the check of uniqueness, which visits every version that
- * a snapshot holds. Returns the IndexInfos that are done then. The new entry must follow the old one: a concurrent check
- * of the same key reads them in that order, so it cannot miss both.
- */
-static List *
-insert_kept_keys(TableWriter *writer, ItemPointer tid)
-{
-	List *done = NIL;
-
-	if (ItemPointerCompare(tid, &writer->slot->tts_tid) > 0)
-		return NIL;
-	for (int i = 0; i < writer->rri->ri_NumIndices; i++)
-	{
-		Relation index = writer->rri->ri_IndexRelationDescs[i];
-		IndexInfo *info = writer->rri->ri_IndexRelationInfo[i];
-		Datum values[INDEX_MAX_KEYS];
-		bool nulls[INDEX_MAX_KEYS];
-
-		if (!is_plain_key(writer->table, index, info) || !has_same_key(writer, tid, index))
-			continue;
-		FormIndexDatum(info, writer->slot, writer->estate, values, nulls);
-		(void) index_insert(index, values, nulls, &writer->slot->tts_tid, writer->table, UNIQUE_CHECK_NO, true, info);
-		done = lappend(done, info);
-	}
-	return done;
-}
-
-/*
- * A heap-only tuple is found through its predecessor's index entries, so only summarizing indexes may need new ones. In
- * any other index, its entry would later point to whichever row reuses its line pointer.
- */
-static void
-update_index_entries(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which)
-{
-	if (which != TU_None)
-		open_indexes(writer);
-
-	List *done = which == TU_All ? insert_kept_keys(writer, tid) : NIL;
-	List *recheck = NIL;
-
-	for (int i = 0; i < list_length(done); i++)
-		((IndexInfo *) list_nth(done, i))->ii_ReadyForInserts = false;
-	/* not flagged as an update: bottom-up deletion on each full page would cost more than everything else */
-	if (which != TU_None)
-		recheck =
-			ExecInsertIndexTuples(writer->rri, writer->estate, which == TU_Summarizing ? EIIT_ONLY_SUMMARIZING : 0,
-								  writer->slot, NIL, nullptr);
-	for (int i = 0; i < list_length(done); i++)
-		((IndexInfo *) list_nth(done, i))->ii_ReadyForInserts = true;
-	list_free(done);
-	if (writer->altered != nullptr)
-		altered_after_update(writer->altered, tid, writer->slot, recheck);
 }
 
 /* Update a row that this transaction has locked. */
@@ -483,7 +307,11 @@ update_locked(TableWriter *writer, ItemPointer tid)
 		return;
 	write_heap(writer->table,
 			   [&] { simple_table_tuple_update(writer->table, tid, writer->slot, InvalidSnapshot, &which); });
-	update_index_entries(writer, tid, which);
+
+	List *recheck = index_writer_update(writer, tid, which);
+
+	if (writer->altered != nullptr)
+		altered_after_update(writer->altered, tid, writer->slot, recheck);
 }
 
 void
@@ -491,7 +319,7 @@ table_writer_update(TableWriter *writer, ItemPointer tid, const Datum *values, c
 {
 	fill_slot(writer, writer->slot, values, nulls);
 	update_locked(writer, tid);
-	ResetPerTupleExprContext(writer->estate);
+	end_row(writer);
 	CommandCounterIncrement();
 }
 
@@ -503,7 +331,7 @@ table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Da
 		return false;
 	fill_slot(writer, writer->slot, values, nulls);
 	update_locked(writer, tid);
-	ResetPerTupleExprContext(writer->estate);
+	end_row(writer);
 	return true;
 }
 

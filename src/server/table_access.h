@@ -60,19 +60,22 @@ bool row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot);
 struct TableWriter
 {
 	Relation table;
-	int columns; /* the length of the caller's arrays */
-	EState *estate;
+	int columns;	/* the length of the caller's arrays */
+	EState *estate; /* null unless the executor is needed */
 	ResultRelInfo *rri;
-	ResourceOwner owner; /* of its indexes */
-	bool has_indexes;
-	AlteredTable *altered; /* null: nothing */
-	List *arbiters;		   /* the unique indexes of the extension */
+	ResourceOwner owner;		  /* of its indexes */
+	struct TableIndexes *indexes; /* null until they are opened: index_writer.h */
+	AlteredTable *altered;		  /* null: nothing */
+	List *arbiters;				  /* the unique indexes of the extension */
 	TupleTableSlot *slot;
 };
 
 /* speculative: table_writer_insert_unless_exists will be used */
 void table_writer_open(TableWriter *writer, Relation table, int columns, bool speculative);
 void table_writer_close(TableWriter *writer);
+
+/* Is the primary key the only index? Then an insertion opens no other. */
+bool table_writer_has_only_primary_key(const TableWriter *writer);
 
 /* Cheaper for updates that tend to be heap-only: the indexes are opened when the first entry is needed. */
 void table_writer_open_to_update(TableWriter *writer, Relation table, int columns);

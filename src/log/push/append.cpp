@@ -98,7 +98,7 @@ bool
 is_plain(const TableWriter *writer)
 {
 	return writer->altered == nullptr && writer->table->rd_rel->relam == HEAP_TABLE_AM_OID &&
-		   writer->rri->ri_NumIndices == 1 && writer->rri->ri_IndexRelationDescs[0]->rd_index->indisprimary;
+		   table_writer_has_only_primary_key(writer);
 }
 
 /* The insertion would take these locks itself, but under the tail lock, where a deadlock would go undetected. */

@@ -1,0 +1,38 @@
+/*
+ * index_writer.h: the index entries of the rows that a TableWriter writes. Only table_access.cpp uses it.
+ *
+ * The executor opens and locks every index of a table for each statement, and compiles their predicates. That would be a
+ * large part of a single enqueue, and use up the backend's fast-path locks. So the session remembers a table's *plain*
+ * indexes, and index_insert() is called for them. A partial one is opened only when a row satisfies its predicate. All
+ * of the extension's indexes are plain; the executor maintains any others that users have added.
+ *
+ * All of these raise.
+ */
+#ifndef QUEEN_SERVER_INDEX_WRITER_H
+#define QUEEN_SERVER_INDEX_WRITER_H
+
+#include "server/table_access.h"
+
+namespace queen
+{
+
+/* Create the writer's EState and ResultRelInfo, unless it has them. */
+void writer_need_executor(TableWriter *writer);
+
+/* Open the indexes in which every row has an entry. Does nothing the second time. */
+void index_writer_open(TableWriter *writer, bool speculative = false);
+void index_writer_close(TableWriter *writer);
+
+/* After an insertion, or an update of the version at tid. Return the deferred constraints that must be checked again. */
+List *index_writer_insert(TableWriter *writer, TupleTableSlot *slot);
+List *index_writer_update(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which);
+
+/* After a speculative insertion. Sets *conflict if one of the extension's unique keys is taken. */
+List *index_writer_insert_speculative(TableWriter *writer, bool *conflict);
+
+/* Raise if a trigger has changed such a key in the writer's slot. */
+void refuse_changed_key(const TableWriter *writer, const Datum *values, const bool *nulls);
+
+} // namespace queen
+
+#endif
