@@ -10,6 +10,25 @@ RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PA
 COMMENT ON FUNCTION queen.complete_batch(uuid[], uuid[], jsonb[]) IS
 'Calls queen.complete for several jobs, and returns for each, in their order, whether it was completed. Raises 22023 if the arrays have different lengths.';
 
+CREATE FUNCTION queen.dequeue_many(queue text, max_messages integer DEFAULT 100, visibility interval DEFAULT NULL,
+	wait interval DEFAULT '0', ack_ids uuid[] DEFAULT NULL, ack_receipts uuid[] DEFAULT NULL, ack_results jsonb[] DEFAULT NULL,
+	OUT message_id uuid, OUT receipt uuid, OUT message json, OUT payload bytea, OUT headers jsonb, OUT priority text,
+	OUT attempt integer, OUT enqueued_at timestamptz, OUT expires_at timestamptz, OUT visible_until timestamptz)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue_many';
+COMMENT ON FUNCTION queen.dequeue_many(text, integer, interval, interval, uuid[], uuid[], jsonb[]) IS
+'The fastest way to work through a work queue: completes the previous jobs and takes the next ones, in one call and one commit. It takes the same messages as queen.dequeue, and fails in the same ways. The columns are those of queen.delivery without "queue", but "message" has the type json, so a message that is stored as text is returned without being parsed.
+
+Arguments:
+  queue: the work queue; an unknown queue delivers nothing
+  max_messages: the maximum number of messages, 1 to 10000
+  visibility: how long you have to acknowledge a message before it is redelivered, 1 s to 6 h; null means the queue''s visibility_timeout
+  wait: how long to sleep if there is no message, up to 1 day; the call keeps its snapshot meanwhile
+  ack_ids: jobs to complete first, of any queue, as queen.complete_batch does. If there are any, the argument "wait" is ignored
+  ack_receipts: their receipts
+  ack_results: their results, if any
+
+For each job that could not be completed, because its receipt was no longer valid, the result begins with a row that has only message_id. Such rows have no receipt, and do not count towards max_messages.';
+
 CREATE FUNCTION queen.retry(message_id uuid, receipt uuid, delay interval DEFAULT NULL, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry';
 COMMENT ON FUNCTION queen.retry(uuid, uuid, interval, text) IS

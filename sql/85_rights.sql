@@ -39,6 +39,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('release_all', 'consumer'),
 		('dequeue', 'consumer'),
 		('dequeue_any', 'consumer'),
+		('dequeue_many', 'consumer'),
 		('acknowledge', 'consumer'),
 		('acknowledge_batch', 'consumer'),
 		('change_visibility', 'consumer'),

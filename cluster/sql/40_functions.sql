@@ -85,7 +85,7 @@ BEGIN
 			('{get_job}', 'find', 'true'),
 			('{cancel_job, run_job}', 'find', $$r.result <> 'absent'$$),
 			('{pop}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
-			('{dequeue, dequeue_any}', 'take', $$'default', NULL$$),
+			('{dequeue, dequeue_any, dequeue_many}', 'take', $$'default', NULL$$),
 			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.each_ack_all($1) r'),
 			('{release_all}', 'split', 'SELECT sum(r.result)::integer FROM queen_proxy.each_release_all($1) r'),
 			('{extend_all}', 'split', $$
@@ -188,6 +188,7 @@ BEGIN
 			('subscribe', 'queen_node.subscribe($1, $2, $3, $4)'),
 			('dequeue', 'queen.dequeue($1, $2, $3)'),
 			('dequeue_any', 'queen.dequeue_any($1, $2, $3, in_order => $5)'),
+			('dequeue_many', 'queen.dequeue_many($1, $2, $3)'),
 			('list_jobs', 'queen.list_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node, epoch), $14, $15)'),
 			('list_messages', 'queen.list_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node, epoch), $13)'),
 			('follow', 'queen.follow($1, $2, $3, $4, $5, $6, queen_node.follower_position($7, node, epoch), $8, $9)'),
@@ -306,6 +307,12 @@ BEGIN
 						FROM ROWS FROM (unnest(message_ids), queen_cluster.complete_batch(message_ids, receipts, results)) r (id, completed) WHERE NOT r.completed;
 						wait := CASE WHEN cardinality(message_ids) > 0 THEN '0' ELSE wait END;
 						SELECT NULL, NULL, NULL INTO message_ids, receipts, results;
+					END IF;$$ WHEN 'dequeue_many' THEN $$
+					IF num_nonnulls(ack_ids, ack_receipts, ack_results) > 0 THEN
+						RETURN QUERY SELECT r.id, NULL::uuid, NULL::json, NULL::bytea, NULL::jsonb, NULL::text, NULL::integer, NULL::timestamptz, NULL::timestamptz, NULL::timestamptz
+						FROM ROWS FROM (unnest(ack_ids), queen_cluster.complete_batch(ack_ids, ack_receipts, ack_results)) r (id, completed) WHERE NOT r.completed;
+						wait := CASE WHEN cardinality(ack_ids) > 0 THEN '0' ELSE wait END;
+						SELECT NULL, NULL, NULL INTO ack_ids, ack_receipts, ack_results;
 					END IF;$$ END, respond,
 				CASE f.name WHEN 'dequeue_any' THEN 'queen_proxy.wait_any(queues, NULL, wait)' ELSE 'queen_proxy.wait(queue, group_name, wait, partition_name)' END);
 		WHEN 'find' THEN

@@ -10,7 +10,6 @@
 #include "queue/consumers.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
-#include "server/rights.h"
 #include "wait/queue_list.h"
 #include "workqueue/queue_turns.h"
 #include "workqueue/take.h"
@@ -174,28 +173,6 @@ look(void *arg)
 	return {call->count > 0 || call->must_commit};
 }
 
-/* Add a row to the result for each receipt that is not valid. Returns false if there was nothing to complete. */
-bool
-complete_earlier(FunctionCallInfo fcinfo)
-{
-	if (PG_ARGISNULL(5) && PG_ARGISNULL(6) && PG_ARGISNULL(7))
-		return false;
-
-	const std::span<JobVerdict> verdicts = verdicts_argument(fcinfo, 5, DeliveryEnd::complete);
-
-	verdicts_add_results(verdicts, fcinfo, 7);
-	if (verdicts.empty())
-		return false;
-	lock_extension();
-	check_receipt_right(fcinfo);
-	deliveries_end(verdicts);
-	CommandCounterIncrement();
-	for (const JobVerdict &verdict : verdicts)
-		if (!verdict.accepted)
-			put_row(fcinfo, {nullptr, verdict.message_id});
-	return true;
-}
-
 } // namespace
 
 QUEEN_FUNCTION(queen_dequeue_any)
@@ -228,7 +205,7 @@ queen_dequeue_any(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	check_result_type(fcinfo, "queen.delivery", 11);
 	/* sleeping would keep the completions uncommitted, and their rows locked */
-	if (complete_earlier(fcinfo))
+	if (complete_before_take(fcinfo, 5))
 		wait = 0;
 	call.set = list->set;
 	call.per_take = AllocSetContextCreate(CurrentMemoryContext, "queen dequeue", ALLOCSET_DEFAULT_SIZES);

@@ -1,7 +1,7 @@
 /*
- * dequeue.cpp: queen.dequeue.
+ * dequeue.cpp: queen.dequeue and queen.dequeue_many.
  *
- * Raises. Locks: see take.cpp. Runs in backends.
+ * Raises. Locks: see take.cpp; completing waits for rows, as queen.acknowledge does. Runs in backends.
  */
 #include "hotlist/waiting.h"
 #include "queue/consumers.h"
@@ -11,7 +11,9 @@
 #include "server/result_rows.h"
 #include "server/rights.h"
 #include "server/settings.h"
+#include "workqueue/delivery_rows.h"
 #include "workqueue/take.h"
+#include "workqueue/verdicts.h"
 
 namespace queen
 {
@@ -94,20 +96,15 @@ look(void *arg)
 	return found;
 }
 
-} // namespace
-
-QUEEN_FUNCTION(queen_dequeue)
-
-/* queen.dequeue(queue, max_messages, visibility, wait) returns setof queen.delivery */
 Datum
-queen_dequeue(PG_FUNCTION_ARGS)
+dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 {
 	Dequeue dequeue = {};
 	QueueRow queue;
 	int64 wait = 0;
 
 	check_before_wait(fcinfo, 3, [&] {
-		guard_take("queen.dequeue()", "queen.acknowledge() and queen.reject()");
+		guard_take(function, "queen.acknowledge() and queen.reject()");
 		dequeue.queue = queue_argument(fcinfo, Right::consumer);
 		dequeue.most = count_argument(fcinfo, 1, "max_messages", 1, most_deliveries);
 		if (!PG_ARGISNULL(2))
@@ -118,7 +115,11 @@ queen_dequeue(PG_FUNCTION_ARGS)
 		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, wait_most);
 	});
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
-	check_result_type(fcinfo, "queen.delivery", 11);
+	if (form == DeliveryForm::delivery)
+		check_result_type(fcinfo, "queen.delivery", 11);
+	/* sleeping would keep the completions uncommitted, and their rows locked */
+	if (form == DeliveryForm::json && complete_before_take(fcinfo, 4, {"ack_ids", "ack_receipts", "ack_results"}))
+		wait = 0;
 	dequeue.fcinfo = fcinfo;
 	if (wait > 0)
 	{
@@ -131,6 +132,28 @@ queen_dequeue(PG_FUNCTION_ARGS)
 	else if (find_queue(dequeue.queue, &queue))
 		(void) take(&dequeue, &queue);
 	return (Datum) 0;
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_dequeue)
+QUEEN_FUNCTION(queen_dequeue_many)
+
+/* queen.dequeue(queue, max_messages, visibility, wait) returns setof queen.delivery */
+Datum
+queen_dequeue(PG_FUNCTION_ARGS)
+{
+	return dequeue_call(fcinfo, "queen.dequeue()", DeliveryForm::delivery);
+}
+
+/*
+ * queen.dequeue_many(queue, max_messages, visibility, wait, ack_ids, ack_receipts, ack_results)
+ * returns setof record
+ */
+Datum
+queen_dequeue_many(PG_FUNCTION_ARGS)
+{
+	return dequeue_call(fcinfo, "queen.dequeue_many()", DeliveryForm::json);
 }
 
 } // namespace queen

@@ -9,9 +9,9 @@
 #include "queue/consumers.h"
 #include "queue/event_counts.h"
 #include "server/clock.h"
-#include "server/result_rows.h"
-#include "workqueue/ending.h"
 #include "workqueue/counts/shard_choice.h"
+#include "workqueue/delivery_rows.h"
+#include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/key_rotation.h"
 #include "workqueue/receipts.h"
@@ -134,18 +134,6 @@ bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 abor
 	return RowOutcome::gone;
 }
 
-/* Return a row of type queen.delivery. */
-void
-put_delivery(const Take *take, const MessageRow *row)
-{
-	const auto cell = [&](MessageColumn column) { return datum_cell(row->values[column], row->nulls[column]); };
-
-	put_row(take->fcinfo,
-			{take->queue->name, cell(message_col_id), cell(message_col_receipt), cell(message_col_message),
-			 cell(message_col_payload), cell(message_col_headers), priority_text(row->priority), row->attempts,
-			 cell(message_col_enqueued_at), cell(message_col_expires_at), cell(message_col_visible_at)});
-}
-
 bool
 is_refused(Take *take, Refusal why)
 {
@@ -253,7 +241,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::delivered, 1);
 	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered,
 					deliveries > 0 ? 1 : 0);
-	put_delivery(take, &row);
+	put_delivery(take->fcinfo, take->queue, &row);
 	take->taken.count++;
 	take->taken.alone = alone;
 	Assert(!alone || take->taken.count == 1);

@@ -23,7 +23,7 @@ struct TakeResult
 };
 
 /*
- * Hide up to most messages for visibility microseconds, and add them to fcinfo's result, a set of queen.delivery.
+ * Hide up to most messages for visibility microseconds, and add them to fcinfo's result (delivery_rows.h).
  * after_others: the call has delivered messages already.
  */
 TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility,

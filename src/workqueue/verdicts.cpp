@@ -10,6 +10,8 @@
 
 #include "queue/event_counts.h"
 #include "server/errors.h"
+#include "server/rights.h"
+#include "workqueue/delivery_rows.h"
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/receipts.h"
@@ -173,15 +175,15 @@ deliveries_end(std::span<JobVerdict> verdicts)
 }
 
 std::span<JobVerdict>
-verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end)
+verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end, VerdictNames names)
 {
 	Datum *message_ids;
 	Datum *receipts;
-	const int count = uuids_argument(fcinfo, argno, "message_ids", &message_ids);
+	const int count = uuids_argument(fcinfo, argno, names.ids, &message_ids);
 
-	if (uuids_argument(fcinfo, argno + 1, "receipts", &receipts) != count)
+	if (uuids_argument(fcinfo, argno + 1, names.receipts, &receipts) != count)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("message_ids and receipts have different numbers of elements"),
+						errmsg("%s and %s have different numbers of elements", names.ids, names.receipts),
 						errhint("Give the receipt of each message, in the same order.")));
 
 	auto *verdicts = (JobVerdict *) palloc_extended(sizeof(JobVerdict) * (Size) count, MCXT_ALLOC_HUGE);
@@ -192,7 +194,7 @@ verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end)
 }
 
 void
-verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, int argno)
+verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, int argno, VerdictNames names)
 {
 	Datum *results;
 	bool *nulls;
@@ -203,10 +205,30 @@ verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, in
 	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), JSONBOID, -1, false, TYPALIGN_INT, &results, &nulls, &count);
 	if ((Size) count != verdicts.size())
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("message_ids and results have different numbers of elements"),
+						errmsg("%s and %s have different numbers of elements", names.ids, names.results),
 						errhint("Give a result or a null for each message, in the same order.")));
 	for (int i = 0; i < count; i++)
 		verdicts[(Size) i].detail = nulls[i] ? 0 : results[i];
+}
+
+bool
+complete_before_take(FunctionCallInfo fcinfo, int argno, VerdictNames names)
+{
+	if (PG_ARGISNULL(argno) && PG_ARGISNULL(argno + 1) && PG_ARGISNULL(argno + 2))
+		return false;
+
+	const std::span<JobVerdict> verdicts = verdicts_argument(fcinfo, argno, DeliveryEnd::complete, names);
+
+	verdicts_add_results(verdicts, fcinfo, argno + 2, names);
+	if (verdicts.empty())
+		return false;
+	lock_extension();
+	check_receipt_right(fcinfo);
+	deliveries_end(verdicts);
+	for (const JobVerdict &verdict : verdicts)
+		if (!verdict.accepted)
+			put_lost_delivery(fcinfo, verdict.message_id);
+	return true;
 }
 
 } // namespace queen

@@ -1,0 +1,2 @@
+
+-- as installed: dequeue_many
