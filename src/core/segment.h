@@ -37,12 +37,13 @@ inline constexpr std::size_t segment_header_size = 10;
 struct Frame
 {
 	Uuid message_id;
-	bool raw;		  /* the payload is bytes as the user gave them; otherwise a jsonb value's binary form */
+	bool raw;		  /* the payload is bytes as the user gave them; otherwise JSON, as jsonb unless `text` is set */
 	bool has_headers; /* an absent headers value is not an empty one */
 	ByteView headers;
 	ByteView payload;
 	bool addressed = false; /* for some readers only, and alone in its segment; not set by SegmentReader */
 	bool erased = false;	/* only the id is left, so that later frames keep their offsets */
+	bool text = false;		/* the payload is JSON text, which is known to convert to jsonb; never with `raw` */
 };
 
 /* What takes the place of an erased message. */

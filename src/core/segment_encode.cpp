@@ -84,6 +84,8 @@ store_frame(std::uint8_t *to, const Frame &frame, const Frame *previous) noexcep
 		flags |= frame_flag_successor;
 	if (frame.erased)
 		flags |= frame_flag_erased;
+	if (frame.text)
+		flags |= frame_flag_text;
 
 	*to++ = flags;
 	if (!successor)
@@ -179,6 +181,8 @@ check_frames(std::span<const Frame> frames) noexcept
 		if (headers > frame_max_payload || frame.payload.size() > frame_max_payload - headers)
 			return Status::too_large;
 		if (frame.erased && (frame.raw || frame.has_headers || !frame.payload.empty()))
+			return Status::bad_format;
+		if (frame.text && (frame.raw || frame.payload.empty()))
 			return Status::bad_format;
 		total += frame_raw_bound(frame);
 	}

@@ -49,8 +49,9 @@ inline constexpr std::uint8_t frame_flag_raw = 0x01;
 inline constexpr std::uint8_t frame_flag_headers = 0x02;
 inline constexpr std::uint8_t frame_flag_successor = 0x04;
 inline constexpr std::uint8_t frame_flag_erased = 0x08;
+inline constexpr std::uint8_t frame_flag_text = 0x10;
 inline constexpr std::uint8_t frame_flags_known =
-	frame_flag_raw | frame_flag_headers | frame_flag_successor | frame_flag_erased;
+	frame_flag_raw | frame_flag_headers | frame_flag_successor | frame_flag_erased | frame_flag_text;
 
 inline constexpr std::size_t varint_max_size = 5;
 static_assert(1 + sizeof(Uuid) + 2 * varint_max_size <= frame_overhead_max);

@@ -73,6 +73,7 @@ note_earlier_ids(ErasePass *pass, core::Frame frame)
 	FrameDatums datums;
 
 	frame.payload = {};
+	frame.text = false;
 	frame_datums(&frame, &datums);
 
 	const EarlierIds earlier = earlier_ids(frame.message_id, datums.headers);

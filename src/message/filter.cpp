@@ -6,6 +6,7 @@
 #include "message/filter.h"
 
 #include "message/headers.h"
+#include "message/json_text.h"
 #include "message/redriven.h"
 #include "server/call_site.h"
 #include "server/errors.h"
@@ -206,6 +207,12 @@ jsonb_of(core::ByteView bytes)
 	return PointerGetDatum(cstring_to_text_with_len((const char *) bytes.data(), (int) bytes.size()));
 }
 
+Datum
+message_of(const core::Frame *frame)
+{
+	return frame->text ? JsonbPGetDatum(json_text_to_jsonb(frame->payload)) : jsonb_of(frame->payload);
+}
+
 /* Test a message, whose parts the functions return detoasted, and free what has been allocated. */
 template <typename Headers, typename Message>
 bool
@@ -289,7 +296,7 @@ filter_match_frame(const Filter *filter, const char *partition, const core::Fram
 	return match(
 		filter, PointerGetDatum(&frame->message_id),
 		[&] { return frame->has_headers ? jsonb_of(frame->headers) : (Datum) 0; },
-		[&] { return frame->raw ? (Datum) 0 : jsonb_of(frame->payload); });
+		[&] { return frame->raw ? (Datum) 0 : message_of(frame); });
 }
 
 bool

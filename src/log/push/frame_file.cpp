@@ -48,6 +48,7 @@ frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, c
 	head.message_id = frame->message_id;
 	head.partition = partition;
 	head.raw = frame->raw;
+	head.text = frame->text;
 	head.has_headers = frame->has_headers;
 	head.addressed = frame->addressed;
 	head.keyed = key_hash != nullptr;
@@ -104,6 +105,7 @@ frame_of(const StoredFrame *head, const uint8 *bytes)
 
 	frame.message_id = head->message_id;
 	frame.raw = head->raw;
+	frame.text = head->text;
 	frame.has_headers = head->has_headers;
 	frame.addressed = head->addressed;
 	frame.headers = {bytes, head->headers_size};

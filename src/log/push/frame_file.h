@@ -34,6 +34,7 @@ struct StoredFrame
 	core::Uuid message_id;
 	uint32 partition; /* its number in the buffer */
 	bool raw;
+	bool text;
 	bool has_headers;
 	bool keyed;
 	bool addressed;

@@ -410,6 +410,7 @@ push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, co
 	frame->frame.has_headers = headers != nullptr;
 	frame->frame.addressed = addressed;
 	frame->frame.erased = false;
+	frame->frame.text = false;
 	frame->frame.headers = {bytes, headers_size};
 	frame->frame.payload = {bytes + headers_size, payload_size};
 	frame->partition = partition;

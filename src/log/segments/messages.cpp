@@ -5,6 +5,7 @@
  */
 #include "log/segments/messages.h"
 
+#include "message/json_text.h"
 #include "server/result_rows.h"
 #include "server/uuids.h"
 
@@ -56,6 +57,8 @@ frame_datums(const core::Frame *frame, FrameDatums *out)
 	out->headers_null = !frame->has_headers;
 	if (frame->raw)
 		out->payload = varlena_datum(frame->payload);
+	else if (frame->text)
+		out->message = JsonbPGetDatum(json_text_to_jsonb(frame->payload));
 	else
 		out->message = varlena_datum(frame->payload);
 	if (frame->has_headers)

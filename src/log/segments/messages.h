@@ -35,7 +35,7 @@ void message_sink_put(MessageSink *sink, const MessageOrigin *origin, int64 offs
 					  const core::Frame *frame);
 void message_sink_close(MessageSink *sink);
 
-/* A frame's parts as datums in the current memory context; null flags as the frame says. */
+/* A frame's parts as datums in the current memory context; null flags as the frame says. message is a jsonb. */
 struct FrameDatums
 {
 	Datum message_id;

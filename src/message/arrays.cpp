@@ -1,0 +1,194 @@
+/*
+ * arrays.cpp: the arguments of calls that take many messages. See arrays.h.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#include "message/arrays.h"
+
+#include "message/arguments.h"
+#include "message/json_text.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int most_messages = (int) ((MaxAllocSize - ARR_OVERHEAD_NONULLS(1)) / sizeof(core::Uuid));
+
+const char *
+element_name(const ArrayArgument *array, int i)
+{
+	return psprintf("%s[%d]", array->name, array->lower_bound + i);
+}
+
+void
+check_length(const ArrayArgument *array, const ArrayArgument *first)
+{
+	if (array->is_given && array->count != first->count)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg_plural("%s has %d element, but %s has %d", "%s has %d elements, but %s has %d",
+									  (unsigned long) array->count, array->name, array->count, first->name,
+									  first->count),
+						errhint("Give each array an element for every message; use null where a message has none.")));
+}
+
+const ArrayArgument *
+first_given(const Contents *contents)
+{
+	return contents->messages.is_given ? &contents->messages : &contents->payloads;
+}
+
+[[noreturn]] void
+raise_not_one_content(const Contents *contents, int i)
+{
+	if (!contents->messages.is_given || !contents->payloads.is_given)
+		raise_null_argument(element_name(first_given(contents), i));
+	ereport(ERROR,
+			(errcode(contents->messages.has(i) ? ERRCODE_INVALID_PARAMETER_VALUE : ERRCODE_NULL_VALUE_NOT_ALLOWED),
+			 errmsg("exactly one of %s and %s must be null", element_name(&contents->messages, i),
+					element_name(&contents->payloads, i)),
+			 errhint("A message is either JSON or bytes.")));
+	pg_unreachable();
+}
+
+} // namespace
+
+ArrayArgument
+array_argument(FunctionCallInfo fcinfo, int argno, const char *name, const Contents *contents)
+{
+	ArrayArgument result = {name, has_argument(fcinfo, argno), 0, 1, nullptr, nullptr};
+	ArrayType *array;
+
+	if (!result.is_given)
+		return result;
+	array = PG_GETARG_ARRAYTYPE_P(argno);
+	if (ARR_NDIM(array) > 1)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("%s must have one dimension, not %d", name, ARR_NDIM(array)),
+						errhint("Pass a flat array with an element for each message. JSON goes into it as text.")));
+	if (ARR_NDIM(array) == 1)
+	{
+		if (ARR_DIMS(array)[0] > most_messages)
+			ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+							errmsg("%s has too many elements: %d", name, ARR_DIMS(array)[0]),
+							errhint("One call takes up to %d messages.", most_messages)));
+		result.lower_bound = ARR_LBOUND(array)[0];
+		deconstruct_array(array, ARR_ELEMTYPE(array), -1, false, TYPALIGN_INT, &result.values, &result.nulls,
+						  &result.count);
+	}
+	if (contents != nullptr)
+		check_length(&result, first_given(contents));
+	return result;
+}
+
+Contents
+contents_arguments(FunctionCallInfo fcinfo, int messages_argno, int payloads_argno)
+{
+	Contents contents = {array_argument(fcinfo, messages_argno, "messages", nullptr),
+						 array_argument(fcinfo, payloads_argno, "payloads", nullptr), 0};
+
+	if (!contents.messages.is_given && !contents.payloads.is_given)
+		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("messages and payloads must not both be null"),
+						errhint("array_agg() of no rows is null; ARRAY(SELECT ...) is an empty array then.")));
+	check_length(&contents.payloads, first_given(&contents));
+	contents.count = first_given(&contents)->count;
+	return contents;
+}
+
+Content
+content_element(const Contents *contents, int i, const Jsonb *headers)
+{
+	const bool raw = contents->payloads.has(i);
+	const ArrayArgument *array = raw ? &contents->payloads : &contents->messages;
+
+	if (raw == contents->messages.has(i))
+		raise_not_one_content(contents, i);
+
+	Content content = {array->values[i], array->bytes(i), raw, !raw};
+
+	check_element(array, i, [&] {
+		if (const Jsonb *converted = raw ? nullptr : json_text_check(content.bytes); converted != nullptr)
+			content = {PointerGetDatum(converted),
+					   {(const uint8 *) VARDATA_ANY(converted), VARSIZE_ANY_EXHDR(converted)},
+					   false,
+					   false};
+		message_check_size(content.bytes.size(), headers);
+	});
+	return content;
+}
+
+Name
+name_element(const ArrayArgument *array, int i, const char *what)
+{
+	Name name = {};
+
+	check_element(array, i, [&] { name = name_from_text((const text *) DatumGetPointer(array->values[i]), what); });
+	return name;
+}
+
+Jsonb *
+headers_element(const ArrayArgument *array, int i)
+{
+	Jsonb *headers = nullptr;
+
+	if (!array->has(i))
+		return nullptr;
+	check_element(array, i, [&] { headers = json_text_to_jsonb(array->bytes(i)); });
+	if (!JB_ROOT_IS_OBJECT(headers))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must be a JSON object", element_name(array, i)),
+				 errhint("For example: '{\"trace\": \"abc\"}'. A message without headers has a null element.")));
+	return headers;
+}
+
+bool
+element_repeats(const ArrayArgument *array, int i)
+{
+	if (!array->has(i) || !array->has(i - 1))
+		return array->has(i) == array->has(i - 1);
+
+	const core::ByteView own = array->bytes(i);
+	const core::ByteView previous = array->bytes(i - 1);
+
+	return own.size() == previous.size() && memcmp(own.data(), previous.data(), own.size()) == 0;
+}
+
+void
+raise_for_element(const ArrayArgument *array, int i, MemoryContext context)
+{
+	const int code = geterrcode();
+	ErrorData *error;
+
+	/* a cancellation or a lack of memory is not the element's fault */
+	if (ERRCODE_TO_CATEGORY(code) != ERRCODE_DATA_EXCEPTION &&
+		ERRCODE_TO_CATEGORY(code) != ERRCODE_PROGRAM_LIMIT_EXCEEDED && code != ERRCODE_NAME_TOO_LONG &&
+		code != ERRCODE_FEATURE_NOT_SUPPORTED && code != ERRCODE_SYNTAX_ERROR)
+		PG_RE_THROW();
+	MemoryContextSwitchTo(context);
+	error = CopyErrorData();
+	FlushErrorState();
+	error->message = psprintf("%s: %s", element_name(array, i), error->message);
+	ReThrowError(error);
+}
+
+Datum
+id_array(int count, core::Uuid **ids)
+{
+	const Size size = ARR_OVERHEAD_NONULLS(1) + sizeof(core::Uuid) * (Size) count;
+	ArrayType *array;
+
+	*ids = nullptr;
+	if (count == 0)
+		return PointerGetDatum(construct_empty_array(UUIDOID));
+	array = (ArrayType *) palloc0(size);
+	SET_VARSIZE(array, size);
+	array->ndim = 1;
+	array->elemtype = UUIDOID;
+	ARR_DIMS(array)[0] = count;
+	ARR_LBOUND(array)[0] = 1;
+	*ids = (core::Uuid *) ARR_DATA_PTR(array);
+	return PointerGetDatum(array);
+}
+
+} // namespace queen

@@ -1,0 +1,128 @@
+/*
+ * json_text.cpp: JSON messages that are stored as text. See json_text.h.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#include "message/json_text.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Within these bounds, a conversion to jsonb is far from the limits of jsonb, of numeric, and of the smallest stack. */
+constexpr Size plain_max_bytes = 1024 * 1024;
+constexpr int plain_max_depth = 100;
+constexpr int plain_max_number_length = 1000;
+constexpr int plain_max_exponent_digits = 3;
+
+struct Check
+{
+	JsonLexContext *lex;
+	bool is_plain;
+};
+
+bool
+number_is_plain(const char *start, const char *end)
+{
+	const char *digits = end;
+
+	while (digits > start && digits[-1] >= '0' && digits[-1] <= '9')
+		digits--;
+	/* the last digits are an exponent unless they begin the number, or follow its sign or its point */
+	return end - start <= plain_max_number_length &&
+		   (end - digits <= plain_max_exponent_digits || digits <= start + 1 || digits[-1] == '.');
+}
+
+/*
+ * The parser calls these with the first token of a value. An action for scalars would make it copy each of them. Result
+ * is what the server's version expects: nothing, or an error code whose 0 is success.
+ */
+template <typename Result>
+Result
+element_starts(void *state, bool)
+{
+	Check *check = (Check *) state;
+	const JsonLexContext *lex = check->lex;
+
+	if (lex->lex_level > plain_max_depth ||
+		(lex->token_type == JSON_TOKEN_NUMBER && !number_is_plain(lex->token_start, lex->token_terminator)))
+		check->is_plain = false;
+	return Result();
+}
+
+template <typename Result>
+Result
+field_starts(void *state, char *name, bool is_null)
+{
+	if (name != nullptr)
+		pfree(name);
+	return element_starts<Result>(state, is_null);
+}
+
+bool
+has_unicode_escape(core::ByteView json)
+{
+	const uint8 *backslash = (const uint8 *) memchr(json.data(), '\\', json.size());
+
+	return backslash != nullptr &&
+		   memmem(backslash, (Size) (json.data() + json.size() - backslash), "\\u", 2) != nullptr;
+}
+
+/* Is it certain that the text converts, now and in any other session? False leaves the decision to jsonb itself. */
+bool
+is_plain(core::ByteView json)
+{
+	JsonSemAction actions = {};
+	Check check = {nullptr, true};
+	bool unescape;
+
+	if (json.empty() || json.size() > plain_max_bytes)
+		return false;
+	/* Only by unescaping does the lexer find \u0000 and lone surrogates. Other encodings need a conversion as well. */
+	unescape = has_unicode_escape(json);
+	if (unescape && GetDatabaseEncoding() != PG_UTF8)
+		return false;
+	check.lex =
+		makeJsonLexContextCstringLen(nullptr, (const char *) json.data(), json.size(), GetDatabaseEncoding(), unescape);
+	actions.semstate = &check;
+	actions.array_element_start = element_starts;
+	actions.object_field_start = field_starts;
+	if (pg_parse_json(check.lex, &actions) != JSON_SUCCESS)
+		check.is_plain = false;
+	/* no action is called for a number that is the whole text; it ends with a digit, as no other value does */
+	else if (const char *end = check.lex->prev_token_terminator; end[-1] >= '0' && end[-1] <= '9')
+		check.is_plain = number_is_plain((const char *) json.data(), end);
+	freeJsonLexContext(check.lex);
+	return check.is_plain;
+}
+
+} // namespace
+
+Jsonb *
+json_text_check(core::ByteView json)
+{
+	return is_plain(json) ? nullptr : json_text_to_jsonb(json);
+}
+
+Jsonb *
+json_text_to_jsonb(core::ByteView json)
+{
+	/* the parser's tree takes many times the memory of its result */
+	MemoryContext parsing = AllocSetContextCreate(CurrentMemoryContext, "queen JSON text", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(parsing);
+	char *terminated = (char *) palloc(json.size() + 1);
+	Datum parsed;
+
+	if (!json.empty())
+		memcpy(terminated, json.data(), json.size());
+	terminated[json.size()] = '\0';
+	parsed = DirectFunctionCall1(jsonb_in, CStringGetDatum(terminated));
+	MemoryContextSwitchTo(caller);
+	parsed = datumCopy(parsed, false, -1);
+	MemoryContextDelete(parsing);
+	return (Jsonb *) DatumGetPointer(parsed);
+}
+
+} // namespace queen
