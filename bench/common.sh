@@ -36,6 +36,26 @@ restart_server() {
 	(cd / && "$as_user" "$(command -v pg_ctl)" -D "$QUEEN_SERVER_DATA" -l "$QUEEN_SERVER_LOG" -m fast -w -t 600 restart >/dev/null) || die "no restart"
 }
 
+# install_peers: pgmq from the folder PGMQ, into this private copy of the server. Sets peers to the versions of pgmq and PgQ.
+install_peers() {
+	local extensions version="s/^default_version *= *'\(.*\)'.*/\1/p"
+	[ -n "${PGMQ:-}" ] || die "where are pgmq's sources? PGMQ=dir make bench"
+	[ -f "$PGMQ/pgmq.control" ] || PGMQ+=/pgmq-extension
+	[ -f "$PGMQ/pgmq.control" ] || die "no pgmq.control in $PGMQ"
+	extensions=$(pg_config --sharedir)/extension
+	[ -f "$extensions/pgq.control" ] || die "PgQ is not installed; Debian's package is postgresql-$PG_MAJOR-pgq3"
+	rm -f "$extensions"/pgmq.control "$extensions"/pgmq--*.sql
+	install -m 644 "$PGMQ/pgmq.control" "$extensions/"
+	install -m 644 "$PGMQ/sql/pgmq.sql" "$extensions/pgmq--$(sed -n "$version" "$PGMQ/pgmq.control").sql"
+	peers="pgmq $(sed -n "$version" "$PGMQ/pgmq.control"), PgQ $(sed -n "$version" "$extensions/pgq.control")"
+}
+
+# build_client: sets client to the program of bench/client
+build_client() {
+	make -s -C "$(dirname "${BASH_SOURCE[0]}")/client"
+	client=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../build/bench-client")
+}
+
 queen_megabytes() { answer "SELECT sum(pg_total_relation_size(oid))::bigint >> 20 FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r'"; }
 
 # ---- input: 100 messages of some 200 bytes, no two alike ----

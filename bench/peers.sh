@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# peers.sh: queen's log and work queue beside pgmq and PgQ: adding and consuming, and what a message costs.
+# peers.sh: queen's log and work queue beside pgmq and PgQ, through the calls that take jsonb; speed.sh has the wide calls.
 #
 #   PGMQ=dir make bench       dir: pgmq's sources. It is installed into the benchmark's private copy of the server, nowhere else.
-#   PARTS="table pairs bars"  all sides in all conditions; ways to consume a log; the ratios that queen is held to
+#   PARTS="table pairs bars"  all sides in all conditions; batches, and ways to consume a log; the ratios that queen is held to
 #   table:        CLIENTS="1 8 48", BATCHES="1 100", SYNC="on off", TABLE_REPS=1, TABLE_SECONDS=1,
 #                 SIDES="pgmq pgq log:1 log:100000 work work:100000" (behind the colon, the number of keys)
 #   pairs, bars:  REPS=3, SECONDS_EACH=2, ROWS=regex (only the pairs whose name matches); with PEERS=dir, also graphile-worker's bars
@@ -23,16 +23,7 @@
 
 each=${SECONDS_EACH:-2}
 
-[ -n "${PGMQ:-}" ] || die "where are pgmq's sources? PGMQ=dir make bench"
-[ -f "$PGMQ/pgmq.control" ] || PGMQ+=/pgmq-extension
-[ -f "$PGMQ/pgmq.control" ] || die "no pgmq.control in $PGMQ"
-extensions=$(pg_config --sharedir)/extension
-[ -f "$extensions/pgq.control" ] || die "PgQ is not installed; Debian's package is postgresql-$PG_MAJOR-pgq3"
-version() { sed -n "s/^default_version *= *'\(.*\)'.*/\1/p" "$extensions/$1.control"; }
-rm -f "$extensions"/pgmq.control "$extensions"/pgmq--*.sql
-install -m 644 "$PGMQ/pgmq.control" "$extensions/"
-install -m 644 "$PGMQ/sql/pgmq.sql" "$extensions/pgmq--$(version pgmq).sql"
-
+install_peers
 make_messages
 message=$(answer "SELECT message FROM messages WHERE n = 1")
 json_array=$(answer "SELECT jsonb_agg(message ORDER BY n) FROM messages") sql_array=$(answer "SELECT array_agg(message ORDER BY n) FROM messages")
@@ -215,6 +206,8 @@ part_pairs() {
 	local sync
 	pair_head
 	for sync in $syncs; do
+		pair "log, 100 partitions, batches / pgmq" log:100 pgmq 100 8 "$sync" add consume
+		pair "work queue, batches / pgmq" work pgmq 100 8 "$sync" add consume
 		pair "one partition, waiting / polling" log:1:waiting log:1:polling 100 8 "$sync" consume
 		pair "100 partitions, ack and next pop in one commit / in two" log:100:one_commit log:100:polling 1 8 "$sync" consume
 	done
@@ -227,15 +220,11 @@ part_bars() {
 	pair "log, one partition / INSERT" log:1 insert 1 1 on add=0.9
 	pair "log, one partition / INSERT" log:1 insert 1 8 on add=0.9
 	pair "log, one partition / INSERT" log:1 insert 1 48 on add=0.7
-	pair "log, 100 partitions, batches / pgmq" log:100 pgmq 100 8 on add=3.5 consume=8
-	pair "work queue, batches / pgmq" work pgmq 100 8 on consume=1.2
-	pair "log, 100 partitions, singles / pgmq" log:100 pgmq 1 8 on add=2 consume=2
-	pair "work queue, singles / pgmq" work pgmq 1 8 on add=2 consume=2
 	if [[ -n ${PEERS:-} && "work queue / graphile-worker" =~ ${ROWS:-.} ]]; then "$(dirname "$0")/node_peers.sh" --bars; fi
 	row "held snapshot, fifth minute / clean: see BENCHES=held_snapshot" – – – – – – "≥ 0.9"
 }
 
-echo "pgmq $(version pgmq), PgQ $(version pgq); messages of some 200 bytes."
+echo "$peers; messages of some 200 bytes."
 for part in ${PARTS:-table pairs bars}; do
 	echo
 	"part_$part"

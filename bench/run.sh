@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # run.sh: what "make bench" runs, on a server of its own. Prints Markdown tables; docs/benchmarks.md keeps them with their
 # date and machine. Speeds differ between machines and hours: only ratios of one run mean something.
-# BENCHES="push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release cluster peers node_peers" picks; peers, only with PGMQ=dir, needs pgmq's sources there, and
+# BENCHES="push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release founding cluster speed peers node_peers" picks; speed and peers, only with PGMQ=dir, need pgmq's sources there, and
 # node_peers, only with PEERS=dir, their packages. Each script's head says what else can be set.
 set -euo pipefail
 [ -z "${PGMQ:-}" ] || PGMQ=$(cd "$PGMQ" && pwd)
 [ -z "${PEERS:-}" ] || PEERS=$(cd "$PEERS" && pwd)
 cd "$(dirname "$0")"
 
-for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release cluster ${PGMQ:+peers} ${PEERS:+node_peers}}; do
+for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release founding cluster ${PGMQ:+speed peers} ${PEERS:+node_peers}}; do
 	case $bench in
 		push) printf '## Commits with pushes against bare INSERTs\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
@@ -38,7 +38,9 @@ for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention t
 		worker) printf '## Programs and URLs as workers\n\n' ;;
 		release) printf '## Against the last release\n\n' ;;
 		long_run) printf '## A long run\n\n' ;;
-		peers) printf '## Against pgmq and PgQ\n\n' ;;
+		founding) printf '## What a dedup key costs\n\n' ;;
+		speed) printf '## Against COPY, PgQ and pgmq\n\n' ;;
+		peers) printf '## The calls that take jsonb, against pgmq and PgQ\n\n' ;;
 		node_peers) printf '## From Node, against pg-boss and graphile-worker\n\n' ;;
 		*) echo "run.sh: no such benchmark: $bench" >&2 && exit 1 ;;
 	esac

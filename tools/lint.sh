@@ -118,7 +118,7 @@ fi
 
 if ! skip format; then
 	if our_clang clang-format; then
-		verdict "clang-format" "$(cxx src cluster cli test | xargs -r clang-format --dry-run 2>&1 | grep -E 'warning|error' | head -n 50 || true)"
+		verdict "clang-format" "$(cxx src cluster cli test bench/client | xargs -r clang-format --dry-run 2>&1 | grep -E 'warning|error' | head -n 50 || true)"
 	elif [ -n "${CI:-}" ] && ! command -v clang-format >/dev/null; then
 		verdict "clang-format" "clang-format is not installed"
 	else
