@@ -20,6 +20,34 @@ Arguments:
 
 The call never waits for a locked partition, and returns fewer messages when the queue''s limits require it. A message that was delivered before and not completed is delivered alone. Errors: 25000 outside READ COMMITTED, 22023 for lease_time together with auto_ack, XX001 for a damaged message.';
 
+CREATE TYPE queen.message_batch AS (
+	queue             text,
+	partition         text,
+	first_offset      bigint,
+	last_offset       bigint,
+	message_ids       uuid[],
+	messages          json[],
+	payloads          bytea[],
+	headers           json[],
+	first_enqueued_at timestamptz,
+	last_enqueued_at  timestamptz,
+	attempt           integer,
+	consumer_group    text,
+	lease             uuid,
+	lease_until       timestamptz
+);
+COMMENT ON TYPE queen.message_batch IS
+'The messages of one lease, in the order of their offsets, which have no gaps: element i of each array belongs to the offset first_offset + i - 1. A message is JSON in "messages" or bytes in "payloads", and null in the other. An array that would hold only nulls is null. first_enqueued_at and last_enqueued_at are the times of the first and the last message. The other columns are those of queen.message.';
+
+CREATE FUNCTION queen.pop_many(queue text, consumer_group text DEFAULT 'default', max_messages integer DEFAULT 1000,
+	partition text DEFAULT NULL, max_partitions integer DEFAULT 1, lease_time interval DEFAULT NULL,
+	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
+RETURNS SETOF queen.message_batch LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_pop_many';
+COMMENT ON FUNCTION queen.pop_many(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
+'Like queen.pop, but returns one row for each lease, with its messages in arrays. For batches this is several times faster. The arguments, leases, retries and errors are those of queen.pop, and a group may use both. JSON is returned as json: the text that queen.push_many was given, or else what jsonb prints.
+
+A lease ends early at about 32 MB, and before a gap in the offsets, which an erased message or a rolled-back push leaves. So fewer messages than max_messages do not mean that the partition is empty.';
+
 CREATE FUNCTION queen.peek(queue text, partition text DEFAULT 'Default', from_offset bigint DEFAULT NULL,
 	max_messages integer DEFAULT 10)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_peek';

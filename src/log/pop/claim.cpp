@@ -402,7 +402,7 @@ note_damage(ClaimTables *tables, const SegmentFrames *frames)
 
 /* Deliver up to limit messages from the head on; returns the last offset. */
 int64
-deliver(Claim *claim, int64 limit, const MessageOrigin *origin, MessageSink *sink)
+deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *sink)
 {
 	Candidate *candidate = claim->candidate;
 	int64 last = claim->head;
@@ -421,7 +421,13 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, MessageSink *sin
 							origin->partition);
 		while (candidate->messages < limit && segment_frames_next(&frames, &frame, &offset))
 		{
-			message_sink_put(sink, origin, offset, claim->reader.created_at, &frame);
+			if (sink->rows != nullptr)
+				message_sink_put(sink->rows, origin, offset, claim->reader.created_at, &frame);
+			else if (!lease_arrays_add(sink->arrays, offset, claim->reader.created_at, &frame))
+			{
+				limit = candidate->messages;
+				break;
+			}
 			last = offset;
 			candidate->messages++;
 		}
@@ -452,7 +458,7 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, MessageSink *sin
 }
 
 void
-take(Claim *claim, int64 budget, MessageSink *sink)
+take(Claim *claim, int64 budget, const PopSink *sink)
 {
 	const ClaimRequest *request = claim->request;
 	Candidate *candidate = claim->candidate;
@@ -524,11 +530,13 @@ take(Claim *claim, int64 budget, MessageSink *sink)
 		note_event(claim, Event::redelivered, candidate->messages);
 	if (request->auto_ack)
 		note_event(claim, Event::completed, candidate->messages);
+	if (sink->arrays != nullptr)
+		lease_arrays_put(sink->arrays, &origin);
 }
 
 /* Take the head that look_at_log found, and close its reader. */
 ClaimStep
-claim_head(Claim *claim, int64 budget, MessageSink *sink)
+claim_head(Claim *claim, int64 budget, const PopSink *sink)
 {
 	Candidate *candidate = claim->candidate;
 	ClaimStep look = find_name(claim);
@@ -607,7 +615,7 @@ claim_tables_close(ClaimTables *tables)
 
 void
 claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, bool first_of_call,
-				Candidate *candidate, MessageSink *sink)
+				Candidate *candidate, const PopSink *sink)
 {
 	Claim claim = {tables, request, candidate, first_of_call};
 

@@ -10,6 +10,7 @@
 #include "limits/admission.h"
 #include "log/catalog/groups.h"
 #include "log/catalog/partitions.h"
+#include "log/pop/lease_arrays.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/messages.h"
@@ -30,6 +31,13 @@ struct ClaimRequest
 	int64 lease_time; /* microseconds */
 	bool auto_ack;
 	Admission *admission; /* not needed by claim_look */
+};
+
+/* Where its messages go. One of the two is set. */
+struct PopSink
+{
+	MessageSink *rows;	 /* queen.pop */
+	LeaseArrays *arrays; /* queen.pop_many, which may end a lease early */
 };
 
 /* A partition that may have work, and the result of its claim. */
@@ -70,7 +78,7 @@ void claim_tables_close(ClaimTables *tables);
  * call has delivered nothing yet (first_of_call). A corrupt head is noted in tables->damage, with the verdict none.
  */
 void claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, bool first_of_call,
-					 Candidate *candidate, MessageSink *sink);
+					 Candidate *candidate, const PopSink *sink);
 
 /* Set the verdict that a claim would give now, without taking messages or a lock. */
 void claim_look(ClaimTables *tables, const ClaimRequest *request, Candidate *candidate);

@@ -28,7 +28,7 @@ struct Serving
 {
 	const ClaimRequest *request;
 	const ServeLimits *limits;
-	MessageSink *sink;
+	const PopSink *sink;
 	ClaimTables tables;
 	Oid own_install_id;
 	int64 budget;	  /* messages left */
@@ -415,7 +415,7 @@ group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fal
 }
 
 bool
-serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink, hot::Micros *until)
+serve(const ClaimRequest *request, const ServeLimits *limits, const PopSink *sink, hot::Micros *until)
 {
 	Serving serving = {request, limits, sink};
 	ServedRing served = {};

@@ -23,7 +23,7 @@ struct ServeLimits
  * Claim candidates, putting messages into sink, until a limit is reached or none is left. Returns false if no message
  * was delivered, buried or skipped; *until is then the earliest time at which a candidate may have some.
  */
-bool serve(const ClaimRequest *request, const ServeLimits *limits, MessageSink *sink, core::hotlist::Micros *until);
+bool serve(const ClaimRequest *request, const ServeLimits *limits, const PopSink *sink, core::hotlist::Micros *until);
 
 /* When to retry a candidate that had nothing; `never` if that is unknown. */
 core::hotlist::Micros candidate_until(const Candidate *candidate);

@@ -1,5 +1,5 @@
 /*
- * pop.cpp: queen.pop and queen.peek.
+ * pop.cpp: queen.pop, queen.pop_many and queen.peek.
  *
  * Raises. Locks: cursor rows, without waiting (pop); none (peek). pop runs in backends, peek on a standby too.
  */
@@ -23,7 +23,7 @@ namespace
 constexpr int64 most_messages = 100000;
 constexpr int64 most_partitions = 1000;
 
-/* A call of queen.pop. */
+/* A call of queen.pop or queen.pop_many. */
 struct Pop
 {
 	Consumer consumer;
@@ -33,7 +33,7 @@ struct Pop
 	bool auto_ack;
 	int64 wait;
 	core::hotlist::Micros deadline;
-	MessageSink *sink;
+	PopSink sink;
 	ConsumerState state;
 	core::hotlist::Micros until;
 };
@@ -89,7 +89,7 @@ take(Pop *pop)
 							&state->admission};
 	bool served;
 
-	served = consumer_may_take(state) && serve(&request, &pop->limits, pop->sink, &pop->until);
+	served = consumer_may_take(state) && serve(&request, &pop->limits, &pop->sink, &pop->until);
 	admission_close(&state->admission);
 	return served;
 }
@@ -120,9 +120,48 @@ look(void *arg)
 	return found;
 }
 
+void
+begin(FunctionCallInfo fcinfo, const char *function, Pop *pop)
+{
+	check_before_wait(fcinfo, 7, [&] {
+		guard_take(function);
+		pop_arguments(fcinfo, pop);
+	});
+}
+
+/* Acknowledge, then take or wait. */
+void
+run(FunctionCallInfo fcinfo, Pop *pop)
+{
+	if (has_argument(fcinfo, 8))
+		check_before_wait(fcinfo, 7, [&] {
+			lock_extension();
+			(void) ack_leases(fcinfo, 8, "ack", &pop->limits.acked);
+		});
+	/* sleeping would keep the acknowledgements uncommitted, and their partitions locked */
+	if (pop->wait > 0 && pop->limits.acked.count == 0)
+	{
+		const WaitCalls calls = {look, pop, false, pop->consumer.queue, true};
+
+		pop->deadline = monotonic_now() + pop->wait;
+		consumer_wait_begin();
+		(void) wait_for_work(&calls, pop->wait);
+		consumer_wait_end();
+		lock_extension();
+		touch(pop);
+	}
+	else
+	{
+		consumer_find(&pop->consumer, &pop->state);
+		touch(pop);
+		(void) take(pop);
+	}
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_pop)
+QUEEN_FUNCTION(queen_pop_many)
 QUEEN_FUNCTION(queen_peek)
 
 /*
@@ -135,36 +174,26 @@ queen_pop(PG_FUNCTION_ARGS)
 	MessageSink sink;
 	Pop pop = {};
 
-	check_before_wait(fcinfo, 7, [&] {
-		guard_take("queen.pop()");
-		pop_arguments(fcinfo, &pop);
-	});
+	begin(fcinfo, "queen.pop()", &pop);
 	message_sink_open(&sink, fcinfo, pop.limits.partitions > 1 && pop.limits.partition == nullptr);
-	pop.sink = &sink;
-	if (has_argument(fcinfo, 8))
-		check_before_wait(fcinfo, 7, [&] {
-			lock_extension();
-			(void) ack_leases(fcinfo, 8, "ack", &pop.limits.acked);
-		});
-	/* sleeping would keep the acknowledgements uncommitted, and their partitions locked */
-	if (pop.wait > 0 && pop.limits.acked.count == 0)
-	{
-		const WaitCalls calls = {look, &pop, false, pop.consumer.queue, true};
-
-		pop.deadline = monotonic_now() + pop.wait;
-		consumer_wait_begin();
-		(void) wait_for_work(&calls, pop.wait);
-		consumer_wait_end();
-		lock_extension();
-		touch(&pop);
-	}
-	else
-	{
-		consumer_find(&pop.consumer, &pop.state);
-		touch(&pop);
-		(void) take(&pop);
-	}
+	pop.sink.rows = &sink;
+	run(fcinfo, &pop);
 	message_sink_close(&sink);
+	return (Datum) 0;
+}
+
+/* queen.pop_many(the same) returns setof queen.message_batch */
+Datum
+queen_pop_many(PG_FUNCTION_ARGS)
+{
+	LeaseArrays arrays;
+	Pop pop = {};
+
+	begin(fcinfo, "queen.pop_many()", &pop);
+	lease_arrays_open(&arrays, fcinfo, (int) pop.limits.messages);
+	pop.sink.arrays = &arrays;
+	run(fcinfo, &pop);
+	lease_arrays_close(&arrays);
 	return (Datum) 0;
 }
 

@@ -1,0 +1,60 @@
+/*
+ * lease_arrays.h: rows of type queen.message_batch: one for each lease, with its messages in arrays.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#ifndef QUEEN_LOG_POP_LEASE_ARRAYS_H
+#define QUEEN_LOG_POP_LEASE_ARRAYS_H
+
+#include "log/segments/messages.h"
+
+namespace queen
+{
+
+/* An array under construction. Elements that are never added are null. */
+struct GrowingArray
+{
+	StringInfoData bytes; /* room for the array's header, then the elements */
+	uint8 *present;		  /* the null bitmap */
+	int count;			  /* of elements that are not null; the rest is allocated with the first */
+};
+
+/* The messages of the current lease. */
+struct LeaseRow
+{
+	int count;
+	int64 first_offset;
+	TimestampTz first_enqueued_at;
+	TimestampTz last_enqueued_at;
+	GrowingArray ids;
+	GrowingArray messages;
+	GrowingArray payloads;
+	GrowingArray headers;
+	core::Frame *huge; /* the row's only message, not yet in the arrays */
+};
+
+struct LeaseArrays
+{
+	FunctionCallInfo fcinfo;
+	int most_messages;
+	MemoryContext per_row;
+	MemoryContext per_value;
+	LeaseRow row;
+};
+
+void lease_arrays_open(LeaseArrays *arrays, FunctionCallInfo fcinfo, int most_messages);
+
+/*
+ * Add a message to the current row. Returns false if the lease must end before it, because its offset does not follow
+ * the previous one or the row is full. The first message of a row is always accepted.
+ */
+bool lease_arrays_add(LeaseArrays *arrays, int64 offset, TimestampTz enqueued_at, const core::Frame *frame);
+
+/* Return the current row. This raises if its only message is too large to print, so count the delivery first. */
+void lease_arrays_put(LeaseArrays *arrays, const MessageOrigin *origin);
+
+void lease_arrays_close(LeaseArrays *arrays);
+
+} // namespace queen
+
+#endif
