@@ -22,6 +22,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('declare_cron', 'producer'),
 		('unschedule_cron', 'producer'),
 		('pop', 'consumer'),
+		('pop_many', 'consumer'),
 		('wait', 'consumer'),
 		('wait_any', 'consumer'),
 		('notify_channel', 'consumer'),
@@ -451,7 +452,7 @@ BEGIN
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', changed, role);
 		EXECUTE format('GRANT USAGE ON TYPE queen.job TO %I', role);
 		IF right_of <> 'producer' THEN
-			EXECUTE format('GRANT USAGE ON TYPE queen.message, queen.delivery TO %I', role);
+			EXECUTE format('GRANT USAGE ON TYPE queen.message, queen.message_batch, queen.delivery TO %I', role);
 		END IF;
 	ELSIF changed IS NOT NULL THEN
 		EXECUTE format('REVOKE EXECUTE ON ROUTINE %s FROM %I', changed, role);
@@ -459,7 +460,7 @@ BEGIN
 			EXECUTE format('REVOKE USAGE ON TYPE queen.job FROM %I', role);
 		END IF;
 		IF right_of <> 'producer' AND NOT (of_some AND EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of <> 'producer')) THEN
-			EXECUTE format('REVOKE USAGE ON TYPE queen.message, queen.delivery FROM %I', role);
+			EXECUTE format('REVOKE USAGE ON TYPE queen.message, queen.message_batch, queen.delivery FROM %I', role);
 		END IF;
 	END IF;
 	IF right_of = 'admin' AND (give OR NOT EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of = 'admin')) THEN
@@ -531,12 +532,16 @@ BEGIN
 				WHERE a.grantee <> m.proowner GROUP BY a.grantee) g
 			GROUP BY routines)
 		SELECT (SELECT string_agg(CASE g WHEN 0 THEN 'PUBLIC' ELSE g::regrole::text END, ', ') FROM unnest(grantees) g) AS roles,
-			(SELECT string_agg(m.oid::regprocedure::text, ', ') FROM member m WHERE m.routine = ANY (due)) AS routines, due && '{get_job, list_jobs}' AS sees_jobs
+			(SELECT string_agg(m.oid::regprocedure::text, ', ') FROM member m WHERE m.routine = ANY (due)) AS routines, due && '{get_job, list_jobs}' AS sees_jobs,
+			'pop_many' = ANY (due) AS pops
 		FROM alike WHERE due IS NOT NULL
 	LOOP
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %s', holder.routines, holder.roles);
 		IF holder.sees_jobs THEN
 			EXECUTE format('GRANT USAGE ON TYPE queen.job TO %s', holder.roles);
+		END IF;
+		IF holder.pops THEN
+			EXECUTE format('GRANT USAGE ON TYPE queen.message_batch TO %s', holder.roles);
 		END IF;
 	END LOOP;
 	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r

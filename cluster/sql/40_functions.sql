@@ -84,8 +84,8 @@ BEGIN
 				THEN queen_cluster.node_of(queue) ELSE queen_proxy.random_node(queue) END$$),
 			('{get_job}', 'find', 'true'),
 			('{cancel_job, run_job}', 'find', $$r.result <> 'absent'$$),
-			('{pop}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
 			('{dequeue, dequeue_any, dequeue_many}', 'take', $$'default', NULL$$),
+			('{pop, pop_many}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
 			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.each_ack_all($1) r'),
 			('{release_all}', 'split', 'SELECT sum(r.result)::integer FROM queen_proxy.each_release_all($1) r'),
 			('{extend_all}', 'split', $$
@@ -185,6 +185,7 @@ BEGIN
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
 			('pop', 'queen.pop($1, queen_node.confirmed_group($1, $2), $3, $4, $5, $6, $7)'),
+			('pop_many', 'queen.pop_many($1, queen_node.confirmed_group($1, $2), $3, $4, $5, $6, $7)'),
 			('subscribe', 'queen_node.subscribe($1, $2, $3, $4)'),
 			('dequeue', 'queen.dequeue($1, $2, $3)'),
 			('dequeue_any', 'queen.dequeue_any($1, $2, $3, in_order => $5)'),
@@ -297,7 +298,7 @@ BEGIN
 					END LOOP;
 				END$$,
 				-- a list takes its turns under the name of its first queue
-				CASE f.name WHEN 'dequeue_any' THEN $$queue text := coalesce(queues[1], 'Default');$$ END, f.how, CASE f.name WHEN 'pop' THEN $$
+				CASE f.name WHEN 'dequeue_any' THEN $$queue text := coalesce(queues[1], 'Default');$$ END, f.how, CASE replace(f.name, 'pop_many', 'pop') WHEN 'pop' THEN $$
 					IF cardinality(ack) > 0 THEN
 						PERFORM queen_cluster.ack_all(ack);
 						wait := '0';
