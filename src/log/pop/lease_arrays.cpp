@@ -128,7 +128,7 @@ text_size(const LeaseArrays *arrays, core::ByteView value, bool is_jsonb)
 bool
 has_jsonb_message(const core::Frame *frame)
 {
-	return !frame->raw;
+	return !frame->raw && !frame->text;
 }
 
 void
