@@ -31,6 +31,23 @@ RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_pu
 COMMENT ON FUNCTION queen.push_bytes(text, bytea, text, jsonb, text, interval, timestamptz) IS
 'Like queen.push, but the message can be any bytes.';
 
+CREATE FUNCTION queen.push_many(queue text, messages text[] DEFAULT NULL, partitions text[] DEFAULT NULL, headers text[] DEFAULT NULL,
+	dedup_keys text[] DEFAULT NULL, payloads bytea[] DEFAULT NULL, partition text DEFAULT 'Default')
+RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_push_many';
+COMMENT ON FUNCTION queen.push_many(text, text[], text[], text[], text[], bytea[], text) IS
+'Pushes many messages, in order, and returns their ids in that order. This is the fastest way into a log queue: JSON is checked, but stored as text. Each array that is given has an element for every message.
+
+Arguments:
+  queue: the log queue, which the first push creates
+  messages: JSON texts; exactly those that can be cast to jsonb are accepted
+  partitions: the partition of each message
+  headers: a JSON object as text, or null, for each message
+  dedup_keys: a dedup_key or null for each message, as in queen.push
+  payloads: messages of any bytes. If messages is given too, one of the two elements must be null for each message
+  partition: the partition where partitions or its element is null
+
+An invalid element raises an error that names it, such as messages[3], and nothing is pushed. Consumers get the same JSON value, but must not rely on its spacing or the order of its keys.';
+
 CREATE FUNCTION queen.bucket(queue text, partition text DEFAULT 'Default')
 RETURNS integer LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_bucket';
 COMMENT ON FUNCTION queen.bucket(text, text) IS

@@ -35,6 +35,18 @@ number_is_plain(const char *start, const char *end)
 		   (end - digits <= plain_max_exponent_digits || digits <= start + 1 || digits[-1] == '.');
 }
 
+/* No action is called for a number that is the whole of a valid text. Only such a text ends with a digit. */
+bool
+lone_number_is_plain(core::ByteView json)
+{
+	const char *start = (const char *) json.data();
+	const char *end = start + json.size();
+
+	while (end[-1] == ' ' || end[-1] == '\t' || end[-1] == '\n' || end[-1] == '\r')
+		end--;
+	return end[-1] < '0' || end[-1] > '9' || number_is_plain(start, end);
+}
+
 /*
  * The parser calls these with the first token of a value. An action for scalars would make it copy each of them. Result
  * is what the server's version expects: nothing, or an error code whose 0 is success.
@@ -89,11 +101,8 @@ is_plain(core::ByteView json)
 	actions.semstate = &check;
 	actions.array_element_start = element_starts;
 	actions.object_field_start = field_starts;
-	if (pg_parse_json(check.lex, &actions) != JSON_SUCCESS)
+	if (pg_parse_json(check.lex, &actions) != JSON_SUCCESS || !lone_number_is_plain(json))
 		check.is_plain = false;
-	/* no action is called for a number that is the whole text; it ends with a digit, as no other value does */
-	else if (const char *end = check.lex->prev_token_terminator; end[-1] >= '0' && end[-1] <= '9')
-		check.is_plain = number_is_plain((const char *) json.data(), end);
 	freeJsonLexContext(check.lex);
 	return check.is_plain;
 }

@@ -4,8 +4,6 @@
  * Raises. Locks only tables, since messages are buffered until PRE_COMMIT; a delayed message inserts a timer's row.
  * Runs in backends.
  */
-#include "core/key_hash.h"
-#include "log/push/dedup.h"
 #include "log/push/push_message.h"
 #include "message/headers.h"
 #include "queue/quotas.h"
@@ -69,55 +67,23 @@ add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content
 	return message.id;
 }
 
-/*
- * Was this key pushed before, in this transaction or by a committed one within the window? If so, sets *owner, or
- * raises if the queue rejects duplicates. False is not final: the commit may still find the key taken.
- */
-bool
-is_duplicate(DedupReader *reader, const BufferedPartition *target, Name key, const core::Uuid *key_hash,
-			 KeyOwner *owner)
-{
-	const core::Uuid *own = push_buffer_find_key(target, key_hash);
-
-	if (reader->window == 0)
-		return false;
-	if (own != nullptr)
-		*owner = {*own, pushed_just_now};
-	else if (!dedup_find(reader, key_hash, owner))
-		return false;
-	if (reader->is_error)
-		raise_duplicate(name_to_cstring(target->queue->name), name_to_cstring(target->name),
-						psprintf("dedup_key \"%s\"", name_to_cstring(key)), owner);
-	return true;
-}
-
-core::Uuid
-hash_of(Name key)
-{
-	return core::key_hash({(const uint8 *) key.data, (Size) key.size});
-}
-
 /* A single message, with or without a dedup_key. */
 core::Uuid
 add_single(FunctionCallInfo fcinfo, int key_arg, BufferedPartition *target, bool raw, const Jsonb *headers,
 		   const void *payload, Size size)
 {
-	DedupReader reader;
-	KeyOwner owner;
-	core::Uuid key_hash;
+	KeyLookup lookup;
+	core::Uuid earlier;
 	Name key;
-	bool duplicate;
 
 	if (PG_ARGISNULL(key_arg))
 		return push_message(target, message_id_time(), raw, headers, payload, size, nullptr);
 	key = name_argument(fcinfo, key_arg, "dedup_key");
-	key_hash = hash_of(key);
-	dedup_reader_open(&reader, &target->queue->tenant, target->queue->name, target->name);
-	duplicate = is_duplicate(&reader, target, key, &key_hash, &owner);
-	dedup_reader_close(&reader);
-	if (duplicate)
-		return owner.message_id;
-	return push_message(target, message_id_time(), raw, headers, payload, size, &key_hash);
+	lookup = push_key(target, key);
+	dedup_look_up({&lookup, 1});
+	if (push_is_duplicate(&lookup, key, &earlier))
+		return earlier;
+	return push_message(target, message_id_time(), raw, headers, payload, size, &lookup.hash);
 }
 
 /* push and push_bytes (raw), which differ only in the type of their second argument. */
@@ -192,6 +158,28 @@ own_headers(JsonbIterator **elements, uint32 i)
 	return headers_traced(own);
 }
 
+/* Look up the keys of a batch, in the current memory context. */
+KeyLookup *
+look_up_keys(Jsonb *keys, const BufferedPartition *target, MemoryContext per_message)
+{
+	const uint32 count = JB_ROOT_COUNT(keys);
+	auto *lookups = (KeyLookup *) MemoryContextAllocHuge(CurrentMemoryContext, sizeof(KeyLookup) * count);
+	JsonbIterator *elements = elements_open(keys);
+	MemoryContext caller = MemoryContextSwitchTo(per_message);
+
+	for (uint32 i = 0; i < count; i++)
+	{
+		Name key;
+
+		CHECK_FOR_INTERRUPTS();
+		lookups[i] = batch_key_next(&elements, i, &key) ? push_key(target, key) : KeyLookup{};
+		MemoryContextReset(per_message);
+	}
+	MemoryContextSwitchTo(caller);
+	dedup_look_up({lookups, count});
+	return lookups;
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_push)
@@ -224,7 +212,7 @@ queen_push_batch(PG_FUNCTION_ARGS)
 	Jsonb *messages;
 	Jsonb *headers;
 	Jsonb *keys;
-	DedupReader reader;
+	const KeyLookup *lookups;
 	bool one_each;
 	bool record_producer;
 	uint32 count;
@@ -239,14 +227,13 @@ queen_push_batch(PG_FUNCTION_ARGS)
 	record_producer = target->queue->record_producer;
 	if (!one_each)
 		headers = headers_with_producer(headers, record_producer);
-	if (keys != nullptr)
-		dedup_reader_open(&reader, &target->queue->tenant, target->queue->name, target->name);
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 
 	elements = elements_open(messages);
 	headers_elements = one_each ? elements_open(headers) : nullptr;
 	keys_elements = keys != nullptr ? elements_open(keys) : nullptr;
 	per_message = AllocSetContextCreate(CurrentMemoryContext, "queen push_batch", ALLOCSET_DEFAULT_SIZES);
+	lookups = keys != nullptr ? look_up_keys(keys, target, per_message) : nullptr;
 	for (uint32 i = 0; i < count; i++)
 	{
 		JsonbValue value = elements_next(&elements);
@@ -254,23 +241,18 @@ queen_push_batch(PG_FUNCTION_ARGS)
 		core::ByteView message = jsonb_content(&value);
 		const Jsonb *message_headers =
 			one_each ? headers_with_producer(own_headers(&headers_elements, i), record_producer) : headers;
-		core::Uuid key_hash;
-		KeyOwner owner;
+		core::Uuid id;
 		Name key;
-		bool keyed = keys != nullptr && batch_key_next(&keys_elements, i, &key);
+		const bool keyed = keys != nullptr && batch_key_next(&keys_elements, i, &key);
 
-		if (keyed)
-			key_hash = hash_of(key);
-		if (!keyed || !is_duplicate(&reader, target, key, &key_hash, &owner))
-			owner.message_id = push_message(target, ms, false, message_headers, message.data(), message.size(),
-											keyed ? &key_hash : nullptr);
-		put_row(fcinfo, {(const pg_uuid_t *) owner.message_id.bytes});
+		if (!keyed || !push_is_duplicate(&lookups[i], key, &id))
+			id = push_message(target, ms, false, message_headers, message.data(), message.size(),
+							  keyed ? &lookups[i].hash : nullptr);
+		put_row(fcinfo, {(const pg_uuid_t *) id.bytes});
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_message);
 		CHECK_FOR_INTERRUPTS();
 	}
-	if (keys != nullptr)
-		dedup_reader_close(&reader);
 	push_write_through();
 	return (Datum) 0;
 }

@@ -17,7 +17,7 @@ namespace queen
 namespace
 {
 
-/* An entry of a table of names: chained in its bucket. */
+/* An entry of a table of names or keys: chained in its bucket. */
 struct NameEntry
 {
 	NameEntry *next;
@@ -68,16 +68,13 @@ struct VoidRecord
 /* Lets a push see that its dedup_key is already buffered. Only an aid, of bounded size: the flush checks the table. */
 struct PushedKey
 {
-	struct Key
-	{
-		core::Uuid hash;
-		uint32 partition; /* its number */
-	} key;
+	NameEntry entry;
+	const BufferedPartition *partition;
+	core::Uuid hash;
 	core::Uuid message_id;
 	uint64 frame; /* its number */
 	PushedKey *previous;
 };
-static_assert(sizeof(PushedKey::Key) == sizeof(core::Uuid) + sizeof(uint32));
 
 struct Buffer
 {
@@ -88,7 +85,7 @@ struct Buffer
 	uint64 count;			/* in memory and in the file */
 	Size bytes;				/* in memory */
 	uint64 keyed;			/* frames with a dedup_key, in memory and in the file */
-	LocalHash<PushedKey, PushedKey::Key> keys;
+	NameTable keys;
 	PushedKey *last_key;
 	VoidRecord *voided; /* the newest */
 	FrameFile file;
@@ -180,6 +177,18 @@ name_table_add(NameTable *table, NameEntry *entry, uint32 hash)
 	table->count++;
 }
 
+/* Never raises. */
+void
+name_table_remove(NameTable *table, const NameEntry *entry)
+{
+	NameEntry **link = &table->buckets[entry->hash & (table->size - 1)];
+
+	while (*link != entry)
+		link = &(*link)->next;
+	*link = entry->next;
+	table->count--;
+}
+
 /* Allocate an entry followed by a copy of the name, and point *name to that copy. */
 void *
 make_entry(Size size, Name *name)
@@ -210,7 +219,8 @@ find_queue(Oid install_id, const pg_uuid_t *tenant, Name name)
 			return (QueueEntry *) entry;
 	name_table_room(&buffer.queues);
 	made = (QueueEntry *) make_entry(sizeof(QueueEntry), &name);
-	made->queue = {install_id, *tenant, name, false, false, 0};
+	made->queue = {install_id, *tenant, name};
+	made->queue.hash = hash;
 	name_table_add(&buffer.queues, &made->entry, hash);
 	return made;
 }
@@ -235,23 +245,30 @@ partition_precedes(const BufferedPartition *a, const BufferedPartition *b)
 	return result < 0;
 }
 
-void
-remember_key(const PushedKey::Key &key, const core::Uuid *message_id, uint64 frame)
+/* A key's hash is evenly distributed already. */
+uint32
+hash_key(const BufferedPartition *partition, const core::Uuid *key_hash)
 {
-	PushedKey *entry;
-	int64 before;
+	uint32 part;
 
-	if (buffer.keys.table == nullptr)
-		buffer.keys.create("queen pushed keys", context);
-	before = hash_get_num_entries(buffer.keys.table);
-	if ((uint64) before >= (Size) setting_push_buffer_size * 1024 / sizeof(PushedKey))
-		return;
-	entry = buffer.keys.enter(key);
+	memcpy(&part, key_hash->bytes, sizeof(part));
+	return part ^ partition->hash;
+}
+
+void
+remember_key(const BufferedFrame *frame)
+{
+	PushedKey *key;
+
 	/* the first message keeps the key */
-	if (hash_get_num_entries(buffer.keys.table) == before)
+	if (buffer.keys.count >= Min((Size) setting_push_buffer_size * 1024 / sizeof(PushedKey), (Size) PG_INT32_MAX) ||
+		push_buffer_find_key(frame->partition, &frame->key_hash) != nullptr)
 		return;
-	*entry = {key, *message_id, frame, buffer.last_key};
-	buffer.last_key = entry;
+	name_table_room(&buffer.keys);
+	key = (PushedKey *) MemoryContextAlloc(context, sizeof(PushedKey));
+	*key = {{}, frame->partition, frame->key_hash, frame->frame.message_id, frame->number, buffer.last_key};
+	name_table_add(&buffer.keys, &key->entry, hash_key(frame->partition, &frame->key_hash));
+	buffer.last_key = key;
 }
 
 /* Forget the keys of this frame and later ones. Never raises. */
@@ -260,10 +277,11 @@ forget_keys(uint64 frame)
 {
 	while (buffer.last_key != nullptr && buffer.last_key->frame >= frame)
 	{
-		const PushedKey *entry = buffer.last_key;
+		PushedKey *key = buffer.last_key;
 
-		buffer.last_key = entry->previous;
-		buffer.keys.remove(entry->key);
+		buffer.last_key = key->previous;
+		name_table_remove(&buffer.keys, &key->entry);
+		pfree(key);
 	}
 }
 
@@ -355,8 +373,6 @@ BufferedPartition *
 push_buffer_partition(Oid install_id, const pg_uuid_t *tenant, Name queue_name, Name name)
 {
 	QueueEntry *queue = buffer.last_queue;
-	PartitionEntry *made;
-	uint32 hash;
 
 	node_note_work(tenant, queue_name);
 	open_buffer();
@@ -364,17 +380,25 @@ push_buffer_partition(Oid install_id, const pg_uuid_t *tenant, Name queue_name, 
 		queue = find_queue(install_id, tenant, queue_name);
 	buffer.last_queue = queue;
 	queue->queue.may_create |= setting_auto_create;
-	hash = hash_name(queue->entry.hash, name);
+	return push_buffer_partition_of(&queue->queue, name);
+}
+
+BufferedPartition *
+push_buffer_partition_of(BufferedQueue *queue, Name name)
+{
+	const uint32 hash = hash_name(queue->hash, name);
+	PartitionEntry *made;
+
 	for (NameEntry *entry = name_chain(&buffer.partitions, hash); entry != nullptr; entry = entry->next)
 	{
 		BufferedPartition *partition = &((PartitionEntry *) entry)->partition;
 
-		if (entry->hash == hash && partition->queue == &queue->queue && same_name(partition->name, name))
+		if (entry->hash == hash && partition->queue == queue && same_name(partition->name, name))
 			return partition;
 	}
 	name_table_room(&buffer.partitions);
 	made = (PartitionEntry *) make_entry(sizeof(PartitionEntry), &name);
-	made->partition = {&queue->queue, name, hash, buffer.partitions.count, nullptr, 0};
+	made->partition = {queue, name, hash, buffer.partitions.count, nullptr, 0};
 	name_table_add(&buffer.partitions, &made->entry, hash);
 	return &made->partition;
 }
@@ -383,19 +407,36 @@ void
 push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, const Jsonb *headers, const void *payload,
 				Size payload_size, const core::Uuid *key_hash, bool addressed)
 {
-	Size headers_size = headers != nullptr ? VARSIZE_ANY_EXHDR(headers) : 0;
+	core::Frame frame = {*id, raw};
+
+	frame_set_headers(&frame, headers);
+	frame.payload = {(const uint8 *) payload, payload_size};
+	frame.addressed = addressed;
+	push_buffer_add_frame(partition, &frame, key_hash);
+}
+
+void
+push_buffer_add_frame(BufferedPartition *partition, const core::Frame *given, const core::Uuid *key_hash)
+{
+	const Size headers_size = given->headers.size();
+	const Size payload_size = given->payload.size();
 	BufferedFrame *frame;
 	uint8 *bytes;
 
-	Assert(!addressed || headers != nullptr);
+	Assert(!given->addressed || given->has_headers);
+	Assert(!given->erased);
 	note_savepoint();
 	frame =
 		(BufferedFrame *) MemoryContextAlloc(context_for_frames(), sizeof(BufferedFrame) + headers_size + payload_size);
 	bytes = (uint8 *) (frame + 1);
 	if (headers_size > 0)
-		memcpy(bytes, VARDATA_ANY(headers), headers_size);
+		memcpy(bytes, given->headers.data(), headers_size);
 	if (payload_size > 0)
-		memcpy(bytes + headers_size, payload, payload_size);
+		memcpy(bytes + headers_size, given->payload.data(), payload_size);
+	frame->frame = *given;
+	frame->frame.headers = {bytes, headers_size};
+	frame->frame.payload = {bytes + headers_size, payload_size};
+	frame->partition = partition;
 	frame->number = buffer.count;
 	frame->size = sizeof(BufferedFrame) + headers_size + payload_size;
 	frame->keyed = key_hash != nullptr;
@@ -403,17 +444,8 @@ push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, co
 	{
 		frame->key_hash = *key_hash;
 		buffer.keyed++;
-		remember_key({*key_hash, partition->number}, id, frame->number);
+		remember_key(frame);
 	}
-	frame->frame.message_id = *id;
-	frame->frame.raw = raw;
-	frame->frame.has_headers = headers != nullptr;
-	frame->frame.addressed = addressed;
-	frame->frame.erased = false;
-	frame->frame.text = false;
-	frame->frame.headers = {bytes, headers_size};
-	frame->frame.payload = {bytes + headers_size, payload_size};
-	frame->partition = partition;
 	frame->previous = buffer.last;
 	frame->previous_of_partition = partition->last;
 	buffer.last = frame;
@@ -456,9 +488,16 @@ push_buffer_count()
 const core::Uuid *
 push_buffer_find_key(const BufferedPartition *partition, const core::Uuid *key_hash)
 {
-	const PushedKey *entry = buffer.keys.find({*key_hash, partition->number});
+	const uint32 hash = hash_key(partition, key_hash);
 
-	return entry != nullptr ? &entry->message_id : nullptr;
+	for (const NameEntry *entry = name_chain(&buffer.keys, hash); entry != nullptr; entry = entry->next)
+	{
+		const PushedKey *key = (const PushedKey *) entry;
+
+		if (entry->hash == hash && key->partition == partition && key->hash == *key_hash)
+			return &key->message_id;
+	}
+	return nullptr;
 }
 
 uint64

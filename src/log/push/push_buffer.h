@@ -26,6 +26,7 @@ struct BufferedQueue
 	uint64 looked_in;	  /* names_generation() at that time */
 	bool record_producer; /* the option, as of the last push_target */
 	uint64 void_below;	  /* frames with a smaller number were pushed before this transaction dropped the queue */
+	uint32 hash;		  /* of the install_id, the tenant and the name */
 };
 
 struct BufferedFrame;
@@ -55,12 +56,27 @@ struct BufferedFrame
 /* Find or add the partition's entry. May raise for memory. */
 BufferedPartition *push_buffer_partition(Oid install_id, const pg_uuid_t *tenant, Name queue, Name partition);
 
+/* The same for a queue that has an entry. */
+BufferedPartition *push_buffer_partition_of(BufferedQueue *queue, Name partition);
+
 /*
  * Add a message, copying its headers and payload. headers and key_hash (of its dedup_key) may be null. An addressed
  * message is only for the consumer groups that its headers name; see segment_is_for. May raise.
  */
 void push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, const Jsonb *headers,
 					 const void *payload, Size payload_size, const core::Uuid *key_hash, bool addressed = false);
+
+/* The same for a frame that is ready. */
+void push_buffer_add_frame(BufferedPartition *partition, const core::Frame *frame, const core::Uuid *key_hash);
+
+/* headers may be null. */
+inline void
+frame_set_headers(core::Frame *frame, const Jsonb *headers)
+{
+	frame->has_headers = headers != nullptr;
+	if (headers != nullptr)
+		frame->headers = {(const uint8 *) VARDATA_ANY(headers), VARSIZE_ANY_EXHDR(headers)};
+}
 
 /* The first buffered message with a dedup_key. Null proves nothing, since not all keys are remembered. */
 const core::Uuid *push_buffer_find_key(const BufferedPartition *partition, const core::Uuid *key_hash);

@@ -5,7 +5,7 @@
  */
 #include "log/push/push_message.h"
 
-#include "core/uuid7.h"
+#include "core/key_hash.h"
 #include "log/push/flush.h"
 #include "log/push/known_names.h"
 #include "queue/node.h"
@@ -64,6 +64,37 @@ push_target(Name queue, Name partition)
 	buffered->looked = true;
 	buffered->looked_in = generation;
 	return target;
+}
+
+BufferedPartition *
+push_target_beside(const BufferedPartition *target, Name partition)
+{
+	node_check_bucket(target->queue->name, partition);
+	return push_buffer_partition_of(target->queue, partition);
+}
+
+KeyLookup
+push_key(const BufferedPartition *target, Name key)
+{
+	return {target, core::key_hash({(const uint8 *) key.data, (Size) key.size})};
+}
+
+bool
+push_is_duplicate(const KeyLookup *lookup, Name key, core::Uuid *earlier)
+{
+	const BufferedPartition *target = lookup->partition;
+	const core::Uuid *own = lookup->applies ? push_buffer_find_key(target, &lookup->hash) : nullptr;
+
+	if (own == nullptr && !(lookup->applies && lookup->taken))
+		return false;
+
+	const KeyOwner owner = own != nullptr ? KeyOwner{*own, pushed_just_now} : lookup->owner;
+
+	if (lookup->is_error)
+		raise_duplicate(name_to_cstring(target->queue->name), name_to_cstring(target->name),
+						psprintf("dedup_key \"%s\"", name_to_cstring(key)), &owner);
+	*earlier = owner.message_id;
+	return true;
 }
 
 core::Uuid

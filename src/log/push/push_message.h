@@ -6,6 +6,7 @@
 #ifndef QUEEN_LOG_PUSH_PUSH_MESSAGE_H
 #define QUEEN_LOG_PUSH_PUSH_MESSAGE_H
 
+#include "log/push/dedup_lookup.h"
 #include "log/push/push_buffer.h"
 #include "message/arguments.h"
 
@@ -15,8 +16,21 @@ namespace queen
 /* The buffered partition of the session's tenant. 42704 when its queue is not there and queen.auto_create is off. */
 BufferedPartition *push_target(Name queue, Name partition);
 
+/* Another partition of the same queue, later in the same call, which has checked the queue already. */
+BufferedPartition *push_target_beside(const BufferedPartition *target, Name partition);
+
 /* Does the queue exist? Raises 42809 if it is not a log queue. Also tells its option record_producer. */
 bool push_check_kind(Name queue, bool *record_producer);
+
+/* A dedup_key, ready for dedup_look_up. */
+KeyLookup push_key(const BufferedPartition *target, Name key);
+
+/*
+ * Was a key that has been looked up pushed before, in this transaction or by a committed one within the window? If so,
+ * sets *earlier to that message's id, or raises if the queue rejects duplicates. False is not final: the commit may
+ * still find the key taken.
+ */
+bool push_is_duplicate(const KeyLookup *lookup, Name key, core::Uuid *earlier);
 
 /* Buffer a message under a new id, as push_buffer_add does. Raises 54000 if it is too large. */
 core::Uuid push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *headers, const void *payload,
