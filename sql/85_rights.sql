@@ -7,6 +7,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('push', 'producer'),
 		('push_batch', 'producer'),
 		('push_bytes', 'producer'),
+		('push_many', 'producer'),
 		('enqueue', 'producer'),
 		('enqueue_batch', 'producer'),
 		('get_job', 'producer'),

@@ -179,8 +179,8 @@ BEGIN
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- the waits are in 35_consume.sql, and idempotency_key is above
-			('{wait, wait_any, idempotency_key, list_rights}', 'none', NULL)
+			-- the waits are in 35_consume.sql, push_many is in 36_push.sql, and idempotency_key is above
+			('{wait, wait_any, push_many, idempotency_key, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES

@@ -21,6 +21,8 @@ INSERT INTO calls VALUES
 	(3, 'push', ARRAY['''bad''', '''1''', '''p''', '''{}'''], '{queue,message,partition,headers}'),
 	(4, 'push_batch', ARRAY['''bad''', '''[1]''', '''p''', '''{}'''], '{queue,messages,partition,headers}'),
 	(5, 'push_bytes', ARRAY['''bad''', '''x''', '''p''', '''{}'''], '{queue,payload,partition,headers}'),
+	(190, 'push_many', ARRAY['''bad''', '''{1}''', '''{p}''', '''{NULL}''', '''{k}''', '''{NULL}''', '''p'''],
+		'{queue,messages,partitions,headers,dedup_keys,payloads,partition}'),
 	(6, 'pop', ARRAY['''bad''', '''g''', '1', '''p''', '1', '''1 s''', 'false', '''0'''], '{queue,consumer_group,max_messages,partition,max_partitions,lease_time,auto_ack,wait}'),
 	(260, 'pop_many', ARRAY['''bad''', '''g''', '1', '''p''', '1', '''1 s''', 'false', '''0'''], '{queue,consumer_group,max_messages,partition,max_partitions,lease_time,auto_ack,wait}'),
 	(7, 'peek', ARRAY['''bad''', '''p''', '0', '1'], '{queue,partition,from_offset,max_messages}'),
