@@ -290,9 +290,11 @@ CREATE TABLE queen.messages (
 	last_error      text        COLLATE "C",
 	key_hash        bigint,                 -- of the header queen_key
 	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
+	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
+	message_text    json,                   -- in place of message, as queen.enqueue_array got it
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
-	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload) = 1 AND jsonb_typeof(headers) = 'object'),
+	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload, message_text) = 1 AND jsonb_typeof(headers) = 'object'),
 	CONSTRAINT messages_expires_at_check CHECK (expires_at > enqueued_at AND isfinite(expires_at)),
 	CONSTRAINT messages_state_check CHECK (
 		CASE state
@@ -312,7 +314,8 @@ CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible
 CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
 -- the leases of a key, for limits that shared memory has no room to count
 CREATE INDEX messages_key_in_flight_idx ON queen.messages (log_id, key_hash, visible_at) WHERE state = 'IN_FLIGHT' AND key_hash IS NOT NULL;
-CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at);
+-- the primary key finds the others when they expire
+CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expires_by_id IS NULL;
 -- No update is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (
 	vacuum_truncate = off, toast.vacuum_truncate = off,

@@ -15,6 +15,10 @@ CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.log
 CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.log_cursors FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
 CREATE TRIGGER loaded BEFORE INSERT ON queen.log_timers FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
 CREATE TRIGGER loaded BEFORE INSERT OR UPDATE ON queen.messages FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
+-- sets expires_by_id to null, so that the new expiry is found
+CREATE TRIGGER expiry_changed BEFORE UPDATE ON queen.messages FOR EACH ROW
+	WHEN (NEW.expires_by_id IS NOT NULL AND (NEW.expires_at <> OLD.expires_at OR NEW.message_id <> OLD.message_id)) EXECUTE FUNCTION queen.loaded();
+ALTER TABLE queen.messages ENABLE ALWAYS TRIGGER expiry_changed;
 
 CREATE FUNCTION queen.counted()
 RETURNS trigger LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_counted';

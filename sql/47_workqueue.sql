@@ -50,6 +50,30 @@ COMMENT ON FUNCTION queen.enqueue_many(text, jsonb) IS
 
 If a job is invalid or has an unknown field, nothing is added, and the error begins with the job''s index, such as jobs[0] for the first. Calls may have the same dedup keys in any order without deadlocking. Otherwise the call waits and fails as queen.enqueue does.';
 
+CREATE FUNCTION queen.enqueue_array(queue text, messages text[] DEFAULT NULL, keys text[] DEFAULT NULL, headers text[] DEFAULT NULL,
+	dedup_keys text[] DEFAULT NULL, payloads bytea[] DEFAULT NULL, key text DEFAULT NULL, priority text DEFAULT 'medium', ttl interval DEFAULT NULL,
+	delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, on_duplicate text DEFAULT 'drop', max_attempts integer DEFAULT NULL)
+RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue_array';
+COMMENT ON FUNCTION queen.enqueue_array(text, text[], text[], text[], text[], bytea[], text, text, interval, interval, timestamptz, text, integer) IS
+'Adds a job to a work queue for each element of the arrays, in order, and returns their ids in that order. This is the fastest way in, because JSON is checked but not converted to jsonb. A dropped duplicate has the id of the earlier job.
+
+Arguments:
+  queue: the work queue, which the first call creates
+  messages: JSON texts. Each job needs an element in either messages or payloads
+  keys: a key or null for each job
+  headers: a JSON object as text, or null, for each job
+  dedup_keys: a dedup_key or null for each job
+  payloads: any bytes
+  key: the key of the jobs that have none in keys
+  priority: of all jobs, as in queen.enqueue
+  ttl: of all jobs, as in queen.enqueue
+  delay: of all jobs, as in queen.enqueue
+  deliver_at: of all jobs, as in queen.enqueue
+  on_duplicate: for all jobs, as in queen.enqueue
+  max_attempts: of all jobs, as in queen.enqueue_many
+
+All arrays that are given must have the same length (22023). If an element is invalid, nothing is added, and the error names it, such as messages[1] for the first. A text is valid if it can be cast to jsonb. Calls may have the same dedup keys in any order without deadlocking. Otherwise the call waits and fails as queen.enqueue does.';
+
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';
 COMMENT ON FUNCTION queen.dequeue(text, integer, interval, interval) IS

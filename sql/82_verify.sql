@@ -202,13 +202,13 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 	UNION ALL
 	SELECT 'message', format('message %s', m.message_id),
 		CASE
-			WHEN num_nonnulls(m.message, m.payload) <> 1 OR jsonb_typeof(m.headers) <> 'object' THEN 'has not one message, or headers that are no object'
+			WHEN num_nonnulls(m.message, m.payload, m.message_text) <> 1 OR jsonb_typeof(m.headers) <> 'object' THEN 'has not one message, or headers that are no object'
 			WHEN m.priority NOT BETWEEN 1 AND 3 OR m.shard NOT BETWEEN 0 AND 31 THEN format('has priority %s and shard %s', m.priority, m.shard)
 			WHEN m.expires_at <= m.enqueued_at THEN format('is of %s and expires at %s', m.enqueued_at, m.expires_at)
 			ELSE format('is %s after %s deliveries, the last at %s, and seen at %s', m.state, m.delivery_attempts, m.delivered_at, m.visible_at)
 		END, NULL, NULL, NULL
 	FROM queen.messages m
-	WHERE num_nonnulls(m.message, m.payload) <> 1 OR jsonb_typeof(m.headers) <> 'object'
+	WHERE num_nonnulls(m.message, m.payload, m.message_text) <> 1 OR jsonb_typeof(m.headers) <> 'object'
 		OR m.priority NOT BETWEEN 1 AND 3 OR m.shard NOT BETWEEN 0 AND 31 OR m.expires_at <= m.enqueued_at
 		OR CASE m.state
 			WHEN 'READY' THEN num_nonnulls(m.visible_at, m.delivered_at, m.receipt) > 0 OR m.key_hash IS NULL AND (m.delivery_attempts <> 0 OR m.last_error IS NOT NULL)
@@ -282,7 +282,7 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 	JOIN pg_class c ON c.relname = k.name AND c.relnamespace = 'queen'::regnamespace
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped
 		-- the update adds these after those of users
-		AND a.attname <> 'ttl_chosen'
+		AND NOT (k.name = 'messages' AND a.attname IN ('ttl_chosen', 'expires_by_id', 'message_text'))
 		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'ahead', 'skipped', 'last_skipped_at'))
 UNION ALL
 SELECT h.item, h.object, h.problem,

@@ -15,6 +15,7 @@
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/job_notes.h"
+#include "workqueue/message_content.h"
 #include "workqueue/put.h"
 
 namespace queen
@@ -100,8 +101,9 @@ corrected(const Run *run, const Job *job)
 		message.priority = job->priority;
 	if (correction->content == 0)
 	{
-		message.raw = job->message == 0;
-		message.content = message.raw ? job->payload : job->message;
+		message.is_text = job->message_text != 0;
+		message.raw = job->message == 0 && !message.is_text;
+		message.content = message.is_text ? job->message_text : message.raw ? job->payload : job->message;
 	}
 	message.headers = correction->headers != nullptr ? corrected_headers(headers, correction->headers) : headers;
 	/* the original producer does not answer for what somebody else has written */
@@ -204,9 +206,8 @@ void
 correct_row(MessageRow *row, const WorkMessage &message)
 {
 	row->priority = message.priority;
-	row->values[message_col_message] = row->values[message_col_payload] = message.content;
-	row->nulls[message_col_message] = message.raw;
-	row->nulls[message_col_payload] = !message.raw;
+	if (!message.is_text)
+		message_set_content(row, message.raw ? message_col_payload : message_col_message, message.content);
 	row->values[message_col_headers] = PointerGetDatum(message.headers);
 	row->nulls[message_col_headers] = message.headers == nullptr;
 }

@@ -11,6 +11,7 @@
 #include "timer_store/timer_wakeup.h"
 #include "upkeep/history_expiry.h"
 #include "workqueue/history.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -20,7 +21,6 @@ namespace
 
 constexpr PartColumns rule_parts = {no_column, rule_col_partition, rule_col_message, rule_col_headers};
 constexpr PartColumns timer_parts = {timer_col_message_id, timer_col_partition, timer_col_message, timer_col_headers};
-constexpr PartColumns message_parts = {message_col_id, no_column, message_col_message, message_col_headers};
 constexpr PartColumns dead_parts = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers};
 constexpr PartColumns finished_parts = {finished_col_message_id, no_column, finished_col_message, finished_col_headers};
 
@@ -101,6 +101,9 @@ delete_message(Erasure *erasure, EraseStep *step, MessageTable *messages, const 
 		message_delete(messages, &row, queue_id);
 	}
 	step->changes++;
+
+	const PartColumns message_parts = message_part_columns();
+
 	note_erased(erasure, &message_parts, row.values, row.nulls);
 	return true;
 }
@@ -312,6 +315,9 @@ erase_work_messages(Erasure *erasure, int64 log_id, int64 queue_id)
 		if (last == core::Uuid{} && index_scan_first(&scan, {{key_from, &first}}, BackwardScanDirection))
 			last = uuid_from_datum(slot_datum(scan.slot, message_col_id));
 		index_scan_start(&scan, {{key_from, &first}, {key_up_to, &last}});
+
+		const PartColumns message_parts = message_part_columns();
+
 		while (!more && index_scan_next(&scan))
 		{
 			from = uuid_from_datum(slot_datum(scan.slot, message_col_id));

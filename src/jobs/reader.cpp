@@ -205,6 +205,7 @@ read_message(const JobReader *reader, Job *job)
 	job->id = uuid_from_datum(row->values[message_col_id]);
 	job->priority = row->priority;
 	job->message = datum_or_0(slot, message_col_message);
+	job->message_text = row->nulls[message_col_message_text] ? 0 : row->values[message_col_message_text];
 	job->payload = datum_or_0(slot, message_col_payload);
 	job->headers = datum_or_0(slot, message_col_headers);
 	job->last_error = datum_or_0(slot, message_col_last_error);

@@ -48,7 +48,8 @@ struct Job
 	TupleTableSlot *slot; /* its row in that table; valid until the scan moves */
 	core::Uuid id;
 	int16 priority;
-	Datum message; /* these are 0 if null, and may be toasted */
+	Datum message;		/* these are 0 if null, and may be toasted */
+	Datum message_text; /* in the place message, JSON may be here instead: see message_jsonb */
 	Datum payload;
 	Datum headers;
 	Datum last_error;

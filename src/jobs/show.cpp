@@ -17,6 +17,7 @@
 #include "workqueue/ending.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -147,7 +148,7 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 	put_row(showing->fcinfo, {reader->name,
 							  (const pg_uuid_t *) job->id.bytes,
 							  job_state_name(job->state),
-							  optional_cell(job->message),
+							  optional_cell(job->place == JobPlace::message ? message_jsonb(&job->row) : job->message),
 							  optional_cell(job->payload),
 							  optional_cell(job->headers),
 							  priority_text(job->priority),

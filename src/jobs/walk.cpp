@@ -9,8 +9,10 @@
 #include "message/dead_letters.h"
 #include "server/uuids.h"
 #include "workqueue/counts/in_flight_scan.h"
+#include "workqueue/expiry_scan.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -68,7 +70,7 @@ constexpr int stretch_count = lengthof(stretches);
 /* in the order of JobPlace */
 constexpr PartColumns parts[] = {
 	{timer_col_message_id, no_column, timer_col_message, timer_col_headers},
-	{message_col_id, no_column, message_col_message, message_col_headers},
+	{}, /* message_part_columns */
 	{dead_col_message_id, no_column, dead_col_message, dead_col_headers},
 	{finished_col_message_id, no_column, finished_col_message, finished_col_headers},
 };
@@ -407,6 +409,7 @@ examine(JobWalk *walk, Job *job)
 	const Stretch *stretch = &stretches[walk->stretch];
 	const JobPlace place = place_of(stretch->range);
 	const JobChoice *choice = walk->choice;
+	const PartColumns columns = place == JobPlace::message ? message_part_columns() : parts[(int) place];
 	TupleTableSlot *slot = walk->scan.slot;
 
 	/* the index of a key's deliveries has all priorities */
@@ -419,7 +422,7 @@ examine(JobWalk *walk, Job *job)
 	if (stretch->range == Range::dead_before_queue ||
 		(place == JobPlace::timer && slot_attisnull(slot, timer_col_message + 1)))
 		return job_read(walk->reader, place, slot, job) && job_is_chosen(choice, job);
-	return filter_match_slot(&choice->filter, &parts[(int) place], slot) && job_read(walk->reader, place, slot, job) &&
+	return filter_match_slot(&choice->filter, &columns, slot) && job_read(walk->reader, place, slot, job) &&
 		   meets_all_but_filter(choice, job) && (!job->uncommitted || is_listed_in_place(walk, &job->row));
 }
 
@@ -427,14 +430,14 @@ examine(JobWalk *walk, Job *job)
 bool
 has_expired(const JobReader *reader)
 {
-	IndexScan scan;
+	ExpiredScan expired;
+	MessageRow row;
 	bool found = false;
 
-	message_scan_open(&scan, &reader->messages, MarkedIndex::expiry, reader->snapshot);
-	message_scan_start_until(&scan, MarkedIndex::expiry, 0, 0, DT_NOBEGIN, reader->now);
-	while (!found && index_scan_next(&scan))
-		found = slot_int8(scan.slot, message_col_log_id) == reader->queue.log_id;
-	index_scan_close(&scan);
+	expired_scan_open(&expired, &reader->messages, reader->snapshot, DT_NOBEGIN, reader->now);
+	while (!found && expired_scan_next(&expired, &row))
+		found = row.log_id == reader->queue.log_id;
+	expired_scan_close(&expired);
 	return found;
 }
 
@@ -443,9 +446,9 @@ has_expired(const JobReader *reader)
 bool
 job_is_chosen(const JobChoice *choice, const Job *job)
 {
-	static constexpr PartColumns columns = {0, no_column, 1, 2};
-	const Datum values[] = {PointerGetDatum(&job->id), job->message, job->headers};
-	const bool nulls[] = {false, job->message == 0, job->headers == 0};
+	static constexpr PartColumns columns = {0, no_column, 1, 2, 3};
+	const Datum values[] = {PointerGetDatum(&job->id), job->message, job->headers, job->message_text};
+	const bool nulls[] = {false, job->message == 0, job->headers == 0, job->message_text == 0};
 
 	return meets_all_but_filter(choice, job) && filter_match_row(&choice->filter, &columns, values, nulls);
 }

@@ -69,6 +69,7 @@ struct PartColumns
 	int partition;
 	int message;
 	int headers;
+	int message_text = no_column; /* JSON text, in rows whose message is null */
 };
 
 /* These keep no memory, and read only the parts that a criterion needs. Toasted values need an active snapshot. */

@@ -12,6 +12,7 @@
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/ending.h"
+#include "workqueue/expiry_scan.h"
 
 namespace queen
 {
@@ -289,29 +290,27 @@ reuse_distant(WorkStatePass *pass, PriorityTally *lane)
 
 /* ---- by the indexes ---- */
 
-/* Count the expired messages that scan_lapsed will not see. One index serves all queues. */
+/* Count the expired messages that scan_lapsed will not see. One scan serves all queues. */
 void
 scan_expired(WorkStatePass *pass)
 {
-	IndexScan scan;
+	ExpiredScan expired;
+	MessageRow row;
 
-	message_scan_open(&scan, &pass->messages, MarkedIndex::expiry, pass->snapshot);
-	message_scan_start_until(&scan, MarkedIndex::expiry, 0, 0, pass->expiry_floor, pass->now);
+	expired_scan_open(&expired, &pass->messages, pass->snapshot, pass->expiry_floor, pass->now);
 	pass->expiry_floor = pass->now;
-	while (index_scan_next(&scan))
+	while (expired_scan_next(&expired, &row))
 	{
-		MessageRow row;
 		PriorityTally *lane;
 
-		message_row_read(scan.slot, &row);
 		pass->expiry_floor = Min(pass->expiry_floor, row.expires_at);
 		pass->visits++;
 		lane = lane_of(pass->queues, row.log_id, row.priority);
 		if (lane != nullptr &&
 			(!row.in_flight || (row.visible_at <= pass->now && row.visible_at < lane->floors.in_flight)))
-			count_message(lane, scan.slot, pass->now);
+			count_message(lane, expired.scan.slot, pass->now);
 	}
-	index_scan_close(&scan);
+	expired_scan_close(&expired);
 }
 
 /* Count the messages whose visibility timeout has ended. */

@@ -20,6 +20,7 @@
 #include "transfer/fields.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/history.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -333,7 +334,7 @@ next_of_partitions(Export *out, Line *line)
 Line
 job_line(const Export *out, TupleTableSlot *slot)
 {
-	Line line = line_of_row(LineType::job, slot, message_cols);
+	Line line = line_of_row(LineType::job, slot, message_col_ttl_chosen);
 	JobLineState state = JobLineState::ready;
 	MessageRow row;
 
@@ -342,6 +343,8 @@ job_line(const Export *out, TupleTableSlot *slot)
 		state = JobLineState::running;
 	else if (row.in_flight)
 		state = message_is_postponed(&row) ? JobLineState::postponed : JobLineState::retrying;
+	if (const Datum message = message_jsonb(&row); message != 0)
+		line.set(message_col_message, message);
 	line.set(message_col_state, CStringGetTextDatum(job_line_states[(int) state]));
 	line.set(message_col_ttl_chosen, BoolGetDatum(expiry_of_row(&out->queue, &row).chosen));
 	line.nulls[message_col_visible_at] |= state == JobLineState::running;

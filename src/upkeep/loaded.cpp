@@ -40,13 +40,26 @@ check_encoding()
 						errhint("Run pg_dump without -E, and restore into a database with the original encoding.")));
 }
 
+/* SQL has changed the expiry of a message, which its id then no longer tells. */
+HeapTuple
+with_expiry_entry(const TriggerData *trigger)
+{
+	int column = get_attnum(RelationGetRelid(trigger->tg_relation), "expires_by_id");
+	Datum value = 0;
+	bool null = true;
+
+	return heap_modify_tuple_by_cols(trigger->tg_newtuple, RelationGetDescr(trigger->tg_relation), 1, &column, &value,
+									 &null);
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_loaded)
 
 /*
  * queen.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
- * log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names.
+ * log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
+ * message's expiry is changed.
  */
 Datum
 queen_loaded(PG_FUNCTION_ARGS)
@@ -60,6 +73,8 @@ queen_loaded(PG_FUNCTION_ARGS)
 	if (!CALLED_AS_TRIGGER(fcinfo))
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 						errmsg("queen.loaded() can only be called by triggers of queen's tables")));
+	if (TRIGGER_FIRED_FOR_ROW(trigger->tg_event) && TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) && is_on("messages"))
+		return PointerGetDatum(with_expiry_entry(trigger));
 	/* an update script is not the start of a restore */
 	if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event) && !creating_extension)
 		loading_begin();

@@ -9,9 +9,12 @@
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
+#include "server/settings.h"
 #include "server/subtransaction.h"
+#include "server/uuids.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/ending.h"
+#include "workqueue/expiry_scan.h"
 #include "workqueue/history.h"
 
 namespace queen
@@ -34,6 +37,12 @@ struct ExpiryPass
 	int64 left;		  /* the first key that was not processed */
 	TimestampTz next; /* when more messages can be deleted */
 	bool warned;
+
+	/* After the index on expires_at it reads the primary key, whose mark passes no row with expires_by_id. */
+	bool is_by_id;
+	MarkedScan id_marked;
+	core::Uuid from_id;
+	TimestampTz id_left; /* the due time of the first such row */
 };
 
 constinit ExpiryPass pass = {};
@@ -150,6 +159,131 @@ try_to_end(bool altered, End end)
 	pass.warned = true;
 	FreeErrorData(error);
 	return false;
+}
+
+void
+begin_pass(Oid install_id)
+{
+	const MarkKey key = {install_id, 0, 0, MarkedIndex::expiry};
+	const MarkKey id_key = id_expiry_mark(install_id);
+
+	pass = {};
+	/* the tickets must precede the snapshot, or a mark could pass a row that commits in between */
+	marked_scan_begin(&pass.marked, &key);
+	marked_scan_begin(&pass.id_marked, &id_key);
+	pass.from = pass.marked.from;
+	/* never from the bottom, where millions of jobs with a longer life may lie */
+	pass.from_id = first_id_due_at(pass.id_marked.marked ? scan_mark(&id_key) : core::mark_bottom);
+	pass.left = core::mark_nothing;
+	pass.next = DT_NOEND;
+	pass.id_left = pass.now = GetCurrentTimestamp();
+}
+
+struct ExpiryStep
+{
+	TimestampTz end;
+	MessageTable messages;
+	Snapshot snapshot;
+	QueueRow queue; /* of the last message */
+	int ended;
+	int looks;
+	bool altered;
+
+	bool
+	is_full() const
+	{
+		return ended == most_rows || (ended > 0 && GetCurrentTimestamp() >= end);
+	}
+};
+
+/* End a row that has expired, or note when to try again. */
+void
+expire(ExpiryStep *step, const IndexScan *scan, const MessageRow *row)
+{
+	const TimestampTz until = message_is_leased(row, pass.now) ? row->visible_at : row->expires_at;
+
+	/* ask until the first row is deleted; the locks then keep the answer true */
+	if (until <= pass.now && step->ended == 0)
+		step->altered = records_are_altered();
+	if (until <= pass.now &&
+		try_to_end(step->altered, [&] { return end_expired(&step->messages, scan, row, &step->queue); }))
+		step->ended++;
+	else
+		pass.next = Min(pass.next, Max(until, pass.now + core::bottom_interval));
+}
+
+/*
+ * This and the next function return false if the step has ended first. The mark passes rows that are leased or locked,
+ * maybe for hours; a scan from the bottom finds them.
+ */
+bool
+expire_by_index(ExpiryStep *step)
+{
+	IndexScan scan;
+	bool more = false;
+
+	expiry_index_scan_open(&scan, &step->messages, step->snapshot);
+	for (index_scan_start(&scan, {{key_from, pass.from}}); index_scan_next(&scan);)
+	{
+		MessageRow row;
+
+		marked_scan_reached(&pass.marked);
+		message_row_read(scan.slot, &row);
+		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
+		more = step->is_full() || (step->looks >= most_looks && row.expires_at > pass.from);
+		step->looks++;
+		pass.from = row.expires_at;
+		if (more || row.expires_at > pass.now)
+		{
+			pass.left = Min(pass.left, row.expires_at);
+			pass.next = Min(pass.next, more ? pass.next : row.expires_at);
+			break;
+		}
+		expire(step, &scan, &row);
+	}
+	index_scan_close(&scan);
+	/* the scan by id is no part of what this one costs */
+	if (!more)
+		marked_scan_reached(&pass.marked);
+	return !more;
+}
+
+bool
+expire_by_id(ExpiryStep *step)
+{
+	const core::Uuid from = pass.from_id;
+	IndexScan scan;
+	bool more = false;
+
+	if (known_column_count(Table::messages) <= message_col_expires_by_id)
+		return true;
+	message_scan_open(&scan, &step->messages, MarkedIndex::none, step->snapshot);
+	/* look ahead to the next pass, and no further, since the ids of the last hours are mostly those of finished jobs */
+	expiry_id_scan_start(&scan, &from, pass.now + Min(setting_maintain_interval * USECS_PER_SEC, USECS_PER_HOUR));
+	while (index_scan_next(&scan))
+	{
+		MessageRow row;
+
+		message_row_read(scan.slot, &row);
+		pass.from_id = uuid_from_datum(row.values[message_col_id]);
+
+		const TimestampTz due = id_due_time(pass.from_id);
+
+		more = step->is_full() || step->looks++ >= most_looks;
+		if (due > pass.now)
+			pass.next = Min(pass.next, due);
+		if (more || due > pass.now)
+			break;
+		if (!message_expires_by_id(&row))
+			continue;
+		pass.id_left = Min(pass.id_left, due);
+		if (row.expires_at > pass.now)
+			pass.next = Min(pass.next, row.expires_at);
+		else
+			expire(step, &scan, &row);
+	}
+	index_scan_close(&scan);
+	return !more;
 }
 
 /* A search for exhausted jobs reads these for each priority. */
@@ -300,71 +434,26 @@ exhausted_bury_all(const QueueRow *queue)
 bool
 messages_expire_step(bool first, TimestampTz *next)
 {
-	const TimestampTz end = GetCurrentTimestamp() + step_time;
-	QueueRow queue = {};
-	MessageTable messages;
-	Snapshot snapshot;
-	IndexScan scan;
-	int count = 0;
-	int looks = 0;
-	bool altered = false;
-	bool more = false;
+	ExpiryStep step = {GetCurrentTimestamp() + step_time};
+	bool done;
 
-	message_table_open(&messages, RowExclusiveLock);
+	message_table_open(&step.messages, RowExclusiveLock);
 	if (first)
-	{
-		const MarkKey key = {messages.install_id, 0, 0, MarkedIndex::expiry};
-
-		pass = {};
-		/* the ticket must precede the snapshot, or the mark could pass a row that commits in between */
-		marked_scan_begin(&pass.marked, &key);
-		pass.from = pass.marked.from;
-		pass.left = core::mark_nothing;
-		pass.next = DT_NOEND;
-		pass.now = GetCurrentTimestamp();
-	}
-	snapshot = register_latest_snapshot();
-	PushActiveSnapshot(snapshot);
-	message_scan_open(&scan, &messages, MarkedIndex::expiry, snapshot);
-	message_scan_start(&scan, MarkedIndex::expiry, 0, 0, pass.from);
-	while (index_scan_next(&scan))
-	{
-		TimestampTz until;
-		MessageRow row;
-
-		marked_scan_reached(&pass.marked);
-		message_row_read(scan.slot, &row);
-		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
-		more = count == most_rows || (count > 0 && GetCurrentTimestamp() >= end) ||
-			   (looks >= most_looks && row.expires_at > pass.from);
-		looks++;
-		pass.from = row.expires_at;
-		if (more || row.expires_at > pass.now)
-		{
-			pass.left = Min(pass.left, row.expires_at);
-			pass.next = Min(pass.next, more ? pass.next : row.expires_at);
-			break;
-		}
-		until = message_is_leased(&row, pass.now) ? row.visible_at : row.expires_at;
-		/* ask until the first row is deleted; the locks then keep the answer true */
-		if (until <= pass.now && count == 0)
-			altered = records_are_altered();
-		if (until <= pass.now && try_to_end(altered, [&] { return end_expired(&messages, &scan, &row, &queue); }))
-		{
-			count++;
-			continue;
-		}
-		/* leased or locked, maybe for hours: let the mark pass it, and a scan from the bottom find it */
-		pass.next = Min(pass.next, Max(until, pass.now + core::bottom_interval));
-	}
-	index_scan_close(&scan);
+		begin_pass(step.messages.install_id);
+	step.snapshot = register_latest_snapshot();
+	PushActiveSnapshot(step.snapshot);
+	pass.is_by_id = pass.is_by_id || expire_by_index(&step);
+	done = pass.is_by_id && expire_by_id(&step);
 	PopActiveSnapshot();
-	UnregisterSnapshot(snapshot);
-	message_table_close(&messages);
-	if (!more)
+	UnregisterSnapshot(step.snapshot);
+	message_table_close(&step.messages);
+	if (done)
+	{
 		marked_scan_end(&pass.marked, pass.left);
+		marked_scan_end(&pass.id_marked, pass.id_left);
+	}
 	*next = pass.next;
-	return more;
+	return !done;
 }
 
 bool

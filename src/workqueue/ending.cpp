@@ -12,6 +12,7 @@
 #include "server/uuids.h"
 #include "workqueue/dedup.h"
 #include "workqueue/history.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -29,11 +30,11 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 		DeadColumn to;
 		MessageColumn from;
 	} kept[] = {
-		{dead_col_message_id, message_col_id},	   {dead_col_message, message_col_message},
-		{dead_col_payload, message_col_payload},   {dead_col_headers, message_col_headers},
-		{dead_col_error, message_col_last_error},  {dead_col_enqueued_at, message_col_enqueued_at},
-		{dead_col_priority, message_col_priority},
+		{dead_col_message_id, message_col_id},			 {dead_col_payload, message_col_payload},
+		{dead_col_headers, message_col_headers},		 {dead_col_error, message_col_last_error},
+		{dead_col_enqueued_at, message_col_enqueued_at}, {dead_col_priority, message_col_priority},
 	};
+	const Datum message = message_jsonb(row);
 	Datum values[dead_cols];
 	bool nulls[dead_cols];
 	auto put = [&values, &nulls](DeadColumn column, Datum value) {
@@ -47,6 +48,8 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 		values[to] = row->values[from];
 		nulls[to] = row->nulls[from];
 	}
+	if (message != 0)
+		put(dead_col_message, message);
 	put(dead_col_tenant, UUIDPGetDatum(&queue->tenant));
 	put(dead_col_queue_id, Int64GetDatum(queue->queue_id));
 	put(dead_col_queue, CStringGetTextDatum(queue->name));
@@ -61,6 +64,7 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 		put(dead_col_error, CStringGetTextDatum(error));
 	}
 	dead_letter_insert(values, nulls);
+	message_json_free(row, message);
 }
 
 /* The state in the history of a job that has left no dead letter. */

@@ -1,5 +1,5 @@
 /*
- * enqueue.cpp: queen.enqueue, enqueue_bytes, enqueue_batch and enqueue_many.
+ * enqueue.cpp: queen.enqueue, enqueue_bytes, enqueue_batch, enqueue_many and enqueue_array.
  *
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
@@ -7,7 +7,9 @@
 #include <string_view>
 
 #include "message/arguments.h"
+#include "message/arrays.h"
 #include "message/headers.h"
+#include "message/json_text.h"
 #include "server/guards.h"
 #include "server/json_fields.h"
 #include "server/result_rows.h"
@@ -81,7 +83,21 @@ set_content(WorkMessage *message, Datum content, bool raw)
 	message->content = PointerGetDatum(plain);
 }
 
-/* A job without its id. A delay counts from now, or from the clock if that is 0. */
+/* A delay counts from now, or from the clock if that is 0. */
+void
+set_start(WorkMessage *message, FunctionCallInfo fcinfo, int deliver_at_argno, int delay_argno, TimestampTz now)
+{
+	if (PG_ARGISNULL(delay_argno) && PG_ARGISNULL(deliver_at_argno))
+		return;
+	now = now != 0 ? now : GetCurrentTimestamp();
+
+	const TimestampTz at = deliver_at_argument(fcinfo, deliver_at_argno, delay_argno, now);
+
+	message->deliver_at = at > now ? at : 0;
+	message->scheduled = !PG_ARGISNULL(deliver_at_argno) || !is_zero(PG_GETARG_INTERVAL_P(delay_argno));
+}
+
+/* A job without its id. */
 NewJob
 job_arguments(FunctionCallInfo fcinfo, bool raw, TimestampTz now)
 {
@@ -96,15 +112,7 @@ job_arguments(FunctionCallInfo fcinfo, bool raw, TimestampTz now)
 		headers_with_key_argument(headers_traced(headers_argument(fcinfo, arg_headers)), fcinfo, arg_key);
 	message->headers = headers_with_max_attempts(message->headers, max_attempts_argument(fcinfo, arg_max_attempts));
 	set_content(message, PG_GETARG_DATUM(arg_message), raw);
-	if (!PG_ARGISNULL(arg_delay) || !PG_ARGISNULL(arg_deliver_at))
-	{
-		now = now != 0 ? now : GetCurrentTimestamp();
-
-		const TimestampTz at = deliver_at_argument(fcinfo, arg_deliver_at, arg_delay, now);
-
-		message->deliver_at = at > now ? at : 0;
-		message->scheduled = !PG_ARGISNULL(arg_deliver_at) || !is_zero(PG_GETARG_INTERVAL_P(arg_delay));
-	}
+	set_start(message, fcinfo, arg_deliver_at, arg_delay, now);
 	job.action = duplicate_job_argument(fcinfo, arg_on_duplicate);
 	if (has_argument(fcinfo, arg_dedup_key))
 		job.dedup_key = name_argument(fcinfo, arg_dedup_key, "dedup_key");
@@ -172,8 +180,9 @@ record_producer(WorkMessage *message, bool wanted)
 void
 add_timer(DelayedWriter *delayed, Name queue, const WorkMessage *message)
 {
-	const TimerMessage later = {message->id,	  default_partition, message->deliver_at, message->raw,
-								message->content, message->headers,	 message->priority,	  message->ttl};
+	const Datum content = message->is_text ? JsonbPGetDatum(json_datum_to_jsonb(message->content)) : message->content;
+	const TimerMessage later = {message->id, default_partition, message->deliver_at, message->raw,
+								content,	 message->headers,	message->priority,	 message->ttl};
 
 	delayed_add(delayed, queue, &later);
 }
@@ -228,19 +237,17 @@ enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 }
 
 /*
- * Enqueue the elements of an array, and return a row for each. find_keys(element) is called in their order, and
+ * Enqueue the elements of an array. read(element) and report(element) are called in their order, and in between
  * job_of(element, now) in that of their dedup keys: these are locked in byte order, which single calls can follow too.
  */
-template <typename FindKeys, typename JobOf>
+template <typename Read, typename JobOf, typename Report>
 void
-enqueue_all(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_keys, FindKeys find_keys, JobOf job_of)
+enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_of, Report report)
 {
 	const uint64 ms = message_id_time(); /* read the clock once for the batch */
-	const uint32 count = JB_ROOT_COUNT(array);
 	const uint32 piece = has_dedup_keys ? Max(count, 1U) : 1;
 	const std::span<Element> elements = {(Element *) palloc_extended(sizeof(Element) * piece, MCXT_ALLOC_HUGE), piece};
 	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue", ALLOCSET_DEFAULT_SIZES);
-	JsonbIterator *values = elements_open(array);
 	DelayedWriter delayed = {CurrentMemoryContext};
 	PutTarget target;
 
@@ -249,9 +256,9 @@ enqueue_all(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_ke
 	{
 		for (Element &element : elements)
 		{
-			element = {at++, false, put_next_order(&target), elements_next(&values)};
+			element = {at++, false, put_next_order(&target)};
 			element.id = message_id_mint(ms);
-			find_keys(&element);
+			read(&element);
 			CHECK_FOR_INTERRUPTS();
 		}
 		std::sort(elements.begin(), elements.end(), [](const Element &a, const Element &b) {
@@ -276,10 +283,79 @@ enqueue_all(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_ke
 		}
 		std::sort(elements.begin(), elements.end(), [](const Element &a, const Element &b) { return a.at < b.at; });
 		for (const Element &element : elements)
-			put_row(fcinfo, {(const pg_uuid_t *) element.id.bytes, element.duplicate});
+			report(element);
 	}
 	delayed_close(&delayed);
 	put_close(&target);
+	MemoryContextDelete(per_job);
+}
+
+/* The same for a JSON array, and return a row for each element. */
+template <typename FindKeys, typename JobOf>
+void
+enqueue_json_array(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_keys, FindKeys find_keys,
+				   JobOf job_of)
+{
+	JsonbIterator *values = elements_open(array);
+	const auto read = [&](Element *element) {
+		element->value = elements_next(&values);
+		find_keys(element);
+	};
+
+	enqueue_all(queue, JB_ROOT_COUNT(array), has_dedup_keys, read, job_of, [&](const Element &element) {
+		put_row(fcinfo, {(const pg_uuid_t *) element.id.bytes, element.duplicate});
+	});
+}
+
+/* The arguments of enqueue_array. */
+enum ArraysArgument : int
+{
+	arrays_messages = 1,
+	arrays_keys,
+	arrays_headers,
+	arrays_dedup_keys,
+	arrays_payloads,
+	arrays_key,
+	arrays_priority,
+	arrays_ttl,
+	arrays_delay,
+	arrays_deliver_at,
+	arrays_on_duplicate,
+	arrays_max_attempts,
+};
+
+/* Builds the headers of its jobs. Neighbors often have the same. */
+struct ArrayHeaders
+{
+	ArrayArgument keys;
+	ArrayArgument headers;
+	Name key; /* for jobs without one of their own; its data may be null */
+	int32 max_attempts;
+	MemoryContext context;
+	int last = -1; /* the element that built belongs to */
+	Jsonb *built;
+};
+
+Jsonb *
+headers_of_element(ArrayHeaders *from, int i)
+{
+	const bool repeats =
+		from->last >= 0 && from->last == i - 1 && element_repeats(&from->keys, i) && element_repeats(&from->headers, i);
+
+	from->last = i;
+	if (repeats)
+		return from->built;
+	MemoryContextReset(from->context);
+
+	MemoryContext caller = MemoryContextSwitchTo(from->context);
+	const Name key = from->keys.has(i) ? name_element(&from->keys, i, "key") : from->key;
+
+	from->built = headers_traced(headers_element(&from->headers, i));
+	if (key.data != nullptr)
+		from->built = headers_with_key(from->built, key);
+	from->built = headers_with_max_attempts(from->built, from->max_attempts);
+	MemoryContextSwitchTo(caller);
+	return from->built;
 }
 
 JsonbIterator *
@@ -296,6 +372,7 @@ QUEEN_FUNCTION(queen_enqueue)
 QUEEN_FUNCTION(queen_enqueue_bytes)
 QUEEN_FUNCTION(queen_enqueue_batch)
 QUEEN_FUNCTION(queen_enqueue_many)
+QUEEN_FUNCTION(queen_enqueue_array)
 
 /* queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate) returns uuid */
 Datum
@@ -345,7 +422,7 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 
 	common.action = duplicate_job_argument(fcinfo, 7);
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
-	enqueue_all(fcinfo, queue, messages, dedup_keys != nullptr, find_keys, job_of);
+	enqueue_json_array(fcinfo, queue, messages, dedup_keys != nullptr, find_keys, job_of);
 	return (Datum) 0;
 }
 
@@ -379,8 +456,58 @@ queen_enqueue_many(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("jobs must be a JSON array"),
 						errhint("For example: [{\"message\": 1}, {\"message\": 2, \"delay\": \"1 hour\"}].")));
 	InitMaterializedSRF(fcinfo, 0);
-	enqueue_all(fcinfo, queue, jobs, true, find_keys, job_of);
+	enqueue_json_array(fcinfo, queue, jobs, true, find_keys, job_of);
 	return (Datum) 0;
+}
+
+/*
+ * queen.enqueue_array(queue, messages text[], keys, headers, dedup_keys, payloads bytea[], key, priority, ttl, delay,
+ * deliver_at, on_duplicate, max_attempts) returns uuid[]
+ */
+Datum
+queen_enqueue_array(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.enqueue_array()");
+
+	const Name queue = queue_argument(fcinfo, Right::producer);
+	const Contents contents = contents_arguments(fcinfo, arrays_messages, arrays_payloads);
+	const ArrayArgument dedup_keys = array_argument(fcinfo, arrays_dedup_keys, "dedup_keys", &contents);
+	ArrayHeaders headers = {array_argument(fcinfo, arrays_keys, "keys", &contents),
+							array_argument(fcinfo, arrays_headers, "headers", &contents)};
+	NewJob common = {};
+	core::Uuid *ids;
+	const Datum result = id_array(contents.count, &ids);
+
+	if (has_argument(fcinfo, arrays_key))
+		headers.key = name_argument(fcinfo, arrays_key, "key");
+	headers.max_attempts = max_attempts_argument(fcinfo, arrays_max_attempts);
+	headers.context = AllocSetContextCreate(CurrentMemoryContext, "queen headers", ALLOCSET_DEFAULT_SIZES);
+	common.message.priority = priority_argument(fcinfo, arrays_priority);
+	common.message.ttl = ttl_argument(fcinfo, arrays_ttl);
+	common.action = duplicate_job_argument(fcinfo, arrays_on_duplicate);
+	set_start(&common.message, fcinfo, arrays_deliver_at, arrays_delay, 0);
+
+	const auto read = [&](Element *element) {
+		if (dedup_keys.has((int) element->at))
+			element->dedup_key = name_element(&dedup_keys, (int) element->at, "dedup_key");
+	};
+	const auto job_of = [&](const Element *element, TimestampTz) {
+		NewJob job = {common.message, element->dedup_key, common.action};
+
+		job.message.headers = headers_of_element(&headers, (int) element->at);
+
+		const Content content = content_element(&contents, (int) element->at, job.message.headers);
+
+		job.message.content = content.value;
+		job.message.raw = content.raw;
+		job.message.is_text = content.text;
+		return job;
+	};
+
+	enqueue_all(queue, (uint32) contents.count, dedup_keys.is_given, read, job_of,
+				[&](const Element &element) { ids[element.at] = element.id; });
+	MemoryContextDelete(headers.context);
+	return result;
 }
 
 } // namespace queen

@@ -8,6 +8,7 @@
 #include "message/dead_letters.h"
 #include "server/json.h"
 #include "server/uuids.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -76,17 +77,19 @@ finished_row(const QueueRow *queue, const char *state, int32 attempts)
 	return job;
 }
 
+/* The caller frees its message. */
 FinishedRow
 finished_message(const QueueRow *queue, const MessageRow *row, const char *state, int32 attempts)
 {
+	const Datum message = message_jsonb(row);
 	FinishedRow job = finished_row(queue, state, attempts);
 
+	job.set(finished_col_message, message, message == 0);
 	job.copy(row->values, row->nulls,
 			 {{finished_col_message_id, message_col_id},
 			  {finished_col_enqueued_at, message_col_enqueued_at},
 			  {finished_col_started_at, message_col_delivered_at},
 			  {finished_col_priority, message_col_priority},
-			  {finished_col_message, message_col_message},
 			  {finished_col_payload, message_col_payload},
 			  {finished_col_headers, message_col_headers},
 			  {finished_col_last_error, message_col_last_error}});
@@ -183,6 +186,7 @@ history_add_completed(CompletedJobs *jobs, const QueueRow *queue, const MessageR
 	job.set(finished_col_application_name, jobs->application_name);
 	job.set(finished_col_role_name, jobs->role_name);
 	table_writer_add(&jobs->writer, &jobs->batch, job.values, job.nulls);
+	message_json_free(row, job.values[finished_col_message]);
 }
 
 void
@@ -199,8 +203,13 @@ history_close_completed(CompletedJobs *jobs)
 void
 history_add_message(const QueueRow *queue, const MessageRow *row, const char *state, int32 deliveries)
 {
-	if (keeps_history(queue))
-		finished_message(queue, row, state, deliveries).insert(Table::finished_jobs);
+	if (!keeps_history(queue))
+		return;
+
+	FinishedRow job = finished_message(queue, row, state, deliveries);
+
+	job.insert(Table::finished_jobs);
+	message_json_free(row, job.values[finished_col_message]);
 }
 
 void

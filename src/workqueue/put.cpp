@@ -6,6 +6,7 @@
  */
 #include "workqueue/put.h"
 
+#include "message/json_text.h"
 #include "queue/drop_lock.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
@@ -14,7 +15,9 @@
 #include "server/settings.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/ending.h"
+#include "workqueue/expiry_scan.h"
 #include "workqueue/keys.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -136,7 +139,6 @@ put_next_order(PutTarget *target)
 void
 put_message(PutTarget *target, const WorkMessage *message)
 {
-	const MessageColumn content = message->raw ? message_col_payload : message_col_message;
 	MessageRow row = {};
 
 	Assert(target->queue.kind == QueueKind::work);
@@ -157,8 +159,13 @@ put_message(PutTarget *target, const WorkMessage *message)
 	row.values[message_col_id] = PointerGetDatum(message->id.bytes);
 	row.values[message_col_enqueued_at] = TimestampTzGetDatum(target->now);
 	row.values[message_col_shard] = Int16GetDatum(target->shard);
-	row.values[content] = message->content;
-	row.nulls[content] = false;
+	message_spare_expiry_entry(&row);
+	if (!message->is_text)
+		message_set_content(&row, message->raw ? message_col_payload : message_col_message, message->content);
+	else if (message_table_takes_text(target->messages.table))
+		message_set_content(&row, message_col_message_text, message->content);
+	else
+		message_set_content(&row, message_col_message, JsonbPGetDatum(json_datum_to_jsonb(message->content)));
 	row.values[message_col_headers] = PointerGetDatum(message->headers);
 	row.nulls[message_col_headers] = message->headers == nullptr;
 	message_insert(&target->messages, &row, target->queue.queue_id);

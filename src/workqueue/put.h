@@ -23,13 +23,14 @@ struct WorkMessage
 	int16 priority; /* 0: medium */
 	int64 ttl;		/* 0: the queue's default */
 	bool raw;
-	Datum content;			/* jsonb, or bytea if raw */
+	Datum content;			/* bytea if raw, checked JSON text if is_text, otherwise jsonb */
 	Jsonb *headers;			/* may be null */
 	int64 order;			/* from put_next_order or of a message that this one replaces; 0: the next */
 	TimestampTz deliver_at; /* for deduplication; 0: at once */
 	bool scheduled;			/* it has a time of its own, which may have passed */
 	bool duplicate;			/* set by work_dedup_claim: it was dropped, or it replaces another */
 	int64 postponed_by;		/* it enters the queue now, but is hidden for so long */
+	bool is_text;
 };
 
 /* A queue that messages are put into. */

@@ -1,6 +1,13 @@
 -- How jobs end.
 
-ALTER TABLE queen.messages ADD COLUMN ttl_chosen boolean;
+ALTER TABLE queen.messages ADD COLUMN ttl_chosen boolean, ADD COLUMN expires_by_id boolean, ADD COLUMN message_text json,
+	DROP CONSTRAINT messages_content_check,
+	ADD CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload, message_text) = 1 AND jsonb_typeof(headers) = 'object');
+DROP INDEX IF EXISTS queen.messages_expires_at_idx;
+CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expires_by_id IS NULL;
+CREATE TRIGGER expiry_changed BEFORE UPDATE ON queen.messages FOR EACH ROW
+	WHEN (NEW.expires_by_id IS NOT NULL AND (NEW.expires_at <> OLD.expires_at OR NEW.message_id <> OLD.message_id)) EXECUTE FUNCTION queen.loaded();
+ALTER TABLE queen.messages ENABLE ALWAYS TRIGGER expiry_changed;
 
 -- as installed: verify
 -- as installed: declare_queue

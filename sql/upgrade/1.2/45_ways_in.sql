@@ -6,6 +6,7 @@ ALTER TABLE queen.log_timer_rules ALTER message DROP NOT NULL, ADD COLUMN payloa
 
 -- as installed: enqueue_bytes
 -- as installed: enqueue_many
+-- as installed: enqueue_array
 -- as installed: schedule_bytes
 -- as installed: declare_cron
 -- as installed: list_cron_rules

@@ -1,0 +1,112 @@
+# What a job spares at its enqueue: the entry in the index on expires_at, and the conversion to jsonb.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use Clock;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = with_clock(sub { new_node('lean_jobs', settings => "autovacuum = off\n" . clock_settings()) });
+my $database = 'postgres';
+my $day = 24 * 3600;
+
+sub sql { return $node->safe_psql($database, $_[0]); }
+sub pass_days { advance_clock($_[0] * $day, 'wall'); }
+sub left { return sql("CALL queen.maintain(); SELECT string_agg(coalesce(message::text, message_text::text), ' ' ORDER BY message_id) FROM queen.messages"); }
+sub fill { sql("SELECT cardinality(queen.enqueue_array('$_[0]', array_fill('0'::text, '{$_[1]}')" . ($_[2] // '') . '))'); }
+
+sub expiry_entries
+{
+	return sql("REINDEX INDEX queen.messages_expires_at_idx; SELECT reltuples FROM pg_class WHERE relname = 'messages_expires_at_idx'");
+}
+
+# The rows that a statement finds by their ids.
+sub id_reads
+{
+	my $read = "SELECT FROM pg_stat_force_next_flush(); SELECT pg_stat_get_tuples_returned('queen.messages_pkey'::regclass)";
+	my ($before, $after) = split ' ', sql("$read; $_[0]; $read");
+
+	return $after - $before;
+}
+
+# ---- expiry ----
+
+sql(q{
+	SELECT queen.create_queue('forever', 'work', '{"message_ttl": "off"}');
+	SELECT queen.enqueue('forever', '"never"');
+	SELECT queen.enqueue('q', '"postponed"'), queen.enqueue('q', '"requeued"');
+	SELECT queen.postpone(message_id, receipt, '2 days') FROM queen.dequeue('q');
+	SELECT queen.requeue(message_id, receipt) FROM queen.dequeue('q');
+	SELECT queen.enqueue_array('q', '{1}'), queen.enqueue_array('q', '{2}', key => 'k'), queen.enqueue('q', '"long"', ttl => '20 days');
+	SELECT queen.enqueue('q', '"extended"', dedup_key => 'd'), queen.enqueue('q', '0', dedup_key => 'd', ttl => '10 days');
+	SELECT queen.enqueue('q', '"shortened"'), queen.enqueue('running', '"leased"');
+	UPDATE queen.messages SET expires_at = expires_at - interval '6 days' WHERE message = '"shortened"'});
+is(expiry_entries(), 4, 'only jobs whose ttl is not the default have an entry in the index on expires_at');
+pass_days(2);
+unlike(left(), qr/shortened/, 'a job expires at the time that SQL has given it');
+pass_days(4.99);
+sql("SELECT FROM queen.dequeue('running', 1, '6 h')");
+is(left(), '"never" "postponed" "requeued" 1 2 "long" "extended" "leased"', 'nothing expires early');
+pass_days(0.02);
+is(sql("SELECT count(*) FROM queen.list_jobs('q', 'expired')"), 3, 'jobs with the default ttl are listed as expired');
+fill('deep', 20000, ", ttl => '1 year'");
+is(sql("SELECT FROM queen.collect(); SELECT sum(expired) FROM queen.pg_stat_queen_queues WHERE queue = 'q'"), 3, 'and counted');
+sql("SELECT queen.drop_queue('deep')");
+is(left(), '"never" "postponed" "long" "extended" "leased"', 'they end, unless a consumer has them');
+is(sql("SELECT string_agg(message::text, ' ' ORDER BY dead_id) FROM queen.list_dead('q')"), '"shortened" "requeued" 1 2', 'as dead letters');
+pass_days(1);
+is(left(), '"never" "postponed" "long" "extended"', 'the running one ends after its lease');
+pass_days(3);
+is(left(), '"never" "long"', 'a postponement and a duplicate move the expiry');
+
+# More than a step deletes, behind more than a step reads.
+fill('forever', 25000);
+fill('many', 2500);
+pass_days(8);
+sql('CALL queen.maintain(); CALL queen.maintain(); SELECT FROM pg_stat_force_next_flush()');
+is(sql("SELECT count(*) FROM queen.dead_letters WHERE queue = 'many'"), 2500, 'jobs expire behind many that live longer');
+cmp_ok(id_reads('SELECT FROM queen.collect()'), '<', 100, 'a collection does not read those again');
+pass_days(1);
+cmp_ok(id_reads('CALL queen.maintain()'), '<', 100, 'nor does a cleanup');
+sql("SELECT queen.drop_queue('forever'), queen.drop_queue('q'); CALL queen.maintain()");
+
+sql("SELECT queen.enqueue_array('q', ARRAY['[1,2]'])");
+sql('CREATE DATABASE restored');
+system_or_bail('pg_dump', '-f', $node->basedir . '/dump.sql', $node->connstr($database));
+$database = 'restored';
+sql('\i ' . $node->basedir . '/dump.sql');
+is(left(), '[1,2]', 'a restore keeps the text');
+pass_days(8);
+is(left(), '', 'and the expiry');
+
+$database = 'postgres';
+sql('CREATE DATABASE updated; CREATE DATABASE widened');
+foreach my $change ('', 'ALTER TABLE queen.messages ADD COLUMN mine int DEFAULT 1')
+{
+	$database = $change eq '' ? 'updated' : 'widened';
+	sql("CREATE EXTENSION queen VERSION '1.1'; SELECT queen.enqueue('q', '1'); $change; ALTER EXTENSION queen UPDATE; SELECT queen.enqueue_array('q', '{2}')");
+	is(sql("SELECT count(*) FROM queen.list_jobs('q', matching => '\$ > 0')"), 2, "$database: jobs from before and after the update are found");
+	pass_days(8);
+	is(left(), '', "$database: and expire");
+}
+
+# ---- what users have added to the table gets jsonb ----
+
+$database = 'updated';
+foreach my $case (
+	[ 'an index on the message', "CREATE INDEX mine ON queen.messages ((message ->> 'a'))", 'DROP INDEX queen.mine', 't' ],
+	[ 'an index on another column', 'CREATE INDEX mine ON queen.messages (enqueued_at)', 'DROP INDEX queen.mine', 'f' ],
+	[ 'a check', "ALTER TABLE queen.messages ADD CONSTRAINT mine CHECK (message ? 'a') NOT VALID", 'ALTER TABLE queen.messages DROP CONSTRAINT mine', 't' ])
+{
+	my ($what, $add, $drop, $converted) = @$case;
+	my $enqueue = q{SELECT FROM queen.enqueue_array('q', ARRAY['{"a":1}'])};
+
+	is(sql("$enqueue; $add; $enqueue; SELECT message IS NOT NULL FROM queen.messages ORDER BY enqueue_order DESC LIMIT 1; $drop"), $converted, $what);
+}
+
+check_log($node);
+$node->stop;
+done_testing();
