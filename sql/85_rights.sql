@@ -13,6 +13,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('get_job', 'producer'),
 		('enqueue_bytes', 'producer'),
 		('enqueue_many', 'producer'),
+		('enqueue_array', 'producer'),
 		('declare_queue', 'producer'),
 		('schedule', 'producer'),
 		('schedule_bytes', 'producer'),

@@ -78,7 +78,9 @@ BEGIN
 			('{enqueue, enqueue_bytes}', 'spread', 'CASE WHEN (delay > ''0'') IS NOT TRUE AND num_nonnulls(deliver_at, key, dedup_key, headers -> ''queen_key'') = 0
 				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
-			-- all on one node, so that the call is atomic
+			-- all on one node, so that the call is atomic. Headers may name a key
+			('{enqueue_array}', 'spread', $$
+				CASE WHEN num_nonnulls(key, keys, headers, dedup_keys, delay, deliver_at) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END$$),
 			('{enqueue_many}', 'spread', $$
 				CASE WHEN jobs @? '$[*] ? (@.key != null || @.dedup_key != null || @.delay != null || @.deliver_at != null || exists(@.headers.queen_key))'
 				THEN queen_cluster.node_of(queue) ELSE queen_proxy.random_node(queue) END$$),

@@ -320,7 +320,11 @@ filter_match_row(const Filter *filter, const PartColumns *columns, const Datum *
 	}
 	return match(
 		filter, part(columns->id), [&] { return detoasted(part(columns->headers)); },
-		[&] { return detoasted(part(columns->message)); });
+		[&] {
+			const Datum json = part(columns->message_text);
+
+			return json != 0 ? JsonbPGetDatum(json_datum_to_jsonb(json)) : detoasted(part(columns->message));
+		});
 }
 
 bool
@@ -328,7 +332,8 @@ filter_match_slot(const Filter *filter, const PartColumns *columns, TupleTableSl
 {
 	if (!filter->is_given)
 		return true;
-	slot_getsomeattrs(slot, 1 + Max(Max(columns->id, columns->partition), Max(columns->message, columns->headers)));
+	slot_getsomeattrs(slot, 1 + std::max({columns->id, columns->partition, columns->message, columns->headers,
+										  columns->message_text}));
 	return filter_match_row(filter, columns, slot->tts_values, slot->tts_isnull);
 }
 

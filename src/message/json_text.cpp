@@ -134,4 +134,15 @@ json_text_to_jsonb(core::ByteView json)
 	return (Jsonb *) DatumGetPointer(parsed);
 }
 
+Jsonb *
+json_datum_to_jsonb(Datum json)
+{
+	text *plain = DatumGetTextPP(json);
+	Jsonb *result = json_text_to_jsonb({(const uint8 *) VARDATA_ANY(plain), VARSIZE_ANY_EXHDR(plain)});
+
+	if (PointerGetDatum(plain) != json)
+		pfree(plain);
+	return result;
+}
+
 } // namespace queen

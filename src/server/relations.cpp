@@ -50,9 +50,10 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 20, 18, 4, 7, 4, 7, 16, 11, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7};
 
 constexpr int rule_columns_of_1_2 = 6;
+constexpr int message_columns_of_1_2 = 3;
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -77,7 +78,7 @@ constinit bool open_to_write[table_count] = {};
 constinit bool oids_valid = false;
 constinit bool version_1_0 = false;
 constinit bool before_1_2 = false;
-constinit bool has_ttl_chosen = false;
+constinit bool has_message_text = false;
 constinit int last_rule_column = 0; /* the number of the last that version 1.2 added; 0: none */
 constinit uint64 loads = 0;			/* of the oids */
 constinit uint64 invalidations = 0;
@@ -124,8 +125,9 @@ load_oids()
 		}
 		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
 		before_1_2 = get_attnum(oids[(int) Table::messages], "ttl_chosen") == InvalidAttrNumber;
-		/* if users had added columns before the update, ours follows theirs and stays null */
-		has_ttl_chosen = get_attnum(oids[(int) Table::messages], "ttl_chosen") == known_columns[(int) Table::messages];
+		/* if users had added columns before the update, ours follow theirs and stay null */
+		has_message_text =
+			get_attnum(oids[(int) Table::messages], "message_text") == known_columns[(int) Table::messages];
 		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
@@ -143,7 +145,7 @@ columns_of(int table)
 	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
 		return known_columns[table] - rule_columns_of_1_2;
 	if (table == (int) Table::messages)
-		return known_columns[table] - version_1_0 - !has_ttl_chosen;
+		return known_columns[table] - version_1_0 - (has_message_text ? 0 : message_columns_of_1_2);
 	/* version 1.1 added a column to each of these */
 	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups));
 }
@@ -396,10 +398,11 @@ added_columns()
 		Relation rel = open_table((Table) table, AccessShareLock);
 		TupleDesc desc = RelationGetDescr(rel);
 		const LateColumns late = late_columns(rel);
+		const int unused = table == (int) Table::messages ? get_attnum(oids[table], "ttl_chosen") - 1 : -1;
 
 		for (int i = columns_of(table); i < desc->natts; i++)
 			if (!TupleDescAttr(desc, i)->attisdropped && (i < late.first || i >= late.first + late.count) &&
-				namestrcmp(&TupleDescAttr(desc, i)->attname, "ttl_chosen") != 0)
+				(i < unused || i >= unused + message_columns_of_1_2 || unused < 0))
 				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
 								 NameStr(TupleDescAttr(desc, i)->attname));
 		table_close(rel, AccessShareLock);

@@ -6,6 +6,7 @@
 #include "workqueue/delivery_rows.h"
 
 #include "server/result_rows.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -21,31 +22,26 @@ form_of(FunctionCallInfo fcinfo)
 	return TupleDescAttr(columns, 0)->atttypid == UUIDOID ? DeliveryForm::json : DeliveryForm::delivery;
 }
 
-Cell
-message_as_json(const MessageRow *row)
-{
-	if (row->nulls[message_col_message])
-		return nullptr;
-	return DatumGetCString(DirectFunctionCall1(jsonb_out, row->values[message_col_message]));
-}
-
 } // namespace
 
 void
 put_delivery(FunctionCallInfo fcinfo, const QueueRow *queue, const MessageRow *row)
 {
 	const auto cell = [&](MessageColumn column) { return datum_cell(row->values[column], row->nulls[column]); };
+	const bool as_text = form_of(fcinfo) == DeliveryForm::json;
+	const Datum json = as_text ? message_json(row) : message_jsonb(row);
+	const Cell message = datum_cell(json, json == 0);
 
-	if (form_of(fcinfo) == DeliveryForm::json)
-		put_row(fcinfo,
-				{cell(message_col_id), cell(message_col_receipt), message_as_json(row), cell(message_col_payload),
-				 cell(message_col_headers), priority_text(row->priority), row->attempts, cell(message_col_enqueued_at),
-				 cell(message_col_expires_at), cell(message_col_visible_at)});
+	if (as_text)
+		put_row(fcinfo, {cell(message_col_id), cell(message_col_receipt), message, cell(message_col_payload),
+						 cell(message_col_headers), priority_text(row->priority), row->attempts,
+						 cell(message_col_enqueued_at), cell(message_col_expires_at), cell(message_col_visible_at)});
 	else
 		put_row(fcinfo,
-				{queue->name, cell(message_col_id), cell(message_col_receipt), cell(message_col_message),
-				 cell(message_col_payload), cell(message_col_headers), priority_text(row->priority), row->attempts,
-				 cell(message_col_enqueued_at), cell(message_col_expires_at), cell(message_col_visible_at)});
+				{queue->name, cell(message_col_id), cell(message_col_receipt), message, cell(message_col_payload),
+				 cell(message_col_headers), priority_text(row->priority), row->attempts, cell(message_col_enqueued_at),
+				 cell(message_col_expires_at), cell(message_col_visible_at)});
+	message_json_free(row, json);
 }
 
 void

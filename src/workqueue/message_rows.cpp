@@ -8,6 +8,7 @@
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/rollup.h"
 #include "workqueue/counts/shard_choice.h"
+#include "workqueue/expiry_scan.h"
 #include "workqueue/leases.h"
 
 namespace queen
@@ -122,11 +123,9 @@ fill_state(MessageRow *row)
 void
 key_messages(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority)
 {
-	Assert(index != MarkedIndex::none);
-	index_scan_set_keys(scan, {});
-	if (index != MarkedIndex::expiry)
-		index_scan_add_key(scan, log_id);
-	if (index != MarkedIndex::expiry && priority != 0)
+	Assert(index != MarkedIndex::none && index != MarkedIndex::expiry);
+	index_scan_set_keys(scan, {log_id});
+	if (priority != 0)
 		index_scan_add_key(scan, priority);
 }
 
@@ -138,7 +137,7 @@ message_table_open_by_id(MessageTable *messages, LOCKMODE mode)
 	messages->install_id = own_install_id();
 	messages->table = open_table(Table::messages, mode);
 	messages->by_id = open_index(messages->table, {message_col_id + 1}, mode);
-	messages->ready = messages->by_expiry = messages->keyed = nullptr;
+	messages->ready = messages->keyed = nullptr;
 	messages->writing = mode >= RowExclusiveLock;
 	messages->has_writer = false;
 	messages->batch = {};
@@ -152,7 +151,6 @@ message_table_open(MessageTable *messages, LOCKMODE mode)
 	messages->ready =
 		open_partial_index(messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_order + 1},
 						   {message_col_state + 1, "READY"}, mode);
-	messages->by_expiry = open_index(messages->table, {message_col_expires_at + 1}, mode, false);
 	if (!tables_are_of_1_0())
 		messages->keyed = open_partial_index(
 			messages->table,
@@ -174,7 +172,7 @@ message_table_close(MessageTable *messages)
 		CommandCounterIncrement();
 		rollup_settle();
 	}
-	for (Relation index : {messages->keyed, messages->by_expiry, messages->ready, messages->by_id})
+	for (Relation index : {messages->keyed, messages->ready, messages->by_id})
 		if (index != nullptr)
 			index_close(index, NoLock);
 	table_close(messages->table, NoLock);
@@ -199,7 +197,7 @@ message_row_read(TupleTableSlot *slot, MessageRow *row)
 {
 	const Size columns = (Size) known_column_count(Table::messages);
 
-	row->nulls[message_col_key_hash] = row->nulls[message_col_ttl_chosen] = true;
+	memset(row->nulls + columns, true, message_cols - columns);
 	slot_getallattrs(slot);
 	row->tid = slot->tts_tid;
 	memcpy(row->values, slot->tts_values, sizeof(Datum) * columns);
@@ -242,6 +240,7 @@ expiry_of_row(const QueueRow *queue, const MessageRow *row)
 void
 message_set_expiry(MessageRow *row, Expiry expiry)
 {
+	row->nulls[message_col_expires_by_id] |= row->expires_at != expiry.at;
 	row->expires_at = expiry.at;
 	row->values[message_col_expires_at] = TimestampTzGetDatum(expiry.at);
 	row->values[message_col_ttl_chosen] = BoolGetDatum(expiry.chosen);
@@ -295,6 +294,7 @@ void
 message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 {
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
+	const MarkKey by_id = id_expiry_mark(messages->install_id);
 
 	Assert(row->nulls[message_col_receipt]);
 	row->values[message_col_log_id] = Int64GetDatum(row->log_id);
@@ -306,7 +306,10 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 	table_writer_add(writer_of(messages), &messages->batch, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);
 	count(messages, row, !row->in_flight, row->in_flight);
-	scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
+	if (message_expires_by_id(row))
+		scan_mark_note_inserted(&by_id, row->expires_at - id_expiry_slack, 0, 0);
+	else
+		scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
 }
 
 bool
@@ -409,9 +412,7 @@ message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex ind
 		by = messages->ready;
 	else if (index == MarkedIndex::keyed)
 		by = messages->keyed;
-	else if (index == MarkedIndex::expiry)
-		by = messages->by_expiry;
-	Assert(by != nullptr);
+	Assert(by != nullptr && index != MarkedIndex::expiry);
 	index_scan_open(scan, messages->table, by, snapshot);
 }
 
@@ -430,7 +431,7 @@ void
 message_scan_start(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, int64 from)
 {
 	key_messages(scan, index, log_id, priority);
-	if (index == MarkedIndex::expiry || priority != 0)
+	if (priority != 0)
 		index_scan_add_key(scan, {key_from, from});
 	index_scan_start(scan);
 }

@@ -37,7 +37,9 @@ enum MessageColumn : int
 	message_col_headers,
 	message_col_last_error,
 	message_col_key_hash,	/* since version 1.1 */
-	message_col_ttl_chosen, /* since version 1.2 */
+	message_col_ttl_chosen, /* this and the following ones since version 1.2 */
+	message_col_expires_by_id,
+	message_col_message_text, /* see message_content.h */
 	message_cols,
 };
 
@@ -54,7 +56,6 @@ struct MessageTable
 	Relation table;
 	Relation by_id;
 	Relation ready;
-	Relation by_expiry;
 	Relation keyed; /* null in version 1.0 */
 	bool writing;
 	bool has_writer; /* opened by the first insert or update, because that is costly */
@@ -162,7 +163,7 @@ void message_delete(MessageTable *messages, const MessageRow *row, int64 queue_i
 
 /*
  * Scan a log's messages of one priority, starting at a key. Priority 0 scans all of the log's messages in the index.
- * The expiry index covers all logs. For MarkedIndex::none, use index_scan_first with a message id.
+ * For MarkedIndex::none, use index_scan_first with a message id; for expiry, see expiry_scan.h.
  */
 void message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex index, Snapshot snapshot);
 void message_scan_start(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, int64 from);

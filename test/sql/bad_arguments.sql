@@ -96,6 +96,8 @@ INSERT INTO calls VALUES
 	(200, 'enqueue_bytes', ARRAY['''bad work''', '''x''', '''high''', '''1 h''', '''{}''', '''1 h''', 'NULL', '''k''', '''d''', '''drop''', '2'],
 		'{queue,payload,priority,ttl,headers,delay,deliver_at,key,dedup_key,on_duplicate,max_attempts}'),
 	(201, 'enqueue_many', ARRAY['''bad work''', '''[{"message": 1}]'''], '{queue,jobs}'),
+	(240, 'enqueue_array', ARRAY['''bad work''', '''{1}''', '''{k}''', '''{"{}"}''', '''{d}''', 'NULL', '''k''', '''high''', '''1 h''', '''1 h''', 'NULL', '''drop''', '2'],
+		'{queue,messages,keys,headers,dedup_keys,payloads,key,priority,ttl,delay,deliver_at,on_duplicate,max_attempts}'),
 	(202, 'schedule_bytes', ARRAY['''bad work''', '''k''', '''x''', '''2200-01-01''', 'NULL', '''Default''', '''low''', '''1 h''', '''{}''', '''keep''', '''k'''],
 		'{queue,timer_key,payload,deliver_at,delay,partition,priority,ttl,headers,mode,key}'),
 	(203, 'declare_cron', ARRAY['''bad work''', '''k''', '''@hourly''', '''1''', '''UTC''', '''skip''', '''Default''', '''{}''', '''k''', '''{}'''],
