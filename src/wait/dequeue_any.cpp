@@ -115,7 +115,8 @@ take_from(DequeueAny *call, SetMember *member, int64 share)
 	}
 
 	const int64 visibility = call->visibility != 0 ? call->visibility : queue.options.visibility_timeout;
-	const TakeResult taken = take_messages(call->fcinfo, &queue, share, visibility, after_others);
+	const TakeResult taken =
+		take_messages(call->fcinfo, &queue, share, visibility, after_others ? TakeMode::after_others : TakeMode::plain);
 
 	call->count += taken.count;
 	call->must_commit |= taken.must_commit;

@@ -28,6 +28,7 @@ struct Dequeue
 	int64 most;
 	int64 visibility; /* 0: the queue's */
 	FunctionCallInfo fcinfo;
+	TakeMode mode;
 };
 
 /* Find the work queue. A missing one is not an error, since its first enqueue may not have committed yet. */
@@ -76,7 +77,8 @@ take(Dequeue *dequeue, const QueueRow *queue)
 {
 	const int64 visibility = dequeue->visibility != 0 ? dequeue->visibility : queue->options.visibility_timeout;
 
-	return queue->paused ? TakeResult{} : take_messages(dequeue->fcinfo, queue, dequeue->most, visibility);
+	return queue->paused ? TakeResult{}
+						 : take_messages(dequeue->fcinfo, queue, dequeue->most, visibility, dequeue->mode);
 }
 
 WaitLook
@@ -121,6 +123,7 @@ dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 	if (form == DeliveryForm::json && complete_before_take(fcinfo, 4, {"ack_ids", "ack_receipts", "ack_results"}))
 		wait = 0;
 	dequeue.fcinfo = fcinfo;
+	dequeue.mode = form == DeliveryForm::json ? TakeMode::bulk : TakeMode::plain;
 	if (wait > 0)
 	{
 		const WaitCalls calls = {look, &dequeue, false, dequeue.queue, true};

@@ -141,6 +141,7 @@ message_table_open_by_id(MessageTable *messages, LOCKMODE mode)
 	messages->writing = mode >= RowExclusiveLock;
 	messages->has_writer = false;
 	messages->batch = {};
+	messages->mover = nullptr;
 	messages->context = CurrentMemoryContext;
 }
 
@@ -165,8 +166,12 @@ message_table_close(MessageTable *messages)
 	{
 		table_writer_flush(&messages->writer, &messages->batch);
 		row_batch_close(&messages->batch);
+		if (messages->mover != nullptr)
+			row_mover_close(messages->mover, &messages->writer);
 		table_writer_close(&messages->writer);
 	}
+	if (messages->mover != nullptr)
+		pfree(messages->mover);
 	if (messages->writing)
 	{
 		CommandCounterIncrement();
@@ -183,6 +188,7 @@ message_table_flush(MessageTable *messages)
 {
 	if (messages->has_writer)
 		table_writer_flush(&messages->writer, &messages->batch);
+	message_moves_flush(messages);
 	CommandCounterIncrement();
 }
 
@@ -324,6 +330,36 @@ message_update_unless_locked(MessageTable *messages, const MessageRow *before, M
 	note_expiry(messages, before, row);
 	count_update(messages, before, row);
 	return true;
+}
+
+bool
+message_moves_begin(MessageTable *messages, void (*placed)(TupleTableSlot *slot))
+{
+	if (!table_allows_moves(messages->table))
+		return false;
+	messages->mover = (RowMover *) MemoryContextAllocZero(messages->context, sizeof(RowMover));
+	messages->mover->placed = placed;
+	return true;
+}
+
+bool
+message_move_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id)
+{
+	Assert(!before->in_flight && row->in_flight && row->expires_at == before->expires_at);
+	fill_state(row);
+	note_gone(messages, before, queue_id);
+	if (!row_move_unless_locked(messages->mover, writer_of(messages), &row->tid, row->values, row->nulls))
+		return false;
+	note_there(messages, row, queue_id, 0);
+	count_update(messages, before, row);
+	return true;
+}
+
+void
+message_moves_flush(MessageTable *messages)
+{
+	if (messages->has_writer && messages->mover != nullptr)
+		row_mover_flush(messages->mover, &messages->writer);
 }
 
 void

@@ -11,7 +11,7 @@
 #include "queue/priorities.h"
 #include "server/pg.h"
 #include "server/relations.h"
-#include "server/table_access.h"
+#include "server/row_mover.h"
 #include "workqueue/scan_marks.h"
 
 namespace queen
@@ -61,6 +61,7 @@ struct MessageTable
 	bool has_writer; /* opened by the first insert or update, because that is costly */
 	TableWriter writer;
 	RowBatch batch;		   /* of new rows */
+	RowMover *mover;	   /* null until message_moves_begin */
 	MemoryContext context; /* where it was opened */
 };
 
@@ -102,7 +103,7 @@ void message_table_close(MessageTable *messages);
 /* A cheaper way to open it, for a caller that finds messages only by their ids. */
 void message_table_open_by_id(MessageTable *messages, LOCKMODE mode);
 
-/* Make the messages that were inserted so far visible to this transaction. */
+/* Make the messages that were inserted or moved so far visible to this transaction. */
 void message_table_flush(MessageTable *messages);
 
 void message_row_read(TupleTableSlot *slot, MessageRow *row);
@@ -143,6 +144,15 @@ void message_insert(MessageTable *messages, MessageRow *row, int64 queue_id);
  */
 bool message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 void message_update(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id, bool now);
+
+/*
+ * The cheaper way to deliver many new messages: see server/row_mover.h. The first function returns false if the table
+ * does not allow it. After it, message_move_unless_locked may stand in for message_update_unless_locked where
+ * row_allows_move says so. The messages are missing from the table until message_moves_flush, or it is flushed or closed.
+ */
+bool message_moves_begin(MessageTable *messages, void (*placed)(TupleTableSlot *slot));
+bool message_move_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
+void message_moves_flush(MessageTable *messages);
 
 /* Replace a locked row, which no consumer has, by one with another priority, expiry, state or content. */
 void message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);

@@ -67,9 +67,11 @@ receipt_mint(pg_uuid_t *receipt)
 }
 
 void
-receipt_note_place(const pg_uuid_t *receipt, ItemPointerData tid)
+receipt_note_place(TupleTableSlot *delivered)
 {
-	*delivered_row_of(receipt) = {tag_of(receipt), tid};
+	const pg_uuid_t *receipt = DatumGetUUIDP(slot_datum(delivered, message_col_receipt));
+
+	*delivered_row_of(receipt) = {tag_of(receipt), delivered->tts_tid};
 }
 
 /* Fetch the message from where this session has delivered it, if it is still there. */

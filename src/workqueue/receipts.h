@@ -19,8 +19,8 @@ void receipt_mint(pg_uuid_t *receipt);
 /* May this process have generated the receipt? It has not if it started after the delivery. Never raises. */
 bool receipt_is_of(const pg_uuid_t *receipt, int pid);
 
-/* Remember where the row with a new receipt is, which spares this session's verdict the index. Never raises. */
-void receipt_note_place(const pg_uuid_t *receipt, ItemPointerData tid);
+/* Remember where a row that was just delivered is, which spares this session's verdict the index. Never raises. */
+void receipt_note_place(TupleTableSlot *delivered);
 
 /* Looks up messages by receipt, one after another. */
 struct ReceiptReader

@@ -5,6 +5,8 @@
  */
 #include "workqueue/take.h"
 
+#include <algorithm>
+
 #include "message/failed_deliveries.h"
 #include "queue/consumers.h"
 #include "queue/event_counts.h"
@@ -47,6 +49,9 @@ constexpr int64 lookups_of_step = 1000;
 /* A call that has something to return does so for this many keys for each message that it lacks. */
 constexpr int64 lookups_of_message = 10;
 
+/* In bulk, a turn delivers a tenth of the call, but at most so many messages. Longer turns would save little. */
+constexpr int64 longest_turn = 10;
+
 /* When a waiter looks again at a message that a producer holds. */
 constexpr int64 held_retry = USECS_PER_SEC;
 
@@ -60,7 +65,9 @@ struct Take
 	const QueueRow *queue;
 	int64 most;
 	int64 visibility;
-	bool after_others;
+	TakeMode mode;
+	int64 turn_length = 1;
+	bool moves; /* first deliveries are written as moves */
 	TimestampTz now = GetCurrentTimestamp();
 	TakeResult taken;
 	MessageTable messages;
@@ -95,7 +102,7 @@ is_done(const Take *take)
 bool
 has_delivered(const Take *take)
 {
-	return take->after_others || take->taken.count > 0;
+	return take->mode == TakeMode::after_others || take->taken.count > 0;
 }
 
 /* Skip a message that must be delivered alone. A later call will start with it. */
@@ -122,6 +129,8 @@ bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 abor
 		return pass_by(take, row);
 	if (!message_delete_unless_locked(&take->messages, row, snapshot, take->queue->queue_id))
 		return RowOutcome::gone;
+	/* its successor may look for a job that this call has delivered */
+	message_moves_flush(&take->messages);
 	job_end(&take->messages, take->queue, row, end, deliveries);
 	if (aborted == 0)
 	{
@@ -148,6 +157,17 @@ needs_turn(const Take *take, const MessageRow *row)
 	const KeyRotation *rotation = take->rotation;
 
 	return rotation != nullptr && (rotation->has_keys || rotation->retries.count > 0 || row->key_hash != 0);
+}
+
+bool
+write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, MessageRow *row)
+{
+	if (take->moves && !before->in_flight && row->attempts == 1 && row_allows_move(slot))
+		return message_move_unless_locked(&take->messages, before, row, take->queue->queue_id);
+	if (!message_update_unless_locked(&take->messages, before, row, take->queue->queue_id))
+		return false;
+	receipt_note_place(take->messages.writer.slot);
+	return true;
 }
 
 RowOutcome
@@ -229,11 +249,10 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (!before.in_flight)
 		row.values[message_col_shard] = Int16GetDatum(take->shard);
 	row.nulls[message_col_receipt] = row.nulls[message_col_delivered_at] = false;
-	written = message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id);
+	written = write_delivery(take, slot, &before, &row);
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
 		return RowOutcome::gone;
-	receipt_note_place(&receipt, take->messages.writer.slot->tts_tid);
 	history_add_unreported(take->queue, &before, deliveries);
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
@@ -324,14 +343,13 @@ scan_start(IndexScan *rows, const MarkedScan *marked, TimestampTz horizon)
 	index_scan_start(rows);
 }
 
-/* Take messages with keys from marked->from to last, with a new snapshot. Returns the first key that is left. */
+/* Take messages with keys from marked->from to last, until the call has most. Returns the first key that is left. */
 int64
-scan(Take *take, MarkedScan *marked, int64 last, bool only_one = false, Snapshot taken = nullptr)
+scan(Take *take, MarkedScan *marked, int64 last, int64 most = most_deliveries, Snapshot taken = nullptr)
 {
 	Snapshot snapshot = taken != nullptr ? RegisterSnapshot(taken) : register_latest_snapshot();
 	const bool in_flight = marked->key.index == MarkedIndex::in_flight;
 	const bool keyed = marked->key.index == MarkedIndex::keyed;
-	const int64 most = only_one ? take->taken.count + 1 : take->most;
 	const TimestampTz horizon = horizon_of(take, marked);
 	int64 left = horizon;
 	int count_left = 0;
@@ -402,7 +420,7 @@ is_idle(TimestampTz now, MarkedIndex index, int64 from)
 
 /* Take new messages of one priority that have no key. */
 void
-take_keyless(Take *take, int16 priority, bool only_one = false)
+take_keyless(Take *take, int16 priority, int64 most = most_deliveries)
 {
 	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, MarkedIndex::ready};
 	MarkedScan marked;
@@ -412,15 +430,14 @@ take_keyless(Take *take, int16 priority, bool only_one = false)
 	/* take the ticket only now, so that a turn to scan from the bottom is not wasted */
 	marked_scan_begin(&marked, &key);
 	if (!is_idle(take->now, key.index, marked.from))
-		(void) scan(take, &marked, core::mark_nothing, only_one);
+		(void) scan(take, &marked, core::mark_nothing, most);
 }
 
 /* Take retries of the key whose turn it is, which were found with this snapshot. refused: the key is at its limit. */
 void
-take_retries(Take *take, KeyRotation *rotation, Snapshot snapshot, bool only_one, bool refused)
+take_retries(Take *take, KeyRotation *rotation, Snapshot snapshot, int64 most, bool refused)
 {
 	const int64 key = rotation->turn.key;
-	const int64 before = take->taken.count;
 	Retry *retry = key_rotation_retries(rotation, key);
 	TupleTableSlot *slot = nullptr;
 
@@ -445,14 +462,14 @@ take_retries(Take *take, KeyRotation *rotation, Snapshot snapshot, bool only_one
 		if (outcome == RowOutcome::refused)
 			break;
 		ItemPointerSetInvalid(&retry->tid);
-		if (only_one && take->taken.count > before)
+		if (take->taken.count == most)
 			break;
 	}
 	if (slot != nullptr)
 		ExecDropSingleTupleTableSlot(slot);
 }
 
-/* Take one message for each key in turn, its retries first. Those without a key count as one more key. */
+/* Take messages of each key in turn, its retries first. Those without a key count as one more key. */
 void
 take_in_turns(Take *take, KeyRotation *rotation, Snapshot of_retries)
 {
@@ -462,8 +479,9 @@ take_in_turns(Take *take, KeyRotation *rotation, Snapshot of_retries)
 	while (!is_done(take) && key_rotation_next(rotation))
 	{
 		const int64 before = take->taken.count;
-		const bool only_one = !turn.only || (keyless && turn.key != ledger::no_key);
-		const auto may_go_on = [&] { return !is_done(take) && (!only_one || take->taken.count == before); };
+		const bool others_wait = !turn.only || (keyless && turn.key != ledger::no_key);
+		const int64 most = others_wait ? before + take->turn_length : take->most;
+		const auto may_go_on = [&] { return !is_done(take) && take->taken.count < most; };
 		const bool refused = is_refused(take, admission_check(&take->admission, turn.key));
 		MarkedScan of_key = {rotation->any.key, false, {}, turn.from};
 		int64 left = turn.from;
@@ -472,12 +490,12 @@ take_in_turns(Take *take, KeyRotation *rotation, Snapshot of_retries)
 		/* the key has no mark that would skip what this call has taken */
 		if (rotation->looked_up && before > 0)
 			CommandCounterIncrement();
-		take_retries(take, rotation, of_retries, only_one, refused);
+		take_retries(take, rotation, of_retries, most, refused);
 		if (turn.key != ledger::no_key && turn.from != core::mark_nothing && !refused && may_go_on())
-			left = scan(take, &of_key, core::mark_nothing, only_one);
+			left = scan(take, &of_key, core::mark_nothing, most);
 		else if (turn.key == ledger::no_key && keyless && may_go_on())
 		{
-			take_keyless(take, rotation->any.key.priority, only_one);
+			take_keyless(take, rotation->any.key.priority, most);
 			keyless = take->taken.count > before;
 		}
 		key_rotation_end(rotation, take->taken.count > before, left, refused && !take->at_limit);
@@ -518,7 +536,7 @@ take_of_priority(Take *take, int16 priority, int64 patience = 0)
 		snapshot = register_latest_snapshot();
 		rotation.retries.reserve(most_retries);
 		take->rotation = &rotation;
-		left = scan(take, &marked, core::mark_nothing, false, snapshot);
+		left = scan(take, &marked, core::mark_nothing, take->most, snapshot);
 		take->rotation = nullptr;
 		rotation.retries.sort_by(&Retry::key);
 		/* those that were lined up have turns in this call */
@@ -564,7 +582,7 @@ take_by_priority(Take *take)
 			const int64 patience = Max(lacking * lookups_of_message, take->taken.count == 0 ? lookups_of_step : 0);
 
 			/* so that it does not meet the retries that it has taken */
-			CommandCounterIncrement();
+			message_table_flush(&take->messages);
 			lookups += Max(take_of_priority(take, priority, patience), 1);
 			if (take->unsearched[priority - priority_low])
 				break;
@@ -595,9 +613,14 @@ take_in_order(Take *take)
 		return;
 	message_table_open(&take->messages, RowExclusiveLock);
 	work_admission_open(&take->admission, take->queue);
+	if (take->mode == TakeMode::bulk && take->most > 1 && !take->admission.limited)
+	{
+		take->turn_length = std::clamp<int64>(take->most / 10, 1, longest_turn);
+		take->moves = message_moves_begin(&take->messages, receipt_note_place);
+	}
 	take->now = GetCurrentTimestamp();
 	take->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen take", ALLOCSET_DEFAULT_SIZES);
-	if (!is_refused(take, admission_check(&take->admission)) && take->fcinfo != nullptr && !take->after_others &&
+	if (!is_refused(take, admission_check(&take->admission)) && take->fcinfo != nullptr && !has_delivered(take) &&
 		passed_by_due(take->messages.install_id, take->queue->log_id, &due))
 		take_passed_by(take, &due);
 	take_by_priority(take);
@@ -619,9 +642,9 @@ take_in_order(Take *take)
 } // namespace
 
 TakeResult
-take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility, bool after_others)
+take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility, TakeMode mode)
 {
-	Take take = {fcinfo, queue, most, visibility, after_others};
+	Take take = {fcinfo, queue, most, visibility, mode};
 
 	Assert(most > 0);
 	Assert(!IsolationUsesXactSnapshot());

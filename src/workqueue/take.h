@@ -22,12 +22,19 @@ struct TakeResult
 	bool passed = false;		  /* a message was skipped that must be delivered alone */
 };
 
+/* What is special about a call. */
+enum class TakeMode
+{
+	plain,
+	after_others, /* it has delivered messages of another queue */
+	bulk,		  /* unless the queue has limits, it may move rows, and give a key several messages in its turn */
+};
+
 /*
  * Hide up to most messages for visibility microseconds, and add them to fcinfo's result (delivery_rows.h).
- * after_others: the call has delivered messages already.
  */
 TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility,
-						 bool after_others = false);
+						 TakeMode mode = TakeMode::plain);
 
 /* Would take_messages take or bury anything? If not, sets *until as in TakeResult. */
 bool take_has_work(const QueueRow *queue, TimestampTz *until);

@@ -1,0 +1,134 @@
+-- queen.dequeue_many: the acknowledgement in the next call, moved rows, and turns of several messages.
+\getenv inputdir PG_ABS_SRCDIR
+\set topic dequeue_many
+\set helpers :inputdir /sql/helpers.inc
+\ir :helpers
+
+CREATE TABLE held (n bigint, message_id uuid, receipt uuid, message json, key text, attempt integer);
+-- Complete the jobs that are held, take the next ones for an hour, and answer their messages; "lost" for a late one.
+CREATE FUNCTION work(queue text, most integer) RETURNS text LANGUAGE sql AS $$
+	WITH done AS (DELETE FROM held RETURNING *), kept AS (
+		INSERT INTO held
+		SELECT d.ordinality, d.message_id, d.receipt, d.message, d.headers ->> 'queen_key', d.attempt
+		FROM queen.dequeue_many(queue, most, '1 h', ack_ids => ARRAY(SELECT message_id FROM done WHERE receipt IS NOT NULL ORDER BY n),
+			ack_receipts => ARRAY(SELECT receipt FROM done WHERE receipt IS NOT NULL ORDER BY n)) WITH ORDINALITY d
+		RETURNING *)
+	SELECT coalesce(string_agg(CASE WHEN receipt IS NULL THEN 'lost' ELSE left(message::text, 10) END, ' ' ORDER BY n), '') FROM kept
+$$;
+CREATE FUNCTION put(queue text, first integer, last integer, keys integer DEFAULT NULL) RETURNS integer LANGUAGE sql AS $$
+	SELECT cardinality(queen.enqueue_array(queue, array_agg(n::text), keys => array_agg((n % keys)::text))) FROM generate_series(first, last) n
+$$;
+CREATE FUNCTION counts(queue text) RETURNS text LANGUAGE sql AS $$
+	SELECT format('%s ready, %s in flight', sum(ready), sum(in_flight)) FROM queen.count_messages(queue)
+$$;
+-- How many rows of queen.messages a statement updates.
+CREATE FUNCTION updates(statement text) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+	before bigint := pg_stat_get_xact_tuples_updated('queen.messages'::regclass);
+BEGIN
+	EXECUTE statement;
+	RETURN pg_stat_get_xact_tuples_updated('queen.messages'::regclass) - before;
+END
+$$;
+
+-- A call completes the jobs of the previous one. A receipt that came too late has a row, which takes no job's place.
+SELECT put('many', 1, 9), work('many', 3), work('many', 3), counts('many');
+SELECT queen.requeue(message_id, receipt) FROM held WHERE message::text = '5';
+SELECT work('many', 3), counts('many');
+SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL AS expired FROM held WHERE message::text = '7';
+SELECT d.receipt IS NULL AS lost, d.message, d.attempt, d.message_id = h.message_id AS same_job
+FROM held h, queen.dequeue_many('many', 1, '1 h', ack_ids => ARRAY[h.message_id], ack_receipts => ARRAY[h.receipt]) d WHERE h.message::text = '7';
+-- The jobs may be of another queue, and the call that completes any does not wait.
+SELECT count(*) FROM held h, queen.dequeue_many('many missing', wait => '1 h', ack_ids => ARRAY[h.message_id], ack_receipts => ARRAY[h.receipt])
+WHERE h.message::text = '8';
+SELECT counts('many');
+SELECT count(*) FROM queen.dequeue_many('many missing', wait => '10 ms', ack_ids => '{}', ack_receipts => '{}');
+-- A paused queue delivers nothing, but its jobs are completed, with their results.
+SELECT queen.configure('many', '{"keep_finished": "1 day"}') IS NOT NULL AS configured, queen.pause('many');
+SELECT count(*) FROM held h, queen.dequeue_many('many', ack_ids => ARRAY[h.message_id], ack_receipts => ARRAY[h.receipt], ack_results => '{42}')
+WHERE h.message::text = '5';
+SELECT j.state, j.result FROM held h, queen.get_job('many', h.message_id) j WHERE h.message::text = '5';
+TRUNCATE held;
+
+-- Every way in.
+SELECT count(*) FROM (VALUES (queen.enqueue('many ways', '{"b": 1, "a": 2}', 'high', headers => '{"h": 1}')),
+	((queen.enqueue_array('many ways', ARRAY['{"b":1,  "a":2}']))[1]), (queen.enqueue_bytes('many ways', '\x00ff', 'low'))) v;
+SELECT message::jsonb, payload, headers, priority, attempt, enqueued_at < visible_until AND visible_until < expires_at AS in_order
+FROM queen.dequeue_many('many ways', visibility => '1 h');
+
+SELECT queen.push('many log', '1') IS NOT NULL AS pushed;
+SELECT attempts(
+	$$SELECT FROM queen.dequeue_many('many log')$$,
+	$$SELECT FROM queen.dequeue_many('many', 10001)$$,
+	$$SELECT FROM queen.dequeue_many('many', ack_ids => ARRAY[gen_random_uuid()])$$,
+	$$SELECT FROM queen.dequeue_many('many', ack_ids => ARRAY[gen_random_uuid()], ack_receipts => '{}')$$,
+	$$SELECT FROM queen.dequeue_many('many', ack_ids => '{NULL}', ack_receipts => ARRAY[gen_random_uuid()])$$,
+	$$SELECT FROM queen.dequeue_many('many', ack_ids => '{}', ack_receipts => '{}', ack_results => '{1}')$$);
+
+-- First deliveries are moved and not updated, except one whose content is stored out of line.
+SELECT put('many moved', 1, 100), queen.enqueue('many moved', (SELECT to_jsonb(string_agg(md5(n::text), '')) FROM generate_series(1, 1000) n)) IS NOT NULL AS large,
+	put('many moved', 102, 300);
+SELECT updates($$SELECT work('many moved', 200)$$), counts('many moved');
+SELECT count(*), sum(length(m.message::text)) AS large, count(*) FILTER (WHERE m.message_text::text = h.n::text) AS small
+FROM held h JOIN queen.messages m USING (message_id, receipt);
+-- They are jobs like any other.
+SELECT h.n, j.state, j.attempts FROM held h, queen.get_job('many moved', h.message_id) j WHERE h.n IN (1, 200) ORDER BY 1;
+SELECT queen.change_visibility(message_id, receipt, '2 h') IS NOT NULL AS extended FROM held WHERE n = 1;
+SELECT queen.retry(message_id, receipt, '0') FROM held WHERE n = 2;
+SELECT queen.cancel_job('many moved', message_id) FROM held WHERE n = 3;
+SELECT queen.requeue(message_id, receipt) FROM held WHERE n IN (3, 4);
+SELECT work('many moved', 4), counts('many moved');
+-- A rollback brings back both the completed and the delivered ones.
+BEGIN;
+SAVEPOINT s;
+SELECT work('many moved', 2), work('many moved', 2), counts('many moved');
+ROLLBACK TO s;
+SELECT counts('many moved'), bool_and(queen.acknowledge(message_id, receipt)) FROM held WHERE receipt IS NOT NULL;
+COMMIT;
+TRUNCATE held;
+
+-- An index of a user gets its entries, and a trigger sees a delivery as an update.
+CREATE INDEX many_idx ON queen.messages ((receipt::text));
+SELECT put('many watched', 1, 6), updates($$SELECT work('many watched', 3)$$);
+SET enable_seqscan = off;
+SELECT count(*) FROM held h WHERE EXISTS (SELECT FROM queen.messages m WHERE m.receipt::text = h.receipt::text OFFSET 0);
+RESET enable_seqscan;
+DROP INDEX queen.many_idx;
+TRUNCATE held;
+CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE NOTICE '%', TG_OP; RETURN NULL; END $$;
+CREATE TRIGGER tell AFTER INSERT OR UPDATE OR DELETE ON queen.messages FOR EACH ROW EXECUTE FUNCTION tell();
+SELECT work('many watched', 2);
+DROP TRIGGER tell ON queen.messages;
+TRUNCATE held;
+
+-- A turn is a tenth of the call, at most ten messages. Jobs without a key count as one key.
+CREATE VIEW turns AS
+	SELECT count(*) AS turns, min(length) AS shortest, max(length) AS longest, count(DISTINCT coalesce(key, '')) AS keys
+	FROM (SELECT key, count(*) AS length FROM (SELECT key, n - rank() OVER (PARTITION BY key ORDER BY n) AS run FROM held) r GROUP BY key, run) t;
+SELECT put('many keys', 1, 900, 3), put('many keys', 1, 300);
+SELECT work('many keys', 16) <> '' AS taken;
+TABLE turns;
+SELECT work('many keys', 40) <> '' AS taken;
+TABLE turns;
+SELECT work('many keys', 400) <> '' AS taken;
+TABLE turns;
+
+-- With many small keys, each job is delivered once and in the order of its key, also beside a large key and a retry.
+TRUNCATE held;
+CREATE TABLE seen (place bigint GENERATED ALWAYS AS IDENTITY, message integer, key text);
+CREATE FUNCTION drain(queue text) RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+	WHILE work(queue, 100) <> '' LOOP
+		INSERT INTO seen (message, key) SELECT message::text::integer, key FROM held ORDER BY n;
+	END LOOP;
+	RETURN count(*) FROM seen;
+END
+$$;
+SELECT put('many small', 1, 3000, 1000), put('many small', 3001, 3500, 1), put('many small', 3501, 5000, 100);
+SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue('many small');
+SELECT drain('many small'), counts('many small');
+SELECT count(DISTINCT message), count(*) FILTER (WHERE message < earlier) AS out_of_order
+FROM (SELECT message, lag(message) OVER (PARTITION BY key ORDER BY place) AS earlier FROM seen) s;
+
+SELECT count(*) FROM queen.rollup_drift();
+SELECT count(queen.drop_queue(q)) FROM unnest('{many, many ways, many log, many moved, many watched, many keys, many small}'::text[]) q;
