@@ -259,7 +259,7 @@ covers(const PlainIndex &plain, TupleTableSlot *slot)
  * check of the same key reads them in that order, so it cannot miss both.
  */
 void
-insert_plain_entries(TableWriter *writer, TupleTableSlot *slot, ItemPointer before)
+insert_plain_entries(TableWriter *writer, TupleTableSlot *slot, ItemPointer before, bool moved = false)
 {
 	for (PlainIndex &plain : writer->indexes->plain())
 	{
@@ -272,12 +272,13 @@ insert_plain_entries(TableWriter *writer, TupleTableSlot *slot, ItemPointer befo
 			open_for(writer, [&] { plain.index = index_open(plain.oid, RowExclusiveLock); });
 
 		const bool kept = before != nullptr && plain.is_key && ItemPointerCompare(before, &slot->tts_tid) <= 0 &&
-						  has_same_key(writer, before, plain.index);
+						  (moved ? plain.is_primary : has_same_key(writer, before, plain.index));
 
 		FormIndexDatum(&plain.info, slot, nullptr, values, nulls);
-		/* other entries are not flagged as unchanged: bottom-up deletion on each full page would cost more than the rest */
+		/* only an update's kept key is flagged as unchanged: bottom-up deletion on each full page is too dear for others */
 		(void) index_insert(plain.index, values, nulls, &slot->tts_tid, writer->table,
-							plain.info.ii_Unique && !kept ? UNIQUE_CHECK_YES : UNIQUE_CHECK_NO, kept, &plain.info);
+							plain.info.ii_Unique && !kept ? UNIQUE_CHECK_YES : UNIQUE_CHECK_NO, kept && !moved,
+							&plain.info);
 	}
 }
 
@@ -378,6 +379,14 @@ index_writer_update(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which
 	if (which == TU_All)
 		insert_plain_entries(writer, writer->slot, tid);
 	return insert_other_entries(writer, writer->slot, which == TU_Summarizing ? EIIT_ONLY_SUMMARIZING : 0);
+}
+
+void
+index_writer_move(TableWriter *writer, TupleTableSlot *slot, ItemPointer tid)
+{
+	index_writer_open(writer);
+	insert_plain_entries(writer, slot, tid, true);
+	(void) insert_other_entries(writer, slot, 0);
 }
 
 List *

@@ -1,5 +1,5 @@
 /*
- * index_writer.h: the index entries of the rows that a TableWriter writes. Only table_access.cpp uses it.
+ * index_writer.h: the index entries of the rows that a TableWriter writes. Only table_access and row_mover use it.
  *
  * The executor opens and locks every index of a table for each statement, and compiles their predicates. That would be a
  * large part of a single enqueue, and use up the backend's fast-path locks. So the session remembers a table's *plain*
@@ -26,6 +26,9 @@ void index_writer_close(TableWriter *writer);
 /* After an insertion, or an update of the version at tid. Return the deferred constraints that must be checked again. */
 List *index_writer_insert(TableWriter *writer, TupleTableSlot *slot);
 List *index_writer_update(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which);
+
+/* After the insertion of a row that has the primary key of the one deleted at tid. The table must not be altered. */
+void index_writer_move(TableWriter *writer, TupleTableSlot *slot, ItemPointer tid);
 
 /* After a speculative insertion. Sets *conflict if one of the extension's unique keys is taken. */
 List *index_writer_insert_speculative(TableWriter *writer, bool *conflict);
