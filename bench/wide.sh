@@ -1,67 +1,184 @@
 #!/usr/bin/env bash
-# wide.sh: a queue of very many partitions with one message each: what they cost, the calls that visit all, and a restart.
+# wide.sh: a queue of very many partitions, against version 1.1 and against a queue of one. Needs the git history, from which it
+# builds that version. A million partitions take about ten minutes, and 6 GB of disk.
 #
-#   WIDTHS="50000 500000"   how many;   PARTS="seek restart": what is measured besides creating them, subscribing and a first pop
-#   the largest, once: BENCHES=wide WIDTHS=5000000 PARTS=restart make bench
+#   WIDTH=1000000      how many partitions
+#   PARTS="calls restart push"   what is measured besides creating them
+#   REPS (3) pairs; PUSH_SECONDS (15) for a pair of pushes, which is one queen.collect_interval; PUSH_SYNC (on), CLIENTS (4)
+#   RELEASE=3cf8575    the commit to compare with; RELEASE_TREE: a directory in which it is already built
 #
-# Each call has a session of its own. Its processor time and the private memory that it needs at most are read from /proc.
-# After a restart, a client connects and pops until it has a message; the system's file cache stays warm. The group's only message
-# is in the middle partition, and was pushed either last or before half of all others.
+# Each side has a server of its own. All figures but the delivery after a restart are processor time.
+#   creating     the whole server's, in ten slices by turns; commits of 10,000 partitions with one tiny message each
+#   calls        the backend's, each call in a new session
+#   restart      a client connects and pops until it has the group's only message, which is in the middle partition and was
+#                pushed before half of all others. The system's file cache stays warm
+#   pushes       the whole server's; both sides run at once. Messages have 200 bytes, and a batch of 100 goes to one random
+#                partition. "After a restart" are the first four pairs, with all that the server has done since its start.
+#                "Warm" follows a push to every partition
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-# visit WHAT CALL: a row. The memory is read in the call's own statement, which still holds it.
+width=${WIDTH:-1000000} parts=${PARTS:-calls restart push} release=${RELEASE:-3cf8575} tree=${RELEASE_TREE:-$dir/release}
+each=${PUSH_SECONDS:-15} top=$(realpath "$(dirname "$0")/..")
+declare -A host=([wide]=$PGHOST) data=([wide]=$QUEEN_SERVER_DATA) log=([wide]=$QUEEN_SERVER_LOG)
+trap 'rm -rf "$dir"; wait' EXIT
+
+# start_server NAME TREE: it runs until dir is gone
+start_server() {
+	# shellcheck disable=SC2016 # for the inner shell
+	env -u PGHOST -u PGDATABASE "$2/tools/with_server.sh" -c "shared_buffers=$(answer 'SHOW shared_buffers')" \
+		-c "max_wal_size=$(answer 'SHOW max_wal_size')" sh -c 'echo "$PGHOST $QUEEN_SERVER_DATA $QUEEN_SERVER_LOG" >"$1"
+			while [ -e "$1" ] && kill -0 "$2"; do sleep 1; done' - "$dir/$1.server" $$ >"$dir/$1.log" 2>&1 &
+	until [ -s "$dir/$1.server" ]; do
+		kill -0 $! 2>/dev/null || { cat "$dir/$1.log" >&2; die "the server $1 does not start"; }
+		sleep 1
+	done
+	read -r "host[$1]" "data[$1]" "log[$1]" <"$dir/$1.server"
+}
+
+# on SERVER COMMAND…
+on() (
+	export PGHOST=${host[$1]} QUEEN_SERVER_DATA=${data[$1]} QUEEN_SERVER_LOG=${log[$1]}
+	QUEEN_SERVER_PID=$(head -n 1 "$QUEEN_SERVER_DATA/postmaster.pid")
+	"${@:2}"
+)
+
+# result WHAT UNIT FIRST SECOND BAR: a row, whose ratio is FIRST to SECOND
+result() {
+	local cells ratio verdict=
+	cells=$(compared "$3" "$4") ratio=$(median compared 2)
+	[ -z "${5:-}" ] || verdict=$(awk -v ratio="$ratio" -v how="${5% *}" -v bar="${5#* }" \
+		'BEGIN { print (how == "≥" ? ratio >= bar : ratio <= bar) ? "met" : "MISSED" }')
+	row "$1" "$2" "$cells" "${5:-}" "$verdict"
+}
+
+by_push="queen.push('wide', '1', n::text) FROM generate_series(low, high) n"
+by_push_many="queen.push_many('wide', array_agg('1'::text), array_agg(n::text)) FROM generate_series(low, high) n"
+
+# push_to CALL FIRST LAST: prints the nanoseconds for each partition
+push_to() {
+	local before
+	before=$(server_cpu)
+	execute "DO \$\$ DECLARE high int; BEGIN FOR low IN $2..$3 BY 10000 LOOP
+		high := least(low + 9999, $3); PERFORM $1; COMMIT;
+	END LOOP; END \$\$"
+	quotient $((($(server_cpu) - before) * 1000)) $(($3 - $2 + 1)) 0
+}
+
+# visit CALL: prints the nanoseconds for each partition
 visit() {
 	local cpu="split_part(pg_read_file('/proc/self/schedstat'), ' ', 1)::numeric"
 	psql -qXAt -v ON_ERROR_STOP=1 <<SQL
 SELECT $cpu AS before \gset
-SELECT $2, substring(pg_read_file('/proc/self/status') FROM 'RssAnon:\s*(\d+)') AS kb \gset
-SELECT format('| %s | $width | %s | %s | %s |', \$\$$1\$\$, round(ns / 1e9, 2), round(ns / 1e3 / $width, 1), :kb / 1024) FROM (SELECT $cpu - :before) s (ns);
+SELECT $1 AS result \gset
+SELECT round(($cpu - :before) / $width);
 SQL
+}
+
+# visits WHAT CALL [BAR]: a row. GROUP in the call is another group for each pair.
+visits() {
+	local n side
+	forget
+	for ((n = 0; n < reps; n++)); do
+		for side in released wide; do on $side visit "${2//GROUP/g$n}" >>"$dir/$side.sample"; done
+	done
+	result "$1" 'ns a partition' released wide "${3:-}"
 }
 
 milliseconds() { date +%s%3N; }
 
-# first_delivery GROUP: restarts the server; prints the milliseconds from then until a pop has returned a message
-first_delivery() {
+# old_message: prints the milliseconds from a restart until a pop has returned it
+old_message() {
 	local began taken=0
+	execute "SELECT queen.seek('wide', 'g0', 0, partition => '$(((width + 1) / 2))')"
 	restart_server
 	began=$(milliseconds)
 	until [ "$taken" = 1 ]; do
-		[ $(($(milliseconds) - began)) -lt 300000 ] || die "no delivery to group $1"
-		taken=$(PGOPTIONS='-c synchronous_commit=off' answer "SELECT count(*) FROM queen.pop('wide', '$1', auto_ack => true, wait => '10 s')") || exit
+		[ $(($(milliseconds) - began)) -lt 300000 ] || die "no delivery after a restart"
+		taken=$(PGOPTIONS='-c synchronous_commit=off' answer "SELECT count(*) FROM queen.pop('wide', 'g0', auto_ack => true, wait => '10 s')") || exit
 	done
 	echo $(($(milliseconds) - began))
 }
 
-parts=${PARTS:-seek restart}
-head_row call partitions 'processor time, s' 'per partition, µs' 'memory, MB'
-for width in ${WIDTHS:-50000 500000}; do
-	use_database wide
-	began=$(milliseconds)
-	make_partitions wide "$width"
-	creation=$(quotient $(($(milliseconds) - began)) 1000 1) disk=$(queen_megabytes) recent=– old=– all=–
-	visit 'subscribe at latest' "queen.subscribe('wide', 'latest', 'latest')"
-	group_disk=$(($(queen_megabytes) - disk))
-	if [[ $parts = *seek* ]]; then
-		execute "SELECT queen.subscribe('wide', 'seeks')"
-		visit 'seek_to_end, a new group' "queen.seek_to_end('wide', 'seeks')"
-		visit 'seek to offset 0' "queen.seek('wide', 'seeks', 0)"
-		visit 'seek_to_end from there' "queen.seek_to_end('wide', 'seeks')"
-	fi
-	visit 'first pop, finds nothing' "(SELECT count(*) FROM queen.pop('wide', 'latest'))"
-	execute "SELECT queen.subscribe('wide', 'earliest')"
-	if [[ $parts = *restart* ]]; then
-		execute "SELECT queen.seek('wide', 'latest', 0, partition => '$(((width + 1) / 2))')"
-		old=$(first_delivery latest)
-		execute "SELECT queen.push('wide', '2', '$(((width + 1) / 2))')"
-		recent=$(first_delivery latest)
-		all=$(first_delivery earliest)
-	fi
-	row "$width" "$creation" "$disk" "$group_disk" "$(answer "SELECT bytes >> 20 FROM queen.pg_stat_queen_hotlist_pool")" "$recent" "$old" "$all" >>"$dir/costs"
-	dropdb --force wide
+# push_run SERVER PARTITIONS SCRIPT SINCE_START: notes the nanoseconds for each commit
+push_run() {
+	local samples=$dir before=0
+	dir=$dir/$1.run
+	mkdir -p "$dir"
+	cp "$samples/$3.sql" "$dir"
+	[ "$4" = yes ] || before=$(server_cpu)
+	measure "$3" "${CLIENTS:-4}" "${PUSH_SYNC:-on}" -D width="$2" -D message="$message" -D messages="$json_array"
+	dir=$samples note "$1" "$(quotient $((($(server_cpu) - before) * 1000)) "$scripts" 0)"
+}
+
+# pushes WHAT SCRIPT PAIRS RESTARTED: a row
+pushes() {
+	local n since_start=$4
+	forget
+	for ((n = 0; n < $3; n++)); do
+		on narrow push_run narrow 1 "$2" "$since_start" &
+		on wide push_run wide "$width" "$2" "$since_start"
+		wait $!
+		since_start=no
+	done
+	result "$1" 'ns a commit' wide narrow '≤ 1.2'
+}
+
+if [ -z "${RELEASE_TREE:-}" ]; then
+	mkdir "$tree"
+	git -C "$top" archive "$release" | tar -x -C "$tree" || die "commit $release is not in this checkout"
+fi
+start_server released "$tree"
+start_server narrow "$top"
+for side in released wide narrow; do on $side use_database wide; done
+on narrow use_database many
+export PGDATABASE=wide
+
+head_row "$width partitions" unit "$release" now 'times as fast' range bar ''
+for ((slice = 0; slice < 10; slice++)); do
+	bounds=($((width * slice / 10 + 1)) $((width * (slice + 1) / 10)))
+	on released push_to "$by_push" "${bounds[@]}" >>"$dir/released.sample"
+	on wide push_to "$by_push" "${bounds[@]}" >>"$dir/wide.sample"
+	PGDATABASE=many on narrow push_to "$by_push_many" "${bounds[@]}" >>"$dir/many.sample"
 done
-echo
-head_row partitions 'created in, s' 'disk, MB' 'more for a group, MB' 'hot-list (fixed), MB' \
-	'first delivery after a restart, ms: a recent message' 'an old one' 'all partitions have one'
-cat "$dir/costs"
+on narrow dropdb --force many
+result 'creating them by push' 'ns a partition' released wide '≥ 2'
+result 'creating them by push_many, against push' 'ns a partition' released many '≥ 2'
+disk=$(queen_megabytes)
+
+visits 'subscribe at latest' "queen.subscribe('wide', 'GROUP', 'latest')" '≥ 3'
+group_disk=$((($(queen_megabytes) - disk) / reps))
+if [[ $parts = *calls* ]]; then
+	visits "a group's first pop, which finds nothing" "(SELECT count(*) FROM queen.pop('wide', 'GROUP'))" '≥ 4'
+fi
+if [[ $parts = *restart* ]]; then
+	forget
+	for ((n = 0; n < reps; n++)); do
+		for side in released wide; do on $side old_message >>"$dir/$side.sample"; done
+	done
+	result 'the lone old message after a restart' ms released wide '≥ 4'
+fi
+if [[ $parts = *calls* ]]; then
+	reps=1 visits 'lag, one pair' "(SELECT count(*) FROM queen.lag('wide', 'GROUP'))"
+	reps=1 visits 'seek_to_end, one pair' "queen.seek_to_end('wide', 'GROUP')"
+fi
+rm "$dir/released.server"
+
+if [[ $parts = *push* ]]; then
+	make_messages
+	message=$(answer "SELECT message FROM messages WHERE n = 1")
+	json_array=$(answer "SELECT jsonb_agg(message ORDER BY n) FROM messages")
+	script single '\set n random(1, :width)' "SELECT queen.push('wide', :message, :n::text);"
+	script batch '\set n random(1, :width)' "SELECT count(*) FROM queen.push_batch('wide', :messages, :n::text);"
+	for ((n = 0; n < reps; n++)); do on narrow execute "SELECT queen.subscribe('wide', 'g$n')"; done
+
+	echo
+	head_row push unit "$width partitions" one 'times as costly' range bar ''
+	for kind in single batch; do
+		for side in wide narrow; do on $side restart_server; done
+		pushes "$kind, after a restart" $kind 4 yes
+	done
+	on wide push_to "$by_push" 1 "$width" >/dev/null
+	for kind in single batch; do pushes "$kind, warm" $kind "$reps" no; done
+fi
+printf '\nWith one message each, the partitions take %s MB of disk, and each group at latest %s MB more.\n' "$disk" "$group_disk"

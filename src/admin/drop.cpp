@@ -10,9 +10,9 @@
 #include "log/catalog/partition_walk.h"
 #include "log/push/push_buffer.h"
 #include "log/segments/cursors.h"
+#include "log/segments/ends_walk.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/partition_lock.h"
-#include "log/segments/positions.h"
 #include "log/segments/segment_rows.h"
 #include "message/dead_letters.h"
 #include "queue/drop_lock.h"
@@ -167,7 +167,7 @@ continue_offsets(const QueueRow *queue)
 	Snapshot snapshot = register_latest_snapshot();
 	SegmentTable segments;
 	LogPositions positions;
-	PartitionWalk walk;
+	EndsWalk walk;
 	LogStart start;
 	int64 end;
 
@@ -175,16 +175,12 @@ continue_offsets(const QueueRow *queue)
 	end = start.offset;
 	segment_table_open(&segments);
 	log_positions_open(&positions, &segments, nullptr);
-	partition_walk_open(&walk, queue->log_id, 0, snapshot);
-	while (const PartitionRow *partition = partition_walk_next(&walk))
-	{
-		PartitionEnds ends;
-
-		log_ends(&positions, partition->partition_id, snapshot, &ends);
-		if (ends.first != log_start_deleted)
-			end = Max(end, ends.last + 1);
-	}
-	partition_walk_close(&walk);
+	ends_walk_open(&walk, &positions, queue->log_id, snapshot, EndsDetail::none);
+	while (ends_walk_next(&walk))
+		for (const PageEnds &ends : walk.page)
+			if (ends.first != log_start_deleted)
+				end = Max(end, ends.last + 1);
+	ends_walk_close(&walk);
 	log_positions_close(&positions);
 	segment_table_close(&segments);
 	UnregisterSnapshot(snapshot);

@@ -5,8 +5,7 @@
  * for the cursor and, if it lags, two for a time.
  */
 #include "log/catalog/groups.h"
-#include "log/catalog/partition_walk.h"
-#include "log/segments/positions.h"
+#include "log/segments/ends_walk.h"
 #include "message/failed_deliveries.h"
 #include "message/paging.h"
 #include "queue/queues.h"
@@ -51,7 +50,7 @@ struct View
 	SegmentTable segments;
 	EraHandle cursors;
 	LogPositions positions;
-	PartitionWalk walk;
+	EndsWalk walk;
 };
 
 void
@@ -63,37 +62,40 @@ view_open(View *view, Name queue_name)
 	segment_table_open(&view->segments);
 	era_open_to_read(&view->cursors, &cursor_table);
 	log_positions_open(&view->positions, &view->segments, &view->cursors);
-	partition_walk_open(&view->walk, view->queue.log_id, 0, view->snapshot);
+	ends_walk_open(&view->walk, &view->positions, view->queue.log_id, view->snapshot, EndsDetail::none);
 }
 
 void
 view_close(View *view)
 {
-	partition_walk_close(&view->walk);
+	ends_walk_close(&view->walk);
 	log_positions_close(&view->positions);
 	era_close(&view->cursors);
 	segment_table_close(&view->segments);
 	UnregisterSnapshot(view->snapshot);
 }
 
+/* found: the group's cursor, or null. last_base: where the last segment begins, or any greater offset. */
 GroupStanding
-stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow *group)
+stand(View *view, int64 partition_id, const PartitionEnds *ends, int64 last_base, const GroupRow *group,
+	  const Cursor *found)
 {
 	GroupStanding standing = {};
 	Cursor cursor;
 
-	standing.has_cursor = era_seek(&view->cursors, {partition_id, group->group_id}, view->snapshot) == EraSeek::found;
+	standing.has_cursor = found != nullptr;
 	if (standing.has_cursor)
-		cursor_read(&view->cursors, &cursor);
+		cursor = *found;
 	else
 		cursor.committed = group_start_in(&view->positions, partition_id, group, ends, view->snapshot, false);
-	era_release_snapshot(&view->cursors);
 
 	/* messages that retention has deleted do not count as lag */
 	standing.committed = Max(cursor.committed, ends->first - 1);
 	standing.lag = Max(ends->last - standing.committed, 0);
-	standing.lagging = standing.lag > 0 && log_time_after(&view->positions, partition_id, standing.committed,
-														  view->snapshot, &standing.oldest_at);
+	standing.oldest_at = ends->newest_at;
+	standing.lagging = standing.lag > 0 && (standing.committed + 1 >= last_base ||
+											log_time_after(&view->positions, partition_id, standing.committed,
+														   view->snapshot, &standing.oldest_at));
 	/* a delivery that rolled back has left nothing in the cursor */
 	if (standing.lagging)
 		cursor_show_failures(partition_id, group->group_id, &cursor);
@@ -104,6 +106,39 @@ stand(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow 
 	else
 		standing.state = standing.lagging ? CursorState::ready : CursorState::idle;
 	return standing;
+}
+
+GroupStanding
+stand_alone(View *view, int64 partition_id, const PartitionEnds *ends, const GroupRow *group)
+{
+	const bool found = era_seek(&view->cursors, {partition_id, group->group_id}, view->snapshot) == EraSeek::found;
+	Cursor cursor;
+
+	if (found)
+		cursor_read(&view->cursors, &cursor);
+	era_release_snapshot(&view->cursors);
+	return stand(view, partition_id, ends, PG_INT64_MAX, group, found ? &cursor : nullptr);
+}
+
+/* Call visit(i, standing) for each partition of the walk's page, in order. */
+template <typename Visit>
+void
+stand_in_page(View *view, const GroupRow *group, Visit visit)
+{
+	const std::span<PageEnds> page = view->walk.page;
+	auto *cursors = (Cursor *) palloc(sizeof(Cursor) * page.size());
+	bool found[ends_walk_page_size] = {};
+
+	page_cursors_read(&view->cursors, page, group->group_id, view->snapshot, [&](Size i, TupleTableSlot *slot) {
+		int64 keys[2];
+
+		cursor_read_slot(slot, keys, &cursors[i]);
+		found[i] = true;
+	});
+	for (Size i = 0; i < page.size(); i++)
+		visit(i,
+			  stand(view, page[i].partition_id, &page[i], page[i].last_base, group, found[i] ? &cursors[i] : nullptr));
+	pfree(cursors);
 }
 
 /* A group's sums over the partitions. */
@@ -153,7 +188,7 @@ put_partition(const PartitionRow *partition, void *arg)
 	MemoryContextReset(page->per_row);
 	log_ends(&page->view.positions, partition->partition_id, page->view.snapshot, &ends);
 	if (!no_group)
-		standing = stand(&page->view, partition->partition_id, &ends, page->group);
+		standing = stand_alone(&page->view, partition->partition_id, &ends, page->group);
 	put_row(page->fcinfo,
 			{partition->name, ends.first, ends.last, ends.last - ends.first + 1, null_if(!ends.any, ends.newest_at),
 			 null_if(no_group, standing.committed), null_if(no_group, standing.lag),
@@ -186,18 +221,10 @@ queen_list_groups(PG_FUNCTION_ARGS)
 	view_open(&view, queue_name);
 	groups = group_list(view.queue.queue_id, view.snapshot, &count);
 	sums = (GroupSums *) palloc0(sizeof(GroupSums) * (Size) Max(count, 1));
-	while (const PartitionRow *partition = partition_walk_next(&view.walk))
-	{
-		PartitionEnds ends;
-
-		log_ends(&view.positions, partition->partition_id, view.snapshot, &ends);
+	while (count > 0 && ends_walk_next(&view.walk))
 		for (int i = 0; i < count; i++)
-		{
-			GroupStanding standing = stand(&view, partition->partition_id, &ends, &groups[i]);
-
-			add_standing(&sums[i], &standing);
-		}
-	}
+			stand_in_page(&view, &groups[i],
+						  [&](Size, const GroupStanding &standing) { add_standing(&sums[i], &standing); });
 	view_close(&view);
 	for (int i = 0; i < count; i++)
 		put_row(fcinfo, {groups[i].name, null_if(!groups[i].has_start, groups[i].start_at), groups[i].paused,
@@ -212,26 +239,24 @@ queen_lag(PG_FUNCTION_ARGS)
 {
 	Name group_name = name_argument(fcinfo, 1, "consumer_group");
 	Name queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
-	MemoryContext per_row;
+	MemoryContext per_page;
 	View view;
 	GroupRow group;
 
 	InitMaterializedSRF(fcinfo, 0);
-	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen lag", ALLOCSET_DEFAULT_SIZES);
+	per_page = AllocSetContextCreate(CurrentMemoryContext, "queen lag", ALLOCSET_DEFAULT_SIZES);
 	view_open(&view, queue_name);
 	if (!group_find(view.queue.queue_id, group_name, &group))
 		raise_unknown_group(view.queue.name, group_name);
-	while (const PartitionRow *partition = partition_walk_next(&view.walk))
+	while (ends_walk_next(&view.walk))
 	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		PartitionEnds ends;
-		GroupStanding standing;
+		MemoryContext caller = MemoryContextSwitchTo(per_page);
 
-		MemoryContextReset(per_row);
-		log_ends(&view.positions, partition->partition_id, view.snapshot, &ends);
-		standing = stand(&view, partition->partition_id, &ends, &group);
-		put_row(fcinfo, {partition->name, standing.committed, ends.last, standing.lag,
-						 null_if(!standing.lagging, standing.oldest_at), state_names[(int) standing.state]});
+		MemoryContextReset(per_page);
+		stand_in_page(&view, &group, [&](Size i, const GroupStanding &standing) {
+			put_row(fcinfo, {view.walk.rows[i].name, standing.committed, view.walk.page[i].last, standing.lag,
+							 null_if(!standing.lagging, standing.oldest_at), state_names[(int) standing.state]});
+		});
 		MemoryContextSwitchTo(caller);
 	}
 	view_close(&view);

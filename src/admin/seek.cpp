@@ -1,13 +1,16 @@
 /*
  * seek.cpp: queen.seek, seek_to_time, seek_to_end.
  *
- * Raises. Waits for and locks the group's cursors in partition order, and after each one briefly takes the partition's
- * seek lock. Works at every isolation level.
+ * Raises. Waits for and locks the group's cursors in partition order, and after each one may briefly take the
+ * partition's seek lock. Works at every isolation level.
  */
 #include "admin/cursor_moves.h"
 #include "log/catalog/partition_walk.h"
+#include "log/segments/ends_walk.h"
 #include "log/segments/partition_lock.h"
+#include "log/segments/starts.h"
 #include "server/call_site.h"
+#include "server/era_batch.h"
 #include "server/errors.h"
 #include "server/guards.h"
 
@@ -35,6 +38,37 @@ struct Seek
 	int64 skipped_partitions;
 };
 
+int64
+wanted_offset(const Seek *seek, int64 partition_id, const PartitionEnds *ends, Snapshot snapshot)
+{
+	if (seek->to == SeekTo::offset)
+		return seek->offset - 1;
+	if (seek->to == SeekTo::time)
+		return log_before_time(&seek->moves.positions, partition_id, ends, seek->at, snapshot);
+	return ends->last;
+}
+
+/* Retention reads cursors under this lock: either we see the log's new start, or it sees the cursor that we write. */
+void
+lock_against_retention(const Seek *seek, const PartitionRow *partition)
+{
+	if (!partition_seek_lock(partition->partition_id))
+		raise_partition_locked(partition->name, seek->moves.queue.name);
+}
+
+void
+count_skipped(Seek *seek, int64 partition_id, int64 from, int64 to)
+{
+	if (seek->counts_skipped && to > from)
+	{
+		const int64 skipped = log_count_messages(&seek->moves.segments, partition_id, from + 1, to);
+
+		seek->skipped += skipped;
+		seek->skipped_partitions += skipped > 0;
+	}
+}
+
+/* Move a cursor, waiting for it if necessary. */
 void
 move_cursor(Seek *seek, const PartitionRow *partition)
 {
@@ -47,33 +81,95 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	Snapshot snapshot;
 	int64 target;
 
-	/*
-	 * Retention reads cursors under this lock: either we see the log's new start, or it sees the cursor that we write.
-	 */
-	if (!partition_seek_lock(partition_id))
-		raise_partition_locked(partition->name, seek->moves.queue.name);
+	lock_against_retention(seek, partition);
 	/* take the snapshot after the waits, to see the current end */
 	snapshot = register_latest_snapshot();
 	log_ends(positions, partition_id, snapshot, &ends);
 	if (is_new && seek->counts_skipped)
 		from = group_start_in(positions, partition_id, &seek->moves.group, &ends, snapshot, false);
-	target = ends.last;
-	if (seek->to == SeekTo::offset)
-		target = seek->offset - 1;
-	else if (seek->to == SeekTo::time)
-		target = log_before_time(positions, partition_id, &ends, seek->at, snapshot);
+	target = wanted_offset(seek, partition_id, &ends, snapshot);
 	cursor_move(&cursor, log_settled(positions, partition_id, &ends, target, snapshot));
 	UnregisterSnapshot(snapshot);
 	Assert(holds_seek_lock(partition_id));
 	cursor_moves_store(&seek->moves, partition_id, &cursor, is_new);
 	partition_seek_unlock(partition_id);
-	if (seek->counts_skipped && cursor.committed > from)
-	{
-		const int64 skipped = log_count_messages(&seek->moves.segments, partition_id, from + 1, cursor.committed);
+	count_skipped(seek, partition_id, from, cursor.committed);
+}
 
-		seek->skipped += skipped;
-		seek->skipped_partitions += skipped > 0;
+/*
+ * Move a cursor by what the page's snapshot has seen; tid is invalid if it saw none. Returns false if the cursor has
+ * changed since, or another transaction is changing it.
+ */
+bool
+move_cursor_as_seen(Seek *seek, const PartitionRow *partition, const PageEnds *ends, ItemPointerData tid,
+					Snapshot snapshot, TupleTableSlot *slot)
+{
+	const int64 partition_id = partition->partition_id;
+	CursorMoves *moves = &seek->moves;
+	const bool is_new = !ItemPointerIsValid(&tid);
+	Cursor cursor;
+	int64 target;
+	int64 from;
+
+	Assert(ends->settled);
+	if (is_new ? !era_create_missing(&moves->cursors, {partition_id, moves->group.group_id})
+			   : !era_lock_found(&moves->cursors, tid, snapshot, slot))
+		return false;
+	if (!is_new)
+		cursor_read(&moves->cursors, &cursor);
+	from = is_new ? group_start_in(&moves->positions, partition_id, &moves->group, ends, snapshot, false)
+				  : cursor.committed;
+	target = Max(Min(wanted_offset(seek, partition_id, ends, snapshot), ends->last), ends->first - 1);
+
+	/* to retention, a move forward is like an ack */
+	const bool moves_back = target < from;
+
+	if (moves_back)
+	{
+		LogStart start;
+
+		lock_against_retention(seek, partition);
+		log_start_read(partition_id, &start);
+		target = Max(target, start.offset - 1);
 	}
+	cursor_move(&cursor, target);
+	cursor_moves_store(moves, partition_id, &cursor, is_new);
+	if (moves_back)
+		partition_seek_unlock(partition_id);
+	count_skipped(seek, partition_id, from, target);
+	return true;
+}
+
+/* Returns the number of partitions. */
+int64
+move_all_cursors(Seek *seek, Snapshot snapshot)
+{
+	CursorMoves *moves = &seek->moves;
+	TupleTableSlot *slot = table_slot_create(moves->cursors.state, nullptr);
+	int64 count = 0;
+	EndsWalk walk;
+
+	ends_walk_open(&walk, &moves->positions, moves->queue.log_id, snapshot, EndsDetail::settled);
+	while (ends_walk_next(&walk))
+	{
+		ItemPointerData tids[ends_walk_page_size] = {};
+
+		page_cursors_read(&moves->cursors, walk.page, moves->group.group_id, snapshot,
+						  [&](Size i, TupleTableSlot *found) { tids[i] = found->tts_tid; });
+		for (Size i = 0; i < walk.page.size(); i++, count++)
+		{
+			CHECK_FOR_INTERRUPTS();
+			if (walk.page[i].settled &&
+				move_cursor_as_seen(seek, &walk.rows[i], &walk.page[i], tids[i], snapshot, slot))
+				continue;
+			/* hold no pin while waiting */
+			ExecClearTuple(slot);
+			move_cursor(seek, &walk.rows[i]);
+		}
+	}
+	ends_walk_close(&walk);
+	ExecDropSingleTupleTableSlot(slot);
+	return count;
 }
 
 void
@@ -96,24 +192,23 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 	const bool pinned = has_filter(fcinfo, partition_argno, "partition");
 	const QueueRow *queue = &seek->moves.queue;
 	Snapshot snapshot;
-	PartitionWalk walk;
-	int64 count = 0;
+	int64 count = 1;
 
 	cursor_moves_open(&seek->moves, fcinfo, hint_for_seek);
 	/* a time and the end mean the same in all partitions, but an offset was probably meant for one */
 	seek->counts_skipped = !pinned && seek->to == SeekTo::offset;
 	snapshot = register_latest_snapshot();
 	if (pinned)
+	{
+		PartitionWalk walk;
+
 		partition_walk_open_one(&walk, queue->log_id, name_argument(fcinfo, partition_argno, "partition"), queue->name,
 								snapshot);
-	else
-		partition_walk_open(&walk, queue->log_id, 0, snapshot);
-	while (const PartitionRow *partition = partition_walk_next(&walk))
-	{
-		move_cursor(seek, partition);
-		count++;
+		move_cursor(seek, partition_walk_next(&walk));
+		partition_walk_close(&walk);
 	}
-	partition_walk_close(&walk);
+	else
+		count = move_all_cursors(seek, snapshot);
 	UnregisterSnapshot(snapshot);
 	cursor_moves_close(&seek->moves);
 	if (seek->skipped > 0)

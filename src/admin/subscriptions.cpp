@@ -6,11 +6,11 @@
  */
 #include "hotlist/xact_notes.h"
 #include "log/catalog/groups.h"
-#include "log/catalog/partition_walk.h"
-#include "log/segments/positions.h"
+#include "log/segments/ends_walk.h"
 #include "queue/queues.h"
 #include "server/call_site.h"
 #include "server/containers.h"
+#include "server/era_batch.h"
 #include "server/errors.h"
 #include "server/guards.h"
 #include "server/rights.h"
@@ -74,31 +74,29 @@ seed_at_end(const QueueRow *queue, const GroupRow *group)
 	SegmentTable segments;
 	EraHandle cursors;
 	LogPositions positions;
-	PartitionWalk walk;
+	EndsWalk walk;
+	EraBatch batch;
 
 	segment_table_open(&segments);
 	era_open(&cursors, &cursor_table);
 	log_positions_open(&positions, &segments, &cursors);
-	partition_walk_open(&walk, queue->log_id, 0, snapshot);
-	while (const PartitionRow *partition = partition_walk_next(&walk))
-	{
-		Cursor cursor;
-		PartitionEnds ends;
+	ends_walk_open(&walk, &positions, queue->log_id, snapshot, EndsDetail::settled);
+	/* nobody else knows the group */
+	era_batch_open(&batch, &cursors);
+	while (ends_walk_next(&walk))
+		for (const PageEnds &ends : walk.page)
+		{
+			Cursor cursor;
 
-		log_ends(&positions, partition->partition_id, snapshot, &ends);
-		cursor.committed = log_settled(&positions, partition->partition_id, &ends, ends.last, snapshot);
-		if (cursor.committed < ends.first)
-			continue;
-		/* nobody else knows the group */
-		if (era_seek(&cursors, {partition->partition_id, group->group_id}, snapshot) != EraSeek::absent ||
-			!era_create(&cursors))
-			ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR),
-							errmsg("new consumer group \"%s\" has a cursor in partition \"%s\"", group->name,
-								   partition->name)));
-		cursor_store(&cursors, &cursor);
-		era_insert_state(&cursors);
-	}
-	partition_walk_close(&walk);
+			cursor.committed =
+				ends.settled ? ends.last : log_settled(&positions, ends.partition_id, &ends, ends.last, snapshot);
+			if (cursor.committed < ends.first)
+				continue;
+			cursor_store(&cursors, &cursor);
+			era_batch_add(&batch, {ends.partition_id, group->group_id});
+		}
+	era_batch_close(&batch);
+	ends_walk_close(&walk);
 	log_positions_close(&positions);
 	era_close(&cursors);
 	segment_table_close(&segments);

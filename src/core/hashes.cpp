@@ -2,6 +2,7 @@
  * hashes.cpp: the one place that compiles xxHash in, so that no library is needed for it.
  */
 #include "core/key_hash.h"
+#include "core/secret_hash.h"
 #include "core/segment_format.h"
 
 #define XXH_INLINE_ALL
@@ -31,6 +32,16 @@ key_hash(ByteView key) noexcept
 	XXH128_canonicalFromHash(&canonical, XXH3_128bits(key.data(), key.size()));
 	std::memcpy(hash.bytes, canonical.digest, sizeof(hash.bytes));
 	return hash;
+}
+
+Hash128
+secret_hash(const HashSecret &secret, ByteView bytes) noexcept
+{
+	static_assert(sizeof(secret.bytes) >= XXH3_SECRET_SIZE_MIN);
+
+	const XXH128_hash_t hash = XXH3_128bits_withSecret(bytes.data(), bytes.size(), secret.bytes, sizeof(secret.bytes));
+
+	return {hash.low64, hash.high64};
 }
 
 } // namespace queen::core

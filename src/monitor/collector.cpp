@@ -7,7 +7,6 @@
 #include "monitor/collector.h"
 
 #include "limits/admission.h"
-#include "monitor/ends_watch.h"
 #include "monitor/limit_view.h"
 #include "monitor/log_states.h"
 #include "monitor/published.h"
@@ -95,7 +94,7 @@ run(bool in_session, const CollectionStart &start)
 	table_close(open_table(Table::messages, AccessShareLock), NoLock);
 	/* also before it, so that it sees every push that the feed has named */
 	(void) log_states_read();
-	while (ends_watch_walk() || (!in_session && side_counts_step()))
+	while (log_states_walk() || (!in_session && side_counts_step()))
 		CHECK_FOR_INTERRUPTS();
 	snapshot = register_latest_snapshot();
 	/* after it, so that nothing it sees was written in the future */
@@ -145,7 +144,7 @@ collect_ahead()
 {
 	const int64 again = log_states_read();
 
-	return ends_watch_walk() || side_counts_step() ? 0 : again;
+	return log_states_walk() || side_counts_step() ? 0 : again;
 }
 
 int64

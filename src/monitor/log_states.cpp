@@ -14,13 +14,15 @@
 #include "log/catalog/push_feed.h"
 #include "log/segments/cursors.h"
 #include "log/segments/positions.h"
-#include "monitor/ends_watch.h"
+#include "upkeep/partition_watch.h"
 
 namespace queen
 {
 
 namespace
 {
+
+constexpr int64 walk_share = 20;
 
 struct CachedSeeksKey
 {
@@ -82,7 +84,7 @@ struct Group
 	int64 log_id;
 	const GroupRow *row;
 	GroupState *state;
-	uint64 bit;		   /* in WatchedEnds.groups; 0 after a queue's first 64 groups, which then cost a seek each */
+	uint64 bit;		   /* in WatchedPartition.groups; 0 after a queue's first 64 groups, which then cost a seek each */
 	const Group *next; /* of the same queue */
 };
 
@@ -98,7 +100,7 @@ struct LogStatePass
 	Snapshot snapshot;
 	TimestampTz now;
 	TimestampTz valid_until;
-	const LocalHash<WatchedEnds> *partitions;
+	const LocalHash<WatchedPartition> *partitions;
 	LocalHash<Log> logs;
 	LocalHash<Group> groups;
 	EraHandle cursors;
@@ -108,7 +110,7 @@ struct LogStatePass
 /* ---- a group in a partition ---- */
 
 CachedSeeks *
-pair_of(const Group *group, const WatchedEnds *ends)
+pair_of(const Group *group, const WatchedPartition *ends)
 {
 	CachedSeeks *pair = cache.pairs.enter({ends->partition_id, group->group_id});
 
@@ -118,7 +120,7 @@ pair_of(const Group *group, const WatchedEnds *ends)
 
 /* When the first message after an offset was pushed; DT_NOEND if there is none. */
 TimestampTz
-time_after(LogStatePass *pass, const Group *group, const WatchedEnds *ends, int64 offset)
+time_after(LogStatePass *pass, const Group *group, const WatchedPartition *ends, int64 offset)
 {
 	CachedSeeks *pair;
 
@@ -139,7 +141,7 @@ time_after(LogStatePass *pass, const Group *group, const WatchedEnds *ends, int6
 }
 
 void
-add_block(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const Cursor *cursor, int64 lag)
+add_block(LogStatePass *pass, const Group *group, const WatchedPartition *ends, const Cursor *cursor, int64 lag)
 {
 	Blocks *blocks = &group->state->blocks;
 	const TimestampTz pushed_at = time_after(pass, group, ends, ends->last - lag);
@@ -156,7 +158,7 @@ add_block(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const
 }
 
 void
-add_lag(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const Cursor *cursor)
+add_lag(LogStatePass *pass, const Group *group, const WatchedPartition *ends, const Cursor *cursor)
 {
 	Gauges *gauges = &group->state->gauges;
 	/* messages that retention deleted before the group reached them do not count */
@@ -190,7 +192,7 @@ add_lag(LogStatePass *pass, const Group *group, const WatchedEnds *ends, const C
 
 /* The offset after which a group without a cursor begins. The partition is not empty. */
 int64
-start_in(LogStatePass *pass, const Group *group, const WatchedEnds *ends)
+start_in(LogStatePass *pass, const Group *group, const WatchedPartition *ends)
 {
 	const PartitionEnds known = {ends->first, ends->last, true, ends->last_at};
 	CachedSeeks *pair;
@@ -215,7 +217,7 @@ add_cursor(const Datum *values, const bool *nulls, void *arg)
 	LogStatePass *pass = (LogStatePass *) arg;
 	int64 keys[2];
 	Cursor cursor;
-	WatchedEnds *ends;
+	WatchedPartition *ends;
 	const Group *group;
 
 	cursor_read_columns(values, nulls, keys, &cursor);
@@ -233,7 +235,7 @@ add_cursor(const Datum *values, const bool *nulls, void *arg)
 }
 
 bool
-has_cursor(LogStatePass *pass, const Group *group, const WatchedEnds *ends)
+has_cursor(LogStatePass *pass, const Group *group, const WatchedPartition *ends)
 {
 	bool found;
 
@@ -246,7 +248,7 @@ has_cursor(LogStatePass *pass, const Group *group, const WatchedEnds *ends)
 
 /* Count a partition's messages for its queue, and for the groups that have no cursor in it. */
 void
-add_partition(LogStatePass *pass, const WatchedEnds *ends)
+add_partition(LogStatePass *pass, const WatchedPartition *ends)
 {
 	const Log *log = pass->logs.find(ends->log_id);
 	const int64 messages = ends->last - ends->first + 1;
@@ -299,7 +301,7 @@ run_pass(LogStatePass *pass, Collection *collection)
 	era_open_to_read(&pass->cursors, &cursor_table);
 	log_positions_open(&pass->positions, &segments, &pass->cursors);
 	era_each(&pass->cursors, pass->snapshot, add_cursor, pass);
-	pass->partitions->each([&](const WatchedEnds *ends) { add_partition(pass, ends); });
+	pass->partitions->each([&](const WatchedPartition *ends) { add_partition(pass, ends); });
 	log_positions_close(&pass->positions);
 	era_close(&pass->cursors);
 	segment_table_close(&segments);
@@ -399,7 +401,14 @@ log_states_read()
 {
 	if (push_feed_exists())
 		cache.cursor_changes = cursor_changes();
-	return ends_watch_read();
+	partition_watch_start();
+	return partition_watch_read_feed();
+}
+
+bool
+log_states_walk()
+{
+	return partition_watch_walk_delay(walk_share) == 0 && partition_watch_walk();
 }
 
 void
@@ -418,7 +427,7 @@ log_states_collect(Collection *collection, Snapshot snapshot)
 	pass.logs.create("queen logs");
 	pass.groups.create("queen groups");
 	inputs.names = list_groups(&pass, collection);
-	pass.partitions = ends_watch_refresh(snapshot, &inputs.ends);
+	pass.partitions = partition_watch_refresh(snapshot, &inputs.ends);
 	if (push_feed_exists() && inputs == cache.inputs && pass.now < cache.valid_until)
 		restore_results(&pass);
 	else
@@ -436,7 +445,7 @@ log_states_forget()
 	if (cache.context != nullptr)
 		MemoryContextDelete(cache.context);
 	cache = {};
-	ends_watch_forget();
+	partition_watch_forget();
 }
 
 } // namespace queen

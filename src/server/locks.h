@@ -24,6 +24,7 @@ enum class LockClass : uint16
 	limits = 0x515E,	   /* a hash of a queue or group, while its leases are counted */
 	load = 0x5160,		   /* the database, while a dump is restored */
 	erase = 0x5165,		   /* a hash of a queue's name, to keep redrives out of an erasure */
+	names = 0x516A,		   /* the database, while SQL changes the rows of partitions */
 };
 
 inline LOCKTAG

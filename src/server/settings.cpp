@@ -23,6 +23,7 @@ int setting_limits_size = 32 * 1024;
 bool setting_log_hotlist = false;
 int setting_log_hotlist_rings = 10;
 int setting_maintain_interval = 60;
+int setting_partition_cache_size = 64 * 1024;
 int setting_partition_expiry = 7 * 24 * 60 * 60;
 int setting_max_groups = 0;
 int setting_max_new_partitions = 0;
@@ -302,6 +303,9 @@ settings_init()
 			   "0 means no limit. Applies only if queen is preloaded.");
 	define_int("queen.max_queues", &setting_max_queues, 0, INT_MAX, PGC_SUSET, 0,
 			   "Sets the maximum number of queues of a tenant.", "0 means no limit. Can be set for roles.");
+	define_int("queen.partition_cache_size", &setting_partition_cache_size, 64, MAX_KILOBYTES, at_start(), GUC_UNIT_KB,
+			   "Sets the amount of shared memory in which pushes find partitions and their ends.",
+			   "A partition takes 62 bytes. Pushes to partitions that do not fit are slower.");
 	define_int("queen.partition_expiry", &setting_partition_expiry, 0, INT_MAX, PGC_SUSET, GUC_UNIT_S,
 			   "Sets the time after which empty partitions are deleted.",
 			   "0 keeps them. The next push to a deleted partition creates it again.");

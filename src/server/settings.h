@@ -22,14 +22,15 @@ extern int setting_hotlist_size;				/* kB, 0: off */
 extern int setting_hotlist_window_batch;
 extern bool setting_log_hotlist;
 extern int setting_log_hotlist_rings;
-extern int setting_maintain_interval;  /* s, 0: off */
-extern int setting_max_groups;		   /* per queue, 0: no limit */
-extern int setting_max_new_partitions; /* per tenant and hour, 0: no limit */
-extern int setting_max_queues;		   /* per tenant, 0: no limit */
-extern int setting_node;			   /* the last byte of leases and receipts, -1: not in a cluster */
-extern int setting_overdue_limit;	   /* s, 0: no limit */
-extern int setting_partition_expiry;   /* s, 0: never */
-extern int setting_push_buffer_size;   /* kB */
+extern int setting_maintain_interval;	 /* s, 0: off */
+extern int setting_max_groups;			 /* per queue, 0: no limit */
+extern int setting_max_new_partitions;	 /* per tenant and hour, 0: no limit */
+extern int setting_max_queues;			 /* per tenant, 0: no limit */
+extern int setting_node;				 /* the last byte of leases and receipts, -1: not in a cluster */
+extern int setting_overdue_limit;		 /* s, 0: no limit */
+extern int setting_partition_expiry;	 /* s, 0: never */
+extern int setting_partition_cache_size; /* kB */
+extern int setting_push_buffer_size;	 /* kB */
 extern bool setting_require_tenant;
 extern int setting_state_consumers;
 extern int setting_state_groups;

@@ -1,202 +1,97 @@
 /*
- * partition_watch.h: an entry for each partition, kept up to date in the memory of one process.
+ * partition_watch.h: an entry for each partition, kept up to date in the memory of one process. Retention and the
+ * collector share it, so that the keeper walks the partitions once for both.
  *
  * The push feed names the partitions that have changed. At the start, and whenever the feed has lost something, a walk
  * visits all partitions, a page at a time; an entry that a complete walk has not seen belongs to a partition that is
- * gone. Retention and the collector each have a watch, because either can be turned off and they walk at different
- * rates.
+ * gone. The feed does not report deletions by other processes, nor the commit of a prepared push, so each refresh also
+ * reads the next page of all partitions. Without preload there is no feed, and a walk is always needed.
  *
  * Raises. Locks: the feed's while it is read, and AccessShareLock on tables. Works on a standby.
  */
 #ifndef QUEEN_UPKEEP_PARTITION_WATCH_H
 #define QUEEN_UPKEEP_PARTITION_WATCH_H
 
-#include "log/catalog/partition_walk.h"
-#include "log/catalog/push_feed.h"
-#include "queue/queues.h"
-#include "server/clock.h"
 #include "server/containers.h"
 
 namespace queen
 {
 
-/* Entry begins with `int64 partition_id` and has a member `uint32 seen`: the number of the last walk that saw it. */
-template <typename Entry>
-struct PartitionWatch
+struct WatchedPartition
 {
-	static constexpr int page_size = 1000;			/* partitions */
-	static constexpr int queues_per_partition = 16; /* passing so many queues costs as much as one partition */
+	int64 partition_id;
+	int64 queue_id;
+	int64 log_id;	 /* 0 until it is first read */
+	int64 first;	 /* the first retained offset */
+	int64 last = -1; /* first - 1 if the partition is empty */
+	int64 last_base; /* where the last segment begins */
+	TimestampTz first_at;
+	TimestampTz last_at;
+	double bytes_per_message; /* in the last segment, as stored */
+	uint32 seen;			  /* the number of the last walk that saw it */
+	bool stale;				  /* it has changed since it was read */
 
-	MemoryContext context; /* the user's data may live here, too */
-	Oid install_id;		   /* own_install_id() when the watch was started */
-	LocalHash<Entry> partitions;
-	uint64 feed_position;
+	/* for retention_watch.cpp */
+	bool in_line;
+	TimestampTz due = DT_NOEND;
+	pairingheap_node node;
 
-	bool walk_needed;
-	bool walking;
-	uint32 walk; /* its number */
-	int64 next_queue;
-	int64 next_partition;
-	int64 walk_began;	   /* by the monotonic clock, as is the next */
-	int64 walk_not_before; /* even if one is needed */
-
-	/* Free the memory. Never raises. */
-	void
-	forget()
-	{
-		if (context != nullptr)
-			MemoryContextDelete(context);
-		*this = {};
-	}
-
-	/* Start over on first use, and if the extension was recreated. set_up() then creates the user's data. */
-	template <typename SetUp>
-	void
-	ensure_started(SetUp set_up)
-	{
-		const Oid current = own_install_id();
-
-		if (install_id == current)
-			return;
-		forget();
-		context = AllocSetContextCreate(TopMemoryContext, "queen partition watch", ALLOCSET_DEFAULT_SIZES);
-		partitions.create("queen watched partitions", context);
-		/* later pushes are in the feed, and the walk sees earlier ones */
-		feed_position = push_feed_exists() ? push_feed_end() : 0;
-		walk_needed = true;
-		set_up();
-		/* last, so that the next call starts over after an error */
-		install_id = current;
-	}
-
-	/*
-	 * Call pushed(entry, queue_id) for each push since the last call. Take snapshots after this. Returns the
-	 * microseconds within which to call it again, so that the feed loses nothing.
-	 */
-	template <typename Pushed>
-	int64
-	read_feed(Pushed pushed)
-	{
-		const uint64 from = feed_position;
-		core::Change changes[1000];
-		uint32 count;
-
-		walk_needed |= !push_feed_exists();
-		/* bounded, by about as many changes as the feed holds */
-		for (int reads = 0; reads < 64 && push_feed_exists() && feed_position != push_feed_end(); reads++)
-		{
-			walk_needed |= !push_feed_read(install_id, &feed_position, changes, lengthof(changes), &count);
-			for (const core::Change &change : std::span(changes, count))
-			{
-				if (change.partition_id == 0)
-					walk_needed = true;
-				else
-					pushed(entry_of(change.partition_id), change.queue_id);
-			}
-		}
-		return push_feed_read_interval(feed_position - from);
-	}
-
-	Entry *
-	entry_of(int64 partition_id)
-	{
-		Entry *entry = partitions.find(partition_id);
-
-		if (entry == nullptr)
-		{
-			entry = partitions.enter(partition_id);
-			/* the current walk may have passed its place already */
-			entry->seen = walk;
-		}
-		return entry;
-	}
-
-	void
-	rewind()
-	{
-		walk++;
-		next_queue = next_partition = 0;
-	}
-
-	/* Begin a walk if one is needed and allowed. Returns whether one is under way. */
-	bool
-	walk_if_needed()
-	{
-		const int64 now = monotonic_now();
-
-		if (!walking && walk_needed && now >= walk_not_before)
-		{
-			walk_needed = false;
-			walking = true;
-			walk_began = now;
-			rewind();
-		}
-		return walking;
-	}
-
-	/* Call visit(entry, queue_id, partition) for the next page of partitions. Returns false after the last one. */
-	template <typename Visit>
-	bool
-	walk_page(Snapshot snapshot, Visit visit)
-	{
-		int left = page_size;
-		IndexScan queues;
-
-		index_scan_open(&queues, Table::queues, {queue_col_id + 1}, AccessShareLock, snapshot);
-		index_scan_start(&queues, {{key_from, next_queue}});
-		for (int passed = 1; left > 0 && index_scan_next(&queues); passed++)
-		{
-			const int64 queue_id = slot_int8(queues.slot, queue_col_id);
-			const text *kind = DatumGetTextPP(slot_datum(queues.slot, queue_col_kind));
-
-			CHECK_FOR_INTERRUPTS();
-			if (queue_id != next_queue)
-				next_partition = 0;
-			next_queue = queue_id;
-			if (VARSIZE_ANY_EXHDR(kind) == 3 && memcmp(VARDATA_ANY(kind), "log", 3) == 0)
-			{
-				const PartitionRow *partition;
-				PartitionWalk rows;
-
-				partition_walk_open(&rows, slot_int8(queues.slot, queue_col_log_id), next_partition, snapshot);
-				for (; left > 0 && (partition = partition_walk_next(&rows)) != nullptr; left--)
-				{
-					Entry *entry = partitions.enter(partition->partition_id);
-
-					entry->seen = walk;
-					visit(entry, queue_id, partition);
-					next_partition = partition->partition_id + 1;
-				}
-				partition_walk_close(&rows);
-			}
-			/* if the page is full, the next one continues in this queue */
-			if (left > 0)
-			{
-				next_queue++;
-				next_partition = 0;
-				left -= passed % queues_per_partition == 0;
-			}
-		}
-		index_scan_close(&queues);
-		return left == 0;
-	}
-
-	/* Call gone(entry) for each entry that the walk has not seen. Walks take about one part in `share` of the time. */
-	template <typename Gone>
-	void
-	end_walk(int64 share, Gone gone)
-	{
-		const int64 now = monotonic_now();
-
-		partitions.each([&](Entry *entry) {
-			if (entry->seen != walk)
-				gone(entry);
-		});
-		if (walking)
-			walk_not_before = now + (now - walk_began) * share;
-		walking = false;
-	}
+	/* for log_states.cpp: a bit for each group that has a cursor here, valid in the pass of that number */
+	uint64 groups;
+	uint32 pass;
 };
+
+/* Is told what the watch learns, whoever has asked it to. */
+struct WatchListener
+{
+	void (*start)(MemoryContext context); /* which lasts as long as the entries */
+	void (*pushed)(WatchedPartition *entry);
+	void (*walked)(WatchedPartition *entry, TimestampTz used_at); /* when it was last used, if it is empty */
+	void (*gone)(WatchedPartition *entry);						  /* must not raise */
+};
+
+/*
+ * Call this first in each transaction. Starts over on first use, and if the extension was recreated. A new listener is
+ * told of all partitions by a walk.
+ */
+void partition_watch_start(const WatchListener *listener = nullptr);
+
+/* Take snapshots after this. Returns the microseconds within which to call it again, so that the feed loses nothing. */
+int64 partition_watch_read_feed();
+
+void partition_watch_need_walk();
+
+/*
+ * The microseconds until the next page of a walk is to be read; PG_INT64_MAX if no walk is needed. Walks take about one
+ * part in `share` of the time.
+ */
+int64 partition_watch_walk_delay(int64 share);
+
+/* Begin or continue a walk. Returns whether more pages follow. */
+bool partition_watch_walk();
+
+/*
+ * Read the stale partitions and a page of others. Returns all that are known. *version changes whenever one of them
+ * does.
+ */
+const LocalHash<WatchedPartition> *partition_watch_refresh(Snapshot snapshot, uint64 *version);
+
+/* This process has changed the partition, or found it gone. */
+void partition_watch_touch(WatchedPartition *entry);
+void partition_watch_remove(WatchedPartition *entry);
+
+struct WatchState
+{
+	int64 partitions;
+	int64 walks; /* begun since the watch was started */
+	bool walking;
+	TimestampTz walked_at; /* when the last one ended */
+};
+
+WatchState partition_watch_state();
+
+/* Free the memory, and dismiss the listener. Never raises. */
+void partition_watch_forget();
 
 } // namespace queen
 

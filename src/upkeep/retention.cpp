@@ -290,23 +290,29 @@ retention_age(const QueueOptions *options)
 }
 
 TimestampTz
+retention_due_since(bool empty, TimestampTz since, int64 age)
+{
+	TimestampTz due;
+
+	if (empty)
+		age = setting_partition_expiry == 0 ? PG_INT64_MAX : (int64) setting_partition_expiry * USECS_PER_SEC;
+	return age == PG_INT64_MAX || pg_add_s64_overflow(since, age, &due) ? (TimestampTz) DT_NOEND : due;
+}
+
+TimestampTz
 retention_due(const PartitionRow *partition, int64 age)
 {
 	Relation segments = open_table(Table::log_segments, AccessShareLock);
 	Relation index = open_index(segments, {segment_col_partition_id + 1, segment_col_base_offset + 1}, AccessShareLock);
-	int64 since;
 	LogStart start;
 	FirstSegment first;
-	TimestampTz due;
 
 	log_start_read(partition->partition_id, &start);
 	first = first_segment(segments, index, partition->partition_id, &start);
 	index_close(index, NoLock);
 	table_close(segments, NoLock);
-	since = first.any ? first.created_at : Max(partition->created_at, start.last_created_at);
-	if (!first.any)
-		age = setting_partition_expiry == 0 ? PG_INT64_MAX : (int64) setting_partition_expiry * USECS_PER_SEC;
-	return age == PG_INT64_MAX || pg_add_s64_overflow(since, age, &due) ? (TimestampTz) DT_NOEND : due;
+	return retention_due_since(!first.any,
+							   first.any ? first.created_at : Max(partition->created_at, start.last_created_at), age);
 }
 
 } // namespace queen

@@ -44,6 +44,9 @@ int64 retention_age(const QueueOptions *options);
  */
 TimestampTz retention_due(const PartitionRow *partition, int64 age);
 
+/* The same, given the time of the first segment, or when an empty partition was last used. */
+TimestampTz retention_due_since(bool empty, TimestampTz since, int64 age);
+
 } // namespace queen
 
 #endif

@@ -5,6 +5,8 @@
  */
 #include "upkeep/retention_watch.h"
 
+#include "log/catalog/push_feed.h"
+#include "server/clock.h"
 #include "server/settings.h"
 #include "upkeep/partition_watch.h"
 #include "upkeep/retention.h"
@@ -26,16 +28,6 @@ constexpr int64 walk_interval = USECS_PER_HOUR;
 constexpr int64 walk_share = 100;
 constexpr int64 options_interval = 10 * USECS_PER_SEC;
 
-struct WatchedPartition
-{
-	int64 partition_id;
-	int64 queue_id;
-	TimestampTz due = DT_NOEND; /* DT_NOEND: not in the heap */
-	pairingheap_node node;
-	uint32 seen;
-	bool in_line; /* it is in schedule.line instead, and due is the number of its round */
-};
-
 struct WatchedQueue
 {
 	int64 queue_id;
@@ -49,6 +41,10 @@ struct WatchedTenant
 	int64 round; /* of its last partition in the line */
 };
 
+/*
+ * A partition whose `due` is not DT_NOEND is in the heap. If in_line is set, it is in the line instead, and `due` is the
+ * number of its round.
+ */
 struct RetentionSchedule
 {
 	LocalHash<WatchedQueue> queues;
@@ -59,14 +55,12 @@ struct RetentionSchedule
 	int64 queued;
 	TimestampTz feed_read_at;
 	int64 feed_interval;
-	bool walk_turn;		   /* the next step continues the walk */
-	TimestampTz next_walk; /* unless one is needed sooner */
+	bool walk_turn; /* the next step continues the walk */
 	TimestampTz options_read_at;
 	uint64 generation; /* names_generation() at that time */
 	int expiry;		   /* queen.partition_expiry as last seen */
 };
 
-constinit PartitionWatch<WatchedPartition> watch = {};
 constinit RetentionSchedule schedule = {};
 constinit ClockWatch clock_watch = {};
 
@@ -88,13 +82,12 @@ compare_due(const pairingheap_node *left, const pairingheap_node *right, void *)
 }
 
 void
-set_up()
+set_up(MemoryContext context)
 {
 	schedule = {};
-	schedule.queues.create("queen watched queues", watch.context);
-	schedule.tenants.create("queen watched tenants", watch.context);
+	schedule.queues.create("queen watched queues", context);
+	schedule.tenants.create("queen watched tenants", context);
 	schedule.heap.ph_compare = schedule.line.ph_compare = compare_due;
-	schedule.next_walk = DT_NOEND;
 	schedule.generation = names_generation();
 	schedule.expiry = setting_partition_expiry;
 }
@@ -118,10 +111,9 @@ first_due()
 }
 
 void
-forget(WatchedPartition *entry)
+on_gone(WatchedPartition *entry)
 {
 	set_due(entry, DT_NOEND);
-	watch.partitions.remove(entry->partition_id);
 }
 
 /* Also true if the clock was set back. */
@@ -161,21 +153,26 @@ any_is_due(TimestampTz now)
 }
 
 void
-read_feed(TimestampTz now)
+on_pushed(WatchedPartition *entry)
 {
-	if (!has_elapsed(schedule.feed_read_at, schedule.feed_interval, now))
-		return;
-	schedule.feed_interval = watch.read_feed([&](WatchedPartition *entry, int64 queue_id) {
-		const int64 age = queue_of(queue_id)->age;
-		TimestampTz due;
+	const int64 age = queue_of(entry->queue_id)->age;
+	const TimestampTz due = retention_due_since(false, GetCurrentTimestamp(), age);
 
-		entry->queue_id = queue_id;
-		/* this matters if the partition was empty; otherwise an older segment has made it due sooner */
-		if (age != PG_INT64_MAX && !pg_add_s64_overflow(now, age, &due) && due < entry->due)
-			set_due(entry, due);
-	});
-	schedule.feed_read_at = now;
+	/* this matters if the partition was empty; otherwise an older segment has made it due sooner */
+	if (due < entry->due)
+		set_due(entry, due);
 }
+
+void
+on_walked(WatchedPartition *entry, TimestampTz used_at)
+{
+	const bool empty = entry->last < entry->first;
+
+	if (!entry->in_line)
+		set_due(entry, retention_due_since(empty, empty ? used_at : entry->first_at, queue_of(entry->queue_id)->age));
+}
+
+constexpr WatchListener listener = {set_up, on_pushed, on_walked, on_gone};
 
 /* A shorter retention makes partitions due that the feed does not name. */
 void
@@ -183,7 +180,8 @@ read_options(TimestampTz now)
 {
 	QueueTable queues;
 
-	watch.walk_needed |= schedule.expiry != setting_partition_expiry;
+	if (schedule.expiry != setting_partition_expiry)
+		partition_watch_need_walk();
 	schedule.expiry = setting_partition_expiry;
 	if (schedule.generation == names_generation() || !has_elapsed(schedule.options_read_at, options_interval, now))
 		return;
@@ -195,31 +193,14 @@ read_options(TimestampTz now)
 
 		if (queue_find_by_id(&queues, known->queue_id, &row))
 		{
-			watch.walk_needed |= retention_age(&row.options) < known->age;
+			if (retention_age(&row.options) < known->age)
+				partition_watch_need_walk();
 			known->age = retention_age(&row.options);
 		}
 		else
 			schedule.queues.remove(known->queue_id);
 	});
 	queue_table_close(&queues);
-}
-
-void
-walk_page()
-{
-	Snapshot snapshot = register_latest_snapshot();
-	const auto visit = [](WatchedPartition *entry, int64 queue_id, const PartitionRow *partition) {
-		entry->queue_id = queue_id;
-		if (!entry->in_line)
-			set_due(entry, retention_due(partition, queue_of(queue_id)->age));
-	};
-
-	if (!watch.walk_page(snapshot, visit))
-	{
-		watch.end_walk(walk_share, forget);
-		schedule.next_walk = GetCurrentTimestamp() + walk_interval;
-	}
-	UnregisterSnapshot(snapshot);
 }
 
 /* Apply retention to a partition that is due. Returns whether there was work. */
@@ -237,12 +218,13 @@ check(WatchedPartition *entry, QueueTable *queues, PartitionTable *partitions, T
 	if (!partition_find_by_id(partitions, entry->partition_id, &partition) ||
 		!queue_find_by_id(queues, entry->queue_id, &queue) || queue.log_id != partition.log_id)
 	{
-		forget(entry);
+		partition_watch_remove(entry);
 		return false;
 	}
 	rules = retention_rules(&queue.options, now);
 	if (retention_step(&queue, &partition, &rules) != RetentionStep::nothing)
 	{
+		partition_watch_touch(entry);
 		set_due(entry, now);
 		return true;
 	}
@@ -280,35 +262,44 @@ int64
 retention_watch_step()
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	TimestampTz next;
+	WatchState state;
+	int64 delay;
 	bool walks;
 
 	if (!push_feed_exists())
 		return USECS_PER_HOUR;
-	watch.ensure_started(set_up);
-	read_feed(now);
+	partition_watch_start(&listener);
+	if (has_elapsed(schedule.feed_read_at, schedule.feed_interval, now))
+	{
+		schedule.feed_interval = partition_watch_read_feed();
+		schedule.feed_read_at = now;
+	}
 	read_options(now);
+	state = partition_watch_state();
 	/* the times in the heap may come from a clock that was ahead */
-	watch.walk_needed |= clock_watch.step() < 0 || (!watch.walking && now >= schedule.next_walk);
+	if (clock_watch.step() < 0 || (!state.walking && now - state.walked_at >= walk_interval))
+		partition_watch_need_walk();
 	/* never both in one transaction: a page of the walk takes longer than a partition's lock may be held */
-	walks = watch.walk_if_needed() && (schedule.walk_turn || !any_is_due(now));
+	walks = partition_watch_walk_delay(walk_share) == 0 && (schedule.walk_turn || !any_is_due(now));
 	schedule.walk_turn = !walks;
 	if (walks)
-		walk_page();
+		(void) partition_watch_walk();
 	else
 		check_due(now);
 
-	next = Min(schedule.feed_read_at + schedule.feed_interval, first_due());
-	next = Min(next, watch.walk_needed ? now + (watch.walk_not_before - monotonic_now()) : schedule.next_walk);
-	return watch.walking || any_is_due(now) || next <= now ? 0 : next - now;
+	if (any_is_due(now))
+		return 0;
+	/* the feed is read far more often than a walk falls due */
+	delay = Min(schedule.feed_read_at + schedule.feed_interval, first_due()) - now;
+	return Max(Min(delay, partition_watch_walk_delay(walk_share)), 0);
 }
 
 void
 retention_watch_state(RetentionWatchState *state)
 {
-	*state = {};
-	if (watch.install_id != InvalidOid)
-		*state = {hash_get_num_entries(watch.partitions.table), schedule.queued, watch.walk, watch.walking};
+	const WatchState watch = partition_watch_state();
+
+	*state = {watch.partitions, watch.partitions > 0 ? schedule.queued : 0, watch.walks, watch.walking};
 }
 
 } // namespace queen

@@ -12,7 +12,7 @@ use Queen;
 use Test::More;
 
 # loaded first, queen_test's callback comes last: behind the flush
-my $node = new_node('remembered', preload => 'queen_test, queen');
+my $node = new_node('remembered', preload => 'queen_test, queen', settings => "queen.partition_cache_size = 1MB\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $bases = q{SELECT string_agg(base_offset::text, ' ' ORDER BY base_offset) FROM queen.log_segments JOIN queen.log_partitions p USING (partition_id) JOIN queen.queues q USING (log_id) WHERE (q.name, p.name) =};
 my $fail = 'SELECT queen_test_fail_at_commit(); COMMIT';

@@ -52,6 +52,12 @@ row_from_slot(TupleTableSlot *slot, PartitionRow *row)
 	row->own = row_is_own(slot);
 }
 
+int64
+partition_log_of_slot(TupleTableSlot *slot)
+{
+	return slot_int8(slot, col_log_id);
+}
+
 bool
 partition_find(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row)
 {
@@ -66,37 +72,98 @@ partition_find_by_id(PartitionTable *partitions, int64 partition_id, PartitionRo
 					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
 }
 
+void
+partition_maker_open(PartitionMaker *maker)
+{
+	maker->table = open_table(Table::log_partitions, RowExclusiveLock);
+	maker->by_name = open_index(maker->table, {col_log_id + 1, col_name + 1}, RowExclusiveLock);
+	index_scan_open_dirty(&maker->probe, maker->table, maker->by_name);
+	maker->writer_open = false;
+}
+
+void
+partition_maker_close(PartitionMaker *maker)
+{
+	index_scan_close(&maker->probe);
+	if (maker->writer_open)
+	{
+		table_writer_close(&maker->writer);
+		CommandCounterIncrement();
+	}
+	index_close(maker->by_name, NoLock);
+	table_close(maker->table, NoLock);
+}
+
+/* Returns false if another transaction was first. */
 static bool
-insert_partition(PartitionTable *partitions, int64 log_id, Name name)
+insert_partition(PartitionMaker *maker, int64 log_id, const text *name, int64 *partition_id)
 {
 	Datum values[partition_cols] = {};
 	bool nulls[partition_cols] = {};
-	bool inserted;
 
-	Assert(CheckRelationLockedByMe(partitions->table, RowExclusiveLock, true));
-	values[col_partition_id] = Int64GetDatum(next_id(Sequence::partition_ids));
+	if (!maker->writer_open)
+		table_writer_open(&maker->writer, maker->table, partition_cols, true);
+	maker->writer_open = true;
+	*partition_id = next_id(Sequence::partition_ids);
+	values[col_partition_id] = Int64GetDatum(*partition_id);
 	values[col_log_id] = Int64GetDatum(log_id);
-	values[col_name] = name_datum(name);
+	values[col_name] = PointerGetDatum(name);
 	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
-	/* if another transaction was first, the caller finds its row */
-	inserted = insert_row_unless_exists(partitions->table, partition_cols, values, nulls);
 	xact_notes_tell_all(gate_key(News::new_partition, own_install_id(), log_id));
-	return inserted;
+	return table_writer_insert_unless_exists(&maker->writer, values, nulls);
+}
+
+PartitionOrigin
+partition_maker_ensure(PartitionMaker *maker, const pg_uuid_t *tenant, int64 log_id, Name name, int64 *partition_id)
+{
+	IndexScan *probe = &maker->probe;
+	const text *key = (const text *) DatumGetPointer(name_datum(name));
+
+	for (;;)
+	{
+		const bool found = index_scan_first(probe, {log_id, key});
+		PartitionOrigin origin = PartitionOrigin::absent;
+		const auto read = [&](TupleTableSlot *slot) {
+			*partition_id = slot_int8(slot, col_partition_id);
+			origin = row_is_own(slot) ? PartitionOrigin::own : PartitionOrigin::committed;
+		};
+
+		if (found && !TransactionIdIsValid(probe->dirty.xmin))
+			read(probe->slot);
+		else if (found || tenant == nullptr)
+			/* SQL may be updating a committed row */
+			(void) find_row(maker->table, maker->by_name, {log_id, key}, read);
+		if (origin != PartitionOrigin::absent || tenant == nullptr)
+			return origin;
+		if (found)
+		{
+			/* hold no pins while waiting */
+			index_scan_close(probe);
+			(void) look_for_creation(maker->table, maker->by_name, log_id, name, true, "partition");
+			index_scan_open_dirty(probe, maker->table, maker->by_name);
+			continue;
+		}
+		quota_check_partitions(tenant);
+		if (insert_partition(maker, log_id, key, partition_id))
+			return PartitionOrigin::created;
+	}
 }
 
 bool
 partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row)
 {
-	bool inserted = false;
+	bool created = false;
 
 	while (!partition_find(partitions, log_id, name, row))
-		if (look_for_creation(partitions->table, partitions->by_name, log_id, name, true, "partition") ==
-			Creation::absent)
-		{
-			quota_check_partitions(tenant);
-			inserted = insert_partition(partitions, log_id, name);
-		}
-	return inserted;
+	{
+		PartitionMaker maker;
+		int64 partition_id;
+
+		partition_maker_open(&maker);
+		created = partition_maker_ensure(&maker, tenant, log_id, name, &partition_id) == PartitionOrigin::created;
+		partition_maker_close(&maker);
+	}
+	return created;
 }
 
 int

@@ -39,6 +39,33 @@ bool partition_find_by_id(PartitionTable *partitions, int64 partition_id, Partit
 /* Find or create a partition, waiting like queue_ensure. Returns whether this call created it. */
 bool partition_ensure(PartitionTable *partitions, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row);
 
+/* Finds or creates many partitions, with one search of the index for each. */
+struct PartitionMaker
+{
+	Relation table;
+	Relation by_name;
+	IndexScan probe; /* dirty */
+	TableWriter writer;
+	bool writer_open;
+};
+
+enum class PartitionOrigin
+{
+	committed,
+	own,	 /* this transaction created it earlier */
+	created, /* just now */
+	absent,
+};
+
+void partition_maker_open(PartitionMaker *maker);
+
+/* Like partition_ensure, or like partition_find if tenant is null. */
+PartitionOrigin partition_maker_ensure(PartitionMaker *maker, const pg_uuid_t *tenant, int64 log_id, Name name,
+									   int64 *partition_id);
+
+/* Makes the new rows visible to this transaction. */
+void partition_maker_close(PartitionMaker *maker);
+
 /*
  * Walk a log's partitions in id order: up to count rows with first <= partition_id <= last into rows, with the
  * snapshot given (registered, or dirty). Returns how many there are.
@@ -52,6 +79,9 @@ int partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 
  */
 void partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix, const char *after,
 						Snapshot snapshot, bool (*visit)(const PartitionRow *row, void *arg), void *arg);
+
+/* The log of a row that a scan has found. */
+int64 partition_log_of_slot(TupleTableSlot *slot);
 
 /* How many partitions a log has. */
 int64 partition_count(PartitionTable *partitions, int64 log_id);

@@ -12,6 +12,7 @@
 #include "hotlist/sweep.h"
 #include "log/catalog/partitions.h"
 #include "log/segments/cursors.h"
+#include "log/segments/ends_walk.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"
 #include "server/clock.h"
@@ -38,19 +39,6 @@ struct WalkedRing
 	int64 first_dropped; /* partition id */
 };
 
-struct Walk
-{
-	WalkedRing rings[most_tickets];
-	int ring_count;
-	PartitionTable partitions;
-	SegmentTable segments;
-	EraHandle cursors;
-	PartitionRow rows[page_size];
-	MemoryContext page;
-	Snapshot snapshot; /* of the page */
-	IndexScan tails;
-};
-
 /* Where a partition ends, including uncommitted segments. */
 struct TailLook
 {
@@ -60,19 +48,85 @@ struct TailLook
 	TimestampTz created_at;
 };
 
+struct Walk
+{
+	WalkedRing rings[most_tickets];
+	int ring_count;
+	PartitionTable partitions;
+	SegmentTable segments;
+	EraHandle cursors;
+	PartitionRow rows[page_size];
+	TailLook ends[page_size];
+	MemoryContext page;
+	Snapshot snapshot; /* of the page */
+	IndexScan tails;
+};
+
+/* The segment that a dirty scan has found. */
+TailLook
+tail_in(const IndexScan *scan)
+{
+	return {true, dirty_row_owner(&scan->dirty, scan->slot) == RowOwner::committed,
+			slot_int8(scan->slot, segment_col_end_offset), slot_int8(scan->slot, segment_col_created_at)};
+}
+
 TailLook
 look_at_tail(Walk *walk, int64 partition_id)
 {
-	TailLook tail = {};
+	return index_scan_first(&walk->tails, {partition_id}, BackwardScanDirection) ? tail_in(&walk->tails) : TailLook{};
+}
 
-	tail.any = index_scan_first(&walk->tails, {partition_id}, BackwardScanDirection);
-	if (tail.any)
+void
+look_at_tails(Walk *walk, int count)
+{
+	KeyMerge segments;
+
+	key_merge_open(&segments, walk->segments.table, walk->segments.index, nullptr, BackwardScanDirection,
+				   walk->rows[0].partition_id);
+	for (int i = count - 1; i >= 0; i--)
+		walk->ends[i] = key_merge_seek(&segments, walk->rows[i].partition_id) ? tail_in(&segments.scan) : TailLook{};
+	key_merge_close(&segments);
+}
+
+/* A group that starts after a partition's end needs it only if a cursor is being created there, by a seek. */
+void
+look_for_new_cursors(Walk *walk, const GroupRow *group, int count, const bool *has_cursor, bool *pending)
+{
+	IndexScan table;
+	KeyMerge identities;
+
+	era_identity_scan_open(&table, &walk->cursors, true);
+	key_merge_open(&identities, table.table, table.index, nullptr, ForwardScanDirection,
+				   walk->rows[count - 1].partition_id);
+	for (int i = 0; i < count; i++)
+		if (walk->ends[i].any && !has_cursor[i] && !pending[i])
+			pending[i] = key_merge_seek(&identities, walk->rows[i].partition_id, group->group_id, group->group_id);
+	key_merge_close(&identities);
+	index_scan_close(&table);
+}
+
+/* is_pending for a whole page. */
+void
+find_pending(Walk *walk, const GroupRow *group, int count, bool *pending)
+{
+	bool has_cursor[page_size] = {};
+
+	for (int i = 0; i < count; i++)
 	{
-		tail.end = slot_int8(walk->tails.slot, segment_col_end_offset);
-		tail.created_at = slot_int8(walk->tails.slot, segment_col_created_at);
-		tail.settled = dirty_row_owner(&walk->tails.dirty, walk->tails.slot) == RowOwner::committed;
+		const TailLook *tail = &walk->ends[i];
+
+		pending[i] = tail->any && (!group->has_start || tail->created_at >= group->start_at || !tail->settled);
 	}
-	return tail;
+	page_cursors_read(&walk->cursors, std::span(walk->rows, (Size) count), group->group_id, walk->snapshot,
+					  [&](Size i, TupleTableSlot *slot) {
+						  const TailLook *tail = &walk->ends[i];
+
+						  has_cursor[i] = true;
+						  pending[i] =
+							  tail->any && (tail->end > cursor_committed(slot) || !tail->settled || row_is_own(slot));
+					  });
+	if (group->has_start)
+		look_for_new_cursors(walk, group, count, has_cursor, pending);
 }
 
 /* Is there anything for the group? *settled is false if that depends on a running transaction. */
@@ -152,9 +206,8 @@ name_to_ring(Walk *walk, WalkedRing *walked, int64 partition_id, const TailLook 
 {
 	bool settled;
 
-	if (!is_pending(walk, &walked->group, partition_id, tail, &settled))
-		return;
-	if (walked->ticket.settled && settled && !hot::holds(hotlist(), walked->ticket.ring, partition_id) &&
+	if (walked->ticket.settled && !hot::holds(hotlist(), walked->ticket.ring, partition_id) &&
+		is_pending(walk, &walked->group, partition_id, tail, &settled) && settled &&
 		is_lost(walk, walked, partition_id, tail))
 	{
 		walked->repairs++;
@@ -167,6 +220,21 @@ name_to_ring(Walk *walk, WalkedRing *walked, int64 partition_id, const TailLook 
 	{
 		if (walked->dropped++ == 0)
 			walked->first_dropped = partition_id;
+	}
+}
+
+void
+name_page_to_rings(Walk *walk, int count)
+{
+	look_at_tails(walk, count);
+	for (int r = 0; r < walk->ring_count; r++)
+	{
+		bool pending[page_size];
+
+		find_pending(walk, &walk->rings[r].group, count, pending);
+		for (int i = 0; i < count; i++)
+			if (pending[i])
+				name_to_ring(walk, &walk->rings[r], walk->rows[i].partition_id, &walk->ends[i]);
 	}
 }
 
@@ -195,15 +263,10 @@ walk_range(Walk *walk, int64 log_id, int64 first, int64 last)
 		caller = MemoryContextSwitchTo(walk->page);
 		walk->snapshot = register_latest_snapshot();
 		count = partition_page(&walk->partitions, log_id, first, last, walk->snapshot, walk->rows, page_size);
-		for (int i = 0; i < count; i++)
+		if (count > 0)
 		{
-			const int64 partition_id = walk->rows[i].partition_id;
-			const TailLook tail = look_at_tail(walk, partition_id);
-
-			Assert(first <= partition_id && partition_id <= last);
-			for (int r = 0; r < walk->ring_count; r++)
-				name_to_ring(walk, &walk->rings[r], partition_id, &tail);
-			first = partition_id + 1;
+			name_page_to_rings(walk, count);
+			first = walk->rows[count - 1].partition_id + 1;
 		}
 		UnregisterSnapshot(walk->snapshot);
 		MemoryContextSwitchTo(caller);

@@ -1,10 +1,11 @@
 /*
  * known_names.cpp: a backend's cache of partition ids by name. See known_names.h.
  *
- * Raises for memory only. No locks. Runs in backends.
+ * Raises for memory only. Locks: spinlocks of the tail cache. Runs in backends.
  */
 #include "log/push/known_names.h"
 
+#include "log/segments/tail_cache.h"
 #include "server/relations.h"
 
 namespace queen
@@ -64,10 +65,18 @@ refresh()
 	generation_of_entries = names_generation();
 }
 
-} // namespace
+/* A queue is cached under the empty name, which no partition has. */
+BufferedPartition
+names_of_queue(BufferedQueue *queue)
+{
+	const uint32 hash = hash_combine(hash_bytes(queue->tenant.data, UUID_LEN),
+									 hash_bytes((const unsigned char *) queue->name.data, queue->name.size));
+
+	return {queue, {"", 0}, hash};
+}
 
 bool
-known_name_find(const BufferedPartition *names, KnownName *known)
+find_entry(const BufferedPartition *names, KnownName *known)
 {
 	KnownNameEntry *const *set = set_of(names);
 
@@ -79,6 +88,39 @@ known_name_find(const BufferedPartition *names, KnownName *known)
 			return true;
 		}
 	return false;
+}
+
+} // namespace
+
+bool
+known_name_find(const BufferedPartition *names, KnownName *known)
+{
+	if (find_entry(names, known))
+		return true;
+	if (!TailCache::exists() || !known_queue_find(names->queue, known))
+		return false;
+	known->partition_id = tail_find_name(names->queue->install_id, known->log_id, names->name);
+	/* evict nothing: a session with more partitions than fit here would gain nothing by it */
+	if (known->partition_id != 0 && set_of(names)[ways - 1] == nullptr)
+		known_name_put(names, known, generation_of_entries);
+	return known->partition_id != 0;
+}
+
+bool
+known_queue_find(BufferedQueue *queue, KnownName *known)
+{
+	const BufferedPartition names = names_of_queue(queue);
+
+	return find_entry(&names, known);
+}
+
+void
+known_queue_put(BufferedQueue *queue, const KnownName *known, uint64 generation)
+{
+	const BufferedPartition names = names_of_queue(queue);
+
+	Assert(known->partition_id == 0);
+	known_name_put(&names, known, generation);
 }
 
 void

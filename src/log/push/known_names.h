@@ -2,7 +2,7 @@
  * known_names.h: a backend's cache of partition ids by name.
  *
  * Entries are hints, valid as of the last invalidation that this backend has processed; README.md has the rules. The
- * size is fixed, so a new name may evict another.
+ * size is fixed, so a new name may evict another. Behind it is the larger cache that all backends share, tail_cache.h.
  */
 #ifndef QUEEN_LOG_PUSH_KNOWN_NAMES_H
 #define QUEEN_LOG_PUSH_KNOWN_NAMES_H
@@ -30,8 +30,12 @@ struct KnownName
 /* Returns false if the partition is not cached. Raises for memory only. */
 bool known_name_find(const BufferedPartition *names, KnownName *known);
 
+/* The same for what all partitions of a queue have in common; partition_id is 0. */
+bool known_queue_find(BufferedQueue *queue, KnownName *known);
+
 /* Cache values from committed rows. generation is names_generation() before the read. Raises for memory only. */
 void known_name_put(const BufferedPartition *names, const KnownName *known, uint64 generation);
+void known_queue_put(BufferedQueue *queue, const KnownName *known, uint64 generation);
 
 } // namespace queen
 

@@ -8,8 +8,10 @@
 
 #include "log/catalog/partitions.h"
 #include "log/segments/starts.h"
+#include "log/segments/tail_cache.h"
 #include "queue/notify.h"
 #include "queue/queues.h"
+#include "server/containers.h"
 #include "server/relations.h"
 
 namespace queen
@@ -28,83 +30,154 @@ refuse_creation(const char *what, Name name)
 	pg_unreachable();
 }
 
-/* Open tables, and the queue that was resolved last. */
-struct Resolver
+/* Consecutive targets of one queue, some of which are not cached. */
+struct QueueRun
 {
-	QueueTable queues;
-	PartitionTable partitions;
-	const BufferedQueue *last;
-	QueueRow row; /* the row of the queue that was resolved last */
-	bool preparing;
+	int first;
+	int end;
+	KnownName known;
+	bool was_read; /* from the table, so its names have not been sought in the shared cache */
+	bool own;	   /* this transaction wrote the queue's row, and a rollback sends no invalidation */
 };
 
-/* Fill in the target's queue, log and options. */
-const QueueRow *
-resolve_queue(Resolver *resolver, FlushTarget *target)
+struct Resolver
 {
-	const BufferedQueue *queue = target->buffered->queue;
-	const QueueOptions *options = &resolver->row.options;
+	FlushTarget *targets;
+	const uint64 *counts;
+	bool preparing;
+	uint64 generation; /* names_generation() before any row was read */
+	NamingPermit permit;
+	PartitionMaker partitions;
 
-	if (resolver->last != queue)
+	bool
+	is_pending(int i) const
 	{
-		if (!resolver->preparing)
-			queue_ensure(&resolver->queues, &queue->tenant, queue->name, queue->may_create, &resolver->row);
-		else if (!queue_find(&resolver->queues, &queue->tenant, queue->name, &resolver->row))
-			refuse_creation("queue", queue->name);
-		queue_check_kind(&resolver->row, QueueKind::log, hint_for_push);
+		return counts[i] > 0 && targets[i].known.partition_id == 0;
 	}
-	resolver->last = queue;
-	target->known.queue_id = resolver->row.queue_id;
-	target->known.log_id = resolver->row.log_id;
-	target->known.compression = options->compression;
-	target->known.dedup_window = options->dedup_window;
-	target->known.dedup_error = options->dedup == OnDuplicate::error;
-	target->known.record_producer = options->record_producer;
-	target->known.channel = options->notify ? queue_channel(&queue->tenant, queue->name.data, queue->name.size) : 0;
-	return &resolver->row;
+};
+
+/* Find or create the run's queue. */
+void
+read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
+{
+	QueueTable queues;
+	QueueRow row;
+
+	queue_table_open(&queues, RowExclusiveLock);
+	if (!resolver->preparing)
+		queue_ensure(&queues, &queue->tenant, queue->name, queue->may_create, &row);
+	else if (!queue_find(&queues, &queue->tenant, queue->name, &row))
+		refuse_creation("queue", queue->name);
+	queue_table_close(&queues);
+	queue_check_kind(&row, QueueKind::log, hint_for_push);
+	run->known = {};
+	run->known.queue_id = row.queue_id;
+	run->known.log_id = row.log_id;
+	run->known.compression = row.options.compression;
+	run->known.dedup_window = row.options.dedup_window;
+	run->known.dedup_error = row.options.dedup == OnDuplicate::error;
+	run->known.record_producer = row.options.record_producer;
+	run->known.channel = row.options.notify ? queue_channel(&queue->tenant, queue->name.data, queue->name.size) : 0;
+	run->was_read = true;
+	run->own = row.own;
+	if (!row.own)
+		known_queue_put(queue, &run->known, resolver->generation);
+}
+
+/*
+ * Give the partitions that we have just created their starts, and cache their tails, so that their first appends
+ * neither lock nor search them.
+ */
+void
+start_partitions(Oid install_id, const KnownName *queue, const LocalArray<int64> &created)
+{
+	LogStart common;
+	LogStart start;
+	QueueTable queues;
+	TransactionId changer;
+	Tail tail;
+
+	/* read only now: until our rows were inserted, partitions of these names may have been deleted */
+	log_start_read(log_start_of_new(queue->log_id), &common);
+	start.offset = common.offset;
+	tail = {start.offset, start.last_created_at};
+	for (const int64 partition_id : created)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (start.offset > 0)
+			log_start_write(partition_id, &start);
+		tail_put_new(install_id, partition_id, &tail);
+	}
+	if (!TailCache::exists())
+		return;
+	/* a drop that begins after this check finds the rows and evicts the tails; an earlier one may have missed them */
+	queue_table_open(&queues, AccessShareLock);
+	if (queue_log_state(&queues, queue->queue_id, queue->log_id, &changer) != LogState::alive)
+		for (const int64 partition_id : created)
+			tail_put_new(install_id, partition_id, nullptr);
+	queue_table_close(&queues);
 }
 
 void
-resolve_partition(Resolver *resolver, const pg_uuid_t *tenant, int64 log_id, Name name, PartitionRow *row)
+resolve_partitions(Resolver *resolver, const QueueRun *run)
 {
-	if (!resolver->preparing)
+	const BufferedQueue *queue = resolver->targets[run->first].buffered->queue;
+	LocalArray<int64> created = {};
+
+	for (int i = run->first; i < run->end; i++)
 	{
-		if (partition_ensure(&resolver->partitions, tenant, log_id, name, row))
-			log_start_create(log_id, row->partition_id);
+		FlushTarget *target = &resolver->targets[i];
+		const Name name = target->buffered->name;
+		PartitionOrigin origin;
+		int64 partition_id;
+
+		if (!resolver->is_pending(i))
+			continue;
+		target->known = run->known;
+		if (run->was_read &&
+			(target->known.partition_id = tail_find_name(queue->install_id, run->known.log_id, name)) != 0)
+			continue;
+		origin = partition_maker_ensure(&resolver->partitions, resolver->preparing ? nullptr : &queue->tenant,
+										run->known.log_id, name, &partition_id);
+		if (origin == PartitionOrigin::absent)
+			refuse_creation("partition", name);
+		target->known.partition_id = partition_id;
+		if (origin == PartitionOrigin::created)
+			created.append(partition_id);
+		if (origin != PartitionOrigin::committed || run->own)
+			continue;
+		known_name_put(target->buffered, &target->known, resolver->generation);
+		tail_put_name(resolver->permit, queue->install_id, run->known.log_id, name, partition_id);
 	}
-	else if (!partition_find(&resolver->partitions, log_id, name, row))
-		refuse_creation("partition", name);
+	if (created.count > 0)
+		start_partitions(queue->install_id, &run->known, created);
 }
 
 /* Look up the uncached targets in the tables: all queues first, then the partitions. */
 void
-resolve_by_tables(FlushTarget *targets, const uint64 *counts, int count, bool preparing)
+resolve_by_tables(FlushTarget *targets, const uint64 *counts, int count, bool preparing, bool trust_queues)
 {
-	const uint64 generation = names_generation();
-	bool *own_queue = (bool *) palloc_extended((Size) count, MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
-	Resolver resolver = {};
+	Resolver resolver = {targets, counts, preparing, names_generation(), tail_naming_permit()};
+	LocalArray<QueueRun> runs = {};
 
-	resolver.preparing = preparing;
-	queue_table_open(&resolver.queues, RowExclusiveLock);
-	partition_table_open(&resolver.partitions, RowExclusiveLock);
 	for (int i = 0; i < count; i++)
-		if (counts[i] > 0 && targets[i].known.partition_id == 0)
-			own_queue[i] = resolve_queue(&resolver, &targets[i])->own;
-	for (int i = 0; i < count; i++)
-		if (counts[i] > 0 && targets[i].known.partition_id == 0)
-		{
-			FlushTarget *target = &targets[i];
-			PartitionRow row;
+	{
+		BufferedQueue *queue = targets[i].buffered->queue;
+		QueueRun run = {i, i + 1};
 
-			resolve_partition(&resolver, &target->buffered->queue->tenant, target->known.log_id, target->buffered->name,
-							  &row);
-			target->known.partition_id = row.partition_id;
-			/* our own rows may be rolled back, which sends no invalidation */
-			if (!own_queue[i] && !row.own)
-				known_name_put(target->buffered, &target->known, generation);
-		}
-	partition_table_close(&resolver.partitions);
-	queue_table_close(&resolver.queues);
+		if (!resolver.is_pending(i))
+			continue;
+		while (run.end < count && targets[run.end].buffered->queue == queue)
+			run.end++;
+		if (!trust_queues || !known_queue_find(queue, &run.known))
+			read_queue(&resolver, queue, &run);
+		runs.append(run);
+		i = run.end - 1;
+	}
+	partition_maker_open(&resolver.partitions);
+	for (const QueueRun &run : runs)
+		resolve_partitions(&resolver, &run);
+	partition_maker_close(&resolver.partitions);
 }
 
 } // namespace
@@ -125,7 +198,7 @@ targets_resolve(BufferedPartition **sorted, const uint64 *counts, int count, boo
 			all_known = false;
 	}
 	if (!all_known)
-		resolve_by_tables(targets, counts, count, preparing);
+		resolve_by_tables(targets, counts, count, preparing, true);
 	return targets;
 }
 
@@ -145,7 +218,7 @@ target_resolve_again(FlushTarget *target, bool preparing)
 				 name_to_cstring(target->buffered->queue->name), name_to_cstring(target->buffered->name)),
 			 errhint("Try again.")));
 	target->known.partition_id = 0;
-	resolve_by_tables(target, &one, 1, preparing);
+	resolve_by_tables(target, &one, 1, preparing, false);
 	if (target->known.partition_id == deleted)
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),

@@ -83,6 +83,12 @@ cursor_read_slot(TupleTableSlot *slot, int64 *keys, Cursor *cursor)
 	cursor_read_columns(slot->tts_values, slot->tts_isnull, keys, cursor);
 }
 
+int64
+cursor_committed(TupleTableSlot *slot)
+{
+	return slot_int8(slot, col_committed);
+}
+
 void
 cursor_read_columns(const Datum *values, const bool *nulls, int64 *keys, Cursor *cursor)
 {

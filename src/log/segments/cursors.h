@@ -38,7 +38,10 @@ void cursor_read(const EraHandle *handle, Cursor *cursor);
 /* A row of queen.log_cursors from any scan; keys receives partition id and group id. */
 void cursor_read_slot(TupleTableSlot *slot, int64 *keys, Cursor *cursor);
 
-/* The same of a row's columns. */
+/* Only its `committed`. */
+int64 cursor_committed(TupleTableSlot *slot);
+
+/* Like cursor_read_slot, of a row's columns. */
 void cursor_read_columns(const Datum *values, const bool *nulls, int64 *keys, Cursor *cursor);
 
 /* Put a cursor into the handle's values, for era_update or era_insert_state. */
@@ -88,7 +91,7 @@ void cursor_uncount_delivery(Cursor *cursor);
 
 /*
  * The least committed among a cursor's current and uncommitted versions. Returns false if there is no cursor. Seeks
- * write under the partition's seek lock, so a caller that holds it misses none.
+ * move back under the partition's seek lock, so a caller that holds it misses none.
  */
 bool cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *committed);
 

@@ -53,17 +53,4 @@ log_start_write(int64 partition_id, const LogStart *start)
 	table_close(table, NoLock);
 }
 
-void
-log_start_create(int64 log_id, int64 partition_id)
-{
-	LogStart common;
-	LogStart start;
-
-	/* read only now: until our row was inserted, a partition of this name may have been deleted */
-	log_start_read(log_start_of_new(log_id), &common);
-	start.offset = common.offset;
-	if (start.offset > 0)
-		log_start_write(partition_id, &start);
-}
-
 } // namespace queen

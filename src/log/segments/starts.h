@@ -49,9 +49,6 @@ log_start_of_new(int64 log_id)
 	return -log_id;
 }
 
-/* Set the start of a partition that this transaction has just created. */
-void log_start_create(int64 log_id, int64 partition_id);
-
 } // namespace queen
 
 #endif

@@ -1,16 +1,18 @@
 /*
- * tail_cache.h: where partitions end, in shared memory, which saves an append the search for the newest segment.
+ * tail_cache.h: where partitions end and what they are called, in shared memory. That saves a push the searches for
+ * the partition's row and for its newest segment.
  *
- * The size is fixed, so entries may be evicted; without preload there are none. A cached tail is read, advanced and
- * forgotten under its tail lock, and a missing one is added under the partition's lock. That ensures that it is never
- * below the newest segment or log_start. Nothing here raises, allocates or waits.
+ * queen.partition_cache_size fixes the size, so entries may be evicted; without preload there are none. A cached tail
+ * is read, advanced and forgotten under its tail lock, and a missing one is added by the partition's owner. That
+ * ensures that it is never below the newest segment or log_start. A name counts only while its tail is cached, which
+ * proves that the partition has not been deleted. Unless noted, nothing here raises, allocates or waits.
  */
 #ifndef QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
 #define QUEEN_LOG_SEGMENTS_TAIL_CACHE_H
 
-#include "server/shared_cache.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/tail_lock.h"
+#include "server/errors.h"
 
 namespace queen
 {
@@ -22,30 +24,42 @@ struct Tail
 	TimestampTz created_at; /* of the segment before it, or the newest that was deleted */
 };
 
-/* 1.5 MB: the tails of some 30,000 partitions */
-using TailCache = SharedCache<Tail, 8192, 4>;
+struct TailCache
+{
+	/* Called once by _PG_init. */
+	static void init(const char *name);
+	static bool exists();
+
+	/*
+	 * SQL is about to write the tables: forget all of this database. If it writes log_partitions, no name is cached
+	 * until the transaction ends. May raise.
+	 */
+	static void forget(bool names_change);
+};
 
 /* install_id is own_install_id(). */
-inline bool
-tail_find(Oid install_id, int64 partition_id, Tail *tail)
-{
-	Assert(holds_tail_lock(partition_id));
-	return TailCache::find({install_id, partition_id, 0}, [&](const auto &entry) { *tail = entry.value; });
-}
+bool tail_find(Oid install_id, int64 partition_id, Tail *tail);
+void tail_put(Oid install_id, int64 partition_id, const Tail *tail);
+void tail_forget(Oid install_id, int64 partition_id);
 
-inline void
-tail_put(Oid install_id, int64 partition_id, const Tail *tail)
-{
-	Assert(holds_tail_lock(partition_id) || holds_partition_lock(partition_id));
-	TailCache::insert({install_id, partition_id, 0}, [&](auto &entry, uint64) { entry.value = *tail; });
-}
+/* Set or, if it is null, forget the tail of a partition that this transaction creates. No other can append to it. */
+void tail_put_new(Oid install_id, int64 partition_id, const Tail *tail);
 
-inline void
-tail_forget(Oid install_id, int64 partition_id)
+/* Take this before reading the rows whose names are to be cached. */
+struct NamingPermit
 {
-	Assert(holds_tail_lock(partition_id));
-	TailCache::find({install_id, partition_id, 0}, [](auto &entry) { entry = {}; });
-}
+	bool granted;
+	uint32 epoch;
+};
+
+/* May raise for memory. */
+NamingPermit tail_naming_permit();
+
+/* Cache the name of a committed partition. */
+void tail_put_name(NamingPermit permit, Oid install_id, int64 log_id, Name name, int64 partition_id);
+
+/* The id of the partition with this name, or 0. */
+int64 tail_find_name(Oid install_id, int64 log_id, Name name);
 
 } // namespace queen
 

@@ -1,0 +1,370 @@
+/*
+ * tail_cache.cpp: tails and names of partitions in shared memory. See tail_cache.h and README.md.
+ *
+ * Entries are in sets, by partition id. Ids are dense, so they fill all sets evenly before any is evicted. A directory
+ * leads from the hash of a name to an id. It has no locks, because the entry confirms what it says.
+ *
+ * Locks: a set's spinlock; a heavyweight lock that SQL holds while it changes names. Runs in backends and workers.
+ */
+#include "log/segments/tail_cache.h"
+
+#include "core/secret_hash.h"
+#include "server/locks.h"
+#include "server/settings.h"
+#include "server/shared_memory.h"
+
+namespace queen
+{
+namespace
+{
+
+constexpr uint32 ways = 4;
+constexpr uint32 sets_per_block = 64;
+constexpr uint32 slots_per_bucket = 8;
+constexpr uint32 buckets_per_block = 48; /* three slots for two entries, so that few buckets overflow */
+constexpr uint32 epoch_count = 1024;
+constexpr int id_bits = 36; /* a slot has the id in these, and a part of the hash in the rest */
+constexpr uint64 id_mask = (UINT64CONST(1) << id_bits) - 1;
+constexpr int64 no_tail = -1;
+
+struct Entry
+{
+	int64 partition_id;
+	Tail tail;		  /* base may be no_tail */
+	uint64 name_high; /* 96 bits of the name's hash; zero if it is not known */
+	uint32 name_low;
+	Oid database; /* invalid: the entry is free */
+	Oid install_id;
+	uint32 epoch; /* the entry is free as well once its database has another */
+};
+
+struct Set
+{
+	slock_t lock;
+	Entry entries[ways];
+};
+
+/* Sets are initialized a block at a time, on first use, so that a server with few partitions touches little memory. */
+struct Block
+{
+	Set sets[sets_per_block];
+};
+
+struct Bucket
+{
+	volatile uint64 slots[slots_per_bucket]; /* any contents are harmless */
+};
+
+/* Followed by the buckets, the blocks, and a flag for each block. */
+struct alignas(64) Head
+{
+	core::HashSecret secret;
+	pg_atomic_uint32 epochs[epoch_count]; /* by database */
+	slock_t init_lock;
+};
+
+constexpr Size bytes_per_block = sizeof(Block) + sizeof(Bucket) * buckets_per_block + sizeof(bool);
+
+constinit Head *head = nullptr;
+constinit Bucket *buckets = nullptr;
+constinit Block *blocks = nullptr;
+constinit volatile bool *block_is_ready = nullptr;
+constinit uint64 block_count = 0;
+
+uint64
+blocks_that_fit()
+{
+	return Max((Size) setting_partition_cache_size * 1024 / bytes_per_block, 1);
+}
+
+Size
+measure()
+{
+	return sizeof(Head) + bytes_per_block * blocks_that_fit();
+}
+
+void
+attach(void *memory)
+{
+	block_count = blocks_that_fit();
+	head = (Head *) memory;
+	buckets = (Bucket *) (head + 1);
+	blocks = (Block *) (buckets + buckets_per_block * block_count);
+	block_is_ready = (bool *) (blocks + block_count);
+}
+
+void
+lay_out(void *memory)
+{
+	attach(memory);
+	if (!pg_strong_random(&head->secret, sizeof(head->secret)))
+		ereport(FATAL, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not generate a random secret for queen")));
+	for (pg_atomic_uint32 &epoch : head->epochs)
+		pg_atomic_init_u32(&epoch, 0);
+	SpinLockInit(&head->init_lock);
+	for (uint64 i = 0; i < block_count; i++)
+		block_is_ready[i] = false;
+}
+
+uint32
+epoch_of(Oid database)
+{
+	return pg_atomic_read_u32(&head->epochs[murmurhash32(database) % epoch_count]);
+}
+
+void
+forget_database(Oid database)
+{
+	(void) pg_atomic_fetch_add_u32(&head->epochs[murmurhash32(database) % epoch_count], 1);
+}
+
+void
+prepare_block(uint64 number)
+{
+	/* take the page faults before the spinlock */
+	for (const Set &set : blocks[number].sets)
+		(void) *(const volatile Oid *) &set.entries[0].database;
+	SpinLockAcquire(&head->init_lock);
+	if (!block_is_ready[number])
+	{
+		for (Set &set : blocks[number].sets)
+		{
+			set = {};
+			SpinLockInit(&set.lock);
+		}
+		pg_write_barrier();
+		block_is_ready[number] = true;
+	}
+	SpinLockRelease(&head->init_lock);
+}
+
+bool
+is_free(const Entry &entry)
+{
+	return !OidIsValid(entry.database) || entry.epoch != epoch_of(entry.database);
+}
+
+/* A free entry, or else one without a tail, or else the one that was pushed to longest ago. */
+Entry *
+choose_victim(Set *set)
+{
+	const auto used_at = [](const Entry &entry) {
+		return entry.tail.base == no_tail ? (TimestampTz) DT_NOBEGIN : entry.tail.created_at;
+	};
+	Entry *victim = &set->entries[0];
+
+	for (Entry &entry : set->entries)
+	{
+		if (is_free(entry))
+			return &entry;
+		if (used_at(entry) < used_at(*victim))
+			victim = &entry;
+	}
+	return victim;
+}
+
+/* Call visit(entry) under the spinlock, if the partition has an entry or `add` is set. */
+template <typename Visit>
+void
+with_entry(Oid install_id, int64 partition_id, bool add, Visit visit)
+{
+	if (head == nullptr)
+		return;
+
+	const uint64 origin = hash_combine(murmurhash32(install_id), murmurhash32(MyDatabaseId));
+	const uint64 number = (origin + (uint64) partition_id) % (block_count * sets_per_block);
+	Set *set = &blocks[number / sets_per_block].sets[number % sets_per_block];
+	Entry *found = nullptr;
+	uint32 epoch;
+
+	if (!block_is_ready[number / sets_per_block])
+		prepare_block(number / sets_per_block);
+	pg_read_barrier();
+	SpinLockAcquire(&set->lock);
+	epoch = epoch_of(MyDatabaseId);
+	for (Entry &entry : set->entries)
+		if (entry.partition_id == partition_id && entry.install_id == install_id && entry.database == MyDatabaseId &&
+			entry.epoch == epoch)
+		{
+			found = &entry;
+			break;
+		}
+	if (found == nullptr && add)
+	{
+		found = choose_victim(set);
+		*found = {partition_id, {no_tail, 0}, 0, 0, MyDatabaseId, install_id, epoch};
+	}
+	if (found != nullptr)
+		visit(*found);
+	SpinLockRelease(&set->lock);
+}
+
+/* The 128 bits of a name's hash, as they are used. */
+struct NameHash
+{
+	uint64 high;
+	uint32 low;
+	uint64 tag; /* in the upper bits, as in a slot */
+	Bucket *bucket;
+};
+
+NameHash
+hash_name(Oid install_id, int64 log_id, Name name)
+{
+	struct
+	{
+		int64 log_id;
+		Oid database;
+		Oid install_id;
+		char name[max_name_bytes];
+	} input;
+	core::Hash128 hash;
+
+	Assert(name.size <= max_name_bytes);
+	input.log_id = log_id;
+	input.database = MyDatabaseId;
+	input.install_id = install_id;
+	memcpy(input.name, name.data, (Size) name.size);
+	hash =
+		core::secret_hash(head->secret, {(const uint8 *) &input, offsetof(decltype(input), name) + (Size) name.size});
+	return {hash.high, (uint32) hash.low, hash.low & ~id_mask, &buckets[hash.high % (block_count * buckets_per_block)]};
+}
+
+/* Replace the slot of an earlier partition of this name, or else an empty one, or else any. */
+void
+enter_in_directory(const NameHash &hash, int64 partition_id)
+{
+	static constinit uint32 turn = 0;
+	volatile uint64 *chosen = &hash.bucket->slots[(hash.low + turn++) % slots_per_bucket];
+
+	for (volatile uint64 &slot : hash.bucket->slots)
+	{
+		const uint64 value = slot;
+
+		if (value == 0 || (value & ~id_mask) == hash.tag)
+		{
+			chosen = &slot;
+			break;
+		}
+	}
+	*chosen = hash.tag | ((uint64) partition_id & id_mask);
+}
+
+} // namespace
+
+void
+TailCache::init(const char *name)
+{
+	static constinit SharedPart part = {nullptr, 0, lay_out, attach, forget_database, measure};
+
+	part.name = name;
+	shared_memory_join(&part);
+}
+
+bool
+TailCache::exists()
+{
+	return head != nullptr;
+}
+
+void
+TailCache::forget(bool names_change)
+{
+	if (head == nullptr)
+		return;
+	/* before the new epoch: a permit either is of the old one, or has found this lock */
+	if (names_change)
+		lock_wait(lock_tag(LockClass::names, 0), RowExclusiveLock);
+	forget_database(MyDatabaseId);
+}
+
+bool
+tail_find(Oid install_id, int64 partition_id, Tail *tail)
+{
+	Tail found = {no_tail, 0};
+
+	Assert(holds_tail_lock(partition_id));
+	with_entry(install_id, partition_id, false, [&](const Entry &entry) { found = entry.tail; });
+	if (found.base != no_tail)
+		*tail = found;
+	return found.base != no_tail;
+}
+
+void
+tail_put(Oid install_id, int64 partition_id, const Tail *tail)
+{
+	Assert(holds_tail_lock(partition_id) || holds_partition_lock(partition_id));
+	tail_put_new(install_id, partition_id, tail);
+}
+
+void
+tail_forget(Oid install_id, int64 partition_id)
+{
+	Assert(holds_tail_lock(partition_id));
+	tail_put_new(install_id, partition_id, nullptr);
+}
+
+void
+tail_put_new(Oid install_id, int64 partition_id, const Tail *tail)
+{
+	const Tail value = tail != nullptr ? *tail : Tail{no_tail, 0};
+
+	with_entry(install_id, partition_id, tail != nullptr, [&](Entry &entry) { entry.tail = value; });
+}
+
+NamingPermit
+tail_naming_permit()
+{
+	NamingPermit permit = {};
+
+	if (head == nullptr)
+		return permit;
+	permit.epoch = epoch_of(MyDatabaseId);
+	permit.granted = lock_try(lock_tag(LockClass::names, 0), ShareLock);
+	if (permit.granted)
+		lock_release(lock_tag(LockClass::names, 0), ShareLock);
+	return permit;
+}
+
+void
+tail_put_name(NamingPermit permit, Oid install_id, int64 log_id, Name name, int64 partition_id)
+{
+	if (!permit.granted)
+		return;
+
+	const NameHash hash = hash_name(install_id, log_id, name);
+
+	with_entry(install_id, partition_id, true, [&](Entry &entry) {
+		if (entry.epoch != permit.epoch)
+			return;
+		entry.name_high = hash.high;
+		entry.name_low = hash.low;
+	});
+	enter_in_directory(hash, partition_id);
+}
+
+int64
+tail_find_name(Oid install_id, int64 log_id, Name name)
+{
+	if (head == nullptr)
+		return 0;
+
+	const NameHash hash = hash_name(install_id, log_id, name);
+
+	for (const volatile uint64 &slot : hash.bucket->slots)
+	{
+		const uint64 value = slot;
+		const auto partition_id = (int64) (value & id_mask);
+		bool confirmed = false;
+
+		if ((value & ~id_mask) == hash.tag)
+			with_entry(install_id, partition_id, false, [&](const Entry &entry) {
+				confirmed = entry.name_high == hash.high && entry.name_low == hash.low && entry.tail.base != no_tail;
+			});
+		if (confirmed)
+			return partition_id;
+	}
+	return 0;
+}
+
+} // namespace queen

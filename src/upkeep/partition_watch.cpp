@@ -1,0 +1,366 @@
+/*
+ * partition_watch.cpp: an entry for each partition. See partition_watch.h.
+ *
+ * Raises. Locks: the feed's while it is read, and AccessShareLock on tables. Runs in the keeper, and in a backend during
+ * queen.collect().
+ */
+#include "upkeep/partition_watch.h"
+
+#include <algorithm>
+
+#include "log/catalog/push_feed.h"
+#include "log/segments/ends_walk.h"
+#include "queue/queues.h"
+#include "server/clock.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int page_size = 1000;			 /* partitions */
+constexpr int queues_per_partition = 16; /* passing so many queues costs as much as one partition */
+
+struct Watch
+{
+	MemoryContext context;
+	Oid install_id; /* own_install_id() when the watch was started */
+	const WatchListener *listener;
+	LocalHash<WatchedPartition> partitions;
+	LocalArray<int64> stale_ids; /* may also list partitions that have been read since */
+	uint64 feed_position;
+
+	/* A round over all partitions is a walk, or else advances by a page with each refresh. */
+	uint32 round;
+	int64 next_queue;
+	int64 next_partition;
+
+	bool walk_needed;
+	bool walking;
+	int64 walks;
+	int64 walk_began; /* by the monotonic clock, as is the next */
+	int64 walk_ended;
+	TimestampTz walked_at;
+};
+
+constinit Watch watch = {};
+constinit uint64 changes = 0;
+
+struct Tables
+{
+	SegmentTable segments;
+	LogPositions positions;
+	EndsWalk walk;
+};
+
+void
+tables_open(Tables *tables, Snapshot snapshot)
+{
+	segment_table_open(&tables->segments);
+	log_positions_open(&tables->positions, &tables->segments, nullptr);
+	ends_walk_open(&tables->walk, &tables->positions, 0, snapshot, EndsDetail::statistics);
+}
+
+void
+tables_close(Tables *tables)
+{
+	ends_walk_close(&tables->walk);
+	log_positions_close(&tables->positions);
+	segment_table_close(&tables->segments);
+}
+
+void
+set_ends(WatchedPartition *entry, const PageEnds *ends)
+{
+	changes += ends->first != entry->first || ends->last != entry->last;
+	entry->stale = false;
+	entry->first = ends->first;
+	entry->first_at = ends->first_at;
+	entry->last = ends->last;
+	if (!ends->any)
+		return;
+	entry->last_base = ends->last_base;
+	entry->last_at = ends->newest_at;
+	entry->bytes_per_message = (double) ends->last_size / (double) (ends->last - ends->last_base + 1);
+}
+
+/* Visit up to `most` of a queue's partitions. Returns how many there were. */
+int
+read_partitions(EndsWalk *walk, int64 queue_id, int64 log_id, int most)
+{
+	int count = 0;
+
+	ends_walk_move(walk, log_id, watch.next_partition);
+	while (count < most && ends_walk_next(walk, most - count))
+		for (Size i = 0; i < walk->page.size(); i++, count++)
+		{
+			const PageEnds *ends = &walk->page[i];
+			WatchedPartition *entry = watch.partitions.enter(ends->partition_id);
+
+			entry->seen = watch.round;
+			entry->queue_id = queue_id;
+			entry->log_id = log_id;
+			set_ends(entry, ends);
+			if (watch.walking && watch.listener != nullptr)
+				watch.listener->walked(entry, Max(walk->rows[i].created_at, ends->deleted_until));
+			watch.next_partition = ends->partition_id + 1;
+		}
+	return count;
+}
+
+void
+begin_round()
+{
+	watch.round++;
+	watch.next_queue = watch.next_partition = 0;
+}
+
+void
+end_round()
+{
+	watch.stale_ids.count = 0;
+	/* the list had each stale entry, so this needs no memory */
+	watch.partitions.each([](WatchedPartition *entry) {
+		if (entry->seen != watch.round)
+			partition_watch_remove(entry);
+		else if (entry->stale)
+			watch.stale_ids.append(entry->partition_id);
+	});
+	if (watch.walking)
+	{
+		watch.walk_ended = monotonic_now();
+		watch.walked_at = GetCurrentTimestamp();
+	}
+	watch.walking = false;
+	begin_round();
+}
+
+/* Visit the round's next page of partitions. */
+void
+read_page(EndsWalk *walk)
+{
+	int left = page_size;
+	IndexScan queues;
+
+	index_scan_open(&queues, Table::queues, {queue_col_id + 1}, AccessShareLock, walk->snapshot);
+	index_scan_start(&queues, {{key_from, watch.next_queue}});
+	for (int passed = 1; left > 0 && index_scan_next(&queues); passed++)
+	{
+		const int64 queue_id = slot_int8(queues.slot, queue_col_id);
+		const text *kind = DatumGetTextPP(slot_datum(queues.slot, queue_col_kind));
+
+		if (queue_id != watch.next_queue)
+			watch.next_partition = 0;
+		watch.next_queue = queue_id;
+		if (VARSIZE_ANY_EXHDR(kind) == 3 && memcmp(VARDATA_ANY(kind), "log", 3) == 0)
+			left -= read_partitions(walk, queue_id, slot_int8(queues.slot, queue_col_log_id), left);
+		/* if the page is full, the next one continues in this queue */
+		if (left > 0)
+		{
+			watch.next_queue++;
+			watch.next_partition = 0;
+			left -= passed % queues_per_partition == 0;
+		}
+	}
+	index_scan_close(&queues);
+	if (left > 0)
+		end_round();
+}
+
+/* Read those of these partitions that are still stale. There are at most a page of ids, in ascending order. */
+void
+read_stale(EndsWalk *walk, std::span<const int64> ids)
+{
+	WatchedPartition *entries[ends_walk_page_size];
+	PageEnds *page = walk->page.data();
+	Size count = 0;
+	KeyMerge rows;
+
+	key_merge_open(&rows, walk->partitions.table, walk->partitions.by_id, walk->snapshot, ForwardScanDirection,
+				   ids.back());
+	for (const int64 partition_id : ids)
+	{
+		WatchedPartition *entry = watch.partitions.find(partition_id);
+
+		if (entry == nullptr || !entry->stale)
+			continue;
+		/* the feed does not say which log a new partition belongs to */
+		if (entry->log_id == 0 && key_merge_seek(&rows, partition_id))
+			entry->log_id = partition_log_of_slot(rows.scan.slot);
+		if (entry->log_id == 0)
+		{
+			partition_watch_remove(entry);
+			continue;
+		}
+		page[count] = {{entry->first}, partition_id};
+		page[count].first_at = entry->first_at;
+		entries[count++] = entry;
+	}
+	key_merge_close(&rows);
+	page_ends_read(walk->positions, {page, count}, walk->snapshot, EndsDetail::statistics);
+	for (Size i = 0; i < count; i++)
+		set_ends(entries[i], &page[i]);
+}
+
+} // namespace
+
+void
+partition_watch_start(const WatchListener *listener)
+{
+	const Oid current = own_install_id();
+
+	if (watch.install_id != current)
+	{
+		partition_watch_forget();
+		watch.context = AllocSetContextCreate(TopMemoryContext, "queen partition watch", ALLOCSET_DEFAULT_SIZES);
+		watch.partitions.create("queen watched partitions", watch.context);
+		watch.stale_ids.reserve(1024, watch.context);
+		/* later pushes are in the feed, and the walk sees earlier ones */
+		watch.feed_position = push_feed_exists() ? push_feed_end() : 0;
+		watch.walk_needed = true;
+		changes++;
+		/* last, so that the next call starts over after an error */
+		watch.install_id = current;
+	}
+	if (listener != nullptr && watch.listener != listener)
+	{
+		listener->start(watch.context);
+		watch.listener = listener;
+		watch.walk_needed = true;
+		watch.walking = false;
+		watch.walk_began = watch.walk_ended = 0;
+	}
+}
+
+int64
+partition_watch_read_feed()
+{
+	const uint64 from = watch.feed_position;
+	const bool walk_was_needed = watch.walk_needed;
+	bool whole = push_feed_exists();
+	core::Change listed[1000];
+	uint32 count;
+
+	/* in case of an error on the way */
+	watch.walk_needed = true;
+	/* bounded, by about as many changes as the feed holds */
+	for (int reads = 0; reads < 64 && push_feed_exists() && watch.feed_position != push_feed_end(); reads++)
+	{
+		whole &= push_feed_read(watch.install_id, &watch.feed_position, listed, lengthof(listed), &count);
+		for (const core::Change &change : std::span(listed, count))
+		{
+			whole &= change.partition_id != 0;
+			if (change.partition_id == 0)
+				continue;
+
+			WatchedPartition *entry = watch.partitions.enter(change.partition_id);
+
+			/* the current round may have passed the place of a new one already */
+			if (entry->log_id == 0)
+				entry->seen = watch.round;
+			entry->queue_id = change.queue_id;
+			partition_watch_touch(entry);
+			if (watch.listener != nullptr)
+				watch.listener->pushed(entry);
+		}
+	}
+	watch.walk_needed = walk_was_needed || !whole;
+	return push_feed_read_interval(watch.feed_position - from);
+}
+
+void
+partition_watch_need_walk()
+{
+	watch.walk_needed = true;
+}
+
+int64
+partition_watch_walk_delay(int64 share)
+{
+	if (watch.walking)
+		return 0;
+	if (!watch.walk_needed)
+		return PG_INT64_MAX;
+	return Max(watch.walk_ended + (watch.walk_ended - watch.walk_began) * share - monotonic_now(), 0);
+}
+
+bool
+partition_watch_walk()
+{
+	Snapshot snapshot = register_latest_snapshot();
+	Tables tables;
+
+	if (!watch.walking)
+	{
+		watch.walk_needed = false;
+		watch.walking = true;
+		watch.walks++;
+		watch.walk_began = monotonic_now();
+		begin_round();
+	}
+	tables_open(&tables, snapshot);
+	read_page(&tables.walk);
+	tables_close(&tables);
+	UnregisterSnapshot(snapshot);
+	return watch.walking;
+}
+
+const LocalHash<WatchedPartition> *
+partition_watch_refresh(Snapshot snapshot, uint64 *version)
+{
+	LocalArray<int64> *ids = &watch.stale_ids;
+	Tables tables;
+
+	tables_open(&tables, snapshot);
+	std::sort(ids->begin(), ids->end());
+	ids->count = (int) (std::unique(ids->begin(), ids->end()) - ids->begin());
+	while (ids->count > 0)
+	{
+		const int count = Min(ids->count, ends_walk_page_size);
+
+		CHECK_FOR_INTERRUPTS();
+		read_stale(&tables.walk, {ids->end() - count, (Size) count});
+		ids->count -= count;
+	}
+	if (!watch.walking)
+		read_page(&tables.walk);
+	tables_close(&tables);
+	*version = changes;
+	return &watch.partitions;
+}
+
+void
+partition_watch_touch(WatchedPartition *entry)
+{
+	if (!entry->stale)
+		watch.stale_ids.append(entry->partition_id);
+	entry->stale = true;
+}
+
+void
+partition_watch_remove(WatchedPartition *entry)
+{
+	if (watch.listener != nullptr)
+		watch.listener->gone(entry);
+	watch.partitions.remove(entry->partition_id);
+	changes++;
+}
+
+WatchState
+partition_watch_state()
+{
+	if (watch.install_id == InvalidOid)
+		return {};
+	return {hash_get_num_entries(watch.partitions.table), watch.walks, watch.walking, watch.walked_at};
+}
+
+void
+partition_watch_forget()
+{
+	if (watch.context != nullptr)
+		MemoryContextDelete(watch.context);
+	watch = {};
+}
+
+} // namespace queen
