@@ -106,7 +106,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 		LockRelationOid(own_install_id(), ShareRowExclusiveLock);
 		push_feed_note_unlisted();
 	}
-	TailCache::forget(MyDatabaseId, own_install_id());
+	TailCache::forget(is_on("log_partitions"));
 	queues = open_table(Table::queues, AccessShareLock);
 	invalidate_names(queues);
 	table_close(queues, NoLock);

@@ -53,7 +53,7 @@ push_target(Name queue, Name partition)
 	generation = names_generation();
 	if (buffered->looked && buffered->looked_in == generation && setting_auto_create)
 		return target;
-	if (known_name_find(target, &known))
+	if (known_queue_find(buffered, &known))
 	{
 		buffered->record_producer = known.record_producer;
 		return target;
