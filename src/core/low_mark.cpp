@@ -41,7 +41,7 @@ mark_begin(LowMark &mark, std::uint64_t serial) noexcept
 MarkTicket
 mark_ticket(LowMark &mark, Micros now) noexcept
 {
-	MarkTicket ticket = {mark.mark, false, mark.serial, 0, now};
+	MarkTicket ticket = {mark.mark, false, mark.serial, 0, now, mark.reports};
 
 	/* separate later reports from earlier ones */
 	if (mark.told[mark.window % mark_windows] != mark_nothing && is_wide(mark, now))
@@ -67,6 +67,7 @@ mark_tell(LowMark &mark, std::int64_t key) noexcept
 	std::int64_t &told = mark.told[mark.window % mark_windows];
 
 	told = std::min(told, key);
+	mark.recent[mark.reports++ % mark_recent] = key;
 	mark.mark = std::min(mark.mark, key);
 }
 
@@ -77,19 +78,31 @@ mark_peek(const LowMark &mark, Micros now) noexcept
 }
 
 void
+mark_advance(LowMark &mark, const MarkTicket &ticket, std::int64_t left) noexcept
+{
+	if (mark.serial != ticket.serial)
+		return;
+	QUEEN_ASSERT(ticket.window <= mark.window && ticket.reports <= mark.reports);
+	if (mark.reports - ticket.reports <= mark_recent)
+		for (std::uint64_t report = ticket.reports; report < mark.reports; report++)
+			left = std::min(left, mark.recent[report % mark_recent]);
+	else if (mark.window - ticket.window < mark_windows)
+		for (std::uint64_t window = ticket.window; window <= mark.window; window++)
+			left = std::min(left, mark.told[window % mark_windows]);
+	else
+		return;
+	mark.mark = std::max(mark.mark, left);
+}
+
+void
 mark_raise(LowMark &mark, const MarkTicket &ticket, std::int64_t left, Micros now, Micros reached) noexcept
 {
 	if (mark.serial != ticket.serial)
 		return;
-	QUEEN_ASSERT(ticket.window <= mark.window);
 	mark.took = std::max(now - ticket.at, mark.took - mark.took / 16);
 	if (ticket.bottom)
 		mark.bottom_at = now + std::max(bottom_interval, std::min(reached, bottom_interval) * bottom_share);
-	if (mark.window - ticket.window >= mark_windows)
-		return;
-	for (std::uint64_t window = ticket.window; window <= mark.window; window++)
-		left = std::min(left, mark.told[window % mark_windows]);
-	mark.mark = std::max(mark.mark, left);
+	mark_advance(mark, ticket, left);
 }
 
 } // namespace queen::core

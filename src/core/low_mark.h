@@ -28,6 +28,9 @@ inline constexpr Micros bottom_share = 50;
 inline constexpr std::uint32_t mark_windows = 8;
 inline constexpr Micros window_share = 4;
 
+/* The last few reports are kept singly as well, so that those just before a ticket do not hold its scan's mark back. */
+inline constexpr std::uint32_t mark_recent = 4;
+
 struct LowMark
 {
 	std::int64_t mark;
@@ -37,6 +40,8 @@ struct LowMark
 	Micros window_at;	  /* when that window began */
 	Micros took;		  /* a decaying maximum of scan durations */
 	std::int64_t told[mark_windows];
+	std::uint64_t reports;
+	std::int64_t recent[mark_recent];
 };
 
 /* What a scan begins with. */
@@ -47,6 +52,7 @@ struct MarkTicket
 	std::uint64_t serial;
 	std::uint64_t window;
 	Micros at;
+	std::uint64_t reports;
 };
 
 /* Initialize a mark at the bottom. */
@@ -60,6 +66,9 @@ void mark_tell(LowMark &mark, std::int64_t key) noexcept;
 
 /* Where a scan would start now. */
 std::int64_t mark_peek(const LowMark &mark, Micros now) noexcept;
+
+/* Raise the mark during a scan that has left no live entry below `left`, or will report any that it leaves. */
+void mark_advance(LowMark &mark, const MarkTicket &ticket, std::int64_t left) noexcept;
 
 /*
  * End a scan that left no live entry below `left`; any that reappears there will be reported. `reached` is how long the

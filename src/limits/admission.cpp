@@ -38,11 +38,15 @@ struct PermitNote
 
 constinit KeptArray<PermitNote, 16> notes = {};
 
+/* The last notes are releases in one scope that the ledger has not seen yet. They pin nothing. */
+constinit uint32 unreported = 0;
+constexpr uint32 most_unreported = 128;
+
 /* Room must be reserved before the permit is pinned. */
 void
 note_pin(const ledger::ScopeId &scope, const ledger::Pin &pin, TimestampTz until)
 {
-	Assert(notes.count < notes.room);
+	Assert(notes.count < notes.room && unreported == 0);
 	/* only the end of a transaction unpins */
 	Assert(IsTransactionState());
 	if (pin.tick != 0)
@@ -98,7 +102,9 @@ unpin_from(uint32 first, bool committed)
 {
 	bool done[ledger::ledger_count] = {};
 
-	Assert(first <= notes.count);
+	Assert(first <= notes.count && (!committed || unreported == 0));
+	for (; unreported > 0 && notes.count > first; unreported--)
+		notes.count--;
 	for (uint32 i = first; i < notes.count; i++)
 		if (const int number = ledger_of(notes.items[i].scope); !done[number])
 		{
@@ -397,6 +403,7 @@ admission_open(Admission *admission, const QueueRow *queue, int64 group_id, Read
 			 admission->limits.overrides.any ? errdetail("queen.list_key_limits() shows limits of single keys.") : 0));
 	/* in the caller's memory context, which outlives those of single rows */
 	admission->deliveries.reserve(1);
+	admission_release_now();
 	ledger_sweep();
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
 		due = load_due(scope, queue->version, now);
@@ -418,6 +425,7 @@ admission_check(Admission *admission, int64 key)
 {
 	if (!admission->limited)
 		return Refusal::none;
+	admission_release_now();
 	return decide(admission, [&](Ledger &data, Scope &scope, Now now) {
 		return ledger::check(data, scope, admission->asker, key, now);
 	});
@@ -471,6 +479,7 @@ admission_begin(Admission *admission, int64 id, int64 key, int64 *messages)
 
 	if (!admission->limited)
 		return Refusal::none;
+	admission_release_now();
 	if (admission->next_serial == 0 && admission->limits.count_rates())
 		admission->next_serial =
 			rate_rows_draw_serials() | (admission->limits.total.rate == 0 ? ledger::serial_keys_only : 0);
@@ -513,6 +522,7 @@ admission_extend(Admission *admission, int64 id, int64 key, bool own, TimestampT
 
 	if (!admission->limits.count_permits())
 		return true;
+	admission_release_now();
 	if (notes.count > 0 && notes.items[notes.count - 1].extends)
 		spill_if_crowded(&notes.items[notes.count - 1]);
 	kept_array_reserve(&notes, 1);
@@ -526,13 +536,41 @@ admission_extend(Admission *admission, int64 id, int64 key, bool own, TimestampT
 void
 admission_release(const ledger::ScopeId &scope, int64 id, int64 key)
 {
-	ledger::Pin pin = {MyProcPid, id, key};
+	admission_release_soon(scope, id, key);
+	admission_release_now();
+}
 
+void
+admission_release_soon(const ledger::ScopeId &scope, int64 id, int64 key)
+{
 	if (shared_ledger == nullptr || !has_permits(scope))
 		return;
+	if (unreported == most_unreported || (unreported > 0 && notes.items[notes.count - 1].scope != scope))
+		admission_release_now();
 	kept_array_reserve(&notes, 1);
-	find_scope(scope, [&](Ledger &data, Scope &found) { ledger::release(data, found, pin, ledger_now()); });
-	note_pin(scope, pin, 0);
+	notes.items[notes.count++] = {scope, GetCurrentSubTransactionId(), {MyProcPid, id, key}};
+	unreported++;
+}
+
+void
+admission_release_now()
+{
+	if (unreported == 0)
+		return;
+
+	const std::span<PermitNote> releases = {notes.items + notes.count - unreported, unreported};
+
+	find_scope(releases[0].scope, [&](Ledger &data, Scope &scope) {
+		const Now now = ledger_now();
+
+		for (PermitNote &note : releases)
+			ledger::release(data, scope, note.pin, now);
+	});
+	notes.count -= unreported;
+	unreported = 0;
+	for (const PermitNote &note : releases)
+		if (note.pin.tick != 0)
+			notes.items[notes.count++] = note;
 }
 
 ledger::Override

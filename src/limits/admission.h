@@ -84,6 +84,10 @@ bool admission_extend(Admission *admission, int64 id, int64 key, bool own, Times
 /* This transaction has ended a lease, and written its row. */
 void admission_release(const ledger::ScopeId &scope, int64 id, int64 key = ledger::no_key);
 
+/* The same for one of many, which then share a lock. admission_release_now must follow before the call returns. */
+void admission_release_soon(const ledger::ScopeId &scope, int64 id, int64 key);
+void admission_release_now();
+
 /* For monitoring, which loads nothing. Returns false if no consumer has loaded the scope. */
 void admission_open_to_look(Admission *admission, const QueueRow *queue, int64 group_id, ReadLeases read_leases);
 bool admission_standing(Admission *admission, int64 key, const ledger::Limit &limit, ledger::Standing *standing);

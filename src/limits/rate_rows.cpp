@@ -235,7 +235,7 @@ rate_rows_read(const ledger::ScopeId &scope, int64 key, TimestampTz after, Deliv
 	}
 	all = deliveries->count <= most;
 	index_scan_close(&scan);
-	index_close(index, NoLock);
+	index_close(index, AccessShareLock);
 	table_close(table, NoLock);
 	drop_copies(deliveries);
 	return all;

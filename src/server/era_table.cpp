@@ -58,7 +58,7 @@ era_close(EraHandle *handle)
 		table_writer_close(&handle->identity_writer);
 		table_close(handle->identity_writer.table, NoLock);
 	}
-	index_close(handle->state_index, NoLock);
+	index_close(handle->state_index, handle->mode);
 	table_close(handle->state, NoLock);
 }
 
@@ -74,6 +74,7 @@ era_identity_scan_open(IndexScan *scan, const EraHandle *handle, bool dirty)
 	else
 		index_scan_open(scan, table, index);
 	scan->own_table = scan->own_index = true;
+	scan->index_lock = handle->mode;
 }
 
 static void

@@ -26,6 +26,7 @@ struct TableIndexes
 	Oid table;
 	uint64 generation;
 	bool has_others; /* for the executor */
+	bool briefly;	 /* in a writer's copy: each is closed after its entry */
 	size_t count;
 	PlainIndex items[12]; /* last, since a writer copies only those in use */
 
@@ -279,6 +280,11 @@ insert_plain_entries(TableWriter *writer, TupleTableSlot *slot, ItemPointer befo
 		(void) index_insert(plain.index, values, nulls, &slot->tts_tid, writer->table,
 							plain.info.ii_Unique && !kept ? UNIQUE_CHECK_YES : UNIQUE_CHECK_NO, kept && !moved,
 							&plain.info);
+		if (writer->indexes->briefly)
+		{
+			index_close(plain.index, RowExclusiveLock);
+			plain.index = nullptr;
+		}
 	}
 }
 
@@ -301,6 +307,30 @@ insert_other_entries(TableWriter *writer, TupleTableSlot *slot, uint32 flags)
 	return ExecInsertIndexTuples(writer->rri, writer->estate, flags, slot, NIL, nullptr);
 }
 
+void
+open_indexes(TableWriter *writer, bool speculative, bool briefly)
+{
+	open_for(writer, [&] {
+		const TableIndexes *known = indexes_of(writer->table);
+		const Size size = offsetof(TableIndexes, items) + sizeof(PlainIndex) * known->count;
+
+		writer->indexes = (TableIndexes *) memcpy(palloc(size), known, size);
+		writer->indexes->briefly = briefly;
+		for (PlainIndex &plain : writer->indexes->plain())
+		{
+			plain.info.ii_Context = CurrentMemoryContext;
+			if (plain.info.ii_Predicate == NIL && !briefly)
+				plain.index = index_open(plain.oid, RowExclusiveLock);
+		}
+		if (!speculative && !writer->indexes->has_others)
+			return;
+		writer_need_executor(writer);
+		ExecOpenIndices(writer->rri, speculative);
+		if (speculative)
+			writer->arbiters = find_arbiters(writer->rri);
+	});
+}
+
 } // namespace
 
 void
@@ -317,26 +347,14 @@ writer_need_executor(TableWriter *writer)
 void
 index_writer_open(TableWriter *writer, bool speculative)
 {
-	if (writer->indexes != nullptr)
-		return;
-	open_for(writer, [&] {
-		const TableIndexes *known = indexes_of(writer->table);
-		const Size size = offsetof(TableIndexes, items) + sizeof(PlainIndex) * known->count;
+	if (writer->indexes == nullptr)
+		open_indexes(writer, speculative, false);
+}
 
-		writer->indexes = (TableIndexes *) memcpy(palloc(size), known, size);
-		for (PlainIndex &plain : writer->indexes->plain())
-		{
-			plain.info.ii_Context = CurrentMemoryContext;
-			if (plain.info.ii_Predicate == NIL)
-				plain.index = index_open(plain.oid, RowExclusiveLock);
-		}
-		if (!speculative && !writer->indexes->has_others)
-			return;
-		writer_need_executor(writer);
-		ExecOpenIndices(writer->rri, speculative);
-		if (speculative)
-			writer->arbiters = find_arbiters(writer->rri);
-	});
+void
+index_writer_open_briefly(TableWriter *writer)
+{
+	open_indexes(writer, false, true);
 }
 
 void

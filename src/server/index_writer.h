@@ -21,6 +21,9 @@ void writer_need_executor(TableWriter *writer);
 
 /* Open the indexes in which every row has an entry. Does nothing the second time. */
 void index_writer_open(TableWriter *writer, bool speculative = false);
+
+/* For a writer of a single row, which then locks only one index at a time. */
+void index_writer_open_briefly(TableWriter *writer);
 void index_writer_close(TableWriter *writer);
 
 /* After an insertion, or an update of the version at tid. Return the deferred constraints that must be checked again. */

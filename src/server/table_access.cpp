@@ -340,7 +340,8 @@ insert_row(Relation table, int columns, const Datum *values, const bool *nulls)
 {
 	TableWriter writer;
 
-	table_writer_open(&writer, table, columns, false);
+	table_writer_open_to_update(&writer, table, columns);
+	index_writer_open_briefly(&writer);
 	table_writer_insert(&writer, values, nulls);
 	table_writer_close(&writer);
 	CommandCounterIncrement();

@@ -40,7 +40,7 @@ struct MarkEntry
 	Passed passed; /* used only in a queue's entry: see queue_key */
 };
 
-/* 12,288 marks in about 2.5 MB, enough for 1,365 queues */
+/* 12,288 marks in about 3 MB, enough for 1,365 queues */
 using Marks = SharedCache<MarkEntry, 1536, 8>;
 
 constinit Passed passed_here = nothing_passed; /* used without shared memory */
@@ -397,6 +397,26 @@ scan_mark_has_lost_keys(const MarkKey *key)
 	});
 }
 
+bool
+marked_scan_follows_mark(const MarkedScan *scan)
+{
+	return scan->marked && !scan->ticket.bottom && least_own(&scan->key) == core::mark_nothing;
+}
+
+int64
+marked_scan_advance(const MarkedScan *scan, int64 key, int64 to)
+{
+	int64 mark = core::mark_bottom;
+
+	if (scan->marked)
+		find_entry(&scan->key, [&](MarkEntry &found) {
+			mark = found.mark.mark;
+			if (mark <= key)
+				core::mark_advance(found.mark, scan->ticket, to);
+		});
+	return mark <= key || scan->ticket.bottom ? key : Max(key, Min(mark, least_own(&scan->key)));
+}
+
 void
 marked_scan_end(const MarkedScan *scan, int64 left)
 {
@@ -445,10 +465,10 @@ scan_mark_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 cou
 }
 
 void
-scan_mark_note_taken(const MarkKey *key, int64 at, int64 queue_id)
+scan_mark_note_taken(const MarkKey *key, int64 at, int64 queue_id, uint32 count)
 {
 	if (MarkNote *note = note_change(key, queue_id, core::mark_nothing, at))
-		note->back++;
+		note->back += count;
 }
 
 void

@@ -62,6 +62,15 @@ marked_scan_reached(MarkedScan *scan)
 		scan->reached = GetCurrentTimestamp();
 }
 
+/* Can the scan skip whatever lies below the mark? Not if it looks for unreported rows, or for its transaction's own. */
+bool marked_scan_follows_mark(const MarkedScan *scan);
+
+/*
+ * The scan has come to a key. If other scans have moved the mark beyond it, returns where to go on. Otherwise returns the
+ * key, and raises the mark to `to`; the scan must report any row below that which it leaves.
+ */
+int64 marked_scan_advance(const MarkedScan *scan, int64 key, int64 to);
+
 /* Raise the mark: the scan has left no message below the key left. */
 void marked_scan_end(const MarkedScan *scan, int64 left);
 
@@ -96,8 +105,8 @@ void passed_by_note(const PassedBy *passed);
 /* This transaction has put a message at a key. Its commit wakes count waiters of the queue. */
 void scan_mark_note_inserted(const MarkKey *key, int64 at, int64 queue_id, uint32 count);
 
-/* This transaction is removing a message from a key, where a rollback will restore it. */
-void scan_mark_note_taken(const MarkKey *key, int64 at, int64 queue_id);
+/* This transaction is removing messages from a key on, where a rollback will restore them. */
+void scan_mark_note_taken(const MarkKey *key, int64 at, int64 queue_id, uint32 count = 1);
 
 /* Forget all marks when this transaction ends, because SQL has written the table. */
 void scan_mark_note_all(Oid install_id);

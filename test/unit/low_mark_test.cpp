@@ -89,6 +89,24 @@ TEST(LowMark, RisesAboveWhatWasToldBeforeTheTicket)
 	EXPECT_EQ(mark_ticket(mark, second).from, 20);
 }
 
+TEST(LowMark, AReportJustBeforeTheTicketHoldsNothingBack)
+{
+	LowMark mark;
+
+	mark_begin(mark, 1);
+	/* a slow scan, after which windows stay open for long */
+	mark_raise(mark, mark_ticket(mark, 0), mark_nothing, 1'000'000, 0);
+	mark_tell(mark, 10);
+
+	const MarkTicket ticket = mark_ticket(mark, 1000);
+
+	mark_advance(mark, ticket, 20);
+	EXPECT_EQ(mark.mark, 20);
+	mark_tell(mark, 25);
+	mark_advance(mark, ticket, 30);
+	EXPECT_EQ(mark.mark, 25);
+}
+
 TEST(LowMark, OfTwoScansTheOlderIsBoundByMore)
 {
 	LowMark mark = settled(7, second);

@@ -549,6 +549,9 @@ Turn close_gap(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int las
 /* A scan with a snapshot taken after the turn began has left no message of the key below this order. */
 void end_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noexcept;
 
+/* The same while the scan goes on. Returns the key's mark, which other turns may have raised further. */
+Int advance_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noexcept;
+
 /* Give a listed key no turns while it is at its limit, if it still is. */
 void park(Ledger &ledger, Scope &scope, int lane, const Asker &asker, Int key, Now now) noexcept;
 

@@ -1,6 +1,8 @@
 /*
  * pool.cpp: the entries that all ledgers draw from, and each scope's share of them. See entries.h.
  */
+#include <algorithm>
+
 #include "core/ledger/entries.h"
 
 namespace queen::core::ledger
@@ -12,6 +14,10 @@ namespace
 /* A ledger keeps up to this many spares, so that steady work does not touch the pool. */
 constexpr std::uint32_t most_spares = 48;
 
+/* Entries move this many at a time, because all processes write the pool's cache line. */
+constexpr std::uint32_t lot = 24;
+static_assert(margin + lot <= most_spares);
+
 constexpr std::uint64_t one_change = std::uint64_t{1} << 32;
 
 std::uint64_t
@@ -20,30 +26,64 @@ with_number(std::uint64_t top, std::uint32_t number) noexcept
 	return (top & ~(one_change - 1)) + one_change + number;
 }
 
-/* Returns 0 if none is left. */
+/* Give the ledger up to one lot of entries that were returned. Returns how many. */
 std::uint32_t
-pop(Pool &pool) noexcept
+draw_returned(Ledger &ledger) noexcept
 {
+	Pool &pool = *ledger.pool;
 	std::uint64_t top = pool.top.load();
-	std::uint32_t touched;
+	std::uint32_t numbers[lot];
+	std::uint32_t count;
+	std::uint32_t next;
 
-	while (const auto number = static_cast<std::uint32_t>(top))
-		if (pool.top.compare_exchange_weak(top, with_number(top, pool.below[number - 1].load())))
-			return number;
-	for (touched = pool.touched.load(); touched < pool.capacity;)
-		if (pool.touched.compare_exchange_weak(touched, touched + 1))
-			return touched + 1;
-	return 0;
+	/* if the stack changes while it is read, so does its top */
+	do
+		for (count = 0, next = static_cast<std::uint32_t>(top); next != 0 && count < lot;
+			 next = pool.below[next - 1].load(std::memory_order_relaxed))
+			numbers[count++] = next;
+	while (count > 0 && !pool.top.compare_exchange_weak(top, with_number(top, next)));
+	for (std::uint32_t i = 0; i < count; i++)
+		ledger.entries.add_spare(numbers[i]);
+	return count;
+}
+
+/* The same for entries that were never used. */
+std::uint32_t
+draw_untouched(Ledger &ledger) noexcept
+{
+	Pool &pool = *ledger.pool;
+	std::uint32_t touched = pool.touched.load();
+	std::uint32_t count;
+
+	do
+		count = std::min<std::uint32_t>(lot, pool.capacity - touched);
+	while (count > 0 && !pool.touched.compare_exchange_weak(touched, touched + count));
+	for (std::uint32_t i = 1; i <= count; i++)
+		ledger.entries.add_spare(touched + i);
+	return count;
 }
 
 void
-push(Pool &pool, std::uint32_t number) noexcept
+return_lot(Ledger &ledger) noexcept
 {
+	Pool &pool = *ledger.pool;
+	const std::uint32_t last = ledger.entries.remove_spare();
+	std::uint32_t first = last;
+
+	for (std::uint32_t i = 1; i < lot; i++)
+	{
+		const std::uint32_t number = ledger.entries.remove_spare();
+
+		pool.below[number - 1].store(first, std::memory_order_relaxed);
+		first = number;
+	}
+
 	std::uint64_t top = pool.top.load();
 
 	do
-		pool.below[number - 1].store(static_cast<std::uint32_t>(top));
-	while (!pool.top.compare_exchange_weak(top, with_number(top, number)));
+		pool.below[last - 1].store(static_cast<std::uint32_t>(top), std::memory_order_relaxed);
+	while (!pool.top.compare_exchange_weak(top, with_number(top, first)));
+	pool.available += lot;
 }
 
 } // namespace
@@ -53,12 +93,11 @@ has_reserve(Ledger &ledger) noexcept
 {
 	while (ledger.entries.room() < margin)
 	{
-		const std::uint32_t number = pop(*ledger.pool);
+		std::uint32_t drawn = draw_returned(ledger);
 
-		if (number == 0)
+		if (drawn == 0 && (drawn = draw_untouched(ledger)) == 0)
 			return false;
-		ledger.pool->available--;
-		ledger.entries.add_spare(number);
+		ledger.pool->available -= drawn;
 	}
 	return true;
 }
@@ -67,10 +106,7 @@ void
 return_spares(Ledger &ledger) noexcept
 {
 	while (ledger.entries.room() > most_spares)
-	{
-		push(*ledger.pool, ledger.entries.remove_spare());
-		ledger.pool->available++;
-	}
+		return_lot(ledger);
 }
 
 /* Spares that other ledgers keep are paid from the reserve, or idle ledgers would fill a small pool. */

@@ -66,6 +66,20 @@ unpark(Ledger &ledger, Scope &scope, Entry *parked) noexcept
 	entry_move(ledger, scope, parked, entry_id(scope, kind_ready, parked->key.major, parked->key.minor));
 }
 
+/* Returns false if it is not known what has been reported since the turn began. */
+bool
+raise(KeyMark &mark, const Turn &turn, Int left) noexcept
+{
+	if (mark.told_at > turn.tick)
+	{
+		if (mark.since > turn.tick)
+			return false;
+		left = std::min(left, mark.told);
+	}
+	mark.mark = std::max(mark.mark, left);
+	return true;
+}
+
 } // namespace
 
 void
@@ -114,6 +128,17 @@ close_gap(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int last, In
 	return {found, entry != nullptr ? entry->value.mark.mark : mark_bottom, ++ledger.tick, false, no_key, no_key};
 }
 
+Int
+advance_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noexcept
+{
+	Entry *entry = find_key(ledger, scope, lane, turn.key);
+
+	if (entry == nullptr)
+		return mark_bottom;
+	(void) raise(entry->value.mark, turn, left);
+	return entry->value.mark.mark;
+}
+
 void
 end_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noexcept
 {
@@ -125,13 +150,8 @@ end_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noe
 
 	KeyMark &mark = entry->value.mark;
 
-	if (mark.told_at > turn.tick)
-	{
-		if (mark.since > turn.tick)
-			return;
-		left = std::min(left, mark.told);
-	}
-	mark.mark = std::max(mark.mark, left);
+	if (!raise(mark, turn, left))
+		return;
 	mark.told = mark_nothing;
 	mark.since = mark.told_at;
 	if (mark.mark == mark_nothing)
