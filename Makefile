@@ -288,14 +288,14 @@ uninstall-program:
 
 # ---- the library of the tests: the same objects, and entry points that no release contains ----
 
-test_object = build/obj/test_internals.o
-$(test_object): $(here)/test/modules/queen_test/internals.cpp $(pch_inputs) | $(pch).gch
+test_object = build/obj/test_internals.o build/obj/test_lock_counts.o
+$(test_object): build/obj/test_%.o: $(here)/test/modules/queen_test/%.cpp $(pch_inputs) | $(pch).gch
 	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
 
 -include $(test_object:.o=.d)
 
 build/queen_for_tests.so: $(OBJS) $(test_object)
-	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(SHLIB_LINK)
+	$(LINK.shared) -Wl,--wrap=LWLockAcquire -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(SHLIB_LINK)
 
 .PHONY: install-for-tests
 install-for-tests: install build/queen_for_tests.so

@@ -101,7 +101,7 @@ first="082 080 040 042 021 045 014 060 034 035"
 # These are for developers: half of all TAP tests' time.
 long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082 111"
 # These would make "make check" too slow, but depend on the version of PostgreSQL.
-more="009 014 015 016 017 018 031 032 033 034 035 040 042 043 048 060 064 072 080 091 092 093 100 101 110 120 121 122 123 124 130 131 132 133 140 152 154 156 158 160 162 163 164 165 166 168 179 184"
+more="009 014 015 016 017 018 031 032 033 034 035 040 042 043 048 060 064 072 080 091 092 093 100 101 110 120 121 122 123 124 130 131 132 133 140 152 154 156 158 160 162 163 164 165 166 168 179 184 186 187"
 tap_files() { # SUITE
 	local f is n
 	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do

@@ -475,7 +475,7 @@ job_walk_open(JobWalk *walk, JobReader *reader, const JobChoice *choice, Page *p
 	walk->per_job = AllocSetContextCreate(CurrentMemoryContext, "queen job", ALLOCSET_DEFAULT_SIZES);
 	for (int64 &key : walk->read_from)
 		key = PG_INT64_MAX;
-	if (choice->filter.key != nullptr && reader->messages.keyed != nullptr)
+	if (choice->filter.key != nullptr && !tables_are_of_1_0())
 		walk->key_hash = key_hash_of(name_from_cstring(choice->filter.key));
 	walk->has_expired =
 		reader->has_queue && wants(walk, JobState::expired) && !wants(walk, JobState::ready) && has_expired(reader);

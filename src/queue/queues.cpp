@@ -40,8 +40,7 @@ open_queue_index(const QueueTable *queues, QueueIndex by)
 void
 queue_scan_open(IndexScan *scan, const QueueTable *queues, QueueIndex by, Snapshot snapshot)
 {
-	index_scan_open(scan, queues->table, open_queue_index(queues, by), snapshot);
-	scan->own_index = true;
+	index_scan_open_own(scan, queues->table, open_queue_index(queues, by), queues->mode, snapshot);
 }
 
 void
@@ -71,7 +70,7 @@ find_by(QueueTable *queues, QueueIndex by, IndexKeys keys, QueueRow *row)
 	const bool found =
 		find_row(queues->table, index, keys, [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
 
-	index_close(index, NoLock);
+	index_close(index, queues->mode);
 	return found;
 }
 
@@ -149,6 +148,7 @@ queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId 
 
 	index_scan_open_dirty(&scan, queues->table, open_queue_index(queues, QueueIndex::by_id));
 	scan.own_index = true;
+	scan.index_lock = queues->mode;
 	index_scan_start(&scan, {queue_id});
 	/* backwards, because the newest version tends to be the last */
 	while (state != LogState::alive && index_scan_next(&scan, BackwardScanDirection))
@@ -244,7 +244,7 @@ queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_cr
 		Relation by_name = open_queue_index(queues, QueueIndex::by_name);
 		const Creation creation = look_for_creation(queues->table, by_name, tenant, name, true, "queue");
 
-		index_close(by_name, NoLock);
+		index_close(by_name, queues->mode);
 		if (creation == Creation::absent)
 		{
 			quota_check_queues(tenant, name);
@@ -262,7 +262,7 @@ lock_if_exists(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow 
 	const bool found = find_and_lock_row(queues->table, by_name, {tenant, name}, mode,
 										 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
 
-	index_close(by_name, NoLock);
+	index_close(by_name, queues->mode);
 	return found;
 }
 

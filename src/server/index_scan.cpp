@@ -37,6 +37,7 @@ index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot snapsh
 	scan->own_snapshot = snapshot == nullptr ? register_latest_snapshot() : nullptr;
 	scan->snapshot = snapshot == nullptr ? scan->own_snapshot : snapshot;
 	scan->own_table = scan->own_index = false;
+	scan->index_lock = NoLock;
 	scan->merged = nullptr;
 	scan->nkeys = 0;
 	scan->slot = table_slot_create(table, nullptr);
@@ -51,14 +52,23 @@ index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> 
 {
 	Relation rel = open_table(table, mode);
 
-	index_scan_open(scan, rel, open_index(rel, key, mode, unique), snapshot);
-	scan->own_table = scan->own_index = true;
+	index_scan_open_own(scan, rel, open_index(rel, key, mode, unique), mode, snapshot);
+	scan->own_table = true;
 }
 
 void
-index_scan_open_merged(IndexScan *scan, Relation table, std::span<const Relation> indexes, Snapshot snapshot)
+index_scan_open_own(IndexScan *scan, Relation table, Relation index, LOCKMODE mode, Snapshot snapshot)
 {
-	index_scan_open(scan, table, indexes[0], snapshot);
+	index_scan_open(scan, table, index, snapshot);
+	scan->own_index = true;
+	scan->index_lock = mode;
+}
+
+void
+index_scan_open_merged(IndexScan *scan, Relation table, std::span<const Relation> indexes, LOCKMODE mode,
+					   Snapshot snapshot)
+{
+	index_scan_open_own(scan, table, indexes[0], mode, snapshot);
 	scan->own_index = indexes.size() == 1;
 	if (scan->own_index)
 		return;
@@ -307,7 +317,7 @@ index_scan_close(IndexScan *scan)
 		{
 			if (part.desc != nullptr)
 				index_endscan(part.desc);
-			index_close(part.index, NoLock);
+			index_close(part.index, scan->index_lock);
 		}
 		pfree(scan->merged);
 	}
@@ -318,7 +328,7 @@ index_scan_close(IndexScan *scan)
 	if (scan->own_snapshot != nullptr)
 		UnregisterSnapshot(scan->own_snapshot);
 	if (scan->own_index)
-		index_close(scan->index, NoLock);
+		index_close(scan->index, scan->index_lock);
 	if (scan->own_table)
 		table_close(scan->table, NoLock);
 }

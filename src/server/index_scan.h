@@ -36,6 +36,7 @@ struct IndexScan
 	Snapshot own_snapshot; /* to unregister when the scan is closed, or null */
 	bool own_table;		   /* to close with the scan */
 	bool own_index;
+	LOCKMODE index_lock;		/* which is released then */
 	struct MergedScans *merged; /* null for a single index */
 	SnapshotData dirty; /* in a dirty scan, the transactions inserting (xmin) or changing (xmax) the current row */
 };
@@ -85,12 +86,16 @@ void index_scan_open(IndexScan *scan, Relation table, Relation index, Snapshot s
 void index_scan_open(IndexScan *scan, Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode,
 					 Snapshot snapshot = nullptr, bool unique = true);
 
+/* The same for an index that was opened in this mode. The scan closes and unlocks it. */
+void index_scan_open_own(IndexScan *scan, Relation table, Relation index, LOCKMODE mode, Snapshot snapshot);
+
 /*
  * Open a scan of up to three indexes on the same integer columns, as if they were one. No row may be in two of them. The
- * scan closes them, and its direction may change only when it starts over. It keeps a page of each pinned, for which
+ * scan closes and unlocks them, and its direction may change only when it starts over. It keeps a page of each pinned, for which
  * VACUUM would wait, so do not wait long while it is open.
  */
-void index_scan_open_merged(IndexScan *scan, Relation table, std::span<const Relation> indexes, Snapshot snapshot);
+void index_scan_open_merged(IndexScan *scan, Relation table, std::span<const Relation> indexes, LOCKMODE mode,
+							Snapshot snapshot);
 
 /* Open a scan that also sees what running transactions have written. */
 void index_scan_open_dirty(IndexScan *scan, Relation table, Relation index);

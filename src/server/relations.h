@@ -140,7 +140,9 @@ bool install_was_dropped(Oid install_id);
 
 /*
  * Open the btree whose key is exactly these columns, ascending, in the columns' collations, without a predicate; unique
- * unless said otherwise. XX000 when there is none. Close with index_close(rel, NoLock).
+ * unless said otherwise. XX000 when there is none.
+ *
+ * Close it with index_close(rel, mode), which frees a fast-path slot. The table's lock keeps it from being dropped.
  */
 Relation open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique = true);
 

@@ -74,7 +74,7 @@ lock_or_insert(Relation table, const Datum *values, Earlier *earlier)
 			wait_for_row_owner(&scan);
 		index_scan_close(&scan);
 	}
-	index_close(index, NoLock);
+	index_close(index, RowExclusiveLock);
 	return found;
 }
 

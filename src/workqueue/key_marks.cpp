@@ -58,22 +58,39 @@ id_of(const MarkKey *of, int64 key)
 	return {of->log_id, key, of->install_id, of->priority};
 }
 
+/* Report one of the orders of the notes from first on. Those of a queue that follow each other share a lock. */
 void
-report(const KeyNote *note, int64 order)
+report(uint32 first, int64 KeyNote::*order)
 {
-	const ledger::ScopeId id = scope_id(note->id.install_id, note->queue_id);
+	constexpr uint32 most_per_lock = 128;
 
-	/* the cleaner notes no queue, and its messages are never delivered */
-	if (order == core::mark_nothing || note->queue_id == 0)
-		return;
-	with_ledger(ledger_of(id), [&](ledger::Ledger &data) {
-		ledger::Scope *scope = ledger::scope_add(data, id, ledger_now());
+	while (first < notes.count)
+	{
+		const KeyNote &head = notes.items[first];
+		const ledger::ScopeId id = scope_id(head.id.install_id, head.queue_id);
+		uint32 end = first + 1;
 
-		if (scope != nullptr && scope->log_id < note->id.log_id)
-			ledger::use_log(data, *scope, note->id.log_id);
-		if (scope != nullptr && scope->log_id == note->id.log_id)
-			ledger::tell(data, *scope, note->id.priority - priority_low, note->id.key, order);
-	});
+		/* the cleaner notes no queue, and its messages are never delivered */
+		if (head.*order == core::mark_nothing || head.queue_id == 0)
+		{
+			first++;
+			continue;
+		}
+		while (end < Min(notes.count, first + most_per_lock) && notes.items[end].queue_id == head.queue_id &&
+			   notes.items[end].id.log_id == head.id.log_id && notes.items[end].id.install_id == head.id.install_id)
+			end++;
+		with_ledger(ledger_of(id), [&](ledger::Ledger &data) {
+			ledger::Scope *scope = ledger::scope_add(data, id, ledger_now());
+
+			if (scope == nullptr || scope->log_id > head.id.log_id)
+				return;
+			ledger::use_log(data, *scope, head.id.log_id);
+			for (const KeyNote &note : std::span(notes.items + first, end - first))
+				if (note.*order != core::mark_nothing)
+					ledger::tell(data, *scope, note.id.priority - priority_low, note.id.key, note.*order);
+		});
+		first = end;
+	}
 }
 
 /* Returns false if there is no room. */
@@ -148,8 +165,7 @@ key_marks_forget(const MarkKey *key, int64 queue_id)
 void
 key_marks_ended(bool committed)
 {
-	for (uint32 i = 0; i < notes.count; i++)
-		report(&notes.items[i], committed ? notes.items[i].inserted : notes.items[i].taken);
+	report(0, committed ? &KeyNote::inserted : &KeyNote::taken);
 	kept_array_clear(&notes);
 	kept_array_clear(&own_nodes);
 	forget_own();
@@ -164,9 +180,13 @@ key_marks_sub_committed(SubTransactionId self, SubTransactionId parent)
 void
 key_marks_sub_aborted(SubTransactionId self)
 {
+	uint32 first = notes.count;
+
+	while (first > 0 && notes.items[first - 1].sub == self)
+		first--;
+	report(first, &KeyNote::taken);
 	while (const KeyNote *note = kept_array_take(&notes, self))
 	{
-		report(note, note->taken);
 		/* the message may be our own; without room, the marks are built again */
 		if (note->taken != core::mark_nothing && own_nodes.room > 0 && !lower_own(note->id, note->taken))
 			forget_own();

@@ -90,7 +90,7 @@ void
 note_lease_ended(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 {
 	if (row->in_flight)
-		admission_release(scope_id(messages->install_id, queue_id), row->order, row->key_hash);
+		admission_release_soon(scope_id(messages->install_id, queue_id), row->order, row->key_hash);
 }
 
 TableWriter *
@@ -106,6 +106,30 @@ writer_of(MessageTable *messages)
 		MemoryContextSwitchTo(caller);
 	}
 	return &messages->writer;
+}
+
+LOCKMODE
+mode_of(const MessageTable *messages)
+{
+	return messages->writing ? RowExclusiveLock : AccessShareLock;
+}
+
+/* Keys take turns, each with a scan, so this index stays open with the table. */
+Relation
+keyed_index(const MessageTable *messages)
+{
+	if (messages->keyed != nullptr)
+		return messages->keyed;
+
+	ResourceOwner current = CurrentResourceOwner;
+
+	CurrentResourceOwner = messages->owner;
+	messages->keyed = open_partial_index(
+		messages->table,
+		{message_col_log_id + 1, message_col_priority + 1, message_col_key_hash + 1, message_col_order + 1},
+		{message_col_state + 1, "READY", {{message_col_key_hash + 1, IS_NOT_NULL}}}, mode_of(messages));
+	CurrentResourceOwner = current;
+	return messages->keyed;
 }
 
 /* Copy the row's fields to its columns. */
@@ -132,12 +156,13 @@ key_messages(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority)
 } // namespace
 
 void
-message_table_open_by_id(MessageTable *messages, LOCKMODE mode)
+message_table_open(MessageTable *messages, LOCKMODE mode)
 {
 	messages->install_id = own_install_id();
 	messages->table = open_table(Table::messages, mode);
 	messages->by_id = open_index(messages->table, {message_col_id + 1}, mode);
-	messages->ready = messages->keyed = nullptr;
+	messages->keyed = nullptr;
+	messages->owner = CurrentResourceOwner;
 	messages->writing = mode >= RowExclusiveLock;
 	messages->has_writer = false;
 	messages->batch = {};
@@ -146,22 +171,9 @@ message_table_open_by_id(MessageTable *messages, LOCKMODE mode)
 }
 
 void
-message_table_open(MessageTable *messages, LOCKMODE mode)
-{
-	message_table_open_by_id(messages, mode);
-	messages->ready =
-		open_partial_index(messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_order + 1},
-						   {message_col_state + 1, "READY"}, mode);
-	if (!tables_are_of_1_0())
-		messages->keyed = open_partial_index(
-			messages->table,
-			{message_col_log_id + 1, message_col_priority + 1, message_col_key_hash + 1, message_col_order + 1},
-			{message_col_state + 1, "READY", {{message_col_key_hash + 1, IS_NOT_NULL}}}, mode);
-}
-
-void
 message_table_close(MessageTable *messages)
 {
+	admission_release_now();
 	if (messages->has_writer)
 	{
 		table_writer_flush(&messages->writer, &messages->batch);
@@ -177,9 +189,9 @@ message_table_close(MessageTable *messages)
 		CommandCounterIncrement();
 		rollup_settle();
 	}
-	for (Relation index : {messages->keyed, messages->ready, messages->by_id})
+	for (Relation index : {messages->keyed, messages->by_id})
 		if (index != nullptr)
-			index_close(index, NoLock);
+			index_close(index, mode_of(messages));
 	table_close(messages->table, NoLock);
 }
 
@@ -440,16 +452,20 @@ message_delete_unless_locked(MessageTable *messages, const MessageRow *row, Snap
 void
 message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex index, Snapshot snapshot)
 {
-	Relation by = messages->by_id;
+	const LOCKMODE mode = mode_of(messages);
 
+	Assert(index != MarkedIndex::expiry);
 	if (index == MarkedIndex::in_flight)
 		return in_flight_scan_open(scan, messages->table, in_flight_all, snapshot);
-	if (index == MarkedIndex::ready)
-		by = messages->ready;
-	else if (index == MarkedIndex::keyed)
-		by = messages->keyed;
-	Assert(by != nullptr && index != MarkedIndex::expiry);
-	index_scan_open(scan, messages->table, by, snapshot);
+	if (index != MarkedIndex::ready)
+		return index_scan_open(scan, messages->table,
+							   index == MarkedIndex::keyed ? keyed_index(messages) : messages->by_id, snapshot);
+
+	Relation ready =
+		open_partial_index(messages->table, {message_col_log_id + 1, message_col_priority + 1, message_col_order + 1},
+						   {message_col_state + 1, "READY"}, mode);
+
+	index_scan_open_own(scan, messages->table, ready, mode, snapshot);
 }
 
 void
@@ -459,8 +475,7 @@ message_key_scan_open(IndexScan *scan, Relation table, Snapshot snapshot)
 		table, {message_col_log_id + 1, message_col_key_hash + 1, message_col_visible_at + 1},
 		{message_col_state + 1, "IN_FLIGHT", {{message_col_key_hash + 1, IS_NOT_NULL}}}, AccessShareLock);
 
-	index_scan_open(scan, table, index, snapshot);
-	scan->own_index = true;
+	index_scan_open_own(scan, table, index, AccessShareLock, snapshot);
 }
 
 void

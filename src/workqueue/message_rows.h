@@ -55,8 +55,8 @@ struct MessageTable
 	Oid install_id; /* own_install_id() when the table was opened */
 	Relation table;
 	Relation by_id;
-	Relation ready;
-	Relation keyed; /* null in version 1.0 */
+	mutable Relation keyed; /* opened by its first scan … */
+	ResourceOwner owner;	/* … for this owner */
 	bool writing;
 	bool has_writer; /* opened by the first insert or update, because that is costly */
 	TableWriter writer;
@@ -99,9 +99,6 @@ void message_set_expiry(MessageRow *row, Expiry expiry);
 /* Use RowExclusiveLock to write. Closing makes the writes visible to this transaction. */
 void message_table_open(MessageTable *messages, LOCKMODE mode);
 void message_table_close(MessageTable *messages);
-
-/* A cheaper way to open it, for a caller that finds messages only by their ids. */
-void message_table_open_by_id(MessageTable *messages, LOCKMODE mode);
 
 /* Make the messages that were inserted or moved so far visible to this transaction. */
 void message_table_flush(MessageTable *messages);

@@ -104,7 +104,7 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 	node_note_work(tenant, queue);
 	target->shard = lock_queue(tenant, queue, may_create, &target->queue);
 	target->now = GetCurrentTimestamp();
-	message_table_open_by_id(&target->messages, RowExclusiveLock);
+	message_table_open(&target->messages, RowExclusiveLock);
 }
 
 bool

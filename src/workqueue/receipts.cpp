@@ -112,7 +112,7 @@ find_queue(ReceiptReader *reader)
 void
 receipt_reader_open(ReceiptReader *reader)
 {
-	message_table_open_by_id(&reader->messages, RowExclusiveLock);
+	message_table_open(&reader->messages, RowExclusiveLock);
 	reader->snapshot = register_latest_snapshot();
 	reader->blocks = 0;
 	reader->has_queue = false;

@@ -17,6 +17,7 @@
 #include "workqueue/history.h"
 #include "workqueue/key_rotation.h"
 #include "workqueue/receipts.h"
+#include "workqueue/scan_front.h"
 
 namespace queen
 {
@@ -328,14 +329,14 @@ horizon_of(const Take *take, const MarkedScan *marked)
 }
 
 void
-scan_start(IndexScan *rows, const MarkedScan *marked, TimestampTz horizon)
+scan_start(IndexScan *rows, const MarkedScan *marked, int64 from, TimestampTz horizon)
 {
 	const MarkKey *of = &marked->key;
 
 	index_scan_set_keys(rows, {of->log_id, of->priority});
 	if (of->index == MarkedIndex::keyed)
 		index_scan_add_key(rows, of->key_hash);
-	index_scan_add_key(rows, {key_from, marked->from});
+	index_scan_add_key(rows, {key_from, from});
 	if (of->index == MarkedIndex::ready)
 		index_scan_add_key(rows, {key_below, keyed_orders});
 	else if (horizon != DT_NOEND)
@@ -345,7 +346,8 @@ scan_start(IndexScan *rows, const MarkedScan *marked, TimestampTz horizon)
 
 /* Take messages with keys from marked->from to last, until the call has most. Returns the first key that is left. */
 int64
-scan(Take *take, MarkedScan *marked, int64 last, int64 most = most_deliveries, Snapshot taken = nullptr)
+scan(Take *take, MarkedScan *marked, int64 last, int64 most = most_deliveries, Snapshot taken = nullptr,
+	 const KeyRotation *of_turn = nullptr)
 {
 	Snapshot snapshot = taken != nullptr ? RegisterSnapshot(taken) : register_latest_snapshot();
 	const bool in_flight = marked->key.index == MarkedIndex::in_flight;
@@ -356,9 +358,11 @@ scan(Take *take, MarkedScan *marked, int64 last, int64 most = most_deliveries, S
 	int excess = 0; /* retries that were lined up */
 	int passed = 0; /* those without a key, which cannot be */
 	IndexScan rows;
+	ScanFront front = {marked, &rows, take->queue->queue_id, take->fcinfo != nullptr && !take->admission.limited,
+					   of_turn};
 
 	message_scan_open(&rows, &take->messages, marked->key.index, snapshot);
-	scan_start(&rows, marked, horizon);
+	scan_start(&rows, marked, marked->from, horizon);
 	while (index_scan_next(&rows))
 	{
 		const int64 key = slot_int8(rows.slot, in_flight ? message_col_visible_at : message_col_order);
@@ -380,6 +384,12 @@ scan(Take *take, MarkedScan *marked, int64 last, int64 most = most_deliveries, S
 			left = Min(left, key);
 			take->taken.until = Min(take->taken.until, key);
 			break;
+		}
+		if (const int64 next = scan_front_visit(&front, key, left, Min(most, take->most) - take->taken.count);
+			next > key)
+		{
+			scan_start(&rows, marked, next, horizon);
+			continue;
 		}
 		caller = MemoryContextSwitchTo(take->per_row);
 		outcome = take_row(take, rows.slot, snapshot);
@@ -407,6 +417,7 @@ scan(Take *take, MarkedScan *marked, int64 last, int64 most = most_deliveries, S
 	}
 	index_scan_close(&rows);
 	marked_scan_end(marked, left);
+	scan_front_end(&front, left);
 	UnregisterSnapshot(snapshot);
 	return left;
 }
@@ -492,7 +503,7 @@ take_in_turns(Take *take, KeyRotation *rotation, Snapshot of_retries)
 			CommandCounterIncrement();
 		take_retries(take, rotation, of_retries, most, refused);
 		if (turn.key != ledger::no_key && turn.from != core::mark_nothing && !refused && may_go_on())
-			left = scan(take, &of_key, core::mark_nothing, most);
+			left = scan(take, &of_key, core::mark_nothing, most, nullptr, rotation);
 		else if (turn.key == ledger::no_key && keyless && may_go_on())
 		{
 			take_keyless(take, rotation->any.key.priority, most);
@@ -635,8 +646,9 @@ take_in_order(Take *take)
 		take->taken.until = Min(take->taken.until, retry_at);
 	}
 	MemoryContextDelete(take->per_row);
-	admission_close(&take->admission);
+	/* in this order, the indexes of the two tables are not locked at the same time */
 	message_table_close(&take->messages);
+	admission_close(&take->admission);
 }
 
 } // namespace

@@ -52,7 +52,7 @@ with_groups(By by, LOCKMODE mode, Use use)
 									: open_index(table, {col_group_id + 1}, mode);
 	const auto result = use(table, index);
 
-	index_close(index, NoLock);
+	index_close(index, mode);
 	table_close(table, NoLock);
 	return result;
 }

@@ -26,6 +26,7 @@ enum PartitionColumn : int
 void
 partition_table_open(PartitionTable *partitions, LOCKMODE mode)
 {
+	partitions->mode = mode;
 	partitions->table = open_table(Table::log_partitions, mode);
 	partitions->by_name = open_index(partitions->table, {col_log_id + 1, col_name + 1}, mode);
 	partitions->by_log = open_index(partitions->table, {col_log_id + 1, col_partition_id + 1}, mode, false);
@@ -35,9 +36,9 @@ partition_table_open(PartitionTable *partitions, LOCKMODE mode)
 void
 partition_table_close(PartitionTable *partitions)
 {
-	index_close(partitions->by_id, NoLock);
-	index_close(partitions->by_log, NoLock);
-	index_close(partitions->by_name, NoLock);
+	index_close(partitions->by_id, partitions->mode);
+	index_close(partitions->by_log, partitions->mode);
+	index_close(partitions->by_name, partitions->mode);
 	table_close(partitions->table, NoLock);
 }
 

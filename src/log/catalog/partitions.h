@@ -18,6 +18,7 @@ struct PartitionTable
 	Relation by_name; /* (log_id, name) */
 	Relation by_log;  /* (log_id, partition_id) */
 	Relation by_id;
+	LOCKMODE mode;
 };
 
 struct PartitionRow

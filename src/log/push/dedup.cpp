@@ -141,7 +141,7 @@ void
 dedup_close(DedupTable *dedup)
 {
 	table_writer_close(&dedup->writer);
-	index_close(dedup->index, NoLock);
+	index_close(dedup->index, RowExclusiveLock);
 	table_close(dedup->table, NoLock);
 }
 

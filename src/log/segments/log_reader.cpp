@@ -22,7 +22,7 @@ segment_table_open(SegmentTable *segments)
 void
 segment_table_close(SegmentTable *segments)
 {
-	index_close(segments->index, NoLock);
+	index_close(segments->index, AccessShareLock);
 	table_close(segments->table, NoLock);
 }
 

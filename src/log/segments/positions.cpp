@@ -100,7 +100,7 @@ log_positions_open(LogPositions *positions, SegmentTable *segments, const EraHan
 void
 log_positions_close(LogPositions *positions)
 {
-	index_close(positions->starts_index, NoLock);
+	index_close(positions->starts_index, AccessShareLock);
 	table_close(positions->starts, NoLock);
 }
 

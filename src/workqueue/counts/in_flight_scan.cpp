@@ -35,7 +35,7 @@ in_flight_scan_open(IndexScan *scan, Relation messages, uint32 kinds, Snapshot s
 		for (size_t i = 0; i < lengthof(predicates); i++)
 			if ((kinds & 1 << i) != 0)
 				indexes[count++] = open(predicates[i]);
-	index_scan_open_merged(scan, messages, {indexes, count}, snapshot);
+	index_scan_open_merged(scan, messages, {indexes, count}, mode, snapshot);
 }
 
 } // namespace queen

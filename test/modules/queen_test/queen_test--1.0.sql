@@ -55,3 +55,15 @@ COMMENT ON FUNCTION queen_test_option_rows() IS
 CREATE FUNCTION queen_test_use_xids(count integer) RETURNS void LANGUAGE C VOLATILE STRICT AS 'MODULE_PATHNAME';
 COMMENT ON FUNCTION queen_test_use_xids(integer) IS
 'Use up so many transaction ids, much faster than transactions would.';
+
+CREATE FUNCTION queen_test_count_locks() RETURNS void LANGUAGE C VOLATILE AS '$libdir/queen', 'queen_count_locks';
+COMMENT ON FUNCTION queen_test_count_locks() IS
+'Start counting this session''s locks from zero, for the next two functions.';
+
+CREATE FUNCTION queen_test_fast_path(OUT held bigint, OUT peak bigint) LANGUAGE C VOLATILE AS '$libdir/queen', 'queen_fast_path';
+COMMENT ON FUNCTION queen_test_fast_path() IS
+'The fast-path slots for relation locks that are in use, and the most that were at one time. From PostgreSQL 18 on, peak is the sum of the peaks of the groups of slots.';
+
+CREATE FUNCTION queen_test_lwlocks(OUT tranche text, OUT address bigint, OUT exclusive boolean, OUT times bigint) RETURNS SETOF record LANGUAGE C VOLATILE AS '$libdir/queen', 'queen_lwlocks';
+COMMENT ON FUNCTION queen_test_lwlocks() IS
+'Stop counting, and list the LWLocks that queen''s own code has taken.';
