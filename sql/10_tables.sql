@@ -291,7 +291,7 @@ CREATE TABLE queen.messages (
 	key_hash        bigint,                 -- of the header queen_key
 	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
 	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
-	message_text    json,                   -- in place of message, as queen.enqueue_array got it
+	message_text    json,                   -- in place of message, from queen.enqueue_array
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
 	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload, message_text) = 1 AND jsonb_typeof(headers) = 'object'),
@@ -304,14 +304,16 @@ CREATE TABLE queen.messages (
 			ELSE false
 		END)
 );
--- what can be taken, each state in its own order: a lease touches no entry of what was never delivered, and the reverse
-CREATE INDEX messages_ready_idx ON queen.messages (log_id, priority, enqueue_order) WHERE state = 'READY';
+-- what can be taken, each state in its own order: a lease touches no entry of what was never delivered, and the reverse.
+-- No two jobs have the same order, so a search for duplicates before each page split would be wasted.
+CREATE INDEX messages_ready_idx ON queen.messages (log_id, priority, enqueue_order) WITH (deduplicate_items = off) WHERE state = 'READY';
 -- each IN_FLIGHT row is in one of these three, so that a list of running jobs passes no retries, and the reverse
 CREATE INDEX messages_leased_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NOT NULL;
 CREATE INDEX messages_retrying_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NULL AND delivered_at IS NOT NULL;
 CREATE INDEX messages_postponed_idx ON queen.messages (log_id, priority, visible_at) WHERE delivered_at IS NULL AND visible_at IS NOT NULL;
 -- new messages by key. The enqueue_order of these messages has 2^62 added, which sets them apart in messages_ready_idx
-CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WHERE state = 'READY' AND key_hash IS NOT NULL;
+CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, enqueue_order) WITH (deduplicate_items = off)
+	WHERE state = 'READY' AND key_hash IS NOT NULL;
 -- the leases of a key, for limits that shared memory has no room to count
 CREATE INDEX messages_key_in_flight_idx ON queen.messages (log_id, key_hash, visible_at) WHERE state = 'IN_FLIGHT' AND key_hash IS NOT NULL;
 -- the primary key finds the others when they expire

@@ -55,7 +55,7 @@ CREATE FUNCTION queen.enqueue_array(queue text, messages text[] DEFAULT NULL, ke
 	delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, on_duplicate text DEFAULT 'drop', max_attempts integer DEFAULT NULL)
 RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue_array';
 COMMENT ON FUNCTION queen.enqueue_array(text, text[], text[], text[], text[], bytea[], text, text, interval, interval, timestamptz, text, integer) IS
-'Adds a job to a work queue for each element of the arrays, in order, and returns their ids in that order. This is the fastest way in, because JSON is checked but not converted to jsonb. A dropped duplicate has the id of the earlier job.
+'Adds a job to a work queue for each element of the arrays, in order, and returns their ids in that order. This is the fastest way in, because JSON is checked but not converted to jsonb; only the white space between its tokens is dropped. A dropped duplicate has the id of the earlier job.
 
 Arguments:
   queue: the work queue, which the first call creates

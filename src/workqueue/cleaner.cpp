@@ -6,6 +6,7 @@
 #include "workqueue/cleaner.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
@@ -172,7 +173,6 @@ begin_pass(Oid install_id)
 	marked_scan_begin(&pass.marked, &key);
 	marked_scan_begin(&pass.id_marked, &id_key);
 	pass.from = pass.marked.from;
-	/* never from the bottom, where millions of jobs with a longer life may lie */
 	pass.from_id = first_id_due_at(pass.id_marked.marked ? scan_mark(&id_key) : core::mark_bottom);
 	pass.left = core::mark_nothing;
 	pass.next = DT_NOEND;
@@ -248,16 +248,52 @@ expire_by_index(ExpiryStep *step)
 	return !more;
 }
 
+/*
+ * Rows that nobody has reported, such as those of a restore with disabled triggers, may lie below the mark. But so may
+ * millions of jobs with a longer life. In place of a scan from the bottom, read the next few.
+ */
+void
+audit_below_mark(IndexScan *scan, Oid install_id)
+{
+	static constinit core::Uuid audited = {};
+	const core::Uuid from = std::exchange(audited, {});
+	const MarkKey key = id_expiry_mark(install_id);
+
+	index_scan_start(scan, {{key_from, &from}, {key_below, &pass.from_id}});
+	for (int looks = 0; index_scan_next(scan); looks++)
+	{
+		MessageRow row;
+
+		message_row_read(scan->slot, &row);
+		if (message_expires_by_id(&row))
+		{
+			pass.from_id = uuid_from_datum(row.values[message_col_id]);
+			scan_mark_lower(&key, id_due_time(pass.from_id));
+			break;
+		}
+		if (looks == most_looks)
+		{
+			audited = uuid_from_datum(row.values[message_col_id]);
+			break;
+		}
+	}
+}
+
 bool
 expire_by_id(ExpiryStep *step)
 {
-	const core::Uuid from = pass.from_id;
 	IndexScan scan;
 	bool more = false;
 
 	if (known_column_count(Table::messages) <= message_col_expires_by_id)
 		return true;
 	message_scan_open(&scan, &step->messages, MarkedIndex::none, step->snapshot);
+	if (pass.id_marked.ticket.bottom && pass.id_marked.reached == 0)
+		audit_below_mark(&scan, step->messages.install_id);
+	marked_scan_reached(&pass.id_marked);
+
+	const core::Uuid from = pass.from_id;
+
 	/* look ahead to the next pass, and no further, since the ids of the last hours are mostly those of finished jobs */
 	expiry_id_scan_start(&scan, &from, pass.now + Min(setting_maintain_interval * USECS_PER_SEC, USECS_PER_HOUR));
 	while (index_scan_next(&scan))

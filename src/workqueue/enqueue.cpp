@@ -19,6 +19,7 @@
 #include "timer_store/delayed.h"
 #include "workqueue/dedup.h"
 #include "workqueue/keys.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -498,7 +499,7 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 
 		const Content content = content_element(&contents, (int) element->at, job.message.headers);
 
-		job.message.content = content.value;
+		job.message.content = content.text ? json_text_compact(content.bytes) : content.value;
 		job.message.raw = content.raw;
 		job.message.is_text = content.text;
 		return job;

@@ -59,6 +59,24 @@ has_index_on_message(Relation table)
 	return found;
 }
 
+/* The position after the string whose opening quote is at start. */
+const uint8 *
+skip_string(const uint8 *start, const uint8 *end)
+{
+	for (const uint8 *quote = start;;)
+	{
+		quote = (const uint8 *) memchr(quote + 1, '"', (Size) (end - quote - 1));
+		Assert(quote != nullptr);
+
+		const uint8 *escapes = quote;
+
+		while (escapes[-1] == '\\')
+			escapes--;
+		if ((quote - escapes) % 2 == 0)
+			return quote + 1;
+	}
+}
+
 } // namespace
 
 Datum
@@ -108,6 +126,29 @@ message_table_takes_text(Relation table)
 {
 	return known_column_count(Table::messages) > message_col_message_text && !table_is_altered(table) &&
 		   !has_index_on_message(table);
+}
+
+/* In a server's encoding, no byte of a longer character is ASCII. */
+Datum
+json_text_compact(core::ByteView json)
+{
+	text *result = (text *) palloc(VARHDRSZ + json.size());
+	const uint8 *const end = json.data() + json.size();
+	char *to = VARDATA(result);
+
+	for (const uint8 *from = json.data(); from < end; from++)
+	{
+		const uint8 *run = from;
+
+		while (from<end && * from> ' ')
+			from = *from == '"' ? skip_string(from, end) : from + 1;
+		memcpy(to, run, (Size) (from - run));
+		to += from - run;
+		if (from == end)
+			break;
+	}
+	SET_VARSIZE(result, to - (char *) result);
+	return PointerGetDatum(result);
 }
 
 void

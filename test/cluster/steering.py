@@ -40,6 +40,10 @@ def ways_in(p: Session) -> None:
         p.rows("SELECT enqueue_many('many', %s) FROM generate_series(1, 20)", f'[{{"message": 1, {field}}}]')
         check(f"and routes a job with {field}",
               {int(job[2][-2:]) for job in q.take()} == {q.home()}, "null" not in field)
+    for argument in ("keys => '{a}'", "key => NULL"):
+        p.rows(f"SELECT enqueue_array('many', '{{1}}', {argument}) FROM generate_series(1, 20)")
+        check(f"enqueue_array routes a call with {argument}",
+              {int(job[2][-2:]) for job in q.take()} == {q.home()}, "NULL" not in argument)
     p.rows("SELECT enqueue_many('many', '[{\"message\": 1, \"delay\": 9999}]') FROM generate_series(1, 9)")
     p.rows("SELECT enqueue_bytes('many', 'x', delay => '1 day') FROM generate_series(1, 9)")
     check("delayed jobs and bytes", p.rows("SELECT * FROM count_jobs('many', 'scheduled')"), [("scheduled", 18)])

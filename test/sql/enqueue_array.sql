@@ -12,13 +12,20 @@ CREATE FUNCTION drain(queue text) RETURNS SETOF text LANGUAGE sql AS $$
 	SELECT concat_ws(' ', message, payload, priority, headers) FROM queen.dequeue(queue, 100, '1 h') WHERE queen.acknowledge(message_id, receipt)
 $$;
 
--- The text is stored and delivered as it is, and is jsonb for the older functions. Ids are in the order of the arrays.
+-- The text is stored and delivered without white space, and is jsonb for the older functions. Ids are in the order of the arrays.
 SELECT queen.enqueue_array('array jobs', ARRAY['{"b":1,  "a":1e2}', NULL, 'null'], payloads => ARRAY[NULL, '\x00ff', NULL]::bytea[]) AS ids \gset
 SELECT array_agg(message_id ORDER BY enqueue_order) = :'ids' FROM jobs WHERE queue = 'array jobs';
 SELECT message, message_text, payload FROM jobs WHERE queue = 'array jobs' ORDER BY enqueue_order;
 SELECT message, payload FROM queen.dequeue_many('array jobs') WHERE queen.requeue(message_id, receipt);
 SELECT drain('array jobs');
 SELECT queen.enqueue_array('array jobs', '{}'), queen.enqueue_array('array jobs', payloads => '{}');
+
+-- Strings keep their spaces, whatever is escaped in them.
+CREATE TABLE texts AS SELECT format(E' {\t%s : [ %s ,\r\n 1 ] } ', to_json(a || b || c), to_json(c || a)) AS json
+FROM unnest(ARRAY['', ' ', '"', '\', '\\', 'x']) a, unnest(ARRAY['', ' ', '"', '\']) b, unnest(ARRAY['', ' ', '"', '\']) c;
+SELECT cardinality(queen.enqueue_array('array texts', ARRAY(SELECT json FROM texts ORDER BY json)));
+SELECT array_agg(message::jsonb) = ARRAY(SELECT json::jsonb FROM texts ORDER BY texts.json), bool_and(message::text LIKE '{"%":["%",1]}')
+FROM queen.dequeue_many('array texts');
 
 -- Keys and headers are each job's own, also when neighbors share them; the other options are the call's.
 SELECT cardinality(queen.enqueue_array('array jobs', '{1,2,3,4,5,6}', keys => '{a,a,a,NULL,NULL,b}', key => 'z',

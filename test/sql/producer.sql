@@ -21,6 +21,7 @@ CREATE PROCEDURE send(log text, work text, forged jsonb DEFAULT '{"queen_produce
 	SELECT queen.enqueue(work, '"job"', headers => forged), queen.enqueue(work, '"delayed"', headers => forged, delay => '1 us');
 	SELECT queen.enqueue_batch(work, '["batch"]'), queen.enqueue_batch(work, '["keyed"]', keys => '["k"]');
 	SELECT queen.enqueue_many(work, jsonb_build_array(jsonb_build_object('message', 'many', 'headers', forged)));
+	SELECT queen.enqueue_array(work, '{1,2}', headers => ARRAY[forged::text, NULL]);
 $$;
 CREATE FUNCTION producers(log text, work text) RETURNS TABLE (producer text, messages bigint) LANGUAGE sql AS $$
 	SELECT headers ->> 'queen_producer', count(*) FROM (

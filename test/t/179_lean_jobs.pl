@@ -70,8 +70,18 @@ sql('CALL queen.maintain(); CALL queen.maintain(); SELECT FROM pg_stat_force_nex
 is(sql("SELECT count(*) FROM queen.dead_letters WHERE queue = 'many'"), 2500, 'jobs expire behind many that live longer');
 cmp_ok(id_reads('SELECT FROM queen.collect()'), '<', 100, 'a collection does not read those again');
 pass_days(1);
-cmp_ok(id_reads('CALL queen.maintain()'), '<', 100, 'nor does a cleanup');
+cmp_ok(id_reads('CALL queen.maintain()'), '<', 11000, 'and a cleanup only some');
 sql("SELECT queen.drop_queue('forever'), queen.drop_queue('q'); CALL queen.maintain()");
+
+sql("SELECT queen.enqueue('q', '1'); CREATE TABLE saved AS TABLE queen.messages");
+pass_days(8);
+sql('CALL queen.maintain(); CALL queen.maintain()');
+sql('ALTER TABLE queen.messages DISABLE TRIGGER loaded; INSERT INTO queen.messages TABLE saved; ALTER TABLE queen.messages ENABLE ALWAYS TRIGGER loaded');
+pass_days(1);
+is(left(), '', 'a job expires that was put back unnoticed');
+sql("UPDATE saved SET message_id = 'ff000000-0000-7000-8000-000000000000'; INSERT INTO queen.messages TABLE saved");
+like(sql('SELECT problem FROM queen.verify()'), qr/^expires at .*, which expires_by_id contradicts$/, 'verify finds an id that does not tell the expiry');
+sql('UPDATE queen.messages SET expires_by_id = NULL; CALL queen.maintain()');
 
 sql("SELECT queen.enqueue_array('q', ARRAY['[1,2]'])");
 sql('CREATE DATABASE restored');
