@@ -30,11 +30,11 @@ Pages can miss a push that commits while you turn them; to see every new message
 CREATE FUNCTION queen.follow(queue text, partition text DEFAULT NULL,
 	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	after text DEFAULT NULL, max_rows integer DEFAULT 1000, max_examined integer DEFAULT 2000000,
-	OUT partition text, OUT msg_offset bigint, OUT message_id uuid, OUT message jsonb, OUT payload bytea, OUT headers jsonb,
+	OUT partition text, OUT msg_offset bigint, OUT message_id uuid, OUT message json, OUT payload bytea, OUT headers jsonb,
 	OUT enqueued_at timestamptz, OUT missed boolean, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_follow';
 COMMENT ON FUNCTION queen.follow(text, text, jsonb, jsonb, jsonpath, jsonb, text, integer, integer) IS
-'Returns the messages that have been added to a log queue since the previous call: each one once, and those of a partition in their order. The first call returns none. It takes nothing, needs no consumer group, and does not wait; in psql, end the statement with \watch.
+'Returns the messages that have been added to a log queue since the previous call: each one once, and those of a partition in their order. The first call returns none. It takes nothing, needs no consumer group, and does not wait; in psql, end the statement with \watch. Like queen.pop_many, it returns JSON as json.
 
 Arguments:
   queue: the log queue; an unknown queue is an error (42704)

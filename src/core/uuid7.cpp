@@ -83,7 +83,14 @@ uuid7_less(const Uuid &a, const Uuid &b) noexcept
 bool
 uuid7_follows(const Uuid &a, const Uuid &b) noexcept
 {
-	return uuid7_is_one(a) && uuid7_next(a) == b && uuid7_millis(a) == uuid7_millis(b);
+	const auto second = load_be<std::uint64_t>(a.bytes + 8);
+
+	if (!uuid7_is_one(a))
+		return false;
+	/* this runs for every message that is written or read, and only a carry changes the first half */
+	if ((second & low_mask) != low_mask)
+		return std::memcmp(a.bytes, b.bytes, 8) == 0 && load_be<std::uint64_t>(b.bytes + 8) == second + 1;
+	return uuid7_next(a) == b && uuid7_millis(a) == uuid7_millis(b);
 }
 
 Uuid

@@ -137,7 +137,7 @@ check_absent(Import *in, const core::Uuid &id)
 
 /* Others may push to the partition, so this is a push too. Two ranges of a log overlap if one begins in the other. */
 void
-push_frame(Import *in, const core::Frame &frame, const Jsonb *headers)
+push_frame(Import *in, const core::Frame &frame)
 {
 	ImportedPartition *partition = &in->state->partition;
 
@@ -146,9 +146,8 @@ push_frame(Import *in, const core::Frame &frame, const Jsonb *headers)
 	else if (frame.message_id == partition->first_id)
 		raise_already_there(in, frame.message_id);
 	if (!frame.erased)
-		push_buffer_add(push_target(name_from_cstring(in->queue.name), name_from_cstring(partition->name)),
-						&frame.message_id, frame.raw, headers, frame.payload.data(), frame.payload.size(), nullptr,
-						frame.addressed);
+		push_buffer_add_frame(push_target(name_from_cstring(in->queue.name), name_from_cstring(partition->name)),
+							  &frame, nullptr);
 }
 
 ImportedPartition *
@@ -237,7 +236,8 @@ import_message(Import *in, const Line *line)
 							   bytes_of(line, message_line_headers),
 							   bytes_of(line, raw ? message_line_payload : message_line_message),
 							   line->is_true(message_line_to_group_only),
-							   line->type == LineType::erased};
+							   line->type == LineType::erased,
+							   line->message_is_text};
 
 	if (offset < partition->next_offset)
 		raise_bad_line(psprintf("msg_offset %lld is out of order", (long long) offset),
@@ -250,7 +250,7 @@ import_message(Import *in, const Line *line)
 	if (partition->is_new)
 		add_frame(in, frame, offset, Min(at, in->state->began));
 	else
-		push_frame(in, frame, line->jsonb(message_line_headers));
+		push_frame(in, frame);
 	partition->next_offset = offset + 1;
 	partition->newest_at = at;
 	partition->has_messages = true;

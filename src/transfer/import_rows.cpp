@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "message/dead_letters.h"
+#include "message/json_text.h"
 #include "queue/event_counts.h"
 #include "server/uuids.h"
 #include "timers/occurrences.h"
@@ -15,6 +16,7 @@
 #include "transfer/import.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
+#include "workqueue/message_content.h"
 
 namespace queen
 {
@@ -269,7 +271,8 @@ import_job(Import *in, Line *line)
 {
 	PutTarget *target = &in->jobs;
 	Jsonb *headers = line->jsonb(message_col_headers);
-	const Datum content = line->values[line->has(message_col_payload) ? message_col_payload : message_col_message];
+	MessageColumn column = line->has(message_col_payload) ? message_col_payload : message_col_message;
+	Datum content = line->values[column];
 	MessageRow row = {};
 
 	if (line->int8(message_col_expires_at) <= line->int8(message_col_enqueued_at))
@@ -279,6 +282,11 @@ import_job(Import *in, Line *line)
 	line->nulls[message_col_log_id] = line->nulls[message_col_order] = false;
 	std::copy_n(line->values, message_cols, row.values);
 	std::copy_n(line->nulls, message_cols, row.nulls);
+	if (line->message_is_text && message_table_takes_text(target->messages.table))
+		column = message_col_message_text;
+	else if (line->message_is_text)
+		content = JsonbPGetDatum(json_datum_to_jsonb(content));
+	message_set_content(&row, column, content);
 	row.log_id = in->queue.log_id;
 	row.priority = DatumGetInt16(line->values[message_col_priority]);
 	row.key_hash = key_hash_of(key_of(headers));

@@ -11,6 +11,7 @@
 
 #include "core/uuid7.h"
 #include "message/arguments.h"
+#include "message/json_text.h"
 #include "queue/priorities.h"
 #include "server/json.h"
 #include "server/json_fields.h"
@@ -276,6 +277,21 @@ datum_from(Text value, const Field &field)
 	pg_unreachable();
 }
 
+/* Messages stay text where they can be stored so. */
+void
+set_field(Line *line, const Field &field, Text value)
+{
+	if (field.kind != FieldKind::message || (line->type != LineType::message && line->type != LineType::job))
+		return line->set(field.column, datum_from(value, field));
+
+	const Jsonb *converted = json_text_check({(const uint8 *) value.data(), value.size()});
+
+	line->message_is_text = converted == nullptr;
+	line->set(field.column, converted != nullptr
+								? JsonbPGetDatum(converted)
+								: PointerGetDatum(cstring_to_text_with_len(value.data(), (int) value.size())));
+}
+
 template <typename Read>
 void
 naming_field(const Field &field, Read read)
@@ -382,7 +398,7 @@ line_read(const char *begin, const char *end)
 		if (line.has(field->column))
 			raise_bad_line(psprintf("field \"%s\" is given twice", field->name));
 		if (member.value != "null" || field->kind == FieldKind::message || field->kind == FieldKind::json)
-			naming_field(*field, [&] { line.set(field->column, datum_from(member.value, *field)); });
+			naming_field(*field, [&] { set_field(&line, *field, member.value); });
 	}
 	check_complete(&line, fields);
 	return line;

@@ -100,6 +100,22 @@ append_jsonb(StringInfo out, Jsonb *json)
 	}
 }
 
+/* In valid JSON a line break is only white space. An import drops what surrounds a value, so this does too. */
+void
+append_json_text(StringInfo out, const text *json)
+{
+	constexpr const char *space = " \t\r\n";
+	std::string_view value(VARDATA_ANY(json), VARSIZE_ANY_EXHDR(json));
+	const int start = out->len;
+
+	value = value.substr(0, value.find_last_not_of(space) + 1);
+	value.remove_prefix(Min(value.find_first_not_of(space), value.size()));
+	appendBinaryStringInfo(out, value.data(), (int) value.size());
+	for (const char line_break : {'\n', '\r'})
+		if (value.find(line_break) != std::string_view::npos)
+			std::replace(out->data + start, out->data + out->len, line_break, ' ');
+}
+
 void
 append_integer(StringInfo out, int64 value)
 {
@@ -189,7 +205,10 @@ line_write(const Line *line)
 			appendStringInfoCharMacro(&out, ',');
 			append_quoted(&out, field.name);
 			appendStringInfoCharMacro(&out, ':');
-			append_value(&out, field.kind, line->values[field.column]);
+			if (field.kind == FieldKind::message && line->message_is_text)
+				append_json_text(&out, DatumGetTextPP(line->values[field.column]));
+			else
+				append_value(&out, field.kind, line->values[field.column]);
 		}
 	appendStringInfoChar(&out, '}');
 	SET_VARSIZE(out.data, out.len);

@@ -125,6 +125,7 @@ struct Line
 	LineType type;
 	Datum values[most_line_columns] = {};
 	bool nulls[most_line_columns];
+	bool message_is_text = false; /* rather than jsonb; only in the lines of messages and jobs */
 
 	explicit Line(LineType of) : type(of)
 	{

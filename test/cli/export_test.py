@@ -237,4 +237,16 @@ def settings(database):
                 contains(copy.error("import", input=plain.replace("café".encode(), "😀".encode())), "lines 1 to 4")
 
 
+@test
+def as_text(db):
+    """JSON that is stored as text stays text, without its line breaks"""
+    db.sql("SELECT queen.push_many('log', ARRAY[%s]), queen.enqueue_array('work', ARRAY[%s])",
+           *['{"bb":1e2,\r\n"a":"\\n"}\n'] * 2)
+    with another() as copy:
+        for queue in ("log", "work"):
+            copy.queen("import", input=db.queen("export", queue).stdout)
+        equal(copy.sql("SELECT messages[1]::text, message::text FROM queen.pop_many('log'), queen.dequeue_many('work')"),
+              [('{"bb":1e2,  "a":"\\n"}',) * 2])
+
+
 main()

@@ -108,6 +108,10 @@ class RandomQueue:
         if self.random.random() < 0.1:
             self.call(f"{function}_batch", self.name, json.dumps(list(range(self.random.choice([3, 40, 1100])))))
             return
+        if self.random.random() < 0.1:
+            texts = [f" \r\n{text}\t\n" for text in self.random.sample(VALUES, 3)]
+            self.call("push_many" if self.kind == "log" else "enqueue_array", self.name, texts)
+            return
         more = {"on_duplicate": self.maybe("replace")} if self.kind == "work" else {}
         delay = "1 h" if self.random.random() < 0.1 else None
         self.call(function + suffix, self.name, content, **self.where(), **self.urgency(), delay=delay, **more,
@@ -161,7 +165,7 @@ class RandomQueue:
 # For each table: how it joins the queue, and the columns that differ by right.
 TABLES = {
     "queues": ("r.queue_id = q.queue_id", "name, created_at, more_options"),
-    "messages": ("r.log_id = q.log_id", "enqueue_order, shard, receipt"),
+    "messages": ("r.log_id = q.log_id", "enqueue_order, shard, receipt, expires_by_id, message_text"),
     "job_keys": ("r.log_id = q.log_id", "enqueued_at"),
     "finished_jobs": ("r.queue_id = q.queue_id", ""),
     "job_attempts": ("r.queue_id = q.queue_id", ""),
@@ -179,8 +183,11 @@ def stored(session, queue):
     """The queue's rows, read from the tables, and its messages and positions as the functions for people show them."""
     state = {}
     for table, (join, own) in TABLES.items():
+        # a job's JSON may be stored as jsonb or as text
+        row = "to_jsonb(r)" + (" || jsonb_build_object('message', coalesce(message, message_text::jsonb))"
+                               if table == "messages" else "")
         state[table] = session.sql(
-            f"SELECT (to_jsonb(r) - string_to_array(%s, ', '))::text FROM queen.queues q JOIN queen.{table} r ON {join}"
+            f"SELECT (({row}) - string_to_array(%s, ', '))::text FROM queen.queues q JOIN queen.{table} r ON {join}"
             " WHERE q.name = %s ORDER BY 1", f"tenant, queue, queue_id, log_id, {own}", queue)
     state["options"] = session.call("describe_queues", queue, columns="options::text, nullif(declared, '{}')::text")
     if session.call("describe_queues", queue, columns="kind") == [("log",)]:

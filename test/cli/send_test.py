@@ -20,8 +20,9 @@ def numbered(count, bad=None):
 def arrived(db, kind, columns="(message ->> 'n')::int", queue=None):
     """In the order of each partition, or of the work queue."""
     source = ("queen.pop(%s, 'g' || md5(random()::text), 100000, max_partitions => 100)" if kind == "log" else
-              "queen.messages JOIN (SELECT log_id FROM queen.queues WHERE name = %s) q USING (log_id) "
-              "ORDER BY enqueue_order")
+              "(SELECT message_id, CASE WHEN payload IS NULL THEN coalesce(message, to_jsonb(m) -> 'message_text') "
+              "END AS message, payload, headers FROM queen.messages m JOIN queen.queues q USING (log_id) "
+              "WHERE name = %s ORDER BY enqueue_order) jobs")
     return [row[0] if len(row) == 1 else row for row in db.sql(f"SELECT {columns} FROM {source}", queue or kind)]
 
 
@@ -118,6 +119,17 @@ def unchanged(db):
         db.queen("send", kind, "--input", "csv", input='zip;n;"a ""b"""\n007;1,50;"x\r\n\\y"\n1\n')
         expected = [*texts, texts[0], json.dumps({"zip": "007", "n": "1,50", 'a "b"': "x\r\n\\y"}), '{"zip": "1"}']
         equal(arrived(db, kind, "message::text"), [db.value("SELECT %s::jsonb::text", text) for text in expected])
+
+
+@test
+def as_text(db):
+    """JSON is not converted on its way"""
+    create(db)
+    for kind, query in zip(KINDS, ("SELECT unnest(messages)::text FROM queen.pop_many('log')",
+                                   "SELECT message::text FROM queen.dequeue_many('work')")):
+        db.queen("send", kind, input='{"bb":1e2,  "a":1}\n{"a":[ ]}\n')
+        db.queen("send", kind, "--input", "csv", "--headers", '{"h": 1}', input="zip,n\n1,2\n")
+        equal(db.sql(query), [('{"bb":1e2,  "a":1}',), ('{"a":[ ]}',), ('{"zip": "1", "n": "2"}',)])
 
 
 @test

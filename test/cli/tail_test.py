@@ -56,6 +56,17 @@ def push(db, first, last):
 
 
 @test
+def as_text(db):
+    """prints JSON text as it was pushed, in one line"""
+    push(db, 1, 1)
+    with Tail(db, "log", "-n", "1") as tail:
+        tail.wait_for(lambda: tail.rows)
+        db.sql("SELECT queen.push_many('log', ARRAY[%s])", '{"bb":1,\n"a":2}\n')
+        tail.wait_for(lambda: len(tail.rows) == 2)
+    equal(list(tail.messages()[1].items()), [("bb", 1), ("a", 2)])
+
+
+@test
 def log(db):
     """prints the last messages and then the new ones, also of a commit that comes late, and takes nothing"""
     for number in range(1, 6):

@@ -121,6 +121,11 @@ def pop_with_ack(p: Session, keys: list[str]) -> None:
           p.sqlstate("SELECT pop('next', ack => ARRAY[%s::uuid])", lease), "QN001")
     check("which has taken nothing; the next one completes its lease",
           p.column("SELECT message FROM pop('next', ack => ARRAY(SELECT lease FROM pop('next')))"), [3])
+    p.rows("""SELECT push_many('arrays', '{1, NULL, 3}', payloads => '{NULL, x, NULL}')""")
+    lease, *batch = p.rows("SELECT lease, messages, payloads::text, headers FROM pop_many('arrays', 'g', 2)")[0]
+    check("pop_many returns arrays, creates its group everywhere, and completes leases",
+          (batch, p.rows("SELECT first_offset, messages FROM pop_many('arrays', 'g', ack => ARRAY[%s::uuid])", lease)),
+          ([[1, None], '{NULL,"\\\\x78"}', None], [(2, [3])]))
 
 
 def erasing(p: Session, nodes: list[Session]) -> None:

@@ -27,6 +27,10 @@ SELECT lease, format('%s %L %L %L', first_offset, messages, payloads, headers) A
 SELECT first_offset, messages, payloads, headers, lease, lease_until FROM queen.pop_many('many', auto_ack => true, ack => ARRAY[:'lease'::uuid]);
 SELECT count(*) FROM queen.pop_many('many');
 
+-- JSON text comes back as it is, beside jsonb.
+SELECT cardinality(queen.push_many('many text', ARRAY['{"b":1e2,  "a":1}', '[]'])), count(queen.push('many text', '{"b":1e2,  "a":1}'));
+SELECT unnest(messages) FROM queen.pop_many('many text');
+
 -- Nulls in every position of the bitmap, values of every alignment, and several segments.
 SELECT count(CASE WHEN i % 3 = 0 THEN queen.push_bytes('many mixed', repeat('x', i % 301)::bytea)
 	ELSE queen.push('many mixed', to_jsonb(repeat('y', i % 303)), headers => CASE WHEN i % 7 = 0 THEN jsonb_build_object('i', i) END) END)

@@ -88,7 +88,6 @@ read_options(const Arguments &arguments)
 	options.has_quotes = !arguments.has("no-quotes");
 	options.root = filled(arguments, "root");
 	options.is_in_a_hurry = arguments.has("commit-every");
-	options.sorts_members = !arguments.has("dry-run");
 	for (const char *option : {"partition-from", "key-from", "dedup-key-from"})
 		if (const OptionalText name = filled(arguments, option))
 			options.fields.push_back({std::string("--") + option, *name});

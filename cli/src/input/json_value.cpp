@@ -37,13 +37,6 @@ struct Fault
 	std::string hint = {};
 };
 
-struct Member
-{
-	std::string_view name;
-	const char *begin;
-	const char *end; /* past the comma or brace that follows */
-};
-
 bool
 is_number(std::string_view token)
 {
@@ -127,7 +120,6 @@ struct JsonChecker::Walk
 			throw Fault{"invalid JSON", location()};
 	}
 
-	std::string_view with_sorted_members();
 	void whole(std::string_view text);
 	void value(json::value here, const Paths &paths, int depth);
 	void object(json::value here, const Paths &paths, int depth);
@@ -143,8 +135,6 @@ struct JsonChecker::Walk
 	int messages = 0;
 	bool collects_names = false;
 	std::string prefix; /* of those names */
-	std::vector<Member> top_members;
-	std::string sorted;
 };
 
 std::string_view
@@ -195,10 +185,6 @@ JsonChecker::Walk::object(json::value here, const Paths &paths, int depth)
 
 		need(field.unescaped_key().get(name), at);
 		checked(name, at);
-		if (depth == 0 && !top_members.empty())
-			top_members.back().end = at;
-		if (depth == 0)
-			top_members.push_back({name, at, nullptr});
 		for (size_t i = 0; i < paths.size(); i++)
 			if (paths[i] && !paths[i]->empty())
 				below[i] = path_below(*paths[i], name);
@@ -270,7 +256,6 @@ JsonChecker::Walk::whole(std::string_view text)
 	}
 	collects_names = messages < messages_for_names && ++messages > 0;
 	prefix.clear();
-	top_members.clear();
 	if (open(text) != simdjson::SUCCESS)
 		throw fault_in_strings({copy.data() + 1, text.size()});
 	need(document.get_array().get(brackets));
@@ -283,25 +268,6 @@ JsonChecker::Walk::whole(std::string_view text)
 	}
 	if (count == 0 || location() != nullptr)
 		throw Fault{"invalid JSON", location()};
-}
-
-/* Of two members with one name jsonb keeps the later, so they stay in their order. */
-std::string_view
-JsonChecker::Walk::with_sorted_members()
-{
-	top_members.back().end = copy.data() + 1 + message->content.size();
-	std::sort(top_members.begin(), top_members.end(), [](const Member &a, const Member &b) {
-		return a.name == b.name ? a.begin < b.begin : precedes_in_jsonb(a.name, b.name);
-	});
-	sorted = "{";
-	for (Member &member : top_members)
-	{
-		while (static_cast<unsigned char>(member.end[-1]) <= ' ')
-			member.end--;
-		sorted.append(member.begin, member.end).back() = ',';
-	}
-	sorted.back() = '}';
-	return sorted;
 }
 
 bool
@@ -336,8 +302,6 @@ JsonChecker::check(Message &message)
 	try
 	{
 		walk_->whole(text);
-		if (walk_->reading.options.sorts_members && !walk_->top_members.empty())
-			message.content = walk_->with_sorted_members();
 		return std::nullopt;
 	}
 	catch (const Fault &fault)

@@ -13,13 +13,6 @@ inline constexpr int deepest_json = 1000;
 
 bool is_utf8(std::string_view text);
 
-/* The order of the names in a jsonb object. */
-inline bool
-precedes_in_jsonb(std::string_view name, std::string_view other)
-{
-	return name.size() != other.size() ? name.size() < other.size() : name < other;
-}
-
 /* If path is "name" or begins with "name.", what follows. Names may have dots themselves. */
 std::optional<std::string_view> path_below(std::string_view path, std::string_view name);
 

@@ -50,9 +50,6 @@ struct ReadOptions
 
 	/* Decide from what a slow pipe has brought so far, rather than wait for more. */
 	bool is_in_a_hurry = false;
-
-	/* Put the members of a message in jsonb's order, which spares the server a sixth of its parsing. */
-	bool sorts_members = false;
 };
 
 struct Message

@@ -74,7 +74,6 @@ class TableFile
 	Message message_;
 	std::string json_;
 	std::vector<TableColumn> columns_;
-	std::vector<size_t> order_; /* of the columns in a message */
 	std::vector<size_t> field_columns_;
 	Oddity short_ = {"with fewer cells than there are columns"};
 	Oddity long_ = {"with more cells than there are columns; the rest is called \"column N\""};
@@ -151,11 +150,7 @@ TableFile::name_columns(const std::vector<std::string_view> &cells)
 		reading_.names.push_back(column.name);
 		append_json_string(column.label, column.name);
 		column.label += ": ";
-		order_.push_back(order_.size());
 	}
-	if (reading_.options.sorts_members)
-		std::sort(order_.begin(), order_.end(),
-				  [&](size_t a, size_t b) { return precedes_in_jsonb(columns_[a].name, columns_[b].name); });
 }
 
 /* A name goes before a number, and one in the same case before others. */
@@ -233,12 +228,9 @@ TableFile::take_row()
 	bool is_long = false;
 
 	json_ = "{";
-	for (size_t place = 0; place < std::max(cells.size(), columns_.size()); place++)
+	for (size_t i = 0; i < cells.size(); i++)
 	{
-		const size_t i = place < order_.size() ? order_[place] : place;
-
-		if (i >= cells.size() ||
-			(cells[i].empty() && (i >= columns_.size() || (layout_.has_names && trimmed(columns_[i].cell).empty()))))
+		if (cells[i].empty() && (i >= columns_.size() || (layout_.has_names && trimmed(columns_[i].cell).empty())))
 			continue;
 		if (json_.size() > 1)
 			json_ += ", ";

@@ -37,7 +37,11 @@ array_of(Batch batch, Part part, Oid type)
 
 		array.append(reinterpret_cast<const char *>(&swapped), sizeof(swapped));
 	};
+	size_t size = 0;
 
+	for (const Outgoing &one : batch)
+		size += sizeof(std::uint32_t) + (one.*part).size();
+	array.reserve(5 * sizeof(std::uint32_t) + size);
 	for (const size_t word : {size_t{1}, size_t{1}, size_t{type}, batch.size(), size_t{1}})
 		add(word);
 	for (const Outgoing &one : batch)
@@ -48,7 +52,7 @@ array_of(Batch batch, Part part, Oid type)
 	return array;
 }
 
-/* A call for each message: push_batch takes only one partition, and is no faster. */
+/* A call for each message, which has every option and works in every version. */
 Statement
 single_calls(const Destination &to, Batch batch, bool is_json)
 {
@@ -87,29 +91,39 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 	return statement;
 }
 
-/* The fastest way, for jobs that need none of what enqueue_batch lacks. */
+/* The fastest way, because JSON stays text. */
 Statement
-batch_of_jobs(const Destination &to, Batch batch)
+array_call(const Destination &to, Batch batch, bool is_json)
 {
-	Statement statement("SELECT 0, count(*) FROM queen.enqueue_batch(");
-	std::string messages = "[";
-	std::string keys = "[";
+	const bool has_keys = any_has(batch, &Outgoing::dedup_key);
+	const std::string &route = batch.front().route;
+	Statement statement(has_keys ? Sql("SELECT NULL, ") : Sql("SELECT 0, "));
 
-	for (const Outgoing &one : batch)
-	{
-		messages.append(one.content) += ',';
-		if (one.route.empty())
-			keys += "null";
-		else
-			append_json_string(keys, one.route);
-		keys += ',';
-	}
-	messages.back() = keys.back() = ']';
-	statement.value(to.queue).sql(", ").value(std::move(messages)).named("priority", to.priority).named("ttl", to.ttl);
-	statement.named("on_duplicate", to.on_duplicate);
-	if (any_has(batch, &Outgoing::route))
-		statement.named("keys", keys);
-	statement.sql(")");
+	statement.sql(to.is_work ? Sql("(queen.enqueue_array(") : Sql("(queen.push_many("))
+		.value(to.queue)
+		.sql(is_json ? Sql(", messages => ") : Sql(", payloads => "))
+		.binary(array_of(batch, &Outgoing::content, is_json ? text_oid : bytea_oid))
+		.named("delay", to.delay)
+		.named("deliver_at", to.deliver_at)
+		.named("priority", to.priority)
+		.named("ttl", to.ttl)
+		.named("on_duplicate", to.on_duplicate);
+	if (to.max_attempts != 0)
+		statement.named("max_attempts", to.max_attempts);
+	if (to.headers)
+		statement.sql(", headers => pg_catalog.array_fill(")
+			.value(*to.headers)
+			.sql("::text, ARRAY[")
+			.value(std::ssize(batch))
+			.sql("])");
+	if (std::any_of(batch.begin(), batch.end(), [&](const Outgoing &one) { return one.route != route; }))
+		statement.sql(to.is_work ? Sql(", keys => ") : Sql(", partitions => "))
+			.binary(array_of(batch, &Outgoing::route, text_oid));
+	else if (!route.empty())
+		statement.sql(to.is_work ? Sql(", key => ") : Sql(", partition => ")).binary(route);
+	if (has_keys)
+		statement.sql(", dedup_keys => ").binary(array_of(batch, &Outgoing::dedup_key, text_oid));
+	statement.sql("))[1]");
 	return statement;
 }
 
@@ -120,6 +134,7 @@ add_field(std::string &job, const char *name, const std::string &text)
 	append_json_string(job, text);
 }
 
+/* Only enqueue_many tells which jobs are duplicates. */
 Statement
 many_jobs(const Destination &to, Batch batch, bool is_json)
 {
@@ -188,13 +203,16 @@ kind_for_sending(Connection &connection, const std::string &queue)
 Statement
 send_statement(const Connection &connection, const Destination &to, Batch batch, bool is_json)
 {
-	if (to.is_work && is_json && batch.size() > 1 && !to.headers && !to.delay && !to.deliver_at &&
-		to.max_attempts == 0 && !any_has(batch, &Outgoing::dedup_key))
-		return batch_of_jobs(to, batch);
+	/* push_many has no delays */
+	if (connection.is_before_1_2() || (!to.is_work && (to.delay || to.deliver_at)))
+		return single_calls(to, batch, is_json);
+	/* the errors of enqueue_many also name a bad option */
+	if (!to.is_work || (!any_has(batch, &Outgoing::dedup_key) && batch.front().line != trial_line))
+		return array_call(to, batch, is_json);
 	/* in JSON, large bytes would exceed what a jsonb can hold; a batch ends with its first large message */
 	if (!is_json && batch.back().content.size() > 1 << 20)
 		return single_calls(to, batch, is_json);
-	return to.is_work && !connection.is_before_1_2() ? many_jobs(to, batch, is_json) : single_calls(to, batch, is_json);
+	return many_jobs(to, batch, is_json);
 }
 
 } // namespace queen::cli

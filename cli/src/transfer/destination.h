@@ -11,6 +11,9 @@
 namespace queen::cli
 {
 
+/* The line of a message that only tries the options out. */
+inline constexpr std::int64_t trial_line = -1;
+
 struct Outgoing
 {
 	std::int64_t line;

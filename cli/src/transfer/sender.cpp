@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include <cstring>
 #include <utility>
 
 #include "base/signals.h"
@@ -28,16 +27,17 @@ may_concern_one_message(const Error &error)
 		   error.sqlstate == "42622";
 }
 
-/* enqueue_many names the job's index in the batch, which means nothing to the user. */
+/* The server names the message's place in the batch, such as "keys[3]", which means nothing to the user. */
 Error
 reworded(const std::string &place, const Error &error)
 {
-	const char *what = error.what();
+	std::string_view what = error.what();
+	const size_t name = what.find_first_not_of("abcdefghijklmnopqrstuvwxyz_");
 
-	if (std::string_view(what).starts_with("jobs["))
-		what = std::strchr(what, ' ') + 1;
+	if (name != std::string_view::npos && what[name] == '[')
+		what.remove_prefix(what.find(' ') + 1);
 
-	Error result(place + what, error.hint);
+	Error result(place + std::string(what), error.hint);
 
 	result.detail = error.detail;
 	result.sqlstate = error.sqlstate;
@@ -136,7 +136,7 @@ Sender::check_options()
 	if (std::exchange(has_good_options_, true))
 		return;
 
-	const Outgoing empty = {0, "{}", to_.route, ""};
+	const Outgoing empty = {trial_line, "{}", to_.route, ""};
 	const SendCounts before = counts_;
 
 	connection_.run("SAVEPOINT options");

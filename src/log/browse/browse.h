@@ -31,6 +31,7 @@ struct Browse
 	FunctionCallInfo fcinfo;
 	Filter filter;
 	Page page;
+	bool keeps_text; /* put takes JSON text as well as jsonb */
 	void (*put)(Browse *browse, const SelectedMessage *message);
 
 	QueueRow queue;

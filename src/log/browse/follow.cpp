@@ -174,10 +174,13 @@ put_message(Browse *browse, const SelectedMessage *message)
 	const FrameDatums *parts = &message->parts;
 	const bool nulls[] = {false, false, false, parts->message_null, parts->payload_null, parts->headers_null,
 						  false, true,	true};
+	Datum json = parts->message;
 
+	if (!parts->message_null && !parts->message_is_text)
+		json = CStringGetTextDatum(DatumGetCString(DirectFunctionCall1(jsonb_out, json)));
 	((Following *) browse)
 		->sort.put({CStringGetTextDatum(message->partition->name), Int64GetDatum(message->offset), parts->message_id,
-					parts->message, parts->payload, parts->headers, TimestampTzGetDatum(message->enqueued_at), 0, 0},
+					json, parts->payload, parts->headers, TimestampTzGetDatum(message->enqueued_at), 0, 0},
 				   nulls);
 }
 
@@ -450,6 +453,7 @@ queen_follow(PG_FUNCTION_ARGS)
 
 	following.fcinfo = fcinfo;
 	following.put = put_message;
+	following.keeps_text = true;
 	following.page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
 	following.filter = filter_arguments(
 		fcinfo, {no_argument, arg_partition, no_argument, arg_containing, arg_headers, arg_matching, arg_vars});

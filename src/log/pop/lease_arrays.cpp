@@ -28,23 +28,23 @@ constexpr Size surely_printable = Size{16} << 10;
 
 constexpr int array_header = ARR_OVERHEAD_NONULLS(1);
 
-/* Begin the current message's element. The caller appends its bytes. */
-StringInfo
-begin_element(const LeaseArrays *arrays, GrowingArray *array)
+/*
+ * Several copies of a row exist while it is sent. glibc returns free memory to the kernel once it has twice as much as
+ * the largest block that was ever freed, so each call would fault all these pages in again, which takes a third of its
+ * time. Freeing one larger block, which is never touched, lets the backend keep them.
+ */
+void
+keep_memory_for(Size row_bytes)
 {
-	const int index = arrays->row.count;
+	constexpr Size copies = 4;
+	constexpr Size most_kept = Size{8} << 20;
+	static constinit Size largest = Size{64} << 10;
+	const Size size = Min(copies * row_bytes, most_kept);
 
-	if (array->count++ == 0)
-	{
-		MemoryContext caller = MemoryContextSwitchTo(arrays->per_row);
-
-		initStringInfo(&array->bytes);
-		array->bytes.len = array_header;
-		array->present = (uint8 *) palloc0(BITMAPLEN(arrays->most_messages));
-		MemoryContextSwitchTo(caller);
-	}
-	array->present[index / 8] |= (uint8) (1 << index % 8);
-	return &array->bytes;
+	if (size <= largest)
+		return;
+	largest = Min(2 * size, most_kept);
+	pfree(palloc(largest));
 }
 
 void
@@ -54,10 +54,37 @@ make_room(StringInfo bytes, Size size)
 		enlargeStringInfo(bytes, (int) size);
 }
 
-void
+/* Growing copies the array, so expect the other elements to be like the first. */
+pg_noinline void
+begin_array(const LeaseArrays *arrays, GrowingArray *array, Size first_size)
+{
+	constexpr Size most_expected = Size{1} << 20;
+	MemoryContext caller = MemoryContextSwitchTo(arrays->per_row);
+
+	initStringInfo(&array->bytes);
+	array->bytes.len = array_header;
+	make_room(&array->bytes, Min(first_size * arrays->most_messages, most_expected));
+	array->present = (uint8 *) palloc0(BITMAPLEN(arrays->most_messages));
+	MemoryContextSwitchTo(caller);
+}
+
+/* Make room for the current message's element, which the caller appends. */
+inline StringInfo
+begin_element(const LeaseArrays *arrays, GrowingArray *array, Size size)
+{
+	const uint32 index = arrays->row.count;
+
+	if (array->count++ == 0)
+		begin_array(arrays, array, size);
+	array->present[index / 8] |= (uint8) (1 << index % 8);
+	make_room(&array->bytes, size);
+	return &array->bytes;
+}
+
+/* There must be room. */
+inline void
 append(StringInfo bytes, const void *data, Size size)
 {
-	make_room(bytes, size);
 	memcpy(bytes->data + bytes->len, data, size);
 	bytes->len += (int) size;
 }
@@ -69,40 +96,40 @@ aligned_copy(core::ByteView value)
 	return (JsonbContainer *) memcpy(palloc(value.size()), value.data(), value.size());
 }
 
-/* Add bytes as they are, or jsonb as text. */
 void
+append_printed(const LeaseArrays *arrays, StringInfo bytes, core::ByteView value)
+{
+	MemoryContext caller = MemoryContextSwitchTo(arrays->per_value);
+
+	(void) JsonbToCString(bytes, aligned_copy(value), (int) value.size());
+	make_room(bytes, ALIGNOF_INT);
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(arrays->per_value);
+}
+
+/* Add bytes as they are, or jsonb as text. */
+inline void
 add_value(const LeaseArrays *arrays, GrowingArray *array, core::ByteView value, bool is_jsonb)
 {
-	StringInfo bytes = begin_element(arrays, array);
+	StringInfo bytes = begin_element(arrays, array, VARHDRSZ + value.size() + ALIGNOF_INT);
 	const int start = bytes->len;
 
-	make_room(bytes, VARHDRSZ + value.size());
 	bytes->len += VARHDRSZ;
 	if (is_jsonb)
-	{
-		MemoryContext caller = MemoryContextSwitchTo(arrays->per_value);
-
-		(void) JsonbToCString(bytes, aligned_copy(value), (int) value.size());
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(arrays->per_value);
-	}
+		append_printed(arrays, bytes, value);
 	else if (!value.empty())
 		append(bytes, value.data(), value.size());
 	SET_VARSIZE(bytes->data + start, bytes->len - start);
-	make_room(bytes, ALIGNOF_INT);
 	memset(bytes->data + bytes->len, 0, ALIGNOF_INT);
 	bytes->len = (int) INTALIGN(bytes->len);
 }
 
-/* The size of a value as text: a guess if the value is small, otherwise an upper bound. */
+/* An upper bound on the size of a jsonb value as text. Stops counting at most_row_bytes. */
 Size
-text_size(const LeaseArrays *arrays, core::ByteView value, bool is_jsonb)
+printed_bound(const LeaseArrays *arrays, core::ByteView value)
 {
 	constexpr Size longest_escape = sizeof("\\u0001") - 1;
 	constexpr Size longest_token = sizeof("false, ") - 1;
-
-	if (!is_jsonb || value.size() <= surely_printable)
-		return value.size();
 
 	MemoryContext caller = MemoryContextSwitchTo(arrays->per_value);
 	JsonbIterator *iterator = JsonbIteratorInit(aligned_copy(value));
@@ -125,6 +152,19 @@ text_size(const LeaseArrays *arrays, core::ByteView value, bool is_jsonb)
 	return size;
 }
 
+/* The size of a value as text; only a guess for a small jsonb. */
+inline Size
+text_size(const LeaseArrays *arrays, core::ByteView value, bool is_jsonb)
+{
+	return is_jsonb && value.size() > surely_printable ? printed_bound(arrays, value) : value.size();
+}
+
+Size
+row_bytes(const LeaseRow *row)
+{
+	return (Size) row->ids.bytes.len + row->messages.bytes.len + row->payloads.bytes.len + row->headers.bytes.len;
+}
+
 bool
 has_jsonb_message(const core::Frame *frame)
 {
@@ -137,7 +177,7 @@ add_frame(LeaseArrays *arrays, const core::Frame *frame)
 	LeaseRow *row = &arrays->row;
 
 	Assert(row->count < arrays->most_messages && !frame->erased);
-	append(begin_element(arrays, &row->ids), frame->message_id.bytes, UUID_LEN);
+	append(begin_element(arrays, &row->ids, UUID_LEN), frame->message_id.bytes, UUID_LEN);
 	add_value(arrays, frame->raw ? &row->payloads : &row->messages, frame->payload, has_jsonb_message(frame));
 	if (frame->has_headers)
 		add_value(arrays, &row->headers, frame->headers, true);
@@ -205,10 +245,9 @@ lease_arrays_add(LeaseArrays *arrays, int64 offset, TimestampTz enqueued_at, con
 	if (row->huge != nullptr)
 		return false;
 
-	const Size used = (Size) row->messages.bytes.len + row->payloads.bytes.len + row->headers.bytes.len;
-	const bool fits =
-		used + text_size(arrays, frame->payload, has_jsonb_message(frame)) + text_size(arrays, frame->headers, true) <=
-		most_row_bytes;
+	const bool fits = row_bytes(row) + text_size(arrays, frame->payload, has_jsonb_message(frame)) +
+						  text_size(arrays, frame->headers, true) <=
+					  most_row_bytes;
 
 	if (row->count == 0)
 	{
@@ -241,6 +280,7 @@ lease_arrays_put(LeaseArrays *arrays, const MessageOrigin *origin)
 	if (row->huge != nullptr)
 		add_frame(arrays, row->huge);
 	Assert(row->count > 0);
+	keep_memory_for(row_bytes(row));
 	put_row(arrays->fcinfo,
 			{origin->queue, origin->partition, row->first_offset, row->first_offset + row->count - 1,
 			 array_cell(&row->ids, row->count, UUIDOID), array_cell(&row->messages, row->count, JSONOID),
