@@ -236,7 +236,7 @@ next_message(Export *out, Line *line)
 		log->has_frames = true;
 		MemoryContextSwitchTo(caller);
 	}
-	frame_datums(&frame, &parts);
+	frame_datums(&frame, &parts, true);
 	*line = Line(frame.erased ? LineType::erased : LineType::message);
 	line->set(message_line_partition, CStringGetTextDatum(log->partition));
 	line->set(message_line_offset, Int64GetDatum(offset));
@@ -246,6 +246,7 @@ next_message(Export *out, Line *line)
 			  BoolGetDatum(frame.has_headers && log->segment.base == log->segment.end && is_addressed(&log->segment)));
 	line->set(message_line_headers, parts.headers, parts.headers_null);
 	line->set(message_line_message, parts.message, parts.message_null);
+	line->message_is_text = parts.message_is_text;
 	line->set(message_line_payload, parts.payload, parts.payload_null);
 	return true;
 }
@@ -343,8 +344,9 @@ job_line(const Export *out, TupleTableSlot *slot)
 		state = JobLineState::running;
 	else if (row.in_flight)
 		state = message_is_postponed(&row) ? JobLineState::postponed : JobLineState::retrying;
-	if (const Datum message = message_jsonb(&row); message != 0)
-		line.set(message_col_message, message);
+	line.message_is_text = !row.nulls[message_col_message_text];
+	if (line.message_is_text)
+		line.set(message_col_message, message_json(&row));
 	line.set(message_col_state, CStringGetTextDatum(job_line_states[(int) state]));
 	line.set(message_col_ttl_chosen, BoolGetDatum(expiry_of_row(&out->queue, &row).chosen));
 	line.nulls[message_col_visible_at] |= state == JobLineState::running;

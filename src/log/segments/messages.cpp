@@ -48,16 +48,17 @@ varlena_datum(core::ByteView bytes)
 } // namespace
 
 void
-frame_datums(const core::Frame *frame, FrameDatums *out)
+frame_datums(const core::Frame *frame, FrameDatums *out, bool keep_text)
 {
 	*out = {};
 	out->message_id = uuid_to_datum(frame->message_id);
 	out->message_null = frame->raw;
+	out->message_is_text = frame->text && keep_text;
 	out->payload_null = !frame->raw;
 	out->headers_null = !frame->has_headers;
 	if (frame->raw)
 		out->payload = varlena_datum(frame->payload);
-	else if (frame->text)
+	else if (frame->text && !keep_text)
 		out->message = JsonbPGetDatum(json_text_to_jsonb(frame->payload));
 	else
 		out->message = varlena_datum(frame->payload);

@@ -35,18 +35,19 @@ void message_sink_put(MessageSink *sink, const MessageOrigin *origin, int64 offs
 					  const core::Frame *frame);
 void message_sink_close(MessageSink *sink);
 
-/* A frame's parts as datums in the current memory context; null flags as the frame says. message is a jsonb. */
+/* A frame's parts as datums in the current memory context; null flags as the frame says. */
 struct FrameDatums
 {
 	Datum message_id;
-	Datum message;
+	Datum message; /* jsonb, unless the caller keeps text */
+	bool message_is_text;
 	bool message_null;
 	Datum payload;
 	bool payload_null;
 	Datum headers;
 	bool headers_null;
 };
-void frame_datums(const core::Frame *frame, FrameDatums *out);
+void frame_datums(const core::Frame *frame, FrameDatums *out, bool keep_text = false);
 
 } // namespace queen
 
