@@ -171,6 +171,27 @@ has_patience(const KeyRotation *rotation)
 	return rotation->vain < rotation->patience + rotation->delivered;
 }
 
+/* The walk's snapshot may be older than the messages that this transaction has added. */
+bool
+seek(KeyRotation *rotation, Turn *turn, int64 key, int64 from)
+{
+	KeyWalk *walk = &rotation->walk;
+
+	if (walk->messages == nullptr || own_key_after(&rotation->any.key, no_key).key != no_key ||
+		!key_walk_seek(walk, key, from, turn->tick))
+		return false;
+	turn->tick = walk->tick;
+	return true;
+}
+
+int64
+first_key_in_gap(KeyRotation *rotation, Turn *turn, int64 last)
+{
+	if (!seek(rotation, turn, turn->gap_first, core::mark_bottom))
+		return key_after(rotation, turn->gap_first - 1, last);
+	return key_walk_fetch(&rotation->walk, last) ? rotation->walk.key : no_key;
+}
+
 /* Look up the keys of gaps until one is found, or the turn of a known key has come. */
 bool
 search_gaps(KeyRotation *rotation, Turn *turn, int64 private_key)
@@ -180,11 +201,12 @@ search_gaps(KeyRotation *rotation, Turn *turn, int64 private_key)
 	while (turn->gap_first != no_key && !is_before(private_key, turn->gap_first))
 	{
 		const int64 last = is_before(private_key, turn->gap_last) ? private_key : turn->gap_last;
-		const int64 found = key_after(rotation, turn->gap_first - 1, last);
+		const int64 found = first_key_in_gap(rotation, turn, last);
 		const bool kept = with_keys(rotation, [&](Ledger &data, Scope &scope) {
 			const Turn closed = ledger::close_gap(data, scope, lane, *turn, found != no_key ? found : last, found);
 
 			rotation->looked_up = found != no_key;
+			rotation->new_entry = found != no_key && found != turn->key;
 			if (found != no_key)
 				*turn = closed;
 			else if (last == turn->key)
@@ -309,7 +331,7 @@ key_rotation_next(KeyRotation *rotation)
 	const uint64 before = distance();
 
 	CHECK_FOR_INTERRUPTS();
-	rotation->looked_up = false;
+	rotation->looked_up = rotation->new_entry = false;
 	/* the next search goes on where this one stops */
 	if (rotation->searching && !has_patience(rotation))
 	{
@@ -326,6 +348,16 @@ key_rotation_next(KeyRotation *rotation)
 		if (const int64 key = private_key_after(rotation, other).key; key != no_key && key != rotation->turn.key)
 			rotation->turn.only = false;
 	return !rotation->lapping || distance() > before;
+}
+
+bool
+key_rotation_walk(KeyRotation *rotation)
+{
+	/* an entry that is newer than the ticket would keep its mark, and its place in a crowded ledger */
+	if (!rotation->listed || rotation->new_entry)
+		return false;
+	/* a turn that may fill the call needs a scan, which moves the mark for other sessions as it goes */
+	return !rotation->turn.only && seek(rotation, &rotation->turn, rotation->turn.key, rotation->turn.from);
 }
 
 Retry *
@@ -378,6 +410,7 @@ key_rotation_close(KeyRotation *rotation, bool refused)
 		marked_scan_end(&rotation->any, rotation->no_keys ? core::mark_nothing : core::mark_bottom);
 	if (rotation->keys.slot != nullptr)
 		index_scan_close(&rotation->keys);
+	key_walk_close(&rotation->walk);
 	rotation->visited.destroy();
 }
 

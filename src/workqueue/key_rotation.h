@@ -5,7 +5,7 @@
 #define QUEEN_WORKQUEUE_KEY_ROTATION_H
 
 #include "limits/admission.h"
-#include "workqueue/message_rows.h"
+#include "workqueue/key_walk.h"
 
 namespace queen
 {
@@ -36,6 +36,7 @@ struct KeyRotation
 	bool by_index;				/* there is no ledger to ask */
 	LocalHash<Visited> visited; /* by_index: replaces the ledger's marks */
 	IndexScan keys;				/* opened by the first lookup */
+	KeyWalk walk;				/* a caller that wants many turns may set it up before the first */
 
 	bool searching;	 /* patience comes from the caller, not from the lane */
 	int64 patience;	 /* for keys that had to be looked up and are at a limit; without any, gaps are skipped */
@@ -50,6 +51,7 @@ struct KeyRotation
 	ledger::Turn turn; /* from is mark_nothing if the key has only retries */
 	bool listed;	   /* the ledger has the turn's key */
 	bool looked_up;	   /* it was found in a gap */
+	bool new_entry;	   /* and was listed only then */
 };
 
 /*
@@ -61,6 +63,9 @@ void key_rotation_open(KeyRotation *rotation, MessageTable *messages, Admission 
 
 /* Set rotation->turn. Returns false when all keys have had a turn since the last delivery. */
 bool key_rotation_next(KeyRotation *rotation);
+
+/* Put rotation->walk at the turn's first message, and give the turn its ticket. False if the key needs its own scan. */
+bool key_rotation_walk(KeyRotation *rotation);
 
 /* The first of the retries whose key is this one or a later one. */
 Retry *key_rotation_retries(const KeyRotation *rotation, int64 key);
