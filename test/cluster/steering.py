@@ -208,6 +208,15 @@ def many_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
           p.rows(take + ", '1h', false, %s::uuid[], %s::uuid[], '{10, 11, 12}')",
                  [job[1] for job in jobs], [job[2] for job in jobs]), [(None, jobs[2][1], None)])
     check("with results", p.column("SELECT result FROM list_jobs('own a') ORDER BY message"), [10, 11])
+    for number, node in enumerate(nodes):
+        node.rows("SELECT queen.enqueue('own many', %s)", str(number))
+    take = "SELECT message, message_id, receipt FROM dequeue_many('own many', 9, '1h'"
+    jobs = sorted(job for _ in nodes for job in p.rows(take + ")"))
+    p.rows("SELECT complete(%s, %s)", *jobs[2][1:])
+    check("so does dequeue_many",
+          p.rows(take + ", '1h', %s::uuid[], %s::uuid[])", [job[1] for job in jobs], [job[2] for job in jobs]),
+          [(None, jobs[2][1], None)])
+    check("which leaves no job", p.column("SELECT message FROM list_jobs('own many')"), [])
 
 
 def limits_and_statistics(p: Session, watcher: Session, nodes: list[Session]) -> None:
