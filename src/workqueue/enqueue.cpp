@@ -11,6 +11,7 @@
 #include "message/headers.h"
 #include "message/json_text.h"
 #include "server/guards.h"
+#include "server/index_writer.h"
 #include "server/json_fields.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
@@ -276,6 +277,9 @@ enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_
 			job.message.id = element.id;
 			job.message.order = element.order;
 			add_job(&target, &delayed, &job);
+			/* a large call has many keys, and each has its own page of the index */
+			if (target.messages.batch.count == RowBatch::size && !tables_are_of_1_0())
+				index_writer_sort(&target.messages.writer, message_col_key_hash + 1);
 			element.id = job.message.id;
 			element.duplicate = job.message.duplicate;
 			MemoryContextSwitchTo(caller);

@@ -34,6 +34,12 @@ SELECT message_text, priority, expires_at - enqueued_at, headers FROM jobs WHERE
 SELECT count(DISTINCT key_hash) FROM jobs WHERE queue = 'array jobs';
 SELECT count(*) FROM drain('array jobs');
 
+-- A large call sorts the entries of its keys. Each job is found by its key, also after a duplicate has met an earlier one.
+SELECT cardinality(queen.enqueue_array('array keys', array_agg(n::text), array_agg((n % 50)::text), dedup_keys => array_agg(CASE WHEN n > 17000 THEN (n % 200)::text END)))
+FROM generate_series(1, 17300) n;
+SELECT count(*) FROM queen.enqueue_batch('array keys', (SELECT jsonb_agg(n) FROM generate_series(1, 100) n), key => '0');
+SELECT sum(count), min(count) FROM generate_series(0, 49) k, queen.count_jobs('array keys', 'ready', key => k::text);
+
 -- Dedup keys are locked in their order, but jobs keep that of the arrays, and each its own headers.
 SELECT queen.enqueue_array('array dedup', '{1,2,3,4,5}', dedup_keys => '{z,m,NULL,z,a}', keys => '{k,l,l,l,k}') AS ids \gset
 SELECT (:'ids'::uuid[])[1] = (:'ids'::uuid[])[4];
