@@ -8,8 +8,20 @@
  */
 #include "server/index_writer.h"
 
+#include <algorithm>
+
+#include "server/containers.h"
+
 namespace queen
 {
+
+/* An entry that waits to be inserted in the order of one of its columns. */
+struct WaitingEntry
+{
+	int64 rank;
+	Datum values[4];
+	ItemPointerData tid;
+};
 
 /* A B-tree on whole columns, ready for insertions, whose constraint is immediate and whose predicate is plain. */
 struct PlainIndex
@@ -19,6 +31,8 @@ struct PlainIndex
 	bool is_key;	/* every row has an entry that was checked to be unique */
 	Relation index; /* null until a writer opens it */
 	IndexInfo info; /* its predicate is one of those that the session keeps */
+	int sorted_by;	/* in a writer's copy: the column of the index (from 1) by which new entries wait, or 0 */
+	LocalArray<WaitingEntry> waiting;
 };
 
 struct TableIndexes
@@ -254,6 +268,37 @@ covers(const PlainIndex &plain, TupleTableSlot *slot)
 	return ExecQual(plain.info.ii_PredicateState, predicate_context);
 }
 
+void
+insert_waiting(TableWriter *writer, PlainIndex &plain)
+{
+	bool nulls[lengthof(WaitingEntry::values)] = {};
+
+	plain.waiting.sort_by(&WaitingEntry::rank);
+	for (WaitingEntry &entry : plain.waiting)
+	{
+		CHECK_FOR_INTERRUPTS();
+		(void) index_insert(plain.index, entry.values, nulls, &entry.tid, writer->table, UNIQUE_CHECK_NO, false,
+							&plain.info);
+	}
+	plain.waiting.count = 0;
+}
+
+/* Returns false if the entry must be inserted at once. */
+bool
+let_wait(TableWriter *writer, PlainIndex &plain, const Datum *values, const bool *nulls, ItemPointerData tid)
+{
+	constexpr int most_waiting = 16384;
+	const int columns = plain.info.ii_NumIndexAttrs;
+
+	if (plain.sorted_by == 0 || std::count(nulls, nulls + columns, true) > 0)
+		return false;
+	plain.waiting.reserve(RowBatch::size, plain.info.ii_Context);
+	std::copy_n(values, columns, plain.waiting.append({DatumGetInt64(values[plain.sorted_by - 1]), {}, tid})->values);
+	if (plain.waiting.count == most_waiting)
+		insert_waiting(writer, plain);
+	return true;
+}
+
 /*
  * before is the version that an update has replaced, or null. If it has kept a unique key, the new entry needs no check
  * of uniqueness, which visits every version that a snapshot holds. The new entry must follow the old one: a concurrent
@@ -276,6 +321,8 @@ insert_plain_entries(TableWriter *writer, TupleTableSlot *slot, ItemPointer befo
 						  (moved ? plain.is_primary : has_same_key(writer, before, plain.index));
 
 		FormIndexDatum(&plain.info, slot, nullptr, values, nulls);
+		if (before == nullptr && let_wait(writer, plain, values, nulls, slot->tts_tid))
+			continue;
 		/* only an update's kept key is flagged as unchanged: bottom-up deletion on each full page is too dear for others */
 		(void) index_insert(plain.index, values, nulls, &slot->tts_tid, writer->table,
 							plain.info.ii_Unique && !kept ? UNIQUE_CHECK_YES : UNIQUE_CHECK_NO, kept && !moved,
@@ -363,8 +410,13 @@ index_writer_close(TableWriter *writer)
 	if (writer->indexes == nullptr)
 		return;
 	for (const PlainIndex &plain : writer->indexes->plain())
+	{
+		Assert(plain.waiting.count == 0);
+		if (plain.waiting.items != nullptr)
+			pfree(plain.waiting.items);
 		if (plain.index != nullptr)
 			index_close(plain.index, RowExclusiveLock);
+	}
 	if (writer->rri != nullptr)
 		ExecCloseIndices(writer->rri);
 	pfree(writer->indexes);
@@ -374,6 +426,39 @@ bool
 table_writer_has_only_primary_key(const TableWriter *writer)
 {
 	return !writer->indexes->has_others && writer->indexes->count == 1 && writer->indexes->items[0].is_primary;
+}
+
+void
+index_writer_sort(TableWriter *writer, AttrNumber column)
+{
+	const auto is_by_value = [&](AttrNumber key) {
+		return TupleDescAttr(RelationGetDescr(writer->table), key - 1)->attbyval;
+	};
+
+	index_writer_open(writer);
+	Assert(!writer->indexes->briefly);
+	/* a user's trigger may read the index */
+	if (writer->altered != nullptr)
+		return;
+	for (PlainIndex &plain : writer->indexes->plain())
+	{
+		const std::span<const AttrNumber> keys = {plain.info.ii_IndexAttrNumbers, (Size) plain.info.ii_NumIndexAttrs};
+		const auto found = std::ranges::find(keys, column);
+
+		if (found != keys.end() && !plain.info.ii_Unique && keys.size() <= lengthof(WaitingEntry::values) &&
+			std::ranges::all_of(keys, is_by_value))
+			plain.sorted_by = (int) (found - keys.begin()) + 1;
+	}
+}
+
+void
+index_writer_flush(TableWriter *writer)
+{
+	if (writer->indexes == nullptr)
+		return;
+	for (PlainIndex &plain : writer->indexes->plain())
+		if (plain.waiting.count > 0)
+			insert_waiting(writer, plain);
 }
 
 List *

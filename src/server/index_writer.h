@@ -1,5 +1,5 @@
 /*
- * index_writer.h: the index entries of the rows that a TableWriter writes. Only table_access and row_mover use it.
+ * index_writer.h: the index entries of the rows that a TableWriter writes.
  *
  * The executor opens and locks every index of a table for each statement, and compiles their predicates. That would be a
  * large part of a single enqueue, and use up the backend's fast-path locks. So the session remembers a table's *plain*
@@ -29,6 +29,13 @@ void index_writer_close(TableWriter *writer);
 /* After an insertion, or an update of the version at tid. Return the deferred constraints that must be checked again. */
 List *index_writer_insert(TableWriter *writer, TupleTableSlot *slot);
 List *index_writer_update(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes which);
+
+/*
+ * From now on, let new entries of the indexes that have this bigint column wait, and insert them in its order, which
+ * saves cache misses if its values are scattered. table_writer_flush ends their wait; no subtransaction may end before.
+ */
+void index_writer_sort(TableWriter *writer, AttrNumber column);
+void index_writer_flush(TableWriter *writer);
 
 /* After the insertion of a row that has the primary key of the one deleted at tid. The table must not be altered. */
 void index_writer_move(TableWriter *writer, TupleTableSlot *slot, ItemPointer tid);

@@ -219,6 +219,25 @@ table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls)
 	end_row(writer);
 }
 
+static void
+insert_batch(TableWriter *writer, RowBatch *batch)
+{
+	if (batch->count == 1)
+		write_heap(writer->table, [&] { simple_table_tuple_insert(writer->table, batch->slots[0]); });
+	else if (batch->count > 1)
+		write_heap(writer->table, [&] {
+			table_multi_insert(writer->table, batch->slots, batch->count, GetCurrentCommandId(true), 0, nullptr);
+		});
+	for (int i = 0; i < batch->count; i++)
+	{
+		insert_index_entries(writer, batch->slots[i]);
+		end_row(writer);
+		ExecClearTuple(batch->slots[i]);
+	}
+	batch->count = 0;
+	batch->bytes = 0;
+}
+
 void
 table_writer_add(TableWriter *writer, RowBatch *batch, const Datum *values, const bool *nulls)
 {
@@ -226,7 +245,7 @@ table_writer_add(TableWriter *writer, RowBatch *batch, const Datum *values, cons
 	bool should_free;
 
 	if (batch->count == RowBatch::size || batch->bytes >= RowBatch::most_bytes)
-		table_writer_flush(writer, batch);
+		insert_batch(writer, batch);
 	if (batch->made == batch->count)
 	{
 		/* the slot must live as long as the writer */
@@ -246,20 +265,8 @@ table_writer_add(TableWriter *writer, RowBatch *batch, const Datum *values, cons
 void
 table_writer_flush(TableWriter *writer, RowBatch *batch)
 {
-	if (batch->count == 1)
-		write_heap(writer->table, [&] { simple_table_tuple_insert(writer->table, batch->slots[0]); });
-	else if (batch->count > 1)
-		write_heap(writer->table, [&] {
-			table_multi_insert(writer->table, batch->slots, batch->count, GetCurrentCommandId(true), 0, nullptr);
-		});
-	for (int i = 0; i < batch->count; i++)
-	{
-		insert_index_entries(writer, batch->slots[i]);
-		end_row(writer);
-		ExecClearTuple(batch->slots[i]);
-	}
-	batch->count = 0;
-	batch->bytes = 0;
+	insert_batch(writer, batch);
+	index_writer_flush(writer);
 }
 
 void
