@@ -7,6 +7,7 @@
 #include "limits/admission.h"
 #include "log/catalog/group_activity.h"
 #include "log/catalog/push_feed.h"
+#include "log/push/dedup_memory.h"
 #include "log/push/flush.h"
 #include "log/segments/tail_cache.h"
 #include "log/segments/tail_lock.h"
@@ -49,6 +50,7 @@ _PG_init(void)
 	queen::node_init();
 	queen::TailCache::init("queen tails");
 	queen::tail_lock_init();
+	queen::key_memory_init();
 	queen::quotas_init();
 	queen::pool_init();
 	queen::gates_init();

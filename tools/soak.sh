@@ -8,6 +8,7 @@
 #   PUSH_PAUSE=0.02   seconds that a pusher waits between transactions
 #   PRELOAD=queen_test  without queen: nothing in shared memory   (default: both, so that queen flushes first)
 #   HOTLIST=mixed  on: all sessions use the hot-list; off: none; mixed: a third of them does not
+#   DEDUP_SIZE     memory for dedup keys; the default of 14kB is often full
 #   SMALL_POOL=1   1 MB for it, which a queue of 20,000 pending partitions fills
 #   ONLY_JOBS=1    no load on logs and timers, so that work queues get more
 #   FSYNC=off      on: as in production. A killed process keeps what the system has in its cache either way.
@@ -25,6 +26,7 @@ exec tools/with_server.sh \
 	-c autovacuum_naptime=1s \
 	-c deadlock_timeout=200ms \
 	-c queen.push_buffer_size=64kB \
+	-c "queen.dedup_size=${DEDUP_SIZE:-14kB}" \
 	-c queen.hotlist_reseed_interval=1s \
 	-c queen.hotlist_idle_sweep_interval=5s \
 	${SMALL_POOL:+-c queen.hotlist_size=1MB} \

@@ -5,7 +5,7 @@
  */
 #include "erase/erasure.h"
 #include "hotlist/xact_notes.h"
-#include "log/push/dedup.h"
+#include "log/push/dedup_runs.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "server/uuids.h"
@@ -117,6 +117,27 @@ name_partition(void *arg)
 	errcontext("while waiting for the consumers of partition \"%s\"", (const char *) arg);
 }
 
+/* Remove the keys of these messages from the run that is the scan's row. Returns false if the next step must retry. */
+bool
+erase_from_run(EraseStep *step, IndexScan *scan, const core::RunView &run, const IdSet *ids)
+{
+	ItemPointerData tid = scan->slot->tts_tid;
+	core::RunKey kept[core::run_most_keys];
+	Size count = 0;
+
+	for (Size i = 0; i < run.count; i++)
+		if (ids->find(run.message_id(i)) == nullptr)
+			kept[count++] = {run.hash(i), run.message_id(i)};
+	if (count == run.count)
+		return true;
+	if (count == 0)
+		return step->try_delete(scan->table, tid, scan->snapshot);
+	if (lock_row(scan->table, &tid, scan->snapshot, step->changes++ == 0) != TM_Ok)
+		return false;
+	run_rewrite(scan->table, scan->slot, {kept, count});
+	return true;
+}
+
 } // namespace
 
 void
@@ -144,7 +165,7 @@ erase_errors(Erasure *erasure, const ErasedPartition *partition, int64 queue_id)
 	});
 }
 
-/* job_keys has the same columns as log_txns. */
+/* job_keys has the same first columns as log_txns. */
 void
 erase_dedup_keys(Erasure *erasure, Table table, int64 owner_id, const IdSet *ids)
 {
@@ -153,6 +174,7 @@ erase_dedup_keys(Erasure *erasure, Table table, int64 owner_id, const IdSet *ids
 	erase_in_steps(erasure, [&](EraseStep *step) {
 		const core::Uuid first = from;
 		IndexScan scan;
+		core::RunView run;
 		bool more = false;
 
 		index_scan_open(&scan, table, {txn_col_partition_id + 1, txn_col_key_hash + 1}, RowExclusiveLock);
@@ -160,9 +182,12 @@ erase_dedup_keys(Erasure *erasure, Table table, int64 owner_id, const IdSet *ids
 		while (!more && index_scan_next(&scan))
 		{
 			from = uuid_from_datum(slot_datum(scan.slot, txn_col_key_hash));
-			more = !step->may_go_on() ||
-				   (ids->find(uuid_from_datum(slot_datum(scan.slot, txn_col_message_id))) != nullptr &&
-					!step->try_delete(scan.table, scan.slot->tts_tid, scan.snapshot));
+			if (!step->may_go_on())
+				more = true;
+			else if (table == Table::log_txns && run_of_row(scan.slot, &run))
+				more = !erase_from_run(step, &scan, run, ids);
+			else if (ids->find(uuid_from_datum(slot_datum(scan.slot, txn_col_message_id))) != nullptr)
+				more = !step->try_delete(scan.table, scan.slot->tts_tid, scan.snapshot);
 		}
 		index_scan_close(&scan);
 		return more;

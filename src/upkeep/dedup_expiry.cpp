@@ -1,10 +1,12 @@
 /*
- * dedup_expiry.cpp: deleting dedup_keys that are older than their queue's window. See dedup.h.
+ * dedup_expiry.cpp: deleting dedup_keys that are older than their queue's window, and unpacking runs for which there
+ * is no memory. See dedup.h.
  *
- * Raises. Locks: the rows that are deleted, without waiting. Runs in backends and workers.
+ * Raises. Locks: the rows that it changes, and briefly their partition's keys; it waits for none. Runs in backends and
+ * workers.
  */
 #include "log/catalog/partitions.h"
-#include "log/push/dedup.h"
+#include "log/push/dedup_runs.h"
 #include "queue/queues.h"
 #include "server/containers.h"
 #include "server/expired_rows.h"
@@ -30,6 +32,9 @@ struct Windows
 };
 
 constexpr int64 no_window = -1;
+
+/* Runs for each step; each becomes up to a hundred rows. */
+constexpr int most_unpacked = 50;
 
 void
 windows_open(Windows *windows)
@@ -65,6 +70,8 @@ window_of(Windows *windows, int64 partition_id)
 		return known->window;
 	if (partition_find_by_id(&windows->partitions, partition_id, &row))
 		log = windows->of_log.find(row.log_id);
+	if (log != nullptr)
+		key_memory_note_window(partition_id, log->window);
 	return windows->of_partition.enter(partition_id)->window = log != nullptr ? log->window : no_window;
 }
 
@@ -74,18 +81,42 @@ bool
 dedup_expire_step(BlockNumber *next)
 {
 	const TimestampTz now = GetCurrentTimestamp();
+	const BlockNumber first = *next;
 	Windows windows = {};
+	DedupTable dedup;
+	int unpacked = 0;
+	BlockNumber postponed = InvalidBlockNumber;
 	const bool more = sweep_step(Table::log_txns, next, [&](TupleTableSlot *slot) {
 		if (windows.of_log.table == nullptr)
 			windows_open(&windows);
 
-		const int64 window = window_of(&windows, slot_int8(slot, txn_col_partition_id));
+		const int64 id = slot_int8(slot, txn_col_partition_id);
+		KeyPartition partition = {id, window_of(&windows, id), {}, {}, NoLock};
 
-		return window != no_window && slot_int8(slot, txn_col_pushed_at) < now - window;
+		if (partition.window == no_window)
+			return false;
+		if (slot_int8(slot, txn_col_pushed_at) < now - partition.window)
+			return true;
+		if (postponed != InvalidBlockNumber || !run_lacks_memory(&partition, slot))
+			return false;
+		/* only in a later block, so that runs which cannot be unpacked do not stop the pass */
+		if (unpacked >= most_unpacked && ItemPointerGetBlockNumber(&slot->tts_tid) > first)
+		{
+			postponed = ItemPointerGetBlockNumber(&slot->tts_tid);
+			return false;
+		}
+		if (unpacked++ == 0)
+			dedup_open(&dedup, DedupUse::write);
+		return run_unpack(&dedup, &partition, slot);
 	});
 
+	if (unpacked > 0)
+		dedup_close(&dedup);
 	if (windows.of_log.table != nullptr)
 		partition_table_close(&windows.partitions);
+	*next = Min(*next, postponed);
+	if (!more)
+		key_memory_sweep();
 	return more;
 }
 

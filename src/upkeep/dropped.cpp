@@ -7,6 +7,7 @@
 #include "upkeep/dropped.h"
 
 #include "log/push/append.h"
+#include "log/push/dedup_memory.h"
 #include "log/segments/partition_lock.h"
 #include "workqueue/cleaner.h"
 
@@ -109,6 +110,7 @@ delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, S
 bool
 clean_partition(int64 partition_id, StepBudget *budget)
 {
+	key_memory_forget(partition_id);
 	return delete_rows(Table::log_segments, {1, 2}, partition_id, budget) &&
 		   delete_rows(Table::log_txns, {1, 2}, partition_id, budget) &&
 		   delete_rows(Table::log_cursors, {1, 2, 3}, partition_id, budget) &&

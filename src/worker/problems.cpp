@@ -57,6 +57,7 @@ constexpr Diagnosis diagnoses[] = {
 	{"state", "no room", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
 	{"state", "incomplete", Severity::warning, "incomplete_statistics", "Not all queues are watched", true},
 	{"limits", "overflowing", Severity::warning, "limits_overflow", "Limits do not fit into memory"},
+	{"dedup", "overflowing", Severity::warning, "dedup_overflow", "Dedup keys do not fit into memory"},
 	{"tables", "altered", Severity::notice, "altered_tables", "The tables of queen have been altered"},
 };
 

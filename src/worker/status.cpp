@@ -9,6 +9,7 @@
 
 #include "hotlist/pool.h"
 #include "limits/shared_ledger.h"
+#include "log/push/dedup_memory.h"
 #include "monitor/attendance.h"
 #include "monitor/minutes.h"
 #include "monitor/published.h"
@@ -259,6 +260,22 @@ put_limits(StatusItems *items)
 
 /* The same. */
 void
+put_dedup(StatusItems *items)
+{
+	const KeyMemoryState state = key_memory_state();
+
+	if (state.full_at > GetCurrentTimestamp() - 5 * USECS_PER_MINUTE)
+		items->append(
+			{"dedup", "overflowing",
+			 psprintf("Dedup keys of log queues did not fit into memory at %s. In use: %lld kB, for %lld "
+					  "partitions. Duplicates are still rejected, and pushes with keys take longer.",
+					  timestamptz_to_str(state.full_at), (long long) state.used_bytes / 1024,
+					  (long long) state.partitions),
+			 "Shorten the dedup_window of busy queues, or increase queen.dedup_size and restart the server."});
+}
+
+/* The same. */
+void
 put_tables(StatusItems *items)
 {
 	const char *added = added_columns();
@@ -288,6 +305,7 @@ status_of_installation()
 	put_switches(&items);
 	put_state(&items);
 	put_limits(&items);
+	put_dedup(&items);
 	put_tables(&items);
 	return items;
 }

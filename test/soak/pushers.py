@@ -122,7 +122,7 @@ class KeyedPusher(Pusher):
             back = self.rng.random() < 0.15
             if back:
                 self.do("SAVEPOINT key")
-            if self.rng.random() < 0.3:
+            if self.rng.random() < 0.5:
                 self.keyed_batch(tx, queue, part)
             else:
                 self.seq += 1
@@ -136,7 +136,9 @@ class KeyedPusher(Pusher):
                 self.do("ROLLBACK TO key")
 
     def keyed_batch(self, tx: int, queue: str, part: str):
-        keys = self.rng.sample(range(self.keys), self.rng.randint(2, 5))
+        keys = self.rng.sample(range(self.keys), self.rng.randint(2, 8))
+        # rarer keys, so that enough are free to be written as a run; sometimes more than one run holds
+        keys += self.rng.sample(range(self.keys, 1000), self.rng.choices((0, 6, 150), (10, 20, 1))[0])
         self.do("""
             INSERT INTO soak.sent (tx, seq, queue, part, key, at, message_id)
             SELECT %s, %s + n, %s, %s, ((%s::jsonb) ->> (n - 1)::int), statement_timestamp(), id

@@ -404,11 +404,14 @@ NEEDED = {
     "by retry": 0.2, "by dequeue_any": 1, "by wait_any": 0.1, "by cancel_job": 0.2, "by run_job": 0.2,
     "by retry_dead": 0.05, "by get_job": 1, "by list_jobs": 1}
 KILLS = 0.2  # of clients, likewise
+KEY_MEMORY = """
+    SELECT count(blob), (SELECT count(*) FROM queen.status() WHERE item = 'dedup') FROM queen.log_txns"""
 
 
 def counted() -> dict[str, int]:
     figures: dict[str, int] = {}
-    for names, query in ((("timers fired", "ticks"), FIRED), (LOOK_NAMES, LOOKS), (COLLECTED_NAMES, COLLECTED)):
+    for names, query in ((("timers fired", "ticks"), FIRED), (LOOK_NAMES, LOOKS), (COLLECTED_NAMES, COLLECTED),
+                         (("runs of keys", "memory of keys full"), KEY_MEMORY)):
         figures |= dict(zip(names, sql(query)[0]))
     return figures
 
@@ -424,6 +427,8 @@ class Demand:
         if PRELOADED:
             self.lacking |= dict.fromkeys(("in-flight limits reached", "rates reached", "limits of keys used"), 1)
             self.lacking["collections since the last crash"] = 0.1 * settings.seconds
+        if PRELOADED and not settings.only_jobs and "DEDUP_SIZE" not in os.environ:
+            self.lacking |= dict.fromkeys(("runs of keys", "memory of keys full"), 1)
         if settings.small_pool:
             self.lacking["not fitting"] = 1
         self.most = dict.fromkeys(self.lacking, 0)  # crashes reset some figures

@@ -51,7 +51,8 @@ session s3
 step log3	{ SELECT queue, msg_offset, message FROM (VALUES ('q'), ('e')) names(name), queen.peek(name) WHERE queue = name ORDER BY queue DESC, msg_offset; }
 # a preloaded queen does not reuse the offset of an aborted push
 step hole3	{ SELECT msg_offset - (msg_offset > 0 AND current_setting('shared_preload_libraries') ~ 'queen')::int AS msg_offset, message FROM queen.peek('q'); }
-step keys3	{ SELECT count(*) AS rows, count(DISTINCT (partition_id, key_hash)) AS keys FROM queen.log_txns; }
+# a row with a blob is a run of keys
+step keys3	{ SELECT sum(coalesce(length(blob) / (16 + get_byte(blob, 0)), 1)) AS keys FROM queen.log_txns; }
 step many3	{ SELECT count(*), count(DISTINCT message) FROM generate_series(0, 6) p, queen.peek('q', 'p' || p, max_messages => 1000); }
 step free3	{ SELECT queen.push('q', '"another key"', dedup_key => 'another') IS NOT NULL AS pushed; }
 

@@ -82,7 +82,7 @@ SELECT queen.push('d', '"late enough"', dedup_key => 'a') AS again \gset
 SELECT queen.push('d', '"dropped"', dedup_key => 'a') = :'again' AS taken_over;
 SELECT queen.push_batch('d', '["both", "dropped"]', dedup_keys => '["b", "b"]') IS NOT NULL AS pushed;
 SELECT string_agg(message::text, ' ') FROM queen.peek('d');
-SELECT count(*) AS keys_with_one_row FROM (SELECT 1 FROM queen.log_txns GROUP BY partition_id, key_hash HAVING count(*) = 1) k WHERE (SELECT count(*) FROM (SELECT 1 FROM queen.log_txns GROUP BY partition_id, key_hash HAVING count(*) > 1) d) = 0;
+SELECT sum(coalesce(length(blob) / (16 + get_byte(blob, 0)), 1)) AS keys_stored_once FROM queen.log_txns;
 -- 0: keys count for nothing
 SELECT queen.configure('d', '{"dedup_window": 0}')->>'dedup_window' AS dedup_window;
 SELECT queen.push('d', '"twice"', partition => 'off', dedup_key => 'a') <> queen.push('d', '"twice"', partition => 'off', dedup_key => 'a') AS both_are_pushed;

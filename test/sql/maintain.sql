@@ -25,7 +25,7 @@ BEGIN
 END $$;
 CREATE FUNCTION rows_of(of_queue text, OUT parts bigint, OUT segments bigint, OUT keys bigint, OUT cursors bigint, OUT consumers bigint, OUT starts bigint, OUT groups bigint, OUT dead bigint) LANGUAGE sql AS $$
 	WITH p AS (SELECT partition_id FROM queen.log_partitions JOIN queen.queues q USING (log_id) WHERE q.name = of_queue)
-	SELECT (SELECT count(*) FROM p), (SELECT count(*) FROM queen.log_segments JOIN p USING (partition_id)), (SELECT count(*) FROM queen.log_txns JOIN p USING (partition_id)),
+	SELECT (SELECT count(*) FROM p), (SELECT count(*) FROM queen.log_segments JOIN p USING (partition_id)), (SELECT coalesce(sum(coalesce(length(blob) / (16 + get_byte(blob, 0)), 1)), 0) FROM queen.log_txns JOIN p USING (partition_id)),
 		(SELECT count(*) FROM queen.log_cursors JOIN p USING (partition_id)), (SELECT count(*) FROM queen.log_consumers JOIN p USING (partition_id)),
 		(SELECT count(*) FROM queen.log_starts JOIN p USING (partition_id)), (SELECT count(*) FROM queen.log_groups g JOIN queen.queues q USING (queue_id) WHERE q.name = of_queue),
 		(SELECT count(*) FROM queen.dead_letters WHERE queue = of_queue)

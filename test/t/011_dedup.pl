@@ -39,7 +39,7 @@ $script =~ s/\\if :lost = 1/\\set rolls_back :lost = 1\n\\if :rolls_back/;
 my $load = load($node, '-c 16 -j 2', keys => $script);
 # until half of the keys of q are taken, and those of window five times on average
 load_until(sub {
-	$sql->(q{SELECT (SELECT count(*) > 6000 FROM queen.log_txns), count(*) > 150 FROM generate_series(0, 4) p, queen.peek('window', 'p' || p, max_messages => 100)}) eq 't|t';
+	$sql->(q{SELECT (SELECT count(*) > 6000 FROM generate_series(0, 4) p, queen.peek('q', 'p' || p, max_messages => 100000)), count(*) > 150 FROM generate_series(0, 4) p, queen.peek('window', 'p' || p, max_messages => 100)}) eq 't|t';
 }, $load);
 finish_load($load, 'no deadlock, no error');
 
@@ -48,10 +48,9 @@ is($sql->(q{SELECT count(*) FROM (SELECT 1 FROM generate_series(0, 4) p, queen.p
 cmp_ok($sql->(q{SELECT count(*) FROM generate_series(0, 4) p, queen.peek('q', 'p' || p, max_messages => 100000)}), '>', 500, 'and many were pushed');
 is($sql->(q{
 	SELECT count(*) FROM (
-		SELECT p.name, t.message_id FROM queen.log_txns t JOIN queen.log_partitions p USING (partition_id) JOIN queen.queues q USING (log_id) WHERE q.name = 'q'
-		EXCEPT SELECT m.partition, m.message_id FROM generate_series(0, 4) p, queen.peek('q', 'p' || p, max_messages => 100000) m) missing}),
-	'0', 'the owner of each key is in the log');
-is($sql->('SELECT count(*) FROM (SELECT 1 FROM queen.log_txns GROUP BY partition_id, key_hash HAVING count(*) > 1) d'), '0', 'one row for each key');
+		SELECT l ->> 'partition', (l ->> 'message_id')::uuid FROM queen.export_queue('q') line, CAST(line AS jsonb) l WHERE l ->> 'type' = 'dedup_key'
+		EXCEPT ALL SELECT m.partition, m.message_id FROM generate_series(0, 4) p, queen.peek('q', 'p' || p, max_messages => 100000) m) missing}),
+	'0', 'each key is stored once, and its owner is in the log');
 # A key is taken after the call and before its segment is stamped, so a window lies between one call and the next stamp.
 is($sql->(q{
 	SELECT count(*) FROM (SELECT enqueued_at - lag((headers ->> 'called')::timestamptz) OVER (PARTITION BY message ORDER BY msg_offset) AS since

@@ -1,17 +1,15 @@
 /*
- * dedup.cpp: rows of queen.log_txns. See dedup.h; README.md of this folder says why it holds.
+ * dedup.cpp: queen.log_txns, and its rows of one key. See dedup.h; README.md of this folder says why it holds.
  *
- * Raises. Locks: dedup_take holds the key's row to the end of the transaction, and waits for another transaction that
- * does, at most queen.flush_timeout. dedup_find takes none. Runs in backends.
+ * Raises. Locks: LockClass::keys, briefly; a key's row, to the end of the transaction. Each wait ends after
+ * queen.flush_timeout. Runs in backends and workers.
  */
 #include "log/push/dedup.h"
 
 #include "core/key_hash.h"
-#include "log/catalog/partitions.h"
-#include "queue/queues.h"
+#include "server/locks.h"
 #include "server/relations.h"
 #include "server/settings.h"
-#include "server/timed_wait.h"
 #include "server/uuids.h"
 
 namespace queen
@@ -20,17 +18,29 @@ namespace queen
 namespace
 {
 
+/* The values of a row of one key. They point into the arguments. */
+struct KeyRow
+{
+	static constexpr bool nulls[txn_cols] = {false, false, false, false, true};
+	Datum values[txn_cols];
+
+	KeyRow(int64 partition_id, const core::Uuid *key_hash, const core::Uuid *message_id, TimestampTz pushed_at)
+		: values{Int64GetDatum(partition_id), PointerGetDatum(key_hash), PointerGetDatum(message_id),
+				 TimestampTzGetDatum(pushed_at), 0}
+	{
+	}
+};
+
+LOCKMODE
+mode_of(DedupUse use)
+{
+	return use == DedupUse::write ? RowExclusiveLock : AccessShareLock;
+}
+
 KeyOwner
 owner_of(TupleTableSlot *slot)
 {
 	return {uuid_from_datum(slot_datum(slot, txn_col_message_id)), slot_int8(slot, txn_col_pushed_at)};
-}
-
-/* A time in the future, after the clock was set back, is within the window, too. */
-bool
-within(const KeyOwner *owner, int64 window)
-{
-	return owner->pushed_at > GetCurrentTimestamp() - window;
 }
 
 /* The key_hash under which a transaction records a message's death. Those of one message are adjacent in the index. */
@@ -45,83 +55,97 @@ death_key(const core::Uuid *message_id, TransactionId xid)
 
 /* Has the key's message died? See dedup_end. Needs a scan with the latest snapshot, and overwrites its slot. */
 bool
-has_died(IndexScan *scan, int64 partition_id, const KeyOwner *owner)
+has_died(IndexScan *scan, int64 partition_id, const KeyOwner &owner)
 {
-	const core::Uuid first = death_key(&owner->message_id, InvalidTransactionId);
-	const core::Uuid last = death_key(&owner->message_id, MaxTransactionId);
+	const core::Uuid first = death_key(&owner.message_id, InvalidTransactionId);
+	const core::Uuid last = death_key(&owner.message_id, MaxTransactionId);
 
 	return index_scan_first(scan, {partition_id, {key_from, &first}, {key_up_to, &last}});
 }
 
+/* A time in the future, after the clock was set back, is within the window, too. */
+bool
+within(const KeyPartition *partition, const KeyOwner &owner, TimestampTz now)
+{
+	return owner.pushed_at > now - partition->window;
+}
+
+/* The newest version tends to be the last, and any version that is returned serves. */
+bool
+find_key(DedupTable *dedup, const KeyPartition *partition, const SoughtKey &key)
+{
+	return index_scan_first(&dedup->scan, {partition->id, &key.hash}, BackwardScanDirection);
+}
+
+bool
+is_being_written(const IndexScan *scan)
+{
+	return TransactionIdIsValid(scan->dirty.xmin) || TransactionIdIsValid(scan->dirty.xmax);
+}
+
 [[noreturn]] void
-raise_key_locked(const char *queue_name, const char *partition_name)
+raise_key_locked(const KeyPartition *partition)
 {
 	ereport(
 		ERROR,
 		(errcode(errcode_flush_timeout),
 		 errmsg(
 			 "a dedup_key of partition \"%s\" of queue \"%s\" is being pushed by a transaction that is still running",
-			 partition_name, queue_name),
+			 name_to_cstring(partition->name), name_to_cstring(partition->queue)),
 		 errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout), errhint("Try again.")));
 	pg_unreachable();
 }
 
-/* Replace an owner that is older than the window, or has died. Returns false if its row has changed meanwhile. */
-bool
-take_over(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 window, const Datum *values,
-		  const bool *nulls, const char *queue_name, const char *partition_name)
+/* Release the pages that the table's scan has pinned: they could be neither pruned nor vacuumed. */
+void
+rest_scan(DedupTable *dedup)
 {
-	IndexScan scan;
-	bool done = false;
+	MemoryContext caller = MemoryContextSwitchTo(dedup->scan.context);
 
-	index_scan_open(&scan, dedup->table, dedup->index);
-	if (index_scan_first(&scan, {partition_id, key_hash}))
-	{
-		KeyOwner owner = owner_of(scan.slot);
-		ItemPointerData tid = scan.slot->tts_tid;
-
-		if (!within(&owner, window) || has_died(&scan, partition_id, &owner))
-		{
-			/* the snapshot is registered: pruning cannot take this version away before it is locked */
-			if (!within_flush_timeout([&] { done = lock_row(dedup->table, &tid, scan.snapshot, true) == TM_Ok; }))
-				raise_key_locked(queue_name, partition_name);
-			if (done)
-				table_writer_update(&dedup->writer, &tid, values, nulls);
-		}
-	}
-	index_scan_close(&scan);
-	return done;
+	index_scan_close(&dedup->scan);
+	index_scan_open_dirty(&dedup->scan, dedup->table, dedup->index);
+	MemoryContextSwitchTo(caller);
 }
 
-/* The state of a key in a dirty snapshot. */
-enum class DedupKeyState
+enum class Takeover
 {
-	free,	 /* nobody has it */
-	running, /* we have waited for a transaction to end: check again */
-	expired,
-	taken, /* but its message may have died */
+	done,
+	changed,
+	waited,
 };
 
-DedupKeyState
-look(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 window, const char *queue_name,
-	 const char *partition_name, KeyOwner *owner)
+/* Replace an owner that is older than the window, or has died. */
+Takeover
+take_over(DedupTable *dedup, KeyPartition *partition, const core::Uuid *key_hash, const KeyRow &row, TimestampTz now)
 {
 	IndexScan scan;
-	DedupKeyState result = DedupKeyState::free;
+	Takeover result = Takeover::changed;
 
-	index_scan_open_dirty(&scan, dedup->table, dedup->index);
-	/* the newest version tends to be the last, and any version that is returned serves */
-	if (index_scan_first(&scan, {partition_id, key_hash}, BackwardScanDirection))
+	rest_scan(dedup);
+	index_scan_open(&scan, dedup->table, dedup->index);
+	if (index_scan_first(&scan, {partition->id, key_hash}))
 	{
-		*owner = owner_of(scan.slot);
-		if (TransactionIdIsValid(scan.dirty.xmin) || TransactionIdIsValid(scan.dirty.xmax))
+		const KeyOwner owner = owner_of(scan.slot);
+		ItemPointerData tid = scan.slot->tts_tid;
+
+		if (!within(partition, owner, now) || has_died(&scan, partition->id, owner))
 		{
-			if (!within_flush_timeout([&] { wait_for_row_owner(&scan); }))
-				raise_key_locked(queue_name, partition_name);
-			result = DedupKeyState::running;
+			/* the snapshot is registered: pruning cannot take this version away before it is locked */
+			const TM_Result locked = lock_row(dedup->table, &tid, scan.snapshot, false);
+
+			if (locked == TM_Ok)
+			{
+				table_writer_update(&dedup->writer, &tid, row.values, row.nulls);
+				result = Takeover::done;
+			}
+			else if (locked == TM_WouldBlock || locked == TM_BeingModified)
+			{
+				dedup_unlock(partition);
+				if (!within_flush_timeout([&] { (void) lock_row(dedup->table, &tid, scan.snapshot, true); }))
+					raise_key_locked(partition);
+				result = Takeover::waited;
+			}
 		}
-		else
-			result = within(owner, window) ? DedupKeyState::taken : DedupKeyState::expired;
 	}
 	index_scan_close(&scan);
 	return result;
@@ -129,138 +153,184 @@ look(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, int64 wi
 
 } // namespace
 
-void
-dedup_open(DedupTable *dedup)
+bool
+tables_have_runs()
 {
-	dedup->table = open_table(Table::log_txns, RowExclusiveLock);
-	dedup->index = open_index(dedup->table, {txn_col_partition_id + 1, txn_col_key_hash + 1}, RowExclusiveLock);
-	table_writer_open(&dedup->writer, dedup->table, txn_cols, true);
+	return known_column_count(Table::log_txns) == txn_cols;
+}
+
+void
+dedup_open(DedupTable *dedup, DedupUse use)
+{
+	dedup->table = open_table(Table::log_txns, mode_of(use));
+	dedup->index = open_index(dedup->table, {txn_col_partition_id + 1, txn_col_key_hash + 1}, mode_of(use));
+	dedup->use = use;
+	dedup->has_runs = tables_have_runs();
+	if (use == DedupUse::read)
+		index_scan_open(&dedup->scan, dedup->table, dedup->index);
+	else
+		index_scan_open_dirty(&dedup->scan, dedup->table, dedup->index);
+	if (use == DedupUse::write)
+		table_writer_open(&dedup->writer, dedup->table, known_column_count(Table::log_txns), true);
 }
 
 void
 dedup_close(DedupTable *dedup)
 {
-	table_writer_close(&dedup->writer);
-	index_close(dedup->index, RowExclusiveLock);
+	if (dedup->use == DedupUse::write)
+		table_writer_close(&dedup->writer);
+	index_scan_close(&dedup->scan);
+	index_close(dedup->index, mode_of(dedup->use));
 	table_close(dedup->table, NoLock);
 }
 
-static bool
-owner_has_died(DedupTable *dedup, int64 partition_id, const KeyOwner *owner)
+void
+dedup_lock(KeyPartition *partition, LOCKMODE mode)
 {
-	IndexScan scan;
-	bool died;
-
-	index_scan_open(&scan, dedup->table, dedup->index);
-	died = has_died(&scan, partition_id, owner);
-	index_scan_close(&scan);
-	return died;
+	Assert(partition->locked == NoLock);
+	if (!lock_in_time(lock_tag(LockClass::keys, (uint64) partition->id), mode))
+		raise_key_locked(partition);
+	partition->locked = mode;
 }
 
 bool
-dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, const core::Uuid *message_id,
-		   int64 window, const char *queue_name, const char *partition_name, KeyOwner *owner)
+dedup_try_lock(KeyPartition *partition, LOCKMODE mode)
 {
-	const bool nulls[txn_cols] = {};
-	Datum values[txn_cols];
+	Assert(partition->locked == NoLock);
+	if (lock_try(lock_tag(LockClass::keys, (uint64) partition->id), mode))
+		partition->locked = mode;
+	return partition->locked != NoLock;
+}
 
-	Assert(window > 0);
-	values[txn_col_partition_id] = Int64GetDatum(partition_id);
-	values[txn_col_key_hash] = uuid_to_datum(*key_hash);
-	values[txn_col_message_id] = uuid_to_datum(*message_id);
+void
+dedup_unlock(KeyPartition *partition)
+{
+	if (partition->locked != NoLock)
+		lock_release(lock_tag(LockClass::keys, (uint64) partition->id), partition->locked);
+	partition->locked = NoLock;
+}
+
+void
+dedup_wait(KeyPartition *partition, IndexScan *scan)
+{
+	dedup_unlock(partition);
+	if (!within_flush_timeout([&] { wait_for_row_owner(scan); }))
+		raise_key_locked(partition);
+}
+
+void
+dedup_consider(DedupTable *dedup, const KeyPartition *partition, SoughtKey *key, const KeyOwner &owner, TimestampTz now)
+{
+	IndexScan latest;
+	bool died;
+
+	if (!within(partition, owner, now) || (key->taken && key->owner.pushed_at >= owner.pushed_at))
+		return;
+	if (dedup->use == DedupUse::read)
+		died = has_died(&dedup->scan, partition->id, owner);
+	else
+	{
+		index_scan_open(&latest, dedup->table, dedup->index);
+		died = has_died(&latest, partition->id, owner);
+		index_scan_close(&latest);
+	}
+	if (died)
+		return;
+	key->taken = true;
+	key->owner = owner;
+}
+
+bool
+dedup_find(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys, TimestampTz now)
+{
+	for (SoughtKey &key : keys)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (!find_key(dedup, partition, key))
+			continue;
+		if (dedup->use != DedupUse::read && is_being_written(&dedup->scan))
+		{
+			dedup_wait(partition, &dedup->scan);
+			return false;
+		}
+		dedup_consider(dedup, partition, &key, owner_of(dedup->scan.slot), now);
+	}
+	return true;
+}
+
+bool
+dedup_take(DedupTable *dedup, KeyPartition *partition, SoughtKey *key, TimestampTz now)
+{
+	const KeyRow row(partition->id, &key->hash, &key->message_id, now);
+
+	Assert(partition->window > 0 && !key->taken);
 	for (;;)
 	{
 		CHECK_FOR_INTERRUPTS();
-		values[txn_col_pushed_at] = TimestampTzGetDatum(GetCurrentTimestamp());
-		switch (look(dedup, partition_id, key_hash, window, queue_name, partition_name, owner))
+		if (!find_key(dedup, partition, *key))
 		{
-			case DedupKeyState::taken:
-				if (!owner_has_died(dedup, partition_id, owner))
-					return false;
-				[[fallthrough]];
-			case DedupKeyState::expired:
-				if (take_over(dedup, partition_id, key_hash, window, values, nulls, queue_name, partition_name))
-					return true;
-				break;
-			case DedupKeyState::running:
-				break;
-			case DedupKeyState::free:
-				/*
-				 * The unique index catches a concurrent insertion, and a moving row that the dirty scan missed. A plain
-				 * insert would wait for that transaction without a limit, and then raise 23505.
-				 */
-				if (table_writer_insert_unless_exists(&dedup->writer, values, nulls))
-					return true;
-				break;
+			/*
+			 * The unique index catches a concurrent insertion, and a moving row that the dirty scan missed. A plain
+			 * insert would wait for that transaction without a limit, and then raise 23505.
+			 */
+			if (table_writer_insert_unless_exists(&dedup->writer, row.values, row.nulls))
+				return true;
+			continue;
 		}
+		if (is_being_written(&dedup->scan))
+		{
+			dedup_wait(partition, &dedup->scan);
+			return false;
+		}
+		dedup_consider(dedup, partition, key, owner_of(dedup->scan.slot), now);
+		if (key->taken)
+			return true;
+
+		const Takeover result = take_over(dedup, partition, &key->hash, row, now);
+
+		if (result != Takeover::changed)
+			return result == Takeover::done;
 	}
+}
+
+bool
+dedup_store(DedupTable *dedup, int64 partition_id, const core::Uuid &key_hash, const KeyOwner &owner)
+{
+	const KeyRow row(partition_id, &key_hash, &owner.message_id, owner.pushed_at);
+	bool stored = table_writer_insert_unless_exists(&dedup->writer, row.values, row.nulls);
+
+	if (!stored)
+		(void) find_row(dedup->table, dedup->index, {partition_id, &key_hash}, [&](TupleTableSlot *slot) {
+			ItemPointerData tid = slot->tts_tid;
+
+			stored = owner_of(slot).pushed_at >= owner.pushed_at ||
+					 table_writer_update_unless_locked(&dedup->writer, &tid, row.values, row.nulls);
+		});
+	CommandCounterIncrement();
+	return stored;
 }
 
 void
 dedup_end(int64 partition_id, const core::Uuid *message_id)
 {
-	const bool nulls[txn_cols] = {};
-	Datum values[txn_cols];
 	DedupTable dedup;
 	IndexScan scan;
 	bool has_keys;
 
-	dedup_open(&dedup);
+	dedup_open(&dedup, DedupUse::write);
 	index_scan_open(&scan, dedup.table, dedup.index);
 	/* backwards, or a key that recurs would be met in all its old versions */
 	has_keys = index_scan_first(&scan, {partition_id}, BackwardScanDirection);
 	index_scan_close(&scan);
 	if (has_keys)
 	{
-		values[txn_col_partition_id] = Int64GetDatum(partition_id);
-		values[txn_col_key_hash] = uuid_to_datum(death_key(message_id, GetTopTransactionId()));
-		values[txn_col_message_id] = uuid_to_datum(*message_id);
-		values[txn_col_pushed_at] = TimestampTzGetDatum(GetCurrentTimestamp());
-		(void) table_writer_insert_unless_exists(&dedup.writer, values, nulls);
+		const core::Uuid key_hash = death_key(message_id, GetTopTransactionId());
+		const KeyRow row(partition_id, &key_hash, message_id, GetCurrentTimestamp());
+
+		(void) table_writer_insert_unless_exists(&dedup.writer, row.values, row.nulls);
 		CommandCounterIncrement();
 	}
 	dedup_close(&dedup);
-}
-
-void
-dedup_reader_open(DedupReader *reader, const pg_uuid_t *tenant, Name queue, Name partition)
-{
-	QueueTable queues;
-	PartitionTable partitions;
-	QueueRow queue_row;
-	PartitionRow partition_row;
-
-	queue_row.options = {};
-	queue_table_open(&queues, AccessShareLock);
-	partition_table_open(&partitions, AccessShareLock);
-	reader->open = queue_find(&queues, tenant, queue, &queue_row) &&
-				   partition_find(&partitions, queue_row.log_id, partition, &partition_row);
-	partition_table_close(&partitions);
-	queue_table_close(&queues);
-	reader->window = queue_row.options.dedup_window;
-	reader->is_error = queue_row.options.dedup == OnDuplicate::error;
-	if (reader->open)
-	{
-		reader->partition_id = partition_row.partition_id;
-		index_scan_open(&reader->scan, Table::log_txns, {txn_col_partition_id + 1, txn_col_key_hash + 1},
-						AccessShareLock);
-	}
-}
-
-void
-dedup_reader_close(DedupReader *reader)
-{
-	if (reader->open)
-		index_scan_close(&reader->scan);
-}
-
-bool
-dedup_find(DedupReader *reader, const core::Uuid *key_hash, KeyOwner *owner)
-{
-	if (!reader->open || !index_scan_first(&reader->scan, {reader->partition_id, key_hash}))
-		return false;
-	*owner = owner_of(reader->scan.slot);
-	return within(owner, reader->window) && !has_died(&reader->scan, reader->partition_id, owner);
 }
 
 void

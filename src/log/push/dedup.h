@@ -1,10 +1,12 @@
 /*
- * dedup.h: rows of queen.log_txns, which hold the last message pushed with each dedup_key.
+ * dedup.h: queen.log_txns, which holds the dedup_keys of log queues, and its rows of one key each. dedup_runs.h has
+ * the rows of many keys. All functions raise.
  */
 #ifndef QUEEN_LOG_PUSH_DEDUP_H
 #define QUEEN_LOG_PUSH_DEDUP_H
 
-#include "core/types.h"
+#include "core/bytes.h"
+#include "core/key_run.h"
 #include "server/errors.h"
 #include "server/pg.h"
 #include "server/table_access.h"
@@ -19,6 +21,7 @@ enum TxnColumn : int
 	txn_col_key_hash,
 	txn_col_message_id,
 	txn_col_pushed_at,
+	txn_col_blob, /* see tables_have_runs */
 	txn_cols,
 };
 
@@ -29,24 +32,83 @@ struct KeyOwner
 	TimestampTz pushed_at;
 };
 
+/* A key that a push or a flush asks for. */
+struct SoughtKey : core::RunKey
+{
+	uint64 number; /* the caller's, like group */
+	int group;
+	bool taken; /* by another message, which is the owner */
+	KeyOwner owner;
+};
+
+/* The order in which keys are taken. */
+inline bool
+hash_precedes(const core::Uuid &a, const core::Uuid &b)
+{
+	const auto high_a = core::load_be<uint64>(a.bytes);
+	const auto high_b = core::load_be<uint64>(b.bytes);
+
+	return high_a != high_b ? high_a < high_b : memcmp(a.bytes, b.bytes, UUID_LEN) < 0;
+}
+
+struct KeyPartition
+{
+	int64 id;
+	int64 window; /* microseconds, positive */
+	Name queue;	  /* the names are for errors */
+	Name name;
+	LOCKMODE locked;
+};
+
+enum class DedupUse
+{
+	read,	 /* what is committed */
+	inspect, /* also what running transactions have written */
+	write,	 /* the same, and change it */
+};
+
 struct DedupTable
 {
 	Relation table;
 	Relation index;
+	DedupUse use;
+	bool has_runs;
+	IndexScan scan; /* with the latest snapshot as of dedup_open, or a dirty one */
 	TableWriter writer;
 };
 
-/* Open for dedup_take. */
-void dedup_open(DedupTable *dedup);
+/* Does the open table have the column blob? Not before version 1.2, nor if the update put it after a user's. */
+bool tables_have_runs();
+
+void dedup_open(DedupTable *dedup, DedupUse use);
 void dedup_close(DedupTable *dedup);
 
 /*
- * Take a key for a message, until this transaction ends and then for the window (microseconds, positive). Returns false
- * and sets *owner if another message holds it. Waits for a running transaction that holds it; the names are for that
- * error (QN002). Reads the latest rows, so it works at every isolation level.
+ * Lock a partition's keys: with ShareLock to write rows of one key, with ExclusiveLock to write or summarize runs. The
+ * holder must not wait for a transaction. Raises QN002 after queen.flush_timeout.
  */
-bool dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_hash, const core::Uuid *message_id,
-				int64 window, const char *queue_name, const char *partition_name, KeyOwner *owner);
+void dedup_lock(KeyPartition *partition, LOCKMODE mode);
+bool dedup_try_lock(KeyPartition *partition, LOCKMODE mode);
+void dedup_unlock(KeyPartition *partition);
+
+/* Unlock the keys, and wait for the transaction that is writing the current row of a dirty scan (QN002). */
+void dedup_wait(KeyPartition *partition, IndexScan *scan);
+
+/* Make this the key's owner if it is within the window, has not died, and is the newest so far. Moves dedup->scan. */
+void dedup_consider(DedupTable *dedup, const KeyPartition *partition, SoughtKey *key, const KeyOwner &owner,
+					TimestampTz now);
+
+/* Look for the keys in rows of one key. Returns false after dedup_wait, which DedupUse::read never needs. */
+bool dedup_find(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys, TimestampTz now);
+
+/*
+ * Write a row for a key, or find its owner in one. Returns false if it has unlocked the keys to wait for a transaction.
+ * Reads the latest rows, so it works at every isolation level.
+ */
+bool dedup_take(DedupTable *dedup, KeyPartition *partition, SoughtKey *key, TimestampTz now);
+
+/* Write a row for a key, unless it has a newer one. Returns false at once if a running transaction has the row. */
+bool dedup_store(DedupTable *dedup, int64 partition_id, const core::Uuid &key_hash, const KeyOwner &owner);
 
 /*
  * Free the dedup_key of a dead message, as of this transaction's commit. The key is not known, so this records the
@@ -54,22 +116,6 @@ bool dedup_take(DedupTable *dedup, int64 partition_id, const core::Uuid *key_has
  * Never waits: each transaction writes its own row, since another one that buries the same message may roll back.
  */
 void dedup_end(int64 partition_id, const core::Uuid *message_id);
-
-/* Lets a push check the keys that its commit will take. Takes no key and never waits for one. */
-struct DedupReader
-{
-	int64 window;  /* of the queue, or what a new one will have */
-	bool is_error; /* the queue rejects duplicates with an error */
-	bool open;	   /* there is a partition, so there may be keys */
-	int64 partition_id;
-	IndexScan scan;
-};
-
-void dedup_reader_open(DedupReader *reader, const pg_uuid_t *tenant, Name queue, Name partition);
-void dedup_reader_close(DedupReader *reader);
-
-/* Has a committed push taken the key, within the window, and has its message not died? */
-bool dedup_find(DedupReader *reader, const core::Uuid *key_hash, KeyOwner *owner);
 
 /*
  * Delete keys older than their queue's window from a bounded range of blocks, starting at *next, which is advanced.

@@ -24,7 +24,7 @@ struct KeyLookup
 
 /*
  * Look up the keys of a call, in any order and in any partitions of one queue. Pass them all at once: each partition
- * costs more than each key. Takes no key, and never waits for one. Raises.
+ * costs more than each key. Takes no key, and waits for no transaction. Raises.
  */
 void dedup_look_up(std::span<KeyLookup> lookups);
 

@@ -1,11 +1,13 @@
 /*
  * key_phase.cpp: taking dedup_keys. See key_phase.h.
  *
- * Raises. Locks: what dedup_take holds to the end of the transaction. Runs in backends, in PRE_COMMIT.
+ * Raises. Locks: the keys of one partition at a time, briefly; the rows that it writes. Runs in backends, in PRE_COMMIT.
  */
 #include "log/push/key_phase.h"
 
-#include "log/push/dedup.h"
+#include <algorithm>
+
+#include "log/push/dedup_runs.h"
 #include "server/uuids.h"
 
 namespace queen
@@ -14,7 +16,7 @@ namespace queen
 namespace
 {
 
-/* Columns of the sort, from 0; all but the last are its key. Any order of hashes will do if all backends share it. */
+/* Columns of the sort, from 0; all but the last are its key. */
 enum SortColumn : int
 {
 	sort_rank,
@@ -24,61 +26,184 @@ enum SortColumn : int
 	sort_message_id,
 };
 
+/* Makes bigints sort as hash_precedes does. */
+constexpr uint64 sign_bit = UINT64CONST(1) << 63;
+
+/* The most keys that are taken under one lock. */
+constexpr Size chunk_size = 20 * core::run_most_keys;
+
+/* Write a row for each key until one has to be waited for. Returns how many are done. */
+Size
+take_as_rows(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys, TimestampTz now)
+{
+	Size done = 0;
+
+	if (dedup->has_runs)
+		key_memory_note_rows(partition, now);
+	while (done < keys.size() && (keys[done].taken || dedup_take(dedup, partition, &keys[done], now)))
+		done++;
+	return done;
+}
+
+/* Take keys of one partition, or find their owners. A wait gives up the lock, so the rest is then looked up again. */
+void
+take(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys)
+{
+	bool as_runs = dedup->has_runs && key_memory_wants(partition, keys.size());
+
+	while (!keys.empty())
+	{
+		KeyCoverage coverage;
+
+		as_runs = as_runs && runs_summarize(dedup, partition);
+		if (!as_runs && dedup->has_runs)
+			dedup_lock(partition, ShareLock);
+		/* runs first: one that is unpacked meanwhile is then found in the one form or the other */
+		if (runs_find(dedup, partition, keys, false, &coverage) == RunSearch::waited)
+			continue;
+		if (!as_runs)
+			keys = keys.subspan(take_as_rows(dedup, partition, keys, coverage.now));
+		else if (!coverage.has_rows || dedup_find(dedup, partition, keys, coverage.now))
+		{
+			keys = keys.subspan(runs_write(dedup, partition, keys, coverage.now));
+			as_runs = false;
+		}
+		dedup_unlock(partition);
+	}
+}
+
+/* Receives the keys in their order, and takes them a chunk at a time. */
+struct Taker
+{
+	KeyPhase *phase;
+	FlushTarget *targets;
+	DedupTable dedup;
+	MemoryContext per_chunk;
+	SoughtKey *chunk;
+	Size count;
+
+	void
+	reject(const SoughtKey &key, const KeyOwner &owner) const
+	{
+		const FlushTarget *target = &targets[key.group];
+
+		if (target->known.dedup_error)
+			raise_duplicate(name_to_cstring(target->buffered->queue->name), name_to_cstring(target->buffered->name),
+							psprintf("message %s", uuid_text(key.message_id)), &owner);
+		phase->duplicates[key.number / 8] |= (uint8) (1U << (key.number % 8));
+	}
+
+	void
+	take_chunk()
+	{
+		if (count == 0)
+			return;
+
+		MemoryContext caller = MemoryContextSwitchTo(per_chunk);
+		FlushTarget *target = &targets[chunk->group];
+		KeyPartition partition = {target->known.partition_id, target->known.dedup_window, target->buffered->queue->name,
+								  target->buffered->name, NoLock};
+
+		target->keyed = true;
+		take(&dedup, &partition, {chunk, count});
+		for (const SoughtKey &key : std::span(chunk, count))
+			if (key.taken)
+				reject(key, key.owner);
+		count = 0;
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(per_chunk);
+	}
+
+	void
+	add(SoughtKey key)
+	{
+		const bool same_partition = count > 0 && chunk->group == key.group;
+
+		if (targets[key.group].known.dedup_window == 0)
+			return;
+		if (same_partition && chunk[count - 1].hash == key.hash)
+			return reject(key, {chunk[count - 1].message_id, pushed_just_now});
+		if (!same_partition || count == chunk_size)
+			take_chunk();
+		chunk[count++] = key;
+	}
+};
+
+SoughtKey
+key_of_row(TupleTableSlot *slot)
+{
+	SoughtKey key = {};
+
+	core::store_be(key.hash.bytes, (uint64) slot_int8(slot, sort_hash_high) ^ sign_bit);
+	core::store_be(key.hash.bytes + sizeof(uint64), (uint64) slot_int8(slot, sort_hash_low) ^ sign_bit);
+	key.message_id = uuid_from_datum(slot_datum(slot, sort_message_id));
+	key.number = (uint64) slot_int8(slot, sort_frame);
+	key.group = (int) slot_int8(slot, sort_rank);
+	return key;
+}
+
+bool
+key_precedes(const SoughtKey &a, const SoughtKey &b)
+{
+	if (a.group != b.group)
+		return a.group < b.group;
+	return a.hash == b.hash ? a.number < b.number : hash_precedes(a.hash, b.hash);
+}
+
 } // namespace
 
 void
 key_phase_open(KeyPhase *phase, uint64 frames)
 {
-	phase->sort.open<sort_message_id>(UUIDOID);
+	const uint64 size = sizeof(SoughtKey) * push_buffer_keyed();
+
+	phase->keys = size <= (uint64) work_mem * 1024 ? (SoughtKey *) palloc_extended(size, MCXT_ALLOC_HUGE) : nullptr;
+	phase->count = 0;
+	if (phase->keys == nullptr)
+		phase->sort.open<sort_message_id>(UUIDOID);
 	phase->duplicates = (uint8 *) palloc_extended(frames / 8 + 1, MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
 }
 
 void
 key_phase_add(KeyPhase *phase, int rank, const core::Uuid *key_hash, const core::Uuid *message_id, uint64 frame)
 {
-	int64 halves[2];
+	const auto half = [&](Size at) {
+		return Int64GetDatum((int64) (core::load_be<uint64>(key_hash->bytes + at) ^ sign_bit));
+	};
 
-	Assert(rank >= 0);
-	memcpy(halves, key_hash->bytes, sizeof(halves));
-	phase->sort.put({Int64GetDatum(rank), Int64GetDatum(halves[0]), Int64GetDatum(halves[1]),
-					 Int64GetDatum((int64) frame), PointerGetDatum(message_id->bytes)});
+	Assert(rank >= 0 && phase->count < push_buffer_keyed());
+	if (phase->keys != nullptr)
+		phase->keys[phase->count] = {{*key_hash, *message_id}, frame, rank, false, {}};
+	else
+		phase->sort.put({Int64GetDatum(rank), half(0), half(sizeof(uint64)), Int64GetDatum((int64) frame),
+						 PointerGetDatum(message_id->bytes)});
+	phase->count++;
 }
 
 void
 key_phase_run(KeyPhase *phase, FlushTarget *targets)
 {
-	MemoryContext per_key = AllocSetContextCreate(CurrentMemoryContext, "queen flush key", ALLOCSET_DEFAULT_SIZES);
-	DedupTable dedup;
+	Taker taker = {phase, targets};
 
-	tuplesort_performsort(phase->sort.state);
-	dedup_open(&dedup);
-	phase->sort.drain([&](TupleTableSlot *slot) {
-		MemoryContext caller = MemoryContextSwitchTo(per_key);
-		FlushTarget *target = &targets[slot_int8(slot, sort_rank)];
-		const int64 window = target->known.dedup_window;
-		const char *queue_name = name_to_cstring(target->buffered->queue->name);
-		const char *partition_name = name_to_cstring(target->buffered->name);
-		const int64 halves[] = {slot_int8(slot, sort_hash_high), slot_int8(slot, sort_hash_low)};
-		const uint64 frame = (uint64) slot_int8(slot, sort_frame);
-		const core::Uuid message_id = uuid_from_datum(slot_datum(slot, sort_message_id));
-		core::Uuid hash;
-		KeyOwner owner;
-
-		memcpy(hash.bytes, halves, sizeof(halves));
-		if (window > 0)
-			target->keyed = true;
-		if (window > 0 && !dedup_take(&dedup, target->known.partition_id, &hash, &message_id, window, queue_name,
-									  partition_name, &owner))
-		{
-			if (target->known.dedup_error)
-				raise_duplicate(queue_name, partition_name, psprintf("message %s", uuid_text(message_id)), &owner);
-			phase->duplicates[frame / 8] |= (uint8) (1U << (frame % 8));
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_key);
-	});
-	dedup_close(&dedup);
-	MemoryContextDelete(per_key);
+	taker.per_chunk = AllocSetContextCreate(CurrentMemoryContext, "queen flush keys", ALLOCSET_DEFAULT_SIZES);
+	dedup_open(&taker.dedup, DedupUse::write);
+	if (phase->keys != nullptr)
+	{
+		std::sort(phase->keys, phase->keys + phase->count, [](auto &a, auto &b) { return key_precedes(a, b); });
+		/* a chunk never overtakes the keys that are still to be read */
+		taker.chunk = phase->keys;
+		for (const SoughtKey &key : std::span(phase->keys, phase->count))
+			taker.add(key);
+	}
+	else
+	{
+		tuplesort_performsort(phase->sort.state);
+		taker.chunk = (SoughtKey *) palloc(sizeof(SoughtKey) * chunk_size);
+		phase->sort.drain([&](TupleTableSlot *slot) { taker.add(key_of_row(slot)); });
+	}
+	taker.take_chunk();
+	dedup_close(&taker.dedup);
+	MemoryContextDelete(taker.per_chunk);
 }
 
 } // namespace queen

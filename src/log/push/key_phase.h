@@ -6,7 +6,7 @@
 #ifndef QUEEN_LOG_PUSH_KEY_PHASE_H
 #define QUEEN_LOG_PUSH_KEY_PHASE_H
 
-#include "core/types.h"
+#include "log/push/dedup.h"
 #include "log/push/targets.h"
 #include "log/segments/row_sort.h"
 
@@ -15,6 +15,8 @@ namespace queen
 
 struct KeyPhase
 {
+	SoughtKey *keys; /* null if they exceed work_mem, and are in the sort */
+	Size count;
 	RowSort sort;
 	uint8 *duplicates; /* a bit for each frame of the buffer */
 };

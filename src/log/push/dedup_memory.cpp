@@ -1,0 +1,502 @@
+/*
+ * dedup_memory.cpp: the summaries of runs, in shared memory. See dedup_memory.h.
+ *
+ * Raises for memory, and if the tables are missing. Locks: the LWLock of one stripe of the directory, and within it
+ * that of the pool. Runs in backends and workers.
+ */
+#include "log/push/dedup_memory.h"
+
+#include "core/key_summary.h"
+#include "server/clock.h"
+#include "server/settings.h"
+#include "server/shared_memory.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Fewer keys gain too little from a run to be worth a summary, or an exclusive lock. */
+constexpr Size least_batch = 4;
+
+constexpr uint32 stripe_count = 128;
+
+/* While memory is short, pushes sweep one stripe at this interval. */
+constexpr int64 sweep_interval = 10'000;
+
+/* Neither a push nor the cleanup has seen it for so long: its database or extension may be gone. */
+constexpr int64 most_idle = USECS_PER_HOUR;
+
+constexpr Size prefetch_distance = 4;
+
+struct SummaryKey
+{
+	Oid database;
+	Oid install_id;
+	int64 partition_id;
+
+	bool operator==(const SummaryKey &) const = default;
+};
+
+struct Entry
+{
+	core::KeySummary summary; /* must be first */
+	SummaryKey key;
+	Entry *next;
+	bool complete;
+	int64 window;
+	TimestampTz rows_until; /* no row of one key is newer */
+	TimestampTz batch_at;	/* of the newest run with least_batch keys */
+	TimestampTz used_at;
+};
+static_assert(sizeof(Entry) <= core::key_page_size);
+
+/* Followed by the heads of the chains, and by the pool. */
+struct Memory
+{
+	LWLockPadded stripes[stripe_count];
+	LWLockPadded pool_lock;
+	alignas(PG_CACHE_LINE_SIZE) pg_atomic_uint32 free_pages; /* a copy that can be read without the lock */
+	pg_atomic_uint32 next_stripe;
+	pg_atomic_uint64 swept_at;
+	pg_atomic_uint64 full_at;
+};
+
+constinit Memory *memory = nullptr;
+
+uint32
+page_count()
+{
+	return (uint32) ((Size) setting_dedup_size * 1024 / core::key_page_size);
+}
+
+uint32
+chain_count()
+{
+	return (page_count() / 4 / stripe_count + 1) * stripe_count;
+}
+
+Entry **
+chains()
+{
+	return (Entry **) (memory + 1);
+}
+
+core::KeyPool *
+pool()
+{
+	return (core::KeyPool *) (chains() + chain_count());
+}
+
+Size
+measure()
+{
+	return sizeof(Memory) + sizeof(Entry *) * chain_count() + core::key_pool_size(page_count());
+}
+
+void
+lay_out(void *start)
+{
+	const int tranche = LWLockNewTrancheId("queen_dedup");
+	uint64 seed = 0x9e3779b97f4a7c15;
+
+	memory = (Memory *) memset(start, 0, sizeof(Memory) + sizeof(Entry *) * chain_count());
+	for (LWLockPadded &padded : memory->stripes)
+		LWLockInitialize(&padded.lock, tranche);
+	LWLockInitialize(&memory->pool_lock.lock, tranche);
+	pg_atomic_init_u32(&memory->free_pages, page_count());
+	pg_atomic_init_u32(&memory->next_stripe, 0);
+	pg_atomic_init_u64(&memory->swept_at, 0);
+	pg_atomic_init_u64(&memory->full_at, 0);
+	(void) pg_strong_random(&seed, sizeof(seed));
+	(void) core::key_pool_create(pool(), page_count(), seed);
+}
+
+bool
+has_memory()
+{
+	return memory != nullptr && setting_dedup_size > 0;
+}
+
+template <typename Change>
+void
+with_pool(Change change)
+{
+	LWLockAcquire(&memory->pool_lock.lock, LW_EXCLUSIVE);
+	change(pool());
+	pg_atomic_write_u32(&memory->free_pages, pool()->free_pages);
+	LWLockRelease(&memory->pool_lock.lock);
+}
+
+/* A partition's place in the directory. */
+struct Place
+{
+	SummaryKey key;
+	Entry **link; /* points to its entry, or to null at the end of the chain */
+};
+
+template <typename Visit>
+void
+with_place(int64 partition_id, LWLockMode mode, Visit visit)
+{
+	if (!has_memory())
+		return;
+
+	const SummaryKey key = {MyDatabaseId, own_install_id(), partition_id};
+	const uint32 chain =
+		hash_combine(murmurhash32((uint32) partition_id), key.database ^ key.install_id) % chain_count();
+	LWLock *lock = &memory->stripes[chain % stripe_count].lock;
+	Entry **link = &chains()[chain];
+
+	LWLockAcquire(lock, mode);
+	while (*link != nullptr && (*link)->key != key)
+		link = &(*link)->next;
+	visit(Place{key, link});
+	LWLockRelease(lock);
+}
+
+/* Call change(entry) if the partition has one. */
+template <typename Change>
+void
+with_entry(int64 partition_id, Change change)
+{
+	with_place(partition_id, LW_EXCLUSIVE, [&](Place place) {
+		if (*place.link != nullptr)
+			change(*place.link);
+	});
+}
+
+void
+destroy(Entry **link)
+{
+	Entry *entry = *link;
+
+	if (entry == nullptr)
+		return;
+	*link = entry->next;
+	with_pool([&](core::KeyPool *pages) { core::summary_destroy(pages, &entry->summary); });
+}
+
+/* Destroy the entries of a stripe for which is_over(entry) is true. */
+template <typename IsOver>
+void
+filter_stripe(uint32 stripe, IsOver is_over)
+{
+	LWLockAcquire(&memory->stripes[stripe].lock, LW_EXCLUSIVE);
+	for (uint32 chain = stripe; chain < chain_count(); chain += stripe_count)
+		for (Entry **link = &chains()[chain]; *link != nullptr;)
+			if (is_over(*link))
+				destroy(link);
+			else
+				link = &(*link)->next;
+	LWLockRelease(&memory->stripes[stripe].lock);
+}
+
+void
+forget_database(Oid database)
+{
+	for (uint32 stripe = 0; has_memory() && stripe < stripe_count; stripe++)
+		filter_stripe(stripe, [&](const Entry *entry) { return entry->key.database == database; });
+}
+
+void
+expire(Entry *entry, TimestampTz now)
+{
+	if (core::summary_has_expired(entry->summary, now - entry->window))
+		with_pool([&](core::KeyPool *pages) { core::summary_expire(pages, &entry->summary, now - entry->window); });
+}
+
+void
+sweep_stripe(uint32 stripe)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+
+	filter_stripe(stripe, [&](Entry *entry) {
+		expire(entry, now);
+		/* an empty one may just have been created */
+		return entry->used_at < now - (entry->summary.count == 0 ? Min(entry->window, USECS_PER_SEC) : most_idle);
+	});
+}
+
+/* The last quarter is for summaries that exist, and for those of stored runs. */
+bool
+is_short()
+{
+	return pg_atomic_read_u32(&memory->free_pages) <= Max(page_count() / 4, 1U);
+}
+
+void
+sweep_if_short()
+{
+	if (!has_memory() || !is_short())
+		return;
+
+	const uint64 now = (uint64) monotonic_now();
+	uint64 last = pg_atomic_read_u64(&memory->swept_at);
+
+	if (now >= last + sweep_interval && pg_atomic_compare_exchange_u64(&memory->swept_at, &last, now))
+		sweep_stripe(pg_atomic_fetch_add_u32(&memory->next_stripe, 1) % stripe_count);
+}
+
+void
+note_full(TimestampTz now)
+{
+	/* seldom written, since all pushes read this cache line */
+	if ((TimestampTz) pg_atomic_read_u64(&memory->full_at) / USECS_PER_SEC != now / USECS_PER_SEC)
+		pg_atomic_write_u64(&memory->full_at, (uint64) now);
+}
+
+/* A summary that has forgotten keys is useless once a longer window includes them again. */
+bool
+covers(const Entry *entry, TimestampTz cutoff)
+{
+	return entry != nullptr && entry->summary.forgotten <= cutoff;
+}
+
+bool
+can_grow(const Entry *entry, TimestampTz cutoff)
+{
+	return core::summary_has_expired(entry->summary, cutoff) ||
+		   (entry->summary.count < core::KeySummary::most_generations && pg_atomic_read_u32(&memory->free_pages) > 0);
+}
+
+bool
+add(Entry *entry, int64 window, uint64 number, const core::RunView &run, TimestampTz pushed_at, TimestampTz now)
+{
+	bool fits;
+
+	entry->window = window;
+	entry->used_at = now;
+	expire(entry, now);
+	fits = core::summary_fits(entry->summary, number, run.count, pushed_at, window);
+	if (!fits)
+		with_pool([&](core::KeyPool *pages) {
+			fits = core::summary_grow(pages, &entry->summary, number, pushed_at, window);
+		});
+	if (!fits)
+	{
+		note_full(now);
+		return false;
+	}
+	core::summary_add(*pool(), &entry->summary, number, run, pushed_at);
+	if (run.count >= least_batch)
+		entry->batch_at = pushed_at;
+	return true;
+}
+
+void
+find_candidates(const Entry *entry, std::span<SoughtKey> keys, TimestampTz cutoff, LocalArray<RunCandidate> *candidates)
+{
+	const core::KeyPool &pages = *pool();
+	struct Search
+	{
+		LocalArray<RunCandidate> *candidates;
+		SoughtKey *key;
+	} search = {candidates, nullptr};
+	const auto visit = [](uint64 run, void *arg) {
+		((Search *) arg)->candidates->append({run, ((Search *) arg)->key});
+	};
+
+	for (Size i = 0; i < keys.size() + prefetch_distance; i++)
+	{
+		if (i < keys.size())
+			core::summary_prefetch(pages, entry->summary, keys[i].hash);
+		if (i < prefetch_distance)
+			continue;
+		search.key = &keys[i - prefetch_distance];
+		core::summary_find(pages, entry->summary, search.key->hash, cutoff, visit, &search);
+	}
+}
+
+} // namespace
+
+void
+key_memory_init()
+{
+	static constinit const SharedPart part = {"queen dedup keys", 0,	  lay_out, attach_to<memory>,
+											  forget_database,	  measure};
+
+	shared_memory_join(&part);
+}
+
+KeyCoverage
+key_memory_find(const KeyPartition *partition, std::span<SoughtKey> keys, LocalArray<RunCandidate> *candidates)
+{
+	KeyCoverage coverage = {0, false, false, 0, false, true};
+
+	sweep_if_short();
+	with_place(partition->id, LW_SHARED, [&](Place place) {
+		const Entry *entry = *place.link;
+
+		/* read under the lock, so that the window begins no earlier than when the summary last forgot keys */
+		coverage.now = GetCurrentTimestamp();
+
+		const TimestampTz cutoff = coverage.now - partition->window;
+
+		if (!covers(entry, cutoff))
+		{
+			coverage.has_room = entry != nullptr || pg_atomic_read_u32(&memory->free_pages) > 1;
+			return;
+		}
+		coverage.summarized = true;
+		coverage.complete = entry->complete;
+		coverage.next_run = entry->summary.next_run;
+		coverage.has_room = can_grow(entry, cutoff);
+		coverage.has_rows = entry->rows_until > cutoff;
+		find_candidates(entry, keys, cutoff, candidates);
+	});
+	if (coverage.now == 0)
+		coverage.now = GetCurrentTimestamp();
+	return coverage;
+}
+
+bool
+key_memory_wants(const KeyPartition *partition, Size count)
+{
+	bool wants = false;
+
+	with_place(partition->id, LW_SHARED, [&](Place place) {
+		const Entry *entry = *place.link;
+
+		if (count < least_batch && entry == nullptr)
+			return;
+
+		const TimestampTz now = GetCurrentTimestamp();
+		const TimestampTz cutoff = now - partition->window;
+
+		/* between batches, single keys go into runs, too: one row would make each key of the batches look for it */
+		if (count < least_batch && entry->batch_at <= cutoff)
+			return;
+		if (entry == nullptr)
+			wants = !is_short();
+		else
+			wants = can_grow(entry, cutoff) ||
+					(entry->complete && core::summary_fits(entry->summary, entry->summary.next_run,
+														   Min(count, core::run_most_keys), now, partition->window));
+		if (!wants)
+			note_full(now);
+	});
+	return wants;
+}
+
+bool
+key_memory_begin(const KeyPartition *partition, bool has_rows)
+{
+	Entry *entry = nullptr;
+
+	Assert(partition->locked == ExclusiveLock);
+	with_place(partition->id, LW_EXCLUSIVE, [&](Place place) {
+		const TimestampTz now = GetCurrentTimestamp();
+
+		destroy(place.link);
+		with_pool([&](core::KeyPool *pages) { entry = (Entry *) core::summary_create(pages); });
+		if (entry == nullptr)
+			return;
+		*entry = {entry->summary, place.key, *place.link, false, partition->window, has_rows ? now : core::long_ago,
+				  core::long_ago, now};
+		*place.link = entry;
+	});
+	return entry != nullptr;
+}
+
+bool
+key_memory_learn(const KeyPartition *partition, uint64 number, const core::RunView &run, TimestampTz pushed_at)
+{
+	bool added = false;
+
+	Assert(partition->locked == ExclusiveLock);
+	with_entry(partition->id, [&](Entry *entry) {
+		const TimestampTz now = GetCurrentTimestamp();
+
+		Assert(!entry->complete && number >= entry->summary.next_run);
+		/* not beyond it: during an erasure, a run has two versions */
+		entry->summary.next_run = number;
+		if (pushed_at <= now - partition->window)
+		{
+			entry->summary.forgotten = Max(entry->summary.forgotten, pushed_at);
+			entry->used_at = now;
+			added = true;
+		}
+		else
+			added = add(entry, partition->window, number, run, pushed_at, now);
+	});
+	return added;
+}
+
+bool
+key_memory_append(const KeyPartition *partition, const core::RunView &run, TimestampTz now, uint64 *number)
+{
+	bool added = false;
+
+	Assert(partition->locked == ExclusiveLock);
+	with_entry(partition->id, [&](Entry *entry) {
+		Assert(entry->complete);
+		*number = entry->summary.next_run;
+		added = add(entry, partition->window, *number, run, now, now);
+		entry->summary.next_run += added;
+	});
+	return added;
+}
+
+void
+key_memory_advance(const KeyPartition *partition, uint64 next_run, bool complete)
+{
+	Assert(partition->locked == ExclusiveLock);
+	with_entry(partition->id, [&](Entry *entry) {
+		Assert(next_run >= entry->summary.next_run);
+		entry->summary.next_run = next_run;
+		entry->complete = complete;
+	});
+}
+
+void
+key_memory_note_rows(const KeyPartition *partition, TimestampTz now)
+{
+	Assert(partition->locked != NoLock);
+	with_entry(partition->id, [&](Entry *entry) { entry->rows_until = Max(entry->rows_until, now); });
+}
+
+void
+key_memory_note_window(int64 partition_id, int64 window)
+{
+	with_entry(partition_id, [&](Entry *entry) {
+		entry->window = window;
+		if (entry->summary.count > 0 && window > 0)
+			entry->used_at = GetCurrentTimestamp();
+	});
+}
+
+void
+key_memory_sweep()
+{
+	for (uint32 stripe = 0; has_memory() && stripe < stripe_count; stripe++)
+		sweep_stripe(stripe);
+}
+
+void
+key_memory_forget(int64 partition_id)
+{
+	with_place(partition_id, LW_EXCLUSIVE, [](Place place) { destroy(place.link); });
+}
+
+void
+key_memory_forget_all()
+{
+	forget_database(MyDatabaseId);
+}
+
+KeyMemoryState
+key_memory_state()
+{
+	KeyMemoryState state = {};
+
+	if (has_memory())
+		with_pool([&](const core::KeyPool *pages) {
+			state = {(int64) ((pages->pages - pages->free_pages) * core::key_page_size), pages->summaries,
+					 (TimestampTz) pg_atomic_read_u64(&memory->full_at)};
+		});
+	return state;
+}
+
+} // namespace queen
