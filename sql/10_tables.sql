@@ -100,11 +100,13 @@ ALTER TABLE queen.log_segments SET (
 
 -- The last push with each dedup_key, one row per key. Concurrent pushes conflict on the unique index. Rows older than the queue's
 -- dedup_window are ignored and reused. So are those whose message became a dead letter; a second row, keyed by a hash of the message_id, records that.
+-- A row with a blob is a run: it has up to a hundred keys of one push, and its key_hash numbers it. See src/log/push/README.md.
 CREATE TABLE queen.log_txns (
 	partition_id    bigint      NOT NULL,
 	key_hash        uuid        NOT NULL,   -- XXH3, 128 bits, of the key
 	message_id      uuid        NOT NULL,
 	pushed_at       timestamptz NOT NULL,
+	blob            bytea,
 	PRIMARY KEY (partition_id, key_hash)
 );
 -- 91 % of takeovers are HOT, 89 % at fillfactor 100. A vacuum takes 47 ms, with a cost delay 148.

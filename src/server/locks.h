@@ -25,6 +25,7 @@ enum class LockClass : uint16
 	load = 0x5160,		   /* the database, while a dump is restored */
 	erase = 0x5165,		   /* a hash of a queue's name, to keep redrives out of an erasure */
 	names = 0x516A,		   /* the database, while SQL changes the rows of partitions */
+	keys = 0x516B,		   /* the dedup_keys of a partition, while they are looked up and written */
 };
 
 inline LOCKTAG

@@ -50,7 +50,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 4, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7};
 
 constexpr int rule_columns_of_1_2 = 6;
 constexpr int message_columns_of_1_2 = 3;
@@ -79,6 +79,7 @@ constinit bool oids_valid = false;
 constinit bool version_1_0 = false;
 constinit bool before_1_2 = false;
 constinit bool has_message_text = false;
+constinit bool has_key_runs = false;
 constinit int last_rule_column = 0; /* the number of the last that version 1.2 added; 0: none */
 constinit uint64 loads = 0;			/* of the oids */
 constinit uint64 invalidations = 0;
@@ -128,6 +129,8 @@ load_oids()
 		/* if users had added columns before the update, ours follow theirs and stay null */
 		has_message_text =
 			get_attnum(oids[(int) Table::messages], "message_text") == known_columns[(int) Table::messages];
+		has_key_runs =
+			!before_1_2 && get_attnum(oids[(int) Table::log_txns], "blob") == known_columns[(int) Table::log_txns];
 		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
@@ -144,6 +147,8 @@ columns_of(int table)
 		return known_columns[table] - 2;
 	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
 		return known_columns[table] - rule_columns_of_1_2;
+	if (table == (int) Table::log_txns)
+		return known_columns[table] - !has_key_runs;
 	if (table == (int) Table::messages)
 		return known_columns[table] - version_1_0 - (has_message_text ? 0 : message_columns_of_1_2);
 	/* version 1.1 added a column to each of these */
@@ -402,7 +407,8 @@ added_columns()
 
 		for (int i = columns_of(table); i < desc->natts; i++)
 			if (!TupleDescAttr(desc, i)->attisdropped && (i < late.first || i >= late.first + late.count) &&
-				(i < unused || i >= unused + message_columns_of_1_2 || unused < 0))
+				(i < unused || i >= unused + message_columns_of_1_2 || unused < 0) &&
+				(table != (int) Table::log_txns || namestrcmp(&TupleDescAttr(desc, i)->attname, "blob") != 0))
 				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
 								 NameStr(TupleDescAttr(desc, i)->attname));
 		table_close(rel, AccessShareLock);

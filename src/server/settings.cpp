@@ -13,6 +13,7 @@ namespace queen
 /* These initial values are the settings' defaults. */
 bool setting_auto_create = true;
 int setting_collect_interval = 15;
+int setting_dedup_size = 128 * 1024;
 int setting_flush_timeout = 10000;
 bool setting_hotlist = true;
 int setting_hotlist_idle_sweep_interval = 300;
@@ -288,6 +289,9 @@ settings_init()
 	DefineCustomStringVariable("queen.databases", "Lists the databases that get background workers.",
 							   "An empty list means all databases that have the extension.", &databases_text, "",
 							   PGC_SIGHUP, GUC_LIST_INPUT, check_databases, nullptr, nullptr);
+	define_int("queen.dedup_size", &setting_dedup_size, 0, Min(MAX_KILOBYTES, 64 * 1024 * 1024), at_start(),
+			   GUC_UNIT_KB, "Sets the amount of shared memory for the dedup keys of log queues.",
+			   "Keys that do not fit cost more time and WAL. 0 disables it.");
 	define_int(
 		"queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
 		"Sets the maximum time that a commit with pushes waits for a lock.",

@@ -13,6 +13,7 @@ namespace queen
 
 extern bool setting_auto_create;
 extern int setting_collect_interval; /* s, 0: off */
+extern int setting_dedup_size;		 /* kB, 0: off */
 extern int setting_flush_timeout;	 /* ms, 0: no limit */
 extern bool setting_hotlist;
 extern int setting_hotlist_idle_sweep_interval; /* s, 0: off */

@@ -8,6 +8,7 @@
 #include "admin/declarations.h"
 #include "admin/key_limits.h"
 #include "log/catalog/groups.h"
+#include "log/push/dedup_runs.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/messages.h"
@@ -75,6 +76,7 @@ struct LogExport
 	IndexScan segments;
 	IndexScan cursors;
 	IndexScan keys;
+	Size next_key; /* in the run that is the current row of keys; 0: that row is done */
 	LogReader segment;
 	SegmentFrames frames;
 	bool has_frames;
@@ -309,6 +311,25 @@ begin_partition(LogExport *log, TupleTableSlot *slot)
 	return line;
 }
 
+/* A run becomes a line for each of its keys. */
+bool
+next_key(LogExport *log, Line *line)
+{
+	core::RunView run;
+
+	if (log->next_key == 0 && !index_scan_next(&log->keys))
+		return false;
+	*line = line_of_row(LineType::dedup_key, log->keys.slot, dedup_line_at + 1);
+	line->set(dedup_line_partition, CStringGetTextDatum(log->partition));
+	if (run_of_row(log->keys.slot, &run))
+	{
+		line->set(dedup_line_hash, uuid_to_datum(run.hash(log->next_key)));
+		line->set(dedup_line_message_id, uuid_to_datum(run.message_id(log->next_key)));
+		log->next_key = (log->next_key + 1) % run.count;
+	}
+	return true;
+}
+
 bool
 next_of_partitions(Export *out, Line *line)
 {
@@ -320,12 +341,8 @@ next_of_partitions(Export *out, Line *line)
 		log->part = PartitionPart::keys;
 	if (log->part == PartitionPart::messages || log->part == PartitionPart::positions)
 		return true;
-	if (log->part == PartitionPart::keys && index_scan_next(&log->keys))
-	{
-		*line = line_of_row(LineType::dedup_key, log->keys.slot, dedup_line_at + 1);
-		line->set(dedup_line_partition, CStringGetTextDatum(log->partition));
+	if (log->part == PartitionPart::keys && next_key(log, line))
 		return true;
-	}
 	if (!index_scan_next(&out->scan))
 		return false;
 	*line = begin_partition(log, out->scan.slot);

@@ -299,9 +299,15 @@ import_position(Import *in, const Line *line)
 void
 import_log_key(Import *in, Line *line)
 {
-	static_assert((int) dedup_line_partition == txn_col_partition_id && dedup_line_at + 1 == txn_cols);
-	line->set(txn_col_partition_id, Int64GetDatum(partition_of(in, line, dedup_line_partition)->id));
-	(void) import_row(Table::log_txns, txn_cols, line);
+	const int64 partition_id = partition_of(in, line, dedup_line_partition)->id;
+	const KeyOwner owner = {uuid_from_datum(line->values[dedup_line_message_id]),
+							DatumGetTimestampTz(line->values[dedup_line_at])};
+	DedupTable dedup;
+
+	/* a key that was used again, after its window or a death, may come several times */
+	dedup_open(&dedup, DedupUse::write);
+	(void) dedup_store(&dedup, partition_id, uuid_from_datum(line->values[dedup_line_hash]), owner);
+	dedup_close(&dedup);
 }
 
 } // namespace queen

@@ -10,6 +10,7 @@
 #include "hotlist/xact_notes.h"
 #include "limits/overrides.h"
 #include "log/catalog/push_feed.h"
+#include "log/push/dedup_memory.h"
 #include "log/segments/tail_cache.h"
 #include "server/loading.h"
 #include "server/relations.h"
@@ -106,6 +107,10 @@ queen_loaded(PG_FUNCTION_ARGS)
 		LockRelationOid(own_install_id(), ShareRowExclusiveLock);
 		push_feed_note_unlisted();
 	}
+	/* a restore may bring the same ids back, with other keys */
+	if (is_on("log_partitions") &&
+		(TRIGGER_FIRED_BY_DELETE(trigger->tg_event) || TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event)))
+		key_memory_forget_all();
 	TailCache::forget(is_on("log_partitions"));
 	queues = open_table(Table::queues, AccessShareLock);
 	invalidate_names(queues);
