@@ -93,6 +93,8 @@ store_frame(std::uint8_t *to, const Frame &frame, const Frame *previous) noexcep
 		flags |= frame_flag_erased;
 	if (frame.text)
 		flags |= frame_flag_text;
+	if (frame.text_headers)
+		flags |= frame_flag_text_headers;
 
 	*to++ = flags;
 	if (!successor)
@@ -189,7 +191,7 @@ check_frames(std::span<const Frame> frames) noexcept
 			return Status::too_large;
 		if (frame.erased && (frame.raw || frame.has_headers || !frame.payload.empty()))
 			return Status::bad_format;
-		if (frame.text && (frame.raw || frame.payload.empty()))
+		if (!text_flags_valid(frame))
 			return Status::bad_format;
 		total += frame_raw_bound(frame);
 	}

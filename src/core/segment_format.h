@@ -50,11 +50,20 @@ inline constexpr std::uint8_t frame_flag_headers = 0x02;
 inline constexpr std::uint8_t frame_flag_successor = 0x04;
 inline constexpr std::uint8_t frame_flag_erased = 0x08;
 inline constexpr std::uint8_t frame_flag_text = 0x10;
-inline constexpr std::uint8_t frame_flags_known =
-	frame_flag_raw | frame_flag_headers | frame_flag_successor | frame_flag_erased | frame_flag_text;
+inline constexpr std::uint8_t frame_flag_text_headers = 0x20;
+inline constexpr std::uint8_t frame_flags_known = frame_flag_raw | frame_flag_headers | frame_flag_successor |
+												  frame_flag_erased | frame_flag_text | frame_flag_text_headers;
 
 inline constexpr std::size_t varint_max_size = 5;
 static_assert(1 + sizeof(Uuid) + 2 * varint_max_size <= frame_overhead_max);
+
+/* JSON text is never empty, and never raw bytes as well. */
+constexpr bool
+text_flags_valid(const Frame &frame) noexcept
+{
+	return !(frame.text && (frame.raw || frame.payload.empty())) &&
+		   !(frame.text_headers && (!frame.has_headers || frame.headers.empty()));
+}
 
 /* A block's directory entry */
 struct BlockEntry

@@ -254,17 +254,19 @@ SegmentReader::next(Frame &frame) noexcept
 	const bool raw = (flags & frame_flag_raw) != 0;
 	const bool erased = (flags & frame_flag_erased) != 0;
 	const bool text = (flags & frame_flag_text) != 0;
+	const bool text_headers = (flags & frame_flag_text_headers) != 0;
 	const bool has_headers = (flags & frame_flag_headers) != 0;
 	const std::size_t headers_length = has_headers ? cursor.take_length() : 0;
 	const std::size_t payload_length = cursor.take_length();
 	const ByteView headers = cursor.take(headers_length);
 	const ByteView payload = cursor.take(payload_length);
+	const Frame found{id, raw, has_headers, headers, payload, false, erased, text, text_headers};
 
 	if (!cursor.ok || headers_length + payload_length > frame_max_payload)
 		return fail(Status::bad_format);
 	if (erased && (raw || has_headers || !payload.empty() || !segment_has_erased(blob_)))
 		return fail(Status::bad_format);
-	if (text && (raw || payload.empty()))
+	if (!text_flags_valid(found))
 		return fail(Status::bad_format);
 	if (block_frames_ == 1 && !cursor.left.empty())
 		return fail(Status::bad_format);
@@ -274,7 +276,7 @@ SegmentReader::next(Frame &frame) noexcept
 	position_++;
 	previous_id_ = id;
 	have_previous_ = true;
-	frame = Frame{id, raw, has_headers, headers, payload, false, erased, text};
+	frame = found;
 	return Status::ok;
 }
 

@@ -6,7 +6,9 @@
 #include "message/arrays.h"
 
 #include "message/arguments.h"
+#include "message/headers.h"
 #include "message/json_text.h"
+#include "server/settings.h"
 
 namespace queen
 {
@@ -16,21 +18,15 @@ namespace
 
 constexpr int most_messages = (int) ((MaxAllocSize - ARR_OVERHEAD_NONULLS(1)) / sizeof(core::Uuid));
 
-const char *
-element_name(const ArrayArgument *array, int i)
-{
-	return psprintf("%s[%d]", array->name, array->lower_bound + i);
-}
-
 void
 check_length(const ArrayArgument *array, const ArrayArgument *first)
 {
 	if (array->is_given && array->count != first->count)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg_plural("%s has %d element, but %s has %d", "%s has %d elements, but %s has %d",
-									  (unsigned long) array->count, array->name, array->count, first->name,
-									  first->count),
-						errhint("Give each array an element for every message; use null where a message has none.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg_plural("%s has %d element, but %s has %d", "%s has %d elements, but %s has %d",
+							   (unsigned long) array->count, array->name, array->count, first->name, first->count),
+				 errhint("Give each array an element for every message; use null where a message has none.")));
 }
 
 const ArrayArgument *
@@ -72,6 +68,12 @@ raise_not_one_content(const Contents *contents, int i)
 }
 
 } // namespace
+
+const char *
+element_name(const ArrayArgument *array, int i)
+{
+	return psprintf("%s[%d]", array->name, array->lower_bound + i);
+}
 
 ArrayArgument
 array_argument(FunctionCallInfo fcinfo, int argno, const char *name, const Contents *contents)
@@ -119,6 +121,12 @@ contents_arguments(FunctionCallInfo fcinfo, int messages_argno, int payloads_arg
 Content
 content_element(const Contents *contents, int i, const Jsonb *headers)
 {
+	return content_element(contents, i, headers != nullptr ? (Size) VARSIZE_ANY_EXHDR(headers) : 0);
+}
+
+Content
+content_element(const Contents *contents, int i, Size headers_size)
+{
 	const bool raw = contents->payloads.has(i);
 	const ArrayArgument *array = raw ? &contents->payloads : &contents->messages;
 
@@ -128,12 +136,14 @@ content_element(const Contents *contents, int i, const Jsonb *headers)
 	Content content = {array->values[i], array->bytes(i), raw, !raw};
 
 	check_element(array, i, [&] {
-		if (const Jsonb *converted = raw ? nullptr : json_text_check(content.bytes); converted != nullptr)
-			content = {PointerGetDatum(converted),
-					   {(const uint8 *) VARDATA_ANY(converted), VARSIZE_ANY_EXHDR(converted)},
+		const CheckedJson checked = raw ? CheckedJson{} : json_text_check(content.bytes);
+
+		if (const struct varlena *value = checked.replacement; value != nullptr)
+			content = {PointerGetDatum(value),
+					   {(const uint8 *) VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)},
 					   false,
-					   false};
-		message_check_size(content.bytes.size(), headers);
+					   checked.is_text};
+		message_check_size(content.bytes.size() + headers_size, nullptr);
 	});
 	return content;
 }
@@ -163,6 +173,24 @@ headers_element(const ArrayArgument *array, int i)
 }
 
 bool
+headers_can_stay_text(const ArrayArgument *array, int i, bool record_producer)
+{
+	CheckedJson checked = {};
+
+	if (!array->has(i) || record_producer || *setting_traceparent() != '\0')
+		return false;
+
+	const core::ByteView json = array->bytes(i);
+
+	/* an escape could disguise the name of the producer's header */
+	if (json.empty() || json.front() != '{' || memchr(json.data(), '\\', json.size()) != nullptr ||
+		memmem(json.data(), json.size(), producer_header, strlen(producer_header)) != nullptr)
+		return false;
+	check_element(array, i, [&] { checked = json_text_check(json); });
+	return checked.replacement == nullptr;
+}
+
+bool
 element_repeats(const ArrayArgument *array, int i)
 {
 	if (!array->has(i) || !array->has(i - 1))
@@ -172,24 +200,6 @@ element_repeats(const ArrayArgument *array, int i)
 	const core::ByteView previous = array->bytes(i - 1);
 
 	return own.size() == previous.size() && memcmp(own.data(), previous.data(), own.size()) == 0;
-}
-
-void
-raise_for_element(const ArrayArgument *array, int i, MemoryContext context)
-{
-	const int code = geterrcode();
-	ErrorData *error;
-
-	/* a cancellation or a lack of memory is not the element's fault */
-	if (ERRCODE_TO_CATEGORY(code) != ERRCODE_DATA_EXCEPTION &&
-		ERRCODE_TO_CATEGORY(code) != ERRCODE_PROGRAM_LIMIT_EXCEEDED && code != ERRCODE_NAME_TOO_LONG &&
-		code != ERRCODE_FEATURE_NOT_SUPPORTED && code != ERRCODE_SYNTAX_ERROR)
-		PG_RE_THROW();
-	MemoryContextSwitchTo(context);
-	error = CopyErrorData();
-	FlushErrorState();
-	error->message = psprintf("%s: %s", element_name(array, i), error->message);
-	ReThrowError(error);
 }
 
 Datum

@@ -19,6 +19,7 @@
 
 #include "core/types.h"
 #include "server/errors.h"
+#include "server/json_fields.h"
 
 namespace queen
 {
@@ -73,6 +74,7 @@ struct Content
 
 /* Message i: exactly one of both elements (22004, 22023), valid, and not too large with its headers, which may be null. */
 Content content_element(const Contents *contents, int i, const Jsonb *headers);
+Content content_element(const Contents *contents, int i, Size headers_size);
 
 /* Element i, which is not null, as a name; see name_argument. */
 Name name_element(const ArrayArgument *array, int i, const char *what);
@@ -80,28 +82,25 @@ Name name_element(const ArrayArgument *array, int i, const char *what);
 /* Element i as a JSON object (22023), or null if the element is null or missing. */
 Jsonb *headers_element(const ArrayArgument *array, int i);
 
+/*
+ * Can element i be stored as it is? Then it is a valid object, from which headers_traced and headers_with_producer would
+ * take nothing, and to which they would add nothing.
+ */
+bool headers_can_stay_text(const ArrayArgument *array, int i, bool record_producer);
+
 /* Is element i, which is above 0, the same as the one before? */
 bool element_repeats(const ArrayArgument *array, int i);
 
-/* Only in PG_CATCH: raise the error again, with the name of element i before its message if the value caused it. */
-[[noreturn]] void raise_for_element(const ArrayArgument *array, int i, MemoryContext context);
+/* Element i as SQL names it, such as messages[3]. */
+const char *element_name(const ArrayArgument *array, int i);
 
 /* Run a check of element i, so that its errors name the element. */
 template <typename Check>
 void
 check_element(const ArrayArgument *array, int i, Check check)
 {
-	MemoryContext context = CurrentMemoryContext;
-
-	PG_TRY();
-	{
-		check();
-	}
-	PG_CATCH();
-	{
-		raise_for_element(array, i, context);
-	}
-	PG_END_TRY();
+	amend_errors(
+		check, [&](ErrorData *error) { error->message = psprintf("%s: %s", element_name(array, i), error->message); });
 }
 
 /* A uuid[] of this length, whose elements the caller must fill in through *ids. */

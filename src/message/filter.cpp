@@ -200,19 +200,6 @@ detoasted(Datum value)
 	return value == 0 ? value : PointerGetDatum(PG_DETOAST_DATUM(value));
 }
 
-/* A frame holds a jsonb without its length and alignment. */
-Datum
-jsonb_of(core::ByteView bytes)
-{
-	return PointerGetDatum(cstring_to_text_with_len((const char *) bytes.data(), (int) bytes.size()));
-}
-
-Datum
-message_of(const core::Frame *frame)
-{
-	return frame->text ? JsonbPGetDatum(json_text_to_jsonb(frame->payload)) : jsonb_of(frame->payload);
-}
-
 /* Test a message, whose parts the functions return detoasted, and free what has been allocated. */
 template <typename Headers, typename Message>
 bool
@@ -295,8 +282,10 @@ filter_match_frame(const Filter *filter, const char *partition, const core::Fram
 		return false;
 	return match(
 		filter, PointerGetDatum(&frame->message_id),
-		[&] { return frame->has_headers ? jsonb_of(frame->headers) : (Datum) 0; },
-		[&] { return frame->raw ? (Datum) 0 : message_of(frame); });
+		[&] {
+			return frame->has_headers ? JsonbPGetDatum(stored_jsonb(frame->headers, frame->text_headers)) : (Datum) 0;
+		},
+		[&] { return frame->raw ? (Datum) 0 : JsonbPGetDatum(stored_jsonb(frame->payload, frame->text)); });
 }
 
 bool

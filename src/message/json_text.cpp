@@ -28,11 +28,12 @@ number_is_plain(const char *start, const char *end)
 {
 	const char *digits = end;
 
+	if (end - start > plain_max_number_length)
+		return false;
 	while (digits > start && digits[-1] >= '0' && digits[-1] <= '9')
 		digits--;
 	/* the last digits are an exponent unless they begin the number, or follow its sign or its point */
-	return end - start <= plain_max_number_length &&
-		   (end - digits <= plain_max_exponent_digits || digits <= start + 1 || digits[-1] == '.');
+	return end - digits <= plain_max_exponent_digits || digits <= start + 1 || digits[-1] == '.';
 }
 
 /* No action is called for a number that is the whole of a valid text. Only such a text ends with a digit. */
@@ -82,20 +83,16 @@ has_unicode_escape(core::ByteView json)
 		   memmem(backslash, (Size) (json.data() + json.size() - backslash), "\\u", 2) != nullptr;
 }
 
-/* Is it certain that the text converts, now and in any other session? False leaves the decision to jsonb itself. */
+/*
+ * Is the text valid and within the bounds? False leaves the decision to jsonb itself. Only by unescaping does the lexer
+ * find \u0000 and lone surrogates.
+ */
 bool
-is_plain(core::ByteView json)
+is_plain(core::ByteView json, bool unescape)
 {
 	JsonSemAction actions = {};
 	Check check = {nullptr, true};
-	bool unescape;
 
-	if (json.empty() || json.size() > plain_max_bytes)
-		return false;
-	/* Only by unescaping does the lexer find \u0000 and lone surrogates. Other encodings need a conversion as well. */
-	unescape = has_unicode_escape(json);
-	if (unescape && GetDatabaseEncoding() != PG_UTF8)
-		return false;
 	check.lex =
 		makeJsonLexContextCstringLen(nullptr, (const char *) json.data(), json.size(), GetDatabaseEncoding(), unescape);
 	actions.semstate = &check;
@@ -107,12 +104,71 @@ is_plain(core::ByteView json)
 	return check.is_plain;
 }
 
+constexpr Size escape_length = 6;
+
+/* The value of a \uXXXX. */
+pg_wchar
+escaped_code(const uint8 *escape)
+{
+	uint8 bytes[2];
+
+	(void) hex_decode((const char *) escape + 2, 4, (char *) bytes);
+	return (pg_wchar) (bytes[0] << 8 | bytes[1]);
+}
+
+/*
+ * A valid text with the escapes beyond ASCII replaced by their characters in UTF-8. A restore then treats them as it
+ * treats those of a jsonb. As escapes, they could arrive in a database whose encoding lacks them.
+ */
+const struct varlena *
+with_characters(core::ByteView json)
+{
+	auto *result = (struct varlena *) palloc(VARHDRSZ + json.size());
+	uint8 *to = (uint8 *) VARDATA(result);
+	const uint8 *from = json.data();
+	const uint8 *end = from + json.size();
+
+	while (from < end)
+	{
+		pg_wchar code = from[0] == '\\' && from[1] == 'u' ? escaped_code(from) : 0;
+
+		if (code < 0x80)
+		{
+			/* an escaped backslash begins no escape */
+			if (*from == '\\')
+				*to++ = *from++;
+			*to++ = *from++;
+			continue;
+		}
+		from += escape_length;
+		if (is_utf16_surrogate_first(code))
+		{
+			code = surrogate_pair_to_codepoint(code, escaped_code(from));
+			from += escape_length;
+		}
+		(void) unicode_to_utf8(code, to);
+		to += pg_utf_mblen(to);
+	}
+	SET_VARSIZE(result, to - (uint8 *) result);
+	return result;
+}
+
 } // namespace
 
-Jsonb *
+CheckedJson
 json_text_check(core::ByteView json)
 {
-	return is_plain(json) ? nullptr : json_text_to_jsonb(json);
+	if (!json.empty() && json.size() <= plain_max_bytes)
+	{
+		if (!has_unicode_escape(json))
+		{
+			if (is_plain(json, false))
+				return {nullptr, true};
+		}
+		else if (GetDatabaseEncoding() == PG_UTF8 && is_plain(json, true))
+			return {with_characters(json), true};
+	}
+	return {(const struct varlena *) json_text_to_jsonb(json), false};
 }
 
 Jsonb *
@@ -143,6 +199,15 @@ json_datum_to_jsonb(Datum json)
 	if (PointerGetDatum(plain) != json)
 		pfree(plain);
 	return result;
+}
+
+Jsonb *
+stored_jsonb(core::ByteView bytes, bool is_text)
+{
+	if (is_text)
+		return json_text_to_jsonb(bytes);
+	/* a frame holds a jsonb without its length and alignment */
+	return (Jsonb *) cstring_to_text_with_len((const char *) bytes.data(), (int) bytes.size());
 }
 
 } // namespace queen

@@ -13,17 +13,24 @@
 namespace queen
 {
 
-/*
- * Check a text, and raise the error of the cast to jsonb if that would fail. Returns null if the text can be stored as
- * it is. Otherwise the caller must store the jsonb that is returned, in the current memory context.
- */
-Jsonb *json_text_check(core::ByteView json);
+/* How a text is to be stored. */
+struct CheckedJson
+{
+	const struct varlena *replacement; /* in the current memory context; null if the text is stored as it is */
+	bool is_text;					   /* otherwise the replacement is a jsonb */
+};
+
+/* Check a text, and raise the error of the cast to jsonb if that would fail. */
+CheckedJson json_text_check(core::ByteView json);
 
 /* The jsonb of a text, in the current memory context, where nothing else is left behind. */
 Jsonb *json_text_to_jsonb(core::ByteView json);
 
 /* The same for a stored value of type json, which may be toasted. */
 Jsonb *json_datum_to_jsonb(Datum json);
+
+/* A frame's message or headers as a jsonb in the current memory context, whichever way they are stored. */
+Jsonb *stored_jsonb(core::ByteView bytes, bool is_text);
 
 } // namespace queen
 

@@ -38,7 +38,8 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
             pg_get_function_arguments(oid) a, pg_get_function_result(oid) r FROM pg_proc)
         SELECT n, a, r FROM f JOIN queen.list_rights() ON routine = n WHERE s = 'queen' AND right_of <> 'owner'
         EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""), ["list_rights"])
-    for call in ("push('q', '1',", "push_batch('q', '[1]',", "push('q', '1', delay => '1h',",
+    for call in ("push('q', '1',", "push_batch('q', '[1]',", "push_many('q', '{1}',",
+                 "push('q', '1', delay => '1h',",
                  "schedule('q', 'k', '1', delay => '1h',", "schedule_cron('q', 'k', '@daily', '1',"):
         check(f"a node refuses {call} ...) for another's key",
               nodes[1].sqlstate(f"SELECT queen.{call} partition => %s)", keys[2]), "QN005")
@@ -76,6 +77,21 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
         drop_queue('one'), hotlist_reseed('q', 'g') IS NULL, (SELECT count(*) FROM hotlist_candidates('q', 'g')) > 3,
         unsubscribe('q', 'nobody'), (SELECT partitions FROM list_queues() WHERE queue = 'q'),
         (SELECT count(DISTINCT left(item, 6)) FROM status())"""), [(True,) * 4 + (False,) * 4 + (3, 3)])
+
+
+def split_batches(p: Session, nodes: list[Session], keys: list[str]) -> None:
+    partitions = [keys[2], keys[0], None, keys[2], keys[0]]
+    call = "SELECT push_many('many', %s, %s, partition => %s)::text[]"
+    check("an invalid element stops the whole batch", p.sqlstate(call, ["1", "2", "3", "x", "5"], partitions, keys[1]), "22P02")
+    check("a node refuses a batch with another's partition",
+          nodes[1].sqlstate("SELECT queen.push_many('many', '{1, 2}', %s)", keys[1:]), "QN005")
+    ids = p.value(call, ["1", "2", "3", "4", "5"], partitions, keys[1])
+    ids += p.value("SELECT push_many('many', '{6}', headers => '{\"{}\"}', dedup_keys => '{k}', partition => %s)::text[]", keys[1])
+    check("push_many splits its batch, and keeps the order of messages and ids",
+          [n.rows("SELECT message, message_id::text FROM queen.peek('many', %s)", k) for n, k in zip(nodes, keys)],
+          [[(m, ids[m - 1]) for m in part] for part in ((2, 5), (3, 6), (1, 4))])
+    check("an empty batch", p.value("SELECT push_many('many', '{}', '{}')::text"), "{}")
+    p.rows("SELECT drop_queue('many')")
 
 
 def partial_groups(p: Session, nodes: list[Session], keys: list[str]) -> None:
@@ -334,6 +350,7 @@ def test(site: Site) -> None:
     keys = p.column("""SELECT min(k), node_of('q', k) FROM generate_series(1, 50) n, concat('key''"\\', n) k
         GROUP BY 2 ORDER BY 2""")
     log_queues(p, nodes, keys)
+    split_batches(p, nodes, keys)
     partial_groups(p, nodes, keys)
     timers_and_work(p, keys)
     tracing(p, keys)

@@ -111,9 +111,17 @@ main(int argc, char **argv)
 		write("zstd_" + std::to_string(count), fuzz::as_zstd, packed);
 	}
 
+	/* one frame: its flags for JSON text and headers as text, an id, both lengths, "{}" and "1" */
+	Bytes texts(18);
+	texts[0] = 1;
+	texts[1] = 0x32;
+	texts.insert(texts.end(), {2, 1, '{', '}', '1'});
+	write("block_texts", fuzz::as_block, texts);
+
 	/* scripts: a level, then four bytes a frame (flags, length, length, headers) */
 	write("script_plain", fuzz::round_trip, {0, 0, 0, 5, 0, 1, 0, 200, 0, 2, 0, 9, 30});
 	write("script_batch", fuzz::round_trip, {3, 0, 0, 90, 0, 4, 0, 90, 0, 4, 0, 90, 0, 6, 0, 90, 10, 7, 1, 90, 0});
+	write("script_texts", fuzz::round_trip, {1, 16, 0, 90, 0, 54, 0, 90, 20, 39, 0, 90, 20, 4, 0, 90, 0});
 	write("script_blocks", fuzz::round_trip, {3, 8, 200, 0, 0, 12, 200, 0, 0, 10, 255, 255, 255, 0, 0, 1, 0});
 	return 0;
 }

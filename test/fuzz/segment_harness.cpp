@@ -42,7 +42,9 @@ struct Digest
 {
 	core::Uuid id;
 	bool raw;
+	bool text;
 	bool has_headers;
+	bool text_headers;
 	std::size_t headers_length;
 	std::size_t payload_length;
 	std::uint64_t headers_sum;
@@ -57,7 +59,9 @@ digest(const core::Frame &frame)
 {
 	return Digest{frame.message_id,
 				  frame.raw,
+				  frame.text,
 				  frame.has_headers,
+				  frame.text_headers,
 				  frame.headers.size(),
 				  frame.payload.size(),
 				  core::segment_checksum(frame.headers.data(), frame.headers.size()),
@@ -96,6 +100,9 @@ consume(core::ByteView blob, std::vector<Digest> &frames)
 	reader.set_memory(scratch_view, decompressor.get());
 	while ((status = reader.next(frame)) == Status::ok)
 	{
+		/* whoever converts a text relies on these */
+		REQUIRE(!frame.text || (!frame.raw && !frame.erased && !frame.payload.empty()));
+		REQUIRE(!frame.text_headers || (frame.has_headers && !frame.headers.empty()));
 		frames.push_back(digest(frame));
 		REQUIRE(reader.position() == frames.size());
 	}
@@ -191,6 +198,8 @@ check_round_trip(const std::uint8_t *data, std::size_t size)
 				id.bytes[i] = pool[headers * 16 + i];
 		frames.push_back(core::Frame{
 			id, (flags & 1) != 0, (flags & 2) != 0, {pool.data() + flags, headers}, {pool.data() + headers, payload}});
+		frames.back().text = (flags & 16) != 0 && !frames.back().raw && payload > 0;
+		frames.back().text_headers = (flags & 32) != 0 && frames.back().has_headers && headers > 0;
 	}
 
 	const std::size_t raw_size = core::segment_encode_raw_size(frames);

@@ -61,4 +61,8 @@ RESET max_stack_depth;
 SELECT left(c.t, 100) FROM (SELECT * FROM cases WHERE cast_says = 'ok') c FULL JOIN popped p USING (n)
 WHERE p.message::text IS DISTINCT FROM c.t::jsonb::text;
 
+-- An ordinary text is stored as it came, not as jsonb.
+SELECT count(queen.push_many('json text', ARRAY['{"b":1, "a":1e3, "a":"\u0041\\u00e9"} '], partition => 'as it came'));
+SELECT unnest(messages) FROM queen.pop_many('json text', partition => 'as it came', auto_ack => true);
+
 SELECT queen.drop_queue('json text');

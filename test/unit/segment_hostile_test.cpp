@@ -260,8 +260,15 @@ TEST(SegmentHostile, FramesInABlock)
 	EXPECT_EQ(block_status(1, {}), Status::bad_format) << "no byte at all";
 	EXPECT_EQ(block_status(2, frame_bytes(0, {0})), Status::bad_format) << "a frame is missing";
 	EXPECT_EQ(block_status(1, frame_bytes(0, {0, 0})), Status::bad_format) << "a byte is left over";
-	for (std::uint8_t bit = 0x08; bit != 0; bit = static_cast<std::uint8_t>(bit << 1))
-		EXPECT_EQ(block_status(1, frame_bytes(bit, {0})), Status::bad_format) << "unknown flag";
+	EXPECT_EQ(block_status(1, frame_bytes(0x08, {0})), Status::bad_format) << "erased, but the header does not say so";
+	for (const std::uint8_t bit : Bytes{0x40, 0x80})
+		EXPECT_EQ(block_status(1, frame_bytes(bit, {1, '1'})), Status::bad_format) << "unknown flag";
+
+	EXPECT_EQ(block_status(1, frame_bytes(0x32, {2, 1, '{', '}', '1'})), Status::end);
+	EXPECT_EQ(block_status(1, frame_bytes(0x10, {0})), Status::bad_format) << "an empty text";
+	EXPECT_EQ(block_status(1, frame_bytes(0x11, {1, '1'})), Status::bad_format) << "text and raw";
+	EXPECT_EQ(block_status(1, frame_bytes(0x20, {1, '1'})), Status::bad_format) << "text headers without headers";
+	EXPECT_EQ(block_status(1, frame_bytes(0x22, {0, 1, '1'})), Status::bad_format) << "empty text headers";
 
 	/* cut at every byte */
 	const Bytes whole = frame_bytes(3, {0x81, 0x01, 2});

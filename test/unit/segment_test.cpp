@@ -420,6 +420,39 @@ TEST(Segment, OneCompressorAndDecompressorForMany)
 	}
 }
 
+TEST(Segment, TextsMixWithOtherFrames)
+{
+	std::vector<OwnedFrame> owned = batch(200, 50, 1), back;
+
+	for (std::size_t i = 0; i < owned.size(); i++)
+	{
+		owned[i].text = !owned[i].raw && i % 2 == 0;
+		owned[i].text_headers = !owned[i].headers.empty() && i % 4 < 2;
+	}
+	for (const int level : {0, 1})
+	{
+		back.clear();
+		ASSERT_EQ(decode(encode(owned, level), back), Status::end);
+		EXPECT_TRUE(back == owned);
+	}
+}
+
+TEST(Segment, WriterRefusesImpossibleTexts)
+{
+	const Bytes json = bytes("{}");
+	const Buffer raw(100), out(200);
+	std::size_t size = 0;
+	const auto status = [&](const core::Frame &frame) {
+		return core::segment_encode({&frame, 1}, 0, {raw.span()}, out.span(), size);
+	};
+
+	EXPECT_EQ(status({{}, false, true, json, json, false, false, true, true}), Status::ok);
+	EXPECT_EQ(status({{}, true, false, {}, json, false, false, true, false}), Status::bad_format) << "raw as well";
+	EXPECT_EQ(status({{}, false, false, {}, {}, false, false, true, false}), Status::bad_format) << "empty";
+	EXPECT_EQ(status({{}, false, false, json, json, false, false, false, true}), Status::bad_format) << "no headers";
+	EXPECT_EQ(status({{}, false, true, {}, json, false, false, false, true}), Status::bad_format) << "empty headers";
+}
+
 TEST(Segment, ErasedFrameKeepsItsPlace)
 {
 	const std::vector<OwnedFrame> owned = batch(3, 20, 1);

@@ -24,8 +24,13 @@ views(const std::vector<OwnedFrame> &frames)
 OwnedFrame
 own(const core::Frame &frame)
 {
-	return OwnedFrame{frame.message_id, frame.raw, frame.has_headers, Bytes(frame.headers.begin(), frame.headers.end()),
-					  Bytes(frame.payload.begin(), frame.payload.end())};
+	return OwnedFrame{frame.message_id,
+					  frame.raw,
+					  frame.has_headers,
+					  Bytes(frame.headers.begin(), frame.headers.end()),
+					  Bytes(frame.payload.begin(), frame.payload.end()),
+					  frame.text,
+					  frame.text_headers};
 }
 
 Bytes

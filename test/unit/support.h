@@ -52,13 +52,15 @@ struct OwnedFrame
 	bool has_headers = false;
 	Bytes headers;
 	Bytes payload;
+	bool text = false;
+	bool text_headers = false;
 
 	bool operator==(const OwnedFrame &) const = default;
 
 	core::Frame
 	view() const
 	{
-		return core::Frame{message_id, raw, has_headers, headers, payload};
+		return core::Frame{message_id, raw, has_headers, headers, payload, false, false, text, text_headers};
 	}
 };
 

@@ -50,6 +50,7 @@ frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, c
 	head.raw = frame->raw;
 	head.text = frame->text;
 	head.has_headers = frame->has_headers;
+	head.text_headers = frame->text_headers;
 	head.addressed = frame->addressed;
 	head.keyed = key_hash != nullptr;
 	if (head.keyed)
@@ -107,6 +108,7 @@ frame_of(const StoredFrame *head, const uint8 *bytes)
 	frame.raw = head->raw;
 	frame.text = head->text;
 	frame.has_headers = head->has_headers;
+	frame.text_headers = head->text_headers;
 	frame.addressed = head->addressed;
 	frame.headers = {bytes, head->headers_size};
 	frame.payload = {bytes + head->headers_size, head->payload_size};

@@ -36,6 +36,7 @@ struct StoredFrame
 	bool raw;
 	bool text;
 	bool has_headers;
+	bool text_headers;
 	bool keyed;
 	bool addressed;
 	core::Uuid key_hash; /* of a keyed one */

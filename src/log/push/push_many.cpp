@@ -42,7 +42,7 @@ struct Batch
 struct Progress
 {
 	BufferedPartition *target;
-	Jsonb *headers;
+	core::Frame blank; /* has only the headers */
 	MemoryContext for_headers;
 	MemoryContext per_message;
 	uint64 ms; /* the clock is read once for the whole batch */
@@ -89,11 +89,21 @@ aim_slice(const Batch *batch, Progress *progress, int first, std::span<BufferedP
 void
 read_headers(const Batch *batch, Progress *progress, int i)
 {
-	MemoryContext caller = MemoryContextSwitchTo(progress->for_headers);
+	const bool record_producer = progress->target->queue->record_producer;
+	core::Frame *blank = &progress->blank;
+	MemoryContext caller;
 
+	*blank = {};
+	if (headers_can_stay_text(&batch->headers, i, record_producer))
+	{
+		blank->has_headers = blank->text_headers = true;
+		blank->headers = batch->headers.bytes(i);
+		return;
+	}
 	MemoryContextReset(progress->for_headers);
-	progress->headers = headers_with_producer(headers_traced(headers_element(&batch->headers, i)),
-											  progress->target->queue->record_producer);
+	caller = MemoryContextSwitchTo(progress->for_headers);
+	frame_set_headers(blank,
+					  headers_with_producer(headers_traced(headers_element(&batch->headers, i)), record_producer));
 	MemoryContextSwitchTo(caller);
 }
 
@@ -101,12 +111,13 @@ read_headers(const Batch *batch, Progress *progress, int i)
 core::Uuid
 push_element(const Batch *batch, Progress *progress, int i, BufferedPartition *target, const KeyLookup *key)
 {
-	core::Frame frame = {};
+	core::Frame frame;
 	Content content;
 
 	if (i == 0 || (batch->headers.is_given && !element_repeats(&batch->headers, i)))
 		read_headers(batch, progress, i);
-	content = content_element(&batch->contents, i, progress->headers);
+	frame = progress->blank;
+	content = content_element(&batch->contents, i, frame.headers.size());
 	if (key != nullptr)
 	{
 		const core::ByteView name = batch->keys.bytes(i);
@@ -118,7 +129,6 @@ push_element(const Batch *batch, Progress *progress, int i, BufferedPartition *t
 	frame.raw = content.raw;
 	frame.text = content.text;
 	frame.payload = content.bytes;
-	frame_set_headers(&frame, progress->headers);
 	push_buffer_add_frame(target, &frame, key != nullptr ? &key->hash : nullptr);
 	return frame.message_id;
 }

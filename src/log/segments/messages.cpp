@@ -63,7 +63,7 @@ frame_datums(const core::Frame *frame, FrameDatums *out, bool keep_text)
 	else
 		out->message = varlena_datum(frame->payload);
 	if (frame->has_headers)
-		out->headers = varlena_datum(frame->headers);
+		out->headers = JsonbPGetDatum(stored_jsonb(frame->headers, frame->text_headers));
 }
 
 void

@@ -44,7 +44,7 @@ struct FrameDatums
 	bool message_null;
 	Datum payload;
 	bool payload_null;
-	Datum headers;
+	Datum headers; /* jsonb */
 	bool headers_null;
 };
 void frame_datums(const core::Frame *frame, FrameDatums *out, bool keep_text = false);

@@ -6,6 +6,8 @@
  */
 #include "log/segments/log_reader.h"
 
+#include "message/json_text.h"
+
 namespace queen
 {
 
@@ -163,19 +165,16 @@ segment_count_messages(const LogReader *reader, int64 from, int64 to)
 
 /* Is a group in headers -> "queen_redriven" -> "consumer_groups"? An import may have put anything there. */
 static bool
-headers_list_group(core::ByteView headers, const char *consumer_group)
+headers_list_group(Jsonb *headers, const char *consumer_group)
 {
-	Jsonb *copy = (Jsonb *) palloc(VARHDRSZ + headers.size());
 	JsonbValue redriven;
 	JsonbValue groups;
 	JsonbValue group;
 
-	SET_VARSIZE(copy, VARHDRSZ + headers.size());
-	memcpy(VARDATA(copy), headers.data(), headers.size());
 	group.type = jbvString;
 	group.val.string.val = const_cast<char *>(consumer_group);
 	group.val.string.len = (int) strlen(consumer_group);
-	return getKeyJsonValueFromContainer(&copy->root, "queen_redriven", 14, &redriven) != nullptr &&
+	return getKeyJsonValueFromContainer(&headers->root, "queen_redriven", 14, &redriven) != nullptr &&
 		   redriven.type == jbvBinary && JsonContainerIsObject(redriven.val.binary.data) &&
 		   getKeyJsonValueFromContainer(redriven.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&
 		   groups.type == jbvBinary &&
@@ -198,7 +197,7 @@ segment_is_for(const LogReader *reader, const char *consumer_group)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(frames.context);
 
-		is_for = headers_list_group(frame.headers, consumer_group);
+		is_for = headers_list_group(stored_jsonb(frame.headers, frame.text_headers), consumer_group);
 		MemoryContextSwitchTo(caller);
 	}
 	segment_frames_close(&frames);
