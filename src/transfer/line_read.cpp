@@ -284,11 +284,11 @@ set_field(Line *line, const Field &field, Text value)
 	if (field.kind != FieldKind::message || (line->type != LineType::message && line->type != LineType::job))
 		return line->set(field.column, datum_from(value, field));
 
-	const Jsonb *converted = json_text_check({(const uint8 *) value.data(), value.size()});
+	const CheckedJson checked = json_text_check({(const uint8 *) value.data(), value.size()});
 
-	line->message_is_text = converted == nullptr;
-	line->set(field.column, converted != nullptr
-								? JsonbPGetDatum(converted)
+	line->message_is_text = checked.is_text;
+	line->set(field.column, checked.replacement != nullptr
+								? PointerGetDatum(checked.replacement)
 								: PointerGetDatum(cstring_to_text_with_len(value.data(), (int) value.size())));
 }
 

@@ -180,7 +180,7 @@ add_frame(LeaseArrays *arrays, const core::Frame *frame)
 	append(begin_element(arrays, &row->ids, UUID_LEN), frame->message_id.bytes, UUID_LEN);
 	add_value(arrays, frame->raw ? &row->payloads : &row->messages, frame->payload, has_jsonb_message(frame));
 	if (frame->has_headers)
-		add_value(arrays, &row->headers, frame->headers, true);
+		add_value(arrays, &row->headers, frame->headers, !frame->text_headers);
 	row->count++;
 }
 
@@ -246,7 +246,7 @@ lease_arrays_add(LeaseArrays *arrays, int64 offset, TimestampTz enqueued_at, con
 		return false;
 
 	const bool fits = row_bytes(row) + text_size(arrays, frame->payload, has_jsonb_message(frame)) +
-						  text_size(arrays, frame->headers, true) <=
+						  text_size(arrays, frame->headers, !frame->text_headers) <=
 					  most_row_bytes;
 
 	if (row->count == 0)
