@@ -27,6 +27,7 @@ step(KeyWalk *walk)
 {
 	const bool found = index_scan_next_entry(&walk->scan, ForwardScanDirection);
 
+	walk->fetched = false;
 	walk->key = found ? DatumGetInt64(index_scan_entry(&walk->scan, entry_col_key)) : PG_INT64_MAX;
 	walk->order = found ? DatumGetInt64(index_scan_entry(&walk->scan, entry_col_order)) : 0;
 }
@@ -53,6 +54,8 @@ start(KeyWalk *walk, int64 key, int64 tick)
 	message_scan_open(&walk->scan, walk->messages, MarkedIndex::keyed, nullptr);
 	walk->scan.entries = true;
 	index_scan_start(&walk->scan, {walk->log_id, walk->priority, {key_from, key}});
+	/* unlike other readers of entries, a walk has no use for those that are known to be dead */
+	walk->scan.desc->ignore_killed_tuples = true;
 	step(walk);
 }
 
@@ -82,7 +85,9 @@ key_walk_fetch(KeyWalk *walk, int64 last)
 	for (; walk->key <= last; step(walk))
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (index_fetch_heap(walk->scan.desc, walk->scan.slot))
+		/* a second fetch would start in the middle of a HOT chain, find nothing, and have the entry marked as dead */
+		walk->fetched = walk->fetched || index_fetch_heap(walk->scan.desc, walk->scan.slot);
+		if (walk->fetched)
 			return true;
 	}
 	return false;

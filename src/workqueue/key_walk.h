@@ -24,6 +24,7 @@ struct KeyWalk
 	int64 floor; /* no message of this key or a later one has been passed, except below its mark */
 	int64 key;	 /* of the current entry; at the end, greater than any */
 	int64 order;
+	bool fetched; /* its message is in the scan's slot */
 	int seeks;
 	int starts;
 };

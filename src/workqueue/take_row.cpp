@@ -172,8 +172,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
 								 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
 	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::delivered, 1);
-	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered,
-					deliveries > 0 ? 1 : 0);
+	if (deliveries > 0)
+		event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered, 1);
 	put_delivery(take->fcinfo, take->queue, &row);
 	take->taken.count++;
 	take->taken.alone = alone;

@@ -126,8 +126,10 @@ class JobActor(Actor):
             self.maybe_undone(lambda job=job: self.enqueue(tx, queue, job))
 
     def take(self, tx: int, queue: str, most: int, wait: float = 0) -> list:
+        # the order of a queue with one worker is checked for turns of one job
+        function = self.rng.choice(("dequeue", "dequeue_many")) if most < 20 or queue in SHARED else "dequeue"
         return self.record(tx, "take", queue, DELIVERY, f"""
-            SELECT {DELIVERED} FROM queen.dequeue(%s, %s, wait => %s * interval '1 s')""", queue, most, wait)
+            SELECT {DELIVERED} FROM queen.{function}(%s, %s, wait => %s * interval '1 s')""", queue, most, wait)
 
     def take_any(self, tx: int, queues: list, finished: list) -> list:
         """Completes the finished deliveries in the same call, each with its receipt as the result."""

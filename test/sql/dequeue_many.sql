@@ -130,5 +130,10 @@ SELECT drain('many small'), counts('many small');
 SELECT count(DISTINCT message), count(*) FILTER (WHERE message < earlier) AS out_of_order
 FROM (SELECT message, lag(message) OVER (PARTITION BY key ORDER BY place) AS earlier FROM seen) s;
 
+-- A job that was corrected in place is found through the entry of its first version, by the lookup and then by the turn.
+SELECT count(queen.run_job('many corrected', queen.enqueue('many corrected', to_jsonb(n), key => n::text), headers => '{"run": 2}'))
+FROM generate_series(1, 20) n;
+SELECT count(*) FROM queen.dequeue_many('many corrected');
+
 SELECT count(*) FROM queen.rollup_drift();
-SELECT count(queen.drop_queue(q)) FROM unnest('{many, many ways, many log, many moved, many watched, many keys, many small}'::text[]) q;
+SELECT count(queen.drop_queue(q)) FROM unnest('{many, many ways, many log, many moved, many watched, many keys, many small, many corrected}'::text[]) q;
