@@ -13,7 +13,7 @@
 #   restart      a client connects and pops until it has the group's only message, which is in the middle partition and was
 #                pushed before half of all others. The system's file cache stays warm
 #   pushes       the whole server's; both sides run at once. Messages have 200 bytes, and a batch of 100 goes to one random
-#                partition. "After a restart" are the first four pairs, with all that the server has done since its start.
+#                partition. "After a restart" are the first five pairs, with all that the server has done since its start.
 #                "Warm" follows a push to every partition
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
@@ -176,7 +176,7 @@ if [[ $parts = *push* ]]; then
 	head_row push unit "$width partitions" one 'times as costly' range bar ''
 	for kind in single batch; do
 		for side in wide narrow; do on $side restart_server; done
-		pushes "$kind, after a restart" $kind 4 yes
+		pushes "$kind, after a restart" $kind 5 yes
 	done
 	on wide push_to "$by_push" 1 "$width" >/dev/null
 	for kind in single batch; do pushes "$kind, warm" $kind "$reps" no; done

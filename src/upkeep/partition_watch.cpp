@@ -1,15 +1,15 @@
 /*
  * partition_watch.cpp: an entry for each partition. See partition_watch.h.
  *
- * Raises. Locks: the feed's while it is read, and AccessShareLock on tables. Runs in the keeper, and in a backend during
- * queen.collect().
+ * Raises. Locks: the feed's while it is read, and AccessShareLock on tables; those of tail_loader.cpp. Runs in the
+ * keeper, and in a backend during queen.collect().
  */
 #include "upkeep/partition_watch.h"
 
 #include <algorithm>
 
 #include "log/catalog/push_feed.h"
-#include "log/segments/ends_walk.h"
+#include "log/segments/tail_loader.h"
 #include "queue/queues.h"
 #include "server/clock.h"
 
@@ -87,12 +87,14 @@ set_ends(WatchedPartition *entry, const PageEnds *ends)
 
 /* Visit up to `most` of a queue's partitions. Returns how many there were. */
 int
-read_partitions(EndsWalk *walk, int64 queue_id, int64 log_id, int most)
+read_partitions(EndsWalk *walk, int64 queue_id, int64 log_id, int most, NamingPermit permit)
 {
 	int count = 0;
 
 	ends_walk_move(walk, log_id, watch.next_partition);
 	while (count < most && ends_walk_next(walk, most - count))
+	{
+		tails_load(walk, queue_id, permit);
 		for (Size i = 0; i < walk->page.size(); i++, count++)
 		{
 			const PageEnds *ends = &walk->page[i];
@@ -106,6 +108,7 @@ read_partitions(EndsWalk *walk, int64 queue_id, int64 log_id, int most)
 				watch.listener->walked(entry, Max(walk->rows[i].created_at, ends->deleted_until));
 			watch.next_partition = ends->partition_id + 1;
 		}
+	}
 	return count;
 }
 
@@ -138,7 +141,7 @@ end_round()
 
 /* Visit the round's next page of partitions. */
 void
-read_page(EndsWalk *walk)
+read_page(EndsWalk *walk, NamingPermit permit)
 {
 	int left = page_size;
 	IndexScan queues;
@@ -154,7 +157,7 @@ read_page(EndsWalk *walk)
 			watch.next_partition = 0;
 		watch.next_queue = queue_id;
 		if (VARSIZE_ANY_EXHDR(kind) == 3 && memcmp(VARDATA_ANY(kind), "log", 3) == 0)
-			left -= read_partitions(walk, queue_id, slot_int8(queues.slot, queue_col_log_id), left);
+			left -= read_partitions(walk, queue_id, slot_int8(queues.slot, queue_col_log_id), left, permit);
 		/* if the page is full, the next one continues in this queue */
 		if (left > 0)
 		{
@@ -288,6 +291,8 @@ partition_watch_walk_delay(int64 share)
 bool
 partition_watch_walk()
 {
+	/* only retention listens, so this is the keeper of a primary */
+	const NamingPermit permit = watch.listener != nullptr ? tail_naming_permit() : NamingPermit{};
 	Snapshot snapshot = register_latest_snapshot();
 	Tables tables;
 
@@ -300,7 +305,7 @@ partition_watch_walk()
 		begin_round();
 	}
 	tables_open(&tables, snapshot);
-	read_page(&tables.walk);
+	read_page(&tables.walk, permit);
 	tables_close(&tables);
 	UnregisterSnapshot(snapshot);
 	return watch.walking;
@@ -324,7 +329,7 @@ partition_watch_refresh(Snapshot snapshot, uint64 *version)
 		ids->count -= count;
 	}
 	if (!watch.walking)
-		read_page(&tables.walk);
+		read_page(&tables.walk, {});
 	tables_close(&tables);
 	*version = changes;
 	return &watch.partitions;

@@ -15,24 +15,21 @@ my $node = with_clock(sub { new_node('many', settings => "queen.databases = 'nob
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $width = 10000; # more than a backend remembers
 
-# How often a command, in a new session, descends the indexes of these tables.
+# How often a command and its commit descend the indexes of logs, in a new session. That is never idle, so it has not reported the counts.
 my $descents = sub {
-	my ($command, $tables) = @_;
-	my $count = "SELECT pg_stat_force_next_flush() \\g /dev/null\n"
-	  . "SELECT sum(idx_scan) AS n FROM pg_stat_user_indexes WHERE relname ~ '^log_($tables)\$' \\gset";
+	my $count = "SELECT sum(pg_stat_get_xact_numscans(indexrelid)) FROM pg_stat_user_indexes WHERE relname ~ '^log_(partitions|starts|segments|consumers|cursors)\$'";
 
-	return $sql->("$count before_\n$command \\g /dev/null\n$count after_\nSELECT :after_n - :before_n");
+	return (split /\n/, $sql->("BEGIN\\; $_[0]\\; COMMIT\\; $count"))[-1];
 };
-my $any = 'partitions|starts|segments|consumers|cursors';
 my $push_all = "SELECT count(queen.push('wide', '1', n::text)) FROM generate_series(1, $width) n";
 
 # ---- costs ----
 
-cmp_ok($descents->($push_all, $any), '<=', $width + 5, 'a new partition costs one search, for its name');
-cmp_ok($descents->($push_all, $any), '<=', $width, 'the next push looks up the name, and knows the tail');
-is($descents->($push_all, $any), 0, 'from then on, no session searches');
+cmp_ok($descents->($push_all), '<', 50, 'a run of new partitions needs no search for each');
+is($descents->($push_all), $width, 'the next push looks up the name, and knows the tail');
+is($descents->($push_all), 0, 'from then on, no session searches');
 $sql->(q{SELECT queen.configure('wide', '{"compression": "none"}')});
-is($descents->($push_all, $any), 0, 'not even after a change of options');
+is($descents->($push_all), 0, 'not even after a change of options');
 
 $sql->("SELECT queen.subscribe('wide', 'now', now()::text)");
 for my $call (
@@ -41,7 +38,7 @@ for my $call (
 	"queen.seek_to_end('wide', 'g')", "queen.pop('wide', 'now')",
 	"queen.seek_to_end('wide', 'now')", 'queen.collect()')
 {
-	cmp_ok($descents->("SELECT count(*) FROM $call", $any), '<', $width / 20, "$call reads ranges");
+	cmp_ok($descents->("SELECT count(*) FROM $call"), '<', $width / 20, "$call reads ranges");
 }
 is($sql->("SELECT count(*), min(committed), max(committed) FROM queen.log_cursors"), (2 * $width) . '|3|3', 'all cursors are at the end');
 
@@ -54,6 +51,8 @@ $sql->('SELECT pg_stat_reset()');
 with_clock(sub { $node->restart });
 wait_for_sql($node, "SELECT NOT EXISTS (SELECT FROM queen.list_messages('very last'))", 'retention');
 wait_for_sql($node, "SELECT messages = 4 * $width FROM queen.pg_stat_queen_queues WHERE queue = 'wide'", 'a collection');
+is($descents->($push_all), 0, 'after a restart, the keeper has cached all names and tails');
+is($sql->("SELECT count(*) FROM queen.log_segments WHERE base_offset = 4"), $width, 'and offsets continue');
 # a process reports its counts when it exits
 $node->append_conf('postgresql.conf', "queen.databases = 'nobody'\nqueen.collect_interval = 0\n");
 with_clock(sub { $node->restart });
@@ -113,6 +112,10 @@ my $waiting = sub { wait_for_sql($node, "SELECT count(*) = $_[0] FROM pg_locks W
 my $commit = sub { $_[0]->query_until(qr/committing/, "\\echo committing\nCOMMIT;\n") };
 my $stored = "SELECT count(DISTINCT p.name), count(*), max(end_offset) FROM queen.log_segments JOIN queen.log_partitions p USING (partition_id)
 	JOIN queen.queues q USING (log_id) WHERE q.name =";
+
+$sql->("SELECT queen.push('guessed', '1', '150')");
+$sql->("SELECT count(queen.push('guessed', '1', n::text)) FROM generate_series(100, 199) n");
+is($sql->("$stored 'guessed'"), '100|101|1', 'a name that exists is found after a run of new ones');
 
 $sql->("SELECT queen.create_queue('raced')");
 $gate->query_safe('BEGIN; SELECT queen_test_close_gate()');

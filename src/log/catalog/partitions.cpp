@@ -9,6 +9,7 @@
 #include "queue/find_or_create.h"
 #include "queue/quotas.h"
 #include "server/locks.h"
+#include "server/settings.h"
 
 namespace queen
 {
@@ -80,6 +81,7 @@ partition_maker_open(PartitionMaker *maker)
 	maker->by_name = open_index(maker->table, {col_log_id + 1, col_name + 1}, RowExclusiveLock);
 	index_scan_open_dirty(&maker->probe, maker->table, maker->by_name);
 	maker->writer_open = false;
+	maker->created_in_a_row = 0;
 }
 
 void
@@ -91,7 +93,7 @@ partition_maker_close(PartitionMaker *maker)
 		table_writer_close(&maker->writer);
 		CommandCounterIncrement();
 	}
-	index_close(maker->by_name, NoLock);
+	index_close(maker->by_name, RowExclusiveLock);
 	table_close(maker->table, NoLock);
 }
 
@@ -114,12 +116,26 @@ insert_partition(PartitionMaker *maker, int64 log_id, const text *name, int64 *p
 	return table_writer_insert_unless_exists(&maker->writer, values, nulls);
 }
 
+/*
+ * After a run of new names, insert the next without a search. A wrong guess costs a dead row and an id, so it must not
+ * count against a quota or fire a user's trigger.
+ */
+static bool
+expects_new_name(const PartitionMaker *maker)
+{
+	return maker->created_in_a_row >= 32 && maker->writer.altered == nullptr && setting_max_new_partitions == 0;
+}
+
 PartitionOrigin
 partition_maker_ensure(PartitionMaker *maker, const pg_uuid_t *tenant, int64 log_id, Name name, int64 *partition_id)
 {
 	IndexScan *probe = &maker->probe;
 	const text *key = (const text *) DatumGetPointer(name_datum(name));
+	const int created_before = maker->created_in_a_row;
 
+	if (expects_new_name(maker) && insert_partition(maker, log_id, key, partition_id))
+		return PartitionOrigin::created;
+	maker->created_in_a_row = 0;
 	for (;;)
 	{
 		const bool found = index_scan_first(probe, {log_id, key});
@@ -146,7 +162,10 @@ partition_maker_ensure(PartitionMaker *maker, const pg_uuid_t *tenant, int64 log
 		}
 		quota_check_partitions(tenant);
 		if (insert_partition(maker, log_id, key, partition_id))
+		{
+			maker->created_in_a_row = created_before + 1;
 			return PartitionOrigin::created;
+		}
 	}
 }
 
@@ -178,6 +197,28 @@ partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last
 	index_scan_start(&scan, {log_id, {key_from, first}, {key_up_to, last}});
 	while (found < count && index_scan_next(&scan))
 		row_from_slot(scan.slot, &rows[found++]);
+	index_scan_close(&scan);
+	return found;
+}
+
+int
+partition_page_of_ids(PartitionTable *partitions, int64 log_id, int64 first, int64 last, Snapshot snapshot,
+					  PartitionRow *rows, int count)
+{
+	IndexScan scan;
+	int found = 0;
+
+	index_scan_open(&scan, partitions->table, partitions->by_log, snapshot);
+	scan.entries = true;
+	index_scan_start(&scan, {log_id, {key_from, first}, {key_up_to, last}});
+	while (found < count && index_scan_next_entry(&scan, ForwardScanDirection))
+	{
+		const int64 partition_id = DatumGetInt64(index_scan_entry(&scan, 2));
+
+		/* a row that SQL has updated may have several entries */
+		if (found == 0 || rows[found - 1].partition_id != partition_id)
+			rows[found++] = {partition_id};
+	}
 	index_scan_close(&scan);
 	return found;
 }

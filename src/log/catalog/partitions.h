@@ -48,6 +48,7 @@ struct PartitionMaker
 	IndexScan probe; /* dirty */
 	TableWriter writer;
 	bool writer_open;
+	int created_in_a_row;
 };
 
 enum class PartitionOrigin
@@ -73,6 +74,10 @@ void partition_maker_close(PartitionMaker *maker);
  */
 int partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last, Snapshot snapshot,
 				   PartitionRow *rows, int count);
+
+/* Like partition_page, but reads only ids, from the index. They may be of rows that are dead or not committed. */
+int partition_page_of_ids(PartitionTable *partitions, int64 log_id, int64 first, int64 last, Snapshot snapshot,
+						  PartitionRow *rows, int count);
 
 /*
  * Walk a log's partitions in name order: call visit for those whose names begin with prefix and, unless it is null,

@@ -223,6 +223,19 @@ name_to_ring(Walk *walk, WalkedRing *walked, int64 partition_id, const TailLook 
 	}
 }
 
+/* The page has only ids. Most partitions are not pending, so this spares their rows. */
+void
+keep_visible(Walk *walk, int count, bool *pending)
+{
+	KeyMerge rows;
+
+	key_merge_open(&rows, walk->partitions.table, walk->partitions.by_id, walk->snapshot, ForwardScanDirection,
+				   walk->rows[count - 1].partition_id);
+	for (int i = 0; i < count; i++)
+		pending[i] = pending[i] && key_merge_seek(&rows, walk->rows[i].partition_id);
+	key_merge_close(&rows);
+}
+
 void
 name_page_to_rings(Walk *walk, int count)
 {
@@ -232,6 +245,7 @@ name_page_to_rings(Walk *walk, int count)
 		bool pending[page_size];
 
 		find_pending(walk, &walk->rings[r].group, count, pending);
+		keep_visible(walk, count, pending);
 		for (int i = 0; i < count; i++)
 			if (pending[i])
 				name_to_ring(walk, &walk->rings[r], walk->rows[i].partition_id, &walk->ends[i]);
@@ -262,7 +276,7 @@ walk_range(Walk *walk, int64 log_id, int64 first, int64 last)
 		MemoryContextReset(walk->page);
 		caller = MemoryContextSwitchTo(walk->page);
 		walk->snapshot = register_latest_snapshot();
-		count = partition_page(&walk->partitions, log_id, first, last, walk->snapshot, walk->rows, page_size);
+		count = partition_page_of_ids(&walk->partitions, log_id, first, last, walk->snapshot, walk->rows, page_size);
 		if (count > 0)
 		{
 			name_page_to_rings(walk, count);

@@ -4,7 +4,7 @@
  * Entries are in sets, by partition id. Ids are dense, so they fill all sets evenly before any is evicted. A directory
  * leads from the hash of a name to an id. It has no locks, because the entry confirms what it says.
  *
- * Locks: a set's spinlock; a heavyweight lock that SQL holds while it changes names. Runs in backends and workers.
+ * Locks: a set's spinlock; a heavyweight lock that SQL holds while it writes the tables. Runs in backends and workers.
  */
 #include "log/segments/tail_cache.h"
 
@@ -163,6 +163,18 @@ choose_victim(Set *set)
 	return victim;
 }
 
+Set *
+set_of(Oid install_id, int64 partition_id)
+{
+	const uint64 origin = hash_combine(murmurhash32(install_id), murmurhash32(MyDatabaseId));
+	const uint64 number = (origin + (uint64) partition_id) % (block_count * sets_per_block);
+
+	if (!block_is_ready[number / sets_per_block])
+		prepare_block(number / sets_per_block);
+	pg_read_barrier();
+	return &blocks[number / sets_per_block].sets[number % sets_per_block];
+}
+
 /* Call visit(entry) under the spinlock, if the partition has an entry or `add` is set. */
 template <typename Visit>
 void
@@ -171,15 +183,10 @@ with_entry(Oid install_id, int64 partition_id, bool add, Visit visit)
 	if (head == nullptr)
 		return;
 
-	const uint64 origin = hash_combine(murmurhash32(install_id), murmurhash32(MyDatabaseId));
-	const uint64 number = (origin + (uint64) partition_id) % (block_count * sets_per_block);
-	Set *set = &blocks[number / sets_per_block].sets[number % sets_per_block];
+	Set *set = set_of(install_id, partition_id);
 	Entry *found = nullptr;
 	uint32 epoch;
 
-	if (!block_is_ready[number / sets_per_block])
-		prepare_block(number / sets_per_block);
-	pg_read_barrier();
 	SpinLockAcquire(&set->lock);
 	epoch = epoch_of(MyDatabaseId);
 	for (Entry &entry : set->entries)
@@ -268,13 +275,12 @@ TailCache::exists()
 }
 
 void
-TailCache::forget(bool names_change)
+TailCache::forget()
 {
 	if (head == nullptr)
 		return;
 	/* before the new epoch: a permit either is of the old one, or has found this lock */
-	if (names_change)
-		lock_wait(lock_tag(LockClass::names, 0), RowExclusiveLock);
+	lock_wait(lock_tag(LockClass::names, 0), RowExclusiveLock);
 	forget_database(MyDatabaseId);
 }
 
@@ -341,6 +347,33 @@ tail_put_name(NamingPermit permit, Oid install_id, int64 log_id, Name name, int6
 		entry.name_low = hash.low;
 	});
 	enter_in_directory(hash, partition_id);
+}
+
+void
+tail_put_loaded(NamingPermit permit, Oid install_id, int64 partition_id, const Tail *tail)
+{
+	Assert(permit.granted && holds_partition_lock(partition_id));
+	with_entry(install_id, partition_id, false, [&](Entry &entry) {
+		if (entry.epoch == permit.epoch)
+			entry.tail = *tail;
+	});
+}
+
+TailRoom
+tail_room(Oid install_id, int64 partition_id)
+{
+	TailRoom room = TailRoom::none;
+	Set *set = set_of(install_id, partition_id);
+
+	with_entry(install_id, partition_id, false,
+			   [&](const Entry &entry) { room = entry.tail.base == no_tail ? TailRoom::free : TailRoom::cached; });
+	if (room != TailRoom::none)
+		return room;
+	SpinLockAcquire(&set->lock);
+	if (is_free(*choose_victim(set)))
+		room = TailRoom::free;
+	SpinLockRelease(&set->lock);
+	return room;
 }
 
 int64

@@ -30,11 +30,8 @@ struct TailCache
 	static void init(const char *name);
 	static bool exists();
 
-	/*
-	 * SQL is about to write the tables: forget all of this database. If it writes log_partitions, no name is cached
-	 * until the transaction ends. May raise.
-	 */
-	static void forget(bool names_change);
+	/* SQL is about to write the tables: forget all of this database, and grant no permit until it ends. May raise. */
+	static void forget();
 };
 
 /* install_id is own_install_id(). */
@@ -57,6 +54,19 @@ NamingPermit tail_naming_permit();
 
 /* Cache the name of a committed partition. */
 void tail_put_name(NamingPermit permit, Oid install_id, int64 log_id, Name name, int64 partition_id);
+
+/* Like tail_put, for a partition that has been named. Does nothing if SQL has written the tables since the permit. */
+void tail_put_loaded(NamingPermit permit, Oid install_id, int64 partition_id, const Tail *tail);
+
+enum class TailRoom
+{
+	none, /* caching the partition would evict another */
+	free, /* its tail is not cached */
+	cached,
+};
+
+/* Only a hint, since it needs no tail lock. */
+TailRoom tail_room(Oid install_id, int64 partition_id);
 
 /* The id of the partition with this name, or 0. */
 int64 tail_find_name(Oid install_id, int64 log_id, Name name);
