@@ -111,7 +111,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 	if (is_on("log_partitions") &&
 		(TRIGGER_FIRED_BY_DELETE(trigger->tg_event) || TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event)))
 		key_memory_forget_all();
-	TailCache::forget(is_on("log_partitions"));
+	TailCache::forget();
 	queues = open_table(Table::queues, AccessShareLock);
 	invalidate_names(queues);
 	table_close(queues, NoLock);
