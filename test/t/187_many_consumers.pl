@@ -12,7 +12,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my ($consumers, $batch, $messages) = (32, 20, 1000);
+my ($consumers, $batch) = (32, 20);
 
 my $node = with_clock(sub { new_node('consumers', settings => "queen.databases = 'none'\nqueen.wait_poll_interval = '1h'\nautovacuum = off\nfsync = off\n") });
 stop_clock('wall');
@@ -34,7 +34,12 @@ $sql->(q{
 	CREATE TRIGGER stop BEFORE UPDATE ON queen.messages FOR EACH ROW EXECUTE FUNCTION stop();
 	CREATE TABLE delivered (queue text, message int, serial serial);
 	CREATE FUNCTION take(q text, n int) RETURNS bigint LANGUAGE sql AS $$
-		WITH i AS (INSERT INTO delivered SELECT q, message::int FROM queen.dequeue(q, n, '1 h') RETURNING 1) SELECT count(*) FROM i
+		WITH i AS (
+			INSERT INTO delivered
+			SELECT q, message::int FROM queen.dequeue(q, n, '1 h') WHERE q !~ 'bulk'
+			UNION ALL SELECT q, message::text::int FROM queen.dequeue_many(q, n, '1 h') WHERE q ~ 'bulk'
+			RETURNING 1)
+		SELECT count(*) FROM i
 	$$;
 	CREATE FUNCTION entries_read(q text, n int) RETURNS bigint LANGUAGE plpgsql AS $$
 	DECLARE
@@ -84,13 +89,15 @@ my @cases = (
 	{ queue => 'limited', ordered => 1, options => ', "max_in_flight": 100000' },
 	{ queue => 'retries', retries => 1 },
 	{ queue => 'one_key', ordered => 1, keys => 1 },
-	{ queue => 'two_keys', keys => 2 },
-	{ queue => 'many_keys', keys => 200 });
+	{ queue => 'many_keys', keys => 200 },
+	{ queue => 'bulk_two_keys', keys => 2, batch => 100, stop_at => 9, messages => 4000 },
+	{ queue => 'bulk_many_keys', keys => 200 });
 
 for my $case (@cases)
 {
 	my $queue = $case->{queue};
 	my $n = $case->{batch} // $batch;
+	my $messages = $case->{messages} // 1000;
 	my $stop_at = $case->{stop_at} // $batch - 1;
 
 	fill($queue, $case->{options} // '', $case->{keys}, $messages);
@@ -159,6 +166,32 @@ $sql->('SELECT pg_advisory_unlock(1)');
 is($waiter->query_safe(''), 3, 'a waiter is woken for the first message that a claim gives back');
 is($sql->(q{SELECT take('back', 50)}), 27, 'the others can be taken, too');
 
-$_->quit for $main, @sessions;
+$_->quit for @sessions;
+
+# ---- at full speed ----
+
+# Without the trigger, dequeue_many moves rows.
+$sql->('DROP TRIGGER stop ON queen.messages');
+for my $keys (0, 2)
+{
+	my $queue = "busy$keys";
+	my $key = $keys ? ", key => (:client_id % $keys)::text" : '';
+	my $take = sub { "INSERT INTO delivered SELECT '$queue', 0 FROM queen.$_[0]('$queue', :n, '1 h');" };
+	my $size = "\\set n random(1, 60)\n";
+
+	fill($queue, '', $keys, 4000);
+	finish_load(
+		load(
+			$node, '-c 8 -j 2 -t 60',
+			'add@3' => "SELECT FROM queen.enqueue_array('$queue', array_fill('0'::text, '{20}')$key); INSERT INTO delivered VALUES ('$queue added', 20);",
+			'take@3' => $size . $take->('dequeue'),
+			'many@3' => $size . $take->('dequeue_many'),
+			'undo@1' => "$size BEGIN; SAVEPOINT s; SELECT FROM queen.dequeue_many('$queue', 9); ROLLBACK TO s; " . $take->('dequeue') . ' COMMIT;'),
+		"$queue: eight clients add, take and roll back");
+	$sql->("DO \$\$ BEGIN WHILE take('$queue', 100) > 0 LOOP COMMIT; END LOOP; END \$\$");
+	is($sql->("SELECT count(*) FILTER (WHERE queue = '$queue') - sum(message) FILTER (WHERE queue = '$queue added') FROM delivered"), 4000, '… and each message is delivered once');
+}
+
+$main->quit;
 check_log($node);
 done_testing();
