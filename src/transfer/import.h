@@ -69,6 +69,7 @@ struct Import
 	EraHandle cursors;
 	PendingSegment segment;
 	PutTarget jobs;
+	core::Uuid greatest_unwritten; /* of the ids of jobs that may still be in the table's batch; 0: none */
 	SnapshotData dirty;
 	IndexScan ids[id_table_count];
 };

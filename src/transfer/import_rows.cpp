@@ -5,6 +5,7 @@
  */
 #include <algorithm>
 
+#include "core/uuid7.h"
 #include "message/dead_letters.h"
 #include "message/json_text.h"
 #include "queue/event_counts.h"
@@ -14,6 +15,7 @@
 #include "timers/rule_options.h"
 #include "transfer/fields.h"
 #include "transfer/import.h"
+#include "workqueue/expiry_scan.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
 #include "workqueue/message_content.h"
@@ -129,6 +131,12 @@ holder_of(Import *in, IdTable table)
 void
 claim_id(Import *in, const core::Uuid &id)
 {
+	/* jobs are written in batches, which the scans do not see yet; usually the ids rise, so none of them can match */
+	if (in->greatest_unwritten != core::Uuid{} && !core::uuid7_less(in->greatest_unwritten, id))
+	{
+		message_table_flush(&in->jobs.messages);
+		in->greatest_unwritten = {};
+	}
 	for (IdTable table : {ids_of_jobs, ids_of_timers, ids_of_finished, ids_of_letters})
 		for (index_scan_start(&in->ids[table], {&id}); index_scan_next(&in->ids[table]);)
 		{
@@ -277,7 +285,10 @@ import_job(Import *in, Line *line)
 
 	if (line->int8(message_col_expires_at) <= line->int8(message_col_enqueued_at))
 		raise_bad_line("expires_at is not after enqueued_at");
-	claim_id(in, take_id(in, line, message_col_id));
+
+	const core::Uuid id = take_id(in, line, message_col_id);
+
+	claim_id(in, id);
 	line->set(message_col_shard, Int16GetDatum(target->shard));
 	line->nulls[message_col_log_id] = line->nulls[message_col_order] = false;
 	std::copy_n(line->values, message_cols, row.values);
@@ -292,10 +303,13 @@ import_job(Import *in, Line *line)
 	row.key_hash = key_hash_of(key_of(headers));
 	row.order = put_next_order(target) + (row.key_hash != 0 ? keyed_orders : 0);
 	message_set_expiry(&row, {line->int8(message_col_expires_at), line->is_true(message_col_ttl_chosen)});
+	message_spare_expiry_entry(&row);
 	take_state(in, line, &row);
 	message_insert(&target->messages, &row, in->queue.queue_id);
-	/* so that claim_id sees it, and an error names the right line */
-	message_table_flush(&target->messages);
+	in->greatest_unwritten = id;
+	/* so that the error of a user's constraint or trigger names the right line */
+	if (table_is_altered(target->messages.table))
+		message_table_flush(&target->messages);
 	event_note_work(target->messages.install_id, in->queue.queue_id, row.priority, Event::added, 1);
 	event_note_work(target->messages.install_id, in->queue.queue_id, row.priority, Event::bytes,
 					VARSIZE_ANY_EXHDR(DatumGetPointer(content)) +

@@ -245,7 +245,8 @@ def as_text(db):
     with another() as copy:
         for queue in ("log", "work"):
             copy.queen("import", input=db.queen("export", queue).stdout)
-        equal(copy.sql("SELECT messages[1]::text, message::text FROM queen.pop_many('log'), queen.dequeue_many('work')"),
+        equal(copy.sql("SELECT messages[1]::text, message::text "
+                       "FROM queen.pop_many('log'), queen.dequeue_many('work')"),
               [('{"bb":1e2,  "a":"\\n"}',) * 2])
 
 
