@@ -82,11 +82,12 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
 def split_batches(p: Session, nodes: list[Session], keys: list[str]) -> None:
     partitions = [keys[2], keys[0], None, keys[2], keys[0]]
     call = "SELECT push_many('many', %s, %s, partition => %s)::text[]"
-    check("an invalid element stops the whole batch", p.sqlstate(call, ["1", "2", "3", "x", "5"], partitions, keys[1]), "22P02")
+    check("an invalid element stops the whole batch",
+          p.sqlstate(call, ["1", "2", "3", "x", "5"], partitions, keys[1]), "22P02")
     check("a node refuses a batch with another's partition",
           nodes[1].sqlstate("SELECT queen.push_many('many', '{1, 2}', %s)", keys[1:]), "QN005")
     ids = p.value(call, ["1", "2", "3", "4", "5"], partitions, keys[1])
-    ids += p.value("SELECT push_many('many', '{6}', headers => '{\"{}\"}', dedup_keys => '{k}', partition => %s)::text[]", keys[1])
+    ids += p.value("SELECT push_many('many', '{6}', dedup_keys => '{k}', partition => %s)::text[]", keys[1])
     check("push_many splits its batch, and keeps the order of messages and ids",
           [n.rows("SELECT message, message_id::text FROM queen.peek('many', %s)", k) for n, k in zip(nodes, keys)],
           [[(m, ids[m - 1]) for m in part] for part in ((2, 5), (3, 6), (1, 4))])
