@@ -95,8 +95,9 @@ dedup_expire_step(BlockNumber *next)
 
 		if (partition.window == no_window)
 			return false;
+		/* the step's snapshot still sees an old row that unpacking has replaced */
 		if (slot_int8(slot, txn_col_pushed_at) < now - partition.window)
-			return true;
+			return unpacked == 0 || !row_is_replaced(slot);
 		if (postponed != InvalidBlockNumber || !run_lacks_memory(&partition, slot))
 			return false;
 		/* only in a later block, so that runs which cannot be unpacked do not stop the pass */

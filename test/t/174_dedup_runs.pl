@@ -250,11 +250,19 @@ is($sql->(q{SELECT messages('load')}), '6041 with 6041 keys', 'and none is taken
 
 # ---- no memory at all ----
 
+$sql->(q{DELETE FROM queen.log_partitions WHERE false; SELECT make('bare')});
+fill('bare', 1000);
+like($sql->(q{SELECT stored('bare')}), qr/ 0 rows$/, 'runs are left');
 restart_with("shared_preload_libraries = ''");
-all_rejected('last', 1000, 'without preloading');
-$sql->(q{SELECT send('last', 1, 1100); CALL queen.maintain()});
-is($sql->(q{SELECT stored('last')}), '0 runs, 1100 rows', 'where all runs are unpacked');
-all_rejected('last', 1100, 'with the same ids');
+all_rejected('bare', 1000, 'without preloading');
+# an expired row behind a run with its key: unpacking replaces it before the same step gets there
+$sql->(q{VACUUM FULL queen.log_txns;
+	UPDATE queen.log_txns SET blob = blob WHERE partition_id IN (SELECT partitions_of('bare'));
+	INSERT INTO queen.log_txns SELECT partition_id, encode(substr(blob, 2, 16), 'hex')::uuid, message_id, pushed_at - interval '2 days'
+	FROM queen.log_txns WHERE partition_id IN (SELECT partitions_of('bare'))});
+$sql->(q{SELECT send('bare', 1, 1100); CALL queen.maintain()});
+is($sql->(q{SELECT stored('bare')}), '0 runs, 1100 rows', 'where all runs are unpacked');
+all_rejected('bare', 1100, 'with the same ids');
 is($sql->('SELECT count(*) FROM queen.verify()'), '0', 'queen.verify() finds nothing');
 check_log($node);
 $node->stop;
