@@ -256,8 +256,8 @@ like($sql->(q{SELECT stored('bare')}), qr/ 0 rows$/, 'runs are left');
 restart_with("shared_preload_libraries = ''");
 all_rejected('bare', 1000, 'without preloading');
 # an expired row behind a run with its key: unpacking replaces it before the same step gets there
-$sql->(q{VACUUM FULL queen.log_txns;
-	UPDATE queen.log_txns SET blob = blob WHERE partition_id IN (SELECT partitions_of('bare'));
+$sql->(q{DELETE FROM queen.log_txns WHERE partition_id NOT IN (SELECT partitions_of('bare'));
+	VACUUM FULL queen.log_txns;
 	INSERT INTO queen.log_txns SELECT partition_id, encode(substr(blob, 2, 16), 'hex')::uuid, message_id, pushed_at - interval '2 days'
 	FROM queen.log_txns WHERE partition_id IN (SELECT partitions_of('bare'))});
 $sql->(q{SELECT send('bare', 1, 1100); CALL queen.maintain()});
