@@ -96,7 +96,7 @@ $(dir)/fuzz/%.o: $(root)/test/fuzz/%.cpp $(root)/test/unit/Makefile
 	$(compiler) $(common) $(flags_$(kind)) -MMD -MP -c -o $@ $<
 
 # What the core may need from others; anything else, libstdc++ first, is an error.
-allowed := _ZN5queen4core|ZSTD_|mem(cpy|move|set|cmp|chr)$$|_GLOBAL_OFFSET_TABLE_$$|__stack_chk_fail$$|__assert_fail$$
+allowed := _ZNK?5queen4core|ZSTD_|mem(cpy|move|set|cmp|chr)$$|_GLOBAL_OFFSET_TABLE_$$|__stack_chk_fail$$|__assert_fail$$
 
 symbols: $(core_objects)
 	@$(NM) -u $^ | sed -n 's/^ *U //p' | sort -u | grep -vE '^($(allowed))' >$(dir)/symbols; \
