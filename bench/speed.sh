@@ -9,7 +9,8 @@
 # their clients receive each message with its id; bench/client/sides.cpp has the statements. What a client says that it has added or
 # consumed is checked in the tables. Removing consumed messages is included for no side.
 #
-# queen: a push goes to a random one of 100 partitions. With keys, each job gets a random one. A consumer acknowledges in its next call.
+# queen: a push goes to a random one of 100 partitions. With keys, a batch of jobs gets a random one; if they are mixed, each job does.
+#        A consumer acknowledges in its next call.
 # COPY:  into a table with one bytea column and no index, and all of it out again. COPY writes its pages itself, so in this
 #        comparison all sides end their adding with a checkpoint.
 # PgQ:   batches go straight into the event table. A tick has 5,000 events, and a subscription has one consumer.
@@ -35,7 +36,7 @@ declare -A create=(
 		(SELECT tick_snapshot FROM pgq.tick JOIN pgq.subscription ON tick_id = sub_last_tick))"
 	[copy]="SELECT count(*) FROM bytes"
 )
-create[bytes]=${create[log]} backlog[bytes]=${backlog[log]}
+create[bytes]=${create[log]} backlog[bytes]=${backlog[log]} create[mixed]=${create[work]} backlog[mixed]=${backlog[work]}
 
 # step add|consume SIDE SETTING…: notes what it costs, and sets moved to the number of messages
 step() {
@@ -109,7 +110,8 @@ printf '%s. Processor time and WAL are for a message: queen / the other.\n\n' "$
 head_row comparison call clients "processor, µs" "ratio of speeds" range bar "WAL, bytes" "queen, messages/s" "shortest run, s"
 checkpoints=yes compare 1000 2 "log of bytes / COPY|bytes:100|copy|1.3|1.3" "log of bytes / PgQ|bytes:100|pgq|2.5|2.5"
 compare 1000 2 "log / pgmq|log:100|pgmq|4|14"
-work=("work queue / pgmq|work|pgmq|1.5|1.8" "200 keys / pgmq|work:200|pgmq|1.1|1.2" "100,000 keys / pgmq|work:100000|pgmq|1.1|1.2")
+work=("work queue / pgmq|work|pgmq|1.5|1.8" "200 keys / pgmq|work:200|pgmq|1.1|1.2" "100,000 keys / pgmq|work:100000|pgmq|1.1|1.2"
+	"200 keys, mixed / pgmq|mixed:200|pgmq|1.1|1.2" "100,000 keys, mixed / pgmq|mixed:100000|pgmq|1.1|1.2")
 compare 100 1 "${work[@]}"
 compare 100 8 "log / pgmq|log:100|pgmq|3.5|8" "${work[@]}"
 for clients in 1 8; do

@@ -94,18 +94,23 @@ consume_log(Client &client)
 void
 add_work(Client &client)
 {
-	Array keys(Type::text);
-
 	if (client.batch == 1)
 		client.connection.run("SELECT queen.enqueue('q', $1)", {jsonb(client.messages.next())});
 	else if (client.keys == 0)
 		client.connection.run("SELECT queen.enqueue_array('q', $1)", {client.array(Type::text)});
 	else
-	{
-		for (long n = 0; n < client.batch; n++)
-			keys.add(client.key());
-		client.connection.run("SELECT queen.enqueue_array('q', $1, keys => $2)", {client.array(Type::text), keys});
-	}
+		client.connection.run("SELECT queen.enqueue_array('q', $1, key => $2)",
+							  {client.array(Type::text), client.key()});
+}
+
+void
+add_mixed(Client &client)
+{
+	Array keys(Type::text);
+
+	for (long n = 0; n < client.batch; n++)
+		keys.add(client.key());
+	client.connection.run("SELECT queen.enqueue_array('q', $1, keys => $2)", {client.array(Type::text), keys});
 }
 
 std::size_t
@@ -202,8 +207,9 @@ consume_copy(Client &client)
 }
 
 const std::map<std::string, Side> sides = {
-	{"bytes", {add_bytes, consume_bytes}}, {"log", {add_log, consume_log}}, {"work", {add_work, consume_work}},
-	{"pgmq", {add_pgmq, consume_pgmq}},	   {"pgq", {add_pgq, consume_pgq}}, {"copy", {add_copy, consume_copy}},
+	{"bytes", {add_bytes, consume_bytes}}, {"log", {add_log, consume_log}},	   {"work", {add_work, consume_work}},
+	{"mixed", {add_mixed, consume_work}},  {"pgmq", {add_pgmq, consume_pgmq}}, {"pgq", {add_pgq, consume_pgq}},
+	{"copy", {add_copy, consume_copy}},
 };
 
 } // namespace
