@@ -3,6 +3,8 @@
  *
  * Raises. No locks. Runs in backends.
  */
+#include <algorithm>
+
 #include "message/json_text.h"
 
 namespace queen
@@ -17,10 +19,23 @@ constexpr int plain_max_depth = 100;
 constexpr int plain_max_number_length = 1000;
 constexpr int plain_max_exponent_digits = 3;
 
+/* Names in all the objects that are open at one time. This bounds the search for a name that repeats. */
+constexpr int plain_max_names = 512;
+
+struct OpenObject
+{
+	int first_name;
+	uint64 endings; /* a bit for the last two bytes of each name, which spares most names the search */
+};
+
 struct Check
 {
 	JsonLexContext *lex;
 	bool is_plain;
+	int object_count;
+	int name_count;
+	OpenObject objects[plain_max_depth];
+	const char *names[plain_max_names]; /* their closing quotes */
 };
 
 bool
@@ -67,20 +82,107 @@ element_starts(void *state, bool)
 
 template <typename Result>
 Result
+object_starts(void *state)
+{
+	Check *check = (Check *) state;
+
+	if (check->object_count == plain_max_depth)
+		check->is_plain = false;
+	if (check->is_plain)
+		check->objects[check->object_count++] = {check->name_count, 0};
+	return Result();
+}
+
+template <typename Result>
+Result
+object_ends(void *state)
+{
+	Check *check = (Check *) state;
+
+	if (check->is_plain)
+		check->name_count = check->objects[--check->object_count].first_name;
+	return Result();
+}
+
+/* Names are given by their closing quotes. Those with a quote inside may pass for equal, which only makes the text jsonb. */
+bool
+names_are_equal(const char *a, const char *b)
+{
+	while (*--a == *--b)
+		if (*a == '"')
+			return true;
+	return false;
+}
+
+/* The closing quote of the current value's name. If the parser has unescaped the name, this is in a quoted copy. */
+const char *
+name_end(const JsonLexContext *lex, const char *unescaped)
+{
+	if (unescaped != nullptr)
+	{
+		const Size length = strlen(unescaped);
+		char *quoted = (char *) palloc(length + 2);
+
+		*std::copy_n(unescaped, length, quoted + 1) = quoted[0] = '"';
+		return quoted + 1 + length;
+	}
+
+	const char *end = lex->token_start;
+
+	/* only a colon and white space lie between */
+	while (*--end != '"')
+		;
+	return end;
+}
+
+/* Note a name of the innermost object. False if that may have had it before. */
+bool
+name_is_new(Check *check, const char *name)
+{
+	OpenObject *object = &check->objects[check->object_count - 1];
+
+	if (check->name_count == plain_max_names)
+		return false;
+
+	const uint64 ending = UINT64CONST(1) << (name[-1] == '"' ? 0 : ((uint8) name[-1] + 7 * (uint8) name[-2]) % 64);
+
+	if ((object->endings & ending) != 0)
+		for (int i = object->first_name; i < check->name_count; i++)
+			if (names_are_equal(check->names[i], name))
+				return false;
+	object->endings |= ending;
+	check->names[check->name_count++] = name;
+	return true;
+}
+
+template <typename Result>
+Result
 field_starts(void *state, char *name, bool is_null)
 {
+	Check *check = (Check *) state;
+
+	check->is_plain =
+		check->is_plain && check->lex->token_type != JSON_TOKEN_END && name_is_new(check, name_end(check->lex, name));
 	if (name != nullptr)
 		pfree(name);
 	return element_starts<Result>(state, is_null);
 }
 
+/* Without \u and \/, each string has only one spelling. */
 bool
-has_unicode_escape(core::ByteView json)
+has_optional_escape(core::ByteView json)
 {
-	const uint8 *backslash = (const uint8 *) memchr(json.data(), '\\', json.size());
+	const uint8 *end = json.data() + json.size();
 
-	return backslash != nullptr &&
-		   memmem(backslash, (Size) (json.data() + json.size() - backslash), "\\u", 2) != nullptr;
+	for (const uint8 *at = json.data(); end - at > 1; at += 2)
+	{
+		at = (const uint8 *) memchr(at, '\\', (Size) (end - at - 1));
+		if (at == nullptr)
+			return false;
+		if (at[1] == 'u' || at[1] == '/')
+			return true;
+	}
+	return false;
 }
 
 /*
@@ -91,13 +193,17 @@ bool
 is_plain(core::ByteView json, bool unescape)
 {
 	JsonSemAction actions = {};
-	Check check = {nullptr, true};
+	Check check; /* its arrays are too large to clear for each message */
 
 	check.lex =
 		makeJsonLexContextCstringLen(nullptr, (const char *) json.data(), json.size(), GetDatabaseEncoding(), unescape);
+	check.is_plain = true;
+	check.object_count = check.name_count = 0;
 	actions.semstate = &check;
 	actions.array_element_start = element_starts;
+	actions.object_start = object_starts;
 	actions.object_field_start = field_starts;
+	actions.object_end = object_ends;
 	if (pg_parse_json(check.lex, &actions) != JSON_SUCCESS || !lone_number_is_plain(json))
 		check.is_plain = false;
 	freeJsonLexContext(check.lex);
@@ -160,13 +266,10 @@ json_text_check(core::ByteView json)
 {
 	if (!json.empty() && json.size() <= plain_max_bytes)
 	{
-		if (!has_unicode_escape(json))
-		{
-			if (is_plain(json, false))
-				return {nullptr, true};
-		}
-		else if (GetDatabaseEncoding() == PG_UTF8 && is_plain(json, true))
-			return {with_characters(json), true};
+		const bool unescape = has_optional_escape(json);
+
+		if ((!unescape || GetDatabaseEncoding() == PG_UTF8) && is_plain(json, unescape))
+			return {unescape ? with_characters(json) : nullptr, true};
 	}
 	return {(const struct varlena *) json_text_to_jsonb(json), false};
 }

@@ -1,8 +1,8 @@
 /*
  * json_text.h: JSON messages that are stored as text, and become jsonb only for a reader that asks for it.
  *
- * A stored text must convert in every later session, or it would block its partition for good. README.md says how that
- * is ensured. These functions raise, and take no locks.
+ * A stored text must convert in every later session, or it would block its partition for good. And it must hold nothing
+ * that its jsonb lacks, or an erasure would miss that. README.md says how both are ensured. These functions raise, and take no locks.
  */
 #ifndef QUEEN_MESSAGE_JSON_TEXT_H
 #define QUEEN_MESSAGE_JSON_TEXT_H

@@ -54,6 +54,11 @@ UPDATE cases SET push_says = verdict(format($$SELECT queen.push_many('json text'
 SELECT left(t, 100), cast_says, push_says FROM cases WHERE cast_says <> push_says;
 SELECT DISTINCT cast_says FROM cases ORDER BY 1;
 
+-- Each name that is delivered as text is in the jsonb, too.
+CREATE FUNCTION names(t text) RETURNS integer RETURN regexp_count(regexp_replace(t, '"([^"\\]|\\.)*"', '', 'g'), ':');
+SELECT count(*) > 1000 AS many, count(*) FILTER (WHERE names(m::text) <> names(m::jsonb::text)) AS with_more_names
+FROM queen.pop_many('json text', 'as text', 10000, auto_ack => true), unnest(messages) m WHERE length(m::text) < 1000;
+
 -- A consumer with the smallest stack gets them all.
 SET max_stack_depth = '100kB';
 CREATE TABLE popped AS SELECT (headers ->> 'n')::integer AS n, message FROM queen.pop('json text', max_messages => 10000, auto_ack => true);
@@ -62,7 +67,19 @@ SELECT left(c.t, 100) FROM (SELECT * FROM cases WHERE cast_says = 'ok') c FULL J
 WHERE p.message::text IS DISTINCT FROM c.t::jsonb::text;
 
 -- An ordinary text is stored as it came, not as jsonb.
-SELECT count(queen.push_many('json text', ARRAY['{"b":1, "a":1e3, "a":"\u0041\\u00e9"} '], partition => 'as it came'));
+SELECT count(queen.push_many('json text', ARRAY['{"b":1, "a":1e3, "c":"\u0041\\u00e9"} '], partition => 'as it came'));
 SELECT unnest(messages) FROM queen.pop_many('json text', partition => 'as it came', auto_ack => true);
+
+-- A text holds no value that its jsonb lacks, which a search or an erasure would miss. Names repeat only within an object.
+SELECT count(queen.push_many('json text', ARRAY[t], headers => ARRAY[t], partition => 'names')) FROM unnest(ARRAY[
+	'{"a":"hidden","a":1}', E'{"a" :\n"hidden","ba":0,"a":1}', '{"":"hidden","x":0, "":1}', '{"a":{"b":"hidden"},"c":{"d":0},"a":1}',
+	'{"a":[{"b":0},{"b":"hidden","b":1}]}', '{"a":"hidden","\u0061":1}', '{"a\/b":"hidden","a/b":1}', '{"\"a":"hidden","\"a":1}', '{"a\\":"hidden","a\\":1}',
+	'{"a":{"a":{"a":0},"b":0},"b":[{"b":0},{"b":0}]}', '{"aid":0,"id":"\"id\":","bid":0,"":0}', '{"\u0061":0,"b\/":0,"":0}']) t;
+SELECT message, header
+FROM queen.pop_many('json text', partition => 'names', auto_ack => true), unnest(messages, headers) u (message, header);
+SELECT count(queen.push_many('json text', ARRAY[t], partition => 'many names'))
+FROM unnest('{510, 511, 512, 5000}'::integer[]) width,
+	LATERAL (SELECT '{"a":"hidden",' || string_agg(format('"n%s":0,', n), '') || '"a":1}' FROM generate_series(1, width) n) o (t);
+SELECT cardinality(messages), messages::text ~ 'hidden' AS hidden FROM queen.pop_many('json text', partition => 'many names', auto_ack => true);
 
 SELECT queen.drop_queue('json text');
