@@ -35,25 +35,6 @@ first_given(const Contents *contents)
 	return contents->messages.is_given ? &contents->messages : &contents->payloads;
 }
 
-/*
- * The server copies an array parameter several times, and so does a push. By default, glibc returns that memory to the
- * system after each call, and the next one pays a page fault for every 4 KB: a sixth of its time. But once it has freed a
- * large block, glibc keeps twice that much. The block is never touched, and other allocators ignore it.
- */
-void
-keep_memory_for(const ArrayType *array)
-{
-	constexpr Size least = 128 * 1024;
-	constexpr Size most = 4 * 1024 * 1024;
-	static constinit Size largest = least;
-	const Size size = Min((Size) VARSIZE(array) * 6, most);
-
-	if (size <= largest)
-		return;
-	pfree(palloc(size));
-	largest = size;
-}
-
 [[noreturn]] void
 raise_not_one_content(const Contents *contents, int i)
 {
@@ -68,6 +49,21 @@ raise_not_one_content(const Contents *contents, int i)
 }
 
 } // namespace
+
+void
+keep_memory_for([[maybe_unused]] Size size)
+{
+#ifdef __GLIBC__
+	constexpr Size most = Size{8} << 20;
+	static constinit Size largest = Size{128} << 10; /* glibc's initial threshold */
+
+	if (Min(size, most) <= largest)
+		return;
+	largest = 2 * Min(size, most / 2);
+	if (void *block = palloc_extended(largest, MCXT_ALLOC_NO_OOM); block != nullptr)
+		pfree(block);
+#endif
+}
 
 const char *
 element_name(const ArrayArgument *array, int i)
@@ -84,7 +80,8 @@ array_argument(FunctionCallInfo fcinfo, int argno, const char *name, const Conte
 	if (!result.is_given)
 		return result;
 	array = PG_GETARG_ARRAYTYPE_P(argno);
-	keep_memory_for(array);
+	/* the server copies a parameter several times, and so does a push */
+	keep_memory_for(Size{6} * VARSIZE(array));
 	if (ARR_NDIM(array) > 1)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("%s must have one dimension, not %d", name, ARR_NDIM(array)),

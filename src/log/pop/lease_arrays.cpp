@@ -6,6 +6,7 @@
  */
 #include "log/pop/lease_arrays.h"
 
+#include "message/arrays.h"
 #include "server/result_rows.h"
 #include "server/uuids.h"
 
@@ -27,25 +28,6 @@ constexpr Size most_row_bytes = Size{32} << 20;
 constexpr Size surely_printable = Size{16} << 10;
 
 constexpr int array_header = ARR_OVERHEAD_NONULLS(1);
-
-/*
- * Several copies of a row exist while it is sent. glibc returns free memory to the kernel once it has twice as much as
- * the largest block that was ever freed, so each call would fault all these pages in again, which takes a third of its
- * time. Freeing one larger block, which is never touched, lets the backend keep them.
- */
-void
-keep_memory_for(Size row_bytes)
-{
-	constexpr Size copies = 4;
-	constexpr Size most_kept = Size{8} << 20;
-	static constinit Size largest = Size{64} << 10;
-	const Size size = Min(copies * row_bytes, most_kept);
-
-	if (size <= largest)
-		return;
-	largest = Min(2 * size, most_kept);
-	pfree(palloc(largest));
-}
 
 void
 make_room(StringInfo bytes, Size size)
@@ -280,7 +262,8 @@ lease_arrays_put(LeaseArrays *arrays, const MessageOrigin *origin)
 	if (row->huge != nullptr)
 		add_frame(arrays, row->huge);
 	Assert(row->count > 0);
-	keep_memory_for(row_bytes(row));
+	/* several copies of a row exist while it is sent */
+	keep_memory_for(4 * row_bytes(row));
 	put_row(arrays->fcinfo,
 			{origin->queue, origin->partition, row->first_offset, row->first_offset + row->count - 1,
 			 array_cell(&row->ids, row->count, UUIDOID), array_cell(&row->messages, row->count, JSONOID),
