@@ -78,6 +78,9 @@ SELECT count(queen.push('many numbers', ('[1' || repeat(', 1e131071', n) || repe
 SELECT sizes('many numbers');
 
 -- Errors.
+SELECT queen.create_queue('many jobs', 'work');
+SELECT queen.pop_many('many jobs');
+SELECT queen.drop_queue('many jobs');
 SELECT attempts($$SELECT queen.pop_many('many', max_messages => 100001)$$, $$SELECT queen.pop_many('many', ack => '{NULL}')$$);
 BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT attempt($$SELECT queen.pop_many('many')$$);

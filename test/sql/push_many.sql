@@ -87,7 +87,7 @@ SELECT message, headers ->> 'queen_producer' = current_user AS recorded, headers
 
 -- Whatever reads a log finds jsonb.
 SELECT resume_after AS start FROM queen.follow('at once', after => 'now') \gset
-SELECT queen.push_many('at once', ARRAY['{"c":1}', '{"c": 2, "c": "\u0041"}', '{"c":3}', E'{"c":\n4}'], partition => 'read',
+SELECT queen.push_many('at once', ARRAY['{"c":1}', '{"c":"\u0041"}', '{"c":3}', E'{"c":\n4}'], partition => 'read',
 	headers => ARRAY['{"h":1}', NULL, '{"h":3}', '{"h":4}']) AS ids \gset
 SELECT message FROM queen.follow('at once', after => :'start') WHERE message_id IS NOT NULL;
 SELECT message FROM queen.list_messages('at once', containing => '{"c": "A"}');

@@ -73,7 +73,7 @@ find_names(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 			result = ConsumerFind::work_queue;
 			break;
 		}
-		queue_check_kind(queue, QueueKind::log, hint_for_pop);
+		queue_check_kind(queue, QueueKind::log, consumer->kind_hint);
 		result = find_group(consumer, queue, group);
 		if (result == ConsumerFind::running)
 			break;

@@ -22,6 +22,7 @@ struct Consumer
 	Name group;
 	const Name *partition; /* the only one, or null */
 	bool takes;			   /* it pops: a missing group is subscribed, and a work queue is an error */
+	const char *kind_hint; /* of that error */
 };
 
 enum class ConsumerFind

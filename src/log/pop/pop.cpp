@@ -38,7 +38,6 @@ struct Pop
 	core::hotlist::Micros until;
 };
 
-/* *pop must be zeroed. */
 void
 pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 {
@@ -174,6 +173,7 @@ queen_pop(PG_FUNCTION_ARGS)
 	MessageSink sink;
 	Pop pop = {};
 
+	pop.consumer.kind_hint = hint_for_pop;
 	begin(fcinfo, "queen.pop()", &pop);
 	message_sink_open(&sink, fcinfo, pop.limits.partitions > 1 && pop.limits.partition == nullptr);
 	pop.sink.rows = &sink;
@@ -189,6 +189,7 @@ queen_pop_many(PG_FUNCTION_ARGS)
 	LeaseArrays arrays;
 	Pop pop = {};
 
+	pop.consumer.kind_hint = "Take messages of a work queue with queen.dequeue_many().";
 	begin(fcinfo, "queen.pop_many()", &pop);
 	lease_arrays_open(&arrays, fcinfo, (int) pop.limits.messages);
 	pop.sink.arrays = &arrays;

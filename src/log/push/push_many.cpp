@@ -107,6 +107,19 @@ read_headers(const Batch *batch, Progress *progress, int i)
 	MemoryContextSwitchTo(caller);
 }
 
+bool
+is_duplicate(const Batch *batch, int i, const KeyLookup *key, core::Uuid *earlier)
+{
+	const core::ByteView bytes = batch->keys.bytes(i);
+	const Name name = {(const char *) bytes.data(), (int) bytes.size()};
+	bool result = false;
+
+	if (!key->is_error)
+		return push_is_duplicate(key, name, earlier);
+	check_element(&batch->keys, i, [&] { result = push_is_duplicate(key, name, earlier); });
+	return result;
+}
+
 /* Check message i, even if it is a duplicate, and buffer it if it is not. key is null if it has none. */
 core::Uuid
 push_element(const Batch *batch, Progress *progress, int i, BufferedPartition *target, const KeyLookup *key)
@@ -118,13 +131,8 @@ push_element(const Batch *batch, Progress *progress, int i, BufferedPartition *t
 		read_headers(batch, progress, i);
 	frame = progress->blank;
 	content = content_element(&batch->contents, i, frame.headers.size());
-	if (key != nullptr)
-	{
-		const core::ByteView name = batch->keys.bytes(i);
-
-		if (push_is_duplicate(key, {(const char *) name.data(), (int) name.size()}, &frame.message_id))
-			return frame.message_id;
-	}
+	if (key != nullptr && is_duplicate(batch, i, key, &frame.message_id))
+		return frame.message_id;
 	frame.message_id = message_id_mint(progress->ms);
 	frame.raw = content.raw;
 	frame.text = content.text;
@@ -150,7 +158,8 @@ queen_push_many(PG_FUNCTION_ARGS)
 	const Size room = (Size) Min(count, slice_messages);
 	auto *targets = (BufferedPartition **) palloc(sizeof(BufferedPartition *) * room);
 	auto *lookups = batch.keys.is_given ? (KeyLookup *) palloc(sizeof(KeyLookup) * room) : nullptr;
-	Progress progress = {push_target(queue, partition_of(&batch, 0))};
+	Progress progress = {
+		push_target(queue, partition_of(&batch, 0), "Put messages into a work queue with queen.enqueue_array().")};
 	core::Uuid *ids;
 	const Datum result = id_array(count, &ids);
 

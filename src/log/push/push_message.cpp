@@ -9,7 +9,6 @@
 #include "log/push/flush.h"
 #include "log/push/known_names.h"
 #include "queue/node.h"
-#include "queue/queues.h"
 #include "queue/quotas.h"
 #include "server/altered_tables.h"
 #include "server/relations.h"
@@ -21,20 +20,20 @@ namespace queen
 {
 
 bool
-push_check_kind(Name queue, bool *record_producer)
+push_check_kind(Name queue, bool *record_producer, const char *kind_hint)
 {
 	QueueRow row;
 	const bool found = queue_find(setting_tenant(), queue, &row);
 
 	if (found)
-		queue_check_kind(&row, QueueKind::log, hint_for_push);
+		queue_check_kind(&row, QueueKind::log, kind_hint);
 	*record_producer = found && row.options.record_producer;
 	quota_check_queues(setting_tenant(), queue);
 	return found;
 }
 
 BufferedPartition *
-push_target(Name queue, Name partition)
+push_target(Name queue, Name partition, const char *kind_hint)
 {
 	BufferedPartition *target;
 	BufferedQueue *buffered;
@@ -59,7 +58,7 @@ push_target(Name queue, Name partition)
 		return target;
 	}
 	/* Report a work queue, or a missing queue with auto_create off, in this call. The flush checks again. */
-	if (!push_check_kind(queue, &buffered->record_producer) && !setting_auto_create)
+	if (!push_check_kind(queue, &buffered->record_producer, kind_hint) && !setting_auto_create)
 		raise_unknown_queue(queue);
 	buffered->looked = true;
 	buffered->looked_in = generation;

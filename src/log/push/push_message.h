@@ -9,18 +9,19 @@
 #include "log/push/dedup_lookup.h"
 #include "log/push/push_buffer.h"
 #include "message/arguments.h"
+#include "queue/queues.h"
 
 namespace queen
 {
 
 /* The buffered partition of the session's tenant. 42704 when its queue is not there and queen.auto_create is off. */
-BufferedPartition *push_target(Name queue, Name partition);
+BufferedPartition *push_target(Name queue, Name partition, const char *kind_hint = hint_for_push);
 
 /* Another partition of the same queue, later in the same call, which has checked the queue already. */
 BufferedPartition *push_target_beside(const BufferedPartition *target, Name partition);
 
 /* Does the queue exist? Raises 42809 if it is not a log queue. Also tells its option record_producer. */
-bool push_check_kind(Name queue, bool *record_producer);
+bool push_check_kind(Name queue, bool *record_producer, const char *kind_hint = hint_for_push);
 
 /* A dedup_key, ready for dedup_look_up. */
 KeyLookup push_key(const BufferedPartition *target, Name key);
