@@ -81,6 +81,10 @@ SELECT count(queen.push('new', to_jsonb(n))) FROM generate_series(6, 7) n;
 SELECT count(queen.push('added', '1', 'p'));
 SELECT message, queen.nack(lease, dead => true) FROM queen.pop('added');
 SELECT count(*) FROM queen.pop('new', max_messages => 10, auto_ack => true);
+SELECT cardinality(queen.push_many('added', '{2, 3, 4, 5, 6}', dedup_keys => '{a, b, c, d, a}', partition => 'arrays'));
+SELECT messages FROM queen.pop_many('added', partition => 'arrays', auto_ack => true);
+SELECT cardinality(queen.enqueue_array('jobs', '{2, 3}'));
+SELECT message, queen.complete(message_id, receipt) FROM queen.dequeue_many('jobs');
 SELECT queen.configure('added', '{"max_deliveries": 3}') IS NOT NULL AS configured;
 SELECT queen.pause('added'), queen.pause('added', 'default'), queen.seek('added', 'default', 0), queen.unsubscribe('added', 'default');
 SELECT (SELECT count(*) FROM queen.queues WHERE b IS NOT NULL) AS queues, (SELECT count(*) FROM queen.log_cursors WHERE a IS NOT NULL) AS cursors,

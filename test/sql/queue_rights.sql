@@ -92,7 +92,7 @@ SET ROLE regress_queen_billing;
 SELECT message FROM take('orders', 'billing');
 SELECT queen.ack(lease());
 SELECT attempts($$SELECT * FROM queen.pop('orders')$$, $$SELECT queen.subscribe('orders', 'other')$$, $$SELECT * FROM queen.lag('orders', 'other')$$, $$SELECT * FROM queen.pop('other', 'billing')$$,
-	$$SELECT queen.push('orders', '1')$$);
+	$$SELECT queen.push('orders', '1')$$, $$SELECT * FROM queen.pop_many('orders')$$, $$SELECT queen.push_many('orders', '{1}')$$);
 CALL queen.wait('orders', 'other');
 CALL queen.wait('other', 'billing');
 CALL queen.wait_any('{orders, orders}', '{billing, other}', '0');

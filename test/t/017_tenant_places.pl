@@ -248,6 +248,7 @@ SELECT DISTINCT p.proname::text AS routine,
 	format(CASE p.prokind WHEN 'p' THEN 'CALL queen.%I(%s)' ELSE 'SELECT string_agg(r::text, '' '') FROM queen.%I(%s) r' END, p.proname,
 		concat_ws(', ', string_agg(quote_nullable(argument(a.name, p.proname, t)), ', ' ORDER BY a.i) FILTER (WHERE a.i > 0),
 			CASE WHEN p.proname IN ('schedule', 'schedule_bytes') THEN 'delay => ''1 h''' WHEN p.proname = 'declare_cron' THEN '''1'''
+				WHEN p.proname IN ('push_many', 'enqueue_array') THEN '''{1}'''
 				WHEN p.proname = 'cancel_jobs' THEN '''ready''' WHEN p.proname IN ('retry_dead', 'delete_dead') THEN 'before => ''infinity'''
 				WHEN p.proname = 'follow' THEN format('after => %L', t.position) END)) AS call
 FROM tenants t, pg_proc p LEFT JOIN LATERAL unnest(p.proargnames) WITH ORDINALITY a (name, i) ON a.i <= p.pronargs - p.pronargdefaults
