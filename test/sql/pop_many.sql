@@ -76,6 +76,8 @@ $$;
 SELECT sizes('many large');
 SELECT count(queen.push('many numbers', ('[1' || repeat(', 1e131071', n) || repeat(', 1', 3000) || ']')::jsonb)) FROM unnest('{8, 8, 264, 0}'::int[]) n;
 SELECT sizes('many numbers');
+SELECT count(queen.push('many strings', to_jsonb(repeat(c, 3 << 20)))) FROM unnest(ARRAY['x', 'x', 'x', E'\x01', E'\x01']) c;
+SELECT sizes('many strings');
 
 -- Errors.
 SELECT queen.create_queue('many jobs', 'work');

@@ -4,6 +4,8 @@
  * A frame's bytes go straight into the array that is returned. Building it from datums would allocate and copy each
  * message twice more.
  */
+#include <string_view>
+
 #include "log/pop/lease_arrays.h"
 
 #include "message/arrays.h"
@@ -106,11 +108,22 @@ add_value(const LeaseArrays *arrays, GrowingArray *array, core::ByteView value, 
 	bytes->len = (int) INTALIGN(bytes->len);
 }
 
+/* An upper bound on the size of a string with its escapes. */
+Size
+escaped_bound(std::string_view string)
+{
+	constexpr Size longest_escape = sizeof("\\u0001") - 1;
+	Size size = 0;
+
+	for (const char c : string)
+		size += (uint8) c < ' ' ? longest_escape : c == '"' || c == '\\' ? 2 : 1;
+	return size;
+}
+
 /* An upper bound on the size of a jsonb value as text. Stops counting at most_row_bytes. */
 Size
 printed_bound(const LeaseArrays *arrays, core::ByteView value)
 {
-	constexpr Size longest_escape = sizeof("\\u0001") - 1;
 	constexpr Size longest_token = sizeof("false, ") - 1;
 
 	MemoryContext caller = MemoryContextSwitchTo(arrays->per_value);
@@ -125,7 +138,7 @@ printed_bound(const LeaseArrays *arrays, core::ByteView value)
 		if (token != WJB_KEY && token != WJB_VALUE && token != WJB_ELEM)
 			continue;
 		if (item.type == jbvString)
-			size += longest_escape * item.val.string.len;
+			size += escaped_bound({item.val.string.val, (Size) item.val.string.len});
 		else if (item.type == jbvNumeric)
 			size += strlen(DatumGetCString(DirectFunctionCall1(numeric_out, NumericGetDatum(item.val.numeric))));
 	}
