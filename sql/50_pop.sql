@@ -44,7 +44,7 @@ CREATE FUNCTION queen.pop_many(queue text, consumer_group text DEFAULT 'default'
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message_batch LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_pop_many';
 COMMENT ON FUNCTION queen.pop_many(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
-'Like queen.pop, but returns one row for each lease, with its messages in arrays. For batches this is several times faster. The arguments, leases, retries and errors are those of queen.pop, and a group may use both. JSON is returned as json: the text that queen.push_many was given, or else what jsonb prints.
+'Like queen.pop, but returns one row for each lease, with its messages in arrays. For batches this is several times faster. The arguments, leases, retries and errors are those of queen.pop, and a group may use both. JSON is returned as json: usually the text that queen.push_many was given, or else what jsonb prints.
 
 A lease ends early at about 32 MB, and before a gap in the offsets, which an erased message or a rolled-back push leaves. So fewer messages than max_messages do not mean that the partition is empty.';
 

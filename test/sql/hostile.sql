@@ -80,6 +80,9 @@ SELECT queen.fail(message_id, receipt, 'error 1') FROM queen.dequeue_any('{w}', 
 SELECT cause, queen.retry_dead('w', cause) FROM queen.list_dead_causes('w');
 CALL queen.wait_any('{w}', timeout => '0');
 SELECT state, queen.run_job('w', message_id, headers => '{}'), queen.cancel_job('w', message_id) FROM queen.list_jobs('w');
+SELECT cardinality(queen.push_many('q', '{1, 1e1000}', '{a, a}', '{"{}", NULL}', '{k, l}')), cardinality(queen.enqueue_array('w', '{1, 1e1000}', '{a, a}'));
+SELECT cardinality(messages) FROM queen.pop_many('q', 'g', partition => 'a');
+SELECT count(*) FROM queen.dequeue_many('w');
 SELECT count(*) FROM queen.pg_stat_queen_limits;
 SELECT count(*) FROM queen.verify();
 SELECT count(*) FROM queen.status() WHERE item OPERATOR(pg_catalog.=) 'version';
