@@ -159,12 +159,14 @@ move_all_cursors(Seek *seek, Snapshot snapshot)
 		for (Size i = 0; i < walk.page.size(); i++, count++)
 		{
 			CHECK_FOR_INTERRUPTS();
-			if (walk.page[i].settled &&
-				move_cursor_as_seen(seek, &walk.rows[i], &walk.page[i], tids[i], snapshot, slot))
-				continue;
-			/* hold no pin while waiting */
+
+			const bool moved = walk.page[i].settled &&
+							   move_cursor_as_seen(seek, &walk.rows[i], &walk.page[i], tids[i], snapshot, slot);
+
+			/* hold no pin while waiting for another transaction */
 			ExecClearTuple(slot);
-			move_cursor(seek, &walk.rows[i]);
+			if (!moved)
+				move_cursor(seek, &walk.rows[i]);
 		}
 	}
 	ends_walk_close(&walk);

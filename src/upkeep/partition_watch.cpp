@@ -42,6 +42,9 @@ struct Watch
 	int64 walk_began; /* by the monotonic clock, as is the next */
 	int64 walk_ended;
 	TimestampTz walked_at;
+
+	bool fills;			 /* this walk fills the tail cache */
+	NamingPermit filled; /* at the beginning of the last one that did */
 };
 
 constinit Watch watch = {};
@@ -292,7 +295,8 @@ bool
 partition_watch_walk()
 {
 	/* only retention listens, so this is the keeper of a primary */
-	const NamingPermit permit = watch.listener != nullptr ? tail_naming_permit() : NamingPermit{};
+	const bool may_fill = watch.listener != nullptr && (watch.fills || !watch.walking);
+	const NamingPermit permit = may_fill ? tail_naming_permit() : NamingPermit{};
 	Snapshot snapshot = register_latest_snapshot();
 	Tables tables;
 
@@ -302,10 +306,13 @@ partition_watch_walk()
 		watch.walking = true;
 		watch.walks++;
 		watch.walk_began = monotonic_now();
+		/* only once after the cache was emptied: a tool that copies rows without triggers would outdate the tails */
+		watch.fills = !watch.filled.granted || watch.filled.epoch != permit.epoch;
+		watch.filled = permit;
 		begin_round();
 	}
 	tables_open(&tables, snapshot);
-	read_page(&tables.walk, permit);
+	read_page(&tables.walk, watch.fills ? permit : NamingPermit{});
 	tables_close(&tables);
 	UnregisterSnapshot(snapshot);
 	return watch.walking;

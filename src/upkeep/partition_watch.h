@@ -67,7 +67,7 @@ void partition_watch_need_walk();
  */
 int64 partition_watch_walk_delay(int64 share);
 
-/* Begin or continue a walk; with a listener, it also fills the tail cache. Returns whether more pages follow. */
+/* Begin or continue a walk; with a listener, it may also fill the tail cache. Returns whether more pages follow. */
 bool partition_watch_walk();
 
 /*

@@ -14,6 +14,7 @@
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
+#include "log/segments/tail_cache.h"
 #include "server/settings.h"
 #include "upkeep/dropped.h"
 
@@ -163,6 +164,17 @@ find_due(Relation segments, Relation index, int64 partition_id, const RetentionR
 	index_scan_close(&scan);
 }
 
+/*
+ * Cache the tail again that the lock has evicted, as the owner's last step. A deletion ends at or below it, so it is
+ * right whether or not we commit, and the next push needs neither a search nor the partition's lock.
+ */
+void
+give_back(int64 partition_id, const Tail *tail)
+{
+	if (tail->base != no_tail)
+		tail_put(own_install_id(), partition_id, tail);
+}
+
 /* Release the locks of a step that has changed nothing. */
 RetentionStep
 unlock(int64 partition_id, bool locked, bool seek_locked)
@@ -212,6 +224,7 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 	TimestampTz stop_at;
 	GroupLimit limit = {PG_INT64_MAX, DT_NOEND, (int64 *) palloc(sizeof(int64)), 0};
 	Due due = {};
+	Tail tail = {no_tail};
 
 	if (asks)
 	{
@@ -222,7 +235,7 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 		if (!is_due(rules, &limit, first->created_at, first->end))
 			return unlock(partition_id, false, true);
 	}
-	if (!partition_lock(partition_id))
+	if (!partition_lock(partition_id, &tail))
 	{
 		(void) unlock(partition_id, false, asks);
 		return warn_locked(queue, partition);
@@ -233,8 +246,12 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 		ask_groups(&limit, queue, partition_id, rules->idle);
 	stop_at = GetCurrentTimestamp() + max_time / 2;
 	find_due(segments, index, partition_id, rules, &limit, stop_at, &due);
+	Assert(tail.base == no_tail || tail.base >= due.start.offset);
 	if (due.count == 0)
+	{
+		give_back(partition_id, &tail);
 		return unlock(partition_id, true, asks);
+	}
 	/* deleting TOAST chunks needs a snapshot, which must see what the dirty scan saw */
 	PushActiveSnapshot(GetLatestSnapshot());
 	for (int i = 0; i < due.count; i++)
@@ -244,6 +261,7 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 	if (first->created_at < rules->old || rules->idle != DT_NOBEGIN)
 		tell_groups(queue, partition_id);
 	CommandCounterIncrement();
+	give_back(partition_id, &tail);
 	return due.more ? RetentionStep::more : RetentionStep::done;
 }
 

@@ -23,6 +23,31 @@ my $descents = sub {
 };
 my $push_all = "SELECT count(queen.push('wide', '1', n::text)) FROM generate_series(1, $width) n";
 
+# ---- shared memory ----
+
+# Megabytes of it that a process has touched, after these commands if it is the backend.
+my $touched = sub {
+	my ($process, $commands) = @_;
+
+	return (split /\n/, $sql->("$commands; SELECT substring(pg_read_file('/proc/$process/status') FROM 'RssShmem:\\s*(\\d+)')::int / 1024"))[-1];
+};
+SKIP:
+{
+	skip 'not available: /proc', 2 unless -e '/proc/self/status';
+	my ($postmaster) = slurp_file($node->data_dir . '/postmaster.pid') =~ /^(\d+)/;
+
+	cmp_ok($touched->($postmaster, ''), '<', 60, 'a start touches neither the cache of partitions nor the memory for keys');
+	cmp_ok(
+		$touched->('self', q{
+			SELECT count(queen.push('small', '1', dedup_key => n::text)) FROM generate_series(1, 10) n;
+			DELETE FROM queen.log_partitions WHERE false;
+			SELECT queen.push('small', '1'), count(*) FROM queen.status();
+			SELECT queen.drop_queue('small');
+			CREATE DATABASE brief STRATEGY file_copy;
+			DROP DATABASE brief}),
+		'<', 32, 'nor do a few pushes, emptying both, and a new database');
+}
+
 # ---- costs ----
 
 cmp_ok($descents->($push_all), '<', 50, 'a run of new partitions needs no search for each');
@@ -159,6 +184,39 @@ for my $days (10, 11, 12)
 is($sql->("SELECT count(*), ($names('expired')) FROM queen.log_starts WHERE log_start = 9223372036854775807"), '0|', 'nothing is left of an expired partition');
 $sql->("SELECT queen.push('expired', '2', 'a')");
 is($sql->("$names('expired')"), 'a:1', 'and its name leads to a new one');
+
+# ---- retention ----
+
+$sql->("SELECT queen.push('expired', '3', 'a')");
+set_clock(13 * 86400);
+$sql->('CALL queen.maintain()');
+is($sql->("$names('expired')"), 'a:0', 'retention has emptied the partition');
+is($descents->("SELECT queen.push('expired', '4', 'a')"), 0, 'and has left its name and tail in the cache');
+is($sql->("SELECT msg_offset, message FROM queen.peek('expired', 'a')"), '5|4', 'offsets continue');
+
+# ---- rows that are copied without triggers ----
+
+my $watcher = background($node);
+my $walk = sub {
+	my ($number) = @_;
+
+	wait_until(sub { $watcher->query_safe("SELECT walks >= $number AND NOT walking FROM queen_test_retention_watch_step()") eq 't' }, "walk $number");
+};
+my $copy = sub { $sql->("SET session_replication_role = replica; $_[0]") };
+my $copy_partition = sub {
+	$copy->("INSERT INTO queen.log_partitions SELECT $_[0], log_id, $_[1], now() FROM queen.queues WHERE name = 'expired'");
+};
+
+$copy_partition->(1000000, "repeat('too long ', 1000)");
+$walk->(1);
+$copy_partition->(1000001, "'copied'");
+$watcher->query_safe("SET queen.partition_expiry = '30 d'");
+set_clock(13 * 86400 + 600);
+$walk->(2);
+$copy->('INSERT INTO queen.log_starts VALUES (1000001, 50, now())');
+$sql->("SELECT queen.push('expired', '5', 'copied')");
+is($sql->("SELECT msg_offset FROM queen.peek('expired', 'copied')"), 50, 'a later walk caches no tail of a partition that is half copied');
+$watcher->quit;
 
 $node->stop;
 check_log($node);

@@ -66,6 +66,8 @@ struct Walk
 TailLook
 tail_in(const IndexScan *scan)
 {
+	/* in one go: each further call costs as much as several columns */
+	slot_getsomeattrs(scan->slot, segment_col_created_at + 1);
 	return {true, dirty_row_owner(&scan->dirty, scan->slot) == RowOwner::committed,
 			slot_int8(scan->slot, segment_col_end_offset), slot_int8(scan->slot, segment_col_created_at)};
 }

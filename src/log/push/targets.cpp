@@ -95,18 +95,16 @@ start_partitions(Oid install_id, const KnownName *queue, const LocalArray<int64>
 	LogStart start;
 	QueueTable queues;
 	TransactionId changer;
-	Tail tail;
 
 	/* read only now: until our rows were inserted, partitions of these names may have been deleted */
 	log_start_read(log_start_of_new(queue->log_id), &common);
 	start.offset = common.offset;
-	tail = {start.offset, start.last_created_at};
 	for (const int64 partition_id : created)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (start.offset > 0)
 			log_start_write(partition_id, &start);
-		tail_put_new(install_id, partition_id, &tail);
+		tail_put_new(install_id, partition_id, {start.offset, start.last_created_at});
 	}
 	if (!TailCache::exists())
 		return;
@@ -114,7 +112,7 @@ start_partitions(Oid install_id, const KnownName *queue, const LocalArray<int64>
 	queue_table_open(&queues, AccessShareLock);
 	if (queue_log_state(&queues, queue->queue_id, queue->log_id, &changer) != LogState::alive)
 		for (const int64 partition_id : created)
-			tail_put_new(install_id, partition_id, nullptr);
+			tail_put_new(install_id, partition_id, {no_tail});
 	queue_table_close(&queues);
 }
 

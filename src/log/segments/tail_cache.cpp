@@ -25,7 +25,6 @@ constexpr uint32 buckets_per_block = 48; /* three slots for two entries, so that
 constexpr uint32 epoch_count = 1024;
 constexpr int id_bits = 36; /* a slot has the id in these, and a part of the hash in the rest */
 constexpr uint64 id_mask = (UINT64CONST(1) << id_bits) - 1;
-constexpr int64 no_tail = -1;
 
 struct Entry
 {
@@ -300,22 +299,24 @@ void
 tail_put(Oid install_id, int64 partition_id, const Tail *tail)
 {
 	Assert(holds_tail_lock(partition_id) || holds_partition_lock(partition_id));
-	tail_put_new(install_id, partition_id, tail);
+	with_entry(install_id, partition_id, true, [&](Entry &entry) { entry.tail = *tail; });
 }
 
 void
 tail_forget(Oid install_id, int64 partition_id)
 {
 	Assert(holds_tail_lock(partition_id));
-	tail_put_new(install_id, partition_id, nullptr);
+	with_entry(install_id, partition_id, false, [](Entry &entry) { entry.tail.base = no_tail; });
 }
 
 void
-tail_put_new(Oid install_id, int64 partition_id, const Tail *tail)
+tail_put_new(Oid install_id, int64 partition_id, Tail tail)
 {
-	const Tail value = tail != nullptr ? *tail : Tail{no_tail, 0};
-
-	with_entry(install_id, partition_id, tail != nullptr, [&](Entry &entry) { entry.tail = value; });
+	with_entry(install_id, partition_id, tail.base != no_tail, [&](Entry &entry) {
+		entry.tail = tail;
+		/* if the sequence was set back, the id may have had another name */
+		entry.name_high = entry.name_low = 0;
+	});
 }
 
 NamingPermit
@@ -335,7 +336,8 @@ tail_naming_permit()
 void
 tail_put_name(NamingPermit permit, Oid install_id, int64 log_id, Name name, int64 partition_id)
 {
-	if (!permit.granted)
+	/* SQL can insert a name that is too long for any push */
+	if (!permit.granted || name.size > max_name_bytes)
 		return;
 
 	const NameHash hash = hash_name(install_id, log_id, name);
@@ -370,7 +372,7 @@ tail_room(Oid install_id, int64 partition_id)
 	if (room != TailRoom::none)
 		return room;
 	SpinLockAcquire(&set->lock);
-	if (is_free(*choose_victim(set)))
+	if (const Entry *victim = choose_victim(set); is_free(*victim) || victim->tail.base == no_tail)
 		room = TailRoom::free;
 	SpinLockRelease(&set->lock);
 	return room;

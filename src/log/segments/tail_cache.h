@@ -17,6 +17,8 @@
 namespace queen
 {
 
+inline constexpr int64 no_tail = -1;
+
 /* Where the next segment goes. */
 struct Tail
 {
@@ -39,8 +41,8 @@ bool tail_find(Oid install_id, int64 partition_id, Tail *tail);
 void tail_put(Oid install_id, int64 partition_id, const Tail *tail);
 void tail_forget(Oid install_id, int64 partition_id);
 
-/* Set or, if it is null, forget the tail of a partition that this transaction creates. No other can append to it. */
-void tail_put_new(Oid install_id, int64 partition_id, const Tail *tail);
+/* Set the tail, which may be no_tail, of a partition that this transaction creates. No other can append to it. */
+void tail_put_new(Oid install_id, int64 partition_id, Tail tail);
 
 /* Take this before reading the rows whose names are to be cached. */
 struct NamingPermit
@@ -60,7 +62,7 @@ void tail_put_loaded(NamingPermit permit, Oid install_id, int64 partition_id, co
 
 enum class TailRoom
 {
-	none, /* caching the partition would evict another */
+	none, /* caching the partition would evict the tail of another */
 	free, /* its tail is not cached */
 	cached,
 };

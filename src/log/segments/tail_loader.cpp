@@ -3,7 +3,8 @@
  *
  * It does what an append without a cached tail does (../push/README.md), except for inserting a segment.
  *
- * Raises. Locks: log_segments as for an append, and partitions, both without waiting. Runs in the keeper.
+ * Raises. Locks: log_segments as for an append, and partitions, both without waiting; their tails, briefly. Runs in the
+ * keeper.
  */
 #include "log/segments/tail_loader.h"
 
