@@ -72,8 +72,8 @@ CREATE TABLE queen.log_starts (
 -- Deleted objects whose rows await the clean-up: logs of dropped and purged queues, deleted partitions.
 CREATE TABLE queen.log_dropped (
 	dropped_id      bigint      NOT NULL PRIMARY KEY,
-	log_id          bigint,                 -- all partitions of this log …
-	partition_id    bigint,                 -- … or this one
+	log_id          bigint,                 -- all partitions of this log ...
+	partition_id    bigint,                 -- ... or this one
 	queue_id        bigint,                 -- of a dropped queue: its dead letters and groups too
 	dropped_at      timestamptz NOT NULL,
 	tenant          uuid,                   -- whose log it was, for queen.erase
@@ -140,7 +140,7 @@ CREATE TABLE queen.log_retired_groups (
 );
 
 -- A group's cursor in a partition is an era table (src/server/era_table.README.md): this insert-only row says that the
--- cursor exists …
+-- cursor exists ...
 CREATE TABLE queen.log_consumers (
 	partition_id    bigint      NOT NULL,
 	group_id        bigint      NOT NULL,
@@ -148,7 +148,7 @@ CREATE TABLE queen.log_consumers (
 	PRIMARY KEY (partition_id, group_id)
 );
 
--- … and this one holds its state. era moves at every 16th change, so that no version chain grows under a held snapshot.
+-- ... and this one holds its state. era moves at every 16th change, so that no version chain grows under a held snapshot.
 CREATE TABLE queen.log_cursors (
 	partition_id    bigint      NOT NULL,
 	group_id        bigint      NOT NULL,
@@ -218,8 +218,8 @@ CREATE TABLE queen.log_timers (
 	last_error      text        COLLATE "C",
 	created_at      timestamptz NOT NULL,
 	updated_at      timestamptz NOT NULL,
-	priority        smallint,               -- it goes to a work queue …
-	ttl             bigint,                 -- … and lives that long there, microseconds; null: as the queue says
+	priority        smallint,               -- it goes to a work queue ...
+	ttl             bigint,                 -- ... and lives that long there, microseconds; null: as the queue says
 	PRIMARY KEY (tenant, queue, timer_key)
 );
 -- Due timers, oldest first: overall, and by queue, so that a queue with many does not delay the others. The id makes each entry unique, so a scan
@@ -352,7 +352,7 @@ CREATE INDEX recent_deliveries_key_idx ON queen.recent_deliveries (queue_id, key
 SELECT pg_catalog.pg_extension_config_dump('queen.recent_deliveries', '');
 
 -- How many messages of a work queue are ready and in flight, by priority and shard: src/workqueue/counts/README.md. An era table (src/server/era_table.README.md):
--- this row says that the counts of a shard exist …
+-- this row says that the counts of a shard exist ...
 CREATE TABLE queen.queue_priority_shards (
 	log_id          bigint      NOT NULL,
 	priority        bigint      NOT NULL,
@@ -361,7 +361,7 @@ CREATE TABLE queen.queue_priority_shards (
 	PRIMARY KEY (log_id, priority, shard)
 );
 
--- … and this one holds them. Columns that are updated are in no index but era.
+-- ... and this one holds them. Columns that are updated are in no index but era.
 CREATE TABLE queen.queue_priority_state_shard (
 	log_id          bigint      NOT NULL,   -- the queue's
 	priority        bigint      NOT NULL,

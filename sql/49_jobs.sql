@@ -1,7 +1,7 @@
 -- Looking at jobs.
 
--- Finds a job by its id while it is a timer. Ids ascend, so an entry costs about 1 µs; a predicate that left out the timers whose key is
--- their id would cost 3 µs, since each call prepares it.
+-- Finds a job by its id while it is a timer. Ids ascend, so an entry costs about 1 us; a predicate that left out the timers whose key is
+-- their id would cost 3 us, since each call prepares it.
 CREATE INDEX log_timers_message_id_idx ON queen.log_timers (message_id);
 
 CREATE TYPE queen.job AS (

@@ -237,7 +237,7 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 			WHEN t.attempts NOT BETWEEN 0 AND t.most_attempts THEN format('has failed %s times', t.attempts)
 			WHEN t.attempts > 0 AND num_nulls(t.retry_at, t.last_error) > 0 THEN 'has failed, and not for a reason or until a time'
 			WHEN jsonb_typeof(t.headers) <> 'object' THEN 'has headers that are no object'
-			WHEN t.priority NOT BETWEEN 1 AND 3 OR t.ttl <= 0 THEN format('has priority %s and lives for %s µs', t.priority, t.ttl)
+			WHEN t.priority NOT BETWEEN 1 AND 3 OR t.ttl <= 0 THEN format('has priority %s and lives for %s microseconds', t.priority, t.ttl)
 			ELSE 'has a name that no call lets in'
 		END, NULL, NULL, NULL
 	FROM pending t

@@ -66,6 +66,9 @@ verdict "alerts and dashboard" "$(test/monitoring/check.py build/unpacked/usr/bi
 
 # ---- what was released stays as it was ----
 
+# The server reads a script in the database's encoding.
+verdict "scripts are ASCII" "$(LC_ALL=C grep -rnP '[^\x00-\x7f]' --include='*.sql' --exclude-dir=released sql cluster/sql || true)"
+
 verdict "released scripts are frozen" "$(
 	sums=sql/released/SHA256SUMS
 	for f in sql/released/*.sql; do

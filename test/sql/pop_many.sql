@@ -5,27 +5,27 @@
 \ir :helpers
 
 -- The same messages as queen.peek shows, whatever mixture of JSON, bytes and headers they are.
-SELECT count(queen.push('many', '{"b": "\"\\\n", "a": [1.50, null]}')), count(queen.push_bytes('many', '\x00ff', headers => '{"h": 1}')),
-	count(queen.push('many', 'null')), count(queen.push_bytes('many', ''));
-SELECT count(queen.push('many', '"later"', headers => '{}'));
-CREATE TABLE got AS SELECT * FROM queen.pop_many('many', lease_time => '1 h');
+SELECT count(queen.push('lots', '{"b": "\"\\\n", "a": [1.50, null]}')), count(queen.push_bytes('lots', '\x00ff', headers => '{"h": 1}')),
+	count(queen.push('lots', 'null')), count(queen.push_bytes('lots', ''));
+SELECT count(queen.push('lots', '"later"', headers => '{}'));
+CREATE TABLE got AS SELECT * FROM queen.pop_many('lots', lease_time => '1 h');
 SELECT queue, partition, first_offset, last_offset, attempt, consumer_group, lease_until > now() AS leased FROM got;
 SELECT m.* FROM got, unnest(messages, payloads, headers) m (message, payload, headers);
 SELECT message_ids = array_agg(p.message_id ORDER BY p.msg_offset) AS ids, first_enqueued_at = min(p.enqueued_at) AS first,
 	last_enqueued_at = max(p.enqueued_at) AS last, first_enqueued_at < last_enqueued_at AS differ
-FROM got, queen.peek('many') p GROUP BY message_ids, first_enqueued_at, last_enqueued_at;
-SELECT count(*) FROM queen.pop_many('many');
-SELECT count(*) FROM queen.pop('many');
+FROM got, queen.peek('lots') p GROUP BY message_ids, first_enqueued_at, last_enqueued_at;
+SELECT count(*) FROM queen.pop_many('lots');
+SELECT count(*) FROM queen.pop('lots');
 SELECT count(*) FROM queen.pop_many('many unknown');
 
 -- Arrays of nulls are null. The next call acknowledges.
-SELECT count(queen.push_bytes('many', int4send(i))) FROM generate_series(1, 2) i;
-SELECT count(queen.push('many', to_jsonb(i))) FROM generate_series(1, 2) i;
+SELECT count(queen.push_bytes('lots', int4send(i))) FROM generate_series(1, 2) i;
+SELECT count(queen.push('lots', to_jsonb(i))) FROM generate_series(1, 2) i;
 SELECT lease FROM got \gset
-SELECT lease, format('%s %L %L %L', first_offset, messages, payloads, headers) AS shown FROM queen.pop_many('many', max_messages => 2, ack => ARRAY[:'lease'::uuid]) \gset
+SELECT lease, format('%s %L %L %L', first_offset, messages, payloads, headers) AS shown FROM queen.pop_many('lots', max_messages => 2, ack => ARRAY[:'lease'::uuid]) \gset
 \echo :shown
-SELECT first_offset, messages, payloads, headers, lease, lease_until FROM queen.pop_many('many', auto_ack => true, ack => ARRAY[:'lease'::uuid]);
-SELECT count(*) FROM queen.pop_many('many');
+SELECT first_offset, messages, payloads, headers, lease, lease_until FROM queen.pop_many('lots', auto_ack => true, ack => ARRAY[:'lease'::uuid]);
+SELECT count(*) FROM queen.pop_many('lots');
 
 -- JSON text comes back as it is, beside jsonb.
 SELECT cardinality(queen.push_many('many text', ARRAY['{"b":1e2,  "a":1}', '[]'])), count(queen.push('many text', '{"b":1e2,  "a":1}'));
@@ -83,7 +83,7 @@ SELECT sizes('many strings');
 SELECT queen.create_queue('many jobs', 'work');
 SELECT queen.pop_many('many jobs');
 SELECT queen.drop_queue('many jobs');
-SELECT attempts($$SELECT queen.pop_many('many', max_messages => 100001)$$, $$SELECT queen.pop_many('many', ack => '{NULL}')$$);
+SELECT attempts($$SELECT queen.pop_many('lots', max_messages => 100001)$$, $$SELECT queen.pop_many('lots', ack => '{NULL}')$$);
 BEGIN ISOLATION LEVEL REPEATABLE READ;
-SELECT attempt($$SELECT queen.pop_many('many')$$);
+SELECT attempt($$SELECT queen.pop_many('lots')$$);
 COMMIT;
