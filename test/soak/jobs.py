@@ -159,6 +159,14 @@ class Job:
             return not any(call.sees(d.take) for d in self.deliveries)
         return call.at < self.run_at and all(call.at < put.due for put in self.puts if put.id < call.id)
 
+    def was_lapsing_for(self, call: Call, delivery: Delivery) -> bool:
+        """May the call have seen the job expire during this delivery, or the lease of its last attempt end? The worker
+        can still complete an expired job, and may have extended the lease in a transaction that is not committed."""
+        is_open = delivery.take.began < call.at and not (delivery.end and call.sees(delivery.end))
+        is_last = delivery.take.attempt >= self.max_attempts
+        ends = min(delivery.take.expires_at, delivery.shortest if is_last else math.inf)
+        return is_open and ends <= call.at + MICROSECOND
+
     def was_delivered_for(self, call: Call) -> bool:
         return any(call.sees(d.take) and not (d.end and d.end.kind == "requeue") for d in self.deliveries)
 
@@ -528,6 +536,8 @@ class History:
         later = [call for d in job.deliveries for call in (d.take, d.end) if call is not None and call.began > put.at]
         # a job that has used up its attempts by rollbacks holds no key, but a crash gives them back
         if later and self.crashed_between(put.began, later[0].at):
+            return
+        if any(job.was_lapsing_for(put, delivery) for delivery in job.deliveries):
             return
         if job.queue.dedup_until == "delivered":
             held = job.was_waiting_for(put) and bool(later)

@@ -111,6 +111,12 @@ case("duplicate dropped", "dropped for a delivered job", keyed(), take(), keyed(
 case(None, "dropped for a requeued job", keyed(), take(), requeue(), keyed(), **DELIVERED)
 case("duplicate added", "added beside a waiting job", keyed(), keyed("b"), take(), **DONE)
 case("duplicate added", "added beside a running job", keyed(), take(), keyed("b"), ack(), **DONE)
+case(None, "added beside a running job that has expired", keyed(), take(expires_at=1.5), keyed("b"), ack(), **DONE)
+case(None, "added beside a last attempt whose heartbeat is open", keyed(), take(attempt=4, until=2.5),
+     hide(until=9, committed=3.5), keyed("b", snapshot="2:3:2"), ack(), **DONE)
+case("duplicate added", "added beside an earlier attempt whose heartbeat is open", keyed(), take(until=2.5),
+     hide(until=9, committed=3.5), keyed("b", snapshot="2:3:2"), ack(), **DONE)
+case("duplicate added", "added beside a running last attempt", keyed(), take(attempt=4), keyed("b"), ack(), **DONE)
 case(None, "added for later beside a running job", keyed(), take(), keyed("b", delay=9), ack(), **DONE)
 case(None, "added beside a job that a crash revived", keyed(), keyed("b"), take(), crashes=[(1.5, 1.6)], **DONE)
 case("duplicate added", "added beside a delayed job", keyed(delay=2), keyed("b"), take(), **DELIVERED)
