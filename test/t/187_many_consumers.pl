@@ -14,7 +14,7 @@ use Test::More;
 
 my ($consumers, $batch) = (32, 20);
 
-my $node = with_clock(sub { new_node('consumers', settings => "queen.databases = 'none'\nqueen.wait_poll_interval = '1h'\nautovacuum = off\nfsync = off\n") });
+my $node = with_clock(sub { new_node('consumers', settings => "queen.databases = 'none'\nqueen.wait_poll_interval = '1h'\nautovacuum = off\nfsync = off\nrestart_after_crash = on\n") });
 stop_clock('wall');
 my $main = background($node);
 my $sql = sub { return $main->query_safe($_[0]) };
@@ -167,6 +167,22 @@ is($waiter->query_safe(''), 3, 'a waiter is woken for the first message that a c
 is($sql->(q{SELECT take('back', 50)}), 27, 'the others can be taken, too');
 
 $_->quit for @sessions;
+
+# ---- a crash during a claim ----
+
+# The claimer has met a locked row, and the next call has taken what lies beyond its claim.
+($locker, $claimer) = map { background($node) } 1 .. 2;
+fill('crash', '', 0, 100);
+$sql->('SELECT pg_advisory_lock(1)');
+$locker->query_safe(q{BEGIN; SELECT FROM queen.messages JOIN queen.queues q USING (log_id) WHERE q.name = 'crash' AND message = '1' FOR UPDATE OF messages});
+start($claimer, q{BEGIN; SET LOCAL test.stop_at = 5; SELECT take('crash', 50);});
+await_stopped(1);
+is($sql->(q{SELECT take('crash', 100)}), 49, 'a claim hides messages that are not locked yet');
+
+kill_and_revive($node, $sql->(q{SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}));
+$_->{run}->finish for $locker, $claimer, $main;
+$main = background($node);
+is($sql->(q{SELECT take('crash', 100)}), 51, 'the first call after a crash finds them');
 
 # ---- at full speed ----
 
