@@ -11,7 +11,7 @@ COMMENT ON FUNCTION queen.complete_batch(uuid[], uuid[], jsonb[]) IS
 'Calls queen.complete for several jobs, and returns for each, in their order, whether it was completed. Raises 22023 if the arrays have different lengths.';
 
 CREATE FUNCTION queen.dequeue_many(queue text, max_messages integer DEFAULT 100, visibility interval DEFAULT NULL,
-	wait interval DEFAULT '0', ack_ids uuid[] DEFAULT NULL, ack_receipts uuid[] DEFAULT NULL, ack_results jsonb[] DEFAULT NULL,
+	wait interval DEFAULT '0', message_ids uuid[] DEFAULT NULL, receipts uuid[] DEFAULT NULL, results jsonb[] DEFAULT NULL,
 	OUT message_id uuid, OUT receipt uuid, OUT message json, OUT payload bytea, OUT headers jsonb, OUT priority text,
 	OUT attempt integer, OUT enqueued_at timestamptz, OUT expires_at timestamptz, OUT visible_until timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue_many';
@@ -23,9 +23,9 @@ Arguments:
   max_messages: the maximum number of messages, 1 to 10000
   visibility: how long you have to acknowledge a message before it is redelivered, 1 s to 6 h; null means the queue''s visibility_timeout
   wait: how long to sleep if there is no message, up to 1 day; the call keeps its snapshot meanwhile
-  ack_ids: jobs to complete first, of any queue, as queen.complete_batch does. If there are any, the argument "wait" is ignored
-  ack_receipts: their receipts
-  ack_results: their results, if any
+  message_ids: jobs to complete first, of any queue, as queen.complete_batch does. If there are any, the argument "wait" is ignored
+  receipts: their receipts
+  results: their results, if any
 
 For each job that could not be completed, because its receipt was no longer valid, the result begins with a row that has only message_id. Such rows have no receipt, and do not count towards max_messages.';
 

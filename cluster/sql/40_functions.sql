@@ -300,22 +300,18 @@ BEGIN
 					END LOOP;
 				END$$,
 				-- a list takes its turns under the name of its first queue
-				CASE f.name WHEN 'dequeue_any' THEN $$queue text := coalesce(queues[1], 'Default');$$ END, f.how, CASE replace(f.name, 'pop_many', 'pop') WHEN 'pop' THEN $$
+				CASE f.name WHEN 'dequeue_any' THEN $$queue text := coalesce(queues[1], 'Default');$$ END, f.how, CASE WHEN f.name IN ('pop', 'pop_many') THEN $$
 					IF cardinality(ack) > 0 THEN
 						PERFORM queen_cluster.ack_all(ack);
 						wait := '0';
-					END IF;$$ WHEN 'dequeue_any' THEN $$
+					END IF;$$ WHEN f.name IN ('dequeue_any', 'dequeue_many') THEN $$
 					IF num_nonnulls(message_ids, receipts, results) > 0 THEN
-						RETURN QUERY SELECT (jsonb_populate_record(NULL::queen.delivery, jsonb_build_object('message_id', r.id))).*
+						RETURN QUERY SELECT $$ || CASE f.name
+							WHEN 'dequeue_any' THEN $$(jsonb_populate_record(NULL::queen.delivery, jsonb_build_object('message_id', r.id))).*$$
+							ELSE 'r.id, NULL::uuid, NULL::json, NULL::bytea, NULL::jsonb, NULL::text, NULL::integer, NULL::timestamptz, NULL::timestamptz, NULL::timestamptz' END || $$
 						FROM ROWS FROM (unnest(message_ids), queen_cluster.complete_batch(message_ids, receipts, results)) r (id, completed) WHERE NOT r.completed;
 						wait := CASE WHEN cardinality(message_ids) > 0 THEN '0' ELSE wait END;
 						SELECT NULL, NULL, NULL INTO message_ids, receipts, results;
-					END IF;$$ WHEN 'dequeue_many' THEN $$
-					IF num_nonnulls(ack_ids, ack_receipts, ack_results) > 0 THEN
-						RETURN QUERY SELECT r.id, NULL::uuid, NULL::json, NULL::bytea, NULL::jsonb, NULL::text, NULL::integer, NULL::timestamptz, NULL::timestamptz, NULL::timestamptz
-						FROM ROWS FROM (unnest(ack_ids), queen_cluster.complete_batch(ack_ids, ack_receipts, ack_results)) r (id, completed) WHERE NOT r.completed;
-						wait := CASE WHEN cardinality(ack_ids) > 0 THEN '0' ELSE wait END;
-						SELECT NULL, NULL, NULL INTO ack_ids, ack_receipts, ack_results;
 					END IF;$$ END, respond,
 				CASE f.name WHEN 'dequeue_any' THEN 'queen_proxy.wait_any(queues, NULL, wait)' ELSE 'queen_proxy.wait(queue, group_name, wait, partition_name)' END);
 		WHEN 'find' THEN

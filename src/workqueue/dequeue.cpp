@@ -120,7 +120,7 @@ dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 	if (form == DeliveryForm::delivery)
 		check_result_type(fcinfo, "queen.delivery", 11);
 	/* sleeping would keep the completions uncommitted, and their rows locked */
-	if (form == DeliveryForm::json && complete_before_take(fcinfo, 4, {"ack_ids", "ack_receipts", "ack_results"}))
+	if (form == DeliveryForm::json && complete_before_take(fcinfo, 4))
 		wait = 0;
 	dequeue.fcinfo = fcinfo;
 	dequeue.mode = form == DeliveryForm::json ? TakeMode::bulk : TakeMode::plain;
@@ -150,7 +150,7 @@ queen_dequeue(PG_FUNCTION_ARGS)
 }
 
 /*
- * queen.dequeue_many(queue, max_messages, visibility, wait, ack_ids, ack_receipts, ack_results)
+ * queen.dequeue_many(queue, max_messages, visibility, wait, message_ids, receipts, results)
  * returns setof record
  */
 Datum

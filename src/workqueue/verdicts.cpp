@@ -175,15 +175,15 @@ deliveries_end(std::span<JobVerdict> verdicts)
 }
 
 std::span<JobVerdict>
-verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end, VerdictNames names)
+verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end)
 {
 	Datum *message_ids;
 	Datum *receipts;
-	const int count = uuids_argument(fcinfo, argno, names.ids, &message_ids);
+	const int count = uuids_argument(fcinfo, argno, "message_ids", &message_ids);
 
-	if (uuids_argument(fcinfo, argno + 1, names.receipts, &receipts) != count)
+	if (uuids_argument(fcinfo, argno + 1, "receipts", &receipts) != count)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s and %s have different numbers of elements", names.ids, names.receipts),
+						errmsg("message_ids and receipts have different numbers of elements"),
 						errhint("Give the receipt of each message, in the same order.")));
 
 	auto *verdicts = (JobVerdict *) palloc_extended(sizeof(JobVerdict) * (Size) count, MCXT_ALLOC_HUGE);
@@ -194,7 +194,7 @@ verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end, VerdictNa
 }
 
 void
-verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, int argno, VerdictNames names)
+verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, int argno)
 {
 	Datum *results;
 	bool *nulls;
@@ -205,21 +205,21 @@ verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, in
 	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), JSONBOID, -1, false, TYPALIGN_INT, &results, &nulls, &count);
 	if ((Size) count != verdicts.size())
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s and %s have different numbers of elements", names.ids, names.results),
+						errmsg("message_ids and results have different numbers of elements"),
 						errhint("Give a result or a null for each message, in the same order.")));
 	for (int i = 0; i < count; i++)
 		verdicts[(Size) i].detail = nulls[i] ? 0 : results[i];
 }
 
 bool
-complete_before_take(FunctionCallInfo fcinfo, int argno, VerdictNames names)
+complete_before_take(FunctionCallInfo fcinfo, int argno)
 {
 	if (PG_ARGISNULL(argno) && PG_ARGISNULL(argno + 1) && PG_ARGISNULL(argno + 2))
 		return false;
 
-	const std::span<JobVerdict> verdicts = verdicts_argument(fcinfo, argno, DeliveryEnd::complete, names);
+	const std::span<JobVerdict> verdicts = verdicts_argument(fcinfo, argno, DeliveryEnd::complete);
 
-	verdicts_add_results(verdicts, fcinfo, argno + 2, names);
+	verdicts_add_results(verdicts, fcinfo, argno + 2);
 	if (verdicts.empty())
 		return false;
 	lock_extension();

@@ -37,25 +37,17 @@ struct JobVerdict
  */
 void deliveries_end(std::span<JobVerdict> verdicts);
 
-/* What a function calls its arrays, for errors. */
-struct VerdictNames
-{
-	const char *ids = "message_ids";
-	const char *receipts = "receipts";
-	const char *results = "results";
-};
-
 /* One verdict for each pair from the uuid[] arguments argno and argno + 1. Raises 22004 or 22023. */
-std::span<JobVerdict> verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end, VerdictNames names = {});
+std::span<JobVerdict> verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end);
 
 /* Add the results from a jsonb[] argument, unless it is null. Raises 22023. */
-void verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, int argno, VerdictNames names = {});
+void verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, int argno);
 
 /*
  * Complete the jobs in the three arguments from argno on, and add a delivery that has only its id to the result for each
  * receipt that is not valid. Returns false if there was nothing to complete.
  */
-bool complete_before_take(FunctionCallInfo fcinfo, int argno, VerdictNames names = {});
+bool complete_before_take(FunctionCallInfo fcinfo, int argno);
 
 } // namespace queen
 

@@ -111,7 +111,7 @@ INSERT INTO calls VALUES
 	(210, 'dequeue_any', ARRAY['''{bad work}''', '1', '''1 s''', '''0''', 'true', 'ARRAY[job()]', 'ARRAY[receipt()]', '''{1}'''],
 		'{queues,max_messages,visibility,wait,in_order,message_ids,receipts,results}'),
 	(250, 'dequeue_many', ARRAY['''bad work''', '1', '''1 s''', '''0''', 'ARRAY[job()]', 'ARRAY[receipt()]', '''{1}'''],
-		'{queue,max_messages,visibility,wait,ack_ids,ack_receipts,ack_results}'),
+		'{queue,max_messages,visibility,wait,message_ids,receipts,results}'),
 	(211, 'get_job', ARRAY['''bad work''', 'job()'], '{queue,message_id}'),
 	(212, 'list_jobs', ARRAY['''bad work''', '''ready''', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''e''', '''low''', 'NULL', 'NULL', '''oldest''', 'NULL', '1', '1'],
 		'{queue,state,key,containing,headers,matching,vars,error,priority,message_ids,dedup_key,order_by,after,max_rows,max_examined}'),

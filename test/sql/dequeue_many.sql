@@ -10,8 +10,8 @@ CREATE FUNCTION work(queue text, most integer) RETURNS text LANGUAGE sql AS $$
 	WITH done AS (DELETE FROM held RETURNING *), kept AS (
 		INSERT INTO held
 		SELECT d.ordinality, d.message_id, d.receipt, d.message, d.headers ->> 'queen_key', d.attempt
-		FROM queen.dequeue_many(queue, most, '1 h', ack_ids => ARRAY(SELECT message_id FROM done WHERE receipt IS NOT NULL ORDER BY n),
-			ack_receipts => ARRAY(SELECT receipt FROM done WHERE receipt IS NOT NULL ORDER BY n)) WITH ORDINALITY d
+		FROM queen.dequeue_many(queue, most, '1 h', message_ids => ARRAY(SELECT message_id FROM done WHERE receipt IS NOT NULL ORDER BY n),
+			receipts => ARRAY(SELECT receipt FROM done WHERE receipt IS NOT NULL ORDER BY n)) WITH ORDINALITY d
 		RETURNING *)
 	SELECT coalesce(string_agg(CASE WHEN receipt IS NULL THEN 'lost' ELSE left(message::text, 10) END, ' ' ORDER BY n), '') FROM kept
 $$;
@@ -37,15 +37,15 @@ SELECT queen.requeue(message_id, receipt) FROM held WHERE message::text = '5';
 SELECT work('many', 3), counts('many');
 SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL AS expired FROM held WHERE message::text = '7';
 SELECT d.receipt IS NULL AS lost, d.message, d.attempt, d.message_id = h.message_id AS same_job
-FROM held h, queen.dequeue_many('many', 1, '1 h', ack_ids => ARRAY[h.message_id], ack_receipts => ARRAY[h.receipt]) d WHERE h.message::text = '7';
+FROM held h, queen.dequeue_many('many', 1, '1 h', message_ids => ARRAY[h.message_id], receipts => ARRAY[h.receipt]) d WHERE h.message::text = '7';
 -- The jobs may be of another queue, and the call that completes any does not wait.
-SELECT count(*) FROM held h, queen.dequeue_many('many missing', wait => '1 h', ack_ids => ARRAY[h.message_id], ack_receipts => ARRAY[h.receipt])
+SELECT count(*) FROM held h, queen.dequeue_many('many missing', wait => '1 h', message_ids => ARRAY[h.message_id], receipts => ARRAY[h.receipt])
 WHERE h.message::text = '8';
 SELECT counts('many');
-SELECT count(*) FROM queen.dequeue_many('many missing', wait => '10 ms', ack_ids => '{}', ack_receipts => '{}');
+SELECT count(*) FROM queen.dequeue_many('many missing', wait => '10 ms', message_ids => '{}', receipts => '{}');
 -- A paused queue delivers nothing, but its jobs are completed, with their results.
 SELECT queen.configure('many', '{"keep_finished": "1 day"}') IS NOT NULL AS configured, queen.pause('many');
-SELECT count(*) FROM held h, queen.dequeue_many('many', ack_ids => ARRAY[h.message_id], ack_receipts => ARRAY[h.receipt], ack_results => '{42}')
+SELECT count(*) FROM held h, queen.dequeue_many('many', message_ids => ARRAY[h.message_id], receipts => ARRAY[h.receipt], results => '{42}')
 WHERE h.message::text = '5';
 SELECT j.state, j.result FROM held h, queen.get_job('many', h.message_id) j WHERE h.message::text = '5';
 TRUNCATE held;
@@ -60,10 +60,10 @@ SELECT queen.push('many log', '1') IS NOT NULL AS pushed;
 SELECT attempts(
 	$$SELECT FROM queen.dequeue_many('many log')$$,
 	$$SELECT FROM queen.dequeue_many('many', 10001)$$,
-	$$SELECT FROM queen.dequeue_many('many', ack_ids => ARRAY[gen_random_uuid()])$$,
-	$$SELECT FROM queen.dequeue_many('many', ack_ids => ARRAY[gen_random_uuid()], ack_receipts => '{}')$$,
-	$$SELECT FROM queen.dequeue_many('many', ack_ids => '{NULL}', ack_receipts => ARRAY[gen_random_uuid()])$$,
-	$$SELECT FROM queen.dequeue_many('many', ack_ids => '{}', ack_receipts => '{}', ack_results => '{1}')$$);
+	$$SELECT FROM queen.dequeue_many('many', message_ids => ARRAY[gen_random_uuid()])$$,
+	$$SELECT FROM queen.dequeue_many('many', message_ids => ARRAY[gen_random_uuid()], receipts => '{}')$$,
+	$$SELECT FROM queen.dequeue_many('many', message_ids => '{NULL}', receipts => ARRAY[gen_random_uuid()])$$,
+	$$SELECT FROM queen.dequeue_many('many', message_ids => '{}', receipts => '{}', results => '{1}')$$);
 
 -- First deliveries are moved and not updated, except one whose content is stored out of line.
 SELECT put('many moved', 1, 100), queen.enqueue('many moved', (SELECT to_jsonb(string_agg(md5(n::text), '')) FROM generate_series(1, 1000) n)) IS NOT NULL AS large,
@@ -101,6 +101,40 @@ SELECT work('many watched', 2);
 DROP TRIGGER tell ON queen.messages;
 TRUNCATE held;
 
+-- So does a foreign key: a deletion would cascade.
+CREATE TABLE notes (message_id uuid REFERENCES queen.messages ON DELETE CASCADE);
+INSERT INTO notes SELECT queen.enqueue('many noted', to_jsonb(n)) FROM generate_series(1, 3) n;
+SELECT updates($$SELECT work('many noted', 3)$$);
+SELECT count(*) FROM notes;
+DROP TABLE notes;
+TRUNCATE held;
+
+-- A burial adds the job's next run, unless its dedup_key has passed to another job: here one that the call has just moved.
+SELECT queen.create_queue('many chained', 'work', '{"dedup_until": "done", "max_delivery_attempts": 1}');
+SELECT queen.enqueue('many chained', '"first"', dedup_key => 'k') IS NOT NULL AS added;
+SELECT work('many chained', 1);
+BEGIN;
+SELECT queen.enqueue('many chained', '"next run"', dedup_key => 'k') = message_id AS dropped FROM held;
+SELECT queen.run_job('many chained', queen.enqueue('many chained', '"urgent"', 'high', delay => '1 h', dedup_key => 'k'));
+SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL AS ended FROM held;
+TRUNCATE held;
+SELECT updates($$SELECT work('many chained', 10)$$);
+COMMIT;
+SELECT message, state FROM queen.list_jobs('many chained') ORDER BY message;
+TRUNCATE held;
+
+-- A job that a transaction has locked at two savepoint levels is not held against it.
+SELECT queen.create_queue('many levels', 'work', '{"retry_delay": 0}');
+BEGIN;
+SELECT put('many levels', 1, 1);
+INSERT INTO held (message_id, receipt) SELECT message_id, receipt FROM queen.dequeue('many levels');
+SAVEPOINT s;
+SELECT queen.reject(message_id, receipt) FROM held;
+RELEASE s;
+SELECT message, attempt FROM queen.dequeue('many levels');
+COMMIT;
+TRUNCATE held;
+
 -- A turn is a tenth of the call, at most ten messages. Jobs without a key count as one key.
 CREATE VIEW turns AS
 	SELECT count(*) AS turns, min(length) AS shortest, max(length) AS longest, count(DISTINCT coalesce(key, '')) AS keys
@@ -136,4 +170,4 @@ FROM generate_series(1, 20) n;
 SELECT count(*) FROM queen.dequeue_many('many corrected');
 
 SELECT count(*) FROM queen.rollup_drift();
-SELECT count(queen.drop_queue(q)) FROM unnest('{many, many ways, many log, many moved, many watched, many keys, many small, many corrected}'::text[]) q;
+SELECT count(queen.drop_queue(q)) FROM unnest('{many, many ways, many log, many moved, many watched, many keys, many small, many corrected, many noted, many chained, many levels}'::text[]) q;
