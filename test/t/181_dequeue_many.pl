@@ -94,6 +94,28 @@ $sql->(q{SELECT put('late', 50, 50)});
 $gate->query_safe('SELECT pg_advisory_unlock(1)');
 is($open->query_safe(q{SELECT :count + count(*) FROM queen.dequeue_many('late', 100, '1 h')}), 100, 'their keys keep their turns');
 $sql->('DROP TRIGGER hold ON queen.messages');
+
+# ---- a walk meets a job that its own call has buried
+
+# Key a has a job that a producer holds, and then one that was replaced. Key b has retries for three turns, and the call stops in the second.
+# An index stops it, because rows of a table with a trigger are deleted in another way.
+$sql->(<<'SQL');
+SELECT queen.create_queue('buried', 'work', '{"dedup_until": "done", "keep_finished": "1 h", "visibility_timeout": "1 h"}');
+SELECT queen.enqueue('buried', to_jsonb(n), key => CASE WHEN n < 3 THEN 'a' ELSE 'b' END, dedup_key => n::text) FROM generate_series(1, 7) n;
+CREATE TABLE first AS SELECT message_id, receipt, message::integer AS n FROM queen.dequeue('buried', 10);
+CREATE FUNCTION stop(attempts integer) RETURNS boolean IMMUTABLE LANGUAGE plpgsql AS $$
+	BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN true; END $$;
+CREATE INDEX stop ON queen.messages (stop(delivery_attempts)) WHERE message = '6' AND receipt IS NOT NULL;
+SQL
+$open->query_safe(q{BEGIN; SELECT queen.enqueue('buried', '2', dedup_key => '2', on_duplicate => 'replace', delay => '1 h')});
+$gate->query_safe(q{BEGIN; SELECT pg_advisory_xact_lock(1); SELECT queen.enqueue('buried', '1', dedup_key => '1')});
+$sql->(q{SELECT CASE WHEN n < 3 THEN queen.requeue(message_id, receipt) ELSE queen.retry(message_id, receipt, '0') END FROM first ORDER BY n});
+$open->query_safe('COMMIT');
+$open->query_until(qr/started/, "\\echo started\nSELECT count(*) FROM queen.dequeue_many('buried', 20) \\gset\n");
+wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}, 'the call to stop between two turns of the key');
+$gate->query_safe('COMMIT');
+is($open->query_safe('SELECT :count'), 6, 'the walk takes the job that was held, and passes the buried one');
+$sql->('DROP INDEX queen.stop');
 $_->quit foreach $open, $gate;
 
 # ---- producers and workers at once, and a crash
