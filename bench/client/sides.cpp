@@ -117,7 +117,7 @@ std::size_t
 consume_work(Client &client)
 {
 	const Result result = client.connection.run("SELECT message_id, receipt, message FROM queen.dequeue_many('q', " +
-													client.most + ", ack_ids => $1, ack_receipts => $2)",
+													client.most + ", message_ids => $1, receipts => $2)",
 												{client.ids, client.receipts});
 
 	client.ids.clear();

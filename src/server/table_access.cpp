@@ -57,16 +57,36 @@ row_is_replaced(TupleTableSlot *slot)
 	return (infomask & HEAP_XMAX_INVALID) == 0 && !HEAP_XMAX_IS_LOCKED_ONLY(infomask);
 }
 
-bool
-row_is_locked(TupleTableSlot *slot)
+/* Does test(xid, replaces) hold for a transaction that has locked, updated or deleted the row? */
+template <typename Test>
+static bool
+any_holder(TupleTableSlot *slot, Test test)
 {
 	const auto [xmax, infomask] = row_holder(slot);
+	MultiXactMember *members;
+	bool found = false;
 
 	if ((infomask & HEAP_XMAX_INVALID) != 0 || !TransactionIdIsValid(xmax))
 		return false;
-	if ((infomask & HEAP_XMAX_IS_MULTI) != 0)
-		return MultiXactIdIsRunning(xmax, HEAP_XMAX_IS_LOCKED_ONLY(infomask));
-	return !TransactionIdIsCurrentTransactionId(xmax) && TransactionIdIsInProgress(xmax);
+	if ((infomask & HEAP_XMAX_IS_MULTI) == 0)
+		return test(xmax, !HEAP_XMAX_IS_LOCKED_ONLY(infomask));
+
+	/* they may all be subtransactions of our own */
+	const int count = GetMultiXactIdMembers(xmax, &members, false, HEAP_XMAX_IS_LOCKED_ONLY(infomask));
+
+	for (int i = 0; i < count && !found; i++)
+		found = test(members[i].xid, ISUPDATE_from_mxstatus(members[i].status));
+	if (count > 0)
+		pfree(members);
+	return found;
+}
+
+bool
+row_is_locked(TupleTableSlot *slot)
+{
+	return any_holder(slot, [](TransactionId xid, bool) {
+		return !TransactionIdIsCurrentTransactionId(xid) && TransactionIdIsInProgress(xid);
+	});
 }
 
 bool
@@ -79,12 +99,11 @@ row_is_known_to_all(Relation table, TupleTableSlot *slot)
 bool
 row_is_taken(TupleTableSlot *slot)
 {
-	const RowHolder holder = row_holder(slot);
-
-	if ((holder.infomask & HEAP_XMAX_INVALID) != 0)
-		return false;
-	return row_is_locked(slot) || ((holder.infomask & HEAP_XMAX_IS_MULTI) == 0 &&
-								   !HEAP_XMAX_IS_LOCKED_ONLY(holder.infomask) && TransactionIdDidCommit(holder.xmax));
+	return any_holder(slot, [](TransactionId xid, bool replaces) {
+		if (TransactionIdIsCurrentTransactionId(xid))
+			return replaces;
+		return TransactionIdIsInProgress(xid) || (replaces && TransactionIdDidCommit(xid));
+	});
 }
 
 bool

@@ -91,7 +91,7 @@ sub cases
 		[ 'dequeue', $dequeue, $fill, $done ],
 		[ 'dequeue, toasted', $dequeue, "$plain{'enqueue, toasted'};", $done ],
 		[ 'dequeue, retries', $dequeue, "$take SELECT count(queen.retry(i, r, '0')) FROM unnest(:'ids'::uuid[], :'receipts'::uuid[]) u (i, r); $fill", $done . $drain ],
-		[ 'dequeue_many, ack', "SELECT $result FROM queen.dequeue_many('$queue', $n, ack_ids => :'ids', ack_receipts => :'receipts') \\gset\n", $take . $fill, $done ],
+		[ 'dequeue_many, ack', "SELECT $result FROM queen.dequeue_many('$queue', $n, message_ids => :'ids', receipts => :'receipts') \\gset\n", $take . $fill, $done ],
 		[ 'acknowledge_batch', $done, $take ],
 		(map { [ $_, "SELECT FROM queen.$_(:'id', :'receipt');", $take, $done . $drain ] } qw(acknowledge complete reject requeue fail)),
 		(map { [ $_, "SELECT FROM queen.$_(:'id', :'receipt', '1 h');", $take, $done ] } qw(retry postpone change_visibility)));
