@@ -18,6 +18,9 @@ constexpr std::uint32_t most_spares = 48;
 constexpr std::uint32_t lot = 24;
 static_assert(margin + lot <= most_spares);
 
+/* Spares that other ledgers keep are paid from the reserve, or idle ledgers would fill a small pool. */
+constexpr Int for_spares = Int{ledger_count} * most_spares;
+
 constexpr std::uint64_t one_change = std::uint64_t{1} << 32;
 
 std::uint64_t
@@ -26,9 +29,9 @@ with_number(std::uint64_t top, std::uint32_t number) noexcept
 	return (top & ~(one_change - 1)) + one_change + number;
 }
 
-/* Give the ledger up to one lot of entries that were returned. Returns how many. */
+/* Give the ledger up to `most` entries that were returned. Returns how many. */
 std::uint32_t
-draw_returned(Ledger &ledger) noexcept
+draw_returned(Ledger &ledger, std::uint32_t most) noexcept
 {
 	Pool &pool = *ledger.pool;
 	std::uint64_t top = pool.top.load();
@@ -38,7 +41,7 @@ draw_returned(Ledger &ledger) noexcept
 
 	/* if the stack changes while it is read, so does its top */
 	do
-		for (count = 0, next = static_cast<std::uint32_t>(top); next != 0 && count < lot;
+		for (count = 0, next = static_cast<std::uint32_t>(top); next != 0 && count < most;
 			 next = pool.below[next - 1].load(std::memory_order_relaxed))
 			numbers[count++] = next;
 	while (count > 0 && !pool.top.compare_exchange_weak(top, with_number(top, next)));
@@ -49,14 +52,14 @@ draw_returned(Ledger &ledger) noexcept
 
 /* The same for entries that were never used. */
 std::uint32_t
-draw_untouched(Ledger &ledger) noexcept
+draw_untouched(Ledger &ledger, std::uint32_t most) noexcept
 {
 	Pool &pool = *ledger.pool;
 	std::uint32_t touched = pool.touched.load();
 	std::uint32_t count;
 
 	do
-		count = std::min<std::uint32_t>(lot, pool.capacity - touched);
+		count = std::min<std::uint32_t>(most, pool.capacity - touched);
 	while (count > 0 && !pool.touched.compare_exchange_weak(touched, touched + count));
 	for (std::uint32_t i = 1; i <= count; i++)
 		ledger.entries.add_spare(touched + i);
@@ -93,9 +96,11 @@ has_reserve(Ledger &ledger) noexcept
 {
 	while (ledger.entries.room() < margin)
 	{
-		std::uint32_t drawn = draw_returned(ledger);
+		/* once memory is short, spares in one ledger are missed in the others */
+		const std::uint32_t most = free_entries(ledger) > for_spares ? lot : 1;
+		std::uint32_t drawn = draw_returned(ledger, most);
 
-		if (drawn == 0 && (drawn = draw_untouched(ledger)) == 0)
+		if (drawn == 0 && (drawn = draw_untouched(ledger, most)) == 0)
 			return false;
 		ledger.pool->available -= drawn;
 	}
@@ -109,11 +114,9 @@ return_spares(Ledger &ledger) noexcept
 		return_lot(ledger);
 }
 
-/* Spares that other ledgers keep are paid from the reserve, or idle ledgers would fill a small pool. */
 Int
 free_entries(const Ledger &ledger) noexcept
 {
-	constexpr Int for_spares = Int{ledger_count} * most_spares;
 	const Int free = ledger.pool->available.load(std::memory_order_relaxed) + ledger.entries.room();
 
 	return free - (reserve - for_spares);
