@@ -202,18 +202,18 @@ my $walk = sub {
 
 	wait_until(sub { $watcher->query_safe("SELECT walks >= $number AND NOT walking FROM queen_test_retention_watch_step()") eq 't' }, "walk $number");
 };
-my $copy = sub { $sql->("SET session_replication_role = replica; $_[0]") };
 my $copy_partition = sub {
-	$copy->("INSERT INTO queen.log_partitions SELECT $_[0], log_id, $_[1], now() FROM queen.queues WHERE name = 'expired'");
+	$sql->("INSERT INTO queen.log_partitions SELECT $_[0], log_id, $_[1], now() FROM queen.queues WHERE name = 'expired'");
 };
 
+$sql->("ALTER TABLE queen.$_ DISABLE TRIGGER ALL") for qw(log_partitions log_starts);
 $copy_partition->(1000000, "repeat('too long ', 1000)");
 $walk->(1);
 $copy_partition->(1000001, "'copied'");
 $watcher->query_safe("SET queen.partition_expiry = '30 d'");
 set_clock(13 * 86400 + 600);
 $walk->(2);
-$copy->('INSERT INTO queen.log_starts VALUES (1000001, 50, now())');
+$sql->('INSERT INTO queen.log_starts VALUES (1000001, 50, now())');
 $sql->("SELECT queen.push('expired', '5', 'copied')");
 is($sql->("SELECT msg_offset FROM queen.peek('expired', 'copied')"), 50, 'a later walk caches no tail of a partition that is half copied');
 $watcher->quit;
