@@ -77,10 +77,9 @@ aim_slice(const Batch *batch, Progress *progress, int first, std::span<BufferedP
 		if (i > 0 && batch->partitions.is_given && !element_repeats(&batch->partitions, i))
 			progress->target = push_target_beside(progress->target, partition_of(batch, i));
 		targets[n] = progress->target;
-		if (batch->keys.has(i))
-			lookups[n] = push_key(targets[n], name_element(&batch->keys, i, "dedup_key"));
-		else if (lookups != nullptr)
-			lookups[n] = {};
+		if (lookups != nullptr)
+			lookups[n] =
+				batch->keys.has(i) ? push_key(targets[n], name_element(&batch->keys, i, "dedup_key")) : KeyLookup{};
 	}
 	if (lookups != nullptr)
 		dedup_look_up({lookups, targets.size()});
