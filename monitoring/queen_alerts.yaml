@@ -102,6 +102,13 @@ groups:
           summary: "Keys or limits of database {{ $labels.datname }} do not fit into memory"
           description: "Limits still hold, but deliveries take longer. Raise queen.limits_size, and restart the server."
 
+      - alert: QueenDedupKeysOverflow
+        expr: queen_dedup_overflowing == 1
+        for: 15m
+        annotations:
+          summary: "Dedup keys of log queues do not fit into memory"
+          description: "Duplicates are still rejected, but pushes take longer. Shorten dedup_window, or raise queen.dedup_size and restart the server."
+
       - alert: QueenHorizonIsHeld
         expr: queen_horizon_age_transactions > 1e6
         for: 30m

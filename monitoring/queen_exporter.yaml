@@ -143,6 +143,16 @@ queen_limits:
     - datname: { usage: "LABEL", description: "Database" }
     - overflowing: { usage: "GAUGE", description: "1 if keys, leases or rates did not fit into queen.limits_size in the last five minutes" }
 
+queen_dedup:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, d.bytes, d.bytes_used AS used_bytes, d.overflowing::int AS overflowing FROM queen.stat_dedup() d
+  master: true
+  metrics:
+    - datname: { usage: "LABEL", description: "Database that was asked; the figures are of the server" }
+    - bytes: { usage: "GAUGE", description: "Memory for the dedup keys of log queues (queen.dedup_size)" }
+    - used_bytes: { usage: "GAUGE", description: "How much of it is in use" }
+    - overflowing: { usage: "GAUGE", description: "1 if keys did not fit into it in the last five minutes" }
+
 queen_worker:
   query: |
     SELECT w.database AS datname, w.worker, (w.state = 'running')::int AS running, w.failures AS failures_in_a_row

@@ -34,6 +34,11 @@ CREATE FUNCTION queen.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_stat_limits';
 COMMENT ON FUNCTION queen.stat_limits() IS 'Rows of pg_stat_queen_limits, of all tenants.';
 
+CREATE FUNCTION queen.stat_dedup(OUT bytes bigint, OUT bytes_used bigint, OUT partitions bigint, OUT overflowing boolean)
+RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_dedup';
+COMMENT ON FUNCTION queen.stat_dedup() IS
+'The memory of queen.dedup_size, which all databases share: its size, how much is in use and for how many partitions, and whether keys did not fit in the last five minutes.';
+
 CREATE FUNCTION queen.stat_limit_overflows()
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_limit_overflows';
 COMMENT ON FUNCTION queen.stat_limit_overflows() IS 'The number of queues and groups whose keys or limits did not fit into queen.limits_size in the last five minutes.';

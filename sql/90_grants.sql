@@ -41,6 +41,7 @@ GRANT EXECUTE ON FUNCTION queen.stat_groups() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_hotlist() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_hotlist_pool() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_aborted() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.stat_dedup() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_limit_overflows() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_limits() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_queues() TO pg_monitor;

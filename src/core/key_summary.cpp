@@ -4,6 +4,7 @@
 #include "core/key_summary.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 
 #include "core/assertion.h"
@@ -60,25 +61,37 @@ flip_pages(KeyPool *pool, std::uint32_t first, std::uint32_t count) noexcept
 		map_of(pool)[page / 64] ^= std::uint64_t(1) << page % 64;
 }
 
+/* The first page from this one on that is used, or free; end if there is none before that. */
+std::uint32_t
+next_page(KeyPool *pool, std::uint32_t page, std::uint32_t end, bool used) noexcept
+{
+	for (; page < end; page = (page | 63) + 1)
+	{
+		const std::uint64_t word = map_of(pool)[page / 64];
+
+		if (const std::uint64_t found = (used ? word : ~word) >> page % 64)
+			return std::min(page + std::uint32_t(std::countr_zero(found)), end);
+	}
+	return end;
+}
+
 /* Take the first gap of *count pages, so that few are ever touched; or else the longest, and lower *count. */
 std::uint32_t
 take_pages(KeyPool *pool, std::uint32_t *count) noexcept
 {
+	const std::uint32_t wanted = std::min(*count, pool->free_pages);
 	std::uint32_t first = no_page;
 	std::uint32_t longest = 0;
-	std::uint32_t length = 0;
 
-	for (std::uint32_t page = 0; page < pool->pages && longest < std::min(*count, pool->free_pages); page++)
+	for (std::uint32_t page = 0; page < pool->pages && longest < wanted;)
 	{
-		const std::uint64_t word = map_of(pool)[page / 64];
+		const std::uint32_t begin = next_page(pool, page, pool->pages, false);
 
-		length = (word >> page % 64 & 1) != 0 ? 0 : length + 1;
-		if (word == UINT64_MAX)
-			page |= 63;
-		else if (length > longest)
+		page = next_page(pool, begin, std::min(begin + wanted, pool->pages), true);
+		if (page - begin > longest)
 		{
-			longest = length;
-			first = page + 1 - length;
+			longest = page - begin;
+			first = begin;
 		}
 	}
 	if (first != no_page)
@@ -111,8 +124,9 @@ pages_wanted(const KeyPool &pool, const KeySummary &summary, Micros at, Micros w
 	for (const KeyGeneration &generation : std::span(summary.generations, summary.count))
 		held += generation.pages;
 
-	/* a burst says little about the rest of the window, and must leave room for the other partitions */
-	const std::uint32_t most = std::min({3 * held, std::max(held / 4, pool.free_pages / pool.summaries), most_pages});
+	/* a burst says little about the rest of the window, and must leave room for the others to grow in proportion */
+	const auto share = std::uint32_t(std::uint64_t(pool.free_pages) * held / (pool.pages - pool.free_pages));
+	const std::uint32_t most = std::min({3 * held, std::max(held / 4, share), most_pages});
 
 	return std::uint32_t(std::min(std::min(by_rate, by_runs) * last.keys / keys_per_page, double(most))) + 1;
 }
@@ -210,18 +224,19 @@ summary_fits(const KeySummary &summary, std::uint64_t run, std::size_t keys, Mic
 
 	const KeyGeneration &last = summary.generations[summary.count - 1];
 
-	/* a generation that fills slowly must end, too, or its memory would never be freed */
+	/* a generation also ends if it fills slowly or the clock is set back, so that its memory is freed in time */
 	return last.keys + keys <= last.pages * keys_per_page && run - last.first_run < most_runs &&
-		   at - last.began <= 2 * window / generations_per_window;
+		   std::max(at - last.began, last.newest - at) <= 2 * window / generations_per_window;
 }
 
 bool
-summary_grow(KeyPool *pool, KeySummary *summary, std::uint64_t run, Micros at, Micros window) noexcept
+summary_grow(KeyPool *pool, KeySummary *summary, std::uint64_t run, Micros at, Micros window,
+			 std::uint32_t allowed) noexcept
 {
 	if (summary->count == KeySummary::most_generations)
 		return false;
 
-	std::uint32_t pages = pages_wanted(*pool, *summary, at, window);
+	std::uint32_t pages = std::min(pages_wanted(*pool, *summary, at, window), allowed);
 	const std::uint32_t first = take_pages(pool, &pages);
 
 	if (first == no_page)
@@ -263,20 +278,24 @@ summary_add(const KeyPool &pool, KeySummary *summary, std::uint64_t number, cons
 bool
 summary_has_expired(const KeySummary &summary, Micros cutoff) noexcept
 {
-	return summary.count > 0 && summary.generations[0].newest <= cutoff;
+	return std::ranges::any_of(std::span(summary.generations, summary.count),
+							   [&](const KeyGeneration &generation) { return generation.newest <= cutoff; });
 }
 
 void
 summary_expire(KeyPool *pool, KeySummary *summary, Micros cutoff) noexcept
 {
-	while (summary_has_expired(*summary, cutoff))
-	{
-		KeyGeneration *oldest = summary->generations;
+	std::uint32_t kept = 0;
 
-		summary->forgotten = std::max(summary->forgotten, oldest->newest);
-		give_pages(pool, oldest->first_page, oldest->pages);
-		std::memmove(oldest, oldest + 1, --summary->count * sizeof(KeyGeneration));
-	}
+	for (const KeyGeneration &generation : std::span(summary->generations, summary->count))
+		if (generation.newest > cutoff)
+			summary->generations[kept++] = generation;
+		else
+		{
+			summary->forgotten = std::max(summary->forgotten, generation.newest);
+			give_pages(pool, generation.first_page, generation.pages);
+		}
+	summary->count = kept;
 }
 
 void

@@ -2,7 +2,7 @@
  * key_summary.h: which runs of a partition (key_run.h) may hold a dedup key, at five bytes a key.
  *
  * A summary is a queue of generations. Each is a hash table of fixed size, whose entries are 16 bits of a key's hash and
- * the number of its run. Keys are added to the newest generation; the oldest is freed as a whole when it has left the
+ * the number of its run. Keys are added to the newest generation, and each is freed as a whole when it has left the
  * window. A lookup names every run that has the key, and about once in 500 times one that has not.
  *
  * All summaries share a pool of pages. The caller locks each summary, and also the pool for functions that take it as
@@ -66,14 +66,15 @@ void summary_destroy(KeyPool *pool, KeySummary *summary) noexcept;
 /* Can the newest generation take a run of this time? Runs come in the order of their numbers, perhaps repeatedly. */
 bool summary_fits(const KeySummary &summary, std::uint64_t run, std::size_t keys, Micros at, Micros window) noexcept;
 
-/* Begin a generation that can. Returns false if there is no room for one. */
-bool summary_grow(KeyPool *pool, KeySummary *summary, std::uint64_t run, Micros at, Micros window) noexcept;
+/* Begin a generation that can, of at most so many pages. Returns false if there is no room for one. */
+bool summary_grow(KeyPool *pool, KeySummary *summary, std::uint64_t run, Micros at, Micros window,
+				  std::uint32_t allowed = UINT32_MAX) noexcept;
 
 /* Add the keys of a run that fits. The caller advances next_run. */
 void summary_add(const KeyPool &pool, KeySummary *summary, std::uint64_t number, const RunView &run,
 				 Micros at) noexcept;
 
-/* Free the generations that have no key after the cutoff. */
+/* Free the generations that have no key after the cutoff. They need not be the first, if the clock was set back. */
 bool summary_has_expired(const KeySummary &summary, Micros cutoff) noexcept;
 void summary_expire(KeyPool *pool, KeySummary *summary, Micros cutoff) noexcept;
 

@@ -20,6 +20,7 @@ namespace
 struct WindowEntry
 {
 	int64 id; /* of a log, or of a partition */
+	int64 log_id;
 	int64 window;
 };
 
@@ -52,14 +53,14 @@ windows_open(Windows *windows)
 		QueueRow row;
 
 		queue_row_from_slot(scan.slot, &row);
-		windows->of_log.enter(row.log_id)->window = row.options.dedup_window;
+		*windows->of_log.enter(row.log_id) = {row.log_id, row.log_id, row.options.dedup_window};
 	}
 	index_scan_close(&scan);
 	queue_table_close(&queues);
 	partition_table_open(&windows->partitions, AccessShareLock);
 }
 
-int64
+WindowEntry
 window_of(Windows *windows, int64 partition_id)
 {
 	const WindowEntry *known = windows->of_partition.find(partition_id);
@@ -67,12 +68,13 @@ window_of(Windows *windows, int64 partition_id)
 	PartitionRow row;
 
 	if (known != nullptr)
-		return known->window;
+		return *known;
 	if (partition_find_by_id(&windows->partitions, partition_id, &row))
 		log = windows->of_log.find(row.log_id);
-	if (log != nullptr)
-		key_memory_note_window(partition_id, log->window);
-	return windows->of_partition.enter(partition_id)->window = log != nullptr ? log->window : no_window;
+	if (log == nullptr)
+		return *windows->of_partition.enter(partition_id) = {partition_id, 0, no_window};
+	key_memory_note_window(partition_id, log->window);
+	return *windows->of_partition.enter(partition_id) = {partition_id, log->log_id, log->window};
 }
 
 } // namespace
@@ -90,8 +92,8 @@ dedup_expire_step(BlockNumber *next)
 		if (windows.of_log.table == nullptr)
 			windows_open(&windows);
 
-		const int64 id = slot_int8(slot, txn_col_partition_id);
-		KeyPartition partition = {id, window_of(&windows, id), {}, {}, NoLock};
+		const WindowEntry known = window_of(&windows, slot_int8(slot, txn_col_partition_id));
+		KeyPartition partition = {known.id, known.log_id, known.window, {}, {}, NoLock};
 
 		if (partition.window == no_window)
 			return false;

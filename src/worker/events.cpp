@@ -6,6 +6,7 @@
  */
 #include "worker/events.h"
 
+#include "log/push/dedup_memory.h"
 #include "worker/evict.h"
 #include "worker/registry.h"
 
@@ -209,7 +210,10 @@ queen_events_access(ObjectAccessType access, Oid class_id, Oid object_id, int su
 		const char *name = get_extension_name(object_id);
 
 		if (name != nullptr && strcmp(name, "queen") == 0)
+		{
 			events.extension = true;
+			key_memory_forget_all(); /* harmless if the drop is rolled back */
+		}
 	}
 }
 

@@ -264,14 +264,14 @@ put_dedup(StatusItems *items)
 {
 	const KeyMemoryState state = key_memory_state();
 
-	if (state.full_at > GetCurrentTimestamp() - 5 * USECS_PER_MINUTE)
+	if (state.full_at != 0)
 		items->append(
 			{"dedup", "overflowing",
-			 psprintf("Dedup keys of log queues did not fit into memory at %s. In use: %lld kB, for %lld "
-					  "partitions. Duplicates are still rejected, and pushes with keys take longer.",
-					  timestamptz_to_str(state.full_at), (long long) state.used_bytes / 1024,
-					  (long long) state.partitions),
-			 "Shorten the dedup_window of busy queues, or increase queen.dedup_size and restart the server."});
+			 psprintf(
+				 "Dedup keys of log queues did not fit into memory at %s. In use: %lld kB, for %lld "
+				 "partitions. A queue does not get the last eighth, nor its new partitions the last quarter. Duplicates are still rejected, and pushes with keys take longer.",
+				 timestamptz_to_str(state.full_at), (long long) state.used_bytes / 1024, (long long) state.partitions),
+			 "Shorten the dedup_window of busy queues, or increase queen.dedup_size and restart the server. Allow 8 bytes for each key within the window, and 4 kB for each partition."});
 }
 
 /* The same. */
@@ -308,6 +308,17 @@ status_of_installation()
 	put_dedup(&items);
 	put_tables(&items);
 	return items;
+}
+
+QUEEN_FUNCTION(queen_stat_dedup)
+
+/* queen.stat_dedup() returns record. Unlike queen.status(), it waits for no table, so an exporter can use it. */
+Datum
+queen_stat_dedup(PG_FUNCTION_ARGS)
+{
+	const KeyMemoryState state = key_memory_state();
+
+	return make_row(fcinfo, {state.bytes, state.used_bytes, state.partitions, state.full_at != 0});
 }
 
 QUEEN_FUNCTION(queen_status)

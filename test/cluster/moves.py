@@ -12,6 +12,8 @@ STATE = """
     UNION ALL SELECT c::text FROM queen_cluster.list_crons('q') c
     UNION ALL SELECT (to_jsonb(d) - 'dead_id')::text FROM queen_cluster.list_dead('q') d
     UNION ALL SELECT queen_cluster.push('q', 'null', n::text, dedup_key => 'd')::text FROM generate_series(1, 20) n
+    UNION ALL SELECT queen_cluster.push_many('q', '{1, 2, 3, 4}', dedup_keys => '{w, x, y, z}',
+        partition => n::text)::text FROM generate_series(1, 20) n
     ORDER BY 1"""
 STEPS = ["begin_departure({source}, {move}, {target}, {buckets})", "catch_up({move}, {source}, {target}, '1min')",
          "set_state({source}, {move}, 'frozen')", "seal({source}, {move})",
@@ -21,6 +23,7 @@ STEPS = ["begin_departure({source}, {move}, {target}, {buckets})", "catch_up({mo
 def fill(p: Session) -> None:
     p.rows("""SELECT queen_cluster.create_queue('q', options => '{"dedup_window": "1h", "compression": "none"}');
         SELECT queen_cluster.push('q', 'null', k), queen_cluster.push_bytes('q', '\\x00ff', k, dedup_key => 'd'),
+            queen_cluster.push_many('q', '{1, 2, 3, 4}', dedup_keys => '{w, x, y, z}', partition => k),
             queen_cluster.schedule('q', k, 'null', delay => '1 day', partition => k),
             queen_cluster.schedule_cron('q', k, '@every 100h', '{}', partition => k)
         FROM generate_series(1, 20) n, concat(n) k;

@@ -170,12 +170,14 @@ tests:
     interval: 1m
     input_series:
       - {series: 'queen_limits_overflowing{datname="app"}', values: '1x60'}
+      - {series: 'queen_dedup_overflowing{datname="app"}', values: '1x60'}
     promql_expr_test:
       - {expr: *firing, eval_time: 14m, exp_samples: []}
       - expr: *firing
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="QueenLimitsOverflow"}', value: 1}
+          - {labels: '{alertname="QueenDedupKeysOverflow"}', value: 1}
 
   - name: a database has no background workers
     interval: 1m

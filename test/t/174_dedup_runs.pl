@@ -78,6 +78,7 @@ all_rejected('q', 5000, 'duplicates return the ids of the earlier messages');
 cmp_ok(rows_read(q{send('q', 9001, 9100)}), '<=', 10, 'new keys read hardly a run');
 cmp_ok(rows_read(q{send('q', 2001, 2100)}), '<=', 10, 'and a repeated batch little more than its own');
 is($sql->($status), '', 'queen.status() is silent');
+is($sql->('SET ROLE pg_monitor; SELECT bytes, bytes_used BETWEEN 20000 AND 120000, partitions, overflowing FROM queen.stat_dedup()'), '1048576|t|1|f', 'and queen.stat_dedup() shows the memory');
 
 # ---- runs and rows of one key see each other ----
 
@@ -136,6 +137,39 @@ is(meet('d', '1, 10', '7, 7', 'commits', sub { $sql->(q{DELETE FROM queen.log_pa
 	like(($node->psql('postgres', q{SET queen.flush_timeout = 10; SELECT send('d', 9, 20)}))[2], qr/is being pushed by a transaction that is still running/, 'the wait for a run has a limit') }),
 	'21 with 21 keys', 'a single key waits for a run');
 
+# A trigger holds a flush while it has the lock of the keys, as a slow disk holds a push that builds the summary.
+{
+	my ($gate, $first, $second) = map { background($node) } 1 .. 3;
+	my $waiting = "SELECT count(*) = 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND";
+
+	$sql->(q{SELECT make('slow'); SELECT send('slow', 1, 10);
+		CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';
+		CREATE TRIGGER hold BEFORE INSERT ON queen.log_txns FOR EACH ROW EXECUTE FUNCTION hold()});
+	$gate->query('SELECT pg_advisory_lock(1)');
+	$first->query_until(qr/pushing/, "\\echo pushing\nSELECT send('slow', 11, 20);\n");
+	wait_for_sql($node, "$waiting objsubid = 1", 'the flush to be held');
+	$sql->('DELETE FROM queen.log_partitions WHERE false');
+	$second->query_until(qr/pushing/, "\\echo pushing\nBEGIN; SET queen.flush_timeout = 1; SELECT send('slow', 6, 25); RESET queen.flush_timeout; COMMIT;\n");
+	wait_for_sql($node, "$waiting objsubid <> 1 AND waitstart < clock_timestamp() - interval '50 ms'", 'the push to outlast queen.flush_timeout');
+	$gate->quit;
+	$_->query('SELECT 1'), $_->quit foreach $first, $second;
+	$sql->('DROP FUNCTION hold CASCADE');
+	is($sql->(q{SELECT messages('slow')}), '25 with 25 keys', 'a push waits for the summary, however long others take to build it');
+}
+
+# ---- keys that arrive without a push ----
+
+$sql->(q{SELECT make('from'), make('to'); SELECT send('from', 1, 10); SELECT send('to', 11, 20);
+	SELECT queen.import_queue('to', string_agg(line, E'\n'), append => true) FROM queen.export_queue('from') line});
+all_rejected('to', 20, 'an import adds keys to a partition that has a summary');
+$sql->(q{SELECT make('late'); SELECT send('late', 1, 10); SELECT send('late', 11, 20);
+	CREATE TEMP TABLE saved (LIKE queen.log_txns);
+	WITH gone AS (DELETE FROM queen.log_txns WHERE partition_id IN (SELECT partitions_of('late')) AND key_hash::text LIKE '%1' RETURNING *) INSERT INTO saved TABLE gone;
+	DELETE FROM queen.log_partitions WHERE false;
+	SELECT send('late', 1, 10);
+	INSERT INTO queen.log_txns TABLE saved});
+all_rejected('late', 20, 'so does a restore that a push has overtaken');
+
 # ---- what frees a key ----
 
 $sql->(q{SELECT make('dying'); SELECT send('dying', 1, 10); SELECT DISTINCT ON (lease) queen.nack(lease, dead => true) FROM queen.pop('dying', 'g', 1)});
@@ -181,6 +215,24 @@ $node->command_ok(['psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-f', $dump, 'restore
 all_rejected('q', 5000, 'after a restore', 'restored');
 $sql->('DROP DATABASE restored');
 
+# ---- one queue cannot take all the memory ----
+
+$sql->('CREATE DATABASE greedy');
+$sql->(q{CREATE EXTENSION queen;} . $helpers . q{SELECT make('wide'), make('deep'), make('modest')}, 'greedy');
+my $forms = sub { return $sql->("SELECT stored('$_[0]')", 'greedy') };
+my $wide = q{SELECT count(queen.push_many('wide', '{1, 2, 3, 4}', dedup_keys => '{a, b, c, d}', partition => n::text)) FROM generate_series(1, 15000) n};
+$sql->($wide, 'greedy');
+like($forms->('wide'), qr/^[34]\d\d runs, 5\d{4} rows$/, 'a flush into more partitions than there are locks, or than memory holds');
+$sql->(q{SELECT send('modest', 1, 1000)}, 'greedy');
+like($forms->('modest'), qr/ 0 rows$/, 'a queue with many partitions leaves room for another');
+is($sql->("$wide; SELECT count(*) FROM queen.log_segments", 'greedy'), "15000\n15001", 'and all its keys count');
+$sql->(q{DROP EXTENSION queen; CREATE EXTENSION queen; SELECT make('deep'), make('modest');
+	SELECT count(queen.push_many('deep', array_fill('1'::text, '{1000}'), dedup_keys => ARRAY(SELECT n || ' ' || i FROM generate_series(1, 1000) i))) FROM generate_series(1, 190) n}, 'greedy');
+like($forms->('deep'), qr/^[12]\d{3} runs, [1-3]?\d{4} rows$/, 'a dropped extension gives its memory back, and one queue gets most of it');
+$sql->(q{SELECT send('modest', 1, 10000)}, 'greedy');
+like($forms->('modest'), qr/ 0 rows$/, 'but not the last eighth');
+$sql->('DROP DATABASE greedy');
+
 # ---- the tables of version 1.1 ----
 
 foreach my $altered (0, 1)
@@ -209,7 +261,7 @@ $standby->promote;
 $node = $standby;
 
 all_rejected('q', 6000, 'after a promotion, with memory for a third of the keys');
-is($sql->($status), 'overflowing', 'queen.status() says so');
+is($sql->("$status; SELECT overflowing FROM queen.stat_dedup()"), "overflowing\nt", 'queen.status() and queen.stat_dedup() say so');
 is($sql->(q{SELECT count(*) FROM queen.list_problems() WHERE code = 'dedup_overflow'}), '1', 'and it is listed as a problem');
 fill('q', 6200);
 like($sql->(q{SELECT stored('q')}), qr/ 200 rows$/, 'new keys get a row each');

@@ -197,6 +197,31 @@ TEST(KeySummary, BurstsWithALongWindowUseMostOfThePool)
 	}
 }
 
+TEST(KeySummary, OneBusyPartitionAmongManyGetsWhatIsFree)
+{
+	const Pool memory(8192);
+	KeySummary *busy = summary_create(memory.pool);
+	Micros at = 0;
+
+	for (int i = 0; i < 1000; i++)
+		ASSERT_TRUE(memory.add(summary_create(memory.pool), at, 86400 * second));
+	while (memory.add(busy, at, 86400 * second))
+		at++;
+	EXPECT_EQ(memory.pool->free_pages, 0U);
+}
+
+TEST(KeySummary, KeysFromTheFutureDoNotKeepLaterOnes)
+{
+	const Pool memory(8192);
+	KeySummary *summary = summary_create(memory.pool);
+
+	ASSERT_TRUE(memory.add(summary, 86400 * second, 60 * second));
+	for (Micros at = 0; at < 3600 * second; at += second)
+		ASSERT_TRUE(memory.add(summary, at, 60 * second));
+	EXPECT_LE(memory.bytes(), 6100U * 8);
+	EXPECT_GE(std::ranges::count(memory.find(summary, 0), 0U), 1);
+}
+
 TEST(KeySummary, RunsOfOneKeyAreNumberedBeyondSixteenBits)
 {
 	const Pool memory(4096);

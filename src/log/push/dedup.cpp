@@ -1,12 +1,13 @@
 /*
  * dedup.cpp: queen.log_txns, and its rows of one key. See dedup.h; README.md of this folder says why it holds.
  *
- * Raises. Locks: LockClass::keys, briefly; a key's row, to the end of the transaction. Each wait ends after
+ * Raises. Locks: LockClass::keys, briefly; a key's row, to the end of the transaction. A flush's waits end after
  * queen.flush_timeout. Runs in backends and workers.
  */
 #include "log/push/dedup.h"
 
 #include "core/key_hash.h"
+#include "log/push/dedup_memory.h"
 #include "server/locks.h"
 #include "server/relations.h"
 #include "server/settings.h"
@@ -31,10 +32,11 @@ struct KeyRow
 	}
 };
 
+/* No summary is built while SQL inserts rows that it could miss: see queen.loaded(). */
 LOCKMODE
 mode_of(DedupUse use)
 {
-	return use == DedupUse::write ? RowExclusiveLock : AccessShareLock;
+	return use == DedupUse::read ? AccessShareLock : RowExclusiveLock;
 }
 
 KeyOwner
@@ -185,10 +187,15 @@ dedup_close(DedupTable *dedup)
 }
 
 void
-dedup_lock(KeyPartition *partition, LOCKMODE mode)
+dedup_lock(const DedupTable *dedup, KeyPartition *partition, LOCKMODE mode)
 {
+	const LOCKTAG tag = lock_tag(LockClass::keys, (uint64) partition->id);
+
 	Assert(partition->locked == NoLock);
-	if (!lock_in_time(lock_tag(LockClass::keys, (uint64) partition->id), mode))
+	/* after a restart, each push that waits here reads some of the runs in its turn, perhaps from a slow disk */
+	if (dedup->use == DedupUse::inspect)
+		lock_wait(tag, mode);
+	else if (!lock_in_time(tag, mode))
 		raise_key_locked(partition);
 	partition->locked = mode;
 }
@@ -297,8 +304,12 @@ bool
 dedup_store(DedupTable *dedup, int64 partition_id, const core::Uuid &key_hash, const KeyOwner &owner)
 {
 	const KeyRow row(partition_id, &key_hash, &owner.message_id, owner.pushed_at);
-	bool stored = table_writer_insert_unless_exists(&dedup->writer, row.values, row.nulls);
+	const LOCKTAG tag = lock_tag(LockClass::keys, (uint64) partition_id);
+	bool stored;
 
+	lock_wait(tag, ShareLock);
+	key_memory_note_rows(partition_id, owner.pushed_at);
+	stored = table_writer_insert_unless_exists(&dedup->writer, row.values, row.nulls);
 	if (!stored)
 		(void) find_row(dedup->table, dedup->index, {partition_id, &key_hash}, [&](TupleTableSlot *slot) {
 			ItemPointerData tid = slot->tts_tid;
@@ -306,6 +317,7 @@ dedup_store(DedupTable *dedup, int64 partition_id, const core::Uuid &key_hash, c
 			stored = owner_of(slot).pushed_at >= owner.pushed_at ||
 					 table_writer_update_unless_locked(&dedup->writer, &tid, row.values, row.nulls);
 		});
+	lock_release(tag, ShareLock);
 	CommandCounterIncrement();
 	return stored;
 }

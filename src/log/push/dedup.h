@@ -54,6 +54,7 @@ hash_precedes(const core::Uuid &a, const core::Uuid &b)
 struct KeyPartition
 {
 	int64 id;
+	int64 log_id;
 	int64 window; /* microseconds, positive */
 	Name queue;	  /* the names are for errors */
 	Name name;
@@ -85,9 +86,10 @@ void dedup_close(DedupTable *dedup);
 
 /*
  * Lock a partition's keys: with ShareLock to write rows of one key, with ExclusiveLock to write or summarize runs. The
- * holder must not wait for a transaction. Raises QN002 after queen.flush_timeout.
+ * holder must not wait for a transaction. A flush raises QN002 after queen.flush_timeout; other waits are the
+ * statement's, and end with its timeouts.
  */
-void dedup_lock(KeyPartition *partition, LOCKMODE mode);
+void dedup_lock(const DedupTable *dedup, KeyPartition *partition, LOCKMODE mode);
 bool dedup_try_lock(KeyPartition *partition, LOCKMODE mode);
 void dedup_unlock(KeyPartition *partition);
 
@@ -107,7 +109,10 @@ bool dedup_find(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey>
  */
 bool dedup_take(DedupTable *dedup, KeyPartition *partition, SoughtKey *key, TimestampTz now);
 
-/* Write a row for a key, unless it has a newer one. Returns false at once if a running transaction has the row. */
+/*
+ * Write a row for a key, unless it has a newer one. Waits for the shared lock of the keys, unless the caller has it.
+ * Returns false at once if a running transaction has the row.
+ */
 bool dedup_store(DedupTable *dedup, int64 partition_id, const core::Uuid &key_hash, const KeyOwner &owner);
 
 /*

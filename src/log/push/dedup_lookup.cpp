@@ -50,7 +50,10 @@ resolve(Catalog *catalog, const BufferedPartition *names)
 	known.dedup_error = catalog->queue.options.dedup == OnDuplicate::error;
 	if (catalog->has_queue && known.dedup_window > 0 &&
 		partition_find(&catalog->partitions, catalog->queue.log_id, names->name, &row))
+	{
 		known.partition_id = row.partition_id;
+		known.log_id = row.log_id;
+	}
 	return known;
 }
 
@@ -79,7 +82,8 @@ look_up_partition(DedupTable *dedup, Catalog *catalog, std::span<SoughtKey> keys
 {
 	const BufferedPartition *names = lookups[keys[0].number].partition;
 	const KnownName known = resolve(catalog, names);
-	KeyPartition partition = {known.partition_id, known.dedup_window, names->queue->name, names->name, NoLock};
+	KeyPartition partition = {known.partition_id, known.log_id, known.dedup_window,
+							  names->queue->name, names->name,	NoLock};
 
 	if (partition.id != 0 && partition.window > 0)
 		find_owners(dedup, &partition, keys);

@@ -22,6 +22,13 @@ constexpr Size least_batch = 4;
 
 constexpr uint32 stripe_count = 128;
 
+/* Pages are charged to their queue's account. Queues whose numbers collide share one. */
+constexpr uint32 account_count = 1024;
+
+/* A queue may hold so many times what is free: alone, seven eighths of the memory. Its new partitions stop earlier. */
+constexpr int64 most_per_free = 7;
+constexpr int64 most_per_free_to_begin = 3;
+
 /* While memory is short, pushes sweep one stripe at this interval. */
 constexpr int64 sweep_interval = 10'000;
 
@@ -44,6 +51,7 @@ struct Entry
 	core::KeySummary summary; /* must be first */
 	SummaryKey key;
 	Entry *next;
+	uint32 account;
 	bool complete;
 	int64 window;
 	TimestampTz rows_until; /* no row of one key is newer */
@@ -61,6 +69,7 @@ struct Memory
 	pg_atomic_uint32 next_stripe;
 	pg_atomic_uint64 swept_at;
 	pg_atomic_uint64 full_at;
+	pg_atomic_uint32 held_pages[account_count]; /* written under the pool's lock */
 };
 
 constinit Memory *memory = nullptr;
@@ -109,6 +118,8 @@ lay_out(void *start)
 	pg_atomic_init_u32(&memory->next_stripe, 0);
 	pg_atomic_init_u64(&memory->swept_at, 0);
 	pg_atomic_init_u64(&memory->full_at, 0);
+	for (pg_atomic_uint32 &held : memory->held_pages)
+		pg_atomic_init_u32(&held, 0);
 	(void) pg_strong_random(&seed, sizeof(seed));
 	(void) core::key_pool_create(pool(), page_count(), seed);
 }
@@ -119,14 +130,36 @@ has_memory()
 	return memory != nullptr && setting_dedup_size > 0;
 }
 
+int64
+free_pages()
+{
+	return pg_atomic_read_u32(&memory->free_pages);
+}
+
+int64
+held_pages(uint32 account)
+{
+	return pg_atomic_read_u32(&memory->held_pages[account]);
+}
+
+/* What the change takes or frees is charged to the account. */
 template <typename Change>
 void
-with_pool(Change change)
+with_pool(uint32 account, Change change)
 {
 	LWLockAcquire(&memory->pool_lock.lock, LW_EXCLUSIVE);
 	change(pool());
+	pg_atomic_write_u32(&memory->held_pages[account],
+						(uint32) (held_pages(account) + free_pages() - pool()->free_pages));
 	pg_atomic_write_u32(&memory->free_pages, pool()->free_pages);
 	LWLockRelease(&memory->pool_lock.lock);
+}
+
+/* How many more pages an account may take, rounded up. */
+uint32
+allowance(uint32 account)
+{
+	return (uint32) Max((most_per_free * (free_pages() + 1) - held_pages(account)) / (most_per_free + 1), 0);
 }
 
 /* A partition's place in the directory. */
@@ -135,6 +168,13 @@ struct Place
 	SummaryKey key;
 	Entry **link; /* points to its entry, or to null at the end of the chain */
 };
+
+uint32
+account_of(const KeyPartition *partition, const Place &place)
+{
+	return (hash_combine(murmurhash32(place.key.database), place.key.install_id) + (uint32) partition->log_id) %
+		   account_count;
+}
 
 template <typename Visit>
 void
@@ -175,7 +215,7 @@ destroy(Entry **link)
 	if (entry == nullptr)
 		return;
 	*link = entry->next;
-	with_pool([&](core::KeyPool *pages) { core::summary_destroy(pages, &entry->summary); });
+	with_pool(entry->account, [&](core::KeyPool *pages) { core::summary_destroy(pages, &entry->summary); });
 }
 
 /* Destroy the entries of a stripe for which is_over(entry) is true. */
@@ -204,7 +244,8 @@ void
 expire(Entry *entry, TimestampTz now)
 {
 	if (core::summary_has_expired(entry->summary, now - entry->window))
-		with_pool([&](core::KeyPool *pages) { core::summary_expire(pages, &entry->summary, now - entry->window); });
+		with_pool(entry->account,
+				  [&](core::KeyPool *pages) { core::summary_expire(pages, &entry->summary, now - entry->window); });
 }
 
 void
@@ -219,17 +260,17 @@ sweep_stripe(uint32 stripe)
 	});
 }
 
-/* The last quarter is for summaries that exist, and for those of stored runs. */
+/* Leave some room to the summaries that exist, and to those of stored runs. */
 bool
-is_short()
+may_begin(uint32 account)
 {
-	return pg_atomic_read_u32(&memory->free_pages) <= Max(page_count() / 4, 1U);
+	return held_pages(account) < most_per_free_to_begin * free_pages() && free_pages() > Max(page_count() / 32, 1U);
 }
 
 void
 sweep_if_short()
 {
-	if (!has_memory() || !is_short())
+	if (!has_memory() || free_pages() > Max(page_count() / 4, 1U))
 		return;
 
 	const uint64 now = (uint64) monotonic_now();
@@ -240,8 +281,11 @@ sweep_if_short()
 }
 
 void
-note_full(TimestampTz now)
+note_full(const Entry *entry, TimestampTz now)
 {
+	/* more memory would not help a summary that has reached its own limit */
+	if (entry != nullptr && entry->summary.count == core::KeySummary::most_generations && may_begin(entry->account))
+		return;
 	/* seldom written, since all pushes read this cache line */
 	if ((TimestampTz) pg_atomic_read_u64(&memory->full_at) / USECS_PER_SEC != now / USECS_PER_SEC)
 		pg_atomic_write_u64(&memory->full_at, (uint64) now);
@@ -258,7 +302,7 @@ bool
 can_grow(const Entry *entry, TimestampTz cutoff)
 {
 	return core::summary_has_expired(entry->summary, cutoff) ||
-		   (entry->summary.count < core::KeySummary::most_generations && pg_atomic_read_u32(&memory->free_pages) > 0);
+		   (entry->summary.count < core::KeySummary::most_generations && allowance(entry->account) > 0);
 }
 
 bool
@@ -271,12 +315,12 @@ add(Entry *entry, int64 window, uint64 number, const core::RunView &run, Timesta
 	expire(entry, now);
 	fits = core::summary_fits(entry->summary, number, run.count, pushed_at, window);
 	if (!fits)
-		with_pool([&](core::KeyPool *pages) {
-			fits = core::summary_grow(pages, &entry->summary, number, pushed_at, window);
+		with_pool(entry->account, [&](core::KeyPool *pages) {
+			fits = core::summary_grow(pages, &entry->summary, number, pushed_at, window, allowance(entry->account));
 		});
 	if (!fits)
 	{
-		note_full(now);
+		note_full(entry, now);
 		return false;
 	}
 	core::summary_add(*pool(), &entry->summary, number, run, pushed_at);
@@ -336,7 +380,7 @@ key_memory_find(const KeyPartition *partition, std::span<SoughtKey> keys, LocalA
 
 		if (!covers(entry, cutoff))
 		{
-			coverage.has_room = entry != nullptr || pg_atomic_read_u32(&memory->free_pages) > 1;
+			coverage.has_room = entry != nullptr || allowance(account_of(partition, place)) > 1;
 			return;
 		}
 		coverage.summarized = true;
@@ -369,13 +413,13 @@ key_memory_wants(const KeyPartition *partition, Size count)
 		if (count < least_batch && entry->batch_at <= cutoff)
 			return;
 		if (entry == nullptr)
-			wants = !is_short();
+			wants = may_begin(account_of(partition, place));
 		else
 			wants = can_grow(entry, cutoff) ||
 					(entry->complete && core::summary_fits(entry->summary, entry->summary.next_run,
 														   Min(count, core::run_most_keys), now, partition->window));
 		if (!wants)
-			note_full(now);
+			note_full(entry, now);
 	});
 	return wants;
 }
@@ -388,13 +432,15 @@ key_memory_begin(const KeyPartition *partition, bool has_rows)
 	Assert(partition->locked == ExclusiveLock);
 	with_place(partition->id, LW_EXCLUSIVE, [&](Place place) {
 		const TimestampTz now = GetCurrentTimestamp();
+		const uint32 account = account_of(partition, place);
 
 		destroy(place.link);
-		with_pool([&](core::KeyPool *pages) { entry = (Entry *) core::summary_create(pages); });
+		with_pool(account, [&](core::KeyPool *pages) { entry = (Entry *) core::summary_create(pages); });
 		if (entry == nullptr)
 			return;
-		*entry = {entry->summary, place.key, *place.link, false, partition->window, has_rows ? now : core::long_ago,
-				  core::long_ago, now};
+		*entry = {
+			entry->summary, place.key, *place.link, account, false, partition->window, has_rows ? now : core::long_ago,
+			core::long_ago, now};
 		*place.link = entry;
 	});
 	return entry != nullptr;
@@ -451,10 +497,9 @@ key_memory_advance(const KeyPartition *partition, uint64 next_run, bool complete
 }
 
 void
-key_memory_note_rows(const KeyPartition *partition, TimestampTz now)
+key_memory_note_rows(int64 partition_id, TimestampTz now)
 {
-	Assert(partition->locked != NoLock);
-	with_entry(partition->id, [&](Entry *entry) { entry->rows_until = Max(entry->rows_until, now); });
+	with_entry(partition_id, [&](Entry *entry) { entry->rows_until = Max(entry->rows_until, now); });
 }
 
 void
@@ -491,11 +536,14 @@ key_memory_state()
 {
 	KeyMemoryState state = {};
 
-	if (has_memory())
-		with_pool([&](const core::KeyPool *pages) {
-			state = {(int64) ((pages->pages - pages->free_pages) * core::key_page_size), pages->summaries,
-					 (TimestampTz) pg_atomic_read_u64(&memory->full_at)};
-		});
+	if (!has_memory())
+		return state;
+	LWLockAcquire(&memory->pool_lock.lock, LW_SHARED);
+	state = {page_count() * (int64) core::key_page_size, (page_count() - free_pages()) * (int64) core::key_page_size,
+			 pool()->summaries, (TimestampTz) pg_atomic_read_u64(&memory->full_at)};
+	LWLockRelease(&memory->pool_lock.lock);
+	if (state.full_at < GetCurrentTimestamp() - 5 * USECS_PER_MINUTE)
+		state.full_at = 0;
 	return state;
 }
 

@@ -53,7 +53,7 @@ bool key_memory_append(const KeyPartition *partition, const core::RunView &run, 
 void key_memory_advance(const KeyPartition *partition, uint64 next_run, bool complete);
 
 /* Call under the lock of the keys, before writing rows of one key with times up to now. */
-void key_memory_note_rows(const KeyPartition *partition, TimestampTz now);
+void key_memory_note_rows(int64 partition_id, TimestampTz now);
 
 /* The partition still has keys, and this is its window now. */
 void key_memory_note_window(int64 partition_id, int64 window);
@@ -68,9 +68,10 @@ void key_memory_forget_all();
 /* For the whole server. */
 struct KeyMemoryState
 {
+	int64 bytes;
 	int64 used_bytes;
 	int64 partitions;
-	TimestampTz full_at; /* when keys last found no room; 0: never */
+	TimestampTz full_at; /* when keys last found no room; 0: not in the last five minutes */
 };
 KeyMemoryState key_memory_state();
 

@@ -263,7 +263,7 @@ runs_summarize(DedupTable *dedup, KeyPartition *partition)
 	Assert(dedup->has_runs && dedup->use != DedupUse::read);
 	do
 	{
-		dedup_lock(partition, ExclusiveLock);
+		dedup_lock(dedup, partition, ExclusiveLock);
 		progress = summarize_step(dedup, partition);
 		if (progress != Progress::complete)
 			dedup_unlock(partition);
@@ -322,8 +322,6 @@ run_unpack(DedupTable *dedup, KeyPartition *partition, TupleTableSlot *slot)
 	core::RunView run;
 	bool stored = run_of_row(slot, &run) && dedup_try_lock(partition, ShareLock);
 
-	if (stored)
-		key_memory_note_rows(partition, pushed_at);
 	for (Size i = 0; stored && i < run.count; i++)
 		stored = dedup_store(dedup, partition->id, run.hash(i), {run.message_id(i), pushed_at});
 	dedup_unlock(partition);

@@ -39,7 +39,7 @@ take_as_rows(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> ke
 	Size done = 0;
 
 	if (dedup->has_runs)
-		key_memory_note_rows(partition, now);
+		key_memory_note_rows(partition->id, now);
 	while (done < keys.size() && (keys[done].taken || dedup_take(dedup, partition, &keys[done], now)))
 		done++;
 	return done;
@@ -57,7 +57,7 @@ take(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys)
 
 		as_runs = as_runs && runs_summarize(dedup, partition);
 		if (!as_runs && dedup->has_runs)
-			dedup_lock(partition, ShareLock);
+			dedup_lock(dedup, partition, ShareLock);
 		/* runs first: one that is unpacked meanwhile is then found in the one form or the other */
 		if (runs_find(dedup, partition, keys, false, &coverage) == RunSearch::waited)
 			continue;
@@ -101,8 +101,8 @@ struct Taker
 
 		MemoryContext caller = MemoryContextSwitchTo(per_chunk);
 		FlushTarget *target = &targets[chunk->group];
-		KeyPartition partition = {target->known.partition_id, target->known.dedup_window, target->buffered->queue->name,
-								  target->buffered->name, NoLock};
+		KeyPartition partition = {target->known.partition_id,	 target->known.log_id,	 target->known.dedup_window,
+								  target->buffered->queue->name, target->buffered->name, NoLock};
 
 		target->keyed = true;
 		take(&dedup, &partition, {chunk, count});
