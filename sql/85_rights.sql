@@ -101,6 +101,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('hotlist_reseed', 'admin'),
 		('bucket', 'owner'),
 		('stat_blocked', 'owner'),
+		('stat_dedup', 'owner'),
 		('stat_limit_overflows', 'owner'),
 		('stat_limits', 'owner'),
 		('stat_aborted', 'owner'),

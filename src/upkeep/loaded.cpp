@@ -4,7 +4,7 @@
  * The extension's own writes do not fire it; a restore's COPY or a superuser's statement does. What the server has
  * cached of the tables (tail_cache.h, known_names.h) may then be stale.
  *
- * Raises. Locks: queen.log_segments against appends, to the end of the transaction; keeps workers out to the end of the
+ * Raises. Locks: queen.log_segments or log_txns against pushes, to the end of the transaction; keeps workers out to the end of the
  * session. Runs in backends.
  */
 #include "hotlist/xact_notes.h"
@@ -59,7 +59,7 @@ QUEEN_FUNCTION(queen_loaded)
 
 /*
  * queen.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
- * log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
+ * log_txns, log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
  * message's expiry is changed.
  */
 Datum
@@ -76,6 +76,13 @@ queen_loaded(PG_FUNCTION_ARGS)
 						errmsg("queen.loaded() can only be called by triggers of queen's tables")));
 	if (TRIGGER_FIRED_FOR_ROW(trigger->tg_event) && TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) && is_on("messages"))
 		return PointerGetDatum(with_expiry_entry(trigger));
+	if (is_on("log_txns"))
+	{
+		/* until we end, nobody builds a summary of keys that would lack these rows */
+		LockRelationOid(RelationGetRelid(trigger->tg_relation), ShareRowExclusiveLock);
+		key_memory_forget_all();
+		return (Datum) 0;
+	}
 	/* an update script is not the start of a restore */
 	if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event) && !creating_extension)
 		loading_begin();
@@ -107,7 +114,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 		LockRelationOid(own_install_id(), ShareRowExclusiveLock);
 		push_feed_note_unlisted();
 	}
-	/* a restore may bring the same ids back, with other keys */
+	/* the cleanup will not meet these partitions again */
 	if (is_on("log_partitions") &&
 		(TRIGGER_FIRED_BY_DELETE(trigger->tg_event) || TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event)))
 		key_memory_forget_all();
