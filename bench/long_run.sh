@@ -17,6 +17,10 @@ minute=${MINUTE:-60} row_minutes=${ROW_MINUTES:-3} batch=${BATCH:-1000} offered=
 rows=$(((${MINUTES:-30} + row_minutes - 1) / row_minutes)) period=$((row_minutes * minute))
 
 build_client
+if ((window > 0)); then
+	execute "ALTER SYSTEM SET queen.dedup_size = '$((offered * window * 8 / 1000000 + 16))MB'" # as the manual says
+	restart_server
+fi
 use_database long_run
 execute "SELECT queen.create_queue('q', options => '{\"completed_retention\": $minute, \"dedup_window\": $window}')" \
 	"SELECT queen.subscribe('q', 'default')" CHECKPOINT
