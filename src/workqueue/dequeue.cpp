@@ -33,13 +33,16 @@ struct Dequeue
 
 /* Find the work queue. A missing one is not an error, since its first enqueue may not have committed yet. */
 bool
-find_queue(Name name, QueueRow *row)
+find_queue(const Dequeue *dequeue, QueueRow *row)
 {
+	const Name name = dequeue->queue;
 	const bool found = queue_find(setting_tenant(), name, row);
 
 	if (found)
 	{
-		queue_check_kind(row, QueueKind::work, "Take messages of a log queue with queen.pop().");
+		queue_check_kind(row, QueueKind::work,
+						 dequeue->mode == TakeMode::bulk ? "Take messages of a log queue with queen.pop_many()."
+														 : "Take messages of a log queue with queen.pop().");
 		consumer_note(row->queue_id, 0);
 	}
 	else
@@ -49,8 +52,9 @@ find_queue(Name name, QueueRow *row)
 
 /* Find the queue, and register for its wakeups. */
 bool
-enter(Name name, QueueRow *row)
+enter(const Dequeue *dequeue, QueueRow *row)
 {
+	const Name name = dequeue->queue;
 	const Oid install_id = own_install_id();
 	WaitFor what;
 	bool found;
@@ -59,7 +63,7 @@ enter(Name name, QueueRow *row)
 	{
 		CHECK_FOR_INTERRUPTS();
 		what = {};
-		found = find_queue(name, row);
+		found = find_queue(dequeue, row);
 		if (!found)
 			what.event = gate_key_of_name(install_id, setting_tenant(), name.data, name.size);
 		else
@@ -88,7 +92,7 @@ look(void *arg)
 	WaitLook found = {false, core::hotlist::never, {}};
 	QueueRow queue;
 
-	if (enter(dequeue->queue, &queue))
+	if (enter(dequeue, &queue))
 	{
 		const TakeResult taken = take(dequeue, &queue);
 
@@ -132,7 +136,7 @@ dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 		(void) wait_for_work(&calls, wait);
 		consumer_wait_end();
 	}
-	else if (find_queue(dequeue.queue, &queue))
+	else if (find_queue(&dequeue, &queue))
 		(void) take(&dequeue, &queue);
 	return (Datum) 0;
 }
