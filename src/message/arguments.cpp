@@ -3,6 +3,7 @@
  */
 #include "message/arguments.h"
 
+#include "core/bytes.h"
 #include "core/segment.h"
 #include "core/uuid7.h"
 #include "server/uuids.h"
@@ -25,7 +26,16 @@ message_id_mint(uint64 ms)
 	uint8 random[core::Uuid7Source::random_bytes] = {};
 
 	if (message_ids.needs_random(ms))
+	{
+		/*
+		 * The first 12 bits tell the time within the millisecond (RFC 9562, method 3). Otherwise every other batch would go
+		 * before those of other sessions in an index on the ids, and split its pages in the middle.
+		 */
+		const int64 micros = GetCurrentTimestamp() - ((int64) ms - epoch_difference_ms) * 1000;
+
 		random_bytes(random, sizeof(random));
+		core::store_be(random, (uint16) (Min(Max(micros, 0), 999) * 4096 / 1000));
+	}
 	return message_ids.mint(ms, random);
 }
 

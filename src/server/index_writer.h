@@ -32,7 +32,8 @@ List *index_writer_update(TableWriter *writer, ItemPointer tid, TU_UpdateIndexes
 
 /*
  * From now on, let new entries of the indexes that have this bigint column wait, and insert them in its order, which
- * saves cache misses if its values are scattered. table_writer_flush ends their wait; no subtransaction may end before.
+ * saves cache misses if its values are scattered. For an index with several such columns, the last call counts.
+ * table_writer_flush ends their wait; no subtransaction may end before.
  */
 void index_writer_sort(TableWriter *writer, AttrNumber column);
 void index_writer_flush(TableWriter *writer);

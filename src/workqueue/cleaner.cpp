@@ -294,8 +294,8 @@ expire_by_id(ExpiryStep *step)
 
 	const core::Uuid from = pass.from_id;
 
-	/* look ahead to the next pass, and no further, since the ids of the last hours are mostly those of finished jobs */
-	expiry_id_scan_start(&scan, &from, pass.now + Min(setting_maintain_interval * USECS_PER_SEC, USECS_PER_HOUR));
+	/* look ahead to the next pass, and no further, since the ids of the last days are mostly those of finished jobs */
+	expiry_id_scan_start(&scan, &from, pass.now + Min(setting_maintain_interval * USECS_PER_SEC, ttl_default / 2));
 	while (index_scan_next(&scan))
 	{
 		MessageRow row;

@@ -239,6 +239,18 @@ enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 }
 
 /*
+ * A large call has many keys, and each has its own page of the index. Its orders are neighbors, but a concurrent call that
+ * gets ahead of it leaves it to split pages in the middle, which logs half of each. So these go in at once, too.
+ */
+void
+sort_index_entries(TableWriter *writer)
+{
+	index_writer_sort(writer, message_col_order + 1);
+	if (!tables_are_of_1_0())
+		index_writer_sort(writer, message_col_key_hash + 1);
+}
+
+/*
  * Enqueue the elements of an array. read(element) and report(element) are called in their order, and in between
  * job_of(element, now) in that of their dedup keys: these are locked in byte order, which single calls can follow too.
  */
@@ -277,9 +289,8 @@ enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_
 			job.message.id = element.id;
 			job.message.order = element.order;
 			add_job(&target, &delayed, &job);
-			/* a large call has many keys, and each has its own page of the index */
-			if (target.messages.batch.count == RowBatch::size && !tables_are_of_1_0())
-				index_writer_sort(&target.messages.writer, message_col_key_hash + 1);
+			if (target.messages.batch.count == RowBatch::size)
+				sort_index_entries(&target.messages.writer);
 			element.id = job.message.id;
 			element.duplicate = job.message.duplicate;
 			MemoryContextSwitchTo(caller);
@@ -480,6 +491,7 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 	ArrayHeaders headers = {array_argument(fcinfo, arrays_keys, "keys", &contents),
 							array_argument(fcinfo, arrays_headers, "headers", &contents)};
 	NewJob common = {};
+	int current = -1; /* the element that is being added */
 	core::Uuid *ids;
 	const Datum result = id_array(contents.count, &ids);
 
@@ -499,18 +511,28 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 	const auto job_of = [&](const Element *element, TimestampTz) {
 		NewJob job = {common.message, element->dedup_key, common.action};
 
-		job.message.headers = headers_of_element(&headers, (int) element->at);
+		current = (int) element->at;
+		job.message.headers = headers_of_element(&headers, current);
 
-		const Content content = content_element(&contents, (int) element->at, job.message.headers);
+		const Content content = content_element(&contents, current, job.message.headers);
 
 		job.message.content = content.text ? json_text_compact(content.bytes) : content.value;
 		job.message.raw = content.raw;
 		job.message.is_text = content.text;
 		return job;
 	};
+	const auto report = [&](const Element &element) { ids[element.at] = element.id; };
+	const auto amend = [&](ErrorData *error) {
+		if (current < 0 && error->sqlerrcode == ERRCODE_WRONG_OBJECT_TYPE)
+			error->hint = pstrdup("Put messages into a log queue with queen.push_many().");
+		/* a user's unique index may refuse any job of a batch of rows */
+		if (current >= 0 && dedup_keys.has(current) && error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION &&
+			error->constraint_name == nullptr)
+			error->message = psprintf("%s: %s", element_name(&dedup_keys, current), error->message);
+	};
 
-	enqueue_all(queue, (uint32) contents.count, dedup_keys.is_given, read, job_of,
-				[&](const Element &element) { ids[element.at] = element.id; });
+	amend_errors([&] { enqueue_all(queue, (uint32) contents.count, dedup_keys.is_given, read, job_of, report); },
+				 amend);
 	MemoryContextDelete(headers.context);
 	return result;
 }

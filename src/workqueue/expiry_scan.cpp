@@ -55,11 +55,11 @@ expiry_index_scan_open(IndexScan *scan, const MessageTable *messages, Snapshot s
 {
 	/* the column is missing before version 1.2, and an update adds it after those of users */
 	const AttrNumber flag = get_attnum(RelationGetRelid(messages->table), "expires_by_id");
-	Relation index = open_partial_index(messages->table, {message_col_expires_at + 1}, {.tests = {{flag, IS_NULL}}},
-										messages->writing ? RowExclusiveLock : AccessShareLock);
+	const LOCKMODE mode = messages->writing ? RowExclusiveLock : AccessShareLock;
+	Relation index =
+		open_partial_index(messages->table, {message_col_expires_at + 1}, {.tests = {{flag, IS_NULL}}}, mode);
 
-	index_scan_open(scan, messages->table, index, snapshot);
-	scan->own_index = true;
+	index_scan_open_own(scan, messages->table, index, mode, snapshot);
 }
 
 void

@@ -140,7 +140,7 @@ json_text_compact(core::ByteView json)
 	{
 		const uint8 *run = from;
 
-		while (from<end && * from> ' ')
+		while (from != end && *from > ' ')
 			from = *from == '"' ? skip_string(from, end) : from + 1;
 		memcpy(to, run, (Size) (from - run));
 		to += from - run;

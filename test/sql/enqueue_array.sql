@@ -76,6 +76,8 @@ SELECT line FROM attempts(
 	$$SELECT queen.enqueue_array('array jobs', '{1,2}', headers => '{NULL,1}')$$,
 	$$SELECT queen.enqueue_array('array jobs')$$) line WHERE line NOT LIKE '  detail%';
 SELECT count(*) FROM jobs WHERE queue = 'array jobs';
+SELECT queen.create_queue('array log');
+SELECT attempt($$SELECT queen.enqueue_array('array log', '{1}')$$);
 
 -- Lists, searches, corrections, exports and erasure read the text, also when it is toasted.
 SELECT queen.create_queue('array read', 'work', '{"keep_finished": "1 day", "retry_delay": "1 h", "retry_delay_max": "1 h"}');
