@@ -291,9 +291,9 @@ CREATE TABLE queen.messages (
 	headers         jsonb,
 	last_error      text        COLLATE "C",
 	key_hash        bigint,                 -- of the header queen_key
+	message_text    json,                   -- in place of message, from queen.enqueue_array
 	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
 	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
-	message_text    json,                   -- in place of message, from queen.enqueue_array
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
 	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload, message_text) = 1 AND jsonb_typeof(headers) = 'object'),
@@ -307,8 +307,9 @@ CREATE TABLE queen.messages (
 		END)
 );
 -- what can be taken, each state in its own order: a lease touches no entry of what was never delivered, and the reverse.
--- No two jobs have the same order, so a search for duplicates before each page split would be wasted.
-CREATE INDEX messages_ready_idx ON queen.messages (log_id, priority, enqueue_order) WITH (deduplicate_items = off) WHERE state = 'READY';
+-- No two jobs have the same order, so a search for duplicates before each page split would be wasted. Orders only rise,
+-- so a page needs no spare room, and a split that leaves it full logs less.
+CREATE INDEX messages_ready_idx ON queen.messages (log_id, priority, enqueue_order) WITH (deduplicate_items = off, fillfactor = 100) WHERE state = 'READY';
 -- each IN_FLIGHT row is in one of these three, so that a list of running jobs passes no retries, and the reverse
 CREATE INDEX messages_leased_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NOT NULL;
 CREATE INDEX messages_retrying_idx ON queen.messages (log_id, priority, visible_at) WHERE receipt IS NULL AND delivered_at IS NOT NULL;

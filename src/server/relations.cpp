@@ -128,7 +128,7 @@ load_oids()
 		before_1_2 = get_attnum(oids[(int) Table::messages], "ttl_chosen") == InvalidAttrNumber;
 		/* if users had added columns before the update, ours follow theirs and stay null */
 		has_message_text =
-			get_attnum(oids[(int) Table::messages], "message_text") == known_columns[(int) Table::messages];
+			get_attnum(oids[(int) Table::messages], "expires_by_id") == known_columns[(int) Table::messages];
 		has_key_runs =
 			!before_1_2 && get_attnum(oids[(int) Table::log_txns], "blob") == known_columns[(int) Table::log_txns];
 		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
@@ -403,7 +403,7 @@ added_columns()
 		Relation rel = open_table((Table) table, AccessShareLock);
 		TupleDesc desc = RelationGetDescr(rel);
 		const LateColumns late = late_columns(rel);
-		const int unused = table == (int) Table::messages ? get_attnum(oids[table], "ttl_chosen") - 1 : -1;
+		const int unused = table == (int) Table::messages ? get_attnum(oids[table], "message_text") - 1 : -1;
 
 		for (int i = columns_of(table); i < desc->natts; i++)
 			if (!TupleDescAttr(desc, i)->attisdropped && (i < late.first || i >= late.first + late.count) &&

@@ -352,7 +352,7 @@ next_of_partitions(Export *out, Line *line)
 Line
 job_line(const Export *out, TupleTableSlot *slot)
 {
-	Line line = line_of_row(LineType::job, slot, message_col_ttl_chosen);
+	Line line = line_of_row(LineType::job, slot, message_col_key_hash + 1);
 	JobLineState state = JobLineState::ready;
 	MessageRow row;
 

@@ -15,7 +15,6 @@
 #include "timers/rule_options.h"
 #include "transfer/fields.h"
 #include "transfer/import.h"
-#include "workqueue/expiry_scan.h"
 #include "workqueue/history.h"
 #include "workqueue/keys.h"
 #include "workqueue/message_content.h"
@@ -303,7 +302,6 @@ import_job(Import *in, Line *line)
 	row.key_hash = key_hash_of(key_of(headers));
 	row.order = put_next_order(target) + (row.key_hash != 0 ? keyed_orders : 0);
 	message_set_expiry(&row, {line->int8(message_col_expires_at), line->is_true(message_col_ttl_chosen)});
-	message_spare_expiry_entry(&row);
 	take_state(in, line, &row);
 	message_insert(&target->messages, &row, in->queue.queue_id);
 	in->greatest_unwritten = id;

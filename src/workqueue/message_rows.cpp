@@ -82,7 +82,7 @@ note_expiry(const MessageTable *messages, const MessageRow *before, const Messag
 {
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
-	if (row->expires_at != before->expires_at)
+	if (row->expires_at != before->expires_at || message_expires_by_id(row) != message_expires_by_id(before))
 		scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
 }
 
@@ -134,8 +134,10 @@ keyed_index(const MessageTable *messages)
 
 /* Copy the row's fields to its columns. */
 void
-fill_state(MessageRow *row)
+fill_state(MessageTable *messages, MessageRow *row)
 {
+	/* a user's trigger may change the expiry, and ours does not run */
+	row->nulls[message_col_expires_by_id] |= writer_of(messages)->altered != nullptr;
 	row->values[message_col_state] = CStringGetTextDatum(row->in_flight ? "IN_FLIGHT" : "READY");
 	row->values[message_col_visible_at] = TimestampTzGetDatum(row->visible_at);
 	row->nulls[message_col_visible_at] = !row->in_flight;
@@ -320,7 +322,8 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 	row->values[message_col_priority] = Int16GetDatum(row->priority);
 	row->values[message_col_key_hash] = Int64GetDatum(row->key_hash);
 	row->nulls[message_col_key_hash] = row->key_hash == 0;
-	fill_state(row);
+	message_spare_expiry_entry(row);
+	fill_state(messages, row);
 	table_writer_add(writer_of(messages), &messages->batch, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);
 	count(messages, row, !row->in_flight, row->in_flight);
@@ -334,7 +337,7 @@ bool
 message_update_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id)
 {
 	Assert(row->log_id == before->log_id && row->priority == before->priority);
-	fill_state(row);
+	fill_state(messages, row);
 	note_gone(messages, before, queue_id);
 	if (!table_writer_update_unless_locked(writer_of(messages), &row->tid, row->values, row->nulls))
 		return false;
@@ -358,7 +361,7 @@ bool
 message_move_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id)
 {
 	Assert(!before->in_flight && row->in_flight && row->expires_at == before->expires_at);
-	fill_state(row);
+	fill_state(messages, row);
 	note_gone(messages, before, queue_id);
 	if (!row_move_unless_locked(messages->mover, writer_of(messages), &row->tid, row->values, row->nulls))
 		return false;
@@ -380,7 +383,7 @@ message_update(MessageTable *messages, const MessageRow *before, MessageRow *row
 	const bool given_back = now || row->nulls[message_col_receipt];
 
 	Assert(row->log_id == before->log_id && row->priority == before->priority);
-	fill_state(row);
+	fill_state(messages, row);
 	note_gone(messages, before, queue_id);
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
 	/* also after a delay has begun, because sleeping waiters do not know when it ends */
@@ -398,7 +401,7 @@ message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row
 
 	Assert(row->log_id == before->log_id);
 	row->values[message_col_priority] = Int16GetDatum(row->priority);
-	fill_state(row);
+	fill_state(messages, row);
 	note_gone(messages, before, queue_id);
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);

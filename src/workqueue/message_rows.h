@@ -36,10 +36,10 @@ enum MessageColumn : int
 	message_col_payload,
 	message_col_headers,
 	message_col_last_error,
-	message_col_key_hash,	/* since version 1.1 */
-	message_col_ttl_chosen, /* this and the following ones since version 1.2 */
+	message_col_key_hash,	  /* since version 1.1 */
+	message_col_message_text, /* this and the following ones since version 1.2; see message_content.h */
+	message_col_ttl_chosen,
 	message_col_expires_by_id,
-	message_col_message_text, /* see message_content.h */
 	message_cols,
 };
 

@@ -15,7 +15,6 @@
 #include "server/settings.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/ending.h"
-#include "workqueue/expiry_scan.h"
 #include "workqueue/keys.h"
 #include "workqueue/message_content.h"
 
@@ -159,7 +158,6 @@ put_message(PutTarget *target, const WorkMessage *message)
 	row.values[message_col_id] = PointerGetDatum(message->id.bytes);
 	row.values[message_col_enqueued_at] = TimestampTzGetDatum(target->now);
 	row.values[message_col_shard] = Int16GetDatum(target->shard);
-	message_spare_expiry_entry(&row);
 	if (!message->is_text)
 		message_set_content(&row, message->raw ? message_col_payload : message_col_message, message->content);
 	else if (message_table_takes_text(target->messages.table))

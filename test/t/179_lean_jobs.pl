@@ -9,7 +9,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = with_clock(sub { new_node('lean_jobs', settings => "autovacuum = off\n" . clock_settings()) });
+my $node = with_clock(sub { new_node('lean_jobs', streaming => 1, settings => "autovacuum = off\n" . clock_settings()) });
 my $database = 'postgres';
 my $day = 24 * 3600;
 
@@ -103,9 +103,20 @@ foreach my $change ('', 'ALTER TABLE queen.messages ADD COLUMN mine int DEFAULT 
 	is(left(), '', "$database: and expire");
 }
 
-# ---- what users have added to the table gets jsonb ----
+# ---- what users have added to the table ----
 
 $database = 'updated';
+sql(q{
+	SELECT queen.create_queue('forever', 'work', '{"message_ttl": "off"}');
+	SELECT queen.enqueue('q', '"delivered"');
+	CREATE FUNCTION shorten() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.expires_at := NEW.enqueued_at + '1 day'; RETURN NEW; END $$;
+	CREATE TRIGGER shorten BEFORE INSERT OR UPDATE ON queen.messages FOR EACH ROW EXECUTE FUNCTION shorten();
+	SELECT FROM queen.dequeue('q');
+	SELECT queen.enqueue('q', '"new"'), queen.enqueue('forever', '"never"');
+	DROP TRIGGER shorten ON queen.messages});
+pass_days(2);
+is(left(), '', 'jobs expire at the time that a trigger has given them');
+
 foreach my $case (
 	[ 'an index on the message', "CREATE INDEX mine ON queen.messages ((message ->> 'a'))", 'DROP INDEX queen.mine', 't' ],
 	[ 'an index on another column', 'CREATE INDEX mine ON queen.messages (enqueued_at)', 'DROP INDEX queen.mine', 'f' ],
@@ -116,6 +127,35 @@ foreach my $case (
 
 	is(sql("$enqueue; $add; $enqueue; SELECT message IS NOT NULL FROM queen.messages ORDER BY enqueue_order DESC LIMIT 1; $drop"), $converted, $what);
 }
+
+# ---- index entries that wait to be sorted ----
+
+sql(q{
+	CREATE FUNCTION numbers(count int, modulus int) RETURNS text[] LANGUAGE sql RETURN ARRAY(SELECT (n % modulus)::text FROM generate_series(0, count - 1) n);
+	DO $$ BEGIN
+		PERFORM queen.enqueue_array('sorted', numbers(300, 300), numbers(300, 7), dedup_keys => numbers(300, 250), on_duplicate => 'replace');
+		BEGIN
+			PERFORM queen.enqueue_array('sorted', numbers(300, 300) || 'no JSON'::text, numbers(301, 7));
+		EXCEPTION WHEN invalid_text_representation THEN
+		END;
+		PERFORM queen.enqueue_array('sorted', numbers(100, 1), numbers(100, 50));
+	END $$});
+is(sql("SELECT count FROM queen.count_jobs('sorted', 'ready', matching => '\$ >= 0')"), 350, 'replacements and a failed call leave each job once in the index of orders');
+is(sql("SELECT count(*), sum(message::int) FROM queen.dequeue('sorted', 1000, '1 h')"), '350|43625', 'and in that of keys');
+sql("SELECT queen.drop_queue('sorted'); CALL queen.maintain()");
+
+# ---- a standby, which has no cleaner ----
+
+sql("SELECT queen.enqueue_array('spare', '{7}')");
+$node->backup('base');
+my $standby = PostgreSQL::Test::Cluster->new('standby');
+$standby->init_from_backup($node, 'base', has_streaming => 1);
+with_clock(sub { $standby->start });
+pass_days(8);
+is($standby->safe_psql($database, "SELECT message FROM queen.list_jobs('spare', 'expired')"), 7, 'a standby lists an expired job');
+$standby->promote;
+is($standby->safe_psql($database, "CALL queen.maintain(); SELECT message FROM queen.list_dead('spare')"), 7, 'and buries it after its promotion');
+$standby->stop;
 
 check_log($node);
 $node->stop;
