@@ -22,7 +22,11 @@ struct Wide
 	std::uint64_t high;
 	std::uint64_t low;
 
-	auto operator<=>(const Wide &) const = default;
+	bool
+	operator<(const Wide &other) const noexcept
+	{
+		return high != other.high ? high < other.high : low < other.low;
+	}
 };
 
 Wide

@@ -145,8 +145,9 @@ search_rest(Search *search, core::RunView run, std::span<SoughtKey> keys, Timest
 
 			if ((begins[begin_of(hash) / 64] >> begin_of(hash) % 64 & 1) == 0)
 				continue;
-			for (SoughtKey &key : std::ranges::equal_range(keys, hash, hash_precedes, &SoughtKey::hash))
-				if (!search->found(&key, run, position))
+			for (auto key = std::ranges::lower_bound(keys, hash, hash_precedes, &SoughtKey::hash);
+				 key != keys.end() && !hash_precedes(hash, key->hash); ++key)
+				if (!search->found(&*key, run, position))
 					return false;
 		}
 	} while (next_run(search->dedup, &run));
