@@ -5,6 +5,8 @@
  */
 #include "message/filter.h"
 
+#include <algorithm>
+
 #include "message/headers.h"
 #include "message/json_text.h"
 #include "message/redriven.h"
