@@ -247,7 +247,7 @@ def as_text(db):
             copy.queen("import", input=db.queen("export", queue).stdout)
         equal(copy.sql("SELECT messages[1]::text, message::text "
                        "FROM queen.pop_many('log'), queen.dequeue_many('work')"),
-              [('{"bb":1e2,  "a":"\\n"}',) * 2])
+              [('{"bb":1e2,  "a":"\\n"}', '{"bb":1e2,"a":"\\n"}')])  # a job keeps no white space
 
 
 main()

@@ -130,7 +130,8 @@ def as_text(db):
         db.queen("send", kind, input='{"bb":1e2,  "a":1}\n{"a":[ ]}\n')
         db.queen("send", kind, "--input", "csv", "--headers", '{"h": 1}', input="zip,n\n1,2\n")
         # a job is stored without white space
-        equal([text.replace(" ", "") for text, in db.sql(query)], ['{"bb":1e2,"a":1}', '{"a":[]}', '{"zip":"1","n":"2"}'])
+        equal([text.replace(" ", "") for text, in db.sql(query)],
+              ['{"bb":1e2,"a":1}', '{"a":[]}', '{"zip":"1","n":"2"}'])
 
 
 @test
