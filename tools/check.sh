@@ -59,7 +59,7 @@ about() {
 		symbols) say "what the library exports and needs" ;;
 		tidy) say "clang-tidy" ;;
 		unit) say "the parts that need no server" ;;
-		model) say "the hot-list against its model, ten times as long" ;;
+		model) say "the hot-list and dedup keys against their models" ;;
 		asan | tsan) say "the same with a sanitizer" ;;
 		fuzz) say "the reader of segments, fed with damaged ones" ;;
 		regress) say "every SQL function" ;;
@@ -101,7 +101,7 @@ first="082 080 040 042 021 045 014 060 034 035"
 # These are for developers: half of all TAP tests' time.
 long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082 111"
 # These would make "make check" too slow, but depend on the version of PostgreSQL.
-more="009 014 015 016 017 018 031 032 033 034 035 040 042 043 048 060 064 072 080 091 092 093 100 101 110 120 121 122 123 124 130 131 132 133 140 152 154 156 158 160 162 163 164 165 166 168 170 172 174 179 181 184 186 187 188"
+more="009 014 015 016 017 018 021 031 032 033 034 035 040 042 043 048 060 064 072 080 091 092 093 100 101 110 120 121 122 123 124 130 131 132 133 140 152 154 156 158 160 162 163 164 165 166 168 170 172 174 179 181 184 186 187 188"
 tap_files() { # SUITE
 	local f is n
 	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do
@@ -228,8 +228,8 @@ suite_build() { mk -s && say "ok $(head -c 60 build/flags | cut -d' ' -f1) build
 suite_symbols() { tools/symbols.sh; }
 
 unit() { mk -s -C test/unit "$@"; }
-suite_unit() { QUEEN_MODEL_STEPS=${QUEEN_MODEL_STEPS:-3000000} unit check; }
-suite_model() { unit check FILTER='HotlistModel*'; }
+suite_unit() { unit check MODELS=no; }
+suite_model() { unit check FILTER='HotlistModel*:KeyModel*'; }
 suite_asan() { unit check-asan; }
 # The thread sanitizer of clang 14 cannot map its shadow where the kernel randomises more bits than it knows.
 suite_tsan() { if setarch -R true 2>/dev/null; then MK_WRAP="setarch -R" unit check-tsan; else unit check-tsan; fi; }
@@ -414,6 +414,7 @@ judge() { # suite exit-status seconds
 beside=
 case $suites in *model*) ;; *unit*regress*) beside=unit ;; esac
 case "$suites " in *" regress isolation "*) beside+=" regress" ;; esac
+case "$suites " in *" docs examples "*) beside+=" docs" ;; esac
 case "$suites " in *" regress_hotlist isolation_hotlist "*) beside+=" regress_hotlist" ;; esac
 for s in $suites; do
 	start=$SECONDS rc=0

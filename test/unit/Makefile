@@ -7,7 +7,8 @@
 #   make -C test/unit fuzz           clang only; runs for SECONDS (30) on a copy of test/fuzz/corpus
 #   make -C test/unit corpus         writes the seeds of test/fuzz/corpus again
 #
-# Variables: CXX (g++ or clang++), BUILD (where everything goes; default build/unit), WERROR=1, FILTER (gtest's filter).
+# Variables: CXX (g++ or clang++), BUILD (where everything goes; default build/unit), WERROR=1, FILTER (gtest's filter),
+# MODELS=no (without the tests against models, which take most of the time to compile and to run).
 
 # relative, because make has no way to name a path with a blank in it: run it as "make -C test/unit"
 root := ../..
@@ -29,6 +30,12 @@ flags_fuzz := -O2 -fno-omit-frame-pointer -fsanitize=fuzzer-no-link,address,unde
 
 core := $(patsubst $(root)/src/core/%,%,$(wildcard $(root)/src/core/*.cpp $(root)/src/core/*/*.cpp))
 tests := $(notdir $(wildcard $(root)/test/unit/*.cpp))
+
+program := unit
+ifeq ($(MODELS),no)
+tests := $(filter-out hotlist_model_% %_model_test.cpp,$(tests))
+program := unit-without-models
+endif
 
 # ThreadSanitizer has nothing to say of a test without threads.
 ifeq ($(kind),tsan)
@@ -54,12 +61,12 @@ core_objects := $(core:%.cpp=$(dir)/core/%.o)
 test_objects := $(tests:%.cpp=$(dir)/test/%.o) $(dir)/fuzz/segment_harness.o
 fuzz_objects := $(dir)/fuzz/segment_fuzz.o $(dir)/fuzz/segment_harness.o
 
-build: $(dir)/unit
+build: $(dir)/$(program)
 
 run: build
-	QUEEN_CORPUS=$(root)/test/fuzz/corpus $(dir)/unit --gtest_brief=1 --gtest_filter='$(FILTER)'
+	QUEEN_CORPUS=$(root)/test/fuzz/corpus $(dir)/$(program) --gtest_brief=1 --gtest_filter='$(FILTER)'
 
-$(dir)/unit: $(core_objects) $(test_objects)
+$(dir)/$(program): $(core_objects) $(test_objects)
 	$(compiler) $(flags_$(kind)) -pthread -o $@ $^ -lgtest -lgtest_main -lzstd
 
 $(dir)/fuzzer: $(core_objects) $(fuzz_objects)
