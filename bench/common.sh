@@ -34,6 +34,7 @@ restart_server() {
 	local as_user
 	as_user=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../tools/as_user.sh")
 	(cd / && "$as_user" "$(command -v pg_ctl)" -D "$QUEEN_SERVER_DATA" -l "$QUEEN_SERVER_LOG" -m fast -w -t 600 restart >/dev/null) || die "no restart"
+	QUEEN_SERVER_PID=$(head -n 1 "$QUEEN_SERVER_DATA/postmaster.pid")
 }
 
 # install_peers: pgmq from the folder PGMQ, into this private copy of the server. Sets peers to the versions of pgmq and PgQ.
