@@ -84,6 +84,7 @@ for sync in $syncs; do
 			# client, transaction, latency, script, seconds, µs, late by
 			awk '$4 == 1 { print ($3 - $7) / 1000 }' "$dir"/log.* >"$dir/bare.ms"
 			cat "$dir"/waits.* >"$dir/wake.ms"
+			[ -s "$dir/wake.ms" ] || die "no consumer has waited"
 			note waits "$(wc -l <"$dir/wake.ms")"
 			for p in 50 99; do
 				note wake$p "$(percentile $p <"$dir/wake.ms")"
