@@ -18,14 +18,15 @@ struct LocalHash
 	HTAB *table; /* null until it is created */
 
 	void
-	create(const char *name, MemoryContext context = CurrentMemoryContext)
+	create(const char *name, MemoryContext context = CurrentMemoryContext, HashValueFunc hash = nullptr)
 	{
 		HASHCTL control = {};
 
 		control.keysize = sizeof(Key);
 		control.entrysize = sizeof(Entry);
 		control.hcxt = context;
-		table = hash_create(name, 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		control.hash = hash;
+		table = hash_create(name, 256, &control, HASH_ELEM | (hash ? HASH_FUNCTION : HASH_BLOBS) | HASH_CONTEXT);
 	}
 
 	void

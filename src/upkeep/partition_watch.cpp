@@ -50,6 +50,18 @@ struct Watch
 constinit Watch watch = {};
 constinit uint64 changes = 0;
 
+/*
+ * Neighbouring ids get neighbouring buckets. Tables are read roughly by id, and entries are allocated in that order, so a
+ * pass over very many partitions then moves through memory instead of missing the processor's cache for each.
+ */
+uint32
+hash_partition_id(const void *key, Size)
+{
+	const uint64 id = *(const uint64 *) key;
+
+	return murmurhash32((uint32) (id >> 8)) + (uint32) (id & 255);
+}
+
 struct Tables
 {
 	SegmentTable segments;
@@ -220,7 +232,7 @@ partition_watch_start(const WatchListener *listener)
 	{
 		partition_watch_forget();
 		watch.context = AllocSetContextCreate(TopMemoryContext, "queen partition watch", ALLOCSET_DEFAULT_SIZES);
-		watch.partitions.create("queen watched partitions", watch.context);
+		watch.partitions.create("queen watched partitions", watch.context, hash_partition_id);
 		watch.stale_ids.reserve(1024, watch.context);
 		/* later pushes are in the feed, and the walk sees earlier ones */
 		watch.feed_position = push_feed_exists() ? push_feed_end() : 0;
