@@ -9,6 +9,15 @@
 namespace queen
 {
 
+/* The rows that this process's sweeps have read, and those among them that they have left. */
+struct SweptRows
+{
+	int64 read;
+	int64 left;
+};
+
+inline constinit SweptRows swept_rows = {};
+
 /* Delete the rows for which is_expired(slot) is true in the blocks from *next on. Returns false at the table's end. */
 template <typename IsExpired>
 bool
@@ -35,8 +44,9 @@ sweep_step(Table which, BlockNumber *next, IsExpired is_expired, BlockNumber blo
 			ItemPointerData tid = slot->tts_tid;
 
 			CHECK_FOR_INTERRUPTS();
-			if (is_expired(slot))
-				(void) delete_row_unless_locked(table, &tid, snapshot);
+			swept_rows.read++;
+			if (!is_expired(slot) || !delete_row_unless_locked(table, &tid, snapshot))
+				swept_rows.left++;
 		}
 		table_endscan(scan);
 		ExecDropSingleTupleTableSlot(slot);

@@ -11,6 +11,7 @@
 #include "monitor/sampler.h"
 #include "queue/queues.h"
 #include "server/clock.h"
+#include "server/expired_rows.h"
 #include "server/settings.h"
 #include "timers/due.h"
 #include "timers/fire.h"
@@ -50,10 +51,10 @@ retention(core::Micros)
 struct Passes
 {
 	uint32 phases;
-	int share; /* passes take at most 1/share of the time; 0: no limit */
+	int share; /* looking in vain takes at most 1/share of the time; 0: no limit */
 	MaintainPass pass;
 	bool under_way;
-	core::Micros took; /* the pass so far */
+	core::Micros took; /* the pass so far, in vain */
 	core::Micros due;
 };
 
@@ -77,8 +78,13 @@ step(Passes *passes, core::Micros now)
 		passes->took = 0;
 		passes->due = now + interval;
 	}
+	swept_rows = {};
 	passes->under_way = maintain_step(&passes->pass);
-	passes->took += monotonic_now() - now;
+
+	/* If deleting lengthened the pause, each pass would find more to delete than the last, and the table would grow. */
+	const core::Micros took = monotonic_now() - now;
+
+	passes->took += swept_rows.read == 0 ? took : took * swept_rows.left / swept_rows.read;
 	if (passes->under_way)
 		return 0;
 	passes->due = Max(passes->due, now + passes->took * passes->share);
