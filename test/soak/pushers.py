@@ -106,6 +106,7 @@ class KeyedPusher(Pusher):
 
     role = "keyed"
     keys = 30
+    batches = 0
 
     def step(self):
         queue = self.rng.choice(KEYED)
@@ -139,6 +140,10 @@ class KeyedPusher(Pusher):
         keys = self.rng.sample(range(self.keys), self.rng.randint(2, 8))
         # rarer keys, so that enough are free to be written as a run; sometimes more than one run holds
         keys += self.rng.sample(range(self.keys, 1000), self.rng.choices((0, 6, 150), (10, 20, 1))[0])
+        # a slow machine never has enough keys within the window to fill their memory, but this batch alone does
+        self.batches += 1
+        if self.batches % 600 == 20:
+            keys = list(range(1000, 4000))
         self.do("""
             INSERT INTO soak.sent (tx, seq, queue, part, key, at, message_id)
             SELECT %s, %s + n, %s, %s, ((%s::jsonb) ->> (n - 1)::int), statement_timestamp(), id
