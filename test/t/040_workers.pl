@@ -11,7 +11,7 @@ use Queen;
 use Test::More;
 use Workers;
 
-my $node = new_worker_node('workers', settings => "max_prepared_transactions = 5\nmax_worker_processes = 32\nrestart_after_crash = on\n");
+my $node = new_node('workers', settings => "max_prepared_transactions = 5\nmax_worker_processes = 32\nrestart_after_crash = on\n");
 my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres', $what) };
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf()') };
 
@@ -180,7 +180,7 @@ like($err, qr/invalid value for parameter "queen.databases"/, 'what is no list i
 $set->(q{queen.databases = ''});
 come($node, $_, 'all of them') foreach 'postgres', 'late';
 
-check_worker_log($node, qr/terminating background worker "queen|terminating connection because of crash/);
+check_worker_log($node, qr/terminating background worker "queen|terminating connection because of crash|the database system is (?:in recovery mode|not yet accepting|starting up)/);
 $node->stop;
 
 # ---- pg_upgrade's mode ----

@@ -11,7 +11,7 @@ use Queen;
 use Test::More;
 use Workers;
 
-my $node = new_worker_node('databases', streaming => 1, settings => "max_worker_processes = 32\n");
+my $node = new_node('databases', streaming => 1, settings => "max_worker_processes = 32\n");
 my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres', $what) };
 
 # Neither the launcher's periodic scan nor an eviction's timeout may make up for a message that is missing.
@@ -121,17 +121,17 @@ $sql->('CREATE DATABASE replayed TEMPLATE app; DROP DATABASE replayed');
 $sql->('CREATE DATABASE replayed TEMPLATE app');
 $node->wait_for_catchup($standby, 'replay', $node->lsn('insert'));
 is($standby->safe_psql('postgres', "SELECT count(*) FROM pg_stat_activity WHERE backend_type LIKE 'queen %'"), '0', 'whatever it replays');
-check_worker_log($node, qr/is being accessed by other users/);
+check_worker_log($node, qr/is being accessed by other users|FATAL:  .*terminating walsender/);
 $node->stop;
 $standby->promote;
 come($standby, $_, 'promoted') foreach 'postgres', 'app', 'replayed';
 quickly($standby, 'postgres', 'DROP DATABASE replayed', 'DROP DATABASE there');
-check_worker_log($standby);
+check_worker_log($standby, qr/FATAL:  .*(?:could not (?:connect|receive|send)|terminating walreceiver)/);
 $standby->stop;
 
 # ---- too few slots: launcher, and two workers ----
 
-my $small = new_worker_node('small', settings => "max_worker_processes = 3\nmax_logical_replication_workers = 0\n");
+my $small = new_node('small', settings => "max_worker_processes = 3\nmax_logical_replication_workers = 0\n");
 come($small, 'postgres', 'there is room for one database');
 $small->safe_psql('postgres', 'CREATE DATABASE second');
 $small->safe_psql('second', 'CREATE EXTENSION queen');

@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-our @EXPORT = qw(new_worker_node workers pids come go nobody quickly same run_tasks check_worker_log restart_with_stopped_clock suspend);
+our @EXPORT = qw(workers pids come go nobody quickly same run_tasks check_worker_log restart_with_stopped_clock suspend);
 
 # Restart a server with a monotonic clock that moves only by advance_clock. No interval of queen ends then, so what still happens was caused by a
 # message, and not by a periodic check. The wall clock runs on. After the next restart, the server has the real clock.
@@ -111,22 +111,14 @@ sub quickly
 	return $out;
 }
 
-# A server whose log says which kind of process wrote each line, as check_worker_log needs it.
-sub new_worker_node
-{
-	my ($name, %options) = @_;
-	return new_node($name, %options, settings => "log_line_prefix = '%m [%p] (%b) %q%a '\n$options{settings}");
-}
-
-# No worker was in somebody's way, or died. Other processes, such as autovacuum's, end with FATAL whenever a database is dropped or the server stops
-# at the wrong moment. allowed: lines that a test asks for.
+# Nothing of what workers have brought into logs elsewhere. allowed: FATAL lines that a test asks for. A client's session may be still about to go when
+# the server stops, and autovacuum may be at work then, or when a database is dropped; what ends a worker has another wording.
 sub check_worker_log
 {
 	my ($node, $allowed) = @_;
 	my $log = slurp_file($node->logfile);
-	my @bad = grep { /still waiting for backend with PID|could not find|is being accessed by other users|\] \(queen .*FATAL:  / } split /\n/, $log;
+	my @bad = grep { /still waiting for backend with PID|could not find|is being accessed by other users|FATAL:  (?!terminating (?:connection|autovacuum process) due to administrator command)/ } split /\n/, $log;
 
-	die 'the server was not made by new_worker_node' unless $log =~ /\] \(postmaster\) /;
 	@bad = grep { $_ !~ $allowed } @bad if defined $allowed;
 	is(scalar @bad, 0, 'the server log tells of no worker that was in the way, or died of something') or diag(join("\n", @bad[0 .. ($#bad > 10 ? 10 : $#bad)]));
 	check_log($node, qr/terminated by signal 9/);
