@@ -1,0 +1,159 @@
+"""An application's handlers, middleware and cron rules."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import cached_property
+from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar
+
+import psycopg
+
+from . import _calls
+from ._deliveries import Delivery, Job, Message
+from ._encoding import timestamp
+from ._retries import LOG_DEFAULTS, WORK_DEFAULTS
+
+Conninfo: TypeAlias = str | Callable[[], psycopg.Connection[Any]]
+Middleware: TypeAlias = Callable[[Sequence[Delivery[Any]]], AbstractContextManager[Any]]
+Decode: TypeAlias = Callable[[Any], object]
+Options: TypeAlias = Mapping[str, object]
+Start: TypeAlias = Literal["earliest", "latest"] | datetime
+
+P = ParamSpec("P")
+F = TypeVar("F", bound=Callable[..., object])
+OfJob = TypeVar("OfJob", bound=Callable[[Job[Any]], object])
+OfJobs = TypeVar("OfJobs", bound=Callable[[list[Job[Any]]], object])
+OfMessage = TypeVar("OfMessage", bound=Callable[[Message[Any]], object])
+OfMessages = TypeVar("OfMessages", bound=Callable[[list[Message[Any]]], object])
+M = TypeVar("M", bound=Middleware)
+
+LARGEST_BATCH = 10000
+
+
+@dataclass(eq=False)
+class Handler:
+    function: Callable[[Any], object]
+    queue: str
+    group: str | None
+    """None for a work queue."""
+    batch_size: int | None
+    """None if the function takes one delivery instead of a list."""
+    options: Options
+    decode: Decode | None
+    start: str = "earliest"
+    middleware: Sequence[Middleware] = field(default_factory=list)
+
+    @cached_property
+    def is_async(self) -> bool:
+        return inspect.iscoroutinefunction(self.function) or inspect.iscoroutinefunction(type(self.function).__call__)
+
+    def declaration(self) -> _calls.Call[None]:
+        if self.group is None:
+            return _calls.declare_queue(self.queue, "work", {**WORK_DEFAULTS, **self.options})
+        return _calls.declare_queue(self.queue, "log", {**LOG_DEFAULTS, **self.options})
+
+
+def _keeping_rule(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[App, P], None]:
+    def cron(self: App, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Adds a cron rule, which each worker declares when it starts. The arguments are those of declare_cron."""
+        self._cron_rules.append(build(*args, **kwargs))
+
+    return cron
+
+
+class App:
+    """The handlers of an application. Creating one does not connect.
+
+    conninfo is for its workers: a connection string or URL, which the PG* variables complete, or a function that opens
+    a psycopg connection.
+    """
+
+    def __init__(self, conninfo: Conninfo = "") -> None:
+        self.conninfo = conninfo
+        self._handlers: list[Handler] = []
+        self._middleware: list[Middleware] = []
+        self._cron_rules: list[_calls.Call[str]] = []
+
+    def work(
+        self, queue: str, *, options: Options | None = None, decode: Decode | None = None
+    ) -> Callable[[OfJob], OfJob]:
+        """Makes a function the handler of a work queue. It gets a Job, and returns the job's result or None."""
+        return self._decorator(queue, None, None, options, decode)
+
+    def work_batch(
+        self, queue: str, *, batch_size: int = 100, options: Options | None = None, decode: Decode | None = None
+    ) -> Callable[[OfJobs], OfJobs]:
+        """Like work, for a function that gets a list of jobs. It may return a result or an exception for each."""
+        return self._decorator(queue, None, batch_size, options, decode)
+
+    def consume(
+        self,
+        queue: str,
+        *,
+        group: str = "default",
+        start: Start = "earliest",
+        options: Options | None = None,
+        decode: Decode | None = None,
+    ) -> Callable[[OfMessage], OfMessage]:
+        """Makes a function a group's handler of a log. It gets each Message of a partition after the one before."""
+        return self._decorator(queue, group, None, options, decode, start)
+
+    def consume_batch(
+        self,
+        queue: str,
+        *,
+        group: str = "default",
+        batch_size: int = 100,
+        start: Start = "earliest",
+        options: Options | None = None,
+        decode: Decode | None = None,
+    ) -> Callable[[OfMessages], OfMessages]:
+        """Like consume, for a function that gets a list of consecutive messages of one partition."""
+        return self._decorator(queue, group, batch_size, options, decode, start)
+
+    def middleware(self, function: M) -> M:
+        """Wraps every call of a handler in the context manager that the function returns for its deliveries."""
+        self._middleware.append(function)
+        return function
+
+    cron = _keeping_rule(_calls.declare_cron)
+
+    def _decorator(
+        self,
+        queue: str,
+        group: str | None,
+        batch_size: int | None,
+        options: Options | None,
+        decode: Decode | None,
+        start: Start = "earliest",
+    ) -> Callable[[F], F]:
+        if not isinstance(queue, str):
+            raise TypeError('a handler needs the name of its queue, as in @app.work("mail")')
+        if batch_size is not None and not 1 <= batch_size <= LARGEST_BATCH:
+            raise ValueError(f"batch_size must be between 1 and {LARGEST_BATCH}")
+        since = str(timestamp(start)) if isinstance(start, datetime) else start
+
+        def register(function: F) -> F:
+            if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+                raise TypeError("a handler cannot be a generator: calling it would do nothing")
+            for other in self._handlers:
+                if other.queue == queue and (other.group == group or None in (other.group, group)):
+                    raise ValueError(f"queue {queue!r} already has the handler {other.function!r}")
+            self._handlers.append(
+                Handler(function, queue, group, batch_size, options or {}, decode, since, self._middleware)
+            )
+            return function
+
+        return register
+
+    def _handlers_of(self, queues: Iterable[str] | None) -> list[Handler]:
+        if queues is None:
+            return list(self._handlers)
+        wanted = {queues} if isinstance(queues, str) else set(queues)
+        if unknown := wanted - {handler.queue for handler in self._handlers}:
+            raise ValueError(f"the app has no handler for {', '.join(map(repr, sorted(unknown)))}")
+        return [handler for handler in self._handlers if handler.queue in wanted]

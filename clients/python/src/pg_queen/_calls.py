@@ -1,0 +1,423 @@
+"""The SQL that runs on the application's connections. These functions only describe a statement; _drivers runs it.
+
+Parameters are text, bytes or arrays of them, and results are text. So every driver sends the same, and the
+application's own adapters for JSON, UUIDs and times play no part.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, fields
+from datetime import datetime, timedelta
+from typing import Any, Generic, Literal, TypeAlias, TypeVar
+from uuid import UUID
+
+from ._encoding import Duration, Headers, interval, timestamp, to_content, to_headers, to_json, to_options
+from ._tracing import with_trace
+
+T = TypeVar("T")
+Rows: TypeAlias = Sequence[Sequence[Any]]
+Priority: TypeAlias = Literal["high", "medium", "low"]
+OnDuplicate: TypeAlias = Literal["drop", "replace", "error"]
+Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent"]
+
+
+@dataclass(slots=True)
+class Call(Generic[T]):
+    """A statement with %s for its parameters, and the function that makes a result of its rows."""
+
+    sql: str
+    params: Sequence[object]
+    parse: Callable[[Rows], T] = list  # type: ignore[assignment]
+
+
+@dataclass(frozen=True, slots=True)
+class NewJob:
+    """An element of enqueue_many with options of its own. Those that are None are taken from the call."""
+
+    message: object
+    priority: Priority | None = None
+    delay: Duration | None = None
+    deliver_at: datetime | None = None
+    key: str | None = None
+    dedup_key: str | None = None
+    on_duplicate: OnDuplicate | None = None
+    ttl: Duration | None = None
+    max_attempts: int | None = None
+    headers: Headers | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class NewMessage:
+    """An element of push_many with options of its own. Those that are None are taken from the call."""
+
+    message: object
+    partition: str | None = None
+    dedup_key: str | None = None
+    headers: Headers | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class JobInfo:
+    """A job in any state: the columns of the type queen.job. The message is a JSON value, or bytes."""
+
+    id: UUID
+    queue: str
+    state: str
+    message: Any
+    headers: dict[str, Any]
+    priority: Priority
+    key: str | None
+    attempts: int
+    max_attempts: int | None
+    wait_reason: str | None
+    wait_detail: str | None
+    wait_until: datetime | None
+    created_at: datetime | None
+    enqueued_at: datetime | None
+    run_at: datetime | None
+    started_at: datetime | None
+    visible_until: datetime | None
+    finished_at: datetime | None
+    expires_at: datetime | None
+    duration: timedelta | None
+    last_error: str | None
+    attempt_history: list[dict[str, Any]] | None
+    result: Any
+    pid: int | None
+    application_name: str | None
+    producer: str | None
+    timer_key: str | None
+
+
+def first_value(rows: Rows) -> Any:
+    return rows[0][0]
+
+
+def _nothing(rows: Rows) -> None:
+    return None
+
+
+def _id(rows: Rows) -> UUID:
+    return UUID(rows[0][0])
+
+
+def _ids(rows: Rows) -> list[UUID]:
+    return [UUID(text) for text in rows[0][0].split(",")] if rows[0][0] else []
+
+
+def _array(elements: Iterable[T | None]) -> list[T | None] | None:
+    """Leaves out an array of nothing but nulls, whose type a driver could not tell."""
+    found = list(elements)
+    return found if found.count(None) < len(found) else None
+
+
+def _text(value: object) -> str | None:
+    return None if value is None else str(value)
+
+
+def _listed(messages: Iterable[object]) -> list[object]:
+    if isinstance(messages, (str, bytes, Mapping)):
+        raise TypeError(f"expected a list of messages, not one {type(messages).__name__}")
+    return list(messages)
+
+
+def _each_headers(shared: Headers | None, own: Iterable[Headers | None]) -> list[str | None] | None:
+    traced = with_trace(shared)
+    text = to_headers(traced)
+    return _array(to_headers(_merged(traced, headers)) if headers else text for headers in own)
+
+
+def _merged(shared: Headers | None, own: Headers | None) -> Headers:
+    return {**(shared or {}), **(own or {})}
+
+
+_NO_IDS = Call("SELECT ''::text", [], _ids)
+
+_JOB_OPTIONS = (
+    "key => %s::text, priority => %s::text, ttl => %s::text::interval, delay => %s::text::interval,"
+    " deliver_at => %s::text::timestamptz, on_duplicate => %s::text, max_attempts => %s::text::integer"
+)
+
+
+def enqueue(
+    queue: str,
+    message: object,
+    *,
+    priority: Priority = "medium",
+    delay: Duration | None = None,
+    deliver_at: datetime | None = None,
+    key: str | None = None,
+    dedup_key: str | None = None,
+    on_duplicate: OnDuplicate = "drop",
+    ttl: Duration | None = None,
+    max_attempts: int | None = None,
+    headers: Headers | None = None,
+) -> Call[UUID]:
+    """Adds a job to a work queue in the connection's transaction, and returns its id."""
+    return Call(
+        "SELECT (queen.enqueue_array(%s::text, messages => ARRAY[%s::text], payloads => ARRAY[%s::bytea],"
+        f" headers => ARRAY[%s::text], dedup_keys => ARRAY[%s::text], {_JOB_OPTIONS}))[1]::text",
+        [
+            *(queue, *to_content(message), to_headers(with_trace(headers)), _text(dedup_key)),
+            *(_text(key), priority, interval(ttl), interval(delay), timestamp(deliver_at)),
+            *(on_duplicate, _text(max_attempts)),
+        ],
+        _id,
+    )
+
+
+def enqueue_many(
+    queue: str,
+    messages: Iterable[object],
+    *,
+    priority: Priority = "medium",
+    delay: Duration | None = None,
+    deliver_at: datetime | None = None,
+    key: str | None = None,
+    on_duplicate: OnDuplicate = "drop",
+    ttl: Duration | None = None,
+    max_attempts: int | None = None,
+    headers: Headers | None = None,
+) -> Call[list[UUID]]:
+    """Adds a job for each message or NewJob in one statement, and returns their ids in the same order."""
+    elements = _listed(messages)
+    if not elements:
+        return _NO_IDS
+    plain = NewJob(None)
+    own = [element if isinstance(element, NewJob) else plain for element in elements]
+    contents = [to_content(element.message if isinstance(element, NewJob) else element) for element in elements]
+    if any(job is not plain and _needs_objects(job) for job in own):
+        shared = NewJob(None, priority, delay, deliver_at, key, None, on_duplicate, ttl, max_attempts, with_trace(headers))
+        objects = ",".join(_job_object(content, job, shared) for content, job in zip(contents, own, strict=True))
+        return Call(
+            "SELECT string_agg(message_id::text, ',' ORDER BY ordinality)"
+            " FROM queen.enqueue_many(%s::text, %s::text::jsonb) WITH ORDINALITY",
+            [queue, f"[{objects}]"],
+            _ids,
+        )
+    return Call(
+        "SELECT array_to_string(queen.enqueue_array(%s::text, messages => %s::text[], payloads => %s::bytea[],"
+        f" headers => %s::text[], dedup_keys => %s::text[], keys => %s::text[], {_JOB_OPTIONS}), ',')",
+        [
+            queue,
+            _array(text for text, _ in contents),
+            _array(payload for _, payload in contents),
+            _each_headers(headers, (job.headers for job in own)),
+            _array(_text(job.dedup_key) for job in own),
+            _array(_text(job.key) for job in own),
+            *(_text(key), priority, interval(ttl), interval(delay), timestamp(deliver_at)),
+            *(on_duplicate, _text(max_attempts)),
+        ],
+        _ids,
+    )
+
+
+def _needs_objects(job: NewJob) -> bool:
+    """enqueue_array is faster than enqueue_many, but takes these options only for all jobs together."""
+    options = (job.priority, job.delay, job.deliver_at, job.on_duplicate, job.ttl, job.max_attempts)
+    return options.count(None) < len(options)
+
+
+def _job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: NewJob) -> str:
+    def option(name: str) -> Any:
+        value = getattr(job, name)
+        return getattr(shared, name) if value is None else value
+
+    start = shared if job.delay is None and job.deliver_at is None else job
+    options = {
+        "priority": option("priority"),
+        "delay": interval(start.delay),
+        "deliver_at": timestamp(start.deliver_at),
+        "key": _text(option("key")),
+        "dedup_key": _text(job.dedup_key),
+        "on_duplicate": option("on_duplicate"),
+        "ttl": interval(option("ttl")),
+        "max_attempts": option("max_attempts"),
+        "headers": _merged(shared.headers, job.headers) or None,
+    }
+    text, payload = content
+    field = f'"message":{text}' if payload is None else f'"payload":"\\\\x{payload.hex()}"'
+    return f"{{{field},{to_json(options)[1:]}"
+
+
+def push(
+    queue: str,
+    message: object,
+    *,
+    partition: str = "Default",
+    headers: Headers | None = None,
+    dedup_key: str | None = None,
+    delay: Duration | None = None,
+    deliver_at: datetime | None = None,
+) -> Call[UUID]:
+    """Appends a message to a partition of a log when the connection's transaction commits, and returns its id."""
+    text, payload = to_content(message)
+    function = "push(%s::text, %s::text::jsonb" if payload is None else "push_bytes(%s::text, %s::bytea"
+    return Call(
+        f"SELECT queen.{function}, partition => %s::text, headers => %s::text::jsonb, dedup_key => %s::text,"
+        " delay => %s::text::interval, deliver_at => %s::text::timestamptz)::text",
+        [
+            *(queue, text or payload, _text(partition), to_headers(with_trace(headers)), _text(dedup_key)),
+            *(interval(delay), timestamp(deliver_at)),
+        ],
+        _id,
+    )
+
+
+def push_many(
+    queue: str, messages: Iterable[object], *, partition: str = "Default", headers: Headers | None = None
+) -> Call[list[UUID]]:
+    """Pushes each message or NewMessage in one statement, in order, and returns their ids."""
+    elements = _listed(messages)
+    if not elements:
+        return _NO_IDS
+    plain = NewMessage(None)
+    own = [element if isinstance(element, NewMessage) else plain for element in elements]
+    contents = [to_content(element.message if isinstance(element, NewMessage) else element) for element in elements]
+    return Call(
+        "SELECT array_to_string(queen.push_many(%s::text, messages => %s::text[], payloads => %s::bytea[],"
+        " headers => %s::text[], dedup_keys => %s::text[], partitions => %s::text[], partition => %s::text), ',')",
+        [
+            queue,
+            _array(text for text, _ in contents),
+            _array(payload for _, payload in contents),
+            _each_headers(headers, (message.headers for message in own)),
+            _array(_text(message.dedup_key) for message in own),
+            _array(_text(message.partition) for message in own),
+            _text(partition),
+        ],
+        _ids,
+    )
+
+
+_JOB_COLUMNS = "to_json(job)::text, encode(job.payload, 'hex'), extract(epoch FROM job.duration)::text"
+
+
+def _time(text: str | None) -> datetime | None:
+    if text is None or not text[:4].isdigit():
+        return None
+    # Python 3.10 reads only fractions of three or six digits.
+    return datetime.fromisoformat(re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0"), text))
+
+
+def _jobs(rows: Rows) -> list[JobInfo]:
+    jobs = []
+    for text, payload, duration in rows:
+        row = json.loads(text)
+        row.update({name: _time(value) for name, value in row.items() if name.endswith(("_at", "_until"))})
+        row["id"] = UUID(row["message_id"])
+        row["headers"] = row["headers"] or {}
+        row["duration"] = None if duration is None else timedelta(seconds=float(duration))
+        if payload is not None:
+            row["message"] = bytes.fromhex(payload)
+        jobs.append(JobInfo(*(row[field.name] for field in fields(JobInfo))))
+    return jobs
+
+
+def _id_text(job_id: UUID | str) -> str:
+    return str(job_id if isinstance(job_id, UUID) else UUID(job_id))
+
+
+def get_job(queue: str, job_id: UUID | str) -> Call[JobInfo | None]:
+    """Returns a job in whichever state it is, or None. A finished job is found only if its queue has keep_finished."""
+    return Call(
+        f"SELECT {_JOB_COLUMNS} FROM queen.get_job(%s::text, %s::text::uuid) job",
+        [queue, _id_text(job_id)],
+        lambda rows: _jobs(rows)[0] if rows else None,
+    )
+
+
+def cancel_job(queue: str, job_id: UUID | str, *, force: bool = False) -> Call[Cancellation]:
+    """Cancels a job in the connection's transaction. A running handler learns of it at the next heartbeat."""
+    return Call(
+        "SELECT queen.cancel_job(%s::text, %s::text::uuid, %s::text::boolean)",
+        [queue, _id_text(job_id), str(force)],
+        first_value,
+    )
+
+
+def declare_queue(
+    queue: str, kind: Literal["work", "log"] = "work", options: Mapping[str, object] | None = None
+) -> Call[None]:
+    """Creates a queue if it is missing, and declares options. What an admin has configured prevails."""
+    return Call(
+        "SELECT queen.declare_queue(%s::text, %s::text, %s::text::jsonb)::text",
+        [queue, kind, to_options(options or {})],
+        _nothing,
+    )
+
+
+def declare_cron(
+    queue: str,
+    name: str,
+    cron: str,
+    message: object = None,
+    *,
+    timezone: str = "UTC",
+    misfire: Literal["once", "skip"] = "once",
+    headers: Headers | None = None,
+    key: str | None = None,
+    priority: Priority | None = None,
+    ttl: Duration | None = None,
+    max_attempts: int | None = None,
+    skip_while: Literal["waiting", "unfinished"] | None = None,
+    partition: str | None = None,
+) -> Call[Literal["scheduled", "rescheduled", "too_late"]]:
+    """Declares a rule that enqueues a message again and again, or with a partition, pushes it to a log."""
+    given = {"priority": priority, "ttl": interval(ttl), "max_attempts": max_attempts, "skip_while": skip_while}
+    options = {option: value for option, value in given.items() if value is not None}
+    if partition is None:
+        # Only an option makes the call create a missing queue as a work queue.
+        options.setdefault("priority", "medium")
+    return Call(
+        "SELECT verdict FROM queen.declare_cron(%s::text, %s::text, %s::text, message => %s::text::jsonb,"
+        " payload => %s::bytea, timezone => %s::text, misfire => %s::text, partition => %s::text,"
+        " headers => %s::text::jsonb, key => %s::text, options => %s::text::jsonb)",
+        [
+            *(queue, name, cron, *to_content(message), timezone, misfire, partition or "Default"),
+            *(to_headers(headers), _text(key), to_json(options) if options else None),
+        ],
+        first_value,
+    )
+
+
+def unschedule_cron(queue: str, name: str) -> Call[Literal["cancelled", "too_late", "absent"]]:
+    """Deletes a cron rule."""
+    return Call("SELECT queen.unschedule_cron(%s::text, %s::text)", [queue, name], first_value)
+
+
+def complete(job_id: UUID, receipt: str, result: object) -> Call[bool]:
+    return Call(
+        "SELECT queen.complete(%s::text::uuid, %s::text::uuid, %s::text::jsonb)",
+        [str(job_id), receipt, None if result is None else to_json(result)],
+        first_value,
+    )
+
+
+def ack(lease: str, offset: int) -> Call[bool]:
+    """Unlike ack alone, this tells a lease that is lost from one that is held, and leaves the transaction usable."""
+    return Call(
+        "SELECT queen.ack(lease, %s::text::bigint)::text FROM unnest(queen.extend_all(ARRAY[%s::text::uuid])) lease",
+        [str(offset), lease],
+        bool,
+    )
+
+
+def list_jobs(queue: str, states: str, containing: str | None = None) -> Call[list[JobInfo]]:
+    """An unknown queue has no jobs here: the error that list_jobs raises for it would end the transaction."""
+    return Call(
+        f"SELECT {_JOB_COLUMNS} FROM (SELECT %s::text AS name) queue,"
+        " LATERAL (SELECT name WHERE EXISTS (SELECT FROM queen.describe_queues(name))"
+        " OR queen.count_timers(name) > 0 OFFSET 0) known,"
+        " queen.list_jobs(known.name, %s::text, containing => %s::text::jsonb, max_rows => 10000) job"
+        " WHERE job.message_id IS NOT NULL",
+        [queue, states, containing],
+        _jobs,
+    )
+
+
+def run_job(queue: str, job_id: UUID) -> Call[str]:
+    return Call("SELECT queen.run_job(%s::text, %s::text::uuid)", [queue, str(job_id)], first_value)

@@ -1,0 +1,139 @@
+"""What a handler gets, and what it raises to choose the outcome."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+from uuid import UUID
+
+from . import _calls
+from ._drivers import Connection, execute, execute_async
+from ._encoding import Duration, seconds
+from .errors import Lost
+
+T = TypeVar("T")
+
+_LONGEST_DELAY = 365 * 24 * 3600
+
+
+def _delay(duration: Duration) -> float:
+    """A delay out of range would be refused by the server, and the outcome with it."""
+    return min(max(seconds(duration), 0), _LONGEST_DELAY)
+
+
+class Retry(Exception):
+    """This attempt has failed; make the next one after the delay, or after that of the queue."""
+
+    def __init__(self, delay: Duration | None = None, reason: str = "") -> None:
+        super().__init__(reason)
+        self.delay = None if delay is None else _delay(delay)
+
+
+class Postpone(Exception):
+    """Deliver this again after the delay, without using up an attempt."""
+
+    def __init__(self, delay: Duration) -> None:
+        super().__init__(delay)
+        self.delay = _delay(delay)
+
+
+class Fail(Exception):
+    """This cannot succeed: make it a dead letter now."""
+
+    def __init__(self, reason: str = "") -> None:
+        super().__init__(reason)
+
+
+@dataclass(eq=False, kw_only=True)
+class Delivery(Generic[T]):
+    """What jobs and the messages of logs have in common."""
+
+    queue: str
+    message: T
+    headers: dict[str, Any]
+    attempt: int
+    cancelled: threading.Event = field(repr=False)
+    """Set when the handler should stop. From then on, what it returns or raises does not count."""
+
+    # Parsing a UUID takes longer than all else that is done for a message, so it waits until somebody asks.
+    _id: str = field(repr=False)
+    _idempotency_key: str = field(repr=False)
+    _token: str = field(repr=False)
+    _before_completing: Callable[[], None] = field(repr=False)
+
+    @property
+    def id(self) -> UUID:
+        return UUID(self._id)
+
+    @property
+    def idempotency_key(self) -> UUID:
+        """The same in every delivery, also after a redrive."""
+        return UUID(self._idempotency_key)
+
+    @property
+    def traceparent(self) -> str | None:
+        return self._text_header("traceparent")
+
+    @property
+    def tracestate(self) -> str | None:
+        return self._text_header("tracestate")
+
+    def _text_header(self, name: str) -> str | None:
+        value = self.headers.get(name)
+        return value if isinstance(value, str) else None
+
+    def _check(self, is_held: bool) -> None:
+        if not is_held:
+            raise Lost(f"{self._id} of queue {self.queue!r} is no longer this worker's")
+
+
+@dataclass(eq=False, kw_only=True)
+class Job(Delivery[T]):
+    """One delivery of a job of a work queue."""
+
+    priority: _calls.Priority
+
+    @property
+    def key(self) -> str | None:
+        return self._text_header("queen_key")
+
+    @property
+    def receipt(self) -> UUID:
+        return UUID(self._token)
+
+    def complete(self, conn: Connection, result: object = None) -> None:
+        """Completes the job in the connection's transaction, so that its work takes effect exactly once.
+
+        Raises Lost if it is too late; let that roll the transaction back.
+        """
+        self._before_completing()
+        self._check(not self._token or execute(conn, _calls.complete(self.id, self._token, result)))
+
+    async def complete_async(self, conn: Connection, result: object = None) -> None:
+        """Like complete, on an asynchronous connection."""
+        self._before_completing()
+        self._check(not self._token or await execute_async(conn, _calls.complete(self.id, self._token, result)))
+
+
+@dataclass(eq=False, kw_only=True)
+class Message(Delivery[T]):
+    """One delivery of a message of a log to a consumer group."""
+
+    group: str
+    partition: str
+    offset: int
+
+    def ack(self, conn: Connection) -> None:
+        """Completes this message and those before it in the connection's transaction.
+
+        Raises Lost if it is too late; let that roll the transaction back.
+        """
+        self._before_completing()
+        self._check(not self._token or execute(conn, _calls.ack(self._token, self.offset)))
+
+    async def ack_async(self, conn: Connection) -> None:
+        """Like ack, on an asynchronous connection."""
+        self._before_completing()
+        self._check(not self._token or await execute_async(conn, _calls.ack(self._token, self.offset)))

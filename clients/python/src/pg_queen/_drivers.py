@@ -1,0 +1,195 @@
+"""Runs a Call on whichever kind of connection the application has, and opens the connections of workers."""
+
+from __future__ import annotations
+
+import inspect
+import itertools
+import os
+import re
+import sys
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import wraps
+from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar
+
+import psycopg
+from psycopg.conninfo import conninfo_to_dict
+from psycopg.rows import tuple_row
+
+from ._calls import Call, Rows
+from .errors import CannotConnect, translate
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+# Most of the classes that are accepted belong to packages that need not be installed.
+Connection: TypeAlias = Any
+
+# A server that has vanished is noticed within half a minute, instead of after hours.
+_CONNECTION_DEFAULTS = {
+    "connect_timeout": 10,
+    "keepalives_idle": 15,
+    "keepalives_interval": 5,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 30000,
+    "fallback_application_name": "pg-queen",
+}
+
+
+def _is_instance(conn: object, module: str, *names: str) -> bool:
+    """Imports nothing: an object of a module's class can only exist if the application has imported the module."""
+    found = sys.modules.get(module)
+    return found is not None and isinstance(conn, tuple(getattr(found, name) for name in names))
+
+
+def _is_async_sqlalchemy(conn: object) -> bool:
+    return _is_instance(conn, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection", "async_scoped_session")
+
+
+def _with_binary_arrays(call: Call[Any]) -> str:
+    """In the text format, psycopg would escape every quote of every element."""
+    if any(isinstance(param, list) for param in call.params):
+        return call.sql.replace("%s::text[]", "%b::text[]").replace("%s::bytea[]", "%b::bytea[]")
+    return call.sql
+
+
+def _on_sqlalchemy(conn: Any, call: Call[Any]) -> Rows:
+    if not hasattr(conn, "exec_driver_sql"):
+        conn = conn.connection()
+    sql = call.sql
+    if conn.dialect.paramstyle == "numeric_dollar":
+        numbers = itertools.count(1)
+        sql = re.sub("%s", lambda _: f"${next(numbers)}", sql)
+    # Outside a transaction, SQLAlchemy 1.4 would take the statement for a query and never commit it.
+    options = {"autocommit": True} if sys.modules["sqlalchemy"].__version__.startswith("1.") else {}
+    rows: Rows = conn.exec_driver_sql(sql, tuple(call.params), options).fetchall()
+    return rows
+
+
+def _on_cursor(cursor: Any, sql: str, call: Call[Any]) -> Rows:
+    with cursor:
+        cursor.execute(sql, call.params)
+        rows: Rows = cursor.fetchall()
+        return rows
+
+
+def _rows(conn: Connection, call: Call[Any]) -> Rows:
+    if isinstance(conn, psycopg.Connection):
+        return _on_cursor(psycopg.Cursor(conn, row_factory=tuple_row), _with_binary_arrays(call), call)
+    if _is_instance(conn, "psycopg2.extensions", "connection"):
+        return _on_cursor(conn.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor), call.sql, call)
+    if _is_instance(conn, "sqlalchemy.engine", "Connection") or _is_instance(
+        conn, "sqlalchemy.orm", "Session", "scoped_session"
+    ):
+        return _on_sqlalchemy(conn, call)
+    # django.db.connection is a proxy, so its class says nothing.
+    if getattr(conn, "vendor", None) == "postgresql":
+        return _on_cursor(conn.cursor(), call.sql, call)
+    if isinstance(conn, psycopg.AsyncConnection) or _is_async_sqlalchemy(conn):
+        raise TypeError("this connection is asynchronous: await the function in pg_queen.aio, or the one named *_async")
+    raise TypeError(
+        "expected a connection to PostgreSQL of psycopg, psycopg2, SQLAlchemy or Django, or a SQLAlchemy Session,"
+        f" not {type(conn).__name__}"
+    )
+
+
+async def _rows_async(conn: Connection, call: Call[Any]) -> Rows:
+    if isinstance(conn, psycopg.AsyncConnection):
+        async with psycopg.AsyncCursor(conn, row_factory=tuple_row) as cursor:
+            await cursor.execute(_with_binary_arrays(call), call.params)
+            return await cursor.fetchall()
+    if _is_async_sqlalchemy(conn):
+        rows: Rows = await (conn if hasattr(conn, "run_sync") else conn()).run_sync(_on_sqlalchemy, call)
+        return rows
+    raise TypeError(
+        "expected psycopg's AsyncConnection, or SQLAlchemy's AsyncSession or AsyncConnection,"
+        f" not {type(conn).__name__}"
+    )
+
+
+def _raise_translated(error: Exception) -> NoReturn:
+    if better := translate(error):
+        raise better from error
+    raise error
+
+
+def execute(conn: Connection, call: Call[T]) -> T:
+    try:
+        rows = _rows(conn, call)
+    except Exception as error:
+        _raise_translated(error)
+    return call.parse(rows)
+
+
+async def execute_async(conn: Connection, call: Call[T]) -> T:
+    try:
+        rows = await _rows_async(conn, call)
+    except Exception as error:
+        _raise_translated(error)
+    return call.parse(rows)
+
+
+def _show_connection(function: Any, build: Callable[..., Any]) -> None:
+    """Lets help() and editors show the first argument."""
+    signature = inspect.signature(build)
+    first = inspect.Parameter("conn", inspect.Parameter.POSITIONAL_ONLY)
+    function.__signature__ = signature.replace(
+        parameters=[first, *signature.parameters.values()],
+        return_annotation=signature.return_annotation.removeprefix("Call[")[:-1],
+    )
+
+
+def blocking(build: Callable[P, Call[T]]) -> Callable[Concatenate[Connection, P], T]:
+    """Makes a function that runs the statement on its first argument."""
+
+    @wraps(build)
+    def function(conn: Connection, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return execute(conn, build(*args, **kwargs))
+
+    _show_connection(function, build)
+    return function
+
+
+def awaitable(build: Callable[P, Call[T]]) -> Callable[Concatenate[Connection, P], Coroutine[Any, Any, T]]:
+    """Like blocking, for asyncio."""
+
+    @wraps(build)
+    async def function(conn: Connection, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await execute_async(conn, build(*args, **kwargs))
+
+    _show_connection(function, build)
+    return function
+
+
+def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs: Any) -> psycopg.Connection[Any]:
+    """Opens a connection for a worker: with autocommit, and without state that a pooler could lose."""
+    try:
+        conn = conninfo() if callable(conninfo) else psycopg.connect(**_parameters(conninfo, kwargs))
+    except psycopg.OperationalError as error:
+        raise CannotConnect(f"cannot connect to the database: {str(error).strip()}") from None
+    try:
+        conn.commit()
+        conn.autocommit = True
+        conn.prepare_threshold = None
+        # A pooler makes up the process id that it announces; behind one, the setting would reach other clients.
+        isolation = (
+            "SELECT set_config('default_transaction_isolation', 'read committed', false)"
+            " WHERE pg_backend_pid() = %s::text::bigint"
+        )
+        execute(conn, Call(isolation, [str(conn.info.backend_pid)]))
+    except BaseException:
+        conn.close()
+        raise
+    return conn
+
+
+def _parameters(conninfo: str, kwargs: dict[str, Any]) -> dict[str, Any]:
+    defaults = {**_CONNECTION_DEFAULTS, "client_encoding": "utf8"}
+    if "PGCONNECT_TIMEOUT" in os.environ:
+        del defaults["connect_timeout"]
+    # SQLAlchemy's URLs name the driver.
+    conninfo = re.sub(r"^postgres(ql)?\+\w+://", "postgresql://", conninfo)
+    # libpq's own message would quote the string, password and all.
+    with suppress(psycopg.ProgrammingError):
+        return {**defaults, **conninfo_to_dict(conninfo, **kwargs)}
+    raise CannotConnect('the connection string is invalid: write "dbname=app host=db" or "postgresql://user@db/app"')

@@ -1,0 +1,73 @@
+"""Python's values as the texts that queen's functions take. What the server would refuse is refused here."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import Any, TypeAlias
+
+from .errors import EncodeError
+
+Duration: TypeAlias = float | timedelta
+Headers: TypeAlias = Mapping[str, Any]
+
+_encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+
+# After an even number of backslashes, "u0000" is ordinary text.
+_NUL = re.compile(r"(?<!\\)(?:\\\\)*\\u0000")
+
+
+def to_json(value: object) -> str:
+    try:
+        text = _encode(value)
+        if not text.isascii():
+            text.encode()
+    except UnicodeEncodeError:
+        problem = "a string has a lone surrogate"
+    except (TypeError, ValueError, RecursionError) as error:
+        problem = str(error)
+    else:
+        if "\\u0000" not in text or not _NUL.search(text):
+            return text
+        problem = "a string has a NUL character, which PostgreSQL's JSON cannot hold"
+    raise EncodeError(
+        f"cannot encode the value as JSON: {problem}. Convert it to dicts, lists, strings, finite numbers, "
+        "booleans and None, or send the message as bytes"
+    )
+
+
+def to_content(message: object) -> tuple[str | None, bytes | None]:
+    """Returns a message as JSON or as bytes; the other one is None."""
+    if isinstance(message, (bytes, bytearray, memoryview)):
+        return None, bytes(message)
+    return to_json(message), None
+
+
+def to_headers(headers: Headers | None) -> str | None:
+    return to_json(dict(headers)) if headers else None
+
+
+def seconds(duration: Duration) -> float:
+    value = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if not isinstance(value, (int, float)):
+        raise TypeError(f"a duration is a number of seconds or a timedelta, not {duration!r}")
+    if not math.isfinite(value):
+        raise ValueError(f"a duration must be finite, not {duration!r}")
+    return value
+
+
+def interval(duration: Duration | None) -> str | None:
+    return None if duration is None else f"{seconds(duration):.6f} seconds"
+
+
+def timestamp(time: datetime | None) -> str | None:
+    if time is not None and time.utcoffset() is None:
+        raise ValueError(f"{time!r} has no time zone: pass an aware datetime, such as datetime.now(timezone.utc)")
+    return None if time is None else time.isoformat()
+
+
+def to_options(options: Mapping[str, object]) -> str:
+    return to_json({name: seconds(value) if isinstance(value, timedelta) else value for name, value in options.items()})

@@ -1,0 +1,58 @@
+"""Carries the trace from producer to handler, if the application uses OpenTelemetry."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+from ._encoding import Headers
+
+if TYPE_CHECKING:
+    from ._deliveries import Delivery
+
+
+def is_tracing() -> bool:
+    # An application that has not imported OpenTelemetry has no spans, and should not pay for the import.
+    return "opentelemetry.trace" in sys.modules
+
+
+def _propagator() -> Any:
+    from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+    return TraceContextTextMapPropagator()
+
+
+def with_trace(headers: Headers | None) -> Headers | None:
+    """Adds the current span to headers that name none."""
+    if not is_tracing() or (headers and "traceparent" in headers):
+        return headers
+    carrier: dict[str, str] = {}
+    _propagator().inject(carrier)
+    return {**(headers or {}), **carrier} if carrier else headers
+
+
+def _context_of(delivery: Delivery[Any]) -> Any:
+    carrier = {"traceparent": delivery.traceparent, "tracestate": delivery.tracestate}
+    return _propagator().extract({name: value for name, value in carrier.items() if value})
+
+
+@contextmanager
+def span(deliveries: Sequence[Delivery[Any]]) -> Iterator[Any]:
+    """The span of a handler: a child of the producer's span, or for a batch, linked to those of all its producers."""
+    from opentelemetry import trace
+
+    first = deliveries[0]
+    attributes = {"messaging.system": "queen", "messaging.destination.name": first.queue}
+    parent, links = None, []
+    if len(deliveries) == 1:
+        parent = _context_of(first)
+        attributes["messaging.message.id"] = str(first.id)
+    else:
+        traced = (delivery for delivery in deliveries if delivery.traceparent)
+        links = [trace.Link(trace.get_current_span(_context_of(delivery)).get_span_context()) for delivery in traced]
+    with trace.get_tracer("pg_queen").start_as_current_span(
+        f"process {first.queue}", parent, trace.SpanKind.CONSUMER, attributes, links
+    ) as current:
+        yield current

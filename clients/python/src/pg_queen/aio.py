@@ -1,0 +1,26 @@
+"""The functions of pg_queen for asyncio: psycopg's AsyncConnection, SQLAlchemy's AsyncSession and AsyncConnection."""
+
+from . import _calls
+from ._drivers import awaitable
+
+__all__ = [
+    "cancel_job",
+    "declare_cron",
+    "declare_queue",
+    "enqueue",
+    "enqueue_many",
+    "get_job",
+    "push",
+    "push_many",
+    "unschedule_cron",
+]
+
+enqueue = awaitable(_calls.enqueue)
+enqueue_many = awaitable(_calls.enqueue_many)
+push = awaitable(_calls.push)
+push_many = awaitable(_calls.push_many)
+get_job = awaitable(_calls.get_job)
+cancel_job = awaitable(_calls.cancel_job)
+declare_queue = awaitable(_calls.declare_queue)
+declare_cron = awaitable(_calls.declare_cron)
+unschedule_cron = awaitable(_calls.unschedule_cron)

@@ -1,0 +1,94 @@
+"""The package's exceptions, and the texts that are recorded for failures."""
+
+from __future__ import annotations
+
+import traceback
+
+_LONGEST_SUMMARY = 2000
+_LONGEST_STACK = 16000
+
+
+class Error(Exception):
+    """The base of this package's errors. Other errors of the database are raised as the driver's own."""
+
+
+class NotInstalled(Error):
+    """The database does not have the extension."""
+
+
+class Outdated(Error):
+    """The extension is older than this package needs."""
+
+
+class NotAllowed(Error):
+    """The role lacks a right."""
+
+
+class CannotConnect(Error):
+    """No connection to the database could be made."""
+
+
+class EncodeError(Error, TypeError, ValueError):
+    """A value cannot be stored as JSON. Nothing was sent, so the transaction can go on."""
+
+
+class Lost(Error):
+    """The job or message is no longer this worker's, so the transaction that does its work must roll back."""
+
+
+def _driver_error(error: BaseException) -> BaseException | None:
+    """Finds the driver's exception, which Django and SQLAlchemy wrap in their own."""
+    found = None
+    link: BaseException | None = error
+    for _ in range(4):
+        if link is None:
+            break
+        if getattr(link, "sqlstate", None) or getattr(link, "pgcode", None):
+            found = link
+        link = link.__cause__
+    return found
+
+
+def sqlstate(error: BaseException) -> str | None:
+    """Returns the SQLSTATE of an exception of psycopg, psycopg2, Django or SQLAlchemy."""
+    cause = _driver_error(error)
+    return getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)
+
+
+def translate(error: BaseException) -> Error | None:
+    """Returns an error that says what to do, if queen is missing, too old, or closed to the role."""
+    state = sqlstate(error)
+    text = str(_driver_error(error))
+    summary = text.partition("\n")[0]
+    if state == "3F000" and "queen" in summary:
+        return NotInstalled("this database does not have the extension queen: run CREATE EXTENSION queen")
+    if (state == "42883" and "queen." in summary) or (state in ("42804", "55000") and "EXTENSION queen UPDATE" in text):
+        return Outdated(
+            "pg-queen needs version 1.2 of the extension queen: install it on the server and run "
+            f"ALTER EXTENSION queen UPDATE, or CREATE EXTENSION queen if the database has none ({summary})"
+        )
+    if state == "42501":
+        return NotAllowed(
+            f"{summary}: the extension's owner can grant the right with SELECT queen.grant_producer('ROLE') "
+            "for sending, or SELECT queen.grant_consumer('ROLE') for working"
+        )
+    return None
+
+
+def storable(text: str) -> str:
+    """Escapes what PostgreSQL refuses in a text: NUL and lone surrogates."""
+    return text.replace("\0", "\\x00").encode(errors="backslashreplace").decode()
+
+
+def describe(error: BaseException) -> str:
+    """Returns the class and message of an exception, and then its stack. Dead letters are grouped by the start."""
+    kind = type(error)
+    name = kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
+    try:
+        message = str(error)[:_LONGEST_SUMMARY]
+    except Exception:
+        message = "<str() failed>"
+    stack = "".join(traceback.format_exception(error)).rstrip()
+    if len(stack) > _LONGEST_STACK:
+        stack = f"{stack[: _LONGEST_STACK // 2]}\n...\n{stack[-_LONGEST_STACK // 2:]}"
+    return storable(f"{name}: {message}\n{stack}" if message else f"{name}\n{stack}")
