@@ -1,24 +1,35 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3 -B
 """Runs the examples of Markdown files as they are written, and compares what they print with what the files say.
 
-examples.py [--pooled] [--must-fail] FILE...
+examples.py [--pooled] [--must-fail] [--suite NAME] [FILE...]      by default README.md, docs/ and examples/README.md
 examples.py --has FRAMEWORK       whether it works here, with its driver
 
-Runs inside tools/with_server.sh. Each file has a database "app" of its own, with the extension in it, and its blocks
-run in their order; the name of a fence says how:
+Runs inside tools/with_server.sh. Each file has a database "app" of its own, with the extension in it, and a
+directory in which the libraries of clients/ are installed. Its blocks run in their order; the name of a fence says how:
 
     sql          by psql, which stops at the first error. A statement that ends with \\watch runs once
     console      statements after the prompt app=# (and its continuations), one psql session a block, with what psql
                  prints
     sh client    client programs such as pg_dump, by bash in an empty directory; it stops at the first error. They need
                  a session, so they bypass the pooler. $OLD is database app, $NEW another one with the extension
-    python       a program for /usr/bin/python3; a text block after it, with no other block between, is what it prints
-    javascript   the same for node, with Debian's node-postgres
-    python django, ruby rails, php laravel …    the same in a program of the framework: test/docs/frameworks has one for
+    sh project   by bash in the file's directory. A text block after it, with no other block between, is what it prints
+    sh background   one command that keeps running, and exits with 0 after SIGTERM
+    python       a program, with nothing on stderr. It prints the text block after it, or nothing
+    javascript, ruby   the same. A program with a line "import …" is an ES module
+    php laravel, java spring …    the same in a program of the framework: test/docs/frameworks has one for
                  each, where the block takes the place of the line "...". Without the framework the block is skipped,
                  but not in CI.
 
-After a line "<!-- role: NAME -->", blocks run as that role in database app; before it, as a superuser.
+Comments, each on a line of its own, are steps or settings that readers do not see:
+
+    <!-- role: NAME -->      the following blocks run as that role in database app, and not as a superuser
+    <!-- suite: NAME -->     the following blocks run only with --suite NAME, which test/clients/NAME.sh passes.
+                             DOCS_PYTHON, DOCS_NODE, DOCS_RUBY and DOCS_NODE_MODULES say what they run with
+    <!-- file: PATH -->      the next block, of any name, is written to that file; "append" adds it to the file
+    <!-- run: COMMAND -->    like a block "sh project"
+    <!-- env: NAME=VALUE --> sets a variable for the following programs
+    <!-- until: QUERY -->    waits until the query returns true
+    <!-- stop -->            stops the commands in the background, as the end of the file does
 
 Blocks of other names and of none are not run. Compared is all that is printed, errors included, but for three things:
 blanks at a line's end; a uuid, which stands for one other uuid throughout a file (so an answer that a document uses
@@ -28,8 +39,10 @@ around it: it has no fixed width).
 --pooled      through pgbouncer in transaction mode, which gives each transaction a connection that nobody used before
 --must-fail   the test of the test: each "## " section of a file runs by itself, and one block of it must fail
 """
+import argparse
 import contextlib
 import difflib
+import glob
 import os
 import re
 import shutil
@@ -41,27 +54,25 @@ import tempfile
 import threading
 import time
 
-TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from blocks import Block, Failure, blocks_of
+from project import BASH, NODE, NPM, PYTHON, RUBY, TIMEOUT, TOP, Project
+
 UNPACKED = os.path.join(TOP, "build", "unpacked", "usr")
-NPM = os.path.join(TOP, "build", "npm", "node_modules")
 FRAMES = os.path.join(TOP, "test", "docs", "frameworks")
-TIMEOUT = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))  # seconds, after which a block has hung
 UUID = re.compile(r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d+)?(?:[+-]\d\d(?::?\d\d)?|Z)?|\b\d\d:\d\d:\d\d\.\d+")
 PROMPT = re.compile(r"^app=[*!]?# ")  # in a transaction, in a failed one
 CONTINUED = re.compile(r"^app[-('\"$*][*!]?# ")
-ROLE = re.compile(r"<!-- role: (\w+) -->")
 WATCH = re.compile(r"\\watch \d+")
 JARS = ":".join(f"/usr/share/java/{jar}.jar" for jar in (
     "postgresql", "spring3-jdbc", "spring3-transaction", "spring3-beans", "spring3-core", "commons-logging"))
 COMMANDS = {  # of the languages: how a program runs, and its file's suffix
-    "python": (["/usr/bin/python3"], ".py"),
-    "javascript": (["node"], ".js"),
-    "ruby": (["/usr/bin/ruby"], ".rb"),
+    "python": ([PYTHON], ".py"),
+    "javascript": ([NODE], ".cjs"),
+    "ruby": ([RUBY], ".rb"),
     "php": (["/usr/bin/php"], ".php"),
     "java": (["/usr/bin/java", "-cp", JARS], ".java"),
 }
-RUN = ("sql", "console", "sh client", *COMMANDS)
 FRAMEWORKS = {  # a program that ends well if the framework works
     "django": ["/usr/bin/python3", "-c", "import django, psycopg2"],
     "sqlalchemy": ["/usr/bin/python3", "-c", "import sqlalchemy, psycopg2"],
@@ -73,41 +84,6 @@ FRAMEWORKS = {  # a program that ends well if the framework works
     "spring": ["/usr/bin/javap", "-cp", JARS, "org.springframework.jdbc.core.JdbcTemplate", "org.postgresql.Driver",
                "org.apache.commons.logging.Log"],
 }
-
-
-class Failure(Exception):
-    pass
-
-
-class Block:
-    def __init__(self, fence, line, role):
-        self.name, _, self.framework = (fence, "", "") if fence in RUN else fence.partition(" ")
-        self.line, self.role, self.lines, self.output = line, role, [], None
-
-    @property
-    def text(self):
-        return "".join(line + "\n" for line in self.lines)
-
-
-def blocks_of(text, first_line=1, names=RUN):
-    """The blocks with one of these names, each program with what it prints."""
-    found, block, role = [], None, None
-    for number, line in enumerate(text.split("\n"), first_line):
-        if block is not None and line.rstrip() == "```":
-            program = found[-1] if found and found[-1].name in COMMANDS else None
-            if block.name == "text" and program and program.output is None:
-                found[-1].output = block.text
-            found.append(block)
-            block = None
-        elif block is not None:
-            block.lines.append(line)
-        elif line.startswith("```"):
-            block = Block(line[3:].strip(), number, role)
-        elif named := ROLE.fullmatch(line):
-            role = named.group(1)
-    if block is not None:
-        raise Failure(f"line {block.line}: the block does not end")
-    return [b for b in found if b.name in names]
 
 
 class Uuids:
@@ -232,23 +208,44 @@ def works(framework):
         return False
 
 
-def run_program(block, uuids):
+def run_program(block: Block, uuids: Uuids, project: Project) -> None:
     command, suffix = COMMANDS[block.name]
-    text = uuids.substitute(block.text)
+    text, variables = uuids.substitute(block.text), {}
     if block.framework:
-        with open(os.path.join(FRAMES, block.framework + suffix), encoding="utf-8") as frame:
+        with open(os.path.join(FRAMES, block.framework + suffix.replace(".cjs", ".js")), encoding="utf-8") as frame:
             text = re.sub(r"(?m)^ *\.\.\.\n", lambda _: uuids.substitute(block.text), frame.read())
-    with tempfile.TemporaryDirectory() as where, contextlib.ExitStack() as stack:
-        program = os.path.join(where, "example" + suffix)
-        with open(program, "w", encoding="utf-8") as out:
-            out.write(text)
-        env = {**os.environ, "NODE_PATH": NPM if block.framework else os.path.join(UNPACKED, "share", "nodejs")}
+        variables["NODE_PATH"] = str(NPM)
+    if block.name == "javascript" and re.search(r"(?m)^import ", text):
+        suffix = ".mjs"
+    program = project.dir / f"example{suffix}"
+    program.write_text(text, "utf-8")
+    with contextlib.ExitStack() as stack:
         if block.name == "java":
-            env["JDBC_URL"] = stack.enter_context(relay())
-        done = subprocess.run([*command, program], capture_output=True, text=True, timeout=TIMEOUT, cwd=where, env=env)
+            variables["JDBC_URL"] = stack.enter_context(relay())
+        done = project.run([*command, str(program)], **variables)
     if done.returncode != 0 or done.stderr:
         raise Failure(f"exit status {done.returncode}\n{done.stdout}{done.stderr}")
     compare(block.output or "", done.stdout, uuids)
+
+
+def run_shell(block: Block, uuids: Uuids, project: Project) -> None:
+    done = project.run([*BASH, uuids.substitute(block.text)])
+    if done.returncode != 0:
+        raise Failure(f"exit status {done.returncode}\n{done.stdout}{done.stderr}")
+    if block.output is not None:
+        compare(block.output, done.stdout, uuids)
+
+
+def wait_until(block: Block, project: Project) -> None:
+    end = time.monotonic() + TIMEOUT
+    while True:
+        done = project.run(psql("-qAt", "-c", block.text))
+        if done.stdout.strip() == "t":
+            return
+        if done.returncode != 0 or time.monotonic() > end:
+            raise Failure(f"waited in vain for: {block.text}{done.stdout}{done.stderr}")
+        project.check_running()
+        time.sleep(0.05)
 
 
 def run_clients(block: Block, server: dict[str, str]) -> None:
@@ -267,7 +264,7 @@ def run_clients(block: Block, server: dict[str, str]) -> None:
             query("CREATE DATABASE app_new")
             query("CREATE EXTENSION queen", "app_new")
         with tempfile.TemporaryDirectory() as where:
-            done = subprocess.run(["bash", "-euo", "pipefail", "-c", block.text], capture_output=True, text=True,
+            done = subprocess.run([*BASH, block.text], capture_output=True, text=True,
                                   timeout=TIMEOUT, cwd=where, env={**server, "OLD": "app", "NEW": "app_new"})
     finally:
         for database in query(databases) - before:
@@ -276,7 +273,28 @@ def run_clients(block: Block, server: dict[str, str]) -> None:
         raise Failure(f"exit status {done.returncode}\n{done.stdout}{done.stderr}")
 
 
-RUNNERS = {"sql": run_sql, "console": run_console, **dict.fromkeys(COMMANDS, run_program)}
+def run_block(block: Block, uuids: Uuids, project: Project, server: dict[str, str]) -> None:
+    match block.name:
+        case "sql":
+            run_sql(block, uuids)
+        case "console":
+            run_console(block, uuids)
+        case "sh client":
+            run_clients(block, server)
+        case "sh project":
+            run_shell(block, uuids, project)
+        case "sh background":
+            project.start(block)
+        case "file" | "append":
+            project.write(block)
+        case "env":
+            project.set_variable(block)
+        case "until":
+            wait_until(block, project)
+        case "stop":
+            project.stop()
+        case _:
+            run_program(block, uuids, project)
 
 
 class Pooler:
@@ -348,8 +366,9 @@ def switch_role(role: str, server: dict[str, str]) -> None:
 def run(name, blocks, server, pooled):
     """Prints a line for each block; how many failed."""
     fresh_database(server)
-    pooler, failed, uuids = None, 0, Uuids()
-    runners = {**RUNNERS, "sh client": lambda block, _: run_clients(block, server)}
+    pooler, failed, uuids, project = None, 0, Uuids(), Project(blocks[0].suite)
+    if any(block.name == "sh background" for block in blocks):
+        blocks = [*blocks, Block("stop", blocks[-1].line, {})]
     how = "through a pooler in transaction mode" if pooled else "as it is written"
     try:
         if pooled:
@@ -364,12 +383,14 @@ def run(name, blocks, server, pooled):
             if block.role:
                 switch_role(block.role, server)
             try:
-                runners[block.name](block, uuids)
-                print(f"ok {what}", flush=True)
+                run_block(block, uuids, project, server)
+                if block.name not in ("file", "append", "env", "sh background"):  # those show nothing yet
+                    print(f"ok {what}", flush=True)
             except (Failure, subprocess.TimeoutExpired) as e:
                 failed += 1
-                print(f"not ok {what}", *str(e).rstrip().split("\n"), sep="\n    ", flush=True)
+                print(f"not ok {what}", *f"{e}\n{project.logs()}".rstrip().split("\n"), sep="\n    ", flush=True)
     finally:
+        project.remove()
         if pooler is not None:
             pooler.stop()
             os.environ["PGHOST"] = server["PGHOST"]
@@ -377,21 +398,25 @@ def run(name, blocks, server, pooled):
 
 
 def main():
-    arguments = sys.argv[1:]
-    if arguments[:1] == ["--has"]:
-        sys.exit(not works(arguments[1]))
-    flags = {a for a in arguments if a.startswith("--")}
-    files = [a for a in arguments if a not in flags]
-    if not files or flags - {"--pooled", "--must-fail"}:
-        sys.exit("usage: examples.py [--pooled] [--must-fail] FILE...")
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--has", choices=FRAMEWORKS)
+    parser.add_argument("--pooled", action="store_true")
+    parser.add_argument("--must-fail", action="store_true")
+    parser.add_argument("--suite", default="docs")
+    parser.add_argument("files", nargs="*")
+    options = parser.parse_args()
+    if options.has:
+        sys.exit(not works(options.has))
+    if not options.files:
+        os.chdir(TOP)
     if "QUEEN_SERVER_DATA" not in os.environ:
         sys.exit("examples.py drops databases and roles: run it inside tools/with_server.sh")
     os.environ.pop("PGDATABASE", None)  # an example says where it connects to
-    server, failed = dict(os.environ), 0
-    for file in files:
+    server, failed, ran = dict(os.environ), 0, False
+    for file in options.files or ["README.md", *sorted(glob.glob("docs/*.md")), "examples/README.md"]:
         with open(file, encoding="utf-8") as source:
             text = source.read()
-        if "--must-fail" in flags:
+        if options.must_fail:
             line = 1
             for section in re.split(r"(?m)^(?=## )", text):
                 blocks = blocks_of(section, line)
@@ -400,12 +425,15 @@ def main():
                     continue
                 title = section.split("\n", 1)[0].strip("# ")
                 with open(os.devnull, "w", encoding="utf-8") as nowhere, contextlib.redirect_stdout(nowhere):
-                    failures = run(file, blocks, server, "--pooled" in flags)
+                    failures = run(file, blocks, server, options.pooled)
+                ran = True
                 failed += failures != 1
                 print(f"{'ok' if failures == 1 else 'not ok'} noticed: {title}", flush=True)
-        else:
-            blocks = blocks_of(text)
-            failed += run(file, blocks, server, "--pooled" in flags) if blocks else 0
+        elif blocks := [block for block in blocks_of(text) if block.suite == options.suite]:
+            failed += run(file, blocks, server, options.pooled)
+            ran = True
+    if not ran:
+        sys.exit(f"examples.py: no blocks of the suite {options.suite}")
     sys.exit(failed > 0)
 
 
