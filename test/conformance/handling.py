@@ -1,0 +1,175 @@
+"""Scenarios for what a handler is told, and what becomes of its answer."""
+from service import DELAY, DONE, FAIL, POSTPONE, RAISE, RETRY, Answer
+from trial import EVENTS, JOBS, Failure, Trial
+
+TRACE = {"traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+         "tracestate": "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"}
+DAY = 86400
+
+
+def transaction(t: Trial) -> None:
+    t.work()
+    rolled_back, committed = ([f"{queue}-{label}" for queue in t.queues] for label in ("rolled-back", "committed"))
+    t.send(rolled_back, commit=False)
+    t.send(committed)
+    t.drain()
+    t.check(t.once(committed) and not any(t.counts(rolled_back).values()),
+            "a message is delivered if its transaction commits, and not if that rolls back",
+            t.counts(rolled_back + committed))
+
+
+def trace(t: Trial) -> None:
+    t.work()
+    traced, plain = ([f"{queue}-{label}" for queue in t.queues] for label in ("traced", "plain"))
+    t.send(traced, headers=TRACE)
+    t.drain()
+    t.send(plain)
+    t.drain()
+    found = [{delivery.trace for name in names for delivery in t.service.deliveries(name)} for names in (traced, plain)]
+    t.check(found == [{tuple(TRACE.values())}, {(None, None)}],
+            "the handler gets the trace context of its own message", found)
+
+
+def surround(t: Trial, label: str) -> tuple[list[str], list[str]]:
+    """The names of a message of each kind, and of those together with their neighbours."""
+    return ([f"{queue}-{label}" for queue in t.queues],
+            [f"{queue}-{label}{suffix}" for queue in t.queues for suffix in ("-before", "", "-after", "-last")])
+
+
+def check_neighbours(t: Trial, bad: list[str], names: list[str], what: str) -> None:
+    good = [name for name in names if name not in bad]
+    t.check(set(t.dead()) == set(bad) and t.once(good), what, (t.dead(), t.counts(names)))
+
+
+def poison(t: Trial) -> None:
+    t.work()
+    t.configure(attempts=3)
+    bad, names = surround(t, "poison")
+    t.service.answers.update(dict.fromkeys(bad, RAISE))
+    t.send(names)
+    t.drain()
+    check_neighbours(t, bad, names, "a message that always fails becomes a dead letter, and its neighbours run once")
+    attempts = [[delivery.attempt for delivery in t.service.deliveries(name)] for name in bad]
+    t.check(attempts == [["1", "2", "3"]] * len(bad), "it had its three attempts, and the handler knew which", attempts)
+    t.check(all("amount" in (error or "") and "given" in error for error in t.dead().values()),
+            "its error is recorded, although that has a NUL and invalid UTF-8", t.dead())
+    if EVENTS in t.queues:
+        t.check(t.service.deliveries("events-poison")[-1].ended < t.service.deliveries("events-poison-after")[0].began,
+                "its partition has waited for it")
+
+    for queue in t.queues:  # gives them new ids
+        t.sql("SELECT queen.redrive(%s)", queue)
+    t.drain()
+    t.check(set(t.dead()) == set(bad) and min(t.counts(bad).values()) > 3, "it fails again after redrive", t.dead())
+    t.service.answers.update(dict.fromkeys(bad, DONE))
+    for queue in t.queues:
+        t.sql("SELECT queen.retry_dead(%s, before => 'infinity')", queue)
+    t.drain()
+    t.check(t.service.succeeded >= set(bad) and not t.dead(), "it succeeds after retry_dead", t.dead())
+    keys = [{delivery.key for delivery in t.service.deliveries(name)} for name in names]
+    t.check(len(set.union(*keys) - {None, ""}) == sum(map(len, keys)) == len(names),
+            "each message has an idempotency key of its own, which stays through all that", keys)
+
+
+def undecodable(t: Trial) -> None:
+    if t.lacks("decoding"):
+        return
+    t.work()
+    t.sql("SELECT queen.enqueue(%s, '[\"jobs-foreign\"]'), queen.enqueue_bytes(%s, 'jobs-binary \\377\\000')",
+          JOBS, JOBS)
+    bad = ["jobs-foreign", "jobs-binary"]
+    if EVENTS in t.queues:
+        t.sql("SELECT queen.push(%s, '[\"events-foreign\"]', 'customer')", EVENTS)
+        bad.append("events-foreign")
+    good = [f"{queue}-decodable" for queue in t.queues]
+    t.send(good)
+    t.drain()
+    check_neighbours(t, bad, good, "what cannot be decoded becomes a dead letter, and the worker goes on")
+    t.check(all(attempts == 1 and error for attempts, error in t.dead("attempts, error").values()),
+            "it does so at once, with an error", t.dead("attempts, error"))
+
+
+def fail(t: Trial) -> None:
+    t.work()
+    bad, names = surround(t, "hopeless")
+    t.service.answers.update(dict.fromkeys(bad, FAIL))
+    t.send(names)
+    t.drain()
+    t.check(set(t.dead()) == set(bad) and t.once(names) and all("no such customer" in e for e in t.dead().values()),
+            "fail makes a dead letter at once, with the handler's reason", (t.dead(), t.counts(names)))
+
+
+def put_off(t: Trial, label: str, answer: Answer, attempts: list[str], what: str) -> None:
+    """The queues have no retry delay of their own. A slow machine can only lengthen the time that is checked."""
+    t.work()
+    names = t.begin(label)
+    t.service.answers.update(dict.fromkeys(names, answer))
+    t.service.allow(0)
+    behind = [f"{EVENTS}-{label}-after"] if EVENTS in t.queues else []
+    t.send(behind)
+    for name in names:  # one by one, so that each gets this answer exactly once
+        t.service.hold(*names, *behind)
+        t.service.release(name)
+        t.service.allow(1)
+        t.wait_for(f"{name} is answered", lambda: not t.service.allowance)
+    t.service.reset()
+    t.drain()
+    found = [t.service.deliveries(name) for name in names]
+    t.check(all([delivery.attempt for delivery in deliveries] == attempts
+                and deliveries[1].began - deliveries[0].ended > 0.9 * DELAY for deliveries in found), what, found)
+    if behind:
+        t.check(t.service.deliveries(behind[0])[0].began > found[-1][-1].ended, "its partition has waited for it")
+
+
+def retry(t: Trial) -> None:
+    put_off(t, "retried", RETRY, ["1", "2"], "retry delivers again after the handler's delay, as the next attempt")
+
+
+def postpone(t: Trial) -> None:
+    if not t.lacks("postponing"):
+        put_off(t, "postponed", POSTPONE, ["1", "1"], "postpone delivers again after the delay, as the same attempt")
+
+
+def outlive(t: Trial, queue: str, seconds: int) -> None:
+    """Lets a job fail until its retry delays add up to so much. run_job skips them."""
+    name, waited = f"{queue}-failing", 0.0
+
+    def enough() -> bool:
+        nonlocal waited
+        jobs = t.jobs("message_id, state, date_part('epoch', run_at - now())", queue)
+        if t.sql("SELECT 1 FROM queen.list_dead(%s)", queue):
+            raise Failure(f"a job that fails is retried for {seconds} s\n    it was dead after {waited:.0f} s")
+        if name in jobs and jobs[name][1] in ("retrying", "scheduled"):
+            waited += jobs[name][2]
+            t.sql(f"SELECT queen.{'cancel_job' if waited > seconds else 'run_job'}(%s, %s)", queue, jobs[name][0])
+        return waited > seconds
+
+    t.service.answers[name] = RAISE
+    t.send([name])
+    t.wait_for("the job has been retried for long enough", enough)
+
+
+def defaults(t: Trial) -> None:
+    if t.lacks("retry defaults"):
+        return
+    t.work()
+    outlive(t, "defaults", 2 * DAY)
+    t.say("ok", "by default, a job is retried for days")
+    if EVENTS in t.queues:
+        t.sql("SELECT queen.configure(%s, '{\"max_deliveries\": null, \"retry_delay\": null}')", EVENTS)
+        [(options, days)] = t.sql("""SELECT options, (options ->> 'max_deliveries')::int
+                * date_part('epoch', (options ->> 'retry_delay_max')::interval) / %s
+            FROM queen.list_queues() WHERE queue = %s""", DAY, EVENTS)
+        t.check(days >= 2, "and so is a message of a log", options)
+
+
+def consumer_right(t: Trial) -> None:
+    t.work(role="consumer", extra_queue="undeclared")
+    bad, names = surround(t, "limited")
+    t.service.answers.update(dict.fromkeys(bad, FAIL))
+    t.send(names)
+    t.drain()
+    check_neighbours(t, bad, names, "a role with only the consumer right can work")
+    if not t.lacks("retry defaults"):
+        outlive(t, "undeclared", 60)
+        t.say("ok", "it may not declare the queue, and still does not give a job up within a minute")

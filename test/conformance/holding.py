@@ -1,0 +1,166 @@
+"""Scenarios for how a worker holds messages, and how it lets go of them."""
+from handling import surround
+from servers import PATIENCE
+from service import RAISE
+from trial import EVENTS, GROUP, JOBS, Failure, Trial
+
+SESSIONS = "pg_stat_activity WHERE datname = current_database() AND usename IN ('worker', 'consumer')"
+
+
+def fill(t: Trial, label: str, backlog: int) -> tuple[list[str], list[str]]:
+    """Keeps the handlers busy, with more messages than they can start, which a worker may prefetch.
+
+    Returns the names of all, and of those that the handlers have for sure.
+    """
+    names, started = [], []
+    for queue in reversed(t.queues):    # the log first: jobs take all places that are left
+        batch = [f"{queue}-{label}-{n}" for n in range(backlog)]
+        t.service.hold(*batch)
+        t.send(batch)
+        t.wait_for(f"the handler has one of {queue}", lambda: any(map(t.service.busy_with, batch)))
+        names += batch
+        started += filter(t.service.busy_with, batch)
+    return names, started
+
+
+def long_work(t: Trial) -> None:
+    """A stall may cost a worker its lease whatever it does, so one round must succeed, each with a longer lease."""
+    t.work()
+    lease = 1
+    while not keeps_leases(t, lease):
+        lease *= 2
+        if lease > PATIENCE / 4:
+            raise Failure("work that takes longer than its lease is done once, and so is what waits behind it")
+    t.say("ok", "work that takes longer than its lease is done once, and so is what waits behind it")
+
+
+def keeps_leases(t: Trial, lease: int) -> bool:
+    def decided() -> bool:
+        now = t.leased()
+        return any(name not in now for name in started) or all(now[name] > goal for name in started)
+
+    t.configure(lease=lease)
+    names, started = fill(t, f"long{lease}", 8)
+    before = t.leased()
+    [(goal,)] = t.sql("SELECT now() + make_interval(secs => %s)", 2.2 * lease)
+    if any(until > goal for until in before.values()):
+        raise Failure(f"the worker takes the queue's lease time of {lease} s\n    {before}")
+    t.wait_for("the leases are extended after their first end, or lost", decided)
+    kept = all(t.leased().get(name, goal) > goal for name in started)
+    t.configure()
+    t.service.release(*names)
+    t.drain()
+    return kept and all([delivery.attempt for delivery in t.service.deliveries(name)] == ["1"] for name in names)
+
+
+def cancel(t: Trial) -> None:
+    t.work()
+    t.configure(lease=3)    # for early heartbeats
+    names = t.begin("cancelled")
+    t.service.answers.update(dict.fromkeys(names, RAISE))
+    t.sql("SELECT queen.cancel_job(%s, %s)", JOBS, t.jobs("message_id")[names[0]])
+    t.sql("SELECT queen.skip(%s, %s, partition) FROM queen.lag(%s, %s) WHERE lag > 0", EVENTS, GROUP, EVENTS, GROUP)
+    if not t.lacks("signalling"):
+        t.wait_for("the handlers are signalled", lambda: not any(map(t.service.busy_with, names)))
+        t.say("ok", "the handler is signalled when its message is cancelled or skipped")
+    t.configure()
+    t.service.release(*names)
+    after = [f"{queue}-cancelled-after" for queue in t.queues]
+    t.send(after)
+    t.drain()
+    t.check(names[0] not in t.dead() and t.service.succeeded >= set(after),
+            "a cancelled job is neither retried nor a dead letter, and the worker goes on", t.dead())
+
+
+def connections(t: Trial) -> None:
+    t.work()
+    names, _ = fill(t, "busy", 8)
+    held = t.workers[0].connections(t.port)
+    t.service.release(*names)
+    t.drain()
+    t.check(1 <= held <= 2, "a busy worker on 100 queues holds at most two connections", held)
+
+
+def idle(t: Trial) -> None:
+    quiet = 0 if t.lacks("long waits") else 2
+    t.wait_for(f"all workers wait, and have started no statement for {quiet} s", lambda: t.sql(f"""
+        SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - make_interval(secs => {quiet})
+            AND count(*) FILTER (WHERE state = 'active' AND query LIKE '%CALL queen.wait%') = {len(t.workers)}"""))
+    held = [worker.connections(t.port) for worker in t.workers]
+    t.check(all(1 <= n <= 2 for n in held), "idle workers wait without polling, on at most two connections", held)
+    t.terminate()
+    t.await_exit()
+    t.say("ok", "an idle worker exits with 0 after SIGTERM")
+
+
+def await_statements(t: Trial) -> None:
+    t.wait_for("the worker's statements have ended",
+               lambda: not t.sql(f"SELECT 1 FROM {SESSIONS} AND state <> 'idle' AND query NOT LIKE '%CALL queen.wait%'"))
+
+
+def check_given_back(t: Trial, names: list[str], what: str) -> None:
+    """Takes all that is left, which has to be exactly those, in their first attempt."""
+    await_statements(t)
+    leased = t.leased()
+    found = t.select_messages("attempt", "queen.dequeue(%s, 1000), queen.acknowledge(message_id, receipt)", JOBS)
+    found |= t.select_messages("attempt", "queen.pop(%s, %s, max_messages => 1000, auto_ack => true)", EVENTS, GROUP)
+    t.check(not leased and found == dict.fromkeys(names, 1), what, f"still leased: {list(leased)}; attempts: {found}")
+
+
+def stop(t: Trial) -> None:
+    """Nothing tells when a worker has noticed the signal, so it gets one answer at a time, and has to leave some."""
+    def step() -> bool:
+        t.service.allow(1)
+        return t.exited()
+
+    t.work()
+    names, started = fill(t, "stop", 200)
+    t.service.allow(0)
+    t.service.release(*names)
+    t.terminate()
+    t.wait_for("the worker exits after SIGTERM", step)
+    t.await_exit()
+    t.service.reset()
+    left = [name for name in names if name not in t.service.succeeded]
+    t.check(t.service.succeeded >= set(started) and not any(t.counts(left).values()),
+            "after SIGTERM, the worker finishes what it has started, and exits with 0", t.counts(left))
+    t.check({name.partition("-")[0] for name in left} == set(t.queues), "it takes no more")
+    check_given_back(t, left, "what it has finished is completed, and the rest is ready, with no attempt used")
+
+
+def stop_timeout(t: Trial) -> None:
+    t.work(stop_timeout=1)
+    names, _ = fill(t, "unfinished", 8)
+    t.terminate()
+    t.await_exit()
+    t.service.release(*names)
+    check_given_back(t, names, "after the stop timeout, it gives all back with no attempt used, and exits with 0")
+
+
+def crash(t: Trial) -> None:
+    """The harness does the killing. Handlers that run side by side would die together whatever a worker does."""
+    def deadly() -> bool:
+        return t.drained() or any(map(t.service.busy_with, bad))
+
+    t.work(processes=0)
+    t.configure(attempts=2)
+    bad, names = surround(t, "deadly")
+    t.service.hold(*bad)
+    t.send(names)
+    while not t.drained():
+        if max(t.counts(bad).values()) > 3:
+            raise Failure(f"a message that kills the process uses up its attempts\n    {t.counts(bad)}")
+        t.work(concurrency=1)
+        t.wait_for("the worker is killed or done", lambda: t.recover(deadly))
+        if not t.drained():
+            t.kill()
+            t.wait_for("the handler is dead", lambda: not t.service.in_progress)
+            await_statements(t)
+            t.end_leases()
+    t.kill()    # it may be too young to handle SIGTERM
+    # a job whose last attempt has timed out is dead before it has a dead letter
+    dead = {*t.dead(), *t.select_messages("state", "queen.list_jobs(%s, 'dead')", JOBS)}
+    t.check(dead == set(bad) and t.service.succeeded >= set(names) - dead,
+            "a message that kills the process becomes a dead letter, and none of its batch does",
+            (dead, t.counts(names)))
+    t.sql("SELECT queen.delete_dead(%s, before => 'infinity')", JOBS)

@@ -1,0 +1,52 @@
+"""A subject's process with all of its children, and what /proc says about them."""
+import contextlib
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+
+class Process(subprocess.Popen):
+    """Leads a session of its own, by which its children are found."""
+
+    def __init__(self, command: list[str], environment: dict[str, str], log: Path, **streams: int) -> None:
+        with log.open("ab") as out:
+            super().__init__(command, env=environment, cwd=log.parent, start_new_session=True,
+                             **{"stdin": subprocess.DEVNULL, "stdout": out, "stderr": out, **streams})
+
+    def family(self) -> list[int]:
+        pids = []
+        for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+            with contextlib.suppress(ProcessLookupError):
+                if os.getsid(pid) == self.pid:
+                    pids.append(pid)
+        return pids
+
+    def kill(self) -> None:
+        if self.returncode is None:     # after that, the pid may be somebody else's
+            os.killpg(self.pid, signal.SIGKILL)
+            self.wait()
+
+    def connections(self, port: int) -> int:
+        files = set()
+        for pid in self.family():
+            with contextlib.suppress(OSError):
+                for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+                    with contextlib.suppress(OSError):
+                        files.add(os.readlink(descriptor))
+        tables = [path for path in (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if path.exists()]
+        rows = [line.split() for path in tables for line in path.read_text().splitlines()[1:]]
+        return len(files & {f"socket:[{row[9]}]" for row in rows if row[2].endswith(f":{port:04X}")})
+
+    def processor_seconds(self) -> float:
+        return sum(map(processor_seconds, self.family()))
+
+
+def processor_seconds(pid: int) -> float:
+    """Of the living threads of a process, to the nanosecond."""
+    total = 0
+    with contextlib.suppress(OSError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with contextlib.suppress(OSError):
+                total += int((thread / "schedstat").read_text().split()[0])
+    return total / 1e9

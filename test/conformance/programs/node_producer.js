@@ -1,0 +1,22 @@
+// Sends what the harness asks for, in a transaction of node-postgres.
+const readline = require('node:readline');
+const { Client } = require('pg');
+const { Queen } = require('pg-queen');
+
+async function produce() {
+  for await (const line of readline.createInterface({ input: process.stdin })) {
+    const { rows, commit } = JSON.parse(line);
+    const client = new Client();
+    await client.connect();
+    const queen = new Queen(client);
+    await client.query('BEGIN');
+    for (const { queue, message, partition, headers } of rows) {
+      await (partition ? queen.push(queue, message, { partition, headers }) : queen.enqueue(queue, message, { headers }));
+    }
+    await client.query(commit ? 'COMMIT' : 'ROLLBACK');
+    await client.end();
+    console.log();
+  }
+}
+
+produce();

@@ -1,0 +1,46 @@
+"""Plain handlers for `pg-queen work`; as a program, the producer."""
+import psycopg
+
+import pg_queen
+from common import QUEUES, decode, post, request, transactions
+
+
+def obey(response):
+    if response.status == 422:
+        raise pg_queen.Fail(response.text)
+    if response.status == 429:
+        raise pg_queen.Postpone(response.retry_after)
+    if response.retry_after:
+        raise pg_queen.Retry(response.retry_after, response.text)
+    if response.status >= 300:
+        raise RuntimeError(response.text)
+
+
+def handle(job):
+    obey(post(request(job.message, job.idempotency_key, job.attempt, job.headers), job.cancelled.is_set))
+
+
+def make_app(handler):
+    app = pg_queen.App()
+    for queue in QUEUES:
+        app.work(queue, decode=decode)(handler)
+    app.consume("events", group="billing", decode=decode)(handler)
+    return app
+
+
+def produce():
+    for rows, commit in transactions():
+        with psycopg.connect(prepare_threshold=None) as conn:
+            for row in rows:
+                if row["partition"]:
+                    pg_queen.push(conn, row["queue"], row["message"], partition=row["partition"], headers=row["headers"])
+                else:
+                    pg_queen.enqueue(conn, row["queue"], row["message"], headers=row["headers"])
+            if not commit:
+                conn.rollback()
+
+
+app = make_app(handle)
+
+if __name__ == "__main__":
+    produce()

@@ -1,0 +1,97 @@
+"""PostgreSQL and pgbouncer, which a test can stop and start. The tests of the program use them, too."""
+import os
+import shutil
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Sequence
+
+TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+AS_USER = f"{TOP}/tools/as_user.sh"
+PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))   # seconds; only a test that hangs takes that long
+
+
+def until(condition: Callable[[], object], seconds: float = PATIENCE, pause: float = 0.1) -> bool:
+    end = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > end:
+            return False
+        time.sleep(pause)
+    return True
+
+
+def free_port() -> int:
+    with socket.socket() as s:
+        s.bind(("127.0.0.1", 0))
+        return int(s.getsockname()[1])
+
+
+class Postgres:
+    """The server of tools/with_server.sh, moved to a free TCP port, because JDBC has no Unix sockets."""
+
+    def __init__(self, *settings: str) -> None:
+        self.port = free_port()
+        self.settings = ("fsync=off", *settings)    # no test here cuts the power
+        self.stop()
+        self.start()
+
+    def pg_ctl(self, *arguments: str) -> None:
+        subprocess.run([AS_USER, "pg_ctl", "-s", "-t", str(PATIENCE), "-D", os.environ["QUEEN_SERVER_DATA"],
+                        *arguments], cwd="/", check=True)
+
+    def start(self) -> None:
+        options = f"-h 127.0.0.1 -p {self.port}" + "".join(f" -c {setting}" for setting in self.settings)
+        self.pg_ctl("-l", os.environ["QUEEN_SERVER_LOG"], "-o", options, "start")
+
+    def stop(self, mode: str = "fast") -> None:
+        self.pg_ctl("-m", mode, "stop")
+
+    def create_roles(self, roles: Sequence[str]) -> None:
+        for role in roles:
+            subprocess.run(["createuser", "-p", str(self.port), role], check=True)
+
+
+class Pooler:
+    """pgbouncer in transaction mode. It resets the session after each transaction, so nothing can rely on it.
+
+    Clients log in as one of `roles`. Without those, all act as the superuser.
+    """
+
+    def __init__(self, directory: str, server: Postgres, roles: Sequence[str] = ()) -> None:
+        self.directory, self.port = directory, free_port()
+        # a copy, because the server's user need not be able to read the checkout
+        shutil.copy(f"{TOP}/build/unpacked/usr/sbin/pgbouncer", directory)
+        with open(f"{directory}/roles", "w", encoding="utf-8") as out:
+            out.writelines(f'"{role}" ""\n' for role in roles)
+        user, authentication = ("", "trust") if roles else (f"user={os.environ['PGUSER']}", "any")
+        with open(f"{directory}/pgbouncer.ini", "w", encoding="utf-8") as out:
+            out.write(f"""[databases]
+* = host={os.environ['PGHOST']} port={server.port} {user}
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = {self.port}
+unix_socket_dir =
+auth_type = {authentication}
+auth_file = roles
+max_client_conn = 500
+pool_mode = transaction
+server_reset_query_always = 1
+server_login_retry = 1
+ignore_startup_parameters = extra_float_digits
+""")
+        for name in (".", "pgbouncer", "pgbouncer.ini", "roles"):
+            os.chmod(f"{directory}/{name}", 0o755)
+        self.start()
+
+    def listens(self) -> bool:
+        with socket.socket() as s:
+            return s.connect_ex(("127.0.0.1", self.port)) == 0
+
+    def start(self) -> None:
+        self.process = subprocess.Popen([AS_USER, "./pgbouncer", "-q", "pgbouncer.ini"], cwd=self.directory)
+        if not until(self.listens):
+            raise RuntimeError("pgbouncer does not start")
+
+    def stop(self) -> None:
+        self.process.kill()
+        self.process.wait()

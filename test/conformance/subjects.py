@@ -1,0 +1,178 @@
+"""The workers under test: what each needs, how it is started, and what it cannot do."""
+import functools
+import os
+import shutil
+import subprocess
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from servers import TOP
+
+PROGRAMS = f"{TOP}/test/conformance/programs"
+BUILT = f"{TOP}/build/examples"
+DEBIAN_PYTHON = "/usr/bin/python3"
+PYTHON_PATH = {"PYTHONPATH": f"{TOP}/clients/python/src"}
+
+# What a worker cannot do by its nature. The scenarios leave out nothing else.
+PLAIN_SQL = ("go", "java", "php")
+LACKS = {
+    "logs": dict.fromkeys(("celery", "django"), "the framework has only tasks")
+    | dict.fromkeys(PLAIN_SQL, "the example works only jobs"),
+    "decoding": dict.fromkeys(("program", *PLAIN_SQL), "it passes every message on as it is"),
+    "retry defaults": {"program": "it leaves the options of a queue to its operator"},
+    "postponing": {},
+    "signalling": {},
+    "long waits": {"php": "it cannot handle a signal during a query, so it waits for a second at a time"},
+}
+
+Start = tuple[list[str], dict[str, str]]    # a command, and what it needs in its environment
+
+
+class Settings(NamedTuple):
+    role: str = "worker"
+    concurrency: int = 4
+    stop_timeout: int = 3600
+    extra_queue: str = "defaults"   # a work queue without options of the operator's
+
+    @property
+    def work_queues(self) -> list[str]:
+        return ["jobs", self.extra_queue, *(f"idle{n}" for n in range(98))]
+
+    def variables(self) -> dict[str, str]:
+        return {"QUEUES": ",".join(self.work_queues), "CONCURRENCY": str(self.concurrency),
+                "STOP_TIMEOUT": str(self.stop_timeout)}
+
+
+def succeeds(*command: str) -> bool:
+    try:
+        return subprocess.run(command, capture_output=True).returncode == 0
+    except FileNotFoundError:
+        return False
+
+
+class Subject:
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def has(self, ability: str) -> bool:
+        return self.name not in LACKS[ability]
+
+    def missing(self) -> str | None:
+        """What is not installed, and cannot be had by `build`."""
+        return None
+
+    def build(self) -> None:
+        pass
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        raise NotImplementedError
+
+    def producer(self) -> Start:
+        return [DEBIAN_PYTHON, "-B", f"{PROGRAMS}/sql_producer.py"], {}
+
+
+class Program(Subject):
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return [os.environ["QUEEN_PROGRAM"], "work", "events", *settings.work_queues, "--group", "billing",
+                "--concurrency", str(settings.concurrency), "--stop-timeout", f"{settings.stop_timeout}s",
+                "--timeout", "1h", "--url", environment["WORK_URL"]], {}
+
+
+class Python(Subject):
+    """On Debian's packages alone."""
+
+    def __init__(self, name: str, module: str) -> None:
+        super().__init__(name)
+        self.module = module
+        self.path = {"PYTHONPATH": f"{PYTHON_PATH['PYTHONPATH']}:{PROGRAMS}"}
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return [DEBIAN_PYTHON, "-B", "-m", "pg_queen", "work", f"{self.module}:app", "--concurrency",
+                str(settings.concurrency), "--stop-timeout", str(settings.stop_timeout)], settings.variables() | self.path
+
+    def producer(self) -> Start:
+        return [DEBIAN_PYTHON, "-B", "-m", self.module], Settings().variables() | self.path
+
+
+class Node(Subject):
+    path = {"NODE_PATH": f"{TOP}/build/npm/node_modules"}
+
+    def missing(self) -> str | None:
+        return None if shutil.which("npm") else "npm"
+
+    def build(self) -> None:
+        subprocess.run([f"{TOP}/tools/need_npm.sh"], check=True, stdout=subprocess.DEVNULL)
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return (["node", f"{TOP}/build/node/dist/cli.js", "work", f"{PROGRAMS}/node_worker.js"],
+                settings.variables() | self.path)
+
+    def producer(self) -> Start:
+        return ["node", f"{PROGRAMS}/node_producer.js"], self.path
+
+
+class ActiveJob(Subject):
+    command = ["/usr/bin/ruby", "-I", f"{TOP}/clients/ruby/lib", f"{PROGRAMS}/rails_app.rb"]
+
+    def missing(self) -> str | None:
+        gems = "%w[pg railties activejob activerecord].each { |name| gem name }"
+        return None if succeeds("/usr/bin/ruby", "-e", gems) else "Rails"
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return [*self.command, "work", "events", *settings.work_queues, "--concurrency", str(settings.concurrency),
+                "--batch-size", "10", "--stop-timeout", str(settings.stop_timeout)], {}
+
+    def producer(self) -> Start:
+        return [*self.command, "produce"], {}
+
+
+@functools.cache
+def conda_python() -> str:
+    return subprocess.check_output([f"{TOP}/tools/need_conda.sh"], text=True).strip() + "/python"
+
+
+class Go(Subject):
+    root = f"{TOP}/build/go"    # see tools/need_go.sh
+
+    def missing(self) -> str | None:
+        return None if os.access(f"{self.root}/usr/bin/go", os.X_OK) else "Go with pgx 5"
+
+    def build(self) -> None:
+        """Debian's packages of Go libraries are found in GOPATH mode."""
+        subprocess.run([f"{self.root}/usr/bin/go", "build", "-o", f"{BUILT}/worker", "."], cwd=f"{TOP}/examples/go",
+                       check=True, env={**os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0",
+                                        "GOFLAGS": "-buildvcs=false", "GOPATH": f"{self.root}/usr/share/gocode",
+                                        "GOCACHE": f"{self.root}/cache"})
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return [f"{BUILT}/worker", *settings.work_queues], settings.variables()
+
+
+class Java(Subject):
+    driver = "/usr/share/java/postgresql.jar"
+
+    def missing(self) -> str | None:
+        return None if os.path.exists("/usr/bin/javac") and os.path.exists(self.driver) else "Java with JDBC"
+
+    def build(self) -> None:
+        subprocess.run(["/usr/bin/javac", "-J-XX:TieredStopAtLevel=1", "-d", BUILT, f"{TOP}/examples/java/Worker.java"],
+                       check=True)
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        url = "jdbc:postgresql://{PGHOST}:{PGPORT}/{PGDATABASE}?user={PGUSER}".format_map(environment)
+        return (["/usr/bin/java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{self.driver}:{BUILT}",
+                 "Worker", *settings.work_queues], settings.variables() | {"JDBC_URL": url})
+
+
+class Php(Subject):
+    def missing(self) -> str | None:
+        absent = "exit(count(array_diff(['pdo_pgsql', 'pcntl', 'curl'], get_loaded_extensions())));"
+        return None if succeeds("/usr/bin/php", "-r", absent) else "PHP with PDO and curl"
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return ["/usr/bin/php", f"{TOP}/examples/php/worker.php", *settings.work_queues], settings.variables()
+
+
+SUBJECTS = {subject.name: subject for subject in (
+    Program("program"), Python("python", "python_threads"), Python("asyncio", "python_asyncio"), Node("node"),
+    ActiveJob("activejob"), Go("go"), Java("java"), Php("php"))}
