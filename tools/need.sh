@@ -47,7 +47,7 @@ for set in "$@"; do
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
-		examples) parts+=(ruby php go go-otel java django sqlalchemy rails laravel spring) ;;
+		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
@@ -130,7 +130,8 @@ works() {
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
-		ruby | php | go | go-otel | java) /usr/bin/python3 -B test/examples/run.py --has "$1" ;;
+		php | go | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
+		ruby) /usr/bin/ruby -rpg -e "" ;;
 		django | sqlalchemy | rails | laravel | spring) /usr/bin/python3 -B test/docs/examples.py --has "$1" ;;
 		pgbouncer) runs "$unpacked/sbin/pgbouncer" ;;
 		exporter) runs "$unpacked/bin/prometheus-postgres-exporter" ;;
@@ -219,7 +220,6 @@ for part in "${missing[@]}"; do
 		ruby) packages+=(ruby ruby-pg) ;;
 		php) packages+=(php-cli php-pgsql php-curl) ;;
 		go) slowly "unpacking Go and pgx 5" "$TOP/tools/need_go.sh" || say "need.sh: pgx 5 cannot be had ($(tail -n 1 "$log")); the examples in Go are skipped" ;;
-		go-otel) packages+=(golang-opentelemetry-otel-dev) ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		django | sqlalchemy) packages+=("python3-$part" python3-psycopg2) ;;
 		rails) packages+=(ruby ruby-activerecord ruby-pg) ;;

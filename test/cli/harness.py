@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psycopg2
 
-sys.path.append(str(Path(__file__).parents[1] / "examples"))
+sys.path.append(str(Path(__file__).parents[1] / "conformance"))
 from servers import PATIENCE, Pooler, Postgres, until  # noqa: E402, F401
 
 tests = []
