@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # run.sh: what "make bench" runs, on a server of its own. Prints Markdown tables; docs/benchmarks.md keeps them with their
 # date and machine. Speeds differ between machines and hours: only ratios of one run mean something.
-# BENCHES="push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release founding cluster speed peers node_peers" picks; speed and peers, only with PGMQ=dir, need pgmq's sources there, and
-# node_peers, only with PEERS=dir, their packages. Each script's head says what else can be set.
+# BENCHES="push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker idle_workers release founding cluster speed peers node_peers celery" picks; speed and peers, only with PGMQ=dir, need pgmq's sources there.
+# Each script's head says what else can be set.
 set -euo pipefail
 [ -z "${PGMQ:-}" ] || PGMQ=$(cd "$PGMQ" && pwd)
 [ -z "${PEERS:-}" ] || PEERS=$(cd "$PEERS" && pwd)
 cd "$(dirname "$0")"
 
-for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker release founding cluster ${PGMQ:+speed peers} ${PEERS:+node_peers}}; do
+for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker idle_workers release founding cluster ${PGMQ:+speed peers} node_peers celery}; do
 	case $bench in
 		push) printf '## Commits with pushes against bare INSERTs\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
@@ -36,6 +36,8 @@ for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention t
 		export) printf '## Export and import against \\copy\n\n' ;;
 		browse) printf '## Looking at a log\n\n' ;;
 		worker) printf '## Programs and URLs as workers\n\n' ;;
+		idle_workers) printf '## An idle worker on 100 queues\n\n' ;;
+		celery) printf '## Celery, against Redis\n\n' ;;
 		release) printf '## Against the last release\n\n' ;;
 		long_run) printf '## A long run\n\n' ;;
 		founding) printf '## What a dedup key costs\n\n' ;;

@@ -2,11 +2,12 @@
 # check.sh [--all | --rest]: builds queen and runs its tests, each suite counted. The last line is "N passed, N failed"; the exit
 # status says the same.
 #
-#   (no option)            what shows that queen works here: build unit regress isolation tap cli docs examples
+#   (no option)            what shows that queen works here: build unit regress isolation tap cli docs clients conformance
 #   --rest                 what developers and CI run besides: linters, a second compiler, sanitizers, fuzzing, second passes, the soak
 #   --all                  both
-#   SUITES="regress tap"   only these of: lint python javascript clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist
-#                          isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples docs_pooled examples_pooled monitoring soak
+#   SUITES="regress tap"   only these of: lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation
+#                          regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs clients conformance clients_more
+#                          conformance_more docs_pooled conformance_pooled clients_package monitoring soak
 #   WITHOUT="tidy soak"    all that the option selects, except these
 #   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t, where the number is enough; alone, it picks
 #                          the suites too. A name that selects no test is an error.
@@ -38,8 +39,13 @@
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
-known="lint python javascript clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs examples docs_pooled examples_pooled monitoring soak"
-quick="build unit regress isolation tap cli docs examples"
+known="lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs clients conformance clients_more conformance_more docs_pooled conformance_pooled clients_package monitoring soak"
+quick="build unit regress isolation tap cli docs clients conformance"
+libraries="python celery django node ruby"
+# Version 1.1 called the conformance suites "examples".
+for v in SUITES WITHOUT; do
+	[ -z "${!v:-}" ] || declare "$v=$(sed -E 's/\bexamples_pooled\b/conformance_pooled/; s/\bexamples\b/conformance conformance_more/' <<<"${!v}")"
+done
 case ${1:-} in
 	'') chosen=$quick ;;
 	--all) chosen=$known ;;
@@ -72,9 +78,14 @@ about() {
 		cli_more) say "all its commands, with sanitizers" ;;
 		pages) say "the pages of queen ui, in Chromium" ;;
 		docs) say "the examples of the manual" ;;
-		examples) say "the workers of examples/, killed and disconnected" ;;
+		clients) say "the library for Python" ;;
+		clients_more) say "the libraries for Node and Rails, Celery, Django, and the newest Python" ;;
+		clients_lint) say "linters and type checkers of the libraries" ;;
+		clients_package) say "the libraries' packages, installed into empty projects" ;;
+		conformance) say "queen work and Python's worker, killed and disconnected" ;;
+		conformance_more) say "the same for all other workers" ;;
 		docs_pooled) say "the examples of the manual, through a pooler" ;;
-		examples_pooled) say "the workers of examples/, through a pooler" ;;
+		conformance_pooled) say "all workers, through a pooler" ;;
 		monitoring) say "dashboard and alerts, asked of a real Prometheus" ;;
 		soak) say "random load with crashes, checked against a model" ;;
 	esac
@@ -146,9 +157,10 @@ sets=build skips=''
 case $suites in *lint* | *tidy* | *python* | *monitoring*) sets+=" lint" ;; esac
 case $suites in *unit* | *model* | *tap* | *cli* | *pages* | *monitoring*) sets+=" test" ;; esac
 case $suites in *clang* | *cli_more* | *pages* | *asan* | *tsan* | *fuzz*) sets+=" sanitizers" ;; esac
-case $suites in *docs* | *examples*) sets+=" docs" ;; esac
+case $suites in *docs* | *clients* | *conformance*) sets+=" docs" ;; esac
 case $suites in *pages*) sets+=" browser" ;; *javascript*) sets+=" npm" ;; esac
-case ${CI:+$suites} in *docs* | *examples*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
+case ${CI:+$suites} in *docs*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
+case $suites in *conformance_*) sets+=" examples" ;; esac
 # shellcheck disable=SC2086 # a list
 tools/need.sh $sets
 case $sets in *examples*) tools/need_npm.sh || skips+="SKIPPED, not available: the packages of npm"$'\n' ;; esac
@@ -312,9 +324,33 @@ suite_pages() { tools/need_pages.sh && sanitized js; }
 
 suite_docs() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/docs/run.sh; }
 
-suite_examples() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py; }
 suite_docs_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/docs/run.sh --pooled; }
-suite_examples_pooled() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_server.sh test/examples/run.py --pooled; }
+
+# clients ACTION LIBRARY…: each with a server of its own; one that fails does not keep the others from running
+clients() {
+	local action=$1 library rc=0 with=(tools/with_program.sh tools/with_server.sh)
+	shift
+	[ "$action" != lint ] || with=()
+	for library in "$@"; do
+		timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" "${with[@]}" "test/clients/$library.sh" "$action" || rc=1
+	done
+	return "$rc"
+}
+suite_clients() { clients test python; }
+suite_clients_more() {
+	local rc=0
+	clients test-current python || rc=1
+	# shellcheck disable=SC2086 # a list
+	clients test ${libraries#python } && return "$rc"
+}
+suite_clients_lint() { clients lint python node ruby; }
+# shellcheck disable=SC2086 # a list
+suite_clients_package() { clients package $libraries; }
+
+conformance() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/conformance/run.py "$@"; }
+suite_conformance() { conformance program python asyncio; }
+suite_conformance_more() { tools/need_ruby.sh && conformance celery django node activejob go java php; }
+suite_conformance_pooled() { tools/need_ruby.sh && conformance --pooled; }
 
 suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
 
@@ -328,7 +364,7 @@ sum() { awk '{ n += $1 } END { print n + 0 }'; }
 count() {
 	local log=$1 p f failed_tests
 	case $2 in
-		lint | python | javascript | symbols | tidy | build | clang | fuzz | cli | cli_more | pages | docs | examples | docs_pooled | examples_pooled | monitoring | soak)
+		lint | python | javascript | symbols | tidy | build | clang | fuzz | cli | cli_more | pages | docs* | clients* | conformance* | monitoring | soak)
 			p=$(grep '^ok ' "$log" | grep -vc ' # SKIP') f=$(grep -c '^not ok ' "$log")
 			;;
 		unit | model | asan | tsan)
@@ -414,7 +450,7 @@ judge() { # suite exit-status seconds
 beside=
 case $suites in *model*) ;; *unit*regress*) beside=unit ;; esac
 case "$suites " in *" regress isolation "*) beside+=" regress" ;; esac
-case "$suites " in *" docs examples "*) beside+=" docs" ;; esac
+case "$suites " in *" docs clients "*) beside+=" docs" ;; esac
 case "$suites " in *" regress_hotlist isolation_hotlist "*) beside+=" regress_hotlist" ;; esac
 for s in $suites; do
 	start=$SECONDS rc=0
