@@ -45,6 +45,12 @@ type job struct {
 // permanent is an error that no retry can mend: the job becomes a dead letter at once.
 type permanent struct{ error }
 
+// retryAfter is a failure that says when to make the next attempt.
+type retryAfter struct {
+	error
+	delay time.Duration
+}
+
 // postponed asks for the job to run again later, without using up an attempt.
 type postponed struct{ delay time.Duration }
 
@@ -74,14 +80,17 @@ func handle(ctx context.Context, j job) error {
 	defer response.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 500))
 	err = fmt.Errorf("HTTP status %d: %s", response.StatusCode, body)
+	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
+	delay := time.Duration(min(max(seconds, 1), 86400)) * time.Second
 	switch {
 	case response.StatusCode < 300:
 		return nil
 	case response.StatusCode == http.StatusUnprocessableEntity:
 		return permanent{err}
 	case response.StatusCode == http.StatusTooManyRequests:
-		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
-		return postponed{time.Duration(min(max(seconds, 1), 86400)) * time.Second}
+		return postponed{delay}
+	case seconds > 0:
+		return retryAfter{err, delay}
 	}
 	return err
 }
@@ -171,6 +180,7 @@ func (w *worker) work(j job) error {
 
 func (w *worker) record(j job, outcome error) (err error) {
 	var later postponed
+	var retry retryAfter
 	if outcome == nil {
 		_, err = w.update(j, "queen.complete($1, $2)")
 		return err
@@ -185,6 +195,8 @@ func (w *worker) record(j job, outcome error) (err error) {
 	switch {
 	case errors.As(outcome, new(permanent)):
 		_, err = w.update(j, "queen.fail($1, $2, $3)", text)
+	case errors.As(outcome, &retry):
+		_, err = w.update(j, "queen.retry($1, $2, $3, $4)", retry.delay, text)
 	case w.declared:
 		_, err = w.update(j, "queen.reject($1, $2, $3)", text)
 	default: // the queue's own delays may add up to only 15 seconds

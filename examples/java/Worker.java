@@ -35,6 +35,16 @@ public class Worker {
         }
     }
 
+    /** A failure that says when to make the next attempt. */
+    static class RetryAfter extends Exception {
+        final int seconds;
+
+        RetryAfter(String message, int seconds) {
+            super(message);
+            this.seconds = seconds;
+        }
+    }
+
     /** Asks for the job to run again later, without using up an attempt. */
     static class Postponed extends Exception {
         final int seconds;
@@ -61,13 +71,13 @@ public class Worker {
             int status = response.statusCode();
             byte[] body = response.body();
             String error = "HTTP status " + status + ": " + new String(body, 0, Math.min(body.length, 500), UTF_8);
+            var delay = response.headers().firstValue("Retry-After").filter(v -> v.matches("\\d{1,5}")).map(Integer::valueOf);
             if (status == 429) {
-                throw new Postponed(response.headers().firstValue("Retry-After")
-                    .filter(value -> value.matches("\\d{1,5}")).map(Integer::valueOf).orElse(1));
+                throw new Postponed(Math.max(delay.orElse(1), 1));
             } else if (status == 422) {
                 throw new Permanent(error);
             } else if (status >= 300) {
-                throw new IOException(error);
+                throw delay.isPresent() ? new RetryAfter(error, delay.get()) : new IOException(error);
             }
         } finally {
             call.cancel(true);
@@ -183,6 +193,8 @@ public class Worker {
         log(job.id() + " failed in attempt " + job.attempt() + ": " + text);
         if (failure instanceof Permanent) {
             update(job, "queen.fail(?, ?, ?)", text);
+        } else if (failure instanceof RetryAfter retry) {
+            update(job, "queen.retry(?, ?, ? * interval '1 s', ?)", retry.seconds, text);
         } else if (declared) {
             update(job, "queen.reject(?, ?, ?)", text);
         } else { // the queue's own delays may add up to only 15 seconds

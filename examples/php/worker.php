@@ -18,6 +18,15 @@ const TAKE = <<<'SQL'
 /** An error that no retry can mend: the job becomes a dead letter at once. */
 class Permanent extends Exception {}
 
+/** A failure that says when to make the next attempt. */
+class RetryAfter extends Exception
+{
+    public function __construct(string $message, public readonly int $seconds)
+    {
+        parent::__construct($message);
+    }
+}
+
 /** Asks for the job to run again later, without using up an attempt. */
 class Postponed extends Exception
 {
@@ -34,7 +43,7 @@ class Refused extends Exception {}
 function handle(object $job, callable $heartbeat): void
 {
     $request = curl_init(getenv('WORK_URL'));
-    $retryAfter = 1;
+    $retryAfter = 0;
     curl_setopt_array($request, [
         CURLOPT_HTTPHEADER => [ // curl leaves out those without a value
             'Content-Type: application/' . ($job->payload === null ? 'json' : 'octet-stream'), 'Expect:',
@@ -66,8 +75,9 @@ function handle(object $job, callable $heartbeat): void
     $error = "HTTP status $status: " . substr(curl_multi_getcontent($request), 0, 500);
     match (true) {
         $status < 300 => null,
-        $status === 429 => throw new Postponed($retryAfter),
+        $status === 429 => throw new Postponed(max($retryAfter, 1)),
         $status === 422 => throw new Permanent($error),
+        $retryAfter > 0 => throw new RetryAfter($error, $retryAfter),
         default => throw new RuntimeException($error),
     };
 }
@@ -151,6 +161,8 @@ class Worker
         report("$job->message_id failed in attempt $job->attempt: $text");
         if ($failure instanceof Permanent) {
             $this->update($job, 'queen.fail($1, $2, $3)', $text);
+        } elseif ($failure instanceof RetryAfter) {
+            $this->update($job, 'queen.retry($1, $2, $3, $4)', "$failure->seconds s", $text);
         } elseif ($this->declared) {
             $this->update($job, 'queen.reject($1, $2, $3)', $text);
         } else { // the queue's own delays may add up to only 15 seconds
