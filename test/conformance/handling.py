@@ -53,6 +53,7 @@ def poison(t: Trial) -> None:
     t.check(attempts == [["1", "2", "3"]] * len(bad), "it had its three attempts, and the handler knew which", attempts)
     t.check(all("amount" in (error or "") and "given" in error for error in t.dead().values()),
             "its error is recorded, although that has a NUL and invalid UTF-8", t.dead())
+    t.wait_for("the worker's log says why it failed", lambda: "amount" in t.log())
     if EVENTS in t.queues:
         t.check(t.service.deliveries("events-poison")[-1].ended < t.service.deliveries("events-poison-after")[0].began,
                 "its partition has waited for it")
@@ -72,9 +73,11 @@ def poison(t: Trial) -> None:
 
 
 def undecodable(t: Trial) -> None:
-    if t.lacks("decoding"):
-        return
     t.work()
+    if t.lacks("decoding"):
+        t.sql("SELECT queen.enqueue_bytes(%s, '{\"name\": \"jobs-bytes\"}')", JOBS)
+        t.drain()
+        return t.check(t.once(["jobs-bytes"]), "a job of bytes is passed on as it is")
     t.sql("SELECT queen.enqueue(%s, '[\"jobs-foreign\"]'), queen.enqueue_bytes(%s, 'jobs-binary \\377\\000')",
           JOBS, JOBS)
     bad = ["jobs-foreign", "jobs-binary"]

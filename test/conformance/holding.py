@@ -81,6 +81,13 @@ def connections(t: Trial) -> None:
     t.check(1 <= held <= 2, "a busy worker on 100 queues holds at most two connections", held)
 
 
+def prolong_waits(t: Trial) -> None:
+    """No wait ends by its default timeout, which would make up for a worker that is deaf to SIGTERM while it waits."""
+    [(definition,)] = t.sql("SELECT pg_get_functiondef('queen.wait_any'::regproc)")
+    assert "00:00:30" in definition
+    t.sql(definition.replace("00:00:30", "01:00:00"))
+
+
 def idle(t: Trial) -> None:
     quiet = 0 if t.lacks("long waits") else 2
     t.wait_for(f"all workers wait, and have started no statement for {quiet} s", lambda: t.sql(f"""

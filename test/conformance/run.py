@@ -79,7 +79,7 @@ def main() -> None:
         if pooler:
             cleanup.callback(pooler.stop)
         for name in arguments.subjects:
-            if missing := SUBJECTS[name].missing():
+            if (missing := SUBJECTS[name].missing()) and not (os.environ.get("CI") and SUBJECTS[name].in_debian):
                 print(f"ok {name} # SKIP not available: {missing}", flush=True)
             else:
                 trials.append(Trial(SUBJECTS[name], Path(directory), server.port, (pooler or server).port))

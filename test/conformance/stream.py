@@ -4,7 +4,7 @@ import itertools
 import math
 from collections.abc import Callable
 
-from holding import await_statements, idle
+from holding import await_statements, idle, prolong_waits
 from outage import refusing
 from servers import PATIENCE, Pooler, Postgres
 from service import DONE
@@ -26,6 +26,7 @@ class Stream:
         self.numbers = itertools.count()
         self.sent: list[str] = []
         self.held: list[str] = []
+        self.logged = 0     # the length of the workers' log before the fault
 
     def send(self, count: int, hold: bool = False) -> list[str]:
         names = [f"{queue}-stream-{n}" for n in itertools.islice(self.numbers, count) for queue in self.t.queues]
@@ -39,6 +40,7 @@ class Stream:
         self.t.work(processes=0)
         self.t.clear()
         self.t.leases_ended.clear()
+        prolong_waits(self.t)
         self.t.work(processes=2)
 
     def approach(self) -> None:
@@ -50,6 +52,7 @@ class Stream:
         self.send(self.part - 1)
         t.wait_for("the stream flows", lambda: not t.service.allowance, self.patience)
         t.disconnect()
+        self.logged = len(t.log())
 
     def flow(self) -> None:
         self.t.service.allow(math.inf)
@@ -70,6 +73,7 @@ class Stream:
 
     def suffer(self, refused: set[str]) -> None:
         self.t.wait_for("a worker tries to reconnect", lambda: self.t.subject.name in refused)
+        self.t.wait_for("a worker logs the outage", lambda: "connect" in self.t.log()[self.logged:].lower())
 
     def resume(self, fault: str) -> None:
         t = self.t

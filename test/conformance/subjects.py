@@ -51,8 +51,10 @@ def succeeds(*command: str) -> bool:
 
 
 class Subject:
-    def __init__(self, name: str) -> None:
-        self.name = name
+    in_debian = True    # so CI has all that it needs, and may not skip it
+
+    def __init__(self, name: str, title: str) -> None:
+        self.name, self.title = name, title
 
     def has(self, ability: str) -> bool:
         return self.name not in LACKS[ability]
@@ -81,8 +83,8 @@ class Program(Subject):
 class Python(Subject):
     """On Debian's packages alone."""
 
-    def __init__(self, name: str, module: str) -> None:
-        super().__init__(name)
+    def __init__(self, name: str, title: str, module: str) -> None:
+        super().__init__(name, title)
         self.module = module
         self.path = {"PYTHONPATH": f"{PYTHON_PATH['PYTHONPATH']}:{PROGRAMS}"}
 
@@ -95,6 +97,7 @@ class Python(Subject):
 
 
 class Node(Subject):
+    in_debian = False
     path = {"NODE_PATH": f"{TOP}/build/npm/node_modules"}
 
     def missing(self) -> str | None:
@@ -132,6 +135,7 @@ def conda_python() -> str:
 
 
 class Go(Subject):
+    in_debian = False   # pgx 5 is only in unstable
     root = f"{TOP}/build/go"    # see tools/need_go.sh
 
     def missing(self) -> str | None:
@@ -174,5 +178,12 @@ class Php(Subject):
 
 
 SUBJECTS = {subject.name: subject for subject in (
-    Program("program"), Python("python", "python_threads"), Python("asyncio", "python_asyncio"), Node("node"),
-    ActiveJob("activejob"), Go("go"), Java("java"), Php("php"))}
+    Program("program", "queen work"),
+    Python("python", "Python, threads", "python_threads"),
+    Python("asyncio", "Python, asyncio", "python_asyncio"),
+    Node("node", "Node"),
+    ActiveJob("activejob", "Active Job"),
+    Go("go", "Go"),
+    Java("java", "Java"),
+    Php("php", "PHP"),
+)}

@@ -204,6 +204,9 @@ class Trial:
             command, more = self.subject.worker(self.settings, environment)
             self.workers.append(Process(command, environment | more, self.directory / "worker.log"))
 
+    def log(self) -> str:
+        return (self.directory / "worker.log").read_text("utf-8", "replace")
+
     def reach(self, *names: str) -> None:
         self.wait_for(f"the handler has {' and '.join(names)}", lambda: all(map(self.service.busy_with, names)))
 
