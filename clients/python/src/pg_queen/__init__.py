@@ -9,6 +9,7 @@ from ._app import App
 from ._calls import JobInfo, NewJob, NewMessage
 from ._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
 from ._drivers import blocking as _blocking
+from ._worker import Worker
 from .errors import CannotConnect, EncodeError, Error, Lost, NotAllowed, NotInstalled, Outdated
 
 __version__ = "1.2.0"
@@ -31,6 +32,7 @@ __all__ = [
     "Outdated",
     "Postpone",
     "Retry",
+    "Worker",
     "aio",
     "cancel_job",
     "declare_cron",

@@ -18,19 +18,20 @@ from ._encoding import Duration, Headers, interval, timestamp, to_content, to_he
 from ._tracing import with_trace
 
 T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 Rows: TypeAlias = Sequence[Sequence[Any]]
 Priority: TypeAlias = Literal["high", "medium", "low"]
 OnDuplicate: TypeAlias = Literal["drop", "replace", "error"]
 Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent"]
 
 
-@dataclass(slots=True)
-class Call(Generic[T]):
+@dataclass(frozen=True, slots=True)
+class Call(Generic[T_co]):
     """A statement with %s for its parameters, and the function that makes a result of its rows."""
 
     sql: str
     params: Sequence[object]
-    parse: Callable[[Rows], T] = list  # type: ignore[assignment]
+    parse: Callable[[Rows], T_co] = list  # type: ignore[assignment]
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,7 +191,8 @@ def enqueue_many(
     own = [element if isinstance(element, NewJob) else plain for element in elements]
     contents = [to_content(element.message if isinstance(element, NewJob) else element) for element in elements]
     if any(job is not plain and _needs_objects(job) for job in own):
-        shared = NewJob(None, priority, delay, deliver_at, key, None, on_duplicate, ttl, max_attempts, with_trace(headers))
+        headers = with_trace(headers)
+        shared = NewJob(None, priority, delay, deliver_at, key, None, on_duplicate, ttl, max_attempts, headers)
         objects = ",".join(_job_object(content, job, shared) for content, job in zip(contents, own, strict=True))
         return Call(
             "SELECT string_agg(message_id::text, ',' ORDER BY ordinality)"
@@ -398,23 +400,23 @@ def complete(job_id: UUID, receipt: str, result: object) -> Call[bool]:
 
 
 def ack(lease: str, offset: int) -> Call[bool]:
-    """Unlike ack alone, this tells a lease that is lost from one that is held, and leaves the transaction usable."""
+    """Returns false if the lease is lost or the message was completed before, like queen.complete."""
     return Call(
-        "SELECT queen.ack(lease, %s::text::bigint)::text FROM unnest(queen.extend_all(ARRAY[%s::text::uuid])) lease",
+        "SELECT queen.ack(lease, %s::text::bigint) > 0 FROM unnest(queen.extend_all(ARRAY[%s::text::uuid])) lease",
         [str(offset), lease],
-        bool,
+        lambda rows: bool(rows and rows[0][0]),
     )
 
 
-def list_jobs(queue: str, states: str, containing: str | None = None) -> Call[list[JobInfo]]:
+def list_jobs(queue: str, states: str) -> Call[list[JobInfo]]:
     """An unknown queue has no jobs here: the error that list_jobs raises for it would end the transaction."""
     return Call(
         f"SELECT {_JOB_COLUMNS} FROM (SELECT %s::text AS name) queue,"
         " LATERAL (SELECT name WHERE EXISTS (SELECT FROM queen.describe_queues(name))"
         " OR queen.count_timers(name) > 0 OFFSET 0) known,"
-        " queen.list_jobs(known.name, %s::text, containing => %s::text::jsonb, max_rows => 10000) job"
+        " queen.list_jobs(known.name, %s::text, max_rows => 10000) job"
         " WHERE job.message_id IS NOT NULL",
-        [queue, states, containing],
+        [queue, states],
         _jobs,
     )
 

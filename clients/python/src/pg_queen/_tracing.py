@@ -39,7 +39,7 @@ def _context_of(delivery: Delivery[Any]) -> Any:
 
 
 @contextmanager
-def span(deliveries: Sequence[Delivery[Any]]) -> Iterator[Any]:
+def span(deliveries: Sequence[Delivery[Any]], no_error: type[Exception]) -> Iterator[None]:
     """The span of a handler: a child of the producer's span, or for a batch, linked to those of all its producers."""
     from opentelemetry import trace
 
@@ -52,7 +52,11 @@ def span(deliveries: Sequence[Delivery[Any]]) -> Iterator[Any]:
     else:
         traced = (delivery for delivery in deliveries if delivery.traceparent)
         links = [trace.Link(trace.get_current_span(_context_of(delivery)).get_span_context()) for delivery in traced]
-    with trace.get_tracer("pg_queen").start_as_current_span(
-        f"process {first.queue}", parent, trace.SpanKind.CONSUMER, attributes, links
-    ) as current:
-        yield current
+    tracer = trace.get_tracer("pg_queen")
+    with tracer.start_as_current_span(f"process {first.queue}", parent, trace.SpanKind.CONSUMER, attributes, links):
+        try:
+            yield
+            return
+        except no_error as signal:
+            passed_on = signal
+    raise passed_on

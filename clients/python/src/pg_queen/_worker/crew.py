@@ -1,0 +1,106 @@
+"""Where handlers run: plain functions in threads, coroutines on an event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from queue import SimpleQueue
+from typing import Any
+
+from .handling import awaited, handle, log, run_now
+from .leases import Task
+
+
+def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
+    """Threads are daemons, so that a handler that ignores the stop timeout cannot keep the process alive."""
+    thread = threading.Thread(target=target, name=f"pg-queen-{name}", daemon=True)
+    thread.start()
+    return thread
+
+
+class Crew:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop | None,
+        on_finish: Callable[[Task], None],
+        is_stopping: Callable[[], bool],
+    ) -> None:
+        self._loop = loop
+        self._loop_lock = threading.Lock()
+        self._end_loop: Callable[[], object] | None = None
+        self._loop_thread: threading.Thread | None = None
+        self._on_finish = on_finish
+        self._is_stopping = is_stopping
+        self._context = contextvars.copy_context()
+        self._for_threads: SimpleQueue[Task | None] = SimpleQueue()
+        self._threads = 0
+        self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
+
+    def start(self, tasks: list[Task], busy: int) -> None:
+        """Starts the tasks at once. busy counts those in progress, with these."""
+        for task in tasks:
+            if not task.handler.is_async:
+                if self._threads < busy:
+                    self._threads += 1
+                    start_thread(str(self._threads), self._serve)
+                self._for_threads.put(task)
+        if coroutines := [task for task in tasks if task.handler.is_async]:
+            self._get_loop().call_soon_threadsafe(self._start_coroutines, coroutines, context=self._context.copy())
+
+    def close(self) -> None:
+        for _ in range(self._threads):
+            self._for_threads.put(None)
+        if self._end_loop and self._loop_thread:
+            self._end_loop()
+            self._loop_thread.join(1)
+
+    def _serve(self) -> None:
+        while task := self._for_threads.get():
+            try:
+                self._context.copy().run(run_now, handle(task, self._resolve_on_loop, self._is_stopping))
+            except BaseException:
+                log.exception("could not handle %s", task.leases[0])
+            self._on_finish(task)
+            del task  # an idle thread must not keep large messages alive
+
+    async def _resolve_on_loop(self, awaitable: Awaitable[Any]) -> Any:
+        """For an async handler that a decorator has disguised as a plain function."""
+        return asyncio.run_coroutine_threadsafe(awaited(awaitable), self._get_loop()).result()
+
+    def _start_coroutines(self, tasks: list[Task]) -> None:
+        loop = asyncio.get_running_loop()
+        for task in tasks:
+            coroutine = loop.create_task(handle(task, awaited, self._is_stopping))
+            self._coroutines.add(coroutine)
+            coroutine.add_done_callback(partial(self._finish_coroutine, task))
+            task.cancel = partial(_cancel, coroutine)
+
+    def _finish_coroutine(self, task: Task, coroutine: asyncio.Task[None]) -> None:
+        self._coroutines.discard(coroutine)
+        task.cancel = None
+        if not coroutine.cancelled() and (error := coroutine.exception()):
+            log.error("could not handle %s", task.leases[0], exc_info=error)
+        self._on_finish(task)
+
+    def _get_loop(self) -> asyncio.AbstractEventLoop:
+        with self._loop_lock:
+            if self._loop is None:
+                started: SimpleQueue[asyncio.AbstractEventLoop] = SimpleQueue()
+                self._loop_thread = start_thread("loop", lambda: asyncio.run(self._keep_loop(started)))
+                self._loop = started.get()
+            return self._loop
+
+    async def _keep_loop(self, started: SimpleQueue[asyncio.AbstractEventLoop]) -> None:
+        loop, end = asyncio.get_running_loop(), asyncio.Event()
+        self._end_loop = partial(loop.call_soon_threadsafe, end.set)
+        started.put(loop)
+        await end.wait()
+
+
+def _cancel(coroutine: asyncio.Task[None]) -> None:
+    with suppress(RuntimeError):  # the application has closed its loop
+        coroutine.get_loop().call_soon_threadsafe(coroutine.cancel)

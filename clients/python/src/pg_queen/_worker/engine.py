@@ -1,0 +1,355 @@
+"""The worker's main loop, for plain and async handlers alike.
+
+Its thread alone takes messages and records outcomes, so no handler can delay a heartbeat by blocking. It takes no more
+jobs than can start at once, so nothing waits here that another worker could do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from queue import Empty, SimpleQueue
+
+import psycopg
+
+from .._app import LARGEST_BATCH, Conninfo, Handler
+from .._calls import Call
+from .._retries import backoff
+from ..errors import Error, NotAllowed, sqlstate
+from . import calls
+from .crew import Crew
+from .database import Database, fatal
+from .handling import log
+from .leases import Lease, Task, tasks_of
+from .ledger import Ledger
+from .waiter import News, Waiter
+
+# While some queues keep the worker busy, it asks this often whether the others have messages.
+_LOOK_INTERVAL = 0.1
+
+# How many messages a lease of a log has on average, if the handler takes them one at a time.
+_MESSAGES_PER_LEASE = 100
+_MOST_PARTITIONS = 1000
+
+# The longest time for which a suspect has the worker to itself.
+_QUARANTINE = 5.0
+
+# Longer than for heartbeats: if the wait is for something else, the rollback costs the jobs taken an attempt.
+_TAKE_LOCK_PATIENCE_MS = 300
+
+
+@dataclass(eq=False)
+class _Source:
+    """The queues that one call takes from."""
+
+    handlers: dict[str, Handler]
+    is_ready: bool = True
+    running: int = 0
+    last_turn: int = 0
+    failures: int = 0
+    resume_at: float = 0
+
+
+def _partition_of(task: Task) -> tuple[Handler, str] | None:
+    partition = task.leases[0].partition
+    return None if partition is None else (task.handler, partition)
+
+
+class Engine:
+    """run() belongs to one thread. Others may call tasks, stop, abandon and give_up."""
+
+    def __init__(
+        self,
+        conninfo: Conninfo,
+        handlers: Sequence[Handler],
+        cron_rules: Sequence[Call[str]],
+        concurrency: int,
+        burst: bool,
+        loop: asyncio.AbstractEventLoop | None,
+        on_change: Callable[[], None],
+    ) -> None:
+        self.is_started = False
+        self.is_stopping = False
+        self.is_unwatched = False
+        """Set by the supervisor, to have on_change called when there are tasks again."""
+        self.error: Exception | None = None
+        self._handlers = handlers
+        self._cron_rules = cron_rules
+        self._concurrency = concurrency
+        self._burst = burst
+        self._on_change = on_change
+        self._inbox: SimpleQueue[Task | News | None] = SimpleQueue()
+        self._database = Database(conninfo)
+        self._ledger = Ledger(self._database, self._on_recorded)
+        self._crew = Crew(loop, self._inbox.put, lambda: self.is_stopping)
+        self._waiter = Waiter(conninfo, handlers, self._inbox.put)
+
+        shared = _Source({h.queue: h for h in handlers if h.group is None and h.batch_size is None})
+        self._source_of = {h: shared if h.queue in shared.handlers else _Source({h.queue: h}) for h in handlers}
+        self._sources = list(dict.fromkeys(self._source_of.values()))
+        self._tasks: dict[Task, _Source] = {}
+        self._partitions: dict[tuple[Handler, str], list[Task]] = {}  # only the first task of each has started
+        self._suspect: Task | None = None
+        self._turns = 0
+        self._failures = 0  # of the database, in a row
+        self._vain_waits = 0  # in a row, after which nothing could be taken
+        self._trouble = ""  # as last reported
+        self._is_waiting = False
+        self._is_abandoning = False
+        self._has_given_up = False
+        self._wake_at = self._retry_at = self._wait_at = self._look_at = self._quarantine_ends = 0.0
+
+    def tasks(self) -> list[Task]:
+        return list(self._tasks.copy())
+
+    def stop(self) -> None:
+        """Take no more, and end when all is recorded."""
+        self.is_stopping = True
+        self._inbox.put(None)
+
+    def abandon(self) -> None:
+        """Give back what is still in progress."""
+        self._is_abandoning = True
+        self._inbox.put(None)
+
+    def give_up(self) -> None:
+        """End without recording what is left."""
+        self._has_given_up = True
+        self._inbox.put(None)
+
+    def run(self) -> None:
+        try:
+            self._set_up()
+            self.is_started = True
+            self._on_change()
+            while not self.is_stopping:
+                self._step()
+            self._on_change()
+            self._waiter.close()
+            self._ledger.stop()
+            self._wake_at = 0
+            while len(self._ledger) and not self._has_given_up:
+                self._step()
+        except psycopg.Error as error:
+            self.error = self.error or fatal(error) or Error(str(error))
+        except Exception as error:
+            self.error = self.error or error
+        finally:
+            for task in self._tasks:
+                for lease in task.leases:
+                    task.interrupt(lease)
+            self._waiter.close()
+            self._database.close()
+            self._crew.close()
+            self._waiter.join()
+
+    def _set_up(self) -> None:
+        # This refuses an old extension, a bad name, a missing right and a standby before anything is changed.
+        self._database.run(calls.wait(self._handlers, 0))
+        for handler in self._handlers:
+            try:
+                self._database.run(handler.declaration())
+            except (NotAllowed, psycopg.errors.UndefinedObject) as error:
+                self._ledger.undeclared.add(handler)
+                report = log.warning if handler.options else log.info
+                report("could not declare the options of queue %r: %s", handler.queue, error)
+            try:
+                if handler.group is not None:
+                    self._database.run(calls.subscribe(handler))
+            except (NotAllowed, psycopg.errors.UndefinedObject) as error:
+                log.warning("could not subscribe to queue %r: %s", handler.queue, error)
+        for rule in self._cron_rules:
+            try:
+                while self._database.run(rule) == "too_late" and not self.is_stopping:
+                    time.sleep(_LOOK_INTERVAL)
+            except NotAllowed as error:
+                log.warning("could not declare a cron rule: %s", error)
+        queues = list(dict.fromkeys(handler.queue for handler in self._handlers))
+        names = ", ".join(map(repr, queues[:10])) + (f" and {len(queues) - 10} more" if len(queues) > 10 else "")
+        log.info("worker started with concurrency %d on %s", self._concurrency, names)
+
+    def _is_due(self, moment: float) -> bool:
+        """Has the time come? If not, the loop wakes up for it."""
+        if moment <= time.monotonic():
+            return True
+        self._wake_at = min(self._wake_at, moment)
+        return False
+
+    def _step(self) -> None:
+        self._listen()
+        self._wake_at = math.inf
+        if self._is_abandoning:
+            self._partitions.clear()
+            for task in self.tasks():
+                self._finish(task)
+        if self._is_due(self._retry_at):
+            self._use_database()
+        self._wake_at = min(self._wake_at, max(self._ledger.due_at, self._retry_at))
+
+    def _listen(self) -> None:
+        try:
+            timeout = min(max(self._wake_at - time.monotonic(), 0), 3600)
+            event = self._inbox.get(timeout=timeout)
+            while True:
+                if isinstance(event, Task):
+                    self._finish(event)
+                elif event is not None and not self.is_stopping:
+                    self._hear(event)
+                event = self._inbox.get_nowait()
+        except Empty:
+            pass
+
+    def _finish(self, task: Task) -> None:
+        source = self._tasks.pop(task, None)
+        if source is None:  # it was abandoned
+            return
+        source.running -= 1
+        self._ledger.decide(task)
+        if task is self._suspect:
+            self._suspect = None
+        if (partition := _partition_of(task)) and (line := self._partitions.pop(partition, [])[1:]):
+            self._partitions[partition] = line
+            self._crew.start(line[:1], len(self._tasks))
+
+    def _on_recorded(self, lease: Lease) -> None:
+        if lease.partition is not None:  # its next messages are free now
+            self._source_of[lease.handler].is_ready = True
+
+    def _hear(self, news: News) -> None:
+        self._is_waiting = False
+        for handler in self._handlers if news.error else news.ready:
+            self._source_of[handler].is_ready = True
+        # Neither a server that is down nor a message that cannot be taken may make the worker spin.
+        self._vain_waits = self._vain_waits + 1 if news.ready or news.error else 0
+        pause = backoff(self._vain_waits) if news.error else min((self._vain_waits - 3) * 0.005, _LOOK_INTERVAL)
+        self._wait_at = time.monotonic() + pause
+        if news.error and (fatal(news.error) or not self._trouble):
+            self._report(news.error)
+
+    def _report(self, error: Exception) -> None:
+        if reason := fatal(error):
+            self.error = self.error or reason
+            self.stop()
+        elif str(error) != self._trouble:
+            log.warning("%s; trying again", str(error).strip() or repr(error))
+        self._trouble = str(error)
+
+    def _use_database(self) -> None:
+        try:
+            self._ledger.send_heartbeats()
+            room = self._room()
+            ready = [source for source in self._sources if room and source.is_ready and self._is_due(source.resume_at)]
+            # A free place goes to the source with the fewest tasks, and of those to the one that has waited longest.
+            source = min(ready, key=lambda one: (one.running, one.last_turn), default=None)
+            completed = self._ledger.record(lambda handler: self._source_of[handler] is source)
+            if source:
+                self._take(source, math.ceil(room / len(ready)), completed)
+                self._wake_at = 0
+            if room:
+                self._look_out(is_idle=not source)
+        except Exception as error:
+            self._failures += 1
+            self._retry_at = time.monotonic() + backoff(self._failures, 0.25 if len(self._ledger) else 5)
+            self._is_due(self._retry_at)
+            self._report(error)
+        else:
+            if self._failures:
+                log.info("the database answers again")
+                self._trouble = ""
+            self._failures = 0
+
+    def _room(self) -> int:
+        if self.is_stopping or (self._suspect and not self._is_due(self._quarantine_ends)):
+            return 0
+        return self._concurrency - len(self._tasks)
+
+    def _look_out(self, is_idle: bool) -> None:
+        """Has the waiter find out when the sources that are not ready have messages."""
+        if is_idle and self._burst and not self._tasks:
+            if self._is_due(self._wait_at):
+                news = News(self._database.run(calls.wait(self._handlers, 0)))
+                is_waiting = self._is_waiting
+                self._hear(news)
+                self._is_waiting, self._wake_at = is_waiting, 0
+                if not news.ready and not any(source.is_ready for source in self._sources):
+                    self.stop()
+        elif self._is_waiting or not self._is_due(self._wait_at):
+            pass
+        elif is_idle or (time.monotonic() >= self._look_at and not all(one.is_ready for one in self._sources)):
+            self._is_waiting = True
+            self._look_at = time.monotonic() + _LOOK_INTERVAL
+            self._waiter.ask()
+
+    def _take(self, source: _Source, places: int, completed: list[Lease]) -> None:
+        handler = next(iter(source.handlers.values()))
+        self._turns += 1
+        source.last_turn = self._turns
+        # A rollback costs every message of the statement an attempt, so after an error there is only one.
+        if handler.group is None:
+            most = 1 if source.failures else min(places * (handler.batch_size or 1), LARGEST_BATCH)
+            call = calls.take_jobs(source.handlers, most, completed)
+        else:
+            most = 1 if source.failures else min(places * (handler.batch_size or _MESSAGES_PER_LEASE), LARGEST_BATCH)
+            call = calls.take_messages(handler, min(places, _MOST_PARTITIONS), most, completed)
+        sent = time.monotonic()
+        try:
+            leases, late = self._database.run(call, _TAKE_LOCK_PATIENCE_MS if completed else None)
+        except Exception as error:
+            if not self._database.is_passing(error):
+                raise
+            for lease in completed:
+                lease.is_troublesome = True
+            if not completed:
+                self._set_aside(source, error)
+            return
+        self._ledger.went_along(completed, late)
+        source.failures = 0
+        # Fewer than asked for does not prove that there are no more, but the waiter would report those at once.
+        source.is_ready = len(leases) >= places or sum(len(lease.contents) for lease in leases) >= most
+        if leases:
+            self._vain_waits = 0
+            tasks = tasks_of(leases)
+            self._start(source, tasks, sent)
+            if len(leases) == 1 and leases[0].attempt > 1:
+                self._isolate_if_suspect(tasks[0])
+
+    def _set_aside(self, source: _Source, error: Exception) -> None:
+        """Lets the other queues go on. This one may have been created anew, or have a message that cannot be read."""
+        if len(source.handlers) > 1:
+            if sqlstate(error) != "42809" and source.failures < 3:
+                source.failures += 1
+                return
+            self._source_of.update({h: _Source({h.queue: h}) for h in source.handlers.values()})
+            self._sources = list(dict.fromkeys(self._source_of.values()))
+            return
+        log.warning("could not take from queue %r: %s; trying again", next(iter(source.handlers)), error)
+        source.failures += 1
+        source.resume_at = time.monotonic() + backoff(source.failures)
+
+    def _start(self, source: _Source, tasks: list[Task], taken_at: float) -> None:
+        startable = []
+        for task in tasks:
+            self._ledger.add(task, taken_at)
+            self._tasks[task] = source
+            # A thread cannot be killed, so a handler may still be at work on a partition whose lease was lost.
+            partition = _partition_of(task)
+            line = self._partitions.setdefault(partition, []) if partition else []
+            line.append(task)
+            if len(line) == 1:
+                startable.append(task)
+        source.running += len(tasks)
+        self._crew.start(startable, len(self._tasks))
+        if self.is_unwatched:
+            self.is_unwatched = False
+            self._on_change()
+
+    def _isolate_if_suspect(self, task: Task) -> None:
+        """A message that kills the process must not take the last attempt of those that died with it before."""
+        try:
+            if self._database.run(calls.is_suspect(task.leases[0])):
+                self._suspect, self._quarantine_ends = task, time.monotonic() + _QUARANTINE
+        except (NotAllowed, psycopg.errors.UndefinedObject):
+            pass  # the role is limited to a consumer group, or the queue was dropped just now

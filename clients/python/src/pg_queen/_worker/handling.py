@@ -1,0 +1,179 @@
+"""Calls handlers, and turns what they return or raise into outcomes.
+
+This is written once, as coroutines. With a plain function they never suspend, so a thread needs no event loop for them.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+import logging
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import ExitStack
+from typing import Any, TypeAlias, TypeVar
+
+from .. import _tracing
+from .._app import Handler
+from .._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
+from .._encoding import to_json
+from ..errors import EncodeError, Lost, describe, storable
+from .leases import COMPLETED, RETURNED, Lease, Outcome, Task
+
+T = TypeVar("T")
+Resolve: TypeAlias = Callable[[Awaitable[Any]], Awaitable[Any]]
+
+log = logging.getLogger("pg_queen")
+
+# After this long, a partition's progress is recorded and its place goes to whoever is next.
+_LONGEST_TURN = 1.0
+
+
+def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise RuntimeError("the coroutine has suspended")
+
+
+async def awaited(awaitable: Awaitable[T]) -> T:
+    return await awaitable
+
+
+async def handle(task: Task, resolve: Resolve = awaited, is_stopping: Callable[[], bool] = bool) -> None:
+    """Gives each lease of the task its outcome. resolve waits for what an async handler returns."""
+    if task.handler.group is None:
+        await _handle_jobs(task, resolve)
+    else:
+        lease = task.leases[0]
+        lease.outcome = await _handle_messages(lease, resolve, is_stopping)
+
+
+def _delivery(lease: Lease, index: int) -> Delivery[Any]:
+    handler, content = lease.handler, lease.contents[index]
+    message = content.payload if content.message is None else json.loads(content.message)
+    common: dict[str, Any] = {
+        "queue": handler.queue,
+        "message": handler.decode(message) if handler.decode else message,
+        "headers": json.loads(content.headers) if content.headers else {},
+        "attempt": lease.attempt,
+        "cancelled": lease.cancelled,
+        "_id": content.id,
+        "_idempotency_key": content.idempotency_key or content.id,
+        "_token": lease.token,
+        "_before_completing": lease.end if index == len(lease.contents) - 1 else lease.touch,
+    }
+    if handler.group is None or lease.partition is None:
+        return Job(**common, priority=lease.priority)
+    return Message(**common, group=handler.group, partition=lease.partition, offset=lease.first_offset + index)
+
+
+async def _call(
+    handler: Handler, deliveries: list[Delivery[Any]], resolve: Resolve
+) -> tuple[Any, BaseException | None]:
+    """Returns the handler's result, or its exception."""
+    result = None
+    try:
+        with ExitStack() as wrappers:
+            if _tracing.is_tracing():
+                wrappers.enter_context(_tracing.span(deliveries, no_error=Postpone))
+            for middleware in handler.middleware:
+                wrappers.enter_context(middleware(deliveries))
+            value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
+            result = await resolve(value) if value is not None and inspect.isawaitable(value) else value
+    except GeneratorExit:
+        raise
+    except BaseException as error:  # even sys.exit() ends only this attempt
+        return None, error
+    return result, None
+
+
+def _failure(error: BaseException) -> Outcome:
+    if isinstance(error, Postpone):
+        return Outcome("postponed", delay=error.delay)
+    if not isinstance(error, (Retry, Fail)):
+        return Outcome("failed", describe(error), exception=error)
+    cause = error.__cause__
+    text = storable(str(error)) if str(error) and not cause else describe(error if str(error) else cause or error)
+    if isinstance(error, Retry):
+        return Outcome("failed", text, error.delay, error)
+    return Outcome("dead", text, exception=error)
+
+
+def _undecodable(error: Exception) -> Outcome:
+    return Outcome("dead", f"cannot decode the message: {describe(error)}", exception=error)
+
+
+def _success(lease: Lease, result: object) -> Outcome:
+    try:
+        return COMPLETED if result is None else Outcome("completed", to_json(result))
+    except EncodeError as error:
+        # The work is done, and a retry would only do it again.
+        log.error("%s is completed without its result: %s", lease, error)
+        return COMPLETED
+
+
+def _may_start(lease: Lease) -> bool:
+    return not lease.cancelled.is_set() and not lease.is_lost and time.monotonic() < lease.held_until
+
+
+async def _handle_jobs(task: Task, resolve: Resolve) -> None:
+    leases, jobs = [], []
+    for lease in task.leases:
+        if not _may_start(lease):
+            lease.outcome = RETURNED
+            continue
+        try:
+            jobs.append(_delivery(lease, 0))
+            leases.append(lease)
+        except Exception as undecodable:
+            lease.outcome = _undecodable(undecodable)
+    if not jobs:
+        return
+    result, error = await _call(task.handler, jobs, resolve)
+    results: list[Any] = [None] * len(jobs)
+    if task.handler.batch_size is None:
+        results = [result]
+    elif isinstance(result, list) and len(result) == len(jobs):
+        results = result
+    elif isinstance(result, list):
+        error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
+    failure = None if error is None else _failure(error)
+    for lease, value in zip(leases, results, strict=True):
+        if lease.cancelled.is_set():
+            lease.outcome = RETURNED
+        else:
+            lease.outcome = failure or (_failure(value) if isinstance(value, BaseException) else _success(lease, value))
+
+
+async def _handle_messages(lease: Lease, resolve: Resolve, is_stopping: Callable[[], bool]) -> Outcome:
+    turn_ends = time.monotonic() + min(_LONGEST_TURN, lease.duration / 3)
+    singly_until = 0
+    while lease.done < len(lease.contents):
+        is_searching = lease.done < singly_until
+        if not _may_start(lease) or is_stopping() or (lease.done and not is_searching and time.monotonic() > turn_ends):
+            return RETURNED
+        size = 1 if is_searching else lease.handler.batch_size or 1
+        messages = []
+        try:
+            for index in range(lease.done, min(lease.done + size, len(lease.contents))):
+                messages.append(_delivery(lease, index))
+        except Exception as undecodable:
+            if not messages:
+                return _undecodable(undecodable)
+        _, error = await _call(lease.handler, messages, resolve)
+        if lease.cancelled.is_set():
+            return RETURNED
+        if error is None:
+            lease.done += len(messages)
+        elif len(messages) == 1 or isinstance(error, (Retry, Postpone, Lost)):
+            return _failure(error)
+        else:
+            # Only one message can be reported as failed, so find out which.
+            log.warning("the batch from %s has failed, and is tried one message at a time", lease, exc_info=error)
+            singly_until = lease.done + len(messages)
+            lease.is_ended = False
+    return COMPLETED

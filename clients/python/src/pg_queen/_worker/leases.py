@@ -1,0 +1,107 @@
+"""What a worker holds: leases, their outcomes, and the tasks in which handlers work on them."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+
+from .._app import Handler
+from .._calls import Priority
+
+# A heartbeat also learns of a cancellation, so even a long lease gets one this often.
+_LONGEST_HEARTBEAT_INTERVAL = 5.0
+
+
+class Outcome(NamedTuple):
+    kind: Literal["completed", "failed", "dead", "postponed", "returned"]
+    text: str | None = None
+    """The result as JSON, or the error."""
+    delay: float | None = None
+    exception: BaseException | None = None
+
+
+COMPLETED = Outcome("completed")
+RETURNED = Outcome("returned")
+
+
+class Content(NamedTuple):
+    """A message as the server sent it. It is decoded where its handler runs, so that a failure stays its own."""
+
+    id: str
+    idempotency_key: str | None
+    message: str | None
+    payload: bytes | None
+    headers: str | None
+
+
+@dataclass(eq=False, slots=True)
+class Lease:
+    """The delivery of one job, or of consecutive messages of a partition."""
+
+    handler: Handler
+    token: str
+    contents: list[Content]
+    attempt: int
+    duration: float
+    priority: Priority = "medium"
+    partition: str | None = None
+    first_offset: int = 0
+
+    done: int = 0
+    """How many messages of a log are done. The outcome is that of the next one."""
+    outcome: Outcome | None = None
+    cancelled: threading.Event = field(default_factory=threading.Event)
+    is_lost: bool = False
+    is_touched: bool = False
+    """The handler's own transaction has completed some of it, and may still hold its lock."""
+    is_ended: bool = False
+    """That transaction has completed all of it, so it is no surprise if the lease is gone."""
+    is_troublesome: bool = False
+    """A statement with its outcome has failed, so it shares none with the taking of messages."""
+    refusals: int = 0
+    heartbeat_at: float = 0
+    held_until: float = 0
+
+    def hold(self, since: float) -> None:
+        """The lease runs from some moment after since. Its last tenth is the handler's time to stop."""
+        self.held_until = since + self.duration * 0.9
+        self.heartbeat_at = since + min(self.duration / 3, _LONGEST_HEARTBEAT_INTERVAL)
+
+    def touch(self) -> None:
+        self.is_touched = True
+
+    def end(self) -> None:
+        self.is_touched = self.is_ended = True
+
+    def __str__(self) -> str:
+        if self.partition is None:
+            return f"job {self.contents[0].id} of queue {self.handler.queue!r}"
+        offset = self.first_offset + min(self.done, len(self.contents) - 1)
+        return f"offset {offset} in partition {self.partition!r} of queue {self.handler.queue!r}"
+
+
+@dataclass(eq=False, slots=True)
+class Task:
+    """What takes up one of the worker's places: a job, a batch of jobs, or the lease of a partition."""
+
+    handler: Handler
+    leases: list[Lease]
+    cancel: Callable[[], object] | None = None
+    """Cancels the coroutine of an async handler."""
+
+    def interrupt(self, lease: Lease) -> None:
+        """Any thread may call this. A batch goes on for as long as one of its jobs does."""
+        if not lease.cancelled.is_set():
+            lease.cancelled.set()
+            if self.cancel and all(other.cancelled.is_set() for other in self.leases):
+                self.cancel()
+
+
+def tasks_of(leases: list[Lease]) -> list[Task]:
+    """Groups the leases of one take. A handler of batches never shares a take with another."""
+    if not leases or leases[0].partition is not None or leases[0].handler.batch_size is None:
+        return [Task(lease.handler, [lease]) for lease in leases]
+    handler, size = leases[0].handler, leases[0].handler.batch_size
+    return [Task(handler, leases[start:start + size]) for start in range(0, len(leases), size)]

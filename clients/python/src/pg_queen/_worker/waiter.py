@@ -1,0 +1,78 @@
+"""The thread that sleeps in queen.wait_any, on a connection of its own."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from queue import SimpleQueue
+from typing import Any, NamedTuple
+
+import psycopg
+
+from .._app import Conninfo, Handler
+from .._drivers import connect, execute
+from . import calls
+from .crew import start_thread
+
+# Behind a pooler, the wait of a worker that was killed keeps a server connection for up to this long.
+_LONGEST_WAIT = 30
+
+
+class News(NamedTuple):
+    ready: Sequence[Handler] = ()
+    error: Exception | None = None
+
+
+class Waiter:
+    def __init__(self, conninfo: Conninfo, handlers: Sequence[Handler], on_news: Callable[[News], None]) -> None:
+        self._conninfo = conninfo
+        self._call = calls.wait(handlers, _LONGEST_WAIT)
+        self._on_news = on_news
+        self._requests: SimpleQueue[bool] = SimpleQueue()
+        self._lock = threading.Lock()
+        self._conn: psycopg.Connection[Any] | None = None
+        self._socket: socket.socket | None = None
+        self._is_closed = False
+        self._thread = start_thread("waiter", self._serve)
+
+    def ask(self) -> None:
+        """Waits once, and then reports."""
+        self._requests.put(True)
+
+    def close(self) -> None:
+        """Ends a wait by shutting down its socket. Unlike a cancel request, that cannot come too early, or hang."""
+        with self._lock, suppress(OSError):
+            self._is_closed = True
+            self._requests.put(False)
+            if self._socket:
+                self._socket.shutdown(socket.SHUT_RDWR)
+
+    def join(self) -> None:
+        self._thread.join(1)
+
+    def _serve(self) -> None:
+        while self._requests.get():
+            self._on_news(self._wait())
+        self._disconnect()
+
+    def _wait(self) -> News:
+        try:
+            if self._conn is None:
+                self._conn = connect(self._conninfo)
+                with self._lock:
+                    self._socket = socket.socket(fileno=socket.dup(self._conn.fileno()))
+            return News() if self._is_closed else News(execute(self._conn, self._call))
+        except psycopg.errors.QueryCanceled:  # the role's statement_timeout is shorter than the wait
+            return News()
+        except Exception as error:
+            self._disconnect()
+            return News(error=error)
+
+    def _disconnect(self) -> None:
+        with self._lock:
+            for opened in (self._socket, self._conn):
+                if opened is not None:
+                    opened.close()
+            self._socket = self._conn = None

@@ -1,0 +1,192 @@
+"""Helpers for an application's tests. They use the test's own connection, so its transaction can roll back."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import sys
+import threading
+import uuid
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, TypeAlias, TypeVar
+
+from . import _calls
+from ._app import App
+from ._calls import Call, JobInfo, Priority
+from ._deliveries import Job, Message
+from ._drivers import Connection, awaitable, blocking, execute, execute_async
+from ._encoding import Headers
+from ._worker import calls
+from ._worker.handling import Resolve, awaited, handle, run_now
+from ._worker.leases import Task
+
+__all__ = [
+    "assert_enqueued",
+    "assert_enqueued_async",
+    "assert_not_enqueued",
+    "assert_not_enqueued_async",
+    "enqueued_jobs",
+    "enqueued_jobs_async",
+    "make_job",
+    "make_message",
+    "run_jobs",
+    "run_jobs_async",
+]
+
+T = TypeVar("T")
+_Run: TypeAlias = Callable[[Call[Any]], Awaitable[Any]]
+
+_WAITING = "scheduled, ready, retrying"
+_ANY: Any = object()
+
+
+def _enqueued_jobs(queue: str) -> Call[list[JobInfo]]:
+    """Returns the jobs that wait in a queue: the ready ones, then those that are retrying or scheduled."""
+    return _calls.list_jobs(queue, _WAITING)
+
+
+def _contains(value: object, part: object) -> bool:
+    if isinstance(value, dict) and isinstance(part, dict):
+        return all(name in value and _contains(value[name], wanted) for name, wanted in part.items())
+    return part == value
+
+
+def _assert_enqueued(queue: str, containing: object = _ANY, *, count: int | None = None) -> Call[list[JobInfo]]:
+    """Asserts that a job waits in the queue, or exactly count jobs, and returns them.
+
+    With containing, only jobs with that message count. A dict need not have all the keys of the message.
+    """
+    call = _enqueued_jobs(queue)
+
+    def check(rows: _calls.Rows) -> list[JobInfo]:
+        jobs = call.parse(rows)
+        found = [job for job in jobs if containing is _ANY or _contains(job.message, containing)]
+        if not found if count is None else len(found) != count:
+            wanted = "a job" if count is None else f"{count} job{'' if count == 1 else 's'}"
+            which = "" if containing is _ANY else f" containing {containing!r}"
+            shown = "".join(f"\n  {job.message!r}" for job in jobs[:20])
+            raise AssertionError(
+                f"expected {wanted}{which} in queue {queue!r}, found {len(found)} among {len(jobs)} waiting{shown}"
+            )
+        return found
+
+    return Call(call.sql, call.params, check)
+
+
+def _assert_not_enqueued(queue: str, containing: object = _ANY) -> Call[list[JobInfo]]:
+    """Asserts that no job waits in the queue, or none with that message."""
+    return _assert_enqueued(queue, containing, count=0)
+
+
+enqueued_jobs = blocking(_enqueued_jobs)
+enqueued_jobs_async = awaitable(_enqueued_jobs)
+assert_enqueued = blocking(_assert_enqueued)
+assert_enqueued_async = awaitable(_assert_enqueued)
+assert_not_enqueued = blocking(_assert_not_enqueued)
+assert_not_enqueued_async = awaitable(_assert_not_enqueued)
+
+
+async def _run_jobs(
+    run: _Run, resolve: Resolve, app: App, queues: Iterable[str] | None, scheduled: bool, raise_errors: bool
+) -> int:
+    handlers = [handler for handler in app._handlers_of(queues) if handler.group is None]
+    for handler in handlers if scheduled else ():
+        for job in await run(_calls.list_jobs(handler.queue, "scheduled, retrying")):
+            await run(_calls.run_job(handler.queue, job.id))
+    count, before = 0, -1
+    while count > before:
+        before = count
+        for handler in handlers:
+            # There are no heartbeats, and a test may stand still in a debugger.
+            take = calls.take_jobs({handler.queue: handler}, handler.batch_size or 1, [], visibility=6 * 3600)
+            leases, _ = await run(take)
+            if not leases:
+                continue
+            for lease in leases:
+                lease.held_until = math.inf
+            await handle(Task(handler, leases), resolve)
+            count += len(leases)
+            errors = [lease.outcome.exception for lease in leases if lease.outcome and lease.outcome.exception]
+            try:
+                await run(calls.record_jobs(leases))
+            finally:
+                # If the handler has broken the transaction, its error says more than that of the statement.
+                if errors and raise_errors:
+                    raise errors[0]
+    return count
+
+
+async def _resolve_without_loop(result: Awaitable[T]) -> T:
+    # Only through asgiref does Django's asynchronous ORM reach the connection of the test's thread.
+    if asgiref := sys.modules.get("asgiref.sync"):
+        value: T = asgiref.async_to_sync(awaited)(result)
+        return value
+    return asyncio.run(awaited(result))
+
+
+def run_jobs(
+    conn: Connection,
+    app: App,
+    queues: Iterable[str] | None = None,
+    *,
+    scheduled: bool = False,
+    raise_errors: bool = True,
+) -> int:
+    """Runs the ready jobs in this thread, and those that they enqueue. Returns the number of attempts made.
+
+    With scheduled, the jobs that are scheduled or retrying at the call run, too. The first error of a handler is
+    raised; without raise_errors it is only recorded, as a worker would.
+    """
+
+    async def run(call: Call[T]) -> T:
+        return execute(conn, call)
+
+    return run_now(_run_jobs(run, _resolve_without_loop, app, queues, scheduled, raise_errors))
+
+
+async def run_jobs_async(
+    conn: Connection,
+    app: App,
+    queues: Iterable[str] | None = None,
+    *,
+    scheduled: bool = False,
+    raise_errors: bool = True,
+) -> int:
+    """Like run_jobs, on an asynchronous connection."""
+    return await _run_jobs(lambda call: execute_async(conn, call), awaited, app, queues, scheduled, raise_errors)
+
+
+def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any]:
+    made_up_id = str(uuid.uuid4())
+    return {
+        "queue": queue,
+        "headers": dict(headers or {}),
+        "attempt": attempt,
+        "cancelled": threading.Event(),
+        "_id": made_up_id,
+        "_idempotency_key": made_up_id,
+        "_token": "",
+        "_before_completing": lambda: None,
+    }
+
+
+def make_job(
+    message: T, *, queue: str = "test", attempt: int = 1, priority: Priority = "medium", headers: Headers | None = None
+) -> Job[T]:
+    """Returns a job to call a handler with, without a database. Its complete does nothing."""
+    return Job(message=message, priority=priority, **_made_up(queue, attempt, headers))
+
+
+def make_message(
+    message: T,
+    *,
+    queue: str = "test",
+    group: str = "default",
+    partition: str = "Default",
+    offset: int = 0,
+    attempt: int = 1,
+    headers: Headers | None = None,
+) -> Message[T]:
+    """Returns a message of a log to call a handler with, without a database. Its ack does nothing."""
+    common = _made_up(queue, attempt, headers)
+    return Message(message=message, group=group, partition=partition, offset=offset, **common)
