@@ -101,8 +101,8 @@ def idle(t: Trial) -> None:
 
 
 def await_statements(t: Trial) -> None:
-    t.wait_for("the worker's statements have ended",
-               lambda: not t.sql(f"SELECT 1 FROM {SESSIONS} AND state <> 'idle' AND query NOT LIKE '%CALL queen.wait%'"))
+    t.wait_for("the worker's statements have ended", lambda: not t.sql(
+        f"SELECT 1 FROM {SESSIONS} AND state <> 'idle' AND query NOT LIKE '%CALL queen.wait%'"))
 
 
 def check_given_back(t: Trial, names: list[str], what: str) -> None:

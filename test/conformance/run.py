@@ -47,7 +47,8 @@ def play(trial: Trial, scenarios: list[str]) -> None:
 
 def parse_arguments() -> argparse.Namespace:
     scenarios = [*SCENARIOS, "stream"]
-    parser = argparse.ArgumentParser(usage=f"{__doc__}\nsubjects: {' '.join(SUBJECTS)}\nscenarios: {' '.join(scenarios)}")
+    usage = f"{__doc__}\nsubjects: {' '.join(SUBJECTS)}\nscenarios: {' '.join(scenarios)}"
+    parser = argparse.ArgumentParser(usage=usage)
     parser.add_argument("--has", choices=SUBJECTS)
     parser.add_argument("--pooled", action="store_true")
     parser.add_argument("--only", type=lambda text: text.split(","), default=scenarios)

@@ -93,7 +93,7 @@ class Stream:
         t.check(repeated <= t.leases_ended, "only those are repeated whose lease a fault has left behind",
                 sorted(repeated - t.leases_ended))
         keys = {(name, delivery.key) for name in self.sent for delivery in deliveries[name]}
-        t.check(len(keys) == len({key for _, key in keys}) == len(self.sent), "each keeps an idempotency key of its own")
+        t.check(len(keys) == len({key for _, key in keys}) == len(self.sent), "each keeps its own idempotency key")
         if EVENTS not in t.queues:
             return
         partitions = collections.defaultdict(list)

@@ -38,6 +38,9 @@ class Settings(NamedTuple):
     def work_queues(self) -> list[str]:
         return ["jobs", self.extra_queue, *(f"idle{n}" for n in range(98))]
 
+    def options(self) -> list[str]:
+        return ["--concurrency", str(self.concurrency), "--stop-timeout", str(self.stop_timeout)]
+
     def variables(self) -> dict[str, str]:
         return {"QUEUES": ",".join(self.work_queues), "CONCURRENCY": str(self.concurrency),
                 "STOP_TIMEOUT": str(self.stop_timeout)}
@@ -89,8 +92,8 @@ class Python(Subject):
         self.path = {"PYTHONPATH": f"{PYTHON_PATH['PYTHONPATH']}:{PROGRAMS}"}
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [DEBIAN_PYTHON, "-B", "-m", "pg_queen", "work", f"{self.module}:app", "--concurrency",
-                str(settings.concurrency), "--stop-timeout", str(settings.stop_timeout)], settings.variables() | self.path
+        return ([DEBIAN_PYTHON, "-B", "-m", "pg_queen", "work", f"{self.module}:app", *settings.options()],
+                settings.variables() | self.path)
 
     def producer(self) -> Start:
         return [DEBIAN_PYTHON, "-B", "-m", self.module], Settings().variables() | self.path
@@ -122,8 +125,7 @@ class ActiveJob(Subject):
         return None if succeeds("/usr/bin/ruby", "-e", gems) else "Rails"
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [*self.command, "work", "events", *settings.work_queues, "--concurrency", str(settings.concurrency),
-                "--batch-size", "10", "--stop-timeout", str(settings.stop_timeout)], {}
+        return [*self.command, "work", "events", *settings.work_queues, *settings.options(), "--batch-size", "10"], {}
 
     def producer(self) -> Start:
         return [*self.command, "produce"], {}

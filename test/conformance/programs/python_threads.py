@@ -33,7 +33,8 @@ def produce():
         with psycopg.connect(prepare_threshold=None) as conn:
             for row in rows:
                 if row["partition"]:
-                    pg_queen.push(conn, row["queue"], row["message"], partition=row["partition"], headers=row["headers"])
+                    pg_queen.push(conn, row["queue"], row["message"], partition=row["partition"],
+                                  headers=row["headers"])
                 else:
                     pg_queen.enqueue(conn, row["queue"], row["message"], headers=row["headers"])
             if not commit:
