@@ -89,9 +89,8 @@ def prolong_waits(t: Trial) -> None:
 
 
 def idle(t: Trial) -> None:
-    quiet = 0 if t.lacks("long waits") else 2
-    t.wait_for(f"all workers wait, and have started no statement for {quiet} s", lambda: t.sql(f"""
-        SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - make_interval(secs => {quiet})
+    t.wait_for("all workers wait, and have started no statement for two seconds", lambda: t.sql(f"""
+        SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - interval '2 s'
             AND count(*) FILTER (WHERE state = 'active' AND query LIKE '%CALL queen.wait%') = {len(t.workers)}"""))
     held = [worker.connections(t.port) for worker in t.workers]
     t.check(all(1 <= n <= 2 for n in held), "idle workers wait without polling, on at most two connections", held)

@@ -22,7 +22,6 @@ LACKS = {
     "retry defaults": {"program": "it leaves the options of a queue to its operator"},
     "postponing": {},
     "signalling": {},
-    "long waits": {"php": "it cannot handle a signal during a query, so it waits for a second at a time"},
 }
 
 Start = tuple[list[str], dict[str, str]]    # a command, and what it needs in its environment
@@ -172,8 +171,8 @@ class Java(Subject):
 
 class Php(Subject):
     def missing(self) -> str | None:
-        absent = "exit(count(array_diff(['pdo_pgsql', 'pcntl', 'curl'], get_loaded_extensions())));"
-        return None if succeeds("/usr/bin/php", "-r", absent) else "PHP with PDO and curl"
+        absent = "exit(count(array_diff(['pgsql', 'pcntl', 'sockets', 'curl'], get_loaded_extensions())));"
+        return None if succeeds("/usr/bin/php", "-r", absent) else "PHP with pgsql and curl"
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         return ["/usr/bin/php", f"{TOP}/examples/php/worker.php", *settings.work_queues], settings.variables()
