@@ -2,7 +2,7 @@
 from handling import surround
 from servers import PATIENCE
 from service import RAISE
-from trial import EVENTS, GROUP, JOBS, Failure, Trial
+from trial import EVENTS, GROUP, HOUR, JOBS, Failure, Trial
 
 SESSIONS = "pg_stat_activity WHERE datname = current_database() AND usename IN ('worker', 'consumer')"
 
@@ -121,9 +121,12 @@ def stop(t: Trial) -> None:
 
     t.work()
     names, started = fill(t, "stop", 200)
+    t.terminate()
+    [(goal,)] = t.sql("SELECT now() + make_interval(secs => %s)", HOUR + 1)
+    t.wait_for("the worker extends its leases after SIGTERM",
+               lambda: t.exited() or all(t.leased().get(name, goal) >= goal for name in started))
     t.service.allow(0)
     t.service.release(*names)
-    t.terminate()
     t.wait_for("the worker exits after SIGTERM", step)
     t.await_exit()
     t.service.reset()
