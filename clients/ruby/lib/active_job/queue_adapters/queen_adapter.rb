@@ -1,0 +1,58 @@
+# frozen_string_literal: true
+
+module ActiveJob
+  module QueueAdapters
+    # Enqueues jobs in Active Record's current transaction.
+    #
+    #   config.active_job.queue_adapter = :queen
+    class QueenAdapter
+      # Rails 7.2 asks. To wait for the commit would lose the job if the process died just then.
+      def enqueue_after_transaction_commit?
+        false
+      end
+
+      def enqueue(job)
+        enqueue_at(job, nil)
+      end
+
+      def enqueue_at(job, timestamp)
+        if job.queen.equal?(Queen::Delivery.current)
+          # The worker adds a retry in the transaction that completes this attempt, so that a crash cannot leave both.
+          job.queen.successors << new_job(job, timestamp, job.queen.idempotency_key)
+        else
+          insert([job], [new_job(job, timestamp)])
+        end
+      end
+
+      def enqueue_all(jobs)
+        insert(jobs, jobs.map { |job| new_job(job, job.scheduled_at) }) if jobs.any?
+        jobs.each { |job| job.try(:successfully_enqueued=, true) }.size
+      end
+
+      # Continuations ask at each checkpoint.
+      def stopping?(_job = nil)
+        Queen::Delivery.current&.stopping? || false
+      end
+
+      private
+
+      def insert(jobs, new_jobs)
+        jobs.zip(Queen::NewJob.insert(new_jobs)) do |job, row|
+          job.provider_job_id = row.fetch("message_id")
+          job.queen_duplicate = row.fetch("duplicate")
+        end
+      end
+
+      # The message keeps what a retry needs and a delivery does not tell.
+      def new_job(job, time, idempotency_key = nil)
+        options = job.queen_options
+        kept = { "dedup_key" => options[:dedup_key]&.then { |key| Queen::Codec.name(key) },
+                 "ttl" => options[:ttl]&.to_f, "idempotency_key" => idempotency_key }.compact
+        data = job.serialize.except("provider_job_id")
+        data["queen"] = kept if kept.any?
+        Queen::NewJob.build(job.queue_name, Queen::Codec.dump_job(data),
+                            priority: Queen::NewJob.priority_of(job.priority), deliver_at: time, **options)
+      end
+    end
+  end
+end

@@ -1,0 +1,117 @@
+# frozen_string_literal: true
+
+module Queen
+  # Turns Ruby's values into what queen stores, and back.
+  #
+  # A job is stored as jsonb, which people can read and search, but which sorts keys, rewrites some numbers and refuses
+  # NUL. So the order of keys is noted beside the job, and a job that jsonb would change in another way is stored as
+  # the bytes of its JSON.
+  module Codec
+    # From here on, Ruby writes a float with an exponent, and jsonb turns that into an integer.
+    FLOAT_LIMIT = 1e15
+    # PostgreSQL's numeric has at most 131,072 digits.
+    INTEGER_BITS = 435_000
+    KEY_ORDER = "key_order"
+
+    class << self
+      # Returns the field of queen.enqueue_many that holds the job: message or payload.
+      def dump_job(data)
+        json = generate(data)
+        orders = {}
+        return { payload: [json].pack("m0") } unless fits_jsonb?(data, orders)
+
+        orders.delete(data.keys.sort)
+        unsorted = orders.values.reject { |keys| keys == keys.sort_by { |key| [key.bytesize, key] } }
+        { message: unsorted.empty? ? data : data.merge(KEY_ORDER => unsorted) }
+      end
+
+      def load_job(json)
+        data = parse(json)
+        orders = data.delete(KEY_ORDER) if data.is_a?(Hash)
+        orders ? reorder(data, orders.index_by(&:sort)) : data
+      end
+
+      # The value as JSON sees it, for readers in any language.
+      def plain(value)
+        raise EncodeError, "JSON has neither NaN nor Infinity: pass nil or a string" unless finite?(value)
+
+        json = value.as_json
+        raise EncodeError, "PostgreSQL's JSON cannot hold the character NUL: encode the text as Base64" if nul?(json)
+
+        json
+      end
+
+      def generate(value)
+        JSON.generate(value, max_nesting: false, allow_nan: true)
+      rescue JSON::GeneratorError, EncodingError
+        raise EncodeError, "a string is not valid UTF-8: pass binary data as Base64"
+      end
+
+      def parse(json)
+        JSON.parse(json, max_nesting: false, allow_nan: true)
+      end
+
+      # The name of a queue, partition or key. A record is named by its global id.
+      def name(value)
+        text = (value.respond_to?(:to_global_id) ? value.to_global_id : value).to_s
+        return text if text.valid_encoding? && text.bytesize.between?(1, 255) && !text.match?(/[\x00-\x1f\x7f]/)
+
+        raise EncodeError, "#{text.scrub[0, 80].inspect} is no valid name or key: " \
+                           "use 1 to 255 bytes of UTF-8 without control characters"
+      end
+
+      def interval(seconds)
+        format("%.6f seconds", Float(seconds))
+      end
+
+      def timestamp(time)
+        (time.is_a?(Numeric) ? Time.at(time) : time.to_time).getutc.round(6).iso8601(6)
+      end
+
+      private
+
+      # Also collects the order of each set of keys. Two orders of one set cannot be told apart later.
+      def fits_jsonb?(value, orders)
+        case value
+        when String, Symbol then !nul?(value)
+        when Float then value.abs < FLOAT_LIMIT && value.to_s != "-0.0"
+        when Integer then value.bit_length < INTEGER_BITS
+        when Array then value.all? { |item| fits_jsonb?(item, orders) }
+        when Hash then keys_fit_jsonb?(value, orders) && fits_jsonb?(value.values, orders)
+        else true
+        end
+      end
+
+      def keys_fit_jsonb?(hash, orders)
+        keys = own_keys(hash)
+        (orders[keys.sort] ||= keys) == keys && !nul?(keys)
+      end
+
+      # Active Job removes the keys that it has added, so their place does not matter.
+      def own_keys(hash)
+        hash.keys.map(&:to_s).reject { |key| key.start_with?("_aj_") }
+      end
+
+      def reorder(value, orders)
+        case value
+        when Array then value.map { |item| reorder(item, orders) }
+        when Hash
+          value.slice(*orders[own_keys(value).sort]).merge(value).transform_values { |item| reorder(item, orders) }
+        else value
+        end
+      end
+
+      def finite?(value)
+        value.is_a?(Array) || value.is_a?(Hash) ? value.all? { |item| finite?(item) } : value.try(:finite?) != false
+      end
+
+      def nul?(value)
+        case value
+        when String, Symbol then value.to_s.b.include?("\0")
+        when Array, Hash then value.any? { |item| nul?(item) }
+        else false
+        end
+      end
+    end
+  end
+end

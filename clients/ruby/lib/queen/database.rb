@@ -1,0 +1,60 @@
+# frozen_string_literal: true
+
+module Queen
+  # Calls queen on the application's own connection, and so in its transaction.
+  module Database
+    VERSION_QUERY = "SELECT current_database() AS database, " \
+                    "(SELECT extversion FROM pg_extension WHERE extname = 'queen') AS version"
+
+    @checked = ObjectSpace::WeakMap.new
+
+    class << self
+      # The writer's pool in the default shard, whichever role or shard the caller is connected to: a replica takes no
+      # jobs, and no worker would look for them in another shard.
+      def pool
+        owner = Queen.config.connection_class.to_s.constantize
+        role = (ActiveRecord.respond_to?(:writing_role) ? ActiveRecord : ActiveRecord::Base).writing_role
+        found = owner.default_connection_handler
+                     .retrieve_connection_pool(owner.connection_specification_name, role:, shard: owner.default_shard)
+        found or raise SetupError, "#{owner} has no connection for writing: check config/database.yml"
+      end
+
+      # Returns the rows as hashes. exec_query bypasses the query cache, and prepares no statement.
+      def query(sql, *values)
+        source = pool
+        source.with_connection do |connection|
+          @checked[source] ||= check_version(connection.exec_query(VERSION_QUERY, "SCHEMA").first)
+          connection.exec_query(sql, "Queen", values).to_a
+        end
+      rescue ActiveRecord::StatementInvalid => e
+        raise explain(e.cause) || e
+      end
+
+      def check_version(row)
+        database, version = row.values_at("database", "version")
+        if version.nil?
+          raise SetupError, "database #{database.inspect} lacks the extension queen: " \
+                            'add enable_extension "queen" to a migration, or run CREATE EXTENSION queen as a superuser'
+        end
+        return true if Gem::Version.new(version) >= Gem::Version.new("1.2")
+
+        raise SetupError, "database #{database.inspect} has queen #{version}, and activejob-queen needs 1.2 or " \
+                          "later: run ALTER EXTENSION queen UPDATE"
+      end
+
+      # Returns a SetupError for an error of the server that only an operator can mend, and otherwise nil.
+      def explain(error)
+        advice = case error
+                 when PG::InsufficientPrivilege
+                   "As the extension's owner, run SELECT queen.grant_producer('ROLE') to let a role enqueue, and " \
+                   "SELECT queen.grant_consumer('ROLE') to let it work"
+                 when PG::UndefinedFunction, PG::InvalidSchemaName
+                   "Run CREATE EXTENSION queen, or ALTER EXTENSION queen UPDATE"
+                 when PG::WrongObjectType
+                   "Jobs need a work queue; Queen.push and Queen::Consumer need a log queue"
+                 end
+        SetupError.new("#{error.result.error_field(PG::PG_DIAG_MESSAGE_PRIMARY)}. #{advice}") if advice
+      end
+    end
+  end
+end

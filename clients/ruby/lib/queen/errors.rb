@@ -1,0 +1,43 @@
+# frozen_string_literal: true
+
+module Queen
+  class Error < StandardError; end
+
+  # The database, the role or the configuration is not ready for queen. The message says what to do.
+  class SetupError < Error; end
+
+  # A value cannot be stored. Nothing was sent, so the transaction can go on.
+  class EncodeError < Error; end
+
+  # The message is no longer this worker's, so the transaction that tried to complete it must roll back.
+  class Lost < Error; end
+
+  # Raised by a job or consumer to say how its delivery ends. retry_on and discard_on never handle it.
+  class Verdict < StandardError; end
+
+  # Makes a dead letter at once.
+  class Fail < Verdict; end
+
+  # Uses up an attempt, and makes the next one after the delay.
+  class Retry < Verdict
+    attr_reader :delay
+
+    def initialize(message = nil, delay: nil)
+      @delay = delay && Float(delay)
+      super(message)
+    end
+  end
+
+  # Runs the job again after the delay, without using an attempt.
+  class Postpone < Verdict
+    attr_reader :delay
+
+    def initialize(message = nil, delay:)
+      @delay = Float(delay)
+      super(message)
+    end
+  end
+
+  # Raised in a thread whose work must end now. It is no StandardError, so that a plain rescue lets it pass.
+  class Interrupt < Exception; end # rubocop:disable Lint/InheritException
+end

@@ -1,0 +1,51 @@
+# frozen_string_literal: true
+
+module Queen
+  # Runs the application's code for a delivery.
+  module Performer
+    NO_JOB = 'the message is no Active Job: it must be JSON such as {"job_class": "MyJob", "arguments": []}'
+
+    class << self
+      def perform(delivery)
+        Delivery.with(delivery) do
+          Tracing.continue(delivery) { ActiveJob::Base.execute(job_data(delivery)) }
+        end
+      end
+
+      def consume(delivery, class_name)
+        Delivery.with(delivery) do
+          Tracing.continue(delivery) do
+            class_name.constantize.new.consume(delivery.json ? Codec.parse(delivery.json) : delivery.bytes)
+          end
+        end
+      end
+
+      # Returns Active Job's hash, or nil if the message is something else.
+      def decode(delivery)
+        data = Codec.load_job(delivery.json || delivery.bytes)
+        data if data["job_class"].is_a?(String) && data.fetch("arguments", []).is_a?(Array) &&
+                data.fetch("queen", {}).is_a?(Hash)
+      rescue StandardError, SystemStackError
+        nil
+      end
+
+      private
+
+      # Jobs of cron rules and of SQL may have no more than a class and arguments.
+      def job_data(delivery)
+        data = decode(delivery) or raise Fail, NO_JOB
+        check_class(data["job_class"])
+        delivery.idempotency_key = data.dig("queen", "idempotency_key") || delivery.idempotency_key
+        { "job_id" => delivery.idempotency_key, "queue_name" => delivery.queue, "arguments" => [], "executions" => 0,
+          "exception_executions" => {}, "enqueued_at" => Time.now.utc.iso8601(9) }
+          .merge(data, "provider_job_id" => delivery.message_id)
+      end
+
+      # An unknown name raises NameError and is retried: the next deployment may know it.
+      def check_class(name)
+        found = name.constantize
+        raise Fail, "#{name} is no Active Job class" unless found.is_a?(Class) && found < ActiveJob::Base
+      end
+    end
+  end
+end

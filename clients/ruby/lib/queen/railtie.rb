@@ -1,0 +1,35 @@
+# frozen_string_literal: true
+
+module Queen
+  # Declares config.queen, and joins Active Job.
+  class Railtie < Rails::Railtie
+    # From Rails 7.2 on, Active Job's assertions fail unless the test environment has the test adapter.
+    module TestAdapterByDefault
+      def queue_adapter_for_test
+        super || (ActiveJob::QueueAdapters::TestAdapter.new if ActiveJob::Base.queue_adapter_name == "queen")
+      end
+    end
+
+    # From Rails 7.1 on, schema.rb creates the extension's schema, and could not be loaded twice into one database.
+    module KeepSchema
+      def create_schema(name, **options)
+        super unless name.to_s == "queen" && options.empty? && schema_exists?("queen")
+      end
+    end
+
+    config.queen = ActiveSupport::OrderedOptions.new
+    config.queen.connection_class = "ActiveRecord::Base"
+    config.queen.queue_options = {}
+    config.queen.recurring = {}
+    config.queen.discovery_interval = 10
+
+    ActiveSupport.on_load(:active_job) { include Queen::Job }
+    ActiveSupport.on_load(:active_record_postgresqladapter) { prepend KeepSchema }
+    ActiveSupport.on_load(:active_support_test_case) { ActiveJob::TestHelper.prepend(TestAdapterByDefault) }
+
+    # Once retry_on has given up, queen must not begin retries of its own.
+    ActiveSupport::Notifications.subscribe("retry_stopped.active_job") do |*, payload|
+      payload[:job].queen.retries_exhausted = true
+    end
+  end
+end

@@ -1,0 +1,130 @@
+# frozen_string_literal: true
+
+require "io/wait"
+require "queen"
+require "queen/worker/clock"
+require "queen/worker/backoff"
+require "queen/worker/calls"
+require "queen/worker/dispatcher"
+require "queen/worker/lease"
+require "queen/worker/log"
+require "queen/worker/mailbox"
+require "queen/worker/recorder"
+require "queen/worker/recurring"
+require "queen/worker/retries"
+require "queen/worker/session"
+require "queen/worker/sources"
+require "queen/worker/thread_pool"
+require "queen/worker/waiter"
+
+module Queen
+  # Runs jobs and consumers until it is stopped.
+  #
+  # The waiter sleeps in the database until there is work. The dispatcher takes it, keeps its leases and records how it
+  # ended. Each has a thread and a connection, and the pool's threads run the application's code. The thread that calls
+  # #run watches the deadlines, since it alone never waits for the database.
+  class Worker
+    include Clock
+
+    Settings = Struct.new(:concurrency, :batch_size, :in_order, :until_empty, keyword_init: true)
+
+    # Seconds for interrupted work to end, and again for the results to be recorded.
+    GRACE = 2
+    # Less than any lease lasts, so that a lease is seen before it ends.
+    WATCH_INTERVAL = 0.5
+
+    def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, until_empty: false)
+      concurrency ||= [Integer(ENV.fetch("RAILS_MAX_THREADS", 5)), Database.pool.size].compact.min
+      @settings = Settings.new(concurrency:, batch_size: [batch_size || 0, concurrency].max, in_order:, until_empty:)
+      @stop_timeout = stop_timeout
+      @sources = Sources.new(queues.map(&:to_s))
+      @requests, @requester = IO.pipe
+    end
+
+    # Returns when the worker has stopped. Raises SetupError if it cannot start or go on.
+    def run
+      traps = trap_signals
+      start
+      watch until @requests.wait_readable(time_to_watch)
+      shut_down
+    ensure
+      [@waiter, @dispatcher, @pool].compact.each(&:kill)
+      traps&.each { |signal, handler| trap(signal, handler) }
+    end
+
+    # Can be called from any thread, and from a signal handler.
+    def stop
+      @requester.write_nonblock(".", exception: false)
+    end
+
+    private
+
+    def trap_signals
+      %w[TERM INT].index_with { |signal| trap(signal) { stop } } if Thread.current == Thread.main
+    end
+
+    def start
+      Rails.application.eager_load!
+      Database.pool.release_connection
+      Database.pool.flush!
+      mailbox = Mailbox.new
+      @waiter = Waiter.new(@sources, mailbox)
+      @waiter.prepare
+      @pool = ThreadPool.new(@settings.concurrency) { |lease| mailbox.post(:finished, lease) }
+      @dispatcher = Dispatcher.new(@settings, @sources, mailbox, @waiter, @pool)
+      announce
+      [@waiter, @dispatcher].each { |part| part.start { |error| ended(error) } }
+    end
+
+    def announce
+      Log.info "worker started with #{@settings.concurrency} threads for #{@sources}"
+      size = Database.pool.size
+      return unless size && size < @settings.concurrency
+
+      Log.warn "Active Record's pool has only #{size} connections: raise it in config/database.yml"
+    end
+
+    def ended(error)
+      @error ||= error
+      stop
+    end
+
+    # A job learns of an expired lease when it asks. A consumer is interrupted, to keep its partition in order.
+    def watch
+      @pool.leases.each { |lease| lease.interrupt if lease.log? && lease.cancelled? }
+    end
+
+    def time_to_watch
+      return if @sources.logs.empty?
+
+      [*@pool.leases.reject(&:interrupted?).select(&:log?).map { |lease| until_time(lease.deadline) },
+       WATCH_INTERVAL].min
+    end
+
+    def shut_down
+      @requests.read(1)
+      @dispatcher.stop
+      @pool.close
+      Log.info "worker is stopping"
+      @waiter.kill
+      finish_work
+      unless @dispatcher.join(GRACE)
+        Log.warn "some results could not be recorded: their messages will be delivered again"
+      end
+      raise @error if @error
+
+      Log.info "worker stopped"
+    end
+
+    def finish_work
+      deadline = now + @stop_timeout
+      watch until @dispatcher.join([until_time(deadline), 0.05].min) || now >= deadline || impatient?
+      @pool.interrupt(GRACE)
+    end
+
+    # A second signal ends the time to finish.
+    def impatient?
+      !@error && @requests.wait_readable(0)
+    end
+  end
+end

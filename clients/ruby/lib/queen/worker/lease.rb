@@ -1,0 +1,105 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # What the worker holds under one token: a job, or consecutive messages of a partition.
+    class Lease
+      include Clock
+
+      # Seconds after which a cancellation is noticed at the latest.
+      class_attribute :longest_heartbeat, default: 5
+
+      attr_reader :token, :deliveries, :duration, :deadline, :renew_at, :consumer
+      attr_accessor :outcome
+
+      # The time counts from before the statement, so that the lease ends here no later than in the database.
+      def initialize(rows, asked_at, consumer = nil)
+        @token = rows.first.fetch("token")
+        @duration = rows.first.fetch("duration").to_f
+        @last_attempt = rows.first["last_attempt"] == "t"
+        @consumer = consumer
+        @deliveries = rows.map { |row| Delivery.new(row, self) }
+        @mutex = Mutex.new
+        renewed(asked_at)
+      end
+
+      def log?
+        !@consumer.nil?
+      end
+
+      def last_attempt?
+        @last_attempt
+      end
+
+      def message_id
+        deliveries.first.message_id
+      end
+
+      def renewed(asked_at)
+        @renew_at = asked_at + [duration / 3, longest_heartbeat].min
+        @deadline = asked_at + (log? ? duration * 0.9 : duration)
+      end
+
+      # A transaction has locked the lease, and nobody else can take it until that ends.
+      def locked(asked_at)
+        renewed(asked_at)
+        @renew_at = asked_at + [duration / 10, 1].min
+      end
+
+      # The heartbeat found no lease, which is expected once the application has completed it.
+      def lost
+        @renew_at = @deadline = Float::INFINITY
+        @cancelled = true unless @completing
+      end
+
+      def completing(delivery)
+        @completing = delivery.equal?(deliveries.last)
+      end
+
+      def completing?
+        @completing
+      end
+
+      def cancelled?
+        @cancelled ||= now > deadline
+      end
+
+      # Whether the work may have ended early. An expired lease that nobody has looked at is still worth recording.
+      def signalled?
+        @cancelled
+      end
+
+      def stop
+        @stopping = true
+      end
+
+      def stopping?
+        @stopping || cancelled?
+      end
+
+      def interrupt
+        @mutex.synchronize do
+          @thread&.raise(Interrupt, "the worker is stopping, or has lost the lease") unless @interrupted
+          @cancelled = @interrupted = true
+        end
+      end
+
+      def interrupted?
+        @interrupted
+      end
+
+      # Lets #interrupt reach the block and nothing after it. The pool's threads hold interrupts back elsewhere.
+      def interruptible(&)
+        @mutex.synchronize do
+          raise Interrupt if @interrupted
+
+          @thread = Thread.current
+        end
+        Thread.handle_interrupt(Interrupt => :immediate, &)
+      ensure
+        @mutex.synchronize { @thread = nil }
+        Thread.handle_interrupt(Interrupt => :immediate) { Thread.pass } if Thread.pending_interrupt?
+      end
+    end
+  end
+end

@@ -1,0 +1,110 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # Records the outcomes that are more than the completion of a job.
+    class Recorder
+      def initialize(session)
+        @session = session
+      end
+
+      def record(lease)
+        outcome = lease.outcome
+        recorded = lease.log? ? record_log(lease.token, outcome) : record_job(lease.token, outcome)
+        recorded ? report(outcome) : late(lease)
+      end
+
+      def late(lease)
+        return if lease.completing?
+
+        Log.warn "#{name_of(lease.outcome.delivery)} was cancelled or has lost its lease, so its result does not count"
+      end
+
+      # Returns whether the job was still this worker's.
+      def record_job(receipt, outcome)
+        job = [outcome.delivery.message_id, receipt]
+        case outcome.kind
+        when :complete then hand_over(job, outcome.delivery)
+        when :give_back then done?("SELECT queen.requeue($1, $2)", *job)
+        when :postpone then done?("SELECT queen.postpone($1, $2, $3)", *job, Codec.interval(outcome.delay || 0))
+        when :fail then failure("SELECT queen.fail($1, $2, $3)", job, outcome)
+        else failure("SELECT queen.retry($1, $2, $3, $4)", [*job, delay_of(outcome)], outcome)
+        end
+      end
+
+      private
+
+      def record_log(lease, outcome)
+        offset = outcome.delivery.offset
+        case outcome.kind
+        when :complete then done?("SELECT queen.ack($1) >= 0", lease)
+        when :give_back then release(lease, offset)
+        else failure("SELECT queen.nack($1, $2, $3, dead => $4, error => $5) IS NOT NULL",
+                     [lease, offset, delay_of(outcome), outcome.kind == :fail], outcome)
+        end
+      rescue PG::InvalidParameterValue
+        # The consumer completed the message itself before it raised.
+        release(lease, offset + 1)
+      rescue PG::Error => e
+        Session.sqlstate(e) == "QN001" ? false : raise
+      end
+
+      # Completes the messages before the offset, and gives the others back.
+      def release(lease, offset)
+        @session.transaction do
+          @session.query("SELECT queen.ack($1, $2)", lease, offset - 1) if offset.positive?
+          @session.query("SELECT queen.release_all(ARRAY[$1::uuid])", lease)
+        end
+      end
+
+      def failure(sql, values, outcome)
+        done?(sql, *values, outcome.error_text)
+      rescue PG::UntranslatableCharacter
+        done?(sql, *values, outcome.error_text.encode("US-ASCII", undef: :replace))
+      end
+
+      # Replaces a job by the retries that Active Job has asked for. A cancelled job could still be acknowledged, but
+      # its heartbeat fails, so it gets no successor.
+      def hand_over(job, delivery)
+        @session.transaction do
+          held = done?("SELECT queen.change_visibility($1, $2, '1 minute') IS NOT NULL", *job) &&
+                 done?("SELECT queen.acknowledge($1, $2)", *job)
+          held && delivery.successors.each { |successor| enqueue(successor, delivery) }
+        end
+      rescue PG::InsufficientPrivilege, PG::WrongObjectType, PG::UndefinedObject, PG::DataException,
+             PG::ProgramLimitExceeded, PG::UniqueViolation => e
+        Log.warn "#{name_of(delivery)} cannot enqueue its retry, so queen retries it: #{Database.explain(e) || e}"
+        record_job(job.last, Outcome.new(:retry, delivery, Database.explain(e) || e))
+      end
+
+      # Where a dedup_key outlives its job (dedup_until = window), a retry would be dropped as a duplicate of itself.
+      def enqueue(job, delivery)
+        sql = "SELECT message_id FROM queen.enqueue_many($1, $2) WHERE duplicate"
+        twin = @session.value(sql, job.queue, Codec.generate([job.fields]))
+        return unless [delivery.message_id, delivery.idempotency_key].include?(twin)
+
+        @session.value(sql, job.queue, Codec.generate([job.fields.except(:dedup_key)]))
+      end
+
+      def delay_of(outcome)
+        seconds = outcome.delay || (Retries.fallback_delay(@session, outcome.delivery) if outcome.kind == :retry)
+        seconds && Codec.interval(seconds)
+      end
+
+      def done?(sql, *values)
+        @session.value(sql, *values) == "t"
+      end
+
+      def report(outcome)
+        return unless %i[retry fail].include?(outcome.kind)
+
+        what = outcome.kind == :fail ? "is a dead letter" : "failed in attempt #{outcome.delivery.attempt}"
+        Log.warn "#{name_of(outcome.delivery)} #{what}: #{outcome.error_text.lines.first}"
+      end
+
+      def name_of(delivery)
+        "#{delivery.offset ? 'message' : 'job'} #{delivery.message_id} of #{delivery.queue.inspect}"
+      end
+    end
+  end
+end

@@ -1,0 +1,54 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # Makes queues retry for days, where queen's own defaults give up after 15 seconds.
+    module Retries
+      DEFAULTS = {
+        "work" => { "max_delivery_attempts" => 25, "retry_delay_base" => "2 seconds", "retry_delay_max" => "1 day",
+                    "retry_jitter" => 20 },
+        "log" => { "max_deliveries" => 1000, "retry_delay_max" => "5 minutes", "retry_jitter" => 20 }
+      }.freeze
+
+      HASTY = <<~SQL
+        SELECT options ->> 'retry_delay' = 'exponential' AND (options ->> 'retry_delay_base')::interval = '1 second'
+          AND (options ->> 'retry_delay_max')::interval = '1 minute'
+          AND coalesce(options ->> 'max_delivery_attempts', options ->> 'max_deliveries') = '5'
+        FROM queen.describe_queues($1)
+      SQL
+
+      class << self
+        # What an operator has configured prevails in the database, and what the application has declared prevails here.
+        def declare(session, queue, kind)
+          own = Queen.config.queue_options.to_h.stringify_keys.fetch(queue, {}).to_h.stringify_keys
+          own = own.transform_values { |value| value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value }
+          session.query(<<~SQL, queue, kind, Codec.generate(DEFAULTS.fetch(kind)), Codec.generate(own))
+            SELECT queen.declare_queue($1, $2,
+              $3::jsonb || coalesce((SELECT declared FROM queen.describe_queues($1)), '{}') || $4::jsonb)
+          SQL
+        rescue PG::InsufficientPrivilege, PG::UndefinedObject => e
+          Log.warn "cannot declare the options of #{queue.inspect}: #{e.message.lines.first}" if own.any?
+        rescue PG::DataException => e
+          raise SetupError, "config.queen.queue_options of #{queue.inspect}: #{e.message.lines.first.strip}"
+        end
+
+        # If nobody has set the queue's retries, its five attempts are spread over three days, and in a log, where the
+        # partition waits, over half an hour. Otherwise nil.
+        def fallback_delay(session, delivery)
+          return unless hasty?(session, delivery.queue)
+
+          [30 * (20**(delivery.attempt - 1).clamp(0, 3)), delivery.offset ? 600 : Float::INFINITY].min * rand(0.8..1.0)
+        end
+
+        private
+
+        def hasty?(session, queue)
+          session.value(HASTY, queue) == "t"
+        rescue PG::InsufficientPrivilege
+          # A role that is limited to a consumer group cannot tell.
+          true
+        end
+      end
+    end
+  end
+end

@@ -1,0 +1,112 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # The work queues and logs that a worker serves.
+    class Sources
+      LogSource = Struct.new(:queue, :group, :consumer, :max_deliveries)
+
+      # Workers in other languages may have queues in the same database, so a queue that the application does not name
+      # is served only if its first job is Active Job's.
+      ACTIVE_JOB_QUEUES = <<~SQL
+        SELECT q.queue FROM queen.describe_queues() q
+        WHERE CASE WHEN q.kind = 'work' AND q.queue <> ALL ($1::text[]) AND coalesce(q.messages + q.scheduled, 1) > 0
+          THEN EXISTS (SELECT FROM queen.list_jobs(q.queue, 'ready, running, retrying, scheduled', max_rows => 1)
+            WHERE message -> 'job_class' IS NOT NULL OR substring(payload FOR 12) = '{"job_class"') END
+      SQL
+
+      # Both are replaced rather than changed, since two threads read them.
+      attr_reader :queues, :logs
+
+      def initialize(names)
+        @everything = names.empty?
+        @names = names.uniq
+        @queues = []
+        @logs = []
+      end
+
+      def prepare(session)
+        Rails.application.executor.wrap do
+          @recurring = Recurring.new
+          @logs = consumers.map { |consumer| LogSource.new(consumer.queue, consumer.group, consumer.name) }
+          @names = application_queues if @everything
+        end
+        @names -= @logs.map(&:queue)
+        @logs.each { |log| prepare_log(session, log) }
+        add(session, @names.grep_v(/\*/))
+        @recurring.declare(session)
+        discover(session)
+      end
+
+      # Whether queues may appear later.
+      def open?
+        @everything || @names.grep(/\*/).any?
+      end
+
+      # Returns the queues that are new.
+      def discover(session)
+        return [] unless open?
+        return add(session, session.query(ACTIVE_JOB_QUEUES, queues).pluck("queue")) if @everything
+
+        known = session.query("SELECT queue FROM queen.describe_queues() WHERE kind = 'work'").pluck("queue")
+        add(session, (known - queues).select { |queue| rank(queue) })
+      end
+
+      # The arguments of queen.wait_any.
+      def wait_list
+        work = queues
+        [work + logs.map(&:queue), Array.new(work.size) + logs.map(&:group)]
+      end
+
+      def to_s
+        names = (queues | @names) + logs.map { |log| "#{log.queue} (group #{log.group})" }
+        names = [*names.first(20), "#{names.size - 20} more"] if names.size > 20
+        names.join(", ")
+      end
+
+      private
+
+      def add(session, found)
+        return found if found.empty?
+
+        found.each do |queue|
+          Retries.declare(session, queue, "work")
+          @recurring.prune(session, queue)
+        end
+        @queues = (queues + found).sort_by { |queue| [rank(queue) || @names.size, queue] }.freeze
+        found
+      end
+
+      # The position of the first name or pattern that matches.
+      def rank(queue)
+        @names.index(queue) ||
+          @names.index { |name| name.include?("*") && queue.match?(/\A#{Regexp.escape(name).gsub('\*', '.*')}\z/) }
+      end
+
+      def prepare_log(session, log)
+        Retries.declare(session, log.queue, "log")
+        log.max_deliveries = session.value("SELECT options ->> 'max_deliveries' FROM queen.describe_queues($1)",
+                                           log.queue)
+      rescue PG::InsufficientPrivilege
+        # A role that is limited to a consumer group cannot read the options.
+        nil
+      end
+
+      def consumers
+        found = Consumer.descendants.select { |consumer| consumer.queue && (@everything || rank(consumer.queue)) }
+        found = found.uniq(&:name)
+        twins = found.group_by { |consumer| [consumer.queue, consumer.group] }.values.find(&:many?)
+        raise SetupError, "#{twins.join(' and ')} consume the same queue: give each a group of its own" if twins
+
+        found
+      end
+
+      def application_queues
+        named = ActiveJob::Base.descendants.select { |job| job.queue_adapter_name == "queen" }.map(&:queue_name)
+        mailers = defined?(ActionMailer::Base) ? [ActionMailer::Base.deliver_later_queue_name] : []
+        defaults = [nil, *mailers].map { |name| ActiveJob::Base.queue_name_from_part(name) }
+        (defaults + named.grep(String) + @recurring.queues).uniq
+      end
+    end
+  end
+end

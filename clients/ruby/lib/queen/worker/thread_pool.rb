@@ -1,0 +1,105 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # The threads that run the application's code. The block gets each lease when it has its outcome.
+    class ThreadPool
+      include Clock
+
+      def initialize(size, &finished)
+        @finished = finished
+        @waiting = Thread::Queue.new
+        @running = Array.new(size)
+        @threads = Array.new(size) { |index| spawn_thread(index) }
+      end
+
+      def <<(lease)
+        @waiting << lease
+      rescue ClosedQueueError
+        finish(lease)
+      end
+
+      # The leases in progress.
+      def leases
+        @running.compact
+      end
+
+      # Takes no more, hands back what has not begun, and tells the rest that the worker is stopping.
+      def close
+        @waiting.close
+        leases.each(&:stop)
+        while (lease = @waiting.pop)
+          finish(lease)
+        end
+      end
+
+      # Ends all work, by force if it has not ended after the grace.
+      def interrupt(grace)
+        leases.each(&:interrupt)
+        deadline = now + grace
+        sleep 0.01 until leases.empty? || now >= deadline
+        kill
+      end
+
+      def kill
+        @waiting.close
+        @threads.each(&:kill)
+      end
+
+      private
+
+      def spawn_thread(index)
+        Thread.new do
+          Thread.current.name = "queen-#{index + 1}"
+          Thread.handle_interrupt(Interrupt => :never) do
+            while (lease = @waiting.pop)
+              hold(index, lease)
+            end
+          end
+        ensure
+          # A job has called Thread.exit.
+          @threads[index] = spawn_thread(index) if Thread.main.alive? && !@waiting.closed?
+        end
+      end
+
+      def hold(index, lease)
+        @running[index] = lease
+        work(lease) unless @waiting.closed?
+      ensure
+        @running[index] = nil
+        finish(lease)
+      end
+
+      def finish(lease)
+        lease.outcome ||= Outcome.new(:give_back, lease.deliveries.first)
+        @finished.call(lease)
+      end
+
+      # The outcome is that of the last message that was looked at: those before it are complete.
+      def work(lease)
+        lease.deliveries.each do |delivery|
+          lease.outcome = Outcome.new(:give_back, delivery)
+          break if lease.stopping?
+
+          lease.outcome = Outcome.new(:retry, delivery, Error.new("the job has ended its thread"))
+          lease.outcome = attempt(lease, delivery)
+          break unless lease.outcome.kind == :complete
+        ensure
+          lease.outcome = Outcome.new(:give_back, delivery) if lease.signalled?
+        end
+      end
+
+      # The reloader runs the executor, which returns connections and passes errors to the error reporter.
+      def attempt(lease, delivery)
+        Rails.application.reloader.wrap do
+          lease.interruptible { lease.log? ? Performer.consume(delivery, lease.consumer) : Performer.perform(delivery) }
+          Outcome.new(:complete, delivery)
+        rescue Retry, Postpone, Interrupt => e
+          Outcome.of_error(delivery, e)
+        end
+      rescue Exception => e # rubocop:disable Lint/RescueException -- a LoadError or exit fails the job, not the worker
+        Outcome.of_error(delivery, e)
+      end
+    end
+  end
+end

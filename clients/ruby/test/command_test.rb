@@ -1,0 +1,68 @@
+# frozen_string_literal: true
+
+require "test_helper"
+require "open3"
+
+# The application and its worker as processes, as users run them.
+class CommandTest < QueenTest
+  teardown do
+    Process.kill("KILL", @process.pid) if @process&.alive?
+  end
+
+  test "after SIGTERM the worker finishes its job and exits with 0" do
+    configure("gates", visibility_timeout: "1 hour")
+    2.times { GateJob.perform_later }
+    _, output, @process = Open3.popen2e({ "RAILS_ENV" => "development" }, RbConfig.ruby, "-I", LIB, EXE, "-c", "1",
+                                        "--stop-timeout", PATIENCE.to_s, chdir: Rails.root)
+    eventually { notes.any? || (flunk output.read unless @process.alive?) }
+    Process.kill("TERM", @process.pid)
+    Timeout.timeout(PATIENCE) { output.each_line.find { |line| line.include?("stopping") } }
+    Note.create!(text: "open")
+    assert_predicate Timeout.timeout(PATIENCE) { @process.value }, :success?
+    assert_equal [%w[begun open ended], [0]], [notes, jobs("gates").pluck("attempts")]
+  end
+
+  test "a worker that cannot connect exits with 1, and keeps the password to itself" do
+    output, status = run_ruby({ "DATABASE_URL" => "postgresql:///nowhere?user=nobody&password=sesame" }, EXE)
+    assert_equal 1, status.exitstatus
+    assert_match(/\Aqueen-jobs: cannot start: .*nobody/, output)
+    assert_no_match "sesame", output
+  end
+
+  test "wrong options are explained" do
+    [%w[-c 0], %w[--fast], %w[-r missing.rb]].each do |arguments|
+      output, status = run_ruby({}, EXE, *arguments)
+      assert_equal [2, true], [status.exitstatus, output.include?("--help")]
+    end
+  end
+
+  test "schema.rb and structure.sql load, and parallel tests run on them" do
+    Dir.mktmpdir do |directory|
+      FileUtils.cp_r("#{Rails.root}/.", directory)
+      environment = { "SHOP_DATABASE" => "#{ENV.fetch('SHOP_DATABASE')}_copy", "PARALLEL_WORKERS" => "2" }
+      File.write("#{directory}/Rakefile", <<~RUBY, mode: "a")
+        task :round_trip do
+          %i[sql ruby].each do |format|
+            (ActiveRecord.respond_to?(:schema_format) ? ActiveRecord : ActiveRecord::Base).schema_format = format
+            %w[db:schema:dump db:drop db:create db:schema:load].each { |name| Rake::Task[name].execute }
+            NoteJob.perform_later(format)
+          end
+        end
+      RUBY
+      [%w[db:create db:migrate environment round_trip], %w[test]].each do |arguments|
+        output, status = run_ruby(environment, "bin/rails", *arguments, chdir: directory)
+        assert_predicate status, :success?, output
+        assert_match "4 runs, 4 assertions", output if arguments == %w[test]
+      end
+    end
+  ensure
+    sql("SELECT datname FROM pg_database WHERE starts_with(datname, current_database() || '_copy')")
+      .each { |(name)| sql(%(DROP DATABASE "#{name}" (FORCE))) }
+  end
+
+  private
+
+  def run_ruby(environment, *arguments, chdir: Rails.root)
+    Open3.capture2e(environment, RbConfig.ruby, "-I", LIB, *arguments, chdir:)
+  end
+end

@@ -1,0 +1,70 @@
+# frozen_string_literal: true
+
+require "test_helper"
+
+class ConsumerTest < QueenTest
+  setup { configure("orders", "log", retry_delay: 0, lease_time: "1 hour") }
+
+  test "pushes commit with the data, and each partition is consumed in order despite failures" do
+    seen = @seen
+    script(ScriptConsumer) do |number|
+      raise "not yet" if (number % 7).zero? && queen.attempt == 1
+
+      seen << [queen.partition, number]
+    end
+    Note.transaction { Queen.push("orders", 99) && raise(ActiveRecord::Rollback) }
+    Note.transaction { 60.times { |number| Queen.push("orders", number, partition: number % 3) } }
+    work_off(["orders"], concurrency: 3, batch_size: 20)
+    assert_equal((0...60).group_by { |number| (number % 3).to_s },
+                 all_seen.group_by(&:first).transform_values { |pairs| pairs.map(&:last) })
+  end
+
+  test "Fail makes a dead letter, and the partition goes on" do
+    script(ScriptConsumer) { |text| text == "bad" ? raise(Queen::Fail, "hopeless") : Note.create!(text:) }
+    %w[a bad b].each { |text| Queen.push("orders", text) }
+    work_off(["orders"])
+    assert_equal %w[a b], notes
+    assert_match "Queen::Fail: hopeless", value("SELECT error FROM queen.list_dead('orders')")
+  end
+
+  test "a message that was completed with its work does not come again" do
+    script(ScriptConsumer) do |text|
+      Note.transaction { Note.create!(text:) && queen.complete! }
+      raise "after the commit"
+    end
+    %w[a b c].each { |text| Queen.push("orders", text) }
+    work_off(["orders"])
+    assert_equal %w[a b c], notes
+  end
+
+  test "a stop completes what is done, and gives the rest back unused" do
+    seen = @seen
+    script(ScriptConsumer) do |text|
+      seen << [text, queen.attempt]
+      sleep 0.01 until text != "a" || queen.stopping?
+    end
+    %w[a b c].each { |text| Queen.push("orders", text) }
+    start_worker(["orders"], stop_timeout: PATIENCE)
+    next_seen
+    stop_worker
+    assert_empty all_seen
+    work_off(["orders"])
+    assert_equal [["b", 1], ["c", 1]], all_seen
+  end
+
+  test "a consumer whose lease is lost is interrupted" do
+    seen = @seen
+    script(ScriptConsumer) do |_|
+      (seen << :begun) && sleep
+    rescue Queen::Interrupt
+      seen << :interrupted
+    end
+    Queen.push("orders", "a")
+    with_heartbeat(0.05) do
+      start_worker(["orders"])
+      next_seen
+      sql("SELECT FROM queen.seek_to_end('orders', 'billing')")
+      assert_equal :interrupted, next_seen
+    end
+  end
+end

@@ -1,0 +1,157 @@
+# frozen_string_literal: true
+
+require "test_helper"
+
+class FailureTest < QueenTest
+  class Trap
+    cattr_accessor :sprung
+
+    def initialize
+      self.class.sprung = true
+    end
+  end
+
+  class CatchAllJob < ScriptJob
+    discard_on Exception
+  end
+
+  test "retry_on runs its attempts with one idempotency key, and then leaves a dead letter that can run again" do
+    seen = @seen
+    script do
+      seen << [executions, queen.idempotency_key, queen.key, queen.headers["traceparent"]]
+      raise ScriptJob::Flaky, "no luck"
+    end
+    trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+    id = ScriptJob.set(key: "ada", headers: { traceparent: trace }).perform_later.provider_job_id
+    work_off
+    assert_equal [[1, id, "ada", trace], [2, id, "ada", trace]], all_seen
+    assert_equal ["dead"], jobs.pluck("state")
+    assert_match(/\AScriptJob::Flaky: no luck\n  .*failure_test.rb/, jobs.first["last_error"])
+
+    script { Note.create!(text: queen.idempotency_key) }
+    sql("SELECT queen.retry_dead('default', before => 'infinity')")
+    work_off
+    assert_equal [[id], []], [notes, jobs]
+  end
+
+  test "a retry is not dropped as a duplicate of its own job" do
+    %w[done delivered window].each do |dedup_until|
+      configure(dedup_until, dedup_until:)
+      ScriptJob.set(queue: dedup_until, dedup_key: "a").perform_later
+    end
+    script { executions < 4 ? retry_job : Note.create!(text: queue_name) }
+    work_off(%w[done delivered window])
+    assert_equal %w[delivered done window], notes.sort
+  end
+
+  test "a waiting retry holds the dedup_key" do
+    script { retry_job(wait: 1.day) }
+    ScriptJob.set(dedup_key: "a").perform_later
+    work_off
+    assert_predicate ScriptJob.set(dedup_key: "a").perform_later, :queen_duplicate?
+  end
+
+  test "a job that was cancelled while it ran gets no retry" do
+    script do
+      Queen.cancel_job("default", provider_job_id)
+      retry_job(wait: 1.day)
+    end
+    ScriptJob.perform_later
+    work_off
+    assert_empty jobs
+  end
+
+  test "discard_on discards" do
+    configure("default", keep_finished: "1 day")
+    script { raise ScriptJob::Obsolete }
+    ScriptJob.perform_later
+    work_off
+    assert_equal ["completed"], jobs.pluck("state")
+  end
+
+  test "queen retries what nothing handles, 25 times unless an operator says otherwise" do
+    configure("default", retry_delay: "1 hour")
+    configure("strict", retry_delay: 0, max_delivery_attempts: 3)
+    script { raise "broken" }
+    %w[default strict].each { |queue| ScriptJob.set(queue:).perform_later }
+    work_off(%w[default strict])
+    assert_equal ["retrying", 1, 25], jobs.first.values_at("state", "attempts", "max_attempts")
+    assert_equal ["dead", 3], jobs("strict").first.values_at("state", "attempts")
+  end
+
+  test "a worker that may not declare spreads the five attempts over days" do
+    script { raise ScriptJob::Flaky }
+    id = ScriptJob.perform_later.provider_job_id
+    4.times do
+      sql("SELECT queen.run_job('default', ?)", id)
+      as_role(:consumer) { work_off }
+    end
+    assert_equal ["retrying", 4], jobs.first.values_at("state", "attempts")
+    assert_match "queen.grant_producer", jobs.first["last_error"]
+    assert value("SELECT run_at > started_at + '2 days' FROM queen.get_job('default', ?)", id)
+  end
+
+  test "a job can retry, postpone and fail itself, past its own handlers" do
+    script do |verdict|
+      raise Queen::Retry.new("busy", delay: 3.hours) if verdict == "retry"
+      raise Queen::Postpone.new(delay: 1.hour) if verdict == "postpone"
+
+      raise Queen::Fail, "hopeless"
+    end
+    ids = %w[retry postpone fail].map { |verdict| CatchAllJob.perform_later(verdict).provider_job_id }
+    work_off
+    found = ids.map { |id| Queen.get_job("default", id) }
+    assert_equal([["retrying", 1, "Queen::Retry: busy"], ["scheduled", 0, nil], ["dead", 1, "Queen::Fail: hopeless"]],
+                 found.map { |job| [job["state"], job["attempts"], job["last_error"]&.lines&.first&.chomp] })
+    assert value("SELECT run_at >= created_at + '3 hours' FROM queen.get_job('default', ?)", ids.first)
+  end
+
+  test "an unknown class is retried, and what is no job becomes a dead letter" do
+    configure("default", retry_delay: "1 hour")
+    [{ job_class: "NextReleaseJob" }, { job_class: "FailureTest::Trap" }, { job_class: 7 }, "job_class", nil, [],
+     { job_class: "NoteJob", arguments: 1 }].each { |message| Queen.enqueue("default", message) }
+    sql("SELECT queen.enqueue_bytes('default', '\\xff00')::text")
+    Queen.enqueue("default", { job_class: "NoteJob", arguments: ["alive"] })
+    work_off(concurrency: 1)
+    assert_equal({ "retrying" => 1, "dead" => 7 }, jobs.pluck("state").tally)
+    assert_match "NextReleaseJob", jobs.first["last_error"]
+    assert_equal [["alive"], nil], [notes, Trap.sprung]
+  end
+
+  test "any error is recorded with its cause, whatever its bytes" do
+    configure("default", max_delivery_attempts: 1)
+    script do
+      raise IOError, "a\0b\xFF\e[2J".b
+    rescue IOError
+      raise NotImplementedError, "é\0".encode("UTF-16LE")
+    end
+    ScriptJob.perform_later
+    work_off
+    assert_match(/\ANotImplementedError: é\\0\n.*^Caused by IOError: a\\0b\uFFFD/m, jobs.first["last_error"])
+  end
+
+  test "a job that exits or ends its thread fails alone" do
+    configure("default", max_delivery_attempts: 1)
+    script { |how| how == "exit" ? exit : Thread.exit }
+    %w[exit thread].each { |how| ScriptJob.perform_later(how) }
+    NoteJob.perform_later("alive")
+    work_off(concurrency: 1)
+    assert_equal [%w[dead dead], ["alive"]], [jobs.pluck("state"), notes]
+  end
+
+  if Rails.respond_to?(:error)
+    test "the error reporter gets failures, but no postponement" do
+      configure("default", retry_delay: "1 hour")
+      seen = @seen
+      subscriber = Object.new
+      subscriber.define_singleton_method(:report) { |error, **| seen << error.message }
+      Rails.error.subscribe(subscriber)
+      script { |broken| raise broken ? "broken" : Queen::Postpone.new(delay: 1.hour) }
+      [true, false].each { |broken| ScriptJob.perform_later(broken) }
+      work_off
+      assert_equal ["broken"], all_seen
+    ensure
+      Rails.error.unsubscribe(subscriber)
+    end
+  end
+end

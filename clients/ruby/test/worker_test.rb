@@ -1,0 +1,182 @@
+# frozen_string_literal: true
+
+require "test_helper"
+
+class WorkerTest < QueenTest
+  test "threads work at once, and a waiting worker wakes" do
+    seen = @seen
+    gate = Thread::Queue.new
+    script { (seen << queue_name) && gate.pop }
+    start_worker(%w[a b], concurrency: 3)
+    eventually { waiting? }
+    %w[a b b].each { |queue| ScriptJob.set(queue:).perform_later }
+    assert_equal %w[a b b], Array.new(3) { next_seen }.sort
+    gate.close
+    eventually { jobs("a").empty? && jobs("b").empty? }
+  end
+
+  test "batches run each job once" do
+    seen = @seen
+    script { |number| seen << number }
+    ScriptJob.queue_adapter.enqueue_all(Array.new(300) { |number| ScriptJob.new(number) })
+    work_off(concurrency: 3, batch_size: 50)
+    assert_equal [Array(0...300), []], [all_seen.sort, jobs]
+  end
+
+  test "in_order empties the first queue first" do
+    %w[later later urgent urgent].each { |queue| NoteJob.set(queue:).perform_later(queue) }
+    work_off(%w[urgent l*], concurrency: 1, in_order: true)
+    assert_equal %w[urgent urgent later later], notes
+  end
+
+  test "without names it works the application's queues, also new ones, and leaves others alone" do
+    Queen.config.discovery_interval = 0.05
+    Queen.enqueue("python", { resize: 1 })
+    GreetingMailer.with(to: "ada@example.com").hello("Ada").deliver_later
+    start_worker([])
+    eventually { ActionMailer::Base.deliveries.map(&:subject) == ["Hello, Ada"] }
+    NoteJob.set(queue: "brand_new").perform_later("found")
+    eventually { notes == ["found"] }
+    assert_equal ["ready", 0], jobs("python").first.values_at("state", "attempts")
+  end
+
+  test "heartbeats extend running and prefetched jobs, which a stop gives back unused" do
+    configure("gates", visibility_timeout: "1 hour")
+    3.times { GateJob.perform_later }
+    with_heartbeat(0.05) do
+      start_worker(["gates"], concurrency: 1, batch_size: 3, stop_timeout: 0)
+      first = eventually { jobs("gates", "running").then { |found| found.pluck("visible_until") if found.size == 3 } }
+      eventually { notes.any? && jobs("gates").pluck("visible_until").min > first.max }
+      stop_worker
+    end
+    assert_equal([["ready", 0]] * 3, jobs("gates").map { |job| job.values_at("state", "attempts") })
+  end
+
+  test "a running job learns that it is cancelled" do
+    seen = @seen
+    script do
+      seen << :begun
+      sleep 0.01 until queen.cancelled?
+      seen << self.class.queue_adapter.stopping?
+    end
+    configure("default", visibility_timeout: "1 hour", keep_finished: "1 day")
+    id = ScriptJob.perform_later.provider_job_id
+    with_heartbeat(0.05) do
+      start_worker
+      next_seen
+      assert_equal "cancelling", Queen.cancel_job("default", id)
+      assert next_seen
+    end
+    assert_equal ["cancelled"], jobs.pluck("state")
+  end
+
+  test "a job can save its progress when the worker stops" do
+    seen = @seen
+    script do
+      seen << self.class.queue_adapter.stopping?
+      sleep 0.01 until self.class.queue_adapter.stopping?
+      retry_job
+    end
+    ScriptJob.perform_later
+    start_worker(stop_timeout: PATIENCE)
+    assert_not next_seen
+    stop_worker
+    assert_equal([["ready", 1]], jobs.map { |job| [job["state"], job["message"]["executions"]] })
+  end
+
+  test "complete! commits with the work, or rolls it back if the job is lost" do
+    script do |text|
+      Queen.cancel_job("default", provider_job_id, force: true) if text == "lost"
+      Note.transaction do
+        Note.create!(text:)
+        queen.complete!
+      end
+      raise "after the commit"
+    end
+    %w[once lost].each { |text| ScriptJob.perform_later(text) }
+    work_off
+    assert_equal [["once"], []], [notes, jobs]
+  end
+
+  test "a transaction that has completed its job does not hold up the heartbeats of others" do
+    configure("default", visibility_timeout: "1 hour")
+    seen = @seen
+    gate = Thread::Queue.new
+    script do |completing|
+      Note.transaction do
+        queen.complete! if completing
+        (seen << :begun) && gate.pop
+      end
+    end
+    id = [true, false].map { |completing| ScriptJob.perform_later(completing) }.last.provider_job_id
+    with_heartbeat(0.05) do
+      start_worker
+      2.times { next_seen }
+      before = Queen.get_job("default", id)["visible_until"]
+      eventually { Queen.get_job("default", id)["visible_until"] > before }
+    end
+  ensure
+    gate.close
+  end
+
+  test "a result is recorded after the connections were lost" do
+    configure("gates", visibility_timeout: "1 hour")
+    GateJob.perform_later
+    start_worker(["gates"])
+    eventually { notes.any? && waiting? }
+    assert_equal 2, value("SELECT count(pg_terminate_backend(pid)) FROM #{sessions}")
+    Note.create!(text: "open")
+    eventually { jobs("gates").empty? && waiting? }
+    NoteJob.set(queue: "gates").perform_later("next")
+    eventually { notes == %w[begun open ended next] }
+  end
+
+  test "nothing is prefetched beside a last attempt" do
+    configure("default", max_delivery_attempts: 1)
+    seen = @seen
+    script { seen << Queen::Database.query("SELECT FROM queen.list_jobs('default', 'running')").size }
+    5.times { ScriptJob.perform_later }
+    work_off(concurrency: 1, batch_size: 5)
+    assert_equal [1] * 5, all_seen
+  end
+
+  test "the application's isolation level and statement_timeout do not disturb the worker" do
+    NoteJob.perform_later("done")
+    connected_with(variables: { default_transaction_isolation: "serializable", statement_timeout: "50s" }) do
+      start_worker
+      eventually { notes == ["done"] && waiting? }
+      stop_worker
+    end
+    assert_no_match "failed", @log.string
+  end
+
+  test "what a job enqueues continues its trace" do
+    trace = { "traceparent" => "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "tracestate" => "a=1" }
+    script { NoteJob.set(queue: "next").perform_later("x") }
+    ScriptJob.set(headers: trace.merge("own" => 1)).perform_later
+    work_off
+    assert_equal trace, jobs("next").first["headers"]
+  end
+
+  test "queue_options are declared, over earlier declarations and the defaults" do
+    sql("SELECT queen.declare_queue('default', 'work', ?)::text", { max_delivery_attempts: 7, rate_limit: 1 }.to_json)
+    Queen.config.queue_options = { default: { rate_limit: 10, keep_finished: 2.hours } }
+    work_off
+    options = JSON.parse(value("SELECT options::text FROM queen.describe_queues('default')"))
+    assert_equal [7, 10, "02:00:00"], options.values_at("max_delivery_attempts", "rate_limit", "keep_finished")
+  end
+
+  test "a worker without the right to consume says so" do
+    assert_match "queen.grant_consumer", as_role(:producer) { assert_raises(Queen::SetupError) { work_off } }.message
+  end
+
+  private
+
+  def sessions
+    "pg_stat_activity WHERE datname = current_database() AND application_name = 'queen-jobs'"
+  end
+
+  def waiting?
+    value("SELECT count(*) FROM #{sessions} AND state = 'active' AND query LIKE 'CALL%%'").positive?
+  end
+end
