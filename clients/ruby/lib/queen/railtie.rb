@@ -10,10 +10,11 @@ module Queen
       end
     end
 
-    # From Rails 7.1 on, schema.rb creates the extension's schema, and could not be loaded twice into one database.
-    module KeepSchema
-      def create_schema(name, **options)
-        super unless name.to_s == "queen" && options.empty? && schema_exists?("queen")
+    # Rails 7.1 to 8.0 write the extension's schemas into schema.rb. CREATE EXTENSION fails if queen_roles is there
+    # before it, and loading the file again would fail on queen.
+    module LeaveSchemasToExtension
+      def create_schema(name, **)
+        super unless name.to_s == "queen_roles" || (name.to_s == "queen" && schema_exists?("queen"))
       end
     end
 
@@ -24,7 +25,7 @@ module Queen
     config.queen.discovery_interval = 10
 
     ActiveSupport.on_load(:active_job) { include Queen::Job }
-    ActiveSupport.on_load(:active_record_postgresqladapter) { prepend KeepSchema }
+    ActiveSupport.on_load(:active_record_postgresqladapter) { prepend LeaveSchemasToExtension }
     ActiveSupport.on_load(:active_support_test_case) { ActiveJob::TestHelper.prepend(TestAdapterByDefault) }
 
     # Once retry_on has given up, queen must not begin retries of its own.
