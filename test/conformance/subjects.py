@@ -1,8 +1,8 @@
 """The workers under test: what each needs, how it is started, and what it cannot do."""
-import functools
 import os
 import shutil
 import subprocess
+import threading
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -11,7 +11,7 @@ from servers import TOP
 PROGRAMS = f"{TOP}/test/conformance/programs"
 BUILT = f"{TOP}/build/examples"
 DEBIAN_PYTHON = "/usr/bin/python3"
-PYTHON_PATH = {"PYTHONPATH": f"{TOP}/clients/python/src"}
+PYTHON = {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}"}
 
 # What a worker cannot do by its nature. The scenarios leave out nothing else.
 PLAIN_SQL = ("go", "java", "php")
@@ -23,6 +23,8 @@ LACKS = {
     "postponing": {},
     "signalling": {},
 }
+
+needing, needed = threading.Lock(), dict[str, str]()
 
 Start = tuple[list[str], dict[str, str]]    # a command, and what it needs in its environment
 
@@ -50,6 +52,14 @@ def succeeds(*command: str) -> bool:
         return subprocess.run(command, capture_output=True).returncode == 0
     except FileNotFoundError:
         return False
+
+
+def need(what: str) -> str:
+    """What tools/need_WHAT.sh prints. It runs once, although several subjects ask for it at the same time."""
+    with needing:
+        if what not in needed:
+            needed[what] = subprocess.check_output([f"{TOP}/tools/need_{what}.sh"], text=True).strip()
+        return needed[what]
 
 
 class Subject:
@@ -88,14 +98,13 @@ class Python(Subject):
     def __init__(self, name: str, title: str, module: str) -> None:
         super().__init__(name, title)
         self.module = module
-        self.path = {"PYTHONPATH": f"{PYTHON_PATH['PYTHONPATH']}:{PROGRAMS}"}
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         return ([DEBIAN_PYTHON, "-B", "-m", "pg_queen", "work", f"{self.module}:app", *settings.options()],
-                settings.variables() | self.path)
+                settings.variables() | PYTHON)
 
     def producer(self) -> Start:
-        return [DEBIAN_PYTHON, "-B", "-m", self.module], Settings().variables() | self.path
+        return [DEBIAN_PYTHON, "-B", "-m", self.module], PYTHON
 
 
 class Node(Subject):
@@ -106,11 +115,11 @@ class Node(Subject):
         return None if shutil.which("npm") else "npm"
 
     def build(self) -> None:
-        subprocess.run([f"{TOP}/tools/need_npm.sh"], check=True, stdout=subprocess.DEVNULL)
+        need("npm")
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         return (["node", f"{TOP}/build/node/dist/cli.js", "work", f"{PROGRAMS}/node_worker.js"],
-                settings.variables() | self.path)
+                settings.variables() | self.path | {"BATCHES": "1" if self.name == "node_batch" else ""})
 
     def producer(self) -> Start:
         return ["node", f"{PROGRAMS}/node_producer.js"], self.path
@@ -130,9 +139,23 @@ class ActiveJob(Subject):
         return [*self.command, "produce"], {}
 
 
-@functools.cache
 def conda_python() -> str:
-    return subprocess.check_output([f"{TOP}/tools/need_conda.sh"], text=True).strip() + "/python"
+    return f"{need('conda')}/python"
+
+
+class Django(Subject):
+    in_debian = False
+    variables = PYTHON | {"DJANGO_SETTINGS_MODULE": "django_project.settings"}
+
+    def missing(self) -> str | None:
+        return None if shutil.which("micromamba") else "micromamba"
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options(),
+                 *(f"--queue={queue}" for queue in settings.work_queues)], settings.variables() | self.variables)
+
+    def producer(self) -> Start:
+        return [conda_python(), "-B", "-m", "django_project.producer"], Settings().variables() | self.variables
 
 
 class Go(Subject):
@@ -182,7 +205,10 @@ SUBJECTS = {subject.name: subject for subject in (
     Program("program", "queen work"),
     Python("python", "Python, threads", "python_threads"),
     Python("asyncio", "Python, asyncio", "python_asyncio"),
+    Python("python_batch", "Python, batches", "python_batches"),
+    Django("django", "Django"),
     Node("node", "Node"),
+    Node("node_batch", "Node, batches"),
     ActiveJob("activejob", "Active Job"),
     Go("go", "Go"),
     Java("java", "Java"),

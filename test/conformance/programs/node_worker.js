@@ -3,7 +3,7 @@ const http = require('node:http');
 const { text } = require('node:stream/consumers');
 const { Worker } = require('pg-queen');
 
-const { QUEUES, CONCURRENCY, STOP_TIMEOUT, WORK_URL } = process.env;
+const { BATCHES, QUEUES, CONCURRENCY, STOP_TIMEOUT, WORK_URL } = process.env;
 
 function parse(message) {
   if (typeof message.name !== 'string') throw new TypeError('a message needs a name');
@@ -22,7 +22,8 @@ function post(job) {
   });
 }
 
-async function handle(job) {
+// Resolves to whether the message is done.
+async function deliver(job) {
   const response = await post(job);
   const body = await text(response);
   const delay = response.headers['retry-after'] * 1000;
@@ -30,10 +31,29 @@ async function handle(job) {
   else if (response.statusCode === 429) job.postpone(delay);
   else if (delay) job.retry(delay, body);
   else if (response.statusCode >= 300) throw new Error(`${body} \ud800`); // a lone surrogate has no UTF-8
+  return response.statusCode < 300;
+}
+
+const handle = async (job) => void (await deliver(job));
+const deliverAlone = (job) => deliver(job).catch((error) => job.signal.aborted || job.retry(undefined, error));
+
+async function handleJobs(jobs) {
+  for (const job of jobs) await deliverAlone(job);
+}
+
+async function handleMessages(messages, signal) {
+  for (const message of messages) {
+    if (!(await deliverAlone(message)) || signal.aborted) return;
+  }
 }
 
 const worker = new Worker({ concurrency: Number(CONCURRENCY), stopTimeout: STOP_TIMEOUT * 1000 });
-for (const queue of QUEUES.split(',')) worker.work(queue, handle, { parse });
-worker.consume('events', handle, { group: 'billing', parse });
+if (BATCHES) {
+  for (const queue of QUEUES.split(',')) worker.workBatch(queue, handleJobs, { batchSize: 10, parse });
+  worker.consumeBatch('events', handleMessages, { group: 'billing', batchSize: 10, parse });
+} else {
+  for (const queue of QUEUES.split(',')) worker.work(queue, handle, { parse });
+  worker.consume('events', handle, { group: 'billing', parse });
+}
 
 module.exports = worker;
