@@ -1,0 +1,175 @@
+import contextlib
+import dataclasses
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from django.apps import apps
+from django.conf import settings
+from django.core import checks
+from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
+from django.tasks import Task, TaskResult, task_backends
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued
+from django.utils import timezone
+
+import pg_queen
+from pg_queen._calls import Priority
+from pg_queen._retries import WORK_DEFAULTS
+from pg_queen.errors import sqlstate
+
+from ._messages import Call, decode_call, encode_call
+from ._results import new_result, stored_result
+from ._task import QueenTask, find_task, import_tasks
+
+OPTIONS = ("database", "imports", "keep_finished", "max_attempts", "queue_options")
+MAX_ID_LENGTH = 63  # as Django promises
+NO_SUCH_WORK_QUEUE = ("42704", "42809")
+
+
+def job_priority(priority: int) -> Priority:
+    return "high" if priority > 0 else "low" if priority < 0 else "medium"
+
+
+class QueenBackend(BaseTaskBackend):
+    task_class = QueenTask
+
+    supports_async_task = True
+    supports_defer = True
+    supports_get_result = True
+    supports_priority = True
+
+    def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
+        super().__init__(alias, params)
+        self.database: str = self.options.get("database", DEFAULT_DB_ALIAS)
+
+    @property
+    def connection(self) -> Any:
+        return connections[self.database]
+
+    def savepoint(self) -> contextlib.AbstractContextManager[None]:
+        """Keeps an error that is expected from breaking the caller's transaction, if there is one."""
+        return contextlib.nullcontext() if self.connection.get_autocommit() else transaction.atomic(self.database)
+
+    def queue_options(self, queue: str) -> dict[str, Any]:
+        """Returns the options that a queue is declared with."""
+        declared = {**WORK_DEFAULTS, "keep_finished": self.options.get("keep_finished", "7 days")}
+        if "max_attempts" in self.options:
+            declared["max_delivery_attempts"] = self.options["max_attempts"]
+        return declared | self.options.get("queue_options", {}).get(queue, {})
+
+    def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
+        self.validate_task(task)
+        if find_task(task.module_path) is None:
+            raise InvalidTask(f"A worker could not find this task: {task.module_path} is not decorated with @task.")
+        run_after = task.run_after
+        if run_after is not None and timezone.is_naive(run_after):  # without USE_TZ
+            run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
+        job_id = pg_queen.enqueue(
+            self.connection,
+            task.queue_name,
+            encode_call(Call(task.module_path, list(args), dict(kwargs), task.priority, task.run_after)),
+            priority=job_priority(task.priority),
+            deliver_at=run_after,
+            **getattr(task, "job_options", {}),
+        )
+        result = new_result(task, self.result_id(task.queue_name, job_id), job_id, list(args), dict(kwargs))
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        job = self._find_job(result_id)
+        try:
+            return self.result_of(job)
+        except (LookupError, ValueError) as error:
+            raise TaskResultDoesNotExist(f"{result_id}: {error}") from error
+
+    def cancel(self, result_id: str, *, force: bool = False) -> str:
+        """Cancels a task in the current transaction. Returns "cancelled", "cancelling", "finished" or "absent"."""
+        try:
+            job = self._find_job(result_id)
+        except TaskResultDoesNotExist:
+            return "absent"
+        return pg_queen.cancel_job(self.connection, job.queue, job.id, force=force)
+
+    def result_id(self, queue: str, job_id: uuid.UUID) -> str:
+        """The id names the queue if there is room for that. Otherwise the job is looked for in all QUEUES."""
+        full = f"{queue}:{job_id}"
+        return str(job_id) if len(full) > MAX_ID_LENGTH and self.queues else full
+
+    def _find_job(self, result_id: str) -> pg_queen.JobInfo:
+        for queue, job_id in self._places_of(str(result_id)):
+            try:
+                with self.savepoint():
+                    job = pg_queen.get_job(self.connection, queue, job_id)
+            except (DatabaseError, pg_queen.Error) as error:
+                if sqlstate(error) not in NO_SUCH_WORK_QUEUE:
+                    raise
+            else:
+                if job is not None:
+                    return job
+        raise TaskResultDoesNotExist(result_id)
+
+    def _places_of(self, result_id: str) -> Iterator[tuple[str, uuid.UUID]]:
+        """Ids often come from a URL, so they may be any text, and must not lead to the queues of others."""
+        queue, _, job_id = result_id.rpartition(":")
+        try:
+            parsed = uuid.UUID(job_id)
+        except ValueError:
+            return
+        if parsed.version != 7:
+            return
+        if not queue:
+            yield from ((name, parsed) for name in sorted(self.queues))
+        elif queue in self.queues or (not self.queues and queue.isprintable() and len(queue.encode()) <= 255):
+            yield queue, parsed
+
+    def import_tasks(self) -> None:
+        import_tasks(tuple(self.options.get("imports", ())))
+
+    def task_of(self, call: Call, queue: str) -> Task:
+        """Returns the task as it was enqueued. Raises LookupError if this process does not know it."""
+        task = find_task(call.path)
+        if task is None:
+            self.import_tasks()
+            task = find_task(call.path)
+        if task is None:
+            raise LookupError(
+                f"{call.path!r} is not a known task. If it is not in an app's tasks.py, add its module to "
+                f"TASKS[{self.alias!r}]['OPTIONS']['imports']."
+            )
+        run_after = call.run_after
+        if run_after is not None and settings.USE_TZ and timezone.is_naive(run_after):
+            run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
+        return dataclasses.replace(
+            task, backend=self.alias, queue_name=queue, priority=call.priority or 0, run_after=run_after
+        )
+
+    def result_of(self, job: pg_queen.JobInfo) -> TaskResult:
+        call = decode_call(job.message)
+        return stored_result(self.task_of(call, job.queue), self.result_id(job.queue, job.id), call, job)
+
+    def check(self, **kwargs: Any) -> Iterator[checks.CheckMessage]:
+        setting = f"TASKS[{self.alias!r}]"
+        if self.database not in connections or self.connection.vendor != "postgresql":
+            text = f"{setting} uses DATABASES[{self.database!r}], which is not a PostgreSQL database."
+            yield checks.Error(text, hint="Name the database in OPTIONS['database'].", id="queen.E001")
+        for name in sorted(self.options.keys() - set(OPTIONS)):
+            hint = f"The options are: {', '.join(OPTIONS)}."
+            yield checks.Error(f"{setting} has the unknown option {name!r}.", hint=hint, id="queen.E002")
+        for queue in self.options.get("queue_options", {}):
+            if self.queues and queue not in self.queues:
+                text = f"{setting} has queue_options for {queue!r}, which is not in QUEUES."
+                yield checks.Error(text, hint="queue_options maps a queue's name to its options.", id="queen.E003")
+        if not apps.is_installed("pg_queen.django"):
+            text = "'pg_queen.django' is not in INSTALLED_APPS."
+            hint = "Add it, for the command queen_worker and so that migrate creates the extension."
+            yield checks.Warning(text, hint=hint, id="queen.W001")
+
+
+def queen_backend(alias: str) -> QueenBackend:
+    backend = task_backends[alias] if alias in task_backends else None
+    if not isinstance(backend, QueenBackend):
+        raise InvalidTaskBackend(f"TASKS[{alias!r}]['BACKEND'] must be 'pg_queen.django.QueenBackend'.")
+    return backend

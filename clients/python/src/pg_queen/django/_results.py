@@ -1,0 +1,141 @@
+"""Makes Django's TaskResult from what queen knows about a job."""
+
+import builtins
+import dataclasses
+import re
+import uuid
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from django.conf import settings
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.base import TaskError
+from django.utils import timezone
+
+import pg_queen
+
+from ._messages import Call, decode_result
+
+
+class Cancelled(Exception):
+    """Among a result's errors: the task was cancelled, or replaced by a duplicate."""
+
+
+class Expired(Exception):
+    """Among a result's errors: the task's time to live ended."""
+
+
+class WorkerLost(Exception):
+    """Among a result's errors: the worker died, or lost its connection for longer than the lease."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Attempt:
+    worker_id: str | None = None
+    started_at: datetime | None = None
+    error: TaskError | None = None
+
+
+_STATUS = {
+    "scheduled": TaskResultStatus.READY,
+    "ready": TaskResultStatus.READY,
+    "retrying": TaskResultStatus.READY,
+    "running": TaskResultStatus.RUNNING,
+    "completed": TaskResultStatus.SUCCESSFUL,
+}
+_CLASS = re.compile(r"([\w.<>]+)(?::|\n|$)")
+_BUILTIN_ERRORS = {
+    name for name, it in vars(builtins).items() if isinstance(it, type) and issubclass(it, BaseException)
+}
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+def new_result(task: Task, result_id: str, job_id: uuid.UUID, args: list[Any], kwargs: dict[str, Any]) -> TaskResult:
+    return TaskResult(
+        task=task,
+        id=result_id,
+        status=TaskResultStatus.READY,
+        enqueued_at=_time(_EPOCH + timedelta(milliseconds=job_id.int >> 80)),  # a UUIDv7 begins with its time
+        started_at=None,
+        last_attempted_at=None,
+        finished_at=None,
+        args=args,
+        kwargs=kwargs,
+        backend=task.backend,
+        errors=[],
+        worker_ids=[],
+    )
+
+
+def with_attempts(result: TaskResult, attempts: list[Attempt]) -> TaskResult:
+    starts = [_time(attempt.started_at) for attempt in attempts if attempt.started_at]
+    return dataclasses.replace(
+        result,
+        started_at=starts[0] if starts else None,
+        last_attempted_at=starts[-1] if starts else None,
+        errors=[attempt.error for attempt in attempts if attempt.error],
+        worker_ids=[attempt.worker_id or "unknown" for attempt in attempts],
+    )
+
+
+def stored_result(task: Task, result_id: str, call: Call, job: pg_queen.JobInfo) -> TaskResult:
+    attempts = recorded_attempts(job.attempt_history or [], job.attempts)
+    if attempts and job.state == "running":
+        attempts[-1] = Attempt(job.application_name, job.started_at)
+    elif attempts and attempts[-1] == Attempt():  # the queue keeps no history
+        attempts[-1] = Attempt(None, job.started_at, task_error(job.last_error) if job.last_error else None)
+    result = dataclasses.replace(
+        with_attempts(new_result(task, result_id, job.id, call.args, call.kwargs), attempts),
+        status=_STATUS.get(job.state, TaskResultStatus.FAILED),
+        finished_at=_time(job.finished_at),
+    )
+    if job.state == "completed":
+        set_return_value(result, decode_result(job.result))
+    elif job.state in ("cancelled", "replaced"):
+        result.errors.append(_own_error(Cancelled, f"the task was {job.state}"))
+    elif job.state == "expired" or (job.state == "dead" and (job.last_error or "").startswith("expired before")):
+        result.errors.append(_own_error(Expired, "the task expired before it was completed"))
+    return result
+
+
+def set_return_value(result: TaskResult, value: Any) -> None:
+    object.__setattr__(result, "_return_value", value)  # Django has no other way
+
+
+def recorded_attempts(history: list[dict[str, Any]], count: int) -> list[Attempt]:
+    """Returns so many attempts, blank where the history has none.
+
+    A dead letter that is run again starts over at attempt 1, and its entries take the place of the earlier ones.
+    """
+    entries = {entry["attempt"]: entry for entry in history}
+    return [_attempt(entries[number]) if number in entries else Attempt() for number in range(1, count + 1)]
+
+
+def _attempt(entry: dict[str, Any]) -> Attempt:
+    error = None
+    if entry["outcome"] == "failed":
+        error = task_error(entry["error"] or "")
+    elif entry["outcome"] in ("timed_out", "rolled_back"):
+        error = _own_error(WorkerLost, "the attempt ended without a result")
+    return Attempt(
+        entry["application_name"], entry["started_at"] and datetime.fromisoformat(entry["started_at"]), error
+    )
+
+
+def task_error(text: str) -> TaskError:
+    """Reads the error of an attempt. The worker begins it with the exception's class; others may write anything."""
+    name = match[1] if (match := _CLASS.match(text)) else ""
+    if "." not in name:
+        name = f"builtins.{name if name in _BUILTIN_ERRORS else 'Exception'}"
+    start = text.find("\nTraceback (most recent call last):\n") + 1
+    return TaskError(exception_class_path=name, traceback=text[start:].rstrip("\n") + "\n")
+
+
+def _own_error(kind: type[Exception], message: str) -> TaskError:
+    return task_error(f"pg_queen.django.{kind.__name__}: {message}")
+
+
+def _time(moment: datetime | None) -> datetime | None:
+    if moment is None or timezone.is_naive(moment):
+        return moment
+    return moment.astimezone(UTC) if settings.USE_TZ else timezone.make_naive(moment, timezone.get_default_timezone())

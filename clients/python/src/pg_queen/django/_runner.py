@@ -1,0 +1,120 @@
+"""The handler that runs a job as a Django task, in a worker or in a test."""
+
+import contextvars
+import dataclasses
+import json
+import logging
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from django import db
+from django.tasks import TaskContext, TaskResult, TaskResultStatus
+from django.tasks.signals import task_finished, task_started
+from django.utils import timezone
+
+import pg_queen
+from pg_queen.errors import describe
+
+from ._messages import Call, decode_call, decode_result, encode_result
+from ._results import Attempt, new_result, recorded_attempts, set_return_value, task_error, with_attempts
+
+if TYPE_CHECKING:
+    from ._backend import QueenBackend
+
+logger = logging.getLogger("pg_queen.django")
+
+_job: contextvars.ContextVar[pg_queen.Job[Any] | None] = contextvars.ContextVar("queen_job", default=None)
+
+
+def current_job() -> pg_queen.Job[Any] | None:
+    """Returns the job of the task that is running, or None if the task was called directly or by another backend."""
+    return _job.get()
+
+
+class TaskRunner:
+    def __init__(self, backend: "QueenBackend", worker_id: str) -> None:
+        self.backend = backend
+        self._worker_id = worker_id
+
+    def register(self, app: pg_queen.App, queues: Iterable[str]) -> None:
+        for queue in queues:
+            app.work(queue, options=self.backend.queue_options(queue))(self.run)
+
+    def run(self, job: pg_queen.Job[Any]) -> Any:
+        try:
+            call = decode_call(job.message)
+        except ValueError as error:
+            raise pg_queen.Fail from error
+        token = _job.set(job)
+        try:
+            return self._attempt(job, self._running_result(job, call))
+        finally:
+            _job.reset(token)
+
+    def call(self, result: TaskResult) -> Any:
+        context = [TaskContext(task_result=result)] if result.task.takes_context else []
+        # An async task also gets a thread, so that its ORM calls have a connection to themselves.
+        return result.task.call(*context, *result.args, **result.kwargs)
+
+    def _running_result(self, job: pg_queen.Job[Any], call: Call) -> TaskResult:
+        # An unknown task is retried: during a deployment, only the new workers know it.
+        task = self.backend.task_of(call, job.queue)
+        result = new_result(task, self.backend.result_id(job.queue, job.id), job.id, call.args, call.kwargs)
+        history = self._look_up(job)[1] if job.attempt > 1 else []
+        attempts = [*recorded_attempts(history, job.attempt - 1), Attempt(self._worker_id, timezone.now())]
+        return dataclasses.replace(with_attempts(result, attempts), status=TaskResultStatus.RUNNING)
+
+    def _attempt(self, job: pg_queen.Job[Any], result: TaskResult) -> Any:
+        task_started.send_robust(type(self.backend), task_result=result)
+        try:
+            stored = _storable(self.call(result))
+        except pg_queen.Postpone:
+            raise
+        except BaseException as error:
+            is_chosen = isinstance(error, (pg_queen.Fail, pg_queen.Retry))
+            text = describe(error.__cause__ if is_chosen and error.__cause__ and not str(error) else error)
+            if not job.cancelled.is_set() and (isinstance(error, pg_queen.Fail) or self._is_last_attempt(job)):
+                self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(text)])
+            if is_chosen and not error.__cause__:
+                error.args = (text,)  # a reason alone would be recorded without the class and the stack
+            raise
+        if not job.cancelled.is_set():
+            self._finish(result, TaskResultStatus.SUCCESSFUL, value=decode_result(stored))
+        return stored
+
+    def _finish(self, result: TaskResult, status: TaskResultStatus, value: Any = None, **changes: Any) -> None:
+        result = dataclasses.replace(result, status=status, finished_at=timezone.now(), **changes)
+        set_return_value(result, value)
+        # A receiver's error must not change the outcome, or the task would run again.
+        task_finished.send_robust(type(self.backend), task_result=result)
+
+    def _is_last_attempt(self, job: pg_queen.Job[Any]) -> bool:
+        max_attempts = self._look_up(job)[0]
+        return max_attempts is not None and job.attempt >= max_attempts
+
+    def _look_up(self, job: pg_queen.Job[Any]) -> tuple[int | None, list[dict[str, Any]]]:
+        """Returns a job's maximum of attempts and its history. Unlike get_job, list_jobs is open to consumers."""
+        connection = self.backend.connection
+        try:
+            if connection.errors_occurred and connection.get_autocommit():
+                connection.close_if_unusable_or_obsolete()
+            with self.backend.savepoint(), connection.cursor() as cursor:
+                cursor.execute(
+                    "SELECT max_attempts, attempt_history::text"
+                    " FROM queen.list_jobs(%s, message_ids => ARRAY[%s::uuid])",
+                    [job.queue, str(job.id)],
+                )
+                max_attempts, history = cursor.fetchone() or (None, None)
+        except db.Error as error:
+            logger.warning("cannot read the attempts of job %s: %s", job.id, error)
+            return None, []
+        return max_attempts, json.loads(history or "[]")
+
+
+def _storable(value: Any) -> Any:
+    try:
+        return encode_result(value)
+    except (TypeError, ValueError, RecursionError) as error:
+        # Another attempt would only repeat the task's effects.
+        error.add_note("The task ran to its end, but its return value cannot be stored as JSON.")
+        raise pg_queen.Fail from error

@@ -1,0 +1,91 @@
+"""Makes a database ready for tasks during "migrate", and checks that it is."""
+
+import contextlib
+from collections.abc import Sequence
+from typing import Any
+
+from django.core import checks
+from django.core.management import CommandError
+from django.db import DatabaseError, connections
+from django.tasks import task_backends
+
+import pg_queen
+from pg_queen.errors import NotAllowed, sqlstate
+
+from ._backend import QueenBackend
+
+MINIMUM_VERSION = (1, 2)
+INSUFFICIENT_PRIVILEGE = "42501"
+INSTALL_HINT = "Install queen on the database server, and add it to shared_preload_libraries."
+
+
+def queen_backends(database: str | None = None) -> list[QueenBackend]:
+    """Returns the backends in TASKS that are queen's: all, or those of one database."""
+    return [b for b in task_backends.all() if isinstance(b, QueenBackend) and database in (None, b.database)]
+
+
+def _is_used(database: str) -> bool:
+    return bool(queen_backends(database)) and connections[database].vendor == "postgresql"
+
+
+def _versions(database: str) -> tuple[str | None, str | None]:
+    """Returns the extension's version in the database, and the one that the server has to offer."""
+    with connections[database].cursor() as cursor:
+        cursor.execute("SELECT installed_version, default_version FROM pg_available_extensions WHERE name = 'queen'")
+        return cursor.fetchone() or (None, None)
+
+
+def _is_outdated(version: str) -> bool:
+    return tuple(int(part) for part in version.split(".") if part.isdigit()) < MINIMUM_VERSION
+
+
+def check_databases(databases: Sequence[str] | None = None, **kwargs: Any) -> list[checks.CheckMessage]:
+    found = []
+    for database in filter(_is_used, databases or ()):
+        installed, available = _versions(database)
+        if available is None:
+            text = f"The server of database '{database}' does not have the extension queen."
+            found.append(checks.Error(text, hint=INSTALL_HINT, id="queen.E004"))
+        elif _is_outdated(installed or available):
+            text = f"Database '{database}' has queen {installed or available}, but tasks need 1.2."
+            hint = "Install queen 1.2 on the server, and have a superuser run: ALTER EXTENSION queen UPDATE"
+            found.append(checks.Error(text, hint=hint, id="queen.E005"))
+        elif installed is None:
+            # An error would stop "migrate", which is the remedy.
+            text = f"The extension queen has not been created in database '{database}' yet."
+            hint = '"manage.py migrate" does that if its role is a superuser. Otherwise: CREATE EXTENSION queen'
+            found.append(checks.Warning(text, hint=hint, id="queen.W002"))
+    return found
+
+
+def prepare_database(using: str, **kwargs: Any) -> None:
+    if not _is_used(using):
+        return
+    installed, available = _versions(using)
+    if available is None:
+        raise CommandError(f"The server of database '{using}' does not have the extension queen. {INSTALL_HINT}")
+    if installed is None:
+        _create_extension(using)
+    for backend in queen_backends(using):
+        declare_queues(backend, sorted(backend.queues))
+
+
+def _create_extension(database: str) -> None:
+    connection = connections[database]
+    try:
+        with connection.cursor() as cursor:
+            cursor.execute("CREATE EXTENSION IF NOT EXISTS queen")
+    except DatabaseError as error:
+        if sqlstate(error) != INSUFFICIENT_PRIVILEGE:
+            raise
+        raise CommandError(
+            f'Only a superuser can create the extension queen. Have one run "CREATE EXTENSION queen" in database '
+            f"'{connection.settings_dict['NAME']}' or, for tests, in the database that TEST['TEMPLATE'] names."
+        ) from error
+
+
+def declare_queues(backend: QueenBackend, queues: Sequence[str]) -> None:
+    for queue in queues:
+        # Workers declare the same, so the role that migrates needs no right to the queues.
+        with contextlib.suppress(NotAllowed), backend.savepoint():
+            pg_queen.declare_queue(backend.connection, queue, "work", backend.queue_options(queue))

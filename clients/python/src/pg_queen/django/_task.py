@@ -1,0 +1,115 @@
+"""Tasks with queen's options, and how a task is found by its name."""
+
+import dataclasses
+import functools
+import pkgutil
+import sys
+from collections.abc import Callable, Mapping
+from datetime import datetime, timedelta
+from importlib import import_module
+from typing import Any, Literal, TypedDict, Unpack
+
+from django.apps import apps
+from django.conf import settings
+from django.tasks import Task
+from django.utils.module_loading import module_has_submodule
+
+
+class JobOptions(TypedDict, total=False):
+    key: str
+    dedup_key: str
+    on_duplicate: Literal["drop", "replace", "error"]
+    ttl: float | timedelta
+    max_attempts: int
+    headers: Mapping[str, Any]
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class QueenTask(Task):
+    """A task whose using() also accepts the options of pg_queen.enqueue."""
+
+    job_options: JobOptions = dataclasses.field(default_factory=JobOptions, compare=False)
+
+    def using(
+        self,
+        *,
+        priority: int | None = None,
+        queue_name: str | None = None,
+        run_after: datetime | None = None,
+        backend: str | None = None,
+        **job_options: Unpack[JobOptions],
+    ) -> "QueenTask":
+        if unknown := job_options.keys() - JobOptions.__annotations__.keys():
+            raise TypeError(f"using() got an unexpected keyword argument '{min(unknown)}'")
+        task = Task.using(self, priority=priority, queue_name=queue_name, run_after=run_after, backend=backend)
+        return dataclasses.replace(task, job_options=self.job_options | job_options)
+
+
+def options(**job_options: Unpack[JobOptions]) -> Callable[[Task], QueenTask]:
+    """A decorator, above @task, that gives a task defaults for queen's options. Other backends ignore them."""
+
+    def decorate(task: Task) -> QueenTask:
+        _require_task(task, "options")
+        if not isinstance(task, QueenTask):
+            task = QueenTask(**{field.name: getattr(task, field.name) for field in dataclasses.fields(Task)})
+        return task.using(**job_options)
+
+    return decorate
+
+
+@dataclasses.dataclass(frozen=True)
+class CronRule:
+    cron: str
+    timezone: str | None
+    skip_while: Literal["waiting", "unfinished"] | None
+
+
+cron_rules: dict[str, CronRule] = {}  # by the task's module_path
+
+
+def cron(
+    expression: str, *, timezone: str | None = None, skip_while: Literal["waiting", "unfinished"] | None = None
+) -> Callable[[Task], Task]:
+    """A decorator, above @task, that has a task enqueued on a schedule. The default time zone is TIME_ZONE."""
+
+    def decorate(task: Task) -> Task:
+        _require_task(task, "cron")
+        cron_rules[task.module_path] = CronRule(expression, timezone, skip_while)
+        return task
+
+    return decorate
+
+
+def _require_task(task: object, decorator: str) -> None:
+    if not isinstance(task, Task):
+        raise TypeError(f"@{decorator} must stand above @task.")
+
+
+@functools.cache
+def import_tasks(imports: tuple[str, ...]) -> None:
+    """Imports the module or package "tasks" of each app and of the project, and the given modules."""
+    packages = [config.module for config in apps.get_app_configs() if not config.name.startswith("django.")]
+    if project := sys.modules.get((getattr(settings, "SETTINGS_MODULE", None) or "").partition(".")[0]):
+        packages.append(project)
+    for package in packages:
+        if module_has_submodule(package, "tasks"):
+            _import_tree(f"{package.__name__}.tasks")
+    for name in imports:
+        import_module(name)
+
+
+def _import_tree(name: str) -> None:
+    for child in pkgutil.iter_modules(getattr(import_module(name), "__path__", [])):
+        if not child.name.startswith(("__", "test_")) and child.name not in ("tests", "conftest"):
+            _import_tree(f"{name}.{child.name}")
+
+
+def find_task(path: str) -> Task | None:
+    """Looks a task up among the modules that are imported already.
+
+    The path comes from a message, which any producer can write. So nothing is imported for it, and no code runs
+    on the way, neither a module's __getattr__ nor a lazy object's __class__.
+    """
+    module, _, name = path.rpartition(".")
+    found = getattr(sys.modules.get(module), "__dict__", {}).get(name)
+    return found if issubclass(type(found), Task) else None

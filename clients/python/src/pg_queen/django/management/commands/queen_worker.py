@@ -1,0 +1,133 @@
+import contextlib
+import logging
+import os
+import socket
+from argparse import ArgumentParser
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from django.conf import settings
+from django.core.management import BaseCommand, CommandError
+from django.db import close_old_connections, connections, reset_queries
+from django.tasks import DEFAULT_TASK_BACKEND_ALIAS
+from django.tasks.exceptions import InvalidTaskBackend
+
+import pg_queen
+from pg_queen._drivers import connect
+
+from ..._backend import QueenBackend, job_priority, queen_backend
+from ..._messages import Call, encode_call
+from ..._runner import TaskRunner
+from ..._task import cron_rules, find_task
+
+
+class Command(BaseCommand):
+    help = "Runs the tasks of a queen backend, until SIGTERM or SIGINT."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("--backend", default=DEFAULT_TASK_BACKEND_ALIAS, help="The backend's alias in TASKS.")
+        parser.add_argument(
+            "-q",
+            "--queue",
+            action="append",
+            dest="queues",
+            help="A queue to work on; may be repeated. Default: QUEUES.",
+        )
+        parser.add_argument(
+            "-c", "--concurrency", type=int, default=10, help="How many tasks run at once, in threads. Default: 10."
+        )
+        parser.add_argument(
+            "--stop-timeout",
+            type=float,
+            default=25,
+            help="How many seconds running tasks have to finish after SIGTERM. Default: 25.",
+        )
+        parser.add_argument("--burst", action="store_true", help="Stop when no task is ready.")
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        try:
+            backend = queen_backend(options["backend"])
+        except InvalidTaskBackend as error:
+            raise CommandError(str(error)) from error
+        queues = _queues(backend, options["queues"])
+        if options["concurrency"] < 1 or options["stop_timeout"] < 0:
+            raise CommandError("--concurrency must be at least 1, and --stop-timeout at least 0.")
+        _show_logs(options["verbosity"])
+        backend.import_tasks()
+
+        worker_id = f"queen_worker {socket.gethostname()[:40]}:{os.getpid()}"  # PostgreSQL keeps 63 bytes
+        app = pg_queen.App(lambda: _connect(backend, worker_id))
+        app.middleware(_fresh_connections)
+        TaskRunner(backend, worker_id).register(app, queues)
+        _declare_cron_rules(app, backend, queues)
+        connections.close_all()  # system checks and imports may have opened some, which this thread never uses again
+        worker = pg_queen.Worker(
+            app, concurrency=options["concurrency"], stop_timeout=options["stop_timeout"], burst=options["burst"]
+        )
+        try:
+            worker.run()
+        except pg_queen.Error as error:
+            raise CommandError(str(error)) from error
+
+
+def _queues(backend: QueenBackend, chosen: list[str] | None) -> list[str]:
+    if not chosen and not backend.queues:
+        raise CommandError("QUEUES is empty, which allows any queue. Name those of this worker with --queue.")
+    if backend.queues and (unknown := set(chosen or ()) - backend.queues):
+        raise CommandError(f"Queue {min(unknown)!r} is not in TASKS[{backend.alias!r}]['QUEUES'].")
+    return sorted(set(chosen or backend.queues))
+
+
+def _connect(backend: QueenBackend, worker_id: str) -> Any:
+    """Connects as Django would, but outside its pool: the worker keeps its two connections for as long as it runs."""
+    params = backend.connection.get_connection_params()
+    for own in ("context", "cursor_factory", "prepare_threshold", "client_encoding"):
+        params.pop(own, None)
+    connection = connect(**params | {"application_name": worker_id})
+    if role := backend.connection.settings_dict["OPTIONS"].get("assume_role"):
+        connection.execute("SELECT set_config('role', %s, false)", [role])
+    return connection
+
+
+@contextlib.contextmanager
+def _fresh_connections(jobs: Sequence[object]) -> Iterator[None]:
+    """Does around a task what Django does around a request."""
+    reset_queries()
+    close_old_connections()
+    try:
+        yield
+    finally:
+        close_old_connections()
+
+
+def _declare_cron_rules(app: pg_queen.App, backend: QueenBackend, queues: list[str]) -> None:
+    for path, rule in cron_rules.items():
+        task = find_task(path)
+        if task is None or task.backend != backend.alias or task.queue_name not in queues:
+            continue
+        options = getattr(task, "job_options", {})
+        app.cron(
+            task.queue_name,
+            path,
+            rule.cron,
+            encode_call(Call(path, [], {}, task.priority)),
+            timezone=rule.timezone or settings.TIME_ZONE,
+            skip_while=rule.skip_while,
+            priority=job_priority(task.priority),
+            **{name: options[name] for name in ("headers", "key", "max_attempts", "ttl") if name in options},
+        )
+
+
+def _show_logs(verbosity: int) -> None:
+    """Django's default LOGGING prints nothing without DEBUG. Loggers that the project has set up are left alone."""
+    configured = settings.LOGGING.get("loggers", {})
+    if logging.getLogger().handlers:
+        return
+    handler = logging.StreamHandler()
+    handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(message)s"))
+    for name, parent in (("pg_queen", "pg_queen"), ("django.tasks", "django")):
+        logger = logging.getLogger(name)
+        if not logger.handlers and name not in configured and parent not in configured:
+            logger.addHandler(handler)
+            logger.setLevel((logging.WARNING, logging.INFO, logging.DEBUG)[min(verbosity, 2)])
+            logger.propagate = False

@@ -1,0 +1,147 @@
+"""manage.py queen_worker, in a process of its own."""
+
+import signal
+
+from django.core.management import CommandError, call_command
+from django.db import OperationalError, connection, transaction
+from django.tasks import default_task_backend
+from django.test import SimpleTestCase, TransactionTestCase
+from psycopg import IsolationLevel
+from shop import tasks
+from shop.models import Note
+
+import pg_queen
+from pg_queen.django import Cancelled, Expired, WorkerLost
+from pg_queen.django.testing import clear_tasks
+
+from .support import PATIENCE, job_of, manage, place_of, role, sql, wait_for, wait_until, worker
+
+
+class RunningWorkerTests(TransactionTestCase):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.addClassCleanup(clear_tasks)
+        # The retry delay keeps a task that fails from running again.
+        sql("""SELECT queen.configure('default', '{"retry_delay": "1 hour"}')""")
+        settings = {"database": {"CONN_MAX_AGE": None}, "options": {"imports": ["shop.elsewhere"]}}
+        cls.worker = cls.enterClassContext(worker("--concurrency=1", **settings))
+
+    def test_a_task_runs_after_the_commit_of_its_data(self):
+        with transaction.atomic():
+            result = tasks.need_note.enqueue("a")
+            Note.objects.create(text="a")
+        self.assertEqual(wait_for(result).return_value, "a")
+        self.assertRegex(result.worker_ids[0], rf"^queen_worker .*:{self.worker.pid}$")
+        self.assertIn(f"INFO Task id={result.id} path=shop.tasks.need_note state=SUCCESSFUL", self.worker.log())
+
+    def test_the_worker_runs_async_tasks_and_those_of_every_queue(self):
+        self.assertEqual(wait_for(tasks.note_async.using(queue_name="mail").enqueue("a")).return_value[0], "a")
+
+    def test_the_worker_imports_tasks_packages_and_the_option_imports(self):
+        for path, value in {"shop.tasks.reports.report": "reported", "shop.elsewhere.hidden": "found"}.items():
+            job_id = pg_queen.enqueue(connection, "default", {"task": path})
+            self.assertEqual(self.wait_for_job(job_id).result, value)
+
+    def test_a_task_that_exits_fails_and_the_worker_lives(self):
+        self.assertIs(wait_for(tasks.leave.using(max_attempts=1).enqueue()).errors[0].exception_class, SystemExit)
+        self.assertEqual(wait_for(tasks.note.enqueue("a")).status, "SUCCESSFUL")
+
+    def test_a_connection_is_kept_as_conn_max_age_says_but_not_if_it_is_broken(self):
+        first, second = (wait_for(tasks.session.enqueue()).return_value for _ in range(2))
+        self.assertEqual(first, second)
+        broken = wait_for(tasks.break_connection.enqueue())
+        self.assertIs(broken.errors[0].exception_class, OperationalError)
+        self.assertIn(f"ERROR Task id={broken.id} path=shop.tasks.break_connection state=FAILED", self.worker.log())
+        self.assertNotEqual(wait_for(tasks.session.using(max_attempts=1).enqueue()).return_value, first)
+
+    def test_a_running_task_learns_of_its_cancellation(self):
+        result = wait_for(tasks.wait_for_cancellation.enqueue(), "RUNNING")
+        self.assertEqual((result.attempts, result.finished_at), (1, None))
+        self.assertEqual(default_task_backend.cancel(result.id), "cancelling")
+        self.assertIs(wait_for(result).errors[-1].exception_class, Cancelled)
+        wait_for(tasks.echo.enqueue())
+        self.assertEqual(Note.objects.get().text, "cancelled")
+        self.assertNotIn(f"{result.id} path=shop.tasks.wait_for_cancellation state=SUCCESSFUL", self.worker.log())
+
+    def test_a_task_can_complete_in_its_own_transaction(self):
+        self.assertEqual(wait_for(tasks.note_exactly_once.enqueue("a")).return_value, "a")
+
+    def test_an_expired_task_has_failed(self):
+        sql("SELECT queen.pause('mail')")
+        self.addCleanup(sql, "SELECT queen.resume('mail')")
+        self.assertIs(wait_for(tasks.follow_up.using(ttl=1).enqueue("a")).errors[0].exception_class, Expired)
+
+    def test_the_worker_declares_cron_rules_in_the_time_zone_of_the_project(self):
+        wait_for(tasks.echo.enqueue())
+        rules = sql("SELECT timer_key, cron, timezone FROM queen.list_cron_rules('default')")
+        self.assertEqual(rules, [("shop.tasks.leap_day", "0 3 29 2 *", "Europe/Berlin")])
+        ((job_id,),) = sql("SELECT message_id FROM queen.list_jobs('default') WHERE timer_key = %s", rules[0][0])
+        sql("SELECT queen.run_job('default', %s)", job_id)
+        job = self.wait_for_job(job_id)
+        self.assertEqual((job.result, job.priority), ("leaped", "low"))
+
+    def wait_for_job(self, job_id):
+        wait_until(lambda: pg_queen.get_job(connection, "default", job_id).state in ("completed", "retrying", "dead"))
+        return pg_queen.get_job(connection, "default", job_id)
+
+
+class WorkerTests(TransactionTestCase):
+    def setUp(self):
+        self.addCleanup(clear_tasks)
+
+    def test_sigterm_gives_a_running_task_back_after_the_stop_timeout(self):
+        with worker("--stop-timeout=0") as process:
+            result = wait_for(tasks.wait_for_cancellation.enqueue(), "RUNNING")
+            process.send_signal(signal.SIGTERM)
+            self.assertEqual(process.wait(PATIENCE), 0)
+        result.refresh()
+        self.assertEqual((result.status, result.attempts), ("READY", 0))
+
+    def test_the_task_of_a_killed_worker_runs_again(self):
+        result = tasks.die_once.enqueue()
+        self.assertEqual(manage("queen_worker", "--burst").returncode, -signal.SIGKILL)
+        receipt = "SELECT receipt FROM queen.messages WHERE message_id = %s"
+        sql(f"SELECT queen.change_visibility(%s, ({receipt}), '0')", *[place_of(result)[1]] * 2)
+        self.burst()
+        result.refresh()
+        self.assertEqual(
+            (result.status, [error.exception_class for error in result.errors]), ("SUCCESSFUL", [WorkerLost])
+        )
+        self.assertEqual(len(set(result.worker_ids)), 2)
+
+    def test_a_consumer_can_work_with_a_pool_and_another_isolation_level(self):
+        results = [tasks.session.using(queue_name="mail").enqueue() for _ in range(20)]
+        retried = tasks.succeed_at.using(queue_name="mail").enqueue(2)
+        elsewhere = tasks.echo.enqueue()
+        options = {"pool": {"min_size": 1, "max_size": 2}, "isolation_level": IsolationLevel.SERIALIZABLE}
+        with role("worker", "consumer"):
+            self.burst("--queue=mail", "--concurrency=4", database={"USER": "worker", "OPTIONS": options})
+        self.assertLessEqual(len({wait_for(result).return_value[0] for result in results}), 2)
+        self.assertEqual(wait_for(retried).return_value[2], ["shop.tasks.OutOfStock"])
+        self.assertEqual(job_of(elsewhere)["state"], "ready")
+
+    def test_the_worker_assumes_the_role_and_closes_the_connection_after_each_task(self):
+        results = [tasks.session.enqueue() for _ in range(3)]
+        with role("worker", "producer", "consumer"), role("member"):
+            sql("ALTER ROLE member NOINHERIT; GRANT worker TO member")
+            self.burst("--concurrency=1", database={"USER": "member", "OPTIONS": {"assume_role": "worker"}})
+        self.assertEqual(len({wait_for(result).return_value[0] for result in results}), 3)
+        self.assertEqual(job_of(results[0])["attempt_history"][0]["role_name"], "worker")
+
+    def burst(self, *arguments, **settings):
+        done = manage("queen_worker", "--burst", *arguments, **settings)
+        self.assertEqual(done.returncode, 0, done.stdout)
+
+
+class ArgumentTests(SimpleTestCase):
+    def test_the_command_refuses_wrong_arguments(self):
+        for argument, message in {
+            "--backend=missing": "must be 'pg_queen.django.QueenBackend'",
+            "--backend=immediate": "must be 'pg_queen.django.QueenBackend'",
+            "--backend=other": "Name those of this worker with --queue",
+            "--queue=post": "Queue 'post' is not in TASKS['default']['QUEUES']",
+            "--concurrency=0": "--concurrency must be at least 1",
+        }.items():
+            with self.subTest(argument), self.assertRaisesMessage(CommandError, message):
+                call_command("queen_worker", argument)

@@ -1,0 +1,64 @@
+#!/usr/bin/env bash
+# django.sh [test|package]: the backend for Django's tasks, with conda-forge's Django 6. Runs inside tools/with_server.sh.
+#
+#   test      clients/python/tests/django_project, and the project that docs/django.md makes
+#   package   the package from its wheel, in a new project outside the checkout
+#
+# python.sh lints the backend with the rest of the package.
+. "$(dirname "$0")/../../tools/env.sh"
+cd "$TOP"
+
+action=${1:-test}
+case $action in
+	test | package) ;;
+	lint) exec test/clients/python.sh lint ;;
+	*) die "usage: test/clients/django.sh [test|lint|package]" ;;
+esac
+[ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh"
+if ! command -v micromamba >/dev/null; then
+	say "ok django $action # SKIP not available: micromamba"
+	exit 0
+fi
+bin=$(tools/need_conda.sh)
+export PYTHONDONTWRITEBYTECODE=1
+
+# Installs the wheel, and runs the manual's first task with it.
+use_package() {
+	mkdir "$scratch/source" "$scratch/project"
+	cp -r clients/python/{pyproject.toml,README.md,LICENSE,src} "$scratch/source"
+	cd "$scratch/project"
+	"$bin/python" -m build --wheel --no-isolation --outdir ../dist ../source
+	"$bin/python" -m venv --system-site-packages --without-pip ../venv
+	python=$scratch/venv/bin/python
+	"$python" -m pip install --no-index "$(echo ../dist/*.whl)[django]"
+	"$python" -m django startproject mysite .
+	"$python" manage.py startapp shop
+	manual_block 'append: mysite/settings.py' >>mysite/settings.py
+	manual_block 'file: shop/tasks.py' >shop/tasks.py
+	cat >>mysite/settings.py <<-'END'
+		INSTALLED_APPS += ["shop"]
+		DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "site"}}
+		EMAIL_BACKEND = "django.core.mail.backends.locmem.EmailBackend"
+	END
+	createdb site
+	"$python" manage.py migrate
+	"$python" manage.py shell -c 'from shop.tasks import *; welcome.enqueue(User.objects.create(email="a@example.com").pk)'
+	"$python" manage.py queen_worker --burst
+	[ "$(psql -XAt site -c "SELECT state FROM queen.list_jobs('default')")" = completed ]
+}
+
+# manual_block COMMENT: the first block after that comment
+manual_block() { awk -v mark="<!-- $1 -->" '$0 == mark { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$TOP/docs/django.md"; }
+
+if [ "$action" = test ]; then
+	(cd clients/python/tests/django_project && PYTHONPATH=$TOP/clients/python/src "$bin/python" manage.py test --noinput -v 0) || failed=1
+	DOCS_PYTHON=$bin/python test/docs/examples.py --suite django docs/django.md || failed=1
+else
+	scratch=$(mktemp -d)
+	trap 'rm -rf "$scratch"' EXIT
+	use_package >"$scratch/log" 2>&1 & # in a condition, set -e would not apply to it
+	findings=
+	wait $! || findings=$(tail -n 40 "$scratch/log")
+	verdict "django: a new project runs a task with the installed package" "$findings"
+fi
+exit "$failed"
