@@ -11,6 +11,7 @@
 #   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ and Node
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
+#   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
 #   bench-core   compiler, Google Benchmark
 #   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
@@ -24,7 +25,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|bench-core|server-sources|versions|lintian …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|gem|bench-core|server-sources|versions|lintian …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -48,6 +49,7 @@ for set in "$@"; do
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
+		gem) parts+=(railties rubocop bundler git) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
@@ -132,6 +134,8 @@ works() {
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
 		php | go | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
 		ruby) /usr/bin/ruby -rpg -e "" ;;
+		railties) /usr/bin/ruby -e '%w[railties activerecord actionmailer pg].each { Gem::Specification.find_by_name(_1) }' ;;
+		rubocop | bundler) [ -x "/usr/bin/$1" ] ;;
 		django | sqlalchemy | rails | laravel | spring) /usr/bin/python3 -B test/docs/examples.py --has "$1" ;;
 		pgbouncer) runs "$unpacked/sbin/pgbouncer" ;;
 		exporter) runs "$unpacked/bin/prometheus-postgres-exporter" ;;
@@ -222,6 +226,7 @@ for part in "${missing[@]}"; do
 		go) slowly "unpacking Go and pgx 5" "$TOP/tools/need_go.sh" || say "need.sh: pgx 5 cannot be had ($(tail -n 1 "$log")); the examples in Go are skipped" ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		django | sqlalchemy) packages+=("python3-$part" python3-psycopg2) ;;
+		railties) packages+=(ruby ruby-railties ruby-activerecord ruby-actionmailer ruby-pg) ;;
 		rails) packages+=(ruby ruby-activerecord ruby-pg) ;;
 		laravel) packages+=(php-cli php-pgsql php-illuminate-database) ;;
 		spring) packages+=(default-jdk-headless libpostgresql-jdbc-java libspring-jdbc-java) ;;
