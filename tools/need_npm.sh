@@ -1,13 +1,38 @@
 #!/usr/bin/env bash
-# need_npm.sh: installs into build/npm what the examples use and Debian lacks: Knex, Prisma and OpenTelemetry. Their tests
-# are skipped without it. Prisma needs Node 20.19.
+# need_npm.sh: installs into build/npm what the Node library and the examples need of npm, and compiles the library in
+# build/node. Scripts in the checkout then find pg-queen by themselves; for all else, NODE_PATH=build/npm/node_modules.
+# Prisma is left out before Node 20.19, which it needs.
 . "$(dirname "$0")/env.sh"
 
-mkdir -p "$TOP/build/npm"
+command -v npm >/dev/null || die "npm is not installed"
+mkdir -p "$TOP/build/npm" "$TOP/build/node"
 cd "$TOP/build/npm"
-[ ! -d node_modules/.prisma/client ] || exit 0
-npm install --prefix . --silent --no-audit --ignore-scripts pg@8 knex@3 prisma@7 @prisma/client@7 @prisma/adapter-pg@7 \
-	@opentelemetry/api@1 @opentelemetry/sdk-trace-node@2
-cp "$TOP/test/docs/frameworks/schema.prisma" .
-# a client needs neither the engine for migrations, which Prisma would download, nor a check for updates
-CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true node_modules/.bin/prisma generate >/dev/null
+exec 9>lock && flock 9 # suites may run side by side
+
+packages=(pg@8 @types/pg@8 @types/node@18 typescript@5.9 eslint@9 @eslint/js@9 typescript-eslint@8 globals@15
+	knex@3 @opentelemetry/api@1 @opentelemetry/sdk-trace-node@2)
+if printf '%s\n' v20.19 "$(node --version)" | sort -VC; then packages+=(prisma@7 @prisma/client@7 @prisma/adapter-pg@7); fi
+
+if [ "$(cat installed 2>/dev/null)" != "${packages[*]}" ]; then
+	rm -f node_modules/pg-queen
+	npm install --prefix . --silent --no-audit --ignore-scripts "${packages[@]}"
+	if [[ ${packages[*]} == *prisma* ]]; then
+		cp "$TOP/test/docs/frameworks/schema.prisma" .
+		# a client needs neither the engine for migrations, which Prisma would download, nor a check for updates
+		CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true node_modules/.bin/prisma generate >/dev/null
+	fi
+	say "${packages[*]}" >installed
+fi
+[ -L node_modules/pg-queen ] || ln -s ../../node node_modules/pg-queen
+
+# A copy, so that the compiler finds the packages without a node_modules in the checkout.
+cd ../node
+[ -L node_modules ] || ln -s ../npm/node_modules node_modules
+library=$TOP/clients/node
+digest=$(cd "$library" && find src package.json tsconfig.json -type f | sort | xargs sha256sum | sha256sum)
+if [ "$(cat compiled 2>/dev/null)" != "$digest" ]; then
+	rm -rf compiled src dist
+	cp -r "$library"/{src,package.json,tsconfig.json} .
+	node_modules/.bin/tsc >&2
+	say "$digest" >compiled
+fi

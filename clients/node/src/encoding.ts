@@ -1,0 +1,46 @@
+import { isAnyArrayBuffer, isMap, isPromise, isSet, isUint8Array } from 'node:util/types';
+import { messageOf } from './errors';
+
+// JSON.stringify writes NUL and unpaired surrogates as escapes, and PostgreSQL refuses both.
+const UNSTORABLE = /(?<!\\)(?:\\\\)*\\u(?:0000|d[89a-f])/;
+
+function refuseLoss(_key: string, value: unknown): unknown {
+  if (typeof value === 'number' && !Number.isFinite(value)) throw new Error(`${value} would become null`);
+  if (isMap(value) || isSet(value) || isPromise(value) || isAnyArrayBuffer(value)) {
+    throw new Error(`${Object.prototype.toString.call(value)} would become {}`);
+  }
+  return value;
+}
+
+/** JSON that PostgreSQL accepts. Checking it here keeps a bad value from aborting the caller's transaction. */
+export function toJson(value: unknown, what: string): string {
+  try {
+    const text = JSON.stringify(value) as string | undefined;
+    if (text === undefined) throw new Error(`its type is ${typeof value}`);
+    // A replacer is slow, so it runs only where something may have been lost.
+    if (text.includes('null') || text.includes('{}')) JSON.stringify(value, refuseLoss);
+    if (text.includes('\\u') && UNSTORABLE.test(text)) {
+      throw new Error('a string has a NUL or an unpaired surrogate');
+    }
+    return text;
+  } catch (error) {
+    const advice = what === 'the message' ? 'convert that value, or send a Buffer' : 'convert that value';
+    throw new TypeError(`${what} cannot be stored as JSON: ${messageOf(error)}; ${advice}`, { cause: error });
+  }
+}
+
+/** A message as either JSON or bytes in base64. */
+export interface Encoded {
+  json?: string;
+  base64?: string;
+}
+
+export function encode(message: unknown): Encoded {
+  return isUint8Array(message)
+    ? { base64: Buffer.from(message.buffer, message.byteOffset, message.byteLength).toString('base64') }
+    : { json: toJson(message, 'the message') };
+}
+
+export function decode(json: string | null, base64: string | null): unknown {
+  return base64 === null ? JSON.parse(json ?? 'null') : Buffer.from(base64, 'base64');
+}

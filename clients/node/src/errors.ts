@@ -1,0 +1,114 @@
+import { inspect } from 'node:util';
+
+/** A call to the database has failed. `cause` is the driver's own error. */
+export class QueenError extends Error {
+  override name = 'QueenError';
+
+  constructor(
+    message: string,
+    /** The SQLSTATE, or a code of the system such as `ECONNREFUSED`. */
+    readonly code?: string,
+    cause?: unknown,
+  ) {
+    super(message, cause === undefined ? undefined : { cause });
+  }
+}
+
+const INTERRUPTIONS = {
+  cancelled: 'the job was cancelled',
+  lost: 'the lease was lost',
+  timeout: 'the handler took longer than its timeout',
+  stop: 'the worker is stopping',
+};
+
+/** The `reason` of a handler's AbortSignal. */
+export class Interruption extends Error {
+  override name = 'Interruption';
+
+  constructor(readonly kind: 'cancelled' | 'lost' | 'timeout' | 'stop') {
+    super(INTERRUPTIONS[kind]);
+  }
+}
+
+export const NOT_INSTALLED = 'the extension queen is not installed in this database; run CREATE EXTENSION queen';
+export const OUTDATED = 'pg-queen needs version 1.2 of the extension queen; run ALTER EXTENSION queen UPDATE';
+
+interface DriverError {
+  code?: string;
+  message?: string;
+  hint?: string;
+  meta?: { code?: string; message?: string; driverAdapterError?: { cause?: Record<string, string | undefined> } };
+}
+
+/** @internal Turns an error of node-postgres, Knex or Prisma into one that says what to do. */
+export function translate(error: unknown, right: 'producer' | 'consumer' | 'admin'): QueenError {
+  if (error instanceof QueenError) return error;
+  const driver = Object(error) as DriverError;
+  const prisma = driver.meta?.driverAdapterError?.cause;
+  const code = prisma?.originalCode ?? driver.meta?.code ?? driver.code;
+  // Node's error for a host with several addresses has no message.
+  const message = (prisma?.originalMessage ?? driver.meta?.message ?? driver.message) || (code ?? String(error));
+  const hint = prisma?.hint ?? driver.hint;
+
+  switch (code) {
+    case 'ERR_INVALID_URL': // The cause would show the URL, with its password.
+      return new QueenError('the connection string is not a valid URL', code);
+    case '3F000':
+      return new QueenError(NOT_INSTALLED, code, error);
+    case '42883':
+      return new QueenError(OUTDATED, code, error);
+    case '42501':
+      return new QueenError(`${message}; grant the right with SELECT queen.grant_${right}('ROLE')`, code, error);
+    case '25000':
+      return new QueenError(
+        `${message}; behind a pooler, run ALTER ROLE … SET default_transaction_isolation = 'read committed'`,
+        code, error);
+    default:
+      return new QueenError(hint ? `${message}. ${hint}` : message, code, error);
+  }
+}
+
+/** @internal */
+export function codeOf(error: unknown): string {
+  return (error instanceof QueenError && error.code) || '';
+}
+
+/** @internal */
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+const MAX_ERROR_LENGTH = 16_000;
+
+/** @internal Whatever a handler has thrown, as a text that PostgreSQL can store: class and message, then the stack. */
+export function describe(thrown: unknown): string {
+  let text;
+  try {
+    text = typeof thrown === 'string' ? thrown : withCauses(thrown, 5);
+  } catch {
+    text = 'an error that cannot be printed';
+  }
+  return text.slice(0, MAX_ERROR_LENGTH).replaceAll('\0', '\\u0000');
+}
+
+// util.inspect would add an error's properties, and those of an HTTP client's errors include credentials.
+function withCauses(thrown: unknown, depth: number): string {
+  const { name, message, stack, cause } = Object(thrown) as Partial<Error>;
+  if (typeof message !== 'string') return inspect(thrown, { depth: 1 });
+  const className = name === undefined || name === 'Error' ? (thrown as object).constructor.name : name;
+  const frames = /\n\s+at [^]*/.exec(stack?.replace(message, '') ?? '')?.[0] ?? '';
+  const causes = cause === undefined || depth === 0 ? '' : `\nCaused by: ${withCauses(cause, depth - 1)}`;
+  return `${className}: ${message}${frames}${causes}`;
+}
+
+/** @internal Escapes every character that matches. */
+export function escapeCharacters(text: string, pattern: RegExp): string {
+  return text.replace(pattern, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
+}
+
+/** @internal JavaScript would silently ignore a misspelt option, such as `dedup_key`. */
+export function checkOptions(options: object, known: readonly string[]): void {
+  for (const name of Object.keys(options)) {
+    if (!known.includes(name)) throw new TypeError(`unknown option "${name}"; the options are ${known.join(', ')}`);
+  }
+}

@@ -1,0 +1,8 @@
+export type { Duration } from './duration';
+export { Interruption, QueenError } from './errors';
+export { Queen } from './queen';
+export type { Database } from './sql/database';
+export type * from './types';
+export type { Job, Message } from './worker/delivery';
+export type * from './worker/options';
+export { Worker } from './worker/worker';

@@ -1,0 +1,284 @@
+import { interval } from '../duration';
+import { decode } from '../encoding';
+import type { JobInfo, MessageHeaders, Priority, QueueKind, QueueOptions } from '../types';
+import { Calls } from './calls';
+import type { Execute } from './database';
+import { JOB, toJobInfo } from './job';
+import { array, cast, ifAny, jsonTexts, named, sql, uuids, type Sql } from './statement';
+
+export type Outcome =
+  | { kind: 'completed'; result?: string }
+  | { kind: 'failed'; error: string; delay?: number }
+  | { kind: 'dead'; error: string }
+  | { kind: 'postponed'; delay: number }
+  | { kind: 'returned' };
+
+export interface TakenMessage {
+  id: string;
+  message: unknown;
+  headers: MessageHeaders;
+  idempotencyKey: string;
+}
+
+interface Taken {
+  /** The receipt of a job, or the lease of a log's messages. */
+  token: string;
+  leaseTime: number;
+  attempt: number;
+}
+
+export interface TakenJob extends Taken, TakenMessage {
+  priority: Priority;
+  enqueuedAt: number;
+}
+
+export interface TakenLease extends Taken {
+  partition: string;
+  firstOffset: number;
+  messages: TakenMessage[];
+}
+
+export interface EndedJob {
+  taken: TakenJob;
+  outcome: Outcome;
+}
+
+export interface EndedLease {
+  taken: TakenLease;
+  /** How many messages are completed. The outcome is that of the next one, if there is one. */
+  done: number;
+  outcome: Outcome;
+}
+
+export interface QueueDescription {
+  kind: QueueKind;
+  options: QueueOptions;
+  declared: QueueOptions | null;
+}
+
+type Text = string | null;
+
+interface JobRow {
+  id: string; token: Text; message: Text; payload: Text; headers: Text; idempotency: Text;
+  priority: Priority; attempt: string; enqueued: string; lease: string;
+}
+
+interface LeaseRow {
+  token: string; partition: string; first: string; attempt: string; lease: string;
+  ids: string; messages: Text; payloads: Text; headers: Text; idempotency: Text;
+}
+
+const parse = (json: Text): unknown => JSON.parse(json ?? 'null');
+const errorOf = ({ outcome }: EndedJob | EndedLease) => ('error' in outcome ? outcome.error : null);
+const delayOf = ({ outcome }: EndedJob | EndedLease) => ('delay' in outcome ? interval(outcome.delay) : null);
+const resultOf = ({ outcome }: EndedJob) => (outcome.kind === 'completed' ? outcome.result : undefined);
+
+function toJob(row: JobRow, token: string): TakenJob {
+  return {
+    id: row.id,
+    token,
+    message: decode(row.message, row.payload),
+    headers: row.headers === null ? {} : parse(row.headers) as MessageHeaders,
+    idempotencyKey: row.idempotency ?? row.id,
+    priority: row.priority,
+    attempt: Number(row.attempt),
+    enqueuedAt: Number(row.enqueued),
+    leaseTime: Number(row.lease),
+  };
+}
+
+function toLease(row: LeaseRow): TakenLease {
+  const messages = parse(row.messages) as unknown[] | null;
+  const payloads = parse(row.payloads) as Text[] | null;
+  const headers = parse(row.headers) as (MessageHeaders | null)[] | null;
+  const keys = row.idempotency?.split(',');
+  return {
+    token: row.token,
+    partition: row.partition,
+    firstOffset: Number(row.first),
+    attempt: Number(row.attempt),
+    leaseTime: Number(row.lease),
+    messages: row.ids.split(',').map((id, i) => {
+      const payload = payloads?.[i] ?? null;
+      return {
+        id,
+        message: payload === null ? messages?.[i] ?? null : decode(null, payload),
+        headers: headers?.[i] ?? {},
+        idempotencyKey: keys?.[i] ?? id,
+      };
+    }),
+  };
+}
+
+/** The statements that need the consumer right. */
+export class ConsumerCalls extends Calls {
+  protected readonly right = 'consumer';
+
+  /** On a worker's own connection, `lockTimeout` keeps one locked delivery from holding up all others (55P03). */
+  constructor(execute: Execute, private readonly lockTimeout?: number) {
+    super(execute);
+  }
+
+  /** The version of the extension, or an empty string. */
+  async version(): Promise<string> {
+    return this.value(sql`SELECT extversion AS value FROM pg_extension WHERE extname = 'queen'`);
+  }
+
+  /** Returns false, and sets nothing, behind a pooler: that makes up the process id that it announces. */
+  async useReadCommitted(processId: number): Promise<boolean> {
+    return await this.value(sql`SELECT set_config('default_transaction_isolation', 'read committed', false) AS value
+      WHERE pg_backend_pid() = ${processId}::bigint`) !== '';
+  }
+
+  async describeQueue(queue: string): Promise<QueueDescription | null> {
+    return parse(await this.value(sql`
+      SELECT json_build_object('kind', kind, 'options', options, 'declared', declared)::text AS value
+      FROM queen.describe_queues(${queue})`) || null) as QueueDescription | null;
+  }
+
+  async subscribe(queue: string, group: string, start: string): Promise<void> {
+    await this.rows(sql`SELECT queen.subscribe(${queue}, ${group}, ${start})::text`);
+  }
+
+  /** Sleeps until some of the sources may have messages, and returns those. */
+  async wait<Source extends { queue: string; group?: string }>(sources: Source[], timeout: number): Promise<Source[]> {
+    const [row] = await this.rows<{ ready_queues: string; ready_groups: string }>(sql`
+      CALL queen.wait_any(${array(sources.map((source) => source.queue))},
+        ${array(sources.map((source) => source.group ?? 'default'))}, ${interval(timeout)}::interval)`);
+    const groups = parseArray(row?.ready_groups ?? '');
+    const queues = parseArray(row?.ready_queues ?? '');
+    const ready = new Set(queues.map((queue, i) => `${queue ?? ''}\0${groups[i] ?? 'default'}`));
+    return sources.filter((source) => ready.has(`${source.queue}\0${source.group ?? 'default'}`));
+  }
+
+  /** Completes jobs and takes new ones in one commit. `late` has the ids of those that could not be completed. */
+  async takeJobs(queue: string, count: number, completed: EndedJob[]): Promise<{ jobs: TakenJob[]; late: string[] }> {
+    const rows = await this.rows<JobRow>(sql`
+      SELECT message_id::text AS id, receipt::text AS token, message::text, encode(payload, 'base64') AS payload,
+        headers::text, priority, attempt::text,
+        CASE WHEN headers IS NOT NULL THEN queen.idempotency_key(message_id, headers)::text END AS idempotency,
+        (1000 * date_part('epoch', enqueued_at))::bigint::text AS enqueued,
+        (1000 * date_part('epoch', visible_until - statement_timestamp()))::bigint::text AS lease
+      FROM queen.dequeue_many(${queue}, ${count}::integer${named(completed.length ? this.completion(completed) : {})})`);
+    const jobs = [];
+    const late = [];
+    for (const row of rows) {
+      if (row.token === null) late.push(row.id);
+      else jobs.push(toJob(row, row.token));
+    }
+    return { jobs, late };
+  }
+
+  /** Completes leases and takes new ones in one commit. Fails with QN001 if one of the former is lost. */
+  async takeLeases(queue: string, group: string, count: number, partitions: number, completed: EndedLease[]) {
+    const ack = completed.length ? this.impatiently(uuids(completed.map(({ taken }) => taken.token))) : undefined;
+    const rows = await this.rows<LeaseRow>(sql`
+      SELECT lease::text AS token, partition, first_offset::text AS first, attempt::text,
+        array_to_string(message_ids, ',') AS ids, to_json(messages)::text AS messages, to_json(headers)::text AS headers,
+        (SELECT json_agg(encode(p, 'base64')) FROM unnest(payloads) p)::text AS payloads,
+        CASE WHEN headers IS NOT NULL THEN (SELECT string_agg(queen.idempotency_key(id, h::jsonb)::text, ',')
+          FROM unnest(message_ids, headers) m (id, h)) END AS idempotency,
+        (1000 * date_part('epoch', lease_until - statement_timestamp()))::bigint::text AS lease
+      FROM queen.pop_many(${queue}, ${group}, ${count}::integer${
+        named({ max_partitions: cast(partitions, 'integer'), ack })})`);
+    return rows.map(toLease);
+  }
+
+  /** Is this the job's last attempt, after others that ended without a word from their workers? */
+  async isLastAfterCrashes(queue: string, id: string): Promise<boolean> {
+    return await this.value(sql`
+      SELECT (attempts >= max_attempts AND coalesce(last_error LIKE 'timed out%', true))::text AS value
+      FROM queen.list_jobs(${queue}, message_ids => ${uuids([id])})`) === 'true';
+  }
+
+  async extendJobs(jobs: TakenJob[]): Promise<boolean[]> {
+    return this.answers(sql`SELECT (queen.change_visibility(id, token, span) IS NOT NULL)::text AS value
+      FROM unnest(${uuids(jobs.map((job) => job.id))}, ${this.tokensAndTimes(jobs)}) held (id, token, span)`);
+  }
+
+  async extendLeases(leases: TakenLease[]): Promise<boolean[]> {
+    return this.answers(sql`SELECT (queen.extend_all(ARRAY[token], span) <> '{}')::text AS value
+      FROM unnest(${this.tokensAndTimes(leases)}) held (token, span)`);
+  }
+
+  /** Records the outcomes, and returns for each whether its delivery was still valid. */
+  async endJobs(jobs: EndedJob[]): Promise<boolean[]> {
+    const { message_ids: ids, receipts, results } = this.completion(jobs);
+    if (jobs.every(({ outcome }) => outcome.kind === 'completed')) {
+      return this.answers(sql`
+        SELECT done::text AS value FROM queen.complete_batch(${ids}, ${receipts}${named({ results })}) done`);
+    }
+    return this.answers(sql`
+      SELECT CASE kind
+        WHEN 'completed' THEN queen.complete(id, token, result)
+        WHEN 'failed' THEN queen.retry(id, token, delay, error)
+        WHEN 'dead' THEN queen.fail(id, token, error)
+        WHEN 'postponed' THEN queen.postpone(id, token, delay)
+        ELSE queen.requeue(id, token) END::text AS value
+      FROM unnest(${ids}, ${receipts}, ${results ?? sql`NULL::jsonb[]`}, ${this.outcomes(jobs)})
+        ended (id, token, result, kind, delay, error)`);
+  }
+
+  /** Records the outcomes. Fails with QN001 if a lease is lost. */
+  async endLeases(leases: EndedLease[]): Promise<boolean[]> {
+    return this.answers(sql`
+      SELECT CASE
+        WHEN kind = 'completed' THEN queen.ack(token) >= 0
+        WHEN kind IN ('failed', 'dead') THEN queen.nack(token, first + done, delay, error, kind = 'dead') IS NOT NULL
+        WHEN done > 0 AND queen.ack(token, first + done - 1) < 0 THEN false
+        ELSE queen.release_all(ARRAY[token]) >= 0 END::text AS value
+      FROM unnest(${this.impatiently(uuids(leases.map(({ taken }) => taken.token)))},
+        ${array(leases.map(({ taken }) => taken.firstOffset), 'bigint')},
+        ${array(leases.map(({ done }) => done), 'integer')}, ${this.outcomes(leases)})
+        ended (token, first, done, kind, delay, error)`);
+  }
+
+  async ack(lease: string, upTo: number): Promise<void> {
+    await this.rows(sql`SELECT queen.ack(${lease}::uuid, ${upTo}::bigint)::text`);
+  }
+
+  /** The jobs that wait, which is none if the queue does not exist. An error would abort the transaction. */
+  async waitingJobs(queue: string, containing: string | undefined): Promise<JobInfo[]> {
+    const exists = await this.describeQueue(queue)
+      ?? await this.value(sql`SELECT 'timers' AS value FROM queen.list_timers(${queue}) LIMIT 1`);
+    if (!exists) return [];
+    const jobs = await this.values(sql`
+      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying', max_rows => 10000${
+        named({ containing: cast(containing, 'jsonb') })}) job WHERE message_id IS NOT NULL`);
+    return jobs.map(toJobInfo);
+  }
+
+  private completion(jobs: EndedJob[]) {
+    return {
+      message_ids: this.impatiently(uuids(jobs.map(({ taken }) => taken.id))),
+      receipts: uuids(jobs.map(({ taken }) => taken.token)),
+      results: ifAny(jobs.map(resultOf), (results) => sql`${jsonTexts(results)}::jsonb[]`),
+    };
+  }
+
+  private outcomes(ended: (EndedJob | EndedLease)[]): Sql {
+    return sql`${array(ended.map(({ outcome }) => outcome.kind))}, ${array(ended.map(delayOf), 'interval')},
+      ${array(ended.map(errorOf))}`;
+  }
+
+  private tokensAndTimes(held: Taken[]): Sql {
+    const times = held.map(({ leaseTime }) => interval(leaseTime));
+    return sql`${this.impatiently(uuids(held.map(({ token }) => token)))}, ${array(times, 'interval')}`;
+  }
+
+  /** Sets the lock timeout while an argument is evaluated. That needs no round trip, and works behind a pooler. */
+  private impatiently(argument: Sql): Sql {
+    if (this.lockTimeout === undefined) return argument;
+    return sql`CASE WHEN set_config('lock_timeout', ${this.lockTimeout}, true) <> '' THEN ${argument} END`;
+  }
+
+  private async answers(statement: Sql): Promise<boolean[]> {
+    return (await this.values(statement)).map((answer) => answer === 'true');
+  }
+}
+
+/** The results of CALL cannot be cast to JSON. */
+function parseArray(text: string): (string | undefined)[] {
+  return Array.from(text.matchAll(/"((?:[^"\\]|\\.)*)"|[^{},"]+/gs),
+    ([whole, quoted]) => quoted?.replace(/\\(.)/gs, '$1') ?? (whole === 'NULL' ? undefined : whole));
+}

@@ -1,0 +1,134 @@
+/** Helpers for an application's tests. They work inside a transaction of pg, Knex or Prisma that rolls back. */
+import { AssertionError } from 'node:assert';
+import { inspect } from 'node:util';
+import { Client, type ClientBase, type ClientConfig, type Pool } from 'pg';
+import { toJson } from './encoding';
+import { AdminCalls } from './sql/admin';
+import { ConsumerCalls } from './sql/consumer';
+import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
+import type { JobInfo } from './types';
+import { JobHold } from './worker/hold';
+import { JobRun } from './worker/run';
+import type { Worker } from './worker/worker';
+
+/** Runs `test` in a transaction of node-postgres, and rolls that back. */
+export async function withRollback<T>(
+  database: Pool | ClientConfig | string | undefined, test: (transaction: ClientBase) => T | Promise<T>,
+): Promise<T> {
+  const pooled = isDatabase(database) ? await (database as Pool).connect() : undefined;
+  const own = pooled ? undefined : new Client(clientConfig(database as ClientConfig | string | undefined));
+  const client = pooled ?? own as Client;
+  await own?.connect();
+  try {
+    await client.query('BEGIN ISOLATION LEVEL READ COMMITTED');
+    return await test(client);
+  } finally {
+    await client.query('ROLLBACK').finally(() => {
+      pooled?.release();
+      return own?.end();
+    });
+  }
+}
+
+/** The jobs that are ready, scheduled or waiting for a retry, and whose messages contain `containing` (like `@>`). */
+export async function enqueuedJobs(transaction: Database, queue: string, containing?: unknown): Promise<JobInfo[]> {
+  const json = containing === undefined ? undefined : toJson(containing, 'the expected message');
+  return new ConsumerCalls(executorOf(transaction)).waitingJobs(queue, json);
+}
+
+function expectation(queue: string, containing: unknown): string {
+  return `in queue "${queue}"${containing === undefined ? '' : ` that contains ${inspect(containing, { depth: 5 })}`}`;
+}
+
+const messagesOf = (jobs: JobInfo[]) => inspect(jobs.map((job) => job.message), { depth: 5, maxArrayLength: 20 });
+
+/** Asserts that such a job waits, and returns the first. */
+export async function assertEnqueued(transaction: Database, queue: string, containing?: unknown): Promise<JobInfo> {
+  const [job] = await enqueuedJobs(transaction, queue, containing);
+  if (job) return job;
+  const found = messagesOf(await enqueuedJobs(transaction, queue));
+  throw new AssertionError({ message: `expected a job ${expectation(queue, containing)}, but found ${found}` });
+}
+
+export async function assertNotEnqueued(transaction: Database, queue: string, containing?: unknown): Promise<void> {
+  const jobs = await enqueuedJobs(transaction, queue, containing);
+  if (jobs.length === 0) return;
+  const found = messagesOf(jobs);
+  throw new AssertionError({ message: `expected no job ${expectation(queue, containing)}, but found ${found}` });
+}
+
+export interface RunJobsOptions {
+  /** Only these of the worker's queues. */
+  queues?: string[];
+  /** First makes the jobs ready that are scheduled or wait for a retry. This needs the admin right. */
+  scheduled?: boolean;
+  /** Whether to rethrow what a handler throws. The default is true. */
+  throwErrors?: boolean;
+}
+
+export interface JobReport {
+  queue: string;
+  id: string;
+  message: unknown;
+  outcome: 'completed' | 'failed' | 'dead' | 'postponed';
+  result?: unknown;
+  error?: string;
+}
+
+/**
+ * Runs the worker's handlers and middleware on the jobs that are ready, and on those that the handlers enqueue in the
+ * transaction. Each job runs once. The worker need not be started.
+ */
+export async function runJobs<Queues>(
+  transaction: Database, worker: Worker<Queues>, { queues, scheduled, throwErrors = true }: RunJobsOptions = {},
+): Promise<JobReport[]> {
+  const execute = executorOf(transaction);
+  const calls = new ConsumerCalls(execute);
+  const { middleware, log } = worker.settings;
+  const sources = worker.settings.sources.filter(
+    ({ queue, group }) => group === undefined && (queues?.includes(queue) ?? true));
+  const unknown = queues?.find((queue) => !sources.some((source) => source.queue === queue));
+  if (unknown !== undefined) throw new Error(`the worker has no handler for jobs of queue "${unknown}"`);
+
+  for (const { queue } of scheduled ? sources : []) {
+    for (const job of await calls.waitingJobs(queue, undefined)) await new AdminCalls(execute).runJob(queue, job.id);
+  }
+
+  const reports: JobReport[] = [];
+  // A job that will run again stays delivered until the end, or one without a delay would run forever.
+  const unfinished: JobHold[] = [];
+  let thrown: { error: unknown } | undefined;
+  for (let before = -1; before < reports.length && !thrown;) {
+    before = reports.length;
+    for (const source of sources) {
+      const { jobs } = await calls.takeJobs(source.queue, source.batchSize ?? 1, []);
+      const holds = jobs.map((job) => new JobHold(source, job));
+      await new JobRun({ middleware, log, isStopping: false }, source, holds).start();
+      const completed = holds.filter((hold) => hold.outcome.kind === 'completed');
+      if (completed.length) await calls.endJobs(completed);
+      unfinished.push(...holds.filter((hold) => hold.outcome.kind !== 'completed'));
+      reports.push(...holds.map(reportOf));
+      thrown = throwErrors ? holds.find((hold) => hold.thrown)?.thrown : undefined;
+      if (thrown) break;
+    }
+  }
+  try {
+    if (unfinished.length) await calls.endJobs(unfinished);
+  } catch (error) {
+    // If the handler's error has aborted the transaction, that error says more.
+    thrown ??= { error };
+  }
+  if (thrown) throw thrown.error;
+  return reports;
+}
+
+function reportOf({ source, taken, outcome }: JobHold): JobReport {
+  return {
+    queue: source.queue,
+    id: taken.id,
+    message: taken.message,
+    outcome: outcome.kind === 'returned' ? 'failed' : outcome.kind,
+    ...('result' in outcome && outcome.result !== undefined && { result: JSON.parse(outcome.result) as unknown }),
+    ...('error' in outcome && { error: outcome.error }),
+  };
+}

@@ -1,0 +1,82 @@
+import type { Duration } from './duration';
+
+/** The default map of queue names to message types: any name, and any message. */
+export type AnyQueues = Record<string, unknown>;
+export type QueueName<Queues> = keyof Queues & string;
+
+export type MessageHeaders = Record<string, unknown>;
+export type Priority = 'high' | 'medium' | 'low';
+export type QueueKind = 'work' | 'log';
+
+/** The options of a queue, with their SQL names and values, such as `{ keep_finished: '1 day' }`. */
+export type QueueOptions = Record<string, string | number | boolean | null>;
+
+export interface EnqueueOptions {
+  priority?: Priority;
+  delay?: Duration;
+  deliverAt?: Date;
+  /** How long the job may wait before it expires. */
+  ttl?: Duration;
+  /** Whose job it is, such as a customer. Keys take turns, and can have limits. */
+  key?: string;
+  /** Jobs with the same `dedupKey` are duplicates. */
+  dedupKey?: string;
+  onDuplicate?: 'drop' | 'replace' | 'error';
+  maxAttempts?: number;
+  headers?: MessageHeaders;
+}
+
+export interface PushManyOptions {
+  /** The name of what must stay in order, such as a customer. */
+  partition?: string;
+  /** Drops the message if the partition has recently received the same key. */
+  dedupKey?: string;
+  headers?: MessageHeaders;
+}
+
+export interface PushOptions extends PushManyOptions {
+  delay?: Duration;
+  deliverAt?: Date;
+}
+
+/** The same options for all messages, or a function that returns those of each. */
+export type OptionsForMany<Options, T> = Omit<Options, 'dedupKey'> | ((message: T, index: number) => Options);
+
+export interface CronOptions extends Pick<EnqueueOptions, 'priority' | 'ttl' | 'key' | 'maxAttempts' | 'headers'> {
+  /** The kind of the queue; the default is `work`. */
+  kind?: QueueKind;
+  timezone?: string;
+  /** After an outage, `once` sends one message for all that were missed, and `skip` sends none. */
+  misfire?: 'once' | 'skip';
+  /** Adds no job while the rule's last one is in this condition. */
+  skipWhile?: 'waiting' | 'unfinished';
+  partition?: string;
+}
+
+export type CancelResult = 'cancelled' | 'cancelling' | 'finished' | 'absent';
+
+export type JobState =
+  'scheduled' | 'ready' | 'running' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'expired' | 'replaced';
+
+/** A job in any state. The fields are those of the SQL type `queen.job`. */
+export interface JobInfo<T = unknown> {
+  id: string;
+  queue: string;
+  state: JobState;
+  message: T;
+  headers: MessageHeaders;
+  priority: Priority;
+  key: string | null;
+  attempts: number;
+  maxAttempts: number | null;
+  waitReason: string | null;
+  waitDetail: string | null;
+  lastError: string | null;
+  /** Needs the queue's option `keep_finished`. */
+  result: unknown;
+  createdAt: Date | null;
+  runAt: Date | null;
+  startedAt: Date | null;
+  finishedAt: Date | null;
+  expiresAt: Date | null;
+}

@@ -1,0 +1,278 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { ClientConfig } from 'pg';
+import { SECOND } from '../duration';
+import { Interruption, messageOf, NOT_INSTALLED, OUTDATED, QueenError } from '../errors';
+import { ConsumerCalls } from '../sql/consumer';
+import { ProducerCalls } from '../sql/producer';
+import { breaksConnection, Connection } from './connection';
+import { JobHold, LeaseHold, type Hold } from './hold';
+import { Ledger } from './ledger';
+import type { Logger, Middleware } from './options';
+import { describeQueue, prepare } from './retries';
+import { GRACE, JobRun, LeaseRun, type Run, type RunContext } from './run';
+import type { Source } from './source';
+import { Alarm, retryTime } from './time';
+import { Waiter } from './waiter';
+
+const LOCK_TIMEOUT = 250;
+const MAX_MESSAGES = 10_000;
+const MAX_PARTITIONS = 1000;
+const LONGEST_RETRY_WITH_LEASES = 250;
+
+/** After the stop timeout and the handlers' grace: the time for recording the outcomes. */
+const STOP_ALLOWANCE = 3 * SECOND;
+
+/** How long a delivery on its last chance keeps the worker from starting others. */
+const QUARANTINE = 10 * SECOND;
+
+export interface Settings {
+  config: ClientConfig;
+  concurrency: number;
+  stopTimeout: number;
+  log: Logger;
+  sources: Source[];
+  middleware: Middleware[];
+}
+
+/**
+ * The worker's loop. It alone uses the main connection: for heartbeats, for outcomes, and to take what can start at
+ * once. Whatever has ended during one statement is recorded with the next, so batches form by themselves under load.
+ */
+export class Dispatcher implements RunContext {
+  readonly log: Logger;
+  readonly middleware: Middleware[];
+  isStopping = false;
+
+  private readonly main: Connection;
+  private readonly waiting: Connection;
+  private readonly calls: ConsumerCalls;
+  private readonly ledger: Ledger;
+  private readonly waiter: Waiter;
+  private readonly runs = new Set<Run>();
+  private readonly alarm = new Alarm(() => { this.wake(); });
+  private readonly interruption = new Alarm(() => { for (const run of this.runs) run.interrupt('stop'); });
+  private readonly deadline = new Alarm(() => { this.giveUp(); });
+  private resume?: () => void;
+  private hasNews = false;
+  private hasGivenUp = false;
+  private turns = 0;
+  private failures = 0;
+  private retryAt = 0;
+  private trouble = '';
+  private quarantine?: { hold: Hold; until: number };
+
+  constructor(private readonly settings: Settings) {
+    this.log = settings.log;
+    this.middleware = settings.middleware;
+    this.main = new Connection(settings.config, this.log);
+    this.waiting = new Connection(settings.config, this.log);
+    this.calls = new ConsumerCalls(this.main.execute, LOCK_TIMEOUT);
+    this.ledger = new Ledger(this.calls, this.log, (hold, kind) => {
+      for (const run of this.runs) if (run.holds.includes(hold)) run.lose(hold, new Interruption(kind));
+    });
+    this.waiter = new Waiter(this.waiting, settings.sources, (error) => {
+      if (error !== undefined && !this.isStopping && !this.trouble) this.report(error);
+      this.wake();
+    });
+  }
+
+  /** Fails, and closes the connections, if the worker could not work. */
+  async prepare(): Promise<void> {
+    try {
+      const version = await this.calls.version();
+      if (!version) throw new QueenError(NOT_INSTALLED, '3F000');
+      if (/^(0|1\.[01])\b/.test(version)) throw new QueenError(OUTDATED, '42883');
+      await this.waiter.check();
+      const producer = new ProducerCalls(this.main.execute);
+      for (const source of this.settings.sources) await prepare(source, this.calls, producer, this.log);
+    } catch (error) {
+      await this.close();
+      if (!this.isStopping) throw error;
+    }
+  }
+
+  /** Works until it is stopped. Returns the number of deliveries whose outcomes could not be recorded. */
+  async work(): Promise<number> {
+    while (!this.hasGivenUp && !(this.isStopping && this.ledger.size === 0)) {
+      this.hasNews = false;
+      await this.sleepUntil(performance.now() < this.retryAt ? this.retryAt : await this.useDatabase());
+    }
+    await this.close();
+    return this.ledger.size;
+  }
+
+  stop(): void {
+    if (this.isStopping) return;
+    this.isStopping = true;
+    const { stopTimeout } = this.settings;
+    if (this.runs.size) this.log.info(`waiting up to ${stopTimeout / SECOND} s for ${this.runs.size} handler(s)`);
+    this.interruption.ringBy(performance.now() + stopTimeout);
+    this.deadline.ringBy(performance.now() + stopTimeout + GRACE + STOP_ALLOWANCE);
+    void this.waiting.close();
+    this.wake();
+  }
+
+  private giveUp(): void {
+    this.hasGivenUp = true;
+    void this.main.close();
+    this.wake();
+  }
+
+  private async close(): Promise<void> {
+    await Promise.all([this.main.close(), this.waiting.close()]);
+    for (const alarm of [this.alarm, this.interruption, this.deadline]) alarm.cancel();
+    this.ledger.close();
+  }
+
+  private wake(): void {
+    this.hasNews = true;
+    this.resume?.();
+  }
+
+  private async sleepUntil(time: number): Promise<void> {
+    if (!this.hasNews && performance.now() < time && !(this.isStopping && this.ledger.size === 0)) {
+      this.alarm.ringBy(time);
+      await new Promise<void>((resolve) => { this.resume = resolve; });
+    }
+    // Handlers that end at the same moment then share a statement.
+    await nextTurn();
+  }
+
+  /** Returns when to go on, unless there is news before. */
+  private async useDatabase(): Promise<number> {
+    try {
+      if (this.isStopping) this.ledger.hurry();
+      await this.ledger.sendHeartbeats();
+      const candidates = this.candidates();
+      const source = candidates.reduce<Source | undefined>(fairest, undefined);
+      const riders = await this.ledger.record(source);
+      if (!source) return Math.min(this.ledger.dueAt, this.waitForMore());
+      this.waiter.look();
+      await this.take(source, Math.ceil(this.room() / candidates.length), riders);
+      return 0;
+    } catch (error) {
+      if (!this.hasGivenUp) this.report(error);
+      this.retryAt = retryTime(++this.failures, this.ledger.size ? LONGEST_RETRY_WITH_LEASES : undefined);
+      return this.retryAt;
+    }
+  }
+
+  private report(error: unknown): void {
+    const message = messageOf(error);
+    if (message !== this.trouble) this.log.warn(`${message}; trying again`);
+    this.trouble = message;
+  }
+
+  private room(): number {
+    if (this.quarantine && (this.quarantine.hold.isEnded || performance.now() >= this.quarantine.until)) {
+      this.quarantine = undefined;
+    }
+    return this.isStopping || this.quarantine ? 0 : this.settings.concurrency - this.runs.size;
+  }
+
+  private candidates(): Source[] {
+    const now = performance.now();
+    return this.room() === 0 ? [] : this.settings.sources.filter(
+      (source) => source.isReady && source.running < source.concurrency && source.resumeAt <= now);
+  }
+
+  private waitForMore(): number {
+    if (this.room() === 0) return this.quarantine?.until ?? Infinity;
+    // A source may have become a candidate while outcomes were recorded.
+    return this.settings.sources.reduce(
+      (time, { isReady, running, concurrency, resumeAt }) =>
+        (isReady && running < concurrency ? Math.min(time, resumeAt) : time),
+      this.candidates().length ? 0 : this.waiter.wait());
+  }
+
+  private async take(source: Source, share: number, riders: Hold[]): Promise<void> {
+    // After an error, one message at a time: the rollback costs each message of the statement an attempt.
+    const places = source.failures ? 1 : Math.min(share, source.concurrency - source.running);
+    if (places === 0) return;
+    const sentAt = performance.now();
+    let runs;
+    source.lastTurn = ++this.turns;
+    source.isReady = false;
+    try {
+      runs = source.group === undefined
+        ? await this.takeJobs(source, places, riders as JobHold[])
+        : await this.takeLeases(source, source.group, places, riders as LeaseHold[]);
+    } catch (error) {
+      source.isReady = true;
+      if (breaksConnection(error)) throw error;
+      this.ledger.refused(riders);
+      if (riders.length) return;
+      this.log.warn(`queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`);
+      source.resumeAt = retryTime(++source.failures);
+      return;
+    }
+    if (this.trouble && this.failures) this.log.info('the database answers again');
+    if (this.failures || runs.length) this.trouble = '';
+    this.failures = source.failures = 0;
+    if (runs.length) this.waiter.tookMessages();
+
+    const holds = runs.flatMap<Hold>((run) => run.holds);
+    for (const hold of holds) this.ledger.add(hold, sentAt);
+    if (holds.length === 1) await this.isolateIfSuspect(holds[0] as Hold);
+    for (const run of runs) void this.start(run);
+  }
+
+  private async takeJobs(source: Source, places: number, riders: JobHold[]): Promise<Run[]> {
+    const size = source.batchSize ?? 1;
+    const count = source.failures ? 1 : Math.min(places * size, MAX_MESSAGES);
+    const { jobs, late } = await this.calls.takeJobs(source.queue, count, riders);
+    const lateIds = new Set(late);
+    this.ledger.recorded(riders, riders.map((hold) => lateIds.size === 0 || !lateIds.has(hold.taken.id)));
+    source.isReady ||= jobs.length === count;
+    const runs = [];
+    for (let i = 0; i < jobs.length; i += size) {
+      runs.push(new JobRun(this, source, jobs.slice(i, i + size).map((job) => new JobHold(source, job))));
+    }
+    return runs;
+  }
+
+  private async takeLeases(source: Source, group: string, places: number, riders: LeaseHold[]): Promise<Run[]> {
+    const partitions = Math.min(places, MAX_PARTITIONS);
+    const size = Math.max(source.leaseSize, source.batchSize ?? 1);
+    const count = source.failures ? 1 : Math.min(partitions * size, MAX_MESSAGES);
+    const leases = await this.calls.takeLeases(source.queue, group, count, partitions, riders);
+    this.ledger.recorded(riders, riders.map(() => true));
+    source.isReady ||= leases.length > 0;
+    return leases.map((lease) => new LeaseRun(this, source, [new LeaseHold(source, lease)]));
+  }
+
+  /**
+   * A message that kills the process costs all that run beside it an attempt, each time. The server delivers a last
+   * attempt alone, which saves them only if the worker does not start the culprit a moment later.
+   */
+  private async isolateIfSuspect(hold: Hold): Promise<void> {
+    const { source: { queue }, taken: { attempt } } = hold;
+    if (attempt === 1) return;
+    try {
+      const isSuspect = hold instanceof JobHold
+        ? await this.calls.isLastAfterCrashes(queue, hold.taken.id)
+        : attempt >= Number((await describeQueue(this.calls, queue))?.options.max_deliveries ?? 5);
+      if (isSuspect) this.quarantine = { hold, until: performance.now() + QUARANTINE };
+    } catch (error) {
+      this.report(error);
+    }
+  }
+
+  private async start(run: Run): Promise<void> {
+    const { source, holds } = run;
+    this.runs.add(run);
+    source.running++;
+    if (!this.isStopping) await run.start();
+    this.runs.delete(run);
+    source.running--;
+    for (const hold of holds) this.ledger.end(hold);
+    // The partition's next message is free once this one is recorded.
+    if (source.group !== undefined) source.isReady = true;
+    this.wake();
+  }
+}
+
+/** A free place goes to the source with the fewest handlers running, and of those to the one that has waited longest. */
+function fairest(best: Source | undefined, source: Source): Source {
+  return best && (best.running - source.running || best.lastTurn - source.lastTurn) <= 0 ? best : source;
+}

@@ -1,0 +1,214 @@
+import { HOUR, SECOND } from '../duration';
+import { codeOf, escapeCharacters, messageOf } from '../errors';
+import type { ConsumerCalls } from '../sql/consumer';
+import { breaksConnection } from './connection';
+import { JobHold, LeaseHold, nameOf, type Hold } from './hold';
+import type { Logger } from './options';
+import { fallbackDelays } from './retries';
+import type { Source } from './source';
+import { Alarm, retryTime } from './time';
+
+/** A heartbeat also learns of a cancellation, so even a long lease gets one this often. */
+const LONGEST_HEARTBEAT_INTERVAL = 5 * SECOND;
+
+/** The errors that one delivery can cause: it is lost or locked, or its error or result cannot be stored. */
+const ONE_DELIVERY = /^(QN00[123]|55P03|40P01|57014|22...|54...)$/;
+
+/** Whether the delivery was still valid, or why the server could not say. */
+type Answer = boolean | Error;
+
+/** One delivery can roll back the statement for all, so then each half is tried by itself. */
+async function answersTo<H extends Hold>(holds: H[], call: (some: H[]) => Promise<boolean[]>): Promise<Answer[]> {
+  if (holds.length === 0) return [];
+  try {
+    return await call(holds);
+  } catch (error) {
+    if (breaksConnection(error) || !ONE_DELIVERY.test(codeOf(error))) throw error;
+    if (holds.length === 1) return [codeOf(error) === 'QN001' ? false : error as Error];
+    const half = holds.length >> 1;
+    return [...await answersTo(holds.slice(0, half), call), ...await answersTo(holds.slice(half), call)];
+  }
+}
+
+const jobsOf = (holds: Hold[]) => holds.filter((hold) => hold instanceof JobHold);
+const leasesOf = (holds: Hold[]) => holds.filter((hold) => hold instanceof LeaseHold);
+
+/** What a worker holds: keeps it with heartbeats, notices when it is lost, and records its outcomes. */
+export class Ledger {
+  private readonly holds = new Set<Hold>();
+  private ended: Hold[] = [];
+  private heartbeatAt = Infinity;
+  // This has a timer of its own, because the worker may be waiting for a server that does not answer.
+  private readonly expiry = new Alarm(() => { this.expire(); });
+
+  constructor(
+    private readonly calls: ConsumerCalls,
+    private readonly log: Logger,
+    private readonly onLost: (hold: Hold, kind: 'cancelled' | 'lost') => void,
+  ) {}
+
+  get size(): number {
+    return this.holds.size;
+  }
+
+  /** When there is next something to send. */
+  get dueAt(): number {
+    return this.ended.reduce((time, hold) => Math.min(time, hold.recordAt), this.heartbeatAt);
+  }
+
+  /** `sentAt` is when the statement that took it was sent; the lease runs from some moment after that. */
+  add(hold: Hold, sentAt: number): void {
+    // The time was measured from the statement's start, so it is slightly too long, and may exceed the maximum.
+    hold.taken.leaseTime = Math.min(Math.max(hold.taken.leaseTime, SECOND), (hold instanceof JobHold ? 6 : 12) * HOUR);
+    this.holds.add(hold);
+    this.renew(hold, sentAt);
+  }
+
+  /** The handler is done with it. */
+  end(hold: Hold): void {
+    const { outcome } = hold;
+    if (hold.isLost) {
+      this.holds.delete(hold);
+      return;
+    }
+    if (outcome.kind === 'failed' || outcome.kind === 'dead') {
+      const when = outcome.kind === 'dead' ? 'for good' : `in attempt ${hold.taken.attempt}`;
+      this.log.warn(`${nameOf(hold)} failed ${when}: ${outcome.error}`);
+    }
+    // A log has no call to postpone a message, so the worker keeps the lease for that long.
+    if (hold instanceof LeaseHold && outcome.kind === 'postponed') hold.recordAt = performance.now() + outcome.delay;
+    hold.isEnded = true;
+    this.ended.push(hold);
+  }
+
+  /** Ends all postponements, for a worker that is stopping. */
+  hurry(): void {
+    for (const hold of this.ended) if (hold.refusals === 0) hold.recordAt = 0;
+  }
+
+  close(): void {
+    this.expiry.cancel();
+  }
+
+  async sendHeartbeats(): Promise<void> {
+    if (performance.now() < this.heartbeatAt) return;
+    // A heartbeat would end a job as cancelled that can still be completed, so a job that has ended gets none.
+    const holds = [...this.holds].filter((hold) => !hold.isLost && !(hold.isEnded && hold instanceof JobHold));
+    const [jobs, leases] = [jobsOf(holds), leasesOf(holds)];
+    const sentAt = performance.now();
+    const answers = [
+      ...await answersTo(jobs, (some) => this.calls.extendJobs(some.map((hold) => hold.taken))),
+      ...await answersTo(leases, (some) => this.calls.extendLeases(some.map((hold) => hold.taken))),
+    ];
+    this.heartbeatAt = Infinity;
+    [...jobs, ...leases].forEach((hold, i) => {
+      if (answers[i] === true) this.renew(hold, sentAt);
+      else if (answers[i] !== false) this.heartbeatAt = Math.min(this.heartbeatAt, retryTime(4));
+      else if (!hold.maybeCompleted && !hold.isEnded) this.lose(hold);
+    });
+  }
+
+  /**
+   * Records the outcomes that are due. Those that the next take from `source` can complete in its own commit are
+   * returned instead: pass them to `recorded` or `refused`.
+   */
+  async record(source: Source | undefined): Promise<Hold[]> {
+    const now = performance.now();
+    const riders: Hold[] = [];
+    const others: Hold[] = [];
+    for (const hold of this.ended) {
+      if (hold.recordAt > now) continue;
+      const rides = source && hold.outcome.kind === 'completed' && hold.refusals === 0
+        && (hold instanceof JobHold) === (source.group === undefined);
+      (rides ? riders : others).push(hold);
+    }
+    if (others.length === 0) return riders;
+
+    await this.chooseDelays(others);
+    const [jobs, leases] = [jobsOf(others), leasesOf(others)];
+    this.recorded(jobs, await answersTo(jobs, (some) => this.calls.endJobs(some)));
+    this.recorded(leases, await answersTo(leases, (some) => this.calls.endLeases(some)));
+    for (const hold of leases) hold.source.isReady = true;
+    return riders;
+  }
+
+  recorded(holds: Hold[], answers: Answer[]): void {
+    if (holds.length === 0) return;
+    holds.forEach((hold, i) => {
+      const answer = answers[i];
+      if (answer instanceof Error) {
+        this.tryAgain(hold, answer);
+        return;
+      }
+      this.holds.delete(hold);
+      if (!answer && !hold.maybeCompleted && hold.outcome.kind !== 'returned') {
+        this.log.warn(`${nameOf(hold)} was no longer this worker's when its outcome was recorded, and may run again`);
+      }
+    });
+    this.ended = this.ended.filter((hold) => this.holds.has(hold));
+  }
+
+  /** A take has failed, perhaps because of one of its riders. They are then recorded by themselves. */
+  refused(riders: Hold[]): void {
+    for (const hold of riders) hold.refusals++;
+  }
+
+  private tryAgain(hold: Hold, error: Error): void {
+    const { outcome } = hold;
+    const code = codeOf(error);
+    hold.recordAt = retryTime(++hold.refusals, SECOND);
+    if (code === '22023' && hold instanceof LeaseHold) {
+      // The handler's own transaction has completed the message before the handler failed.
+      hold.outcome = { kind: 'returned' };
+    } else if (code === '22P05' && 'error' in outcome) {
+      // The database's encoding lacks a character.
+      hold.outcome = { ...outcome, error: escapeCharacters(outcome.error, /[\u0080-\uffff]/g) };
+    } else if (/^(22|54)/.test(code) && outcome.kind === 'completed') {
+      this.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
+      hold.outcome = { kind: 'completed' };
+    } else if (code !== '55P03') {
+      this.log.warn(`the outcome of ${nameOf(hold)} could not be recorded: ${messageOf(error)}; trying again`);
+    }
+  }
+
+  private async chooseDelays(holds: Hold[]): Promise<void> {
+    const known = new Map<Source, number[]>();
+    for (const hold of holds) {
+      const { source, outcome } = hold;
+      if (outcome.kind !== 'failed' || outcome.delay !== undefined) continue;
+      const delays = known.get(source) ?? await fallbackDelays(source, this.calls);
+      known.set(source, delays);
+      hold.outcome = { ...outcome, delay: delays[hold.taken.attempt - 1] ?? delays.at(-1) };
+    }
+  }
+
+  /** The last tenth of a lease is the handler's time to react to its signal. */
+  private renew(hold: Hold, sentAt: number): void {
+    const { leaseTime } = hold.taken;
+    hold.heldUntil = sentAt + leaseTime * 0.9;
+    this.heartbeatAt = Math.min(this.heartbeatAt, sentAt + Math.min(leaseTime / 3, LONGEST_HEARTBEAT_INTERVAL));
+    this.expiry.ringBy(hold.heldUntil);
+  }
+
+  private lose(hold: Hold): void {
+    // A job's receipt ends before its time only if somebody has removed the job.
+    const kind = hold instanceof JobHold && performance.now() < hold.heldUntil ? 'cancelled' : 'lost';
+    hold.isLost = true;
+    if (kind === 'cancelled') this.log.info(`${nameOf(hold)} was cancelled`);
+    else this.log.warn(`${nameOf(hold)} is no longer this worker's`);
+    this.onLost(hold, kind);
+  }
+
+  private expire(): void {
+    const now = performance.now();
+    for (const hold of this.holds) {
+      if (hold.isEnded || hold.isLost || hold.maybeCompleted || hold.abort.reason) continue;
+      if (now < hold.heldUntil) {
+        this.expiry.ringBy(hold.heldUntil);
+      } else {
+        this.log.warn(`the lease of ${nameOf(hold)} could not be extended in time`);
+        this.onLost(hold, 'lost');
+      }
+    }
+  }
+}

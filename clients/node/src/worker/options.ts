@@ -1,0 +1,56 @@
+import type { ClientConfig } from 'pg';
+import type { Duration } from '../duration';
+import type { QueueOptions } from '../types';
+import type { Job, Message } from './delivery';
+
+/** `console`, pino and winston all fit. */
+export interface Logger {
+  info(message: string): unknown;
+  warn(message: string): unknown;
+}
+
+export interface WorkerOptions {
+  /** A URL or a configuration of node-postgres. The default is what the `PG…` variables say. */
+  connection?: string | ClientConfig;
+  /** How many handlers run at once, of all queues together. The default is 10. */
+  concurrency?: number;
+  /** How long handlers may go on after a request to stop. The default is 25 seconds. */
+  stopTimeout?: Duration;
+  /** The default writes to standard error. */
+  logger?: Logger;
+}
+
+export interface WorkOptions<T> {
+  /** How many of the worker's handlers may be this one. */
+  concurrency?: number;
+  /** Interrupts a handler that takes longer, as a failed attempt. */
+  timeout?: Duration;
+  /** Checks or converts each message first. If it throws, the message becomes a dead letter at once. */
+  parse?: (message: unknown) => T;
+  /** Declared when the worker starts. */
+  queueOptions?: QueueOptions;
+}
+
+export interface ConsumeOptions<T> extends WorkOptions<T> {
+  /** The consumer group. The default is `default`. */
+  group?: string;
+  /** Where a new group starts. The default is `earliest`. */
+  start?: 'earliest' | 'latest' | Date;
+}
+
+export interface BatchOptions {
+  /** The most that one call of the handler gets. The default is 100. */
+  batchSize?: number;
+}
+
+/** One call of a handler. */
+export interface HandlerCall {
+  readonly queue: string;
+  /** Undefined for a work queue. */
+  readonly group: string | undefined;
+  readonly deliveries: readonly (Job | Message)[];
+  readonly signal: AbortSignal;
+}
+
+/** Wraps each call of a handler. It must call `next`, and return its result. */
+export type Middleware = (call: HandlerCall, next: () => Promise<unknown>) => unknown;

@@ -1,0 +1,182 @@
+import { milliseconds, SECOND } from '../duration';
+import { checkOptions, escapeCharacters, QueenError } from '../errors';
+import { clientConfig, isDatabase } from '../sql/database';
+import type { AnyQueues, QueueName } from '../types';
+import type { Job, Message } from './delivery';
+import { Dispatcher, type Settings } from './dispatcher';
+import type {
+  BatchOptions, ConsumeOptions, HandlerCall, Logger, Middleware, WorkerOptions, WorkOptions,
+} from './options';
+
+const WORK_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
+const CONSUME_OPTIONS = [...WORK_OPTIONS, 'group', 'start'];
+const DEFAULT_BATCH_SIZE = 100;
+
+const toStandardError = (message: string) => { console.error('pg-queen: %s', message); };
+
+/** Errors quote messages, which must neither steer a terminal nor pass for lines of the log. */
+function safely(logger: Logger): Logger {
+  const write = (level: keyof Logger) => (message: string) => {
+    try {
+      logger[level](escapeCharacters(message, /(?![\n\t])\p{Cc}/gu).replace(/\n(?! {4})/g, '\n    '));
+    } catch {
+      // There is nowhere left to report it.
+    }
+  };
+  return { info: write('info'), warn: write('warn') };
+}
+
+function count(value: number, name: string, most = Infinity): number {
+  if (Number.isInteger(value) && value >= 1 && value <= most) return value;
+  throw new RangeError(`${name} must be an integer ${most < Infinity ? `from 1 to ${most}` : 'of at least 1'}`);
+}
+
+/** Runs handlers for any number of queues, on two connections. `Queues` maps their names to their messages' types. */
+export class Worker<Queues = AnyQueues> {
+  /** @internal */
+  readonly settings: Settings;
+  /** @internal */
+  private dispatcher?: Dispatcher;
+  private unrecorded = Promise.resolve(0);
+
+  constructor(options: WorkerOptions = {}) {
+    checkOptions(options, ['connection', 'concurrency', 'stopTimeout', 'logger']);
+    if (isDatabase(options.connection)) {
+      throw new TypeError('a worker opens its own connections; pass a URL or a configuration, such as pool.options');
+    }
+    this.settings = {
+      config: clientConfig(options.connection),
+      concurrency: count(options.concurrency ?? 10, 'concurrency'),
+      stopTimeout: milliseconds(options.stopTimeout ?? 25 * SECOND),
+      log: safely(options.logger ?? { info: toStandardError, warn: toStandardError }),
+      sources: [],
+      middleware: [],
+    };
+  }
+
+  /** Handles the jobs of a work queue. What the handler returns is the job's result; if it throws, it is retried. */
+  work<Name extends QueueName<Queues>>(
+    queue: Name, handler: (job: Job<Queues[Name]>) => unknown, options: WorkOptions<Queues[Name]> = {},
+  ): this {
+    checkOptions(options, WORK_OPTIONS);
+    return this.add(queue, handler, options);
+  }
+
+  /** Handles the jobs of a work queue in batches of those that are ready. If the handler throws, all are retried. */
+  workBatch<Name extends QueueName<Queues>>(
+    queue: Name,
+    handler: (jobs: Job<Queues[Name]>[], signal: AbortSignal) => unknown,
+    options: WorkOptions<Queues[Name]> & BatchOptions = {},
+  ): this {
+    checkOptions(options, [...WORK_OPTIONS, 'batchSize']);
+    return this.add(queue, handler, { ...options, batchSize: options.batchSize ?? DEFAULT_BATCH_SIZE });
+  }
+
+  /** Handles the messages of a log queue, each partition in order. If the handler throws, its partition waits. */
+  consume<Name extends QueueName<Queues>>(
+    queue: Name, handler: (message: Message<Queues[Name]>) => unknown, options: ConsumeOptions<Queues[Name]> = {},
+  ): this {
+    checkOptions(options, CONSUME_OPTIONS);
+    return this.add(queue, handler, { ...options, group: options.group ?? 'default' });
+  }
+
+  /** Handles the messages of a log queue in batches, each of which is from one partition and in order. */
+  consumeBatch<Name extends QueueName<Queues>>(
+    queue: Name,
+    handler: (messages: Message<Queues[Name]>[], signal: AbortSignal) => unknown,
+    options: ConsumeOptions<Queues[Name]> & BatchOptions = {},
+  ): this {
+    checkOptions(options, [...CONSUME_OPTIONS, 'batchSize']);
+    const { group = 'default', batchSize = DEFAULT_BATCH_SIZE } = options;
+    return this.add(queue, handler, { ...options, group, batchSize });
+  }
+
+  /** Wraps every call of a handler. The middleware that is added first is the outermost. */
+  use(middleware: Middleware): this {
+    this.settings.middleware.push(middleware);
+    return this;
+  }
+
+  /** Connects, declares the queues, and begins to work. Once it has resolved, no error ends the worker. */
+  async start(): Promise<void> {
+    const { sources, log } = this.settings;
+    if (this.dispatcher) throw new Error('the worker is running already');
+    if (sources.length === 0) throw new Error('the worker has no handlers; call work() or consume() first');
+    for (const source of sources) source.isReady = true;
+    const dispatcher = this.dispatcher = new Dispatcher(this.settings);
+    const prepared = dispatcher.prepare();
+    this.unrecorded = prepared.then(() => dispatcher.work(), () => 0).finally(() => { this.dispatcher = undefined; });
+    await prepared.catch(async (error: unknown) => {
+      await this.unrecorded;
+      throw error;
+    });
+    if (!dispatcher.isStopping) log.info(`worker started with ${sources.length} handler(s)`);
+  }
+
+  /**
+   * Takes no more messages, and waits for the handlers. After `stopTimeout` it interrupts them, and gives their
+   * messages back without using an attempt. Rejects if the database could not be told.
+   */
+  async stop(): Promise<void> {
+    if (!this.dispatcher) return;
+    this.dispatcher.stop();
+    await this.stopped();
+  }
+
+  /** Starts the worker, stops it on SIGTERM or SIGINT, and resolves when it has stopped. */
+  async run(): Promise<void> {
+    let firstAt: number | undefined;
+    const onSignal = (signal: NodeJS.Signals) => {
+      firstAt ??= performance.now();
+      // One Ctrl-C arrives twice under npm, which passes on the signal that the terminal also sends.
+      if (signal === 'SIGINT' && performance.now() > firstAt + SECOND) process.exit(130);
+      this.dispatcher?.stop();
+    };
+    process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
+    try {
+      await this.start();
+      await this.stopped();
+    } finally {
+      process.off('SIGTERM', onSignal).off('SIGINT', onSignal);
+    }
+  }
+
+  private async stopped(): Promise<void> {
+    const left = await this.unrecorded;
+    if (left) throw new QueenError(`${left} outcome(s) could not be recorded; those messages will be delivered again`);
+  }
+
+  private add(
+    queue: string, handler: (given: never, signal: AbortSignal) => unknown,
+    options: ConsumeOptions<unknown> & BatchOptions,
+  ): this {
+    const { sources } = this.settings;
+    const { group, batchSize, concurrency, timeout, start = 'earliest' } = options;
+    if (this.dispatcher) throw new Error('add handlers before the worker starts');
+    if (typeof handler !== 'function') throw new TypeError(`the handler of queue "${queue}" is not a function`);
+    if (sources.some((source) => source.queue === queue && source.group === group)) {
+      throw new Error(`queue "${queue}" has a handler already${group === undefined ? '' : ` in group "${group}"`}`);
+    }
+    sources.push({
+      queue,
+      group,
+      start: start instanceof Date ? start.toISOString() : start,
+      batchSize: batchSize === undefined ? undefined : count(batchSize, 'batchSize', 10_000),
+      concurrency: concurrency === undefined ? Infinity : count(concurrency, 'concurrency'),
+      timeout: timeout === undefined ? undefined : milliseconds(timeout),
+      parse: options.parse,
+      queueOptions: options.queueOptions ?? {},
+      handler: batchSize === undefined
+        ? (call: HandlerCall) => (handler as (given: unknown) => unknown)(call.deliveries[0])
+        : (call: HandlerCall) => handler(call.deliveries as never, call.signal),
+      isReady: true,
+      running: 0,
+      lastTurn: 0,
+      failures: 0,
+      resumeAt: 0,
+      leaseSize: 1,
+      partitions: new Map(),
+    });
+    return this;
+  }
+}

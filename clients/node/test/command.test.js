@@ -1,0 +1,70 @@
+const assert = require('node:assert/strict');
+const { spawn } = require('node:child_process');
+const { once } = require('node:events');
+const { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { dirname, join } = require('node:path');
+const { after, test } = require('node:test');
+const { queen, reaches, rows, until, workQueue } = require('./support');
+
+const root = dirname(require.resolve('pg-queen/package.json'));
+const project = mkdtempSync(join(tmpdir(), 'pg-queen-'));
+mkdirSync(join(project, 'node_modules'));
+symlinkSync(root, join(project, 'node_modules', 'pg-queen'));
+after(() => rmSync(project, { recursive: true }));
+
+function work(t, file, source, env = {}) {
+  writeFileSync(join(project, file), source);
+  const child = spawn(process.execPath, [join(root, 'dist', 'cli.js'), 'work', file],
+    { cwd: project, env: { ...process.env, ...env } });
+  t.after(() => child.kill('SIGKILL'));
+  child.log = '';
+  child.stderr.on('data', (data) => { child.log += data; });
+  child.ended = once(child, 'close').then(([status]) => status);
+  return child;
+}
+
+test('the command runs an ES module, finishes its job after SIGTERM, and exits with 0', async (t) => {
+  const queue = await workQueue();
+  const id = await queen.enqueue(queue, 1);
+  const child = work(t, 'worker.mjs', `
+    import { once } from 'node:events';
+    import { Worker } from 'pg-queen';
+    import { runJobs } from 'pg-queen/testing';
+    setInterval(() => {}, 1000);
+    export default new Worker({ stopTimeout: '1 hour' }).work('${queue}', async () => {
+      const signalled = once(process, 'SIGTERM');
+      console.error('working');
+      await signalled;
+      return typeof runJobs;
+    });`);
+  await until(() => child.log.includes('working'));
+  child.kill('SIGTERM');
+  assert.equal(await child.ended, 0);
+  assert.equal((await queen.getJob(queue, id)).result, 'function');
+});
+
+test('the command says why it cannot start', async (t) => {
+  const empty = work(t, 'empty.cjs', 'module.exports = {};');
+  const source = "exports.default = new (require('pg-queen').Worker)().work('jobs', () => {});";
+  const unconnected = work(t, 'compiled.cjs', source, { PGHOST: project });
+  assert.deepEqual([await empty.ended, await unconnected.ended], [1, 3]);
+  assert.match(empty.log, /must export a Worker/);
+  assert.match(unconnected.log, /^pg-queen: connect ENOENT/);
+});
+
+test('a job that kills the process does not make a dead letter of one that ran beside it', async (t) => {
+  const queue = await workQueue({ max_delivery_attempts: 2 });
+  const [innocent, poison] = await queen.enqueueMany(queue, ['innocent', 'poison']);
+  // As after a crash: the first attempts have timed out.
+  await rows("SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue($1, 2)", queue);
+  const child = work(t, 'poison.cjs', `
+    const { Queen, Worker } = require('pg-queen');
+    module.exports = new Worker().work('${queue}', async (job) => {
+      if (job.message === 'poison') process.exit(9);
+      for (let i = 0; i < 3; i++) await new Queen().getJob(job.queue, job.id);
+    });`);
+  assert.equal(await child.ended, 9);
+  assert.equal((await queen.getJob(queue, innocent)).state, 'completed');
+  await reaches(queue, poison, 'running');
+});

@@ -1,0 +1,187 @@
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { setImmediate: nextTurn } = require('node:timers/promises');
+const {
+  aborted, column, createRole, createWorker, gate, inTransaction, lag, logQueue, queen, range, rows, unique, until,
+  value, workQueue, reaches,
+} = require('./support');
+
+const drained = (queue, group) => until(async () => await lag(queue, group) === 0);
+const deadLetters = async (queue) => (await rows('SELECT message, error FROM queen.list_dead($1)', queue))
+  .map(({ message, error }) => [message, error.split('\n')[0]]);
+
+test('a handler sees its message, and each group sees all', async (t) => {
+  const queue = await logQueue();
+  const messages = [{ a: 1 }, null, Buffer.alloc(100, 255), [[1], [2]]];
+  const ids = await queen.pushMany(queue, messages, (_, i) => ({ partition: 'p', headers: i ? undefined : { i } }));
+  const seen = { one: [], two: [] };
+  await createWorker(t)
+    .consume(queue, (message) => seen.one.push({ ...message }), { group: 'one' })
+    .consumeBatch(queue, (batch) => seen.two.push(...batch.map((message) => ({ ...message }))), { group: 'two' })
+    .start();
+  for (const group of ['one', 'two']) {
+    await drained(queue, group);
+    const first = seen[group][0].offset;
+    assert.deepEqual(seen[group], messages.map((message, i) => ({
+      id: ids[i], queue, group, partition: 'p', offset: first + i, message, headers: i ? {} : { i }, attempt: 1,
+      idempotencyKey: ids[i],
+    })));
+  }
+});
+
+test('a new group can start at the latest message', async (t) => {
+  const queue = await logQueue();
+  const first = gate();
+  await queen.push(queue, 'old');
+  await createWorker(t).consume(queue, ({ message }) => first.open(message), { start: 'latest' }).start();
+  await queen.push(queue, 'new');
+  assert.equal(await first, 'new');
+});
+
+test('partitions stay in order among several workers, and despite failures', async (t) => {
+  const queue = await logQueue({ retry_delay: 0 });
+  const seen = range(10).map(() => []);
+  const [busy, failed] = [new Set(), new Set()];
+  let overlaps = 0;
+  const handler = async ({ partition, message }) => {
+    if (busy.has(partition)) overlaps++;
+    busy.add(partition);
+    await nextTurn();
+    busy.delete(partition);
+    if (message % 97 === 0 && !failed.has(message) && failed.add(message)) throw new Error('once');
+    seen[partition].push(message);
+  };
+  for (const concurrency of [2, 5]) await createWorker(t, { concurrency }).consume(queue, handler).start();
+  await queen.pushMany(queue, range(2000), (n) => ({ partition: String(n % 10) }));
+  await drained(queue);
+  assert.deepEqual(seen, range(10).map((partition) => range(200).map((i) => 10 * i + partition)));
+  assert.equal(overlaps, 0);
+});
+
+test('a verdict in a batch completes the messages before it, and those after it come again', async (t) => {
+  const queue = await logQueue({ retry_delay: '1 h' });
+  const seen = [];
+  await queen.pushMany(queue, range(8));
+  await createWorker(t).consumeBatch(queue, (messages) => {
+    for (const message of messages) {
+      const isFirst = !seen.some(([n]) => n === message.message);
+      seen.push([message.message, message.attempt]);
+      if (message.message === 2 && isFirst) return message.retry(0);
+      if (message.message === 4 && isFirst) return message.postpone(20);
+      if (message.message === 6) return message.fail(new Error('hopeless'));
+    }
+  }).start();
+  await drained(queue);
+  assert.deepEqual(seen, [[0, 1], [1, 1], [2, 1], [2, 2], [3, 1], [4, 1], [4, 1], [5, 1], [6, 1], [7, 1]]);
+  assert.deepEqual(await deadLetters(queue), [[6, 'Error: hopeless']]);
+});
+
+test('a postponed message keeps its partition waiting, but takes no place', async (t) => {
+  const queue = await logQueue();
+  const seen = [];
+  await queen.pushMany(queue, ['postponed', 'behind']);
+  const worker = createWorker(t, { concurrency: 1 }).consume(queue, (message) => {
+    if (seen.push(message.message) === 1) message.postpone('1 day');
+  });
+  await worker.start();
+  await until(() => seen.length);
+  await queen.push(queue, 'elsewhere', { partition: 'other' });
+  await until(() => seen.length > 1);
+  await worker.stop();
+  assert.deepEqual(seen, ['postponed', 'elsewhere']);
+  assert.deepEqual(await rows('SELECT message, attempt FROM queen.pop($1)', queue),
+    [{ message: 'postponed', attempt: 1 }]);
+});
+
+test('a batch that throws completes nothing', async (t) => {
+  const queue = await logQueue({ retry_delay: 0 });
+  const batches = [];
+  await queen.pushMany(queue, range(5));
+  await createWorker(t, { concurrency: 1 }).consumeBatch(queue, (messages) => {
+    if (batches.push(messages.map(({ message }) => message)) > 1) return;
+    messages[1].fail();
+    throw new Error('no');
+  }, { batchSize: 3 }).start();
+  await drained(queue);
+  assert.deepEqual([batches[0], batches.slice(1).flat()], [[0, 1, 2], range(5)]);
+});
+
+test('a message that does not parse is a dead letter, and keeps its idempotency key in a redrive', async (t) => {
+  const queue = await logQueue();
+  const ids = await queen.pushMany(queue, [1, 'two', 3]);
+  const keys = [];
+  let isStrict = true;
+  const parse = (message) => (isStrict ? message.toFixed() : message);
+  await createWorker(t).consumeBatch(queue, (batch) => keys.push(...batch.map((m) => m.idempotencyKey)), { parse })
+    .start();
+  await drained(queue);
+  assert.deepEqual(await deadLetters(queue), [['two', 'TypeError: message.toFixed is not a function']]);
+  isStrict = false;
+  await rows('SELECT queen.redrive($1)', queue);
+  await drained(queue);
+  assert.deepEqual(keys, [ids[0], ids[2], ids[1]]);
+});
+
+test('a message that is acknowledged in its own transaction takes effect once', async (t) => {
+  const queue = await logQueue({ retry_delay: 0 });
+  const table = unique('effects');
+  const failed = new Set();
+  const once = (what) => { if (!failed.has(what) && failed.add(what)) throw new Error(what); };
+  await rows(`CREATE TABLE ${table} (position serial, n int)`);
+  await queen.pushMany(queue, range(20));
+  await createWorker(t).consume(queue, async (message) => {
+    await inTransaction(async (client) => {
+      await client.query(`INSERT INTO ${table} (n) VALUES ($1)`, [message.message]);
+      await message.ack(client);
+      if (message.message % 7 === 1) once(`before the commit of ${message.message}`);
+    });
+    if (message.message % 5 === 4) once(`after the commit of ${message.message}`);
+  }).start();
+  await drained(queue);
+  assert.deepEqual(await column(`SELECT n FROM ${table} ORDER BY position`), range(20));
+});
+
+test('a handler that has lost its lease is told, and the worker starts no other in its partition', async (t) => {
+  const [queue, jobs] = [await logQueue({ lease_time: '3 s' }), await workQueue()];
+  const [started, told, release] = [gate(), gate(), gate()];
+  const events = [];
+  await queen.pushMany(queue, ['skipped', 'next']);
+  await createWorker(t).work(jobs, () => {}).consume(queue, async ({ message, signal }) => {
+    events.push(`${message} starts`);
+    if (message !== 'skipped') return;
+    started.open();
+    await aborted(signal);
+    told.open(signal.reason.kind);
+    await release;
+    events.push('skipped ends');
+  }).start();
+  await started;
+  await rows("SELECT queen.skip($1, 'default', 'Default')", queue);
+  assert.equal(await told, 'lost');
+  await until(() => value("SELECT state = 'leased' FROM queen.lag($1, 'default')", queue));
+  await reaches(jobs, await queen.enqueue(jobs, 'after the pop'), 'completed');
+  release.open();
+  await drained(queue);
+  assert.deepEqual(events.slice(0, 3), ['skipped starts', 'skipped ends', 'next starts']);
+});
+
+test('a stop records how far a partition has come, and gives the rest back', async (t) => {
+  const queue = await logQueue();
+  const stopped = gate();
+  await queen.pushMany(queue, range(20));
+  const worker = createWorker(t).consume(queue, ({ message }) => { if (message === 4) stopped.open(worker.stop()); });
+  await worker.start();
+  await stopped;
+  assert.deepEqual(await rows('SELECT message, attempt FROM queen.pop($1)', queue), [{ message: 5, attempt: 1 }]);
+});
+
+test('a role that is limited to one group can consume, and waits before it retries', async (t) => {
+  const queue = await logQueue();
+  const user = await createRole();
+  await rows("SELECT queen.grant_consumer($1, queue => $2, consumer_group => 'own')", user, queue);
+  await queen.pushMany(queue, ['fine', 'fails']);
+  const worker = createWorker(t, { connection: { user } });
+  await worker.consume(queue, ({ message }) => assert.equal(message, 'fine'), { group: 'own' }).start();
+  await until(() => value("SELECT state = 'blocked' AND lag = 1 FROM queen.lag($1, 'own')", queue));
+  assert.doesNotMatch(worker.lines.join(), /permission/);
+});

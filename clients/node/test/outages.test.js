@@ -1,0 +1,163 @@
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { Client } = require('pg');
+const { Queen } = require('pg-queen');
+const {
+  aborted, createProxy, createRole, createWorker, gate, isWaiting, logQueue, queen, reaches, rows, sessions, unique,
+  until, value, workQueue,
+} = require('./support');
+
+test('heartbeats extend the leases of jobs and of logs', async (t) => {
+  const [queue, log] = [await workQueue({ visibility_timeout: '1 min' }), await logQueue({ lease_time: '1 min' })];
+  const release = gate();
+  const id = await queen.enqueue(queue, 1);
+  await queen.push(log, 1);
+  await createWorker(t).work(queue, () => release).consume(log, () => release).start();
+  const ends = () => Promise.all([
+    value('SELECT visible_until FROM queen.get_job($1, $2)', queue, id),
+    value('SELECT max(lease_until) FROM queen.list_partitions($1)', log),
+  ]);
+  const first = await until(async () => (await ends()).every(Boolean) && ends());
+  await until(async () => (await ends()).every((end, i) => end > first[i]));
+  release.open();
+  assert.equal((await reaches(queue, id, 'completed')).attempts, 1);
+});
+
+test('a cancellation fires the signal of its job, but not of its batch', async (t) => {
+  const queue = await workQueue();
+  const [cancelled, kept] = await queen.enqueueMany(queue, [1, 2]);
+  await createWorker(t).workBatch(queue, async ([first, second], signal) => {
+    await queen.cancelJob(queue, first.id);
+    await aborted(first.signal);
+    second.setResult([first.signal.reason.kind, second.signal.aborted, signal.aborted]);
+  }).start();
+  assert.deepEqual((await reaches(queue, kept, 'completed')).result, ['cancelled', false, false]);
+  await reaches(queue, cancelled, 'cancelled');
+});
+
+test('an outcome that is reached during an outage is recorded after it, and work goes on', async (t) => {
+  const queue = await workQueue();
+  const proxy = await createProxy(t);
+  const worker = createWorker(t, { connection: proxy.connection }).work(queue, ({ message }) => {
+    if (message === 'cut') proxy.set('down');
+    return message;
+  });
+  await worker.start();
+  const id = await queen.enqueue(queue, 'cut');
+  await until(() => proxy.refused > 4);
+  proxy.set('up');
+  const job = await reaches(queue, id, 'completed');
+  assert.deepEqual([job.attempts, job.result], [1, 'cut']);
+  await reaches(queue, await queen.enqueue(queue, 'later'), 'completed');
+  await worker.stop();
+});
+
+test('an idle worker whose sessions are ended connects again, whatever the isolation level', async (t) => {
+  const queue = await workQueue();
+  const worker = createWorker(t, { connection: { options: '-c default_transaction_isolation=serializable' } });
+  await worker.work(queue, () => {}).start();
+  await until(() => isWaiting(worker));
+  for (const { pid } of await sessions(worker)) await rows('SELECT pg_terminate_backend($1, 100000)', pid);
+  await until(() => isWaiting(worker));
+  await reaches(queue, await queen.enqueue(queue, 1), 'completed');
+});
+
+test('the signal fires when a lease runs out while the server does not answer', async (t) => {
+  const queue = await workQueue({ visibility_timeout: '1 s', max_delivery_attempts: 1000 });
+  const proxy = await createProxy(t);
+  const told = gate();
+  const worker = createWorker(t, { connection: proxy.connection }).work(queue, async ({ signal }) => {
+    proxy.set('silent');
+    await aborted(signal);
+    told.open(signal.reason.kind);
+  });
+  await worker.start();
+  await queen.enqueue(queue, 1);
+  assert.equal(await told, 'lost');
+  const stopped = worker.stop();
+  proxy.set('up');
+  await stopped;
+});
+
+test('a stop waits for the handlers, and the worker can start again', async (t) => {
+  const queue = await workQueue();
+  const [started, release] = [gate(), gate()];
+  const [first, second] = await queen.enqueueMany(queue, [1, 2]);
+  const worker = createWorker(t, { concurrency: 1, stopTimeout: '1 hour' });
+  await worker.work(queue, () => { started.open(); return release; }).start();
+  await started;
+  const stopped = worker.stop();
+  await until(async () => (await sessions(worker)).length === 1);
+  release.open();
+  await stopped;
+  assert.equal((await queen.getJob(queue, first)).state, 'completed');
+  assert.equal((await queen.getJob(queue, second)).attempts, 0);
+  await worker.start();
+  await reaches(queue, second, 'completed');
+});
+
+test('after the stop timeout, messages are given back without using an attempt', async (t) => {
+  const [queue, log] = [await workQueue(), await logQueue()];
+  const signals = [];
+  const handler = ({ message, signal }) => signals.push(signal) && (message === 'hangs' ? gate() : aborted(signal));
+  await queen.enqueueMany(queue, ['returns', 'hangs']);
+  await queen.push(log, 'hangs');
+  const worker = createWorker(t, { stopTimeout: 0 }).work(queue, handler).consume(log, handler);
+  await worker.start();
+  await until(() => signals.length === 3);
+  await worker.stop();
+  assert.deepEqual(signals.map((signal) => signal.reason.kind), ['stop', 'stop', 'stop']);
+  assert.deepEqual(await rows('SELECT attempt FROM queen.dequeue($1, 9) UNION ALL SELECT attempt FROM queen.pop($2)',
+    queue, log), Array(3).fill({ attempt: 1 }));
+});
+
+test('a stop ends, and says so, if the outcomes cannot be recorded', async (t) => {
+  const queue = await workQueue();
+  const proxy = await createProxy(t);
+  const worker = createWorker(t, { connection: proxy.connection, stopTimeout: 0 }).work(queue, () => proxy.set('silent'));
+  await worker.start();
+  await queen.enqueue(queue, 1);
+  await until(() => proxy.mode === 'silent');
+  await assert.rejects(worker.stop(), /1 outcome\(s\) could not be recorded/);
+});
+
+test('behind a pooler, a stop cancels the wait', async (t) => {
+  const proxy = await createProxy(t, { pooler: true });
+  const worker = createWorker(t, { connection: proxy.connection }).work(unique(), () => {});
+  await worker.start();
+  await until(() => isWaiting(worker));
+  await worker.stop();
+  assert.equal(proxy.cancellations, 1);
+  await until(async () => !await isWaiting(worker));
+});
+
+test('a queue that cannot be read holds up no other, and is worked again when it can', async (t) => {
+  const [broken, sound] = [await workQueue(), await workQueue()];
+  const user = await createRole();
+  const right = (verb, queue) => rows(`SELECT queen.${verb}_consumer($1, queue => $2)`, user, queue);
+  for (const queue of [broken, sound]) await right('grant', queue);
+  const worker = createWorker(t, { connection: { user } }).work(broken, () => {}).work(sound, () => {});
+  await worker.start();
+  await right('revoke', broken);
+  const id = await queen.enqueue(broken, 1);
+  await reaches(sound, await queen.enqueue(sound, 1), 'completed');
+  await until(() => worker.lines.some((line) => line.includes(`queue "${broken}": `)));
+  await reaches(sound, await queen.enqueue(sound, 2), 'completed');
+  await right('grant', broken);
+  await reaches(broken, id, 'completed');
+});
+
+test('an error is recorded even if the encoding of the database lacks its characters', async (t) => {
+  const database = unique('latin');
+  await rows(`CREATE DATABASE ${database} ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0`);
+  const client = new Client({ database });
+  await client.connect();
+  await client.query('CREATE EXTENSION queen');
+  const own = new Queen(client);
+  const worker = createWorker(t, { connection: { database } }).work('jobs', (job) => job.fail('5 €'));
+  await worker.start();
+  const id = await own.enqueue('jobs', 1);
+  assert.equal(await until(async () => (await own.getJob('jobs', id)).lastError), '5 \\u20ac');
+  await Promise.all([worker.stop(), client.end()]);
+  await rows(`DROP DATABASE ${database} WITH (FORCE)`);
+});

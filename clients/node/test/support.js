@@ -1,0 +1,166 @@
+// What the tests share. They need a server with the extension, which the PG… variables name, and a superuser.
+const { once } = require('node:events');
+const net = require('node:net');
+const { after } = require('node:test');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { Pool } = require('pg');
+const { Queen, Worker } = require('pg-queen');
+
+const PATIENCE = 1000 * Number(process.env.PG_TEST_TIMEOUT_DEFAULT ?? 180);
+
+const pool = new Pool({ max: 5 });
+const queen = new Queen(pool);
+after(() => pool.end());
+
+let names = 0;
+const unique = (prefix = 'q') => `${prefix}_${process.pid}_${++names}`;
+
+const rows = async (text, ...values) => (await pool.query(text, values)).rows;
+const column = async (text, ...values) => (await rows(text, ...values)).map((row) => Object.values(row)[0]);
+const value = async (text, ...values) => (await column(text, ...values))[0];
+const range = (length) => Array.from({ length }, (_, i) => i);
+
+/** Waits until the condition returns something truthy, and returns that. */
+async function until(condition) {
+  for (let waited = 0; waited < PATIENCE; waited += 10) {
+    const result = await condition();
+    if (result) return result;
+    await sleep(10);
+  }
+  throw new Error(`this never became true: ${condition}`);
+}
+
+/** A promise with a method that resolves it. */
+function gate() {
+  let open;
+  return Object.assign(new Promise((resolve) => { open = resolve; }), { open });
+}
+
+const aborted = async (signal) => { if (!signal.aborted) await once(signal, 'abort'); };
+
+async function createQueue(kind, options) {
+  const queue = unique();
+  await rows('SELECT queen.create_queue($1, $2, $3)', queue, kind, options);
+  return queue;
+}
+
+// Leases last an hour unless a test is about them, so that nothing is redelivered on a slow machine.
+const workQueue = (options) => createQueue('work', { visibility_timeout: '1 h', keep_finished: '1 h', ...options });
+const logQueue = (options) => createQueue('log', { lease_time: '1 h', ...options });
+
+const reaches = (queue, id, state) => until(async () => {
+  const job = await queen.getJob(queue, id);
+  return job.state === state && job;
+});
+
+const lag = async (queue, group = 'default') =>
+  Number(await value('SELECT coalesce(sum(lag), 0) FROM queen.lag($1, $2)', queue, group));
+
+/** A worker that is stopped after the test. Its log is in `lines`, and its sessions are named `name`. */
+function createWorker(t, { connection, ...options } = {}) {
+  const lines = [];
+  const name = unique('worker');
+  const write = (line) => lines.push(line);
+  const worker = new Worker({
+    connection: { application_name: name, ...connection }, logger: { info: write, warn: write }, ...options,
+  });
+  t.after(() => worker.stop());
+  return Object.assign(worker, { lines, name });
+}
+
+const sessions = (worker) => rows('SELECT * FROM pg_stat_activity WHERE application_name = $1', worker.name);
+const isWaiting = async (worker) =>
+  (await sessions(worker)).some(({ query, state }) => state === 'active' && query.includes('wait_any'));
+
+/** A role that can log in, with one call of queen.grant_… for each of the rights. */
+async function createRole(...rights) {
+  const role = unique('role');
+  await rows(`CREATE ROLE ${role} LOGIN`);
+  for (const right of rights) await rows(`SELECT queen.grant_${right}($1)`, role);
+  return role;
+}
+
+async function inTransaction(work, end = 'COMMIT') {
+  const client = await pool.connect();
+  try {
+    await client.query('BEGIN');
+    const result = await work(client);
+    await client.query(end);
+    return result;
+  } catch (error) {
+    await client.query('ROLLBACK');
+    throw error;
+  } finally {
+    client.release();
+  }
+}
+
+function connectToServer() {
+  const { PGHOST: host = 'localhost', PGPORT: port = 5432 } = process.env;
+  return host.startsWith('/') ? net.connect(`${host}/.s.PGSQL.${port}`) : net.connect(port, host);
+}
+
+/**
+ * A proxy to the server. `mode` is `up`, `down` (it closes connections) or `silent` (it passes nothing on).
+ * As a `pooler`, it announces another process id, and keeps a server connection when its client goes.
+ */
+async function createProxy(t, { pooler = false } = {}) {
+  const sockets = new Set();
+  const proxy = {
+    mode: 'up',
+    refused: 0,
+    cancellations: 0,
+    set(mode) {
+      proxy.mode = mode;
+      if (mode !== 'silent') for (const socket of sockets) socket.destroy();
+    },
+  };
+  const disguise = (data, at) => data.writeInt32BE(~data.readInt32BE(at), at);
+  const server = net.createServer((client) => {
+    if (proxy.mode === 'down') {
+      proxy.refused++;
+      client.destroy();
+      return;
+    }
+    const upstream = connectToServer();
+    for (const socket of [client, upstream]) sockets.add(socket.on('error', () => {}));
+    client.on('data', (data) => {
+      if (pooler && data.length === 16 && data.readInt32BE(4) === 80877102) {
+        proxy.cancellations++;
+        disguise(data, 8);
+      }
+      if (proxy.mode === 'up') upstream.write(data);
+    });
+    upstream.on('data', (data) => {
+      const keyData = pooler ? data.indexOf('K\0\0\0\x0c') : -1;
+      if (keyData >= 0) disguise(data, keyData + 5);
+      if (proxy.mode === 'up') client.write(data);
+    });
+    upstream.on('close', () => client.destroy());
+    if (!pooler) client.on('close', () => upstream.destroy());
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  server.unref();
+  proxy.connection = { host: '127.0.0.1', port: server.address().port };
+  proxy.close = () => {
+    proxy.set('down');
+    server.close();
+  };
+  t.after(proxy.close);
+  return proxy;
+}
+
+/** The options of a test that needs a package. */
+function needs(name) {
+  try {
+    require.resolve(name);
+    return {};
+  } catch {
+    return { skip: `not available: ${name}` };
+  }
+}
+
+module.exports = {
+  aborted, column, createProxy, createRole, createWorker, gate, inTransaction, isWaiting, lag, logQueue, needs, pool,
+  queen, range, reaches, rows, sessions, unique, until, value, workQueue,
+};

@@ -1,0 +1,55 @@
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { Worker } = require('pg-queen');
+const { assertEnqueued, assertNotEnqueued, enqueuedJobs, runJobs, withRollback } = require('pg-queen/testing');
+const { pool, queen, unique } = require('./support');
+
+test('the assertions see the jobs of the transaction, which then rolls back', async () => {
+  const [queue, later] = [unique(), unique()];
+  for (const database of [pool, undefined]) {
+    await withRollback(database, async (tx) => {
+      await assertNotEnqueued(tx, queue);
+      const id = await queen.using(tx).enqueue(queue, { to: 'ada', n: 1 });
+      await queen.using(tx).enqueue(later, 2, { delay: '1 day' });
+      assert.equal((await assertEnqueued(tx, queue, { to: 'ada' })).id, id);
+      assert.equal((await assertEnqueued(tx, later)).state, 'scheduled');
+      await assert.rejects(assertEnqueued(tx, queue, { to: 'bob' }), /contains { to: 'bob' }, but found .*'ada'/);
+      await assert.rejects(assertNotEnqueued(tx, queue, { n: 1 }), assert.AssertionError);
+    });
+    assert.deepEqual(await enqueuedJobs(pool, queue), []);
+  }
+});
+
+test('runJobs runs each ready job once, and those that the handlers enqueue', async () => {
+  const [first, second] = [unique(), unique()];
+  await withRollback(pool, async (tx) => {
+    const worker = new Worker()
+      .use(async (_, next) => `wrapped ${await next()}`)
+      .workBatch(second, (jobs) => jobs.forEach((job) => job.postpone(0)))
+      .work(first, async (job) => {
+        await queen.using(tx).enqueue(second, job.message + 1);
+        return 'result';
+      });
+    const id = await queen.using(tx).enqueue(first, 1);
+    await queen.using(tx).enqueue(first, 10, { delay: '1 day' });
+    const reports = await runJobs(tx, worker);
+    assert.deepEqual(reports[0], { queue: first, id, message: 1, outcome: 'completed', result: 'wrapped result' });
+    assert.deepEqual(reports.slice(1).map(({ message, outcome }) => [message, outcome]), [[2, 'postponed']]);
+    const scheduled = await runJobs(tx, worker, { queues: [first], scheduled: true });
+    assert.deepEqual(scheduled.map(({ message }) => message), [10]);
+    await assertNotEnqueued(tx, first);
+    await assert.rejects(runJobs(tx, worker, { queues: ['typo'] }), /no handler/);
+  });
+});
+
+test('runJobs rethrows the error of a handler, or reports it', async () => {
+  const queue = unique();
+  const error = new RangeError('no');
+  const worker = new Worker().work(queue, () => Promise.reject(error));
+  await withRollback(pool, async (tx) => {
+    await queen.using(tx).enqueueMany(queue, [1, 2]);
+    await assert.rejects(runJobs(tx, worker), (thrown) => thrown === error);
+    const report = (await runJobs(tx, worker, { throwErrors: false })).find(({ message }) => message === 2);
+    assert.deepEqual([report.outcome, report.error.split('\n')[0]], ['failed', 'RangeError: no']);
+  });
+});

@@ -1,0 +1,57 @@
+// This is compiled, not run. The compiler reports each @ts-expect-error whose line has no error.
+import type { Knex } from 'knex';
+import type { Client, Pool, PoolClient } from 'pg';
+import { Queen, Worker, type Job } from 'pg-queen';
+import { runJobs, withRollback } from 'pg-queen/testing';
+
+interface Queues {
+  mail: { to: string };
+  images: Buffer;
+  orders: { total: number };
+}
+
+export async function produce(pool: Pool, transactions: (Client | PoolClient | Knex | Knex.Transaction)[]) {
+  const queen = new Queen<Queues>(pool);
+  const id: string = await queen.enqueue('mail', { to: 'ada' }, { delay: '1 hour' });
+  await queen.enqueue('images', Buffer.alloc(1));
+  await queen.enqueueMany('mail', [{ to: 'ada' }], (mail) => ({ key: mail.to }));
+  (await queen.getJob('mail', id))?.message.to.toUpperCase();
+  for (const transaction of transactions) await queen.using(transaction).push('orders', { total: 1 });
+  await new Queen().enqueue('anything', [1, 'goes']);
+
+  // @ts-expect-error an unknown queue
+  await queen.enqueue('mails', { to: 'ada' });
+  // @ts-expect-error a field of the wrong type
+  await queen.enqueue('mail', { to: 7 });
+  // @ts-expect-error the message of another queue
+  await queen.using(pool).enqueue('mail', { total: 1 });
+  // @ts-expect-error one wrong message among many
+  await queen.enqueueMany('mail', [{ to: 'ada' }, {}]);
+  // @ts-expect-error JSON instead of bytes
+  await queen.push('images', 'text');
+  // @ts-expect-error a wrong message for a log
+  await queen.pushMany('orders', [{ total: '1' }]);
+  // @ts-expect-error a wrong message for a cron rule
+  await queen.declareCron('mail', 'daily', '@daily', { total: 1 });
+  // @ts-expect-error one dedup key for all jobs
+  await queen.enqueueMany('mail', [], { dedupKey: 'k' });
+  // @ts-expect-error not a transaction
+  queen.using({});
+}
+
+export async function work(pool: Pool) {
+  const worker = new Worker<Queues>({ logger: console })
+    .work('mail', (job) => job.message.to.length)
+    .workBatch('images', (jobs, signal) => jobs.map((job) => signal.aborted || job.message.byteLength))
+    .consume('orders', (message) => message.message.total + message.offset);
+  await withRollback(pool, (transaction) => runJobs(transaction, worker));
+
+  // @ts-expect-error a field of another queue
+  worker.work('mail', (job) => job.message.total);
+  // @ts-expect-error the handler of another queue
+  worker.work('mail', (job: Job<Queues['orders']>) => job.id);
+  // @ts-expect-error a parser for another type
+  worker.work('mail', () => {}, { parse: () => 7 });
+  // @ts-expect-error a field of another queue
+  worker.consumeBatch('orders', (messages) => messages.map(({ message }) => message.to));
+}
