@@ -83,12 +83,18 @@ class Trial:
             return True
         except Exception as e:
             self.failures += 1
-            logs = "".join(f"\n    {path.stem}: {line[:300]}" for path in sorted(self.directory.glob("*.log"))
-                           for line in path.read_text("utf-8", "replace").splitlines()[-8:])
-            self.say("not ok", (str(e) if isinstance(e, Failure) else traceback.format_exc()) + logs)
+            self.say("not ok", (str(e) if isinstance(e, Failure) else traceback.format_exc()) + self.last_words())
             self.close()
             self.service.reset()
             return False
+
+    def last_words(self) -> str:
+        """The ends of the logs, without the indented lines of stack traces."""
+        words = ""
+        for path in sorted(self.directory.glob("*.log")):
+            lines = [line for line in path.read_text("utf-8", "replace").splitlines() if line[:1].strip()]
+            words += "".join(f"\n    {path.stem}: {line[:300]}" for line in lines[-8:])
+        return words
 
     # ---- the database, as its superuser ----
 

@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 # A Rails application in one file. `rails_app.rb work ARGUMENT…` is its queen-jobs, `rails_app.rb produce` the producer.
-ENV["DATABASE_URL"] = "postgresql://?prepared_statements=false"
+ENV["DATABASE_URL"] = "postgresql:///#{ENV.fetch("PGDATABASE")}?prepared_statements=false"
 require "json"
 require "logger"
 require "socket"
