@@ -12,6 +12,7 @@
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
+#   python       build + what the tests of clients/python use: its drivers, pytest, and the tools that build a package
 #   bench-core   compiler, Google Benchmark
 #   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
@@ -25,7 +26,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|gem|bench-core|server-sources|versions|lintian …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|gem|bench-core|server-sources|versions|lintian …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -50,6 +51,7 @@ for set in "$@"; do
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
 		gem) parts+=(railties rubocop bundler git) ;;
+		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
@@ -130,6 +132,8 @@ works() {
 		tap) runs prove && /usr/bin/perl -MIPC::Run -MTest::More -MTime::HiRes -e 1 ;;
 		binutils) runs nm objdump ;;
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
+		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy' ;;
+		python-packaging) /usr/bin/python3 -I -c 'import build.env, ensurepip, pip, setuptools, wheel' ;;
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
 		php | go | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
@@ -220,6 +224,8 @@ for part in "${missing[@]}"; do
 		tap) packages+=(perl libipc-run-perl) ;;
 		psycopg2) packages+=(python3 python3-psycopg2) ;;
 		psycopg3) packages+=(python3 python3-psycopg) ;;
+		python-tests) packages+=(python3-{asyncpg,django,greenlet,pytest,sqlalchemy}) ;;
+		python-packaging) packages+=(python3-{build,pip,setuptools,venv,wheel}) ;;
 		flake8) packages+=(python3-flake8) ;;
 		ruby) packages+=(ruby ruby-pg) ;;
 		php) packages+=(php-cli php-pgsql php-curl) ;;
