@@ -1,0 +1,8 @@
+"""A broker for Celery: broker_url = "queen://user:password@host/database"."""
+
+from ._database import ConnectionLost
+from ._publishing import Unroutable, using
+from ._tasks import idempotency_key, is_cancelled
+from ._transport import Transport
+
+__all__ = ["ConnectionLost", "Transport", "Unroutable", "idempotency_key", "is_cancelled", "using"]

@@ -1,0 +1,349 @@
+"""kombu's channel: the operations of AMQP, on queen."""
+
+from __future__ import annotations
+
+import sys
+import uuid
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from time import monotonic
+from typing import TYPE_CHECKING, Any
+
+import kombu.message
+from amqp.protocol import queue_declare_ok_t
+from kombu.exceptions import ChannelError
+from kombu.transport.base import StdChannel
+
+from ..errors import NotAllowed, describe, storable
+from . import _calls, _format, _publishing, _tasks
+from ._calls import Entry
+from ._database import logger
+from ._format import Parts
+from ._leases import Lease
+from ._pump import Feed, Intake
+from ._routing import Binding, is_reply_address, router_for
+from ._waiter import Target
+
+if TYPE_CHECKING:
+    from ._transport import Transport
+
+Callback = Callable[["Message"], None]
+
+
+class Message(kombu.message.Message):
+    def __init__(self, channel: Channel, parts: Parts, tag: str, redelivered: bool = False) -> None:
+        self.lease: Lease | None = None
+        self.put_back: Callable[[], None] | None = None
+        self.decode_error: BaseException | None = None
+        # The job was delivered because its time has come, or somebody said so. Celery must not wait again.
+        self.eta = None
+        info = {"exchange": parts.exchange, "routing_key": parts.routing_key, "redelivered": redelivered}
+        super().__init__(
+            channel=channel,
+            body=parts.body,
+            delivery_tag=tag,
+            content_type=parts.content_type,
+            content_encoding=parts.content_encoding,
+            delivery_info=info,
+            properties={**parts.properties, "delivery_tag": tag, "delivery_info": info},
+            headers=parts.headers,
+            postencode="utf-8",
+        )
+        if self.errors:
+            self.decode_error = self.errors[0][1]
+
+    def decode(self) -> Any:
+        try:
+            return super().decode()
+        except Exception as error:
+            self.decode_error = error
+            raise
+
+
+def _why_rejected(message: Message) -> str:
+    """Celery rejects a message while it handles the exception that says why."""
+    error = message.decode_error or sys.exc_info()[1]
+    name = message.headers.get("task")
+    if isinstance(error, KeyError) and error.args == (name,):
+        return storable(f"celery.exceptions.NotRegistered: the worker has no task {name}")
+    if isinstance(error, KeyError | TypeError) and name is None and _tasks.in_worker():
+        return 'InvalidTaskError: the message is not a task, such as {"task": "NAME", "args": [], "kwargs": {}}'
+    return describe(error) if error else "rejected by its consumer"
+
+
+class Channel(StdChannel):
+    def __init__(self, transport: Transport, channel_id: int) -> None:
+        self.connection: Transport | None = transport
+        self.channel_id = channel_id
+        self.closed = False
+        self.events: dict[str, set[Any]] = {"basic_return": set()}
+        self._transport = transport
+        self._database = transport.database
+        self._router = router_for(transport.database)
+        self._intake = Intake()
+        self._tags: dict[str, str] = {}
+        self._unacked: dict[str, Message] = {}
+        self._temporary: set[str] = set()
+
+    # ---- exchanges and queues ----
+
+    def exchange_declare(self, exchange: str = "", type: str = "direct", passive: bool = False, **_: Any) -> None:
+        if not passive:
+            if type == "headers":
+                raise NotImplementedError("queen has direct, topic and fanout exchanges, but none of type headers")
+            self._router.declare(exchange, type or "direct")
+        elif self._router.type_of(exchange) is None:
+            raise ChannelError(f"NOT_FOUND - no exchange {exchange!r}", (40, 10), "Channel.exchange_declare", "404")
+
+    def exchange_delete(self, exchange: str, **_: Any) -> None:
+        self._router.unbind_all(exchange=exchange)
+
+    def queue_declare(
+        self, queue: str = "", passive: bool = False, auto_delete: bool = False, exclusive: bool = False, **_: Any
+    ) -> Any:
+        """The first message or consumer creates the queue. Only a passive declaration counts its messages."""
+        queue = queue or f"amq.gen-{uuid.uuid4()}"
+        if passive:
+            counts = self._database.execute(_calls.count_ready(queue))
+            if not counts and queue not in self._router.queues and queue not in self._transport.feeds:
+                raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
+            return queue_declare_ok_t(queue, sum(counts), 0)
+        if auto_delete or exclusive:
+            self._temporary.add(queue)
+        else:
+            self._router.queues.add(queue)
+        return queue_declare_ok_t(queue, 0, 0)
+
+    def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        routing_key, type = routing_key or "", self._router.type_of(exchange) or "direct"
+        if type == "direct" and is_reply_address(routing_key) and queue.startswith(routing_key):
+            return
+        if type == "direct" or queue not in self._temporary:
+            self._router.bind(exchange, routing_key, queue)
+            return
+        log = _calls.EXCHANGE_PREFIX + exchange
+        feed = self._transport.feeds.get(queue)
+        if feed and feed.target.queue != log:
+            raise NotImplementedError("a temporary queue can be bound to only one topic or fanout exchange")
+        if feed is None:
+            # A restarted worker must not get the commands that were meant for its predecessor.
+            feed = Feed(Target(log, f"{queue[:60]}.{uuid.uuid4().hex[:8]}"))
+            try:
+                self._database.declare(log, "log", _calls.EXCHANGE_OPTIONS)
+                self._database.execute(_calls.subscribe(log, feed.target.group))
+                self._router.bind(exchange, "#", None)
+            except NotAllowed:
+                if not _tasks.in_worker():
+                    raise
+            self._transport.add_feed(queue, feed)
+        feed.bindings.add(Binding(type, routing_key, queue))
+
+    def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        if feed := self._transport.feeds.get(queue):
+            feed.bindings = {binding for binding in feed.bindings if binding.routing_key != routing_key}
+        else:
+            self._router.bind(exchange, routing_key or "", queue, bound=False)
+
+    def queue_purge(self, queue: str, **_: Any) -> int:
+        if self._feed(queue):
+            return sum(1 for _ in iter(lambda: self.basic_get(queue, no_ack=True), None))
+        try:
+            return sum(self._database.execute(_calls.purge(queue)))
+        except NotAllowed as error:
+            raise NotAllowed(f"purging queue {queue!r} needs the right of queen.grant_admin('ROLE')") from error
+
+    def queue_delete(self, queue: str, if_empty: bool = False, **_: Any) -> None:
+        if self._feed(queue):
+            self._transport.remove_feed(queue)
+        elif not (if_empty and sum(self._database.execute(_calls.count_ready(queue)))):
+            self._database.execute(_calls.drop(queue))
+            self._router.unbind_all(queue=queue)
+            self._router.queues.discard(queue)
+
+    def _feed(self, queue: str) -> Feed | None:
+        feed = self._transport.feeds.get(queue)
+        address = queue.partition(".")[0]
+        if feed is None and is_reply_address(address) and queue not in self._router.queues:
+            unread = self._database.replies.setdefault(address, deque())
+            feed = Feed(Target(_calls.REPLIES, "default", address), unread=unread)
+            self._transport.add_feed(queue, feed)
+        return feed
+
+    # ---- sending ----
+
+    def prepare_message(
+        self,
+        body: str | bytes,
+        priority: int | None = None,
+        content_type: str | None = None,
+        content_encoding: str | None = None,
+        headers: dict[str, Any] | None = None,
+        properties: dict[str, Any] | None = None,
+    ) -> Parts:
+        # kombu goes on to change the properties, so they are copied only when the message is sent.
+        properties = {} if properties is None else properties
+        properties["priority"] = priority
+        return Parts(body, content_type, content_encoding, headers or {}, properties)
+
+    def basic_publish(self, message: Parts, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        message.exchange, message.routing_key = exchange or "", routing_key or ""
+        message.properties = dict(message.properties)
+        _publishing.publish(self._database, message, self._transport.lowest_first)
+
+    # ---- receiving ----
+
+    def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
+        self._intake.prefetch = prefetch_count
+        if self._intake.consumers:
+            self._transport.pump.wake()
+
+    def basic_consume(self, queue: str, no_ack: bool, callback: Callback, consumer_tag: str, **_: Any) -> str:
+        pump = self._transport.pump
+        if feed := self._feed(queue):
+
+            def on_entry(entry: Entry) -> None:
+                if message := self._from_entry(feed, entry, no_ack):
+                    callback(message)
+
+            feed.consumer, feed.is_ready = on_entry, True
+        else:
+            self._database.declare(queue, "work", _calls.TASK_QUEUE_OPTIONS)
+            self._intake.consumers[queue] = lambda lease: self._on_job(lease, no_ack, callback)
+            self._intake.changed()
+            if self._intake not in pump.intakes:
+                pump.intakes += (self._intake,)
+            if _tasks.in_worker():
+                self._database.share_one_connection()
+        self._tags[consumer_tag] = queue
+        if pump.loop_bell:
+            pump.wake()
+        return consumer_tag
+
+    def basic_cancel(self, consumer_tag: str, **_: Any) -> None:
+        queue = self._tags.pop(consumer_tag, None)
+        if queue is None or self._transport.is_inherited:
+            return
+        if feed := self._transport.feeds.get(queue):
+            feed.consumer = None
+            return
+        intake = self._intake
+        with self._transport.pump.leases.lock:
+            intake.consumers.pop(queue, None)
+            intake.changed()
+            unwanted = [lease for lease in intake.inbox if lease.job.queue == queue]
+            intake.inbox = deque(lease for lease in intake.inbox if lease.job.queue != queue)
+        if _tasks.is_stopping():
+            # Other workers need not wait for these until the running tasks are done.
+            unwanted = [lease for lease in intake.unacked.copy() if lease.job.queue == queue and not lease.is_dispatched]
+        for lease in unwanted:
+            lease.settle("requeue")
+
+    def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Message | None:
+        pump = self._transport.pump
+        if feed := self._feed(queue):
+            if not feed.unread:
+                pump.fetch(feed)
+            while feed.unread:
+                if message := self._from_entry(feed, feed.unread.popleft(), no_ack):
+                    return message
+            return None
+        while True:
+            pump.flush()
+            now = monotonic()
+            jobs = self._database.execute(_calls.take(_calls.text_array([queue]), 1, [], []))
+            if not jobs:
+                return None
+            for lease in pump.leases.admit(jobs, now):
+                pump.wake()
+                if message := self._from_job(lease, no_ack):
+                    return message
+
+    def _from_entry(self, feed: Feed, entry: Entry, no_ack: bool) -> Message | None:
+        try:
+            parts = _format.decode(entry)
+        except Exception:
+            logger.exception("Cannot read message %s of %r", entry.id, feed.target.queue)
+            return None
+        if feed.target.partition is None and not any(it.matches(parts.routing_key) for it in feed.bindings):
+            return None
+        message = Message(self, parts, entry.id)
+        if not no_ack:
+            message.put_back = lambda: feed.unread.appendleft(entry)
+            self._unacked[entry.id] = message
+        return message
+
+    def _from_job(self, lease: Lease, no_ack: bool) -> Message | None:
+        try:
+            parts = _format.decode(lease.job)
+            message = Message(self, parts, lease.receipt, lease.job.attempt > 1)
+        except Exception as error:
+            logger.error("Job %s of queue %r cannot be read, and is dead: %r", lease.job.id, lease.job.queue, error)
+            lease.settle("fail", describe(error))
+            return None
+        message.lease = lease
+        if parts.is_task:
+            message.eta, message.headers["eta"] = message.headers.get("eta"), None
+        if no_ack:
+            lease.settle("complete")
+        else:
+            self._unacked[lease.receipt] = message
+            lease.on_settle = partial(self._unacked.pop, lease.receipt, None)
+        return message
+
+    def _on_job(self, lease: Lease, no_ack: bool, callback: Callback) -> None:
+        if message := self._from_job(lease, no_ack):
+            try:
+                callback(message)
+            except Exception as error:
+                # Celery would stop over a message that it cannot make sense of, and so would the next worker.
+                if lease.is_dispatched or not _tasks.in_worker():
+                    raise
+                logger.exception("Job %s of queue %r cannot be run, and is dead", lease.job.id, lease.job.queue)
+                lease.settle("fail", describe(error))
+
+    def message_to_python(self, message: Message) -> Message:
+        return message
+
+    def _answered(self, tag: str) -> Message | None:
+        """Returns the message, unless its task has started: then it is how the task ends that settles the job."""
+        message = self._unacked.pop(tag, None)
+        return None if message is None or (message.lease and message.lease.is_started) else message
+
+    def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
+        tags = list(self._unacked) if multiple and delivery_tag in self._unacked else [delivery_tag]
+        for tag in tags[: tags.index(delivery_tag) + 1]:
+            if (message := self._answered(tag)) and message.lease:
+                # Celery acknowledges what it cannot decode, to be rid of it.
+                if message.decode_error:
+                    message.lease.settle("fail", describe(message.decode_error))
+                else:
+                    message.lease.settle("complete")
+
+    def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
+        if message := self._answered(delivery_tag):
+            if message.lease and requeue:
+                message.lease.settle("requeue")
+            elif message.lease:
+                message.lease.settle("fail", _why_rejected(message))
+            elif message.put_back and requeue:
+                message.put_back()
+
+    def basic_recover(self, requeue: bool = False) -> None:
+        for tag in reversed(list(self._unacked)):
+            self.basic_reject(tag, requeue=True)
+
+    def close(self) -> None:
+        if self.closed:
+            return
+        self.closed, self.connection = True, None
+        with suppress(ValueError):
+            self._transport.channels.remove(self)
+        if not self._transport.is_inherited:
+            for tag in list(self._tags):
+                self.basic_cancel(tag)
+            self.basic_recover()
+            pump = self._transport.pump
+            pump.intakes = tuple(intake for intake in pump.intakes if intake is not self._intake)
+            pump.flush()

@@ -1,0 +1,190 @@
+"""Converts between kombu's messages and jobs that people can read.
+
+A task is the message {"task": …, "args": …, "kwargs": …, "task_id": …}. What else kombu needs is in the header "kombu".
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64decode, b64encode
+from dataclasses import dataclass
+from typing import Any
+
+from kombu.utils import json as kombu_json
+
+from ..errors import EncodeError, storable
+from ._calls import Entry, Job
+
+_JSON = "application/json"
+_TRACE_HEADERS = ("traceparent", "tracestate")
+_EMPTY_CANVAS = dict.fromkeys(("callbacks", "errbacks", "chain", "chord"))
+_TASK_DEFAULTS: dict[str, Any] = {
+    **dict.fromkeys(("shadow", "eta", "expires", "group", "group_index", "parent_id")),
+    "lang": "py",
+    "retries": 0,
+    "timelimit": [None, None],
+}
+_REFUSED_ESCAPE = re.compile(r"\\u(?:0000|d[89ab]..(?!\\ud[c-f])|(?<!\\ud[89ab]..\\u)d[c-f])", re.IGNORECASE)
+_CHANGED_NUMBER = re.compile(r"NaN|Infinity|e\+|-0\.0")
+
+
+@dataclass(slots=True)
+class Parts:
+    """A message as kombu sees it."""
+
+    body: str | bytes
+    content_type: str | None
+    content_encoding: str | None
+    headers: dict[str, Any]
+    properties: dict[str, Any]
+    exchange: str = ""
+    routing_key: str = ""
+
+    @property
+    def is_task(self) -> bool:
+        return isinstance(self.headers.get("task"), str) and "id" in self.headers
+
+
+def _exact_float(text: str) -> float:
+    value = float(text)
+    if repr(value) != text or "e+" in text or text == "-0.0":
+        raise ValueError(text)
+    return value
+
+
+def _no_constant(text: str) -> float:
+    raise ValueError(text)
+
+
+def _as_jsonb(parts: Parts) -> tuple[Any, list[list[str]]] | None:
+    """Returns the body and the key orders that jsonb would forget, or None if it would change anything else."""
+    if parts.content_type != _JSON or parts.headers.get("compression"):
+        return None
+    objects: list[list[str]] = []
+
+    def note(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        value = dict(pairs)
+        objects.append(list(value))
+        return value
+
+    try:
+        text = parts.body if isinstance(parts.body, str) else parts.body.decode()
+        if not text.isascii() or ("\\u" in text and _REFUSED_ESCAPE.search(text)):
+            return None
+        value = json.loads(text, object_pairs_hook=note, parse_float=_exact_float, parse_constant=_no_constant)
+    except (ValueError, RecursionError):
+        return None
+    if parts.is_task:
+        if not (isinstance(value, list) and [type(part) for part in value] == [list, dict, dict]):
+            return None
+        objects.pop()  # the canvas, whose order means nothing
+    orders: dict[frozenset[str], list[str]] = {}
+    for keys in objects:
+        if len(keys) > 1 and orders.setdefault(frozenset(keys), keys) != keys:
+            return None
+    return value, [keys for keys in orders.values() if keys != sorted(keys, key=lambda key: (len(key.encode()), key))]
+
+
+def _base64(parts: Parts) -> str:
+    return b64encode(parts.body.encode() if isinstance(parts.body, str) else parts.body).decode()
+
+
+def _task_message(parts: Parts, body: Any, headers: dict[str, Any]) -> dict[str, Any]:
+    message = {"task": headers.pop("task"), "task_id": headers.pop("id")}
+    if body is None:
+        shown = {name: storable(str(headers.get(f"{name}repr"))) for name in ("args", "kwargs")}
+        return {**message, **shown, "body": _base64(parts)}
+    message["args"], message["kwargs"], canvas = body
+    if canvas != _EMPTY_CANVAS:
+        message["canvas"] = {name: value for name, value in canvas.items() if value is not None}
+    return message
+
+
+def encode(parts: Parts, options: dict[str, Any]) -> str:
+    """Returns an element for queen.enqueue_many."""
+    job = dict(options)
+    headers = dict(parts.headers)
+    trace = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
+    body, orders = (readable := _as_jsonb(parts)) or (None, [])
+    envelope: dict[str, Any] = {"exchange": parts.exchange, "routing_key": parts.routing_key}
+    if parts.is_task:
+        job["message"] = _task_message(parts, body, headers)
+        headers = {name: value for name, value in headers.items() if _TASK_DEFAULTS.get(name, ...) != value}
+    elif readable:
+        job["message"] = body
+    else:
+        job["payload"] = _base64(parts)
+    if not (parts.is_task and readable):
+        envelope["content"] = [parts.content_type, parts.content_encoding]
+    if not parts.is_task:
+        envelope["is_task"] = False
+    if orders:
+        envelope["key_order"] = orders
+    try:
+        rest = kombu_json.dumps({**envelope, "headers": headers, "properties": parts.properties})
+        start = json.dumps(job, allow_nan=False)[:-1] + ', "headers": ' + json.dumps({**trace, "kombu": 0})[:-2]
+    except (TypeError, ValueError) as error:
+        raise EncodeError(f"the headers and options of a message must be JSON: {error}") from error
+    if _REFUSED_ESCAPE.search(start):
+        raise EncodeError("the name, id and keys of a task cannot contain NUL or lone surrogates")
+    if _REFUSED_ESCAPE.search(rest) or _CHANGED_NUMBER.search(rest):
+        rest = json.dumps(rest)
+    return start + rest + "}}"
+
+
+def _loads(text: str, key_order: list[list[str]] | None) -> Any:
+    if not key_order:
+        return json.loads(text)
+    orders = {frozenset(keys): keys for keys in key_order}
+    return json.loads(text, object_hook=lambda value: {key: value[key] for key in orders.get(frozenset(value), value)})
+
+
+def decode(row: Job | Entry) -> Parts:
+    """Also reads jobs that were added in SQL, which have no header "kombu"."""
+    stored = kombu_json.loads(row.headers or "{}")
+    envelope = stored.pop("kombu", {})
+    if isinstance(envelope, str):
+        envelope = kombu_json.loads(envelope)
+    queue, key = (row.queue, row.idempotency_key) if isinstance(row, Job) else ("", row.id)
+    content_type, content_encoding = envelope.get("content") or (_JSON, "utf-8")
+    parts = Parts(
+        "",
+        content_type,
+        content_encoding,
+        {name: value for name, value in stored.items() if not name.startswith("queen_")} | envelope.get("headers", {}),
+        {"idempotency_key": key, **envelope.get("properties", {})},
+        envelope.get("exchange", ""),
+        envelope.get("routing_key", queue),
+    )
+    if "queen_key" in stored:
+        parts.properties["key"] = stored["queen_key"]
+    if row.message is None:
+        parts.body = b64decode(row.payload or "")
+        if "content" not in envelope:
+            parts.content_type, parts.content_encoding = "application/data", "binary"
+        return parts
+    message = _loads(row.message, envelope.get("key_order"))
+    if envelope.get("is_task", True) and isinstance(message, dict) and isinstance(message.get("task"), str):
+        _read_task(message, parts, key)
+    else:
+        parts.body = json.dumps(message)
+    return parts
+
+
+def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
+    parts.headers = {
+        **_TASK_DEFAULTS,
+        **parts.headers,
+        "task": message["task"],
+        "id": str(message.get("task_id", default_id)),
+    }
+    if "body" in message:
+        parts.body = b64decode(message["body"])
+        return
+    args, kwargs = message.get("args", []), message.get("kwargs", {})
+    if not isinstance(args, list) or not isinstance(kwargs, dict):
+        raise ValueError('"args" must be an array, and "kwargs" an object')
+    parts.body = json.dumps([args, kwargs, {**_EMPTY_CANVAS, **message.get("canvas", {})}])
+    parts.content_type, parts.content_encoding = _JSON, "utf-8"
+    parts.headers.pop("compression", None)

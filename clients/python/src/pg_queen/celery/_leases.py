@@ -1,0 +1,265 @@
+"""The jobs that a connection has taken: their heartbeats, their outcomes, and what is done about redeliveries."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections import deque
+from collections.abc import Callable
+from time import monotonic
+from typing import Literal
+
+from ..errors import NotAllowed
+from . import _calls
+from ._calls import Job
+from ._database import Database, logger
+
+Action = Literal["complete", "fail", "reject", "requeue", "postpone"]
+
+# Shorter tasks are recorded as done about as soon as they could be recorded as started.
+_MARK_AFTER = 0.01
+_LONGEST_HEARTBEAT = 5.0
+_MOST_LATE = 1000
+_INTERRUPTED = (
+    "WorkerLostError: the worker was lost while it ran this task, which may have done some or all of its work."
+    " It was not run again, because it does not have acks_late"
+)
+
+
+class Lease:
+    """A job, from its delivery until its outcome is recorded."""
+
+    def __init__(self, leases: Leases, job: Job, taken_at: float) -> None:
+        self.leases = leases
+        self.job = job
+        self.receipt = job.receipt or ""
+        self.extended_at = taken_at
+        self.outcome: tuple[Action, str | None] | None = None
+        self.is_last_attempt = False
+        self.is_lost = False
+        self.is_marked = False
+        # Celery has passed the task to its pool; the pool has begun it.
+        self.is_dispatched = False
+        self.is_started = False
+        self.at_most_once = False
+        self.on_cancel: Callable[[], None] | None = None
+        self.on_settle: Callable[[], object] | None = None
+        # Frees the job's place in the prefetch count.
+        self.on_release: Callable[[], None] | None = None
+
+    @property
+    def is_valid(self) -> bool:
+        return not self.is_lost and self.outcome is None and monotonic() < self.extended_at + self.job.lease
+
+    def release(self) -> None:
+        with self.leases.lock:
+            on_release, self.on_release = self.on_release, None
+        if on_release:
+            on_release()
+
+    def settle(self, action: Action, error: str | None = None) -> None:
+        """The first outcome counts."""
+        self.leases.settle(self, action, error)
+        self.release()
+        if self.on_settle:
+            self.on_settle()
+
+    def abandon(self) -> None:
+        if self.is_started and self.at_most_once:
+            self.settle("fail", _INTERRUPTED)
+        else:
+            self.settle("requeue")
+
+
+class Leases:
+    """Any thread may settle and start leases. The methods that record this belong to the pump's thread."""
+
+    def __init__(self, database: Database, on_change: Callable[[], None]) -> None:
+        self.lock = threading.RLock()
+        self._database = database
+        self._on_change = on_change
+        self._held: dict[str, Lease] = {}
+        self._settled: list[Lease] = []
+        self._to_mark: deque[tuple[float, Lease]] = deque()
+        self._to_unmark: list[str] = []
+        self._may_mark = True
+        # Tasks that have outlasted their lease, during an outage. If their jobs come again, they need not run again.
+        self._late: dict[str, Lease] = {}
+        self._next_heartbeat = float("inf")
+
+    def held(self) -> list[Lease]:
+        with self.lock:
+            return list(self._held.values())
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._held and not self.has_news
+
+    @property
+    def has_news(self) -> bool:
+        return bool(self._settled or self._to_unmark)
+
+    def settle(self, lease: Lease, action: Action, error: str | None) -> None:
+        with self.lock:
+            if lease.outcome is not None:
+                return
+            lease.outcome, lease.on_cancel = (action, error), None
+            if not lease.is_lost:
+                self._settled.append(lease)
+        self._on_change()
+
+    def start(self, lease: Lease) -> None:
+        lease.is_started = True
+        if lease.at_most_once:
+            if self._may_mark:
+                self._to_mark.append((monotonic() + _MARK_AFTER, lease))
+            lease.release()
+
+    def mark_now(self, lease: Lease) -> None:
+        self._mark([lease], [])
+
+    def admit(self, jobs: list[Job], taken_at: float) -> list[Lease]:
+        """Returns the leases of those jobs that are to be run."""
+        admitted = []
+        for job in jobs:
+            if job.attempt > 1 and (self._resume(job, taken_at) or self._fail_if_started(job)):
+                continue
+            lease = Lease(self, job, taken_at)
+            lease.is_last_attempt = job.attempt > 1 and job.attempt >= self._max_attempts(job)
+            must_wait = job.attempt > 1 and self._endangers(lease)
+            self._hold(lease)
+            if must_wait:
+                lease.settle("postpone")
+            else:
+                admitted.append(lease)
+        return admitted
+
+    def _hold(self, lease: Lease) -> None:
+        with self.lock:
+            if earlier := self._held.get(lease.job.id):
+                self._lose(earlier)
+            self._held[lease.job.id] = lease
+            self._next_heartbeat = min(self._next_heartbeat, _heartbeat_of(lease))
+
+    def _lose(self, lease: Lease) -> None:
+        with self.lock:
+            lease.is_lost = True
+            if self._held.get(lease.job.id) is lease:
+                del self._held[lease.job.id]
+            if lease in self._settled:
+                self._settled.remove(lease)
+            if lease.is_started:
+                self._late[lease.job.id] = lease
+                if len(self._late) > _MOST_LATE:
+                    del self._late[next(iter(self._late))]
+
+    def _resume(self, job: Job, taken_at: float) -> bool:
+        with self.lock:
+            if earlier := self._held.get(job.id):
+                self._lose(earlier)
+            lease = self._late.pop(job.id, None)
+            if lease is None or job.attempt <= lease.job.attempt:
+                return False
+            lease.job, lease.receipt, lease.extended_at, lease.is_lost = job, job.receipt or "", taken_at, False
+            self._hold(lease)
+            if lease.outcome:
+                self._settled.append(lease)
+        self._on_change()
+        return True
+
+    def _fail_if_started(self, job: Job) -> bool:
+        try:
+            return self._may_mark and self._database.execute(_calls.fail_if_marked(job, _INTERRUPTED))
+        except NotAllowed:
+            return False
+
+    def _max_attempts(self, job: Job) -> int:
+        own = json.loads(job.headers).get("queen_max_attempts") if "queen_max" in (job.headers or "") else None
+        return own if isinstance(own, int) else min(self._database.execute(_calls.max_attempts(job.queue)), default=1)
+
+    def _endangers(self, lease: Lease) -> bool:
+        """A job that was lost before may be the one that kills workers, and must not take another's last attempt."""
+        others = (other for other in self.held() if other.job.attempt > 1 and other.outcome is None)
+        return any(lease.is_last_attempt or other.is_last_attempt for other in others)
+
+    def completions(self) -> list[Lease]:
+        """Returns the outcomes that a dequeue can record on its way."""
+        with self.lock:
+            return [lease for lease in self._settled if lease.outcome == ("complete", None)]
+
+    def record(self, completions: bool = True) -> None:
+        with self.lock:
+            leases = [lease for lease in self._settled if completions or lease.outcome != ("complete", None)]
+        if leases:
+            outcomes = [(lease.job.id, lease.receipt, *lease.outcome) for lease in leases if lease.outcome]
+            self.recorded(leases, self._database.execute(_calls.settle(outcomes)))
+
+    def recorded(self, leases: list[Lease], refused: list[str]) -> None:
+        with self.lock:
+            done = set(leases)
+            self._settled = [lease for lease in self._settled if lease not in done]
+            for lease in leases:
+                if lease.job.id in refused:
+                    self._lose(lease)
+                    continue
+                self._held.pop(lease.job.id, None)
+                if lease.is_marked:
+                    self._to_unmark.append(lease.job.id)
+
+    def record_starts(self) -> None:
+        now = monotonic()
+        while self._to_mark and (self._to_mark[0][1].outcome or self._to_mark[0][1].is_marked):
+            self._to_mark.popleft()
+        due = [lease for moment, lease in self._to_mark.copy() if moment <= now]
+        ended = self._to_unmark[:]
+        if due or ended:
+            self._mark([lease for lease in due if lease.outcome is None], ended)
+            del self._to_unmark[: len(ended)]
+            for _ in due:
+                self._to_mark.popleft()
+
+    def _mark(self, started: list[Lease], ended: list[str]) -> None:
+        if not self._may_mark:
+            return
+        try:
+            self._database.declare(_calls.STARTED, "log", _calls.STARTED_OPTIONS)
+            self._database.execute(_calls.mark((lease.job.id for lease in started), ended))
+        except NotAllowed as error:
+            self._may_mark = False
+            self._database.warn_once("If this worker is lost, its tasks will run again even without acks_late", error)
+            return
+        for lease in started:
+            lease.is_marked = True
+
+    def heartbeat(self) -> list[Callable[[], None]]:
+        """Extends the leases if one is due. Returns what must be done about the jobs that were cancelled."""
+        now = monotonic()
+        if now < self._next_heartbeat:
+            return []
+        leases = self.held()
+        cancelled = []
+        if any(_heartbeat_of(lease) <= now for lease in leases):
+            refused = self._database.execute(_calls.extend([(it.job.id, it.receipt, it.job.lease) for it in leases]))
+            for lease in leases:
+                if lease.job.id not in refused:
+                    lease.extended_at = now
+                    continue
+                if lease.is_valid:
+                    cancelled += [lease.on_cancel] if lease.on_cancel else []
+                    self._to_unmark += [lease.job.id] if lease.is_marked else []
+                elif lease.outcome is None:
+                    logger.warning("The lease of job %s in queue %r has run out", lease.job.id, lease.job.queue)
+                self._lose(lease)
+        with self.lock:
+            self._next_heartbeat = min(map(_heartbeat_of, self._held.values()), default=float("inf"))
+        return cancelled
+
+    @property
+    def next_duty(self) -> float:
+        if self._to_unmark:
+            return 0
+        return min(self._next_heartbeat, self._to_mark[0][0] if self._to_mark else float("inf"))
+
+
+def _heartbeat_of(lease: Lease) -> float:
+    return lease.extended_at + min(lease.job.lease / 3, _LONGEST_HEARTBEAT)

@@ -1,0 +1,138 @@
+"""Sends a message: with queen's options, to its queues, and in the caller's transaction if there is one."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from datetime import datetime, timezone
+from typing import Any
+
+from .. import _drivers
+from .._calls import Call
+from .._tracing import with_trace
+from ..errors import Error, NotAllowed
+from . import _calls, _format, _tasks
+from ._database import Database
+from ._format import Parts
+from ._routing import is_reply_address, router_for
+
+_FROM_DJANGO = object()
+_connection: ContextVar[Any] = ContextVar("pg_queen.celery.connection", default=_FROM_DJANGO)
+_is_broker: dict[tuple[object, ...], bool] = {}
+
+
+class Unroutable(Error):
+    """No queue is bound to the exchange and routing key of a task. It was not sent."""
+
+
+@contextmanager
+def using(conn: _drivers.Connection | None) -> Iterator[None]:
+    """Sends the tasks of this block in the transaction of a psycopg, SQLAlchemy or Django connection or session.
+
+    With None, they are sent at once, even inside Django's atomic().
+    """
+    token = _connection.set(conn)
+    try:
+        yield
+    finally:
+        _connection.reset(token)
+
+
+def _django_transaction(database: Database) -> Any:
+    """Returns the Django connection that is in a transaction on the broker's database."""
+    db = sys.modules.get("django.db")
+    if db is None or not sys.modules["django.conf"].settings.configured:
+        return None
+    for conn in db.connections.all():
+        if conn.vendor == "postgresql" and conn.in_atomic_block:
+            key = (database, conn.alias, *(conn.settings_dict[name] for name in ("HOST", "PORT", "NAME")))
+            if key not in _is_broker:
+                _is_broker[key] = _drivers.execute(conn, _calls.identity()) == database.execute(_calls.identity())
+            if _is_broker[key]:
+                return conn
+            database.warn_once(
+                f"Tasks do not commit with the transactions of Django's database {conn.alias!r}",
+                "the broker is in another database",
+            )
+    return None
+
+
+def _send(database: Database, call: Call[Any], transactional: bool) -> None:
+    conn = _connection.get() if transactional else None
+    if conn is _FROM_DJANGO:
+        conn = _django_transaction(database)
+    if conn is None:
+        database.execute(call)
+    else:
+        _drivers.execute(conn, call)
+
+
+def _priority(number: object, lowest_first: bool) -> str:
+    if not isinstance(number, int | float) or 4 <= number <= 6:
+        return "medium"
+    return "high" if (number < 4) == lowest_first else "low"
+
+
+def _options(parts: Parts, lowest_first: bool) -> dict[str, Any]:
+    properties = parts.properties
+    options: dict[str, Any] = {"priority": _priority(properties.get("priority"), lowest_first)}
+    for name in ("key", "dedup_key", "on_duplicate"):
+        if (value := properties.pop(name, None)) is not None:
+            options[name] = str(value)
+    if options.get("on_duplicate", "drop") not in ("drop", "replace", "error"):
+        raise ValueError('on_duplicate must be "drop", "replace" or "error"')
+    if parts.is_task:
+        # Celery's "expires" is no time to live: the task must reach a worker, which reports it as revoked.
+        if eta := parts.headers.get("eta"):
+            moment = datetime.fromisoformat(str(eta).replace("Z", "+00:00"))
+            options["deliver_at"] = (moment if moment.tzinfo else moment.replace(tzinfo=timezone.utc)).isoformat()
+    elif properties.get("expiration") and not _is_old_task(parts):
+        options["ttl"] = max(int(properties["expiration"]) / 1000, 1)
+    return options
+
+
+def _is_old_task(parts: Parts) -> bool:
+    """Version 1 of Celery's protocol has everything in the body."""
+    return "correlation_id" in parts.properties and "reply_to" in parts.properties
+
+
+def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
+    is_task = parts.is_task or _is_old_task(parts)
+    is_transient = parts.properties.get("delivery_mode") == 1
+    # A retry is followed by an exception, which rolls the task's own transaction back. The retry must outlive that.
+    transactional = not (parts.is_task and _tasks.continue_current_task(parts))
+    if is_task:
+        parts.headers = dict(with_trace(parts.headers) or {})
+    job = _format.encode(parts, _options(parts, lowest_first))
+
+    exchange, routing_key = parts.exchange, parts.routing_key
+    router = router_for(database)
+    if not is_task and is_reply_address(routing_key) and router.type_of(exchange) in ("direct", None):
+        _notify(database, _calls.REPLIES, _calls.REPLIES_OPTIONS, routing_key, job, is_transient)
+        return
+    queues, to_log = router.route(exchange, routing_key, is_task, is_transient) if exchange else ([routing_key], False)
+    if queues:
+        _send(database, _calls.enqueue(queues, job), transactional)
+    log = _calls.EXCHANGE_PREFIX + exchange
+    if to_log and is_task:
+        database.declare(log, "log", _calls.EXCHANGE_OPTIONS)
+        _send(database, _calls.push(log, "Default", job, transient=False), transactional)
+    elif to_log:
+        _notify(database, log, _calls.EXCHANGE_OPTIONS, "Default", job, True)
+    elif is_task and not queues:
+        raise Unroutable(
+            f"no queue is bound to the exchange {exchange!r} for the routing key {routing_key!r}: add one to task_queues"
+        )
+
+
+def _notify(database: Database, log: str, options: object, partition: str, job: str, transient: bool) -> None:
+    """Sends a command, event or reply. These are part of no transaction."""
+    database.declare(log, "log", options)
+    try:
+        database.execute(_calls.push(log, partition, job, transient))
+    except NotAllowed as error:
+        if not _tasks.in_worker():
+            raise
+        database.warn_once("This worker sends no events, rpc:// results or answers to commands", error)
