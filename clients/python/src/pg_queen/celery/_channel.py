@@ -203,9 +203,10 @@ class Channel(StdChannel):
         pump = self._transport.pump
         if feed := self._feed(queue):
 
-            def on_entry(entry: Entry) -> None:
+            def on_entry(entry: Entry) -> bool:
                 if message := self._from_entry(feed, entry, no_ack):
                     callback(message)
+                return message is not None
 
             feed.consumer, feed.is_ready = on_entry, True
         else:

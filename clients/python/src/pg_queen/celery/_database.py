@@ -35,6 +35,7 @@ class Database:
         self._conninfo, self._keywords = conninfo, keywords
         self._declared: set[str] = set()
         self._warned: set[str] = set()
+        self._users: WeakSet[object] = WeakSet()
         self._start()
 
     def _start(self) -> None:
@@ -42,7 +43,6 @@ class Database:
         self._idle: list[psycopg.Connection[Any]] = []
         self._busy = 0
         self._limit = _PRODUCER_CONNECTIONS
-        self._users: WeakSet[object] = WeakSet()
         # Replies that were fetched, but not yet handed out, by addressee. Any kombu connection may ask for them.
         self.replies: dict[str, deque[Any]] = {}
 

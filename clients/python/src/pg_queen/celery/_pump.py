@@ -76,7 +76,8 @@ class Feed:
     target: Target
     bindings: set[Binding] = field(default_factory=set)
     unread: deque[Entry] = field(default_factory=deque)
-    consumer: Callable[[Entry], None] | None = None
+    # Returns false for a message that none of the bindings asks for.
+    consumer: Callable[[Entry], bool] | None = None
     is_ready: bool = True
 
 
@@ -159,6 +160,8 @@ class Pump:
 
     def wait(self, timeout: float | None) -> bool:
         """Takes messages until there is one to deliver."""
+        if self._has_mail():
+            return True
         self._wanted_until = _NEVER
         try:
             self.wake()
@@ -167,16 +170,20 @@ class Pump:
         finally:
             self._wanted_until = monotonic() + 0.1
 
-    def deliver(self) -> None:
+    def deliver(self) -> bool:
         """Calls the consumers. Returns early after a slow one, so that commands and signals get their turn."""
-        deadline = monotonic() + 0.01
+        deadline, delivered = monotonic() + 0.01, False
         try:
             while self._calls:
                 self._calls.popleft()()
             for feed in self.feeds:
-                for _ in range(len(feed.unread)):
-                    if feed.consumer and feed.unread:
-                        feed.consumer(feed.unread.popleft())
+                # Those who wait for replies count them by the calls.
+                while feed.consumer and feed.unread:
+                    if feed.consumer(feed.unread.popleft()):
+                        delivered = True
+                        break
+                if feed.is_ready and feed.consumer and not feed.unread and self.loop_bell:
+                    self.wake()
             for intake in self.intakes:
                 was_full = intake.room <= 0
                 for _ in range(len(intake.inbox)):
@@ -185,12 +192,14 @@ class Pump:
                     lease = intake.inbox.popleft()
                     if (consumer := intake.consumers.get(lease.job.queue)) and lease.is_valid:
                         consumer(lease)
+                        delivered = True
                     else:
                         lease.settle("requeue")
                     if monotonic() > deadline:
                         break
                 if was_full and intake.room > 0:
                     self._poke()
+            return delivered
         finally:
             if self._has_mail():
                 self._announce()

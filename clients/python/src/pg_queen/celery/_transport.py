@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 from contextlib import suppress
+from time import monotonic
 from typing import Any
 
 import psycopg
@@ -96,9 +97,11 @@ class Transport(base.Transport):
                 self.database.execute(_calls.unsubscribe(log, group))
 
     def drain_events(self, connection: Transport, timeout: float | None = None, **_: Any) -> None:
-        if not self.pump.wait(timeout):
-            raise TimeoutError("timed out")
-        self.pump.deliver()
+        deadline = None if timeout is None else monotonic() + timeout
+        while self.pump.wait(None if deadline is None else deadline - monotonic()):
+            if self.pump.deliver():
+                return
+        raise TimeoutError("timed out")
 
     def register_with_event_loop(self, connection: Transport, loop: Any) -> None:
         pump = self.pump

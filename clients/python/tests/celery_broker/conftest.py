@@ -1,0 +1,54 @@
+import os
+
+import pytest
+from shop import make_app, sql
+from workers import Worker, create_queue, unique
+
+
+@pytest.fixture(scope="session", autouse=True)
+def database():
+    name = unique("celery_")
+    sql(f"CREATE DATABASE {name}")
+    original, os.environ["PGDATABASE"] = os.environ["PGDATABASE"], name
+    sql("CREATE EXTENSION queen; CREATE TABLE runs (n serial, token text, value text); CREATE TABLE gates (token text)")
+    yield name
+    os.environ["PGDATABASE"] = original
+    sql(f"DROP DATABASE {name} WITH (FORCE)")
+
+
+@pytest.fixture(scope="session")
+def app(database):
+    with make_app() as app:
+        yield app
+
+
+@pytest.fixture
+def queue():
+    """A queue that no worker consumes yet."""
+    return create_queue()
+
+
+def shared_worker(pool):
+    queue = create_queue(visibility_timeout="1 minute", max_delivery_attempts=3, retry_delay=0)
+    with Worker(queue, pool=pool) as worker:
+        yield worker.ready()
+
+
+@pytest.fixture(scope="session")
+def prefork(database):
+    yield from shared_worker("prefork")
+
+
+@pytest.fixture(scope="session")
+def threads(database):
+    yield from shared_worker("threads")
+
+
+@pytest.fixture(scope="session")
+def solo(database):
+    yield from shared_worker("solo")
+
+
+@pytest.fixture(params=["prefork", "threads", "solo"])
+def worker(request):
+    return request.getfixturevalue(request.param)

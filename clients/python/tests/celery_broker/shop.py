@@ -1,0 +1,137 @@
+"""The Celery application of the tests. It imports nothing of queen before its tasks run."""
+
+import json
+import os
+import signal
+import time
+
+import psycopg
+from celery import Celery, signals
+from celery.exceptions import Ignore, Reject
+from kombu import Exchange, Queue
+from kombu.common import Broadcast
+
+NEWS = Exchange("news", "topic")
+
+
+def sql(query, *params):
+    with psycopg.connect(autocommit=True, application_name="tests") as conn:
+        cursor = conn.execute(query, params or None)
+        return cursor.fetchall() if cursor.description else None
+
+
+def note(token, value=None):
+    """Records a run, and returns how many there have been."""
+    sql("INSERT INTO runs (token, value) VALUES (%s, %s)", token, json.dumps(value))
+    return sql("SELECT count(*) FROM runs WHERE token = %s", token)[0][0]
+
+
+def is_open(token):
+    return bool(sql("SELECT 1 FROM gates WHERE token = %s", token))
+
+
+def make_app(url="queen://", **settings):
+    app = Celery("shop", broker=url, backend=settings.pop("result_backend", "rpc://"), set_as_current=False)
+    app.conf.update(accept_content=["json", "pickle"], worker_lost_wait=0.1, **settings)
+
+    def task(name, **options):
+        return app.task(name=name, bind=True, shared=False, **options)
+
+    @task("add")
+    def add(self, x, y):
+        return x + y
+
+    @task("total")
+    def total(self, numbers):
+        return sum(numbers)
+
+    @task("show")
+    def show(self, *args, **kwargs):
+        return ascii((args, kwargs))
+
+    @task("record")
+    def record(self, token):
+        note(token, {name: self.request.get(name) for name in ("id", "eta", "traceparent")})
+
+    def hold(self, token):
+        from pg_queen.celery import is_cancelled
+
+        note(token)
+        try:
+            while not is_open(token) and not is_cancelled():
+                time.sleep(0.02)
+        finally:
+            note(f"{token} ended")
+
+    task("hold")(hold)
+    task("hold_late", acks_late=True)(hold)
+
+    def fail_until_open(self, token):
+        if not is_open(token):
+            raise ValueError("no stock \0 \udc80")
+        note(token)
+
+    task("fail", ignore_result=True)(fail_until_open)
+    task("fail_late", ignore_result=True, acks_late=True)(fail_until_open)
+
+    @task("retry_twice", max_retries=2, ignore_result=True)
+    def retry_twice(self, token):
+        from pg_queen.celery import idempotency_key
+
+        note(token, [idempotency_key(), self.request.properties.get("key"), self.request.get("traceparent")])
+        raise self.retry(exc=KeyError("still missing"), countdown=0.01)
+
+    @task("retry_in_transaction")
+    def retry_in_transaction(self, token):
+        from pg_queen.celery import using
+
+        if note(token) == 1:
+            with psycopg.connect(application_name="tests") as conn, using(conn):
+                raise self.retry(countdown=0)
+
+    @task("ignore")
+    def ignore(self, token):
+        note(token)
+        raise Ignore
+
+    @task("reject", acks_late=True)
+    def reject(self, token):
+        raise Reject("not mine", requeue=note(token) == 1)
+
+    def die(self, token):
+        note(token)
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    task("die")(die)
+    task("die_late", acks_late=True, reject_on_worker_lost=True)(die)
+
+    @task("trace_id")
+    def trace_id(self):
+        from opentelemetry import trace
+
+        return trace.get_current_span().get_span_context().trace_id
+
+    return app
+
+
+@signals.worker_ready.connect
+def notice_lost_processes_soon(sender, **_):
+    if hasattr(sender.pool, "maintain_pool"):
+        sender.timer.call_repeatedly(0.1, sender.pool.maintain_pool)
+
+
+def routed_queues():
+    return [
+        Queue("sport", NEWS, "*.sport"),
+        Queue("all_news", NEWS, "world.#"),
+        Queue("mail", Exchange("jobs"), "send"),
+        Broadcast("everybody"),
+    ]
+
+
+if "SHOP_SETTINGS" in os.environ:
+    app = make_app(**json.loads(os.environ["SHOP_SETTINGS"]))
+    if "SHOP_ROUTED" in os.environ:
+        app.conf.task_queues = routed_queues()
+    if "SHOP_TRACED" in os.environ:
+        import opentelemetry.trace  # noqa: F401

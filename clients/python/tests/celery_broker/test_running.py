@@ -1,0 +1,160 @@
+import json
+
+import pytest
+from celery.exceptions import TaskRevokedError
+from shop import sql
+from workers import PATIENCE, dead_letter, job_of, jobs, open_gate, runs, unique, until
+
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+
+def test_a_task_runs_and_returns_its_result(app, worker):
+    result = app.send_task("add", [2, 3], queue=worker.queue)
+    assert result.get(PATIENCE) == 5
+    until(lambda: not job_of(worker.queue, result))
+
+
+def test_results_can_be_polled_while_others_are_awaited(app, solo):
+    results = [app.send_task("add", [n, n], queue=solo.queue) for n in range(30)]
+    assert [result.get(PATIENCE) for result in results[:20]] == list(range(0, 40, 2))
+    assert all(until(result.ready) for result in results[20:])
+
+
+def test_arguments_arrive_unchanged(app, solo):
+    values = [
+        {"zip": 1, "a": {"zip": 2, "a": 3}},
+        [{"a": 1, "b": 2}, {"b": 1, "a": 2}],
+        "a\0b",
+        "\udc80",
+        "\ud83d",
+        "🐝 \\u0000",
+        [1.0, 1e-7, 2**80],
+        1e100,
+        -0.0,
+        float("inf"),
+    ]
+    sent = [app.send_task("show", [value], {"long": 1, "b": 2}, queue=solo.queue, argsrepr="\0") for value in values]
+    assert [it.get(PATIENCE) for it in sent] == [ascii(((value,), {"long": 1, "b": 2})) for value in values]
+    for options in ({"serializer": "pickle"}, {"compression": "zlib"}):
+        assert app.send_task("add", [1, 2], queue=solo.queue, **options).get(PATIENCE) == 3
+
+
+def test_a_task_can_be_enqueued_in_sql(solo):
+    token = unique()
+    message, headers = json.dumps({"task": "record", "args": [token]}), json.dumps({"traceparent": TRACEPARENT})
+    [(job_id,)] = sql("SELECT queen.enqueue(%s, %s, headers => %s)::text", solo.queue, message, headers)
+    assert until(lambda: runs(token)) == [{"id": job_id, "eta": None, "traceparent": TRACEPARENT}]
+
+
+def test_a_scheduled_task_can_be_run_now(app, solo):
+    token = unique()
+    job = job_of(solo.queue, app.send_task("record", [token], queue=solo.queue, eta="2999-01-01T00:00:00+00:00"))
+    sql("SELECT queen.run_job(%s, %s)", solo.queue, job["message_id"])
+    assert until(lambda: runs(token))[0]["eta"] == "2999-01-01T00:00:00+00:00"
+
+
+def test_an_expired_task_is_reported_as_revoked(app, solo):
+    result = app.send_task("add", [1, 2], queue=solo.queue, countdown=3600, expires=-1)
+    job = job_of(solo.queue, result)
+    sql("SELECT queen.run_job(%s, %s, '1.5 seconds')", solo.queue, job["message_id"])
+    with pytest.raises(TaskRevokedError):
+        result.get(PATIENCE)
+    until(lambda: not job_of(solo.queue, result))
+
+
+@pytest.mark.parametrize("task", ["fail", "fail_late"])
+def test_a_failed_task_is_a_dead_letter_that_can_be_retried(app, worker, task):
+    token = unique()
+    result = app.send_task(task, [token], queue=worker.queue)
+    job = dead_letter(worker.queue, result)
+    assert job["attempts"] == 1
+    assert job["last_error"].startswith("ValueError: no stock \\x00 \\udc80\n")
+    assert "in fail_until_open" in job["last_error"]
+    open_gate(token)
+    sql("SELECT queen.run_job(%s, %s)", worker.queue, job["message_id"])
+    until(lambda: runs(token) and not job_of(worker.queue, result))
+
+
+def test_celery_owns_retries_and_they_keep_the_keys_and_the_trace(app, prefork):
+    token, queue = unique(), prefork.queue
+    result = app.send_task("retry_twice", [token], queue=queue, key="ada", headers={"traceparent": TRACEPARENT})
+    assert dead_letter(queue, result)["last_error"].startswith("KeyError: 'still missing'")
+    until(lambda: [job["state"] for job in jobs(queue) if token in str(job["message"])] == ["dead"])
+    key = runs(token)[0][0]
+    assert runs(token) == [[key, "ada", TRACEPARENT]] * 3 and key != result.id
+
+
+def test_a_retry_outlives_the_rollback_of_its_task(app, solo):
+    token = unique()
+    app.send_task("retry_in_transaction", [token], queue=solo.queue)
+    until(lambda: len(runs(token)) == 2)
+
+
+def test_ignore_completes_and_reject_requeues_or_fails(app, prefork):
+    ignored, rejected = unique(), unique()
+    result = app.send_task("ignore", [ignored], queue=prefork.queue)
+    job = dead_letter(prefork.queue, app.send_task("reject", [rejected], queue=prefork.queue))
+    assert "not mine" in job["last_error"] and len(runs(rejected)) == 2
+    until(lambda: runs(ignored) and not job_of(prefork.queue, result))
+
+
+def test_what_cannot_be_run_is_a_dead_letter_and_the_worker_lives(app, solo):
+    garbage = {"task": "add", "body": "e3s="}
+    cases = [
+        ({"task": "unknown"}, "NotRegistered: the worker has no task unknown"),
+        ({"task": "add", "args": 1}, '"args" must be an array'),
+        ({"order": 1}, "the message is not a task"),
+        (garbage, "DecodeError"),
+        ({**garbage, "body": "WzFd"}, "ValueError"),
+    ]
+    ids = [sql("SELECT queen.enqueue(%s, %s)", solo.queue, json.dumps(message))[0][0] for message, _ in cases]
+    ids += sql("SELECT queen.enqueue_bytes(%s, '\\xff00')", solo.queue)[0]
+    for job_id, error in zip(ids, [error for _, error in cases] + [""], strict=True):
+        query = "SELECT last_error FROM queen.get_job(%s, %s) WHERE state = 'dead' AND attempts = 1"
+        assert error in until(lambda: sql(query, solo.queue, job_id))[0][0]  # noqa: B023
+    assert app.send_task("add", [1, 1], queue=solo.queue).get(PATIENCE) == 2
+
+
+def test_a_task_that_kills_its_process_ends_as_a_dead_letter(app, prefork):
+    for task, attempts in [("die", 1), ("die_late", 3)]:
+        token = unique()
+        job = dead_letter(prefork.queue, app.send_task(task, [token], queue=prefork.queue))
+        assert "WorkerLostError" in job["last_error"] and len(runs(token)) == attempts
+
+
+def test_a_task_over_its_time_limit_is_a_dead_letter(app, prefork):
+    result = app.send_task("hold", [unique()], queue=prefork.queue, time_limit=0.2)
+    assert "TimeLimitExceeded" in dead_letter(prefork.queue, result)["last_error"]
+
+
+def test_a_running_task_can_be_terminated(app, prefork):
+    token = unique()
+    result = app.send_task("hold", [token], queue=prefork.queue)
+    until(lambda: runs(token))
+    result.revoke(terminate=True, signal="KILL")
+    until(lambda: not job_of(prefork.queue, result))
+
+
+def test_ping_and_inspect_reach_the_workers(app, prefork, threads):
+    nodes = [prefork.node, threads.node]
+    assert app.control.inspect(nodes, timeout=PATIENCE).ping() == {node: {"ok": "pong"} for node in nodes}
+    active = app.control.inspect([threads.node], timeout=PATIENCE).active_queues()
+    assert [queue["name"] for queue in active[threads.node]] == [threads.queue]
+
+
+def test_a_worker_can_be_given_another_queue(app, threads, queue):
+    result = app.send_task("add", [1, 2], queue=queue)
+    app.control.add_consumer(queue, destination=[threads.node])
+    assert result.get(PATIENCE) == 3
+
+
+def test_a_monitor_gets_the_events_that_it_asks_for(app, threads):
+    seen = []
+    with app.connection() as conn:
+        receiver = app.events.Receiver(conn, handlers={"*": seen.append}, routing_key="task.#")
+        with receiver.consumer_context(wakeup=True) as (receiving, _, _):
+            app.control.enable_events(destination=[threads.node], reply=True, timeout=PATIENCE)
+            result = app.send_task("hold", [token := unique()], queue=threads.queue)
+            receiving.drain_events(timeout=PATIENCE)
+            open_gate(token)
+    assert (seen[0]["type"], seen[0]["uuid"]) == ("task-started", result.id)

@@ -1,0 +1,173 @@
+import datetime
+import os
+import subprocess
+import sys
+
+import psycopg
+import pytest
+from kombu import Connection
+from pg_queen.celery import Unroutable, using
+from pg_queen.errors import EncodeError, NotAllowed, NotInstalled
+from shop import make_app, sql
+from workers import job_of, jobs, unique
+
+
+def test_the_url_is_all_that_an_application_needs(queue):
+    program = f"from celery import Celery; Celery(broker='queen://').send_task('add', [1, 2], queue='{queue}')"
+    subprocess.run([sys.executable, "-c", program], check=True)
+    assert len(jobs(queue)) == 1
+
+
+def test_other_brokers_do_not_load_the_driver():
+    program = """import sys, celery
+celery.Celery(broker="memory://").send_task("add")
+assert "kombu_queen" in sys.modules and not {"psycopg", "pg_queen"} & set(sys.modules)"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_the_url_takes_a_socket_and_options_of_libpq(database, queue, monkeypatch):
+    host, name = os.environ["PGHOST"], unique()
+    with monkeypatch.context() as patch:
+        patch.setenv("PGHOST", "/nonexistent")
+        patch.setenv("PGDATABASE", "none")
+        app = make_app(f"queen:///{database}?host={host}&application_name={name}")
+        app.send_task("add", queue=queue)
+    assert jobs(queue) and sql("SELECT 1 FROM pg_stat_activity WHERE application_name = %s", name)
+
+
+@pytest.mark.parametrize("url", ["queen://ada:s%40cret@db:5432/app", "queen://ada@db/app?password=s%40cret&port=1"])
+def test_the_password_is_shown_nowhere(url):
+    conn = Connection(url)
+    info = conn.info()
+    assert info.pop("password") == conn.clone().password == "s@cret"
+    assert "cret" not in f"{info} {conn.as_uri()} {conn!r}"
+    assert Connection(conn.as_uri(include_password=True)).info()["password"] == "s@cret"
+
+
+def test_a_waiting_task_shows_its_name_and_arguments(app, queue):
+    result = app.send_task("add", [1], {"y": {"zip": "ü", "a": 2}}, queue=queue)
+    expected = {"task": "add", "args": [1], "kwargs": {"y": {"zip": "ü", "a": 2}}, "task_id": result.id}
+    assert job_of(queue, result)["message"] == expected
+
+
+def test_a_pickled_task_is_readable_too(app, queue):
+    message = job_of(queue, app.send_task("add", [{1}], queue=queue, serializer="pickle"))["message"]
+    assert (message["task"], message["args"]) == ("add", "[{1}]")
+
+
+def test_eta_and_countdown_make_scheduled_jobs(app, queue):
+    job = job_of(queue, app.send_task("add", queue=queue, eta=datetime.datetime(2999, 1, 1, 12)))
+    assert job["state"] == "scheduled"
+    assert datetime.datetime.fromisoformat(job["run_at"]).timestamp() == 32472187200
+    assert job_of(queue, app.send_task("add", queue=queue, countdown=86400))["state"] == "scheduled"
+
+
+@pytest.mark.parametrize(("order", "first", "last"), [("amqp", "low", "high"), ("redis", "high", "low")])
+def test_numbers_map_onto_three_priorities(queue, order, first, last):
+    app = make_app(broker_transport_options={"priorities": order})
+    sent = [app.tasks["add"].apply_async([1, 2], queue=queue, priority=n) for n in (0, 3, 4, None, 6, 7, 9)]
+    assert [job_of(queue, it)["priority"] for it in sent] == [first] * 2 + ["medium"] * 3 + [last] * 2
+
+
+def test_key_and_dedup_key_are_options(app, queue):
+    for n, action in enumerate(["drop", "replace", "drop"]):
+        app.send_task("add", [n], queue=queue, key=7, dedup_key="sum", on_duplicate=action)
+    assert [(job["key"], job["message"]["args"]) for job in jobs(queue)] == [("7", [1])]
+
+
+def test_a_task_commits_and_rolls_back_with_psycopg(app, queue):
+    with psycopg.connect() as conn, using(conn):
+        app.send_task("add", ["rolled back"], queue=queue)
+        conn.rollback()
+        with pytest.raises(EncodeError):
+            app.send_task("add", queue=queue, key="\0")
+        app.send_task("add", ["committed"], queue=queue)
+        assert not jobs(queue)
+    assert [job["message"]["args"] for job in jobs(queue)] == [["committed"]]
+
+
+def test_a_task_commits_and_rolls_back_with_sqlalchemy(app, queue):
+    import sqlalchemy.orm
+
+    with sqlalchemy.orm.Session(sqlalchemy.create_engine("postgresql+psycopg2://")) as session, using(session):
+        app.send_task("add", ["rolled back"], queue=queue)
+        session.rollback()
+        app.send_task("add", ["committed"], queue=queue)
+        session.commit()
+    assert [job["message"]["args"] for job in jobs(queue)] == [["committed"]]
+
+
+def test_a_task_commits_and_rolls_back_with_django(database, queue):
+    program = f"""import celery, django.conf, pg_queen.celery
+from django.db import transaction
+engine = {{"ENGINE": "django.db.backends.postgresql"}}
+names = {{"default": "{database}", "other": "postgres"}}
+django.conf.settings.configure(DATABASES={{alias: {{**engine, "NAME": name}} for alias, name in names.items()}})
+app = celery.Celery(broker="queen://")
+for alias, task in [("default", "rolled back"), ("other", "in another database")]:
+    with transaction.atomic(alias):
+        app.send_task(task, queue="{queue}")
+        transaction.set_rollback(True, alias)
+with transaction.atomic():
+    with pg_queen.celery.using(None):
+        app.send_task("at once", queue="{queue}")
+    transaction.set_rollback(True)
+with transaction.atomic():
+    app.send_task("committed", queue="{queue}")
+"""
+    log = subprocess.run([sys.executable, "-c", program], check=True, stderr=subprocess.PIPE, text=True).stderr
+    assert [job["message"]["task"] for job in jobs(queue)] == ["in another database", "at once", "committed"]
+    assert "do not commit with the transactions of Django's database 'other'" in log
+
+
+def test_sending_survives_the_loss_of_its_connection(queue):
+    name = unique()
+    app = make_app(f"queen://?application_name={name}")
+    app.send_task("add", queue=queue)
+    assert sql("SELECT pg_terminate_backend(pid, 100000) FROM pg_stat_activity WHERE application_name = %s", name)
+    app.send_task("add", queue=queue)
+    assert len(jobs(queue)) == 2
+
+
+@pytest.mark.filterwarnings("ignore:.*fork")
+def test_a_forked_process_opens_a_connection_of_its_own(queue):
+    name = unique()
+    sessions = f"SELECT pid FROM pg_stat_activity WHERE application_name = '{name}'"
+    app = make_app(f"queen://?application_name={name}")
+    app.send_task("add", queue=queue)
+    before = sql(sessions)
+    if (child := os.fork()) == 0:
+        try:
+            app.send_task("add", queue=queue)
+            os._exit(len(sql(sessions)))
+        finally:
+            os._exit(0)
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 2
+    app.send_task("add", queue=queue)
+    assert before[0] in sql(sessions) and len(jobs(queue)) == 3
+
+
+def test_a_task_without_a_route_is_refused(app):
+    with pytest.raises(Unroutable, match="task_queues"):
+        app.send_task("add", exchange="nowhere", routing_key="at.all")
+
+
+def test_errors_say_what_to_do(queue):
+    with pytest.raises(NotInstalled, match="CREATE EXTENSION queen"):
+        make_app("queen:///postgres").send_task("add")
+    role = unique("role")
+    sql(f"CREATE ROLE {role} LOGIN")
+    app = make_app(f"queen://{role}@")
+    with pytest.raises(NotAllowed, match="grant_producer"):
+        app.send_task("add", queue=queue)
+    sql("SELECT queen.grant_producer(%s)", role)
+    assert job_of(queue, app.send_task("add", queue=queue))
+
+
+def test_purge_cancels_the_waiting_tasks(app, queue):
+    for countdown in (None, None, 3600):
+        app.send_task("add", queue=queue, countdown=countdown)
+    sql("SELECT queen.fail(message_id, receipt, 'no') FROM queen.dequeue(%s)", queue)
+    command = [sys.executable, "-m", "celery", "-b", "queen://", "purge", "-f", "-Q", queue]
+    assert "Purged 2 messages" in subprocess.check_output(command, text=True)
+    assert [job["state"] for job in jobs(queue)] == ["dead"]

@@ -1,0 +1,168 @@
+"""Each of these starts workers of its own."""
+
+import signal
+
+import pytest
+from celery import chain, chord, group
+from celery.exceptions import TaskRevokedError
+from shop import NEWS, make_app, routed_queues, sql
+from workers import PATIENCE, Process, Worker, create_queue, dead_letter, job_of, jobs, open_gate, runs, unique, until
+
+
+def states(queue):
+    return sorted(job["state"] for job in jobs(queue))
+
+
+def test_running_and_prefetched_tasks_get_heartbeats_while_solo_blocks(app):
+    queue, token = create_queue(visibility_timeout=6), unique()
+    results = [app.send_task("hold_late", [token], queue=queue) for _ in range(4)]
+    with Worker(queue, "--prefetch-multiplier=1"):
+        until(lambda: runs(token))
+        assert states(queue) == ["ready", "ready", "running", "running"]
+        first = [job_of(queue, result)["visible_until"] for result in results[:2]]
+        for result, deadline in zip(results, first, strict=False):
+            until(lambda: (job_of(queue, result)["visible_until"] or "") > deadline)  # noqa: B023
+        assert job_of(queue, results[0])["attempts"] == 1
+        open_gate(token)
+        until(lambda: not jobs(queue))
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_cancelling_the_job_stops_its_task(app, pool):
+    queue, token = create_queue(visibility_timeout=6), unique()
+    job = job_of(queue, app.send_task("hold", [token], queue=queue))
+    with Worker(queue, pool=pool):
+        until(lambda: runs(token))
+        sql("SELECT queen.cancel_job(%s, %s)", queue, job["message_id"])
+        until(lambda: runs(f"{token} ended") and not jobs(queue))
+
+
+def test_after_kill_9_only_a_started_task_without_acks_late_is_not_run_again(app):
+    queue, early, late, waiting = create_queue(visibility_timeout=2), unique(), unique(), unique()
+    result = app.send_task("hold", [early], queue=queue)
+    app.send_task("hold_late", [late], queue=queue)
+    app.send_task("record", [waiting], queue=queue)
+    marks = "SELECT queen.peek_timer('celery.started', %s)"
+    with Worker(queue, pool="threads"):
+        until(lambda: runs(early) and runs(late) and sql(marks, job_of(queue, result)["message_id"]))
+    open_gate(early)
+    open_gate(late)
+    with Worker(queue):
+        assert "does not have acks_late" in dead_letter(queue, result)["last_error"]
+        until(lambda: states(queue) == ["dead"])
+    assert [len(runs(token)) for token in (early, late, waiting)] == [1, 2, 1]
+
+
+def test_a_task_that_kills_its_worker_takes_no_other_with_it(app):
+    queue, poison, token = create_queue(visibility_timeout=1, max_delivery_attempts=2), unique(), unique()
+    result = app.send_task("die_late", [poison], queue=queue)
+    for _ in range(3):
+        app.send_task("record", [token], queue=queue)
+    sql("SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue(%s, 4)", queue)
+    sql("SELECT queen.configure(%s, '{\"visibility_timeout\": 3600}')", queue)
+    with Worker(queue) as worker:
+        assert worker.wait() == -signal.SIGKILL
+    assert [job["message"]["task_id"] for job in jobs(queue) if job["state"] == "running"] == [result.id]
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
+def test_sigterm_finishes_the_running_tasks_and_gives_back_the_rest(app, queue, pool):
+    token, running = unique(), 1 if pool == "solo" else 2
+    for _ in range(6):
+        app.send_task("hold", [token], queue=queue)
+    with Worker(queue, pool=pool) as worker:
+        until(lambda: len(runs(token)) == running and states(queue) == ["running"] * 6)
+        worker.process.terminate()
+        until(lambda: "Warm shutdown" in worker.log())
+        if pool == "prefork":
+            until(lambda: states(queue).count("ready") == 4)
+        open_gate(token)
+        assert worker.wait() == 0
+    assert [(job["state"], job["attempts"]) for job in jobs(queue)] == [("ready", 0)] * (6 - running)
+    assert len(runs(token)) == running
+
+
+def test_a_worker_on_100_queues_has_two_connections_and_gets_them_back(app):
+    queues, token = [unique("q") for _ in range(100)], unique()
+    with Worker(",".join(queues), "-E", pool="prefork", settings={"task_ignore_result": True}) as worker:
+        result = app.send_task("hold_late", [token], queue=queues[57], ignore_result=True)
+        until(lambda: runs(token) and len(worker.sessions()) == 2)
+        sql("SELECT pg_terminate_backend(pid, 100000) FROM pg_stat_activity WHERE application_name = %s", worker.name)
+        open_gate(token)
+        until(lambda: not job_of(queues[57], result))
+        app.send_task("record", [token], queue=queues[99], ignore_result=True)
+        assert app.control.ping([worker.node], timeout=PATIENCE)
+        until(lambda: len(runs(token)) == 2 and len(worker.sessions()) == 2)
+
+
+def test_a_new_worker_mingles_and_skips_a_revoked_task(app, queue, threads):
+    result = app.send_task("add", [1, 2], queue=queue)
+    app.control.revoke(result.id, destination=[threads.node], reply=True, timeout=PATIENCE)
+    sql("SELECT queen.pause(%s)", queue)
+    with Worker(queue, mingle=True) as worker:
+        assert "mingle: searching" in worker.ready().log()
+        # Mingle waits a second for answers, which a loaded machine may not meet.
+        if result.id not in app.control.inspect([worker.node], timeout=PATIENCE).revoked()[worker.node]:
+            app.control.revoke(result.id, destination=[worker.node], reply=True, timeout=PATIENCE)
+        sql("SELECT queen.resume(%s)", queue)
+        with pytest.raises(TaskRevokedError):
+            result.get(PATIENCE)
+
+
+def test_exchanges_route_and_a_stopped_worker_leaves_nothing_behind(app):
+    make_app(task_queues=routed_queues()).set_current()
+    app.send_task("record", [early := unique()], exchange="jobs", routing_key="send")
+    app.set_current()
+    groups = "SELECT 1 FROM queen.list_groups('celery.exchange.celery.pidbox') WHERE starts_with(consumer_group, %s)"
+    with Worker("", env={"SHOP_ROUTED": "1"}) as worker:
+        worker.ready()
+        expected = {early: 1}
+        for exchange, key, count in [(NEWS, "world.sport", 2), (NEWS, "world", 1), ("everybody", "any", 1)]:
+            app.send_task("record", [token := unique()], exchange=exchange, routing_key=key, declare=[])
+            expected[token] = count
+        until(lambda: {token: len(runs(token)) for token in expected} == expected)
+        assert sql(groups, worker.node)
+        app.control.shutdown(destination=[worker.node])
+        assert worker.wait() == 0
+    assert not sql(groups, worker.node)
+    assert not sql("SELECT 1 FROM queen.list_queues() WHERE queue ~ '@|pidbox|celeryev|-' AND kind = 'work'")
+
+
+def test_chains_groups_chords_and_beat(queue, tmp_path):
+    token = unique()
+    settings = {
+        "result_backend": f"file://{tmp_path}",
+        "result_chord_retry_interval": 0.05,
+        "task_default_queue": queue,
+        "beat_schedule": {"often": {"task": "record", "args": [token], "schedule": 0.2}},
+    }
+    app = make_app(**settings)
+    app.set_current()
+    add, total = app.tasks["add"], app.tasks["total"]
+    with Worker(queue, pool="prefork", settings=settings), Process("beat", "-s", tmp_path / "beat", settings=settings):
+        results = [
+            chain(add.s(1, 2), add.s(3), add.s(4))(),
+            group(add.s(n, n) for n in range(3))(),
+            chord([add.s(n, n) for n in range(5)], total.s()).apply_async(countdown=0.05),
+        ]
+        assert [result.get(PATIENCE, interval=0.05) for result in results] == [10, [0, 2, 4], 20]
+        until(lambda: len(runs(token)) >= 2)
+
+
+def test_a_role_that_may_only_consume_one_queue_can_work(app, queue):
+    role, token = unique("role"), unique()
+    sql(f"CREATE ROLE {role} LOGIN; GRANT ALL ON runs, gates, runs_n_seq TO {role}")
+    sql("SELECT queen.grant_consumer(%s, %s)", role, queue)
+    app.send_task("record", [token], queue=queue)
+    with Worker(queue, mingle=True, env={"PGUSER": role}) as worker:
+        until(lambda: runs(token) and not jobs(queue))
+        assert "This worker gets no commands" in worker.log()
+
+
+def test_a_task_continues_the_trace_of_its_sender(app, queue):
+    trace = pytest.importorskip("opentelemetry.trace", reason="not available: OpenTelemetry")
+    with trace.use_span(trace.NonRecordingSpan(trace.SpanContext(1234, 5, False))):
+        result = app.send_task("trace_id", queue=queue)
+    assert job_of(queue, result)["headers"]["traceparent"].startswith(f"00-{1234:032x}-")
+    with Worker(queue, env={"SHOP_TRACED": "1"}):
+        assert result.get(PATIENCE) == 1234
