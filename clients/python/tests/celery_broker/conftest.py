@@ -1,8 +1,18 @@
 import os
 
+import celery
 import pytest
 from shop import make_app, sql
 from workers import Worker, create_queue, unique
+
+
+def pytest_runtest_logreport(report):
+    """Writes a line for each test to the file that test/clients/celery.sh names."""
+    if "CELERY_VERDICTS" in os.environ and (report.when == "call" or not report.passed):
+        title = report.nodeid.partition("::test_")[2].replace("_", " ")
+        skip = f" # SKIP {report.longrepr[2].removeprefix('Skipped: ')}" if report.skipped else ""
+        with open(os.environ["CELERY_VERDICTS"], "a") as verdicts:
+            print(f"{'not ok' if report.failed else 'ok'} celery {celery.__version__}: {title}{skip}", file=verdicts)
 
 
 @pytest.fixture(scope="session", autouse=True)

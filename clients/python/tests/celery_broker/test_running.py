@@ -154,7 +154,7 @@ def test_a_monitor_gets_the_events_that_it_asks_for(app, threads):
         receiver = app.events.Receiver(conn, handlers={"*": seen.append}, routing_key="task.#")
         with receiver.consumer_context(wakeup=True) as (receiving, _, _):
             app.control.enable_events(destination=[threads.node], reply=True, timeout=PATIENCE)
-            result = app.send_task("hold", [token := unique()], queue=threads.queue)
-            receiving.drain_events(timeout=PATIENCE)
-            open_gate(token)
-    assert (seen[0]["type"], seen[0]["uuid"]) == ("task-started", result.id)
+            result = app.send_task("record", [unique()], queue=threads.queue)
+            while ("task-started", result.id) not in [(event["type"], event.get("uuid")) for event in seen]:
+                receiving.drain_events(timeout=PATIENCE)
+    assert all(event["type"].startswith("task-") for event in seen)

@@ -6,10 +6,11 @@ import sys
 import psycopg
 import pytest
 from kombu import Connection
-from pg_queen.celery import Unroutable, using
-from pg_queen.errors import EncodeError, NotAllowed, NotInstalled
 from shop import make_app, sql
 from workers import job_of, jobs, unique
+
+from pg_queen.celery import Unroutable, using
+from pg_queen.errors import EncodeError, NotAllowed, NotInstalled
 
 
 def test_the_url_is_all_that_an_application_needs(queue):

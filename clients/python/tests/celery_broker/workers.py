@@ -44,7 +44,9 @@ def jobs(queue):
 
 def job_of(queue, result):
     task_id = getattr(result, "id", result)
-    found = (job for job in jobs(queue) if isinstance(job["message"], dict) and job["message"].get("task_id") == task_id)
+    found = (
+        job for job in jobs(queue) if isinstance(job["message"], dict) and job["message"].get("task_id") == task_id
+    )
     return next(found, {})
 
 

@@ -126,8 +126,13 @@ def extend(leases: Sequence[tuple[str, str, float]]) -> Call[list[str]]:
     )
 
 
-def max_attempts(queue: str) -> Call[list[int]]:
-    return Call("SELECT (options->>'max_delivery_attempts')::int FROM queen.describe_queues(%s::text)", [queue], _column)
+def max_attempts(job: Job) -> Call[list[int]]:
+    return Call(
+        "SELECT coalesce(substring(%s::text::jsonb->>'queen_max_attempts' FROM '^[0-9]{1,5}$'),"
+        " options->>'max_delivery_attempts')::int FROM queen.describe_queues(%s::text)",
+        [job.headers, job.queue],
+        _column,
+    )
 
 
 def mark(started: Iterable[str], ended: Iterable[str]) -> Call[Any]:

@@ -9,10 +9,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import kombu.message
-from amqp.protocol import queue_declare_ok_t
 from kombu.exceptions import ChannelError
 from kombu.transport.base import StdChannel
 
@@ -30,6 +29,12 @@ if TYPE_CHECKING:
     from ._transport import Transport
 
 Callback = Callable[["Message"], None]
+
+
+class Declared(NamedTuple):
+    queue: str
+    message_count: int
+    consumer_count: int
 
 
 class Message(kombu.message.Message):
@@ -102,19 +107,19 @@ class Channel(StdChannel):
 
     def queue_declare(
         self, queue: str = "", passive: bool = False, auto_delete: bool = False, exclusive: bool = False, **_: Any
-    ) -> Any:
+    ) -> Declared:
         """The first message or consumer creates the queue. Only a passive declaration counts its messages."""
         queue = queue or f"amq.gen-{uuid.uuid4()}"
         if passive:
             counts = self._database.execute(_calls.count_ready(queue))
             if not counts and queue not in self._router.queues and queue not in self._transport.feeds:
                 raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
-            return queue_declare_ok_t(queue, sum(counts), 0)
+            return Declared(queue, sum(counts), 0)
         if auto_delete or exclusive:
             self._temporary.add(queue)
         else:
             self._router.queues.add(queue)
-        return queue_declare_ok_t(queue, 0, 0)
+        return Declared(queue, 0, 0)
 
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         routing_key, type = routing_key or "", self._router.type_of(exchange) or "direct"
@@ -157,7 +162,7 @@ class Channel(StdChannel):
     def queue_delete(self, queue: str, if_empty: bool = False, **_: Any) -> None:
         if self._feed(queue):
             self._transport.remove_feed(queue)
-        elif not (if_empty and sum(self._database.execute(_calls.count_ready(queue)))):
+        elif not if_empty or self._database.execute(_calls.count_ready(queue)) in ([], [0]):
             self._database.execute(_calls.drop(queue))
             self._router.unbind_all(queue=queue)
             self._router.queues.discard(queue)
@@ -237,7 +242,9 @@ class Channel(StdChannel):
             intake.inbox = deque(lease for lease in intake.inbox if lease.job.queue != queue)
         if _tasks.is_stopping():
             # Other workers need not wait for these until the running tasks are done.
-            unwanted = [lease for lease in intake.unacked.copy() if lease.job.queue == queue and not lease.is_dispatched]
+            unwanted = [
+                lease for lease in intake.unacked.copy() if lease.job.queue == queue and not lease.is_dispatched
+            ]
         for lease in unwanted:
             lease.settle("requeue")
 

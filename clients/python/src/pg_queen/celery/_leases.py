@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -35,7 +34,6 @@ class Lease:
         self.receipt = job.receipt or ""
         self.extended_at = taken_at
         self.outcome: tuple[Action, str | None] | None = None
-        self.is_last_attempt = False
         self.is_lost = False
         self.is_marked = False
         # Celery has passed the task to its pool; the pool has begun it.
@@ -86,6 +84,13 @@ class Leases:
         # Tasks that have outlasted their lease, during an outage. If their jobs come again, they need not run again.
         self._late: dict[str, Lease] = {}
         self._next_heartbeat = float("inf")
+        self._on_last_attempt: Lease | None = None
+
+    @property
+    def may_take(self) -> bool:
+        """A job on its last attempt has probably killed workers before, and must take no other job with it."""
+        lease = self._on_last_attempt
+        return lease is None or lease.outcome is not None or lease.is_lost
 
     def held(self) -> list[Lease]:
         with self.lock:
@@ -125,13 +130,16 @@ class Leases:
             if job.attempt > 1 and (self._resume(job, taken_at) or self._fail_if_started(job)):
                 continue
             lease = Lease(self, job, taken_at)
-            lease.is_last_attempt = job.attempt > 1 and job.attempt >= self._max_attempts(job)
-            must_wait = job.attempt > 1 and self._endangers(lease)
+            is_last = job.attempt > 1 and job.attempt >= self._max_attempts(job)
+            # Of the jobs that were lost together, any may be the one that kills workers.
+            must_wait = is_last and any(it.job.attempt > 1 and it.outcome is None for it in self.held())
             self._hold(lease)
             if must_wait:
                 lease.settle("postpone")
-            else:
-                admitted.append(lease)
+                continue
+            admitted.append(lease)
+            if is_last:
+                self._on_last_attempt = lease
         return admitted
 
     def _hold(self, lease: Lease) -> None:
@@ -174,13 +182,7 @@ class Leases:
             return False
 
     def _max_attempts(self, job: Job) -> int:
-        own = json.loads(job.headers).get("queen_max_attempts") if "queen_max" in (job.headers or "") else None
-        return own if isinstance(own, int) else min(self._database.execute(_calls.max_attempts(job.queue)), default=1)
-
-    def _endangers(self, lease: Lease) -> bool:
-        """A job that was lost before may be the one that kills workers, and must not take another's last attempt."""
-        others = (other for other in self.held() if other.job.attempt > 1 and other.outcome is None)
-        return any(lease.is_last_attempt or other.is_last_attempt for other in others)
+        return min(self._database.execute(_calls.max_attempts(job)), default=1)
 
     def completions(self) -> list[Lease]:
         """Returns the outcomes that a dequeue can record on its way."""

@@ -123,7 +123,7 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
         _notify(database, log, _calls.EXCHANGE_OPTIONS, "Default", job, True)
     elif is_task and not queues:
         raise Unroutable(
-            f"no queue is bound to the exchange {exchange!r} for the routing key {routing_key!r}: add one to task_queues"
+            f"no queue is bound to the exchange {exchange!r} for the key {routing_key!r}: add one to task_queues"
         )
 
 

@@ -274,7 +274,8 @@ class Pump:
 
     def _recover(self, error: Exception, failures: int) -> None:
         self._waiter.close()
-        for source in (*self.intakes, *self.feeds):
+        sources: list[Intake | Feed] = [*self.intakes, *self.feeds]
+        for source in sources:
             source.is_ready = True
         if _is_permanent(error) and not self._calls:
 
@@ -287,17 +288,14 @@ class Pump:
             logger.warning("Cannot use the broker, trying again: %s", error)
         threading.Event().wait(backoff(failures, 5.0 if self.leases.is_empty else 1.0))
 
+    def _may_take(self, intake: Intake) -> bool:
+        return self.leases.may_take and (intake.is_hungry or (intake.room > 0 and self._due == _NEVER))
+
     def _work(self) -> None:
-        is_due = monotonic() >= self._due
-        if is_due:
+        if monotonic() >= self._due:
             self._due = _NEVER
         wanted = self._is_wanted()
-        takers = [
-            intake
-            for intake in self.intakes
-            if wanted and intake.consumers and intake.is_ready and intake.room > 0
-            if intake.is_hungry or self._due == _NEVER
-        ]
+        takers = [it for it in self.intakes if wanted and it.targets and it.is_ready and self._may_take(it)]
         had_news = self.leases.has_news
         if takers or self._due == _NEVER:
             self.leases.record(completions=not takers)
@@ -347,7 +345,7 @@ class Pump:
         if not self._is_wanted():
             return _NEVER
         sources: list[tuple[Intake | Feed, frozenset[Target], bool]] = [
-            *((it, it.targets, it.is_hungry or it.room > 0 and self._due == _NEVER) for it in self.intakes if it.targets),
+            *((it, it.targets, self._may_take(it)) for it in self.intakes if it.targets),
             *((it, frozenset([it.target]), len(it.unread) < _BATCH) for it in self.feeds if it.consumer),
         ]
         empty = [(source, targets) for source, targets, _ in sources if not source.is_ready]

@@ -20,7 +20,7 @@ from ..errors import Error, describe, storable
 
 if TYPE_CHECKING:
     from ._format import Parts
-    from ._leases import Lease
+    from ._leases import Action, Lease
 
 _LONGEST_STACK = 16000
 
@@ -174,7 +174,7 @@ class _Watch:
         finally:
             task = self._request.task
             if not soft:
-                action = "reject" if task.acks_late and not task.acks_on_failure_or_timeout else "fail"
+                action: Action = "reject" if task.acks_late and not task.acks_on_failure_or_timeout else "fail"
                 self._lease.settle(action, f"TimeLimitExceeded: the task ran for more than {timeout} seconds")
 
 

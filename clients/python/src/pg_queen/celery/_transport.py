@@ -19,7 +19,6 @@ from ._pump import Bell, Feed, Pump
 
 
 class Transport(base.Transport):
-    Channel = Channel
     driver_type = "queen"
     driver_name = "psycopg"
     can_parse_url = True

@@ -15,7 +15,7 @@ def split_password(url: str) -> tuple[str, str | None]:
     """Returns the URL without its password, and the password."""
     password = None
     if found := _IN_AUTHORITY.match(url):
-        url, password = f"{found[1]}@{url[found.end():]}", unquote(found[2])
+        url, password = f"{found[1]}@{url[found.end() :]}", unquote(found[2])
     if found := _IN_QUERY.search(url):
         url, password = _IN_QUERY.sub("", url).rstrip("?&"), unquote(found[1])
     return url, password
@@ -46,5 +46,5 @@ def url_of(client: Any, include_password: bool, mask: str) -> str:
         return url
     password = quote(client.password, safe="") if include_password else mask
     if found := re.match(r"\w+://[^/?]*(?=@)", url):
-        return f"{found[0]}:{password}{url[found.end():]}"
+        return f"{found[0]}:{password}{url[found.end() :]}"
     return f"{url}{'&' if '?' in url else '?'}password={password}"

@@ -1,0 +1,80 @@
+#!/usr/bin/env bash
+# celery.sh [test|package]: the transport for Celery. Runs inside tools/with_server.sh.
+#
+#   test      clients/python/tests/celery_broker with Debian's Celery and with conda-forge's, and docs/celery.md
+#   package   the package from its wheel: queen:// needs no import, and a worker runs a task
+#
+# python.sh lints the transport with the rest of the package.
+. "$(dirname "$0")/../../tools/env.sh"
+cd "$TOP"
+
+action=${1:-test}
+case $action in
+	test | package) ;;
+	lint) exec test/clients/python.sh lint ;;
+	*) die "usage: test/clients/celery.sh [test|lint|package]" ;;
+esac
+[ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh"
+tools/need.sh celery >&2
+conda=
+if command -v micromamba >/dev/null; then
+	conda=$(tools/need_conda.sh)/python
+else
+	say "ok celery $action, with conda-forge's Celery # SKIP not available: micromamba"
+fi
+export PYTHONDONTWRITEBYTECODE=1
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+# suite PYTHON FILE…: the tests spend much of their time waiting for workers, so several suites run at once
+suite() {
+	local out
+	out=$(mktemp -p "$scratch")
+	CELERY_VERDICTS=$out "$1" -m pytest -q -p no:cacheprovider --tb=short "${@:2}" >"$out.log" 2>&1 ||
+		{ say "not ok celery: pytest ${*:2}, with $1" && sed 's/^/    /' "$out.log"; } >>"$out"
+	mv "$out" "$out.verdicts"
+}
+
+run_tests() {
+	local python
+	clients/python/tests/celery_broker/entry_points.py "$scratch/site"
+	export PYTHONPATH=$TOP/clients/python/src:$scratch/site
+	(
+		cd clients/python/tests/celery_broker
+		for python in /usr/bin/python3 $conda; do
+			suite "$python" test_sending.py test_running.py &
+			suite "$python" test_workers.py &
+		done
+		wait
+	)
+	cat "$scratch"/*.verdicts
+	! grep -q '^not ok' "$scratch"/*.verdicts || failed=1
+	DOCS_PYTHON=${conda:-/usr/bin/python3} test/docs/examples.py --suite celery docs/celery.md || failed=1
+}
+
+use_package() {
+	mkdir "$scratch/source" "$scratch/project"
+	cp -r clients/python/{pyproject.toml,README.md,LICENSE,src} "$scratch/source"
+	cd "$scratch/project"
+	"$conda" -m build --wheel --no-isolation --outdir ../dist ../source
+	"$conda" -m venv --system-site-packages --without-pip ../venv
+	local python=$scratch/venv/bin/python worker rc=0
+	"$python" -m pip install --no-index "$(echo ../dist/*.whl)[celery]"
+	printf '%s\n' 'from celery import Celery' 'app = Celery(backend="rpc://")' '@app.task' 'def add(x, y): return x + y' >tasks.py
+	timeout 300 "$python" -m celery -A tasks -b queen:// worker -P solo --without-mingle &
+	worker=$!
+	CELERY_BROKER_URL=queen:// "$python" -c 'import tasks; assert tasks.add.delay(2, 3).get(240) == 5' || rc=1
+	kill "$worker"
+	wait "$worker"
+	return "$rc"
+}
+
+if [ "$action" = test ]; then
+	run_tests
+elif [ -n "$conda" ]; then
+	use_package >"$scratch/log" 2>&1 & # in a condition, set -e would not apply to it
+	findings=
+	wait $! || findings=$(tail -n 40 "$scratch/log")
+	verdict "celery: a worker runs a task with the installed package, and no import of it" "$findings"
+fi
+exit "$failed"
