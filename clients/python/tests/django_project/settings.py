@@ -8,6 +8,8 @@ changes = json.loads(os.environ.get("SETTINGS", "{}"))
 SECRET_KEY = "not secret"
 TIME_ZONE = "Europe/Berlin"
 INSTALLED_APPS = ["pg_queen.django", "shop"]
+ADMINS = ["admin@example.com"]
+EMAIL_BACKEND = "django.core.mail.backends.console.EmailBackend"
 TEST_RUNNER = "tests.runner.Runner"
 
 DATABASES = {

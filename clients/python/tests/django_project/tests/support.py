@@ -69,7 +69,7 @@ def manage(*arguments, **settings):
 def worker(*arguments, **settings):
     with tempfile.NamedTemporaryFile() as log:
         command = [sys.executable, MANAGE, "queen_worker", *arguments]
-        with subprocess.Popen(command, env=_environment(**settings), stderr=log) as process:
+        with subprocess.Popen(command, env=_environment(**settings), stdout=log, stderr=log) as process:
             process.log = Path(log.name).read_text
             try:
                 yield process

@@ -47,6 +47,10 @@ class RunningWorkerTests(TransactionTestCase):
         self.assertIs(wait_for(tasks.leave.using(max_attempts=1).enqueue()).errors[0].exception_class, SystemExit)
         self.assertEqual(wait_for(tasks.note.enqueue("a")).status, "SUCCESSFUL")
 
+    def test_a_task_that_fails_for_good_is_mailed_to_the_admins(self):
+        result = wait_for(tasks.sell.using(max_attempts=1).enqueue("tea"))
+        self.assertRegex(self.worker.log(), rf"Subject: \[Django\] ERROR: Task\s+id={result.id}")
+
     def test_a_connection_is_kept_as_conn_max_age_says_but_not_if_it_is_broken(self):
         first, second = (wait_for(tasks.session.enqueue()).return_value for _ in range(2))
         self.assertEqual(first, second)

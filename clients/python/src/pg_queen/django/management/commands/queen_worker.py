@@ -125,9 +125,10 @@ def _show_logs(verbosity: int) -> None:
         return
     handler = logging.StreamHandler()
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(message)s"))
-    for name, parent in (("pg_queen", "pg_queen"), ("django.tasks", "django")):
+    for name in ("pg_queen", "django.tasks"):
         logger = logging.getLogger(name)
-        if not logger.handlers and name not in configured and parent not in configured:
+        if logger.handlers or name in configured or name.partition(".")[0] in configured:
+            continue
+        logger.setLevel((logging.WARNING, logging.INFO, logging.DEBUG)[min(verbosity, 2)])
+        if name == "pg_queen" or not settings.DEBUG:
             logger.addHandler(handler)
-            logger.setLevel((logging.WARNING, logging.INFO, logging.DEBUG)[min(verbosity, 2)])
-            logger.propagate = False
