@@ -9,7 +9,7 @@ SECRET_KEY = "not secret"
 TIME_ZONE = "Europe/Berlin"
 INSTALLED_APPS = ["pg_queen.django", "shop"]
 ADMINS = ["admin@example.com"]
-EMAIL_BACKEND = "django.core.mail.backends.console.EmailBackend"
+EMAIL_BACKEND = "shop.mail.PrintSubject"
 TEST_RUNNER = "tests.runner.Runner"
 
 DATABASES = {

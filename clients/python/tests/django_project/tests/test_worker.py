@@ -49,7 +49,7 @@ class RunningWorkerTests(TransactionTestCase):
 
     def test_a_task_that_fails_for_good_is_mailed_to_the_admins(self):
         result = wait_for(tasks.sell.using(max_attempts=1).enqueue("tea"))
-        self.assertRegex(self.worker.log(), rf"Subject: \[Django\] ERROR: Task\s+id={result.id}")
+        self.assertIn(f"mail: [Django] ERROR: Task id={result.id}", self.worker.log())
 
     def test_a_connection_is_kept_as_conn_max_age_says_but_not_if_it_is_broken(self):
         first, second = (wait_for(tasks.session.enqueue()).return_value for _ in range(2))

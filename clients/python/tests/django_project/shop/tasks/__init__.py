@@ -81,9 +81,9 @@ def succeed_at(context, attempt):
 
 @task
 def steer(outcome):
-    raise {"retry": pg_queen.Retry(3600, "busy"), "postpone": pg_queen.Postpone(3600), "fail": pg_queen.Fail("no")}[
-        outcome
-    ]
+    if outcome == "retry":
+        raise pg_queen.Retry(3600, "busy")
+    raise pg_queen.Postpone(3600) if outcome == "postpone" else pg_queen.Fail("no")
 
 
 @task
