@@ -13,6 +13,7 @@
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
 #   python       build + what the tests of clients/python use: its drivers, pytest, and the tools that build a package
+#   celery       build + Celery, and what its tests use
 #   bench-core   compiler, Google Benchmark
 #   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
@@ -26,7 +27,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|gem|bench-core|server-sources|versions|lintian …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|celery|gem|bench-core|server-sources|versions|lintian …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -45,13 +46,14 @@ for set in "$@"; do
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}") ;;
-		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3 node) ;;
+		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3 node psycopg3 celery redis) ;;
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
 		gem) parts+=(railties rubocop bundler git) ;;
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
+		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
@@ -133,6 +135,8 @@ works() {
 		binutils) runs nm objdump ;;
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy' ;;
+		celery) /usr/bin/python3 -c 'import celery' ;;
+		redis) /usr/bin/python3 -c 'import redis' && runs redis-cli ;;
 		python-packaging) /usr/bin/python3 -I -c 'import build.env, ensurepip, pip, setuptools, wheel' ;;
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
@@ -225,6 +229,8 @@ for part in "${missing[@]}"; do
 		psycopg2) packages+=(python3 python3-psycopg2) ;;
 		psycopg3) packages+=(python3 python3-psycopg) ;;
 		python-tests) packages+=(python3-{asyncpg,django,greenlet,pytest,sqlalchemy}) ;;
+		celery) packages+=(python3-celery) ;;
+		redis) packages+=(python3-redis redis-tools) ;;
 		python-packaging) packages+=(python3-{build,pip,setuptools,venv,wheel}) ;;
 		flake8) packages+=(python3-flake8) ;;
 		ruby) packages+=(ruby ruby-pg) ;;
