@@ -1,4 +1,6 @@
 """Scenarios for how a worker holds messages, and how it lets go of them."""
+import signal
+
 from handling import surround
 from servers import PATIENCE
 from service import RAISE
@@ -60,9 +62,8 @@ def cancel(t: Trial) -> None:
     t.service.answers.update(dict.fromkeys(names, RAISE))
     t.sql("SELECT queen.cancel_job(%s, %s)", JOBS, t.jobs("message_id")[names[0]])
     t.sql("SELECT queen.skip(%s, %s, partition) FROM queen.lag(%s, %s) WHERE lag > 0", EVENTS, GROUP, EVENTS, GROUP)
-    if not t.lacks("signalling"):
-        t.wait_for("the handlers are signalled", lambda: not any(map(t.service.busy_with, names)))
-        t.say("ok", "the handler is signalled when its message is cancelled or skipped")
+    t.wait_for("the handlers are signalled", lambda: not any(map(t.service.busy_with, names)))
+    t.say("ok", "the handler is signalled when its message is cancelled or skipped")
     t.configure()
     t.service.release(*names)
     after = [f"{queue}-cancelled-after" for queue in t.queues]
@@ -141,6 +142,8 @@ def stop_timeout(t: Trial) -> None:
     t.work(stop_timeout=1)
     names, _ = fill(t, "unfinished", 8)
     t.terminate()
+    if t.lacks("a stop timeout"):
+        t.ending[0].send_signal(signal.SIGQUIT)
     t.await_exit()
     t.service.release(*names)
     check_given_back(t, names, "after the stop timeout, it gives all back with no attempt used, and exits with 0")

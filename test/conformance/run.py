@@ -25,10 +25,10 @@ from servers import Pooler, Postgres
 from subjects import SUBJECTS
 from trial import ROLES, Trial
 
-# Those that can share a worker come first.
+# Those that can share a worker come first. Connections are counted before a handler has any of its own.
 SCENARIOS = {scenario.__name__: scenario for scenario in (
-    handling.transaction, handling.trace, handling.poison, handling.undecodable, handling.fail, handling.retry,
-    handling.postpone, handling.defaults, holding.connections, holding.long_work, holding.cancel, holding.stop,
+    handling.transaction, holding.connections, handling.trace, handling.poison, handling.undecodable, handling.fail,
+    handling.retry, handling.postpone, handling.defaults, holding.long_work, holding.cancel, holding.stop,
     holding.stop_timeout, handling.consumer_right, holding.crash)}
 MESSAGES = int(os.environ.get("MESSAGES", 300))
 

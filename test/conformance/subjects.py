@@ -3,6 +3,7 @@ import os
 import shutil
 import subprocess
 import threading
+import uuid
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -14,14 +15,15 @@ DEBIAN_PYTHON = "/usr/bin/python3"
 PYTHON = {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}"}
 
 # What a worker cannot do by its nature. The scenarios leave out nothing else.
-PLAIN_SQL = ("go", "java", "php")
+PLAIN_SQL, CELERY = ("go", "java", "php"), ("celery", "celery_threads")
 LACKS = {
-    "logs": dict.fromkeys(("celery", "django"), "the framework has only tasks")
+    "logs": dict.fromkeys((*CELERY, "django"), "the framework has only tasks")
     | dict.fromkeys(PLAIN_SQL, "the example works only jobs"),
     "decoding": dict.fromkeys(("program", *PLAIN_SQL), "it passes every message on as it is"),
-    "retry defaults": {"program": "it leaves the options of a queue to its operator"},
-    "postponing": {},
-    "signalling": {},
+    "retry defaults": {"program": "it leaves the options of a queue to its operator"}
+    | dict.fromkeys(CELERY, "a task's own options decide on its retries"),
+    "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
+    "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
 }
 
 needing, needed = threading.Lock(), dict[str, str]()
@@ -158,6 +160,36 @@ class Django(Subject):
         return [conda_python(), "-B", "-m", "django_project.producer"], Settings().variables() | self.variables
 
 
+class Celery(Subject):
+    """Debian's, with its default pool of processes."""
+    pool = "prefork"
+
+    def python(self) -> str:
+        return DEBIAN_PYTHON
+
+    def missing(self) -> str | None:
+        return None if succeeds(DEBIAN_PYTHON, "-c", "import celery") else "Celery"
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return [self.python(), "-B", "-m", "celery", "--app", "celery_app", "worker", "--without-mingle",
+                "--hostname", f"{uuid.uuid4()}@test", "--pool", self.pool, "--concurrency", str(settings.concurrency),
+                "--queues", ",".join(settings.work_queues)], PYTHON
+
+    def producer(self) -> Start:
+        return [self.python(), "-B", "-m", "celery_app"], PYTHON
+
+
+class CondaCelery(Celery):
+    in_debian = False
+    pool = "threads"
+
+    def python(self) -> str:
+        return conda_python()
+
+    def missing(self) -> str | None:
+        return None if shutil.which("micromamba") else "micromamba"
+
+
 class Go(Subject):
     in_debian = False   # pgx 5 is only in unstable
     root = f"{TOP}/build/go"    # see tools/need_go.sh
@@ -206,6 +238,8 @@ SUBJECTS = {subject.name: subject for subject in (
     Python("python", "Python, threads", "python_threads"),
     Python("asyncio", "Python, asyncio", "python_asyncio"),
     Python("python_batch", "Python, batches", "python_batches"),
+    Celery("celery", "Celery, processes"),
+    CondaCelery("celery_threads", "Celery, threads"),
     Django("django", "Django"),
     Node("node", "Node"),
     Node("node_batch", "Node, batches"),
