@@ -10,11 +10,22 @@ import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, tzinfo
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
-from ._encoding import Duration, Headers, interval, timestamp, to_content, to_headers, to_json, to_options
+from ._encoding import (
+    Duration,
+    Headers,
+    interval,
+    timestamp,
+    to_choice,
+    to_content,
+    to_headers,
+    to_json,
+    to_name,
+    to_options,
+)
 from ._tracing import with_trace
 
 T = TypeVar("T")
@@ -27,7 +38,10 @@ Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent
 
 @dataclass(frozen=True, slots=True)
 class Call(Generic[T_co]):
-    """A statement with %s for its parameters, and the function that makes a result of its rows."""
+    """A statement with %s for its parameters, and the function that makes a result of its rows.
+
+    An empty statement is not sent, and has no rows.
+    """
 
     sql: str
     params: Sequence[object]
@@ -106,7 +120,7 @@ def _id(rows: Rows) -> UUID:
 
 
 def _ids(rows: Rows) -> list[UUID]:
-    return [UUID(text) for text in rows[0][0].split(",")] if rows[0][0] else []
+    return [UUID(text) for text in rows[0][0].split(",")] if rows else []
 
 
 def _array(elements: Iterable[T | None]) -> list[T | None] | None:
@@ -115,7 +129,17 @@ def _array(elements: Iterable[T | None]) -> list[T | None] | None:
     return found if found.count(None) < len(found) else None
 
 
-def _text(value: object) -> str | None:
+def _priority(value: object) -> str:
+    return to_choice(value, "high", "medium", "low")
+
+
+def _on_duplicate(value: object) -> str:
+    return to_choice(value, "drop", "replace", "error")
+
+
+def _attempts(value: int | None) -> str | None:
+    if value is not None and (type(value) is not int or not 1 <= value <= 32767):
+        raise ValueError(f"max_attempts must be an integer from 1 to 32767, not {value!r}")
     return None if value is None else str(value)
 
 
@@ -135,7 +159,7 @@ def _merged(shared: Headers | None, own: Headers | None) -> Headers:
     return {**(shared or {}), **(own or {})}
 
 
-_NO_IDS = Call("SELECT ''::text", [], _ids)
+_NO_IDS = Call("", [], _ids)
 
 _JOB_OPTIONS = (
     "key => %s::text, priority => %s::text, ttl => %s::text::interval, delay => %s::text::interval,"
@@ -162,9 +186,9 @@ def enqueue(
         "SELECT (queen.enqueue_array(%s::text, messages => ARRAY[%s::text], payloads => ARRAY[%s::bytea],"
         f" headers => ARRAY[%s::text], dedup_keys => ARRAY[%s::text], {_JOB_OPTIONS}))[1]::text",
         [
-            *(queue, *to_content(message), to_headers(with_trace(headers)), _text(dedup_key)),
-            *(_text(key), priority, interval(ttl), interval(delay), timestamp(deliver_at)),
-            *(on_duplicate, _text(max_attempts)),
+            *(to_name(queue), *to_content(message), to_headers(with_trace(headers)), to_name(dedup_key)),
+            *(to_name(key), _priority(priority), interval(ttl), interval(delay), timestamp(deliver_at)),
+            *(_on_duplicate(on_duplicate), _attempts(max_attempts)),
         ],
         _id,
     )
@@ -197,21 +221,21 @@ def enqueue_many(
         return Call(
             "SELECT string_agg(message_id::text, ',' ORDER BY ordinality)"
             " FROM queen.enqueue_many(%s::text, %s::text::jsonb) WITH ORDINALITY",
-            [queue, f"[{objects}]"],
+            [to_name(queue), f"[{objects}]"],
             _ids,
         )
     return Call(
         "SELECT array_to_string(queen.enqueue_array(%s::text, messages => %s::text[], payloads => %s::bytea[],"
         f" headers => %s::text[], dedup_keys => %s::text[], keys => %s::text[], {_JOB_OPTIONS}), ',')",
         [
-            queue,
+            to_name(queue),
             _array(text for text, _ in contents),
             _array(payload for _, payload in contents),
             _each_headers(headers, (job.headers for job in own)),
-            _array(_text(job.dedup_key) for job in own),
-            _array(_text(job.key) for job in own),
-            *(_text(key), priority, interval(ttl), interval(delay), timestamp(deliver_at)),
-            *(on_duplicate, _text(max_attempts)),
+            _array(to_name(job.dedup_key) for job in own),
+            _array(to_name(job.key) for job in own),
+            *(to_name(key), _priority(priority), interval(ttl), interval(delay), timestamp(deliver_at)),
+            *(_on_duplicate(on_duplicate), _attempts(max_attempts)),
         ],
         _ids,
     )
@@ -230,12 +254,12 @@ def _job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: N
 
     start = shared if job.delay is None and job.deliver_at is None else job
     options = {
-        "priority": option("priority"),
+        "priority": _priority(option("priority")),
         "delay": interval(start.delay),
         "deliver_at": timestamp(start.deliver_at),
-        "key": _text(option("key")),
-        "dedup_key": _text(job.dedup_key),
-        "on_duplicate": option("on_duplicate"),
+        "key": to_name(option("key")),
+        "dedup_key": to_name(job.dedup_key),
+        "on_duplicate": _on_duplicate(option("on_duplicate")),
         "ttl": interval(option("ttl")),
         "max_attempts": option("max_attempts"),
         "headers": _merged(shared.headers, job.headers) or None,
@@ -262,8 +286,8 @@ def push(
         f"SELECT queen.{function}, partition => %s::text, headers => %s::text::jsonb, dedup_key => %s::text,"
         " delay => %s::text::interval, deliver_at => %s::text::timestamptz)::text",
         [
-            *(queue, text or payload, _text(partition), to_headers(with_trace(headers)), _text(dedup_key)),
-            *(interval(delay), timestamp(deliver_at)),
+            *(to_name(queue), text or payload, to_name(partition), to_headers(with_trace(headers))),
+            *(to_name(dedup_key), interval(delay), timestamp(deliver_at)),
         ],
         _id,
     )
@@ -283,13 +307,13 @@ def push_many(
         "SELECT array_to_string(queen.push_many(%s::text, messages => %s::text[], payloads => %s::bytea[],"
         " headers => %s::text[], dedup_keys => %s::text[], partitions => %s::text[], partition => %s::text), ',')",
         [
-            queue,
+            to_name(queue),
             _array(text for text, _ in contents),
             _array(payload for _, payload in contents),
             _each_headers(headers, (message.headers for message in own)),
-            _array(_text(message.dedup_key) for message in own),
-            _array(_text(message.partition) for message in own),
-            _text(partition),
+            _array(to_name(message.dedup_key) for message in own),
+            _array(to_name(message.partition) for message in own),
+            to_name(partition),
         ],
         _ids,
     )
@@ -319,25 +343,32 @@ def _jobs(rows: Rows) -> list[JobInfo]:
     return jobs
 
 
-def _id_text(job_id: UUID | str) -> str:
-    return str(job_id if isinstance(job_id, UUID) else UUID(job_id))
+def _id_text(job_id: UUID | str) -> str | None:
+    """Ids often come from URLs. The server answers one that it cannot have made with an error."""
+    try:
+        parsed = UUID(str(job_id))
+    except ValueError:
+        return None
+    return str(parsed) if parsed.version == 7 else None
 
 
 def get_job(queue: str, job_id: UUID | str) -> Call[JobInfo | None]:
     """Returns a job in whichever state it is, or None. A finished job is found only if its queue has keep_finished."""
+    known = _id_text(job_id)
     return Call(
-        f"SELECT {_JOB_COLUMNS} FROM queen.get_job(%s::text, %s::text::uuid) job",
-        [queue, _id_text(job_id)],
+        f"SELECT {_JOB_COLUMNS} FROM queen.get_job(%s::text, %s::text::uuid) job" if known else "",
+        [to_name(queue), known],
         lambda rows: _jobs(rows)[0] if rows else None,
     )
 
 
 def cancel_job(queue: str, job_id: UUID | str, *, force: bool = False) -> Call[Cancellation]:
     """Cancels a job in the connection's transaction. A running handler learns of it at the next heartbeat."""
+    known = _id_text(job_id)
     return Call(
-        "SELECT queen.cancel_job(%s::text, %s::text::uuid, %s::text::boolean)",
-        [queue, _id_text(job_id), str(force)],
-        first_value,
+        "SELECT queen.cancel_job(%s::text, %s::text::uuid, %s::text::boolean)" if known else "",
+        [to_name(queue), known, str(force)],
+        lambda rows: rows[0][0] if rows else "absent",
     )
 
 
@@ -358,7 +389,7 @@ def declare_cron(
     cron: str,
     message: object = None,
     *,
-    timezone: str = "UTC",
+    timezone: str | tzinfo = "UTC",
     misfire: Literal["once", "skip"] = "once",
     headers: Headers | None = None,
     key: str | None = None,
@@ -379,8 +410,8 @@ def declare_cron(
         " payload => %s::bytea, timezone => %s::text, misfire => %s::text, partition => %s::text,"
         " headers => %s::text::jsonb, key => %s::text, options => %s::text::jsonb)",
         [
-            *(queue, name, cron, *to_content(message), timezone, misfire, partition or "Default"),
-            *(to_headers(headers), _text(key), to_json(options) if options else None),
+            *(queue, name, cron, *to_content(message), str(timezone), misfire, to_name(partition) or "Default"),
+            *(to_headers(headers), to_name(key), to_json(options) if options else None),
         ],
         first_value,
     )

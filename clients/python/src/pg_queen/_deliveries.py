@@ -26,6 +26,8 @@ def _delay(duration: Duration) -> float:
 class Retry(Exception):
     """This attempt has failed; make the next one after the delay, or after that of the queue."""
 
+    __module__ = "pg_queen"
+
     def __init__(self, delay: Duration | None = None, reason: str = "") -> None:
         super().__init__(reason)
         self.delay = None if delay is None else _delay(delay)
@@ -34,6 +36,8 @@ class Retry(Exception):
 class Postpone(Exception):
     """Deliver this again after the delay, without using up an attempt."""
 
+    __module__ = "pg_queen"
+
     def __init__(self, delay: Duration) -> None:
         super().__init__(delay)
         self.delay = _delay(delay)
@@ -41,6 +45,8 @@ class Postpone(Exception):
 
 class Fail(Exception):
     """This cannot succeed: make it a dead letter now."""
+
+    __module__ = "pg_queen"
 
     def __init__(self, reason: str = "") -> None:
         super().__init__(reason)

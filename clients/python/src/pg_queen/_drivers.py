@@ -83,7 +83,9 @@ def _rows(conn: Connection, call: Call[Any]) -> Rows:
     ):
         return _on_sqlalchemy(conn, call)
     # django.db.connection is a proxy, so its class says nothing.
-    if getattr(conn, "vendor", None) == "postgresql":
+    if vendor := getattr(conn, "vendor", None):
+        if vendor != "postgresql":
+            raise TypeError(f"queen needs PostgreSQL, and this Django connection is to {vendor}")
         return _on_cursor(conn.cursor(), call.sql, call)
     if isinstance(conn, psycopg.AsyncConnection) or _is_async_sqlalchemy(conn):
         raise TypeError("this connection is asynchronous: await the function in pg_queen.aio, or the one named *_async")
@@ -115,7 +117,7 @@ def _raise_translated(error: Exception) -> NoReturn:
 
 def execute(conn: Connection, call: Call[T]) -> T:
     try:
-        rows = _rows(conn, call)
+        rows = _rows(conn, call) if call.sql else []
     except Exception as error:
         _raise_translated(error)
     return call.parse(rows)
@@ -123,7 +125,7 @@ def execute(conn: Connection, call: Call[T]) -> T:
 
 async def execute_async(conn: Connection, call: Call[T]) -> T:
     try:
-        rows = await _rows_async(conn, call)
+        rows = await _rows_async(conn, call) if call.sql else []
     except Exception as error:
         _raise_translated(error)
     return call.parse(rows)

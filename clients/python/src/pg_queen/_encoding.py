@@ -18,6 +18,7 @@ _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",",
 
 # After an even number of backslashes, "u0000" is ordinary text.
 _NUL = re.compile(r"(?<!\\)(?:\\\\)*\\u0000")
+_NO_NAME = re.compile("[\\x00-\\x1f\\x7f\\ud800-\\udfff]")
 
 
 def to_json(value: object) -> str:
@@ -64,9 +65,29 @@ def interval(duration: Duration | None) -> str | None:
 
 
 def timestamp(time: datetime | None) -> str | None:
-    if time is not None and time.utcoffset() is None:
+    if time is None:
+        return None
+    if not isinstance(time, datetime):
+        raise TypeError(f"expected a datetime, not {time!r}")
+    if time.utcoffset() is None:
         raise ValueError(f"{time!r} has no time zone: pass an aware datetime, such as datetime.now(timezone.utc)")
-    return None if time is None else time.isoformat()
+    return time.isoformat()
+
+
+def to_name(value: object) -> str | None:
+    """A queue, key or partition. Numbers and UUIDs are welcome, because those are what applications go by."""
+    if value is None:
+        return None
+    text = str(value)
+    if _NO_NAME.search(text) or not 1 <= len(text.encode()) <= 255:
+        raise ValueError(f"{text[:300]!r} is no valid name or key: it needs 1 to 255 bytes and no control characters")
+    return text
+
+
+def to_choice(value: object, *choices: str) -> str:
+    if value not in choices:
+        raise ValueError(f"expected one of {', '.join(map(repr, choices))}, not {value!r}")
+    return choices[choices.index(value)]
 
 
 def to_options(options: Mapping[str, object]) -> str:

@@ -96,8 +96,7 @@ def _failure(error: BaseException) -> Outcome:
         return Outcome("postponed", delay=error.delay)
     if not isinstance(error, (Retry, Fail)):
         return Outcome("failed", describe(error), exception=error)
-    cause = error.__cause__
-    text = storable(str(error)) if str(error) and not cause else describe(error if str(error) else cause or error)
+    text = storable(str(error)) or describe(error.__cause__ or error)
     if isinstance(error, Retry):
         return Outcome("failed", text, error.delay, error)
     return Outcome("dead", text, exception=error)

@@ -1,0 +1,79 @@
+import asyncio
+
+import psycopg
+import pytest
+
+import pg_queen
+from pg_queen import testing
+
+
+@pytest.fixture
+def conn(db):
+    with db.transaction(force_rollback=True):
+        yield db
+
+
+def test_assertions_match_a_part_of_the_message_and_show_what_waits(conn, q):
+    testing.assert_not_enqueued(conn, q.name)  # the queue does not exist
+    later = pg_queen.enqueue(conn, q.name, {"to": {"name": "Ada", "id": 1}, "n": 2}, delay=3600)
+    assert [job.id for job in testing.assert_enqueued(conn, q.name, {"to": {"id": 1}})] == [later]
+    pg_queen.enqueue(conn, q.name, None)
+    testing.assert_enqueued(conn, q.name, None, count=1)
+    with pytest.raises(AssertionError, match="(?s)found 0 among 2.*Ada"):
+        testing.assert_enqueued(conn, q.name, {"to": {"id": 2}})
+    with pytest.raises(AssertionError, match="expected 0 jobs"):
+        testing.assert_not_enqueued(conn, q.name, {"n": 2})
+
+
+def test_run_jobs_follows_a_chain_and_runs_scheduled_jobs_on_request(conn, q, other, jobs):
+    seen = []
+    jobs.work_batch(other.name)(lambda batch: seen.extend(job.message for job in batch))
+
+    @jobs.work(q.name)
+    def handle(job):
+        pg_queen.enqueue(conn, other.name, job.message)
+        pg_queen.enqueue(conn, q.name, job.message + 1, delay=3600)
+        job.complete(conn)
+
+    pg_queen.enqueue(conn, q.name, 1)
+    assert (testing.run_jobs(conn, jobs), seen) == (2, [1])
+    assert (testing.run_jobs(conn, jobs, scheduled=True), seen) == (2, [1, 2])
+    assert [job.message for job in testing.enqueued_jobs(conn, q.name)] == [3]
+
+
+def test_run_jobs_raises_or_records_the_error_of_a_handler(conn, q, jobs):
+    q.create(retry_delay="1 hour")
+    jobs.work(q.name)(lambda job: conn.execute("SELECT 1 / 0") if job.attempt == 3 else {}[job.attempt])
+    pg_queen.enqueue(conn, q.name, 1)
+    assert testing.run_jobs(conn, jobs, raise_errors=False) == 1
+    assert testing.enqueued_jobs(conn, q.name)[0].last_error.startswith("KeyError: 1")
+    with pytest.raises(KeyError, match="2"):
+        testing.run_jobs(conn, jobs, scheduled=True)
+    with pytest.raises(psycopg.errors.DivisionByZero):
+        testing.run_jobs(conn, jobs, scheduled=True)
+
+
+def test_the_helpers_work_under_asyncio(q, jobs):
+    seen = []
+
+    @jobs.work(q.name)
+    async def handle(job):
+        await asyncio.sleep(0)
+        seen.append(job.message)
+
+    async def main():
+        async with await psycopg.AsyncConnection.connect() as conn, conn.transaction(force_rollback=True):
+            await pg_queen.aio.enqueue(conn, q.name, 1)
+            await testing.assert_enqueued_async(conn, q.name, 1)
+            assert await testing.run_jobs_async(conn, jobs) == 1
+            await testing.assert_not_enqueued_async(conn, q.name)
+
+    asyncio.run(main())
+    assert seen == [1]
+
+
+def test_made_up_deliveries_need_no_database():
+    job, message = testing.make_job(1, headers={"queen_key": "k"}), testing.make_message(2, partition="p")
+    job.complete(None)
+    message.ack(None)
+    assert (job.key, job.idempotency_key, message.partition) == ("k", job.id, "p")

@@ -1,0 +1,217 @@
+"""Starting, stopping and losing connections."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+from contextlib import closing
+from pathlib import Path
+
+import psycopg
+import pytest
+from support import PATIENCE, Reports, until
+
+import pg_queen
+
+
+def sessions(db, name):
+    query = "SELECT pid, query FROM pg_stat_activity WHERE application_name = %s"
+    return db.execute(query, [name]).fetchall()
+
+
+def cut_off(db, conninfo):
+    name = conninfo.removeprefix("user=")
+    db.execute(f"ALTER ROLE {name} NOLOGIN")
+    query = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s"
+    until(lambda: not db.execute(query, [name]).rowcount)
+    return lambda: db.execute(f"ALTER ROLE {name} LOGIN")
+
+
+def test_an_idle_worker_sleeps_on_two_connections_and_wakes_for_a_job(db, q, jobs, start):
+    reports = Reports()
+    names = [f'{q.name} "{{,\\%s é {n}' for n in range(20)]
+    for name in names[:10]:
+        jobs.work(name)(reports.put)
+    for name in names[10:]:
+        jobs.consume(name)(reports.put)
+    worker = start(f"application_name={q.name}")
+    until(lambda: sum("wait_any" in query for _, query in sessions(db, q.name)) == 1 < len(sessions(db, q.name)))
+    pg_queen.enqueue(db, names[3], 1)
+    pg_queen.push(db, names[13], 1)
+    assert {reports.next().queue, reports.next().queue} == {names[3], names[13]}
+    assert len(sessions(db, q.name)) == 2
+    worker.finish()
+    until(lambda: not sessions(db, q.name))
+
+
+def test_an_outcome_is_recorded_after_reconnecting(db, q, jobs, start, role, caplog):
+    q.create(visibility_timeout="1 hour", keep_finished="1 day")
+    conninfo, reports, go_on = role("consumer"), Reports(), threading.Event()
+
+    @jobs.work(q.name)
+    def handle(job):
+        reports.put(job.message)
+        return go_on.wait(PATIENCE)
+
+    job_id = pg_queen.enqueue(db, q.name, 1)
+    start(conninfo, concurrency=1)
+    reports.next()
+    let_in = cut_off(db, conninfo)
+    go_on.set()
+    until(lambda: "cannot connect" in caplog.text)
+    let_in()
+    until(lambda: pg_queen.get_job(db, q.name, job_id).result)
+    pg_queen.enqueue(db, q.name, 2)
+    assert reports.next() == 2
+
+
+def test_a_handler_is_stopped_when_its_lease_cannot_be_extended(db, q, jobs, start, role):
+    q.create("log", lease_time=1, retry_delay=0, max_deliveries=1000)
+    conninfo, reports, is_over = role("consumer"), Reports(), threading.Event()
+
+    @jobs.consume(q.name)
+    def handle(message):
+        if not is_over.is_set():
+            reports.put("started")
+            reports.put(message.cancelled.wait(PATIENCE))
+
+    pg_queen.push(db, q.name, 1)
+    start(conninfo)
+    reports.next()
+    let_in = cut_off(db, conninfo)
+    assert reports.next() is True
+    assert q.lag() == 1
+    is_over.set()
+    let_in()
+
+
+def test_the_stop_timeout_gives_jobs_back_whatever_their_handlers_do(db, q, jobs, start):
+    reports, go_on = Reports(), threading.Event()
+
+    @jobs.work(q.name)
+    def handle(job):
+        reports.put(None)
+        (job.cancelled if job.message == "returns early" else go_on).wait(PATIENCE)
+
+    ids = pg_queen.enqueue_many(db, q.name, ["returns early", "goes on"])
+    worker = start(stop_timeout=0)
+    reports.next(), reports.next()
+    worker.finish()
+    found = [pg_queen.get_job(db, q.name, job_id) for job_id in ids]
+    go_on.set()
+    assert [(job.state, job.attempts) for job in found] == [("ready", 0)] * 2
+
+
+def test_a_queue_of_the_wrong_kind_holds_up_no_other(db, q, other, jobs, start, role):
+    jobs.work(q.name)(print)
+    jobs.work(other.name)(lambda job: None)
+    pg_queen.push(db, q.name, 1)
+    with pytest.raises(pg_queen.Error, match="log queue"):
+        pg_queen.Worker(jobs).run()
+    pg_queen.enqueue(db, other.name, 1)
+    start(role("consumer"))  # it may not declare, so it finds out only when it takes
+    until(lambda: other.messages() == [])
+
+
+def test_a_worker_takes_its_connections_from_a_function_in_any_isolation(db, q, jobs, drain):
+    jobs.work(q.name)(lambda job: None)
+    jobs.cron(q.name, "rule", "@yearly", "cron", skip_while="waiting")
+    pg_queen.enqueue(db, q.name, 1)
+    options = "-c default_transaction_isolation=serializable"
+    drain(lambda: psycopg.connect(options=options, row_factory=psycopg.rows.dict_row))
+    assert q.messages() == ["cron"]
+
+
+def test_a_worker_shares_the_loop_of_its_application(db, q, jobs):
+    async def main():
+        loops = asyncio.Queue()
+
+        @jobs.work(q.name)
+        async def handle(job):
+            async with await psycopg.AsyncConnection.connect() as conn:
+                loops.put_nowait(asyncio.get_running_loop())
+                await job.complete_async(conn)
+
+        async with pg_queen.Worker(jobs, stop_timeout=PATIENCE):
+            assert q.options()["max_delivery_attempts"] == 25
+            pg_queen.enqueue(db, q.name, 1)
+            assert await asyncio.wait_for(loops.get(), PATIENCE) is asyncio.get_running_loop()
+        with pytest.raises(pg_queen.NotInstalled):
+            async with pg_queen.Worker(jobs, "dbname=postgres"):
+                pass
+
+    asyncio.run(main())
+    assert q.messages() == []
+
+
+def test_cancelling_run_async_lets_handlers_finish(db, q, jobs):
+    async def main():
+        @jobs.work(q.name)
+        async def handle(job):
+            running.cancel()
+            for _ in range(10):
+                await asyncio.sleep(0)
+
+        running = asyncio.create_task(pg_queen.Worker(jobs, concurrency=1, stop_timeout=PATIENCE).run_async())
+        with pytest.raises(asyncio.CancelledError):
+            await running
+
+    pg_queen.enqueue_many(db, q.name, [1, 2])
+    asyncio.run(main())
+    assert q.messages() == q.messages("ready") == [2]
+
+
+@pytest.fixture
+def command(tmp_path, q):
+    (tmp_path / "shop.py").write_text(f"""
+import sys, pg_queen
+app = pg_queen.App()
+
+@app.work({q.name!r})
+def handle(job):
+    print("started", flush=True)
+    raise pg_queen.Fail(sys.stdin.read())
+""")
+    environment = {**os.environ, "PYTHONPATH": str(Path(pg_queen.__file__).parent.parent)}
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    processes = []
+
+    def run(*arguments):
+        words = [sys.executable, "-m", "pg_queen", "work", *arguments]
+        processes.append(subprocess.Popen(words, cwd=tmp_path, env=environment, text=True, **pipes))
+        return processes[-1]
+
+    yield run
+    for process in processes:
+        process.kill()
+        process.wait()
+
+
+def test_the_command_finishes_after_sigterm_and_escapes_its_log(db, q, command):
+    pg_queen.enqueue_many(db, q.name, [1, 2])
+    process = command("shop:app", "-c", "1", "-d", os.environ["PGDATABASE"], "--stop-timeout", str(PATIENCE))
+    with closing(process.stdout):
+        assert process.stdout.readline() == "started\n"
+    process.send_signal(signal.SIGTERM)
+    assert any("stopping" in line for line in process.stderr)
+    with closing(process.stdin):
+        process.stdin.write("a\x1b[2J\nforged")
+    with closing(process.stderr):
+        assert "a\\x1b[2J\n    forged" in process.stderr.read()
+    assert process.wait(PATIENCE) == 0
+    assert (q.messages("dead"), q.messages("ready")) == ([1], [2])
+
+
+def test_the_command_says_what_is_wrong_and_keeps_passwords_to_itself(command, tmp_path):
+    cases = [
+        (command("shop:missing"), 2, "no pg_queen.App named 'missing'"),
+        (command("shop", "-d", "postgres"), 1, "CREATE EXTENSION queen"),
+        (command("shop", "-d", f"host={tmp_path} password=secret"), 3, "cannot connect"),
+        (command("shop", "-d", "postgresql://me:secret%zz@/db"), 3, "is invalid"),
+    ]
+    for process, status, text in cases:
+        _, errors = process.communicate(timeout=PATIENCE)
+        assert (process.returncode, text in errors) == (status, True), errors
+        assert "secret" not in errors and "Traceback" not in errors

@@ -1,0 +1,80 @@
+#!/usr/bin/env bash
+# python.sh [test|test-current|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
+#
+#   test          its tests and docs/python.md, with Debian's Python and psycopg
+#   test-current  the same with conda-forge's, and the current SQLAlchemy, Django and OpenTelemetry
+#   lint          ruff and mypy, also on the Celery transport and the Django backend
+#   package       installs the package into empty environments, from its file and from git, and runs the README's example
+. "$(dirname "$0")/../../tools/env.sh"
+cd "$TOP/clients/python"
+export PYTHONPYCACHEPREFIX=$TOP/build/python/bytecode RUFF_NO_CACHE=true
+
+# use_conda TITLE: sets "bin", or skips
+use_conda() {
+	command -v micromamba >/dev/null || { say "ok $1 # SKIP not available: micromamba" && exit 0; }
+	bin=$("$TOP/tools/need_conda.sh")
+}
+
+# check TITLE COMMAND…
+check() {
+	local title=$1 output
+	shift
+	if output=$("$@" 2>&1); then verdict "$title" ""; else verdict "$title" "${output:-it failed and says nothing}"; fi
+}
+
+# run_tests PYTHON LABEL
+run_tests() {
+	OK_LINES_PREFIX="$2: " PYTHONPATH=tests PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 \
+		"$1" -m pytest -p no:terminal -p no:cacheprovider -p ok_lines tests/test_*.py || failed=1
+	DOCS_PYTHON=$1 "$TOP/test/docs/examples.py" --suite python || failed=1
+}
+
+# try_package DIRECTORY SOURCE: the dependencies are Debian's, so that nothing is downloaded
+try_package() {
+	local project=$scratch/$1 output
+	/usr/bin/python3 -m venv --system-site-packages --without-pip "$project/venv" && cd "$project" &&
+		venv/bin/python -m pip install --quiet --no-index --no-build-isolation --no-cache-dir "$2" || return
+	# shellcheck disable=SC2016 # the backticks are Markdown's
+	sed -n '/^```python$/,/^```$/{/^```$/q;/^```/!p}' "$TOP/clients/python/README.md" >hello.py
+	[ "$(wc -l <hello.py)" -le 15 ] || { say "the example has more than 15 lines" && return 1; }
+	output=$(venv/bin/python hello.py) && [ "$output" = "Hello, Ada" ] || { say "it printed: $output" && return 1; }
+	venv/bin/pg-queen work hello:app --burst && ls venv/lib/*/site-packages/{kombu_queen.py,pg_queen/py.typed,pg_queen-*/METADATA}
+}
+
+# commit_copy: a repository of its own, because the checkout may have no .git, or changes that are not committed
+commit_copy() {
+	local git=(git -C "$scratch/queen" -c user.name=test -c user.email=test@example.org -c commit.gpgsign=false)
+	"${git[@]}" init -q && "${git[@]}" add . && "${git[@]}" commit -qm "Add the package"
+}
+
+case ${1:-test} in
+	test)
+		"$TOP/tools/need.sh" python >&2
+		run_tests /usr/bin/python3 python
+		;;
+	test-current)
+		use_conda "python, current"
+		run_tests "$bin/python" "python, current"
+		;;
+	lint)
+		use_conda "python: ruff and mypy"
+		check "python: ruff" "$bin/ruff" check --output-format concise .
+		check "python: mypy" "$bin/mypy" --cache-dir "$TOP/build/python/mypy"
+		;;
+	package)
+		"$TOP/tools/need.sh" python >&2
+		scratch=$(mktemp -d)
+		trap 'rm -rf "$scratch"' EXIT
+		mkdir -p "$scratch/queen/clients"
+		cp -r . "$scratch/queen/clients/python"
+		commit_copy
+		check "python: the wheel is built from the source archive" \
+			/usr/bin/python3 -m build --no-isolation --outdir "$scratch/dist" "$scratch/queen/clients/python"
+		check "python: installed from its file, the package runs the README's example" \
+			try_package wheel "$scratch"/dist/pg_queen-*.whl
+		check "python: installed from a git URL, the package runs the README's example" \
+			try_package git "git+file://$scratch/queen#subdirectory=clients/python"
+		;;
+	*) die "usage: test/clients/python.sh [test|test-current|lint|package]" ;;
+esac
+exit "$failed"
