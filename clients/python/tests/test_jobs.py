@@ -13,6 +13,13 @@ import pg_queen
 from pg_queen import Fail, Postpone, Retry
 
 
+@pytest.fixture
+def quick_heartbeats(q, monkeypatch):
+    """They come often, although no lease runs out."""
+    q.create(visibility_timeout="1 hour")
+    monkeypatch.setattr("pg_queen._worker.leases._LONGEST_HEARTBEAT_INTERVAL", 0.02)
+
+
 def test_a_handler_gets_the_job_and_its_result_is_kept(db, q, jobs, drain):
     @jobs.work(q.name, options={"keep_finished": timedelta(days=1)})
     def handle(job):
@@ -169,8 +176,7 @@ def test_a_busy_queue_does_not_starve_one_that_was_empty(db, q, other, jobs, sta
 
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["plain", "async"])
-def test_a_heartbeat_tells_the_handler_of_a_cancellation(db, q, jobs, start, is_async):
-    q.create(visibility_timeout=1, max_delivery_attempts=1000)
+def test_a_heartbeat_tells_the_handler_of_a_cancellation(db, q, jobs, start, is_async, quick_heartbeats):
     reports = Reports()
 
     def plain(job):
@@ -193,22 +199,19 @@ def test_a_heartbeat_tells_the_handler_of_a_cancellation(db, q, jobs, start, is_
     until(lambda: q.messages() == [])
 
 
-def test_heartbeats_go_on_while_an_async_handler_blocks_the_loop(db, q, jobs, start):
-    q.create(visibility_timeout=2, max_delivery_attempts=1000)
-    go_on = threading.Event()
+def test_heartbeats_go_on_while_an_async_handler_blocks_the_loop(db, q, jobs, start, quick_heartbeats):
+    started, go_on = threading.Event(), threading.Event()
 
     @jobs.work(q.name)
     async def handle(job):
-        go_on.wait(PATIENCE)
+        started.set()
+        go_on.wait(2 * PATIENCE)
 
     job_id = pg_queen.enqueue(db, q.name, 1)
-    start(concurrency=1)
-
-    def is_extended():
-        job = pg_queen.get_job(db, q.name, job_id)
-        return job.visible_until and job.visible_until - job.started_at > timedelta(seconds=2.3)
-
-    until(is_extended)
+    start()
+    started.wait(PATIENCE)
+    before = pg_queen.get_job(db, q.name, job_id).visible_until
+    until(lambda: pg_queen.get_job(db, q.name, job_id).visible_until > before + timedelta(seconds=0.05))
     go_on.set()
 
 

@@ -14,6 +14,7 @@ import pytest
 from support import PATIENCE, Reports, until
 
 import pg_queen
+from pg_queen import _cli
 
 
 def sessions(db, name):
@@ -87,7 +88,9 @@ def test_a_handler_is_stopped_when_its_lease_cannot_be_extended(db, q, jobs, sta
     let_in()
 
 
-def test_the_stop_timeout_gives_jobs_back_whatever_their_handlers_do(db, q, jobs, start):
+def test_the_stop_timeout_gives_jobs_back_whatever_their_handlers_do(db, q, jobs, start, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker._GRACE", 0.2)
+    monkeypatch.setattr("pg_queen._worker._RECORDING_TIME", PATIENCE)
     reports, go_on = Reports(), threading.Event()
 
     @jobs.work(q.name)
@@ -204,14 +207,18 @@ def test_the_command_finishes_after_sigterm_and_escapes_its_log(db, q, command):
     assert (q.messages("dead"), q.messages("ready")) == ([1], [2])
 
 
-def test_the_command_says_what_is_wrong_and_keeps_passwords_to_itself(command, tmp_path):
+def test_the_command_says_what_is_wrong_and_keeps_passwords_to_itself(command, tmp_path, monkeypatch, capsys):
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(_cli, "_set_up_logging", lambda level: None)
     cases = [
-        (command("shop:missing"), 2, "no pg_queen.App named 'missing'"),
-        (command("shop", "-d", "postgres"), 1, "CREATE EXTENSION queen"),
-        (command("shop", "-d", f"host={tmp_path} password=secret"), 3, "cannot connect"),
-        (command("shop", "-d", "postgresql://me:secret%zz@/db"), 3, "is invalid"),
+        (["shop:missing"], 2, "no pg_queen.App named 'missing'"),
+        (["shop.py"], 2, "expected a module"),
+        (["shop", "-d", "postgres"], 1, "CREATE EXTENSION queen"),
+        (["shop", "-d", f"host={tmp_path} password=secret"], 3, "cannot connect"),
+        (["shop", "-d", "postgresql://me:secret%zz@/db"], 3, "is invalid"),
     ]
-    for process, status, text in cases:
-        _, errors = process.communicate(timeout=PATIENCE)
-        assert (process.returncode, text in errors) == (status, True), errors
-        assert "secret" not in errors and "Traceback" not in errors
+    for arguments, status, text in cases:
+        with pytest.raises(SystemExit) as end:
+            sys.exit(_cli.run(["work", *arguments]))
+        errors = capsys.readouterr().err
+        assert end.value.code == status and text in errors and "secret" not in errors

@@ -69,7 +69,7 @@ def _set_up_logging(level: str | None) -> None:
         logging.getLogger("pg_queen").setLevel(level.upper())
 
 
-def main(argv: Sequence[str] | None = None) -> int:
+def run(argv: Sequence[str]) -> int:
     parser = _parser()
     args = parser.parse_args(argv)
     app = _load(parser, args.app)
@@ -88,19 +88,19 @@ def main(argv: Sequence[str] | None = None) -> int:
         )
     except ValueError as error:
         parser.error(str(error))
-    status = 0
     try:
         worker.run()
     except Error as error:
         print(f"pg-queen: {error}", file=sys.stderr)
-        status = 3 if isinstance(error, CannotConnect) else 1
-    _limit_exit(status)
-    return status
+        return 3 if isinstance(error, CannotConnect) else 1
+    return 0
 
 
-def _limit_exit(status: int) -> None:
-    """At its exit Python waits for threads that handlers have left behind, such as those of asyncio.to_thread."""
+def main() -> int:
+    status = run(sys.argv[1:])
+    # At its exit Python would wait for threads that handlers have left behind, such as those of asyncio.to_thread.
     timer = threading.Timer(5, os._exit, [status])
     timer.daemon = True
     timer.start()
     sys.stdout.flush()
+    return status

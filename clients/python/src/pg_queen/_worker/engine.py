@@ -268,7 +268,7 @@ class Engine:
 
     def _look_out(self, is_idle: bool) -> None:
         """Has the waiter find out when the sources that are not ready have messages."""
-        if is_idle and self._burst and not self._tasks:
+        if is_idle and self._burst and not self._tasks and not self._ledger.is_behind:
             if self._is_due(self._wait_at):
                 news = News(self._database.run(calls.wait(self._handlers, 0)))
                 is_waiting = self._is_waiting

@@ -48,6 +48,11 @@ class Ledger:
             return 0
         return min(self._heartbeat_at if self._held else math.inf, self._later[0][0] if self._later else math.inf)
 
+    @property
+    def is_behind(self) -> bool:
+        """Does an outcome wait for another try?"""
+        return any(lease.is_troublesome for _, _, lease in self._later)
+
     def add(self, task: Task, taken_at: float) -> None:
         if not self._held:
             self._heartbeat_at = math.inf
