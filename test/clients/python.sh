@@ -37,7 +37,8 @@ try_package() {
 	# shellcheck disable=SC2016 # the backticks are Markdown's
 	sed -n '/^```python$/,/^```$/{/^```$/q;/^```/!p}' "$TOP/clients/python/README.md" >hello.py
 	[ "$(wc -l <hello.py)" -le 15 ] || { say "the example has more than 15 lines" && return 1; }
-	output=$(venv/bin/python hello.py) && [ "$output" = "Hello, Ada" ] || { say "it printed: $output" && return 1; }
+	output=$(venv/bin/python hello.py) || return
+	[ "$output" = "Hello, Ada" ] || { say "it printed: $output" && return 1; }
 	venv/bin/pg-queen work hello:app --burst && ls venv/lib/*/site-packages/{kombu_queen.py,pg_queen/py.typed,pg_queen-*/METADATA}
 }
 

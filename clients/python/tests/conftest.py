@@ -41,15 +41,19 @@ def table(db):
 @pytest.fixture
 def role(db):
     """Makes a role with the given rights, and returns its connection string."""
+    names = []
 
     def make(*rights):
         name = unique("role")
+        names.append(name)
         db.execute(f"CREATE ROLE {name} LOGIN")
         for right in rights:
             db.execute(f"SELECT queen.grant_{right}(%s)", [name])
         return f"user={name}"
 
-    return make
+    yield make
+    for name in names:
+        db.execute(f"DROP OWNED BY {name}; DROP ROLE {name}")
 
 
 @pytest.fixture
@@ -59,8 +63,8 @@ def jobs():
 
 
 @pytest.fixture
-def start(jobs):
-    """Starts a worker in a thread. Its attribute "finish" stops it and waits for that."""
+def start(jobs, role):
+    """Starts a worker in a thread. Its attribute "finish" stops it, at the latest before its role is dropped."""
     workers = []
 
     def start_worker(*args, **kwargs):
