@@ -137,7 +137,7 @@ works() {
 		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy' ;;
 		celery) /usr/bin/python3 -c 'import celery' ;;
 		redis) /usr/bin/python3 -c 'import redis' && runs redis-cli ;;
-		python-packaging) /usr/bin/python3 -I -c 'import build.env, ensurepip, pip, setuptools, wheel' ;;
+		python-packaging) /usr/bin/python3 -I -c 'import setuptools, build.env, ensurepip, pip, wheel' ;;
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
 		php | go | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
