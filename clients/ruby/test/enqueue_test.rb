@@ -64,7 +64,8 @@ class EnqueueTest < QueenTest
     first = InvoiceJob.perform_later(7, month: "May")
     twin = InvoiceJob.perform_later(8, month: "May")
     InvoiceJob.set(key: "vip", headers: { source: "api" }, ttl: 1.hour).perform_later(9, month: "June")
-    assert_equal [false, true, first.provider_job_id], [first.queen_duplicate?, twin.queen_duplicate?, twin.provider_job_id]
+    assert_equal [false, true], [first, twin].map(&:queen_duplicate?)
+    assert_equal first.provider_job_id, twin.provider_job_id
     assert_equal([["account-7", 3], ["vip", 3]], jobs.map { |job| job.values_at("key", "max_attempts") })
     assert_equal "api", jobs.last["headers"]["source"]
     assert_equal 3600, Time.iso8601(jobs.last["expires_at"]) - Time.iso8601(jobs.last["enqueued_at"])

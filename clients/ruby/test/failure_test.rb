@@ -27,6 +27,7 @@ class FailureTest < QueenTest
     assert_equal [[1, id, "ada", trace], [2, id, "ada", trace]], all_seen
     assert_equal ["dead"], jobs.pluck("state")
     assert_match(/\AScriptJob::Flaky: no luck\n  .*failure_test.rb/, jobs.first["last_error"])
+    assert_equal "ScriptJob::Flaky: no luck", jobs.first["headers"]["last_error"]
 
     script { Note.create!(text: queen.idempotency_key) }
     sql("SELECT queen.retry_dead('default', before => 'infinity')")

@@ -15,6 +15,7 @@ end
 require_relative "app/config/environment"
 require_relative "app/db/migrate/20260101000000_create_shop"
 require "minitest/autorun"
+require "tap_reporter" if ENV["TAP"]
 
 ActiveRecord::Migration.suppress_messages { CreateShop.migrate(:up) }
 

@@ -45,8 +45,8 @@ class WorkerTest < QueenTest
     3.times { GateJob.perform_later }
     with_heartbeat(0.05) do
       start_worker(["gates"], concurrency: 1, batch_size: 3, stop_timeout: 0)
-      first = eventually { jobs("gates", "running").then { |found| found.pluck("visible_until") if found.size == 3 } }
-      eventually { notes.any? && jobs("gates").pluck("visible_until").min > first.max }
+      first = eventually { deadlines("gates").then { |times| times if times.size == 3 } }
+      eventually { notes.any? && deadlines("gates").count { |time| time > first.max } == 3 }
       stop_worker
     end
     assert_equal([["ready", 0]] * 3, jobs("gates").map { |job| job.values_at("state", "attempts") })
@@ -108,15 +108,35 @@ class WorkerTest < QueenTest
         (seen << :begun) && gate.pop
       end
     end
-    id = [true, false].map { |completing| ScriptJob.perform_later(completing) }.last.provider_job_id
+    [true, false].each { |completing| ScriptJob.perform_later(completing) }
     with_heartbeat(0.05) do
       start_worker
       2.times { next_seen }
-      before = Queen.get_job("default", id)["visible_until"]
-      eventually { Queen.get_job("default", id)["visible_until"] > before }
+      2.times do
+        before = eventually { deadlines("default").max }
+        eventually { deadlines("default").any? { |time| time > before } }
+      end
     end
   ensure
     gate.close
+  end
+
+  test "a result that a lock holds up does not hold up others" do
+    configure("default", visibility_timeout: "1 hour")
+    seen = @seen
+    gate = Thread::Queue.new
+    script { (seen << provider_job_id) && gate.pop }
+    ScriptJob.perform_later
+    start_worker(concurrency: 1)
+    id = next_seen
+    NoteJob.perform_later("next")
+    PG.connect(dbname: ENV.fetch("SHOP_DATABASE")) do |other|
+      other.exec("BEGIN")
+      other.exec_params("SELECT FROM queen.messages WHERE message_id = $1 FOR UPDATE", [id])
+      gate.close
+      eventually { notes == ["next"] && jobs.size == 1 }
+    end
+    eventually { jobs.empty? }
   end
 
   test "a result is recorded after the connections were lost" do
@@ -134,7 +154,7 @@ class WorkerTest < QueenTest
   test "nothing is prefetched beside a last attempt" do
     configure("default", max_delivery_attempts: 1)
     seen = @seen
-    script { seen << Queen::Database.query("SELECT FROM queen.list_jobs('default', 'running')").size }
+    script { seen << Queen::Database.query("SELECT 1 FROM queen.list_jobs('default', 'running')").size }
     5.times { ScriptJob.perform_later }
     work_off(concurrency: 1, batch_size: 5)
     assert_equal [1] * 5, all_seen
@@ -171,6 +191,10 @@ class WorkerTest < QueenTest
   end
 
   private
+
+  def deadlines(queue)
+    jobs(queue).filter_map { |job| job["visible_until"] && Time.iso8601(job["visible_until"]) }
+  end
 
   def sessions
     "pg_stat_activity WHERE datname = current_database() AND application_name = 'queen-jobs'"

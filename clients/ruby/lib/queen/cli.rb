@@ -48,9 +48,7 @@ module Queen
       return if file.nil? && defined?(Rails.application) && Rails.application&.initialized?
 
       path = File.expand_path(file || "config/environment.rb")
-      unless File.file?(path)
-        raise OptionParser::MissingArgument, "--require FILE, since #{path} does not exist"
-      end
+      raise OptionParser::MissingArgument, "--require FILE, since #{path} does not exist" unless File.file?(path)
 
       require path
       require "queen"

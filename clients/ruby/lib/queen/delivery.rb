@@ -3,12 +3,8 @@
 module Queen
   # One attempt at a job or at a message of a log. Jobs and consumers have it as +queen+.
   class Delivery
-    attr_reader :queue, :message_id, :attempt, :group, :partition, :offset
-    attr_accessor :idempotency_key
-
-    # What the worker needs to end the delivery.
-    attr_reader :successors # :nodoc:
-    attr_accessor :retries_exhausted # :nodoc:
+    attr_reader :queue, :message_id, :attempt, :group, :partition, :offset, :successors
+    attr_accessor :idempotency_key, :retries_exhausted
 
     class << self
       # The delivery that this thread works on, or nil.

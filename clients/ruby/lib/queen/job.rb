@@ -32,12 +32,18 @@ module Queen
 
     def set(options = {})
       queen_overrides.merge!(options.slice(*OPTIONS))
-      defined?(super) ? super : self
+      super
     end
 
     # Before Rails 7.0, this does not call set.
     def enqueue(options = {})
       queen_overrides.merge!(options.slice(*OPTIONS))
+      super
+    end
+
+    # A retry is a new job, and would not show why it waits.
+    def retry_job(options = {})
+      @queen_last_error = options[:error]
       super
     end
 
@@ -57,7 +63,10 @@ module Queen
       return queen_inherited_options.merge(queen_overrides) if @queen
 
       self.class.queen_defaults.merge(queen_overrides).transform_values do |value|
-        value.is_a?(Proc) ? instance_exec(*arguments, &value) : value
+        next value unless value.is_a?(Proc)
+
+        deserialize_arguments_if_needed
+        instance_exec(*arguments, &value)
       end
     end
 
@@ -68,9 +77,10 @@ module Queen
     end
 
     def queen_inherited_options
-      headers = @queen.headers
-      { key: @queen.key, max_attempts: headers["queen_max_attempts"].to_s[/\A[1-9]\d{0,3}\z/],
-        headers: headers.reject { |name, _| name.start_with?("queen_") } }.merge(@queen_options || {})
+      headers = @queen.headers.reject { |name, _| name.start_with?("queen_") }
+      headers["last_error"] = Outcome.summary(@queen_last_error) if @queen_last_error.is_a?(Exception)
+      { key: @queen.key, max_attempts: @queen.headers["queen_max_attempts"].to_s[/\A[1-9]\d{0,4}\z/], headers: }
+        .merge(@queen_options || {})
     end
 
     # A job that has only asked for another run is not being discarded.

@@ -21,6 +21,29 @@ module Queen
                end
         new(kind, delivery, error)
       end
+
+      def summary(error)
+        "#{error.class}: #{storable(message_of(error))[0, MESSAGE_LENGTH]}"
+      end
+
+      def describe(error)
+        [summary(error), *Array(error.backtrace).first(BACKTRACE_LENGTH).map { |line| storable(line) }].join("\n  ")
+      end
+
+      private
+
+      def message_of(error)
+        error.message
+      rescue StandardError
+        "(its message cannot be read)"
+      end
+
+      # PostgreSQL's text takes neither NUL nor invalid UTF-8.
+      def storable(text)
+        text = text.to_s
+        text = text.dup.force_encoding(Encoding::UTF_8) if text.encoding == Encoding::BINARY
+        text.encode(Encoding::UTF_8, invalid: :replace, undef: :replace).scrub.gsub("\0") { "\\0" }
+      end
     end
 
     def initialize(kind, delivery, error = nil)
@@ -37,27 +60,7 @@ module Queen
     # The class and message of the error, then its stack, and the same for its causes.
     def error_text
       errors = Enumerator.produce(error) { |each| each.cause or raise StopIteration }.take(CAUSES + 1)
-      errors.map { |each| describe(each) }.join("\nCaused by ")
-    end
-
-    private
-
-    def describe(error)
-      stack = Array(error.backtrace).first(BACKTRACE_LENGTH).map { |line| "  #{storable(line)}" }
-      ["#{error.class}: #{storable(message_of(error))[0, MESSAGE_LENGTH]}", *stack].join("\n")
-    end
-
-    def message_of(error)
-      error.message
-    rescue StandardError
-      "(its message cannot be read)"
-    end
-
-    # PostgreSQL's text takes neither NUL nor invalid UTF-8.
-    def storable(text)
-      text = text.to_s
-      text = text.dup.force_encoding(Encoding::UTF_8) if text.encoding == Encoding::BINARY
-      text.encode(Encoding::UTF_8, invalid: :replace, undef: :replace).scrub.gsub("\0") { "\\0" }
+      errors.map { |each| Outcome.describe(each) }.join("\nCaused by ")
     end
   end
 end

@@ -115,9 +115,9 @@ module Queen
     # Lets the worker's recorder write in the test's transaction.
     class Session
       def value(sql, *values)
-        found = Database.query(sql, *values).first&.values&.first
-        found == true ? "t" : found
+        Database.query(sql, *values).first&.values&.first
       end
+      alias done? value
 
       def transaction
         yield

@@ -3,8 +3,10 @@
 require "io/wait"
 require "queen"
 require "queen/worker/clock"
+require "queen/worker/session"
 require "queen/worker/backoff"
 require "queen/worker/calls"
+require "queen/worker/capacity"
 require "queen/worker/dispatcher"
 require "queen/worker/lease"
 require "queen/worker/log"
@@ -12,7 +14,6 @@ require "queen/worker/mailbox"
 require "queen/worker/recorder"
 require "queen/worker/recurring"
 require "queen/worker/retries"
-require "queen/worker/session"
 require "queen/worker/sources"
 require "queen/worker/thread_pool"
 require "queen/worker/waiter"
@@ -36,7 +37,7 @@ module Queen
     def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, until_empty: false)
       concurrency ||= [Integer(ENV.fetch("RAILS_MAX_THREADS", 5)), Database.pool.size].compact.min
       @settings = Settings.new(concurrency:, batch_size: [batch_size || 0, concurrency].max, in_order:, until_empty:)
-      @stop_timeout = stop_timeout
+      @stop_timeout = stop_timeout.to_f
       @sources = Sources.new(queues.map(&:to_s))
       @requests, @requester = IO.pipe
     end

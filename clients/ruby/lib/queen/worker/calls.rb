@@ -12,7 +12,8 @@ module Queen
       # Whether a first attempt is the last matters only to a worker that prefetches ($6).
       DEQUEUE = <<~SQL.freeze
         WITH taken AS (
-          SELECT * FROM queen.dequeue_any($1::text[], $2, in_order => $3, message_ids => $4::uuid[], receipts => $5::uuid[])
+          SELECT * FROM queen.dequeue_any(CASE WHEN #{Session::IMPATIENT} THEN $1::text[] END, $2,
+            in_order => $3, message_ids => $4::uuid[], receipts => $5::uuid[])
         ), limits AS (
           SELECT jsonb_object_agg(d.queue, d.options -> 'max_delivery_attempts') AS attempts
           FROM (SELECT DISTINCT queue FROM taken WHERE attempt > 1 OR attempt = 1 AND $6) q, queen.describe_queues(q.queue) d
@@ -30,12 +31,11 @@ module Queen
         FROM queen.pop($1, $2, $3, max_partitions => $4)
       SQL
 
-      # A transaction of the application that has completed a message locks it, and must not hold up the others.
-      RENEW = <<~SQL
+      RENEW = <<~SQL.freeze
         SELECT CASE WHEN id IS NULL THEN queen.extend_all(ARRAY[token], span) <> '{}'
           ELSE queen.change_visibility(id, token, span) IS NOT NULL END AS held
         FROM unnest($1::uuid[], $2::uuid[], $3::interval[]) l (id, token, span)
-        WHERE set_config('lock_timeout', '50ms', true) <> ''
+        WHERE #{Session::IMPATIENT}
       SQL
 
       def initialize(session)
@@ -60,7 +60,8 @@ module Queen
 
       # Returns the jobs that came too late.
       def acknowledge(jobs)
-        rows = @session.query("SELECT queen.acknowledge_batch($1::uuid[], $2::uuid[]) AS done",
+        rows = @session.query("SELECT queen.acknowledge_batch($1::uuid[], $2::uuid[]) AS done " \
+                              "WHERE #{Session::IMPATIENT}",
                               jobs.map(&:message_id), jobs.map(&:token))
         jobs.reject.with_index { |_, index| rows[index]["done"] == "t" }
       end

@@ -6,10 +6,6 @@ module Queen
     class Dispatcher
       include Clock
 
-      # Seconds for which nothing is taken beside a message's last attempt. If one message kills the process, all that
-      # ran beside it reach their last attempts together, and would otherwise die with it.
-      SOLITUDE = 2
-
       def initialize(settings, sources, mailbox, waiter, pool)
         @settings = settings
         @sources = sources
@@ -20,7 +16,7 @@ module Queen
         @calls = Calls.new(@session)
         @recorder = Recorder.new(@session)
         @backoff = Backoff.new
-        @held = []
+        @capacity = Capacity.new(settings.concurrency, settings.batch_size)
         @finished = []
         # What may have work, in the order of its turns: :jobs stands for all work queues.
         @ready = [:jobs, *sources.logs]
@@ -31,7 +27,7 @@ module Queen
         @ended = ended
         @thread = Thread.new do
           Thread.current.name = "queen-dispatcher"
-          step until @stopping && @held.empty? && @finished.empty?
+          step until @stopping && idle?
         rescue StandardError => e
           ended.call(e)
         end
@@ -54,8 +50,6 @@ module Queen
 
       def step
         @mailbox.collect(time_to_sleep).each { |event, detail| handle(event, detail) }
-        return unless @backoff.over? || leases_due?
-
         renew
         return unless @backoff.over?
 
@@ -69,7 +63,7 @@ module Queen
 
       def handle(event, detail)
         case event
-        when :finished then @finished << @held.delete(detail)
+        when :finished then @finished << @capacity.leases.delete(detail)
         when :ready then woken(detail)
         when :stop then stop_taking
         end
@@ -87,7 +81,7 @@ module Queen
 
       def failed(error)
         @backoff.failed
-        @renew_after = now + Backoff::FIRST
+        @renew_after = now + [*@capacity.leases.map { |lease| lease.duration / 10 }, 1].min
         setup_error = Database.explain(error)
         return Log.warn("a call to the database failed, and will be repeated: #{error.message}") unless setup_error
 
@@ -95,35 +89,28 @@ module Queen
       end
 
       def time_to_sleep
-        times = [renew_at]
-        times << @backoff.resume_at if @finished.any? || wants_more?
-        times << @alone_until if alone?
+        work_at = wants_more? ? 0 : @finished.map(&:record_at).min
+        times = [renew_at, @capacity.alone_until, work_at && [work_at, @backoff.resume_at].max]
         times.compact.min&.then { |time| until_time(time) }
       end
 
       # Heartbeats do not wait for the backoff, which may be longer than a lease.
       def renew_at
-        time = @held.map(&:renew_at).min
+        time = @capacity.leases.map(&:renew_at).min
         [time, @renew_after].compact.max if time&.finite?
-      end
-
-      def leases_due?
-        renew_at&.then { |time| time <= now }
       end
 
       # Leases that are nearly due go along, so that heartbeats come in batches.
       def renew
-        return unless leases_due?
+        return unless renew_at&.then { |time| time <= now }
 
-        @calls.renew(@held.select { |lease| lease.renew_at <= now + [lease.duration / 12, 1].min })
+        @calls.renew(@capacity.leases.select { |lease| lease.renew_at <= now + [lease.duration / 12, 1].min })
       end
 
-      # Completions wait for the next dequeue, if there is to be one. A lease whose recording fails goes to the back.
+      # Completions wait for the next dequeue, if there is to be one.
       def record
-        (@finished - completed).each do |lease|
-          @finished.push(@finished.delete(lease))
-          @recorder.record(lease)
-          @finished.pop
+        (@finished - completed).select { |lease| lease.record_at <= now }.each do |lease|
+          @recorder.record(lease) ? @finished.delete(lease) : lease.defer
           renew
         end
         return if completed.empty? || (room.positive? && @ready.first == :jobs)
@@ -132,21 +119,24 @@ module Queen
       end
 
       def completed
-        @finished.select { |lease| !lease.log? && lease.outcome.kind == :complete && lease.outcome.delivery.successors.empty? }
+        @finished.select(&:plain_completion?)
       end
 
+      # If one of the jobs is locked, each is recorded by itself.
       def completing
         jobs = completed
-        late = yield jobs
+        yield(jobs).each { |lease| @recorder.late(lease) }
         @finished -= jobs
-        late.each { |lease| @recorder.late(lease) }
+      rescue PG::LockNotAvailable
+        jobs.each(&:defer)
+        raise
       end
 
       def take
         return unless @ready.any? && room.positive?
 
         source = @ready.rotate!.last
-        leases = source == :jobs ? dequeue : @calls.pop(source, room, free_threads.clamp(1..))
+        leases = source == :jobs ? dequeue : @calls.pop(source, room, @capacity.free_threads.clamp(1..))
         @ready.pop if leases.empty?
         hold(leases) if leases.any?
       end
@@ -156,46 +146,25 @@ module Queen
         return leases if @sources.queues.empty?
 
         completing do |jobs|
-          leases, late = @calls.dequeue(@sources.queues, room, jobs, in_order: @settings.in_order, prefetch: prefetch?)
+          leases, late = @calls.dequeue(@sources.queues, room, jobs,
+                                        in_order: @settings.in_order, prefetch: @capacity.prefetch?)
           late
         end
         leases
       end
 
-      # A last attempt never waits for a thread, since the death of the process would use it up.
       def hold(leases)
-        last = leases.select(&:last_attempt?)
-        @careful = last.any?
-        return give_back(leases) if @careful && leases.size > free_threads
+        return leases.each { |lease| @pool << lease } if @capacity.hold(leases)
 
-        @alone_until = now + SOLITUDE if last.any? { |lease| lease.deliveries.first.attempt > 1 }
-        @held.concat(leases)
-        leases.each { |lease| @pool << lease }
+        @finished.concat(leases.each(&:give_back))
       end
 
-      def give_back(leases)
-        leases.each { |lease| lease.outcome = Outcome.new(:give_back, lease.deliveries.first) }
-        @finished.concat(leases)
-      end
-
-      # How many messages to take now. A batch is refilled only when all of it has begun.
       def room
-        return 0 if @stopping || alone? || free_threads.negative?
-        return free_threads if @careful || @held.any?(&:last_attempt?)
-
-        @settings.batch_size - @held.size
+        @stopping ? 0 : @capacity.room
       end
 
-      def free_threads
-        @settings.concurrency - @held.size
-      end
-
-      def prefetch?
-        @settings.batch_size > @settings.concurrency
-      end
-
-      def alone?
-        @alone_until && now < @alone_until && @held.any?(&:last_attempt?)
+      def idle?
+        @capacity.leases.empty? && @finished.empty?
       end
 
       def wants_more?
@@ -204,7 +173,7 @@ module Queen
 
       def ask_waiter
         return unless room.positive?
-        return look_once if @settings.until_empty && @ready.empty? && @held.empty? && @finished.empty?
+        return look_once if @settings.until_empty && @ready.empty? && idle?
         return if @waiting || @ready.size > @sources.logs.size
 
         @waiting = true

@@ -9,7 +9,7 @@ module Queen
       # Seconds after which a cancellation is noticed at the latest.
       class_attribute :longest_heartbeat, default: 5
 
-      attr_reader :token, :deliveries, :duration, :deadline, :renew_at, :consumer
+      attr_reader :token, :deliveries, :duration, :deadline, :renew_at, :record_at, :consumer
       attr_accessor :outcome
 
       # The time counts from before the statement, so that the lease ends here no later than in the database.
@@ -19,6 +19,7 @@ module Queen
         @last_attempt = rows.first["last_attempt"] == "t"
         @consumer = consumer
         @deliveries = rows.map { |row| Delivery.new(row, self) }
+        @record_at = 0
         @mutex = Mutex.new
         renewed(asked_at)
       end
@@ -33,6 +34,20 @@ module Queen
 
       def message_id
         deliveries.first.message_id
+      end
+
+      def give_back(delivery = deliveries.first)
+        self.outcome = Outcome.new(:give_back, delivery)
+      end
+
+      # Whether it can be recorded in a batch with others.
+      def plain_completion?
+        !log? && outcome.kind == :complete && outcome.delivery.successors.empty? && record_at.zero?
+      end
+
+      # Its outcome could not be recorded just now.
+      def defer
+        @record_at = now + [duration / 10, 1].min
       end
 
       def renewed(asked_at)

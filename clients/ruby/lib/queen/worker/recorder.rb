@@ -8,10 +8,17 @@ module Queen
         @session = session
       end
 
+      # Returns false if it must be tried again. One lease's trouble must not keep the others waiting.
       def record(lease)
         outcome = lease.outcome
         recorded = lease.log? ? record_log(lease.token, outcome) : record_job(lease.token, outcome)
         recorded ? report(outcome) : late(lease)
+        true
+      rescue PG::Error => e
+        raise if !@session.connected? || Database.explain(e)
+
+        Log.warn "the result of #{name_of(outcome.delivery)} will be recorded later: #{e.message}"
+        false
       end
 
       def late(lease)
@@ -52,8 +59,8 @@ module Queen
       # Completes the messages before the offset, and gives the others back.
       def release(lease, offset)
         @session.transaction do
-          @session.query("SELECT queen.ack($1, $2)", lease, offset - 1) if offset.positive?
-          @session.query("SELECT queen.release_all(ARRAY[$1::uuid])", lease)
+          done?("SELECT queen.ack($1, $2) >= 0", lease, offset - 1) if offset.positive?
+          done?("SELECT queen.release_all(ARRAY[$1::uuid]) >= 0", lease)
         end
       end
 
@@ -66,6 +73,8 @@ module Queen
       # Replaces a job by the retries that Active Job has asked for. A cancelled job could still be acknowledged, but
       # its heartbeat fails, so it gets no successor.
       def hand_over(job, delivery)
+        return done?("SELECT queen.acknowledge($1, $2)", *job) if delivery.successors.empty?
+
         @session.transaction do
           held = done?("SELECT queen.change_visibility($1, $2, '1 minute') IS NOT NULL", *job) &&
                  done?("SELECT queen.acknowledge($1, $2)", *job)
@@ -92,7 +101,7 @@ module Queen
       end
 
       def done?(sql, *values)
-        @session.value(sql, *values) == "t"
+        @session.done?(sql, *values)
       end
 
       def report(outcome)

@@ -43,7 +43,7 @@ module Queen
         private
 
         def hasty?(session, queue)
-          session.value(HASTY, queue) == "t"
+          session.done?("SELECT (#{HASTY})", queue)
         rescue PG::InsufficientPrivilege
           # A role that is limited to a consumer group cannot tell.
           true

@@ -8,6 +8,8 @@ module Queen
       DEFAULTS = { connect_timeout: 10, keepalives_idle: 10, keepalives_interval: 5, keepalives_count: 3,
                    tcp_user_timeout: 25_000 }.freeze
       OVERRIDES = { application_name: "queen-jobs", prepared_statements: false, encoding: "utf8" }.freeze
+      # A transaction of the application may have locked a message, and must not hold up the heartbeats of the others.
+      IMPATIENT = "set_config('lock_timeout', '100ms', true) <> ''"
       ARRAY = PG::TextEncoder::Array.new
       STRINGS = PG::TypeMapAllStrings.new
       # What a lost connection can raise, from connecting on.
@@ -28,6 +30,15 @@ module Queen
 
       def value(sql, *values)
         query(sql, *values).first&.values&.first
+      end
+
+      # Runs a SELECT of one boolean that has no WHERE clause.
+      def done?(sql, *values)
+        value("#{sql} WHERE #{IMPATIENT}", *values) == "t"
+      end
+
+      def connected?
+        !@connection.nil?
       end
 
       def transaction

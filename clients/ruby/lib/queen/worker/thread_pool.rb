@@ -71,21 +71,21 @@ module Queen
       end
 
       def finish(lease)
-        lease.outcome ||= Outcome.new(:give_back, lease.deliveries.first)
+        lease.give_back unless lease.outcome
         @finished.call(lease)
       end
 
       # The outcome is that of the last message that was looked at: those before it are complete.
       def work(lease)
         lease.deliveries.each do |delivery|
-          lease.outcome = Outcome.new(:give_back, delivery)
+          lease.give_back(delivery)
           break if lease.stopping?
 
           lease.outcome = Outcome.new(:retry, delivery, Error.new("the job has ended its thread"))
           lease.outcome = attempt(lease, delivery)
           break unless lease.outcome.kind == :complete
         ensure
-          lease.outcome = Outcome.new(:give_back, delivery) if lease.signalled?
+          lease.give_back(delivery) if lease.signalled?
         end
       end
 
