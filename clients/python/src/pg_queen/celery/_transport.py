@@ -66,7 +66,8 @@ class Transport(base.Transport):
         return self
 
     def create_channel(self, connection: Transport) -> Channel:
-        self.channels.append(channel := Channel(self, next(self._channel_ids)))
+        # After a failover to another URL, the connection belongs to another transport.
+        connection.channels.append(channel := Channel(connection, next(connection._channel_ids)))
         return channel
 
     def close_channel(self, channel: Channel) -> None:
