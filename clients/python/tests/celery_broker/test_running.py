@@ -78,7 +78,8 @@ def test_a_failed_task_is_a_dead_letter_that_can_be_retried(app, worker, task):
 def test_celery_owns_retries_and_they_keep_the_keys_and_the_trace(app, prefork):
     token, queue = unique(), prefork.queue
     result = app.send_task("retry_twice", [token], queue=queue, key="ada", headers={"traceparent": TRACEPARENT})
-    assert dead_letter(queue, result)["last_error"].startswith("KeyError: 'still missing'")
+    job = dead_letter(queue, result)
+    assert job["last_error"].startswith("KeyError: 'still missing'") and job["priority"] == "medium"
     until(lambda: [job["state"] for job in jobs(queue) if token in str(job["message"])] == ["dead"])
     key = runs(token)[0][0]
     assert runs(token) == [[key, "ada", TRACEPARENT]] * 3 and key != result.id

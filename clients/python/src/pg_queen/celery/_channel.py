@@ -19,7 +19,7 @@ from ..errors import NotAllowed, describe, storable
 from . import _calls, _format, _publishing, _tasks
 from ._calls import Entry
 from ._database import logger
-from ._format import Parts
+from ._format import NoPriority, Parts
 from ._leases import Lease
 from ._pump import Feed, Intake
 from ._routing import Binding, is_reply_address, router_for
@@ -189,7 +189,7 @@ class Channel(StdChannel):
     ) -> Parts:
         # kombu goes on to change the properties, so they are copied only when the message is sent.
         properties = {} if properties is None else properties
-        properties["priority"] = priority
+        properties["priority"] = None if isinstance(priority, NoPriority) else priority
         return Parts(body, content_type, content_encoding, headers or {}, properties)
 
     def basic_publish(self, message: Parts, exchange: str = "", routing_key: str = "", **_: Any) -> None:

@@ -29,6 +29,10 @@ _REFUSED_ESCAPE = re.compile(r"\\u(?:0000|d[89ab]..(?!\\ud[c-f])|(?<!\\ud[89ab].
 _CHANGED_NUMBER = re.compile(r"NaN|Infinity|e\+|-0\.0")
 
 
+class NoPriority(int):
+    """Tasks expect 0 here, as from other brokers. A retry passes it on, and must not drop to the lowest priority."""
+
+
 @dataclass(slots=True)
 class Parts:
     """A message as kombu sees it."""
@@ -157,6 +161,8 @@ def decode(row: Job | Entry) -> Parts:
         envelope.get("exchange", ""),
         envelope.get("routing_key", queue),
     )
+    if parts.properties.get("priority") is None:
+        parts.properties["priority"] = NoPriority()
     if "queen_key" in stored:
         parts.properties["key"] = stored["queen_key"]
     if row.message is None:
