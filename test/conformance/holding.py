@@ -4,9 +4,7 @@ import signal
 from handling import surround
 from servers import PATIENCE
 from service import RAISE
-from trial import EVENTS, GROUP, HOUR, JOBS, Failure, Trial
-
-SESSIONS = "pg_stat_activity WHERE datname = current_database() AND usename IN ('worker', 'consumer')"
+from trial import EVENTS, GROUP, HOUR, JOBS, SESSIONS, Failure, Trial
 
 
 def fill(t: Trial, label: str, backlog: int) -> tuple[list[str], list[str]]:
@@ -100,14 +98,9 @@ def idle(t: Trial) -> None:
     t.say("ok", "an idle worker exits with 0 after SIGTERM")
 
 
-def await_statements(t: Trial) -> None:
-    t.wait_for("the worker's statements have ended", lambda: not t.sql(
-        f"SELECT 1 FROM {SESSIONS} AND state <> 'idle' AND query NOT LIKE '%CALL queen.wait%'"))
-
-
 def check_given_back(t: Trial, names: list[str], what: str) -> None:
     """Takes all that is left, which has to be exactly those, in their first attempt."""
-    await_statements(t)
+    t.end_sessions()
     leased = t.leased()
     found = t.select_messages("attempt", "queen.dequeue(%s, 1000), queen.acknowledge(message_id, receipt)", JOBS)
     found |= t.select_messages("attempt", "queen.pop(%s, %s, max_messages => 1000, auto_ack => true)", EVENTS, GROUP)
@@ -139,11 +132,11 @@ def stop(t: Trial) -> None:
 
 
 def stop_timeout(t: Trial) -> None:
+    if t.lacks("ending work early"):
+        return
     t.work(stop_timeout=1)
     names, _ = fill(t, "unfinished", 8)
-    t.terminate()
-    if t.lacks("a stop timeout"):
-        t.ending[0].send_signal(signal.SIGQUIT)
+    t.terminate(signal.SIGQUIT if t.lacks("a stop timeout") else signal.SIGTERM)
     t.await_exit()
     t.service.release(*names)
     check_given_back(t, names, "after the stop timeout, it gives all back with no attempt used, and exits with 0")
@@ -163,12 +156,9 @@ def crash(t: Trial) -> None:
         if max(t.counts(bad).values()) > 3:
             raise Failure(f"a message that kills the process uses up its attempts\n    {t.counts(bad)}")
         t.work(concurrency=1)
-        t.wait_for("the worker is killed or done", lambda: t.recover(deadly))
+        t.wait_for("the worker is killed or done", deadly)
         if not t.drained():
-            t.kill()
-            t.wait_for("the handler is dead", lambda: not t.service.in_progress)
-            await_statements(t)
-            t.end_leases()
+            t.crash()
     t.kill()    # it may be too young to handle SIGTERM
     # a job whose last attempt has timed out is dead before it has a dead letter
     dead = {*t.dead(), *t.select_messages("state", "queen.list_jobs(%s, 'dead')", JOBS)}

@@ -2,9 +2,10 @@
 import collections
 import itertools
 import math
+import time
 from collections.abc import Callable
 
-from holding import await_statements, idle, prolong_waits
+from holding import idle, prolong_waits
 from outage import refusing
 from servers import PATIENCE, Pooler, Postgres
 from service import DONE
@@ -59,13 +60,10 @@ class Stream:
 
     def kill(self) -> None:
         self.flow()
-        self.t.kill()
-        self.t.wait_for("the handlers are dead", lambda: not self.t.service.in_progress)
+        self.t.crash()
         self.release()
-        await_statements(self.t)
-        self.t.end_leases()
         self.t.work(processes=2)
-        self.drain()
+        self.t.wait_for("the stream has ended", self.t.drained, self.patience)
         self.t.check(min(self.t.counts(self.held).values()) > 1, "after kill -9, other workers repeat unfinished work")
 
     def release(self) -> None:
@@ -82,8 +80,19 @@ class Stream:
         t.check(t.once(self.held), f"work that ends during {fault} is recorded afterwards", t.counts(self.held))
 
     def drain(self) -> None:
-        t = self.t
-        t.wait_for("the stream has ended", lambda: t.recover(t.drained), self.patience)
+        """An outage may leave leases that no worker knows of, which are ended when nothing has happened for a while.
+
+        If that hits a worker that is merely slow, it only excuses some more duplicates.
+        """
+        def drained() -> bool:
+            nonlocal quiet
+            if not t.service.in_progress and time.monotonic() > max(began, t.service.last_active) + quiet:
+                t.end_leases()
+                quiet *= 2
+            return t.drained()
+
+        t, began, quiet = self.t, time.monotonic(), 1.0
+        t.wait_for("the stream has ended", drained, self.patience)
 
     def judge(self) -> None:
         t, deliveries = self.t, {name: self.t.service.deliveries(name) for name in self.sent}

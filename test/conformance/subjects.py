@@ -24,6 +24,7 @@ LACKS = {
     | dict.fromkeys(CELERY, "a task's own options decide on its retries"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
+    "ending work early": {"celery_threads": "this pool of Celery's waits for its threads"},
 }
 
 needing, needed = threading.Lock(), dict[str, str]()

@@ -2,8 +2,8 @@
 import json
 import os
 import re
+import signal
 import subprocess
-import time
 import traceback
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -17,6 +17,7 @@ from subjects import LACKS, Settings, Subject
 JOBS, EVENTS, GROUP = "jobs", "events", "billing"   # a work queue, a log, and the workers' consumer group
 ROLES = ("producer", "consumer", "worker")          # the last has the rights of both others
 HOUR = 3600
+SESSIONS = "pg_stat_activity WHERE datname = current_database() AND usename IN ('worker', 'consumer')"
 MOST_FAILURES = 3   # each may have cost all of our patience
 
 
@@ -162,23 +163,17 @@ class Trial:
                 WHERE receipt IS NOT NULL AND visible_at > now()""")
         self.sql("SELECT queen.hotlist_reseed(%s, %s)", EVENTS, GROUP)
 
+    def end_sessions(self) -> None:
+        """Those of workers that have ended, whose last statements could otherwise still take effect."""
+        self.wait_for("the workers' sessions have ended",
+                      lambda: not self.sql(f"SELECT pg_terminate_backend(pid) FROM {SESSIONS}"))
+
     def drained(self) -> bool:
         return not self.sql("""SELECT 1 FROM queen.list_groups(%s) WHERE lag > 0 UNION ALL
             SELECT 1 FROM queen.count_jobs(%s, 'scheduled, ready, running, retrying') WHERE count > 0""", EVENTS, JOBS)
 
     def drain(self) -> None:
         self.wait_for("the queues are empty", self.drained)
-
-    def recover(self, condition: Callable[[], object]) -> object:
-        """For wait_for after a fault, which may have left leases that no worker knows of.
-
-        They are ended whenever nothing has happened for a while. If that hits a worker that was merely slow, it only
-        excuses some more duplicates.
-        """
-        if not self.service.in_progress and time.monotonic() > self.service.last_active + 1.5:
-            self.end_leases()
-            self.service.last_active = time.monotonic()
-        return condition()
 
     # ---- the subject's processes ----
 
@@ -230,10 +225,10 @@ class Trial:
     def once(self, names: Iterable[str]) -> bool:
         return set(self.counts(names).values()) == {1}
 
-    def terminate(self) -> None:
+    def terminate(self, number: int = signal.SIGTERM) -> None:
         self.ending, self.workers = self.ending + self.workers, []
         for worker in self.ending:
-            worker.terminate()
+            worker.send_signal(number)
 
     def exited(self) -> bool:
         return all(worker.poll() is not None for worker in self.ending)
@@ -248,6 +243,13 @@ class Trial:
         for worker in self.workers + self.ending:
             worker.kill()
         self.workers, self.ending = [], []
+
+    def crash(self) -> None:
+        """Kills all workers, and lets their leases end."""
+        self.kill()
+        self.wait_for("the handlers are dead", lambda: not self.service.in_progress)
+        self.end_sessions()
+        self.end_leases()
 
     def close(self) -> None:
         self.kill()
