@@ -51,7 +51,7 @@ readme() { awk -v fence="\`\`\`$1" '/^```/ { inside = $0 == fence; next } inside
 # first_example GEMFILE-LINE: in an application that knows nothing of queen
 first_example() {
 	local app
-	app=$(mktemp -d "$scratch/app.XXXXXX")
+	app=$(mktemp -d "$scratch/app_XXXXXX")
 	cp -r "$gem"/test/app/{bin,config,db,Rakefile} "$app"
 	cd "$app"
 	printf 'gem "%s"\n' railties activerecord actionmailer pg net-smtp >Gemfile

@@ -27,6 +27,23 @@ class ConsumerTest < QueenTest
     assert_match "Queen::Fail: hopeless", value("SELECT error FROM queen.list_dead('orders')")
   end
 
+  test "a postponed message holds up only its partition, and uses no attempt" do
+    seen = @seen
+    script(ScriptConsumer) do |text|
+      seen << [text, queen.attempt]
+      raise Queen::Postpone.new(delay: 1.day) if text == "later"
+    end
+    Note.transaction { %w[first later last].each { |text| Queen.push("orders", text) } }
+    start_worker(["orders"], concurrency: 1, batch_size: 3, stop_timeout: PATIENCE)
+    assert_equal [["first", 1], ["later", 1]], [next_seen, next_seen]
+    Queen.push("orders", "other", partition: "other")
+    assert_equal ["other", 1], next_seen
+    stop_worker
+    script(ScriptConsumer) { |text| seen << [text, queen.attempt] }
+    work_off(["orders"])
+    assert_equal [["later", 1], ["last", 1]], all_seen
+  end
+
   test "a message that was completed with its work does not come again" do
     script(ScriptConsumer) do |text|
       Note.transaction { Note.create!(text:) && queen.complete! }

@@ -46,6 +46,12 @@ class EnqueueTest < QueenTest
     assert_equal(%w[high medium medium low], ids.map { |id| Queen.get_job("default", id)["priority"] })
   end
 
+  test "medium_priorities moves the limits between the priorities" do
+    Queen.config.medium_priorities = 10...20
+    ids = [9, nil, 10, 20].map { |priority| NoteJob.set(priority:).perform_later("x").provider_job_id }
+    assert_equal(%w[high medium medium low], ids.map { |id| Queen.get_job("default", id)["priority"] })
+  end
+
   test "many jobs go to their queues in one statement" do
     batch = Array.new(30) { |number| NoteJob.new(number).tap { |job| job.queue_name = "queue_#{-number % 3}" } }
     batch.last.scheduled_at = Time.utc(2035)

@@ -40,9 +40,12 @@ module Queen
         batches.flat_map(&:last).zip(rows).to_h.values_at(*jobs)
       end
 
-      # Active Job runs smaller numbers first, and takes no priority for 0.
+      # In Active Job, smaller numbers come first.
       def priority_of(number)
-        PRIORITIES.fetch((number.to_i <=> 0) + 1)
+        medium = Queen.config.medium_priorities
+        return "medium" if number.nil? || medium.cover?(number.to_i)
+
+        medium.begin && number.to_i < medium.begin ? "high" : "low"
       end
 
       private

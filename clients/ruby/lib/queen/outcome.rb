@@ -14,7 +14,7 @@ module Queen
       def of_error(delivery, error)
         kind = case error
                when Interrupt then :give_back
-               when Postpone then delivery.offset ? :retry : :postpone
+               when Postpone then :postpone
                when Retry then :retry
                when Fail then :fail
                else delivery.retries_exhausted ? :fail : :retry

@@ -25,6 +25,7 @@ module Queen
 
     config.queen = ActiveSupport::OrderedOptions.new
     config.queen.connection_class = "ActiveRecord::Base"
+    config.queen.medium_priorities = 0..0
     config.queen.queue_options = {}
     config.queen.recurring = {}
     config.queen.discovery_interval = 10

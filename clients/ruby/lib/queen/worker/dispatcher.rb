@@ -63,10 +63,15 @@ module Queen
 
       def handle(event, detail)
         case event
-        when :finished then @finished << @capacity.leases.delete(detail)
+        when :finished then finished(detail)
         when :ready then woken(detail)
         when :stop then stop_taking
         end
+      end
+
+      def finished(lease)
+        @finished << @capacity.leases.delete(lease)
+        lease.record_after(lease.outcome.delay || 0) if lease.postponed? && !@stopping
       end
 
       def woken(pairs)
@@ -76,6 +81,7 @@ module Queen
 
       def stop_taking
         @stopping = true
+        @finished.select(&:postponed?).each { |lease| lease.record_after(0) }
         @backoff.reset
       end
 
@@ -94,9 +100,13 @@ module Queen
         times.compact.min&.then { |time| until_time(time) }
       end
 
+      def kept
+        @capacity.leases + @finished.select(&:postponed?)
+      end
+
       # Heartbeats do not wait for the backoff, which may be longer than a lease.
       def renew_at
-        time = @capacity.leases.map(&:renew_at).min
+        time = kept.map(&:renew_at).min
         [time, @renew_after].compact.max if time&.finite?
       end
 
@@ -104,7 +114,7 @@ module Queen
       def renew
         return unless renew_at&.then { |time| time <= now }
 
-        @calls.renew(@capacity.leases.select { |lease| lease.renew_at <= now + [lease.duration / 12, 1].min })
+        @calls.renew(kept.select { |lease| lease.renew_at <= now + [lease.duration / 12, 1].min })
       end
 
       # Completions wait for the next dequeue, if there is to be one.

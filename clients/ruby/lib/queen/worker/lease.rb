@@ -45,9 +45,18 @@ module Queen
         !log? && outcome.kind == :complete && outcome.delivery.successors.empty? && record_at.zero?
       end
 
+      # A log cannot postpone a message, so the worker keeps the lease for the delay, and then gives it back.
+      def postponed?
+        log? && outcome.kind == :postpone
+      end
+
+      def record_after(delay)
+        @record_at = now + delay
+      end
+
       # Its outcome could not be recorded just now.
       def defer
-        @record_at = now + [duration / 10, 1].min
+        record_after([duration / 10, 1].min)
       end
 
       def renewed(asked_at)

@@ -45,7 +45,7 @@ module Queen
         offset = outcome.delivery.offset
         case outcome.kind
         when :complete then done?("SELECT queen.ack($1) >= 0", lease)
-        when :give_back then release(lease, offset)
+        when :give_back, :postpone then release(lease, offset)
         else failure("SELECT queen.nack($1, $2, $3, dead => $4, error => $5) IS NOT NULL",
                      [lease, offset, delay_of(outcome), outcome.kind == :fail], outcome)
         end
