@@ -54,9 +54,7 @@ def test_a_scheduled_task_can_be_run_now(app, solo):
 
 
 def test_an_expired_task_is_reported_as_revoked(app, solo):
-    result = app.send_task("add", [1, 2], queue=solo.queue, countdown=3600, expires=-1)
-    job = job_of(solo.queue, result)
-    sql("SELECT queen.run_job(%s, %s, '1.5 seconds')", solo.queue, job["message_id"])
+    result = app.send_task("add", [1, 2], queue=solo.queue, expires=-1)
     with pytest.raises(TaskRevokedError):
         result.get(PATIENCE)
     until(lambda: not job_of(solo.queue, result))

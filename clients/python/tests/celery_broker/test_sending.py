@@ -63,6 +63,11 @@ def test_eta_and_countdown_make_scheduled_jobs(app, queue):
     assert job_of(queue, app.send_task("add", queue=queue, countdown=86400))["state"] == "scheduled"
 
 
+def test_expires_is_no_time_to_live(app, queue):
+    app.send_task("add", queue=queue, expires=600)
+    assert sql("SELECT expires_at - enqueued_at > '1 day' FROM queen.list_jobs(%s)", queue) == [(True,)]
+
+
 @pytest.mark.parametrize(("order", "first", "last"), [("amqp", "low", "high"), ("redis", "high", "low")])
 def test_numbers_map_onto_three_priorities(queue, order, first, last):
     app = make_app(broker_transport_options={"priorities": order})

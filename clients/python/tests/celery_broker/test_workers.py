@@ -82,6 +82,32 @@ def test_sigterm_finishes_the_running_tasks_and_gives_back_the_rest(app, queue, 
     assert len(runs(token)) == running
 
 
+def test_sigquit_gives_back_tasks_with_acks_late_and_buries_the_others(app, queue):
+    token = unique()
+    early, late = (app.send_task(task, [token], queue=queue) for task in ("hold", "hold_late"))
+    with Worker(queue, pool="prefork") as worker:
+        until(lambda: len(runs(token)) == 2)
+        until(lambda: len(app.control.inspect([worker.node], timeout=PATIENCE).active()[worker.node]) == 2)
+        worker.process.send_signal(signal.SIGQUIT)
+        worker.wait()
+    assert job_of(queue, early)["state"] == "dead"
+    assert (job_of(queue, late)["state"], job_of(queue, late)["attempts"]) == ("ready", 0)
+
+
+def test_a_task_that_has_outlasted_its_lease_is_not_run_again_by_its_worker(app):
+    queue, token = create_queue(visibility_timeout=1, max_delivery_attempts=1000), unique()
+    result = app.send_task("hold_late", [token], queue=queue)
+    with Worker(queue, pool="prefork") as worker:
+        until(lambda: runs(token))
+        worker.process.send_signal(signal.SIGSTOP)
+        until(lambda: job_of(queue, result)["state"] == "ready")
+        open_gate(token)
+        until(lambda: runs(f"{token} ended"))
+        worker.process.send_signal(signal.SIGCONT)
+        until(lambda: not jobs(queue))
+    assert len(runs(token)) == 1
+
+
 def test_a_worker_on_100_queues_has_two_connections_and_gets_them_back(app):
     queues, token = [unique("q") for _ in range(100)], unique()
     with Worker(",".join(queues), "-E", pool="prefork", settings={"task_ignore_result": True}) as worker:

@@ -46,6 +46,10 @@ class Entry(NamedTuple):
     payload: str | None
 
 
+# Characters stay as they are, because a database in SQL_ASCII refuses their escapes.
+to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
+
+
 def _uuids(values: Iterable[str]) -> str:
     return "{" + ",".join(values) + "}"
 
@@ -69,7 +73,7 @@ def identity() -> Call[list[Any]]:
 
 
 def declare(queue: str, kind: str, options: object) -> Call[Any]:
-    return Call("SELECT queen.declare_queue(%s::text, %s::text, %s::text::jsonb)", [queue, kind, json.dumps(options)])
+    return Call("SELECT queen.declare_queue(%s::text, %s::text, %s::text::jsonb)", [queue, kind, to_json(options)])
 
 
 def enqueue(queues: Sequence[str], job: str) -> Call[Any]:
@@ -111,7 +115,7 @@ def settle(outcomes: Sequence[tuple[str, str, str, str | None]]) -> Call[list[st
         " WHERE NOT CASE action WHEN 'complete' THEN queen.acknowledge(id, receipt)"
         " WHEN 'fail' THEN queen.fail(id, receipt, error) WHEN 'reject' THEN queen.reject(id, receipt, error)"
         " WHEN 'postpone' THEN queen.postpone(id, receipt, '1 second') ELSE queen.requeue(id, receipt) END",
-        [json.dumps(outcomes)],
+        [to_json(outcomes)],
         _column,
     )
 
@@ -121,7 +125,7 @@ def extend(leases: Sequence[tuple[str, str, float]]) -> Call[list[str]]:
     return Call(
         "SELECT j->>0 FROM json_array_elements(%s::text::json) j WHERE queen.change_visibility((j->>0)::uuid,"
         " (j->>1)::uuid, least(make_interval(secs => (j->>2)::float8), '6 hours')) IS NULL",
-        [json.dumps(leases)],
+        [to_json(leases)],
         _column,
     )
 
@@ -181,7 +185,7 @@ def read_bindings(exchange: str, offset: int | None) -> Call[list[tuple[int, Any
 
 
 def write_binding(exchange: str, binding: object) -> Call[Any]:
-    return Call(f"SELECT queen.push('{BINDINGS}', %s::text::jsonb, %s::text)::text", [json.dumps(binding), exchange])
+    return Call(f"SELECT queen.push('{BINDINGS}', %s::text::jsonb, %s::text)::text", [to_json(binding), exchange])
 
 
 def count_ready(queue: str) -> Call[list[int]]:

@@ -14,7 +14,7 @@ from typing import Any
 from kombu.utils import json as kombu_json
 
 from ..errors import EncodeError, storable
-from ._calls import Entry, Job
+from ._calls import Entry, Job, to_json
 
 _JSON = "application/json"
 _TRACE_HEADERS = ("traceparent", "tracestate")
@@ -25,7 +25,7 @@ _TASK_DEFAULTS: dict[str, Any] = {
     "retries": 0,
     "timelimit": [None, None],
 }
-_REFUSED_ESCAPE = re.compile(r"\\u(?:0000|d[89ab]..(?!\\ud[c-f])|(?<!\\ud[89ab]..\\u)d[c-f])", re.IGNORECASE)
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
 _CHANGED_NUMBER = re.compile(r"NaN|Infinity|e\+|-0\.0")
 
 
@@ -48,6 +48,11 @@ class Parts:
     @property
     def is_task(self) -> bool:
         return isinstance(self.headers.get("task"), str) and "id" in self.headers
+
+
+def _is_refused(text: str) -> bool:
+    """jsonb has no NUL and no lone surrogates."""
+    return "\\u0000" in text or (not text.isascii() and bool(_SURROGATE.search(text)))
 
 
 def _exact_float(text: str) -> float:
@@ -74,9 +79,9 @@ def _as_jsonb(parts: Parts) -> tuple[Any, list[list[str]]] | None:
 
     try:
         text = parts.body if isinstance(parts.body, str) else parts.body.decode()
-        if not text.isascii() or ("\\u" in text and _REFUSED_ESCAPE.search(text)):
-            return None
         value = json.loads(text, object_pairs_hook=note, parse_float=_exact_float, parse_constant=_no_constant)
+        if ("\\u" in text or not text.isascii()) and _is_refused(to_json(value)):
+            return None
     except (ValueError, RecursionError):
         return None
     if parts.is_task:
@@ -126,14 +131,15 @@ def encode(parts: Parts, options: dict[str, Any]) -> str:
     if orders:
         envelope["key_order"] = orders
     try:
-        rest = kombu_json.dumps({**envelope, "headers": headers, "properties": parts.properties})
-        start = json.dumps(job, allow_nan=False)[:-1] + ', "headers": ' + json.dumps({**trace, "kombu": 0})[:-2]
+        envelope.update(headers=headers, properties=parts.properties)
+        rest = kombu_json.dumps(envelope, ensure_ascii=False)
+        start = to_json(job)[:-1] + ', "headers": ' + to_json({**trace, "kombu": 0})[:-2]
     except (TypeError, ValueError) as error:
         raise EncodeError(f"the headers and options of a message must be JSON: {error}") from error
-    if _REFUSED_ESCAPE.search(start):
+    if _is_refused(start):
         raise EncodeError("the name, id and keys of a task cannot contain NUL or lone surrogates")
-    if _REFUSED_ESCAPE.search(rest) or _CHANGED_NUMBER.search(rest):
-        rest = json.dumps(rest)
+    if _is_refused(rest) or _CHANGED_NUMBER.search(rest):
+        rest = to_json(kombu_json.dumps(envelope))
     return start + rest + "}}"
 
 

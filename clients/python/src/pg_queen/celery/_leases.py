@@ -59,8 +59,9 @@ class Lease:
         """The first outcome counts."""
         self.leases.settle(self, action, error)
         self.release()
-        if self.on_settle:
-            self.on_settle()
+        on_settle, self.on_settle = self.on_settle, None
+        if on_settle:
+            on_settle()
 
     def abandon(self) -> None:
         if self.is_started and self.at_most_once:

@@ -342,6 +342,8 @@ class Pump:
     def _plan_wait(self) -> float:
         """Lets the waiter sleep on the sources that were found empty. Returns when there is more to do."""
         now = monotonic()
+        if self._is_closed:
+            self._waiter.close()
         if not self._is_wanted():
             return _NEVER
         sources: list[tuple[Intake | Feed, frozenset[Target], bool]] = [

@@ -59,7 +59,11 @@ def is_cancelled() -> bool:
     if task is None or _worker_pid != os.getpid():
         return False
     lease = _leases.get(_properties_of(task.request).get("delivery_tag", ""))
-    return lease is not None and not lease.is_valid
+    if lease is not None and not lease.is_valid:
+        # The task will now cut its work short, so its return must not complete the job.
+        task.request._queen_is_cancelled = True
+        lease.abandon()
+    return bool(task.request.get("_queen_is_cancelled"))
 
 
 def continue_current_task(parts: Parts) -> bool:
@@ -110,6 +114,8 @@ class _Watch:
 
     def _forget(self) -> None:
         _leases.pop(self._tag, None)
+        for name in self._METHODS:
+            vars(self._request).pop(name, None)
         if self._on_settle:
             self._on_settle()
 
