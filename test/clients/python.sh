@@ -7,7 +7,7 @@
 #   package       installs the package into empty environments, from its file and from git, and runs the README's example
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP/clients/python"
-export PYTHONPYCACHEPREFIX=$TOP/build/python/bytecode RUFF_NO_CACHE=true
+export RUFF_NO_CACHE=true
 
 # use_conda TITLE: sets "bin", or skips
 use_conda() {
