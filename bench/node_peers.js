@@ -1,10 +1,20 @@
-// node_peers.js SIDE JOBS BATCH SINGLES: adds and works jobs with one library, and prints "WHAT RATE CPU WAL [P50 P99]" lines. See node_peers.sh.
-const { execFileSync } = require('child_process');
+// node_peers.js SIDE JOBS BATCH SINGLES: adds and works jobs with one library, and prints lines of
+// "WHAT RATE SERVER_CPU CLIENT_CPU WAL". See node_peers.sh.
+const { execFileSync } = require('node:child_process');
+const { setTimeout: sleep } = require('node:timers/promises');
 const { Pool } = require('pg');
 
-const CONNECTIONS = 4;
+const PRODUCERS = 4;
+const CONCURRENCY = Number(process.env.CONCURRENCY ?? 24);
 const BATCH = Number(process.argv[4]);
 const payload = (n) => ({ order: 1000000 + n, state: 'paid', note: 'as an application would enqueue it, some 130 bytes with all that belongs to it' });
+const batch = (n) => Array.from({ length: BATCH }, (_, i) => payload(n + i));
+const inParallel = (count, work) => Promise.all(Array.from({ length: count }, (_, i) => work(i)));
+
+function die(error) {
+  console.error(error);
+  process.exit(1);
+}
 
 function makePool(max) {
   const made = new Pool({ max, idleTimeoutMillis: 0 });
@@ -13,67 +23,52 @@ function makePool(max) {
   return made;
 }
 
-const pool = makePool(CONNECTIONS);
-const number = async (sql) => Number(Object.values((await pool.query(sql)).rows[0])[0]);
-const inParallel = (work) => Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => work(i)));
+const pool = makePool(PRODUCERS);
+const value = async (sql) => Object.values((await pool.query(sql)).rows[0])[0];
 
-const walPosition = () => number("SELECT pg_current_wal_insert_lsn() - '0/0'");
-const serverCpu = () => Number(execFileSync('bash', ['-c', 'server_cpu'])); // of common.sh
-
-let latencies = [];
-
-// Calls round, and notes its time unless it returns false.
-async function timed(round) {
-  const began = performance.now();
-  if (await round() === false) return false;
-  latencies.push(performance.now() - began);
-  return true;
-}
-
-// Repeats round on all connections until it returns false.
-const draining = (round) => inParallel(async () => { while (await timed(round)); });
-
-// Calls add with each size-th number below count, on all connections.
-const adding = (count, size, add) => inParallel(async (i) => {
-  for (let n = i * size; n < count; n += CONNECTIONS * size) await timed(() => add(n));
-});
-
-const batch = (n) => Array.from({ length: BATCH }, (_, i) => payload(n + i));
-
+// A side can add one job or a batch; work, which calls handle with each payload and returns a function that stops it;
+// and tell whether jobs are left.
 const sides = {
   queen: async () => {
-    await pool.query("CREATE EXTENSION IF NOT EXISTS queen");
-    await pool.query("SELECT queen.create_queue('jobs', 'work')");
-    const take = (size, complete) => draining(async () => {
-      const { rows } = await pool.query("SELECT message_id, receipt, message FROM queen.dequeue('jobs', $1)", [size]);
-      return rows.length > 0 && complete(rows);
-    });
+    const { Queen, Worker } = require('pg-queen');
+    await pool.query('CREATE EXTENSION IF NOT EXISTS queen');
+    const queen = new Queen(pool);
     return {
-      // like pg-boss's insert(), it fetches no ids
-      add: (count) => adding(count, BATCH, (n) => pool.query("SELECT count(*) FROM queen.enqueue_batch('jobs', $1)", [JSON.stringify(batch(n))])),
-      'add-one': (count) => adding(count, 1, (n) => pool.query("SELECT queen.enqueue('jobs', $1)", [payload(n)])),
-      work: () => take(BATCH, (rows) => pool.query('SELECT queen.acknowledge_batch($1, $2)', [rows.map((r) => r.message_id), rows.map((r) => r.receipt)])),
-      'work-one': () => take(1, ([row]) => pool.query('SELECT queen.acknowledge($1, $2)', [row.message_id, row.receipt])),
-      left: () => number("SELECT sum(ready + in_flight) FROM queen.count_messages('jobs')"),
-      end: () => {},
+      addOne: (data) => queen.enqueue('jobs', data),
+      addBatch: (many) => queen.enqueueMany('jobs', many),
+      work: async (isBatched, handle) => {
+        const worker = new Worker({ concurrency: CONCURRENCY, logger: { info() {}, warn: console.error } });
+        if (isBatched) worker.workBatch('jobs', async (jobs) => jobs.forEach((job) => handle(job.message)), { batchSize: BATCH });
+        else worker.work('jobs', async (job) => handle(job.message));
+        await worker.start();
+        return () => worker.stop();
+      },
+      hasJobs: () => value("SELECT sum(ready + in_flight) > 0 FROM queen.count_messages('jobs')"),
     };
   },
   'pg-boss': async () => {
     const { PgBoss } = require('pg-boss');
-    const boss = new PgBoss({ max: CONNECTIONS, supervise: false, schedule: false });
+    const boss = new PgBoss({ max: CONCURRENCY + PRODUCERS, supervise: false, schedule: false });
     await boss.start();
     await boss.createQueue('jobs');
-    const take = (size) => draining(async () => {
-      const jobs = await boss.fetch('jobs', { batchSize: size });
-      return jobs.length > 0 && boss.complete('jobs', jobs.map((job) => job.id));
-    });
     return {
-      add: (count) => adding(count, BATCH, (n) => boss.insert('jobs', batch(n).map((data) => ({ data })))),
-      'add-one': (count) => adding(count, 1, (n) => boss.send('jobs', payload(n))),
-      work: () => take(BATCH),
-      'work-one': () => take(1),
-      left: () => number("SELECT count(*) FROM pgboss.job WHERE state < 'completed'"),
-      end: () => boss.stop({ graceful: false }),
+      addOne: (data) => boss.send('jobs', data),
+      addBatch: (many) => boss.insert('jobs', many.map((data) => ({ data }))),
+      work: async (isBatched, handle) => {
+        let isStopped = false;
+        const loops = inParallel(CONCURRENCY, async () => {
+          while (!isStopped) {
+            const jobs = await boss.fetch('jobs', { batchSize: isBatched ? BATCH : 1 });
+            for (const job of jobs) handle(job.data);
+            await (jobs.length ? boss.complete('jobs', jobs.map((job) => job.id)) : sleep(100));
+          }
+        });
+        return () => {
+          isStopped = true;
+          return loops;
+        };
+      },
+      hasJobs: () => value("SELECT EXISTS (SELECT FROM pgboss.job WHERE state < 'completed')"),
     };
   },
   'graphile-worker': async () => {
@@ -81,62 +76,78 @@ const sides = {
     const logger = new Logger(() => () => {});
     const utils = await makeWorkerUtils({ pgPool: pool, logger });
     await utils.migrate();
-    const runnersPool = makePool(CONNECTIONS + 1); // one only listens
-    const left = () => number('SELECT count(*) FROM graphile_worker._private_jobs');
-    // Returns its own time, without starting and stopping the runner.
-    const work = async (count, worker) => {
-      let calls = 0;
-      let done;
-      const all = new Promise((resolve) => { done = resolve; });
-      const runner = await run({
-        pgPool: runnersPool, logger, noHandleSignals: true, preset: { worker },
-        taskList: { job: async () => { if (++calls === count) done(); } },
-      });
-      const began = performance.now();
-      await all;
-      while (await left()); // the last completions are still on their way
-      const milliseconds = performance.now() - began;
-      await runner.stop();
-      return { milliseconds };
-    };
+    const pgPool = makePool(CONCURRENCY + 1);
     return {
-      add: (count) => adding(count, BATCH, (n) => utils.addJobs(batch(n).map((data) => ({ identifier: 'job', payload: data })))),
-      'add-one': (count) => adding(count, 1, (n) => utils.addJob('job', payload(n))),
-      work: (count) => work(count, { concurrentJobs: 24, localQueue: { size: BATCH }, completeJobBatchDelay: 0, failJobBatchDelay: 0 }),
-      'work-one': (count) => work(count, { concurrentJobs: CONNECTIONS }),
-      left,
-      end: () => utils.release(),
+      addOne: (data) => utils.addJob('job', data),
+      addBatch: (many) => utils.addJobs(many.map((data) => ({ identifier: 'job', payload: data }))),
+      work: async (_, handle) => {
+        const worker = { concurrentJobs: CONCURRENCY, localQueue: { size: BATCH }, completeJobBatchDelay: 0, failJobBatchDelay: 0 };
+        const runner = await run({ pgPool, logger, noHandleSignals: true, preset: { worker }, taskList: { job: async (data) => handle(data) } });
+        return () => runner.stop();
+      },
+      hasJobs: () => value('SELECT EXISTS (SELECT FROM graphile_worker._private_jobs)'),
     };
   },
 };
 
-// Jobs a second, costs of a job, and latencies. Fails unless all of them were really added, or completed.
-async function measure(side, what, count) {
-  const adds = what.startsWith('add');
-  if (!adds) await pool.query('VACUUM ANALYZE'); // the peers' plans depend on statistics
-  latencies = [];
-  const [walBefore, cpuBefore] = [await walPosition(), serverCpu()];
-  const began = performance.now();
-  const { milliseconds = performance.now() - began } = await side[what](count);
-  const costs = [serverCpu() - cpuBefore, await walPosition() - walBefore].map((sum) => sum / count);
-  const left = await side.left();
-  if (left !== (adds ? count : 0)) throw new Error(`${what}: ${left} of ${count} jobs are in the queue`);
-  latencies.sort((a, b) => a - b);
-  const percentiles = [0.5, 0.99].map((share) => latencies[Math.floor(latencies.length * share)]);
-  return [count / milliseconds * 1000, ...costs, ...percentiles].join(' ');
+// Returns what work took: milliseconds, the processor time of the server and of this process, and bytes of WAL.
+async function costs(work) {
+  const server = async () => [
+    Number(execFileSync('bash', ['-c', 'server_cpu'])), // of common.sh
+    Number(await value("SELECT pg_current_wal_insert_lsn() - '0/0'")),
+  ];
+  const [cpuBefore, walBefore] = await server();
+  const [began, usage] = [performance.now(), process.cpuUsage()];
+  await work();
+  const [milliseconds, { user, system }] = [performance.now() - began, process.cpuUsage(usage)];
+  const [cpu, wal] = await server();
+  return [milliseconds, cpu - cpuBefore, user + system, wal - walBefore];
+}
+
+// Returns the costs of adding and working count jobs, in turn and at once. Fails unless each job ran exactly once.
+async function measure(side, isBatched, count) {
+  const size = isBatched ? BATCH : 1;
+  const add = () => inParallel(PRODUCERS, async (i) => {
+    for (let n = i * size; n < count; n += PRODUCERS * size) await (isBatched ? side.addBatch(batch(n)) : side.addOne(payload(n)));
+  });
+  const startWorker = async () => {
+    const seen = new Uint8Array(count);
+    let calls = 0;
+    let allCalled;
+    const called = new Promise((resolve) => { allCalled = resolve; });
+    const stop = await side.work(isBatched, ({ order }) => {
+      if (seen[order - 1000000]++ !== 0) die(`order ${order} ran twice`);
+      if (++calls === count) allCalled();
+    });
+    const done = async () => {
+      await called;
+      while (await side.hasJobs()) await sleep(1); // the last completions are still on their way
+    };
+    return { done, stop };
+  };
+
+  let worker;
+  const adding = await costs(add);
+  await pool.query('VACUUM ANALYZE'); // the peers' plans depend on statistics
+  const working = await costs(async () => (worker = await startWorker()).done());
+  await worker.stop();
+
+  worker = await startWorker();
+  const atOnce = await costs(() => add().then(worker.done));
+  await worker.stop();
+  return { add: adding, work: working, 'in-turn': adding.map((cost, i) => cost + working[i]), 'at-once': atOnce };
 }
 
 async function main() {
   const side = await sides[process.argv[2]]();
   const jobs = Math.ceil(process.argv[3] / BATCH) * BATCH;
-  for (const [suffix, count, warmUp] of [['', jobs, 2 * CONNECTIONS * BATCH], ['-one', Number(process.argv[5]), 200]]) {
+  for (const [isBatched, count, warmUp] of [[false, Number(process.argv[5]), 500], [true, jobs, 2 * PRODUCERS * BATCH]]) {
     if (!count) continue;
-    const steps = [`add${suffix}`, `work${suffix}`];
-    for (const what of steps) await measure(side, what, warmUp); // connecting would cost the fastest side most
-    for (const what of steps) console.log(what, await measure(side, what, count));
+    await measure(side, isBatched, warmUp); // connecting and compiling would cost the fastest side most
+    for (const [what, [milliseconds, ...sums]] of Object.entries(await measure(side, isBatched, count))) {
+      console.log(`${what}.${isBatched ? 'batches' : 'singly'}`, count / milliseconds * 1000, ...sums.map((sum) => sum / count));
+    }
   }
-  await side.end();
-  await pool.end();
 }
 
-main().then(() => process.exit(0), (e) => { console.error(e); process.exit(1); });
+main().then(() => process.exit(0), die);

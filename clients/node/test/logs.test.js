@@ -2,8 +2,8 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { setImmediate: nextTurn } = require('node:timers/promises');
 const {
-  aborted, column, createRole, createWorker, gate, inTransaction, lag, logQueue, queen, range, rows, unique, until,
-  value, workQueue, reaches,
+  aborted, changeRights, column, createRole, createWorker, gate, inTransaction, lag, logQueue, queen, range, reaches,
+  rows, unique, until, value, workQueue,
 } = require('./support');
 
 const drained = (queue, group) => until(async () => await lag(queue, group) === 0);
@@ -178,7 +178,7 @@ test('a stop records how far a partition has come, and gives the rest back', asy
 test('a role that is limited to one group can consume, and waits before it retries', async (t) => {
   const queue = await logQueue();
   const user = await createRole();
-  await rows("SELECT queen.grant_consumer($1, queue => $2, consumer_group => 'own')", user, queue);
+  await changeRights("SELECT queen.grant_consumer($1, queue => $2, consumer_group => 'own')", user, queue);
   await queen.pushMany(queue, ['fine', 'fails']);
   const worker = createWorker(t, { connection: { user } });
   await worker.consume(queue, ({ message }) => assert.equal(message, 'fine'), { group: 'own' }).start();

@@ -3,19 +3,20 @@ const { test } = require('node:test');
 const { Client } = require('pg');
 const { Queen } = require('pg-queen');
 const {
-  aborted, createProxy, createRole, createWorker, gate, isWaiting, logQueue, queen, reaches, rows, sessions, unique,
-  until, value, workQueue,
+  aborted, changeRights, createProxy, createRole, createWorker, gate, isWaiting, logQueue, queen, reaches, rows,
+  sessions, unique, until, value, workQueue,
 } = require('./support');
 
 test('heartbeats extend the leases of jobs and of logs', async (t) => {
   const [queue, log] = [await workQueue({ visibility_timeout: '1 min' }), await logQueue({ lease_time: '1 min' })];
   const release = gate();
   const id = await queen.enqueue(queue, 1);
-  await queen.push(log, 1);
+  await queen.push(log, 1, { partition: log });
   await createWorker(t).work(queue, () => release).consume(log, () => release).start();
   const ends = () => Promise.all([
     value('SELECT visible_until FROM queen.get_job($1, $2)', queue, id),
-    value('SELECT max(lease_until) FROM queen.list_partitions($1)', log),
+    value(`SELECT max(lease_until) FROM queen.log_cursors JOIN queen.log_partitions p ON p.id = partition_id
+      WHERE p.name = $1`, log),
   ]);
   const first = await until(async () => (await ends()).every(Boolean) && ends());
   await until(async () => (await ends()).every((end, i) => end > first[i]));
@@ -134,7 +135,7 @@ test('behind a pooler, a stop cancels the wait', async (t) => {
 test('a queue that cannot be read holds up no other, and is worked again when it can', async (t) => {
   const [broken, sound] = [await workQueue(), await workQueue()];
   const user = await createRole();
-  const right = (verb, queue) => rows(`SELECT queen.${verb}_consumer($1, queue => $2)`, user, queue);
+  const right = (verb, queue) => changeRights(`SELECT queen.${verb}_consumer($1, queue => $2)`, user, queue);
   for (const queue of [broken, sound]) await right('grant', queue);
   const worker = createWorker(t, { connection: { user } }).work(broken, () => {}).work(sound, () => {});
   await worker.start();

@@ -72,11 +72,17 @@ const sessions = (worker) => rows('SELECT * FROM pg_stat_activity WHERE applicat
 const isWaiting = async (worker) =>
   (await sessions(worker)).some(({ query, state }) => state === 'active' && query.includes('wait_any'));
 
+/** Two sessions that grant rights at once would fail with "tuple concurrently updated". */
+const changeRights = (text, ...values) => inTransaction(async (client) => {
+  await client.query('SELECT pg_advisory_xact_lock(1)');
+  await client.query(text, values);
+});
+
 /** A role that can log in, with one call of queen.grant_… for each of the rights. */
 async function createRole(...rights) {
   const role = unique('role');
   await rows(`CREATE ROLE ${role} LOGIN`);
-  for (const right of rights) await rows(`SELECT queen.grant_${right}($1)`, role);
+  for (const right of rights) await changeRights(`SELECT queen.grant_${right}($1)`, role);
   return role;
 }
 
@@ -161,6 +167,6 @@ function needs(name) {
 }
 
 module.exports = {
-  aborted, column, createProxy, createRole, createWorker, gate, inTransaction, isWaiting, lag, logQueue, needs, pool,
-  queen, range, reaches, rows, sessions, unique, until, value, workQueue,
+  aborted, changeRights, column, createProxy, createRole, createWorker, gate, inTransaction, isWaiting, lag, logQueue,
+  needs, pool, queen, range, reaches, rows, sessions, unique, until, value, workQueue,
 };

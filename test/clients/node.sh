@@ -1,0 +1,121 @@
+#!/usr/bin/env bash
+# node.sh [test|lint|package]: the library for Node. test and package run inside tools/with_server.sh.
+#
+#   test      clients/node/test, and the examples of docs/node.md. TESTS="jobs logs" runs only these files
+#   lint      ESLint, and the compiler on test/types.ts, where wrong payloads must not compile
+#   package   the package from its file and from a git URL, each in an empty project outside the checkout
+. "$(dirname "$0")/../../tools/env.sh"
+cd "$TOP"
+
+action=${1:-test}
+case $action in
+	test | package) [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh" ;;
+	lint) ;;
+	*) die "usage: test/clients/node.sh [test|lint|package]" ;;
+esac
+tools/need.sh npm >&2 || true
+if ! command -v npm >/dev/null; then
+	say "ok node $action # SKIP not available: npm"
+	exit 0
+fi
+tools/need_npm.sh
+
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+mkdir "$scratch/library"
+tar -C clients/node -c --exclude=./node_modules --exclude=./dist . | tar -x -C "$scratch/library"
+ln -s "$TOP/build/npm/node_modules" "$scratch/library/node_modules"
+[ "$action" = package ] || cp -r build/node/dist "$scratch/library"
+cd "$scratch/library"
+unset NODE_PATH
+
+# check TITLE COMMAND…
+check() {
+	local findings=
+	"${@:2}" >"$scratch/log" 2>&1 & # in a condition, set -e would not apply to it
+	wait $! || findings=$(tail -n 40 "$scratch/log" && say "it has failed")
+	verdict "node: $1" "$findings"
+}
+
+# The files mostly wait, so they run side by side, however few the processors.
+run_tests() {
+	local name
+	declare -A pids
+	for name in ${TESTS:-$(names test/*.test.js | sed 's/\.test$//')}; do
+		timeout $((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180})) node --test-reporter=tap "test/$name.test.js" >"$name.tap" 2>&1 &
+		pids[$name]=$!
+	done
+	for name in $(printf '%s\n' "${!pids[@]}" | sort); do
+		if wait "${pids[$name]}"; then
+			sed -n "s/^ok [0-9]* - /ok node $name: /p" "$name.tap"
+		else
+			verdict "node $name" "$(tail -n 300 "$name.tap" && say "it has failed")"
+		fi
+	done
+	[ -n "${TESTS:-}" ] || (cd "$TOP" && test/docs/examples.py --suite node) || failed=1
+}
+
+# The root's package.json stands in for the library's, with other paths.
+compare_manifests() {
+	node -e '
+		const read = (file) => JSON.parse(fs.readFileSync(file, "utf8").replaceAll("build/node/", ""));
+		const [root, own] = [read(process.argv[1]), read("package.json")];
+		for (const field of Object.keys(own).filter((name) => !["keywords", "scripts", "devDependencies"].includes(name))) {
+			assert.deepStrictEqual({ [field]: root[field] }, { [field]: own[field] });
+		}' "$TOP/package.json"
+}
+
+# use_package NAME SOURCE: installs it into an empty project, and uses it in every way
+use_package() {
+	mkdir "$scratch/$1" && cd "$scratch/$1"
+	say '{}' >package.json
+	npm install --prefer-offline --no-audit --no-fund "$2"
+	[ "$(du -sk --apparent-size node_modules/pg-queen | cut -f 1)" -lt 400 ] || die "the package has more than the library"
+	[ ! -e node_modules/typescript ] || die "the package has installed its compiler"
+	test -f node_modules/pg-queen/LICENSE
+
+	awk '/^```/ { if (inside) exit; inside = /javascript/; next } inside' "$TOP/clients/node/README.md" >first.mjs
+	[ "$(wc -l <first.mjs)" -le 15 ] || die "the README's first example has more than 15 lines"
+	[ "$(timeout "${PG_TEST_TIMEOUT_DEFAULT:-180}" node first.mjs)" = "Hello, Ada" ]
+	node -e 'assert(require("pg-queen").Queen && require("pg-queen/testing").runJobs)'
+	node_modules/.bin/pg-queen --help
+
+	cat >typed.mts <<-'END'
+		import { Queen } from 'pg-queen';
+		export { runJobs } from 'pg-queen/testing';
+		// @ts-expect-error
+		await new Queen<{ mail: string }>().enqueue('mail', 1);
+	END
+	"$TOP/build/npm/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck --module node16 --target es2022 typed.mts
+}
+
+from_file() {
+	npm pack --pack-destination "$scratch"
+	use_package from-file "$scratch"/pg-queen-*.tgz
+}
+
+from_git() {
+	copy_checkout "$scratch/repository"
+	cd "$scratch/repository"
+	git init --quiet && git add --all
+	git -c user.name=test -c user.email=test@example.com commit --quiet --message=test
+	use_package from-git "git+file://$scratch/repository"
+}
+
+case $action in
+	test) run_tests ;;
+	lint)
+		check eslint node_modules/.bin/eslint --max-warnings 0 .
+		check "wrong payloads do not compile" node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module node16 --target es2022 test/types.ts
+		check "the two package.json agree" compare_manifests
+		;;
+	package)
+		check "the packed file runs the README's example" from_file
+		if command -v git >/dev/null; then
+			check "a git URL runs the README's example" from_git
+		else
+			say "ok node: a git URL # SKIP not available: git"
+		fi
+		;;
+esac
+exit "$failed"
