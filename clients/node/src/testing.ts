@@ -15,7 +15,7 @@ import type { Worker } from './worker/worker';
 export async function withRollback<T>(
   database: Pool | ClientConfig | string | undefined, test: (transaction: ClientBase) => T | Promise<T>,
 ): Promise<T> {
-  const pooled = isDatabase(database) ? await (database as Pool).connect() : undefined;
+  const pooled = isDatabase(database) ? await database.connect() : undefined;
   const own = pooled ? undefined : new Client(clientConfig(database as ClientConfig | string | undefined));
   const client = pooled ?? own as Client;
   await own?.connect();

@@ -246,7 +246,9 @@ test('a worker declares retries for days, below what the application and an admi
 test('a role that may not declare spreads the five attempts over days, unless an admin has chosen', async (t) => {
   const [untouched, configured] = [await workQueue(), await workQueue({ retry_delay: '3 h' })];
   const [id, other] = [await queen.enqueue(untouched, 1), await queen.enqueue(configured, 1)];
-  for (let i = 0; i < 3; i++) await rows("SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue($1)", untouched);
+  for (let i = 0; i < 3; i++) {
+    await rows("SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue($1)", untouched);
+  }
   const fail = () => Promise.reject(new Error('no'));
   await createWorker(t, { connection: { user: await createRole('consumer') } })
     .work(untouched, fail).work(configured, fail).start();

@@ -1,6 +1,6 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { setImmediate: nextTurn } = require('node:timers/promises');
+const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const {
   aborted, changeRights, column, createRole, createWorker, gate, inTransaction, lag, logQueue, queen, range, reaches,
   rows, unique, until, value, workQueue,
@@ -163,6 +163,34 @@ test('a handler that has lost its lease is told, and the worker starts no other 
   release.open();
   await drained(queue);
   assert.deepEqual(events.slice(0, 3), ['skipped starts', 'skipped ends', 'next starts']);
+});
+
+test('a slow handler's progress is recorded before its lease is finished', async (t) => {
+  const queue = await logQueue();
+  const seen = [];
+  await queen.pushMany(queue, range(6));
+  await createWorker(t, { concurrency: 1 }).consume(queue, async ({ message }) => {
+    seen.push([message, await lag(queue)]);
+    // The leases grow from one message to two and four, so this is the first of the last lease.
+    if (message === 3) await sleep(1100);
+  }).start();
+  await drained(queue);
+  assert.deepEqual(seen.map(([message]) => message), range(6));
+  assert.deepEqual(seen[4], [4, 2]);
+});
+
+test('a handler that outlasts its timeout keeps its partition, and then fails', async (t) => {
+  const queue = await logQueue({ max_deliveries: 1 });
+  const state = gate();
+  await queen.push(queue, 'slow');
+  await createWorker(t).consume(queue, async ({ signal }) => {
+    await aborted(signal);
+    await sleep(1200); // longer than a job's handler is waited for
+    state.open(await value("SELECT state FROM queen.lag($1, 'default')", queue));
+  }, { timeout: 10 }).start();
+  assert.equal(await state, 'leased');
+  await drained(queue);
+  assert.match((await deadLetters(queue))[0][1], /^Timeout/);
 });
 
 test('a stop records how far a partition has come, and gives the rest back', async (t) => {

@@ -15,8 +15,8 @@ test('heartbeats extend the leases of jobs and of logs', async (t) => {
   await createWorker(t).work(queue, () => release).consume(log, () => release).start();
   const ends = () => Promise.all([
     value('SELECT visible_until FROM queen.get_job($1, $2)', queue, id),
-    value(`SELECT max(lease_until) FROM queen.log_cursors JOIN queen.log_partitions p ON p.id = partition_id
-      WHERE p.name = $1`, log),
+    value(`SELECT max(lease_until) FROM queen.log_cursors JOIN queen.log_partitions USING (partition_id)
+      WHERE name = $1`, log),
   ]);
   const first = await until(async () => (await ends()).every(Boolean) && ends());
   await until(async () => (await ends()).every((end, i) => end > first[i]));
@@ -115,8 +115,8 @@ test('after the stop timeout, messages are given back without using an attempt',
 test('a stop ends, and says so, if the outcomes cannot be recorded', async (t) => {
   const queue = await workQueue();
   const proxy = await createProxy(t);
-  const worker = createWorker(t, { connection: proxy.connection, stopTimeout: 0 }).work(queue, () => proxy.set('silent'));
-  await worker.start();
+  const worker = createWorker(t, { connection: proxy.connection, stopTimeout: 0 });
+  await worker.work(queue, () => proxy.set('silent')).start();
   await queen.enqueue(queue, 1);
   await until(() => proxy.mode === 'silent');
   await assert.rejects(worker.stop(), /1 outcome\(s\) could not be recorded/);

@@ -10,7 +10,11 @@ const PATIENCE = 1000 * Number(process.env.PG_TEST_TIMEOUT_DEFAULT ?? 180);
 
 const pool = new Pool({ max: 5 });
 const queen = new Queen(pool);
-after(() => pool.end());
+const roles = [];
+after(async () => {
+  for (const role of roles) await changeRights(`DROP OWNED BY ${role}; DROP ROLE ${role}`);
+  await pool.end();
+});
 
 let names = 0;
 const unique = (prefix = 'q') => `${prefix}_${process.pid}_${++names}`;
@@ -82,6 +86,7 @@ const changeRights = (text, ...values) => inTransaction(async (client) => {
 async function createRole(...rights) {
   const role = unique('role');
   await rows(`CREATE ROLE ${role} LOGIN`);
+  roles.push(role);
   for (const right of rights) await changeRights(`SELECT queen.grant_${right}($1)`, role);
   return role;
 }

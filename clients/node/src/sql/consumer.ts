@@ -153,13 +153,14 @@ export class ConsumerCalls extends Calls {
 
   /** Completes jobs and takes new ones in one commit. `late` has the ids of those that could not be completed. */
   async takeJobs(queue: string, count: number, completed: EndedJob[]): Promise<{ jobs: TakenJob[]; late: string[] }> {
+    const completion = completed.length ? this.completion(completed) : {};
     const rows = await this.rows<JobRow>(sql`
       SELECT message_id::text AS id, receipt::text AS token, message::text, encode(payload, 'base64') AS payload,
         headers::text, priority, attempt::text,
         CASE WHEN headers IS NOT NULL THEN queen.idempotency_key(message_id, headers)::text END AS idempotency,
         (1000 * date_part('epoch', enqueued_at))::bigint::text AS enqueued,
         (1000 * date_part('epoch', visible_until - statement_timestamp()))::bigint::text AS lease
-      FROM queen.dequeue_many(${queue}, ${count}::integer${named(completed.length ? this.completion(completed) : {})})`);
+      FROM queen.dequeue_many(${queue}, ${count}::integer${named(completion)})`);
     const jobs = [];
     const late = [];
     for (const row of rows) {
@@ -174,7 +175,8 @@ export class ConsumerCalls extends Calls {
     const ack = completed.length ? this.impatiently(uuids(completed.map(({ taken }) => taken.token))) : undefined;
     const rows = await this.rows<LeaseRow>(sql`
       SELECT lease::text AS token, partition, first_offset::text AS first, attempt::text,
-        array_to_string(message_ids, ',') AS ids, to_json(messages)::text AS messages, to_json(headers)::text AS headers,
+        array_to_string(message_ids, ',') AS ids,
+        to_json(messages)::text AS messages, to_json(headers)::text AS headers,
         (SELECT json_agg(encode(p, 'base64')) FROM unnest(payloads) p)::text AS payloads,
         CASE WHEN headers IS NOT NULL THEN (SELECT string_agg(queen.idempotency_key(id, h::jsonb)::text, ',')
           FROM unnest(message_ids, headers) m (id, h)) END AS idempotency,

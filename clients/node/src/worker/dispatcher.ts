@@ -272,7 +272,7 @@ export class Dispatcher implements RunContext {
   }
 }
 
-/** A free place goes to the source with the fewest handlers running, and of those to the one that has waited longest. */
+/** A free place goes to the source with the fewest handlers running, and then to the one that has waited longest. */
 function fairest(best: Source | undefined, source: Source): Source {
   return best && (best.running - source.running || best.lastTurn - source.lastTurn) <= 0 ? best : source;
 }
