@@ -5,6 +5,7 @@ from trial import EVENTS, JOBS, Failure, Trial
 TRACE = {"traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
          "tracestate": "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"}
 DAY = 86400
+LIMITED = {"role": "consumer", "extra_queue": "undeclared", "stop_timeout": 1}  # one worker for two scenarios
 
 
 def transaction(t: Trial) -> None:
@@ -167,7 +168,7 @@ def defaults(t: Trial) -> None:
 
 
 def consumer_right(t: Trial) -> None:
-    t.work(role="consumer", extra_queue="undeclared")
+    t.work(**LIMITED)
     bad, names = surround(t, "limited")
     t.service.answers.update(dict.fromkeys(bad, FAIL))
     t.send(names)

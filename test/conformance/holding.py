@@ -1,7 +1,7 @@
 """Scenarios for how a worker holds messages, and how it lets go of them."""
 import signal
 
-from handling import surround
+from handling import LIMITED, surround
 from servers import PATIENCE
 from service import RAISE
 from trial import EVENTS, GROUP, HOUR, JOBS, SESSIONS, Failure, Trial
@@ -134,7 +134,7 @@ def stop(t: Trial) -> None:
 def stop_timeout(t: Trial) -> None:
     if t.lacks("ending work early"):
         return
-    t.work(stop_timeout=1)
+    t.work(**LIMITED)
     names, _ = fill(t, "unfinished", 8)
     t.terminate(signal.SIGQUIT if t.lacks("a stop timeout") else signal.SIGTERM)
     t.await_exit()

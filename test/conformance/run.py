@@ -29,7 +29,7 @@ from trial import ROLES, Trial
 SCENARIOS = {scenario.__name__: scenario for scenario in (
     handling.transaction, holding.connections, handling.trace, handling.poison, handling.undecodable, handling.fail,
     handling.retry, handling.postpone, handling.defaults, holding.long_work, holding.cancel, holding.stop,
-    holding.stop_timeout, handling.consumer_right, holding.crash)}
+    handling.consumer_right, holding.stop_timeout, holding.crash)}
 MESSAGES = int(os.environ.get("MESSAGES", 300))
 
 

@@ -1,4 +1,4 @@
-"""A stream of messages to two workers, in the middle of which they are killed and lose the server and the pooler."""
+"""A stream of messages, during which a worker is killed, and its two successors lose the server and the pooler."""
 import collections
 import itertools
 import math
@@ -42,7 +42,7 @@ class Stream:
         self.t.clear()
         self.t.leases_ended.clear()
         prolong_waits(self.t)
-        self.t.work(processes=2)
+        self.t.work(processes=2 if self.t.lacks("concurrency") else 1)
 
     def approach(self) -> None:
         """Works off a third of a part, and then holds every delivery until all subjects are that far."""

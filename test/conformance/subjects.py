@@ -19,6 +19,7 @@ PLAIN_SQL, CELERY = ("go", "java", "php"), ("celery", "celery_threads")
 LACKS = {
     "logs": dict.fromkeys((*CELERY, "django"), "the framework has only tasks")
     | dict.fromkeys(PLAIN_SQL, "the example works only jobs"),
+    "concurrency": dict.fromkeys(PLAIN_SQL, "the example takes one job at a time"),
     "decoding": dict.fromkeys(("program", *PLAIN_SQL), "it passes every message on as it is"),
     "retry defaults": {"program": "it leaves the options of a queue to its operator"}
     | dict.fromkeys(CELERY, "a task's own options decide on its retries"),
