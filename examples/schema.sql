@@ -1,3 +1,3 @@
--- The tables of the examples.
-CREATE TABLE payments (id bigint PRIMARY KEY, customer text NOT NULL, amount numeric);
-CREATE TABLE bookings (payment bigint PRIMARY KEY, amount numeric NOT NULL, traceparent text);
+-- The tables of the shop.
+CREATE TABLE payments (id bigserial PRIMARY KEY, customer text NOT NULL, amount numeric NOT NULL);
+CREATE TABLE bookings (id bigserial PRIMARY KEY, payment bigint NOT NULL, amount numeric NOT NULL);

@@ -15,7 +15,7 @@ class Failure(Exception):
 class Block:
     def __init__(self, fence: str, line: int, settings: dict[str, str]) -> None:
         self.name, _, self.framework = (fence, "", "") if fence in RUN else fence.partition(" ")
-        self.line, self.role, self.suite = line, settings.get("role"), settings.get("suite", "docs")
+        self.line, self.role, self.suites = line, settings.get("role"), settings.get("suite", "docs").split()
         self.lines: list[str] = []
         self.path = ""  # of the file that the block goes to
         self.output: str | None = None

@@ -23,8 +23,8 @@ directory in which the libraries of clients/ are installed. Its blocks run in th
 Comments, each on a line of its own, are steps or settings that readers do not see:
 
     <!-- role: NAME -->      the following blocks run as that role in database app, and not as a superuser
-    <!-- suite: NAME -->     the following blocks run only with --suite NAME, which test/clients/NAME.sh passes.
-                             DOCS_PYTHON, DOCS_NODE, DOCS_RUBY and DOCS_NODE_MODULES say what they run with
+    <!-- suite: NAME… -->    the following blocks run only with --suite NAME, which test/clients/NAME.sh passes.
+                             The default is "docs". DOCS_PYTHON, DOCS_NODE, DOCS_RUBY and DOCS_NODE_MODULES choose tools
     <!-- file: PATH -->      the next block, of any name, is written to that file; "append" adds it to the file
     <!-- run: COMMAND -->    like a block "sh project"
     <!-- env: NAME=VALUE --> sets a variable for the following programs
@@ -363,10 +363,10 @@ def switch_role(role: str, server: dict[str, str]) -> None:
                    check=True, env=server)
 
 
-def run(name, blocks, server, pooled):
+def run(name, blocks, server, pooled, suite="docs"):
     """Prints a line for each block; how many failed."""
     fresh_database(server)
-    pooler, failed, uuids, project = None, 0, Uuids(), Project(blocks[0].suite)
+    pooler, failed, uuids, project = None, 0, Uuids(), Project(suite)
     if any(block.name == "sh background" for block in blocks):
         blocks = [*blocks, Block("stop", blocks[-1].line, {})]
     how = "through a pooler in transaction mode" if pooled else "as it is written"
@@ -429,8 +429,8 @@ def main():
                 ran = True
                 failed += failures != 1
                 print(f"{'ok' if failures == 1 else 'not ok'} noticed: {title}", flush=True)
-        elif blocks := [block for block in blocks_of(text) if block.suite == options.suite]:
-            failed += run(file, blocks, server, options.pooled)
+        elif blocks := [block for block in blocks_of(text) if options.suite in block.suites]:
+            failed += run(file, blocks, server, options.pooled, options.suite)
             ran = True
     if not ran:
         sys.exit(f"examples.py: no blocks of the suite {options.suite}")
