@@ -21,19 +21,25 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Retries for about three weeks. Options that an operator has set with queen.configure win.
-const retries = `{"retry_delay_base": "15 s", "retry_delay_max": "2 days", "retry_jitter": 10, "max_delivery_attempts": 25}`
+// Retries for about eight days. Options that an operator has set with queen.configure win.
+const retries = `{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}`
 
 const take = `
-	SELECT message_id, receipt, attempt, queen.idempotency_key(message_id, headers), visible_until - clock_timestamp(),
+	SELECT queue, message_id, receipt, attempt, queen.idempotency_key(message_id, headers), visible_until - clock_timestamp(),
 		coalesce(payload, convert_to(message::text, 'UTF8')),
 		CASE WHEN payload IS NULL THEN 'application/json' ELSE 'application/octet-stream' END,
 		coalesce(substring(headers ->> 'traceparent' FROM '^[ -~]+$'), ''),
 		coalesce(substring(headers ->> 'tracestate' FROM '^[ -~]+$'), '')
 	FROM queen.dequeue_any($1::text[])`
 
+// A null delay means the queue's. If nobody has set or declared that, this spreads the five attempts over two days.
+const reject = `
+	queen.retry($1, $2, (SELECT least($3::int, 4) ^ 5 * interval '2 min' FROM queen.describe_queues($4)
+		WHERE options @> '{"retry_delay": "exponential", "max_delivery_attempts": 5}'
+		AND (options ->> 'retry_delay_max')::interval = '1 min'), $5)`
+
 type job struct {
-	id, receipt             string
+	queue, id, receipt      string
 	attempt                 int
 	key                     string // the same in every attempt
 	lease                   time.Duration
@@ -98,7 +104,6 @@ func handle(ctx context.Context, j job) error {
 type worker struct {
 	config   *pgx.ConnConfig
 	conn     *pgx.Conn
-	declared bool
 	stopping context.Context // ends at SIGTERM
 	overdue  context.Context // ends STOP_TIMEOUT later
 }
@@ -197,10 +202,8 @@ func (w *worker) record(j job, outcome error) (err error) {
 		_, err = w.update(j, "queen.fail($1, $2, $3)", text)
 	case errors.As(outcome, &retry):
 		_, err = w.update(j, "queen.retry($1, $2, $3, $4)", retry.delay, text)
-	case w.declared:
-		_, err = w.update(j, "queen.reject($1, $2, $3)", text)
-	default: // the queue's own delays may add up to only 15 seconds
-		_, err = w.update(j, "queen.retry($1, $2, least(15 * $3::float ^ 5, 172800) * interval '1 s', $4)", j.attempt, text)
+	default:
+		_, err = w.update(j, reject, j.attempt, j.queue, text)
 	}
 	return err
 }
@@ -210,14 +213,14 @@ func (w *worker) run(queues []string) error {
 		_, err := w.conn.Exec(ctx, "SELECT queen.declare_queue(unnest($1::text[]), 'work', $2)", queues, retries)
 		return err
 	})
-	if w.declared = err == nil; !w.declared {
+	if err != nil { // only a role that is also a producer may declare
 		log.Print("cannot declare the queues' retries: ", err)
 	}
 	for err = nil; err == nil && w.stopping.Err() == nil; {
 		var j job
 		err = w.persist(w.stopping, func(ctx context.Context) error {
 			return w.conn.QueryRow(ctx, take, queues).Scan(
-				&j.id, &j.receipt, &j.attempt, &j.key, &j.lease, &j.body, &j.contentType, &j.traceparent, &j.tracestate)
+				&j.queue, &j.id, &j.receipt, &j.attempt, &j.key, &j.lease, &j.body, &j.contentType, &j.traceparent, &j.tracestate)
 		})
 		if err == nil {
 			err = w.work(j)

@@ -13,20 +13,26 @@ import java.util.concurrent.*;
 import java.util.concurrent.locks.ReentrantLock;
 
 public class Worker {
-    /** Retries for about three weeks. Options that an operator has set with queen.configure win. */
+    /** Retries for about eight days. Options that an operator has set with queen.configure win. */
     static final String RETRIES = """
-        {"retry_delay_base": "15 s", "retry_delay_max": "2 days", "retry_jitter": 10, "max_delivery_attempts": 25}""";
+        {"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}""";
 
     static final String TAKE = """
         SELECT message_id, receipt, attempt, queen.idempotency_key(message_id, headers),
             date_part('epoch', visible_until - clock_timestamp()), coalesce(payload, convert_to(message::text, 'UTF8')),
             CASE WHEN payload IS NULL THEN 'application/json' ELSE 'application/octet-stream' END,
-            substring(headers ->> 'traceparent' FROM '^[ -~]+$'), substring(headers ->> 'tracestate' FROM '^[ -~]+$')
+            substring(headers ->> 'traceparent' FROM '^[ -~]+$'), substring(headers ->> 'tracestate' FROM '^[ -~]+$'), queue
         FROM queen.dequeue_any(?::text[])""";
+
+    /** A null delay means the queue's. If nobody has set or declared that, this spreads the five attempts over two days. */
+    static final String REJECT = """
+        queen.retry(?, ?, (SELECT least(?::int, 4) ^ 5 * interval '2 min' FROM queen.describe_queues(?)
+            WHERE options @> '{"retry_delay": "exponential", "max_delivery_attempts": 5}'
+            AND (options ->> 'retry_delay_max')::interval = '1 min'), ?)""";
 
     /** The key is the same in every attempt. The lease is in seconds. */
     record Job(Object id, Object receipt, int attempt, Object key, double lease, byte[] body, String contentType,
-            String traceparent, String tracestate) { }
+            String traceparent, String tracestate, String queue) { }
 
     /** An error that no retry can mend: the job becomes a dead letter at once. */
     static class Permanent extends Exception {
@@ -89,7 +95,6 @@ public class Worker {
     static final CountDownLatch overdue = new CountDownLatch(1); // opens STOP_TIMEOUT later
     static final ReentrantLock busy = new ReentrantLock(true); // held from taking a job to recording its outcome
     static Connection conn;
-    static boolean declared;
 
     static void log(String text) {
         System.err.println(Instant.now() + " " + text.replaceAll("\\p{Cc}", " "));
@@ -195,10 +200,8 @@ public class Worker {
             update(job, "queen.fail(?, ?, ?)", text);
         } else if (failure instanceof RetryAfter retry) {
             update(job, "queen.retry(?, ?, ? * interval '1 s', ?)", retry.seconds, text);
-        } else if (declared) {
-            update(job, "queen.reject(?, ?, ?)", text);
-        } else { // the queue's own delays may add up to only 15 seconds
-            update(job, "queen.retry(?, ?, least(15 * ?::float ^ 5, 172800) * interval '1 s', ?)", job.attempt(), text);
+        } else {
+            update(job, REJECT, job.attempt(), job.queue(), text);
         }
     }
 
@@ -209,7 +212,7 @@ public class Worker {
             Object[] row = stopping.getCount() == 0 ? null : query(stopping, TAKE, queues);
             if (row != null) {
                 work(new Job(row[0], row[1], (Integer) row[2], row[3], (Double) row[4], (byte[]) row[5],
-                    (String) row[6], (String) row[7], (String) row[8]));
+                    (String) row[6], (String) row[7], (String) row[8], (String) row[9]));
             }
             return row != null;
         } finally {
@@ -241,8 +244,7 @@ public class Worker {
         try {
             try {
                 query(stopping, "SELECT queen.declare_queue(unnest(?::text[]), 'work', ?::jsonb)", queues, RETRIES);
-                declared = true;
-            } catch (SQLException e) {
+            } catch (SQLException e) { // only a role that is also a producer may declare
                 log("cannot declare the queues' retries: " + e.getMessage());
             }
             while (stopping.getCount() > 0) {

@@ -3,7 +3,8 @@ const { Pool } = require('pg');
 const { Queen, Worker } = require('pg-queen');
 
 const pool = new Pool({ allowExitOnIdle: true }); // like the worker, it finds the server through PGHOST, PGDATABASE and so on
-pool.on('error', console.error); // or a restart of the server would end the process
+// Without these listeners, a restart of the server would end the process.
+pool.on('error', console.error).on('connect', (client) => client.on('error', console.error));
 const queen = new Queen(pool);
 
 async function transaction(body) {

@@ -4,15 +4,22 @@
 // It needs the extensions curl, pcntl, sockets and pgsql. PDO would not notice a signal while it waits for the server.
 declare(strict_types=1);
 
-// Retries for about three weeks. Options that an operator has set with queen.configure win.
-const RETRIES = '{"retry_delay_base": "15 s", "retry_delay_max": "2 days", "retry_jitter": 10, "max_delivery_attempts": 25}';
+// Retries for about eight days. Options that an operator has set with queen.configure win.
+const RETRIES = '{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}';
 
 const TAKE = <<<'SQL'
-    SELECT message_id, receipt, attempt, message, payload, queen.idempotency_key(message_id, headers) AS key,
+    SELECT queue, message_id, receipt, attempt, message, payload, queen.idempotency_key(message_id, headers) AS key,
         date_part('epoch', visible_until - clock_timestamp()) AS lease,
         substring(headers ->> 'traceparent' FROM '^[ -~]+$') AS traceparent,
         substring(headers ->> 'tracestate' FROM '^[ -~]+$') AS tracestate
     FROM queen.dequeue_any($1::text[])
+    SQL;
+
+// A null delay means the queue's. If nobody has set or declared that, this spreads the five attempts over two days.
+const REJECT = <<<'SQL'
+    queen.retry($1, $2, (SELECT least($3::int, 4) ^ 5 * interval '2 min' FROM queen.describe_queues($4)
+        WHERE options @> '{"retry_delay": "exponential", "max_delivery_attempts": 5}'
+        AND (options ->> 'retry_delay_max')::interval = '1 min'), $5)
     SQL;
 
 /** An error that no retry can mend: the job becomes a dead letter at once. */
@@ -95,7 +102,6 @@ function report(string $text): void
 class Worker
 {
     private ?PgSql\Connection $conn = null;
-    private bool $declared = false;
     private float $stoppedAt = INF;
 
     public function __construct(private readonly float $stopTimeout) {}
@@ -111,8 +117,7 @@ class Worker
         $queues = '{"' . implode('","', array_map(fn ($name) => addcslashes($name, '"\\'), $names)) . '"}';
         try {
             $this->query("SELECT queen.declare_queue(unnest($1::text[]), 'work', $2)", [$queues, RETRIES]);
-            $this->declared = true;
-        } catch (Refused $e) {
+        } catch (Refused $e) { // only a role that is also a producer may declare
             report("cannot declare the queues' retries: {$e->getMessage()}");
         }
         while (!$this->stoppedFor(0)) {
@@ -163,10 +168,8 @@ class Worker
             $this->update($job, 'queen.fail($1, $2, $3)', $text);
         } elseif ($failure instanceof RetryAfter) {
             $this->update($job, 'queen.retry($1, $2, $3, $4)', "$failure->seconds s", $text);
-        } elseif ($this->declared) {
-            $this->update($job, 'queen.reject($1, $2, $3)', $text);
-        } else { // the queue's own delays may add up to only 15 seconds
-            $this->update($job, 'queen.retry($1, $2, $3, $4)', min(15 * $job->attempt ** 5, 172800) . ' s', $text);
+        } else {
+            $this->update($job, REJECT, $job->attempt, $job->queue, $text);
         }
     }
 

@@ -1,6 +1,6 @@
 # A Rails application in one file.
 # `ruby shop.rb CUSTOMER AMOUNT` makes a payment; `queen-jobs -r ./shop.rb` sends receipts and books payments.
-ENV["DATABASE_URL"] ||= "postgresql://" # the rest comes from PGHOST, PGDATABASE and so on
+ENV["DATABASE_URL"] ||= "postgresql:///app"
 require "logger"
 require "rails"
 require "active_record/railtie"
