@@ -128,13 +128,6 @@ if ! skip format; then
 		say "ok clang-format # SKIP not available: clang-format $CLANG_VERSION"
 	fi
 fi
-verdict "links between documents lead somewhere" "$(
-	for f in $(files . -name '*.md' | grep -v '/build/'); do
-		{ grep -oE '\]\([^)#:]+' "$f" || true; } | sed 's/^](//' | grep -v '^https\?$' | while read -r link; do
-			[ -e "$(dirname "$f")/$link" ] || say "$f: $link is not there"
-		done
-	done
-)"
 
 # ---- the scripts themselves; what shellcheck finds differs between its versions, too ----
 

@@ -50,7 +50,7 @@ for set in "$@"; do
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
-		examples) parts+=(ruby php go java django sqlalchemy rails laravel spring) ;;
+		examples) parts+=(ruby php go java laravel spring) ;;
 		gem) parts+=(railties rubocop bundler git) ;;
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
 		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery) ;;
@@ -144,7 +144,7 @@ works() {
 		ruby) /usr/bin/ruby -rpg -e "" ;;
 		railties) /usr/bin/ruby -e '%w[railties activerecord actionmailer pg].each { Gem::Specification.find_by_name(_1) }' ;;
 		rubocop | bundler) [ -x "/usr/bin/$1" ] ;;
-		django | sqlalchemy | rails | laravel | spring) /usr/bin/python3 -B test/docs/examples.py --has "$1" ;;
+		laravel | spring) /usr/bin/python3 -B test/docs/examples.py --has "$1" ;;
 		pgbouncer) runs "$unpacked/sbin/pgbouncer" ;;
 		exporter) runs "$unpacked/bin/prometheus-postgres-exporter" ;;
 		promtool) runs "$unpacked/bin/promtool" ;;
@@ -237,9 +237,7 @@ for part in "${missing[@]}"; do
 		php) packages+=(php-cli php-pgsql php-curl) ;;
 		go) slowly "unpacking Go and pgx 5" "$TOP/tools/need_go.sh" || say "need.sh: pgx 5 cannot be had ($(tail -n 1 "$log")); the examples in Go are skipped" ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
-		django | sqlalchemy) packages+=("python3-$part" python3-psycopg2) ;;
 		railties) packages+=(ruby ruby-railties ruby-activerecord ruby-actionmailer ruby-pg) ;;
-		rails) packages+=(ruby ruby-activerecord ruby-pg) ;;
 		laravel) packages+=(php-cli php-pgsql php-illuminate-database) ;;
 		spring) packages+=(default-jdk-headless libpostgresql-jdbc-java libspring-jdbc-java) ;;
 		node-pg)

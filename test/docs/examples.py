@@ -55,7 +55,7 @@ import threading
 import time
 
 from blocks import Block, Failure, blocks_of
-from project import BASH, NODE, NPM, PYTHON, RUBY, TIMEOUT, TOP, Project
+from project import BASH, NODE, PYTHON, RUBY, TIMEOUT, TOP, Project
 
 UNPACKED = os.path.join(TOP, "build", "unpacked", "usr")
 FRAMES = os.path.join(TOP, "test", "docs", "frameworks")
@@ -74,11 +74,6 @@ COMMANDS = {  # of the languages: how a program runs, and its file's suffix
     "java": (["/usr/bin/java", "-cp", JARS], ".java"),
 }
 FRAMEWORKS = {  # a program that ends well if the framework works
-    "django": ["/usr/bin/python3", "-c", "import django, psycopg2"],
-    "sqlalchemy": ["/usr/bin/python3", "-c", "import sqlalchemy, psycopg2"],
-    "knex": ["test", "-d", f"{NPM}/knex"],
-    "prisma": ["test", "-d", f"{NPM}/.prisma/client"],
-    "rails": ["/usr/bin/ruby", "-e", "require 'active_record'; require 'pg'"],
     "laravel": ["/usr/bin/php", "-r",
                 "require 'Illuminate/Database/autoload.php'; exit((int) !extension_loaded('pdo_pgsql'));"],
     "spring": ["/usr/bin/javap", "-cp", JARS, "org.springframework.jdbc.core.JdbcTemplate", "org.postgresql.Driver",
@@ -212,9 +207,8 @@ def run_program(block: Block, uuids: Uuids, project: Project) -> None:
     command, suffix = COMMANDS[block.name]
     text, variables = uuids.substitute(block.text), {}
     if block.framework:
-        with open(os.path.join(FRAMES, block.framework + suffix.replace(".cjs", ".js")), encoding="utf-8") as frame:
+        with open(os.path.join(FRAMES, block.framework + suffix), encoding="utf-8") as frame:
             text = re.sub(r"(?m)^ *\.\.\.\n", lambda _: uuids.substitute(block.text), frame.read())
-        variables["NODE_PATH"] = str(NPM)
     if block.name == "javascript" and re.search(r"(?m)^import ", text):
         suffix = ".mjs"
     program = project.dir / f"example{suffix}"
@@ -376,8 +370,7 @@ def run(name, blocks, server, pooled, suite="docs"):
             pooler.check()
         for block in blocks:
             what = f"{name}:{block.line} {block.framework or block.name}, {how}"
-            required = os.environ.get("CI") and block.name != "javascript"  # Debian has the others
-            if block.framework and not required and not works(block.framework):
+            if block.framework and not os.environ.get("CI") and not works(block.framework):
                 print(f"ok {what} # SKIP not available: {block.framework} or its driver", flush=True)
                 continue
             if block.role:
