@@ -53,6 +53,16 @@ def test_run_jobs_raises_or_records_the_error_of_a_handler(conn, q, jobs):
         testing.run_jobs(conn, jobs, scheduled=True)
 
 
+def test_run_jobs_never_swallows_an_interrupt(conn, q, jobs):
+    @jobs.work(q.name)
+    def handle(job):
+        raise KeyboardInterrupt
+
+    pg_queen.enqueue(conn, q.name, 1)
+    with pytest.raises(KeyboardInterrupt):
+        testing.run_jobs(conn, jobs, raise_errors=False)
+
+
 def test_the_helpers_work_under_asyncio(q, jobs):
     seen = []
 

@@ -107,11 +107,13 @@ async def _run_jobs(
             await handle(Task(handler, leases), resolve)
             count += len(leases)
             errors = [lease.outcome.exception for lease in leases if lease.outcome and lease.outcome.exception]
+            if not raise_errors:  # Ctrl-C and pytest.fail must still end the test
+                errors = [error for error in errors if not isinstance(error, (Exception, SystemExit))]
             try:
                 await run(calls.record_jobs(leases))
             finally:
                 # If the handler has broken the transaction, its error says more than that of the statement.
-                if errors and raise_errors:
+                if errors:
                     raise errors[0]
     return count
 
@@ -135,7 +137,7 @@ def run_jobs(
     """Runs the ready jobs in this thread, and those that they enqueue. Returns the number of attempts made.
 
     With scheduled, the jobs that are scheduled or retrying at the call run, too. The first error of a handler is
-    raised; without raise_errors it is only recorded, as a worker would.
+    raised; without raise_errors it is only recorded, unless it has broken the transaction.
     """
 
     async def run(call: Call[T]) -> T:

@@ -30,7 +30,7 @@ from .waiter import News, Waiter
 # While some queues keep the worker busy, it asks this often whether the others have messages.
 _LOOK_INTERVAL = 0.1
 
-# How many messages a lease of a log has on average, if the handler takes them one at a time.
+# The most messages that are asked for each place, if a log's handler takes them one at a time.
 _MESSAGES_PER_LEASE = 100
 _MOST_PARTITIONS = 1000
 
@@ -51,6 +51,8 @@ class _Source:
     last_turn: int = 0
     failures: int = 0
     resume_at: float = 0
+    per_lease: int = _MESSAGES_PER_LEASE
+    """Fewer for a slow handler, which would give most of them back after its turn."""
 
 
 def _partition_of(task: Task) -> tuple[Handler, str] | None:
@@ -197,6 +199,7 @@ class Engine:
                 if isinstance(event, Task):
                     self._finish(event)
                 elif event is not None and not self.is_stopping:
+                    self._is_waiting = False
                     self._hear(event)
                 event = self._inbox.get_nowait()
         except Empty:
@@ -210,16 +213,19 @@ class Engine:
         self._ledger.decide(task)
         if task is self._suspect:
             self._suspect = None
-        if (partition := _partition_of(task)) and (line := self._partitions.pop(partition, [])[1:]):
-            self._partitions[partition] = line
-            self._crew.start(line[:1], len(self._tasks))
+        if partition := _partition_of(task):
+            lease = task.leases[0]
+            managed = lease.done if lease.done < len(lease.contents) else source.per_lease
+            source.per_lease = min(max(2 * managed, 2), _MESSAGES_PER_LEASE)
+            if line := self._partitions.pop(partition, [])[1:]:
+                self._partitions[partition] = line
+                self._hand_over(line[:1])
 
     def _on_recorded(self, lease: Lease) -> None:
         if lease.partition is not None:  # its next messages are free now
             self._source_of[lease.handler].is_ready = True
 
     def _hear(self, news: News) -> None:
-        self._is_waiting = False
         for handler in self._handlers if news.error else news.ready:
             self._source_of[handler].is_ready = True
         # Neither a server that is down nor a message that cannot be taken may make the worker spin.
@@ -270,11 +276,9 @@ class Engine:
         """Has the waiter find out when the sources that are not ready have messages."""
         if is_idle and self._burst and not self._tasks and not self._ledger.is_behind:
             if self._is_due(self._wait_at):
-                news = News(self._database.run(calls.wait(self._handlers, 0)))
-                is_waiting = self._is_waiting
-                self._hear(news)
-                self._is_waiting, self._wake_at = is_waiting, 0
-                if not news.ready and not any(source.is_ready for source in self._sources):
+                self._hear(News(self._database.run(calls.wait(self._handlers, 0))))
+                self._wake_at = 0
+                if not any(source.is_ready for source in self._sources):
                     self.stop()
         elif self._is_waiting or not self._is_due(self._wait_at):
             pass
@@ -292,7 +296,7 @@ class Engine:
             most = 1 if source.failures else min(places * (handler.batch_size or 1), LARGEST_BATCH)
             call = calls.take_jobs(source.handlers, most, completed)
         else:
-            most = 1 if source.failures else min(places * (handler.batch_size or _MESSAGES_PER_LEASE), LARGEST_BATCH)
+            most = 1 if source.failures else min(places * (handler.batch_size or source.per_lease), LARGEST_BATCH)
             call = calls.take_messages(handler, min(places, _MOST_PARTITIONS), most, completed)
         sent = time.monotonic()
         try:
@@ -341,10 +345,17 @@ class Engine:
             if len(line) == 1:
                 startable.append(task)
         source.running += len(tasks)
-        self._crew.start(startable, len(self._tasks))
+        self._hand_over(startable)
         if self.is_unwatched:
             self.is_unwatched = False
             self._on_change()
+
+    def _hand_over(self, tasks: list[Task]) -> None:
+        try:
+            self._crew.start(tasks, len(self._tasks))
+        except RuntimeError as error:  # the application has closed its loop, or the system has no more threads
+            self.error = self.error or Error(f"cannot start a handler: {error}")
+            self.stop()
 
     def _isolate_if_suspect(self, task: Task) -> None:
         """A message that kills the process must not take the last attempt of those that died with it before."""
