@@ -35,6 +35,8 @@ class Database:
         self._conninfo, self._keywords = conninfo, keywords
         self._declared: set[str] = set()
         self._warned: set[str] = set()
+        # The logs that this worker may not push to.
+        self.refused: set[str] = set()
         self._users: WeakSet[object] = WeakSet()
         self._start()
 

@@ -105,14 +105,19 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
     transactional = not (parts.is_task and _tasks.continue_current_task(parts))
     if is_task:
         parts.headers = dict(with_trace(parts.headers) or {})
-    job = _format.encode(parts, _options(parts, lowest_first))
 
     exchange, routing_key = parts.exchange, parts.routing_key
     router = router_for(database)
     if not is_task and is_reply_address(routing_key) and router.type_of(exchange) in ("direct", None):
+        job = _format.encode(parts, {})
         _notify(database, _calls.REPLIES, _calls.REPLIES_OPTIONS, routing_key, job, is_transient)
         return
     queues, to_log = router.route(exchange, routing_key, is_task, is_transient) if exchange else ([routing_key], False)
+    if not queues and not to_log:
+        if is_task:
+            raise Unroutable(f"no queue is bound to {exchange!r} for the key {routing_key!r}: add one to task_queues")
+        return
+    job = _format.encode(parts, _options(parts, lowest_first))
     if queues:
         _send(database, _calls.enqueue(queues, job), transactional)
     log = _calls.EXCHANGE_PREFIX + exchange
@@ -121,18 +126,17 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
         _send(database, _calls.push(log, "Default", job, transient=False), transactional)
     elif to_log:
         _notify(database, log, _calls.EXCHANGE_OPTIONS, "Default", job, True)
-    elif is_task and not queues:
-        raise Unroutable(
-            f"no queue is bound to the exchange {exchange!r} for the key {routing_key!r}: add one to task_queues"
-        )
 
 
 def _notify(database: Database, log: str, options: object, partition: str, job: str, transient: bool) -> None:
     """Sends a command, event or reply. These are part of no transaction."""
+    if log in database.refused:
+        return
     database.declare(log, "log", options)
     try:
         database.execute(_calls.push(log, partition, job, transient))
     except NotAllowed as error:
         if not _tasks.in_worker():
             raise
+        database.refused.add(log)
         database.warn_once("This worker sends no events, rpc:// results or answers to commands", error)

@@ -121,9 +121,12 @@ class Pump:
         self._calls: deque[Callable[[], None]] = deque()
         self._bell: Bell | None = None
         self._wanted_until = 0.0
+        # When the current or last drain_events times out; None if it has got a message.
+        self._drain_ends: float | None = None
         self._due = _NEVER
         self._next_stopgap = 0.0
-        self._wait_seconds = 1.0
+        # The consumer has come back after a timeout.
+        self._is_persistent = False
         self._is_closed = False
 
     # ---- for the consumers' threads ----
@@ -162,11 +165,15 @@ class Pump:
         """Takes messages until there is one to deliver."""
         if self._has_mail():
             return True
+        self._is_persistent = self._drain_ends is not None and not self.loop_bell
         self._wanted_until = _NEVER
+        self._drain_ends = _NEVER if timeout is None else monotonic() + timeout
         try:
             self.wake()
             with self._changed:
-                return self._changed.wait_for(self._has_mail, timeout)
+                if has_mail := self._changed.wait_for(self._has_mail, timeout):
+                    self._drain_ends = None
+                return has_mail
         finally:
             self._wanted_until = monotonic() + 0.1
 
@@ -351,18 +358,19 @@ class Pump:
             *((it, frozenset([it.target]), len(it.unread) < _BATCH) for it in self.feeds if it.consumer),
         ]
         empty = [(source, targets) for source, targets, _ in sources if not source.is_ready]
+        if not self.loop_bell and (self._drain_ends is None or self._has_mail()):
+            empty = []
         if empty and not self._waiter.targets:
             targets = sorted({target for _, targets in empty for target in targets}, key=lambda target: target[:2])
-            has_replies = any(target.partition for target in targets)
-            patience = _LONG_WAIT if self.loop_bell and not has_replies else self._wait_seconds
-            self._waiter.start(targets, patience if len(empty) == len(sources) else _SHORT_WAIT)
+            seconds = self._patience(targets) if len(empty) == len(sources) else _SHORT_WAIT
+            if seconds > _STOPGAP:
+                self._waiter.start(targets, seconds)
         if any(source.is_ready and has_room for source, _, has_room in sources):
             return now
         uncovered = [source for source, targets in empty if not targets <= self._waiter.targets]
         if not uncovered:
             return _NEVER
         if self._waiter.ends_at > now + 1:
-            self._wait_seconds = 1
             self._waiter.interrupt()
         if now < self._next_stopgap:
             return self._next_stopgap
@@ -370,6 +378,14 @@ class Pump:
         for source in uncovered:
             source.is_ready = True
         return now
+
+    def _patience(self, targets: list[Target]) -> float:
+        """The server logs each wait that is broken off, so a program that asks only once waits only for that long."""
+        if self.loop_bell and not any(target.partition for target in targets):
+            return _LONG_WAIT
+        if self._is_persistent:
+            return _LONG_WAIT
+        return round(min((self._drain_ends or 0) - monotonic() - 2 * _STOPGAP, _LONG_WAIT), 3)
 
     def _sleep(self, bell: Bell, until: float) -> None:
         waiter = self._waiter
@@ -382,7 +398,6 @@ class Pump:
         if bell in woken:
             bell.clear()
         if (waiter in woken or monotonic() > waiter.overdue_at) and (ready := waiter.poll()) is not None:
-            self._wait_seconds = 1 if ready else min(2 * self._wait_seconds, _LONG_WAIT)
             for intake in self.intakes:
                 intake.is_ready |= not intake.targets.isdisjoint(ready)
             for feed in self.feeds:
