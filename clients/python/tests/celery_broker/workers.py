@@ -13,7 +13,7 @@ from pathlib import Path
 
 from shop import sql
 
-PATIENCE = int(os.environ.get("PATIENCE", 120))
+PATIENCE = 120
 
 
 def until(condition):
