@@ -31,14 +31,17 @@ suite() {
 	local out
 	out=$(mktemp -p "$scratch")
 	CELERY_VERDICTS=$out "$1" -m pytest -q -p no:cacheprovider --tb=short "${@:2}" >"$out.log" 2>&1 ||
-		{ say "not ok celery: pytest ${*:2}, with $1" && sed 's/^/    /' "$out.log"; } >>"$out"
+		{ say "not ok celery: pytest ${*:2}, with $1" && tr -d '\0' <"$out.log" | sed 's/^/    /'; } >>"$out"
 	mv "$out" "$out.verdicts"
 }
 
 run_tests() {
 	local python
 	clients/python/tests/celery_broker/entry_points.py "$scratch/site"
-	export PYTHONPATH=$TOP/clients/python/src:$scratch/site
+	# In a copy, each of the many workers need not compile the package again.
+	cp -r clients/python/src/{pg_queen,kombu_queen.py} "$scratch/site"
+	for python in /usr/bin/python3 $conda; do "$python" -m compileall -q "$scratch/site"; done
+	export PYTHONPATH=$scratch/site
 	(
 		cd clients/python/tests/celery_broker
 		for python in /usr/bin/python3 $conda; do

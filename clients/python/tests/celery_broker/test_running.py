@@ -147,13 +147,14 @@ def test_a_worker_can_be_given_another_queue(app, threads, queue):
     assert result.get(PATIENCE) == 3
 
 
-def test_a_monitor_gets_the_events_that_it_asks_for(app, threads):
+def test_a_monitor_gets_the_events_that_it_asks_for(app, prefork):
+    # In the threads pool, Celery drops the events that arise while it sends others.
     seen = []
     with app.connection() as conn:
         receiver = app.events.Receiver(conn, handlers={"*": seen.append}, routing_key="task.#")
         with receiver.consumer_context(wakeup=True) as (receiving, _, _):
-            app.control.enable_events(destination=[threads.node], reply=True, timeout=PATIENCE)
-            result = app.send_task("record", [unique()], queue=threads.queue)
+            app.control.enable_events(destination=[prefork.node], reply=True, timeout=PATIENCE)
+            result = app.send_task("record", [unique()], queue=prefork.queue)
             while ("task-started", result.id) not in [(event["type"], event.get("uuid")) for event in seen]:
                 receiving.drain_events(timeout=PATIENCE)
     assert all(event["type"].startswith("task-") for event in seen)
