@@ -143,8 +143,8 @@ class WorkerTest < QueenTest
     configure("gates", visibility_timeout: "1 hour")
     GateJob.perform_later
     start_worker(["gates"])
-    eventually { notes.any? && waiting? }
-    assert_equal 2, value("SELECT count(pg_terminate_backend(pid)) FROM #{sessions}")
+    eventually { notes.any? && waiting? && value("SELECT count(*) FROM #{sessions}") == 2 }
+    sql("SELECT pg_terminate_backend(pid) FROM #{sessions}")
     Note.create!(text: "open")
     eventually { jobs("gates").empty? && waiting? }
     NoteJob.set(queue: "gates").perform_later("next")
@@ -160,14 +160,14 @@ class WorkerTest < QueenTest
     assert_equal [1] * 5, all_seen
   end
 
-  test "the application's isolation level and statement_timeout do not disturb the worker" do
+  test "the application's isolation level does not disturb the worker" do
     NoteJob.perform_later("done")
-    connected_with(variables: { default_transaction_isolation: "serializable", statement_timeout: "50s" }) do
+    connected_with(variables: { default_transaction_isolation: "serializable" }) do
       start_worker
-      eventually { notes == ["done"] && waiting? }
+      eventually { notes == ["done"] }
       stop_worker
     end
-    assert_no_match "failed", @log.string
+    assert_empty jobs
   end
 
   test "what a job enqueues continues its trace" do

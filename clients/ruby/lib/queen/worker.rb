@@ -29,8 +29,9 @@ module Queen
 
     Settings = Struct.new(:concurrency, :batch_size, :in_order, :until_empty, keyword_init: true)
 
-    # Seconds for interrupted work to end, and again for the results to be recorded.
+    # Seconds after the stop timeout for interrupted work to end, and then for the results to be recorded.
     GRACE = 2
+    TIME_TO_RECORD = 15
     # Less than any lease lasts, so that a lease is seen before it ends.
     WATCH_INTERVAL = 0.5
 
@@ -109,7 +110,7 @@ module Queen
       Log.info "worker is stopping"
       @waiter.kill
       finish_work
-      unless @dispatcher.join(GRACE)
+      unless @dispatcher.join(TIME_TO_RECORD)
         Log.warn "some results could not be recorded: their messages will be delivered again"
       end
       raise @error if @error

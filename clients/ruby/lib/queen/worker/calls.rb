@@ -9,11 +9,12 @@ module Queen
       COLUMNS = "queue, message_id, message, encode(payload, 'base64') AS payload, headers, attempt, " \
                 "queen.idempotency_key(message_id, headers) AS idempotency_key"
 
-      # Whether a first attempt is the last matters only to a worker that prefetches ($6).
+      # Whether a first attempt is the last matters only to a worker that prefetches ($6). The lock_timeout is for the
+      # completions, and is longer than elsewhere, since a rollback counts against the jobs that were already taken.
       DEQUEUE = <<~SQL.freeze
         WITH taken AS (
-          SELECT * FROM queen.dequeue_any(CASE WHEN #{Session::IMPATIENT} THEN $1::text[] END, $2,
-            in_order => $3, message_ids => $4::uuid[], receipts => $5::uuid[])
+          SELECT * FROM queen.dequeue_any(CASE WHEN set_config('lock_timeout', '1s', true) <> '' THEN $1::text[] END,
+            $2, in_order => $3, message_ids => $4::uuid[], receipts => $5::uuid[])
         ), limits AS (
           SELECT jsonb_object_agg(d.queue, d.options -> 'max_delivery_attempts') AS attempts
           FROM (SELECT DISTINCT queue FROM taken WHERE attempt > 1 OR attempt = 1 AND $6) q, queen.describe_queues(q.queue) d
