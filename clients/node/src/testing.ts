@@ -2,7 +2,7 @@
 import { AssertionError } from 'node:assert';
 import { inspect } from 'node:util';
 import { Client, type ClientBase, type ClientConfig, type Pool } from 'pg';
-import { toJson } from './encoding';
+import { decode, toJson } from './encoding';
 import { AdminCalls } from './sql/admin';
 import { ConsumerCalls } from './sql/consumer';
 import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
@@ -126,7 +126,7 @@ function reportOf({ source, taken, outcome }: JobHold): JobReport {
   return {
     queue: source.queue,
     id: taken.id,
-    message: taken.message,
+    message: decode(taken.json, taken.base64),
     outcome: outcome.kind === 'returned' ? 'failed' : outcome.kind,
     ...('result' in outcome && outcome.result !== undefined && { result: JSON.parse(outcome.result) as unknown }),
     ...('error' in outcome && { error: outcome.error }),

@@ -148,8 +148,9 @@ test('thousands of jobs each run once among several workers', async (t) => {
   const queue = await workQueue({ keep_finished: 'off' });
   const seen = [];
   await createWorker(t, { concurrency: 50 }).work(queue, (job) => { seen.push(job.message); }).start();
-  await createWorker(t).workBatch(queue, (jobs) => { seen.push(...jobs.map((job) => job.message)); }).start();
-  for (const i of range(10)) await queen.enqueueMany(queue, range(500).map((n) => 500 * i + n));
+  await createWorker(t, { concurrency: 30 })
+    .workBatch(queue, (jobs) => { seen.push(...jobs.map((job) => job.message)); }).start();
+  await queen.enqueueMany(queue, range(5000));
   await until(async () => await count(queue, 'ready') + await count(queue, 'running') === 0 && seen.length >= 5000);
   assert.deepEqual(seen.sort((a, b) => a - b), range(5000));
 });
@@ -183,6 +184,17 @@ test('completing a job that is lost throws, so that the transaction rolls back',
   }).start();
   await queen.enqueue(queue, 1);
   assert.equal((await ended)?.code, 'QN001');
+});
+
+test('an outcome that comes too late is reported', async (t) => {
+  const queue = await workQueue();
+  const [late, next] = await queen.enqueueMany(queue, ['late', 'next']);
+  const worker = createWorker(t, { concurrency: 1 }).work(queue, async (job) => {
+    if (job.id === late) await queen.cancelJob(queue, late, { force: true });
+  });
+  await worker.start();
+  await reaches(queue, next, 'completed');
+  assert.match(worker.lines.join(), new RegExp(`job ${late} .* was (no longer|cancelled)`));
 });
 
 test('a job that another transaction has locked holds up no others', async (t) => {

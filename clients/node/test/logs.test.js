@@ -165,7 +165,7 @@ test('a handler that has lost its lease is told, and the worker starts no other 
   assert.deepEqual(events.slice(0, 3), ['skipped starts', 'skipped ends', 'next starts']);
 });
 
-test('a slow handler's progress is recorded before its lease is finished', async (t) => {
+test("a slow handler's progress is recorded before its lease is finished", async (t) => {
   const queue = await logQueue();
   const seen = [];
   await queen.pushMany(queue, range(6));

@@ -122,6 +122,14 @@ test('a stop ends, and says so, if the outcomes cannot be recorded', async (t) =
   await assert.rejects(worker.stop(), /1 outcome\(s\) could not be recorded/);
 });
 
+test('a worker can be stopped while it connects', async (t) => {
+  const proxy = await createProxy(t);
+  proxy.set('silent');
+  const worker = createWorker(t, { connection: { ...proxy.connection, connectionTimeoutMillis: 0 } });
+  await Promise.all([worker.work(unique(), () => {}).start(), worker.stop()]);
+  assert.deepEqual(worker.lines, []);
+});
+
 test('behind a pooler, a stop cancels the wait', async (t) => {
   const proxy = await createProxy(t, { pooler: true });
   const worker = createWorker(t, { connection: proxy.connection }).work(unique(), () => {});

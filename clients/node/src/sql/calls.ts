@@ -10,7 +10,7 @@ export abstract class Calls {
 
   /** Column names have no underscores, because Knex can be set up to rename those that do. */
   protected async rows<Row>(statement: Sql): Promise<Row[]> {
-    const values: (string | null)[] = [];
+    const values: (string | Buffer | null)[] = [];
     const text = statement.compile(values);
     try {
       return await this.execute(text, values) as Row[];

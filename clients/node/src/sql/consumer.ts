@@ -4,7 +4,7 @@ import type { JobInfo, MessageHeaders, Priority, QueueKind, QueueOptions } from 
 import { Calls } from './calls';
 import type { Execute } from './database';
 import { JOB, toJobInfo } from './job';
-import { array, cast, ifAny, jsonTexts, named, sql, uuids, type Sql } from './statement';
+import { array, binaryUuids, cast, ifAny, jsonTexts, named, sql, uuids, type Sql } from './statement';
 
 export type Outcome =
   | { kind: 'completed'; result?: string }
@@ -27,7 +27,10 @@ interface Taken {
   attempt: number;
 }
 
-export interface TakenJob extends Taken, TakenMessage {
+export interface TakenJob extends Taken, Omit<TakenMessage, 'message'> {
+  /** The message is decoded only when its handler starts, while the server is busy with the next statement. */
+  json: string | null;
+  base64: string | null;
   priority: Priority;
   enqueuedAt: number;
 }
@@ -59,8 +62,7 @@ export interface QueueDescription {
 type Text = string | null;
 
 interface JobRow {
-  id: string; token: Text; message: Text; payload: Text; headers: Text; idempotency: Text;
-  priority: Priority; attempt: string; enqueued: string; lease: string;
+  head: string; message: Text; payload: Text; headers: Text; idempotency: Text;
 }
 
 interface LeaseRow {
@@ -73,17 +75,19 @@ const errorOf = ({ outcome }: EndedJob | EndedLease) => ('error' in outcome ? ou
 const delayOf = ({ outcome }: EndedJob | EndedLease) => ('delay' in outcome ? interval(outcome.delay) : null);
 const resultOf = ({ outcome }: EndedJob) => (outcome.kind === 'completed' ? outcome.result : undefined);
 
-function toJob(row: JobRow, token: string): TakenJob {
+function toJob(row: JobRow): TakenJob {
+  const [id, token, priority, attempt, enqueuedAt, leaseTime] = row.head.split(' ') as [string, string, ...string[]];
   return {
-    id: row.id,
+    id,
     token,
-    message: decode(row.message, row.payload),
+    json: row.message,
+    base64: row.payload,
     headers: row.headers === null ? {} : parse(row.headers) as MessageHeaders,
-    idempotencyKey: row.idempotency ?? row.id,
-    priority: row.priority,
-    attempt: Number(row.attempt),
-    enqueuedAt: Number(row.enqueued),
-    leaseTime: Number(row.lease),
+    idempotencyKey: row.idempotency ?? id,
+    priority: priority as Priority,
+    attempt: Number(attempt),
+    enqueuedAt: Number(enqueuedAt),
+    leaseTime: Number(leaseTime),
   };
 }
 
@@ -114,8 +118,8 @@ function toLease(row: LeaseRow): TakenLease {
 export class ConsumerCalls extends Calls {
   protected readonly right = 'consumer';
 
-  /** On a worker's own connection, `lockTimeout` keeps one locked delivery from holding up all others (55P03). */
-  constructor(execute: Execute, private readonly lockTimeout?: number) {
+  /** `isOwn` means a worker's own connection: it is of node-postgres, and each statement is a transaction. */
+  constructor(execute: Execute, private readonly isOwn = false) {
     super(execute);
   }
 
@@ -154,18 +158,18 @@ export class ConsumerCalls extends Calls {
   /** Completes jobs and takes new ones in one commit. `late` has the ids of those that could not be completed. */
   async takeJobs(queue: string, count: number, completed: EndedJob[]): Promise<{ jobs: TakenJob[]; late: string[] }> {
     const completion = completed.length ? this.completion(completed) : {};
+    // The driver's cost is per column, so the short ones share one. For a late job, it has only the id.
     const rows = await this.rows<JobRow>(sql`
-      SELECT message_id::text AS id, receipt::text AS token, message::text, encode(payload, 'base64') AS payload,
-        headers::text, priority, attempt::text,
-        CASE WHEN headers IS NOT NULL THEN queen.idempotency_key(message_id, headers)::text END AS idempotency,
-        (1000 * date_part('epoch', enqueued_at))::bigint::text AS enqueued,
-        (1000 * date_part('epoch', visible_until - statement_timestamp()))::bigint::text AS lease
+      SELECT concat_ws(' ', message_id, receipt, priority, attempt, (1000 * date_part('epoch', enqueued_at))::bigint,
+          (1000 * date_part('epoch', visible_until - statement_timestamp()))::bigint) AS head,
+        message::text, encode(payload, 'base64') AS payload, headers::text,
+        CASE WHEN headers IS NOT NULL THEN queen.idempotency_key(message_id, headers)::text END AS idempotency
       FROM queen.dequeue_many(${queue}, ${count}::integer${named(completion)})`);
     const jobs = [];
     const late = [];
     for (const row of rows) {
-      if (row.token === null) late.push(row.id);
-      else jobs.push(toJob(row, row.token));
+      if (row.head.includes(' ')) jobs.push(toJob(row));
+      else late.push(row.head);
     }
     return { jobs, late };
   }
@@ -251,9 +255,10 @@ export class ConsumerCalls extends Calls {
   }
 
   private completion(jobs: EndedJob[]) {
+    const encode = this.isOwn ? binaryUuids : uuids;
     return {
-      message_ids: this.impatiently(uuids(jobs.map(({ taken }) => taken.id))),
-      receipts: uuids(jobs.map(({ taken }) => taken.token)),
+      message_ids: this.impatiently(encode(jobs.map(({ taken }) => taken.id))),
+      receipts: encode(jobs.map(({ taken }) => taken.token)),
       results: ifAny(jobs.map(resultOf), (results) => sql`${jsonTexts(results)}::jsonb[]`),
     };
   }
@@ -268,10 +273,13 @@ export class ConsumerCalls extends Calls {
     return sql`${this.impatiently(uuids(held.map(({ token }) => token)))}, ${array(times, 'interval')}`;
   }
 
-  /** Sets the lock timeout while an argument is evaluated. That needs no round trip, and works behind a pooler. */
+  /**
+   * Keeps one locked delivery from holding up all others (55P03). Setting the timeout while an argument is evaluated
+   * needs no round trip, and works behind a pooler.
+   */
   private impatiently(argument: Sql): Sql {
-    if (this.lockTimeout === undefined) return argument;
-    return sql`CASE WHEN set_config('lock_timeout', ${this.lockTimeout}, true) <> '' THEN ${argument} END`;
+    if (!this.isOwn) return argument;
+    return sql`CASE WHEN set_config('lock_timeout', '250ms', true) <> '' THEN ${argument} END`;
   }
 
   private async answers(statement: Sql): Promise<boolean[]> {

@@ -6,8 +6,8 @@ export type Database =
   | { raw: (...parameters: never[]) => unknown }
   | { $queryRawUnsafe: (...parameters: never[]) => unknown };
 
-/** @internal Parameters and results are all text, on which the drivers agree. */
-export type Execute = (text: string, values: (string | null)[]) => Promise<unknown[]>;
+/** @internal Results are all text, on which the drivers agree. */
+export type Execute = (text: string, values: (string | Buffer | null)[]) => Promise<unknown[]>;
 
 interface Drivers {
   query?: ClientBase['query'];

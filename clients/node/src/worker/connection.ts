@@ -22,6 +22,7 @@ export function breaksConnection(error: unknown): boolean {
 /** One connection, for one statement at a time. It is opened when it is needed, and again after it has broken. */
 export class Connection {
   private session?: Session;
+  private isConnected = false;
   private isPooled = false;
   private closed?: Promise<void>;
   private pending?: Promise<unknown>;
@@ -50,7 +51,11 @@ export class Connection {
 
   private async end(): Promise<void> {
     const { session, pending } = this;
-    if (!session) return;
+    if (!session || !this.isConnected) {
+      // After end(), node-postgres would leave a connect() pending forever.
+      this.drop();
+      return;
+    }
     let limit;
     const patience = new Promise((resolve) => { limit = setTimeout(resolve, SECOND); });
     // A server notices that its client is gone, but behind a pooler, a wait would keep its server connection.
@@ -73,6 +78,7 @@ export class Connection {
     });
     try {
       await session.connect();
+      this.isConnected = true;
       this.isPooled = !await new ConsumerCalls(executorOf(session)).useReadCommitted(session.processID);
       return session;
     } catch (error) {
@@ -84,6 +90,7 @@ export class Connection {
   private drop(): void {
     this.session?.connection.stream.destroy();
     this.session = undefined;
+    this.isConnected = false;
   }
 }
 

@@ -26,7 +26,7 @@ export abstract class Delivery<T> {
   readonly #abort: Abort;
 
   /** @internal */
-  constructor(hold: JobHold | LeaseHold, taken: TakenMessage, message: T) {
+  constructor(hold: JobHold | LeaseHold, taken: Omit<TakenMessage, 'message'>, message: T) {
     this.id = taken.id;
     this.queue = hold.source.queue;
     this.message = message;

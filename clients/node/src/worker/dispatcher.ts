@@ -14,9 +14,9 @@ import type { Source } from './source';
 import { Alarm, retryTime } from './time';
 import { Waiter } from './waiter';
 
-const LOCK_TIMEOUT = 250;
-const MAX_MESSAGES = 10_000;
-const MAX_PARTITIONS = 1000;
+/** For one statement, unless a single batch is larger. More gain nothing, and delay heartbeats. */
+const MAX_MESSAGES = 1000;
+
 const LONGEST_RETRY_WITH_LEASES = 250;
 
 /** After the stop timeout and the handlers' grace: the time for recording the outcomes. */
@@ -53,8 +53,11 @@ export class Dispatcher implements RunContext {
   private readonly interruption = new Alarm(() => { for (const run of this.runs) run.interrupt('stop'); });
   private readonly deadline = new Alarm(() => { this.giveUp(); });
   private resume?: () => void;
+  private isPrepared = false;
   private hasNews = false;
   private hasGivenUp = false;
+  /** There is more to take at once. Sending that statement before the handlers start lets server and worker overlap. */
+  private isAhead = false;
   private turns = 0;
   private failures = 0;
   private retryAt = 0;
@@ -66,12 +69,12 @@ export class Dispatcher implements RunContext {
     this.middleware = settings.middleware;
     this.main = new Connection(settings.config, this.log);
     this.waiting = new Connection(settings.config, this.log);
-    this.calls = new ConsumerCalls(this.main.execute, LOCK_TIMEOUT);
+    this.calls = new ConsumerCalls(this.main.execute, true);
     this.ledger = new Ledger(this.calls, this.log, (hold, kind) => {
       for (const run of this.runs) if (run.holds.includes(hold)) run.lose(hold, new Interruption(kind));
     });
     this.waiter = new Waiter(this.waiting, settings.sources, (error) => {
-      if (error !== undefined && !this.isStopping && !this.trouble) this.report(error);
+      if (error !== undefined && !this.isStopping && !this.trouble) this.log.warn(`${messageOf(error)}; trying again`);
       this.wake();
     });
   }
@@ -85,6 +88,7 @@ export class Dispatcher implements RunContext {
       await this.waiter.check();
       const producer = new ProducerCalls(this.main.execute);
       for (const source of this.settings.sources) await prepare(source, this.calls, producer, this.log);
+      this.isPrepared = true;
     } catch (error) {
       await this.close();
       if (!this.isStopping) throw error;
@@ -94,7 +98,7 @@ export class Dispatcher implements RunContext {
   /** Works until it is stopped. Returns the number of deliveries whose outcomes could not be recorded. */
   async work(): Promise<number> {
     while (!this.hasGivenUp && !(this.isStopping && this.ledger.size === 0)) {
-      this.hasNews = false;
+      this.hasNews = this.isAhead = false;
       await this.sleepUntil(performance.now() < this.retryAt ? this.retryAt : await this.useDatabase());
     }
     await this.close();
@@ -109,6 +113,7 @@ export class Dispatcher implements RunContext {
     this.interruption.ringBy(performance.now() + stopTimeout);
     this.deadline.ringBy(performance.now() + stopTimeout + GRACE + STOP_ALLOWANCE);
     void this.waiting.close();
+    if (!this.isPrepared) this.giveUp();
     this.wake();
   }
 
@@ -135,7 +140,7 @@ export class Dispatcher implements RunContext {
       await new Promise<void>((resolve) => { this.resume = resolve; });
     }
     // Handlers that end at the same moment then share a statement.
-    await nextTurn();
+    if (!this.isAhead) await nextTurn();
   }
 
   /** Returns when to go on, unless there is news before. */
@@ -187,7 +192,8 @@ export class Dispatcher implements RunContext {
 
   private async take(source: Source, share: number, riders: Hold[]): Promise<void> {
     // After an error, one message at a time: the rollback costs each message of the statement an attempt.
-    const places = source.failures ? 1 : Math.min(share, source.concurrency - source.running);
+    const free = source.failures ? 1 : Math.min(share, source.concurrency - source.running);
+    const places = Math.min(free, Math.ceil(MAX_MESSAGES / (source.batchSize ?? 1)));
     if (places === 0) return;
     const sentAt = performance.now();
     let runs;
@@ -206,20 +212,21 @@ export class Dispatcher implements RunContext {
       source.resumeAt = retryTime(++source.failures);
       return;
     }
-    if (this.trouble && this.failures) this.log.info('the database answers again');
-    if (this.failures || runs.length) this.trouble = '';
+    if (this.failures) this.log.info('the database answers again');
+    this.trouble = '';
     this.failures = source.failures = 0;
     if (runs.length) this.waiter.tookMessages();
 
     const holds = runs.flatMap<Hold>((run) => run.holds);
     for (const hold of holds) this.ledger.add(hold, sentAt);
     if (holds.length === 1) await this.isolateIfSuspect(holds[0] as Hold);
+    this.isAhead = places < free && runs.length === places;
     for (const run of runs) void this.start(run);
   }
 
   private async takeJobs(source: Source, places: number, riders: JobHold[]): Promise<Run[]> {
     const size = source.batchSize ?? 1;
-    const count = source.failures ? 1 : Math.min(places * size, MAX_MESSAGES);
+    const count = source.failures ? 1 : places * size;
     const { jobs, late } = await this.calls.takeJobs(source.queue, count, riders);
     const lateIds = new Set(late);
     this.ledger.recorded(riders, riders.map((hold) => lateIds.size === 0 || !lateIds.has(hold.taken.id)));
@@ -232,10 +239,9 @@ export class Dispatcher implements RunContext {
   }
 
   private async takeLeases(source: Source, group: string, places: number, riders: LeaseHold[]): Promise<Run[]> {
-    const partitions = Math.min(places, MAX_PARTITIONS);
     const size = Math.max(source.leaseSize, source.batchSize ?? 1);
-    const count = source.failures ? 1 : Math.min(partitions * size, MAX_MESSAGES);
-    const leases = await this.calls.takeLeases(source.queue, group, count, partitions, riders);
+    const count = source.failures ? 1 : Math.min(places * size, Math.max(size, MAX_MESSAGES));
+    const leases = await this.calls.takeLeases(source.queue, group, count, places, riders);
     this.ledger.recorded(riders, riders.map(() => true));
     source.isReady ||= leases.length > 0;
     return leases.map((lease) => new LeaseRun(this, source, [new LeaseHold(source, lease)]));
@@ -262,6 +268,7 @@ export class Dispatcher implements RunContext {
     const { source, holds } = run;
     this.runs.add(run);
     source.running++;
+    if (this.isAhead) await nextTurn();
     if (!this.isStopping) await run.start();
     this.runs.delete(run);
     source.running--;

@@ -1,4 +1,5 @@
 import { SECOND } from '../duration';
+import { decode } from '../encoding';
 import { describe, Interruption, messageOf } from '../errors';
 import type { Outcome } from '../sql/consumer';
 import { inSpan } from '../tracing';
@@ -109,7 +110,7 @@ export class JobRun extends Run<JobHold> {
   async start(): Promise<void> {
     const jobs = new Map<JobHold, Job>();
     for (const hold of this.holds) {
-      const parsed = this.parse(hold.taken.message);
+      const parsed = this.parse(decode(hold.taken.json, hold.taken.base64));
       if ('message' in parsed) {
         jobs.set(hold, new Job(hold, parsed.message));
       } else {

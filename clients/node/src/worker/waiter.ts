@@ -17,8 +17,9 @@ export class Waiter {
   private isWaiting = false;
   private waitAt = 0;
   private lookAt = 0;
-  /** The waits in a row that failed, or after which nothing could be taken. */
+  /** The waits in a row after which nothing could be taken. */
   private vainWaits = 0;
+  private failures = 0;
 
   constructor(
     connection: Connection,
@@ -59,14 +60,15 @@ export class Waiter {
     try {
       const ready = await this.calls.wait(sources, timeout);
       for (const source of ready) source.isReady = true;
+      if (sources.length === this.sources.length) this.failures = 0;
       // A message that cannot be taken must not make the worker spin.
       this.vainWaits = ready.length ? this.vainWaits + 1 : 0;
       this.waitAt = performance.now() + Math.min(Math.max(this.vainWaits - 3, 0) * 5, LOOK_INTERVAL);
     } catch (error) {
       // 57014 means that the role's statement_timeout is shorter than the wait.
       if (codeOf(error) !== '57014') {
-        trouble = error;
-        this.waitAt = retryTime(++this.vainWaits);
+        if (this.failures === 0) trouble = error;
+        this.waitAt = retryTime(++this.failures);
         // The other connection takes messages meanwhile, if it can.
         for (const source of sources) source.isReady = true;
       }

@@ -163,7 +163,7 @@ export class Worker<Queues = AnyQueues> {
       start: start instanceof Date ? start.toISOString() : start,
       batchSize: batchSize === undefined ? undefined : count(batchSize, 'batchSize', 10_000),
       concurrency: concurrency === undefined ? Infinity : count(concurrency, 'concurrency'),
-      timeout: timeout === undefined ? undefined : milliseconds(timeout),
+      timeout: timeout === undefined ? undefined : count(Math.ceil(milliseconds(timeout)), 'timeout'),
       parse: options.parse,
       queueOptions: options.queueOptions ?? {},
       handler: batchSize === undefined
