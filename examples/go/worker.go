@@ -21,7 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Retries for about eight days. Options that an operator has set with queen.configure win.
+// Retries for about nine days. Options that an operator has set with queen.configure win.
 const retries = `{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}`
 
 const take = `

@@ -13,7 +13,7 @@ import java.util.concurrent.*;
 import java.util.concurrent.locks.ReentrantLock;
 
 public class Worker {
-    /** Retries for about eight days. Options that an operator has set with queen.configure win. */
+    /** Retries for about nine days. Options that an operator has set with queen.configure win. */
     static final String RETRIES = """
         {"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}""";
 

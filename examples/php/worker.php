@@ -4,7 +4,7 @@
 // It needs the extensions curl, pcntl, sockets and pgsql. PDO would not notice a signal while it waits for the server.
 declare(strict_types=1);
 
-// Retries for about eight days. Options that an operator has set with queen.configure win.
+// Retries for about nine days. Options that an operator has set with queen.configure win.
 const RETRIES = '{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}';
 
 const TAKE = <<<'SQL'
