@@ -1,6 +1,7 @@
 """PostgreSQL and pgbouncer, which a test can stop and start. The tests of the program use them, too."""
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import time
@@ -83,15 +84,22 @@ ignore_startup_parameters = extra_float_digits
             os.chmod(f"{directory}/{name}", 0o755)
         self.start()
 
+    def log(self) -> list[str]:
+        with open(f"{self.directory}/pgbouncer.log", encoding="utf-8", errors="replace") as log:
+            return log.read().splitlines()
+
     def listens(self) -> bool:
         with socket.socket() as s:
             return s.connect_ex(("127.0.0.1", self.port)) == 0
 
     def start(self) -> None:
-        self.process = subprocess.Popen([AS_USER, "./pgbouncer", "-q", "pgbouncer.ini"], cwd=self.directory)
+        with open(f"{self.directory}/pgbouncer.log", "ab") as log:
+            self.process = subprocess.Popen([AS_USER, "./pgbouncer", "pgbouncer.ini"], cwd=self.directory, stderr=log)
         if not until(self.listens):
             raise RuntimeError("pgbouncer does not start")
 
     def stop(self) -> None:
+        if self.process.poll() not in (None, -signal.SIGKILL):
+            raise RuntimeError("pgbouncer has ended by itself:\n" + "\n".join(self.log()[-8:]))
         self.process.kill()
         self.process.wait()

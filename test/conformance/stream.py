@@ -94,6 +94,10 @@ class Stream:
         t, began, quiet = self.t, time.monotonic(), 1.0
         t.wait_for("the stream has ended", drained, self.patience)
 
+    def spare_pooler(self, log: list[str]) -> None:
+        dropped = [line for line in log if f" {self.t.subject.name}/(nouser)@" in line and "unexpected eof" in line]
+        self.t.check(not dropped, "it hangs up on no cancel request, which can crash pgbouncer 1.18", dropped)
+
     def judge(self) -> None:
         t, deliveries = self.t, {name: self.t.service.deliveries(name) for name in self.sent}
         lost = [name for name in self.sent if name not in t.service.succeeded]
@@ -145,4 +149,7 @@ def run(trials: list[Trial], server: Postgres, pooler: Pooler | None, messages: 
     outage("a crash of the server", server, "immediate")
     if pooler:
         outage("a restart of the pooler", pooler)
+    seen = len(pooler.log()) if pooler else 0
     together(Stream.judge, lambda stream: idle(stream.t))
+    if pooler:
+        together(lambda stream: stream.spare_pooler(pooler.log()[seen:]))
