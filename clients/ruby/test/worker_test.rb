@@ -129,11 +129,12 @@ class WorkerTest < QueenTest
     ScriptJob.perform_later
     start_worker(concurrency: 1)
     id = next_seen
-    NoteJob.perform_later("next")
     PG.connect(dbname: ENV.fetch("SHOP_DATABASE")) do |other|
       other.exec("BEGIN")
       other.exec_params("SELECT FROM queen.messages WHERE message_id = $1 FOR UPDATE", [id])
       gate.close
+      eventually { @log.string.include?("will be recorded later") }
+      NoteJob.perform_later("next")
       eventually { notes == ["next"] && jobs.size == 1 }
     end
     eventually { jobs.empty? }
