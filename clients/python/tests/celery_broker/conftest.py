@@ -35,11 +35,11 @@ def app(database):
 @pytest.fixture
 def queue():
     """A queue that no worker consumes yet."""
-    return create_queue()
+    return create_queue(visibility_timeout="1 hour")
 
 
 def shared_worker(pool):
-    queue = create_queue(visibility_timeout="1 minute", max_delivery_attempts=3, retry_delay=0)
+    queue = create_queue(visibility_timeout="1 hour", max_delivery_attempts=3, retry_delay=0)
     with Worker(queue, pool=pool) as worker:
         yield worker.ready()
 

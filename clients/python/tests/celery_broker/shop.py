@@ -53,13 +53,14 @@ def make_app(url="queen://", **settings):
     def record(self, token):
         note(token, {name: self.request.get(name) for name in ("id", "eta", "traceparent")})
 
-    def hold(self, token):
+    def hold(self, token, attentive=False):
+        from celery.worker import state
         from pg_queen.celery import is_cancelled
 
         note(token)
         try:
-            while not is_open(token) and not is_cancelled():
-                time.sleep(0.02)
+            while not is_open(token) and state.should_stop is None and not (attentive and is_cancelled()):
+                time.sleep(0.1)
         finally:
             note(f"{token} ended")
 

@@ -157,7 +157,7 @@ class Leases:
                 del self._held[lease.job.id]
             if lease in self._settled:
                 self._settled.remove(lease)
-            if lease.is_started:
+            if lease.is_dispatched:
                 self._late[lease.job.id] = lease
                 if len(self._late) > _MOST_LATE:
                     del self._late[next(iter(self._late))]
