@@ -22,10 +22,10 @@ class CommandTest < QueenTest
     assert_equal [%w[begun open ended], [0]], [notes, jobs("gates").pluck("attempts")]
   end
 
-  test "a worker that cannot connect exits with 1, and keeps the password to itself" do
+  test "a worker that cannot connect exits with 3, and keeps the password to itself" do
     output, status = run_ruby({ "DATABASE_URL" => "postgresql:///nowhere?user=nobody&password=sesame" }, EXE)
-    assert_equal 1, status.exitstatus
-    assert_match(/\Aqueen-jobs: cannot start: .*nobody/, output)
+    assert_equal 3, status.exitstatus
+    assert_match(/\Aqueen-jobs: cannot connect: .*nobody/, output)
     assert_no_match "sesame", output
   end
 

@@ -103,7 +103,7 @@ class QueenTest < ActiveSupport::TestCase
   end
 
   def work_off(queues = ["default"], **options)
-    start_worker(queues, until_empty: true, **options)
+    start_worker(queues, burst: true, **options)
     join_worker
   end
 

@@ -6,6 +6,9 @@ module Queen
   # The database, the role or the configuration is not ready for queen. The message says what to do.
   class SetupError < Error; end
 
+  # The worker cannot reach the database when it starts.
+  class CannotConnect < SetupError; end
+
   # A value cannot be stored. Nothing was sent, so the transaction can go on.
   class EncodeError < Error; end
 

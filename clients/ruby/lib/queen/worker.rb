@@ -27,7 +27,7 @@ module Queen
   class Worker
     include Clock
 
-    Settings = Struct.new(:concurrency, :batch_size, :in_order, :until_empty, keyword_init: true)
+    Settings = Struct.new(:concurrency, :batch_size, :in_order, :burst, keyword_init: true)
 
     # Seconds after the stop timeout for interrupted work to end, and then for the results to be recorded.
     GRACE = 2
@@ -35,9 +35,9 @@ module Queen
     # Less than any lease lasts, so that a lease is seen before it ends.
     WATCH_INTERVAL = 0.5
 
-    def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, until_empty: false)
+    def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, burst: false)
       concurrency ||= [Integer(ENV.fetch("RAILS_MAX_THREADS", 5)), Database.pool.size].compact.min
-      @settings = Settings.new(concurrency:, batch_size: [batch_size || 0, concurrency].max, in_order:, until_empty:)
+      @settings = Settings.new(concurrency:, batch_size: [batch_size || 0, concurrency].max, in_order:, burst:)
       @stop_timeout = stop_timeout.to_f
       @sources = Sources.new(queues.map(&:to_s))
       @requests, @requester = IO.pipe

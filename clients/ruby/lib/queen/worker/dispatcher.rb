@@ -183,7 +183,7 @@ module Queen
 
       def ask_waiter
         return unless room.positive?
-        return look_once if @settings.until_empty && @ready.empty? && idle?
+        return look_once if @settings.burst && @ready.empty? && idle?
         return if @waiting || @ready.size > @sources.logs.size
 
         @waiting = true

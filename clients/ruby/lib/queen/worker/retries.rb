@@ -10,6 +10,8 @@ module Queen
         "log" => { "max_deliveries" => 1000, "retry_delay_max" => "5 minutes", "retry_jitter" => 20 }
       }.freeze
 
+      FALLBACK_DELAYS = { "work" => [15, 600, 6 * 3600, 48 * 3600], "log" => [5, 60, 600, 3600] }.freeze
+
       HASTY = <<~SQL
         SELECT options ->> 'retry_delay' = 'exponential' AND (options ->> 'retry_delay_base')::interval = '1 second'
           AND (options ->> 'retry_delay_max')::interval = '1 minute'
@@ -32,12 +34,13 @@ module Queen
           raise SetupError, "config.queen.queue_options of #{queue.inspect}: #{e.message.lines.first.strip}"
         end
 
-        # If nobody has set the queue's retries, its five attempts are spread over three days, and in a log, where the
-        # partition waits, over half an hour. Otherwise nil.
+        # If nobody has set the queue's retries, its five attempts are spread over two days, and in a log, where the
+        # partition waits, over an hour. Otherwise nil.
         def fallback_delay(session, delivery)
           return unless hasty?(session, delivery.queue)
 
-          [30 * (20**(delivery.attempt - 1).clamp(0, 3)), delivery.offset ? 600 : Float::INFINITY].min * rand(0.8..1.0)
+          delays = FALLBACK_DELAYS.fetch(delivery.offset ? "log" : "work")
+          delays.fetch(delivery.attempt - 1, delays.last) * rand(0.8..1.0)
         end
 
         private

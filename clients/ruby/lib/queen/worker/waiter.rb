@@ -23,6 +23,8 @@ module Queen
         @longest_wait = longest_wait
         discovered
       rescue *Session::ERRORS => e
+        raise CannotConnect, "cannot connect: #{e.message.strip}" unless @session.connected?
+
         raise Database.explain(e) || SetupError.new("cannot start: #{e.message.strip}")
       end
 
