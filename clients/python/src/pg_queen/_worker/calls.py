@@ -179,7 +179,8 @@ def record_messages(leases: Sequence[Lease]) -> Call[list[bool]]:
 def has_default_retries(queue: str) -> Call[bool]:
     """Has nobody said how the queue retries?"""
     return Call(
-        "SELECT EXISTS (SELECT FROM queen.describe_queues(%s::text) WHERE options ->> 'retry_delay' = 'exponential'"
+        "SELECT EXISTS (SELECT FROM queen.describe_queues(%s::text)"
+        " WHERE options ->> 'retry_delay' = 'exponential' AND options ->> 'retry_jitter' = '0'"
         " AND coalesce(options ->> 'max_delivery_attempts', options ->> 'max_deliveries') = '5'"
         " AND (options ->> 'retry_delay_base')::interval = '1 s'"
         " AND (options ->> 'retry_delay_max')::interval = '1 min')",

@@ -155,7 +155,6 @@ class Engine:
             try:
                 self._database.run(handler.declaration())
             except (NotAllowed, psycopg.errors.UndefinedObject) as error:
-                self._ledger.undeclared.add(handler)
                 report = log.warning if handler.options else log.info
                 report("could not declare the options of queue %r: %s", handler.queue, error)
             try:

@@ -27,8 +27,6 @@ class Ledger:
     """Only the engine's thread uses it."""
 
     def __init__(self, database: Database, on_recorded: Callable[[Lease], None]) -> None:
-        self.undeclared: set[Handler] = set()
-        """The handlers whose queues did not get the retry defaults."""
         self._database = database
         self._on_recorded = on_recorded
         self._held: dict[Lease, Task | None] = {}  # with their tasks, while those are in progress
@@ -126,8 +124,7 @@ class Ledger:
                 along.append(lease)
             else:
                 (jobs if lease.partition is None else messages).append(lease)
-        if self.undeclared:
-            self._spread_retries(jobs + messages)
+        self._spread_retries(jobs + messages)
         settled: set[Lease] = set()
         try:
             for build, leases in ((calls.record_jobs, jobs), (calls.record_messages, messages)):
@@ -149,10 +146,11 @@ class Ledger:
             self._settle(lease, not late or lease not in late)
 
     def _spread_retries(self, leases: list[Lease]) -> None:
+        """For a queue that the role may not declare, or that was dropped and has come back without options."""
         has_defaults: dict[str, bool] = {}
         for lease in leases:
             outcome, queue = lease.outcome, lease.handler.queue
-            if outcome and outcome.kind == "failed" and outcome.delay is None and lease.handler in self.undeclared:
+            if outcome and outcome.kind == "failed" and outcome.delay is None:
                 if queue not in has_defaults:
                     try:
                         has_defaults[queue] = self._database.run(calls.has_default_retries(queue))
