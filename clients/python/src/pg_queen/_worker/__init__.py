@@ -10,11 +10,11 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from queue import Empty, SimpleQueue
 
 from .._app import App, Conninfo
 from .._encoding import Duration, seconds
 from ..errors import Error
+from .bell import Bell
 from .crew import start_thread
 from .engine import Engine
 from .handling import log
@@ -54,7 +54,7 @@ class Worker:
             raise ValueError("stop_timeout must not be negative")
         where = app.conninfo if conninfo is None else conninfo
         self._make_engine = partial(Engine, where, self._handlers, list(app._cron_rules), concurrency, burst)
-        self._bell: SimpleQueue[None] = SimpleQueue()  # unlike an Event, it is safe in a signal handler
+        self._bell = Bell()
         self._interrupt_at = math.inf
         self._engine: Engine | None = None
         self._has_ended = False
@@ -65,7 +65,7 @@ class Worker:
         self._interrupt_at = min(self._interrupt_at, time.monotonic() + self._stop_timeout)
         if self._engine:
             self._engine.stop()
-        self._ring()
+        self._bell.ring()
 
     def run(self) -> None:
         """Works until it is stopped; in the main thread, also by SIGTERM or Ctrl-C."""
@@ -99,13 +99,10 @@ class Worker:
         if self._running:
             await asyncio.shield(self._running)
 
-    def _ring(self) -> None:
-        self._bell.put(None)
-
     def _prepare(self, loop: asyncio.AbstractEventLoop | None) -> Engine:
         if self._engine:
             raise RuntimeError("a Worker can be run only once")
-        self._engine = self._make_engine(loop, self._ring)
+        self._engine = self._make_engine(loop, self._bell.ring)
         return self._engine
 
     def _launch(self) -> tuple[asyncio.Future[None], asyncio.Future[None]]:
@@ -153,7 +150,7 @@ class Worker:
                 engine.run()
             finally:
                 self._has_ended = True
-                self._ring()
+                self._bell.ring()
 
         if self._interrupt_at != math.inf:
             engine.stop()
@@ -167,9 +164,7 @@ class Worker:
                 if not is_stopping and engine.is_stopping:
                     is_stopping = True
                     self._begin_stop(engine)
-                wake_at = min(self._watch_leases(engine), self._continue_stop(engine))
-                with suppress(Empty):
-                    self._bell.get(timeout=min(max(wake_at - time.monotonic(), 0), 3600))
+                self._bell.wait_until(min(self._watch_leases(engine), self._continue_stop(engine)))
         finally:
             engine.stop()
             engine.abandon()

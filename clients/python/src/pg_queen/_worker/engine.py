@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from queue import Empty, SimpleQueue
 
 import psycopg
 
@@ -20,6 +20,7 @@ from .._calls import Call
 from .._retries import backoff
 from ..errors import Error, NotAllowed, sqlstate
 from . import calls
+from .bell import Bell
 from .crew import Crew
 from .database import Database, fatal
 from .handling import log
@@ -83,11 +84,12 @@ class Engine:
         self._concurrency = concurrency
         self._burst = burst
         self._on_change = on_change
-        self._inbox: SimpleQueue[Task | News | None] = SimpleQueue()
+        self._inbox: deque[Task | News] = deque()
+        self._bell = Bell()
         self._database = Database(conninfo)
         self._ledger = Ledger(self._database, self._on_recorded)
-        self._crew = Crew(loop, self._inbox.put, lambda: self.is_stopping)
-        self._waiter = Waiter(conninfo, handlers, self._inbox.put)
+        self._crew = Crew(loop, self._post, lambda: self.is_stopping)
+        self._waiter = Waiter(conninfo, handlers, self._post)
 
         shared = _Source({h.queue: h for h in handlers if h.group is None and h.batch_size is None})
         self._source_of = {h: shared if h.queue in shared.handlers else _Source({h.queue: h}) for h in handlers}
@@ -110,17 +112,17 @@ class Engine:
     def stop(self) -> None:
         """Take no more, and end when all is recorded."""
         self.is_stopping = True
-        self._inbox.put(None)
+        self._bell.ring()
 
     def abandon(self) -> None:
         """Give back what is still in progress."""
         self._is_abandoning = True
-        self._inbox.put(None)
+        self._bell.ring()
 
     def give_up(self) -> None:
         """End without recording what is left."""
         self._has_given_up = True
-        self._inbox.put(None)
+        self._bell.ring()
 
     def run(self) -> None:
         try:
@@ -190,19 +192,19 @@ class Engine:
             self._use_database()
         self._wake_at = min(self._wake_at, max(self._ledger.due_at, self._retry_at))
 
+    def _post(self, event: Task | News) -> None:
+        self._inbox.append(event)
+        self._bell.ring()
+
     def _listen(self) -> None:
-        try:
-            timeout = min(max(self._wake_at - time.monotonic(), 0), 3600)
-            event = self._inbox.get(timeout=timeout)
-            while True:
-                if isinstance(event, Task):
-                    self._finish(event)
-                elif event is not None and not self.is_stopping:
-                    self._is_waiting = False
-                    self._hear(event)
-                event = self._inbox.get_nowait()
-        except Empty:
-            pass
+        self._bell.wait_until(self._wake_at)
+        while self._inbox:
+            event = self._inbox.popleft()
+            if isinstance(event, Task):
+                self._finish(event)
+            elif not self.is_stopping:
+                self._is_waiting = False
+                self._hear(event)
 
     def _finish(self, task: Task) -> None:
         source = self._tasks.pop(task, None)
