@@ -144,22 +144,21 @@ def stop_timeout(t: Trial) -> None:
 
 def crash(t: Trial) -> None:
     """The harness does the killing. Handlers that run side by side would die together whatever a worker does."""
-    def deadly() -> bool:
-        return t.drained() or any(map(t.service.busy_with, bad))
-
     t.work(processes=0)
     t.configure(attempts=2)
     bad, names = surround(t, "deadly")
     t.service.hold(*bad)
-    t.send(names)
-    while not t.drained():
-        if max(t.counts(bad).values()) > 3:
-            raise Failure(f"a message that kills the process uses up its attempts\n    {t.counts(bad)}")
-        t.work(concurrency=1)
-        t.wait_for("the worker is killed or done", deadly)
-        if not t.drained():
-            t.crash()
+    for queue, deadly in zip(t.queues, bad):    # one by one, or a worker might prefetch from the other instead
+        t.send(name for name in names if name.startswith(queue))
+        while not t.drained():
+            if len(t.service.deliveries(deadly)) > 3:
+                raise Failure(f"a message that kills the process uses up its attempts\n    {t.counts(bad)}")
+            t.work(concurrency=1)
+            t.wait_for("the worker is killed or done", lambda: t.drained() or t.service.busy_with(deadly))
+            if t.service.busy_with(deadly):
+                t.crash()
     t.kill()    # it may be too young to handle SIGTERM
+    t.end_sessions()
     # a job whose last attempt has timed out is dead before it has a dead letter
     dead = {*t.dead(), *t.select_messages("state", "queen.list_jobs(%s, 'dead')", JOBS)}
     t.check(dead == set(bad) and t.service.succeeded >= set(names) - dead,
