@@ -97,7 +97,7 @@ def make_app(url="queen://", **settings):
 
     @task("reject", acks_late=True)
     def reject(self, token):
-        raise Reject("not mine", requeue=note(token) == 1)
+        raise Reject("not mine", requeue=note(token, self.request.delivery_info["redelivered"]) < 5)
 
     def die(self, token):
         note(token)

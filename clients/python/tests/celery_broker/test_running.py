@@ -93,7 +93,7 @@ def test_ignore_completes_and_reject_requeues_or_fails(app, prefork):
     ignored, rejected = unique(), unique()
     result = app.send_task("ignore", [ignored], queue=prefork.queue)
     job = dead_letter(prefork.queue, app.send_task("reject", [rejected], queue=prefork.queue))
-    assert "not mine" in job["last_error"] and len(runs(rejected)) == 2
+    assert "not mine" in job["last_error"] and runs(rejected) == [False, True, True, True, True]
     until(lambda: runs(ignored) and not job_of(prefork.queue, result))
 
 

@@ -114,6 +114,7 @@ def settle(outcomes: Sequence[tuple[str, str, str, str | None]]) -> Call[list[st
         " FROM json_array_elements(%s::text::json) j) o(id, receipt, action, error)"
         " WHERE NOT CASE action WHEN 'complete' THEN queen.acknowledge(id, receipt)"
         " WHEN 'fail' THEN queen.fail(id, receipt, error) WHEN 'reject' THEN queen.reject(id, receipt, error)"
+        " WHEN 'repeat' THEN queen.retry(id, receipt, '0', 'rejected by its consumer')"
         " WHEN 'postpone' THEN queen.postpone(id, receipt, '1 second') ELSE queen.requeue(id, receipt) END",
         [to_json(outcomes)],
         _column,

@@ -332,7 +332,7 @@ class Channel(StdChannel):
     def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
         if message := self._answered(delivery_tag):
             if message.lease and requeue:
-                message.lease.settle("requeue")
+                message.lease.repeat()
             elif message.lease:
                 message.lease.settle("fail", _why_rejected(message))
             elif message.put_back and requeue:
@@ -340,7 +340,10 @@ class Channel(StdChannel):
 
     def basic_recover(self, requeue: bool = False) -> None:
         for tag in reversed(list(self._unacked)):
-            self.basic_reject(tag, requeue=True)
+            if (message := self._answered(tag)) and message.lease:
+                message.lease.settle("requeue")
+            elif message and message.put_back:
+                message.put_back()
 
     def close(self) -> None:
         if self.closed:

@@ -13,7 +13,7 @@ from . import _calls
 from ._calls import Job
 from ._database import Database, logger
 
-Action = Literal["complete", "fail", "reject", "requeue", "postpone"]
+Action = Literal["complete", "fail", "reject", "repeat", "requeue", "postpone"]
 
 # Shorter tasks are recorded as done about as soon as they could be recorded as started.
 _MARK_AFTER = 0.01
@@ -62,6 +62,10 @@ class Lease:
         on_settle, self.on_settle = self.on_settle, None
         if on_settle:
             on_settle()
+
+    def repeat(self) -> None:
+        """Only the first time uses an attempt, by which the next delivery is known to be a redelivery."""
+        self.settle("repeat" if self.job.attempt == 1 else "requeue")
 
     def abandon(self) -> None:
         if self.is_started and self.at_most_once:

@@ -170,7 +170,7 @@ class _Watch:
             elif not self._is_requeued:
                 self._lease.settle("fail", text)
             elif isinstance(error, Reject):
-                self._lease.settle("requeue")
+                self._lease.repeat()
             else:
                 self._lease.settle("reject", text)
 
