@@ -225,9 +225,11 @@ func (w *worker) run(queues []string) error {
 		if err == nil {
 			err = w.work(j)
 		} else if errors.Is(err, pgx.ErrNoRows) {
-			err = w.persist(w.stopping, func(context.Context) error {
-				ctx, cancel := context.WithTimeout(w.stopping, time.Minute) // a wait holds nothing, so SIGTERM may end it
-				defer cancel()
+			err = w.persist(w.stopping, func(ctx context.Context) error {
+				// A wait holds nothing, so SIGTERM may end the process. Ending ctx instead would make pgx send a
+				// cancel request, and an exit in the middle of that crashes pgbouncer 1.18.
+				stop := context.AfterFunc(w.stopping, func() { os.Exit(0) })
+				defer stop()
 				_, err := w.conn.Exec(ctx, "CALL queen.wait_any($1::text[])", queues)
 				return err
 			})
