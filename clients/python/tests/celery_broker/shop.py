@@ -55,6 +55,7 @@ def make_app(url="queen://", **settings):
 
     def hold(self, token, attentive=False):
         from celery.worker import state
+
         from pg_queen.celery import is_cancelled
 
         note(token)
