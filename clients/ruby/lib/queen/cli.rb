@@ -39,7 +39,7 @@ module Queen
         parser.on("--batch-size N", /\A[1-9]\d{0,3}\z/, "messages to hold at most (default: one a thread)", &:to_i)
         parser.on("--stop-timeout SECONDS", /\A\d+(?:\.\d+)?\z/, "time to finish after SIGTERM (default: 25)", &:to_f)
         parser.on("--in-order", "take from a queue only if those before it are empty")
-        parser.on("--burst", "--until-empty", "stop when nothing is ready")
+        parser.on("--burst", "stop when nothing is ready")
         parser.on("-r", "--require FILE", "the application (default: config/environment.rb)")
       end
     end
