@@ -1,27 +1,59 @@
 #!/usr/bin/env node
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { QueenError } from './errors';
+import { parseArgs } from 'node:util';
+import { milliseconds, SECOND } from './duration';
+import { messageOf, QueenError } from './errors';
 import { breaksConnection } from './worker/connection';
+import type { RunOptions } from './worker/options';
 
-const USAGE = `Usage: pg-queen work MODULE
+const USAGE = `Usage: pg-queen work MODULE [OPTION]...
 
 Runs the Worker that is the default export of MODULE, until SIGTERM or SIGINT.
+
+  -q, --queue QUEUE        only this of its queues; may be repeated
+  -c, --concurrency N      handlers at once
+      --stop-timeout TIME  how long they may go on after the signal: seconds, or a duration such as 2min
+      --burst              stop when no message is ready
+
 Exits with 0 after a graceful stop, with 3 if it cannot connect when it starts, and with 1 after other errors.`;
 
 interface Runnable {
-  run?: () => Promise<void>;
+  run?: (options: RunOptions) => Promise<void>;
   default?: Runnable;
 }
 
-async function main([command, path, ...rest]: string[]): Promise<number> {
-  if ([command, path].some((word) => word === '--help' || word === '-h')) {
+function parse(args: string[]): { path?: string; options: RunOptions } {
+  const { values, positionals: [command, path, ...rest] } = parseArgs({
+    args,
+    allowPositionals: true,
+    options: {
+      'queue': { type: 'string', short: 'q', multiple: true },
+      'concurrency': { type: 'string', short: 'c' },
+      'stop-timeout': { type: 'string' },
+      'burst': { type: 'boolean' },
+      'help': { type: 'boolean', short: 'h' },
+    },
+  });
+  const { queue: queues, concurrency, 'stop-timeout': time, burst, help } = values;
+  if (help) return { options: {} };
+  if (command !== 'work' || path === undefined || rest.length) throw new Error('expected "work" and one module');
+  if (concurrency !== undefined && !/^[1-9]\d*$/.test(concurrency)) throw new Error('--concurrency needs a number');
+  const stopTimeout = time === undefined ? undefined : milliseconds(/^[\d.]+$/.test(time) ? +time * SECOND : time);
+  return { path, options: { queues, burst, stopTimeout, concurrency: concurrency ? +concurrency : undefined } };
+}
+
+async function main(args: string[]): Promise<number> {
+  let path, options;
+  try {
+    ({ path, options } = parse(args));
+  } catch (error) {
+    console.error('pg-queen: %s\n\n%s', messageOf(error), USAGE);
+    return 2;
+  }
+  if (path === undefined) {
     console.log(USAGE);
     return 0;
-  }
-  if (command !== 'work' || path === undefined || rest.length) {
-    console.error(USAGE);
-    return 2;
   }
   const exported = (await import(pathToFileURL(resolve(path)).href) as Runnable).default;
   // TypeScript compiles "export default" to exports.default, which import() wraps once more.
@@ -31,7 +63,7 @@ async function main([command, path, ...rest]: string[]): Promise<number> {
     return 1;
   }
   try {
-    await worker.run();
+    await worker.run(options);
     return 0;
   } catch (error) {
     if (!(error instanceof QueenError)) throw error;

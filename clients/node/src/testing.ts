@@ -84,11 +84,8 @@ export async function runJobs<Queues>(
 ): Promise<JobReport[]> {
   const execute = executorOf(transaction);
   const calls = new ConsumerCalls(execute);
-  const { middleware, log } = worker.settings;
-  const sources = worker.settings.sources.filter(
-    ({ queue, group }) => group === undefined && (queues?.includes(queue) ?? true));
-  const unknown = queues?.find((queue) => !sources.some((source) => source.queue === queue));
-  if (unknown !== undefined) throw new Error(`the worker has no handler for jobs of queue "${unknown}"`);
+  const { middleware, log, sources: all } = worker.settingsFor({ queues });
+  const sources = all.filter(({ group }) => group === undefined);
 
   for (const { queue } of scheduled ? sources : []) {
     for (const job of await calls.waitingJobs(queue, undefined)) await new AdminCalls(execute).runJob(queue, job.id);

@@ -13,9 +13,9 @@ mkdirSync(join(project, 'node_modules'));
 symlinkSync(root, join(project, 'node_modules', 'pg-queen'));
 after(() => rmSync(project, { recursive: true }));
 
-function work(t, file, source, env = {}) {
+function work(t, file, source, { env = {}, args = [] } = {}) {
   writeFileSync(join(project, file), source);
-  const child = spawn(process.execPath, [join(root, 'dist', 'cli.js'), 'work', file],
+  const child = spawn(process.execPath, [join(root, 'dist', 'cli.js'), 'work', file, ...args],
     { cwd: project, env: { ...process.env, ...env } });
   t.after(() => child.kill('SIGKILL'));
   child.log = '';
@@ -44,10 +44,28 @@ test('the command runs an ES module, finishes its job after SIGTERM, and exits w
   assert.equal((await queen.getJob(queue, id)).result, 'function');
 });
 
+test('a burst works off the chosen queues, also what its handlers add, and ends', async (t) => {
+  const [first, second, other] = [await workQueue(), await workQueue(), await workQueue()];
+  await queen.enqueueMany(first, [1, 2, 3]);
+  const untouched = await queen.enqueue(other, 1);
+  const source = `
+    const { Queen, Worker } = require('pg-queen');
+    module.exports = new Worker()
+      .work('${second}', (job) => console.error('done', job.message))
+      .work('${first}', (job) => new Queen().enqueue('${second}', job.message))
+      .work('${other}', () => {});`;
+  const args = ['--burst', '-q', first, '-q', second, '-c', '1', '--stop-timeout', '60'];
+  const child = work(t, 'burst.cjs', source, { args });
+  assert.equal(await child.ended, 0);
+  assert.deepEqual(child.log.match(/done \d/g), ['done 1', 'done 2', 'done 3']);
+  assert.equal((await queen.getJob(other, untouched)).state, 'ready');
+  assert.equal(await work(t, 'burst.cjs', source, { args: ['-c', 'many'] }).ended, 2);
+});
+
 test('the command says why it cannot start', async (t) => {
   const empty = work(t, 'empty.cjs', 'module.exports = {};');
   const source = "exports.default = new (require('pg-queen').Worker)().work('jobs', () => {});";
-  const unconnected = work(t, 'compiled.cjs', source, { PGHOST: project });
+  const unconnected = work(t, 'compiled.cjs', source, { env: { PGHOST: project } });
   assert.deepEqual([await empty.ended, await unconnected.ended], [1, 3]);
   assert.match(empty.log, /must export a Worker/);
   assert.match(unconnected.log, /^pg-queen: connect ENOENT/);

@@ -130,14 +130,12 @@ test('a worker can be stopped while it connects', async (t) => {
   assert.deepEqual(worker.lines, []);
 });
 
-test('behind a pooler, a stop cancels the wait', async (t) => {
-  const proxy = await createProxy(t, { pooler: true });
-  const worker = createWorker(t, { connection: proxy.connection }).work(unique(), () => {});
+test('a stop ends the session that waits', async (t) => {
+  const worker = createWorker(t).work(unique(), () => {});
   await worker.start();
   await until(() => isWaiting(worker));
   await worker.stop();
-  assert.equal(proxy.cancellations, 1);
-  await until(async () => !await isWaiting(worker));
+  await until(async () => (await sessions(worker)).length === 0);
 });
 
 test('a queue that cannot be read holds up no other, and is worked again when it can', async (t) => {

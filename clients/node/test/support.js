@@ -111,22 +111,17 @@ function connectToServer() {
   return host.startsWith('/') ? net.connect(`${host}/.s.PGSQL.${port}`) : net.connect(port, host);
 }
 
-/**
- * A proxy to the server. `mode` is `up`, `down` (it closes connections) or `silent` (it passes nothing on).
- * As a `pooler`, it announces another process id, and keeps a server connection when its client goes.
- */
-async function createProxy(t, { pooler = false } = {}) {
+/** A proxy to the server. `mode` is `up`, `down` (it closes connections) or `silent` (it passes nothing on). */
+async function createProxy(t) {
   const sockets = new Set();
   const proxy = {
     mode: 'up',
     refused: 0,
-    cancellations: 0,
     set(mode) {
       proxy.mode = mode;
       if (mode !== 'silent') for (const socket of sockets) socket.destroy();
     },
   };
-  const disguise = (data, at) => data.writeInt32BE(~data.readInt32BE(at), at);
   const server = net.createServer((client) => {
     if (proxy.mode === 'down') {
       proxy.refused++;
@@ -135,20 +130,9 @@ async function createProxy(t, { pooler = false } = {}) {
     }
     const upstream = connectToServer();
     for (const socket of [client, upstream]) sockets.add(socket.on('error', () => {}));
-    client.on('data', (data) => {
-      if (pooler && data.length === 16 && data.readInt32BE(4) === 80877102) {
-        proxy.cancellations++;
-        disguise(data, 8);
-      }
-      if (proxy.mode === 'up') upstream.write(data);
-    });
-    upstream.on('data', (data) => {
-      const keyData = pooler ? data.indexOf('K\0\0\0\x0c') : -1;
-      if (keyData >= 0) disguise(data, keyData + 5);
-      if (proxy.mode === 'up') client.write(data);
-    });
-    upstream.on('close', () => client.destroy());
-    if (!pooler) client.on('close', () => upstream.destroy());
+    for (const [from, to] of [[client, upstream], [upstream, client]]) {
+      from.on('data', (data) => proxy.mode === 'up' && to.write(data)).on('close', () => to.destroy());
+    }
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   server.unref();

@@ -128,10 +128,10 @@ export class ConsumerCalls extends Calls {
     return this.value(sql`SELECT extversion AS value FROM pg_extension WHERE extname = 'queen'`);
   }
 
-  /** Returns false, and sets nothing, behind a pooler: that makes up the process id that it announces. */
-  async useReadCommitted(processId: number): Promise<boolean> {
-    return await this.value(sql`SELECT set_config('default_transaction_isolation', 'read committed', false) AS value
-      WHERE pg_backend_pid() = ${processId}::bigint`) !== '';
+  /** Sets nothing behind a pooler, which makes up the process id that it announces. */
+  async useReadCommitted(processId: number): Promise<void> {
+    await this.rows(sql`SELECT set_config('default_transaction_isolation', 'read committed', false)
+      WHERE pg_backend_pid() = ${processId}::bigint`);
   }
 
   async describeQueue(queue: string): Promise<QueueDescription | null> {

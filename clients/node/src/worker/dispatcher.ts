@@ -32,6 +32,7 @@ export interface Settings {
   log: Logger;
   sources: Source[];
   middleware: Middleware[];
+  burst?: boolean;
 }
 
 /**
@@ -58,6 +59,7 @@ export class Dispatcher implements RunContext {
   private hasGivenUp = false;
   /** There is more to take at once. Sending that statement before the handlers start lets server and worker overlap. */
   private isAhead = false;
+  private hasWorked = false;
   private turns = 0;
   private failures = 0;
   private retryAt = 0;
@@ -183,8 +185,16 @@ export class Dispatcher implements RunContext {
 
   private waitForMore(): number {
     if (this.room() === 0) return this.quarantine?.until ?? Infinity;
+    const { burst, sources } = this.settings;
+    if (burst && this.runs.size === 0 && !sources.some((source) => source.isReady)) {
+      // Handlers may have added messages, so a burst ends only after a round that finds nothing in any queue.
+      if (this.hasWorked) for (const source of sources) source.isReady = true;
+      else this.stop();
+      this.hasWorked = false;
+      return 0;
+    }
     // A source may have become a candidate while outcomes were recorded.
-    return this.settings.sources.reduce(
+    return sources.reduce(
       (time, { isReady, running, concurrency, resumeAt }) =>
         (isReady && running < concurrency ? Math.min(time, resumeAt) : time),
       this.candidates().length ? 0 : this.waiter.wait());
@@ -272,6 +282,7 @@ export class Dispatcher implements RunContext {
     if (!this.isStopping) await run.start();
     this.runs.delete(run);
     source.running--;
+    this.hasWorked = true;
     for (const hold of holds) this.ledger.end(hold);
     // The partition's next message is free once this one is recorded.
     if (source.group !== undefined) source.isReady = true;

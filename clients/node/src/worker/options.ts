@@ -20,6 +20,14 @@ export interface WorkerOptions {
   logger?: Logger;
 }
 
+/** For one run, in place of the worker's own options. */
+export interface RunOptions extends Pick<WorkerOptions, 'concurrency' | 'stopTimeout'> {
+  /** Only these of the worker's queues. */
+  queues?: string[];
+  /** Stops when no message is ready. */
+  burst?: boolean;
+}
+
 export interface WorkOptions<T> {
   /** How many of the worker's handlers may be this one. */
   concurrency?: number;

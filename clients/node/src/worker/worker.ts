@@ -5,7 +5,7 @@ import type { AnyQueues, QueueName } from '../types';
 import type { Job, Message } from './delivery';
 import { Dispatcher, type Settings } from './dispatcher';
 import type {
-  BatchOptions, ConsumeOptions, HandlerCall, Logger, Middleware, WorkerOptions, WorkOptions,
+  BatchOptions, ConsumeOptions, HandlerCall, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
 } from './options';
 
 const WORK_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
@@ -98,12 +98,13 @@ export class Worker<Queues = AnyQueues> {
   }
 
   /** Connects, declares the queues, and begins to work. Once it has resolved, no error ends the worker. */
-  async start(): Promise<void> {
-    const { sources, log } = this.settings;
+  async start(options: RunOptions = {}): Promise<void> {
+    const settings = this.settingsFor(options);
+    const { sources, log } = settings;
     if (this.dispatcher) throw new Error('the worker is running already');
     if (sources.length === 0) throw new Error('the worker has no handlers; call work() or consume() first');
     for (const source of sources) source.isReady = true;
-    const dispatcher = this.dispatcher = new Dispatcher(this.settings);
+    const dispatcher = this.dispatcher = new Dispatcher(settings);
     const prepared = dispatcher.prepare();
     this.unrecorded = prepared.then(() => dispatcher.work(), () => 0).finally(() => { this.dispatcher = undefined; });
     await prepared.catch(async (error: unknown) => {
@@ -124,7 +125,7 @@ export class Worker<Queues = AnyQueues> {
   }
 
   /** Starts the worker, stops it on SIGTERM or SIGINT, and resolves when it has stopped. */
-  async run(): Promise<void> {
+  async run(options: RunOptions = {}): Promise<void> {
     let firstAt: number | undefined;
     const onSignal = (signal: NodeJS.Signals) => {
       firstAt ??= performance.now();
@@ -134,11 +135,26 @@ export class Worker<Queues = AnyQueues> {
     };
     process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
     try {
-      await this.start();
+      await this.start(options);
       await this.stopped();
     } finally {
       process.off('SIGTERM', onSignal).off('SIGINT', onSignal);
     }
+  }
+
+  /** @internal */
+  settingsFor(options: RunOptions): Settings {
+    checkOptions(options, ['concurrency', 'stopTimeout', 'queues', 'burst']);
+    const { settings } = this;
+    const { concurrency = settings.concurrency, stopTimeout = settings.stopTimeout, queues, burst } = options;
+    const sources = settings.sources.filter(({ queue }) => queues?.includes(queue) ?? true);
+    const unknown = queues?.find((queue) => !sources.some((source) => source.queue === queue));
+    if (unknown !== undefined) throw new QueenError(`the worker has no handler for queue "${unknown}"`);
+    return {
+      ...settings, sources, burst,
+      concurrency: count(concurrency, 'concurrency'),
+      stopTimeout: milliseconds(stopTimeout),
+    };
   }
 
   private async stopped(): Promise<void> {
