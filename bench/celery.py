@@ -9,29 +9,32 @@ import multiprocessing
 import os
 import sys
 import time
+from importlib import import_module
+from typing import Any
 
 # Otherwise this file would be imported in place of Celery.
 sys.path.pop(0)
-
-import kombu_queen  # noqa: E402, F401 (the package is not installed, so kombu does not find it)
-from celery import Celery  # noqa: E402
+# The package is not installed, so kombu does not find it by itself.
+import_module("kombu_queen")
 
 WARM_UP = 300
 PATIENCE = 600
 
 processes = multiprocessing.get_context("fork")
-remaining = processes.Value("i", 0)
+remaining: Any = processes.Value("i", 0)
 done = processes.Event()
-app = Celery("bench", broker=sys.argv[1])
+app = import_module("celery").Celery("bench", broker=sys.argv[1])
 app.conf.update(json.loads(sys.argv[3]))
 
 
-@app.task(name="count", ignore_result=True)
 def count(order: int, customer: str) -> None:
     with remaining.get_lock():
         remaining.value -= 1
         if remaining.value == 0:
             done.set()
+
+
+task = app.task(count, name="count", ignore_result=True)
 
 
 def work() -> None:
@@ -43,7 +46,7 @@ def run(tasks: int) -> None:
     remaining.value = tasks
     done.clear()
     for order in range(tasks):
-        count.delay(order, customer="ada@example.com")
+        task.delay(order, customer="ada@example.com")
     if not done.wait(PATIENCE):
         sys.exit(f"celery.py: {remaining.value} tasks were not run")
 
