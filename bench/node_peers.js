@@ -6,6 +6,8 @@ const { Pool } = require('pg');
 
 const PRODUCERS = 4;
 const CONCURRENCY = Number(process.env.CONCURRENCY ?? 24);
+const BATCH_CONCURRENCY = Number(process.env.BATCH_CONCURRENCY ?? 4);
+const handlers = (isBatched) => (isBatched ? BATCH_CONCURRENCY : CONCURRENCY);
 const BATCH = Number(process.argv[4]);
 const payload = (n) => ({ order: 1000000 + n, state: 'paid', note: 'as an application would enqueue it, some 130 bytes with all that belongs to it' });
 const batch = (n) => Array.from({ length: BATCH }, (_, i) => payload(n + i));
@@ -37,7 +39,7 @@ const sides = {
       addOne: (data) => queen.enqueue('jobs', data),
       addBatch: (many) => queen.enqueueMany('jobs', many),
       work: async (isBatched, handle) => {
-        const worker = new Worker({ concurrency: CONCURRENCY, logger: { info() {}, warn: console.error } });
+        const worker = new Worker({ concurrency: handlers(isBatched), logger: { info() {}, warn: console.error } });
         if (isBatched) worker.workBatch('jobs', async (jobs) => jobs.forEach((job) => handle(job.message)), { batchSize: BATCH });
         else worker.work('jobs', async (job) => handle(job.message));
         await worker.start();
@@ -48,7 +50,7 @@ const sides = {
   },
   'pg-boss': async () => {
     const { PgBoss } = require('pg-boss');
-    const boss = new PgBoss({ max: CONCURRENCY + PRODUCERS, supervise: false, schedule: false });
+    const boss = new PgBoss({ max: Math.max(CONCURRENCY, BATCH_CONCURRENCY) + PRODUCERS, supervise: false, schedule: false });
     await boss.start();
     await boss.createQueue('jobs');
     return {
@@ -56,7 +58,7 @@ const sides = {
       addBatch: (many) => boss.insert('jobs', many.map((data) => ({ data }))),
       work: async (isBatched, handle) => {
         let isStopped = false;
-        const loops = inParallel(CONCURRENCY, async () => {
+        const loops = inParallel(handlers(isBatched), async () => {
           while (!isStopped) {
             const jobs = await boss.fetch('jobs', { batchSize: isBatched ? BATCH : 1 });
             for (const job of jobs) handle(job.data);

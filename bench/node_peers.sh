@@ -6,7 +6,8 @@
 #   NODE=node              the peers need version 22.18 or later. For an older one, conda-forge's is installed in build/
 #   JOBS=50000             how many go through in batches; a tenth of them singly
 #   BATCH=500              jobs in a batch
-#   CONCURRENCY=24         handlers at once
+#   CONCURRENCY=24         handlers of single jobs at once, as on graphile-worker's page; it has no handlers of batches
+#   BATCH_CONCURRENCY=4    handlers of batches at once. With 24, pg-boss is slower
 #   REPS (3), SYNC ("on"): see bench/common.sh
 #   a quick look: BENCHES=node_peers REPS=1 JOBS=5000 make bench
 #
@@ -73,7 +74,7 @@ turns() {
 if [ "${1:-}" = --bars ]; then
 	turns on 0 queen graphile-worker
 	row "work queue / graphile-worker: add $batch" on 4 "$(compared add.batches.{queen,graphile-worker})" "≥ 3"
-	row "work queue / graphile-worker: work $batch" on "${CONCURRENCY:-24}" "$(compared work.batches.{queen,graphile-worker})" "≥ 1.5"
+	row "work queue / graphile-worker: work $batch" on "${BATCH_CONCURRENCY:-4}" "$(compared work.batches.{queen,graphile-worker})" "≥ 1.5"
 	exit
 fi
 
