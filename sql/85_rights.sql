@@ -165,6 +165,8 @@ COMMENT ON FUNCTION queen.list_rights() IS
 -- limited role has a function of its own here, whose body lists its grants and whose ACL alone says whose they are. The role holds it WITH
 -- GRANT OPTION, which sets it apart from what PUBLIC, default privileges and GRANT ON ALL FUNCTIONS give; without USAGE on the schema it
 -- cannot pass it on. These functions are no members of the extension, or pg_dump would leave them out.
+-- Rails' schema.rb creates every schema before the extensions. An empty one is replaced, so that it gets our owner and rights.
+DROP SCHEMA IF EXISTS queen_roles;
 CREATE SCHEMA queen_roles;
 COMMENT ON SCHEMA queen_roles IS
 'Internals of queen: one function for each role that is limited to some queues. queen.list_grants() shows what they hold.';

@@ -166,6 +166,13 @@ $_->quit foreach $session, $gate;
 
 is($old->safe_psql('app', q{DROP EXTENSION queen; SELECT count(*) FROM pg_namespace WHERE nspname = 'queen_roles'}), '0', 'DROP EXTENSION takes the grants along');
 
+$old->safe_psql('app', 'CREATE SCHEMA queen_roles AUTHORIZATION web; CREATE TABLE queen_roles.mine ()');
+like(($old->psql('app', 'CREATE EXTENSION queen'))[2], qr/cannot drop schema queen_roles/, 'a schema of that name with contents is left alone');
+is( $old->safe_psql(
+		'app', q{DROP TABLE queen_roles.mine; CREATE EXTENSION queen; SELECT has_schema_privilege('web', 'queen_roles', 'CREATE')}),
+	'f',
+	'an empty one, as from the schema.rb of Rails, is replaced');
+
 check_log($_) foreach $old, $new;
 $_->stop foreach $old, $new;
 done_testing;
