@@ -160,7 +160,7 @@ case $suites in *clang* | *cli_more* | *pages* | *asan* | *tsan* | *fuzz*) sets+
 case $suites in *docs* | *clients* | *conformance*) sets+=" docs" ;; esac
 case $suites in *pages*) sets+=" browser" ;; *javascript*) sets+=" npm" ;; esac
 case ${CI:+$suites} in *docs*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
-case $suites in *conformance_*) sets+=" examples" ;; esac
+case $suites in *conformance_*) sets+=" examples celery" ;; esac
 # shellcheck disable=SC2086 # a list
 tools/need.sh $sets
 case $sets in *examples*) tools/need_npm.sh || skips+="SKIPPED, not available: the packages of npm"$'\n' ;; esac
@@ -349,8 +349,8 @@ suite_clients_package() { clients package $libraries; }
 
 conformance() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/conformance/run.py "$@"; }
 suite_conformance() { conformance program python asyncio; }
-suite_conformance_more() { tools/need_ruby.sh && conformance celery django node activejob go java php; }
-suite_conformance_pooled() { tools/need_ruby.sh && conformance --pooled; }
+suite_conformance_more() { tools/need_ruby.sh && conformance python_batch celery celery_threads django node node_batch activejob go java php; }
+suite_conformance_pooled() { tools/need_ruby.sh && conformance --pooled program python celery django node activejob go java php; }
 
 suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
 
