@@ -42,7 +42,7 @@ cd "$TOP"
 known="lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs clients conformance clients_more conformance_more docs_pooled conformance_pooled clients_package monitoring soak"
 quick="build unit regress isolation tap cli docs clients conformance"
 libraries="python celery django node ruby"
-# Version 1.1 called the conformance suites "examples".
+# The names that version 1.1 had for the conformance suites go on working.
 for v in SUITES WITHOUT; do
 	[ -z "${!v:-}" ] || declare "$v=$(sed -E 's/\bexamples_pooled\b/conformance_pooled/; s/\bexamples\b/conformance conformance_more/' <<<"${!v}")"
 done
@@ -160,10 +160,11 @@ case $suites in *clang* | *cli_more* | *pages* | *asan* | *tsan* | *fuzz*) sets+
 case $suites in *docs* | *clients* | *conformance*) sets+=" docs" ;; esac
 case $suites in *pages*) sets+=" browser" ;; *javascript*) sets+=" npm" ;; esac
 case ${CI:+$suites} in *docs*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
-case $suites in *conformance_*) sets+=" examples celery" ;; esac
+case $suites in *clients*) sets+=" python" ;; esac
+case $suites in *clients_* | *conformance_*) sets+=" celery gem npm" ;; esac
+case $suites in *conformance_*) sets+=" examples" ;; esac
 # shellcheck disable=SC2086 # a list
 tools/need.sh $sets
-case $sets in *examples*) tools/need_npm.sh || skips+="SKIPPED, not available: the packages of npm"$'\n' ;; esac
 started=$SECONDS
 
 # ---- the directory that servers run in ----
@@ -349,8 +350,8 @@ suite_clients_package() { clients package $libraries; }
 
 conformance() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/conformance/run.py "$@"; }
 suite_conformance() { conformance program python asyncio; }
-suite_conformance_more() { tools/need_ruby.sh && conformance python_batch celery celery_threads django node node_batch activejob go java php; }
-suite_conformance_pooled() { tools/need_ruby.sh && conformance --pooled program python celery django node activejob go java php; }
+suite_conformance_more() { conformance python_batch celery celery_threads django node node_batch activejob go java php; }
+suite_conformance_pooled() { conformance --pooled program python celery django node activejob go java php; }
 
 suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
 

@@ -29,11 +29,11 @@ verdict "cli: dependencies run one way" "$(cxx cli/src | xargs awk -F '[/"]' '
 	/^#include ".*\// && rank[$2] > rank[path[3]] { print FILENAME ": " $0 }')"
 
 # but for documents, expected output, and what a release froze
-verdict "no file over 700 lines" "$(own '\.(c|cpp|css|h|html|inc|in|js|mk|p[lmy]|sh|spec|sql|ya?ml)$|(^|/)(Makefile|rules|run)$' | grep -v '^sql/released/' |
+verdict "no file over 700 lines" "$(own '\.(c|cpp|css|go|h|html|inc|in|java|js|mk|php|p[lmy]|rb|sh|spec|sql|ts|ya?ml)$|(^|/)(Makefile|rules|run)$' | grep -v '^sql/released/' |
 	xargs -r wc -l | awk '$1 > 700 && $2 != "total" { print $2 ": " $1 " lines" }')"
 
-verdict "no unfinished marks" "$(grep -rnIwE 'TO''DO|FIX''ME|X''XX' --exclude-dir=build --exclude-dir=.git \
-	Makefile mk src sql cluster cli test tools bench demo docs .ci 2>/dev/null || true)"
+verdict "no unfinished marks" "$(grep -rnIwE 'TO''DO|FIX''ME|X''XX' --exclude-dir=build --exclude-dir=.git --exclude-dir=node_modules \
+	Makefile mk src sql cluster cli clients examples test tools bench demo docs .ci 2>/dev/null || true)"
 
 # ---- tests ----
 
@@ -93,6 +93,10 @@ verdict "all files name the version of queen.control" "$(
 	has debian/changelog "queen ($version."
 	has docs/reference.md "of queen, version $version."
 	has docs/getting-started.md "queen_$version."
+	for f in package.json clients/node/package.json clients/python/{pyproject.toml,src/pg_queen/__init__.py} clients/ruby/lib/queen/version.rb; do
+		has "$f" "\"$version."
+	done
+	for f in docs/node.md clients/node/README.md; do has "$f" "pg-queen-$version."; done
 )"
 
 perl tools/lint_sql.pl --self-test || failed=1

@@ -8,7 +8,7 @@
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, and lint
-#   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ and Node
+#   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ, Redis and what the libraries need
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
@@ -46,7 +46,7 @@ for set in "$@"; do
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}") ;;
-		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3 node psycopg3 celery redis) ;;
+		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3 npm psycopg3 celery redis railties) ;;
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
@@ -136,7 +136,7 @@ works() {
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy' ;;
 		celery) /usr/bin/python3 -c 'import celery' ;;
-		redis) /usr/bin/python3 -c 'import redis' && runs redis-cli ;;
+		redis) /usr/bin/python3 -c 'import hiredis, redis' && runs redis-cli ;;
 		python-packaging) /usr/bin/python3 -I -c 'import setuptools, build.env, ensurepip, pip, wheel' ;;
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
@@ -230,7 +230,7 @@ for part in "${missing[@]}"; do
 		psycopg3) packages+=(python3 python3-psycopg) ;;
 		python-tests) packages+=(python3-{asyncpg,django,greenlet,pytest,sqlalchemy}) ;;
 		celery) packages+=(python3-celery) ;;
-		redis) packages+=(python3-redis redis-tools) ;;
+		redis) packages+=(python3-redis python3-hiredis redis-tools) ;;
 		python-packaging) packages+=(python3-{build,pip,setuptools,venv,wheel}) ;;
 		flake8) packages+=(python3-flake8) ;;
 		ruby) packages+=(ruby ruby-pg) ;;
