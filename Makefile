@@ -64,7 +64,7 @@ demo:
 
 bench:
 	@tools/need.sh bench
-	@CLI_CXXFLAGS=-O2 tools/with_program.sh tools/with_server.sh -c shared_buffers=1GB -c max_wal_size=8GB $(if $(POOL),-c queen.hotlist_size=$(POOL)) bench/run.sh
+	@TMPDIR=$${TMPDIR:-/var/tmp} CLI_CXXFLAGS=-O2 tools/with_program.sh tools/with_server.sh -c shared_buffers=1GB -c max_wal_size=8GB $(if $(POOL),-c queen.hotlist_size=$(POOL)) bench/run.sh
 
 bench-core:
 	@tools/need.sh bench-core

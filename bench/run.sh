@@ -7,6 +7,7 @@ set -euo pipefail
 [ -z "${PGMQ:-}" ] || PGMQ=$(cd "$PGMQ" && pwd)
 [ -z "${PEERS:-}" ] || PEERS=$(cd "$PEERS" && pwd)
 cd "$(dirname "$0")"
+[ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
 for bench in ${BENCHES:-push hotlist wake idle held_snapshot history retention timers workqueue enqueue finished dead jobs keys limits rights browse send export state activity pages worker idle_workers release founding cluster ${PGMQ:+speed peers} node_peers celery}; do
 	case $bench in
