@@ -100,6 +100,21 @@ def test_jobs_can_be_run_in_the_transaction_of_a_test(transaction, q, jobs):
     assert seen == MESSAGES
 
 
+@pytest.mark.parametrize("transaction", KINDS)
+def test_a_test_outlives_a_failed_statement_of_a_handler(transaction, q, other, jobs):
+    @jobs.work(q.name)
+    def handle(job):
+        pg_queen.enqueue(conn, other.name, job.message)
+        if job.message == "breaks":
+            pg_queen.push(conn, q.name, "to a work queue")
+        raise pg_queen.Fail("without breaking anything")
+
+    with transaction(commit=False) as conn:
+        pg_queen.enqueue_many(conn, q.name, ["breaks", "fails"])
+        assert testing.run_jobs(conn, jobs, raise_errors=False) >= 2
+        assert [job.message for job in testing.enqueued_jobs(conn, other.name)] == ["fails"]
+
+
 def test_a_legacy_sqlalchemy_connection_commits_as_for_an_insert(q):
     sqlalchemy = need("sqlalchemy")
     is_legacy = sqlalchemy.__version__.startswith("1.")

@@ -1,5 +1,6 @@
 import asyncio
 import contextvars
+import enum
 import sys
 import threading
 from contextlib import contextmanager
@@ -131,7 +132,16 @@ def test_a_batch_has_an_outcome_for_each_job(db, q, jobs, drain):
     assert sorted(q.messages("dead")) == [1, 3, 5, 7, 9]
 
 
-@pytest.mark.parametrize("handler", [lambda batch: 1 / 0, lambda batch: [None]], ids=["raises", "miscounts"])
+BAD_BATCH_HANDLERS = {
+    "raises": lambda batch: 1 / 0,
+    "miscounts": lambda batch: [None],
+    "returns an error": lambda batch: OSError(),
+    "returns a tuple of errors": lambda batch: (OSError(),) * len(batch),
+    "returns a generator that raises": lambda batch: (1 / 0 for _ in batch),
+}
+
+
+@pytest.mark.parametrize("handler", BAD_BATCH_HANDLERS.values(), ids=BAD_BATCH_HANDLERS)
 def test_a_whole_batch_fails_if_its_handler(db, q, jobs, drain, handler):
     q.create(retry_delay="1 hour")
     jobs.work_batch(q.name)(handler)
@@ -156,6 +166,60 @@ def test_concurrency_is_reached_and_nothing_more_is_taken(db, q, other, jobs, st
     assert sorted(len(queue.messages("running")) for queue in (q, other)) == [1, 2]
     go_on.set()
     until(lambda: q.messages() == other.messages() == [])
+
+
+def test_a_handler_takes_no_more_places_than_its_own_concurrency(db, q, other, jobs, start):
+    reports, go_on = Reports(), threading.Event()
+    jobs.work(q.name, concurrency=2)(lambda job: reports.put("limited") or go_on.wait(PATIENCE))
+    jobs.work(other.name)(lambda job: reports.put("other"))
+    pg_queen.enqueue_many(db, q.name, range(5))
+    start()
+    assert [reports.next(), reports.next()] == ["limited"] * 2
+    for _ in range(2):
+        pg_queen.enqueue(db, other.name, 1)
+        assert reports.next() == "other"
+    assert len(q.messages("running")) == 2
+    go_on.set()
+    until(lambda: q.messages() == [])
+
+
+@pytest.mark.parametrize("kind", ["plain", "async", "disguised"])
+def test_a_timeout_stops_the_handler_and_uses_an_attempt(db, q, jobs, drain, kind, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker._GRACE", 2 * PATIENCE)
+    monkeypatch.setattr("pg_queen._worker._WATCH_INTERVAL", 0.01)
+    unstopped = []
+
+    async def coroutine(job):
+        await asyncio.sleep(PATIENCE)
+        unstopped.append(job)
+
+    plain = {"plain": lambda job: job.cancelled.wait(PATIENCE), "disguised": lambda job: coroutine(job)}
+    jobs.work(q.name, timeout=0.01)(plain.get(kind, coroutine))
+    job_id = pg_queen.enqueue(db, q.name, 1, max_attempts=1)
+    drain()
+    assert not unstopped
+    assert pg_queen.get_job(db, q.name, job_id).last_error.startswith("TimeoutError: the handler took longer than 0.01")
+
+
+def test_handlers_that_ignore_their_timeout_lose_their_places_and_at_last_end_the_worker(db, q, jobs, monkeypatch):
+    for name, value in {"_GRACE": 0, "_WATCH_INTERVAL": 0.01, "engine._MOST_OVERDUE": 2}.items():
+        monkeypatch.setattr(f"pg_queen._worker.{name}", value)
+    go_on = threading.Event()
+    jobs.work(q.name, timeout=0.01)(lambda job: go_on.wait(2 * PATIENCE))
+    pg_queen.enqueue_many(db, q.name, range(4), max_attempts=1)
+    with pytest.raises(pg_queen.Error, match="3 handlers are still running"):
+        pg_queen.Worker(jobs, concurrency=1, burst=True, stop_timeout=PATIENCE).run()
+    go_on.set()
+    assert [error.startswith("TimeoutError") and "File" in error for _, error in q.dead()] == [True] * 3
+    assert q.messages("ready") == [3]
+
+
+def test_an_enum_names_the_queue_of_its_value(db, q, jobs, drain):
+    name = enum.Enum("Queues", {"MAIL": q.name}, type=str).MAIL
+    jobs.work(name)(lambda job: Fail("it ran"))
+    pg_queen.enqueue(db, name, 1)
+    drain(queues=[name])
+    assert q.dead() == [(1, "it ran")]
 
 
 def test_a_busy_queue_does_not_starve_one_that_was_empty(db, q, other, jobs, start):
@@ -333,5 +397,11 @@ def test_mistakes_in_handlers_are_refused_at_once(q, jobs):
         jobs.work(print)
     with pytest.raises(TypeError, match="generator"):
         jobs.work("other")(lambda job: (yield))
+    for options in ({"timeout": 0}, {"concurrency": 0}):
+        with pytest.raises(ValueError, match="must be"):
+            jobs.work("other", **options)
+    jobs.cron(q.name, "rule", "@daily")
+    with pytest.raises(ValueError, match="another cron rule"):
+        jobs.cron(q.name, "rule", "@hourly")
     with pytest.raises(ValueError, match="no handler for 'typo'"):
         pg_queen.Worker(jobs, queues=["typo"])

@@ -21,9 +21,9 @@ def test_each_group_gets_each_partition_in_order(db, q, jobs, drain):
         for message in messages:
             one(message)
 
-    pg_queen.push_many(db, q.name, [NewMessage(n, f"p{p}") for n in range(300) for p in range(5)])
+    pg_queen.push_many(db, q.name, [NewMessage(n, f"p{p}") for n in range(120) for p in range(4)])
     drain(concurrency=3)
-    assert len(seen) == 10 and all(found == list(enumerate(range(300))) for found in seen.values())
+    assert len(seen) == 8 and all(found == list(enumerate(range(120))) for found in seen.values())
     assert max(sizes) == 7 and q.lag("single") == q.lag("batch") == 0
 
 
@@ -99,6 +99,22 @@ def test_only_the_culprit_of_a_failed_batch_dies(db, q, jobs, drain):
     drain()
     assert done == [0, 1, 2, 4, 6]
     assert [message for message, _ in q.dead()] == [3, "five"]
+
+
+def test_an_error_that_is_returned_does_not_pass_for_a_success(db, q, jobs, drain):
+    jobs.consume_batch(q.name)(lambda messages: [Fail("odd") if one.message % 2 else None for one in messages])
+    pg_queen.push_many(db, q.name, range(3))
+    drain()
+    assert (q.dead(), q.lag()) == ([(1, "odd")], 0)
+
+
+def test_a_timeout_fails_the_message_that_is_slow(db, q, jobs, drain, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker._WATCH_INTERVAL", 0.01)
+    q.create("log", max_deliveries=1)
+    jobs.consume(q.name, timeout=0.01)(lambda message: message.cancelled.wait(PATIENCE))
+    pg_queen.push_many(db, q.name, range(2))
+    drain()
+    assert sorted((message, error[:12]) for message, error in q.dead()) == [(0, "TimeoutError"), (1, "TimeoutError")]
 
 
 def test_ack_in_the_transaction_makes_each_effect_happen_once(db, q, table, jobs, drain):

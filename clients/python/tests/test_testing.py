@@ -51,6 +51,22 @@ def test_run_jobs_raises_or_records_the_error_of_a_handler(conn, q, jobs):
         testing.run_jobs(conn, jobs, scheduled=True)
     with pytest.raises(psycopg.errors.DivisionByZero):
         testing.run_jobs(conn, jobs, scheduled=True)
+    assert testing.enqueued_jobs(conn, q.name)[0].last_error.startswith("psycopg.errors.DivisionByZero")
+
+
+@pytest.mark.parametrize("autocommit", [False, True], ids=["a handler that commits", "autocommit"])
+def test_run_jobs_needs_no_lasting_transaction(q, table, jobs, autocommit):
+    with psycopg.connect(autocommit=autocommit) as conn:
+
+        @jobs.work(q.name)
+        def handle(job):
+            conn.commit()
+            conn.execute(f"INSERT INTO {table} VALUES (1)")
+
+        pg_queen.enqueue_many(conn, q.name, [1, 2])
+        assert testing.run_jobs(conn, jobs) == 2
+        assert conn.execute(f"SELECT count(*) FROM {table}").fetchone() == (2,)
+    assert q.messages() == []
 
 
 def test_run_jobs_never_swallows_an_interrupt(conn, q, jobs):

@@ -127,6 +127,32 @@ def test_a_worker_takes_its_connections_from_a_function_in_any_isolation(db, q, 
     assert q.messages() == ["cron"]
 
 
+def test_a_worker_deletes_the_cron_rules_that_its_app_no_longer_has(db, q, jobs, drain):
+    earlier, neighbour = pg_queen.App(), pg_queen.App()
+    for app in (earlier, jobs):
+        app.work(q.name)(print)
+        app.cron(q.name, "kept", "0 0 29 2 *")
+    earlier.cron(q.name, "removed", "0 0 29 2 *")
+    neighbour.work(f"{q.name} of another app")(print)
+    neighbour.cron(q.name, "of another app", "0 0 29 2 *")
+    pg_queen.declare_cron(db, q.name, "of an admin", "0 0 29 2 *")
+    for app in (earlier, neighbour):
+        pg_queen.Worker(app, burst=True).run()
+    drain()
+    assert q.column("SELECT timer_key FROM queen.list_crons(%s)") == ["kept", "of an admin", "of another app"]
+
+
+def test_a_worker_names_the_queue_or_rule_that_is_invalid(q, jobs, drain):
+    options = {"colour": "red"}
+    jobs.work(q.name, options=options)(print)
+    jobs.cron(q.name, "typo", "61 * * * *")
+    with pytest.raises(pg_queen.Error, match=f"options of queue '{q.name}' are invalid"):
+        drain()
+    options.clear()
+    with pytest.raises(pg_queen.Error, match="cron rule 'typo'"):
+        drain()
+
+
 def test_a_worker_shares_the_loop_of_its_application(db, q, jobs):
     async def main():
         loops = asyncio.Queue()
@@ -169,12 +195,15 @@ def test_cancelling_run_async_lets_handlers_finish(db, q, jobs):
 @pytest.fixture
 def command(tmp_path, q):
     (tmp_path / "shop.py").write_text(f"""
-import sys, pg_queen
+import multiprocessing, signal, sys, pg_queen
 app = pg_queen.App()
 
 @app.work({q.name!r})
 def handle(job):
-    print("started", flush=True)
+    child = multiprocessing.get_context("fork").Process(target=signal.raise_signal, args=[signal.SIGTERM])
+    child.start()
+    child.join()
+    print("started; its child ended with", child.exitcode, flush=True)
     raise pg_queen.Fail(sys.stdin.read())
 """)
     environment = {**os.environ, "PYTHONPATH": str(Path(pg_queen.__file__).parent.parent)}
@@ -192,11 +221,11 @@ def handle(job):
         process.wait()
 
 
-def test_the_command_finishes_after_sigterm_and_escapes_its_log(db, q, command):
+def test_the_command_finishes_after_sigterm_unlike_its_children_and_escapes_its_log(db, q, command):
     pg_queen.enqueue_many(db, q.name, [1, 2])
     process = command("shop:app", "-c", "1", "-d", os.environ["PGDATABASE"], "--stop-timeout", str(PATIENCE))
     with closing(process.stdout):
-        assert process.stdout.readline() == "started\n"
+        assert process.stdout.readline() == "started; its child ended with -15\n"
     process.send_signal(signal.SIGTERM)
     assert any("stopping" in line for line in process.stderr)
     with closing(process.stdin):

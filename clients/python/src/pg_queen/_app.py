@@ -8,13 +8,13 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
-from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Concatenate, Literal, NamedTuple, ParamSpec, TypeAlias, TypeVar
 
 import psycopg
 
 from . import _calls
 from ._deliveries import Delivery, Job, Message
-from ._encoding import timestamp
+from ._encoding import Duration, seconds, timestamp, to_name
 from ._retries import LOG_DEFAULTS, WORK_DEFAULTS
 
 Conninfo: TypeAlias = str | Callable[[], psycopg.Connection[Any]]
@@ -33,6 +33,9 @@ M = TypeVar("M", bound=Middleware)
 
 LARGEST_BATCH = 10000
 
+# The header by which a worker tells the cron rules of its own app from those that others have put on its queues.
+OWN_RULE = {"declared_by": "pg_queen.App"}
+
 
 @dataclass(eq=False)
 class Handler:
@@ -44,6 +47,8 @@ class Handler:
     """None if the function takes one delivery instead of a list."""
     options: Options
     decode: Decode | None
+    timeout: float | None = None
+    concurrency: int | None = None
     start: str = "earliest"
     middleware: Sequence[Middleware] = field(default_factory=list)
 
@@ -57,10 +62,22 @@ class Handler:
         return _calls.declare_queue(self.queue, "log", {**LOG_DEFAULTS, **self.options})
 
 
+class CronRule(NamedTuple):
+    declaration: _calls.Call[str]
+    own_declaration: _calls.Call[str]
+    """For a queue that the app itself works on."""
+
+
 def _keeping_rule(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[App, P], None]:
     def cron(self: App, /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Adds a cron rule, which each worker declares when it starts. The arguments are those of declare_cron."""
-        self._cron_rules.append(build(*args, **kwargs))
+        declaration = build(*args, **kwargs)
+        queue, name = map(str, declaration.params[:2])
+        headers: Any = kwargs.get("headers") or {}
+        kwargs["headers"] = {**headers, **OWN_RULE}
+        rule = CronRule(declaration, build(*args, **kwargs))
+        if self._cron_rules.setdefault((queue, name), rule).declaration.params != declaration.params:
+            raise ValueError(f"queue {queue!r} already has another cron rule named {name!r}")
 
     return cron
 
@@ -76,19 +93,35 @@ class App:
         self.conninfo = conninfo
         self._handlers: list[Handler] = []
         self._middleware: list[Middleware] = []
-        self._cron_rules: list[_calls.Call[str]] = []
+        self._cron_rules: dict[tuple[str, str], CronRule] = {}
 
     def work(
-        self, queue: str, *, options: Options | None = None, decode: Decode | None = None
+        self,
+        queue: str,
+        *,
+        options: Options | None = None,
+        decode: Decode | None = None,
+        timeout: Duration | None = None,
+        concurrency: int | None = None,
     ) -> Callable[[OfJob], OfJob]:
-        """Makes a function the handler of a work queue. It gets a Job, and returns the job's result or None."""
-        return self._decorator(queue, None, None, options, decode)
+        """Makes a function the handler of a work queue. It gets a Job, and returns the job's result or None.
+
+        A call that takes longer than timeout is a failed attempt. concurrency limits its calls at once in a worker.
+        """
+        return self._decorator(queue, None, None, options, decode, timeout, concurrency)
 
     def work_batch(
-        self, queue: str, *, batch_size: int = 100, options: Options | None = None, decode: Decode | None = None
+        self,
+        queue: str,
+        *,
+        batch_size: int = 100,
+        options: Options | None = None,
+        decode: Decode | None = None,
+        timeout: Duration | None = None,
+        concurrency: int | None = None,
     ) -> Callable[[OfJobs], OfJobs]:
         """Like work, for a function that gets a list of jobs. It may return a result or an exception for each."""
-        return self._decorator(queue, None, batch_size, options, decode)
+        return self._decorator(queue, None, batch_size, options, decode, timeout, concurrency)
 
     def consume(
         self,
@@ -98,9 +131,11 @@ class App:
         start: Start = "earliest",
         options: Options | None = None,
         decode: Decode | None = None,
+        timeout: Duration | None = None,
+        concurrency: int | None = None,
     ) -> Callable[[OfMessage], OfMessage]:
         """Makes a function a group's handler of a log. It gets each Message of a partition after the one before."""
-        return self._decorator(queue, group, None, options, decode, start)
+        return self._decorator(queue, to_name(group), None, options, decode, timeout, concurrency, start)
 
     def consume_batch(
         self,
@@ -111,9 +146,11 @@ class App:
         start: Start = "earliest",
         options: Options | None = None,
         decode: Decode | None = None,
+        timeout: Duration | None = None,
+        concurrency: int | None = None,
     ) -> Callable[[OfMessages], OfMessages]:
         """Like consume, for a function that gets a list of consecutive messages of one partition."""
-        return self._decorator(queue, group, batch_size, options, decode, start)
+        return self._decorator(queue, to_name(group), batch_size, options, decode, timeout, concurrency, start)
 
     def middleware(self, function: M) -> M:
         """Wraps every call of a handler in the context manager that the function returns for its deliveries."""
@@ -129,12 +166,20 @@ class App:
         batch_size: int | None,
         options: Options | None,
         decode: Decode | None,
+        timeout: Duration | None,
+        concurrency: int | None,
         start: Start = "earliest",
     ) -> Callable[[F], F]:
         if not isinstance(queue, str):
             raise TypeError('a handler needs the name of its queue, as in @app.work("mail")')
         if batch_size is not None and not 1 <= batch_size <= LARGEST_BATCH:
             raise ValueError(f"batch_size must be between 1 and {LARGEST_BATCH}")
+        limit = None if timeout is None else seconds(timeout)
+        if limit is not None and limit <= 0:
+            raise ValueError("timeout must be positive, or None for no limit")
+        if concurrency is not None and concurrency < 1:
+            raise ValueError("concurrency must be at least 1")
+        queue, options = to_name(queue), options or {}
         since = str(timestamp(start)) if isinstance(start, datetime) else start
 
         def register(function: F) -> F:
@@ -143,17 +188,24 @@ class App:
             for other in self._handlers:
                 if other.queue == queue and (other.group == group or None in (other.group, group)):
                     raise ValueError(f"queue {queue!r} already has the handler {other.function!r}")
-            self._handlers.append(
-                Handler(function, queue, group, batch_size, options or {}, decode, since, self._middleware)
-            )
+            settings = (options, decode, limit, concurrency, since)
+            self._handlers.append(Handler(function, queue, group, batch_size, *settings, self._middleware))
             return function
 
         return register
 
+    def _cron_declarations(self) -> dict[tuple[str, str], _calls.Call[str]]:
+        """By queue and name. Another app's worker must not take a rule for one that its own code has lost."""
+        worked_on = {handler.queue for handler in self._handlers if handler.group is None}
+        return {
+            place: rule.own_declaration if place[0] in worked_on else rule.declaration
+            for place, rule in self._cron_rules.items()
+        }
+
     def _handlers_of(self, queues: Iterable[str] | None) -> list[Handler]:
         if queues is None:
             return list(self._handlers)
-        wanted = {queues} if isinstance(queues, str) else set(queues)
+        wanted = {to_name(queue) for queue in ([queues] if isinstance(queues, str) else queues)}
         if unknown := wanted - {handler.queue for handler in self._handlers}:
             raise ValueError(f"the app has no handler for {', '.join(map(repr, sorted(unknown)))}")
         return [handler for handler in self._handlers if handler.queue in wanted]

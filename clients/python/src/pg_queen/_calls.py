@@ -46,6 +46,7 @@ class Call(Generic[T_co]):
     sql: str
     params: Sequence[object]
     parse: Callable[[Rows], T_co] = list  # type: ignore[assignment]
+    has_rows: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +253,7 @@ def _job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: N
         value = getattr(job, name)
         return getattr(shared, name) if value is None else value
 
+    _attempts(option("max_attempts"))
     start = shared if job.delay is None and job.deliver_at is None else job
     options = {
         "priority": _priority(option("priority")),
@@ -378,7 +380,7 @@ def declare_queue(
     """Creates a queue if it is missing, and declares options. What an admin has configured prevails."""
     return Call(
         "SELECT queen.declare_queue(%s::text, %s::text, %s::text::jsonb)::text",
-        [queue, kind, to_options(options or {})],
+        [to_name(queue), to_choice(kind, "work", "log"), to_options(options or {})],
         _nothing,
     )
 
@@ -410,7 +412,8 @@ def declare_cron(
         " payload => %s::bytea, timezone => %s::text, misfire => %s::text, partition => %s::text,"
         " headers => %s::text::jsonb, key => %s::text, options => %s::text::jsonb)",
         [
-            *(queue, name, cron, *to_content(message), str(timezone), misfire, to_name(partition) or "Default"),
+            *(to_name(queue), to_name(name), cron, *to_content(message), str(timezone)),
+            *(to_choice(misfire, "once", "skip"), to_name(partition) or "Default"),
             *(to_headers(headers), to_name(key), to_json(options) if options else None),
         ],
         first_value,
@@ -419,7 +422,7 @@ def declare_cron(
 
 def unschedule_cron(queue: str, name: str) -> Call[Literal["cancelled", "too_late", "absent"]]:
     """Deletes a cron rule."""
-    return Call("SELECT queen.unschedule_cron(%s::text, %s::text)", [queue, name], first_value)
+    return Call("SELECT queen.unschedule_cron(%s::text, %s::text)", [to_name(queue), to_name(name)], first_value)
 
 
 def complete(job_id: UUID, receipt: str, result: object) -> Call[bool]:
@@ -447,7 +450,7 @@ def list_jobs(queue: str, states: str) -> Call[list[JobInfo]]:
         " OR queen.count_timers(name) > 0 OFFSET 0) known,"
         " queen.list_jobs(known.name, %s::text, max_rows => 10000) job"
         " WHERE job.message_id IS NOT NULL",
-        [queue, states],
+        [to_name(queue), states],
         _jobs,
     )
 

@@ -16,7 +16,7 @@ from . import App, CannotConnect, Error, Worker, __version__
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
-class _Formatter(logging.Formatter):
+class EscapingFormatter(logging.Formatter):
     """An error may quote a message, which must neither pass for a line of the log nor steer the terminal."""
 
     def format(self, record: logging.LogRecord) -> str:
@@ -63,7 +63,7 @@ def _load(parser: argparse.ArgumentParser, spec: str) -> App:
 def _set_up_logging(level: str | None) -> None:
     """What the application has configured stays."""
     handler = logging.StreamHandler()
-    handler.setFormatter(_Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    handler.setFormatter(EscapingFormatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
     logging.basicConfig(level=logging.INFO, handlers=[handler])
     if level:
         logging.getLogger("pg_queen").setLevel(level.upper())

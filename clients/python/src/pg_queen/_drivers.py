@@ -62,15 +62,14 @@ def _on_sqlalchemy(conn: Any, call: Call[Any]) -> Rows:
         sql = re.sub("%s", lambda _: f"${next(numbers)}", sql)
     # Outside a transaction, SQLAlchemy 1.4 would take the statement for a query and never commit it.
     options = {"autocommit": True} if sys.modules["sqlalchemy"].__version__.startswith("1.") else {}
-    rows: Rows = conn.exec_driver_sql(sql, tuple(call.params), options).fetchall()
-    return rows
+    result = conn.exec_driver_sql(sql, tuple(call.params), options)
+    return result.fetchall() if call.has_rows else []
 
 
 def _on_cursor(cursor: Any, sql: str, call: Call[Any]) -> Rows:
     with cursor:
         cursor.execute(sql, call.params)
-        rows: Rows = cursor.fetchall()
-        return rows
+        return cursor.fetchall() if call.has_rows else []
 
 
 def _rows(conn: Connection, call: Call[Any]) -> Rows:
@@ -99,7 +98,7 @@ async def _rows_async(conn: Connection, call: Call[Any]) -> Rows:
     if isinstance(conn, psycopg.AsyncConnection):
         async with psycopg.AsyncCursor(conn, row_factory=tuple_row) as cursor:
             await cursor.execute(_with_binary_arrays(call), call.params)
-            return await cursor.fetchall()
+            return await cursor.fetchall() if call.has_rows else []
     if _is_async_sqlalchemy(conn):
         rows: Rows = await (conn if hasattr(conn, "run_sync") else conn()).run_sync(_on_sqlalchemy, call)
         return rows

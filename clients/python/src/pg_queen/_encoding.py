@@ -7,7 +7,8 @@ import math
 import re
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Any, TypeAlias
+from enum import Enum
+from typing import Any, TypeAlias, overload
 
 from .errors import EncodeError
 
@@ -74,11 +75,15 @@ def timestamp(time: datetime | None) -> str | None:
     return time.isoformat()
 
 
+@overload
+def to_name(value: str) -> str: ...
+@overload
+def to_name(value: object) -> str | None: ...
 def to_name(value: object) -> str | None:
-    """A queue, key or partition. Numbers and UUIDs are welcome, because those are what applications go by."""
+    """A queue, key or partition. Numbers, UUIDs and enums are welcome, because those are what applications go by."""
     if value is None:
         return None
-    text = str(value)
+    text = str(value.value if isinstance(value, Enum) else value)
     if _NO_NAME.search(text) or not 1 <= len(text.encode()) <= 255:
         raise ValueError(f"{text[:300]!r} is no valid name or key: it needs 1 to 255 bytes and no control characters")
     return text

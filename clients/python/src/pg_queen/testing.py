@@ -8,6 +8,7 @@ import sys
 import threading
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 from . import _calls
@@ -19,6 +20,7 @@ from ._encoding import Headers
 from ._worker import calls
 from ._worker.handling import Resolve, awaited, handle, run_now
 from ._worker.leases import Task
+from .errors import sqlstate
 
 __all__ = [
     "assert_enqueued",
@@ -86,8 +88,41 @@ assert_not_enqueued = blocking(_assert_not_enqueued)
 assert_not_enqueued_async = awaitable(_assert_not_enqueued)
 
 
+async def _command(run: _Run, sql: str) -> str | None:
+    """Returns the SQLSTATE if there is no transaction, or a broken one, or no such savepoint."""
+    try:
+        await run(Call(sql, [], has_rows=False))
+    except Exception as error:
+        if sqlstate(error) not in ("25P01", "25P02", "3B001"):
+            raise
+        return sqlstate(error)
+    return None
+
+
+async def _handle_in_savepoint(conn: Connection, run: _Run, resolve: Resolve, task: Task) -> None:
+    """Undoes a handler that breaks the test's transaction. Others keep what they wrote, even if they fail."""
+    has_savepoint = not await _command(run, "SAVEPOINT pg_queen_job")
+    await handle(task, resolve)
+    if not has_savepoint:
+        return
+    if is_broken := getattr(conn, "needs_rollback", False):  # Django's own mark
+        conn.needs_rollback = False
+    # The handler may have ended the savepoint, as a commit of a SQLAlchemy Session does, so its release needs a guard.
+    if is_broken or await _command(run, "SAVEPOINT pg_queen_guard") == "25P02":
+        await _command(run, "ROLLBACK TO pg_queen_job")
+    if await _command(run, "RELEASE pg_queen_job"):
+        await _command(run, "ROLLBACK TO pg_queen_guard")
+        await _command(run, "RELEASE pg_queen_guard")
+
+
 async def _run_jobs(
-    run: _Run, resolve: Resolve, app: App, queues: Iterable[str] | None, scheduled: bool, raise_errors: bool
+    conn: Connection,
+    run: _Run,
+    resolve: Resolve,
+    app: App,
+    queues: Iterable[str] | None,
+    scheduled: bool,
+    raise_errors: bool,
 ) -> int:
     handlers = [handler for handler in app._handlers_of(queues) if handler.group is None]
     for handler in handlers if scheduled else ():
@@ -104,17 +139,19 @@ async def _run_jobs(
                 continue
             for lease in leases:
                 lease.held_until = math.inf
-            await handle(Task(handler, leases), resolve)
             count += len(leases)
-            errors = [lease.outcome.exception for lease in leases if lease.outcome and lease.outcome.exception]
-            if not raise_errors:  # Ctrl-C and pytest.fail must still end the test
-                errors = [error for error in errors if not isinstance(error, (Exception, SystemExit))]
+            is_recorded = False
             try:
+                await _handle_in_savepoint(conn, run, resolve, Task(handler, leases))
                 await run(calls.record_jobs(leases))
+                is_recorded = True
             finally:
-                # If the handler has broken the transaction, its error says more than that of the statement.
-                if errors:
-                    raise errors[0]
+                # Ctrl-C and pytest.fail always end the test. If the handler has broken the connection, its error says
+                # more than that of the statement.
+                for error in (lease.outcome and lease.outcome.exception for lease in leases):
+                    is_ordinary = isinstance(error, (Exception, SystemExit))
+                    if error is not None and (raise_errors or not is_recorded or not is_ordinary):
+                        raise error
     return count
 
 
@@ -137,13 +174,13 @@ def run_jobs(
     """Runs the ready jobs in this thread, and those that they enqueue. Returns the number of attempts made.
 
     With scheduled, the jobs that are scheduled or retrying at the call run, too. The first error of a handler is
-    raised; without raise_errors it is only recorded, unless it has broken the transaction.
+    raised; without raise_errors it is only recorded. A handler that breaks the transaction is undone.
     """
 
     async def run(call: Call[T]) -> T:
         return execute(conn, call)
 
-    return run_now(_run_jobs(run, _resolve_without_loop, app, queues, scheduled, raise_errors))
+    return run_now(_run_jobs(conn, run, _resolve_without_loop, app, queues, scheduled, raise_errors))
 
 
 async def run_jobs_async(
@@ -155,7 +192,7 @@ async def run_jobs_async(
     raise_errors: bool = True,
 ) -> int:
     """Like run_jobs, on an asynchronous connection."""
-    return await _run_jobs(lambda call: execute_async(conn, call), awaited, app, queues, scheduled, raise_errors)
+    return await _run_jobs(conn, partial(execute_async, conn), awaited, app, queues, scheduled, raise_errors)
 
 
 def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any]:

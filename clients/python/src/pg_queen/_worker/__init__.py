@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import signal
 import threading
 import time
@@ -18,8 +19,9 @@ from .bell import Bell
 from .crew import start_thread
 from .engine import Engine
 from .handling import log
+from .leases import Task
 
-# After the stop timeout: for handlers to notice that they are cancelled, and then for the outcomes to be recorded.
+# For handlers to notice that they are cancelled, and after the stop timeout, for the outcomes to be recorded.
 _GRACE = 1.0
 _RECORDING_TIME = 5.0
 
@@ -53,7 +55,7 @@ class Worker:
         if self._stop_timeout < 0:
             raise ValueError("stop_timeout must not be negative")
         where = app.conninfo if conninfo is None else conninfo
-        self._make_engine = partial(Engine, where, self._handlers, list(app._cron_rules), concurrency, burst)
+        self._make_engine = partial(Engine, where, self._handlers, app._cron_declarations(), concurrency, burst)
         self._bell = Bell()
         self._interrupt_at = math.inf
         self._engine: Engine | None = None
@@ -131,7 +133,13 @@ class Worker:
 
     @contextmanager
     def _handling_signals(self) -> Iterator[None]:
+        pid = os.getpid()
+
         def on_signal(number: int, frame: object) -> None:
+            if os.getpid() != pid:  # a handler has forked, and its child must still end on terminate()
+                signal.signal(number, previous[signal.Signals(number)] or signal.SIG_DFL)
+                signal.raise_signal(number)
+                return
             if number == signal.SIGINT and self._interrupt_at != math.inf:
                 self._interrupt_at = min(self._interrupt_at, time.monotonic())
             self.stop()
@@ -205,6 +213,7 @@ class Worker:
         now = time.monotonic()
         wake_at = now + _WATCH_INTERVAL
         for task in tasks:
+            wake_at = min(wake_at, self._watch_timeout(engine, task, now))
             for lease in task.leases:
                 if lease.held_until > now:
                     wake_at = min(wake_at, lease.held_until)
@@ -212,3 +221,18 @@ class Worker:
                     log.warning("the lease of %s could not be extended in time; telling its handler to stop", lease)
                     task.interrupt(lease)
         return wake_at
+
+    def _watch_timeout(self, engine: Engine, task: Task, now: float) -> float:
+        """Returns when to call it again."""
+        deadline = task.deadline
+        if now < deadline:
+            return deadline
+        if not task.is_interrupted:
+            log.warning("%s has reached its timeout; telling its handler to stop", task.leases[0])
+            for lease in task.leases:
+                task.interrupt(lease)
+            return now + _GRACE
+        # A partition stays with its handler, because its next message must not run beside it.
+        if now >= deadline + _GRACE and task.handler.group is None:
+            engine.write_off(task)
+        return math.inf

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import repeat
 from typing import TypeVar
 
-from .._app import Handler
+from .._app import OWN_RULE, Handler
 from .._calls import Call, Rows, first_value
-from .._encoding import interval
+from .._encoding import interval, to_json
 from .leases import RETURNED, Content, Lease
 
 T = TypeVar("T")
@@ -47,6 +47,17 @@ def subscribe(handler: Handler) -> Call[None]:
         "SELECT queen.subscribe(%s::text, %s::text, %s::text)::text",
         [handler.queue, handler.group, handler.start],
         lambda rows: None,
+    )
+
+
+def own_cron_rules(queue: str) -> Call[list[str]]:
+    """Returns the names of the rules that workers of the queue have declared. Only an admin may call list_crons."""
+    return Call(
+        "SELECT DISTINCT timer_key"
+        " FROM queen.list_jobs(%s::text, 'scheduled', headers => %s::text::jsonb, max_rows => 10000)"
+        " WHERE timer_key IS NOT NULL",
+        [queue, to_json(OWN_RULE)],
+        lambda rows: [row[0] for row in rows],
     )
 
 

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import sys
 import threading
+import traceback
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import Any
+from typing import Any, TypeVar
 
 from .handling import awaited, handle, log, run_now
 from .leases import Task
+
+T = TypeVar("T")
+
+_task_of_thread: contextvars.ContextVar[Task | None] = contextvars.ContextVar("pg_queen_task", default=None)
 
 
 def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
@@ -20,6 +26,20 @@ def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
     thread = threading.Thread(target=target, name=f"pg-queen-{name}", daemon=True)
     thread.start()
     return thread
+
+
+async def interruptible(awaitable: Awaitable[T]) -> T:
+    """Lets a coroutine that a plain handler runs on some loop be cancelled like an async handler."""
+    task, coroutine = _task_of_thread.get(), asyncio.current_task()
+    if task is None or coroutine is None:
+        return await awaitable
+    task.cancel = partial(_cancel, coroutine)
+    if task.is_interrupted:
+        coroutine.cancel()
+    try:
+        return await awaitable
+    finally:
+        task.cancel = None
 
 
 class Crew:
@@ -51,6 +71,11 @@ class Crew:
         if coroutines := [task for task in tasks if task.handler.is_async]:
             self._get_loop().call_soon_threadsafe(self._start_coroutines, coroutines, context=self._context.copy())
 
+    def stack_of(self, task: Task) -> str:
+        """Shows where a plain handler is stuck."""
+        frame = sys._current_frames().get(task.thread)
+        return "".join(traceback.format_stack(frame, 50)) if frame else ""
+
     def close(self) -> None:
         for _ in range(self._threads):
             self._for_threads.put(None)
@@ -60,16 +85,19 @@ class Crew:
 
     def _serve(self) -> None:
         while task := self._for_threads.get():
+            task.thread = threading.get_ident()
+            context = self._context.copy()
+            context.run(_task_of_thread.set, task)
             try:
-                self._context.copy().run(run_now, handle(task, self._resolve_on_loop, self._is_stopping))
+                context.run(run_now, handle(task, self._resolve_on_loop, self._is_stopping))
             except BaseException:
                 log.exception("could not handle %s", task.leases[0])
             self._on_finish(task)
-            del task  # an idle thread must not keep large messages alive
+            del task, context  # an idle thread must not keep large messages alive
 
     async def _resolve_on_loop(self, awaitable: Awaitable[Any]) -> Any:
         """For an async handler that a decorator has disguised as a plain function."""
-        return asyncio.run_coroutine_threadsafe(awaited(awaitable), self._get_loop()).result()
+        return asyncio.run_coroutine_threadsafe(interruptible(awaitable), self._get_loop()).result()
 
     def _start_coroutines(self, tasks: list[Task]) -> None:
         loop = asyncio.get_running_loop()
@@ -101,6 +129,6 @@ class Crew:
         await end.wait()
 
 
-def _cancel(coroutine: asyncio.Task[None]) -> None:
+def _cancel(coroutine: asyncio.Task[Any]) -> None:
     with suppress(RuntimeError):  # the application has closed its loop
         coroutine.get_loop().call_soon_threadsafe(coroutine.cancel)

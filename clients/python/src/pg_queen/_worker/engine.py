@@ -10,8 +10,9 @@ import asyncio
 import math
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import psycopg
 
@@ -23,9 +24,10 @@ from . import calls
 from .bell import Bell
 from .crew import Crew
 from .database import Database, fatal
-from .handling import log
+from .handling import log, timed_out
 from .leases import Lease, Task, tasks_of
 from .ledger import Ledger
+from .preparation import declare_queues, update_cron_rules
 from .waiter import News, Waiter
 
 # While some queues keep the worker busy, it asks this often whether the others have messages.
@@ -41,12 +43,21 @@ _QUARANTINE = 5.0
 # Longer than for heartbeats: if the wait is for something else, the rollback costs the jobs taken an attempt.
 _TAKE_LOCK_PATIENCE_MS = 300
 
+# Handlers that ignore their timeout keep their threads and connections. Only a restart gets rid of them.
+_MOST_OVERDUE = 100
+
+
+class _Overdue(NamedTuple):
+    task: Task
+
 
 @dataclass(eq=False)
 class _Source:
     """The queues that one call takes from."""
 
     handlers: dict[str, Handler]
+    limit: float = math.inf
+    """How many of the worker's places it may take."""
     is_ready: bool = True
     running: int = 0
     last_turn: int = 0
@@ -62,13 +73,13 @@ def _partition_of(task: Task) -> tuple[Handler, str] | None:
 
 
 class Engine:
-    """run() belongs to one thread. Others may call tasks, stop, abandon and give_up."""
+    """run() belongs to one thread. Others may call tasks, write_off, stop, abandon and give_up."""
 
     def __init__(
         self,
         conninfo: Conninfo,
         handlers: Sequence[Handler],
-        cron_rules: Sequence[Call[str]],
+        cron_rules: Mapping[tuple[str, str], Call[str]],
         concurrency: int,
         burst: bool,
         loop: asyncio.AbstractEventLoop | None,
@@ -84,18 +95,22 @@ class Engine:
         self._concurrency = concurrency
         self._burst = burst
         self._on_change = on_change
-        self._inbox: deque[Task | News] = deque()
+        self._inbox: deque[Task | News | _Overdue] = deque()
         self._bell = Bell()
         self._database = Database(conninfo)
         self._ledger = Ledger(self._database, self._on_recorded)
         self._crew = Crew(loop, self._post, lambda: self.is_stopping)
         self._waiter = Waiter(conninfo, handlers, self._post)
 
-        shared = _Source({h.queue: h for h in handlers if h.group is None and h.batch_size is None})
-        self._source_of = {h: shared if h.queue in shared.handlers else _Source({h.queue: h}) for h in handlers}
+        shared = _Source({h.queue: h for h in handlers if not (h.group or h.batch_size or h.concurrency)})
+        self._source_of = {
+            h: shared if h.queue in shared.handlers else _Source({h.queue: h}, h.concurrency or math.inf)
+            for h in handlers
+        }
         self._sources = list(dict.fromkeys(self._source_of.values()))
         self._tasks: dict[Task, _Source] = {}
         self._partitions: dict[tuple[Handler, str], list[Task]] = {}  # only the first task of each has started
+        self._overdue: set[Task] = set()  # written off, but still running
         self._suspect: Task | None = None
         self._turns = 0
         self._failures = 0  # of the database, in a row
@@ -108,6 +123,10 @@ class Engine:
 
     def tasks(self) -> list[Task]:
         return list(self._tasks.copy())
+
+    def write_off(self, task: Task) -> None:
+        """Fail the jobs of a handler that goes on after its timeout, and free its place."""
+        self._post(_Overdue(task))
 
     def stop(self) -> None:
         """Take no more, and end when all is recorded."""
@@ -153,23 +172,8 @@ class Engine:
     def _set_up(self) -> None:
         # This refuses an old extension, a bad name, a missing right and a standby before anything is changed.
         self._database.run(calls.wait(self._handlers, 0))
-        for handler in self._handlers:
-            try:
-                self._database.run(handler.declaration())
-            except (NotAllowed, psycopg.errors.UndefinedObject) as error:
-                report = log.warning if handler.options else log.info
-                report("could not declare the options of queue %r: %s", handler.queue, error)
-            try:
-                if handler.group is not None:
-                    self._database.run(calls.subscribe(handler))
-            except (NotAllowed, psycopg.errors.UndefinedObject) as error:
-                log.warning("could not subscribe to queue %r: %s", handler.queue, error)
-        for rule in self._cron_rules:
-            try:
-                while self._database.run(rule) == "too_late" and not self.is_stopping:
-                    time.sleep(_LOOK_INTERVAL)
-            except NotAllowed as error:
-                log.warning("could not declare a cron rule: %s", error)
+        declare_queues(self._database, self._handlers)
+        update_cron_rules(self._database, self._handlers, self._cron_rules, lambda: self.is_stopping)
         queues = list(dict.fromkeys(handler.queue for handler in self._handlers))
         names = ", ".join(map(repr, queues[:10])) + (f" and {len(queues) - 10} more" if len(queues) > 10 else "")
         log.info("worker started with concurrency %d on %s", self._concurrency, names)
@@ -192,7 +196,7 @@ class Engine:
             self._use_database()
         self._wake_at = min(self._wake_at, max(self._ledger.due_at, self._retry_at))
 
-    def _post(self, event: Task | News) -> None:
+    def _post(self, event: Task | News | _Overdue) -> None:
         self._inbox.append(event)
         self._bell.ring()
 
@@ -201,10 +205,24 @@ class Engine:
         while self._inbox:
             event = self._inbox.popleft()
             if isinstance(event, Task):
+                self._overdue.discard(event)
                 self._finish(event)
+            elif isinstance(event, _Overdue):
+                self._write_off(event.task)
             elif not self.is_stopping:
                 self._is_waiting = False
                 self._hear(event)
+
+    def _write_off(self, task: Task) -> None:
+        if task not in self._tasks:
+            return
+        outcome = timed_out(task, self._crew.stack_of(task))
+        for lease in task.leases:
+            lease.outcome = lease.outcome or outcome
+        self._finish(task)
+        self._overdue.add(task)
+        if len(self._overdue) > max(_MOST_OVERDUE, self._concurrency):
+            self._fail(Error(f"{len(self._overdue)} handlers are still running after their timeouts"))
 
     def _finish(self, task: Task) -> None:
         source = self._tasks.pop(task, None)
@@ -236,10 +254,13 @@ class Engine:
         if news.error and (fatal(news.error) or not self._trouble):
             self._report(news.error)
 
+    def _fail(self, error: Error) -> None:
+        self.error = self.error or error
+        self.stop()
+
     def _report(self, error: Exception) -> None:
         if reason := fatal(error):
-            self.error = self.error or reason
-            self.stop()
+            self._fail(reason)
         elif str(error) != self._trouble:
             log.warning("%s; trying again", str(error).strip() or repr(error))
         self._trouble = str(error)
@@ -248,15 +269,16 @@ class Engine:
         try:
             self._ledger.send_heartbeats()
             room = self._room()
-            ready = [source for source in self._sources if room and source.is_ready and self._is_due(source.resume_at)]
+            due = [source for source in self._sources if room and source.is_ready and self._is_due(source.resume_at)]
+            ready = [source for source in due if source.running < source.limit]
             # A free place goes to the source with the fewest tasks, and of those to the one that has waited longest.
             source = min(ready, key=lambda one: (one.running, one.last_turn), default=None)
             completed = self._ledger.record(lambda handler: self._source_of[handler] is source)
             if source:
-                self._take(source, math.ceil(room / len(ready)), completed)
+                self._take(source, int(min(math.ceil(room / len(ready)), source.limit - source.running)), completed)
                 self._wake_at = 0
             if room:
-                self._look_out(is_idle=not source)
+                self._look_out(is_idle=not due)
         except Exception as error:
             self._failures += 1
             self._retry_at = time.monotonic() + backoff(self._failures, 0.25 if len(self._ledger) else 5)
@@ -283,7 +305,7 @@ class Engine:
                     self.stop()
         elif self._is_waiting or not self._is_due(self._wait_at):
             pass
-        elif is_idle or (time.monotonic() >= self._look_at and not all(one.is_ready for one in self._sources)):
+        elif is_idle or (not all(one.is_ready for one in self._sources) and self._is_due(self._look_at)):
             self._is_waiting = True
             self._look_at = time.monotonic() + _LOOK_INTERVAL
             self._waiter.ask()
@@ -353,10 +375,9 @@ class Engine:
 
     def _hand_over(self, tasks: list[Task]) -> None:
         try:
-            self._crew.start(tasks, len(self._tasks))
+            self._crew.start(tasks, len(self._tasks) + len(self._overdue))
         except RuntimeError as error:  # the application has closed its loop, or the system has no more threads
-            self.error = self.error or Error(f"cannot start a handler: {error}")
-            self.stop()
+            self._fail(Error(f"cannot start a handler: {error}"))
 
     def _isolate_if_suspect(self, task: Task) -> None:
         """A message that kills the process must not take the last attempt of those that died with it before."""

@@ -9,12 +9,12 @@ import inspect
 import json
 import logging
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+import traceback
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import ExitStack
 from typing import Any, TypeAlias, TypeVar
 
 from .. import _tracing
-from .._app import Handler
 from .._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
 from .._encoding import to_json
 from ..errors import EncodeError, Lost, describe, storable
@@ -48,8 +48,7 @@ async def handle(task: Task, resolve: Resolve = awaited, is_stopping: Callable[[
     if task.handler.group is None:
         await _handle_jobs(task, resolve)
     else:
-        lease = task.leases[0]
-        lease.outcome = await _handle_messages(lease, resolve, is_stopping)
+        task.leases[0].outcome = await _handle_messages(task, resolve, is_stopping)
 
 
 def _delivery(lease: Lease, index: int) -> Delivery[Any]:
@@ -71,11 +70,11 @@ def _delivery(lease: Lease, index: int) -> Delivery[Any]:
     return Message(**common, group=handler.group, partition=lease.partition, offset=lease.first_offset + index)
 
 
-async def _call(
-    handler: Handler, deliveries: list[Delivery[Any]], resolve: Resolve
-) -> tuple[Any, BaseException | None]:
+async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -> tuple[Any, BaseException | None]:
     """Returns the handler's result, or its exception."""
-    result = None
+    handler, result = task.handler, None
+    if handler.timeout is not None:
+        task.deadline = time.monotonic() + handler.timeout
     try:
         with ExitStack() as wrappers:
             if _tracing.is_tracing():
@@ -84,11 +83,35 @@ async def _call(
                 wrappers.enter_context(middleware(deliveries))
             value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
             result = await resolve(value) if value is not None and inspect.isawaitable(value) else value
+            # Until a generator or a map is read, its work is not done.
+            if handler.batch_size is not None and isinstance(result, (tuple, Generator, map)):
+                result = list(result)
+            if handler.group is not None:
+                _raise_returned(result)
     except GeneratorExit:
         raise
     except BaseException as error:  # even sys.exit() ends only this attempt
         return None, error
     return result, None
+
+
+def _raise_returned(result: object) -> None:
+    """A log keeps no results, but an exception among them must not pass for a success."""
+    for value in result if isinstance(result, list) else [result]:
+        if isinstance(value, BaseException):
+            raise value
+
+
+def timed_out(task: Task, stack: str) -> Outcome:
+    text = f"TimeoutError: the handler took longer than {task.handler.timeout:g} s\n{stack}"
+    return Outcome("failed", storable(text.rstrip()))
+
+
+def _interrupted(task: Task, error: BaseException | None) -> Outcome:
+    """The outcome of a call that was told to stop. Only its own timeout costs it the attempt."""
+    if time.monotonic() < task.deadline:
+        return RETURNED
+    return timed_out(task, "".join(traceback.format_tb(error.__traceback__, -50)) if error else "")
 
 
 def _failure(error: BaseException) -> Outcome:
@@ -132,23 +155,28 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
             lease.outcome = _undecodable(undecodable)
     if not jobs:
         return
-    result, error = await _call(task.handler, jobs, resolve)
+    result, error = await _call(task, jobs, resolve)
     results: list[Any] = [None] * len(jobs)
     if task.handler.batch_size is None:
         results = [result]
+    elif isinstance(result, BaseException):
+        error = result
     elif isinstance(result, list) and len(result) == len(jobs):
         results = result
     elif isinstance(result, list):
         error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
     failure = None if error is None else _failure(error)
     for lease, value in zip(leases, results, strict=True):
+        if lease.outcome:  # it was written off, or given back at the stop timeout
+            continue
         if lease.cancelled.is_set():
-            lease.outcome = RETURNED
+            lease.outcome = _interrupted(task, error)
         else:
             lease.outcome = failure or (_failure(value) if isinstance(value, BaseException) else _success(lease, value))
 
 
-async def _handle_messages(lease: Lease, resolve: Resolve, is_stopping: Callable[[], bool]) -> Outcome:
+async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> Outcome:
+    lease = task.leases[0]
     turn_ends = time.monotonic() + min(_LONGEST_TURN, lease.duration / 3)
     singly_until = 0
     while lease.done < len(lease.contents):
@@ -163,9 +191,9 @@ async def _handle_messages(lease: Lease, resolve: Resolve, is_stopping: Callable
         except Exception as undecodable:
             if not messages:
                 return _undecodable(undecodable)
-        _, error = await _call(lease.handler, messages, resolve)
+        _, error = await _call(task, messages, resolve)
         if lease.cancelled.is_set():
-            return RETURNED
+            return _interrupted(task, error)
         if error is None:
             lease.done += len(messages)
         elif len(messages) == 1 or isinstance(error, (Retry, Postpone, Lost)):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -90,13 +91,22 @@ class Task:
     leases: list[Lease]
     cancel: Callable[[], object] | None = None
     """Cancels the coroutine of an async handler."""
+    deadline: float = math.inf
+    """When the timeout of the handler's latest call ends."""
+    thread: int = 0
+    """The id of the thread of a plain handler."""
+
+    @property
+    def is_interrupted(self) -> bool:
+        """A batch goes on for as long as one of its jobs does."""
+        return all(lease.cancelled.is_set() or lease.outcome for lease in self.leases)
 
     def interrupt(self, lease: Lease) -> None:
-        """Any thread may call this. A batch goes on for as long as one of its jobs does."""
+        """Any thread may call this."""
         if not lease.cancelled.is_set():
             lease.cancelled.set()
-            if self.cancel and all(other.cancelled.is_set() for other in self.leases):
-                self.cancel()
+            if (cancel := self.cancel) and self.is_interrupted:
+                cancel()
 
 
 def tasks_of(leases: list[Lease]) -> list[Task]:

@@ -2,17 +2,20 @@
 
 import contextvars
 import dataclasses
+import inspect
 import json
 import logging
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
+from asgiref.sync import async_to_sync
 from django import db
 from django.tasks import TaskContext, TaskResult, TaskResultStatus
 from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 import pg_queen
+from pg_queen._worker.crew import interruptible
 from pg_queen.errors import describe
 
 from ._messages import Call, decode_call, decode_result, encode_result
@@ -53,8 +56,9 @@ class TaskRunner:
 
     def call(self, result: TaskResult) -> Any:
         context = [TaskContext(task_result=result)] if result.task.takes_context else []
+        value = result.task.func(*context, *result.args, **result.kwargs)
         # An async task also gets a thread, so that its ORM calls have a connection to themselves.
-        return result.task.call(*context, *result.args, **result.kwargs)
+        return async_to_sync(interruptible)(value) if inspect.isawaitable(value) else value
 
     def _running_result(self, job: pg_queen.Job[Any], call: Call) -> TaskResult:
         # An unknown task is retried: during a deployment, only the new workers know it.

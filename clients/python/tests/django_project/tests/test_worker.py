@@ -68,6 +68,13 @@ class RunningWorkerTests(TransactionTestCase):
         self.assertEqual(Note.objects.get().text, "cancelled")
         self.assertNotIn(f"{result.id} path=shop.tasks.wait_for_cancellation state=SUCCESSFUL", self.worker.log())
 
+    def test_an_async_task_is_interrupted_by_its_cancellation(self):
+        result = tasks.sleep_for_ever.enqueue()
+        wait_until(Note.objects.exists)
+        default_task_backend.cancel(result.id)
+        self.assertIs(wait_for(result).errors[-1].exception_class, Cancelled)
+        wait_until(Note.objects.filter(text="woken").exists)
+
     def test_a_task_can_complete_in_its_own_transaction(self):
         self.assertEqual(wait_for(tasks.note_exactly_once.enqueue("a")).return_value, "a")
 

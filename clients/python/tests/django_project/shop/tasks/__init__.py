@@ -1,3 +1,4 @@
+import asyncio
 import os
 import signal
 
@@ -101,6 +102,15 @@ def need_note(text):
 def wait_for_cancellation():
     current_job().cancelled.wait()
     Note.objects.create(text="cancelled")
+
+
+@task
+async def sleep_for_ever():
+    try:
+        await Note.objects.acreate(text="asleep")
+        await asyncio.Event().wait()
+    finally:
+        await Note.objects.aupdate(text="woken")
 
 
 @task

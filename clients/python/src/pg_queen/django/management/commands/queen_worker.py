@@ -13,6 +13,7 @@ from django.tasks import DEFAULT_TASK_BACKEND_ALIAS
 from django.tasks.exceptions import InvalidTaskBackend
 
 import pg_queen
+from pg_queen._cli import EscapingFormatter
 from pg_queen._drivers import connect
 
 from ..._backend import QueenBackend, job_priority, queen_backend
@@ -67,7 +68,7 @@ class Command(BaseCommand):
         try:
             worker.run()
         except pg_queen.Error as error:
-            raise CommandError(str(error)) from error
+            raise CommandError(str(error), returncode=3 if isinstance(error, pg_queen.CannotConnect) else 1) from error
 
 
 def _queues(backend: QueenBackend, chosen: list[str] | None) -> list[str]:
@@ -124,7 +125,7 @@ def _show_logs(verbosity: int) -> None:
     if logging.getLogger().handlers:
         return
     handler = logging.StreamHandler()
-    handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(message)s"))
+    handler.setFormatter(EscapingFormatter("%(asctime)s %(levelname)s %(message)s"))
     for name in ("pg_queen", "django.tasks"):
         logger = logging.getLogger(name)
         if logger.handlers or name in configured or name.partition(".")[0] in configured:
