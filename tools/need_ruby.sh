@@ -9,7 +9,7 @@ if [ ! -d "$rails" ]; then
 	work=$(mktemp -d "$rails.XXXXXX")
 	trap 'rm -rf "$work"' EXIT
 	unpack_from trixie "$work" '^ruby-(act|concurrent|connection-pool|erubi|globalid|i18n|loofah|rack|rails-|thor|zeitwerk)' \
-		ruby-railties ruby-activerecord ruby-actionmailer ruby-useragent >&2
+		ruby-railties ruby-activerecord ruby-actionmailer ruby-useragent >&2 || die "cannot fetch Rails from Debian 13"
 	chmod 755 "$work"
 	mv -T "$work" "$rails" || [ -d "$rails" ]
 fi

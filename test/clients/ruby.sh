@@ -29,16 +29,27 @@ check() {
 	verdict "ruby: $1" "$findings"
 }
 
-minitest() { (cd "$gem" && TAP=1 /usr/bin/ruby -Ilib -Itest "$@" -e 'Dir["test/*_test.rb"].each { require "./#{_1}" }'); }
+# minitest "NAME…" OPTION…: runs test/NAME_test.rb
+minitest() {
+	# shellcheck disable=SC2086 # a list
+	(cd "$gem" && TAP=1 /usr/bin/ruby -Ilib -Itest "${@:2}" -e 'ARGV.shift(ARGV.size).each { require "#{_1}_test" }' $1)
+}
 
+# Where there are two versions of Rails, both run the tests that lean on Rails. The worker's own tests need only one, and
+# so do those that start applications, since the examples of the manual do that with the other.
 run_tests() {
-	local newer
+	local newer='' own
+	own=$(names "$gem"/test/*_test.rb | sed 's/_test$//')
 	if /usr/bin/ruby -e 'exit Gem::Specification.find_by_name("railties").version < Gem::Version.new("7")'; then
-		newer=$(tools/need_ruby.sh)
-		RUBYLIB=$newer minitest >"$scratch/newer" 2>&1 &
+		if newer=$(tools/need_ruby.sh); then
+			RUBYLIB=$newer minitest "$(grep -vx -e worker -e consumer <<<"$own")" >"$scratch/newer" 2>&1 &
+			own=$(grep -vx command <<<"$own")
+		else
+			say "ok ruby: the tests with a newer Rails # SKIP not available: the packages of Debian 13"
+		fi
 	fi
-	RBS_TEST_TARGET='Queen,Queen::*' RBS_TEST_OPT=-Isig RBS_TEST_LOGLEVEL=error minitest -rrbs/test/setup || failed=1
-	if [ -n "${newer:-}" ]; then
+	RBS_TEST_TARGET='Queen,Queen::*' RBS_TEST_OPT=-Isig RBS_TEST_LOGLEVEL=error minitest "$own" -rrbs/test/setup || failed=1
+	if [ -n "$newer" ]; then
 		wait $! || failed=1
 		cat "$scratch/newer"
 	fi
