@@ -15,6 +15,7 @@ require "queen/database"
 require "queen/delivery"
 require "queen/job"
 require "queen/new_job"
+require "queen/successors"
 require "queen/tracing"
 require "active_job/queue_adapters/queen_adapter"
 require "queen/railtie"
@@ -44,21 +45,28 @@ module Queen
       values = [Codec.name(queue), Codec.generate(Codec.plain(message)), Codec.name(partition),
                 (Codec.generate(headers) if headers.any?), dedup_key && Codec.name(dedup_key),
                 delay && Codec.interval(delay), deliver_at && Codec.timestamp(deliver_at)]
-      Database.query(<<~SQL, *values).first.fetch("id")
-        SELECT queen.push($1, $2::jsonb, $3, $4::jsonb, $5, $6::interval, $7::timestamptz)::text AS id
+      Database.value(<<~SQL, *values)
+        SELECT queen.push($1, $2::jsonb, $3, $4::jsonb, $5, $6::interval, $7::timestamptz)::text
       SQL
     end
 
-    # Returns the columns of queen.job as a hash, or nil if the queue has no such job.
+    # Returns the columns of queen.job as a hash, or nil if the queue has no such job. Follows the retries of retry_on.
     def get_job(queue, id)
-      row = Database.query("SELECT to_json(j)::text AS job FROM queen.get_job($1, $2::uuid) j", Codec.name(queue), id)
-      Codec.parse(row.first.fetch("job")) if row.any?
+      Successors.latest(Codec.name(queue), Codec.id(id))
     end
 
-    # Returns "cancelled", "cancelling", "finished" or "absent".
+    # Returns "cancelled", "cancelling", "finished" or "absent". Follows the retries of retry_on.
     def cancel_job(queue, id, force: false)
-      Database.query("SELECT queen.cancel_job($1, $2::uuid, $3) AS answer", Codec.name(queue), id, force)
-              .first.fetch("answer")
+      target = Codec.id(id)
+      loop do
+        answer = Database.value("SELECT queen.cancel_job($1, $2::uuid, $3)", Codec.name(queue), target, force)
+        return answer if answer.start_with?("cancel")
+
+        latest = get_job(queue, id)&.fetch("message_id")
+        return answer if latest.nil? || latest == target
+
+        target = latest
+      end
     end
   end
 end

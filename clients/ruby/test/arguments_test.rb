@@ -34,6 +34,13 @@ class ArgumentsTest < QueenTest
     assert_equal [[[note], { subject: "Hello", to: "ada" }].inspect], all_seen
   end
 
+  test "a hash may have more keys than fit on Ruby's stack" do
+    # A fiber has a quarter of a thread's stack.
+    keys = Array.new(35_000, &:to_s).reverse
+    json = JSON.generate(arguments: [keys.reverse.index_with(1)], key_order: [keys])
+    assert Fiber.new { Queen::Codec.load_job(json)["arguments"].first.keys == keys }.resume
+  end
+
   private
 
   def assert_arrive(values, stored_as:)

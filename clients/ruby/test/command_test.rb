@@ -9,14 +9,16 @@ class CommandTest < QueenTest
     Process.kill("KILL", @process.pid) if @process&.alive?
   end
 
-  test "after SIGTERM the worker finishes its job and exits with 0" do
+  test "after SIGTERM the worker finishes its job and exits with 0, but the end of a job's child does not touch it" do
     configure("gates", visibility_timeout: "1 hour")
+    ForkJob.perform_later
     2.times { GateJob.perform_later }
     _, output, @process = Open3.popen2e({ "RAILS_ENV" => "development" }, RbConfig.ruby, "-I", LIB, EXE, "-c", "1",
                                         "--stop-timeout", PATIENCE.to_s, chdir: Rails.root)
     eventually { notes.any? || (flunk output.read unless @process.alive?) }
     Process.kill("TERM", @process.pid)
-    Timeout.timeout(PATIENCE) { output.each_line.find { |line| line.include?("stopping") } }
+    lines = Timeout.timeout(PATIENCE) { output.each_line.take_while { |line| !line.include?("stopping") } }
+    assert_empty lines.grep(/will be repeated|will try again/)
     Note.create!(text: "open")
     assert_predicate Timeout.timeout(PATIENCE) { @process.value }, :success?
     assert_equal [%w[begun open ended], [0]], [notes, jobs("gates").pluck("attempts")]
@@ -31,8 +33,7 @@ class CommandTest < QueenTest
 
   test "wrong options are explained" do
     [%w[-c 0], %w[--fast], %w[-r missing.rb]].each do |arguments|
-      output, status = run_ruby({}, EXE, *arguments)
-      assert_equal [2, true], [status.exitstatus, output.include?("--help")]
+      assert_output("", /--help/) { assert_equal 2, Queen::CLI.start(arguments) }
     end
   end
 

@@ -39,6 +39,8 @@ class ConsumerTest < QueenTest
     Queen.push("orders", "other", partition: "other")
     assert_equal ["other", 1], next_seen
     stop_worker
+    work_off(["orders"])
+    assert_equal [["later", 1]], all_seen
     script(ScriptConsumer) { |text| seen << [text, queen.attempt] }
     work_off(["orders"])
     assert_equal [["later", 1], ["last", 1]], all_seen

@@ -45,6 +45,58 @@ class FailureTest < QueenTest
     assert_equal %w[delivered done window], notes.sort
   end
 
+  test "a retry is not dropped as a duplicate of an earlier retry" do
+    configure("default", dedup_until: "window", dedup_window: "1 day")
+    script { executions < 5 ? retry_job : Note.create!(text: "done") }
+    # As if the window of the first job had ended, so that its retry takes the key.
+    Queen.enqueue("default", { job_class: "ScriptJob", queen: { dedup_key: "a" } })
+    work_off
+    assert_equal ["done"], notes
+  end
+
+  test "a retry gives way to a duplicate that is yet to run" do
+    configure("default", dedup_until: "delivered")
+    script do
+      NoteJob.set(dedup_key: "a", wait: 1.day).perform_later("x")
+      retry_job(wait: 1.day)
+    end
+    ScriptJob.set(dedup_key: "a").perform_later
+    work_off
+    assert_equal(["NoteJob"], jobs.map { |job| job["message"]["job_class"] })
+  end
+
+  test "the first id finds and cancels a retry, with or without a history" do
+    configure("kept", keep_finished: "1 day")
+    script { retry_job(wait: executions < 2 ? nil : 1.day, error: IOError.new("no luck")) }
+    ids = %w[default kept].index_with { |queue| ScriptJob.set(queue:).perform_later.provider_job_id }
+    work_off(ids.keys)
+    assert_nil as_role(:producer) { Queen.get_job("default", ids["default"]) }
+    ids.each do |queue, id|
+      job = Queen.get_job(queue, id)
+      assert_equal ["scheduled", 2, id], [job["state"], job["message"]["executions"], job["headers"]["retry_of"]]
+      assert_equal "cancelled", Queen.cancel_job(queue, id)
+      assert_empty jobs(queue, "scheduled")
+    end
+    assert_equal([nil, "cancelled"], ids.map { |queue, id| Queen.get_job(queue, id)&.fetch("state") })
+    assert_equal(%w[absent finished], ids.map { |queue, id| Queen.cancel_job(queue, id) })
+    assert_equal [{ "retried" => true, "error" => "IOError: no luck" }] * 2, jobs("kept", "completed").pluck("result")
+    assert_no_match "WARNING", @log.string
+  end
+
+  test "complete! takes an earlier retry_job into its transaction, and a later one is reported" do
+    script do |early|
+      Note.transaction do
+        retry_job(wait: 1.day) if early
+        queen.complete!
+      end
+      retry_job(wait: 1.day) unless early
+    end
+    late = [true, false].map { |early| ScriptJob.perform_later(early) }.last
+    work_off
+    assert_equal([[true]], jobs.map { |job| job["message"]["arguments"] })
+    assert_equal [late.provider_job_id], @log.string.scan(/job (\S+) of "default" is not retried/).flatten
+  end
+
   test "a waiting retry holds the dedup_key" do
     script { retry_job(wait: 1.day) }
     ScriptJob.set(dedup_key: "a").perform_later
@@ -131,6 +183,15 @@ class FailureTest < QueenTest
     assert_match(/\ANotImplementedError: é\\0\n.*^Caused by IOError: a\\0b\uFFFD/m, jobs.first["last_error"])
   end
 
+  test "an error's message, which may query, is read where the job ran" do
+    configure("default", max_delivery_attempts: 1)
+    error = Class.new(StandardError) { def message = "#{Thread.current.name} #{Rails.application.executor.active?}" }
+    script { raise error }
+    ScriptJob.perform_later
+    work_off(concurrency: 1)
+    assert_match(/: queen-1 (?!false)\S/, jobs.first["last_error"].lines.first)
+  end
+
   test "a job that exits or ends its thread fails alone" do
     configure("default", max_delivery_attempts: 1)
     script { |how| how == "exit" ? exit : Thread.exit }
@@ -138,6 +199,20 @@ class FailureTest < QueenTest
     NoteJob.perform_later("alive")
     work_off(concurrency: 1)
     assert_equal [%w[dead dead], ["alive"]], [jobs.pluck("state"), notes]
+  end
+
+  if ActiveJob::Base.respond_to?(:enqueue_after_transaction_commit)
+    test "the worker warns if jobs wait for the commit, and still retries them" do
+      usual = ActiveJob::Base.enqueue_after_transaction_commit
+      ActiveJob::Base.enqueue_after_transaction_commit = Rails::VERSION::MAJOR < 8 ? :always : true
+      script { executions < 2 ? raise(ScriptJob::Flaky) : Note.create!(text: queen.headers["retry_of"]) }
+      id = ScriptJob.perform_later.provider_job_id
+      work_off
+      assert_equal [id], notes
+      assert_match "enqueue_after_transaction_commit = false", @log.string
+    ensure
+      ActiveJob::Base.enqueue_after_transaction_commit = usual
+    end
   end
 
   if Rails.respond_to?(:error)

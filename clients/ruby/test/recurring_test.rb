@@ -25,6 +25,8 @@ class RecurringTest < QueenTest
     as_role(:producer, :consumer) { work_off }
     Queen.config.recurring.delete(:removed)
     as_role(:producer, :consumer) { work_off }
+    as_role(:consumer) { work_off }
+    assert_match 'cannot declare the cron rule "rails:kept"', @log.string
     assert_equal [["rails:kept", "Europe/Berlin", "high", "waiting"], ["theirs", "UTC", "low", nil]], sql(<<~SQL)
       SELECT timer_key, timezone, options ->> 'priority', options ->> 'skip_while' FROM queen.list_cron_rules('default')
     SQL

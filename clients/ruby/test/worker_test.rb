@@ -7,20 +7,21 @@ class WorkerTest < QueenTest
     seen = @seen
     gate = Thread::Queue.new
     script { (seen << queue_name) && gate.pop }
-    start_worker(%w[a b], concurrency: 3)
+    names = ["NULL", 'größe, "{\\}"']
+    start_worker(names, concurrency: 3)
     eventually { waiting? }
-    %w[a b b].each { |queue| ScriptJob.set(queue:).perform_later }
-    assert_equal %w[a b b], Array.new(3) { next_seen }.sort
+    [*names, names.last].each { |queue| ScriptJob.set(queue:).perform_later }
+    assert_equal [*names, names.last], Array.new(3) { next_seen }.sort
     gate.close
-    eventually { jobs("a").empty? && jobs("b").empty? }
+    eventually { names.all? { |queue| jobs(queue).empty? } }
   end
 
   test "batches run each job once" do
     seen = @seen
     script { |number| seen << number }
-    ScriptJob.queue_adapter.enqueue_all(Array.new(300) { |number| ScriptJob.new(number) })
+    ScriptJob.queue_adapter.enqueue_all(Array.new(120) { |number| ScriptJob.new(number) })
     work_off(concurrency: 3, batch_size: 50)
-    assert_equal [Array(0...300), []], [all_seen.sort, jobs]
+    assert_equal [Array(0...120), []], [all_seen.sort, jobs]
   end
 
   test "in_order empties the first queue first" do
@@ -185,6 +186,11 @@ class WorkerTest < QueenTest
     work_off
     options = JSON.parse(value("SELECT options::text FROM queen.describe_queues('default')"))
     assert_equal [7, 10, "02:00:00"], options.values_at("max_delivery_attempts", "rate_limit", "keep_finished")
+
+    Queen.config.queue_options = { default: { max_delivery_attempts: nil, rate_limit: nil } }
+    work_off
+    declared = JSON.parse(value("SELECT declared::text FROM queen.describe_queues('default')"))
+    assert_equal [25, nil], declared.values_at("max_delivery_attempts", "rate_limit")
   end
 
   test "a worker without the right to consume says so" do

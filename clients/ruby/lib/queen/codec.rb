@@ -53,11 +53,24 @@ module Queen
 
       # The name of a queue, partition or key. A record is named by its global id.
       def name(value)
-        text = (value.respond_to?(:to_global_id) ? value.to_global_id : value).to_s
+        text = utf8((value.respond_to?(:to_global_id) ? value.to_global_id : value).to_s)
         return text if text.valid_encoding? && text.bytesize.between?(1, 255) && !text.match?(/[\x00-\x1f\x7f]/)
 
         raise EncodeError, "#{text.scrub[0, 80].inspect} is no valid name or key: " \
                            "use 1 to 255 bytes of UTF-8 without control characters"
+      end
+
+      def id(value)
+        return value.downcase if value.is_a?(String) && value.b.match?(/\A\h{8}(-\h{4}){3}-\h{12}\z/)
+
+        raise ArgumentError, "#{value.inspect[0, 80]} is no job's id: pass its provider_job_id"
+      end
+
+      # Binary strings, such as those from a socket, are taken for UTF-8. The result may be invalid.
+      def utf8(text)
+        text.encode(Encoding::UTF_8)
+      rescue EncodingError
+        text.dup.force_encoding(Encoding::UTF_8)
       end
 
       def interval(seconds)
@@ -96,7 +109,8 @@ module Queen
         case value
         when Array then value.map { |item| reorder(item, orders) }
         when Hash
-          value.slice(*orders[own_keys(value).sort]).merge(value).transform_values { |item| reorder(item, orders) }
+          keys = orders.fetch(own_keys(value).sort, []) | value.keys
+          keys.index_with { |key| reorder(value.fetch(key), orders) }
         else value
         end
       end

@@ -30,6 +30,15 @@ module Queen
         raise explain(e.cause) || e
       end
 
+      def value(sql, *values)
+        query(sql, *values).first&.values&.first
+      end
+      alias done? value
+
+      def transaction(&)
+        pool.with_connection { |connection| connection.transaction(&) }
+      end
+
       def check_version(row)
         database, version = row.values_at("database", "version")
         if version.nil?

@@ -55,7 +55,10 @@ module Queen
       return unless @lease
 
       @lease.completing(self)
-      raise Lost, "message #{message_id} is no longer this worker's" unless acknowledge
+      return if acknowledge
+
+      @lease.not_completing
+      raise Lost, "message #{message_id} is no longer this worker's"
     end
 
     def json # :nodoc:
@@ -73,12 +76,13 @@ module Queen
     private
 
     def acknowledge
-      rows = if offset
-               Database.query("SELECT queen.ack($1::uuid, $2::bigint) >= 0 AS done", @lease.token, offset)
-             else
-               Database.query("SELECT queen.acknowledge($1::uuid, $2::uuid) AS done", message_id, @lease.token)
-             end
-      rows.first.fetch("done")
+      if offset
+        Database.done?("SELECT queen.ack($1::uuid, $2::bigint) >= 0", @lease.token, offset)
+      elsif successors.any?
+        Database.transaction { Successors.replace(Database, self, @lease.token) }
+      else
+        Database.done?("SELECT queen.acknowledge($1::uuid, $2::uuid)", message_id, @lease.token)
+      end
     rescue ActiveRecord::StatementInvalid => e
       raise unless e.cause.try(:result)&.error_field(PG::PG_DIAG_SQLSTATE) == "QN001"
 

@@ -37,7 +37,8 @@ module Queen
       def insert(jobs)
         batches = jobs.group_by(&:queue).sort
         rows = Database.query(INSERT, Codec.generate(batches.map { |queue, some| [queue, some.map(&:fields)] }))
-        batches.flat_map(&:last).zip(rows).to_h.values_at(*jobs)
+        row_of = batches.flat_map(&:last).zip(rows).to_h
+        jobs.map { |job| row_of.fetch(job) }
       end
 
       # In Active Job, smaller numbers come first.

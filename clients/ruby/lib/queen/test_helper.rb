@@ -108,21 +108,8 @@ module Queen
       rescue StandardError => e
         lease.outcome = Outcome.of_error(delivery, e)
       end
-      Worker::Recorder.new(Session.new).record_job(lease.token, lease.outcome)
+      Worker::Recorder.new(Database).record_job(lease.token, lease.outcome)
       raise lease.outcome.error if %i[retry fail].include?(lease.outcome.kind)
     end
-
-    # Lets the worker's recorder write in the test's transaction.
-    class Session
-      def value(sql, *values)
-        Database.query(sql, *values).first&.values&.first
-      end
-      alias done? value
-
-      def transaction
-        yield
-      end
-    end
-    private_constant :Session
   end
 end

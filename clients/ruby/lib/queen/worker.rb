@@ -2,6 +2,7 @@
 
 require "io/wait"
 require "queen"
+require "active_support/fork_tracker"
 require "queen/worker/clock"
 require "queen/worker/session"
 require "queen/worker/backoff"
@@ -46,11 +47,13 @@ module Queen
     # Returns when the worker has stopped. Raises SetupError if it cannot start or go on.
     def run
       traps = trap_signals
+      at_fork = ActiveSupport::ForkTracker.after_fork { discard_sessions }
       start
       watch until @requests.wait_readable(time_to_watch)
       shut_down
     ensure
       [@waiter, @dispatcher, @pool].compact.each(&:kill)
+      ActiveSupport::ForkTracker.unregister(at_fork)
       traps&.each { |signal, handler| trap(signal, handler) }
     end
 
@@ -61,8 +64,17 @@ module Queen
 
     private
 
+    # A process that a job has forked inherits the traps, and must not stop the worker in its own place.
     def trap_signals
-      %w[TERM INT].index_with { |signal| trap(signal) { stop } } if Thread.current == Thread.main
+      return unless Thread.current == Thread.main
+
+      pid = Process.pid
+      %w[TERM INT].index_with { |signal| trap(signal) { Process.pid == pid ? stop : raise(SignalException, signal) } }
+    end
+
+    # Otherwise the exit of such a process would end the worker's sessions.
+    def discard_sessions
+      [@waiter, @dispatcher].compact.each { |part| part.session.discard }
     end
 
     def start
@@ -81,9 +93,12 @@ module Queen
     def announce
       Log.info "worker started with #{@settings.concurrency} threads for #{@sources}"
       size = Database.pool.size
-      return unless size && size < @settings.concurrency
+      if size && size < @settings.concurrency
+        Log.warn "Active Record's pool has only #{size} connections: raise it in config/database.yml"
+      end
+      return unless [true, :always].include?(ActiveJob::Base.try(:enqueue_after_transaction_commit))
 
-      Log.warn "Active Record's pool has only #{size} connections: raise it in config/database.yml"
+      Log.warn "jobs do not commit with their data: set config.active_job.enqueue_after_transaction_commit = false"
     end
 
     def ended(error)

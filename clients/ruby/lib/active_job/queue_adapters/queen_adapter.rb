@@ -50,8 +50,10 @@ module ActiveJob
                  "ttl" => options[:ttl]&.to_f, "idempotency_key" => idempotency_key }.compact
         data = job.serialize.except("provider_job_id")
         data["queen"] = kept if kept.any?
+        headers = options[:headers].to_h.stringify_keys.except(Queen::Successors::HEADER)
+        headers[Queen::Successors::HEADER] = idempotency_key if idempotency_key
         Queen::NewJob.build(job.queue_name, Queen::Codec.dump_job(data),
-                            priority: Queen::NewJob.priority_of(job.priority), deliver_at: time, **options)
+                            priority: Queen::NewJob.priority_of(job.priority), deliver_at: time, **options, headers:)
       end
     end
   end

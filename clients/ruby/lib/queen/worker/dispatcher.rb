@@ -6,6 +6,8 @@ module Queen
     class Dispatcher
       include Clock
 
+      attr_reader :session
+
       def initialize(settings, sources, mailbox, waiter, pool)
         @settings = settings
         @sources = sources
@@ -177,13 +179,17 @@ module Queen
         @capacity.leases.empty? && @finished.empty?
       end
 
+      def only_postponed?
+        @capacity.leases.empty? && @finished.all?(&:postponed?)
+      end
+
       def wants_more?
         room.positive? && (@ready.any? || !@waiting)
       end
 
       def ask_waiter
         return unless room.positive?
-        return look_once if @settings.burst && @ready.empty? && idle?
+        return look_once if @settings.burst && @ready.empty? && only_postponed?
         return if @waiting || @ready.size > @sources.logs.size
 
         @waiting = true

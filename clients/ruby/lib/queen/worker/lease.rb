@@ -78,6 +78,15 @@ module Queen
 
       def completing(delivery)
         @completing = delivery.equal?(deliveries.last)
+        @successors_at_completion = delivery.successors.size
+      end
+
+      def not_completing
+        @completing = false
+      end
+
+      def retry_after_completion?
+        %i[retry postpone].include?(outcome.kind) || outcome.delivery.successors.size > @successors_at_completion
       end
 
       def completing?

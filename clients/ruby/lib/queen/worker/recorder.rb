@@ -22,9 +22,12 @@ module Queen
       end
 
       def late(lease)
-        return if lease.completing?
-
-        Log.warn "#{name_of(lease.outcome.delivery)} was cancelled or has lost its lease, so its result does not count"
+        name = name_of(lease.outcome.delivery)
+        if !lease.completing?
+          Log.warn "#{name} was cancelled or has lost its lease, so its result does not count"
+        elsif lease.retry_after_completion?
+          Log.warn "#{name} is not retried, since it has called queen.complete!"
+        end
       end
 
       # Returns whether the job was still this worker's.
@@ -70,29 +73,14 @@ module Queen
         done?(sql, *values, outcome.error_text.encode("US-ASCII", undef: :replace))
       end
 
-      # Replaces a job by the retries that Active Job has asked for. A cancelled job could still be acknowledged, but
-      # its heartbeat fails, so it gets no successor.
       def hand_over(job, delivery)
         return done?("SELECT queen.acknowledge($1, $2)", *job) if delivery.successors.empty?
 
-        @session.transaction do
-          held = done?("SELECT queen.change_visibility($1, $2, '1 minute') IS NOT NULL", *job) &&
-                 done?("SELECT queen.acknowledge($1, $2)", *job)
-          held && delivery.successors.each { |successor| enqueue(successor, delivery) }
-        end
+        @session.transaction { Successors.replace(@session, delivery, job.last) }
       rescue PG::InsufficientPrivilege, PG::WrongObjectType, PG::UndefinedObject, PG::DataException,
              PG::ProgramLimitExceeded, PG::UniqueViolation => e
         Log.warn "#{name_of(delivery)} cannot enqueue its retry, so queen retries it: #{Database.explain(e) || e}"
         record_job(job.last, Outcome.new(:retry, delivery, Database.explain(e) || e))
-      end
-
-      # Where a dedup_key outlives its job (dedup_until = window), a retry would be dropped as a duplicate of itself.
-      def enqueue(job, delivery)
-        sql = "SELECT message_id FROM queen.enqueue_many($1, $2) WHERE duplicate"
-        twin = @session.value(sql, job.queue, Codec.generate([job.fields]))
-        return unless [delivery.message_id, delivery.idempotency_key].include?(twin)
-
-        @session.value(sql, job.queue, Codec.generate([job.fields.except(:dedup_key)]))
       end
 
       def delay_of(outcome)

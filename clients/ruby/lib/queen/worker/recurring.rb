@@ -32,6 +32,8 @@ module Queen
       def declare(session)
         @rules.each do |rule|
           session.query(DECLARE, rule.job.queue, rule.name, rule.cron, rule.timezone, rule.misfire, *values_of(rule))
+        rescue PG::InsufficientPrivilege => e
+          Log.warn "cannot declare the cron rule #{rule.name.inspect}: #{Database.explain(e).message}"
         rescue PG::DataException => e
           raise SetupError, "config.queen.recurring, #{rule.name.delete_prefix(PREFIX)}: #{e.message.lines.first.strip}"
         end

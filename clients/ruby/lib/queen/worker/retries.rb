@@ -22,9 +22,10 @@ module Queen
       class << self
         # What an operator has configured prevails in the database, and what the application has declared prevails here.
         def declare(session, queue, kind)
-          own = Queen.config.queue_options.to_h.stringify_keys.fetch(queue, {}).to_h.stringify_keys
-          own = own.transform_values { |value| value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value }
-          session.query(<<~SQL, queue, kind, Codec.generate(DEFAULTS.fetch(kind)), Codec.generate(own))
+          own = own_options(queue)
+          defaults = DEFAULTS.fetch(kind)
+          options = own.to_h { |name, value| [name, value.nil? ? defaults[name] : value] }
+          session.query(<<~SQL, queue, kind, Codec.generate(defaults), Codec.generate(options))
             SELECT queen.declare_queue($1, $2,
               $3::jsonb || coalesce((SELECT declared FROM queen.describe_queues($1)), '{}') || $4::jsonb)
           SQL
@@ -44,6 +45,11 @@ module Queen
         end
 
         private
+
+        def own_options(queue)
+          own = Queen.config.queue_options.to_h.stringify_keys.fetch(queue, {}).to_h.stringify_keys
+          own.transform_values { |value| value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value }
+        end
 
         def hasty?(session, queue)
           session.done?("SELECT (#{HASTY})", queue)

@@ -54,6 +54,13 @@ module Queen
         @connection = nil
       end
 
+      # In a child process: lets go of the socket without a word to the server.
+      def discard
+        @connection&.socket_io&.reopen(IO::NULL)
+      rescue *ERRORS
+        nil
+      end
+
       private
 
       def connection

@@ -81,25 +81,33 @@ module Queen
           lease.give_back(delivery)
           break if lease.stopping?
 
-          lease.outcome = Outcome.new(:retry, delivery, Error.new("the job has ended its thread"))
+          lease.outcome = nil
           lease.outcome = attempt(lease, delivery)
           break unless lease.outcome.kind == :complete
         ensure
+          lease.outcome ||= Outcome.new(:retry, delivery, Error.new("the job has ended its thread"))
           lease.give_back(delivery) if lease.signalled?
         end
       end
 
       # The reloader runs the executor, which returns connections and passes errors to the error reporter.
+      # A LoadError or exit fails the job, not the worker.
+      # rubocop:disable Lint/RescueException
       def attempt(lease, delivery)
+        outcome = nil
         Rails.application.reloader.wrap do
           lease.interruptible { lease.log? ? Performer.consume(delivery, lease.consumer) : Performer.perform(delivery) }
           Outcome.new(:complete, delivery)
         rescue Retry, Postpone, Interrupt => e
           Outcome.of_error(delivery, e)
+        rescue Exception => e
+          outcome = Outcome.of_error(delivery, e)
+          raise
         end
-      rescue Exception => e # rubocop:disable Lint/RescueException -- a LoadError or exit fails the job, not the worker
-        Outcome.of_error(delivery, e)
+      rescue Exception => e
+        outcome || Outcome.of_error(delivery, e)
       end
+      # rubocop:enable Lint/RescueException
     end
   end
 end

@@ -8,6 +8,8 @@ module Queen
 
       LONGEST_WAIT = 30
 
+      attr_reader :session
+
       def initialize(sources, dispatcher_mailbox)
         @sources = sources
         @news = dispatcher_mailbox
