@@ -24,6 +24,10 @@ import (
 // Retries for about nine days. Options that an operator has set with queen.configure win.
 const retries = `{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}`
 
+// What the application has declared stays.
+const declare = `SELECT queen.declare_queue(q, 'work', $2::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
+	FROM unnest($1::text[]) q`
+
 const take = `
 	SELECT queue, message_id, receipt, attempt, queen.idempotency_key(message_id, headers), visible_until - clock_timestamp(),
 		coalesce(payload, convert_to(message::text, 'UTF8')),
@@ -210,7 +214,7 @@ func (w *worker) record(j job, outcome error) (err error) {
 
 func (w *worker) run(queues []string) error {
 	err := w.persist(w.stopping, func(ctx context.Context) error {
-		_, err := w.conn.Exec(ctx, "SELECT queen.declare_queue(unnest($1::text[]), 'work', $2)", queues, retries)
+		_, err := w.conn.Exec(ctx, declare, queues, retries)
 		return err
 	})
 	if err != nil { // only a role that is also a producer may declare

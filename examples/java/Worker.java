@@ -17,6 +17,11 @@ public class Worker {
     static final String RETRIES = """
         {"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}""";
 
+    /** What the application has declared stays. */
+    static final String DECLARE = """
+        SELECT queen.declare_queue(q, 'work', ?::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
+        FROM unnest(?::text[]) q""";
+
     static final String TAKE = """
         SELECT message_id, receipt, attempt, queen.idempotency_key(message_id, headers),
             date_part('epoch', visible_until - clock_timestamp()), coalesce(payload, convert_to(message::text, 'UTF8')),
@@ -242,8 +247,9 @@ public class Worker {
         Runtime.getRuntime().addShutdownHook(new Thread(() -> stop(stopTimeout)));
         Object queues = args; // one argument of a statement, not many
         try {
+            DriverManager.getDriver(System.getenv("JDBC_URL")); // getConnection's error would show the password
             try {
-                query(stopping, "SELECT queen.declare_queue(unnest(?::text[]), 'work', ?::jsonb)", queues, RETRIES);
+                query(stopping, DECLARE, RETRIES, queues);
             } catch (SQLException e) { // only a role that is also a producer may declare
                 log("cannot declare the queues' retries: " + e.getMessage());
             }

@@ -1,4 +1,4 @@
-// `node shop.js CUSTOMER AMOUNT` makes a payment; `npx pg-queen work shop.js` sends receipts and books payments.
+// `node shop.js CUSTOMER AMOUNT` makes a payment; `npx --no pg-queen work shop.js` sends receipts and books payments.
 const { Pool } = require('pg');
 const { Queen, Worker } = require('pg-queen');
 

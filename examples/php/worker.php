@@ -7,6 +7,12 @@ declare(strict_types=1);
 // Retries for about nine days. Options that an operator has set with queen.configure win.
 const RETRIES = '{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}';
 
+// What the application has declared stays.
+const DECLARE_RETRIES = <<<'SQL'
+    SELECT queen.declare_queue(q, 'work', $2::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
+    FROM unnest($1::text[]) q
+    SQL;
+
 const TAKE = <<<'SQL'
     SELECT queue, message_id, receipt, attempt, message, payload, queen.idempotency_key(message_id, headers) AS key,
         date_part('epoch', visible_until - clock_timestamp()) AS lease,
@@ -116,7 +122,7 @@ class Worker
     {
         $queues = '{"' . implode('","', array_map(fn ($name) => addcslashes($name, '"\\'), $names)) . '"}';
         try {
-            $this->query("SELECT queen.declare_queue(unnest($1::text[]), 'work', $2)", [$queues, RETRIES]);
+            $this->query(DECLARE_RETRIES, [$queues, RETRIES]);
         } catch (Refused $e) { // only a role that is also a producer may declare
             report("cannot declare the queues' retries: {$e->getMessage()}");
         }

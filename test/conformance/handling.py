@@ -159,6 +159,8 @@ def defaults(t: Trial) -> None:
     t.work()
     outlive(t, "defaults", 2 * DAY)
     t.say("ok", "by default, a job is retried for days")
+    [(declared,)] = t.sql("SELECT declared FROM queen.describe_queues('idle0')")
+    t.check(declared["max_delivery_attempts"] == 3, "what the application has declared stays", declared)
     if EVENTS in t.queues:
         t.sql("SELECT queen.configure(%s, '{\"max_deliveries\": null, \"retry_delay\": null}')", EVENTS)
         [(options, days)] = t.sql("""SELECT options, (options ->> 'max_deliveries')::int

@@ -67,7 +67,7 @@ def cancel(t: Trial) -> None:
     after = [f"{queue}-cancelled-after" for queue in t.queues]
     t.send(after)
     t.drain()
-    t.check(names[0] not in t.dead() and t.service.succeeded >= set(after),
+    t.check(t.once(names[:1]) and names[0] not in t.dead() and t.service.succeeded >= set(after),
             "a cancelled job is neither retried nor a dead letter, and the worker goes on", t.dead())
 
 
@@ -81,7 +81,7 @@ def connections(t: Trial) -> None:
 
 
 def prolong_waits(t: Trial) -> None:
-    """No wait ends by its default timeout, which would make up for a worker that is deaf to SIGTERM while it waits."""
+    """The default timeout would hide that a waiting worker is deaf to SIGTERM. The libraries pass their own."""
     [(definition,)] = t.sql("SELECT pg_get_functiondef('queen.wait_any'::regproc)")
     assert "00:00:30" in definition
     t.sql(definition.replace("00:00:30", "01:00:00"))

@@ -5,3 +5,4 @@ SELECT queen.grant_producer('producer'), queen.grant_consumer('consumer'), queen
 SELECT queen.create_queue('jobs', 'work'), queen.create_queue('events', 'log');
 SELECT queen.subscribe('events', 'billing');
 SELECT queen.create_queue('undeclared', 'work');
+SELECT queen.declare_queue('idle0', 'work', '{"max_delivery_attempts": 3}');
