@@ -145,6 +145,18 @@ def paging(db):
 
 
 @test
+def tasks(db):
+    """a framework's job is listed with its name first, and found by the id that Django gives it"""
+    jobs = [{"job_class": "ReceiptJob", "arguments": [1], "locale": "en"}, {"task": "shop.send", "args": []},
+            {"task": "sweep"}, ["args"]]
+    ids = [job for job, in db.sql("SELECT queen.enqueue_batch('default', %s)::text", json.dumps(jobs))]
+    head, *lines = db.queen("ls", "default", "--format", "table").stdout.decode().splitlines()
+    equal(sorted(line[head.rindex("message"):].split()[0] for line in lines),
+          ["ReceiptJob", '["args"]', "shop.send", '{"task":'])
+    equal([row["message"] for row in db.rows("search", f"default:{ids[1]}")], [jobs[1]])
+
+
+@test
 def search(db):
     """search finds words, numbers, JSON and ids in every state of all queues"""
     ids = shop(db)

@@ -86,10 +86,15 @@ Result count_messages(Connection &db, const Part &part, const MessageSelection &
 /* Is it an error that a search of many parts passes over: a right is lacking, or the queue has just been dropped? */
 bool is_out_of_reach(const Error &error);
 
+/* What a job of Active Job, Celery or Django runs, and a blank. In the JSON, a list would cut that off. */
+#define TASK_NAME_SQL                                                                          \
+	"coalesce(left(CASE WHEN message -> 'arguments' IS NOT NULL THEN message ->> 'job_class' " \
+	"WHEN message -> 'args' IS NOT NULL THEN message ->> 'task' END, 200) || ' ', '')"
+
 /* The expression that shows the columns message and payload as one short text. */
 inline constexpr Sql content_column =
-	"CASE WHEN length(message::text) > 1000 THEN left(message::text, 1000) || '...' "
-	"ELSE coalesce(message::text, encode(substr(payload, 1, 1000), 'escape')) END AS _content";
+	TASK_NAME_SQL " || CASE WHEN length(message::text) > 1000 THEN left(message::text, 1000) || '...' "
+				  "ELSE coalesce(message::text, encode(substr(payload, 1, 1000), 'escape')) END AS _content";
 
 struct FoundMessage
 {

@@ -135,8 +135,9 @@ MessageSelection::content_arguments() const
 void
 add_search_or_id(Connection &db, const OptionalText &queue, MessageSelection &selection, std::string_view text)
 {
-	const std::string word(trimmed(text));
+	std::string word(trimmed(text));
 
+	word.erase(0, word.rfind(':') + 1); /* the id of a Django task is QUEUE:ID */
 	/* messages often contain the uuids of other things; those of queen have version 7 */
 	if (is_uuid(word) && word[14] == '7' && selection.ids.empty() && find_message(db, queue, word))
 		selection.ids = {word};

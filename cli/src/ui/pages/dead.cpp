@@ -132,9 +132,9 @@ void
 add_letters(Data &part, Request &request, const DeadSelection &selection)
 {
 	const Result letters = request.db().run(
-		Statement(
-			"SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
-			"left(error, 1000) AS error, cause, left(message::text, 300) AS message, octet_length(payload) AS bytes ")
+		Statement("SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
+				  "left(error, 1000) AS error, cause, " TASK_NAME_SQL
+				  " || left(message::text, 300) AS message, octet_length(payload) AS bytes ")
 			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
 	const bool can_correct = !request.db().is_before_1_2();
 

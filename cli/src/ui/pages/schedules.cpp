@@ -4,6 +4,7 @@
 #include "actions/action.h"
 #include "output/values.h"
 #include "queries/managed_queues.h"
+#include "queries/messages.h"
 #include "ui/figures.h"
 
 namespace queen::cli::ui
@@ -16,7 +17,8 @@ constexpr int rows_per_page = 50;
 constexpr int queues_per_page = 10;
 constexpr int timers_per_queue = 5;
 
-constexpr Sql content_columns = "left(message::text, 200) AS message, octet_length(payload) AS bytes ";
+constexpr Sql content_columns =
+	TASK_NAME_SQL " || left(message::text, 200) AS message, octet_length(payload) AS bytes ";
 
 /* A job that was postponed is scheduled without being a timer. */
 constexpr Sql or_has_postponed_jobs = " OR CASE WHEN kind = 'work' THEN EXISTS "
