@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # need_npm.sh: installs into build/npm what the Node library and the examples need of npm, and compiles the library in
 # build/node. Scripts in the checkout then find pg-queen by themselves; for all else, NODE_PATH=build/npm/node_modules.
-# Prisma is left out before Node 20.19, which it needs.
+# Prisma is left out before Node 20.19, which it needs. Exits with 3 if npm cannot get the packages.
 . "$(dirname "$0")/env.sh"
 
 command -v npm >/dev/null || die "npm is not installed"
@@ -9,13 +9,13 @@ mkdir -p "$TOP/build/npm" "$TOP/build/node"
 cd "$TOP/build/npm"
 exec 9>lock && flock 9 # suites may run side by side
 
-packages=(pg@8 @types/pg@8 @types/node@18 typescript@5.9 eslint@9 @eslint/js@9 typescript-eslint@8 globals@15
-	knex@3 @opentelemetry/api@1 @opentelemetry/sdk-trace-node@2)
+packages=(pg@8 @types/pg@8 @types/node@18 typescript@5.9 eslint@9.39 @eslint/js@9.39 typescript-eslint@8.77
+	globals@15 knex@3 @opentelemetry/api@1 @opentelemetry/sdk-trace-node@2)
 if printf '%s\n' v20.19 "$(node --version)" | sort -VC; then packages+=(prisma@7 @prisma/client@7 @prisma/adapter-pg@7); fi
 
 if [ "$(cat installed 2>/dev/null)" != "${packages[*]}" ]; then
 	rm -f node_modules/pg-queen
-	npm install --prefix . --silent --no-audit --ignore-scripts "${packages[@]}"
+	npm install --prefix . --silent --no-audit --ignore-scripts "${packages[@]}" || exit 3
 	if [[ ${packages[*]} == *prisma* ]]; then
 		cp "$TOP/test/docs/frameworks/schema.prisma" .
 		# a client needs neither the engine for migrations, which Prisma would download, nor a check for updates

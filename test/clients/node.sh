@@ -18,7 +18,13 @@ if ! command -v npm >/dev/null; then
 	say "ok node $action # SKIP not available: npm"
 	exit 0
 fi
-tools/need_npm.sh
+status=0
+tools/need_npm.sh || status=$?
+if [ "$status" = 3 ]; then
+	say "ok node $action # SKIP not available: the packages of npm"
+	exit 0
+fi
+[ "$status" = 0 ] || die "the library does not compile"
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

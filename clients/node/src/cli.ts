@@ -11,6 +11,7 @@ const USAGE = `Usage: pg-queen work MODULE [OPTION]...
 
 Runs the Worker that is the default export of MODULE, until SIGTERM or SIGINT.
 
+  -d, --dbname DATABASE    a name or a URL, in place of the worker's own connection
   -q, --queue QUEUE        only this of its queues; may be repeated
   -c, --concurrency N      handlers at once
       --stop-timeout TIME  how long they may go on after the signal: seconds, or a duration such as 2min
@@ -28,6 +29,7 @@ function parse(args: string[]): { path?: string; options: RunOptions } {
     args,
     allowPositionals: true,
     options: {
+      'dbname': { type: 'string', short: 'd' },
       'queue': { type: 'string', short: 'q', multiple: true },
       'concurrency': { type: 'string', short: 'c' },
       'stop-timeout': { type: 'string' },
@@ -35,12 +37,25 @@ function parse(args: string[]): { path?: string; options: RunOptions } {
       'help': { type: 'boolean', short: 'h' },
     },
   });
-  const { queue: queues, concurrency, 'stop-timeout': time, burst, help } = values;
+  const { dbname, queue: queues, concurrency, 'stop-timeout': time, burst, help } = values;
   if (help) return { options: {} };
   if (command !== 'work' || path === undefined || rest.length) throw new Error('expected "work" and one module');
   if (concurrency !== undefined && !/^[1-9]\d*$/.test(concurrency)) throw new Error('--concurrency needs a number');
   const stopTimeout = time === undefined ? undefined : milliseconds(/^[\d.]+$/.test(time) ? +time * SECOND : time);
-  return { path, options: { queues, burst, stopTimeout, concurrency: concurrency ? +concurrency : undefined } };
+  const connection = dbname === undefined || dbname.includes('://') ? dbname : { database: dbname };
+  return {
+    path,
+    options: { connection, queues, burst, stopTimeout, concurrency: concurrency ? +concurrency : undefined },
+  };
+}
+
+async function load(path: string): Promise<Runnable | undefined> {
+  try {
+    return (await import(pathToFileURL(resolve(path)).href) as Runnable).default;
+  } catch (error) {
+    if ((Object(error) as { code?: string }).code !== 'ERR_UNKNOWN_FILE_EXTENSION') throw error;
+    throw new QueenError(`${messageOf(error)}; compile TypeScript first, or set NODE_OPTIONS='--import tsx'`);
+  }
 }
 
 async function main(args: string[]): Promise<number> {
@@ -55,21 +70,15 @@ async function main(args: string[]): Promise<number> {
     console.log(USAGE);
     return 0;
   }
-  const exported = (await import(pathToFileURL(resolve(path)).href) as Runnable).default;
+  const exported = await load(path);
   // TypeScript compiles "export default" to exports.default, which import() wraps once more.
   const worker = exported?.default ?? exported;
   if (typeof worker?.run !== 'function') {
     console.error(`pg-queen: ${path} must export a Worker: "export default worker", or "module.exports = worker"`);
     return 1;
   }
-  try {
-    await worker.run(options);
-    return 0;
-  } catch (error) {
-    if (!(error instanceof QueenError)) throw error;
-    console.error('pg-queen: %s', error.message);
-    return error.cause !== undefined && breaksConnection(error) ? 3 : 1;
-  }
+  await worker.run(options);
+  return 0;
 }
 
 /** The application's pools, and handlers that ignore their signal, would keep the process alive. */
@@ -78,6 +87,7 @@ function exit(status: number): void {
 }
 
 main(process.argv.slice(2)).then(exit, (error: unknown) => {
-  console.error(error);
-  exit(1);
+  if (error instanceof QueenError) console.error('pg-queen: %s', error.message);
+  else console.error(error);
+  exit(error instanceof QueenError && error.cause !== undefined && breaksConnection(error) ? 3 : 1);
 });

@@ -1,12 +1,17 @@
-import { isAnyArrayBuffer, isMap, isPromise, isSet, isUint8Array } from 'node:util/types';
+import {
+  isAnyArrayBuffer, isDate, isMap, isNativeError, isPromise, isRegExp, isSet, isUint8Array,
+} from 'node:util/types';
 import { messageOf } from './errors';
 
 // JSON.stringify writes NUL and unpaired surrogates as escapes, and PostgreSQL refuses both.
 const UNSTORABLE = /(?<!\\)(?:\\\\)*\\u(?:0000|d[89a-f])/;
 
-function refuseLoss(_key: string, value: unknown): unknown {
+function refuseLoss(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  if (value === null && isDate(this[key])) throw new Error('an invalid Date would become null');
   if (typeof value === 'number' && !Number.isFinite(value)) throw new Error(`${value} would become null`);
-  if (isMap(value) || isSet(value) || isPromise(value) || isAnyArrayBuffer(value)) {
+  if (typeof value !== 'object' || value === null) return value;
+  if (isMap(value) || isSet(value) || isPromise(value) || isAnyArrayBuffer(value)
+    || ((isNativeError(value) || isRegExp(value)) && Object.keys(value).length === 0)) {
     throw new Error(`${Object.prototype.toString.call(value)} would become {}`);
   }
   return value;

@@ -30,13 +30,18 @@ export class Interruption extends Error {
   }
 }
 
-export const NOT_INSTALLED = 'the extension queen is not installed in this database; run CREATE EXTENSION queen';
+export function notInstalled(database?: string): string {
+  const where = database === undefined ? 'this database' : `database "${database}"`;
+  return `the extension queen is not installed in ${where}; run CREATE EXTENSION queen`;
+}
+
 export const OUTDATED = 'pg-queen needs version 1.2 of the extension queen; run ALTER EXTENSION queen UPDATE';
 
 interface DriverError {
   code?: string;
   message?: string;
   hint?: string;
+  syscall?: string;
   meta?: { code?: string; message?: string; driverAdapterError?: { cause?: Record<string, string | undefined> } };
 }
 
@@ -54,9 +59,9 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
     case 'ERR_INVALID_URL': // The cause would show the URL, with its password.
       return new QueenError('the connection string is not a valid URL', code);
     case '3F000':
-      return new QueenError(NOT_INSTALLED, code, error);
-    case '42883':
-      return new QueenError(OUTDATED, code, error);
+      return new QueenError(notInstalled(), code, error);
+    case '42883': // It may also come from the application's own trigger.
+      return new QueenError(message.includes('queen.') ? OUTDATED : message, code, error);
     case '42501':
       return new QueenError(`${message}; grant the right with SELECT queen.grant_${right}('ROLE')`, code, error);
     case '25000':
@@ -64,6 +69,9 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
         `${message}; behind a pooler, run ALTER ROLE … SET default_transaction_isolation = 'read committed'`,
         code, error);
     default:
+      if (driver.syscall === 'connect' || driver.syscall === 'getaddrinfo' || code === 'ECONNREFUSED') {
+        return new QueenError(`cannot connect to the database: ${message}`, code, error);
+      }
       return new QueenError(hint ? `${message}. ${hint}` : message, code, error);
   }
 }
@@ -79,6 +87,7 @@ export function messageOf(error: unknown): string {
 }
 
 const MAX_ERROR_LENGTH = 16_000;
+const MAX_MESSAGE_LENGTH = 4000;
 
 /** @internal Whatever a handler has thrown, as a text that PostgreSQL can store: class and message, then the stack. */
 export function describe(thrown: unknown): string {
@@ -93,12 +102,16 @@ export function describe(thrown: unknown): string {
 
 // util.inspect would add an error's properties, and those of an HTTP client's errors include credentials.
 function withCauses(thrown: unknown, depth: number): string {
-  const { name, message, stack, cause } = Object(thrown) as Partial<Error>;
-  if (typeof message !== 'string') return inspect(thrown, { depth: 1 });
+  const { name, message, stack, cause, errors } = Object(thrown) as Partial<AggregateError>;
+  if (typeof message !== 'string') return inspect(thrown, { depth: 0 });
   const className = name === undefined || name === 'Error' ? (thrown as object).constructor.name : name;
   const frames = /\n\s+at [^]*/.exec(stack?.replace(message, '') ?? '')?.[0] ?? '';
-  const causes = cause === undefined || depth === 0 ? '' : `\nCaused by: ${withCauses(cause, depth - 1)}`;
-  return `${className}: ${message}${frames}${causes}`;
+  // A connection that is refused at several addresses is an AggregateError without a message.
+  const parts: unknown[] = name === 'AggregateError' && Array.isArray(errors) ? errors.slice(0, 3) : [];
+  const causes = depth === 0 ? [] : [...parts, ...cause === undefined ? [] : [cause]];
+  // A message that quotes a whole response must leave room for the stack and the causes.
+  const text = message.length > MAX_MESSAGE_LENGTH ? `${message.slice(0, MAX_MESSAGE_LENGTH)}...` : message;
+  return [`${className}: ${text}${frames}`, ...causes.map((one) => withCauses(one, depth - 1))].join('\nCaused by: ');
 }
 
 /** @internal Escapes every character that matches. */

@@ -1,4 +1,5 @@
 const assert = require('node:assert/strict');
+const { randomUUID } = require('node:crypto');
 const { test } = require('node:test');
 const { inspect } = require('node:util');
 const pg = require('pg');
@@ -92,7 +93,8 @@ test('what cannot be stored is refused before the statement, so the transaction 
   circular.self = circular;
   const refused = [
     undefined, () => {}, { n: 1n }, circular, 'a\0b', '\\\0', { '\ud800': 1 }, [NaN], { n: Infinity },
-    { map: new Map([[1, 2]]) }, new Set([1]), Promise.resolve(1), new ArrayBuffer(1),
+    { map: new Map([[1, 2]]) }, new Set([1]), Promise.resolve(1), new ArrayBuffer(1), { a: new Error('x') },
+    [new Date(NaN)],
   ];
   await inTransaction(async (client) => {
     const inside = queen.using(client);
@@ -105,6 +107,10 @@ test('what cannot be stored is refused before the statement, so the transaction 
     }
     await assert.rejects(inside.enqueue(queue, 1, { dedup_key: 'k' }), /unknown option "dedup_key"/);
     await assert.rejects(inside.enqueueMany(queue, [1, 2], { dedupKey: 'k' }), /unknown option "dedupKey"/);
+    await assert.rejects(inside.enqueueMany(queue, [1], () => ({ headers: [] })), TypeError);
+    for (const id of ['42', randomUUID(), '01a22986-7a10-7c42-8f6e-a3d9e1c24715']) {
+      assert.deepEqual([await inside.getJob(queue, id), await inside.cancelJob(queue, id)], [null, 'absent']);
+    }
     await inside.enqueue(queue, 'fine');
   });
   assert.deepEqual(await column('SELECT message FROM queen.list_jobs($1)', queue), ['fine']);
@@ -177,7 +183,7 @@ test('a database without the extension, or with an old one, gets an error that s
   });
   const worker = new Worker({ connection: { database } }).work('jobs', () => {});
   await assert.rejects(new Queen(client).enqueue('jobs', 1), /CREATE EXTENSION queen/);
-  await assert.rejects(worker.start(), /CREATE EXTENSION queen/);
+  await assert.rejects(worker.start(), new RegExp(`"${database}"; run CREATE EXTENSION queen`));
   await client.query("CREATE EXTENSION queen VERSION '1.1'");
   await assert.rejects(new Queen(client).enqueue('jobs', 1), /ALTER EXTENSION queen UPDATE/);
   await assert.rejects(worker.start(), /ALTER EXTENSION queen UPDATE/);

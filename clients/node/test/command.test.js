@@ -37,8 +37,11 @@ test('the command runs an ES module, finishes its job after SIGTERM, and exits w
       console.error('working');
       await signalled;
       return typeof runJobs;
-    });`);
+    });`, { env: { PGAPPNAME: '' } });
   await until(() => child.log.includes('working'));
+  assert.match(child.log, new RegExp(`worker started on ${queue}`));
+  await until(async () => (await rows(
+    'SELECT FROM pg_stat_activity WHERE application_name LIKE $1', `pg-queen %:${child.pid}`)).length === 2);
   child.kill('SIGTERM');
   assert.equal(await child.ended, 0);
   assert.equal((await queen.getJob(queue, id)).result, 'function');
@@ -47,15 +50,16 @@ test('the command runs an ES module, finishes its job after SIGTERM, and exits w
 test('a burst works off the chosen queues, also what its handlers add, and ends', async (t) => {
   const [first, second, other] = [await workQueue(), await workQueue(), await workQueue()];
   await queen.enqueueMany(first, [1, 2, 3]);
+  const [{ database }] = await rows('SELECT current_database() AS database');
   const untouched = await queen.enqueue(other, 1);
   const source = `
     const { Queen, Worker } = require('pg-queen');
     module.exports = new Worker()
       .work('${second}', (job) => console.error('done', job.message))
-      .work('${first}', (job) => new Queen().enqueue('${second}', job.message))
+      .work('${first}', (job) => new Queen({ database: '${database}' }).enqueue('${second}', job.message))
       .work('${other}', () => {});`;
   const args = ['--burst', '-q', first, '-q', second, '-c', '1', '--stop-timeout', '60'];
-  const child = work(t, 'burst.cjs', source, { args });
+  const child = work(t, 'burst.cjs', source, { args: [...args, '-d', database], env: { PGDATABASE: 'missing' } });
   assert.equal(await child.ended, 0);
   assert.deepEqual(child.log.match(/done \d/g), ['done 1', 'done 2', 'done 3']);
   assert.equal((await queen.getJob(other, untouched)).state, 'ready');
@@ -68,7 +72,7 @@ test('the command says why it cannot start', async (t) => {
   const unconnected = work(t, 'compiled.cjs', source, { env: { PGHOST: project } });
   assert.deepEqual([await empty.ended, await unconnected.ended], [1, 3]);
   assert.match(empty.log, /must export a Worker/);
-  assert.match(unconnected.log, /^pg-queen: connect ENOENT/);
+  assert.match(unconnected.log, /^pg-queen: cannot connect to the database: connect ENOENT/);
 });
 
 test('a job that kills the process does not make a dead letter of one that ran beside it', async (t) => {
@@ -77,10 +81,10 @@ test('a job that kills the process does not make a dead letter of one that ran b
   // As after a crash: the first attempts have timed out.
   await rows("SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue($1, 2)", queue);
   const child = work(t, 'poison.cjs', `
-    const { Queen, Worker } = require('pg-queen');
+    const { Worker } = require('pg-queen');
     module.exports = new Worker().work('${queue}', async (job) => {
       if (job.message === 'poison') process.exit(9);
-      for (let i = 0; i < 3; i++) await new Queen().getJob(job.queue, job.id);
+      await new Promise((resolve) => setTimeout(resolve, 300));
     });`);
   assert.equal(await child.ended, 9);
   assert.equal((await queen.getJob(queue, innocent)).state, 'completed');

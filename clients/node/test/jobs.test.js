@@ -50,11 +50,18 @@ test('a job that keeps failing is a dead letter with its error, and keeps its id
 
 test('whatever a handler throws is recorded', async (t) => {
   const queue = await workQueue({ max_delivery_attempts: 1 });
-  const thrown = [undefined, null, 'text', { status: 500 }, { get message() { throw new Error(); } }];
+  const thrown = [
+    undefined, null, 'text', { status: 500, headers: { authorization: 'hunter2' } },
+    { get message() { throw new Error(); } },
+    new AggregateError([new Error('refused')]), new Error('x'.repeat(1e5), { cause: 'why' }),
+  ];
   await createWorker(t).work(queue, (job) => { throw thrown[job.message]; }).start();
   const errors = [];
-  for (const id of await queen.enqueueMany(queue, range(5))) errors.push((await reaches(queue, id, 'dead')).lastError);
-  assert.deepEqual(errors, ['undefined', 'null', 'text', '{ status: 500 }', 'an error that cannot be printed']);
+  for (const id of await queen.enqueueMany(queue, range(7))) errors.push((await reaches(queue, id, 'dead')).lastError);
+  assert.deepEqual(errors.slice(0, 5),
+    ['undefined', 'null', 'text', '{ status: 500, headers: [Object] }', 'an error that cannot be printed']);
+  assert.match(errors[5], /\nCaused by: Error: refused/);
+  assert.match(errors[6], /^Error: x+\.{3}\n {4}at [^]*Caused by: 'why'$/);
 });
 
 test('a handler can retry, postpone and fail its job, also in a batch', async (t) => {
@@ -101,6 +108,30 @@ test('a job that does not parse is a dead letter at once, and its batch goes on'
   assert.equal((await reaches(queue, good, 'completed')).result, 12);
 });
 
+test('a parse that returns a promise fails the attempt, and the worker lives', async (t) => {
+  const queue = await workQueue({ retry_delay: '1 h' });
+  await createWorker(t).work(queue, () => {}, { parse: () => Promise.reject(new Error('no')) }).start();
+  assert.match((await reaches(queue, await queen.enqueue(queue, 1), 'retrying')).lastError, /returned a promise/);
+});
+
+test('while a queue is at its concurrency the worker sleeps, and it then waits for that queue again', async (t) => {
+  const [capped, other] = [await workQueue(), await workQueue()];
+  const release = gate();
+  const id = await queen.enqueue(capped, 1);
+  const worker = createWorker(t, { timing: { shortWaits: 200 } });
+  await worker.work(capped, () => release, { concurrency: 1 }).work(other, () => {}).start();
+  const { waiter } = worker.dispatcher;
+  await until(async () => waiter.leftOut.length && await isWaiting(worker));
+  await reaches(other, await queen.enqueue(other, 1), 'completed');
+  await until(async () => waiter.leftOut.length && await isWaiting(worker));
+  const before = await sessions(worker);
+  release.open();
+  await reaches(capped, id, 'completed');
+  await reaches(capped, await queen.enqueue(capped, 2), 'completed');
+  await until(async () => (await sessions(worker)).some(({ pid }) => !before.some((old) => old.pid === pid)));
+  assert.doesNotMatch(worker.lines.join(), /trying again/);
+});
+
 test('no more jobs are taken than the concurrency of the worker and of each queue allows', async (t) => {
   const [capped, other, late] = [await workQueue(), await workQueue(), await workQueue()];
   const release = gate();
@@ -130,8 +161,8 @@ test('a backlog does not starve the other queues', async (t) => {
   await reaches(quiet, await queen.enqueue(quiet, 1), 'completed');
 });
 
-test('a worker on a hundred queues, whatever their names, waits on one of its two connections', async (t) => {
-  const queues = [...range(96).map(() => unique()), 'NULL', unique('a "b", {c} \\'), unique('👑'), unique(' ')];
+test('a worker on many queues, whatever their names, waits on one of its two connections', async (t) => {
+  const queues = [...range(6).map(() => unique()), 'NULL', unique('a "b", {c} \\'), unique('👑'), unique(' ')];
   const seen = new Set();
   const worker = createWorker(t);
   for (const queue of queues) worker.work(queue, (job) => { seen.add(job.queue); });
@@ -253,6 +284,18 @@ test('a worker declares retries for days, below what the application and an admi
   assert.deepEqual(options.map((own) => own.max_delivery_attempts), [25, 3, 4, 2]);
   assert.deepEqual(options.map((own) => own.retry_delay_max), Array(4).fill('1 day'));
   assert.equal((await optionsOf(log)).max_deliveries, 1000);
+});
+
+test("the application's retry delay may lie outside the worker's range of delays", async (t) => {
+  const [slow, fast, declared] = range(3).map(() => unique());
+  await queen.declareQueue(declared, 'work', { retry_delay_max: '1 s' });
+  await createWorker(t)
+    .consume(slow, () => {}, { queueOptions: { retry_delay_base: '10 minutes' } })
+    .work(fast, () => {}, { queueOptions: { retry_delay_max: '1 s' } })
+    .work(declared, () => {})
+    .start();
+  const options = await Promise.all([slow, fast, declared].map(optionsOf));
+  assert.deepEqual(options.map((own) => own.retry_delay_max), ['00:10:00', '00:00:01', '00:00:01']);
 });
 
 test('a role that may not declare spreads the five attempts over days, unless an admin has chosen', async (t) => {

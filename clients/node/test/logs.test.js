@@ -142,11 +142,12 @@ test('a message that is acknowledged in its own transaction takes effect once', 
 });
 
 test('a handler that has lost its lease is told, and the worker starts no other in its partition', async (t) => {
-  const [queue, jobs] = [await logQueue({ lease_time: '3 s' }), await workQueue()];
+  const [queue, jobs] = [await logQueue(), await workQueue()];
   const [started, told, release] = [gate(), gate(), gate()];
   const events = [];
   await queen.pushMany(queue, ['skipped', 'next']);
-  await createWorker(t).work(jobs, () => {}).consume(queue, async ({ message, signal }) => {
+  const worker = createWorker(t, { timing: { heartbeat: 50 } });
+  await worker.work(jobs, () => {}).consume(queue, async ({ message, signal }) => {
     events.push(`${message} starts`);
     if (message !== 'skipped') return;
     started.open();

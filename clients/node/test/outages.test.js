@@ -3,16 +3,18 @@ const { test } = require('node:test');
 const { Client } = require('pg');
 const { Queen } = require('pg-queen');
 const {
-  aborted, changeRights, createProxy, createRole, createWorker, gate, isWaiting, logQueue, queen, reaches, rows,
-  sessions, unique, until, value, workQueue,
+  aborted, changeRights, createProxy, createRole, createWorker, gate, inTransaction, isWaiting, lag, logQueue, queen,
+  range, reaches, rows, sessions, unique, until, value, workQueue,
 } = require('./support');
 
+const timing = { heartbeat: 50 };
+
 test('heartbeats extend the leases of jobs and of logs', async (t) => {
-  const [queue, log] = [await workQueue({ visibility_timeout: '1 min' }), await logQueue({ lease_time: '1 min' })];
+  const [queue, log] = [await workQueue(), await logQueue()];
   const release = gate();
   const id = await queen.enqueue(queue, 1);
   await queen.push(log, 1, { partition: log });
-  await createWorker(t).work(queue, () => release).consume(log, () => release).start();
+  await createWorker(t, { timing }).work(queue, () => release).consume(log, () => release).start();
   const ends = () => Promise.all([
     value('SELECT visible_until FROM queen.get_job($1, $2)', queue, id),
     value(`SELECT max(lease_until) FROM queen.log_cursors JOIN queen.log_partitions USING (partition_id)
@@ -27,13 +29,87 @@ test('heartbeats extend the leases of jobs and of logs', async (t) => {
 test('a cancellation fires the signal of its job, but not of its batch', async (t) => {
   const queue = await workQueue();
   const [cancelled, kept] = await queen.enqueueMany(queue, [1, 2]);
-  await createWorker(t).workBatch(queue, async ([first, second], signal) => {
+  await createWorker(t, { timing }).workBatch(queue, async ([first, second], signal) => {
     await queen.cancelJob(queue, first.id);
     await aborted(first.signal);
     second.setResult([first.signal.reason.kind, second.signal.aborted, signal.aborted]);
   }).start();
   assert.deepEqual((await reaches(queue, kept, 'completed')).result, ['cancelled', false, false]);
   await reaches(queue, cancelled, 'cancelled');
+});
+
+test('a job whose completion was rolled back still learns of its cancellation', async (t) => {
+  const queue = await workQueue();
+  const told = gate();
+  const deadline = (job) => value('SELECT visible_until::text FROM queen.get_job($1, $2)', queue, job.id);
+  await createWorker(t, { timing }).work(queue, async (job) => {
+    await inTransaction((client) => job.complete(client), 'ROLLBACK');
+    // The first of these heartbeats may have been sent before the rollback.
+    for (let i = 0; i < 2; i++) {
+      const before = await deadline(job);
+      await until(async () => await deadline(job) !== before);
+    }
+    await queen.cancelJob(queue, job.id);
+    await aborted(job.signal);
+    told.open(job.signal.reason.kind);
+  }).start();
+  await queen.enqueue(queue, 1);
+  assert.equal(await told, 'cancelled');
+});
+
+test('a large batch that its transaction has locked holds up no heartbeat and no other job', async (t) => {
+  const [locked, other] = [await workQueue(), await workQueue()];
+  const [isLocked, release] = [gate(), gate()];
+  const ids = await queen.enqueueMany(locked, range(400));
+  const worker = createWorker(t, { timing }).workBatch(locked, (jobs) => inTransaction(async (client) => {
+    for (const job of jobs) await job.complete(client);
+    isLocked.open();
+    await release;
+  }), { batchSize: 400 }).work(other, async (job) => {
+    await queen.cancelJob(other, job.id);
+    await aborted(job.signal);
+  });
+  await worker.start();
+  await isLocked;
+  // Waiting for each lock in turn would take 200 seconds a heartbeat.
+  for (let i = 0; i < 2; i++) await reaches(other, await queen.enqueue(other, i), 'cancelled');
+  release.open();
+  await worker.stop();
+  assert.equal((await queen.getJob(locked, ids.at(-1))).state, 'completed');
+  assert.doesNotMatch(worker.lines.filter((line) => line.includes(locked)).join(), /cancelled|no longer/);
+});
+
+test('the messages before a slow one are recorded meanwhile', async (t) => {
+  const queue = await logQueue();
+  const release = gate();
+  await queen.pushMany(queue, range(7));
+  // The leases grow from one message to two and four, so this one is in the middle of the last.
+  await createWorker(t, { concurrency: 1, timing }).consume(queue, ({ message }) => message === 5 && release).start();
+  await until(async () => await lag(queue) === 2);
+  release.open();
+  await until(async () => await lag(queue) === 0);
+});
+
+test('a handler that blocks the event loop for longer than its lease uses up its attempts', async (t) => {
+  const queue = await logQueue({ lease_time: '1 s', max_deliveries: 1 });
+  await queen.push(queue, 1);
+  await createWorker(t, { concurrency: 1 }).consume(queue, async ({ signal }) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
+    await aborted(signal);
+  }).start();
+  await until(() => value('SELECT count(*) = 1 FROM queen.list_dead($1)', queue));
+});
+
+test('a connection that hangs is replaced when a lease is in danger', async (t) => {
+  const queue = await workQueue({ visibility_timeout: '1 s', max_delivery_attempts: 1000 });
+  const proxy = await createProxy(t);
+  const worker = createWorker(t, { connection: proxy.connection, timing: { silence: 300 } });
+  await worker.work(queue, ({ attempt }) => { if (attempt === 1) proxy.freeze(); }).start();
+  await queen.enqueue(queue, 1);
+  const line = await until(() => worker.lines.find((text) => text.includes('has not answered')));
+  assert.ok(Number(/for ([\d.]+) s/.exec(line)[1]) < 2, line);
+  await until(() => worker.lines.includes('the database answers again'));
+  await worker.stop();
 });
 
 test('an outcome that is reached during an outage is recorded after it, and work goes on', async (t) => {
@@ -115,7 +191,7 @@ test('after the stop timeout, messages are given back without using an attempt',
 test('a stop ends, and says so, if the outcomes cannot be recorded', async (t) => {
   const queue = await workQueue();
   const proxy = await createProxy(t);
-  const worker = createWorker(t, { connection: proxy.connection, stopTimeout: 0 });
+  const worker = createWorker(t, { connection: proxy.connection, stopTimeout: 0, timing: { stopAllowance: 0 } });
   await worker.work(queue, () => proxy.set('silent')).start();
   await queen.enqueue(queue, 1);
   await until(() => proxy.mode === 'silent');
@@ -152,6 +228,40 @@ test('a queue that cannot be read holds up no other, and is worked again when it
   await reaches(sound, await queen.enqueue(sound, 2), 'completed');
   await right('grant', broken);
   await reaches(broken, id, 'completed');
+});
+
+test('an outcome that is refused for good holds up no other queue, and is given up with its lease', async (t) => {
+  const broken = await workQueue({ visibility_timeout: '1 s', max_delivery_attempts: 1000 });
+  const sound = await workQueue();
+  const user = await createRole();
+  const right = (verb, queue) => changeRights(`SELECT queen.${verb}_consumer($1, queue => $2)`, user, queue);
+  for (const queue of [broken, sound]) await right('grant', queue);
+  const revoked = gate();
+  const worker = createWorker(t, { connection: { user } }).work(sound, () => {});
+  await worker.work(broken, () => right('revoke', broken).then(revoked.open)).start();
+  await queen.enqueue(broken, 1);
+  await revoked;
+  await reaches(sound, await queen.enqueue(sound, 1), 'completed');
+  await worker.stop();
+});
+
+test('a worker goes on when a queue is dropped under its handler', async (t) => {
+  const [queue, log] = [await workQueue(), await logQueue()];
+  const seen = [];
+  const handler = async ({ queue: name, message }) => {
+    seen.push(message);
+    if (message !== 'drop') return;
+    await rows('SELECT queen.drop_queue($1)', name);
+    seen.push('dropped');
+    throw new Error('no');
+  };
+  const worker = createWorker(t).work(queue, handler).consume(log, handler);
+  await worker.start();
+  await Promise.all([queen.enqueue(queue, 'drop'), queen.push(log, 'drop')]);
+  await until(() => seen.length >= 4);
+  await Promise.all([queen.enqueue(queue, 'later'), queen.push(log, 'later')]);
+  await until(() => seen.length >= 6);
+  await worker.stop();
 });
 
 test('an error is recorded even if the encoding of the database lacks its characters', async (t) => {

@@ -26,10 +26,10 @@ const range = (length) => Array.from({ length }, (_, i) => i);
 
 /** Waits until the condition returns something truthy, and returns that. */
 async function until(condition) {
-  for (let waited = 0; waited < PATIENCE; waited += 10) {
+  for (let waited = 0, pause = 5; waited < PATIENCE; waited += pause, pause = Math.min(1.5 * pause, 200)) {
     const result = await condition();
     if (result) return result;
-    await sleep(10);
+    await sleep(pause);
   }
   throw new Error(`this never became true: ${condition}`);
 }
@@ -61,13 +61,15 @@ const lag = async (queue, group = 'default') =>
   Number(await value('SELECT coalesce(sum(lag), 0) FROM queen.lag($1, $2)', queue, group));
 
 /** A worker that is stopped after the test. Its log is in `lines`, and its sessions are named `name`. */
-function createWorker(t, { connection, ...options } = {}) {
+function createWorker(t, { connection, timing, ...options } = {}) {
   const lines = [];
   const name = unique('worker');
   const write = (line) => lines.push(line);
   const worker = new Worker({
-    connection: { application_name: name, ...connection }, logger: { info: write, warn: write }, ...options,
+    connection: { application_name: name, ...connection }, logger: { info: write, warn: write },
+    stopTimeout: PATIENCE, ...options,
   });
+  Object.assign(worker.settings.timing, { stopAllowance: PATIENCE, ...timing });
   t.after(() => worker.stop());
   return Object.assign(worker, { lines, name });
 }
@@ -120,6 +122,10 @@ async function createProxy(t) {
     set(mode) {
       proxy.mode = mode;
       if (mode !== 'silent') for (const socket of sockets) socket.destroy();
+    },
+    /** The connections that are open pass nothing on any more; new ones work. */
+    freeze() {
+      for (const socket of sockets) socket.removeAllListeners('data');
     },
   };
   const server = net.createServer((client) => {

@@ -123,9 +123,11 @@ export class ConsumerCalls extends Calls {
     super(execute);
   }
 
-  /** The version of the extension, or an empty string. */
-  async version(): Promise<string> {
-    return this.value(sql`SELECT extversion AS value FROM pg_extension WHERE extname = 'queen'`);
+  /** The version is null without the extension. */
+  async installation(): Promise<{ database?: string; version?: Text }> {
+    const [row] = await this.rows<{ database: string; version: Text }>(sql`SELECT current_database() AS database,
+      (SELECT extversion FROM pg_extension WHERE extname = 'queen') AS version`);
+    return row ?? {};
   }
 
   /** Sets nothing behind a pooler, which makes up the process id that it announces. */
@@ -197,14 +199,21 @@ export class ConsumerCalls extends Calls {
       FROM queen.list_jobs(${queue}, message_ids => ${uuids([id])})`) === 'true';
   }
 
-  async extendJobs(jobs: TakenJob[]): Promise<boolean[]> {
+  async extendJobs(jobs: { taken: TakenJob }[], mayBeLocked: boolean): Promise<boolean[]> {
     return this.answers(sql`SELECT (queen.change_visibility(id, token, span) IS NOT NULL)::text AS value
-      FROM unnest(${uuids(jobs.map((job) => job.id))}, ${this.tokensAndTimes(jobs)}) held (id, token, span)`);
+      FROM unnest(${uuids(jobs.map(({ taken }) => taken.id))}, ${this.tokensAndTimes(jobs, mayBeLocked)})
+        held (id, token, span)`);
   }
 
-  async extendLeases(leases: TakenLease[]): Promise<boolean[]> {
-    return this.answers(sql`SELECT (queen.extend_all(ARRAY[token], span) <> '{}')::text AS value
-      FROM unnest(${this.tokensAndTimes(leases)}) held (token, span)`);
+  /** Also completes the messages that are done, so that they do not wait for a slow or postponed one. */
+  async extendLeases(leases: { taken: TakenLease; done: number }[], mayBeLocked: boolean): Promise<boolean[]> {
+    const lastDone = leases.map(
+      ({ taken, done }) => (done > 0 && done < taken.messages.length ? taken.firstOffset + done - 1 : null));
+    return this.answers(sql`
+      SELECT CASE
+        WHEN last IS NOT NULL AND queen.ack(token, last) < 0 THEN false
+        ELSE queen.extend_all(ARRAY[token], span) <> '{}' END::text AS value
+      FROM unnest(${this.tokensAndTimes(leases, mayBeLocked)}, ${array(lastDone, 'bigint')}) held (token, span, last)`);
   }
 
   /** Records the outcomes, and returns for each whether its delivery was still valid. */
@@ -268,18 +277,18 @@ export class ConsumerCalls extends Calls {
       ${array(ended.map(errorOf))}`;
   }
 
-  private tokensAndTimes(held: Taken[]): Sql {
-    const times = held.map(({ leaseTime }) => interval(leaseTime));
-    return sql`${this.impatiently(uuids(held.map(({ token }) => token)))}, ${array(times, 'interval')}`;
+  private tokensAndTimes(held: { taken: Taken }[], mayBeLocked: boolean): Sql {
+    const tokens = this.impatiently(uuids(held.map(({ taken }) => taken.token)), mayBeLocked ? sql`'5ms'` : undefined);
+    return sql`${tokens}, ${array(held.map(({ taken }) => interval(taken.leaseTime)), 'interval')}`;
   }
 
   /**
    * Keeps one locked delivery from holding up all others (55P03). Setting the timeout while an argument is evaluated
    * needs no round trip, and works behind a pooler.
    */
-  private impatiently(argument: Sql): Sql {
+  private impatiently(argument: Sql, timeout = sql`'250ms'`): Sql {
     if (!this.isOwn) return argument;
-    return sql`CASE WHEN set_config('lock_timeout', '250ms', true) <> '' THEN ${argument} END`;
+    return sql`CASE WHEN set_config('lock_timeout', ${timeout}, true) <> '' THEN ${argument} END`;
   }
 
   private async answers(statement: Sql): Promise<boolean[]> {

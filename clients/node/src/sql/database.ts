@@ -39,9 +39,9 @@ export function executorOf(database: Database): Execute {
 }
 
 /** @internal */
-export function clientConfig(connection: string | ClientConfig = {}): ClientConfig {
+export function clientConfig(connection: string | ClientConfig = {}, name = 'pg-queen'): ClientConfig {
   const defaults = {
-    fallback_application_name: 'pg-queen',
+    fallback_application_name: name,
     connectionTimeoutMillis: 30_000,
     keepAlive: true,
     keepAliveInitialDelayMillis: 30_000,

@@ -9,6 +9,9 @@ import { Calls } from './calls';
 import { JOB, toJobInfo } from './job';
 import { array, cast, ifAny, jsonTexts, named, sql, type Sql } from './statement';
 
+/** The server refuses any other id with an error, which would abort the caller's transaction. */
+const MESSAGE_ID = /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i;
+
 function headersJson(headers: MessageHeaders | undefined): string | undefined {
   if (headers === undefined) return undefined;
   const text = toJson(headers, 'the headers');
@@ -34,6 +37,7 @@ function timing({ delay, deliverAt }: EnqueueOptions | PushOptions): Record<stri
 
 /** An element of the argument of queen.enqueue_many. */
 function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
+  headersJson(options.headers);
   const fields = toJson({
     payload: base64,
     priority: options.priority,
@@ -95,11 +99,13 @@ export class ProducerCalls extends Calls {
   }
 
   async getJob(queue: string, id: string): Promise<JobInfo | null> {
+    if (!MESSAGE_ID.test(id)) return null;
     const job = await this.value(sql`SELECT ${JOB} AS value FROM queen.get_job(${queue}, ${id}::uuid) job`);
     return job ? toJobInfo(job) : null;
   }
 
   async cancelJob(queue: string, id: string, force: boolean): Promise<CancelResult> {
+    if (!MESSAGE_ID.test(id)) return 'absent';
     return await this.value(sql`SELECT queen.cancel_job(${queue}, ${id}::uuid, ${force}::boolean) AS value`
     ) as CancelResult;
   }

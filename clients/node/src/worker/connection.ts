@@ -1,13 +1,21 @@
 import type { Socket } from 'node:net';
 import { Client, DatabaseError, type ClientConfig } from 'pg';
-import { MINUTE, SECOND } from '../duration';
+import { SECOND } from '../duration';
 import { QueenError } from '../errors';
 import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Execute } from '../sql/database';
 import type { Logger } from './options';
 
 /** A connection whose other end has vanished would otherwise be waited for forever. */
-const STATEMENT_LIMIT = 2 * MINUTE;
+export interface Patience {
+  /** How often a statement that has no answer yet is looked at. */
+  interval: number;
+  /** Whether to give the connection up, after the server has sent nothing for that long. */
+  isOver(silence: number): boolean;
+}
+
+/** For a connection that is accepted and never answered, if the configuration has no timeout of its own. */
+const OPEN_LIMIT = 120 * SECOND;
 
 /** What node-postgres has, but does not declare. */
 type Session = Client & { processID: number; connection: { stream: Socket } };
@@ -20,23 +28,49 @@ export function breaksConnection(error: unknown): boolean {
 
 /** One connection, for one statement at a time. It is opened when it is needed, and again after it has broken. */
 export class Connection {
+  /** How many statements have succeeded. */
+  answers = 0;
   private session?: Session;
   private isConnected = false;
   private closed?: Promise<void>;
 
-  constructor(private readonly config: ClientConfig, private readonly log: Logger) {}
+  constructor(
+    private readonly config: ClientConfig, private readonly log: Logger, private readonly patience: Patience,
+  ) {}
 
   readonly execute: Execute = async (text, values) => {
-    const limit = setTimeout(() => { this.drop(); }, STATEMENT_LIMIT);
+    const session = this.session ?? await this.open();
+    const unwatch = this.watch(session.connection.stream);
     try {
-      return await executorOf(this.session ?? await this.open())(text, values);
+      const rows = await executorOf(session)(text, values);
+      this.answers++;
+      return rows;
     } catch (error) {
       if (breaksConnection(error)) this.drop();
       throw error;
     } finally {
-      clearTimeout(limit);
+      unwatch();
     }
   };
+
+  /** Breaks the connection, and with it the statement, if the server stays silent. Returns how to call it off. */
+  private watch(socket: Socket): () => void {
+    let { bytesRead } = socket;
+    let silence = 0;
+    let pending: NodeJS.Immediate | undefined;
+    const check = () => {
+      silence = socket.bytesRead === bytesRead ? silence + this.patience.interval : 0;
+      ({ bytesRead } = socket);
+      if (silence === 0 || !this.patience.isOver(silence)) return;
+      socket.destroy(new Error(`the database has not answered for ${silence / SECOND} s`));
+    };
+    // After a handler has blocked the event loop, timers run before the answer that has arrived meanwhile is read.
+    const timer = setInterval(() => { pending = setImmediate(check); }, this.patience.interval);
+    return () => {
+      clearInterval(timer);
+      clearImmediate(pending);
+    };
+  }
 
   /**
    * Closes the connection for good. That also ends a wait: the server notices that its client is gone, and pgbouncer
@@ -63,6 +97,7 @@ export class Connection {
     session.on('notice', ({ code, message = '' }) => {
       if (code?.startsWith('01')) this.log.warn(message);
     });
+    const limit = setTimeout(() => { this.drop(); }, OPEN_LIMIT);
     try {
       await session.connect();
       this.isConnected = true;
@@ -71,10 +106,13 @@ export class Connection {
     } catch (error) {
       this.drop();
       throw error;
+    } finally {
+      clearTimeout(limit);
     }
   }
 
-  private drop(): void {
+  /** Makes the statement that runs fail. The next one connects again. */
+  drop(): void {
     this.session?.connection.stream.destroy();
     this.session = undefined;
     this.isConnected = false;

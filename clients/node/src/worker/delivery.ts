@@ -91,9 +91,11 @@ export class Job<T = unknown> extends Delivery<T> {
     const hold = this.#hold;
     const calls = new ConsumerCalls(executorOf(transaction));
     if (result !== undefined) this.setResult(result);
-    hold.maybeCompleted = true;
-    const [done] = await calls.endJobs([{ taken: hold.taken, outcome: { kind: 'completed', result: this.result } }]);
+    hold.transaction = transaction;
+    const outcome: Outcome = { kind: 'completed', result: this.result };
+    const [done] = await hold.completing(() => calls.endJobs([{ taken: hold.taken, outcome }]));
     if (done) return;
+    hold.isLost = true;
     hold.abort.fire(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');
   }
@@ -120,8 +122,11 @@ export class Message<T = unknown> extends Delivery<T> {
    * once. Throws if the lease is lost, and the transaction must then roll back.
    */
   async ack(transaction: Database): Promise<void> {
-    const { token, firstOffset, messages } = this.#hold.taken;
-    this.#hold.maybeCompleted ||= this.offset === firstOffset + messages.length - 1;
-    await new ConsumerCalls(executorOf(transaction)).ack(token, this.offset);
+    const hold = this.#hold;
+    const { token, firstOffset, messages } = hold.taken;
+    const calls = new ConsumerCalls(executorOf(transaction));
+    const ack = () => calls.ack(token, this.offset);
+    hold.transaction = transaction;
+    await (this.offset === firstOffset + messages.length - 1 ? hold.completing(ack) : ack());
   }
 }

@@ -1,26 +1,26 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ClientConfig } from 'pg';
-import { SECOND } from '../duration';
-import { Interruption, messageOf, NOT_INSTALLED, OUTDATED, QueenError } from '../errors';
+import { MINUTE, SECOND } from '../duration';
+import { Interruption, messageOf, notInstalled, OUTDATED, QueenError } from '../errors';
 import { ConsumerCalls } from '../sql/consumer';
 import { ProducerCalls } from '../sql/producer';
 import { breaksConnection, Connection } from './connection';
-import { JobHold, LeaseHold, type Hold } from './hold';
+import { JobHold, LeaseHold, nameOf, type Hold } from './hold';
 import { Ledger } from './ledger';
 import type { Logger, Middleware } from './options';
 import { describeQueue, prepare } from './retries';
 import { GRACE, JobRun, LeaseRun, type Run, type RunContext } from './run';
 import type { Source } from './source';
-import { Alarm, retryTime } from './time';
-import { Waiter } from './waiter';
+import { Alarm, retryTime, type DEFAULT_TIMING } from './time';
+import { WAIT_PATIENCE, Waiter } from './waiter';
 
 /** For one statement, unless a single batch is larger. More gain nothing, and delay heartbeats. */
 const MAX_MESSAGES = 1000;
 
 const LONGEST_RETRY_WITH_LEASES = 250;
 
-/** After the stop timeout and the handlers' grace: the time for recording the outcomes. */
-const STOP_ALLOWANCE = 3 * SECOND;
+/** How long a statement may be without an answer while no lease is in danger. */
+const LONGEST_SILENCE = MINUTE;
 
 /** How long a delivery on its last chance keeps the worker from starting others. */
 const QUARANTINE = 10 * SECOND;
@@ -32,6 +32,7 @@ export interface Settings {
   log: Logger;
   sources: Source[];
   middleware: Middleware[];
+  timing: typeof DEFAULT_TIMING;
   burst?: boolean;
 }
 
@@ -69,13 +70,16 @@ export class Dispatcher implements RunContext {
   constructor(private readonly settings: Settings) {
     this.log = settings.log;
     this.middleware = settings.middleware;
-    this.main = new Connection(settings.config, this.log);
-    this.waiting = new Connection(settings.config, this.log);
+    this.main = new Connection(settings.config, this.log, {
+      interval: settings.timing.silence,
+      isOver: (silence) => silence >= LONGEST_SILENCE || this.ledger.isInDanger,
+    });
+    this.waiting = new Connection(settings.config, this.log, WAIT_PATIENCE);
     this.calls = new ConsumerCalls(this.main.execute, true);
-    this.ledger = new Ledger(this.calls, this.log, (hold, kind) => {
+    this.ledger = new Ledger(this.calls, this.log, settings.timing.heartbeat, (hold, kind) => {
       for (const run of this.runs) if (run.holds.includes(hold)) run.lose(hold, new Interruption(kind));
     });
-    this.waiter = new Waiter(this.waiting, settings.sources, (error) => {
+    this.waiter = new Waiter(this.waiting, settings.sources, settings.timing.shortWaits, (error) => {
       if (error !== undefined && !this.isStopping && !this.trouble) this.log.warn(`${messageOf(error)}; trying again`);
       this.wake();
     });
@@ -84,8 +88,8 @@ export class Dispatcher implements RunContext {
   /** Fails, and closes the connections, if the worker could not work. */
   async prepare(): Promise<void> {
     try {
-      const version = await this.calls.version();
-      if (!version) throw new QueenError(NOT_INSTALLED, '3F000');
+      const { version, database } = await this.calls.installation();
+      if (!version) throw new QueenError(notInstalled(database), '3F000');
       if (/^(0|1\.[01])\b/.test(version)) throw new QueenError(OUTDATED, '42883');
       await this.waiter.check();
       const producer = new ProducerCalls(this.main.execute);
@@ -110,10 +114,10 @@ export class Dispatcher implements RunContext {
   stop(): void {
     if (this.isStopping) return;
     this.isStopping = true;
-    const { stopTimeout } = this.settings;
+    const { stopTimeout, timing } = this.settings;
     if (this.runs.size) this.log.info(`waiting up to ${stopTimeout / SECOND} s for ${this.runs.size} handler(s)`);
     this.interruption.ringBy(performance.now() + stopTimeout);
-    this.deadline.ringBy(performance.now() + stopTimeout + GRACE + STOP_ALLOWANCE);
+    this.deadline.ringBy(performance.now() + stopTimeout + GRACE + timing.stopAllowance);
     void this.waiting.close();
     if (!this.isPrepared) this.giveUp();
     this.wake();
@@ -147,16 +151,23 @@ export class Dispatcher implements RunContext {
 
   /** Returns when to go on, unless there is news before. */
   private async useDatabase(): Promise<number> {
+    const { answers } = this.main;
     try {
       if (this.isStopping) this.ledger.hurry();
       await this.ledger.sendHeartbeats();
       const candidates = this.candidates();
       const source = candidates.reduce<Source | undefined>(fairest, undefined);
       const riders = await this.ledger.record(source);
-      if (!source) return Math.min(this.ledger.dueAt, this.waitForMore());
-      this.waiter.look();
-      await this.take(source, Math.ceil(this.room() / candidates.length), riders);
-      return 0;
+      if (source) {
+        this.waiter.look();
+        await this.take(source, Math.ceil(this.room() / candidates.length), riders);
+      }
+      if (this.trouble && this.main.answers > answers) {
+        this.log.info('the database answers again');
+        this.trouble = '';
+        this.failures = 0;
+      }
+      return source ? 0 : Math.min(this.ledger.dueAt, this.waitForMore());
     } catch (error) {
       if (!this.hasGivenUp) this.report(error);
       this.retryAt = retryTime(++this.failures, this.ledger.size ? LONGEST_RETRY_WITH_LEASES : undefined);
@@ -218,13 +229,14 @@ export class Dispatcher implements RunContext {
       if (breaksConnection(error)) throw error;
       this.ledger.refused(riders);
       if (riders.length) return;
-      this.log.warn(`queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`);
+      const trouble = `queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`;
+      if (source.failures === 0 || trouble !== source.trouble) this.log.warn(trouble);
+      source.trouble = trouble;
       source.resumeAt = retryTime(++source.failures);
       return;
     }
-    if (this.failures) this.log.info('the database answers again');
-    this.trouble = '';
-    this.failures = source.failures = 0;
+    if (source.failures) this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
+    source.failures = 0;
     if (runs.length) this.waiter.tookMessages();
 
     const holds = runs.flatMap<Hold>((run) => run.holds);
@@ -270,7 +282,7 @@ export class Dispatcher implements RunContext {
         : attempt >= Number((await describeQueue(this.calls, queue))?.options.max_deliveries ?? 5);
       if (isSuspect) this.quarantine = { hold, until: performance.now() + QUARANTINE };
     } catch (error) {
-      this.report(error);
+      this.log.warn(`${nameOf(hold)}: ${messageOf(error)}`);
     }
   }
 

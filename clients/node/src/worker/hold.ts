@@ -13,13 +13,29 @@ abstract class AnyHold<Taken> {
   isLost = false;
   /** The handler has completed it in a transaction of its own, which may or may not commit. */
   maybeCompleted = false;
+  /** When that call returned; Infinity until then. */
+  completedAt = Infinity;
+  /** The transaction in which the handler has last completed all or some of it. It is locked until that ends. */
+  transaction?: object;
   /** Until when no other worker can get it, on the clock of `performance.now`. */
   heldUntil = 0;
   recordAt = 0;
-  /** How often recording its outcome has failed. */
+  /** How often recording its outcome has failed, and the last SQLSTATE. */
   refusals = 0;
+  refusedWith = '';
 
   constructor(readonly source: Source, readonly taken: Taken) {}
+
+  /** Runs a call that completes all of it in the handler's transaction. */
+  async completing<T>(call: () => Promise<T>): Promise<T> {
+    this.maybeCompleted = true;
+    this.completedAt = Infinity;
+    try {
+      return await call();
+    } finally {
+      this.completedAt = performance.now();
+    }
+  }
 }
 
 export class JobHold extends AnyHold<TakenJob> {}

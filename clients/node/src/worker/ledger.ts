@@ -1,6 +1,6 @@
 import { HOUR, SECOND } from '../duration';
 import { codeOf, escapeCharacters, messageOf } from '../errors';
-import type { ConsumerCalls } from '../sql/consumer';
+import type { ConsumerCalls, TakenMessage } from '../sql/consumer';
 import { breaksConnection } from './connection';
 import { JobHold, LeaseHold, nameOf, type Hold } from './hold';
 import type { Logger } from './options';
@@ -8,28 +8,40 @@ import { fallbackDelays } from './retries';
 import type { Source } from './source';
 import { Alarm, retryTime } from './time';
 
-/** A heartbeat also learns of a cancellation, so even a long lease gets one this often. */
-const LONGEST_HEARTBEAT_INTERVAL = 5 * SECOND;
+/**
+ * The errors that one delivery can cause: it is lost, locked or damaged, its error or result cannot be stored, or its
+ * queue is gone or no longer this role's.
+ */
+const ONE_DELIVERY = /^(QN00[123]|55P03|40P01|57014|22...|54...|42501|42704|42809|XX001)$/;
 
-/** The errors that one delivery can cause: it is lost or locked, or its error or result cannot be stored. */
-const ONE_DELIVERY = /^(QN00[123]|55P03|40P01|57014|22...|54...)$/;
+/** An outcome that is refused this often is given up when its lease has ended. */
+const MAX_REFUSALS = 5;
 
 /** Whether the delivery was still valid, or why the server could not say. */
 type Answer = boolean | Error;
 
 /** One delivery can roll back the statement for all, so then each half is tried by itself. */
-async function answersTo<H extends Hold>(holds: H[], call: (some: H[]) => Promise<boolean[]>): Promise<Answer[]> {
+async function answersTo<H extends Hold>(
+  holds: H[], call: (some: H[]) => Promise<boolean[]>, isKnownToBeLocked?: (hold: H) => boolean,
+): Promise<Answer[]> {
   if (holds.length === 0) return [];
   try {
     return await call(holds);
   } catch (error) {
     if (breaksConnection(error) || !ONE_DELIVERY.test(codeOf(error))) throw error;
     if (holds.length === 1) return [codeOf(error) === 'QN001' ? false : error as Error];
+    if (codeOf(error) === '55P03' && isKnownToBeLocked && holds.every(isKnownToBeLocked)) {
+      return holds.map(() => error as Error);
+    }
     const half = holds.length >> 1;
-    return [...await answersTo(holds.slice(0, half), call), ...await answersTo(holds.slice(half), call)];
+    return [
+      ...await answersTo(holds.slice(0, half), call, isKnownToBeLocked),
+      ...await answersTo(holds.slice(half), call, isKnownToBeLocked),
+    ];
   }
 }
 
+const hasTransaction = (hold: Hold) => hold.transaction !== undefined;
 const jobsOf = (holds: Hold[]) => holds.filter((hold) => hold instanceof JobHold);
 const leasesOf = (holds: Hold[]) => holds.filter((hold) => hold instanceof LeaseHold);
 
@@ -44,6 +56,7 @@ export class Ledger {
   constructor(
     private readonly calls: ConsumerCalls,
     private readonly log: Logger,
+    private readonly longestInterval: number,
     private readonly onLost: (hold: Hold, kind: 'cancelled' | 'lost') => void,
   ) {}
 
@@ -56,17 +69,25 @@ export class Ledger {
     return this.ended.reduce((time, hold) => Math.min(time, hold.recordAt), this.heartbeatAt);
   }
 
+  /** Has a lease gone without a heartbeat for so long that less than half of it is left? */
+  get isInDanger(): boolean {
+    const now = performance.now();
+    return [...this.holds].some((hold) => !hold.isLost && hold.heldUntil - now < hold.taken.leaseTime / 2);
+  }
+
   /** `sentAt` is when the statement that took it was sent; the lease runs from some moment after that. */
   add(hold: Hold, sentAt: number): void {
     // The time was measured from the statement's start, so it is slightly too long, and may exceed the maximum.
     hold.taken.leaseTime = Math.min(Math.max(hold.taken.leaseTime, SECOND), (hold instanceof JobHold ? 6 : 12) * HOUR);
     this.holds.add(hold);
+    this.heartbeatAt = Math.min(this.heartbeatAt, sentAt + this.intervalOf(hold));
     this.renew(hold, sentAt);
   }
 
   /** The handler is done with it. */
   end(hold: Hold): void {
     const { outcome } = hold;
+    hold.isEnded = true;
     if (hold.isLost) {
       this.holds.delete(hold);
       return;
@@ -76,8 +97,11 @@ export class Ledger {
       this.log.warn(`${nameOf(hold)} failed ${when}: ${outcome.error}`);
     }
     // A log has no call to postpone a message, so the worker keeps the lease for that long.
-    if (hold instanceof LeaseHold && outcome.kind === 'postponed') hold.recordAt = performance.now() + outcome.delay;
-    hold.isEnded = true;
+    if (hold instanceof LeaseHold && outcome.kind === 'postponed') {
+      hold.recordAt = performance.now() + outcome.delay;
+      // Only their number is still needed, and any number of partitions may be postponed.
+      hold.taken.messages = new Array<TakenMessage>(hold.taken.messages.length);
+    }
     this.ended.push(hold);
   }
 
@@ -92,20 +116,46 @@ export class Ledger {
 
   async sendHeartbeats(): Promise<void> {
     if (performance.now() < this.heartbeatAt) return;
-    // A heartbeat would end a job as cancelled that can still be completed, so a job that has ended gets none.
-    const holds = [...this.holds].filter((hold) => !hold.isLost && !(hold.isEnded && hold instanceof JobHold));
+    // Those that a handler's transaction may have locked go last, by transaction, so that no other waits for them.
+    const groups = new Map<object | undefined, Hold[]>([[undefined, []]]);
+    for (const hold of this.holds) {
+      // A heartbeat would end a job as cancelled that can still be completed, so a job that has ended gets none.
+      if (hold.isLost || (hold.isEnded && hold instanceof JobHold)) continue;
+      const group = groups.get(hold.transaction);
+      if (group) group.push(hold);
+      else groups.set(hold.transaction, [hold]);
+    }
+    let next = Infinity;
+    for (const [transaction, holds] of groups) next = Math.min(next, await this.extend(holds, !!transaction));
+    this.heartbeatAt = next;
+  }
+
+  /** Returns when they need their next heartbeat. */
+  private async extend(holds: Hold[], mayBeLocked: boolean): Promise<number> {
     const [jobs, leases] = [jobsOf(holds), leasesOf(holds)];
     const sentAt = performance.now();
     const answers = [
-      ...await answersTo(jobs, (some) => this.calls.extendJobs(some.map((hold) => hold.taken))),
-      ...await answersTo(leases, (some) => this.calls.extendLeases(some.map((hold) => hold.taken))),
+      ...await answersTo(jobs, (some) => this.calls.extendJobs(some, mayBeLocked), hasTransaction),
+      ...await answersTo(leases, (some) => this.calls.extendLeases(some, mayBeLocked), hasTransaction),
     ];
-    this.heartbeatAt = Infinity;
+    let next = Infinity;
     [...jobs, ...leases].forEach((hold, i) => {
-      if (answers[i] === true) this.renew(hold, sentAt);
-      else if (answers[i] !== false) this.heartbeatAt = Math.min(this.heartbeatAt, retryTime(4));
-      else if (!hold.maybeCompleted && !hold.isEnded) this.lose(hold);
+      const answer = answers[i];
+      if (answer === false) {
+        // Nothing is left of a postponement whose lease is gone.
+        if (hold.isEnded) hold.recordAt = 0;
+        else if (!hold.maybeCompleted) this.lose(hold);
+        return;
+      }
+      if (answer === true) {
+        this.renew(hold, sentAt);
+        // It is neither locked nor gone, so the transaction that completed it has rolled back.
+        if (hold.completedAt < sentAt) hold.maybeCompleted = false;
+      }
+      const maySoonSucceed = answer !== true && !mayBeLocked && codeOf(answer) !== '42501';
+      next = Math.min(next, maySoonSucceed ? retryTime(4) : sentAt + this.intervalOf(hold));
     });
+    return next;
   }
 
   /**
@@ -137,8 +187,11 @@ export class Ledger {
     holds.forEach((hold, i) => {
       const answer = answers[i];
       if (answer instanceof Error) {
-        this.tryAgain(hold, answer);
-        return;
+        if (hold.refusals < MAX_REFUSALS || performance.now() < hold.heldUntil || codeOf(answer) === '55P03') {
+          this.tryAgain(hold, answer);
+          return;
+        }
+        this.log.warn(`the outcome of ${nameOf(hold)} could not be recorded, and it will run again: ${answer.message}`);
       }
       this.holds.delete(hold);
       if (!answer && !hold.maybeCompleted && hold.outcome.kind !== 'returned') {
@@ -166,9 +219,10 @@ export class Ledger {
     } else if (/^(22|54)/.test(code) && outcome.kind === 'completed') {
       this.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
       hold.outcome = { kind: 'completed' };
-    } else if (code !== '55P03') {
+    } else if (code !== '55P03' && code !== hold.refusedWith) {
       this.log.warn(`the outcome of ${nameOf(hold)} could not be recorded: ${messageOf(error)}; trying again`);
     }
+    hold.refusedWith = code;
   }
 
   private async chooseDelays(holds: Hold[]): Promise<void> {
@@ -178,15 +232,17 @@ export class Ledger {
       if (outcome.kind !== 'failed' || outcome.delay !== undefined) continue;
       const delays = known.get(source) ?? await fallbackDelays(source, this.calls);
       known.set(source, delays);
-      hold.outcome = { ...outcome, delay: delays[hold.taken.attempt - 1] ?? delays.at(-1) };
+      hold.outcome = { ...outcome, delay: delays[hold.taken.attempt - 1] };
     }
+  }
+
+  private intervalOf(hold: Hold): number {
+    return Math.min(hold.taken.leaseTime / 3, this.longestInterval);
   }
 
   /** The last tenth of a lease is the handler's time to react to its signal. */
   private renew(hold: Hold, sentAt: number): void {
-    const { leaseTime } = hold.taken;
-    hold.heldUntil = sentAt + leaseTime * 0.9;
-    this.heartbeatAt = Math.min(this.heartbeatAt, sentAt + Math.min(leaseTime / 3, LONGEST_HEARTBEAT_INTERVAL));
+    hold.heldUntil = sentAt + hold.taken.leaseTime * 0.9;
     this.expiry.ringBy(hold.heldUntil);
   }
 

@@ -21,7 +21,7 @@ export interface WorkerOptions {
 }
 
 /** For one run, in place of the worker's own options. */
-export interface RunOptions extends Pick<WorkerOptions, 'concurrency' | 'stopTimeout'> {
+export interface RunOptions extends Pick<WorkerOptions, 'connection' | 'concurrency' | 'stopTimeout'> {
   /** Only these of the worker's queues. */
   queues?: string[];
   /** Stops when no message is ready. */

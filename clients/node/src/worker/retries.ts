@@ -41,8 +41,15 @@ export async function prepare(source: Source, consumer: ConsumerCalls, producer:
   }
   // What the application has declared elsewhere is not ours to replace.
   const defaults = Object.entries(RETRY_OPTIONS[kind]).filter(([name]) => found?.declared?.[name] === undefined);
+  const options = { ...Object.fromEntries(defaults), ...queueOptions };
   try {
-    await producer.declareQueue(queue, kind, { ...Object.fromEntries(defaults), ...queueOptions });
+    await producer.declareQueue(queue, kind, options).catch(async (error: unknown) => {
+      // The application has chosen one end of the range of delays, and it lies beyond our other end.
+      const { retry_delay_base: base, retry_delay_max: max } = queueOptions;
+      const chosen = base ?? max ?? found?.declared?.retry_delay_max;
+      if (codeOf(error) !== '22023' || chosen === undefined || (base !== undefined && max !== undefined)) throw error;
+      await producer.declareQueue(queue, kind, { ...options, retry_delay_base: chosen, retry_delay_max: chosen });
+    });
   } catch (error) {
     if (!['42501', '42704'].includes(codeOf(error))) throw error;
     if (Object.keys(queueOptions).length) log.warn(`queue "${queue}" keeps its options: ${messageOf(error)}`);
@@ -55,7 +62,7 @@ export async function prepare(source: Source, consumer: ConsumerCalls, producer:
   }
 }
 
-/** The delay after each attempt, if nobody has chosen how the queue retries. Otherwise none. */
+/** The delay after each of the first attempts, if nobody is known to have chosen how the queue retries. */
 export async function fallbackDelays(source: Source, calls: ConsumerCalls): Promise<number[]> {
   const found = await describeQueue(calls, source.queue);
   if (found) {

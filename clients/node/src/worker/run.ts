@@ -1,3 +1,4 @@
+import { isPromise } from 'node:util/types';
 import { SECOND } from '../duration';
 import { decode } from '../encoding';
 import { describe, Interruption, messageOf } from '../errors';
@@ -39,9 +40,13 @@ class Call implements HandlerCall {
   }
 }
 
+const LOST = 'Lost: the lease was not extended in time; the event loop was blocked, or the database did not answer';
+
 /** A handler that returns after its signal may have done only a part of the work, so that completes nothing. */
 function outcomeOf(ending: Ending, reason: Interruption | undefined): Outcome {
   if (reason?.kind === 'timeout') return { kind: 'failed', error: `Timeout: ${reason.message}` };
+  // It counts as an attempt, like any lease that ends. Otherwise a handler that blocks would run again forever.
+  if (reason?.kind === 'lost') return { kind: 'failed', error: LOST, delay: 0 };
   if (reason) return { kind: 'returned' };
   return 'error' in ending ? { kind: 'failed', error: describe(ending.error) } : { kind: 'completed' };
 }
@@ -63,6 +68,8 @@ export abstract class Run<H extends Hold = Hold> {
     // A partition stays with a handler that ignores its timeout, or two would work on it at once.
     if (kind === 'stop' || (kind === 'timeout' && this.source.group === undefined)) {
       this.graceTimer ??= setTimeout(() => this.abandon?.({ error: reason }), GRACE);
+    } else if (kind === 'timeout') {
+      this.context.log.warn(`${nameOf(this.holds[0] as H)} has timed out; its partition waits until the handler ends`);
     }
   }
 
@@ -99,7 +106,13 @@ export abstract class Run<H extends Hold = Hold> {
   /** Returns the message as the handler expects it, or the outcome of one that is not. */
   protected parse(message: unknown): { message: unknown } | { error: unknown; outcome: Outcome } {
     try {
-      return { message: this.source.parse ? this.source.parse(message) : message };
+      if (!this.source.parse) return { message };
+      const parsed = this.source.parse(message);
+      if (!isPromise(parsed)) return { message: parsed };
+      // Its rejection would end the process. The message is not to blame, so it waits for a repaired worker.
+      parsed.catch(() => undefined);
+      const error = new TypeError('parse has returned a promise; check the message in the handler instead');
+      return { error, outcome: { kind: 'failed', error: describe(error) } };
     } catch (error) {
       return { error, outcome: { kind: 'dead', error: describe(error) } };
     }

@@ -21,6 +21,8 @@ export interface Source {
   lastTurn: number;
   failures: number;
   resumeAt: number;
+  /** The last error in taking from it that was logged. */
+  trouble?: string;
   /** How many messages of a partition the handler can be expected to finish in one turn. */
   leaseSize: number;
   /** The run that was last started in each partition, until it ends. */

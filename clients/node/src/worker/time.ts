@@ -1,4 +1,18 @@
+import { SECOND } from '../duration';
+
 const LONGEST_TIMER = 2 ** 31 - 1;
+
+/** The library's own tests change these, so that they neither wait for them nor race against them. */
+export const DEFAULT_TIMING = {
+  /** A heartbeat also learns of a cancellation, so even a long lease gets one this often. */
+  heartbeat: 5 * SECOND,
+  /** How long a statement may be without an answer while that endangers a lease. */
+  silence: 5 * SECOND,
+  /** How long a source is at its concurrency before the worker stops looking at the others, and sleeps. */
+  shortWaits: 5 * SECOND,
+  /** After the stop timeout and the handlers' grace: the time for recording the outcomes. */
+  stopAllowance: 3 * SECOND,
+};
 
 /** A timer for the earliest of the times that it is given, on the clock of `performance.now`. */
 export class Alarm {

@@ -1,7 +1,7 @@
 import { SECOND } from '../duration';
 import { codeOf } from '../errors';
 import { ConsumerCalls } from '../sql/consumer';
-import type { Connection } from './connection';
+import type { Connection, Patience } from './connection';
 import type { Source } from './source';
 import { retryTime } from './time';
 
@@ -10,6 +10,8 @@ const LONGEST_WAIT = 30 * SECOND;
 
 /** While some queues keep the worker busy, it notices within this time that others have messages. */
 const LOOK_INTERVAL = 100;
+
+export const WAIT_PATIENCE: Patience = { interval: LONGEST_WAIT + 15 * SECOND, isOver: () => true };
 
 /** Sleeps in queen.wait_any on a connection of its own, and marks the sources that are ready. */
 export class Waiter {
@@ -20,10 +22,16 @@ export class Waiter {
   /** The waits in a row after which nothing could be taken. */
   private vainWaits = 0;
   private failures = 0;
+  /** The time that has passed in short waits without news, while some sources were busy. */
+  private quietTime = 0;
+  /** The sources that the long wait in progress leaves out. */
+  private leftOut: Source[] = [];
+  private isInterrupted = false;
 
   constructor(
-    connection: Connection,
+    private readonly connection: Connection,
     private readonly sources: Source[],
+    private readonly shortWaitsFor: number,
     private readonly onNews: (error?: unknown) => void,
   ) {
     this.calls = new ConsumerCalls(connection.execute);
@@ -36,22 +44,38 @@ export class Waiter {
 
   /** For a worker that has room and nothing to take. Returns when to call again, unless there is news before. */
   wait(): number {
+    this.interruptIfOutdated();
     // A source that is ready, but at its own concurrency, would end every wait at once.
     const quiet = this.sources.filter((source) => !source.isReady);
     if (this.isWaiting || quiet.length === 0) return Infinity;
     if (performance.now() < this.waitAt) return this.waitAt;
-    void this.sleep(quiet, quiet.length === this.sources.length ? LONGEST_WAIT : LOOK_INTERVAL);
+    const busy = this.sources.filter((source) => source.isReady);
+    if (busy.length === 0) this.quietTime = 0;
+    // A wait that leaves out a busy source must end when that one runs dry, and ending it early costs the connection.
+    // So the first waits are short, which is cheaper for a source that is busy only for a moment.
+    const isShort = busy.length > 0 && this.quietTime < this.shortWaitsFor;
+    if (!isShort) this.leftOut = busy;
+    void this.sleep(quiet, isShort ? LOOK_INTERVAL : LONGEST_WAIT);
     return Infinity;
   }
 
   /** For a worker that is busy with some of its sources. */
   look(): void {
+    this.interruptIfOutdated();
     if (this.isWaiting || performance.now() < Math.max(this.lookAt, this.waitAt)) return;
     if (this.sources.some((source) => !source.isReady)) void this.sleep(this.sources, 0);
   }
 
   tookMessages(): void {
     this.vainWaits = 0;
+  }
+
+  private interruptIfOutdated(): void {
+    if (this.leftOut.every((source) => source.isReady)) return;
+    this.leftOut = [];
+    this.quietTime = 0;
+    this.isInterrupted = true;
+    this.connection.drop();
   }
 
   private async sleep(sources: Source[], timeout: number): Promise<void> {
@@ -61,12 +85,13 @@ export class Waiter {
       const ready = await this.calls.wait(sources, timeout);
       for (const source of ready) source.isReady = true;
       if (sources.length === this.sources.length) this.failures = 0;
+      else if (ready.length === 0) this.quietTime += timeout;
       // A message that cannot be taken must not make the worker spin.
       this.vainWaits = ready.length ? this.vainWaits + 1 : 0;
       this.waitAt = performance.now() + Math.min(Math.max(this.vainWaits - 3, 0) * 5, LOOK_INTERVAL);
     } catch (error) {
       // 57014 means that the role's statement_timeout is shorter than the wait.
-      if (codeOf(error) !== '57014') {
+      if (!this.isInterrupted && codeOf(error) !== '57014') {
         if (this.failures === 0) trouble = error;
         this.waitAt = retryTime(++this.failures);
         // The other connection takes messages meanwhile, if it can.
@@ -74,7 +99,8 @@ export class Waiter {
       }
     }
     this.lookAt = performance.now() + LOOK_INTERVAL;
-    this.isWaiting = false;
+    this.leftOut = [];
+    this.isWaiting = this.isInterrupted = false;
     this.onNews(trouble);
   }
 }

@@ -1,3 +1,5 @@
+import { hostname } from 'node:os';
+import type { ClientConfig } from 'pg';
 import { milliseconds, SECOND } from '../duration';
 import { checkOptions, escapeCharacters, QueenError } from '../errors';
 import { clientConfig, isDatabase } from '../sql/database';
@@ -7,6 +9,7 @@ import { Dispatcher, type Settings } from './dispatcher';
 import type {
   BatchOptions, ConsumeOptions, HandlerCall, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
 } from './options';
+import { DEFAULT_TIMING } from './time';
 
 const WORK_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
 const CONSUME_OPTIONS = [...WORK_OPTIONS, 'group', 'start'];
@@ -31,6 +34,19 @@ function count(value: number, name: string, most = Infinity): number {
   throw new RangeError(`${name} must be an integer ${most < Infinity ? `from 1 to ${most}` : 'of at least 1'}`);
 }
 
+function configOf(connection: WorkerOptions['connection']): ClientConfig {
+  if (isDatabase(connection)) {
+    throw new TypeError('a worker opens its own connections; pass a URL or a configuration, such as pool.options');
+  }
+  // This finds the process behind a session. PostgreSQL keeps 63 bytes of it.
+  return clientConfig(connection, `pg-queen ${hostname().replace(/[^ -~]/g, '?').slice(0, 43)}:${process.pid}`);
+}
+
+function listOf(sources: Settings['sources']): string {
+  const names = sources.slice(0, 20).map(({ queue, group }) => (group === undefined ? queue : `${queue} (${group})`));
+  return names.join(', ') + (sources.length > names.length ? ` and ${sources.length - names.length} more` : '');
+}
+
 /** Runs handlers for any number of queues, on two connections. `Queues` maps their names to their messages' types. */
 export class Worker<Queues = AnyQueues> {
   /** @internal */
@@ -41,16 +57,14 @@ export class Worker<Queues = AnyQueues> {
 
   constructor(options: WorkerOptions = {}) {
     checkOptions(options, ['connection', 'concurrency', 'stopTimeout', 'logger']);
-    if (isDatabase(options.connection)) {
-      throw new TypeError('a worker opens its own connections; pass a URL or a configuration, such as pool.options');
-    }
     this.settings = {
-      config: clientConfig(options.connection),
+      config: configOf(options.connection),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
       stopTimeout: milliseconds(options.stopTimeout ?? 25 * SECOND),
       log: safely(options.logger ?? { info: toStandardError, warn: toStandardError }),
       sources: [],
       middleware: [],
+      timing: { ...DEFAULT_TIMING },
     };
   }
 
@@ -111,7 +125,7 @@ export class Worker<Queues = AnyQueues> {
       await this.unrecorded;
       throw error;
     });
-    if (!dispatcher.isStopping) log.info(`worker started with ${sources.length} handler(s)`);
+    if (!dispatcher.isStopping) log.info(`worker started on ${listOf(sources)}`);
   }
 
   /**
@@ -144,7 +158,7 @@ export class Worker<Queues = AnyQueues> {
 
   /** @internal */
   settingsFor(options: RunOptions): Settings {
-    checkOptions(options, ['concurrency', 'stopTimeout', 'queues', 'burst']);
+    checkOptions(options, ['connection', 'concurrency', 'stopTimeout', 'queues', 'burst']);
     const { settings } = this;
     const { concurrency = settings.concurrency, stopTimeout = settings.stopTimeout, queues, burst } = options;
     const sources = settings.sources.filter(({ queue }) => queues?.includes(queue) ?? true);
@@ -152,6 +166,7 @@ export class Worker<Queues = AnyQueues> {
     if (unknown !== undefined) throw new QueenError(`the worker has no handler for queue "${unknown}"`);
     return {
       ...settings, sources, burst,
+      config: options.connection === undefined ? settings.config : configOf(options.connection),
       concurrency: count(concurrency, 'concurrency'),
       stopTimeout: milliseconds(stopTimeout),
     };
