@@ -17,6 +17,8 @@ esac
 tools/need.sh gem >&2
 unset RUBYLIB RUBYOPT GEM_HOME GEM_PATH DATABASE_URL RAILS_ENV "${!BUNDLE_@}"
 export PATH=/usr/bin:$PATH LC_ALL=C.UTF-8
+# Much of a short-lived application's time would go into collecting garbage while its heap grows.
+export RUBY_GC_HEAP_INIT_SLOTS=1000000 RUBY_GC_MALLOC_LIMIT=64000000 RUBY_GC_OLDMALLOC_LIMIT=64000000
 gem=$TOP/clients/ruby
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

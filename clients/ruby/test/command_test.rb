@@ -19,14 +19,15 @@ class CommandTest < QueenTest
     Process.kill("TERM", @process.pid)
     lines = Timeout.timeout(PATIENCE) { output.each_line.take_while { |line| !line.include?("stopping") } }
     assert_empty lines.grep(/will be repeated|will try again/)
+    Process.kill("TERM", @process.pid)
     Note.create!(text: "open")
     assert_predicate Timeout.timeout(PATIENCE) { @process.value }, :success?
     assert_equal [%w[begun open ended], [0]], [notes, jobs("gates").pluck("attempts")]
   end
 
   test "a worker that cannot connect exits with 3, and keeps the password to itself" do
-    output, status = run_ruby({ "DATABASE_URL" => "postgresql:///nowhere?user=nobody&password=sesame" }, EXE)
-    assert_equal 3, status.exitstatus
+    assert_equal 3, connected_with(username: "nobody", password: "sesame") { Queen::CLI.start([]) }
+    output = @log.string
     assert_match(/\Aqueen-jobs: cannot connect: .*nobody/, output)
     assert_no_match "sesame", output
   end
@@ -51,7 +52,8 @@ class CommandTest < QueenTest
         end
       RUBY
       [%w[db:create db:migrate environment round_trip], %w[test]].each do |arguments|
-        output, status = run_ruby(environment, "bin/rails", *arguments, chdir: directory)
+        output, status = Open3.capture2e(environment, RbConfig.ruby, "-I", LIB, "bin/rails", *arguments,
+                                         chdir: directory)
         assert_predicate status, :success?, output
         assert_match "4 runs, 4 assertions", output if arguments == %w[test]
       end
@@ -59,11 +61,5 @@ class CommandTest < QueenTest
   ensure
     sql("SELECT datname FROM pg_database WHERE starts_with(datname, current_database() || '_copy')")
       .each { |(name)| sql(%(DROP DATABASE "#{name}" (FORCE))) }
-  end
-
-  private
-
-  def run_ruby(environment, *arguments, chdir: Rails.root)
-    Open3.capture2e(environment, RbConfig.ruby, "-I", LIB, *arguments, chdir:)
   end
 end

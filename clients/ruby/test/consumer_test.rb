@@ -46,6 +46,17 @@ class ConsumerTest < QueenTest
     assert_equal [["later", 1], ["last", 1]], all_seen
   end
 
+  test "beyond the limit of postponed partitions, the database keeps the delay" do
+    usual = Queen::Worker::Dispatcher.most_postponed
+    Queen::Worker::Dispatcher.most_postponed = 2
+    script(ScriptConsumer) { |_| raise Queen::Postpone.new(delay: 1.day) }
+    5.times { |number| Queen.push("orders", number, partition: number) }
+    work_off(["orders"])
+    assert_equal 3, value("SELECT count(*) FROM queen.pg_stat_queen_blocked WHERE blocked_until > now() + '12 hours'")
+  ensure
+    Queen::Worker::Dispatcher.most_postponed = usual
+  end
+
   test "a message that was completed with its work does not come again" do
     script(ScriptConsumer) do |text|
       Note.transaction { Note.create!(text:) && queen.complete! }

@@ -124,7 +124,7 @@ class EnqueueTest < QueenTest
       assert_raises(Queen::EncodeError) { Queen.push("orders", ["\xFF"]) }
       assert_raises(Queen::EncodeError) { Queen.push("orders", 1, partition: "\xFF".b) }
       assert_raises(Queen::EncodeError) { Queen.enqueue("mail", [Float::NAN]) }
-      assert_raises(ArgumentError) { Queen.get_job("default", "7") }
+      assert_raises(ArgumentError) { Queen.get_job("default", NoteJob.new.job_id) }
       assert_raises(ArgumentError) { Queen.cancel_job("default", "") }
       assert_raises(ArgumentError) { NoteJob.set(on_duplicate: :keep).perform_later("x") }
       Note.create!(text: "alive")

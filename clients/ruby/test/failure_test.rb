@@ -83,18 +83,22 @@ class FailureTest < QueenTest
     assert_no_match "WARNING", @log.string
   end
 
-  test "complete! takes an earlier retry_job into its transaction, and a later one is reported" do
-    script do |early|
+  test "retry_job counts before and after complete!, but retry_on only if that is rolled back" do
+    script do |order|
+      next Note.create!(text: order) if executions > 1
+
       Note.transaction do
-        retry_job(wait: 1.day) if early
+        retry_job if order == "before"
         queen.complete!
+        retry_job if order == "after"
+        raise ScriptJob::Flaky if order == "rolled back"
       end
-      retry_job(wait: 1.day) unless early
+      raise ScriptJob::Flaky if order == "committed"
     end
-    late = [true, false].map { |early| ScriptJob.perform_later(early) }.last
+    committed = ["before", "after", "rolled back", "committed"].map { |order| ScriptJob.perform_later(order) }.last
     work_off
-    assert_equal([[true]], jobs.map { |job| job["message"]["arguments"] })
-    assert_equal [late.provider_job_id], @log.string.scan(/job (\S+) of "default" is not retried/).flatten
+    assert_equal [["after", "before", "rolled back"], []], [notes.sort, jobs]
+    assert_equal [committed.provider_job_id], @log.string.scan(/job (\S+) of "default" is not retried/).flatten
   end
 
   test "a waiting retry holds the dedup_key" do

@@ -29,6 +29,12 @@ class QueenHelpersTest < ActiveSupport::TestCase
     assert_equal 2, Note.count
     assert_match "Flaky", queen_jobs(ScriptJob, state: "dead").first.error
   end
+
+  test "a job that always wants to run again at once is an error" do
+    ScriptJob.script = -> { raise Queen::Postpone.new(delay: 0) }
+    ScriptJob.perform_later
+    assert_match "100 times", assert_raises(Queen::Error) { perform_queen_jobs }.message
+  end
 end
 
 class ActiveJobHelpersTest < ActiveSupport::TestCase

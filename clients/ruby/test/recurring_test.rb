@@ -27,9 +27,20 @@ class RecurringTest < QueenTest
     as_role(:producer, :consumer) { work_off }
     as_role(:consumer) { work_off }
     assert_match 'cannot declare the cron rule "rails:kept"', @log.string
+    Queen.config.recurring = nil
+    work_off
     assert_equal [["rails:kept", "Europe/Berlin", "high", "waiting"], ["theirs", "UTC", "low", nil]], sql(<<~SQL)
       SELECT timer_key, timezone, options ->> 'priority', options ->> 'skip_while' FROM queen.list_cron_rules('default')
     SQL
+  end
+
+  test "a rule that is firing is declared again" do
+    Queen.config.recurring = { yearly: { class: "NoteJob", cron: "@yearly" } }
+    verdicts = %w[too_late rescheduled]
+    session = Object.new
+    session.define_singleton_method(:value) { |*| verdicts.shift }
+    Queen::Worker::Recurring.new.declare(session)
+    assert_empty verdicts
   end
 
   test "a faulty rule is named when the worker starts" do

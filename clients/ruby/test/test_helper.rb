@@ -2,6 +2,7 @@
 
 ENV["RAILS_ENV"] = "test"
 ENV["SHOP_DATABASE"] = "shop_#{Process.pid}"
+ENV.delete("PGAPPNAME")
 
 require "pg"
 require "timeout"
@@ -73,7 +74,7 @@ class QueenTest < ActiveSupport::TestCase
 
   def eventually
     Timeout.timeout(PATIENCE) do
-      sleep 0.01 until (result = yield)
+      sleep 0.03 until (result = yield)
       result
     end
   end

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "test_helper"
+require "minitest/mock"
 
 class WorkerTest < QueenTest
   test "threads work at once, and a waiting worker wakes" do
@@ -193,6 +194,12 @@ class WorkerTest < QueenTest
     assert_equal [25, nil], declared.values_at("max_delivery_attempts", "rate_limit")
   end
 
+  test "the worker's sessions are named for its process, unless the application names them" do
+    name = proc { Queen::Worker::Session.new.then { |own| own.value("SHOW application_name").tap { own.close } } }
+    assert_match(/\Aqueen-jobs h+:#{Process.pid}\z/, Socket.stub(:gethostname, "h" * 64, &name))
+    assert_equal "shop", connected_with(application_name: "shop", &name)
+  end
+
   test "a worker without the right to consume says so" do
     assert_match "queen.grant_consumer", as_role(:producer) { assert_raises(Queen::SetupError) { work_off } }.message
   end
@@ -204,7 +211,7 @@ class WorkerTest < QueenTest
   end
 
   def sessions
-    "pg_stat_activity WHERE datname = current_database() AND application_name = 'queen-jobs'"
+    "pg_stat_activity WHERE datname = current_database() AND application_name ~ '^queen-jobs .+:#{Process.pid}$'"
   end
 
   def waiting?

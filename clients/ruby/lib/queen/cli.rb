@@ -36,7 +36,7 @@ module Queen
         parser.program_name = "queen-jobs"
         parser.version = VERSION
         parser.on("-c", "--concurrency N", /\A[1-9]\d{0,3}\z/, "threads (default: RAILS_MAX_THREADS, or 5)", &:to_i)
-        parser.on("--batch-size N", /\A[1-9]\d{0,3}\z/, "messages to hold at most (default: one a thread)", &:to_i)
+        parser.on("--batch-size N", /\A[1-9]\d{0,3}\z/, "jobs to hold at most (default: one a thread)", &:to_i)
         parser.on("--stop-timeout SECONDS", /\A\d+(?:\.\d+)?\z/, "time to finish after SIGTERM (default: 25)", &:to_f)
         parser.on("--in-order", "take from a queue only if those before it are empty")
         parser.on("--burst", "stop when nothing is ready")

@@ -61,9 +61,9 @@ module Queen
       end
 
       def id(value)
-        return value.downcase if value.is_a?(String) && value.b.match?(/\A\h{8}(-\h{4}){3}-\h{12}\z/)
+        return value.downcase if value.is_a?(String) && value.b.match?(/\A\h{8}-\h{4}-7\h{3}-\h{4}-\h{12}\z/)
 
-        raise ArgumentError, "#{value.inspect[0, 80]} is no job's id: pass its provider_job_id"
+        raise ArgumentError, "#{value.inspect[0, 80]} is no id of queen's: pass provider_job_id, not its job_id"
       end
 
       # Binary strings, such as those from a socket, are taken for UTF-8. The result may be invalid.

@@ -61,6 +61,12 @@ module Queen
       raise Lost, "message #{message_id} is no longer this worker's"
     end
 
+    # A retry is added in the transaction that completes this attempt, so that a crash cannot leave both. After
+    # complete! it is too late for that. A retry for an error still waits: it is due only if complete! is rolled back.
+    def follow_with(job, failed:) # :nodoc:
+      @lease.completing? && !failed ? Successors.add(Database, job) : successors << job
+    end
+
     def json # :nodoc:
       @row["message"]
     end

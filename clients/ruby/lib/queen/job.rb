@@ -47,6 +47,10 @@ module Queen
       super
     end
 
+    def queen_failed? # :nodoc:
+      @queen_last_error.is_a?(Exception)
+    end
+
     def deserialize(job_data)
       delivery = Delivery.current
       @queen = delivery if delivery && delivery.message_id == job_data["provider_job_id"]
@@ -78,7 +82,7 @@ module Queen
 
     def queen_inherited_options
       headers = @queen.headers.reject { |name, _| name.start_with?("queen_") }
-      headers["last_error"] = Outcome.summary(@queen_last_error) if @queen_last_error.is_a?(Exception)
+      headers["last_error"] = Outcome.summary(@queen_last_error) if queen_failed?
       { key: @queen.key, max_attempts: @queen.headers["queen_max_attempts"].to_s[/\A[1-9]\d{0,4}\z/], headers: }
         .merge(@queen_options || {})
     end

@@ -27,7 +27,7 @@ module Queen
     config.queen.connection_class = "ActiveRecord::Base"
     config.queen.medium_priorities = 0..0
     config.queen.queue_options = {}
-    config.queen.recurring = {}
+    config.queen.recurring = nil
     config.queen.discovery_interval = 10
 
     ActiveSupport.on_load(:active_job) { include Queen::Job }

@@ -50,8 +50,6 @@ module Queen
         json ? Codec.parse(json) : job
       end
 
-      private
-
       # A dedup_key can outlive its job (dedup_until = window). Only a duplicate that is yet to run stands for a retry.
       def add(session, job)
         twin = session.value(ADD, job.queue, Codec.generate([job.fields]))
@@ -59,6 +57,8 @@ module Queen
 
         session.value(ADD, job.queue, Codec.generate([job.fields.except(:dedup_key)]))
       end
+
+      private
 
       def retried?(job)
         job["result"].is_a?(Hash) && job["result"].key?("retried")

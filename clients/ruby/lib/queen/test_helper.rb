@@ -20,7 +20,8 @@ module Queen
         headers::text, attempt, queen.idempotency_key(message_id, headers)::text AS idempotency_key, 3600 AS duration
       FROM queen.dequeue($1, visibility => '1 hour')
     SQL
-    private_constant :LIST, :DEQUEUE
+    MOST_RUNS = 100
+    private_constant :LIST, :DEQUEUE, :MOST_RUNS
 
     # Active Job's helpers would otherwise replace the adapter.
     def queue_adapter_for_test
@@ -55,12 +56,14 @@ module Queen
           Database.query("SELECT queen.run_job($1, $2::uuid)", job.queue, job.id)
         end
       end
-      count = 0
+      runs = Hash.new(0)
       while (job = queen_next_job(queue))
         queen_perform(job)
-        count += 1
+        next if (runs[job.deliveries.first.idempotency_key] += 1) < MOST_RUNS
+
+        raise Error, "job #{job.message_id} has run #{MOST_RUNS} times: it keeps asking to run again without a delay"
       end
-      count
+      runs.values.sum
     end
 
     private

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "io/wait"
+require "socket"
 require "queen"
 require "active_support/fork_tracker"
 require "queen/worker/clock"
@@ -35,6 +36,7 @@ module Queen
     TIME_TO_RECORD = 15
     # Less than any lease lasts, so that a lease is seen before it ends.
     WATCH_INTERVAL = 0.5
+    CTRL_C = "\x03"
 
     def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, burst: false)
       concurrency ||= [Integer(ENV.fetch("RAILS_MAX_THREADS", 5)), Database.pool.size].compact.min
@@ -59,17 +61,23 @@ module Queen
 
     # Can be called from any thread, and from a signal handler.
     def stop
-      @requester.write_nonblock(".", exception: false)
+      request_stop(nil)
     end
 
     private
+
+    def request_stop(signal)
+      @requester.write_nonblock(signal == "INT" ? CTRL_C : ".", exception: false)
+    end
 
     # A process that a job has forked inherits the traps, and must not stop the worker in its own place.
     def trap_signals
       return unless Thread.current == Thread.main
 
       pid = Process.pid
-      %w[TERM INT].index_with { |signal| trap(signal) { Process.pid == pid ? stop : raise(SignalException, signal) } }
+      %w[TERM INT].index_with do |signal|
+        trap(signal) { Process.pid == pid ? request_stop(signal) : raise(SignalException, signal) }
+      end
     end
 
     # Otherwise the exit of such a process would end the worker's sessions.
@@ -125,10 +133,9 @@ module Queen
       Log.info "worker is stopping"
       @waiter.kill
       finish_work
-      unless @dispatcher.join(TIME_TO_RECORD)
-        Log.warn "some results could not be recorded: their messages will be delivered again"
-      end
+      recorded = @dispatcher.join(TIME_TO_RECORD)
       raise @error if @error
+      raise Error, "some results could not be recorded: their messages will be delivered again" unless recorded
 
       Log.info "worker stopped"
     end
@@ -139,9 +146,9 @@ module Queen
       @pool.interrupt(GRACE)
     end
 
-    # A second signal ends the time to finish.
+    # Ctrl-C ends the time to finish. A second SIGTERM does not, since process managers and wrappers often send two.
     def impatient?
-      !@error && @requests.wait_readable(0)
+      @requests.wait_readable(0) && @requests.read(1) == CTRL_C
     end
   end
 end

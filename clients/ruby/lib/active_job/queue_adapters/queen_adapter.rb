@@ -17,8 +17,7 @@ module ActiveJob
 
       def enqueue_at(job, timestamp)
         if job.queen.equal?(Queen::Delivery.current)
-          # The worker adds a retry in the transaction that completes this attempt, so that a crash cannot leave both.
-          job.queen.successors << new_job(job, timestamp, job.queen.idempotency_key)
+          job.queen.follow_with(new_job(job, timestamp, job.queen.idempotency_key), failed: job.queen_failed?)
         else
           insert([job], [new_job(job, timestamp)])
         end

@@ -36,7 +36,7 @@ module Queen
         SELECT CASE WHEN id IS NULL THEN queen.extend_all(ARRAY[token], span) <> '{}'
           ELSE queen.change_visibility(id, token, span) IS NOT NULL END AS held
         FROM unnest($1::uuid[], $2::uuid[], $3::interval[]) l (id, token, span)
-        WHERE #{Session::IMPATIENT}
+        WHERE #{Session::SHORT_LOCK_TIMEOUT}
       SQL
 
       def initialize(session)
@@ -62,7 +62,7 @@ module Queen
       # Returns the jobs that came too late.
       def acknowledge(jobs)
         rows = @session.query("SELECT queen.acknowledge_batch($1::uuid[], $2::uuid[]) AS done " \
-                              "WHERE #{Session::IMPATIENT}",
+                              "WHERE #{Session::SHORT_LOCK_TIMEOUT}",
                               jobs.map(&:message_id), jobs.map(&:token))
         jobs.reject.with_index { |_, index| rows[index]["done"] == "t" }
       end

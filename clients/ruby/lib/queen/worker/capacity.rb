@@ -10,7 +10,7 @@ module Queen
       include Clock
 
       # Seconds for which nothing is taken beside a last attempt.
-      SOLITUDE = 2
+      SECONDS_ALONE = 2
 
       attr_reader :leases
 
@@ -23,10 +23,10 @@ module Queen
       # Returns false if the leases must be given back.
       def hold(leases)
         last = leases.select(&:last_attempt?)
-        @careful = last.any?
-        return false if @careful && leases.size > free_threads
+        @met_last_attempt = last.any?
+        return false if @met_last_attempt && leases.size > free_threads
 
-        @alone_until = now + SOLITUDE if last.any? { |lease| lease.deliveries.first.attempt > 1 }
+        @alone_until = now + SECONDS_ALONE if last.any? { |lease| lease.deliveries.first.attempt > 1 }
         @leases.concat(leases)
       end
 
@@ -34,7 +34,7 @@ module Queen
       def room
         return 0 if alone_until || free_threads.negative?
 
-        @careful || @leases.any?(&:last_attempt?) ? free_threads : @batch_size - @leases.size
+        @met_last_attempt || @leases.any?(&:last_attempt?) ? free_threads : @batch_size - @leases.size
       end
 
       def free_threads

@@ -6,6 +6,9 @@ module Queen
     class Dispatcher
       include Clock
 
+      # Each postponed partition keeps its lease, with its messages and heartbeats. Further ones are retried instead.
+      class_attribute :most_postponed, default: 1000
+
       attr_reader :session
 
       def initialize(settings, sources, mailbox, waiter, pool)
@@ -73,7 +76,12 @@ module Queen
 
       def finished(lease)
         @finished << @capacity.leases.delete(lease)
-        lease.record_after(lease.outcome.delay || 0) if lease.postponed? && !@stopping
+        return if @stopping || !lease.postponed?
+
+        outcome = lease.outcome
+        return lease.record_after(outcome.delay || 0) if @finished.count(&:postponed?) <= most_postponed
+
+        lease.outcome = Outcome.new(:retry, outcome.delivery, outcome.error)
       end
 
       def woken(pairs)

@@ -34,7 +34,7 @@ module Queen
       def record_job(receipt, outcome)
         job = [outcome.delivery.message_id, receipt]
         case outcome.kind
-        when :complete then hand_over(job, outcome.delivery)
+        when :complete then complete(job, outcome.delivery)
         when :give_back then done?("SELECT queen.requeue($1, $2)", *job)
         when :postpone then done?("SELECT queen.postpone($1, $2, $3)", *job, Codec.interval(outcome.delay || 0))
         when :fail then failure("SELECT queen.fail($1, $2, $3)", job, outcome)
@@ -54,7 +54,7 @@ module Queen
         end
       rescue PG::InvalidParameterValue
         # The consumer completed the message itself before it raised.
-        release(lease, offset + 1)
+        release(lease, 0)
       rescue PG::Error => e
         Session.sqlstate(e) == "QN001" ? false : raise
       end
@@ -73,7 +73,7 @@ module Queen
         done?(sql, *values, outcome.error_text.encode("US-ASCII", undef: :replace))
       end
 
-      def hand_over(job, delivery)
+      def complete(job, delivery)
         return done?("SELECT queen.acknowledge($1, $2)", *job) if delivery.successors.empty?
 
         @session.transaction { Successors.replace(@session, delivery, job.last) }

@@ -8,13 +8,13 @@ module Queen
       KEYS = %i[class cron args timezone queue priority misfire skip_while key ttl max_attempts headers].freeze
 
       DECLARE = <<~SQL
-        SELECT FROM queen.declare_cron($1, $2, $3, timezone => $4, misfire => $5, message => $6::jsonb,
+        SELECT verdict FROM queen.declare_cron($1, $2, $3, timezone => $4, misfire => $5, message => $6::jsonb,
           payload => decode($7, 'base64'), key => $8, headers => $9::jsonb, options => $10::jsonb)
       SQL
 
       # Only an admin may list the rules, but any consumer sees their next runs.
-      PRUNE = <<~SQL.freeze
-        SELECT timer_key, queen.unschedule_cron($1, timer_key)
+      OBSOLETE = <<~SQL.freeze
+        SELECT timer_key
         FROM queen.list_jobs($1, 'scheduled', headers => '{"recurring": true}', max_rows => 1000)
         WHERE starts_with(timer_key, '#{PREFIX}') AND timer_key <> ALL ($2::text[])
       SQL
@@ -31,7 +31,8 @@ module Queen
 
       def declare(session)
         @rules.each do |rule|
-          session.query(DECLARE, rule.job.queue, rule.name, rule.cron, rule.timezone, rule.misfire, *values_of(rule))
+          values = [rule.job.queue, rule.name, rule.cron, rule.timezone, rule.misfire, *values_of(rule)]
+          change(rule.name) { session.value(DECLARE, *values) }
         rescue PG::InsufficientPrivilege => e
           Log.warn "cannot declare the cron rule #{rule.name.inspect}: #{Database.explain(e).message}"
         rescue PG::DataException => e
@@ -39,16 +40,33 @@ module Queen
         end
       end
 
-      # Removes the rules of a queue that the configuration no longer has.
+      # Removes the rules of a queue that the configuration no longer has. Without the setting, they are another's.
       def prune(session, queue)
+        return unless Queen.config.recurring
+
         kept = @rules.select { |rule| rule.job.queue == queue }.map(&:name)
-        session.query(PRUNE, queue, kept).each { |row| Log.info "removed the cron rule #{row['timer_key'].inspect}" }
+        session.query(OBSOLETE, queue, kept).pluck("timer_key").each do |name|
+          verdict = change(name) { session.value("SELECT queen.unschedule_cron($1, $2)", queue, name) }
+          Log.info "removed the cron rule #{name.inspect}" if verdict == "cancelled"
+        end
       rescue PG::InsufficientPrivilege, PG::UndefinedObject
         # A role that may not remove rules has not declared any, and a queue that does not exist has none.
         nil
       end
 
       private
+
+      # A rule cannot be changed in the moment in which it fires. Returns the verdict.
+      def change(name)
+        100.times do
+          verdict = yield
+          return verdict unless verdict == "too_late"
+
+          sleep 0.1
+        end
+        Log.warn "the cron rule #{name.inspect} stays as it is, since a transaction that fires it does not end"
+        nil
+      end
 
       def rule(name, settings)
         settings.assert_valid_keys(KEYS)

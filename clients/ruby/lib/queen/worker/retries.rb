@@ -12,7 +12,7 @@ module Queen
 
       FALLBACK_DELAYS = { "work" => [15, 600, 6 * 3600, 48 * 3600], "log" => [5, 60, 600, 3600] }.freeze
 
-      HASTY = <<~SQL
+      HAS_SERVER_DEFAULTS = <<~SQL
         SELECT options ->> 'retry_delay' = 'exponential' AND (options ->> 'retry_delay_base')::interval = '1 second'
           AND (options ->> 'retry_delay_max')::interval = '1 minute'
           AND coalesce(options ->> 'max_delivery_attempts', options ->> 'max_deliveries') = '5'
@@ -38,7 +38,7 @@ module Queen
         # If nobody has set the queue's retries, its five attempts are spread over two days, and in a log, where the
         # partition waits, over an hour. Otherwise nil.
         def fallback_delay(session, delivery)
-          return unless hasty?(session, delivery.queue)
+          return unless server_defaults?(session, delivery.queue)
 
           delays = FALLBACK_DELAYS.fetch(delivery.offset ? "log" : "work")
           delays.fetch(delivery.attempt - 1, delays.last) * rand(0.8..1.0)
@@ -51,8 +51,8 @@ module Queen
           own.transform_values { |value| value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value }
         end
 
-        def hasty?(session, queue)
-          session.done?("SELECT (#{HASTY})", queue)
+        def server_defaults?(session, queue)
+          session.done?("SELECT (#{HAS_SERVER_DEFAULTS})", queue)
         rescue PG::InsufficientPrivilege
           # A role that is limited to a consumer group cannot tell.
           true

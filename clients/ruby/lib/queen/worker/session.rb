@@ -7,9 +7,9 @@ module Queen
       # Without them, a server that has vanished would be waited for for hours.
       DEFAULTS = { connect_timeout: 10, keepalives_idle: 10, keepalives_interval: 5, keepalives_count: 3,
                    tcp_user_timeout: 25_000 }.freeze
-      OVERRIDES = { application_name: "queen-jobs", prepared_statements: false, encoding: "utf8" }.freeze
+      OVERRIDES = { prepared_statements: false, encoding: "utf8" }.freeze
       # A transaction of the application may have locked a message, and must not hold up the heartbeats of the others.
-      IMPATIENT = "set_config('lock_timeout', '100ms', true) <> ''"
+      SHORT_LOCK_TIMEOUT = "set_config('lock_timeout', '100ms', true) <> ''"
       ARRAY = PG::TextEncoder::Array.new
       STRINGS = PG::TypeMapAllStrings.new
       # What a lost connection can raise, from connecting on.
@@ -34,7 +34,7 @@ module Queen
 
       # Runs a SELECT of one boolean that has no WHERE clause.
       def done?(sql, *values)
-        value("#{sql} WHERE #{IMPATIENT}", *values) == "t"
+        value("#{sql} WHERE #{SHORT_LOCK_TIMEOUT}", *values) == "t"
       end
 
       def connected?
@@ -76,10 +76,16 @@ module Queen
 
       def new_adapter
         base = Database.pool.db_config
-        settings = DEFAULTS.merge(base.configuration_hash, OVERRIDES)
+        settings = DEFAULTS.merge({ application_name: }, base.configuration_hash, OVERRIDES)
         return ActiveRecord::Base.public_send(base.adapter_method, settings) unless base.respond_to?(:new_connection)
 
         ActiveRecord::DatabaseConfigurations::HashConfig.new(base.env_name, base.name, settings).new_connection
+      end
+
+      # The server keeps 63 bytes, which must include the process id.
+      def application_name
+        pid = ":#{Process.pid}"
+        ENV["PGAPPNAME"].presence || "#{"queen-jobs #{Socket.gethostname}".byteslice(0, 63 - pid.size).scrub('')}#{pid}"
       end
 
       # After a failover, the old primary may come back as a standby.

@@ -6,7 +6,7 @@ class GateJob < ActiveJob::Base
 
   def perform
     Note.create!(text: "begun")
-    sleep 0.01 until Note.uncached { Note.exists?(text: "open") }
+    sleep 0.03 until Note.uncached { Note.exists?(text: "open") }
     Note.create!(text: "ended")
   end
 end
