@@ -10,6 +10,7 @@
 # Each side in turn gets an empty broker, a prefork worker with a process for each core, one sender, and a warm-up; medians. A task does
 # next to nothing, and has no result. The worker runs without mingle and gossip, which are for several workers.
 # "short tasks" is worker_prefetch_multiplier = 64, as Celery's guide to optimizing recommends for them.
+# The sender waits for a flush with each task, which may limit all three rows; the processor times tell more about the worker.
 . "$(dirname "$0")/common.sh"
 
 top=$(realpath "$(dirname "$0")/..")
@@ -21,6 +22,7 @@ else
 	python=/usr/bin/python3
 fi
 tasks=${TASKS:-5000}
+warm_up=$((tasks < 300 ? tasks : 300))
 export PYTHONPATH=$top/clients/python/src PYTHONDONTWRITEBYTECODE=1 PYTHONWARNINGS=ignore C_FORCE_ROOT=1
 
 # Debian's redis-tools has the server under another name, and unlike redis-server starts no service.
@@ -37,12 +39,12 @@ redis_cpu() { awk -v ticks="$(getconf CLK_TCK)" '{ printf "%.0f\n", ($14 + $15) 
 turn() {
 	local before rate sender worker
 	before=$("$3")
-	"$python" "$top/bench/celery.py" "$2" "$tasks" "$4" >"$dir/report"
+	"$python" "$top/bench/celery_turn.py" "$2" "$tasks" "$4" "$warm_up" >"$dir/report"
 	read -r rate sender worker <"$dir/report"
 	note "$1" "$rate"
 	note "$1.sender" "$sender"
 	note "$1.worker" "$worker"
-	note "$1.server" $((($("$3") - before) / (tasks + 300))) # with the warm-up
+	note "$1.server" $((($("$3") - before) / (tasks + warm_up)))
 }
 
 # compare TITLE SETTINGS
@@ -61,7 +63,7 @@ compare() {
 	row "$1" "$(compared queen redis)" "≥ 0.8" "${cells[@]}"
 }
 
-printf '%s, Redis %s\n\n' "$("$python" -I -c 'import celery, psycopg as p; print(f"Celery {celery.__version__}, psycopg {p.__version__} ({p.pq.__impl__})")')" \
+printf '%s, Redis %s\n\n' "$("$python" -I -c 'import celery, psycopg as p, redis.utils as r; print(f"Celery {celery.__version__}, psycopg {p.__version__} ({p.pq.__impl__}), hiredis: {r.HIREDIS_AVAILABLE}")')" \
 	"$("$dir/redis-server" --version | sed 's/.* v=\([^ ]*\).*/\1/')"
 head_row worker "queen, tasks/s" "Redis, tasks/s" "queen / Redis" range bar "sender's CPU a task, µs" "worker's" "server's"
 compare defaults '{}'

@@ -1,4 +1,4 @@
-"""celery.py BROKER_URL TASKS SETTINGS: one turn of bench/celery.sh.
+"""celery_turn.py BROKER_URL TASKS SETTINGS WARM_UP: one turn of bench/celery.sh.
 
 Starts a worker, sends it the tasks one by one, and waits until the last has run. Prints the tasks a second, and the
 microseconds of processor time that a task costs the sender and the worker's main process.
@@ -12,12 +12,9 @@ import time
 from importlib import import_module
 from typing import Any
 
-# Otherwise this file would be imported in place of Celery.
-sys.path.pop(0)
 # The package is not installed, so kombu does not find it by itself.
 import_module("kombu_queen")
 
-WARM_UP = 300
 PATIENCE = 600
 
 processes = multiprocessing.get_context("fork")
@@ -48,7 +45,7 @@ def run(tasks: int) -> None:
     for order in range(tasks):
         task.delay(order, customer="ada@example.com")
     if not done.wait(PATIENCE):
-        sys.exit(f"celery.py: {remaining.value} tasks were not run")
+        sys.exit(f"celery_turn.py: {remaining.value} tasks were not run")
 
 
 def processor_time(pid: int | None) -> float:
@@ -62,7 +59,7 @@ def main() -> None:
     worker = processes.Process(target=work)
     worker.start()
     try:
-        run(WARM_UP)
+        run(int(sys.argv[4]))
         before = time.monotonic(), time.process_time(), processor_time(worker.pid)
         run(tasks)
         after = time.monotonic(), time.process_time(), processor_time(worker.pid)
