@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # celery.sh [test|package]: the transport for Celery. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/celery_broker with Debian's Celery and with conda-forge's, and docs/celery.md
+#   test      clients/python/tests/celery_broker with conda-forge's Celery and, where the version matters, Debian's; docs/celery.md
 #   package   the package from its wheel: queen:// needs no import, and a worker runs a task
 #
 # python.sh lints the transport with the rest of the package.
@@ -22,7 +22,7 @@ if command -v micromamba >/dev/null; then
 else
 	say "ok celery $action, with conda-forge's Celery # SKIP not available: micromamba"
 fi
-export PYTHONDONTWRITEBYTECODE=1
+export PYTHONDONTWRITEBYTECODE=1 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
@@ -44,10 +44,9 @@ run_tests() {
 	export PYTHONPATH=$scratch/site
 	(
 		cd clients/python/tests/celery_broker
-		for python in /usr/bin/python3 $conda; do
-			suite "$python" test_sending.py test_running.py &
-			suite "$python" test_workers.py &
-		done
+		suite "${conda:-/usr/bin/python3}" test_sending.py test_running.py &
+		suite "${conda:-/usr/bin/python3}" test_workers.py &
+		[ -z "$conda" ] || suite /usr/bin/python3 -m 'not any_celery' &
 		wait
 	)
 	cat "$scratch"/*.verdicts

@@ -6,6 +6,10 @@ from shop import make_app, sql
 from workers import Worker, create_queue, unique
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "any_celery: does not depend on the version of Celery, so one is enough")
+
+
 def pytest_runtest_logreport(report):
     """Writes a line for each test to the file that test/clients/celery.sh names."""
     if "CELERY_VERDICTS" in os.environ and (report.when == "call" or not report.passed):

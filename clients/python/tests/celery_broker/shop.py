@@ -3,6 +3,8 @@
 import json
 import os
 import signal
+import sys
+import threading
 import time
 
 import psycopg
@@ -12,12 +14,17 @@ from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 NEWS = Exchange("news", "topic")
+_connections = {}
 
 
 def sql(query, *params):
-    with psycopg.connect(autocommit=True, application_name="tests") as conn:
-        cursor = conn.execute(query, params or None)
-        return cursor.fetchall() if cursor.description else None
+    key = os.getpid(), threading.get_ident(), os.environ["PGDATABASE"]
+    # A task that is terminated may leave its connection in the middle of a statement, so that one is not put back.
+    conn = _connections.pop(key, None) or psycopg.connect(autocommit=True, application_name="tests")
+    cursor = conn.execute(query, params or None, prepare=False)
+    rows = cursor.fetchall() if cursor.description else None
+    _connections[key] = conn
+    return rows
 
 
 def note(token, value=None):
@@ -32,7 +39,7 @@ def is_open(token):
 
 def make_app(url="queen://", **settings):
     app = Celery("shop", broker=url, backend=settings.pop("result_backend", "rpc://"), set_as_current=False)
-    app.conf.update(accept_content=["json", "pickle"], worker_lost_wait=0.1, **settings)
+    app.conf.update({"accept_content": ["json", "pickle"], "worker_lost_wait": 0.1, **settings})
 
     def task(name, **options):
         return app.task(name=name, bind=True, shared=False, **options)
@@ -107,6 +114,21 @@ def make_app(url="queen://", **settings):
     task("die")(die)
     task("die_late", acks_late=True, reject_on_worker_lost=True)(die)
 
+    @task("exit")
+    def leave(self):
+        sys.exit(3)
+
+    @task("exhaust")
+    def exhaust(self):
+        raise MemoryError
+
+    @task("autoretry", autoretry_for=[ValueError], max_retries=2, default_retry_delay=0.01)
+    def autoretry(self, token):
+        note(token)
+        if not is_open(token):
+            raise ValueError("no stock")
+        return 1
+
     @task("trace_id")
     def trace_id(self):
         from opentelemetry import trace
@@ -122,6 +144,11 @@ def notice_lost_processes_soon(sender, **_):
         sender.timer.call_repeatedly(0.1, sender.pool.maintain_pool)
 
 
+def note_receipt(request, **_):
+    job = request.message.lease.job
+    note(f"{job.queue} receipts", [job.id, job.receipt])
+
+
 def routed_queues():
     return [
         Queue("sport", NEWS, "*.sport"),
@@ -135,5 +162,7 @@ if "SHOP_SETTINGS" in os.environ:
     app = make_app(**json.loads(os.environ["SHOP_SETTINGS"]))
     if "SHOP_ROUTED" in os.environ:
         app.conf.task_queues = routed_queues()
+    if "SHOP_RECEIPTS" in os.environ:
+        signals.task_received.connect(note_receipt)
     if "SHOP_TRACED" in os.environ:
         import opentelemetry.trace  # noqa: F401

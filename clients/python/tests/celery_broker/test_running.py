@@ -2,7 +2,7 @@ import json
 
 import pytest
 from celery.exceptions import TaskRevokedError
-from shop import sql
+from shop import make_app, sql
 from workers import PATIENCE, dead_letter, job_of, jobs, open_gate, runs, unique, until
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
@@ -51,6 +51,16 @@ def test_a_scheduled_task_can_be_run_now(app, solo):
     job = job_of(solo.queue, app.send_task("record", [token], queue=solo.queue, eta="2999-01-01T00:00:00+00:00"))
     sql("SELECT queen.run_job(%s, %s)", solo.queue, job["message_id"])
     assert until(lambda: runs(token))[0]["eta"] == "2999-01-01T00:00:00+00:00"
+
+
+def test_a_revoked_id_can_be_used_again(app, solo):
+    task_id = "\\ü{" * 200
+    # No worker listens to this exchange, so only the database remembers the command.
+    with make_app(control_exchange="unheard") as sender:
+        sender.control.revoke([task_id])
+    assert sql("SELECT 1 FROM queen.list_messages('celery.revoked') WHERE message->>'task_id' = %s", task_id)
+    app.send_task("record", [token := unique()], queue=solo.queue, countdown=0.01, task_id=task_id)
+    until(lambda: runs(token))
 
 
 def test_an_expired_task_is_reported_as_revoked(app, solo):
@@ -121,6 +131,11 @@ def test_a_task_that_kills_its_process_ends_as_a_dead_letter(app, prefork):
         assert "WorkerLostError" in job["last_error"] and len(runs(token)) == attempts
 
 
+def test_what_gets_past_celery_in_a_thread_is_a_dead_letter(app, threads):
+    for task, error in [("exit", "SystemExit"), ("exhaust", "MemoryError")]:
+        assert error in dead_letter(threads.queue, app.send_task(task, queue=threads.queue))["last_error"]
+
+
 def test_a_task_over_its_time_limit_is_a_dead_letter(app, prefork):
     result = app.send_task("hold", [unique()], queue=prefork.queue, time_limit=0.2)
     assert "TimeLimitExceeded" in dead_letter(prefork.queue, result)["last_error"]
@@ -139,6 +154,7 @@ def test_ping_and_inspect_reach_the_workers(app, prefork, threads):
     assert app.control.inspect(nodes, timeout=PATIENCE).ping() == {node: {"ok": "pong"} for node in nodes}
     active = app.control.inspect([threads.node], timeout=PATIENCE).active_queues()
     assert [queue["name"] for queue in active[threads.node]] == [threads.queue]
+    assert sql("SELECT options->>'retention' FROM queen.describe_queues('celery.answers')") == [("00:00:20",)]
 
 
 def test_a_worker_can_be_given_another_queue(app, threads, queue):

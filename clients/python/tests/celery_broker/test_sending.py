@@ -19,6 +19,7 @@ def test_the_url_is_all_that_an_application_needs(queue):
     assert len(jobs(queue)) == 1
 
 
+@pytest.mark.any_celery
 def test_other_brokers_do_not_load_the_driver():
     program = """import sys, celery
 celery.Celery(broker="memory://").send_task("add")
@@ -36,7 +37,14 @@ def test_the_url_takes_a_socket_and_options_of_libpq(database, queue, monkeypatc
     assert jobs(queue) and sql("SELECT 1 FROM pg_stat_activity WHERE application_name = %s", name)
 
 
-@pytest.mark.parametrize("url", ["queen://ada:s%40cret@db:5432/app", "queen://ada@db/app?password=s%40cret&port=1"])
+@pytest.mark.parametrize(
+    "url",
+    [
+        "queen://ada:s%40cret@db:5432/app",
+        "queen://ada:s@cret@db/app?application_name=a@b",
+        "queen://ada@db/app?password=s%40cret&port=1",
+    ],
+)
 def test_the_password_is_shown_nowhere(url):
     conn = Connection(url)
     info = conn.info()
@@ -170,6 +178,7 @@ def test_errors_say_what_to_do(queue):
     assert job_of(queue, app.send_task("add", queue=queue))
 
 
+@pytest.mark.any_celery
 def test_purge_cancels_the_waiting_tasks(app, queue):
     for countdown in (None, None, 3600):
         app.send_task("add", queue=queue, countdown=countdown)

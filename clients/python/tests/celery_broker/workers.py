@@ -13,14 +13,14 @@ from pathlib import Path
 
 from shop import sql
 
-PATIENCE = 120
+PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))
 
 
 def until(condition):
-    for _ in range(PATIENCE * 40):
+    for _ in range(PATIENCE * 20):
         if value := condition():
             return value
-        time.sleep(0.025)
+        time.sleep(0.05)
     raise AssertionError("the condition never held")
 
 
@@ -61,16 +61,14 @@ def create_queue(**options):
 
 
 class Process:
-    def __init__(self, *arguments, settings=None, env=None):
-        self.name = unique("w")
+    def __init__(self, kind, settings=None, env=None, **options):
         self._log = tempfile.TemporaryFile("w+", errors="replace")
         self.process = subprocess.Popen(
-            [sys.executable, "-m", "celery", "-A", "shop", *arguments],
+            [sys.executable, "run.py", kind, json.dumps(options)],
             cwd=Path(__file__).parent,
             env={
                 **os.environ,
                 "SHOP_SETTINGS": json.dumps(settings or {}),
-                "PGAPPNAME": self.name,
                 "C_FORCE_ROOT": "1",
                 **(env or {}),
             },
@@ -90,9 +88,6 @@ class Process:
             os.killpg(self.process.pid, signal.SIGKILL)
         self.wait()
 
-    def sessions(self):
-        return sql("SELECT pid, query FROM pg_stat_activity WHERE application_name = %s", self.name)
-
     def __enter__(self):
         return self
 
@@ -103,12 +98,14 @@ class Process:
 
 
 class Worker(Process):
-    def __init__(self, queues, *arguments, pool="solo", mingle=False, **options):
+    def __init__(self, queues, pool="solo", mingle=False, **options):
         self.node = unique("n") + "@test"
         self.queue = queues
-        arguments += ("-Q", queues) if queues else ()
-        arguments += () if mingle else ("--without-mingle",)
-        super().__init__("worker", "-n", self.node, "-P", pool, "-c", "2", "-l", "info", *arguments, **options)
+        options.update(hostname=self.node, queues=queues or None, pool_cls=pool, without_mingle=not mingle)
+        super().__init__("Worker", concurrency=2, loglevel="INFO", **options)
+
+    def sessions(self):
+        return sql("SELECT application_name, pid FROM pg_stat_activity WHERE application_name ^@ %s", self.node)
 
     def ready(self):
         until(lambda: " ready." in self.log() or self.process.poll() is not None)

@@ -8,19 +8,29 @@ from typing import Any, NamedTuple
 
 from .._calls import Call
 
+ANSWERS = "celery.answers"
 BINDINGS = "celery.bindings"
 REPLIES = "celery.replies"
+REVOKED = "celery.revoked"
 STARTED = "celery.started"
 EXCHANGE_PREFIX = "celery.exchange."
 
 # Celery retries failed tasks itself. A job is delivered again only if the process that had it was lost.
 TASK_QUEUE_OPTIONS = {"max_delivery_attempts": 10, "retry_delay": "1 second"}
-REPLIES_OPTIONS = {"retention": "1 day", "completed_retention": 0}
-EXCHANGE_OPTIONS = {"retention": "5 minutes", "completed_retention": 0}
-STARTED_OPTIONS = {"retention": 0}
+_LOG_OPTIONS: dict[str, object] = {
+    # Answers to commands often come after the asker has left. They must go before monitoring takes them for a backlog.
+    ANSWERS: {"retention": "20 seconds", "completed_retention": 0},
+    REPLIES: {"retention": "1 day", "completed_retention": 0},
+    REVOKED: {"retention": "1 year"},
+    STARTED: {"retention": 0},
+}
+_EXCHANGE_OPTIONS = {"retention": "5 minutes", "completed_retention": 0}
 
 # Asks for no flush at the commit, as a broker does not for transient messages.
 _TRANSIENT = "set_config('synchronous_commit', 'off', true)"
+# One job that an open transaction has locked, by cancelling it for instance, must not hold up all the others.
+# As a subquery, this condition is evaluated once, before anything else.
+_IMPATIENT = "(SELECT set_config('lock_timeout', '200', true)) <> ''"
 
 
 class Job(NamedTuple):
@@ -73,7 +83,21 @@ def identity() -> Call[list[Any]]:
 
 
 def declare(queue: str, kind: str, options: object) -> Call[Any]:
-    return Call("SELECT queen.declare_queue(%s::text, %s::text, %s::text::jsonb)", [queue, kind, to_json(options)])
+    """What the application has declared stays."""
+    return Call(
+        "SELECT queen.declare_queue(%s::text, %s::text,"
+        " %s::text::jsonb || coalesce((SELECT declared FROM queen.describe_queues(%s::text)), '{}'))",
+        [queue, kind, to_json(options), queue],
+    )
+
+
+def log_options(log: str) -> object:
+    return _LOG_OPTIONS.get(log, _EXCHANGE_OPTIONS)
+
+
+def reply_log(name: str) -> str:
+    """Takes the exchange or the queue of a reply."""
+    return ANSWERS if name.endswith(".pidbox") else REPLIES
 
 
 def enqueue(queues: Sequence[str], job: str) -> Call[Any]:
@@ -94,14 +118,14 @@ def push(log: str, partition: str, job: str, transient: bool) -> Call[Any]:
     )
 
 
-def take(queues: str, count: int, ids: Iterable[str], receipts: Iterable[str]) -> Call[list[Job]]:
+def take(queues: str, count: int, ids: Sequence[str], receipts: Sequence[str]) -> Call[list[Job]]:
     """Completes jobs and takes the next. The driver pays for each column, so most of them travel in one."""
     return Call(
         "SELECT message::text, json_build_array(message_id, receipt, queue, attempt,"
         " extract(epoch FROM visible_until - statement_timestamp()), queen.idempotency_key(message_id, headers),"
         " headers::text, encode(payload, 'base64'))::text"
         " FROM queen.dequeue_any(%s::text::text[], %s::text::int,"
-        " message_ids => %s::text::uuid[], receipts => %s::text::uuid[])",
+        f" message_ids => %s::text::uuid[], receipts => %s::text::uuid[]){' WHERE ' + _IMPATIENT if ids else ''}",
         [queues, str(count), _uuids(ids), _uuids(receipts)],
         lambda rows: [Job(message, *json.loads(rest)) for message, rest in rows],
     )
@@ -112,7 +136,7 @@ def settle(outcomes: Sequence[tuple[str, str, str, str | None]]) -> Call[list[st
     return Call(
         "SELECT id::text FROM (SELECT (j->>0)::uuid, (j->>1)::uuid, j->>2, j->>3"
         " FROM json_array_elements(%s::text::json) j) o(id, receipt, action, error)"
-        " WHERE NOT CASE action WHEN 'complete' THEN queen.acknowledge(id, receipt)"
+        f" WHERE {_IMPATIENT} AND NOT CASE action WHEN 'complete' THEN queen.acknowledge(id, receipt)"
         " WHEN 'fail' THEN queen.fail(id, receipt, error) WHEN 'reject' THEN queen.reject(id, receipt, error)"
         " WHEN 'repeat' THEN queen.retry(id, receipt, '0', 'rejected by its consumer')"
         " WHEN 'postpone' THEN queen.postpone(id, receipt, '1 second') ELSE queen.requeue(id, receipt) END",
@@ -124,8 +148,8 @@ def settle(outcomes: Sequence[tuple[str, str, str, str | None]]) -> Call[list[st
 def extend(leases: Sequence[tuple[str, str, float]]) -> Call[list[str]]:
     """Takes the id, receipt and seconds of each job. Returns the ids of those that are no longer ours."""
     return Call(
-        "SELECT j->>0 FROM json_array_elements(%s::text::json) j WHERE queen.change_visibility((j->>0)::uuid,"
-        " (j->>1)::uuid, least(make_interval(secs => (j->>2)::float8), '6 hours')) IS NULL",
+        f"SELECT j->>0 FROM json_array_elements(%s::text::json) j WHERE {_IMPATIENT} AND queen.change_visibility("
+        "(j->>0)::uuid, (j->>1)::uuid, least(make_interval(secs => (j->>2)::float8), '6 hours')) IS NULL",
         [to_json(leases)],
         _column,
     )
@@ -156,6 +180,32 @@ def fail_if_marked(job: Job, error: str) -> Call[bool]:
         " THEN queen.fail(%s::text::uuid, %s::text::uuid, %s::text) IS NOT NULL ELSE false END",
         [job.id, job.id, job.receipt, error],
         lambda rows: bool(rows[0][0]),
+    )
+
+
+def _partition_of(task_id: str) -> str:
+    """A task's id can be any text, but a partition's name cannot."""
+    return f"encode(sha256(convert_to({task_id}, 'UTF8')), 'hex')"
+
+
+def revoke(task_ids: Iterable[str]) -> Call[Any]:
+    return Call(
+        f"SELECT count(queen.push('{REVOKED}', jsonb_build_object('task_id', id), {_partition_of('id')}))"
+        " FROM unnest(%s::text::text[]) id",
+        [text_array(task_ids)],
+    )
+
+
+def find_revoked(jobs: Iterable[Job]) -> Call[list[str]]:
+    """Returns the ids of the jobs that were revoked after they were sent. A task's id may be used again later."""
+    partition = _partition_of("coalesce(j.message->>'task_id', j.message_id::text)")
+    return Call(
+        f"SELECT j.message_id::text FROM queen.describe_queues('{REVOKED}') q, json_array_elements(%s::text::json) e,"
+        " queen.list_jobs(e->>0, message_ids => ARRAY[(e->>1)::uuid]) j"
+        f" WHERE EXISTS (SELECT FROM queen.peek(q.queue, {partition}, NULL, 100000) r"
+        " WHERE r.enqueued_at >= j.created_at)",
+        [to_json([(job.queue, job.id) for job in jobs])],
+        _column,
     )
 
 

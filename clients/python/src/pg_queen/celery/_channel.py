@@ -22,7 +22,7 @@ from ._database import logger
 from ._format import NoPriority, Parts
 from ._leases import Lease
 from ._pump import Feed, Intake
-from ._routing import Binding, is_reply_address, router_for
+from ._routing import Binding, is_reply_address, is_worker_direct, router_for
 from ._waiter import Target
 
 if TYPE_CHECKING:
@@ -136,9 +136,11 @@ class Channel(StdChannel):
             # A restarted worker must not get the commands that were meant for its predecessor.
             feed = Feed(Target(log, f"{queue[:60]}.{uuid.uuid4().hex[:8]}"))
             try:
-                self._database.declare(log, "log", _calls.EXCHANGE_OPTIONS)
+                self._database.declare_log(log)
                 self._database.execute(_calls.subscribe(log, feed.target.group))
-                self._router.bind(exchange, "#", None)
+                # Commands go to their log anyway, because no ordinary queue is bound to their exchange.
+                if not exchange.endswith(".pidbox"):
+                    self._router.bind(exchange, "#", None)
             except NotAllowed:
                 if not _tasks.in_worker():
                     raise
@@ -172,7 +174,7 @@ class Channel(StdChannel):
         address = queue.partition(".")[0]
         if feed is None and is_reply_address(address) and queue not in self._router.queues:
             unread = self._database.replies.setdefault(address, deque())
-            feed = Feed(Target(_calls.REPLIES, "default", address), unread=unread)
+            feed = Feed(Target(_calls.reply_log(queue), "default", address), unread=unread)
             self._transport.add_feed(queue, feed)
         return feed
 
@@ -215,13 +217,17 @@ class Channel(StdChannel):
 
             feed.consumer, feed.is_ready = on_entry, True
         else:
-            self._database.declare(queue, "work", _calls.TASK_QUEUE_OPTIONS)
+            if not is_worker_direct(queue):
+                self._database.declare(queue, "work", _calls.TASK_QUEUE_OPTIONS)
             self._intake.consumers[queue] = lambda lease: self._on_job(lease, no_ack, callback)
             self._intake.changed()
             if self._intake not in pump.intakes:
                 pump.intakes += (self._intake,)
             if _tasks.in_worker():
                 self._database.share_one_connection()
+                # A sender that is only a producer would create these without a retention.
+                self._database.declare_log(_calls.REVOKED)
+                self._database.declare_log(_calls.EXCHANGE_PREFIX + "celeryev")
         self._tags[consumer_tag] = queue
         if pump.loop_bell:
             pump.wake()
@@ -293,6 +299,8 @@ class Channel(StdChannel):
         message.lease = lease
         if parts.is_task:
             message.eta, message.headers["eta"] = message.headers.get("eta"), None
+            if lease.is_revoked:
+                _tasks.revoke(parts.headers["id"])
         if no_ack:
             lease.settle("complete")
         else:

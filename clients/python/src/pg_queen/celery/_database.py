@@ -17,7 +17,7 @@ from psycopg.pq import TransactionStatus
 from .. import _drivers
 from .._calls import Call
 from ..errors import CannotConnect, Error, NotAllowed
-from . import _calls
+from . import _calls, _tasks
 
 T = TypeVar("T")
 
@@ -54,10 +54,13 @@ class Database:
         self._start()
 
     def connect(self) -> psycopg.Connection[Any]:
+        name = {"fallback_application_name": it} if (it := _tasks.session_name()) else {}
         try:
-            return _drivers.connect(self._conninfo, **self._keywords)
+            conn = _drivers.connect(self._conninfo, **name, **self._keywords)
         except (CannotConnect, psycopg.OperationalError) as error:
             raise ConnectionLost(str(error)) from None
+        conn.add_notice_handler(_log_refused_option)
+        return conn
 
     def attach(self, user: object, connect: bool) -> None:
         """Connections stay open for as long as somebody is attached."""
@@ -112,18 +115,27 @@ class Database:
                 raise
 
     def declare(self, queue: str, kind: str, options: object) -> None:
-        """Declares the options once. A role that may not do so works with the queue as it is."""
+        """Declares the options once. A role that may not do so, or may not create the queue, takes it as it is."""
         if queue not in self._declared:
             try:
                 self.execute(_calls.declare(queue, kind, options))
-            except NotAllowed as error:
+            except (NotAllowed, psycopg.errors.UndefinedObject) as error:
                 logger.debug("Cannot declare the options of queue %r: %s", queue, error)
             self._declared.add(queue)
+
+    def declare_log(self, log: str) -> None:
+        self.declare(log, "log", _calls.log_options(log))
 
     def warn_once(self, what: str, why: object) -> None:
         if what not in self._warned:
             self._warned.add(what)
             logger.warning("%s: %s", what, why)
+
+
+def _log_refused_option(notice: psycopg.errors.Diagnostic) -> None:
+    """Without its retention, a log of the transport would grow unnoticed."""
+    if notice.sqlstate == "01007":
+        logger.warning("%s", ". ".join(filter(None, (notice.message_primary, notice.message_hint))))
 
 
 _databases: dict[object, Database] = {}

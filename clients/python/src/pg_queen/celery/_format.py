@@ -133,6 +133,7 @@ def encode(parts: Parts, options: dict[str, Any]) -> str:
     try:
         envelope.update(headers=headers, properties=parts.properties)
         rest = kombu_json.dumps(envelope, ensure_ascii=False)
+        # The envelope may need kombu's encoder, so its text is spliced in where the 0 and the closing braces are.
         start = to_json(job)[:-1] + ', "headers": ' + to_json({**trace, "kombu": 0})[:-2]
     except (TypeError, ValueError) as error:
         raise EncodeError(f"the headers and options of a message must be JSON: {error}") from error

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from time import monotonic
 from typing import Literal
 
+from psycopg.errors import LockNotAvailable, UntranslatableCharacter
+
+from .._calls import Call
 from ..errors import NotAllowed
 from . import _calls
 from ._calls import Job
@@ -18,6 +21,7 @@ Action = Literal["complete", "fail", "reject", "repeat", "requeue", "postpone"]
 # Shorter tasks are recorded as done about as soon as they could be recorded as started.
 _MARK_AFTER = 0.01
 _LONGEST_HEARTBEAT = 5.0
+_LOCKED_INTERVAL = 1.0
 _MOST_LATE = 1000
 _INTERRUPTED = (
     "WorkerLostError: the worker was lost while it ran this task, which may have done some or all of its work."
@@ -34,8 +38,11 @@ class Lease:
         self.receipt = job.receipt or ""
         self.extended_at = taken_at
         self.outcome: tuple[Action, str | None] | None = None
+        # When to try again, if another transaction has had the job locked.
+        self.locked_until = 0.0
         self.is_lost = False
         self.is_marked = False
+        self.is_revoked = False
         # Celery has passed the task to its pool; the pool has begun it.
         self.is_dispatched = False
         self.is_started = False
@@ -86,6 +93,7 @@ class Leases:
         self._to_mark: deque[tuple[float, Lease]] = deque()
         self._to_unmark: list[str] = []
         self._may_mark = True
+        self._may_read_revoked = True
         # Tasks that have outlasted their lease, during an outage. If their jobs come again, they need not run again.
         self._late: dict[str, Lease] = {}
         self._next_heartbeat = float("inf")
@@ -128,13 +136,14 @@ class Leases:
     def mark_now(self, lease: Lease) -> None:
         self._mark([lease], [])
 
-    def admit(self, jobs: list[Job], taken_at: float) -> list[Lease]:
-        """Returns the leases of those jobs that are to be run."""
-        admitted = []
+    def admit(self, jobs: list[Job], taken_at: float) -> Iterator[Lease]:
+        """Yields the leases of those jobs that are to be run: one by one, so that an error leaves none held in vain."""
+        revoked = self._find_revoked(jobs)
         for job in jobs:
             if job.attempt > 1 and (self._resume(job, taken_at) or self._fail_if_started(job)):
                 continue
             lease = Lease(self, job, taken_at)
+            lease.is_revoked = job.id in revoked
             is_last = job.attempt > 1 and job.attempt >= self._max_attempts(job)
             # Of the jobs that were lost together, any may be the one that kills workers.
             must_wait = is_last and any(it.job.attempt > 1 and it.outcome is None for it in self.held())
@@ -142,10 +151,20 @@ class Leases:
             if must_wait:
                 lease.settle("postpone")
                 continue
-            admitted.append(lease)
             if is_last:
                 self._on_last_attempt = lease
-        return admitted
+            yield lease
+
+    def _find_revoked(self, jobs: list[Job]) -> list[str]:
+        """Other tasks rarely wait for long enough that it would be worth a statement."""
+        scheduled = [job for job in jobs if job.headers and '"eta' in job.headers]
+        try:
+            if scheduled and self._may_read_revoked:
+                return self._database.execute(_calls.find_revoked(scheduled))
+        except NotAllowed as error:
+            self._may_read_revoked = False
+            self._database.warn_once("This worker does not know which tasks were revoked before it started", error)
+        return []
 
     def _hold(self, lease: Lease) -> None:
         with self.lock:
@@ -192,14 +211,35 @@ class Leases:
     def completions(self) -> list[Lease]:
         """Returns the outcomes that a dequeue can record on its way."""
         with self.lock:
-            return [lease for lease in self._settled if lease.outcome == ("complete", None)]
+            return [lease for lease in self._settled if _is_plain_completion(lease)]
+
+    def _unless_locked(
+        self, leases: list[Lease], call: Callable[[list[Lease]], Call[list[str]]]
+    ) -> tuple[list[Lease], list[str]]:
+        """Returns the leases that were not locked, and the ids of those among them that are no longer ours."""
+        if not (leases := [lease for lease in leases if lease.locked_until <= monotonic()]):
+            return [], []
+        try:
+            return leases, self._database.execute(call(leases))
+        except LockNotAvailable:
+            if len(leases) == 1:
+                leases[0].locked_until = monotonic() + _LOCKED_INTERVAL
+                return [], []
+        middle = len(leases) // 2
+        first, second = (self._unless_locked(half, call) for half in (leases[:middle], leases[middle:]))
+        return first[0] + second[0], first[1] + second[1]
 
     def record(self, completions: bool = True) -> None:
         with self.lock:
-            leases = [lease for lease in self._settled if completions or lease.outcome != ("complete", None)]
-        if leases:
-            outcomes = [(lease.job.id, lease.receipt, *lease.outcome) for lease in leases if lease.outcome]
-            self.recorded(leases, self._database.execute(_calls.settle(outcomes)))
+            leases = [lease for lease in self._settled if completions or not _is_plain_completion(lease)]
+        try:
+            self.recorded(*self._unless_locked(leases, _settling))
+        except UntranslatableCharacter:
+            # The database's encoding lacks a character of an error.
+            for lease in leases:
+                if lease.outcome and (text := lease.outcome[1]):
+                    lease.outcome = lease.outcome[0], text.encode("ascii", "backslashreplace").decode()
+            self.recorded(*self._unless_locked(leases, _settling))
 
     def recorded(self, leases: list[Lease], refused: list[str]) -> None:
         with self.lock:
@@ -229,7 +269,7 @@ class Leases:
         if not self._may_mark:
             return
         try:
-            self._database.declare(_calls.STARTED, "log", _calls.STARTED_OPTIONS)
+            self._database.declare_log(_calls.STARTED)
             self._database.execute(_calls.mark((lease.job.id for lease in started), ended))
         except NotAllowed as error:
             self._may_mark = False
@@ -246,7 +286,7 @@ class Leases:
         leases = self.held()
         cancelled = []
         if any(_heartbeat_of(lease) <= now for lease in leases):
-            refused = self._database.execute(_calls.extend([(it.job.id, it.receipt, it.job.lease) for it in leases]))
+            leases, refused = self._unless_locked(leases, _extending)
             for lease in leases:
                 if lease.job.id not in refused:
                     lease.extended_at = now
@@ -265,8 +305,22 @@ class Leases:
     def next_duty(self) -> float:
         if self._to_unmark:
             return 0
-        return min(self._next_heartbeat, self._to_mark[0][0] if self._to_mark else float("inf"))
+        with self.lock:
+            retries = [lease.locked_until for lease in self._settled if lease.locked_until]
+        return min(self._next_heartbeat, self._to_mark[0][0] if self._to_mark else float("inf"), *retries)
+
+
+def _is_plain_completion(lease: Lease) -> bool:
+    return lease.outcome == ("complete", None) and not lease.locked_until
+
+
+def _settling(leases: list[Lease]) -> Call[list[str]]:
+    return _calls.settle([(lease.job.id, lease.receipt, *lease.outcome) for lease in leases if lease.outcome])
+
+
+def _extending(leases: list[Lease]) -> Call[list[str]]:
+    return _calls.extend([(lease.job.id, lease.receipt, lease.job.lease) for lease in leases])
 
 
 def _heartbeat_of(lease: Lease) -> float:
-    return lease.extended_at + min(lease.job.lease / 3, _LONGEST_HEARTBEAT)
+    return max(lease.extended_at + min(lease.job.lease / 3, _LONGEST_HEARTBEAT), lease.locked_until)

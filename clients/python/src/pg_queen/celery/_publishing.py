@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,10 +10,12 @@ from contextvars import ContextVar
 from datetime import datetime, timezone
 from typing import Any
 
+from psycopg.errors import UndefinedObject
+
 from .. import _drivers
 from .._calls import Call
 from .._tracing import with_trace
-from ..errors import Error, NotAllowed
+from ..errors import Error, NotAllowed, storable
 from . import _calls, _format, _tasks
 from ._database import Database
 from ._format import Parts
@@ -49,12 +52,15 @@ def _django_transaction(database: Database) -> Any:
         if conn.vendor == "postgresql" and conn.in_atomic_block:
             key = (database, conn.alias, *(conn.settings_dict[name] for name in ("HOST", "PORT", "NAME")))
             if key not in _is_broker:
-                _is_broker[key] = _drivers.execute(conn, _calls.identity()) == database.execute(_calls.identity())
+                # Twice, because a restart between the two statements would make one server look like two.
+                identity = _calls.identity()
+                _is_broker[key] = any(_drivers.execute(conn, identity) == database.execute(identity) for _ in range(2))
             if _is_broker[key]:
                 return conn
             database.warn_once(
                 f"Tasks do not commit with the transactions of Django's database {conn.alias!r}",
-                "the broker is in another database",
+                f"the broker is not in {conn.settings_dict['NAME']!r}, so they are sent at once. Name that database in"
+                " broker_url or, in tests, send them inside pg_queen.celery.using(django.db.connection)",
             )
     return None
 
@@ -110,8 +116,10 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
     router = router_for(database)
     if not is_task and is_reply_address(routing_key) and router.type_of(exchange) in ("direct", None):
         job = _format.encode(parts, {})
-        _notify(database, _calls.REPLIES, _calls.REPLIES_OPTIONS, routing_key, job, is_transient)
+        _notify(database, _calls.reply_log(exchange), routing_key, job, is_transient)
         return
+    if exchange.endswith(".pidbox") and not parts.headers.get("compression"):
+        _record_revocation(database, parts)
     queues, to_log = router.route(exchange, routing_key, is_task, is_transient) if exchange else ([routing_key], False)
     if not queues and not to_log:
         if is_task:
@@ -122,17 +130,32 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
         _send(database, _calls.enqueue(queues, job), transactional)
     log = _calls.EXCHANGE_PREFIX + exchange
     if to_log and is_task:
-        database.declare(log, "log", _calls.EXCHANGE_OPTIONS)
+        database.declare_log(log)
         _send(database, _calls.push(log, "Default", job, transient=False), transactional)
     elif to_log:
-        _notify(database, log, _calls.EXCHANGE_OPTIONS, "Default", job, True)
+        _notify(database, log, "Default", job, True)
 
 
-def _notify(database: Database, log: str, options: object, partition: str, job: str, transient: bool) -> None:
+def _record_revocation(database: Database, parts: Parts) -> None:
+    """A scheduled task may outlast all the workers that hear of its revocation."""
+    command = json.loads(parts.body) if parts.content_type == "application/json" else None
+    if not isinstance(command, dict) or command.get("method") != "revoke":
+        return
+    ids = (command.get("arguments") or {}).get("task_id")
+    if not ids or command.get("destination") or command.get("pattern"):
+        return
+    database.declare_log(_calls.REVOKED)
+    try:
+        database.execute(_calls.revoke(storable(str(it)) for it in (ids if isinstance(ids, list) else [ids])))
+    except (NotAllowed, UndefinedObject) as error:
+        database.warn_once("Only the workers that are running now learn of revoked tasks", error)
+
+
+def _notify(database: Database, log: str, partition: str, job: str, transient: bool) -> None:
     """Sends a command, event or reply. These are part of no transaction."""
     if log in database.refused:
         return
-    database.declare(log, "log", options)
+    database.declare_log(log)
     try:
         database.execute(_calls.push(log, partition, job, transient))
     except NotAllowed as error:

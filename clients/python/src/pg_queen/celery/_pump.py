@@ -18,6 +18,8 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any
 
+from psycopg.errors import LockNotAvailable
+
 from .._retries import backoff
 from ..errors import NotAllowed, NotInstalled, Outdated, sqlstate
 from . import _calls, _tasks
@@ -323,7 +325,13 @@ class Pump:
         done, count, now = self.leases.completions(), max(intake.room, 1), monotonic()
         ids, receipts = [lease.job.id for lease in done], [lease.receipt for lease in done]
         queues, intake.is_ready = intake.queues, True
-        rows = self._database.execute(_calls.take(queues, count, ids, receipts))
+        try:
+            rows = self._database.execute(_calls.take(queues, count, ids, receipts))
+        except LockNotAvailable:
+            if not done:
+                raise
+            self.leases.record()
+            return
         self.leases.recorded(done, [row.id for row in rows if row.receipt is None])
         jobs = [row for row in rows if row.receipt is not None]
         intake.is_ready = len(jobs) == count or queues != intake.queues
@@ -370,8 +378,9 @@ class Pump:
         uncovered = [source for source, targets in empty if not targets <= self._waiter.targets]
         if not uncovered:
             return _NEVER
-        if self._waiter.ends_at > now + 1:
-            self._waiter.interrupt()
+        if self._waiter.targets and self._waiter.ends_at > now + 1:
+            # A cancel request would block this thread, and some versions of pgbouncer crash on one.
+            self._waiter.close()
         if now < self._next_stopgap:
             return self._next_stopgap
         self._next_stopgap = now + _STOPGAP
@@ -381,9 +390,11 @@ class Pump:
 
     def _patience(self, targets: list[Target]) -> float:
         """The server logs each wait that is broken off, so a program that asks only once waits only for that long."""
-        if self.loop_bell and not any(target.partition for target in targets):
-            return _LONG_WAIT
-        if self._is_persistent:
+        has_partition = any(target.partition for target in targets)
+        if has_partition and len(targets) > 1:
+            # No wait covers them all, and a long one would be broken off at once.
+            return _SHORT_WAIT
+        if self._is_persistent or (self.loop_bell and not has_partition):
             return _LONG_WAIT
         return round(min((self._drain_ends or 0) - monotonic() - 2 * _STOPGAP, _LONG_WAIT), 3)
 

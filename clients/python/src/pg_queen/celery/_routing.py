@@ -18,11 +18,18 @@ from . import _calls
 from ._database import Database
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_DIRECT_EXCHANGE = "C.dq2"
+_DIRECT_SUFFIX = ".dq2"
 
 
 def is_reply_address(routing_key: str) -> bool:
     """Celery addresses results and the answers to commands by the UUID of the asking thread."""
     return bool(_UUID.fullmatch(routing_key))
+
+
+def is_worker_direct(queue: str) -> bool:
+    """Celery names these after a worker, so there is no end of them. They leave no trace until they get a task."""
+    return queue.endswith(_DIRECT_SUFFIX)
 
 
 def _words_match(pattern: list[str], words: list[str]) -> bool:
@@ -100,7 +107,7 @@ class Router:
         exchange = self._exchange(name)
         binding = Binding(exchange.type or "direct", routing_key, queue)
         # What Celery binds by default needs no record, because route() assumes it.
-        if binding != ("direct", name, name):
+        if queue is None or (binding.type, queue) != ("direct", _default_queue(name, routing_key)):
             self._refresh(name, 0)
             if exchange.readable and (binding in exchange.stored) != bound:
                 try:
@@ -120,6 +127,8 @@ class Router:
 
     def route(self, name: str, routing_key: str, is_task: bool, is_transient: bool) -> tuple[list[str], bool]:
         """Returns the work queues that get a message, and whether the exchange's log does."""
+        if name == _DIRECT_EXCHANGE:
+            return [routing_key + _DIRECT_SUFFIX], False
         # Workers send an event every two seconds. While nobody listens, that should not cost a statement.
         is_event = is_transient and not is_task
         for max_age in (30,) if is_event else (1, 0):
@@ -130,6 +139,12 @@ class Router:
         if exchange.type in ("direct", None) and routing_key == name:
             return [name], False
         return [], exchange.type == "fanout" or (is_event and not exchange.readable)
+
+
+def _default_queue(exchange: str, routing_key: str) -> str | None:
+    if exchange == _DIRECT_EXCHANGE:
+        return routing_key + _DIRECT_SUFFIX
+    return exchange if routing_key == exchange else None
 
 
 def _configured(name: str) -> set[Binding]:

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import os
 import sys
+from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
+import psycopg
 from celery import signals
 from celery._state import get_current_worker_task
 from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError, Terminated
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
 _LONGEST_STACK = 16000
 
 _worker_pid: int | None = None
+_node_name = ""
 # The leases of this process's requests, by delivery tag.
 _leases: dict[str, Lease] = {}
 
@@ -33,12 +36,27 @@ def in_worker() -> bool:
     return _worker_pid is not None
 
 
+def session_name() -> str | None:
+    """Names a worker's connections by node and process, within PostgreSQL's 63 bytes."""
+    if not in_worker():
+        return None
+    return f"{_node_name.encode()[:55].decode(errors='ignore')}:{os.getpid()}"
+
+
 def is_stopping() -> bool:
     state = sys.modules.get("celery.worker.state")
     # These hold exit codes, and 0 is one.
     return state is not None and any(
         flag is not None and flag is not False for flag in (state.should_stop, state.should_terminate)
     )
+
+
+def revoke(task_id: str) -> None:
+    """Celery then discards the task, and reports that as usual."""
+    if in_worker():
+        from celery.worker.state import revoked
+
+        revoked.add(task_id)
 
 
 def _properties_of(request: Any) -> dict[str, Any]:
@@ -105,6 +123,8 @@ class _Watch:
         self._request, self._lease, self._pool = request, lease, pool
         self._original = {name: getattr(request, name) for name in self._METHODS}
         self._is_requeued = False
+        # This pool is given a task only when a process is free, and reports its start after the fact.
+        self._is_prefork = bool(pool.uses_semaphore)
         self._tag, self._on_settle = lease.receipt, lease.on_settle
         _leases[self._tag] = lease
         lease.at_most_once = not request.task.acks_late
@@ -120,7 +140,8 @@ class _Watch:
             self._on_settle()
 
     def _cancel(self) -> None:
-        if self._lease.is_started and self._request.worker_pid != os.getpid():
+        may_run = self._lease.is_dispatched if self._is_prefork else self._lease.is_started
+        if may_run and self._request.worker_pid != os.getpid():
             with suppress(NotImplementedError):
                 self._request.terminate(self._pool)
 
@@ -132,24 +153,43 @@ class _Watch:
             task_ready(self._request)
             raise TaskRevokedError(self._request.id)
 
-    def execute_using_pool(self, pool: Any, **kwargs: Any) -> Any:
+    def _before_start(self) -> None:
         self._check()
         lease = self._lease
         if lease.at_most_once and lease.job.attempt > 1:
             # It may have killed the last worker before its start was recorded.
-            with suppress(ConnectionError):
+            with suppress(ConnectionError, psycopg.Error):
                 lease.leases.mark_now(lease)
-        lease.is_dispatched = True
-        return self._original["execute_using_pool"](pool, **kwargs)
+
+    def execute_using_pool(self, pool: Any, **kwargs: Any) -> Any:
+        if self._is_prefork:
+            self._before_start()
+        else:
+            self._check()
+        self._lease.is_dispatched = True
+        result = self._original["execute_using_pool"](pool, **kwargs)
+        if isinstance(future := getattr(result, "f", None), Future):
+            future.add_done_callback(self._on_thread_done)
+        return result
+
+    def _on_thread_done(self, future: Future[Any]) -> None:
+        """The threads pool calls nothing if an exception, such as MemoryError, gets past Celery's tracer."""
+        if not future.cancelled() and (error := future.exception()):
+            from celery.worker.state import task_ready
+
+            task_ready(self._request)
+            self._lease.settle("fail", describe(error))
 
     def on_accepted(self, pid: int, time_accepted: float) -> Any:
-        # In this process the task has not begun yet, and can still be held back.
-        if pid == os.getpid():
-            self._check()
+        if not self._is_prefork:
+            self._before_start()
         self._lease.leases.start(self._lease)
         return self._original["on_accepted"](pid, time_accepted)
 
     def on_success(self, result: Any, **kwargs: Any) -> Any:
+        if hasattr(result, "exception"):
+            # Pools without processes report sys.exit() and the like here, in a form that Celery cannot unpack.
+            return self.on_failure(result)
         if not result[0]:
             self._lease.settle("complete")
         return self._original["on_success"](result, **kwargs)
@@ -205,11 +245,11 @@ def _keep_priority_unset(properties: dict[str, Any], **_: Any) -> None:
 
 
 @signals.worker_init.connect
-def _on_worker_init(**_: Any) -> None:
-    global _worker_pid
+def _on_worker_init(sender: Any, **_: Any) -> None:
+    global _node_name, _worker_pid
     from celery.worker.consumer import Mingle
 
-    _worker_pid = os.getpid()
+    _node_name, _worker_pid = sender.hostname, os.getpid()
     # A new worker must learn from the others which tasks are revoked.
     Mingle.compatible_transports.add("queen")
     signals.task_prerun.connect(_start_span)

@@ -7,7 +7,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 # A host's port is followed by a delimiter, and is not the start of a password.
-_IN_AUTHORITY = re.compile(r"^(\w+://[^:/?\[]*):(?!\d+[/,?])(.*)@", re.DOTALL)
+_IN_AUTHORITY = re.compile(r"^(\w+://[^:/?\[]*):(?!\d+[/,?])([^@]*(?:@[^@/?]*)*)@")
 _IN_QUERY = re.compile(r"(?<=[?&])password=([^&]*)&?")
 
 

@@ -57,11 +57,6 @@ class Waiter:
         self._is_sending = bool(self._conn.pgconn.flush())
         self.targets, self.ends_at = frozenset(whole or targets[:1]), monotonic() + seconds
 
-    def interrupt(self) -> None:
-        if self._conn:
-            self.ends_at = monotonic()
-            self._conn.cancel()
-
     def poll(self) -> list[Target] | None:
         """Returns the targets that are ready, or None if the wait goes on."""
         assert self._conn

@@ -1,0 +1,21 @@
+"""run.py Worker|Beat OPTIONS: like the command celery, which takes twice as long to load. docs/celery.md tests that."""
+
+import gc
+import json
+import sys
+
+if __name__ == "__main__":
+    gc.disable()
+    from shop import app
+
+    app.set_default()
+    app.set_current()
+    service = getattr(app, sys.argv[1])(**json.loads(sys.argv[2]))
+    gc.freeze()
+    gc.enable()
+    if sys.argv[1] == "Beat":
+        service.run()
+    else:
+        service.start()
+        # After the command shutdown, Celery 5.2 has a sentence here.
+        sys.exit(service.exitcode if isinstance(service.exitcode, int) else 0)
