@@ -22,11 +22,17 @@ check() {
 	if output=$("$@" 2>&1); then verdict "$title" ""; else verdict "$title" "${output:-it failed and says nothing}"; fi
 }
 
-# run_tests PYTHON LABEL
+# run_tests PYTHON LABEL: the manual's examples have a database of their own, so they run beside the tests
 run_tests() {
+	local manual examples
+	manual=$(mktemp)
+	DOCS_PYTHON=$1 "$TOP/test/docs/examples.py" --suite python >"$manual" 2>&1 &
+	examples=$!
 	OK_LINES_PREFIX="$2: " PYTHONPATH=tests PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 \
 		"$1" -m pytest -p no:terminal -p no:cacheprovider -p ok_lines tests/test_*.py || failed=1
-	DOCS_PYTHON=$1 "$TOP/test/docs/examples.py" --suite python || failed=1
+	wait "$examples" || failed=1
+	cat "$manual"
+	rm "$manual"
 }
 
 # try_package DIRECTORY SOURCE: the dependencies are Debian's, so that nothing is downloaded
@@ -66,8 +72,8 @@ case ${1:-test} in
 		"$TOP/tools/need.sh" python >&2
 		scratch=$(mktemp -d)
 		trap 'rm -rf "$scratch"' EXIT
-		mkdir -p "$scratch/queen/clients"
-		cp -r . "$scratch/queen/clients/python"
+		mkdir -p "$scratch/queen/clients/python"
+		cp -r pyproject.toml README.md LICENSE src "$scratch/queen/clients/python"
 		commit_copy
 		check "python: the wheel is built from the source archive" \
 			/usr/bin/python3 -m build --no-isolation --outdir "$scratch/dist" "$scratch/queen/clients/python"

@@ -8,6 +8,7 @@ import pytest
 from support import PATIENCE, Queue
 
 import pg_queen
+from pg_queen._retries import LOG_DEFAULTS, WORK_DEFAULTS
 
 
 def unique(prefix):
@@ -57,8 +58,10 @@ def role(db):
 
 
 @pytest.fixture
-def jobs():
-    """The App of a test."""
+def jobs(monkeypatch):
+    """The App of a test. Its leases outlast any stall of the machine."""
+    monkeypatch.setitem(WORK_DEFAULTS, "visibility_timeout", "1 hour")
+    monkeypatch.setitem(LOG_DEFAULTS, "lease_time", "1 hour")
     return pg_queen.App()
 
 

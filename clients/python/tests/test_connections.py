@@ -111,7 +111,7 @@ def test_a_test_outlives_a_failed_statement_of_a_handler(transaction, q, other, 
 
     with transaction(commit=False) as conn:
         pg_queen.enqueue_many(conn, q.name, ["breaks", "fails"])
-        assert testing.run_jobs(conn, jobs, raise_errors=False) >= 2
+        assert testing.run_jobs(conn, jobs, raise_errors=False) == 2
         assert [job.message for job in testing.enqueued_jobs(conn, other.name)] == ["fails"]
 
 

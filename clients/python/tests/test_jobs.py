@@ -101,6 +101,14 @@ def test_defaults_retry_for_days_and_the_operator_prevails(q, other, jobs, drain
     assert (other.options()["max_delivery_attempts"], other.options()["retry_jitter"]) == (2, 1)
 
 
+def test_defaults_do_not_replace_what_the_application_has_declared(db, q, jobs, drain):
+    pg_queen.declare_queue(db, q.name, options={"max_delivery_attempts": 3, "retry_jitter": 5})
+    jobs.work(q.name, options={"retry_jitter": 1})(print)
+    drain()
+    names = ("max_delivery_attempts", "retry_jitter", "retry_delay_max")
+    assert [q.options()[name] for name in names] == [3, 1, "1 day"]
+
+
 def test_a_consumer_that_may_not_declare_spreads_the_attempts_itself(db, q, other, jobs, drain, role):
     other.create(retry_delay=0, max_delivery_attempts=4)
 
@@ -297,6 +305,25 @@ def test_completing_in_the_transaction_makes_the_effect_happen_once(db, q, table
     assert pg_queen.get_job(db, q.name, job_id).result == "result"
 
 
+def test_a_handler_learns_of_a_cancellation_after_its_completion_has_rolled_back(db, q, jobs, start, quick_heartbeats):
+    reports = Reports()
+
+    @jobs.work(q.name)
+    def handle(job):
+        with psycopg.connect() as conn, conn.transaction(force_rollback=True):
+            job.complete(conn)
+        reports.put(None)
+        reports.put(job.cancelled.wait(PATIENCE))
+
+    job_id = pg_queen.enqueue(db, q.name, 1)
+    start()
+    reports.next()
+    deadlines = set()  # the first heartbeat may have been sent before the completion
+    until(lambda: deadlines.add(pg_queen.get_job(db, q.name, job_id).visible_until) or len(deadlines) > 2)
+    pg_queen.cancel_job(db, q.name, job_id)
+    assert reports.next() is True
+
+
 def test_a_job_that_its_transaction_has_locked_holds_up_no_other(db, q, jobs, start):
     with psycopg.connect() as left_open:
 
@@ -371,9 +398,9 @@ def test_last_attempts_after_a_crash_do_not_run_together(db, q, jobs, drain, mon
     assert running == [1] * 4
 
 
-def test_the_trace_continues_in_the_handler(db, q, jobs, drain):
+def test_the_trace_continues_in_the_handler(db, q, jobs, drain, monkeypatch):
     trace, sdk = need("opentelemetry.trace"), need("opentelemetry.sdk.trace")
-    trace.set_tracer_provider(sdk.TracerProvider())
+    monkeypatch.setattr(trace, "_TRACER_PROVIDER", sdk.TracerProvider())
     spans = []
 
     @jobs.work(q.name)

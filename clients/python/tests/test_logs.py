@@ -86,6 +86,20 @@ def test_a_postponed_partition_frees_its_place_and_is_given_back_at_a_stop(db, q
     assert q.column("SELECT attempt FROM queen.pop(%s, 'default', 2, max_partitions => 2)") == [1, 1]
 
 
+def test_a_worker_holds_only_so_many_postponed_partitions(db, q, other, jobs, start, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.ledger._MOST_POSTPONED", 2)
+    reports, postponed = Reports(), []
+    jobs.consume(q.name)(lambda message: postponed.append(message) or Postpone(3600))
+    jobs.work(other.name)(lambda job: reports.put("job"))
+    pg_queen.push_many(db, q.name, [NewMessage(n, n) for n in range(9)])
+    start(concurrency=1)
+    until(lambda: len(postponed) >= 2)
+    for _ in range(4):  # the queues take turns, so the log would have had its own
+        pg_queen.enqueue(db, other.name, 1)
+        reports.next()
+    assert len(postponed) <= 3  # one may be taken as the last is recorded
+
+
 def test_only_the_culprit_of_a_failed_batch_dies(db, q, jobs, drain):
     done = []
 

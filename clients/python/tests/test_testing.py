@@ -25,6 +25,21 @@ def test_assertions_match_a_part_of_the_message_and_show_what_waits(conn, q):
         testing.assert_not_enqueued(conn, q.name, {"n": 2})
 
 
+def test_a_failed_assertion_points_to_a_misspelt_queue(conn, q):
+    pg_queen.enqueue(conn, q.name, 1)
+    with pytest.raises(AssertionError, match=f"similar names: '{q.name}'"):
+        testing.assert_enqueued(conn, f"{q.name}s")
+
+
+def test_run_jobs_runs_a_job_again_only_if_it_asks_for_a_retry_at_once(conn, q, jobs):
+    q.create(retry_delay=0, max_delivery_attempts=3)
+    errors = [pg_queen.Postpone(0), OSError(), pg_queen.Retry(0)]
+    jobs.work(q.name)(lambda job: errors[job.message])
+    pg_queen.enqueue_many(conn, q.name, range(3))
+    assert testing.run_jobs(conn, jobs, raise_errors=False) == 1 + 1 + 3
+    assert sorted((job.message, job.attempts) for job in testing.enqueued_jobs(conn, q.name)) == [(0, 0), (1, 1)]
+
+
 def test_run_jobs_follows_a_chain_and_runs_scheduled_jobs_on_request(conn, q, other, jobs):
     seen = []
     jobs.work_batch(other.name)(lambda batch: seen.extend(job.message for job in batch))

@@ -153,6 +153,35 @@ def test_a_worker_names_the_queue_or_rule_that_is_invalid(q, jobs, drain):
         drain()
 
 
+def test_a_right_that_is_revoked_holds_up_no_other_queue(db, q, other, jobs, start, role, caplog):
+    name, reports = role().removeprefix("user="), Reports()
+    for queue in (q, other):
+        queue.create(visibility_timeout="1 hour")
+        db.execute("SELECT queen.grant_consumer(%s, %s)", [name, queue.name])
+        jobs.work(queue.name)(lambda job: reports.put(job.queue))
+    start(f"user={name}")
+    pg_queen.enqueue(db, q.name, 1)
+    assert reports.next() == q.name
+    db.execute("SELECT queen.revoke_consumer(%s, %s)", [name, q.name])
+    for queue in (q, other):
+        pg_queen.enqueue(db, queue.name, 2)
+    assert reports.next() == other.name
+    until(lambda: f"could not take from queue '{q.name}'" in caplog.text)
+    db.execute("SELECT queen.grant_consumer(%s, %s)", [name, q.name])
+    assert reports.next() == q.name
+
+
+@pytest.mark.parametrize("conninfo", ["", psycopg.connect], ids=["a string", "a function"])
+def test_a_worker_is_named_after_its_process_if_it_connects_with(db, q, jobs, drain, conninfo, monkeypatch):
+    monkeypatch.delenv("PGAPPNAME", raising=False)
+    monkeypatch.setattr("socket.gethostname", lambda: "h" * 99)
+    names = []
+    jobs.work(q.name)(lambda job: names.append(pg_queen.get_job(db, q.name, job.id).application_name))
+    pg_queen.enqueue(db, q.name, 1)
+    drain(conninfo)
+    assert names == [f"pg-queen {'h' * 40}:{os.getpid()}"]
+
+
 def test_a_worker_shares_the_loop_of_its_application(db, q, jobs):
     async def main():
         loops = asyncio.Queue()
@@ -242,7 +271,7 @@ def test_the_command_says_what_is_wrong_and_keeps_passwords_to_itself(command, t
     cases = [
         (["shop:missing"], 2, "no pg_queen.App named 'missing'"),
         (["shop.py"], 2, "expected a module"),
-        (["shop", "-d", "postgres"], 1, "CREATE EXTENSION queen"),
+        (["shop", "-d", "postgres"], 1, 'database "postgres" does not have the extension'),
         (["shop", "-d", f"host={tmp_path} password=secret"], 3, "cannot connect"),
         (["shop", "-d", "postgresql://me:secret%zz@/db"], 3, "is invalid"),
     ]

@@ -14,7 +14,7 @@ import psycopg
 
 from . import _calls
 from ._deliveries import Delivery, Job, Message
-from ._encoding import Duration, seconds, timestamp, to_name
+from ._encoding import Duration, seconds, timestamp, to_name, to_options
 from ._retries import LOG_DEFAULTS, WORK_DEFAULTS
 
 Conninfo: TypeAlias = str | Callable[[], psycopg.Connection[Any]]
@@ -57,9 +57,15 @@ class Handler:
         return inspect.iscoroutinefunction(self.function) or inspect.iscoroutinefunction(type(self.function).__call__)
 
     def declaration(self) -> _calls.Call[None]:
-        if self.group is None:
-            return _calls.declare_queue(self.queue, "work", {**WORK_DEFAULTS, **self.options})
-        return _calls.declare_queue(self.queue, "log", {**LOG_DEFAULTS, **self.options})
+        """The defaults do not replace what the application has declared elsewhere."""
+        kind, defaults = ("work", WORK_DEFAULTS) if self.group is None else ("log", LOG_DEFAULTS)
+        return _calls.Call(
+            "SELECT queen.declare_queue(%s::text, %s::text, (%s::text::jsonb"
+            " - ARRAY(SELECT jsonb_object_keys(declared) FROM queen.describe_queues(%s::text)))"
+            " || %s::text::jsonb)::text",
+            [self.queue, kind, to_options(defaults), self.queue, to_options(self.options)],
+            lambda rows: None,
+        )
 
 
 class CronRule(NamedTuple):
@@ -68,7 +74,9 @@ class CronRule(NamedTuple):
     """For a queue that the app itself works on."""
 
 
-def _keeping_rule(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[App, P], None]:
+def _cron_method(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[App, P], None]:
+    """Makes App.cron, so that it has the arguments of declare_cron and their types without repeating them."""
+
     def cron(self: App, /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Adds a cron rule, which each worker declares when it starts. The arguments are those of declare_cron."""
         declaration = build(*args, **kwargs)
@@ -157,7 +165,7 @@ class App:
         self._middleware.append(function)
         return function
 
-    cron = _keeping_rule(_calls.declare_cron)
+    cron = _cron_method(_calls.declare_cron)
 
     def _decorator(
         self,

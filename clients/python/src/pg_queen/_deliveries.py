@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 from uuid import UUID
@@ -67,7 +68,7 @@ class Delivery(Generic[T]):
     _id: str = field(repr=False)
     _idempotency_key: str = field(repr=False)
     _token: str = field(repr=False)
-    _before_completing: Callable[[], None] = field(repr=False)
+    _completing: Callable[[], AbstractContextManager[None]] = field(repr=False)
 
     @property
     def id(self) -> UUID:
@@ -114,13 +115,13 @@ class Job(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        self._before_completing()
-        self._check(not self._token or execute(conn, _calls.complete(self.id, self._token, result)))
+        with self._completing():
+            self._check(not self._token or execute(conn, _calls.complete(self.id, self._token, result)))
 
     async def complete_async(self, conn: Connection, result: object = None) -> None:
         """Like complete, on an asynchronous connection."""
-        self._before_completing()
-        self._check(not self._token or await execute_async(conn, _calls.complete(self.id, self._token, result)))
+        with self._completing():
+            self._check(not self._token or await execute_async(conn, _calls.complete(self.id, self._token, result)))
 
 
 @dataclass(eq=False, kw_only=True)
@@ -136,10 +137,10 @@ class Message(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        self._before_completing()
-        self._check(not self._token or execute(conn, _calls.ack(self._token, self.offset)))
+        with self._completing():
+            self._check(not self._token or execute(conn, _calls.ack(self._token, self.offset)))
 
     async def ack_async(self, conn: Connection) -> None:
         """Like ack, on an asynchronous connection."""
-        self._before_completing()
-        self._check(not self._token or await execute_async(conn, _calls.ack(self._token, self.offset)))
+        with self._completing():
+            self._check(not self._token or await execute_async(conn, _calls.ack(self._token, self.offset)))

@@ -6,6 +6,7 @@ import inspect
 import itertools
 import os
 import re
+import socket
 import sys
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
@@ -32,7 +33,7 @@ _CONNECTION_DEFAULTS = {
     "keepalives_interval": 5,
     "keepalives_count": 3,
     "tcp_user_timeout": 30000,
-    "fallback_application_name": "pg-queen",
+    "client_encoding": "utf8",
 }
 
 
@@ -108,8 +109,11 @@ async def _rows_async(conn: Connection, call: Call[Any]) -> Rows:
     )
 
 
-def _raise_translated(error: Exception) -> NoReturn:
-    if better := translate(error):
+def _raise_translated(error: Exception, conn: Connection) -> NoReturn:
+    database = getattr(conn, "settings_dict", {}).get("NAME")
+    if isinstance(conn, psycopg.BaseConnection) and not conn.closed:
+        database = conn.info.dbname
+    if better := translate(error, database):
         raise better from error
     raise error
 
@@ -118,7 +122,7 @@ def execute(conn: Connection, call: Call[T]) -> T:
     try:
         rows = _rows(conn, call) if call.sql else []
     except Exception as error:
-        _raise_translated(error)
+        _raise_translated(error, conn)
     return call.parse(rows)
 
 
@@ -126,7 +130,7 @@ async def execute_async(conn: Connection, call: Call[T]) -> T:
     try:
         rows = await _rows_async(conn, call) if call.sql else []
     except Exception as error:
-        _raise_translated(error)
+        _raise_translated(error, conn)
     return call.parse(rows)
 
 
@@ -162,6 +166,11 @@ def awaitable(build: Callable[P, Call[T]]) -> Callable[Concatenate[Connection, P
     return function
 
 
+def process_name(program: str) -> str:
+    """Lets the person on call find the process behind a session. PostgreSQL keeps 63 bytes of the name."""
+    return f"{program} {socket.gethostname()[:40]}:{os.getpid()}"
+
+
 def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs: Any) -> psycopg.Connection[Any]:
     """Opens a connection for a worker: with autocommit, and without state that a pooler could lose."""
     try:
@@ -178,6 +187,8 @@ def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs
             " WHERE pg_backend_pid() = %s::text::bigint"
         )
         execute(conn, Call(isolation, [str(conn.info.backend_pid)]))
+        if not conn.info.parameter_status("application_name"):  # a pooler keeps this one setting for each client
+            execute(conn, Call("SELECT set_config('application_name', %s::text, false)", [process_name("pg-queen")]))
     except BaseException:
         conn.close()
         raise
@@ -185,7 +196,7 @@ def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs
 
 
 def _parameters(conninfo: str, kwargs: dict[str, Any]) -> dict[str, Any]:
-    defaults = {**_CONNECTION_DEFAULTS, "client_encoding": "utf8"}
+    defaults = {**_CONNECTION_DEFAULTS, "fallback_application_name": process_name("pg-queen")}
     if "PGCONNECT_TIMEOUT" in os.environ:
         del defaults["connect_timeout"]
     # SQLAlchemy's URLs name the driver.

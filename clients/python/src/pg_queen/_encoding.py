@@ -76,9 +76,15 @@ def timestamp(time: datetime | None) -> str | None:
 
 
 @overload
-def to_name(value: str) -> str: ...
+def to_name(value: str) -> str:
+    ...
+
+
 @overload
-def to_name(value: object) -> str | None: ...
+def to_name(value: object) -> str | None:
+    ...
+
+
 def to_name(value: object) -> str | None:
     """A queue, key or partition. Numbers, UUIDs and enums are welcome, because those are what applications go by."""
     if value is None:

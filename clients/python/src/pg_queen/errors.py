@@ -55,13 +55,14 @@ def sqlstate(error: BaseException) -> str | None:
     return getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)
 
 
-def translate(error: BaseException) -> Error | None:
+def translate(error: BaseException, database: str | None = None) -> Error | None:
     """Returns an error that says what to do, if queen is missing, too old, or closed to the role."""
     state = sqlstate(error)
     text = str(_driver_error(error))
     summary = text.partition("\n")[0]
     if state == "3F000" and "queen" in summary:
-        return NotInstalled("this database does not have the extension queen: run CREATE EXTENSION queen")
+        which = f'database "{database}"' if database else "this database"
+        return NotInstalled(f"{which} does not have the extension queen: run CREATE EXTENSION queen")
     if (state == "42883" and "queen." in summary) or (state in ("42804", "55000") and "EXTENSION queen UPDATE" in text):
         return Outdated(
             "pg-queen needs version 1.2 of the extension queen: install it on the server and run "

@@ -8,6 +8,8 @@ import sys
 import threading
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import nullcontext
+from difflib import get_close_matches
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
@@ -16,10 +18,10 @@ from ._app import App
 from ._calls import Call, JobInfo, Priority
 from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
-from ._encoding import Headers
+from ._encoding import Headers, to_name
 from ._worker import calls
 from ._worker.handling import Resolve, awaited, handle, run_now
-from ._worker.leases import Task
+from ._worker.leases import Lease, Task
 from .errors import sqlstate
 
 __all__ = [
@@ -61,18 +63,22 @@ def _assert_enqueued(queue: str, containing: object = _ANY, *, count: int | None
     call = _enqueued_jobs(queue)
 
     def check(rows: _calls.Rows) -> list[JobInfo]:
-        jobs = call.parse(rows)
+        jobs = call.parse([row for row in rows if row[0]])
         found = [job for job in jobs if containing is _ANY or _contains(job.message, containing)]
-        if not found if count is None else len(found) != count:
+        is_met = bool(found) if count is None else len(found) == count
+        if not is_met:
             wanted = "a job" if count is None else f"{count} job{'' if count == 1 else 's'}"
             which = "" if containing is _ANY else f" containing {containing!r}"
             shown = "".join(f"\n  {job.message!r}" for job in jobs[:20])
+            others = [name for job, name, _ in rows if not job and name != to_name(queue)]
+            if not jobs and (similar := get_close_matches(to_name(queue), others)):
+                shown = f"; queues with similar names: {', '.join(map(repr, similar))}"
             raise AssertionError(
                 f"expected {wanted}{which} in queue {queue!r}, found {len(found)} among {len(jobs)} waiting{shown}"
             )
         return found
 
-    return Call(call.sql, call.params, check)
+    return Call(f"{call.sql} UNION ALL SELECT NULL, queue, NULL FROM queen.describe_queues()", call.params, check)
 
 
 def _assert_not_enqueued(queue: str, containing: object = _ANY) -> Call[list[JobInfo]]:
@@ -128,31 +134,48 @@ async def _run_jobs(
     for handler in handlers if scheduled else ():
         for job in await run(_calls.list_jobs(handler.queue, "scheduled, retrying")):
             await run(_calls.run_job(handler.queue, job.id))
+    # A job that has failed or is postponed runs again only after Retry(0). So the count does not depend on the speed of
+    # the test, and Postpone(0) does not run forever.
+    resting: set[str] = set()
+    taken_again: list[Lease] = []
     count, before = 0, -1
-    while count > before:
-        before = count
-        for handler in handlers:
-            # There are no heartbeats, and a test may stand still in a debugger.
-            take = calls.take_jobs({handler.queue: handler}, handler.batch_size or 1, [], visibility=6 * 3600)
-            leases, _ = await run(take)
-            if not leases:
-                continue
-            for lease in leases:
-                lease.held_until = math.inf
-            count += len(leases)
-            is_recorded = False
-            try:
-                await _handle_in_savepoint(conn, run, resolve, Task(handler, leases))
-                await run(calls.record_jobs(leases))
-                is_recorded = True
-            finally:
-                # Ctrl-C and pytest.fail always end the test. If the handler has broken the connection, its error says
-                # more than that of the statement.
-                for error in (lease.outcome and lease.outcome.exception for lease in leases):
-                    is_ordinary = isinstance(error, (Exception, SystemExit))
-                    if error is not None and (raise_errors or not is_recorded or not is_ordinary):
-                        raise error
+    try:
+        while count + len(taken_again) > before:
+            before = count + len(taken_again)
+            for handler in handlers:
+                # There are no heartbeats, and a test may stand still in a debugger.
+                take = calls.take_jobs({handler.queue: handler}, handler.batch_size or 1, [], visibility=6 * 3600)
+                taken, _ = await run(take)
+                taken_again += [lease for lease in taken if lease.contents[0].id in resting]
+                if leases := [lease for lease in taken if lease.contents[0].id not in resting]:
+                    await _run_task(conn, run, resolve, Task(handler, leases), raise_errors)
+                count += len(leases)
+                resting.update(lease.contents[0].id for lease in leases if not _is_retried_at_once(lease))
+    finally:
+        if taken_again:
+            await run(calls.record_jobs(taken_again))
     return count
+
+
+def _is_retried_at_once(lease: Lease) -> bool:
+    return lease.outcome is not None and lease.outcome.kind == "failed" and lease.outcome.delay == 0
+
+
+async def _run_task(conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool) -> None:
+    for lease in task.leases:
+        lease.held_until = math.inf
+    is_recorded = False
+    try:
+        await _handle_in_savepoint(conn, run, resolve, task)
+        await run(calls.record_jobs(task.leases))
+        is_recorded = True
+    finally:
+        # Ctrl-C and pytest.fail always end the test. If the handler has broken the connection, its error says more
+        # than that of the statement.
+        for error in (lease.outcome and lease.outcome.exception for lease in task.leases):
+            is_ordinary = isinstance(error, (Exception, SystemExit))
+            if error is not None and (raise_errors or not is_recorded or not is_ordinary):
+                raise error
 
 
 async def _resolve_without_loop(result: Awaitable[T]) -> T:
@@ -205,7 +228,7 @@ def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any
         "_id": made_up_id,
         "_idempotency_key": made_up_id,
         "_token": "",
-        "_before_completing": lambda: None,
+        "_completing": nullcontext,
     }
 
 

@@ -16,8 +16,8 @@ T = TypeVar("T")
 
 
 def fatal(error: Exception) -> Error | None:
-    """Returns the error that ends the worker, if rights, settings or the extension are wrong."""
-    if isinstance(error, (NotAllowed, NotInstalled, Outdated)):
+    """Returns the error that ends the worker, if settings or the extension are wrong."""
+    if isinstance(error, (NotInstalled, Outdated)):
         return error
     if sqlstate(error) == "25000":
         return Error(
@@ -46,7 +46,7 @@ class Database:
 
     def is_passing(self, error: Exception) -> bool:
         """Did only this statement fail, so that others may succeed?"""
-        return self._conn is not None and isinstance(error, psycopg.Error) and not fatal(error)
+        return self._conn is not None and isinstance(error, (psycopg.Error, NotAllowed)) and not fatal(error)
 
     def close(self) -> None:
         if self._conn is not None:

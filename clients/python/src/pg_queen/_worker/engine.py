@@ -261,6 +261,8 @@ class Engine:
     def _report(self, error: Exception) -> None:
         if reason := fatal(error):
             self._fail(reason)
+        elif self._burst and isinstance(error, NotAllowed):  # it could never tell that nothing is ready
+            self._fail(error)
         elif str(error) != self._trouble:
             log.warning("%s; trying again", str(error).strip() or repr(error))
         self._trouble = str(error)
@@ -270,7 +272,7 @@ class Engine:
             self._ledger.send_heartbeats()
             room = self._room()
             due = [source for source in self._sources if room and source.is_ready and self._is_due(source.resume_at)]
-            ready = [source for source in due if source.running < source.limit]
+            ready = [source for source in due if self._may_take(source)]
             # A free place goes to the source with the fewest tasks, and of those to the one that has waited longest.
             source = min(ready, key=lambda one: (one.running, one.last_turn), default=None)
             completed = self._ledger.record(lambda handler: self._source_of[handler] is source)
@@ -294,6 +296,10 @@ class Engine:
         if self.is_stopping or (self._suspect and not self._is_due(self._quarantine_ends)):
             return 0
         return self._concurrency - len(self._tasks)
+
+    def _may_take(self, source: _Source) -> bool:
+        is_log = next(iter(source.handlers.values())).group is not None
+        return source.running < source.limit and not (is_log and self._ledger.is_full)
 
     def _look_out(self, is_idle: bool) -> None:
         """Has the waiter find out when the sources that are not ready have messages."""
@@ -344,7 +350,7 @@ class Engine:
                 self._isolate_if_suspect(tasks[0])
 
     def _set_aside(self, source: _Source, error: Exception) -> None:
-        """Lets the other queues go on. This one may have been created anew, or have a message that cannot be read."""
+        """Lets the other queues go on. This one may be closed to the role, of another kind, or unreadable."""
         if len(source.handlers) > 1:
             if sqlstate(error) != "42809" and source.failures < 3:
                 source.failures += 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 import inspect
 import json
 import logging
+import math
 import time
 import traceback
 from collections.abc import Awaitable, Callable, Coroutine, Generator
@@ -43,7 +44,7 @@ async def awaited(awaitable: Awaitable[T]) -> T:
     return await awaitable
 
 
-async def handle(task: Task, resolve: Resolve = awaited, is_stopping: Callable[[], bool] = bool) -> None:
+async def handle(task: Task, resolve: Resolve, is_stopping: Callable[[], bool] = lambda: False) -> None:
     """Gives each lease of the task its outcome. resolve waits for what an async handler returns."""
     if task.handler.group is None:
         await _handle_jobs(task, resolve)
@@ -63,7 +64,7 @@ def _delivery(lease: Lease, index: int) -> Delivery[Any]:
         "_id": content.id,
         "_idempotency_key": content.idempotency_key or content.id,
         "_token": lease.token,
-        "_before_completing": lease.end if index == len(lease.contents) - 1 else lease.touch,
+        "_completing": lease.ending if index == len(lease.contents) - 1 else lease.touching,
     }
     if handler.group is None or lease.partition is None:
         return Job(**common, priority=lease.priority)
@@ -202,5 +203,5 @@ async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[
             # Only one message can be reported as failed, so find out which.
             log.warning("the batch from %s has failed, and is tried one message at a time", lease, exc_info=error)
             singly_until = lease.done + len(messages)
-            lease.is_ended = False
+            lease.ended_at = -math.inf
     return COMPLETED

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
@@ -57,8 +59,10 @@ class Lease:
     is_lost: bool = False
     is_touched: bool = False
     """The handler's own transaction has completed some of it, and may still hold its lock."""
-    is_ended: bool = False
-    """That transaction has completed all of it, so it is no surprise if the lease is gone."""
+    ended_at: float = -math.inf
+    """When that transaction completed all of it. Infinite while its statement runs."""
+    extended_at: float = -math.inf
+    """When the latest heartbeat that succeeded was sent."""
     is_troublesome: bool = False
     """A statement with its outcome has failed, so it shares none with the taking of messages."""
     refusals: int = 0
@@ -70,11 +74,23 @@ class Lease:
         self.held_until = since + self.duration * 0.9
         self.heartbeat_at = since + min(self.duration / 3, _LONGEST_HEARTBEAT_INTERVAL)
 
-    def touch(self) -> None:
-        self.is_touched = True
+    @property
+    def is_ended(self) -> bool:
+        """If so, it is no surprise that the lease is gone. A later heartbeat that succeeds proves a rollback."""
+        return self.ended_at > self.extended_at
 
-    def end(self) -> None:
-        self.is_touched = self.is_ended = True
+    @contextmanager
+    def touching(self) -> Iterator[None]:
+        self.is_touched = True
+        yield
+
+    @contextmanager
+    def ending(self) -> Iterator[None]:
+        self.is_touched, self.ended_at = True, math.inf
+        try:
+            yield
+        finally:
+            self.ended_at = time.monotonic()
 
     def __str__(self) -> str:
         if self.partition is None:

@@ -21,6 +21,7 @@ from .leases import COMPLETED, RETURNED, Lease, Task
 
 _LOCK_PATIENCE_MS = 50
 _LOCKED_INTERVAL = 0.25
+_MOST_POSTPONED = 10000
 
 
 class Ledger:
@@ -45,6 +46,11 @@ class Ledger:
         if self._decided:
             return 0
         return min(self._heartbeat_at if self._held else math.inf, self._later[0][0] if self._later else math.inf)
+
+    @property
+    def is_full(self) -> bool:
+        """Postponed partitions take up no place, but each needs its heartbeats."""
+        return len(self._later) >= _MOST_POSTPONED
 
     @property
     def is_behind(self) -> bool:
@@ -91,6 +97,7 @@ class Ledger:
         )
         for lease, answer in answers:
             if answer is True:
+                lease.extended_at = sent
                 lease.hold(sent)
             elif answer is False:
                 self._lose(lease)

@@ -11,7 +11,7 @@ from pathlib import Path
 from django.db import connection
 
 MANAGE = Path(__file__).parent.parent / "manage.py"
-PATIENCE = 120
+PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))
 
 # Tasks fail here on purpose.
 for name in ("pg_queen", "django.tasks", "django.dispatch"):

@@ -191,7 +191,7 @@ class SignalTests(TestCase):
 
     def test_only_the_last_failure_finishes_a_task(self):
         sql("""SELECT queen.configure('default', '{"retry_delay": 0, "max_delivery_attempts": 2}')""")
-        result = ran(tasks.sell.enqueue("tea"))
+        result = ran(ran(tasks.sell.enqueue("tea")))
         self.assertEqual([sent[:2] for sent in self.sent], [("RUNNING", 1), ("RUNNING", 2), ("FAILED", 2)])
         self.assertIsInstance(self.sent[-1][2], tasks.OutOfStock)
         self.assertEqual(classes(self.last), classes(result))

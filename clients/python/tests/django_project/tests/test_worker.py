@@ -51,6 +51,10 @@ class RunningWorkerTests(TransactionTestCase):
         result = wait_for(tasks.sell.using(max_attempts=1).enqueue("tea"))
         self.assertIn(f"mail: [Django] ERROR: Task id={result.id}", self.worker.log())
 
+    def test_an_error_can_neither_forge_a_line_of_the_log_nor_steer_the_terminal(self):
+        wait_for(tasks.sell.using(max_attempts=1).enqueue("tea\x1b[2J\nforged"))
+        self.assertIn("tea\\x1b[2J\n    forged", self.worker.log())
+
     def test_a_connection_is_kept_as_conn_max_age_says_but_not_if_it_is_broken(self):
         first, second = (wait_for(tasks.session.enqueue()).return_value for _ in range(2))
         self.assertEqual(first, second)

@@ -1,7 +1,5 @@
 import contextlib
 import logging
-import os
-import socket
 from argparse import ArgumentParser
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -14,7 +12,7 @@ from django.tasks.exceptions import InvalidTaskBackend
 
 import pg_queen
 from pg_queen._cli import EscapingFormatter
-from pg_queen._drivers import connect
+from pg_queen._drivers import connect, process_name
 
 from ..._backend import QueenBackend, job_priority, queen_backend
 from ..._messages import Call, encode_call
@@ -56,7 +54,7 @@ class Command(BaseCommand):
         _show_logs(options["verbosity"])
         backend.import_tasks()
 
-        worker_id = f"queen_worker {socket.gethostname()[:40]}:{os.getpid()}"  # PostgreSQL keeps 63 bytes
+        worker_id = process_name("queen_worker")
         app = pg_queen.App(lambda: _connect(backend, worker_id))
         app.middleware(_fresh_connections)
         TaskRunner(backend, worker_id).register(app, queues)
@@ -67,6 +65,8 @@ class Command(BaseCommand):
         )
         try:
             worker.run()
+        except pg_queen.NotInstalled as error:
+            raise CommandError(f'{error}, or "manage.py migrate", which does that') from error
         except pg_queen.Error as error:
             raise CommandError(str(error), returncode=3 if isinstance(error, pg_queen.CannotConnect) else 1) from error
 
