@@ -230,21 +230,6 @@ test('a queue that cannot be read holds up no other, and is worked again when it
   await reaches(broken, id, 'completed');
 });
 
-test('an outcome that is refused for good holds up no other queue, and is given up with its lease', async (t) => {
-  const broken = await workQueue({ visibility_timeout: '1 s', max_delivery_attempts: 1000 });
-  const sound = await workQueue();
-  const user = await createRole();
-  const right = (verb, queue) => changeRights(`SELECT queen.${verb}_consumer($1, queue => $2)`, user, queue);
-  for (const queue of [broken, sound]) await right('grant', queue);
-  const revoked = gate();
-  const worker = createWorker(t, { connection: { user } }).work(sound, () => {});
-  await worker.work(broken, () => right('revoke', broken).then(revoked.open)).start();
-  await queen.enqueue(broken, 1);
-  await revoked;
-  await reaches(sound, await queen.enqueue(sound, 1), 'completed');
-  await worker.stop();
-});
-
 test('a worker goes on when a queue is dropped under its handler', async (t) => {
   const [queue, log] = [await workQueue(), await logQueue()];
   const seen = [];

@@ -33,6 +33,11 @@ export class Connection {
   private session?: Session;
   private isConnected = false;
   private closed?: Promise<void>;
+  private isBusy = false;
+  private statements = 0;
+  private watchdog?: NodeJS.Timeout;
+  private progress = '';
+  private silence = 0;
 
   constructor(
     private readonly config: ClientConfig, private readonly log: Logger, private readonly patience: Patience,
@@ -40,7 +45,10 @@ export class Connection {
 
   readonly execute: Execute = async (text, values) => {
     const session = this.session ?? await this.open();
-    const unwatch = this.watch(session.connection.stream);
+    this.isBusy = true;
+    this.statements++;
+    // After a handler has blocked the event loop, timers run before the answer that has arrived meanwhile is read.
+    this.watchdog ??= setInterval(() => setImmediate(() => { this.watch(); }), this.patience.interval).unref();
     try {
       const rows = await executorOf(session)(text, values);
       this.answers++;
@@ -49,27 +57,23 @@ export class Connection {
       if (breaksConnection(error)) this.drop();
       throw error;
     } finally {
-      unwatch();
+      this.isBusy = false;
     }
   };
 
-  /** Breaks the connection, and with it the statement, if the server stays silent. Returns how to call it off. */
-  private watch(socket: Socket): () => void {
-    let { bytesRead } = socket;
-    let silence = 0;
-    let pending: NodeJS.Immediate | undefined;
-    const check = () => {
-      silence = socket.bytesRead === bytesRead ? silence + this.patience.interval : 0;
-      ({ bytesRead } = socket);
-      if (silence === 0 || !this.patience.isOver(silence)) return;
-      socket.destroy(new Error(`the database has not answered for ${silence / SECOND} s`));
-    };
-    // After a handler has blocked the event loop, timers run before the answer that has arrived meanwhile is read.
-    const timer = setInterval(() => { pending = setImmediate(check); }, this.patience.interval);
-    return () => {
-      clearInterval(timer);
-      clearImmediate(pending);
-    };
+  /** Breaks the connection, and with it the statement, if the server stays silent. One timer serves all statements. */
+  private watch(): void {
+    const socket = this.session?.connection.stream;
+    if (!socket || !this.isBusy) {
+      clearInterval(this.watchdog);
+      this.watchdog = undefined;
+      return;
+    }
+    const progress = `${this.statements} ${socket.bytesRead}`;
+    this.silence = progress === this.progress ? this.silence + this.patience.interval : 0;
+    this.progress = progress;
+    if (this.silence === 0 || !this.patience.isOver(this.silence)) return;
+    socket.destroy(new Error(`the database has not answered for ${this.silence / SECOND} s`));
   }
 
   /**

@@ -20,9 +20,8 @@ abstract class AnyHold<Taken> {
   /** Until when no other worker can get it, on the clock of `performance.now`. */
   heldUntil = 0;
   recordAt = 0;
-  /** How often recording its outcome has failed, and the last SQLSTATE. */
+  /** How often recording its outcome has failed. */
   refusals = 0;
-  refusedWith = '';
 
   constructor(readonly source: Source, readonly taken: Taken) {}
 

@@ -8,14 +8,8 @@ import { fallbackDelays } from './retries';
 import type { Source } from './source';
 import { Alarm, retryTime } from './time';
 
-/**
- * The errors that one delivery can cause: it is lost, locked or damaged, its error or result cannot be stored, or its
- * queue is gone or no longer this role's.
- */
-const ONE_DELIVERY = /^(QN00[123]|55P03|40P01|57014|22...|54...|42501|42704|42809|XX001)$/;
-
-/** An outcome that is refused this often is given up when its lease has ended. */
-const MAX_REFUSALS = 5;
+/** The errors that one delivery can cause: it is lost or locked, or its error or result cannot be stored. */
+const ONE_DELIVERY = /^(QN00[123]|55P03|40P01|57014|22...|54...)$/;
 
 /** Whether the delivery was still valid, or why the server could not say. */
 type Answer = boolean | Error;
@@ -152,7 +146,7 @@ export class Ledger {
         // It is neither locked nor gone, so the transaction that completed it has rolled back.
         if (hold.completedAt < sentAt) hold.maybeCompleted = false;
       }
-      const maySoonSucceed = answer !== true && !mayBeLocked && codeOf(answer) !== '42501';
+      const maySoonSucceed = answer !== true && !mayBeLocked;
       next = Math.min(next, maySoonSucceed ? retryTime(4) : sentAt + this.intervalOf(hold));
     });
     return next;
@@ -187,11 +181,8 @@ export class Ledger {
     holds.forEach((hold, i) => {
       const answer = answers[i];
       if (answer instanceof Error) {
-        if (hold.refusals < MAX_REFUSALS || performance.now() < hold.heldUntil || codeOf(answer) === '55P03') {
-          this.tryAgain(hold, answer);
-          return;
-        }
-        this.log.warn(`the outcome of ${nameOf(hold)} could not be recorded, and it will run again: ${answer.message}`);
+        this.tryAgain(hold, answer);
+        return;
       }
       this.holds.delete(hold);
       if (!answer && !hold.maybeCompleted && hold.outcome.kind !== 'returned') {
@@ -219,10 +210,9 @@ export class Ledger {
     } else if (/^(22|54)/.test(code) && outcome.kind === 'completed') {
       this.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
       hold.outcome = { kind: 'completed' };
-    } else if (code !== '55P03' && code !== hold.refusedWith) {
+    } else if (code !== '55P03') {
       this.log.warn(`the outcome of ${nameOf(hold)} could not be recorded: ${messageOf(error)}; trying again`);
     }
-    hold.refusedWith = code;
   }
 
   private async chooseDelays(holds: Hold[]): Promise<void> {

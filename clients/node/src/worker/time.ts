@@ -7,7 +7,7 @@ export const DEFAULT_TIMING = {
   /** A heartbeat also learns of a cancellation, so even a long lease gets one this often. */
   heartbeat: 5 * SECOND,
   /** How long a statement may be without an answer while that endangers a lease. */
-  silence: 5 * SECOND,
+  silence: 3 * SECOND,
   /** How long a source is at its concurrency before the worker stops looking at the others, and sleeps. */
   shortWaits: 5 * SECOND,
   /** After the stop timeout and the handlers' grace: the time for recording the outcomes. */

@@ -11,7 +11,7 @@ const LONGEST_WAIT = 30 * SECOND;
 /** While some queues keep the worker busy, it notices within this time that others have messages. */
 const LOOK_INTERVAL = 100;
 
-export const WAIT_PATIENCE: Patience = { interval: LONGEST_WAIT + 15 * SECOND, isOver: () => true };
+export const WAIT_PATIENCE: Patience = { interval: LONGEST_WAIT / 2, isOver: (silence) => silence > LONGEST_WAIT };
 
 /** Sleeps in queen.wait_any on a connection of its own, and marks the sources that are ready. */
 export class Waiter {
