@@ -14,8 +14,7 @@ import psycopg
 
 from . import _calls
 from ._deliveries import Delivery, Job, Message
-from ._encoding import Duration, seconds, timestamp, to_name, to_options
-from ._retries import LOG_DEFAULTS, WORK_DEFAULTS
+from ._encoding import Duration, seconds, timestamp, to_name
 
 Conninfo: TypeAlias = str | Callable[[], psycopg.Connection[Any]]
 Middleware: TypeAlias = Callable[[Sequence[Delivery[Any]]], AbstractContextManager[Any]]
@@ -57,15 +56,7 @@ class Handler:
         return inspect.iscoroutinefunction(self.function) or inspect.iscoroutinefunction(type(self.function).__call__)
 
     def declaration(self) -> _calls.Call[None]:
-        """The defaults do not replace what the application has declared elsewhere."""
-        kind, defaults = ("work", WORK_DEFAULTS) if self.group is None else ("log", LOG_DEFAULTS)
-        return _calls.Call(
-            "SELECT queen.declare_queue(%s::text, %s::text, (%s::text::jsonb"
-            " - ARRAY(SELECT jsonb_object_keys(declared) FROM queen.describe_queues(%s::text)))"
-            " || %s::text::jsonb)::text",
-            [self.queue, kind, to_options(defaults), self.queue, to_options(self.options)],
-            lambda rows: None,
-        )
+        return _calls.declare_with_retries(self.queue, "work" if self.group is None else "log", self.options)
 
 
 class CronRule(NamedTuple):

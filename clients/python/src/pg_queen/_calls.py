@@ -26,6 +26,7 @@ from ._encoding import (
     to_name,
     to_options,
 )
+from ._retries import LOG_DEFAULTS, WORK_DEFAULTS
 from ._tracing import with_trace
 
 T = TypeVar("T")
@@ -381,6 +382,17 @@ def declare_queue(
     return Call(
         "SELECT queen.declare_queue(%s::text, %s::text, %s::text::jsonb)::text",
         [to_name(queue), to_choice(kind, "work", "log"), to_options(options or {})],
+        _nothing,
+    )
+
+
+def declare_with_retries(queue: str, kind: Literal["work", "log"], options: Mapping[str, object]) -> Call[None]:
+    """Like declare_queue, with the default retry options where the application has declared none."""
+    name, defaults = to_name(queue), WORK_DEFAULTS if kind == "work" else LOG_DEFAULTS
+    return Call(
+        "SELECT queen.declare_queue(%s::text, %s::text, (%s::text::jsonb"
+        " - ARRAY(SELECT jsonb_object_keys(declared) FROM queen.describe_queues(%s::text))) || %s::text::jsonb)::text",
+        [name, kind, to_options(defaults), name, to_options(options)],
         _nothing,
     )
 

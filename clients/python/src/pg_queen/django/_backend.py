@@ -16,7 +16,6 @@ from django.utils import timezone
 
 import pg_queen
 from pg_queen._calls import Priority
-from pg_queen._retries import WORK_DEFAULTS
 from pg_queen.errors import sqlstate
 
 from ._messages import Call, decode_call, encode_call
@@ -53,8 +52,8 @@ class QueenBackend(BaseTaskBackend):
         return contextlib.nullcontext() if self.connection.get_autocommit() else transaction.atomic(self.database)
 
     def queue_options(self, queue: str) -> dict[str, Any]:
-        """Returns the options that a queue is declared with."""
-        declared = {**WORK_DEFAULTS, "keep_finished": self.options.get("keep_finished", "7 days")}
+        """Returns the options that a queue is declared with, besides the default retries."""
+        declared = {"keep_finished": self.options.get("keep_finished", "7 days")}
         if "max_attempts" in self.options:
             declared["max_delivery_attempts"] = self.options["max_attempts"]
         return declared | self.options.get("queue_options", {}).get(queue, {})

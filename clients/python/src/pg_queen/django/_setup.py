@@ -9,7 +9,8 @@ from django.core.management import CommandError
 from django.db import DatabaseError, connections
 from django.tasks import task_backends
 
-import pg_queen
+from pg_queen._calls import declare_with_retries
+from pg_queen._drivers import execute
 from pg_queen.errors import NotAllowed, sqlstate
 
 from ._backend import QueenBackend
@@ -88,4 +89,4 @@ def declare_queues(backend: QueenBackend, queues: Sequence[str]) -> None:
     for queue in queues:
         # Workers declare the same, so the role that migrates needs no right to the queues.
         with contextlib.suppress(NotAllowed), backend.savepoint():
-            pg_queen.declare_queue(backend.connection, queue, "work", backend.queue_options(queue))
+            execute(backend.connection, declare_with_retries(queue, "work", backend.queue_options(queue)))
