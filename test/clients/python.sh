@@ -15,6 +15,11 @@ use_conda() {
 	bin=$("$TOP/tools/need_conda.sh")
 }
 
+# has_modules NAME…: without importing them, which takes need.sh seconds
+has_modules() {
+	/usr/bin/python3 -c 'import importlib.util, sys; sys.exit(not all(map(importlib.util.find_spec, sys.argv[1:])))' "$@" 2>/dev/null
+}
+
 # check TITLE COMMAND…
 check() {
 	local title=$1 output
@@ -56,7 +61,7 @@ commit_copy() {
 
 case ${1:-test} in
 	test)
-		"$TOP/tools/need.sh" python >&2
+		has_modules psycopg psycopg2 asyncpg django greenlet pytest sqlalchemy || "$TOP/tools/need.sh" python >&2
 		run_tests /usr/bin/python3 python
 		;;
 	test-current)
