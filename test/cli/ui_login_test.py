@@ -132,12 +132,11 @@ def pooled(db):
     with tempfile.TemporaryDirectory() as directory:
         pooler = Pooler(directory, server)
         pooler.stop()
-        Path(directory, "users").write_text('"hal" "hal\'s"\n', encoding="utf-8")
-        Path(directory, "users").chmod(0o644)
+        Path(directory, "roles").write_text('"hal" "hal\'s"\n', encoding="utf-8")
         ini = Path(directory, "pgbouncer.ini")
         own = f"[databases]\nown = host={os.environ['PGHOST']} port={server.port} dbname={db.name}"
         ini.write_text(ini.read_text(encoding="utf-8").replace("[databases]", own)
-                       .replace("auth_type = any", "auth_type = scram-sha-256\nauth_file = users"), encoding="utf-8")
+                       .replace("auth_type = any", "auth_type = scram-sha-256"), encoding="utf-8")
         pooler.start()
         try:
             through = ["--login", "-h", "127.0.0.1", "-p", str(pooler.port)]
