@@ -168,7 +168,14 @@ class Job:
         return is_open and ends <= call.at + MICROSECOND
 
     def was_delivered_for(self, call: Call) -> bool:
-        return any(call.sees(d.take) and not (d.end and d.end.kind == "requeue") for d in self.deliveries)
+        """A requeue of the first attempt makes the job new again, even if that attempt was postponed before."""
+        delivered = False
+        for d in self.deliveries:
+            if not (d.end and d.end.kind == "requeue"):
+                delivered |= call.sees(d.take)
+            elif d.take.attempt == 1 and d.end.began < call.at:
+                delivered = False
+        return delivered
 
 
 class History:

@@ -141,6 +141,11 @@ postpone, fail, cancelling, run, look, wait, limit = map(calls_of, (
     "postpone", "fail", "cancelling", "run", "look", "wait", "configure_key"))
 case(None, "postponing uses no attempt", put(), take(), postpone(delay=0), take(), exact=True)
 case("attempts", "postponing uses an attempt", put(), take(), postpone(delay=0), take(attempt=2), exact=True)
+POSTPONED = (keyed(), take(), postpone(delay=0))
+case("duplicate dropped", "dropped for a postponed job", *POSTPONED, keyed(), take(), requeue(), **DELIVERED)
+case(None, "dropped for a job that was postponed, then requeued", *POSTPONED, take(), requeue(), keyed(), **DELIVERED)
+case("duplicate dropped", "dropped for a requeued retry", keyed(), take(), reject(), take(attempt=2), requeue(),
+     keyed(), **DELIVERED)
 case("job shared", "a postponed job comes early", put(), take(), postpone(delay=5), take())
 case("job shared", "a worker's own delay is ignored", put(), take(), reject(delay=5), take(attempt=2))
 case(None, "a ttl ends during a retry delay", put(ttl=5), take(), reject(delay=9), places=dead(1))

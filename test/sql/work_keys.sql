@@ -83,6 +83,11 @@ SELECT next('k_done', 1), add('k_done', '8', 'replace'), next('k_done');
 -- until it is delivered
 SELECT queen.create_queue('k_waits', 'work', '{"dedup_until": "delivered"}');
 SELECT add('k_waits', '1'), add('k_waits', '2'), next('k_waits'), add('k_waits', '3'), next('k_waits');
+-- a requeue of the first attempt makes the job wait again, even after a postponement
+SELECT queen.postpone(message_id, receipt, '0') FROM held;
+SELECT next('k_waits');
+SELECT queen.requeue(message_id, receipt), add('k_waits', '30') FROM held;
+SELECT next('k_waits');
 -- debounce
 SELECT add('k_waits', '4', 'replace', '1 h'), add('k_waits', '5', 'replace', '1 h'), add('k_waits', '6', 'drop', '2 h');
 SELECT message FROM queen.log_timers WHERE queue = 'k_waits';
