@@ -82,6 +82,23 @@ class ConsumerTest < QueenTest
     assert_equal [["b", 1], ["c", 1]], all_seen
   end
 
+  test "a message that always outlasts its lease becomes a dead letter" do
+    configure("orders", "log", max_deliveries: 2)
+    seen = @seen
+    script(ScriptConsumer) do |_|
+      seen << queen.attempt
+      next if seen.size > 2
+
+      # As if it had kept the heartbeats from running for two hours.
+      queen.instance_variable_get(:@lease).define_singleton_method(:now) { super() + 7200 }
+      queen.cancelled?
+    end
+    Queen.push("orders", "a")
+    work_off(["orders"], concurrency: 1)
+    assert_equal [1, 2], all_seen
+    assert_match "not extended in time", value("SELECT error FROM queen.list_dead('orders')")
+  end
+
   test "a consumer whose lease is lost is interrupted" do
     seen = @seen
     script(ScriptConsumer) do |_|

@@ -15,6 +15,12 @@ class FailureTest < QueenTest
     discard_on Exception
   end
 
+  class RescuingJob < ScriptJob
+    rescue_from(IOError) { retry_job }
+  end
+
+  setup { configure("default", visibility_timeout: "1 hour") }
+
   test "retry_on runs its attempts with one idempotency key, and then leaves a dead letter that can run again" do
     seen = @seen
     script do
@@ -99,6 +105,39 @@ class FailureTest < QueenTest
     work_off
     assert_equal [["after", "before", "rolled back"], []], [notes.sort, jobs]
     assert_equal [committed.provider_job_id], @log.string.scan(/job (\S+) of "default" is not retried/).flatten
+  end
+
+  test "rescue_from does not retry a job whose complete! has committed" do
+    script do |order|
+      Note.transaction do
+        Note.create!(text: order) && queen.complete!
+        raise IOError if order == "rolled back" && executions == 1
+      end
+      raise IOError if executions == 1
+    end
+    ["committed", "rolled back"].each { |order| RescuingJob.perform_later(order) }
+    work_off
+    assert_equal [["committed", "rolled back"], []], [notes.sort, jobs]
+  end
+
+  test "a job learns of its cancellation after complete! was rolled back" do
+    seen = @seen
+    script do
+      Note.transaction { queen.complete! || raise(ActiveRecord::Rollback) }
+      seen << :rolled_back
+      sleep 0.01 until queen.cancelled?
+      seen << :cancelled
+    end
+    id = ScriptJob.perform_later.provider_job_id
+    with_heartbeat(0.05) do
+      start_worker
+      next_seen
+      # The first heartbeat that shows may have been sent before the rollback.
+      ends = Set.new
+      eventually { (ends << value("SELECT visible_at::text FROM queen.messages WHERE message_id = ?", id)).size > 2 }
+      Queen.cancel_job("default", id)
+      assert_equal :cancelled, next_seen
+    end
   end
 
   test "a waiting retry holds the dedup_key" do

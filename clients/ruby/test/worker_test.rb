@@ -194,6 +194,19 @@ class WorkerTest < QueenTest
     assert_equal [25, nil], declared.values_at("max_delivery_attempts", "rate_limit")
   end
 
+  test "the default delays give way to a range that excludes them" do
+    sql("SELECT queen.declare_queue('declared', 'work', ?)::text", { retry_delay_max: 1 }.to_json)
+    configure("configured", retry_delay_max: 1)
+    Queen.config.queue_options = { short: { retry_delay_max: 1.second }, long: { retry_delay_base: 2.days } }
+    { "declared" => 1, "configured" => 1, "short" => 1, "long" => 2.days.to_i }.each do |queue, seconds|
+      work_off([queue])
+      assert_equal [["25", seconds]], sql(<<~SQL, queue)
+        SELECT options ->> 'max_delivery_attempts', extract(epoch FROM (options ->> 'retry_delay_max')::interval)::int
+        FROM queen.describe_queues(?)
+      SQL
+    end
+  end
+
   test "the worker's sessions are named for its process, unless the application names them" do
     name = proc { Queen::Worker::Session.new.then { |own| own.value("SHOW application_name").tap { own.close } } }
     assert_match(/\Aqueen-jobs h+:#{Process.pid}\z/, Socket.stub(:gethostname, "h" * 64, &name))

@@ -53,11 +53,8 @@ module Queen
     # Completes the message in the current transaction, so that the work and its completion commit together.
     def complete!
       return unless @lease
+      return if @lease.completing(self) { acknowledge }
 
-      @lease.completing(self)
-      return if acknowledge
-
-      @lease.not_completing
       raise Lost, "message #{message_id} is no longer this worker's"
     end
 

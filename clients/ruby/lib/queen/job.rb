@@ -43,7 +43,7 @@ module Queen
 
     # A retry is a new job, and would not show why it waits.
     def retry_job(options = {})
-      @queen_last_error = options[:error]
+      @queen_last_error = options[:error] || @queen_rescued
       super
     end
 
@@ -58,8 +58,12 @@ module Queen
       super
     end
 
+    # A handler of rescue_from may call retry_job without passing the error.
     def rescue_with_handler(exception)
+      @queen_rescued = exception
       super unless exception.is_a?(Verdict) || exception.is_a?(Interrupt)
+    ensure
+      @queen_rescued = nil
     end
 
     # The options in force. A retry has those of its first enqueue, since its arguments may not be readable.

@@ -19,7 +19,7 @@ module Queen
         @last_attempt = rows.first["last_attempt"] == "t"
         @consumer = consumer
         @deliveries = rows.map { |row| Delivery.new(row, self) }
-        @record_at = 0
+        @record_at = @completed_at = 0
         @mutex = Mutex.new
         renewed(asked_at)
       end
@@ -60,41 +60,53 @@ module Queen
       end
 
       def renewed(asked_at)
-        @renew_at = asked_at + [duration / 3, longest_heartbeat].min
-        @deadline = asked_at + (log? ? duration * 0.9 : duration)
+        @renewed_at = asked_at
+        prolong(asked_at, [duration / 3, longest_heartbeat].min)
       end
 
       # A transaction has locked the lease, and nobody else can take it until that ends.
       def locked(asked_at)
-        renewed(asked_at)
-        @renew_at = asked_at + [duration / 10, 1].min
+        prolong(asked_at, [duration / 10, 1].min)
       end
 
       # The heartbeat found no lease, which is expected once the application has completed it.
       def lost
         @renew_at = @deadline = Float::INFINITY
-        @cancelled = true unless @completing
+        @cancelled = true unless completing?
       end
 
+      # The block completes the delivery in the application's transaction, and returns whether it could.
       def completing(delivery)
-        @completing = delivery.equal?(deliveries.last)
-        @successors_at_completion = delivery.successors.size
-      end
+        return yield unless delivery.equal?(deliveries.last)
 
-      def not_completing
-        @completing = false
+        begin
+          @successors_at_completion = delivery.successors.size
+          @completed_at = Float::INFINITY
+          done = yield
+        ensure
+          @completed_at = done ? now : 0
+        end
       end
 
       def retry_after_completion?
         %i[retry postpone].include?(outcome.kind) || outcome.delivery.successors.size > @successors_at_completion
       end
 
+      # A later heartbeat that finds the lease neither locked nor gone proves that the completion has rolled back.
       def completing?
-        @completing
+        @completed_at >= @renewed_at
       end
 
       def cancelled?
-        @cancelled ||= now > deadline
+        @cancelled ||= (@expired = now > deadline)
+      end
+
+      # The work was told to end. That uses an attempt if the lease has expired, which the work itself may have caused:
+      # a log would otherwise deliver a message forever that keeps the heartbeats from running.
+      def cut_short(delivery)
+        return give_back(delivery) unless @expired
+
+        self.outcome = Outcome.new(:retry, delivery, Retry.new("the lease was not extended in time", delay: 0))
       end
 
       # Whether the work may have ended early. An expired lease that nobody has looked at is still worth recording.
@@ -132,6 +144,13 @@ module Queen
       ensure
         @mutex.synchronize { @thread = nil }
         Thread.handle_interrupt(Interrupt => :immediate) { Thread.pass } if Thread.pending_interrupt?
+      end
+
+      private
+
+      def prolong(asked_at, next_heartbeat)
+        @renew_at = asked_at + next_heartbeat
+        @deadline = asked_at + (log? ? duration * 0.9 : duration)
       end
     end
   end

@@ -12,6 +12,15 @@ module Queen
 
       FALLBACK_DELAYS = { "work" => [15, 600, 6 * 3600, 48 * 3600], "log" => [5, 60, 600, 3600] }.freeze
 
+      RANGE = %w[retry_delay_base retry_delay_max].freeze
+
+      DECLARE = <<~SQL
+        SELECT queen.declare_queue($1, $2,
+          $3::jsonb || coalesce((SELECT declared FROM queen.describe_queues($1)), '{}') || $4::jsonb)
+      SQL
+
+      CHOSEN_DELAY = "SELECT options ->> 'retry_delay_max' FROM queen.describe_queues($1)"
+
       HAS_SERVER_DEFAULTS = <<~SQL
         SELECT options ->> 'retry_delay' = 'exponential' AND (options ->> 'retry_delay_base')::interval = '1 second'
           AND (options ->> 'retry_delay_max')::interval = '1 minute'
@@ -25,10 +34,7 @@ module Queen
           own = own_options(queue)
           defaults = DEFAULTS.fetch(kind)
           options = own.to_h { |name, value| [name, value.nil? ? defaults[name] : value] }
-          session.query(<<~SQL, queue, kind, Codec.generate(defaults), Codec.generate(options))
-            SELECT queen.declare_queue($1, $2,
-              $3::jsonb || coalesce((SELECT declared FROM queen.describe_queues($1)), '{}') || $4::jsonb)
-          SQL
+          declare_within_range(session, queue, kind, options)
         rescue PG::InsufficientPrivilege, PG::UndefinedObject => e
           Log.warn "cannot declare the options of #{queue.inspect}: #{e.message.lines.first}" if own.any?
         rescue PG::DataException => e
@@ -45,6 +51,15 @@ module Queen
         end
 
         private
+
+        # If somebody has chosen one end of the range of delays, and it lies beyond our other end, it stands for both.
+        def declare_within_range(session, queue, kind, options)
+          arguments = [queue, kind, Codec.generate(DEFAULTS.fetch(kind))]
+          session.query(DECLARE, *arguments, Codec.generate(options))
+        rescue PG::InvalidParameterValue
+          chosen = options.values_at(*RANGE).compact.first || session.value(CHOSEN_DELAY, queue) or raise
+          session.query(DECLARE, *arguments, Codec.generate(RANGE.index_with(chosen).merge(options)))
+        end
 
         def own_options(queue)
           own = Queen.config.queue_options.to_h.stringify_keys.fetch(queue, {}).to_h.stringify_keys

@@ -83,10 +83,11 @@ module Queen
 
           lease.outcome = nil
           lease.outcome = attempt(lease, delivery)
+          lease.cut_short(delivery) if lease.signalled?
           break unless lease.outcome.kind == :complete
         ensure
+          lease.outcome ||= lease.cut_short(delivery) if lease.signalled?
           lease.outcome ||= Outcome.new(:retry, delivery, Error.new("the job has ended its thread"))
-          lease.give_back(delivery) if lease.signalled?
         end
       end
 
