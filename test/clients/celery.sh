@@ -44,7 +44,7 @@ run_tests() {
 	export PYTHONPATH=$scratch/site
 	(
 		cd clients/python/tests/celery_broker
-		suite "${conda:-/usr/bin/python3}" test_sending.py test_running.py &
+		suite "${conda:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py &
 		suite "${conda:-/usr/bin/python3}" test_workers.py &
 		[ -z "$conda" ] || suite /usr/bin/python3 -m 'not any_celery' &
 		wait

@@ -23,6 +23,8 @@ from ._routing import is_reply_address, router_for
 
 _FROM_DJANGO = object()
 _connection: ContextVar[Any] = ContextVar("pg_queen.celery.connection", default=_FROM_DJANGO)
+# The connection of the test that is running tasks. Not even a retry may outlive its transaction.
+test_connection: ContextVar[Any] = ContextVar("pg_queen.celery.test_connection", default=None)
 _is_broker: dict[tuple[object, ...], bool] = {}
 
 
@@ -66,7 +68,9 @@ def _django_transaction(database: Database) -> Any:
 
 
 def _send(database: Database, call: Call[Any], transactional: bool) -> None:
-    conn = _connection.get() if transactional else None
+    conn = test_connection.get()
+    if conn is None and transactional:
+        conn = _connection.get()
     if conn is _FROM_DJANGO:
         conn = _django_transaction(database)
     if conn is None:
