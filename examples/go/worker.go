@@ -21,10 +21,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Retries for about nine days. Options that an operator has set with queen.configure win.
-const retries = `{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}`
+// Retries for about eight days. Options that an operator has set with queen.configure win.
+const retries = `{"retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}`
 
-// What the application has declared stays.
+// What the application has declared stays. A retry_delay_base of ours could exceed its retry_delay_max.
 const declare = `SELECT queen.declare_queue(q, 'work', $2::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
 	FROM unnest($1::text[]) q`
 

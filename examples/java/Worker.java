@@ -13,11 +13,11 @@ import java.util.concurrent.*;
 import java.util.concurrent.locks.ReentrantLock;
 
 public class Worker {
-    /** Retries for about nine days. Options that an operator has set with queen.configure win. */
+    /** Retries for about eight days. Options that an operator has set with queen.configure win. */
     static final String RETRIES = """
-        {"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}""";
+        {"retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}""";
 
-    /** What the application has declared stays. */
+    /** What the application has declared stays. A retry_delay_base of ours could exceed its retry_delay_max. */
     static final String DECLARE = """
         SELECT queen.declare_queue(q, 'work', ?::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
         FROM unnest(?::text[]) q""";

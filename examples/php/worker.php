@@ -4,10 +4,10 @@
 // It needs the extensions curl, pcntl, sockets and pgsql. PDO would not notice a signal while it waits for the server.
 declare(strict_types=1);
 
-// Retries for about nine days. Options that an operator has set with queen.configure win.
-const RETRIES = '{"retry_delay_base": "2 s", "retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}';
+// Retries for about eight days. Options that an operator has set with queen.configure win.
+const RETRIES = '{"retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}';
 
-// What the application has declared stays.
+// What the application has declared stays. A retry_delay_base of ours could exceed its retry_delay_max.
 const DECLARE_RETRIES = <<<'SQL'
     SELECT queen.declare_queue(q, 'work', $2::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
     FROM unnest($1::text[]) q

@@ -161,6 +161,9 @@ def defaults(t: Trial) -> None:
     t.say("ok", "by default, a job is retried for days")
     [(declared,)] = t.sql("SELECT declared FROM queen.describe_queues('idle0')")
     t.check(declared["max_delivery_attempts"] == 3, "what the application has declared stays", declared)
+    found = t.sql("""SELECT options ->> 'retry_delay_max', options -> 'max_delivery_attempts'
+        FROM queen.describe_queues() WHERE queue IN ('idle1', 'idle2')""")
+    t.check(found == [("00:00:01", 25)] * 2, "a short retry_delay_max stays, beside the default attempts", found)
     if EVENTS in t.queues:
         t.sql("SELECT queen.configure(%s, '{\"max_deliveries\": null, \"retry_delay\": null}')", EVENTS)
         [(options, days)] = t.sql("""SELECT options, (options ->> 'max_deliveries')::int

@@ -109,6 +109,23 @@ def test_defaults_do_not_replace_what_the_application_has_declared(db, q, jobs, 
     assert [q.options()[name] for name in names] == [3, 1, "1 day"]
 
 
+@pytest.mark.parametrize(("kind", "declared", "given", "delay"), [
+    ("work", {"retry_delay_max": 1}, {}, "00:00:01"),
+    ("work", {"retry_delay_base": 2, "retry_delay_max": "1 day"}, {"retry_delay_max": "1 second"}, "00:00:01"),
+    ("work", {}, {"retry_delay_base": "2 days"}, "2 days"),
+    ("log", {}, {"retry_delay_max": 0.5}, "00:00:00.5"),
+    ("log", {}, {"retry_delay_base": 600}, "00:10:00"),
+])
+def test_one_end_of_the_retry_delays_moves_the_other(db, q, other, jobs, drain, kind, declared, given, delay):
+    other.create(kind, retry_delay_max=1)
+    for queue in (q, other):
+        pg_queen.declare_queue(db, queue.name, kind, declared)
+        (jobs.work if kind == "work" else jobs.consume)(queue.name, options=given)(print)
+    drain()
+    assert q.options()["retry_delay_base"] == q.options()["retry_delay_max"] == delay
+    assert other.options()["retry_delay_base"] == other.options()["retry_delay_max"] == "00:00:01"
+
+
 def test_a_consumer_that_may_not_declare_spreads_the_attempts_itself(db, q, other, jobs, drain, role):
     other.create(retry_delay=0, max_delivery_attempts=4)
 

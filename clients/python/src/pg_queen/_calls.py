@@ -389,10 +389,17 @@ def declare_queue(
 def declare_with_retries(queue: str, kind: Literal["work", "log"], options: Mapping[str, object]) -> Call[None]:
     """Like declare_queue, with the default retry options where the application has declared none."""
     name, defaults = to_name(queue), WORK_DEFAULTS if kind == "work" else LOG_DEFAULTS
+    # The server refuses a first delay above the longest, so the one that the application has chosen moves the other.
+    chosen = "retry_delay_base" if "retry_delay_base" in options else "retry_delay_max"
     return Call(
-        "SELECT queen.declare_queue(%s::text, %s::text, (%s::text::jsonb"
-        " - ARRAY(SELECT jsonb_object_keys(declared) FROM queen.describe_queues(%s::text))) || %s::text::jsonb)::text",
-        [name, kind, to_options(defaults), name, to_options(options)],
+        "SELECT queen.declare_queue(name, kind, (defaults - ARRAY(SELECT jsonb_object_keys(declared)))"
+        " || CASE WHEN (merged ->> 'retry_delay_base')::interval > (merged ->> 'retry_delay_max')::interval"
+        " THEN jsonb_build_object('retry_delay_base', merged -> chosen, 'retry_delay_max', merged -> chosen)"
+        " ELSE '{}' END || given)::text"
+        " FROM (SELECT %s::text, %s::text, %s::text::jsonb, %s::text::jsonb, %s::text,"
+        " (SELECT declared FROM queen.describe_queues(%s::text))) q (name, kind, defaults, given, chosen, declared),"
+        " LATERAL (SELECT defaults || coalesce(declared, '{}') || given) m (merged)",
+        [name, kind, to_options(defaults), to_options(options), chosen, name],
         _nothing,
     )
 

@@ -15,6 +15,7 @@ WORK_DEFAULTS: dict[str, object] = {
 # A whole partition waits, so the delay stays short; the last delivery comes after about three days.
 LOG_DEFAULTS: dict[str, object] = {
     "max_deliveries": 1000,
+    "retry_delay_base": "1 second",
     "retry_delay_max": "5 minutes",
     "retry_jitter": 20,
 }
