@@ -15,6 +15,7 @@ from support import PATIENCE, Reports, until
 
 import pg_queen
 from pg_queen import _cli
+from pg_queen._worker.leases import Lease
 
 
 def sessions(db, name):
@@ -45,6 +46,31 @@ def test_an_idle_worker_sleeps_on_two_connections_and_wakes_for_a_job(db, q, job
     assert len(sessions(db, q.name)) == 2
     worker.finish()
     until(lambda: not sessions(db, q.name))
+
+
+def test_a_worker_sleeps_beside_a_backlog_and_wakes_for_each_queue(db, q, other, jobs, start, monkeypatch, caplog):
+    monkeypatch.setattr("pg_queen._worker.engine._MOST_LOOKS", 1)
+    monkeypatch.setattr("pg_queen._worker.engine._LOOK_INTERVAL", 0.01)
+    monkeypatch.setattr("pg_queen._worker.waiter._LONGEST_WAIT", 3600)
+    reports, go_on = Reports(), threading.Event()
+    jobs.work(q.name, concurrency=1)(lambda job: go_on.wait(2 * PATIENCE))
+    jobs.work(other.name)(reports.put)
+
+    def sleeps():
+        query = "SELECT FROM pg_stat_activity WHERE application_name = %s AND wait_event_type = 'Extension'"
+        return db.execute(query, [q.name]).rowcount
+
+    pg_queen.enqueue_many(db, q.name, range(2))
+    start(f"application_name={q.name}", stop_timeout=0)
+    until(sleeps)
+    pg_queen.enqueue(db, other.name, 1)
+    reports.next()
+    until(sleeps)
+    go_on.set()
+    until(lambda: q.messages() == [])
+    pg_queen.enqueue(db, q.name, 2)
+    until(lambda: q.messages() == [])
+    assert "trying again" not in caplog.text
 
 
 def test_an_outcome_is_recorded_after_reconnecting(db, q, jobs, start, role, caplog):
@@ -86,6 +112,30 @@ def test_a_handler_is_stopped_when_its_lease_cannot_be_extended(db, q, jobs, sta
     assert q.lag() == 1
     is_over.set()
     let_in()
+
+
+@pytest.mark.parametrize("kind", ["work", "log"])
+def test_a_lease_that_runs_out_costs_an_attempt(db, q, jobs, drain, monkeypatch, kind):
+    monkeypatch.setattr("pg_queen._worker._WATCH_INTERVAL", 0.01)
+    monkeypatch.setattr("pg_queen._worker.leases._LONGEST_HEARTBEAT_INTERVAL", 3600)
+    leases, attempts, hold = [], [], Lease.hold
+    monkeypatch.setattr(Lease, "hold", lambda lease, since: leases.append(lease) or hold(lease, since))
+
+    def handle(delivery):
+        attempts.append(delivery.attempt)
+        if len(attempts) <= 2:
+            leases[-1].held_until = 0  # as if it had kept the interpreter lock for that long
+            delivery.cancelled.wait(PATIENCE)
+
+    if kind == "work":
+        jobs.work(q.name)(handle)
+        pg_queen.enqueue(db, q.name, 1, max_attempts=2)
+    else:
+        jobs.consume(q.name, options={"max_deliveries": 2})(handle)
+        pg_queen.push(db, q.name, 1)
+    drain()
+    assert attempts == [1, 2]
+    assert q.dead() == [(1, "timed out: the lease could not be extended in time")]
 
 
 def test_the_stop_timeout_gives_jobs_back_whatever_their_handlers_do(db, q, jobs, start, monkeypatch):

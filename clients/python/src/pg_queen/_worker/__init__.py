@@ -219,6 +219,7 @@ class Worker:
                     wake_at = min(wake_at, lease.held_until)
                 elif not (lease.is_ended or lease.outcome or lease.cancelled.is_set()):
                     log.warning("the lease of %s could not be extended in time; telling its handler to stop", lease)
+                    lease.has_run_out = True
                     task.interrupt(lease)
         return wake_at
 

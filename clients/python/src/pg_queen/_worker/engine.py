@@ -33,6 +33,10 @@ from .waiter import News, Waiter
 # While some queues keep the worker busy, it asks this often whether the others have messages.
 _LOOK_INTERVAL = 0.1
 
+# A backlog ends every wait at once, so its source is left out after this many. Not sooner, because such a wait must
+# be interrupted when the source runs dry, which costs the connection.
+_MOST_LOOKS = 50
+
 # The most messages that are asked for each place, if a log's handler takes them one at a time.
 _MESSAGES_PER_LEASE = 100
 _MOST_PARTITIONS = 1000
@@ -59,6 +63,8 @@ class _Source:
     limit: float = math.inf
     """How many of the worker's places it may take."""
     is_ready: bool = True
+    looks: int = 0
+    """The waits that have begun since it became ready."""
     running: int = 0
     last_turn: int = 0
     failures: int = 0
@@ -117,6 +123,7 @@ class Engine:
         self._vain_waits = 0  # in a row, after which nothing could be taken
         self._trouble = ""  # as last reported
         self._is_waiting = False
+        self._left_out: set[Handler] = set()  # of the wait in progress
         self._is_abandoning = False
         self._has_given_up = False
         self._wake_at = self._retry_at = self._wait_at = self._look_at = self._quarantine_ends = 0.0
@@ -211,6 +218,7 @@ class Engine:
                 self._write_off(event.task)
             elif not self.is_stopping:
                 self._is_waiting = False
+                self._left_out.clear()
                 self._hear(event)
 
     def _write_off(self, task: Task) -> None:
@@ -314,7 +322,11 @@ class Engine:
         elif is_idle or (not all(one.is_ready for one in self._sources) and self._is_due(self._look_at)):
             self._is_waiting = True
             self._look_at = time.monotonic() + _LOOK_INTERVAL
-            self._waiter.ask()
+            for source in self._sources:
+                source.looks += source.is_ready
+                if source.looks > _MOST_LOOKS:
+                    self._left_out.update(source.handlers.values())
+            self._waiter.ask([h for h in self._handlers if h not in self._left_out] if self._left_out else ())
 
     def _take(self, source: _Source, places: int, completed: list[Lease]) -> None:
         handler = next(iter(source.handlers.values()))
@@ -342,6 +354,11 @@ class Engine:
         source.failures = 0
         # Fewer than asked for does not prove that there are no more, but the waiter would report those at once.
         source.is_ready = len(leases) >= places or sum(len(lease.contents) for lease in leases) >= most
+        if not source.is_ready:
+            source.looks = 0
+            if handler in self._left_out:
+                self._left_out.clear()
+                self._waiter.interrupt()
         if leases:
             self._vain_waits = 0
             tasks = tasks_of(leases)

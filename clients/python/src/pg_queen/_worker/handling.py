@@ -29,6 +29,9 @@ log = logging.getLogger("pg_queen")
 # After this long, a partition's progress is recorded and its place goes to whoever is next.
 _LONGEST_TURN = 1.0
 
+# It begins like the server's error for a lease that has ended, by which suspects are known.
+RUN_OUT = Outcome("failed", "timed out: the lease could not be extended in time", delay=0)
+
 
 def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that never suspends."""
@@ -108,10 +111,10 @@ def timed_out(task: Task, stack: str) -> Outcome:
     return Outcome("failed", storable(text.rstrip()))
 
 
-def _interrupted(task: Task, error: BaseException | None) -> Outcome:
-    """The outcome of a call that was told to stop. Only its own timeout costs it the attempt."""
+def _interrupted(task: Task, lease: Lease, error: BaseException | None) -> Outcome:
+    """The outcome of a call that was told to stop. What it may have caused costs an attempt, or it would never end."""
     if time.monotonic() < task.deadline:
-        return RETURNED
+        return RUN_OUT if lease.has_run_out else RETURNED
     return timed_out(task, "".join(traceback.format_tb(error.__traceback__, -50)) if error else "")
 
 
@@ -171,7 +174,7 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
         if lease.outcome:  # it was written off, or given back at the stop timeout
             continue
         if lease.cancelled.is_set():
-            lease.outcome = _interrupted(task, error)
+            lease.outcome = _interrupted(task, lease, error)
         else:
             lease.outcome = failure or (_failure(value) if isinstance(value, BaseException) else _success(lease, value))
 
@@ -194,7 +197,7 @@ async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[
                 return _undecodable(undecodable)
         _, error = await _call(task, messages, resolve)
         if lease.cancelled.is_set():
-            return _interrupted(task, error)
+            return _interrupted(task, lease, error)
         if error is None:
             lease.done += len(messages)
         elif len(messages) == 1 or isinstance(error, (Retry, Postpone, Lost)):

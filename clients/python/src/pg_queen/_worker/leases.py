@@ -57,6 +57,8 @@ class Lease:
     outcome: Outcome | None = None
     cancelled: threading.Event = field(default_factory=threading.Event)
     is_lost: bool = False
+    has_run_out: bool = False
+    """No heartbeat came in time. The server may still honour it, if nobody else has taken the message."""
     is_touched: bool = False
     """The handler's own transaction has completed some of it, and may still hold its lock."""
     ended_at: float = -math.inf

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 import psycopg
 
 from .._app import Conninfo, Handler
+from .._calls import Call
 from .._drivers import connect, execute
 from . import calls
 from .crew import start_thread
@@ -30,22 +31,25 @@ class Waiter:
         self._conninfo = conninfo
         self._call = calls.wait(handlers, _LONGEST_WAIT)
         self._on_news = on_news
-        self._requests: SimpleQueue[bool] = SimpleQueue()
+        self._requests: SimpleQueue[Call[list[Handler]] | None] = SimpleQueue()
         self._lock = threading.Lock()
         self._conn: psycopg.Connection[Any] | None = None
         self._socket: socket.socket | None = None
-        self._is_closed = False
+        self._is_interrupted = False
         self._thread = start_thread("waiter", self._serve)
 
-    def ask(self) -> None:
-        """Waits once, and then reports."""
-        self._requests.put(True)
+    def ask(self, only: Sequence[Handler]) -> None:
+        """Waits once, for those handlers or else for all, and then reports."""
+        self._requests.put(calls.wait(only, _LONGEST_WAIT) if only else self._call)
 
     def close(self) -> None:
+        self._requests.put(None)
+        self.interrupt()
+
+    def interrupt(self) -> None:
         """Ends a wait by shutting down its socket. Unlike a cancel request, that cannot come too early, or hang."""
         with self._lock, suppress(OSError):
-            self._is_closed = True
-            self._requests.put(False)
+            self._is_interrupted = True
             if self._socket:
                 self._socket.shutdown(socket.SHUT_RDWR)
 
@@ -53,22 +57,26 @@ class Waiter:
         self._thread.join(1)
 
     def _serve(self) -> None:
-        while self._requests.get():
-            self._on_news(self._wait())
+        while call := self._requests.get():
+            self._on_news(self._wait(call))
         self._disconnect()
 
-    def _wait(self) -> News:
+    def _wait(self, call: Call[list[Handler]]) -> News:
+        news = News()
         try:
             if self._conn is None:
                 self._conn = connect(self._conninfo)
                 with self._lock:
                     self._socket = socket.socket(fileno=socket.dup(self._conn.fileno()))
-            return News() if self._is_closed else News(execute(self._conn, self._call))
+            if not self._is_interrupted:
+                return News(execute(self._conn, call))
         except psycopg.errors.QueryCanceled:  # the role's statement_timeout is shorter than the wait
-            return News()
+            return news
         except Exception as error:
-            self._disconnect()
-            return News(error=error)
+            if not self._is_interrupted:
+                news = News(error=error)
+        self._disconnect()
+        return news
 
     def _disconnect(self) -> None:
         with self._lock:
@@ -76,3 +84,4 @@ class Waiter:
                 if opened is not None:
                     opened.close()
             self._socket = self._conn = None
+            self._is_interrupted = False

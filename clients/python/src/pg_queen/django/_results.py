@@ -13,6 +13,7 @@ from django.tasks.base import TaskError
 from django.utils import timezone
 
 import pg_queen
+from pg_queen._worker.handling import RUN_OUT
 
 from ._messages import Call, decode_result
 
@@ -124,6 +125,8 @@ def _attempt(entry: dict[str, Any]) -> Attempt:
 
 def task_error(text: str) -> TaskError:
     """Reads the error of an attempt. The worker begins it with the exception's class; others may write anything."""
+    if text == RUN_OUT.text:
+        return _own_error(WorkerLost, text)
     name = match[1] if (match := _CLASS.match(text)) else ""
     if "." not in name:
         name = f"builtins.{name if name in _BUILTIN_ERRORS else 'Exception'}"

@@ -11,6 +11,7 @@ from shop import tasks
 from shop.models import Note
 
 import pg_queen
+from pg_queen._worker.handling import RUN_OUT
 from pg_queen.django import Cancelled, WorkerLost, current_job
 from pg_queen.django._messages import decode_result, encode_result
 from pg_queen.django.testing import run_tasks
@@ -130,10 +131,11 @@ class ResultTests(TestCase):
         result = tasks.note.enqueue("a")
         sql("SELECT queen.retry(message_id, receipt, '0', 'HTTP status 500') FROM queen.dequeue('default')")
         sql("SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue('default')")
-        sql("SET LOCAL application_name = 'third'; SELECT queen.dequeue('default')")
+        sql(f"SELECT queen.retry(message_id, receipt, '0', '{RUN_OUT.text}') FROM queen.dequeue('default')")
+        sql("SET LOCAL application_name = 'last'; SELECT queen.dequeue('default')")
         result.refresh()
-        self.assertEqual((result.status, classes(result)), ("RUNNING", [Exception, WorkerLost]))
-        self.assertEqual(result.worker_ids, ["unknown", "unknown", "third"])
+        self.assertEqual((result.status, classes(result)), ("RUNNING", [Exception, WorkerLost, WorkerLost]))
+        self.assertEqual(result.worker_ids, ["unknown", "unknown", "unknown", "last"])
 
     @override_settings(TASKS=tasks_with(keep_finished="off"))
     def test_without_keep_finished_only_failures_have_a_result(self):
