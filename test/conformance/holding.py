@@ -1,5 +1,6 @@
 """Scenarios for how a worker holds messages, and how it lets go of them."""
 import signal
+from collections.abc import Callable
 
 from handling import LIMITED, surround
 from servers import PATIENCE
@@ -23,15 +24,19 @@ def fill(t: Trial, label: str, backlog: int) -> tuple[list[str], list[str]]:
     return names, started
 
 
-def long_work(t: Trial) -> None:
+def with_short_lease(t: Trial, lease: int, succeeds: Callable[[Trial, int], bool], what: str) -> None:
     """A stall may cost a worker its lease whatever it does, so one round must succeed, each with a longer lease."""
     t.work()
-    lease = 1
-    while not keeps_leases(t, lease):
+    while not succeeds(t, lease):
         lease *= 2
         if lease > PATIENCE / 4:
-            raise Failure("work that takes longer than its lease is done once, and so is what waits behind it")
-    t.say("ok", "work that takes longer than its lease is done once, and so is what waits behind it")
+            raise Failure(what)
+    t.say("ok", what)
+
+
+def long_work(t: Trial) -> None:
+    with_short_lease(t, 1, keeps_leases,
+                     "work that takes longer than its lease is done once, and so is what waits behind it")
 
 
 def keeps_leases(t: Trial, lease: int) -> bool:
@@ -54,9 +59,12 @@ def keeps_leases(t: Trial, lease: int) -> bool:
 
 
 def cancel(t: Trial) -> None:
-    t.work()
-    t.configure(lease=3)    # for early heartbeats
-    names = t.begin("cancelled")
+    with_short_lease(t, 3, cancels, "a cancelled job is not retried")
+
+
+def cancels(t: Trial, lease: int) -> bool:
+    t.configure(lease=lease)    # for early heartbeats
+    names = t.begin(f"cancelled{lease}")
     t.service.answers.update(dict.fromkeys(names, RAISE))
     t.sql("SELECT queen.cancel_job(%s, %s)", JOBS, t.jobs("message_id")[names[0]])
     t.sql("SELECT queen.skip(%s, %s, partition) FROM queen.lag(%s, %s) WHERE lag > 0", EVENTS, GROUP, EVENTS, GROUP)
@@ -64,11 +72,12 @@ def cancel(t: Trial) -> None:
     t.say("ok", "the handler is signalled when its message is cancelled or skipped")
     t.configure()
     t.service.release(*names)
-    after = [f"{queue}-cancelled-after" for queue in t.queues]
+    after = [f"{queue}-cancelled{lease}-after" for queue in t.queues]
     t.send(after)
     t.drain()
-    t.check(t.once(names[:1]) and names[0] not in t.dead() and t.service.succeeded >= set(after),
-            "a cancelled job is neither retried nor a dead letter, and the worker goes on", t.dead())
+    t.check(names[0] not in t.dead() and t.service.succeeded >= set(after),
+            "a cancelled job is no dead letter, and the worker goes on", t.dead())
+    return t.once(names[:1])
 
 
 def connections(t: Trial) -> None:
@@ -81,10 +90,15 @@ def connections(t: Trial) -> None:
 
 
 def prolong_waits(t: Trial) -> None:
-    """The default timeout would hide that a waiting worker is deaf to SIGTERM. The libraries pass their own."""
-    [(definition,)] = t.sql("SELECT pg_get_functiondef('queen.wait_any'::regproc)")
-    assert "00:00:30" in definition
-    t.sql(definition.replace("00:00:30", "01:00:00"))
+    """The timeout would hide that a waiting worker is deaf to SIGTERM. Short waits are a busy worker's, and stay."""
+    if t.lacks("endless waits"):
+        return
+    [(arguments,)] = t.sql("SELECT pg_get_function_arguments('queen.wait_any'::regproc)")
+    t.sql(f"""ALTER PROCEDURE queen.wait_any RENAME TO real_wait_any;
+        CREATE PROCEDURE queen.wait_any({arguments}) LANGUAGE plpgsql AS $$ BEGIN
+            CALL queen.real_wait_any(queues, consumer_groups, CASE WHEN timeout > '2 s' THEN '1 h' ELSE timeout END,
+                ready_queues, ready_groups);
+        END $$""")
 
 
 def idle(t: Trial) -> None:
