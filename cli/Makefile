@@ -4,7 +4,8 @@
 #   make install   into PREFIX, which is /usr/local (DESTDIR works); also uninstall
 #   make probe     fails unless the libraries are there
 #
-# Variables: CXX, CXXFLAGS, CPPFLAGS, LDFLAGS, PREFIX, BUILD (where the objects go), WERROR=1 (warnings are errors).
+# Variables: CXX, CXXFLAGS, CPPFLAGS, LDFLAGS, PREFIX, BUILD (where the objects go), WERROR=1 (warnings are errors),
+# UNITY=1 (compile each folder as one file, which is faster from scratch).
 
 PREFIX = /usr/local
 BUILD = ../build/cli
@@ -20,7 +21,9 @@ libraries = $(shell $(PKG_CONFIG) --libs $(packages)) -lcsv
 warnings = -Wall -Wextra -Wshadow -Wno-missing-field-initializers $(if $(filter-out 0,$(WERROR)),-Werror)
 compile = $(CXX) -std=gnu++20 -pthread $(warnings) $(CPPFLAGS) $(CXXFLAGS) -Isrc -I$(BUILD) $(library_flags) -DQUEEN_VERSION=\"$(version)\"
 
-objects := $(patsubst src/%.cpp,$(BUILD)/obj/%.o,$(wildcard src/*.cpp src/*/*.cpp src/*/*/*.cpp))
+sources := $(wildcard src/*.cpp src/*/*.cpp src/*/*/*.cpp)
+unities := $(patsubst %/,$(BUILD)/unity/%.cpp,$(sort $(dir $(sources))))
+objects := $(if $(UNITY),$(unities:.cpp=.o),$(sources:src/%.cpp=$(BUILD)/obj/%.o))
 
 shells = bash zsh fish
 
@@ -57,6 +60,15 @@ $(BUILD)/obj/%.o: src/%.cpp $(BUILD)/flags | $(pch).gch
 	@mkdir -p $(@D)
 	$(compile) -include $(pch) -MMD -MP -c -o $@ $<
 
+# Rewritten only when a file comes or goes.
+$(unities): $(BUILD)/unity/%.cpp: FORCE
+	@mkdir -p $(@D)
+	@text=$$(printf '#include "%s"\n' $(patsubst src/%,%,$(sort $(wildcard $*/*.cpp)))); \
+		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
+
+$(unities:.cpp=.o): %.o: %.cpp $(BUILD)/flags | $(pch).gch
+	$(compile) -include $(pch) -MMD -MP -c -o $@ $<
+
 -include $(objects:.o=.d)
 
 # The metrics are defined once, for the exporter and for "queen metrics".
@@ -64,7 +76,7 @@ $(BUILD)/metrics.inc: ../monitoring/queen_exporter.yaml metrics.awk
 	@mkdir -p $(@D)
 	@awk -f metrics.awk $< >$@.tmp && mv $@.tmp $@
 
-$(BUILD)/obj/metrics/scrape.o: $(BUILD)/metrics.inc
+$(BUILD)/obj/metrics/scrape.o $(BUILD)/unity/src/metrics.o: $(BUILD)/metrics.inc
 
 $(BUILD)/queen.1: $(BUILD)/queen
 	@$< manual >$@.tmp && mv $@.tmp $@

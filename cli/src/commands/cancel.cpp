@@ -44,7 +44,7 @@ cancel(const Arguments &arguments)
 	return steering.perform(has_ids ? "cancel-job" : "cancel-jobs", !has_ids);
 }
 
-const CommandEntry entry({
+const CommandEntry cancel_entry({
 	"cancel",
 	Section::steer,
 	"QUEUE [ID...]",

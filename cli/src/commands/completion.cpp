@@ -121,7 +121,7 @@ candidates(std::vector<std::string> words)
 }
 
 ExitStatus
-run(const Arguments &arguments)
+run_completion(const Arguments &arguments)
 {
 	if (arguments.program.empty())
 	{
@@ -138,7 +138,7 @@ run(const Arguments &arguments)
 	return found.empty() ? ExitStatus::failed : ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry completion_entry({
 	.name = "completion",
 	.section = Section::other,
 	.operands = "SHELL",
@@ -148,7 +148,7 @@ const CommandEntry entry({
 	.description =
 		"Prints the script for bash, zsh or fish. Where queen is installed, new shells load it by themselves.",
 	.examples = {{"Load it into this bash", "source <(queen completion bash)"}},
-	.run = run,
+	.run = run_completion,
 	.takes_program = true,
 });
 

@@ -48,7 +48,7 @@ configure(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry configure_entry({
 	"configure",
 	Section::steer,
 	"QUEUE [OPTION=VALUE...]",

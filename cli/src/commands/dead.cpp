@@ -178,7 +178,7 @@ dead(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry dead_entry({
 	"dead",
 	Section::steer,
 	"[QUEUE [ID...]]",

@@ -29,7 +29,7 @@ write_to_terminal(std::string_view lines)
 }
 
 ExitStatus
-run(const Arguments &arguments)
+run_export(const Arguments &arguments)
 {
 	const std::string &queue = arguments.operands[0];
 	const std::string path = arguments.text("output").value_or("-");
@@ -55,7 +55,7 @@ run(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry export_entry({
 	.name = "export",
 	.section = Section::move,
 	.operands = "QUEUE",
@@ -73,7 +73,7 @@ const CommandEntry entry({
 				 {"keep it in a file", "queen export orders -o orders.ndjson.zst"},
 				 {"the errors of its dead letters",
 				  "queen export mail | jq -r 'select(.type == \"dead_letter\") | .error'"}},
-	.run = run,
+	.run = run_export,
 });
 
 } // namespace

@@ -14,7 +14,7 @@ namespace
 {
 
 ExitStatus
-run(const Arguments &arguments)
+run_import(const Arguments &arguments)
 {
 	if (arguments.operands.empty() && isatty(STDIN_FILENO) != 0)
 		throw UsageError("no export is given", "Name its file, or pipe queen export into this command.");
@@ -32,7 +32,7 @@ run(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry import_entry({
 	.name = "import",
 	.section = Section::move,
 	.operands = "[FILE]",
@@ -49,7 +49,7 @@ const CommandEntry entry({
 				{"new-ids", 0, nullptr, "give jobs and timers new ids, if another queue of the database has theirs"}},
 	.examples = {{"copy a queue to another database", "queen export mail | queen import -d other"},
 				 {"restore a file under another name", "queen import orders.ndjson.zst --queue orders_of_may"}},
-	.run = run,
+	.run = run_import,
 });
 
 } // namespace

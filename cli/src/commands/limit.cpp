@@ -68,7 +68,7 @@ limit(const Arguments &arguments)
 	return steering.perform("limit");
 }
 
-const CommandEntry entry({
+const CommandEntry limit_entry({
 	"limit",
 	Section::steer,
 	"QUEUE [KEY]",

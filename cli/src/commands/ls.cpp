@@ -219,7 +219,7 @@ ls(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry ls_entry({
 	"ls",
 	Section::look,
 	"[QUEUE]",

@@ -70,7 +70,7 @@ section_of(const Command &command)
 }
 
 ExitStatus
-run(const Arguments &)
+run_manual(const Arguments &)
 {
 	std::string summaries;
 	std::string sections;
@@ -132,7 +132,7 @@ reads PGHOST, PGPORT, PGDATABASE, PGUSER, PGSERVICE and the other variables of l
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry manual_entry({
 	.name = "manual",
 	.section = Section::other,
 	.operands = "",
@@ -141,7 +141,7 @@ const CommandEntry entry({
 	.summary = "print the source of the manual page",
 	.description = "Prints the manual page in the format of man. Where queen is installed, \"man queen\" shows it.",
 	.examples = {{"Read it without installing", "queen manual | man -l -"}},
-	.run = run,
+	.run = run_manual,
 });
 
 } // namespace

@@ -17,7 +17,7 @@ namespace queen::cli
 namespace
 {
 
-constexpr int default_port = 8433;
+constexpr int metrics_port = 8433;
 constexpr std::chrono::seconds query_time(10);
 
 ui::Response
@@ -70,14 +70,14 @@ serve(const ui::Endpoint &endpoint, const ConnectionOptions &options)
 }
 
 ExitStatus
-run(const Arguments &arguments)
+run_metrics(const Arguments &arguments)
 {
 	if (const OptionalText listen = arguments.text("listen"))
 	{
 		/* the server need not be up yet */
 		if (arguments.has("password"))
 			arguments.connect();
-		serve(ui::endpoint_of(*listen, default_port), arguments.connection_options());
+		serve(ui::endpoint_of(*listen, metrics_port), arguments.connection_options());
 		return ExitStatus::ok;
 	}
 
@@ -89,7 +89,7 @@ run(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry metrics_entry({
 	.name = "metrics",
 	.section = Section::serve,
 	.operands = "",
@@ -103,7 +103,7 @@ const CommandEntry entry({
 	.options = {{"listen", 0, "[ADDRESS:]PORT", "serve them here; a port alone is on 127.0.0.1"}},
 	.examples = {{"Print them once", "queen metrics -d shop"},
 				 {"For a Prometheus on another machine", "queen metrics -d shop -U prometheus --listen 0.0.0.0:8433"}},
-	.run = run,
+	.run = run_metrics,
 });
 
 } // namespace

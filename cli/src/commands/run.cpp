@@ -10,7 +10,7 @@ namespace
 {
 
 ExitStatus
-run(const Arguments &arguments)
+make_due(const Arguments &arguments)
 {
 	const bool has_ids = arguments.operands.size() > 1;
 	Steering steering(arguments);
@@ -31,7 +31,7 @@ run(const Arguments &arguments)
 	return steering.perform(arguments.has("message") || arguments.has("merge") ? "correct" : "run-job");
 }
 
-const CommandEntry entry({
+const CommandEntry run_entry({
 	"run",
 	Section::steer,
 	"QUEUE [ID...]",
@@ -59,7 +59,7 @@ const CommandEntry entry({
 		 "queen run mail 01a22986-7a08-7e10-a41c-97b2d05e4711 --merge '{\"to\": \"ann@example.com\"}'"},
 		{"Stop waiting for the retries", "queen ls mail --state retrying | queen run mail -"},
 	},
-	run,
+	make_due,
 });
 
 } // namespace

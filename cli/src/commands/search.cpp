@@ -23,7 +23,7 @@ search(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry search_entry({
 	"search",
 	Section::look,
 	"TEXT [QUEUE]",

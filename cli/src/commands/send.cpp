@@ -172,7 +172,7 @@ fit_to_queue(const Arguments &arguments, Connection &connection, Destination &to
 }
 
 ExitStatus
-run(const Arguments &arguments)
+run_send(const Arguments &arguments)
 {
 	SendPlan plan = plan_of(arguments);
 	const OptionalText path = arguments.operand(1);
@@ -202,7 +202,7 @@ run(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry send_entry({
 	"send",
 	Section::move,
 	"QUEUE [FILE]",
@@ -252,7 +252,7 @@ const CommandEntry entry({
 		{"Follow a log file", "tail -F app.log | queen send logs --input lines --commit-every 1000"},
 		{"Send a picture as one message", "queen send thumbnails photo.jpg --input bytes"},
 	},
-	run,
+	run_send,
 });
 
 } // namespace

@@ -331,7 +331,7 @@ show(const Arguments &arguments)
 		throw Error(fmt::format("there is no message {} in {}", *id,
 								queue ? "queue \"" + *queue + "\"" : "any queue that this role may read"),
 					"Its transaction may not have committed, or it is gone: a finished job is kept only with the "
-					"option keep_finished.");
+					"option keep_finished. For another id, such as a Celery task's, use queen search.");
 	if (arguments.has("raw"))
 		print_content(found->row);
 	else
@@ -339,7 +339,7 @@ show(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry show_entry({
 	"show",
 	Section::look,
 	"[QUEUE] [ID]",

@@ -33,7 +33,7 @@ skip(const Arguments &arguments)
 	}
 }
 
-const CommandEntry entry({
+const CommandEntry skip_entry({
 	"skip",
 	Section::steer,
 	"QUEUE",

@@ -106,7 +106,7 @@ paragraph(const Row &problem)
 }
 
 ExitStatus
-run(const Arguments &arguments)
+run_status(const Arguments &arguments)
 {
 	const RowFormat format = row_format(arguments);
 	const std::string fail_on = arguments.choice("fail-on", {"warning", "critical", "notice", "never"});
@@ -155,7 +155,7 @@ run(const Arguments &arguments)
 	return fails ? ExitStatus::needs_attention : ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry status_entry({
 	.name = "status",
 	.section = Section::look,
 	.operands = "[QUEUE...]",
@@ -175,7 +175,7 @@ const CommandEntry entry({
 	.examples = {{"everything", "queen status"},
 				 {"a health check for two queues", "queen status mail orders --fail-on critical"},
 				 {"the queues without a worker", "queen status | jq -r 'select(.code == \"no_consumer\").queue'"}},
-	.run = run,
+	.run = run_status,
 });
 
 } // namespace

@@ -99,7 +99,7 @@ tail(const Arguments &arguments)
 	}
 }
 
-const CommandEntry entry({
+const CommandEntry tail_entry({
 	"tail",
 	Section::look,
 	"QUEUE",

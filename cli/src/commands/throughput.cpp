@@ -102,7 +102,7 @@ throughput(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry throughput_entry({
 	"throughput",
 	Section::look,
 	"[QUEUE]",

@@ -20,7 +20,7 @@ namespace
 
 using namespace std::chrono_literals;
 
-constexpr int default_port = 8432;
+constexpr int ui_port = 8432;
 constexpr size_t least_token_bytes = 16;
 
 /* Returns the origin as a browser writes it, and sets the prefix of all links. */
@@ -82,9 +82,9 @@ listen_at(const ui::Endpoint &endpoint, bool or_any_port)
 }
 
 ExitStatus
-run(const Arguments &arguments)
+run_ui(const Arguments &arguments)
 {
-	const ui::Endpoint endpoint = ui::endpoint_of(arguments.text("listen").value_or("localhost"), default_port);
+	const ui::Endpoint endpoint = ui::endpoint_of(arguments.text("listen").value_or("localhost"), ui_port);
 	const std::string origin = arguments.has("public-url") ? adopt_public_url(*arguments.text("public-url")) : "";
 	const bool is_public = !origin.empty() && !ui::is_loopback(ui::host_of(origin.substr(origin.find("//") + 2)));
 	const bool by_role = arguments.has("login") || is_public || !ui::is_loopback(endpoint.host);
@@ -131,7 +131,7 @@ run(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry ui_entry({
 	"ui",
 	Section::serve,
 	"",
@@ -158,7 +158,7 @@ const CommandEntry entry({
 		{"The same, without a way to change anything", "queen ui -d shop --read-only"},
 		{"For a team, behind a reverse proxy", "queen ui -d shop -h db1 --public-url https://ops.example.com/queen"},
 	},
-	run,
+	run_ui,
 });
 
 } // namespace

@@ -133,7 +133,7 @@ text_line(const Task &task, const char *outcome)
 }
 
 ExitStatus
-run(const Arguments &arguments)
+run_work(const Arguments &arguments)
 {
 	const bool is_json =
 		arguments.has("format") ? arguments.choice("format", {"table", "ndjson"}) == "ndjson" : !output_is_terminal();
@@ -162,7 +162,7 @@ run(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry work_entry({
 	.name = "work",
 	.section = Section::serve,
 	.operands = "QUEUE... {-- PROGRAM [ARGUMENT]... | --url URL}",
@@ -205,7 +205,7 @@ const CommandEntry entry({
 			 "queen work payments -g webhooks -c 20 --url http://localhost:8000/payments"},
 			{"work off a backlog, and stop", "queen work mail reports --until-empty -- bin/run-job"},
 		},
-	.run = run,
+	.run = run_work,
 	.takes_program = true,
 });
 

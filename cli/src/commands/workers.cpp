@@ -48,7 +48,7 @@ workers(const Arguments &arguments)
 	return ExitStatus::ok;
 }
 
-const CommandEntry entry({
+const CommandEntry workers_entry({
 	"workers",
 	Section::look,
 	"[QUEUE]",

@@ -38,7 +38,7 @@ struct Fault
 };
 
 bool
-is_number(std::string_view token)
+is_json_number(std::string_view token)
 {
 	const char *at = token.begin();
 	const auto take = [&](char one, char other) { return at < token.end() && (*at == one || *at == other) && ++at; };
@@ -157,7 +157,7 @@ JsonChecker::Walk::scalar(json::value here, std::string_view token)
 	}
 	while (!token.empty() && static_cast<unsigned char>(token.back()) <= ' ' && is_one_of(token.back(), " \t\r\n"))
 		token.remove_suffix(1);
-	if (is_number(token))
+	if (is_json_number(token))
 		return without_empty_fraction(token);
 	if (token == "true" || token == "false" || token == "null")
 		return token == "null" ? "" : token;

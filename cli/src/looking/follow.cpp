@@ -21,7 +21,7 @@ using namespace queries;
 namespace
 {
 
-constexpr int page_rows = 1000;
+constexpr int rows_per_poll = 1000;
 
 /* So many jobs are watched in each state: the next ones of those that wait, and the latest of those that have ended. */
 constexpr int watched_jobs = 10'000;
@@ -74,7 +74,7 @@ LogFollower::call(Sql function) const
 Result
 LogFollower::read_on(Connection &db, const std::string &after) const
 {
-	return db.run(call("queen.follow(").named("after", after).named("max_rows", page_rows).sql(")"));
+	return db.run(call("queen.follow(").named("after", after).named("max_rows", rows_per_poll).sql(")"));
 }
 
 /*
@@ -87,7 +87,7 @@ LogFollower::print_last(const Result &last, const Result &first_page)
 	std::set<std::string_view> coming;
 	std::vector<Row> rows;
 
-	if (first_page.size() > page_rows)
+	if (first_page.size() > rows_per_poll)
 		return;
 	for (const Row row : first_page)
 		coming.insert(row["message_id"].view());
@@ -118,7 +118,7 @@ LogFollower::operator()(Connection &db)
 		return !row["message_id"].is_null() && printed_early_.erase(row["message_id"].text()) == 0;
 	});
 	position_ = page[page.size() - 1]["_after"].text();
-	return page.size() > page_rows;
+	return page.size() > rows_per_poll;
 }
 
 class JobFollower
@@ -194,7 +194,7 @@ JobFollower::print(Connection &db, std::vector<std::string> ids)
 
 	const MessagePage page =
 		read_messages(db, {following_.queue, Source::jobs}, selection,
-					  following_.format == RowFormat::table ? Shape::brief : Shape::native, {}, page_rows);
+					  following_.format == RowFormat::table ? Shape::brief : Shape::native, {}, rows_per_poll);
 
 	for (const Row &job : page.rows)
 		by_id.emplace(job["message_id"].view(), job);
@@ -233,7 +233,7 @@ JobFollower::operator()(Connection &db)
 	/* print notes what it has shown, so the rest is still new after a lost connection */
 	for (auto from = changed.begin(); from != changed.end();)
 	{
-		const auto to = from + std::min<std::ptrdiff_t>(page_rows, changed.end() - from);
+		const auto to = from + std::min<std::ptrdiff_t>(rows_per_poll, changed.end() - from);
 
 		print(db, {std::exchange(from, to), to});
 	}

@@ -4,7 +4,7 @@
  * Each is a file pages/NAME.cpp with a template cli/assets/pages/NAME.html:
  *
  *	Response
- *	show(Request &request)
+ *	schedules_page(Request &request)
  *	{
  *		Data data = {{"queue", request.required("queue")}};
  *
@@ -12,7 +12,7 @@
  *		return Response::page("schedules", "Schedules", data);
  *	}
  *
- *	const PageEntry entry({"/schedules", show, "Schedules", 50});
+ *	const PageEntry schedules_entry({"/schedules", schedules_page, "Schedules", 50});
  *
  * An Error that leaves the function becomes a page of its own. Several requests are served at a time.
  */

@@ -154,7 +154,7 @@ carry_out(Request &request, const std::string &name, const ActionParameters &par
 }
 
 Response
-show(Request &request)
+action_page(Request &request)
 {
 	return confirmation(request, preview_action(request.db(), request.required("do"),
 												parameters_of(request.url.parameters), request.patience()));
@@ -191,7 +191,7 @@ act(Request &request)
 	}
 }
 
-const PageEntry entry({.path = "/action", .get = show, .post = act});
+const PageEntry action_entry({.path = "/action", .get = action_page, .post = act});
 
 } // namespace
 

@@ -18,7 +18,7 @@ namespace
 
 using queries::DeadSelection;
 
-constexpr int queues_per_page = 10;
+constexpr int dead_queues_per_page = 10;
 constexpr int causes_per_queue = 5;
 constexpr int causes_of_one_queue = 20;
 constexpr int most_causes = 1000;
@@ -209,19 +209,19 @@ show_queue(Request &request, const std::string &queue)
 }
 
 Response
-show(Request &request)
+dead_page(Request &request)
 {
 	if (const OptionalText queue = request.text("queue"))
 		return show_queue(request, *queue);
 
-	const int first = static_cast<int>(request.integer("from", 0, 0, INT32_MAX - queues_per_page));
+	const int first = static_cast<int>(request.integer("from", 0, 0, INT32_MAX - dead_queues_per_page));
 	Result queues;
 
 	needing_right("admin", [&] { queues = queries::queues_with_dead_letters(request.db()); });
 
 	Data data = {{"is_empty", queues.empty()}, {"queue_count", counted(queues.size(), "queue")}};
 
-	for (int i = first; i < std::min(queues.size(), first + queues_per_page); i++)
+	for (int i = first; i < std::min(queues.size(), first + dead_queues_per_page); i++)
 	{
 		const DeadSelection selection(queues[i]["queue"].text(), {});
 		Data &card = data["queues"].add({{"queue", selection.queue}, {"kind", queues[i]["kind"]}});
@@ -229,14 +229,14 @@ show(Request &request)
 		add_links(card, request, selection);
 		request.part(card["grouped"], [&](Data &part) {
 			add_causes(part, request, selection, causes_per_queue,
-					   most_examined / std::min(queues.size(), queues_per_page));
+					   most_examined / std::min(queues.size(), dead_queues_per_page));
 		});
 	}
 	if (first > 0)
-		data["previous"] = request.url.with("from", std::to_string(std::max(0, first - queues_per_page)));
-	if (first + queues_per_page < queues.size())
-		data["next"] = request.url.with("from", std::to_string(first + queues_per_page));
-	data["has_pages"] = first > 0 || queues.size() > queues_per_page;
+		data["previous"] = request.url.with("from", std::to_string(std::max(0, first - dead_queues_per_page)));
+	if (first + dead_queues_per_page < queues.size())
+		data["next"] = request.url.with("from", std::to_string(first + dead_queues_per_page));
+	data["has_pages"] = first > 0 || queues.size() > dead_queues_per_page;
 	return Response::page("dead", "Dead letters", std::move(data));
 }
 
@@ -276,7 +276,7 @@ download(Request &request)
 							  });
 }
 
-const PageEntry entry({"/dead", show, "Dead letters", 40});
+const PageEntry dead_entry({"/dead", dead_page, "Dead letters", 40});
 const PageEntry download_entry({.path = "/dead/download", .get = download, .under = "/dead"});
 
 } // namespace

@@ -271,7 +271,7 @@ redirect_to_id(Request &request)
 }
 
 Response
-show(Request &request)
+message_page(Request &request)
 {
 	if (request.text("offset"))
 		return redirect_to_id(request);
@@ -317,7 +317,7 @@ show(Request &request)
 	return Response::page("message", fmt::format("{} {}", is_job ? "Job" : "Message", id), data);
 }
 
-const PageEntry entry({"/message", show, nullptr, 0, "/messages"});
+const PageEntry message_entry({"/message", message_page, nullptr, 0, "/messages"});
 
 } // namespace
 

@@ -332,7 +332,7 @@ Search::fill_actions(Data &data) const
 }
 
 Response
-show(Request &request)
+messages_page(Request &request)
 {
 	constexpr size_t most_suggestions = 500;
 	const OptionalText queue = request.text("queue");
@@ -360,7 +360,7 @@ show(Request &request)
 	return Response::page("messages", queue ? "Messages of " + *queue : "Messages", data);
 }
 
-const PageEntry entry({"/messages", show, "Messages", 30});
+const PageEntry messages_entry({"/messages", messages_page, "Messages", 30});
 
 } // namespace
 

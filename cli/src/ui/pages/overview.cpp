@@ -62,7 +62,7 @@ add_statistics(Data &data, Request &request)
 }
 
 Response
-show(Request &request)
+overview_page(Request &request)
 {
 	Data data = {{"create", request.action("create-queue")}};
 	bool has_statistics = false;
@@ -83,7 +83,7 @@ show(Request &request)
 	return Response::page("overview", "Overview", data);
 }
 
-const PageEntry entry({"/", show, "Overview", 10});
+const PageEntry overview_entry({"/", overview_page, "Overview", 10});
 
 } // namespace
 

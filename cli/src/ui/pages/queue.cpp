@@ -319,7 +319,7 @@ QueuePage::data(const Period &period)
 }
 
 Response
-show(Request &request)
+queue_page(Request &request)
 {
 	const std::string name = request.required("name");
 	const std::string period_name = request.text("period").value_or("1h");
@@ -341,7 +341,7 @@ show(Request &request)
 	return Response::page("queue", name, data);
 }
 
-const PageEntry entry({.path = "/queue", .get = show, .under = "/queues"});
+const PageEntry queue_entry({.path = "/queue", .get = queue_page, .under = "/queues"});
 
 } // namespace
 

@@ -15,7 +15,7 @@ constexpr std::pair<const char *, const char *> orders[] = {
 	{"name", "Name"}, {"rate", "Busiest"}, {"backlog", "Backlog"}, {"age", "Oldest"}, {"dead", "Dead letters"}};
 
 Response
-show(Request &request)
+queues_page(Request &request)
 {
 	const queries::QueueSelection selection = {.search = request.text("search"),
 											   .order_by = request.text("order").value_or("name"),
@@ -49,7 +49,7 @@ show(Request &request)
 	return Response::page("queues", "Queues", data);
 }
 
-const PageEntry entry({"/queues", show, "Queues", 20});
+const PageEntry queues_entry({"/queues", queues_page, "Queues", 20});
 
 } // namespace
 

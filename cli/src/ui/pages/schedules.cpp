@@ -216,7 +216,7 @@ add_timers_of_all_queues(Data &part, Request &request)
 }
 
 Response
-show(Request &request)
+schedules_page(Request &request)
 {
 	const OptionalText queue = request.text("queue");
 	Data data = {{"queue", queue}};
@@ -237,7 +237,7 @@ show(Request &request)
 	return Response::page("schedules", "Schedules of " + *queue, std::move(data));
 }
 
-const PageEntry entry({"/schedules", show, "Schedules", 50});
+const PageEntry schedules_entry({"/schedules", schedules_page, "Schedules", 50});
 
 } // namespace
 
