@@ -20,11 +20,11 @@ if ! command -v npm >/dev/null; then
 fi
 status=0
 tools/need_npm.sh || status=$?
-if [ "$status" = 3 ]; then
+if [ "$status" = 3 ] && [ -z "${CI:-}" ]; then
 	say "ok node $action # SKIP not available: the packages of npm"
 	exit 0
 fi
-[ "$status" = 0 ] || die "the library does not compile"
+[ "$status" = 0 ] || die "the library's packages cannot be installed, or it does not compile"
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

@@ -75,19 +75,28 @@ const errorOf = ({ outcome }: EndedJob | EndedLease) => ('error' in outcome ? ou
 const delayOf = ({ outcome }: EndedJob | EndedLease) => ('delay' in outcome ? interval(outcome.delay) : null);
 const resultOf = ({ outcome }: EndedJob) => (outcome.kind === 'completed' ? outcome.result : undefined);
 
-function toJob(row: JobRow): TakenJob {
-  const [id, token, priority, attempt, enqueuedAt, leaseTime] = row.head.split(' ') as [string, string, ...string[]];
+const UUID_LENGTH = 36;
+
+/** What a job's head has after its id and receipt. */
+function toTerms(text: string) {
+  const [priority, ...numbers] = text.split(' ');
+  const [attempt, enqueuedAt, leaseTime] = numbers.map(Number) as [number, number, number];
+  return { text, priority: priority as Priority, attempt, enqueuedAt, leaseTime };
+}
+
+function toJob(row: JobRow, { priority, attempt, enqueuedAt, leaseTime }: ReturnType<typeof toTerms>): TakenJob {
+  const id = row.head.slice(0, UUID_LENGTH);
   return {
     id,
-    token,
+    token: row.head.slice(UUID_LENGTH + 1, 2 * UUID_LENGTH + 1),
     json: row.message,
     base64: row.payload,
     headers: row.headers === null ? {} : parse(row.headers) as MessageHeaders,
     idempotencyKey: row.idempotency ?? id,
-    priority: priority as Priority,
-    attempt: Number(attempt),
-    enqueuedAt: Number(enqueuedAt),
-    leaseTime: Number(leaseTime),
+    priority,
+    attempt,
+    enqueuedAt,
+    leaseTime,
   };
 }
 
@@ -169,9 +178,16 @@ export class ConsumerCalls extends Calls {
       FROM queen.dequeue_many(${queue}, ${count}::integer${named(completion)})`);
     const jobs = [];
     const late = [];
+    let terms;
     for (const row of rows) {
-      if (row.head.includes(' ')) jobs.push(toJob(row));
-      else late.push(row.head);
+      const text = row.head.slice(2 * UUID_LENGTH + 2);
+      if (text === '') {
+        late.push(row.head);
+        continue;
+      }
+      // The server is idle meanwhile, and jobs that were added together have the same terms.
+      if (terms?.text !== text) terms = toTerms(text);
+      jobs.push(toJob(row, terms));
     }
     return { jobs, late };
   }
