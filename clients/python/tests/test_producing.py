@@ -150,3 +150,8 @@ def test_a_missing_or_old_extension_is_explained(db, q, jobs, drain):
                 drain(f"dbname={q.name}")
             conn.execute("CREATE EXTENSION IF NOT EXISTS queen VERSION '1.1'")
     db.execute(f"DROP DATABASE {q.name} WITH (FORCE)")
+
+
+def test_a_job_beyond_the_years_of_python_can_be_read(db, q):
+    job_id = pg_queen.enqueue(db, q.name, 1, delay=1.8e12)
+    assert pg_queen.get_job(db, q.name, job_id).run_at.year == 9999

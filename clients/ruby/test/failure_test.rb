@@ -157,6 +157,17 @@ class FailureTest < QueenTest
     assert_empty jobs
   end
 
+  test "a job that was replaced while it ran gets no retry" do
+    configure("default", keep_finished: "1 day")
+    script do
+      Queen.cancel_job("default", NoteJob.set(dedup_key: "a", on_duplicate: :replace).perform_later.provider_job_id)
+      retry_job(wait: 1.day)
+    end
+    ScriptJob.set(dedup_key: "a").perform_later
+    work_off(concurrency: 1, batch_size: 1)
+    assert_equal %w[cancelled replaced], jobs.pluck("state").sort
+  end
+
   test "discard_on discards" do
     configure("default", keep_finished: "1 day")
     script { raise ScriptJob::Obsolete }

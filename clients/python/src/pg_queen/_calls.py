@@ -328,6 +328,8 @@ _JOB_COLUMNS = "to_json(job)::text, encode(job.payload, 'hex'), extract(epoch FR
 def _time(text: str | None) -> datetime | None:
     if text is None or not text[:4].isdigit():
         return None
+    if text[4].isdigit():  # Python's years end at 9999
+        text = "9999-12-31T00:00:00+00:00"
     # Python 3.10 reads only fractions of three or six digits.
     return datetime.fromisoformat(re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0"), text))
 

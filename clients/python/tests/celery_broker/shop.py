@@ -98,6 +98,11 @@ def make_app(url="queen://", **settings):
             with psycopg.connect(application_name="tests") as conn, using(conn):
                 raise self.retry(countdown=0)
 
+    @task("retry_when_open")
+    def retry_when_open(self, token):
+        hold(self, token)
+        raise self.retry(countdown=3600)
+
     @task("ignore")
     def ignore(self, token):
         note(token)

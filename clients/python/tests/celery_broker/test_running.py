@@ -93,6 +93,42 @@ def test_celery_owns_retries_and_they_keep_the_keys_and_the_trace(app, prefork):
     assert runs(token) == [[key, "ada", TRACEPARENT]] * 3 and key != result.id
 
 
+@pytest.mark.parametrize("how", ["cancelled", "replaced"])
+def test_a_task_is_not_retried_after_its_job_was(app, worker, how):
+    token, queue = unique(), worker.queue
+    result = app.send_task("retry_when_open", [token], queue=queue, dedup_key=token)
+    until(lambda: runs(token))
+    job_id = job_of(queue, result)["message_id"]
+    if how == "cancelled":
+        sql("SELECT queen.cancel_job(%s, %s)", queue, job_id)
+    else:
+        app.send_task("add", [1, 1], queue=queue, dedup_key=token, on_duplicate="replace")
+    open_gate(token)
+    until(lambda: not sql("SELECT 1 FROM queen.get_job(%s, %s)", queue, job_id))
+    assert not job_of(queue, result)
+
+
+def test_corrected_arguments_prevail_over_the_body(app, solo):
+    def run_corrected(**options):
+        result = app.send_task("show", ["old"], {"big": 1e20}, queue=solo.queue, countdown=3600, **options)
+        job = job_of(solo.queue, result)
+        assert "body" in job["message"]
+        message = json.dumps({**job["message"], "args": ["new"]})
+        sql("SELECT queen.run_job(%s, %s, message => %s)", solo.queue, job["message_id"], message)
+        return result
+
+    assert run_corrected().get(PATIENCE) == ascii((("new",), {"big": 1e20}))
+    assert 'remove "body"' in dead_letter(solo.queue, run_corrected(serializer="pickle"))["last_error"]
+
+
+def test_a_malformed_header_makes_a_dead_letter_and_the_worker_lives(app, worker):
+    for header in ({"timelimit": 30}, {"timelimit": [1]}, {"timelimit": "x"}, {"expires": 1}):
+        message = {"task": "add", "args": [1, 1], "task_id": unique()}
+        sql("SELECT queen.enqueue(%s, %s, headers => %s)", worker.queue, json.dumps(message), json.dumps(header))
+        dead_letter(worker.queue, message["task_id"])
+    assert app.send_task("add", [1, 1], queue=worker.queue).get(PATIENCE) == 2
+
+
 def test_a_retry_outlives_the_rollback_of_its_task(app, solo):
     token = unique()
     app.send_task("retry_in_transaction", [token], queue=solo.queue)

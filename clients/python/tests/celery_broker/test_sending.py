@@ -94,7 +94,7 @@ def test_a_task_commits_and_rolls_back_with_psycopg(app, queue):
         app.send_task("add", ["rolled back"], queue=queue)
         conn.rollback()
         with pytest.raises(EncodeError):
-            app.send_task("add", queue=queue, key="\0")
+            app.send_task("add", queue=queue, task_id="\0")
         app.send_task("add", ["committed"], queue=queue)
         assert not jobs(queue)
     assert [job["message"]["args"] for job in jobs(queue)] == [["committed"]]
@@ -186,3 +186,12 @@ def test_purge_cancels_the_waiting_tasks(app, queue):
     command = [sys.executable, "-m", "celery", "-b", "queen://", "purge", "-f", "-Q", queue]
     assert "Purged 2 messages" in subprocess.check_output(command, text=True)
     assert [job["state"] for job in jobs(queue)] == ["dead"]
+
+
+@pytest.mark.any_celery
+def test_a_bad_key_leaves_the_transaction_alone_and_priorities_may_be_names(app, queue):
+    with psycopg.connect() as conn, using(conn):
+        with pytest.raises(ValueError, match="no valid name or key"):
+            app.send_task("add", queue=queue, key="")
+        app.send_task("add", queue=queue, priority="high")
+    assert [job["priority"] for job in jobs(queue)] == ["high"]

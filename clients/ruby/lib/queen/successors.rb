@@ -11,6 +11,10 @@ module Queen
     ADD = "SELECT message_id::text FROM queen.enqueue_many($1, $2::jsonb) WHERE duplicate"
     WAITING = "SELECT state FROM queen.get_job($1, $2::uuid) WHERE state IN ('scheduled', 'ready', 'retrying')"
 
+    # Giving a replaced job back ends it.
+    END_REPLACED = "SELECT (SELECT queen.requeue(message_id, $2::uuid) FROM queen.get_job($3, $1::uuid) " \
+                   "WHERE wait_reason = 'replacing')"
+
     # The result tells the history that the job has not succeeded. A queue without a history would warn of it.
     COMPLETE = <<~SQL
       SELECT CASE WHEN EXISTS (SELECT FROM queen.describe_queues($3) WHERE options ->> 'keep_finished' <> 'off')
@@ -29,9 +33,11 @@ module Queen
 
     class << self
       # Completes a job and adds its successors, and returns whether it was still this worker's. A cancelled job could
-      # still be completed, but its heartbeat fails, so it gets no successor.
+      # still be completed, but its heartbeat fails, so it gets no successor. Nor does one that has been replaced.
       def replace(session, delivery, receipt)
         job = [delivery.message_id, receipt]
+        return true if session.done?(END_REPLACED, *job, delivery.queue)
+
         result = { retried: true, error: delivery.successors.first.fields.dig(:headers, "last_error") }.compact
         held = session.done?("SELECT queen.change_visibility($1::uuid, $2::uuid, '1 minute') IS NOT NULL", *job) &&
                session.done?(COMPLETE, *job, delivery.queue, Codec.generate(result))

@@ -164,6 +164,15 @@ def max_attempts(job: Job) -> Call[list[int]]:
     )
 
 
+def is_withdrawn(queue: str, job_id: str) -> Call[bool]:
+    return Call(
+        "SELECT 1 FROM queen.describe_queues(%s::text) q, queen.get_job(q.queue, %s::text::uuid) j"
+        " WHERE j.wait_reason IN ('cancelling', 'replacing')",
+        [queue, job_id],
+        bool,
+    )
+
+
 def mark(started: Iterable[str], ended: Iterable[str]) -> Call[Any]:
     """Notes which jobs have started, as timers: they are found by key, and a forgotten one goes away by itself."""
     return Call(

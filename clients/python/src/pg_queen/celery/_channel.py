@@ -298,6 +298,7 @@ class Channel(StdChannel):
             return None
         message.lease = lease
         if parts.is_task:
+            message.properties["queen_job"] = [lease.job.queue, lease.job.id]
             message.eta, message.headers["eta"] = message.headers.get("eta"), None
             if lease.is_revoked:
                 _tasks.revoke(parts.headers["id"])

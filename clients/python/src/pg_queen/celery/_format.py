@@ -194,7 +194,13 @@ def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
     }
     if "body" in message:
         parts.body = b64decode(message["body"])
-        return
+        # Beside a body, the arguments are shown as text, unless somebody has corrected them.
+        corrected = {name: message[name] for name in ("args", "kwargs") if not isinstance(message.get(name, ""), str)}
+        if not corrected:
+            return
+        if parts.content_type != _JSON or parts.headers.get("compression"):
+            raise ValueError('to correct this task, give it both "args" and "kwargs", and remove "body"')
+        message = dict(zip(("args", "kwargs", "canvas"), json.loads(parts.body), strict=True)) | corrected
     args, kwargs = message.get("args", []), message.get("kwargs", {})
     if not isinstance(args, list) or not isinstance(kwargs, dict):
         raise ValueError('"args" must be an array, and "kwargs" an object')

@@ -43,6 +43,7 @@ class Lease:
         self.is_lost = False
         self.is_marked = False
         self.is_revoked = False
+        self.is_cancelled = False
         # Celery has passed the task to its pool; the pool has begun it.
         self.is_dispatched = False
         self.is_started = False
@@ -292,6 +293,7 @@ class Leases:
                     lease.extended_at = now
                     continue
                 if lease.is_valid:
+                    lease.is_cancelled = True
                     cancelled += [lease.on_cancel] if lease.on_cancel else []
                     self._to_unmark += [lease.job.id] if lease.is_marked else []
                 elif lease.outcome is None:

@@ -14,6 +14,7 @@ from psycopg.errors import UndefinedObject
 
 from .. import _drivers
 from .._calls import Call
+from .._encoding import to_name
 from .._tracing import with_trace
 from ..errors import Error, NotAllowed, storable
 from . import _calls, _format, _tasks
@@ -80,6 +81,8 @@ def _send(database: Database, call: Call[Any], transactional: bool) -> None:
 
 
 def _priority(number: object, lowest_first: bool) -> str:
+    if number in ("high", "low"):
+        return str(number)
     if not isinstance(number, int | float) or 4 <= number <= 6:
         return "medium"
     return "high" if (number < 4) == lowest_first else "low"
@@ -90,7 +93,7 @@ def _options(parts: Parts, lowest_first: bool) -> dict[str, Any]:
     options: dict[str, Any] = {"priority": _priority(properties.get("priority"), lowest_first)}
     for name in ("key", "dedup_key", "on_duplicate"):
         if (value := properties.pop(name, None)) is not None:
-            options[name] = str(value)
+            options[name] = to_name(value)
     if options.get("on_duplicate", "drop") not in ("drop", "replace", "error"):
         raise ValueError('on_duplicate must be "drop", "replace" or "error"')
     if parts.is_task:
@@ -113,6 +116,8 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
     is_transient = parts.properties.get("delivery_mode") == 1
     # A retry is followed by an exception, which rolls the task's own transaction back. The retry must outlive that.
     transactional = not (parts.is_task and _tasks.continue_current_task(parts))
+    if not transactional and _tasks.is_unwanted_retry(parts, database):
+        return
     if is_task:
         parts.headers = dict(with_trace(parts.headers) or {})
 

@@ -10,7 +10,7 @@ import os
 import sys
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import psycopg
 from celery import signals
@@ -19,8 +19,10 @@ from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError, Terminate
 
 from .._tracing import is_tracing
 from ..errors import Error, describe, storable
+from . import _calls
 
 if TYPE_CHECKING:
+    from ._database import Database
     from ._format import Parts
     from ._leases import Action, Lease
 
@@ -102,6 +104,17 @@ def continue_current_task(parts: Parts) -> bool:
     return True
 
 
+def is_unwanted_retry(parts: Parts, database: Database) -> bool:
+    """A retry is a new job, and would bring back one that was cancelled or replaced while it ran."""
+    request = get_current_worker_task().request
+    properties = _properties_of(request)
+    if parts.headers["id"] != request.id or "queen_job" not in properties:
+        return False
+    # A heartbeat removes a cancelled job, and then only the worker knows of it.
+    lease = _leases.get(properties["delivery_tag"])
+    return database.execute(_calls.is_withdrawn(*properties["queen_job"])) or bool(lease and lease.is_cancelled)
+
+
 def _error_of(info: Any) -> tuple[BaseException, str]:
     """The stack of another process exists only as text."""
     error = info.exception
@@ -147,11 +160,14 @@ class _Watch:
 
     def _check(self) -> None:
         if is_stopping() or not self._lease.is_valid:
-            from celery.worker.state import task_ready
+            self._skip("requeue")
 
-            self._lease.settle("requeue")
-            task_ready(self._request)
-            raise TaskRevokedError(self._request.id)
+    def _skip(self, action: Action, error: str | None = None) -> NoReturn:
+        from celery.worker.state import task_ready
+
+        self._lease.settle(action, error)
+        task_ready(self._request)
+        raise TaskRevokedError(self._request.id)
 
     def _before_start(self) -> None:
         self._check()
@@ -167,7 +183,11 @@ class _Watch:
         else:
             self._check()
         self._lease.is_dispatched = True
-        result = self._original["execute_using_pool"](pool, **kwargs)
+        try:
+            result = self._original["execute_using_pool"](pool, **kwargs)
+        except (TypeError, ValueError) as error:
+            # Celery reads some headers only now, and one that is malformed would stop every worker in turn.
+            self._skip("fail", describe(error))
         if isinstance(future := getattr(result, "f", None), Future):
             future.add_done_callback(self._on_thread_done)
         return result
