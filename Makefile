@@ -6,7 +6,7 @@
 #   make installcheck          pg_regress and isolation tests on a running server that has test/regress.conf's settings,
 #                              after "make install-for-tests" and "make -C test/modules/queen_test install"
 #   make demo check bench soak on a private copy of the server, as root or not; install what is missing with apt first
-#   make check-all             check, and what developers run besides: linters, sanitizers, fuzzing, second passes, the soak
+#   make check-all             check, and what developers run besides: unit tests, linters, sanitizers, fuzzing, second passes, the soak
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
 #   make check-release         every suite on every version, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)

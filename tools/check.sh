@@ -2,8 +2,8 @@
 # check.sh [--all | --rest]: builds queen and runs its tests, each suite counted. The last line is "N passed, N failed"; the exit
 # status says the same.
 #
-#   (no option)            what shows that queen works here: build unit regress isolation tap cli docs clients conformance
-#   --rest                 what developers and CI run besides: linters, a second compiler, sanitizers, fuzzing, second passes, the soak
+#   (no option)            what shows that queen works here: build regress isolation tap cli docs clients conformance
+#   --rest                 what developers and CI run besides: unit tests, linters, a second compiler, sanitizers, fuzzing, second passes, the soak
 #   --all                  both
 #   SUITES="regress tap"   only these of: lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation
 #                          regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs clients conformance clients_more
@@ -40,7 +40,7 @@
 cd "$TOP"
 
 known="lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs clients conformance clients_more conformance_more docs_pooled conformance_pooled clients_package monitoring soak"
-quick="build unit regress isolation tap cli docs clients conformance"
+quick="build regress isolation tap cli docs clients conformance"
 libraries="python celery django node ruby"
 # The names that version 1.1 had for the conformance suites go on working.
 for v in SUITES WITHOUT; do
@@ -349,8 +349,8 @@ suite_clients_lint() { clients lint python node ruby; }
 suite_clients_package() { clients package $libraries; }
 
 conformance() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh test/conformance/run.py "$@"; }
-suite_conformance() { conformance program python asyncio; }
-suite_conformance_more() { conformance python_batch celery celery_threads django node node_batch activejob go java php; }
+suite_conformance() { conformance program python; }
+suite_conformance_more() { conformance asyncio python_batch celery celery_threads django node node_batch activejob go java php; }
 suite_conformance_pooled() { conformance --pooled program python celery django node activejob go java php; }
 
 suite_monitoring() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" tools/with_program.sh tools/with_server.sh -c queen.collect_interval=1s test/monitoring/live.py; }
@@ -449,19 +449,17 @@ judge() { # suite exit-status seconds
 
 # Most suites use one core, so some run beside the next ones.
 beside=
-case $suites in *model*) ;; *unit*regress*) beside=unit ;; esac
 case "$suites " in *" regress isolation "*) beside+=" regress" ;; esac
 case "$suites " in *" docs clients "*) beside+=" docs" ;; esac
 case "$suites " in *" regress_hotlist isolation_hotlist "*) beside+=" regress_hotlist" ;; esac
 for s in $suites; do
 	start=$SECONDS rc=0
 	if [[ " $beside " == *" $s "* ]]; then
-		[ "$s" = unit ] || (tree) # now, or two suites would build it at once
+		(tree) # now, or two suites would build it at once
 		say "==== $s: $(about "$s"), beside the others"
 		set -m # a process group of its own, to be stopped as one
 		(
 			trap - EXIT INT TERM
-			[ "$s" != unit ] || renice -n 10 -p "$BASHPID" >/dev/null
 			set +e
 			run_suite "$s" >"$out/$s.log" 2>&1 </dev/null
 			say "$? $((SECONDS - start))" >"$out/$s.end"
