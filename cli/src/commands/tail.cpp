@@ -16,7 +16,7 @@ namespace
 {
 
 using namespace std::chrono_literals;
-using Clock = std::chrono::steady_clock;
+using std::chrono::steady_clock;
 
 /* A look that takes long is followed by a pause this many times as long, so that watching costs the server little. */
 constexpr int rest_factor = 4;
@@ -42,9 +42,9 @@ keep_following(const Arguments &arguments, std::unique_ptr<Connection> db, const
 			if (!db)
 				db = std::make_unique<Connection>(arguments.connection_options());
 
-			const Clock::time_point start = Clock::now();
+			const steady_clock::time_point start = steady_clock::now();
 			const bool has_more = follower(*db);
-			const auto took = std::chrono::ceil<std::chrono::milliseconds>(Clock::now() - start);
+			const auto took = std::chrono::ceil<std::chrono::milliseconds>(steady_clock::now() - start);
 
 			pause = has_more ? 0ms : std::max(interval, std::min<std::chrono::milliseconds>(rest_factor * took, 5s));
 			if (std::exchange(is_away, false))
