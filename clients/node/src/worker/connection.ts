@@ -30,25 +30,27 @@ export function breaksConnection(error: unknown): boolean {
 export class Connection {
   /** How many statements have succeeded. */
   answers = 0;
+  isConnected = false;
   private session?: Session;
-  private isConnected = false;
   private closed?: Promise<void>;
   private isBusy = false;
   private statements = 0;
-  private watchdog?: NodeJS.Timeout;
+  private watchdog?: { timer: NodeJS.Timeout; patience: Patience };
   private progress = '';
   private silence = 0;
 
-  constructor(
-    private readonly config: ClientConfig, private readonly log: Logger, private readonly patience: Patience,
-  ) {}
+  constructor(private readonly config: ClientConfig, private readonly log: Logger) {}
 
-  readonly execute: Execute = async (text, values) => {
+  readonly executor = (patience: Patience): Execute => async (text, values) => {
     const session = this.session ?? await this.open();
     this.isBusy = true;
     this.statements++;
-    // After a handler has blocked the event loop, timers run before the answer that has arrived meanwhile is read.
-    this.watchdog ??= setInterval(() => setImmediate(() => { this.watch(); }), this.patience.interval).unref();
+    if (this.watchdog?.patience !== patience) {
+      clearInterval(this.watchdog?.timer);
+      // After a handler has blocked the event loop, timers run before the answer that has arrived meanwhile is read.
+      const timer = setInterval(() => setImmediate(() => { this.watch(patience); }), patience.interval).unref();
+      this.watchdog = { timer, patience };
+    }
     try {
       const rows = await executorOf(session)(text, values);
       this.answers++;
@@ -62,17 +64,17 @@ export class Connection {
   };
 
   /** Breaks the connection, and with it the statement, if the server stays silent. One timer serves all statements. */
-  private watch(): void {
+  private watch(patience: Patience): void {
     const socket = this.session?.connection.stream;
     if (!socket || !this.isBusy) {
-      clearInterval(this.watchdog);
+      clearInterval(this.watchdog?.timer);
       this.watchdog = undefined;
       return;
     }
     const progress = `${this.statements} ${socket.bytesRead}`;
-    this.silence = progress === this.progress ? this.silence + this.patience.interval : 0;
+    this.silence = progress === this.progress ? this.silence + patience.interval : 0;
     this.progress = progress;
-    if (this.silence === 0 || !this.patience.isOver(this.silence)) return;
+    if (this.silence === 0 || !patience.isOver(this.silence)) return;
     socket.destroy(new Error(`the database has not answered for ${this.silence / SECOND} s`));
   }
 

@@ -4,7 +4,7 @@ import { MINUTE, SECOND } from '../duration';
 import { Interruption, messageOf, notInstalled, OUTDATED, QueenError } from '../errors';
 import { ConsumerCalls } from '../sql/consumer';
 import { ProducerCalls } from '../sql/producer';
-import { breaksConnection, Connection } from './connection';
+import { breaksConnection, Connection, type Patience } from './connection';
 import { JobHold, LeaseHold, nameOf, type Hold } from './hold';
 import { Ledger } from './ledger';
 import type { Logger, Middleware } from './options';
@@ -12,10 +12,13 @@ import { describeQueue, prepare } from './retries';
 import { GRACE, JobRun, LeaseRun, type Run, type RunContext } from './run';
 import type { Source } from './source';
 import { Alarm, retryTime, type DEFAULT_TIMING } from './time';
-import { WAIT_PATIENCE, Waiter } from './waiter';
+import { Waiter } from './waiter';
 
 /** For one statement, unless a single batch is larger. More gain nothing, and delay heartbeats. */
 const MAX_MESSAGES = 1000;
+
+/** A statement for fewer jobs is too short to be worth a second one beside it. */
+const BACKLOG = MAX_MESSAGES / 2;
 
 const LONGEST_RETRY_WITH_LEASES = 250;
 
@@ -39,6 +42,7 @@ export interface Settings {
 /**
  * The worker's loop. It alone uses the main connection: for heartbeats, for outcomes, and to take what can start at
  * once. Whatever has ended during one statement is recorded with the next, so batches form by themselves under load.
+ * With a large backlog of jobs, the waiting connection assists, so that the server works while handlers do.
  */
 export class Dispatcher implements RunContext {
   readonly log: Logger;
@@ -48,6 +52,8 @@ export class Dispatcher implements RunContext {
   private readonly main: Connection;
   private readonly waiting: Connection;
   private readonly calls: ConsumerCalls;
+  private readonly assistingCalls: ConsumerCalls;
+  private readonly producer: ProducerCalls;
   private readonly ledger: Ledger;
   private readonly waiter: Waiter;
   private readonly runs = new Set<Run>();
@@ -55,6 +61,10 @@ export class Dispatcher implements RunContext {
   private readonly interruption = new Alarm(() => { for (const run of this.runs) run.interrupt('stop'); });
   private readonly deadline = new Alarm(() => { this.giveUp(); });
   private resume?: () => void;
+  /** Ends with the take on the waiting connection. */
+  private assistance?: Promise<void>;
+  /** The sum of all sources' `running`. */
+  private running = 0;
   private isPrepared = false;
   private hasNews = false;
   private hasGivenUp = false;
@@ -70,12 +80,15 @@ export class Dispatcher implements RunContext {
   constructor(private readonly settings: Settings) {
     this.log = settings.log;
     this.middleware = settings.middleware;
-    this.main = new Connection(settings.config, this.log, {
+    const patience: Patience = {
       interval: settings.timing.silence,
       isOver: (silence) => silence >= LONGEST_SILENCE || this.ledger.isInDanger,
-    });
-    this.waiting = new Connection(settings.config, this.log, WAIT_PATIENCE);
-    this.calls = new ConsumerCalls(this.main.execute, true);
+    };
+    this.main = new Connection(settings.config, this.log);
+    this.waiting = new Connection(settings.config, this.log);
+    this.calls = new ConsumerCalls(this.main.executor(patience), true);
+    this.assistingCalls = new ConsumerCalls(this.waiting.executor(patience), true);
+    this.producer = new ProducerCalls(this.main.executor(patience));
     this.ledger = new Ledger(this.calls, this.log, settings.timing.heartbeat, (hold, kind) => {
       for (const run of this.runs) if (run.holds.includes(hold)) run.lose(hold, new Interruption(kind));
     });
@@ -92,8 +105,7 @@ export class Dispatcher implements RunContext {
       if (!version) throw new QueenError(notInstalled(database), '3F000');
       if (/^(0|1\.[01])\b/.test(version)) throw new QueenError(OUTDATED, '42883');
       await this.waiter.check();
-      const producer = new ProducerCalls(this.main.execute);
-      for (const source of this.settings.sources) await prepare(source, this.calls, producer, this.log);
+      for (const source of this.settings.sources) await prepare(source, this.calls, this.producer, this.log);
       this.isPrepared = true;
     } catch (error) {
       await this.close();
@@ -103,7 +115,7 @@ export class Dispatcher implements RunContext {
 
   /** Works until it is stopped. Returns the number of deliveries whose outcomes could not be recorded. */
   async work(): Promise<number> {
-    while (!this.hasGivenUp && !(this.isStopping && this.ledger.size === 0)) {
+    while (!this.hasGivenUp && !this.hasStopped) {
       this.hasNews = this.isAhead = false;
       await this.sleepUntil(performance.now() < this.retryAt ? this.retryAt : await this.useDatabase());
     }
@@ -118,14 +130,20 @@ export class Dispatcher implements RunContext {
     if (this.runs.size) this.log.info(`waiting up to ${stopTimeout / SECOND} s for ${this.runs.size} handler(s)`);
     this.interruption.ringBy(performance.now() + stopTimeout);
     this.deadline.ringBy(performance.now() + stopTimeout + GRACE + timing.stopAllowance);
-    void this.waiting.close();
+    // The jobs of a take that is cut off would stay hidden, and lose an attempt.
+    void Promise.resolve(this.assistance).then(() => this.waiting.close());
     if (!this.isPrepared) this.giveUp();
     this.wake();
+  }
+
+  private get hasStopped(): boolean {
+    return this.isStopping && this.ledger.size === 0 && !this.assistance;
   }
 
   private giveUp(): void {
     this.hasGivenUp = true;
     void this.main.close();
+    void this.waiting.close();
     this.wake();
   }
 
@@ -138,10 +156,11 @@ export class Dispatcher implements RunContext {
   private wake(): void {
     this.hasNews = true;
     this.resume?.();
+    this.assistSoon();
   }
 
   private async sleepUntil(time: number): Promise<void> {
-    if (!this.hasNews && performance.now() < time && !(this.isStopping && this.ledger.size === 0)) {
+    if (!this.hasNews && performance.now() < time && !this.hasStopped) {
       this.alarm.ringBy(time);
       await new Promise<void>((resolve) => { this.resume = resolve; });
     }
@@ -157,10 +176,10 @@ export class Dispatcher implements RunContext {
       await this.ledger.sendHeartbeats();
       const candidates = this.candidates();
       const source = candidates.reduce<Source | undefined>(fairest, undefined);
-      const riders = await this.ledger.record(source);
+      await this.ledger.record(source);
       if (source) {
         this.waiter.look();
-        await this.take(source, Math.ceil(this.room() / candidates.length), riders);
+        await this.serve(source, candidates.length);
       }
       if (this.trouble && this.main.answers > answers) {
         this.log.info('the database answers again');
@@ -185,19 +204,19 @@ export class Dispatcher implements RunContext {
     if (this.quarantine && (this.quarantine.hold.isEnded || performance.now() >= this.quarantine.until)) {
       this.quarantine = undefined;
     }
-    return this.isStopping || this.quarantine ? 0 : this.settings.concurrency - this.runs.size;
+    return this.isStopping || this.quarantine ? 0 : this.settings.concurrency - this.running;
   }
 
-  private candidates(): Source[] {
+  private candidates(mayHaveMessages = (source: Source) => source.isReady): Source[] {
     const now = performance.now();
     return this.room() === 0 ? [] : this.settings.sources.filter(
-      (source) => source.isReady && source.running < source.concurrency && source.resumeAt <= now);
+      (source) => mayHaveMessages(source) && source.running < source.concurrency && source.resumeAt <= now);
   }
 
   private waitForMore(): number {
     if (this.room() === 0) return this.quarantine?.until ?? Infinity;
     const { burst, sources } = this.settings;
-    if (burst && this.runs.size === 0 && !sources.some((source) => source.isReady)) {
+    if (burst && this.running === 0 && !sources.some((source) => source.isReady)) {
       // Handlers may have added messages, so a burst ends only after a round that finds nothing in any queue.
       if (this.hasWorked) for (const source of sources) source.isReady = true;
       else this.stop();
@@ -211,48 +230,101 @@ export class Dispatcher implements RunContext {
       this.candidates().length ? 0 : this.waiter.wait());
   }
 
-  private async take(source: Source, share: number, riders: Hold[]): Promise<void> {
-    // After an error, one message at a time: the rollback costs each message of the statement an attempt.
-    const free = source.failures ? 1 : Math.min(share, source.concurrency - source.running);
-    const places = Math.min(free, Math.ceil(MAX_MESSAGES / (source.batchSize ?? 1)));
+  /** Takes and starts messages on the main connection. */
+  private async serve(source: Source, rivals: number): Promise<void> {
+    const { free, places } = this.placesFor(source, rivals);
     if (places === 0) return;
-    const sentAt = performance.now();
-    let runs;
-    source.lastTurn = ++this.turns;
     source.isReady = false;
-    try {
-      runs = source.group === undefined
-        ? await this.takeJobs(source, places, riders as JobHold[])
-        : await this.takeLeases(source, source.group, places, riders as LeaseHold[]);
-    } catch (error) {
-      source.isReady = true;
-      if (breaksConnection(error)) throw error;
-      this.ledger.refused(riders);
-      if (riders.length) return;
-      const trouble = `queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`;
-      if (source.failures === 0 || trouble !== source.trouble) this.log.warn(trouble);
-      source.trouble = trouble;
-      source.resumeAt = retryTime(++source.failures);
-      return;
-    }
-    if (source.failures) this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
-    source.failures = 0;
-    if (runs.length) this.waiter.tookMessages();
-
-    const holds = runs.flatMap<Hold>((run) => run.holds);
-    for (const hold of holds) this.ledger.add(hold, sentAt);
-    if (holds.length === 1) await this.isolateIfSuspect(holds[0] as Hold);
+    const runs = await this.take(this.calls, source, places);
+    const retry = loneRetry(runs);
+    if (retry) await this.isolateIfSuspect(retry);
     this.isAhead = places < free && runs.length === places;
-    for (const run of runs) void this.start(run);
+    for (const run of runs) void this.start(run, this.isAhead);
   }
 
-  private async takeJobs(source: Source, places: number, riders: JobHold[]): Promise<Run[]> {
+  private assistSoon(): void {
+    if (this.assistance || this.isStopping || !this.settings.sources.some((source) => source.hasBacklog)) return;
+    this.assistance = nextTurn().then(async () => {
+      const hasTried = await this.assist();
+      this.assistance = undefined;
+      if (hasTried || this.isStopping) this.wake();
+    });
+  }
+
+  /** Takes and starts jobs on the waiting connection, if it is free and the turn is that of a backlog. */
+  private async assist(): Promise<boolean> {
+    const candidates = this.candidates((source) => source.isReady || source.hasBacklog);
+    const source = candidates.reduce<Source | undefined>(fairest, undefined);
+    if (!source?.hasBacklog || this.trouble) return false;
+    return this.waiter.lend(async () => {
+      try {
+        const runs = await this.take(this.assistingCalls, source, this.placesFor(source, candidates.length).places);
+        // It may be a suspect, which only the main connection can isolate. Giving it back uses no attempt.
+        if (loneRetry(runs)) this.finish(runs[0] as Run);
+        else for (const run of runs) void this.start(run, false);
+      } catch (error) {
+        if (!this.hasGivenUp) this.report(error);
+      }
+    });
+  }
+
+  /** The source's share of the room, and how much of that one statement may fill. */
+  private placesFor(source: Source, rivals: number): { free: number; places: number } {
+    // After an error, one message at a time: the rollback costs each message of the statement an attempt.
+    const most = source.failures ? 1 : Math.ceil(this.room() / rivals);
+    const free = Math.min(most, this.room(), source.concurrency - source.running);
+    return { free, places: Math.min(free, Math.ceil(MAX_MESSAGES / (source.batchSize ?? 1))) };
+  }
+
+  private occupy(source: Source, places: number): void {
+    source.running += places;
+    this.running += places;
+  }
+
+  /** Each of the runs occupies a place until it is passed to `finish`. */
+  private take(calls: ConsumerCalls, source: Source, places: number): Promise<Run[]> {
+    return this.ledger.withRiders(source, async (riders) => {
+      const sentAt = performance.now();
+      let runs: Run[] = [];
+      source.lastTurn = ++this.turns;
+      this.occupy(source, places);
+      try {
+        runs = source.group === undefined
+          ? await this.takeJobs(calls, source, places, riders as JobHold[])
+          : await this.takeLeases(source, source.group, places, riders as LeaseHold[]);
+      } catch (error) {
+        source.isReady = true;
+        source.hasBacklog = false;
+        if (breaksConnection(error)) throw error;
+        this.ledger.refused(riders);
+        if (riders.length === 0) this.suspend(source, error);
+        return [];
+      } finally {
+        this.occupy(source, runs.length - places);
+      }
+      if (source.failures) this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
+      source.failures = 0;
+      if (runs.length) this.waiter.tookMessages();
+      for (const run of runs) for (const hold of run.holds) this.ledger.add(hold, sentAt);
+      return runs;
+    });
+  }
+
+  private suspend(source: Source, error: unknown): void {
+    const trouble = `queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`;
+    if (source.failures === 0 || trouble !== source.trouble) this.log.warn(trouble);
+    source.trouble = trouble;
+    source.resumeAt = retryTime(++source.failures);
+  }
+
+  private async takeJobs(calls: ConsumerCalls, source: Source, places: number, riders: JobHold[]): Promise<Run[]> {
     const size = source.batchSize ?? 1;
     const count = source.failures ? 1 : places * size;
-    const { jobs, late } = await this.calls.takeJobs(source.queue, count, riders);
+    const { jobs, late } = await calls.takeJobs(source.queue, count, riders);
     const lateIds = new Set(late);
     this.ledger.recorded(riders, riders.map((hold) => lateIds.size === 0 || !lateIds.has(hold.taken.id)));
     source.isReady ||= jobs.length === count;
+    source.hasBacklog = jobs.length === count && count >= BACKLOG;
     const runs = [];
     for (let i = 0; i < jobs.length; i += size) {
       runs.push(new JobRun(this, source, jobs.slice(i, i + size).map((job) => new JobHold(source, job))));
@@ -275,31 +347,42 @@ export class Dispatcher implements RunContext {
    */
   private async isolateIfSuspect(hold: Hold): Promise<void> {
     const { source: { queue }, taken: { attempt } } = hold;
-    if (attempt === 1) return;
     try {
       const isSuspect = hold instanceof JobHold
         ? await this.calls.isLastAfterCrashes(queue, hold.taken.id)
         : attempt >= Number((await describeQueue(this.calls, queue))?.options.max_deliveries ?? 5);
-      if (isSuspect) this.quarantine = { hold, until: performance.now() + QUARANTINE };
+      if (!isSuspect) return;
+      this.quarantine = { hold, until: performance.now() + QUARANTINE };
+      // A last attempt that the other connection has taken meanwhile must be given back before this one starts.
+      await this.assistance;
+      await this.ledger.record();
     } catch (error) {
       this.log.warn(`${nameOf(hold)}: ${messageOf(error)}`);
     }
   }
 
-  private async start(run: Run): Promise<void> {
-    const { source, holds } = run;
+  private async start(run: Run, isAhead: boolean): Promise<void> {
     this.runs.add(run);
-    source.running++;
-    if (this.isAhead) await nextTurn();
+    if (isAhead) await nextTurn();
     if (!this.isStopping) await run.start();
     this.runs.delete(run);
-    source.running--;
+    this.finish(run);
+  }
+
+  private finish({ source, holds }: Run): void {
+    this.occupy(source, -1);
     this.hasWorked = true;
     for (const hold of holds) this.ledger.end(hold);
     // The partition's next message is free once this one is recorded.
     if (source.group !== undefined) source.isReady = true;
     this.wake();
   }
+}
+
+/** The server delivers a last attempt alone. */
+function loneRetry(runs: Run[]): Hold | undefined {
+  const holds = runs.length === 1 ? runs[0]?.holds : undefined;
+  return holds?.length === 1 ? holds.find((hold) => hold.taken.attempt > 1) : undefined;
 }
 
 /** A free place goes to the source with the fewest handlers running, and then to the one that has waited longest. */

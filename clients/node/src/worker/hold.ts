@@ -20,6 +20,8 @@ abstract class AnyHold<Taken> {
   /** Until when no other worker can get it, on the clock of `performance.now`. */
   heldUntil = 0;
   recordAt = 0;
+  /** A statement with its outcome is under way, so the other connection must leave it alone. */
+  isSent = false;
   /** How often recording its outcome has failed. */
   refusals = 0;
 

@@ -35,6 +35,8 @@ async function answersTo<H extends Hold>(
   }
 }
 
+const canRide = (hold: Hold, source: Source) => hold.outcome.kind === 'completed' && hold.refusals === 0
+  && (hold instanceof JobHold) === (source.group === undefined);
 const hasTransaction = (hold: Hold) => hold.transaction !== undefined;
 const jobsOf = (holds: Hold[]) => holds.filter((hold) => hold instanceof JobHold);
 const leasesOf = (holds: Hold[]) => holds.filter((hold) => hold instanceof LeaseHold);
@@ -60,7 +62,7 @@ export class Ledger {
 
   /** When there is next something to send. */
   get dueAt(): number {
-    return this.ended.reduce((time, hold) => Math.min(time, hold.recordAt), this.heartbeatAt);
+    return this.ended.reduce((time, hold) => (hold.isSent ? time : Math.min(time, hold.recordAt)), this.heartbeatAt);
   }
 
   /** Has a lease gone without a heartbeat for so long that less than half of it is left? */
@@ -119,9 +121,17 @@ export class Ledger {
       if (group) group.push(hold);
       else groups.set(hold.transaction, [hold]);
     }
-    let next = Infinity;
-    for (const [transaction, holds] of groups) next = Math.min(next, await this.extend(holds, !!transaction));
-    this.heartbeatAt = next;
+    // The other connection may add holds meanwhile, whose first heartbeat must not be forgotten.
+    this.heartbeatAt = Infinity;
+    try {
+      for (const [transaction, holds] of groups) {
+        const next = await this.extend(holds, !!transaction);
+        this.heartbeatAt = Math.min(this.heartbeatAt, next);
+      }
+    } catch (error) {
+      this.heartbeatAt = 0;
+      throw error;
+    }
   }
 
   /** Returns when they need their next heartbeat. */
@@ -152,28 +162,32 @@ export class Ledger {
     return next;
   }
 
-  /**
-   * Records the outcomes that are due. Those that the next take from `source` can complete in its own commit are
-   * returned instead: pass them to `recorded` or `refused`.
-   */
-  async record(source: Source | undefined): Promise<Hold[]> {
-    const now = performance.now();
-    const riders: Hold[] = [];
-    const others: Hold[] = [];
-    for (const hold of this.ended) {
-      if (hold.recordAt > now) continue;
-      const rides = source && hold.outcome.kind === 'completed' && hold.refusals === 0
-        && (hold instanceof JobHold) === (source.group === undefined);
-      (rides ? riders : others).push(hold);
-    }
-    if (others.length === 0) return riders;
+  /** Records the outcomes that are due, except for the riders of a take from `source`. */
+  async record(source?: Source): Promise<void> {
+    await this.send((hold) => !source || !canRide(hold, source), async (holds) => {
+      if (holds.length === 0) return;
+      await this.chooseDelays(holds);
+      const [jobs, leases] = [jobsOf(holds), leasesOf(holds)];
+      this.recorded(jobs, await answersTo(jobs, (some) => this.calls.endJobs(some)));
+      this.recorded(leases, await answersTo(leases, (some) => this.calls.endLeases(some)));
+      for (const hold of leases) hold.source.isReady = true;
+    });
+  }
 
-    await this.chooseDelays(others);
-    const [jobs, leases] = [jobsOf(others), leasesOf(others)];
-    this.recorded(jobs, await answersTo(jobs, (some) => this.calls.endJobs(some)));
-    this.recorded(leases, await answersTo(leases, (some) => this.calls.endLeases(some)));
-    for (const hold of leases) hold.source.isReady = true;
-    return riders;
+  /** Riders are what a take from `source` can complete in its own commit. It passes them to `recorded` or `refused`. */
+  withRiders<T>(source: Source, take: (riders: Hold[]) => Promise<T>): Promise<T> {
+    return this.send((hold) => canRide(hold, source), take);
+  }
+
+  private async send<T>(isWanted: (hold: Hold) => boolean, call: (holds: Hold[]) => Promise<T>): Promise<T> {
+    const now = performance.now();
+    const holds = this.ended.filter((hold) => !hold.isSent && hold.recordAt <= now && isWanted(hold));
+    for (const hold of holds) hold.isSent = true;
+    try {
+      return await call(holds);
+    } finally {
+      for (const hold of holds) hold.isSent = false;
+    }
   }
 
   recorded(holds: Hold[], answers: Answer[]): void {

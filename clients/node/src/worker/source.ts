@@ -17,6 +17,9 @@ export interface Source {
 
   /** It may have messages. */
   isReady: boolean;
+  /** The last statement asked for many jobs, and got them all. */
+  hasBacklog: boolean;
+  /** Its handlers that run, and the places that statements under way may fill. */
   running: number;
   lastTurn: number;
   failures: number;

@@ -11,12 +11,13 @@ const LONGEST_WAIT = 30 * SECOND;
 /** While some queues keep the worker busy, it notices within this time that others have messages. */
 const LOOK_INTERVAL = 100;
 
-export const WAIT_PATIENCE: Patience = { interval: LONGEST_WAIT / 2, isOver: (silence) => silence > LONGEST_WAIT };
+const WAIT_PATIENCE: Patience = { interval: LONGEST_WAIT / 2, isOver: (silence) => silence > LONGEST_WAIT };
 
 /** Sleeps in queen.wait_any on a connection of its own, and marks the sources that are ready. */
 export class Waiter {
   private readonly calls: ConsumerCalls;
   private isWaiting = false;
+  private isLent = false;
   private waitAt = 0;
   private lookAt = 0;
   /** The waits in a row after which nothing could be taken. */
@@ -34,7 +35,7 @@ export class Waiter {
     private readonly shortWaitsFor: number,
     private readonly onNews: (error?: unknown) => void,
   ) {
-    this.calls = new ConsumerCalls(connection.execute);
+    this.calls = new ConsumerCalls(connection.executor(WAIT_PATIENCE));
   }
 
   /** Refuses a bad name, a missing right and a standby. */
@@ -47,7 +48,7 @@ export class Waiter {
     this.interruptIfOutdated();
     // A source that is ready, but at its own concurrency, would end every wait at once.
     const quiet = this.sources.filter((source) => !source.isReady);
-    if (this.isWaiting || quiet.length === 0) return Infinity;
+    if (this.isWaiting || this.isLent || quiet.length === 0) return Infinity;
     if (performance.now() < this.waitAt) return this.waitAt;
     const busy = this.sources.filter((source) => source.isReady);
     if (busy.length === 0) this.quietTime = 0;
@@ -62,8 +63,21 @@ export class Waiter {
   /** For a worker that is busy with some of its sources. */
   look(): void {
     this.interruptIfOutdated();
-    if (this.isWaiting || performance.now() < Math.max(this.lookAt, this.waitAt)) return;
+    if (this.isWaiting || this.isLent || performance.now() < Math.max(this.lookAt, this.waitAt)) return;
     if (this.sources.some((source) => !source.isReady)) void this.sleep(this.sources, 0);
+  }
+
+  /** Runs `use` and returns true, unless the connection is closed or needed for a wait or a look. */
+  async lend(use: () => Promise<void>): Promise<boolean> {
+    this.look();
+    if (this.isWaiting || !this.connection.isConnected) return false;
+    this.isLent = true;
+    try {
+      await use();
+      return true;
+    } finally {
+      this.isLent = false;
+    }
   }
 
   tookMessages(): void {

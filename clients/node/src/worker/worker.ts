@@ -201,6 +201,7 @@ export class Worker<Queues = AnyQueues> {
         ? (call: HandlerCall) => (handler as (given: unknown) => unknown)(call.deliveries[0])
         : (call: HandlerCall) => handler(call.deliveries as never, call.signal),
       isReady: true,
+      hasBacklog: false,
       running: 0,
       lastTurn: 0,
       failures: 0,

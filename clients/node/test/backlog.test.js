@@ -1,0 +1,183 @@
+// With a large backlog, the waiting connection takes jobs too.
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { Client } = require('pg');
+const { JobHold } = require('../dist/worker/hold');
+const { Ledger } = require('../dist/worker/ledger');
+const {
+  createProxy, createWorker, gate, isWaiting, queen, range, reaches, rows, sessions, until, value, workQueue,
+} = require('./support');
+
+const batches = { batchSize: 500 };
+
+async function backlog(count, options) {
+  const queue = await workQueue(options);
+  await queen.enqueueMany(queue, range(count));
+  return queue;
+}
+
+/** Passes the takes of the two connections to the hooks `take` and `assist`, as a function that sends one. */
+function intercept(t, hooks) {
+  const { query } = Client.prototype;
+  const waiting = new WeakSet();
+  Client.prototype.query = function intercepted(statement, ...rest) {
+    const send = () => query.call(this, statement, ...rest);
+    const text = statement.text ?? '';
+    let hook;
+    if (text.includes('wait_any')) waiting.add(this);
+    else if (text.includes('dequeue_many')) hook = waiting.has(this) ? hooks.assist : hooks.take;
+    return hook ? hook(send, { client: this, hasRiders: text.includes('receipts') }) : send();
+  };
+  t.after(() => { Client.prototype.query = query; });
+}
+
+/** Holds the main connection's second take until `event`, which leaves the backlog to the other connection. */
+function secondAfter(event) {
+  let takes = 0;
+  return async (send) => {
+    if (++takes === 2) await event;
+    return send();
+  };
+}
+
+/** Hooks that hold back the answers to the waiting connection's takes until `release` opens. */
+function lateAnswer() {
+  const [taken, release] = [gate(), gate()];
+  const assist = async (send) => {
+    const answer = await send();
+    taken.open(answer.rows[0]?.head.split(' ')[0]);
+    await release;
+    return answer;
+  };
+  return { take: secondAfter(taken), assist, taken, release };
+}
+
+const left = (queue) => value('SELECT sum(ready + in_flight)::integer FROM queen.count_messages($1)', queue);
+
+for (const [whose, ofWorker, ofHandler] of [['worker', 4, 10], ['handler', 10, 4]]) {
+  test(`two connections take each job of a backlog once, within the ${whose}'s concurrency`, async (t) => {
+    const queue = await backlog(10000);
+    const [assisted, release] = [gate(), gate()];
+    const seen = [];
+    let [running, most] = [0, 0];
+    intercept(t, { take: secondAfter(assisted), assist: (send) => send().finally(assisted.open) });
+    const worker = createWorker(t, { concurrency: ofWorker }).workBatch(queue, async (jobs) => {
+      seen.push(...jobs.map((job) => job.message));
+      most = Math.max(most, ++running);
+      if (seen.length > 1000) await release;
+      running--;
+    }, { ...batches, concurrency: ofHandler });
+    await worker.start();
+    await until(async () => running >= 4 && (await sessions(worker)).every(({ state }) => state === 'idle'));
+    release.open();
+    await until(async () => await left(queue) === 0 && isWaiting(worker));
+    assert.deepEqual(seen.sort((a, b) => a - b), range(10000));
+    assert.deepEqual([most, (await sessions(worker)).length, worker.lines.slice(1)], [4, 2, []]);
+  });
+}
+
+test('a backlog that never ends does not hide the jobs of another queue', async (t) => {
+  const [queue, other] = [await backlog(10000, { keep_finished: null }), await workQueue()];
+  const assisted = gate();
+  intercept(t, { assist: (send) => send().finally(assisted.open) });
+  await createWorker(t, { concurrency: 8 }).work(other, () => {})
+    .workBatch(queue, (jobs) => queen.enqueueMany(queue, range(jobs.length)), batches).start();
+  await assisted;
+  await reaches(other, await queen.enqueue(other, 1), 'completed');
+});
+
+test('a stop gives back what the waiting connection is taking', async (t) => {
+  const queue = await backlog(2000);
+  const hooks = lateAnswer();
+  intercept(t, hooks);
+  const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
+  await worker.start();
+  const id = await hooks.taken;
+  const stopped = worker.stop();
+  await until(async () => (await sessions(worker)).every(({ state }) => state === 'idle'));
+  const connections = (await sessions(worker)).length;
+  hooks.release.open();
+  await stopped;
+  const { state, attempts } = await queen.getJob(queue, id);
+  assert.deepEqual([connections, state, attempts, await left(queue)], [2, 'ready', 0, 1000]);
+});
+
+test('completions that are lost with the waiting connection are recorded on the other', async (t) => {
+  const queue = await backlog(4000);
+  const broken = gate();
+  let [seen, carried] = [0];
+  const hooks = {
+    take: secondAfter(broken),
+    assist(send, { client, hasRiders }) {
+      [carried, hooks.assist] = [hasRiders];
+      client.connection.stream.destroy();
+      return send().finally(broken.open);
+    },
+  };
+  intercept(t, hooks);
+  await createWorker(t, { concurrency: 4 }).workBatch(queue, (jobs) => { seen += jobs.length; }, batches).start();
+  await until(async () => await left(queue) === 0);
+  assert.deepEqual([carried, seen], [true, 4000]);
+});
+
+test('a take that hangs on the waiting connection is given up when a lease is in danger', async (t) => {
+  const queue = await backlog(1000);
+  const proxy = await createProxy(t);
+  const failed = gate();
+  const hooks = {
+    take: secondAfter(failed),
+    assist(send) {
+      hooks.assist = undefined;
+      proxy.freeze();
+      // A short lease could be over before the take, on a busy machine.
+      Object.defineProperty(worker.dispatcher.ledger, 'isInDanger', { value: true, configurable: true });
+      const answer = send();
+      answer.catch(failed.open);
+      return answer;
+    },
+  };
+  intercept(t, hooks);
+  const worker = createWorker(t, { concurrency: 4, connection: proxy.connection, timing: { silence: 300 } });
+  await worker.workBatch(queue, () => {}, batches).start();
+  const { message } = await failed;
+  delete worker.dispatcher.ledger.isInDanger;
+  proxy.set('up');
+  await worker.stop();
+  assert.ok(Number(/has not answered for ([\d.]+) s/.exec(message)[1]) < 2, message);
+});
+
+test('a job that is taken during a heartbeat gets its own', async () => {
+  const ledger = new Ledger({
+    async extendJobs() {
+      ledger.add(new JobHold({}, { leaseTime: 3000 }), 7);
+      return [false];
+    },
+  }, { warn() {}, info() {} }, Infinity, () => {});
+  ledger.add(new JobHold({}, { leaseTime: 3000 }), -1000);
+  await ledger.sendHeartbeats();
+  ledger.close();
+  assert.equal(ledger.dueAt, 1007);
+});
+
+test('of two last attempts that are taken at once, one is given back before the other starts', async (t) => {
+  const queue = await backlog(1002, { max_delivery_attempts: 2 });
+  const crashed = await rows('SELECT message_id, receipt FROM queen.dequeue($1, 2)', queue);
+  const hooks = lateAnswer();
+  intercept(t, {
+    take: hooks.take,
+    async assist(send) {
+      for (const job of crashed) await rows("SELECT queen.change_visibility($1, $2, '0')", job.message_id, job.receipt);
+      return hooks.assist(send);
+    },
+  });
+  const others = [];
+  const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, async ([{ id, attempt }]) => {
+    const other = crashed.find((job) => job.message_id !== id);
+    if (attempt === 2) others.push((await queen.getJob(queue, other.message_id)).attempts);
+  }, batches);
+  await worker.start();
+  await until(() => worker.dispatcher.quarantine);
+  hooks.release.open();
+  await until(async () => await left(queue) === 0);
+  assert.deepEqual(others, [1, 2]);
+});
