@@ -45,7 +45,7 @@ function lateAnswer() {
   const [taken, release] = [gate(), gate()];
   const assist = async (send) => {
     const answer = await send();
-    taken.open(answer.rows[0]?.head.split(' ')[0]);
+    taken.open();
     await release;
     return answer;
   };
@@ -88,18 +88,34 @@ test('a backlog that never ends does not hide the jobs of another queue', async 
 
 test('a stop gives back what the waiting connection is taking', async (t) => {
   const queue = await backlog(2000);
+  const [stopped, answered] = [gate(), gate()];
+  intercept(t, {
+    take: secondAfter(answered),
+    assist(send) {
+      const answer = send();
+      stopped.open(worker.stop());
+      answered.open(answer.then((result) => result.rowCount, String));
+      return answer;
+    },
+  });
+  const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
+  await worker.start();
+  await stopped;
+  const unused = "SELECT count(*)::integer FROM queen.list_jobs($1, 'ready', max_rows => 2000) WHERE attempts = 0";
+  assert.deepEqual([await answered, await value(unused, queue), await left(queue)], [1000, 1000, 1000]);
+});
+
+test('a burst includes what the waiting connection is taking', async (t) => {
+  const queue = await backlog(2000);
   const hooks = lateAnswer();
   intercept(t, hooks);
   const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
-  await worker.start();
-  const id = await hooks.taken;
-  const stopped = worker.stop();
-  await until(async () => (await sessions(worker)).every(({ state }) => state === 'idle'));
-  const connections = (await sessions(worker)).length;
+  const ended = worker.run({ burst: true });
+  await hooks.taken;
+  await until(async () => await left(queue) === 1000 && !worker.dispatcher.main.isBusy);
   hooks.release.open();
-  await stopped;
-  const { state, attempts } = await queen.getJob(queue, id);
-  assert.deepEqual([connections, state, attempts, await left(queue)], [2, 'ready', 0, 1000]);
+  await ended;
+  assert.equal(await left(queue), 0);
 });
 
 test('completions that are lost with the waiting connection are recorded on the other', async (t) => {
@@ -115,7 +131,8 @@ test('completions that are lost with the waiting connection are recorded on the 
     },
   };
   intercept(t, hooks);
-  await createWorker(t, { concurrency: 4 }).workBatch(queue, (jobs) => { seen += jobs.length; }, batches).start();
+  await createWorker(t, { concurrency: 4, timing: { heartbeat: Infinity } })
+    .workBatch(queue, (jobs) => { seen += jobs.length; }, batches).start();
   await until(async () => await left(queue) === 0);
   assert.deepEqual([carried, seen], [true, 4000]);
 });
@@ -171,12 +188,17 @@ test('of two last attempts that are taken at once, one is given back before the 
     },
   });
   const others = [];
-  const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, async ([{ id, attempt }]) => {
+  const worker = createWorker(t, { concurrency: 4, timing: { heartbeat: 50 } });
+  worker.workBatch(queue, async ([{ id, attempt }]) => {
     const other = crashed.find((job) => job.message_id !== id);
     if (attempt === 2) others.push((await queen.getJob(queue, other.message_id)).attempts);
   }, batches);
   await worker.start();
   await until(() => worker.dispatcher.quarantine);
+  // Heartbeats go on while the suspect waits.
+  const deadline = () => value('SELECT max(visible_until)::text FROM queen.list_jobs($1, $2)', queue, 'running');
+  const before = await deadline();
+  await until(async () => await deadline() !== before);
   hooks.release.open();
   await until(async () => await left(queue) === 0);
   assert.deepEqual(others, [1, 2]);

@@ -63,8 +63,8 @@ export class Dispatcher implements RunContext {
   private resume?: () => void;
   /** Ends with the take on the waiting connection. */
   private assistance?: Promise<void>;
-  /** The sum of all sources' `running`. */
-  private running = 0;
+  /** The sum of all sources' `occupied`. */
+  private occupied = 0;
   private isPrepared = false;
   private hasNews = false;
   private hasGivenUp = false;
@@ -75,7 +75,8 @@ export class Dispatcher implements RunContext {
   private failures = 0;
   private retryAt = 0;
   private trouble = '';
-  private quarantine?: { hold: Hold; until: number };
+  /** `until` is Infinity while the run has not started. */
+  private quarantine?: { run: Run; until: number };
 
   constructor(private readonly settings: Settings) {
     this.log = settings.log;
@@ -119,6 +120,8 @@ export class Dispatcher implements RunContext {
       this.hasNews = this.isAhead = false;
       await this.sleepUntil(performance.now() < this.retryAt ? this.retryAt : await this.useDatabase());
     }
+    // Sources outlive the dispatcher, so the place of a suspect that never started must be freed.
+    if (this.quarantine?.until === Infinity) this.finish(this.quarantine.run);
     await this.close();
     return this.ledger.size;
   }
@@ -174,9 +177,16 @@ export class Dispatcher implements RunContext {
     try {
       if (this.isStopping) this.ledger.hurry();
       await this.ledger.sendHeartbeats();
+      this.assistSoon();
       const candidates = this.candidates();
       const source = candidates.reduce<Source | undefined>(fairest, undefined);
+      const isAssisted = this.assistance !== undefined;
       await this.ledger.record(source);
+      // What the other connection took beside a suspect has been given back by now.
+      if (this.quarantine?.until === Infinity && !isAssisted) {
+        this.quarantine.until = performance.now() + QUARANTINE;
+        void this.start(this.quarantine.run, false);
+      }
       if (source) {
         this.waiter.look();
         await this.serve(source, candidates.length);
@@ -201,22 +211,22 @@ export class Dispatcher implements RunContext {
   }
 
   private room(): number {
-    if (this.quarantine && (this.quarantine.hold.isEnded || performance.now() >= this.quarantine.until)) {
+    if (this.quarantine && (!this.runs.has(this.quarantine.run) || performance.now() >= this.quarantine.until)) {
       this.quarantine = undefined;
     }
-    return this.isStopping || this.quarantine ? 0 : this.settings.concurrency - this.running;
+    return this.isStopping || this.quarantine ? 0 : this.settings.concurrency - this.occupied;
   }
 
   private candidates(mayHaveMessages = (source: Source) => source.isReady): Source[] {
     const now = performance.now();
     return this.room() === 0 ? [] : this.settings.sources.filter(
-      (source) => mayHaveMessages(source) && source.running < source.concurrency && source.resumeAt <= now);
+      (source) => mayHaveMessages(source) && source.occupied < source.concurrency && source.resumeAt <= now);
   }
 
   private waitForMore(): number {
     if (this.room() === 0) return this.quarantine?.until ?? Infinity;
     const { burst, sources } = this.settings;
-    if (burst && this.running === 0 && !sources.some((source) => source.isReady)) {
+    if (burst && this.occupied === 0 && !sources.some((source) => source.isReady)) {
       // Handlers may have added messages, so a burst ends only after a round that finds nothing in any queue.
       if (this.hasWorked) for (const source of sources) source.isReady = true;
       else this.stop();
@@ -225,29 +235,33 @@ export class Dispatcher implements RunContext {
     }
     // A source may have become a candidate while outcomes were recorded.
     return sources.reduce(
-      (time, { isReady, running, concurrency, resumeAt }) =>
-        (isReady && running < concurrency ? Math.min(time, resumeAt) : time),
+      (time, { isReady, occupied, concurrency, resumeAt }) =>
+        (isReady && occupied < concurrency ? Math.min(time, resumeAt) : time),
       this.candidates().length ? 0 : this.waiter.wait());
   }
 
   /** Takes and starts messages on the main connection. */
-  private async serve(source: Source, rivals: number): Promise<void> {
-    const { free, places } = this.placesFor(source, rivals);
+  private async serve(source: Source, candidates: number): Promise<void> {
+    const { free, places } = this.placesFor(source, candidates);
     if (places === 0) return;
     source.isReady = false;
     const runs = await this.take(this.calls, source, places);
     const retry = loneRetry(runs);
-    if (retry) await this.isolateIfSuspect(retry);
+    if (retry && await this.isSuspect(retry)) {
+      this.quarantine = { run: runs[0] as Run, until: Infinity };
+      this.runs.add(this.quarantine.run);
+      return;
+    }
     this.isAhead = places < free && runs.length === places;
     for (const run of runs) void this.start(run, this.isAhead);
   }
 
   private assistSoon(): void {
-    if (this.assistance || this.isStopping || !this.settings.sources.some((source) => source.hasBacklog)) return;
+    if (this.assistance || this.room() === 0 || !this.settings.sources.some((source) => source.hasBacklog)) return;
     this.assistance = nextTurn().then(async () => {
       const hasTried = await this.assist();
       this.assistance = undefined;
-      if (hasTried || this.isStopping) this.wake();
+      if (hasTried || this.isStopping || this.quarantine) this.wake();
     });
   }
 
@@ -255,12 +269,13 @@ export class Dispatcher implements RunContext {
   private async assist(): Promise<boolean> {
     const candidates = this.candidates((source) => source.isReady || source.hasBacklog);
     const source = candidates.reduce<Source | undefined>(fairest, undefined);
-    if (!source?.hasBacklog || this.trouble) return false;
+    // A heartbeat locks jobs that may have ended since, and in another order than their completion would.
+    if (!source?.hasBacklog || this.trouble || this.ledger.isExtending) return false;
     return this.waiter.lend(async () => {
       try {
         const runs = await this.take(this.assistingCalls, source, this.placesFor(source, candidates.length).places);
-        // It may be a suspect, which only the main connection can isolate. Giving it back uses no attempt.
-        if (loneRetry(runs)) this.finish(runs[0] as Run);
+        // Only the main connection isolates suspects. Giving jobs back uses no attempt.
+        if (this.quarantine || loneRetry(runs)) for (const run of runs) this.finish(run);
         else for (const run of runs) void this.start(run, false);
       } catch (error) {
         if (!this.hasGivenUp) this.report(error);
@@ -269,22 +284,23 @@ export class Dispatcher implements RunContext {
   }
 
   /** The source's share of the room, and how much of that one statement may fill. */
-  private placesFor(source: Source, rivals: number): { free: number; places: number } {
+  private placesFor(source: Source, candidates: number): { free: number; places: number } {
     // After an error, one message at a time: the rollback costs each message of the statement an attempt.
-    const most = source.failures ? 1 : Math.ceil(this.room() / rivals);
-    const free = Math.min(most, this.room(), source.concurrency - source.running);
+    const most = source.failures ? 1 : Math.ceil(this.room() / candidates);
+    const free = Math.min(most, this.room(), source.concurrency - source.occupied);
     return { free, places: Math.min(free, Math.ceil(MAX_MESSAGES / (source.batchSize ?? 1))) };
   }
 
   private occupy(source: Source, places: number): void {
-    source.running += places;
-    this.running += places;
+    source.occupied += places;
+    this.occupied += places;
   }
 
   /** Each of the runs occupies a place until it is passed to `finish`. */
   private take(calls: ConsumerCalls, source: Source, places: number): Promise<Run[]> {
     return this.ledger.withRiders(source, async (riders) => {
       const sentAt = performance.now();
+      const isTrial = source.failures > 0;
       let runs: Run[] = [];
       source.lastTurn = ++this.turns;
       this.occupy(source, places);
@@ -302,8 +318,10 @@ export class Dispatcher implements RunContext {
       } finally {
         this.occupy(source, runs.length - places);
       }
-      if (source.failures) this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
-      source.failures = 0;
+      if (isTrial) {
+        this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
+        source.failures = 0;
+      }
       if (runs.length) this.waiter.tookMessages();
       for (const run of runs) for (const hold of run.holds) this.ledger.add(hold, sentAt);
       return runs;
@@ -324,7 +342,7 @@ export class Dispatcher implements RunContext {
     const lateIds = new Set(late);
     this.ledger.recorded(riders, riders.map((hold) => lateIds.size === 0 || !lateIds.has(hold.taken.id)));
     source.isReady ||= jobs.length === count;
-    source.hasBacklog = jobs.length === count && count >= BACKLOG;
+    source.hasBacklog = jobs.length === count && count >= BACKLOG && source.failures === 0;
     const runs = [];
     for (let i = 0; i < jobs.length; i += size) {
       runs.push(new JobRun(this, source, jobs.slice(i, i + size).map((job) => new JobHold(source, job))));
@@ -345,19 +363,15 @@ export class Dispatcher implements RunContext {
    * A message that kills the process costs all that run beside it an attempt, each time. The server delivers a last
    * attempt alone, which saves them only if the worker does not start the culprit a moment later.
    */
-  private async isolateIfSuspect(hold: Hold): Promise<void> {
+  private async isSuspect(hold: Hold): Promise<boolean> {
     const { source: { queue }, taken: { attempt } } = hold;
     try {
-      const isSuspect = hold instanceof JobHold
+      return hold instanceof JobHold
         ? await this.calls.isLastAfterCrashes(queue, hold.taken.id)
         : attempt >= Number((await describeQueue(this.calls, queue))?.options.max_deliveries ?? 5);
-      if (!isSuspect) return;
-      this.quarantine = { hold, until: performance.now() + QUARANTINE };
-      // A last attempt that the other connection has taken meanwhile must be given back before this one starts.
-      await this.assistance;
-      await this.ledger.record();
     } catch (error) {
       this.log.warn(`${nameOf(hold)}: ${messageOf(error)}`);
+      return false;
     }
   }
 
@@ -379,7 +393,7 @@ export class Dispatcher implements RunContext {
   }
 }
 
-/** The server delivers a last attempt alone. */
+/** The only delivery of a take, unless it is a first attempt. That is how the server delivers a last one. */
 function loneRetry(runs: Run[]): Hold | undefined {
   const holds = runs.length === 1 ? runs[0]?.holds : undefined;
   return holds?.length === 1 ? holds.find((hold) => hold.taken.attempt > 1) : undefined;
@@ -387,5 +401,5 @@ function loneRetry(runs: Run[]): Hold | undefined {
 
 /** A free place goes to the source with the fewest handlers running, and then to the one that has waited longest. */
 function fairest(best: Source | undefined, source: Source): Source {
-  return best && (best.running - source.running || best.lastTurn - source.lastTurn) <= 0 ? best : source;
+  return best && (best.occupied - source.occupied || best.lastTurn - source.lastTurn) <= 0 ? best : source;
 }

@@ -43,6 +43,8 @@ const leasesOf = (holds: Hold[]) => holds.filter((hold) => hold instanceof Lease
 
 /** What a worker holds: keeps it with heartbeats, notices when it is lost, and records its outcomes. */
 export class Ledger {
+  /** Heartbeats are under way. */
+  isExtending = false;
   private readonly holds = new Set<Hold>();
   private ended: Hold[] = [];
   private heartbeatAt = Infinity;
@@ -123,6 +125,7 @@ export class Ledger {
     }
     // The other connection may add holds meanwhile, whose first heartbeat must not be forgotten.
     this.heartbeatAt = Infinity;
+    this.isExtending = true;
     try {
       for (const [transaction, holds] of groups) {
         const next = await this.extend(holds, !!transaction);
@@ -131,6 +134,8 @@ export class Ledger {
     } catch (error) {
       this.heartbeatAt = 0;
       throw error;
+    } finally {
+      this.isExtending = false;
     }
   }
 

@@ -19,8 +19,8 @@ export interface Source {
   isReady: boolean;
   /** The last statement asked for many jobs, and got them all. */
   hasBacklog: boolean;
-  /** Its handlers that run, and the places that statements under way may fill. */
-  running: number;
+  /** The places of its handlers that run, and those that statements under way may fill. */
+  occupied: number;
   lastTurn: number;
   failures: number;
   resumeAt: number;

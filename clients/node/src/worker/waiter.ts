@@ -69,7 +69,7 @@ export class Waiter {
 
   /** Runs `use` and returns true, unless the connection is closed or needed for a wait or a look. */
   async lend(use: () => Promise<void>): Promise<boolean> {
-    this.look();
+    if (!this.isWaiting) this.look();
     if (this.isWaiting || !this.connection.isConnected) return false;
     this.isLent = true;
     try {

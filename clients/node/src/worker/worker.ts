@@ -202,7 +202,7 @@ export class Worker<Queues = AnyQueues> {
         : (call: HandlerCall) => handler(call.deliveries as never, call.signal),
       isReady: true,
       hasBacklog: false,
-      running: 0,
+      occupied: 0,
       lastTurn: 0,
       failures: 0,
       resumeAt: 0,
