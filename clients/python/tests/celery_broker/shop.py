@@ -99,9 +99,12 @@ def make_app(url="queen://", **settings):
                 raise self.retry(countdown=0)
 
     @task("retry_when_open")
-    def retry_when_open(self, token):
-        hold(self, token)
-        raise self.retry(countdown=3600)
+    def retry_when_open(self, token, attentive=False):
+        hold(self, token, attentive)
+        try:
+            raise self.retry(countdown=3600)
+        finally:
+            note(f"{token} retried")
 
     @task("ignore")
     def ignore(self, token):

@@ -108,6 +108,15 @@ def test_a_task_is_not_retried_after_its_job_was(app, worker, how):
     assert not job_of(queue, result)
 
 
+def test_a_task_that_has_noticed_its_cancellation_is_not_retried(app, threads):
+    token, queue = unique(), threads.queue
+    result = app.send_task("retry_when_open", [token, True], queue=queue)
+    until(lambda: runs(token))
+    sql("SELECT queen.cancel_job(%s, %s)", queue, job_of(queue, result)["message_id"])
+    until(lambda: runs(f"{token} retried"))
+    assert not job_of(queue, result)
+
+
 def test_corrected_arguments_prevail_over_the_body(app, solo):
     def run_corrected(**options):
         result = app.send_task("show", ["old"], {"big": 1e20}, queue=solo.queue, countdown=3600, **options)
@@ -122,7 +131,7 @@ def test_corrected_arguments_prevail_over_the_body(app, solo):
 
 
 def test_a_malformed_header_makes_a_dead_letter_and_the_worker_lives(app, worker):
-    for header in ({"timelimit": 30}, {"timelimit": [1]}, {"timelimit": "x"}, {"expires": 1}):
+    for header in (*({"timelimit": limit} for limit in (30, [1], "x", ["30", None])), {"expires": 1}):
         message = {"task": "add", "args": [1, 1], "task_id": unique()}
         sql("SELECT queen.enqueue(%s, %s, headers => %s)", worker.queue, json.dumps(message), json.dumps(header))
         dead_letter(worker.queue, message["task_id"])

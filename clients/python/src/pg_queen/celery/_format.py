@@ -192,6 +192,9 @@ def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
         "task": message["task"],
         "id": str(message.get("task_id", default_id)),
     }
+    # The prefork pool would stumble over such a limit only once the task runs, and stop the worker.
+    if not all(isinstance(limit, int | float | None) for limit in parts.headers.get("timelimit") or ()):
+        raise ValueError('the header "timelimit" must have two numbers of seconds, or nulls')
     if "body" in message:
         parts.body = b64decode(message["body"])
         # Beside a body, the arguments are shown as text, unless somebody has corrected them.

@@ -81,9 +81,9 @@ def is_cancelled() -> bool:
     lease = _leases.get(_properties_of(task.request).get("delivery_tag", ""))
     if lease is not None and not lease.is_valid:
         # The task will now cut its work short, so its return must not complete the job.
-        task.request._queen_is_cancelled = True
+        task.request._queen_abandoned = lease
         lease.abandon()
-    return bool(task.request.get("_queen_is_cancelled"))
+    return task.request.get("_queen_abandoned") is not None
 
 
 def continue_current_task(parts: Parts) -> bool:
@@ -111,7 +111,7 @@ def is_unwanted_retry(parts: Parts, database: Database) -> bool:
     if parts.headers["id"] != request.id or "queen_job" not in properties:
         return False
     # A heartbeat removes a cancelled job, and then only the worker knows of it.
-    lease = _leases.get(properties["delivery_tag"])
+    lease = request.get("_queen_abandoned") or _leases.get(properties["delivery_tag"])
     return database.execute(_calls.is_withdrawn(*properties["queen_job"])) or bool(lease and lease.is_cancelled)
 
 
