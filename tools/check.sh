@@ -450,6 +450,7 @@ judge() { # suite exit-status seconds
 # Most suites use one core, so some run beside the next ones.
 beside=
 case "$suites " in *" regress isolation "*) beside+=" regress" ;; esac
+case "$suites " in *" isolation tap "*) beside+=" isolation" ;; esac
 case "$suites " in *" docs clients "*) beside+=" docs" ;; esac
 case "$suites " in *" regress_hotlist isolation_hotlist "*) beside+=" regress_hotlist" ;; esac
 for s in $suites; do
