@@ -2,7 +2,7 @@
 # check.sh [--all | --rest]: builds queen and runs its tests, each suite counted. The last line is "N passed, N failed"; the exit
 # status says the same.
 #
-#   (no option)            what shows that queen works here: build regress isolation tap cli docs clients conformance
+#   (no option)            what shows that queen works here: build regress tap cli docs clients conformance, and the main tests of isolation
 #   --rest                 what developers and CI run besides: unit tests, linters, a second compiler, sanitizers, fuzzing, second passes, the soak
 #   --all                  both
 #   SUITES="regress tap"   only these of: lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation
@@ -40,14 +40,18 @@
 cd "$TOP"
 
 known="lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs clients conformance clients_more conformance_more docs_pooled conformance_pooled clients_package monitoring soak"
-quick="build regress isolation tap cli docs clients conformance"
+quick="build regress tap cli docs clients conformance" main_specs=
 libraries="python celery django node ruby"
 # The names that version 1.1 had for the conformance suites go on working.
 for v in SUITES WITHOUT; do
 	[ -z "${!v:-}" ] || declare "$v=$(sed -E 's/\bexamples_pooled\b/conformance_pooled/; s/\bexamples\b/conformance conformance_more/' <<<"${!v}")"
 done
 case ${1:-} in
-	'') chosen=$quick ;;
+	'')
+		chosen="$quick isolation"
+		# Each permutation creates the extension, so all of them would take a fifth of the time.
+		[ -n "${SUITES:-}${TESTS:-}" ] || main_specs="iso_push_order iso_pop iso_lease iso_job_keys"
+		;;
 	--all) chosen=$known ;;
 	--rest) chosen=build && for s in $known; do case " $quick " in *" $s "*) ;; *) chosen+=" $s" ;; esac; done ;;
 	*) die "usage: tools/check.sh [--all | --rest]" ;;
@@ -74,7 +78,7 @@ about() {
 		tap) say "crashes, standbys, workers, dumps, updates, clients that die" ;;
 		tap_more) say "the same in more detail" ;;
 		tap_long) say "load, and what takes its time" ;;
-		cli) say "the program queen: sending, working, acting through its pages" ;;
+		cli) say "the program queen: working, and acting through its pages" ;;
 		cli_more) say "all its commands, with sanitizers" ;;
 		pages) say "the pages of queen ui, in Chromium" ;;
 		docs) say "the examples of the manual" ;;
@@ -112,7 +116,7 @@ first="082 080 040 042 021 045 014 060 034 035"
 # These are for developers: half of all TAP tests' time.
 long="003 005 011 012 013 030 041 050 051 052 061 062 063 065 066 081 082 111"
 # These would make "make check" too slow, but depend on the version of PostgreSQL.
-more="009 014 015 016 017 018 021 031 032 033 034 035 040 042 043 048 060 064 072 080 091 092 093 100 101 110 120 121 122 123 124 130 131 132 133 140 152 154 156 158 160 162 163 164 165 166 168 170 172 174 179 181 184 186 187 188 189"
+more="007 008 009 010 014 015 016 017 018 021 031 032 033 034 035 040 042 043 048 049 060 064 072 073 080 091 092 093 100 101 102 110 120 121 122 123 124 130 131 132 133 140 150 152 154 156 158 160 162 163 164 165 166 168 170 172 174 179 181 184 186 187 188 189"
 tap_files() { # SUITE
 	local f is n
 	for f in $({ for n in $first; do printf '%s\n' test/t/"$n"_*.pl; done; printf '%s\n' test/t/*.pl; } | awk '!seen[$0]++'); do
@@ -266,7 +270,7 @@ pg_regress_suite() {
 	return "$rc"
 }
 suite_regress() { pg_regress_suite regress/pg_regress regress test/sql/*.sql; }
-suite_isolation() { pg_regress_suite isolation/pg_isolation_regress isolation test/specs/*.spec; }
+suite_isolation() { TESTS=${TESTS:-$main_specs} pg_regress_suite isolation/pg_isolation_regress isolation test/specs/*.spec; }
 suite_regress_hotlist() { pg_regress_suite regress/pg_regress regress_hotlist test/sql/*.sql; }
 suite_isolation_hotlist() { pg_regress_suite isolation/pg_isolation_regress isolation_hotlist test/specs/*.spec; }
 
@@ -319,7 +323,7 @@ sanitized() {
 	# shellcheck disable=SC2046 # a list
 	cli $(names test/cli/*_test."$1" | sed 's/_test$//')
 }
-suite_cli() { cli program send work ui_action; }
+suite_cli() { cli program work ui_action; }
 suite_cli_more() { sanitized py; }
 suite_pages() { tools/need_pages.sh && sanitized js; }
 
@@ -450,7 +454,6 @@ judge() { # suite exit-status seconds
 # Most suites use one core, so some run beside the next ones.
 beside=
 case "$suites " in *" regress isolation "*) beside+=" regress" ;; esac
-case "$suites " in *" isolation tap "*) beside+=" isolation" ;; esac
 case "$suites " in *" docs clients "*) beside+=" docs" ;; esac
 case "$suites " in *" regress_hotlist isolation_hotlist "*) beside+=" regress_hotlist" ;; esac
 for s in $suites; do
