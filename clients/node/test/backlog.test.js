@@ -203,3 +203,18 @@ test('of two last attempts that are taken at once, one is given back before the 
   await until(async () => await left(queue) === 0);
   assert.deepEqual(others, [1, 2]);
 });
+
+test('a retry that the waiting connection takes counts once against a rate', async (t) => {
+  const queue = await backlog(1001, { max_delivery_attempts: 2, rate_limit: 1002, rate_interval: '1 day' });
+  const [job] = await rows('SELECT message_id, receipt FROM queen.dequeue($1)', queue);
+  const taken = gate();
+  intercept(t, {
+    take: secondAfter(taken),
+    async assist(send) {
+      await rows("SELECT queen.retry($1, $2, '0', 'failed')", job.message_id, job.receipt);
+      return send().finally(taken.open);
+    },
+  });
+  await createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches).run({ burst: true });
+  assert.equal(await left(queue), 0);
+});

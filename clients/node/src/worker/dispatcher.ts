@@ -182,7 +182,7 @@ export class Dispatcher implements RunContext {
       const source = candidates.reduce<Source | undefined>(fairest, undefined);
       const isAssisted = this.assistance !== undefined;
       await this.ledger.record(source);
-      // What the other connection took beside a suspect has been given back by now.
+      // A second suspect, taken at the same time, has been given back by now.
       if (this.quarantine?.until === Infinity && !isAssisted) {
         this.quarantine.until = performance.now() + QUARANTINE;
         void this.start(this.quarantine.run, false);
@@ -246,12 +246,7 @@ export class Dispatcher implements RunContext {
     if (places === 0) return;
     source.isReady = false;
     const runs = await this.take(this.calls, source, places);
-    const retry = loneRetry(runs);
-    if (retry && await this.isSuspect(retry)) {
-      this.quarantine = { run: runs[0] as Run, until: Infinity };
-      this.runs.add(this.quarantine.run);
-      return;
-    }
+    if (await this.isolateIfSuspect(this.calls, runs)) return;
     this.isAhead = places < free && runs.length === places;
     for (const run of runs) void this.start(run, this.isAhead);
   }
@@ -274,9 +269,8 @@ export class Dispatcher implements RunContext {
     return this.waiter.lend(async () => {
       try {
         const runs = await this.take(this.assistingCalls, source, this.placesFor(source, candidates.length).places);
-        // Only the main connection isolates suspects. Giving jobs back uses no attempt.
-        if (this.quarantine || loneRetry(runs)) for (const run of runs) this.finish(run);
-        else for (const run of runs) void this.start(run, false);
+        if (await this.isolateIfSuspect(this.assistingCalls, runs)) return;
+        for (const run of runs) void this.start(run, false);
       } catch (error) {
         if (!this.hasGivenUp) this.report(error);
       }
@@ -363,12 +357,26 @@ export class Dispatcher implements RunContext {
    * A message that kills the process costs all that run beside it an attempt, each time. The server delivers a last
    * attempt alone, which saves them only if the worker does not start the culprit a moment later.
    */
-  private async isSuspect(hold: Hold): Promise<boolean> {
+  private async isolateIfSuspect(calls: ConsumerCalls, runs: Run[]): Promise<boolean> {
+    const [run] = runs;
+    if (runs.length > 1 || run?.holds.length !== 1 || !await this.isSuspect(calls, run.holds[0] as Hold)) return false;
+    if (this.quarantine) {
+      // Each connection has taken one. Giving this one back uses no attempt.
+      this.finish(run);
+    } else {
+      this.quarantine = { run, until: Infinity };
+      this.runs.add(run);
+    }
+    return true;
+  }
+
+  private async isSuspect(calls: ConsumerCalls, hold: Hold): Promise<boolean> {
     const { source: { queue }, taken: { attempt } } = hold;
+    if (attempt === 1) return false;
     try {
       return hold instanceof JobHold
-        ? await this.calls.isLastAfterCrashes(queue, hold.taken.id)
-        : attempt >= Number((await describeQueue(this.calls, queue))?.options.max_deliveries ?? 5);
+        ? await calls.isLastAfterCrashes(queue, hold.taken.id)
+        : attempt >= Number((await describeQueue(calls, queue))?.options.max_deliveries ?? 5);
     } catch (error) {
       this.log.warn(`${nameOf(hold)}: ${messageOf(error)}`);
       return false;
@@ -391,12 +399,6 @@ export class Dispatcher implements RunContext {
     if (source.group !== undefined) source.isReady = true;
     this.wake();
   }
-}
-
-/** The only delivery of a take, unless it is a first attempt. That is how the server delivers a last one. */
-function loneRetry(runs: Run[]): Hold | undefined {
-  const holds = runs.length === 1 ? runs[0]?.holds : undefined;
-  return holds?.length === 1 ? holds.find((hold) => hold.taken.attempt > 1) : undefined;
 }
 
 /** A free place goes to the source with the fewest handlers running, and then to the one that has waited longest. */
