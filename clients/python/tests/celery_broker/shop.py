@@ -84,11 +84,11 @@ def make_app(url="queen://", **settings):
     task("fail_late", ignore_result=True, acks_late=True)(fail_until_open)
 
     @task("retry_twice", max_retries=2, ignore_result=True)
-    def retry_twice(self, token):
+    def retry_twice(self, token, countdown=0.01):
         from pg_queen.celery import idempotency_key
 
         note(token, [idempotency_key(), self.request.properties.get("key"), self.request.get("traceparent")])
-        raise self.retry(exc=KeyError("still missing"), countdown=0.01)
+        raise self.retry(exc=KeyError("still missing"), countdown=countdown)
 
     @task("retry_in_transaction")
     def retry_in_transaction(self, token):

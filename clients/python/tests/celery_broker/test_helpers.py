@@ -38,7 +38,7 @@ def test_run_tasks_passes_the_arguments_as_a_worker_would(shop, conn, options):
 
 def test_run_tasks_keeps_retries_in_the_transaction(shop, conn, queue):
     token = unique()
-    shop.tasks["retry_twice"].delay(token)
+    shop.tasks["retry_twice"].delay(token, countdown=3600)
     assert run_tasks(conn, shop) == 1
     assert_enqueued(conn, queue, {"task": "retry_twice"}, count=1)
     assert run_tasks(conn, shop, scheduled=True) == 1
