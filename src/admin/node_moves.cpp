@@ -15,6 +15,7 @@ namespace queen
 QUEEN_FUNCTION(queen_node_changed)
 QUEEN_FUNCTION(queen_node_insert_row)
 QUEEN_FUNCTION(queen_node_wait_for_lockers)
+QUEEN_FUNCTION(queen_node_is_locked)
 
 /* queen_node.changed(): the trigger of the tables that queue/node.cpp caches */
 Datum
@@ -66,6 +67,16 @@ queen_node_wait_for_lockers(PG_FUNCTION_ARGS)
 	SET_LOCKTAG_RELATION(tag, MyDatabaseId, PG_GETARG_OID(0));
 	WaitForLockers(tag, ExclusiveLock, false);
 	PG_RETURN_VOID();
+}
+
+/* queen_node.is_locked(regclass) returns boolean; strict. Would a writer have to wait? Holds no lock afterwards. */
+Datum
+queen_node_is_locked(PG_FUNCTION_ARGS)
+{
+	if (!ConditionalLockRelationOid(PG_GETARG_OID(0), RowExclusiveLock))
+		PG_RETURN_BOOL(true);
+	UnlockRelationOid(PG_GETARG_OID(0), RowExclusiveLock);
+	PG_RETURN_BOOL(false);
 }
 
 } // namespace queen

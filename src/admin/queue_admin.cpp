@@ -93,6 +93,7 @@ declare(QueueTable *queues, Name name, QueueKind kind, Jsonb *options, Oid consu
 
 QUEEN_FUNCTION(queen_create_queue)
 QUEEN_FUNCTION(queen_declare_queue)
+QUEEN_FUNCTION(queen_node_settle_kind)
 QUEEN_FUNCTION(queen_configure)
 QUEEN_FUNCTION(queen_list_queues)
 
@@ -141,6 +142,36 @@ queen_declare_queue(PG_FUNCTION_ARGS)
 		CHECK_FOR_INTERRUPTS();
 	queue_table_close(&queues);
 	PG_RETURN_VOID();
+}
+
+/*
+ * queen_node.settle_kind(queue, kind, routine) returns text: the queue's kind, or null. With a kind, it creates a missing
+ * queue. The caller needs the right to the routine, which would create the queue too.
+ */
+Datum
+queen_node_settle_kind(PG_FUNCTION_ARGS)
+{
+	const Name name = name_argument(fcinfo, 0, "queue");
+	const char *routine = name_to_cstring(name_argument(fcinfo, 2, "routine"));
+	bool creates = false;
+	QueueTable queues;
+	QueueRow row;
+
+	guard_write("queen_node.settle_kind()");
+	for (const char *prefix : {"push", "enqueue", "schedule", "declare", "create"})
+		creates |= strncmp(routine, prefix, strlen(prefix)) == 0;
+	if (!creates || !OidIsValid(grantee_for(routine, Right::producer, name)))
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+						errmsg("permission denied for queue \"%s\"", name_to_cstring(name))));
+	if (!queue_find(setting_tenant(), name, &row))
+	{
+		if (PG_ARGISNULL(1) || !setting_auto_create)
+			PG_RETURN_NULL();
+		queue_table_open(&queues, RowExclusiveLock);
+		queue_ensure(&queues, setting_tenant(), name, true, &row, kind_argument(fcinfo, 1));
+		queue_table_close(&queues);
+	}
+	return row.values[queue_col_kind];
 }
 
 /* queen.configure(queue, options jsonb) returns jsonb */

@@ -6,6 +6,7 @@
 
 #include <atomic>
 
+#include "core/bucket.h"
 #include "core/gate.h"
 #include "hotlist/gates.h"
 #include "hotlist/notify_queue.h"
@@ -58,6 +59,7 @@ struct DatabaseSlot
 	std::atomic<uint32> flags;	 /* how many were pushed, ever */
 	std::atomic<uint32> channels_flagged;
 	std::atomic<uint32> channels_overrun;
+	std::atomic<bool> hinted[core::hint_channels]; /* on a node: no proxy has asked for a hint since the last one */
 };
 
 /* A channel that is to be notified. */

@@ -61,6 +61,23 @@ notify_flag(uint64 channel)
 }
 
 void
+notify_hint(int channel)
+{
+	DatabaseSlot *slot = database_slot_find();
+
+	if (slot != nullptr && !slot->hinted[channel].exchange(true))
+		notify_flag(core::first_hint_channel + (uint64) channel);
+}
+
+bool
+notify_hint_is_wanted(int channel, bool asks)
+{
+	DatabaseSlot *slot = database_slot_find();
+
+	return slot == nullptr || !(asks ? slot->hinted[channel].exchange(false) : slot->hinted[channel].load());
+}
+
+void
 notify_ring(uint32 ring_index, uint64 channel)
 {
 	if (gates_exist() && memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)

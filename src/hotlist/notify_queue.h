@@ -15,6 +15,12 @@ namespace queen
 /* Have this database's pulse notify a channel at its next tick. Does nothing without a pulse. */
 void notify_flag(uint64 channel);
 
+/* notify_flag for a node's channel of hints, unless no proxy has asked for one since the last. */
+void notify_hint(int channel);
+
+/* Has a proxy asked for the next hint? With asks, it does so now, and must look for work afterwards. */
+bool notify_hint_is_wanted(int channel, bool asks);
+
 /* Set the channel to notify when candidates of a ring become ready; 0 for none. */
 void notify_ring(uint32 ring_index, uint64 channel);
 

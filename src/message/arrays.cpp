@@ -8,6 +8,7 @@
 #include "message/arguments.h"
 #include "message/headers.h"
 #include "message/json_text.h"
+#include "server/kept_memory.h"
 #include "server/settings.h"
 
 namespace queen
@@ -49,21 +50,6 @@ raise_not_one_content(const Contents *contents, int i)
 }
 
 } // namespace
-
-void
-keep_memory_for([[maybe_unused]] Size size)
-{
-#ifdef __GLIBC__
-	constexpr Size most = Size{8} << 20;
-	static constinit Size largest = Size{128} << 10; /* glibc's initial threshold */
-
-	if (Min(size, most) <= largest)
-		return;
-	largest = 2 * Min(size, most / 2);
-	if (void *block = palloc_extended(largest, MCXT_ALLOC_NO_OOM); block != nullptr)
-		pfree(block);
-#endif
-}
 
 const char *
 element_name(const ArrayArgument *array, int i)

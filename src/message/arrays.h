@@ -103,9 +103,6 @@ check_element(const ArrayArgument *array, int i, Check check)
 		check, [&](ErrorData *error) { error->message = psprintf("%s: %s", element_name(array, i), error->message); });
 }
 
-/* Let the backend keep this much memory between calls, up to 16 MB. README.md says why and how. */
-void keep_memory_for(Size size);
-
 /* A uuid[] of this length, whose elements the caller must fill in through *ids. */
 Datum id_array(int count, core::Uuid **ids);
 

@@ -29,6 +29,7 @@ struct Node
 	bool any_frozen;
 	int32 number;
 	int64 epoch;
+	int64 least_epoch; /* that the cluster has seen of this node */
 	BucketState buckets[core::bucket_count];
 };
 
@@ -38,6 +39,11 @@ constinit uint64 read_at = 0; /* the value of invalidations for which node is va
 
 constinit bool hinted[core::hint_channels] = {};
 constinit bool any_hinted = false;
+
+/* The queue that this transaction has named last in queen_cluster.routed. */
+constinit char routed_queue[max_name_bytes] = {};
+constinit int routed_size = 0;
+constinit int64 routed_epoch = 0;
 
 core::ByteView
 bytes_of(Name name)
@@ -63,15 +69,18 @@ hint_channel_of(const pg_uuid_t *tenant, Name queue)
 }
 
 void
-read_membership(const Datum *values)
+read_membership(std::span<const Datum> values)
 {
+	constexpr size_t col_least_epoch = 5; /* since version 1.2 */
+
 	node.is_member = true;
 	node.number = DatumGetInt32(values[0]);
 	node.epoch = DatumGetInt64(values[1]);
+	node.least_epoch = values.size() > col_least_epoch ? DatumGetInt64(values[col_least_epoch]) : 0;
 }
 
 void
-read_bucket(const Datum *values)
+read_bucket(std::span<const Datum> values)
 {
 	const char *name = TextDatumGetCString(values[1]);
 	BucketState state = BucketState::frozen;
@@ -85,7 +94,7 @@ read_bucket(const Datum *values)
 }
 
 void
-read_table(Oid oid, Snapshot snapshot, void (*read_row)(const Datum *values))
+read_table(Oid oid, Snapshot snapshot, void (*read_row)(std::span<const Datum> values))
 {
 	Relation table = try_table_open(oid, AccessShareLock);
 	TupleTableSlot *slot;
@@ -99,7 +108,7 @@ read_table(Oid oid, Snapshot snapshot, void (*read_row)(const Datum *values))
 	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
 	{
 		slot_getallattrs(slot);
-		read_row(slot->tts_values);
+		read_row({slot->tts_values, (size_t) slot->tts_nvalid});
 	}
 	table_endscan(scan);
 	ExecDropSingleTupleTableSlot(slot);
@@ -124,6 +133,25 @@ read_node()
 	UnregisterSnapshot(snapshot);
 }
 
+/* Returns whether this is a node. With holds_buckets, none of them leaves before the transaction ends. */
+bool
+refresh_node(bool holds_buckets)
+{
+	for (;;)
+	{
+		uint64 seen;
+
+		/* a new lock brings the invalidations: a move either waits for this transaction, or is seen by it */
+		if (node.is_member && holds_buckets)
+			LockRelationOid(node.membership_table, RowShareLock);
+		seen = invalidations;
+		if (read_at == seen)
+			return node.is_member;
+		read_node();
+		read_at = seen;
+	}
+}
+
 /* Check the grants for a call's queue and consumer group, as if it were a call of another function. */
 void
 check_scope_as(FunctionCallInfo fcinfo, Oid function)
@@ -144,6 +172,50 @@ set_local(const char *name, const char *value)
 {
 	(void) set_config_option(name, value, superuser() ? PGC_SUSET : PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true,
 							 0, false);
+}
+
+void
+check_epoch(int64 least, int code)
+{
+	if (node.epoch < least)
+		ereport(ERROR,
+				(errcode(code), errmsg("node %d is out of date", node.number),
+				 errdetail("Another server has replaced it, or it is a copy from before a failover or a rebalance."),
+				 errhint("If another server has replaced it, pass that one to queen_cluster.add_node() on each proxy. "
+						 "Otherwise call queen_cluster.repair_node(%d), with this connection if it is new.",
+						 node.number)));
+}
+
+/* Is this the server that the caller takes for that node? Raises code unless so. Returns whether it has joined. */
+bool
+check_identity(int32 number, int code)
+{
+	if (RecoveryInProgress())
+		ereport(ERROR, (errcode(code), errmsg("node %d is a standby", number),
+						errhint("Promote it, or pass the connection of its primary to queen_cluster.add_node().")));
+
+	const bool is_member = refresh_node(false);
+
+	if (is_member && node.number != number)
+		ereport(ERROR, (errcode(code), errmsg("the connection of node %d leads to node %d", number, node.number),
+						errhint("Correct it with queen_cluster.add_node().")));
+	if (setting_node != number)
+		ereport(ERROR, (errcode(code), errmsg("queen.node is %d on node %d", setting_node, number),
+						errhint("Set queen.node = %d there, and reload the configuration.", number)));
+	return is_member;
+}
+
+void
+raise_no_member(int32 number, int code)
+{
+	ereport(ERROR, (errcode(code), errmsg("the database of node %d is not part of a cluster", number),
+					errhint("Restore it, or correct its connection with queen_cluster.add_node().")));
+}
+
+int32
+node_argument(FunctionCallInfo fcinfo, int argno)
+{
+	return (int32) count_argument(fcinfo, argno, "node", 0, PG_UINT8_MAX);
 }
 
 } // namespace
@@ -169,19 +241,7 @@ node_init()
 bool
 is_node()
 {
-	for (;;)
-	{
-		uint64 seen;
-
-		/* a new lock brings the invalidations: a move either waits for this transaction, or is seen by it */
-		if (node.is_member)
-			LockRelationOid(node.membership_table, RowShareLock);
-		seen = invalidations;
-		if (read_at == seen)
-			return node.is_member;
-		read_node();
-		read_at = seen;
-	}
+	return refresh_node(true);
 }
 
 BucketState
@@ -195,6 +255,7 @@ node_check_bucket(Name queue, Name partition)
 {
 	const BucketState state = node_bucket_state(queue, partition);
 
+	check_epoch(node.least_epoch, errcode_wrong_node);
 	if (state == BucketState::foreign || state == BucketState::frozen)
 		ereport(ERROR, (errcode(errcode_wrong_node),
 						errmsg("partition \"%s\" of queue \"%s\" does not belong to node %d",
@@ -206,30 +267,89 @@ node_check_bucket(Name queue, Name partition)
 }
 
 void
+node_check_current()
+{
+	if (refresh_node(false))
+		check_epoch(node.least_epoch, errcode_wrong_node);
+}
+
+bool
+node_is_routed(Name queue)
+{
+	return routed_size == queue.size && memcmp(routed_queue, queue.data, (size_t) routed_size) == 0;
+}
+
+void
+node_check_may_create(Name queue, const Name *group)
+{
+	if (!node_is_routed(queue))
+		return;
+	ereport(ERROR,
+			(errcode(errcode_unknown_on_node),
+			 group != nullptr ? errmsg("consumer group \"%s\" is not subscribed on all nodes", name_to_cstring(*group))
+							  : errmsg("queue \"%s\" does not exist on node %d", name_to_cstring(queue), node.number),
+			 errhint("Make this call through a proxy, which creates it on all nodes.")));
+}
+
+void
+node_check_job(Name queue)
+{
+	if (node_is_routed(queue) && (node_bucket_state(queue, queue) == BucketState::frozen || node.epoch != routed_epoch))
+		ereport(ERROR, (errcode(errcode_wrong_node), errmsg("buckets of node %d are being moved", node.number)));
+}
+
+void
 node_note_work(const pg_uuid_t *tenant, Name queue)
 {
-	if (is_node())
-		any_hinted = hinted[hint_channel_of(tenant, queue)] = true;
+	if (!is_node())
+		return;
+	node_check_current();
+	any_hinted = hinted[hint_channel_of(tenant, queue)] = true;
+}
+
+bool
+node_hint_is_wanted(Datum queues, bool is_array, bool asks)
+{
+	const auto of_queue = [asks](Datum queue) {
+		const text *name = DatumGetTextPP(queue);
+
+		return notify_hint_is_wanted(
+			hint_channel_of(setting_tenant(), {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)}), asks);
+	};
+	bool is_wanted = true;
+
+	if (!is_array)
+		return of_queue(queues);
+
+	ArrayIterator each = array_create_iterator(DatumGetArrayTypeP(queues), 0, nullptr);
+
+	for (NullableDatum queue; array_iterate(each, &queue.value, &queue.isnull);)
+		is_wanted &= queue.isnull || of_queue(queue.value);
+	return is_wanted;
 }
 
 static void
-send_hints(bool committed)
+end_transaction(bool committed)
 {
+	routed_size = 0;
 	if (!any_hinted)
 		return;
 	for (int i = 0; committed && i < core::hint_channels; i++)
 		if (hinted[i])
-			notify_flag(core::first_hint_channel + (uint64) i);
+			notify_hint(i);
 	memset(hinted, 0, sizeof(hinted));
 	any_hinted = false;
 }
 
-const TransactionParticipant node_participant = {nullptr, nullptr, send_hints, nullptr, nullptr, nullptr};
+const TransactionParticipant node_participant = {nullptr, nullptr, end_transaction, nullptr, nullptr, nullptr};
 
 QUEEN_FUNCTION(queen_bucket)
 QUEEN_FUNCTION(queen_node_hint_channel)
+QUEEN_FUNCTION(queen_node_hint_is_wanted)
 QUEEN_FUNCTION(queen_node_tenant)
 QUEEN_FUNCTION(queen_node_check_scope)
+QUEEN_FUNCTION(queen_node_check_identity)
+QUEEN_FUNCTION(queen_node_routed)
 QUEEN_FUNCTION(queen_node_enter)
 
 /* queen.bucket(queue, partition) returns integer */
@@ -246,6 +366,13 @@ Datum
 queen_node_hint_channel(PG_FUNCTION_ARGS)
 {
 	PG_RETURN_INT32(hint_channel_of(setting_tenant(), name_argument(fcinfo, 0, "queue")));
+}
+
+/* node_hint_is_wanted, for the library queen_cluster. */
+Datum
+queen_node_hint_is_wanted(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(PG_ARGISNULL(0) || node_hint_is_wanted(PG_GETARG_DATUM(0), PG_GETARG_BOOL(1), PG_GETARG_BOOL(2)));
 }
 
 /* queen_proxy.tenant(required) returns uuid; strict */
@@ -274,26 +401,49 @@ queen_node_check_scope(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* queen_node.enter(node, epoch, tenant, traceparent) returns void: begins each call of a proxy. Nulls are not checked. */
+/* queen_node.check_identity(node) returns void: begins the calls that a node answers even if it is out of date. */
+Datum
+queen_node_check_identity(PG_FUNCTION_ARGS)
+{
+	(void) check_identity(node_argument(fcinfo, 0), ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
+	PG_RETURN_VOID();
+}
+
+/* queen_cluster.routed(queue, node, epoch) returns text */
+Datum
+queen_node_routed(PG_FUNCTION_ARGS)
+{
+	const Name queue = name_argument(fcinfo, 0, "queue");
+	const int32 number = node_argument(fcinfo, 1);
+
+	if (!check_identity(number, errcode_wrong_node))
+		raise_no_member(number, errcode_wrong_node);
+	check_epoch(Max(node.least_epoch, PG_ARGISNULL(2) ? 0 : PG_GETARG_INT64(2)), errcode_wrong_node);
+	if (!PG_ARGISNULL(2) && node.epoch != PG_GETARG_INT64(2))
+		ereport(ERROR, (errcode(errcode_wrong_node), errmsg("buckets of node %d have moved", number),
+						errhint("Read queen_cluster.bucket_map() again.")));
+	memcpy(routed_queue, queue.data, (size_t) queue.size);
+	routed_size = queue.size;
+	routed_epoch = node.epoch;
+	return name_datum(queue);
+}
+
+/*
+ * queen_node.enter(node, epoch, tenant, traceparent) returns void: begins each call of a proxy. Nulls are not checked.
+ * The node must have exactly this epoch, or, if it is negative, at least its absolute value.
+ */
 Datum
 queen_node_enter(PG_FUNCTION_ARGS)
 {
-	const int32 number = (int32) count_argument(fcinfo, 0, "node", 0, PG_UINT8_MAX);
-	const bool is_member = is_node();
+	constexpr int code = ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE;
+	const int32 number = node_argument(fcinfo, 0);
+	const int64 epoch = PG_ARGISNULL(1) ? 0 : count_argument(fcinfo, 1, "epoch", -PG_INT64_MAX, PG_INT64_MAX);
 
-	if (is_member && node.number != number)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("the connection of node %d leads to node %d", number, node.number),
-						errhint("Correct it with queen_cluster.add_node().")));
-	if (setting_node != number)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("queen.node is %d on node %d", setting_node, number),
-						errhint("Set queen.node = %d there, and reload the configuration.", number)));
-	if (!PG_ARGISNULL(2) && !is_member)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("the database of node %d is not part of a cluster", number),
-						errhint("Restore it, or correct its connection with queen_cluster.add_node().")));
-	if (!PG_ARGISNULL(1) && (node.any_frozen || node.epoch != PG_GETARG_INT64(1)))
+	if (check_identity(number, code) && is_node())
+		check_epoch(Max(node.least_epoch, -epoch), code);
+	else if (!PG_ARGISNULL(2))
+		raise_no_member(number, code);
+	if (!PG_ARGISNULL(1) && epoch >= 0 && (node.any_frozen || node.epoch != epoch))
 		ereport(ERROR, (errcode(errcode_wrong_node), errmsg("buckets of node %d are being moved", number)));
 	if (!PG_ARGISNULL(2) && memcmp(PG_GETARG_UUID_P(2), session_tenant(), UUID_LEN) != 0)
 		set_local("queen.tenant", uuid_text(PG_GETARG_UUID_P(2)));

@@ -8,6 +8,7 @@
 
 #include "hotlist/xact_notes.h"
 #include "queue/find_or_create.h"
+#include "queue/node.h"
 #include "queue/quotas.h"
 #include "server/json.h"
 
@@ -238,6 +239,7 @@ queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_cr
 {
 	while (!queue_find(queues, tenant, name, row))
 	{
+		node_check_may_create(name);
 		if (!may_create)
 			raise_unknown_queue(name);
 

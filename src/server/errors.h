@@ -16,6 +16,7 @@ inline constexpr int errcode_flush_timeout = MAKE_SQLSTATE('Q', 'N', '0', '0', '
 inline constexpr int errcode_counts_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', '3');
 inline constexpr int errcode_state_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', '4');
 inline constexpr int errcode_wrong_node = MAKE_SQLSTATE('Q', 'N', '0', '0', '5');
+inline constexpr int errcode_unknown_on_node = MAKE_SQLSTATE('Q', 'N', '0', '0', '6');
 
 /* Longest name of a queue, partition, group or key, in bytes of the server's encoding. */
 inline constexpr int max_name_bytes = 255;

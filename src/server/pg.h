@@ -18,6 +18,10 @@ extern "C"
 {
 #include "postgres.h"
 
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+
 #include "access/detoast.h"
 #include "access/genam.h"
 #include "access/generic_xlog.h"
@@ -60,11 +64,13 @@ extern "C"
 #include "executor/nodeModifyTable.h"
 #include "executor/spi.h"
 #include "fmgr.h"
+#include "foreign/foreign.h"
 #include "funcapi.h"
 #include "lib/pairingheap.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "nodes/execnodes.h"
+#include "nodes/makefuncs.h"
 #include "nodes/parsenodes.h"
 #include "optimizer/optimizer.h"
 #include "optimizer/plancat.h"
@@ -76,6 +82,7 @@ extern "C"
 #include "storage/buffile.h"
 #include "storage/bufmgr.h"
 #include "storage/condition_variable.h"
+#include "storage/fd.h"
 #include "storage/ipc.h"
 #include "storage/itemptr.h"
 #include "storage/latch.h"

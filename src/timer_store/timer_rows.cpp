@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "queue/node.h"
+#include "queue/queues.h"
 #include "server/keeper_presence.h"
 #include "server/settings.h"
 #include "server/uuids.h"
@@ -48,6 +49,8 @@ timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row
 	auto put = [row](TimerColumn column, Datum value) { keyed_row_put(row, column, value); };
 
 	node_check_bucket(name->queue, message->partition);
+	if (QueueRow queue; node_is_routed(name->queue) && !queue_find(setting_tenant(), name->queue, &queue))
+		node_check_may_create(name->queue);
 	warn_if_unattended();
 	keyed_row_begin(name, row);
 	put(timer_col_partition, name_datum(message->partition));

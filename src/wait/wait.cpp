@@ -5,6 +5,7 @@
  */
 #include "log/pop/consumer.h"
 #include "queue/consumers.h"
+#include "queue/node.h"
 #include "server/client.h"
 #include "server/clock.h"
 #include "server/errors.h"
@@ -184,6 +185,7 @@ queen_node_has_work(PG_FUNCTION_ARGS)
 		partition = name_argument(fcinfo, 2, "partition");
 		wait.consumer.partition = &partition;
 	}
+	(void) node_hint_is_wanted(PG_GETARG_DATUM(0), false, true);
 	ready = wait_for_work(&calls, 0);
 	if (ready && wait.no_group != 0)
 		rest_without_group(&wait, hot::never);

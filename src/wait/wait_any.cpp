@@ -5,6 +5,7 @@
  */
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
+#include "queue/node.h"
 #include "server/guards.h"
 #include "server/result_rows.h"
 #include "server/rights.h"
@@ -301,6 +302,8 @@ queen_node_which_have_work(PG_FUNCTION_ARGS)
 	InitFunctionCallInfoData(*call, &info, 2, InvalidOid, nullptr, nullptr);
 	call->args[0] = fcinfo->args[0];
 	call->args[1] = fcinfo->args[1];
+	if (!PG_ARGISNULL(0))
+		(void) node_hint_is_wanted(PG_GETARG_DATUM(0), true, true);
 	return wait_for_list(fcinfo, call, 0);
 }
 

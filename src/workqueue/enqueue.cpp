@@ -389,6 +389,7 @@ QUEEN_FUNCTION(queen_enqueue_bytes)
 QUEEN_FUNCTION(queen_enqueue_batch)
 QUEEN_FUNCTION(queen_enqueue_many)
 QUEEN_FUNCTION(queen_enqueue_array)
+QUEEN_FUNCTION(queen_check_job)
 
 /* queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate) returns uuid */
 Datum
@@ -535,6 +536,15 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 				 amend);
 	MemoryContextDelete(headers.context);
 	return result;
+}
+
+/* queen_proxy.check_job(the arguments of queen.enqueue) returns void: what a proxy can refuse without a node. */
+Datum
+queen_check_job(PG_FUNCTION_ARGS)
+{
+	(void) name_argument(fcinfo, 0, "queue");
+	(void) job_arguments(fcinfo, false, 0);
+	PG_RETURN_VOID();
 }
 
 } // namespace queen

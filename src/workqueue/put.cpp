@@ -101,6 +101,7 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 {
 	*target = {};
 	node_note_work(tenant, queue);
+	node_check_job(queue);
 	target->shard = lock_queue(tenant, queue, may_create, &target->queue);
 	target->now = GetCurrentTimestamp();
 	message_table_open(&target->messages, RowExclusiveLock);

@@ -9,6 +9,7 @@
 
 #include "message/failed_deliveries.h"
 #include "queue/consumers.h"
+#include "queue/node.h"
 #include "server/clock.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/receipts.h"
@@ -447,6 +448,7 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 
 {
 	Take take = {fcinfo, queue, most, visibility, mode};
 
+	node_check_current();
 	Assert(most > 0);
 	Assert(!IsolationUsesXactSnapshot());
 	take.shard = shard_choice_draw(own_install_id(), queue->log_id);

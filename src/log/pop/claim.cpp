@@ -267,6 +267,7 @@ look_at_bucket(Claim *claim)
 
 	if (!is_node())
 		return ClaimStep::take;
+	node_check_current();
 	if (find_name(claim) != ClaimStep::take)
 		return ClaimStep::give_up;
 	partition = claim->candidate->name;

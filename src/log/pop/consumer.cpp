@@ -10,6 +10,7 @@
 #include "log/pop/leases.h"
 #include "log/pop/ring_walk.h"
 #include "queue/consumers.h"
+#include "queue/node.h"
 #include "queue/quotas.h"
 #include "server/clock.h"
 #include "server/relations.h"
@@ -34,6 +35,7 @@ find_group(const Consumer *consumer, const QueueRow *queue, GroupRow *group)
 	/* also when it has been created and deleted meanwhile */
 	if (found == GroupFind::absent && consumer->takes)
 	{
+		node_check_may_create(consumer->queue, &consumer->group);
 		group_check_quota(queue->queue_id);
 		if (!queue->own)
 			group_create_in_worker(queue, consumer->group);

@@ -9,6 +9,7 @@
 #include "log/pop/lease_arrays.h"
 
 #include "message/arrays.h"
+#include "server/kept_memory.h"
 #include "server/result_rows.h"
 #include "server/uuids.h"
 

@@ -27,6 +27,8 @@ push_check_kind(Name queue, bool *record_producer, const char *kind_hint)
 
 	if (found)
 		queue_check_kind(&row, QueueKind::log, kind_hint);
+	else
+		node_check_may_create(queue);
 	*record_producer = found && row.options.record_producer;
 	quota_check_queues(setting_tenant(), queue);
 	return found;
