@@ -123,7 +123,7 @@ foreach my $file (@ARGV)
 			my $name = $2;
 			my ($language) = $s =~ /\bLANGUAGE\s+'?(\w+)/i;
 			# names in a body of standard SQL were resolved when it was created
-			next if ($language // 'sql') =~ /^(?:c|internal)$/i || $s =~ /\bBEGIN\s+ATOMIC\b|\bRETURN\b/i;
+			next if ($language // 'sql') =~ /^(?:c|internal|plproxy)$/i || $s =~ /\bBEGIN\s+ATOMIC\b|\bRETURN\b/i;
 			found(0, "$file:$at", $name) unless $commits{$name} || $s =~ /\bSET\s+search_path\b/i;
 		}
 		# these two check the privileges on the released functions themselves (successors in src/server/rights.cpp)

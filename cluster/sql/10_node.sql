@@ -1,16 +1,20 @@
 -- A node: what it owns, and what proxies ask it beyond queen's own functions.
 
--- src/queue/node.cpp reads the first two columns of these two tables.
+-- src/queue/node.cpp reads the first two columns of these two tables, and least_epoch.
 CREATE TABLE queen_node.membership (
 	number          integer     PRIMARY KEY,
-	epoch           bigint      NOT NULL,   -- counts the hand-overs of buckets, in both directions
+	epoch           bigint      NOT NULL,   -- grows with each hand-over of buckets, failover and repair
 	cluster         uuid        NOT NULL,
 	removed         boolean     NOT NULL DEFAULT false,
-	peers           integer[]   NOT NULL DEFAULT '{}'   -- the nodes that may own buckets
+	peers           integer[]   NOT NULL DEFAULT '{}',  -- the nodes that may own buckets
+	least_epoch     bigint      NOT NULL DEFAULT 0,     -- if epoch is less, this copy of the node is out of date
+	epochs          jsonb       NOT NULL DEFAULT '{}',  -- by node: the greatest that any proxy has seen
+	timeline        text                                -- on which the epoch was last advanced
 );
 CREATE TABLE queen_node.buckets (
 	bucket          integer     PRIMARY KEY CHECK (bucket BETWEEN 0 AND 1023),
-	state           text        NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'draining', 'frozen'))
+	state           text        NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'draining', 'frozen')),
+	arrived_at      timestamptz NOT NULL DEFAULT now()
 );
 CREATE FUNCTION queen_node.changed() RETURNS trigger LANGUAGE C AS '$libdir/queen', 'queen_node_changed';
 CREATE TRIGGER changed AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen_node.membership EXECUTE FUNCTION queen_node.changed();
@@ -33,14 +37,16 @@ CREATE TABLE queen_node.latest_groups (
 	PRIMARY KEY (group_id, created_at)
 );
 
--- Messages of outboxes that were pushed here, until their proxy says that it will not send them again.
-CREATE TABLE queen_node.forwarded (
-	token           uuid        PRIMARY KEY,
-	bucket          integer     NOT NULL
-);
-
 CREATE FUNCTION queen_node.enter(node integer, epoch bigint, tenant uuid, traceparent text)
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_node_enter';
+
+CREATE FUNCTION queen_node.serve(request text) RETURNS SETOF text LANGUAGE C STRICT ROWS 1 AS 'MODULE_PATHNAME', 'queen_cluster_serve';
+CREATE FUNCTION queen_node.settle_kind(queue text, kind text, routine text)
+RETURNS text LANGUAGE C SET lock_timeout = '3s' AS '$libdir/queen', 'queen_node_settle_kind';
+
+CREATE FUNCTION queen_cluster.routed(queue text, node integer, epoch bigint) RETURNS text LANGUAGE C AS '$libdir/queen', 'queen_node_routed';
+COMMENT ON FUNCTION queen_cluster.routed(text, integer, bigint) IS
+'For a client that calls a node directly: returns the queue, to be passed to a function of queen. Raises QN005 unless this server is that node at that epoch of queen_cluster.bucket_map; a null epoch is not compared. Instead of creating the queue or a consumer group on this node alone, the function then raises QN006.';
 
 CREATE FUNCTION queen_node.look_for_work(queue text, consumer_group text, partition text)
 RETURNS boolean LANGUAGE C AS '$libdir/queen', 'queen_node_has_work';
@@ -118,7 +124,7 @@ BEGIN
 		RAISE EXCEPTION 'node % already has partitions or timers', node USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'Only the first node may bring messages. Drop the queues there, or use a new database.';
 	END IF;
-	INSERT INTO queen_node.membership VALUES (node, 0, coalesce(cluster, gen_random_uuid()));
+	INSERT INTO queen_node.membership (number, epoch, cluster, timeline) VALUES (node, 0, coalesce(cluster, gen_random_uuid()), queen_node.timeline());
 	PERFORM queen_node.commit_durably();
 END
 $$;
@@ -170,10 +176,21 @@ RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 		SELECT group_id, created_at FROM queen.log_groups EXCEPT SELECT group_id, created_at FROM queen_node.confirmed_groups)
 $$;
 
+-- No node may create a log queue for a subscription if another has a work queue of that name.
+CREATE FUNCTION queen_node.check_not_work(queue text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF EXISTS (SELECT FROM queen.queues q WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND q.kind = 'work') THEN
+		RAISE EXCEPTION 'queue "%" is a work queue', queue USING ERRCODE = 'wrong_object_type', HINT = 'A work queue has no consumer groups.';
+	END IF;
+END
+$$;
+
 -- The arguments of subscribe for nodes that lack this group. Once it is confirmed, 'latest' would skip messages that are due to it.
 CREATE FUNCTION queen_node.read_group(queue text, consumer_group text, OUT start text, OUT expires interval, OUT confirmed boolean, OUT created_at timestamptz)
 RETURNS SETOF record LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group, 'queen.subscribe');
+	SELECT queen_node.check_not_work(queue);
 	SELECT CASE WHEN l.group_id IS NOT NULL AND c.group_id IS NULL THEN 'latest' ELSE coalesce(to_json(coalesce(g.start_at, c.latest_at)) #>> '{}', 'earliest') END,
 		g.expires * interval '1 microsecond', c.group_id IS NOT NULL, g.created_at
 	FROM queen.log_groups g LEFT JOIN queen_node.confirmed_groups c USING (group_id, created_at) LEFT JOIN queen_node.latest_groups l USING (group_id, created_at)
@@ -214,28 +231,6 @@ BEGIN
 END
 $$;
 
--- Returns the tokens that are new.
-CREATE FUNCTION queen_node.take_tokens(queue text, partition text, tokens uuid[])
-RETURNS SETOF uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_node.check_right('queen.push_batch');
-	SELECT queen_node.commit_durably();
-	INSERT INTO queen_node.forwarded SELECT unnest(tokens), queen.bucket(queue, partition) ON CONFLICT DO NOTHING RETURNING token
-$$;
-
-CREATE FUNCTION queen_node.push_once(queue text, partition text, tokens uuid[], messages jsonb[], headers jsonb[])
-RETURNS bigint LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT count(*) FROM (
-		SELECT jsonb_agg(m.message ORDER BY m.n) AS messages, jsonb_agg(m.header ORDER BY m.n) AS headers
-		FROM unnest(tokens, messages, headers) WITH ORDINALITY m (token, message, header, n)
-		JOIN queen_node.take_tokens(queue, partition, tokens) t (token) USING (token)) b,
-		queen.push_batch(queue, coalesce(b.messages, '[]'), partition, b.headers)
-$$;
-
-CREATE FUNCTION queen_node.forget_tokens(tokens uuid[])
-RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	DELETE FROM queen_node.forwarded WHERE token = ANY (tokens)
-$$;
-
 CREATE FUNCTION queen_node.summary(OUT buckets bigint, OUT moving bigint, OUT lag bigint, OUT dead bigint, OUT timers bigint)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	-- these are the sums of all tenants, which an admin may not see
@@ -259,6 +254,10 @@ CREATE FUNCTION queen_node.admit(role text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	EXECUTE format('GRANT USAGE ON SCHEMA queen_node TO %I', role);
+	-- For queen_cluster.routed. A proxy grants this itself, in the transaction that waits for this call.
+	IF NOT EXISTS (SELECT FROM queen_proxy.nodes) THEN
+		EXECUTE format('GRANT USAGE ON SCHEMA queen_cluster TO %I', role);
+	END IF;
 END
 $$;
 

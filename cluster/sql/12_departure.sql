@@ -8,7 +8,8 @@ CREATE TABLE queen_node.departure (
 	target          integer     NOT NULL,
 	buckets         integer[]   NOT NULL,
 	touched_at      timestamptz NOT NULL,   -- by the last step
-	timers          text[]                  -- a parcel: they are taken out of queen's tables, so that they cannot fire twice
+	timers          text[],                 -- a parcel: they are taken out of queen's tables, so that they cannot fire twice
+	tokens_to       xid8        NOT NULL DEFAULT '0'    -- the tokens of all earlier transactions were sent
 );
 
 CREATE TABLE queen_node.departing_partitions (
@@ -123,6 +124,22 @@ RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.touch_departure(move)
 $$;
 
+-- The next tokens of outboxes; null if only a few are left, which go with the state.
+CREATE FUNCTION queen_node.send_tokens()
+RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	d queen_node.departure := (SELECT r FROM queen_node.departure r);
+	ended xid8 := pg_snapshot_xmin(pg_current_snapshot());
+	bound xid8 := (SELECT added_in FROM queen_node.forwarded WHERE added_in > d.tokens_to AND added_in < ended ORDER BY added_in OFFSET 10000 LIMIT 1);
+BEGIN
+	IF bound IS NULL THEN
+		RETURN NULL;
+	END IF;
+	UPDATE queen_node.departure SET tokens_to = bound;
+	RETURN ARRAY(SELECT queen_node.pack(r) FROM queen_node.forwarded r WHERE r.added_in >= d.tokens_to AND r.added_in < bound AND r.bucket = ANY (d.buckets));
+END
+$$;
+
 -- The next few megabytes; null at the end.
 CREATE FUNCTION queen_node.send_segments(move uuid)
 RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -146,7 +163,7 @@ BEGIN
 		WHERE partition_id = part.partition_id;
 		EXIT WHEN room <= 0;
 	END LOOP;
-	RETURN parcel;
+	RETURN coalesce(parcel, queen_node.send_tokens());
 END
 $$;
 
@@ -175,6 +192,8 @@ BEGIN
 		UPDATE queen.log_cursors SET lease = NULL, lease_until = NULL, batch_end = NULL, batch_count = NULL
 		WHERE lease IS NOT NULL AND partition_id IN (SELECT partition_id FROM queen_node.departing_partitions);
 	END LOOP;
+	-- a copy of this node from before this step would not know that the buckets may be gone
+	UPDATE queen_node.membership SET epoch = epoch + 1;
 	PERFORM queen_node.touch_departure(move);
 END
 $$;
@@ -200,7 +219,7 @@ BEGIN
 		UNION ALL SELECT queen_node.pack(r) FROM queen.job_keys r JOIN queen.queues q USING (log_id) WHERE queen.bucket(q.name) = ANY (d.buckets)
 		UNION ALL SELECT queen_node.pack(r) FROM queen.dead_letters r WHERE queen.bucket(r.queue, coalesce(r.partition, 'Default')) = ANY (d.buckets)
 			AND r.partition IS NOT NULL
-		UNION ALL SELECT queen_node.pack(r) FROM queen_node.forwarded r WHERE r.bucket = ANY (d.buckets))
+		UNION ALL SELECT queen_node.pack(r) FROM queen_node.forwarded r WHERE r.added_in >= d.tokens_to AND r.bucket = ANY (d.buckets))
 	INTO parcel FROM queen_node.departure d;
 	PERFORM queen_node.touch_departure(move);
 	RETURN parcel;
@@ -221,7 +240,6 @@ BEGIN
 		WITH gone AS (DELETE FROM queen.log_partitions WHERE partition_id IN (SELECT partition_id FROM queen_node.departing_partitions) RETURNING partition_id)
 		INSERT INTO queen.log_dropped (dropped_id, partition_id, dropped_at) SELECT nextval('queen.dropped_ids'), partition_id, now() FROM gone;
 		DELETE FROM queen.dead_letters r WHERE queen.bucket(r.queue, coalesce(r.partition, 'Default')) = ANY (ended.buckets) AND r.partition IS NOT NULL;
-		DELETE FROM queen_node.forwarded WHERE bucket = ANY (ended.buckets);
 		DELETE FROM queen_node.buckets WHERE bucket = ANY (ended.buckets);
 		UPDATE queen_node.membership SET epoch = epoch + 1;
 	ELSE

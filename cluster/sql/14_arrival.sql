@@ -35,6 +35,12 @@ RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.insert_row(jsonb_populate_record(item, jsonb_object(columns, ids::text[])))
 $$;
 
+-- The source keeps its own until their proxy has all nodes forget them, so some may be here from an earlier move.
+CREATE FUNCTION queen_node.receive_tokens(parcel text[])
+RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	INSERT INTO queen_node.forwarded SELECT token, bucket FROM queen_node.unpack(parcel, NULL::queen_node.forwarded) ON CONFLICT DO NOTHING
+$$;
+
 CREATE FUNCTION queen_node.receive_segments(this_move uuid, parcel text[])
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -43,6 +49,7 @@ BEGIN
 	PERFORM queen_node.touch_arrival(this_move, ARRAY(SELECT partition_id FROM unnest(segments)));
 	PERFORM queen_node.adopt(s, '{partition_id}', ARRAY[a.partition_id])
 	FROM unnest(segments) s JOIN queen_node.arriving_partitions a ON a.move = this_move AND a.source_id = s.partition_id;
+	PERFORM queen_node.receive_tokens(parcel);
 END
 $$;
 
@@ -195,7 +202,7 @@ BEGIN
 	INSERT INTO queen.job_keys AS k
 	SELECT queen_node.new_id(log_ids, r.log_id), r.key_hash, r.message_id, r.enqueued_at FROM queen_node.unpack(parcel, NULL::queen.job_keys) r
 	ON CONFLICT (log_id, key_hash) DO UPDATE SET message_id = excluded.message_id, enqueued_at = excluded.enqueued_at WHERE k.enqueued_at < excluded.enqueued_at;
-	INSERT INTO queen_node.forwarded SELECT * FROM queen_node.unpack(parcel, NULL::queen_node.forwarded);
+	PERFORM queen_node.receive_tokens(parcel);
 
 	-- its trigger makes the server forget what it knows of partitions, so that consumers find the new ones
 	UPDATE queen.log_partitions SET name = name WHERE false;

@@ -4,9 +4,19 @@
 --   queen_proxy.send_NAME     in PL/Proxy
 --   queen_proxy.NAME          (node, arguments [, epoch]): returns rows of queen_proxy.NAME_row, or raises the node's error
 --
+-- The last is src/node_call.cpp. It sends the frequent calls through send_packed instead, if the node has version 1.2.
+--
 -- The generated functions of queen_proxy run under the search_path that their callers have pinned. 90_rights.sql drops the generators.
 
 CREATE FUNCTION queen_proxy.tenant(required boolean) RETURNS uuid LANGUAGE C STRICT AS '$libdir/queen', 'queen_node_tenant';
+
+CREATE FUNCTION queen_proxy.send_packed(node integer, request text) RETURNS SETOF text LANGUAGE plproxy AS $$
+	CLUSTER 'queen_cluster'; RUN ON node; SELECT queen_node.serve(request);
+$$;
+CREATE FUNCTION queen_proxy.send_version(node integer) RETURNS boolean LANGUAGE plproxy AS $$
+	CLUSTER 'queen_cluster'; RUN ON node; SELECT pg_catalog.to_regproc('queen_node.serve') IS NOT NULL;
+$$;
+CREATE FUNCTION queen_proxy.is_updated(node integer) RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_is_updated';
 
 CREATE FUNCTION queen_proxy.raise_failure(failure text[])
 RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -22,13 +32,15 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION queen_proxy.check_writable(routine text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_check_writable';
+
 -- PL/Proxy reports all trouble with a connection as XX000. Returns if the error is of another kind.
 CREATE FUNCTION queen_proxy.raise_if_away(node integer, state text, message text, began timestamptz)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	reason text := rtrim(regexp_replace(message, '^.*?\] (PQ\w+|REMOTE \S+): ', ''), E'\n');
 BEGIN
-	IF NOT (state LIKE '57P%' OR state = 'XX000' AND message ~ '\] (PQ\w+|REMOTE \S+): |: query timeout$') THEN
+	IF NOT (state LIKE '57P%' OR state LIKE '08%' OR state = 'XX000' AND message ~ '\] (PQ\w+|REMOTE \S+): |: query timeout$') THEN
 		RETURN;
 	END IF;
 	-- the longer it took to find out, the longer pops leave the node alone
@@ -60,11 +72,11 @@ LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	WHERE p.oid = routine
 $$;
 
--- source: what the node selects from, with the arguments as $1, $2, ...; tenant: the expression that the proxy sends.
-CREATE FUNCTION queen_proxy.install_call(name text, arguments oidvector, source text, names text[], types regtype[], tenant text)
+-- source: what the node selects from, with the arguments as $1, $2, .... A call that changes nothing is repeated after a
+-- broken connection, and allowed in a read-only transaction.
+CREATE FUNCTION queen_proxy.install_call(name text, arguments oidvector, source text, names text[], types regtype[], of_tenant boolean, changes boolean)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
 DECLARE
-	count integer := cardinality(arguments::oid[]);
 	inputs text := coalesce(nullif(oidvectortypes(arguments), '') || ', ', '');
 	columns record;
 	signature text;
@@ -85,45 +97,38 @@ BEGIN
 			detail text;
 			hint text;
 		BEGIN
-			PERFORM queen_node.enter(node, epoch, tenant, traceparent);
+			PERFORM queen_node.%s;
 			RETURN QUERY SELECT NULL::text[], %s FROM %s r (%s);
 		EXCEPTION WHEN OTHERS THEN
 			GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
 			failure := ARRAY[SQLSTATE, SQLERRM, detail, hint];
 			RETURN NEXT;
 		END
-		$$ $create$, signature, columns.selected, source, columns.aliases);
+		$$ $create$, signature,
+		CASE WHEN name IN ('read_standing', 'read_arrivals', 'note_epochs', 'repair') THEN 'check_identity(node)' ELSE 'enter(node, epoch, tenant, traceparent)' END,
+		columns.selected, source, columns.aliases);
 	EXECUTE format($create$
 		CREATE OR REPLACE FUNCTION queen_proxy.send_%s LANGUAGE plproxy AS $$
 			CLUSTER 'queen_cluster'; RUN ON node; TARGET queen_node.call_%s;
 		$$ $create$, signature, name);
 	EXECUTE format($create$
-		CREATE OR REPLACE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql %6$s AS $$
-		DECLARE
-			began timestamptz := clock_timestamp();
-		BEGIN
-			RETURN QUERY SELECT node, %3$s FROM queen_proxy.send_%1$s(%4$s node, epoch, %5$s, nullif(current_setting('queen.traceparent', true), '') || coalesce(chr(10) || nullif(current_setting('queen.tracestate', true), ''), '')) r
-			WHERE CASE WHEN r.failure IS NULL THEN true ELSE queen_proxy.raise_failure(r.failure) END;
-		EXCEPTION WHEN internal_error OR admin_shutdown OR crash_shutdown OR idle_session_timeout THEN
-			PERFORM queen_proxy.raise_if_away(node, SQLSTATE, SQLERRM, began);
-			RAISE;
-		END
-		$$ $create$, name, inputs, columns.selected, queen_proxy.install_parameters(2, count, true), tenant,
-		-- times and intervals travel as text
-		concat(CASE WHEN inputs ~ 'timestamp' THEN 'SET DateStyle = ISO ' END, CASE WHEN inputs ~ 'interval' THEN 'SET IntervalStyle = postgres' END));
+		CREATE OR REPLACE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row
+		LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_%3$s%4$s' $create$,
+		name, inputs, CASE WHEN changes THEN 'change' ELSE 'ask' END, CASE WHEN of_tenant THEN '_for_tenant' END);
 END
 $install$;
 
-CREATE FUNCTION queen_proxy.install_function(routine regproc, of_tenant boolean, source text DEFAULT NULL)
+CREATE FUNCTION queen_proxy.install_function(routine regproc, of_tenant boolean, changes boolean, source text DEFAULT NULL)
 RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_proxy.install_call(p.proname, p.proargtypes, coalesce(source, format('%s(%s)', routine, queen_proxy.install_parameters(1, p.pronargs))),
-		c.names, c.types, CASE WHEN of_tenant THEN 'queen_proxy.tenant(true)' ELSE 'NULL' END)
+		c.names, c.types, of_tenant, changes)
 	FROM pg_proc p, queen_proxy.install_columns(routine) c WHERE p.oid = routine
 $$;
 
 -- queen_proxy.all_NAME(arguments) calls every node. It starts over if buckets were handed over meanwhile, so that it misses no
 -- partition; what it has changed by then still counts. A queue or group is unknown only if no node knows it.
-CREATE FUNCTION queen_proxy.install_broadcast(routine regproc, changes boolean)
+-- With goes_on, it leaves out the nodes that are away or out of date, and warns.
+CREATE FUNCTION queen_proxy.install_broadcast(routine regproc, changes boolean, goes_on boolean DEFAULT false)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
 BEGIN
 	EXECUTE (SELECT format($create$
@@ -134,19 +139,30 @@ BEGIN
 			nodes integer[];
 			n integer;
 			unknown integer;
+			failed integer;
 		BEGIN
 			LOOP
-				nodes := queen_proxy.complete_nodes();
+				nodes := CASE WHEN %5$s THEN queen_proxy.reachable_nodes() ELSE queen_proxy.complete_nodes() END;
 				unknown := 0;
+				failed := 0;
 				BEGIN
 					FOREACH n IN ARRAY nodes LOOP
 						BEGIN
-							results := results || ARRAY(SELECT r FROM queen_proxy.%1$s(n, %3$s queen_proxy.recall('epoch', n)) r);
-						EXCEPTION WHEN undefined_object THEN
-							unknown := unknown + 1;
-							IF unknown = cardinality(nodes) THEN
-								RAISE;
-							END IF;
+							-- a move to a node that is away cannot end, so it is no use waiting for that
+							results := results || ARRAY(
+								SELECT r FROM queen_proxy.%1$s(n, %3$s CASE WHEN queen_proxy.map_is_complete() THEN queen_proxy.recall('epoch', n) END) r);
+						EXCEPTION
+							WHEN undefined_object THEN
+								unknown := unknown + 1;
+								IF unknown + failed = cardinality(nodes) THEN
+									RAISE;
+								END IF;
+							WHEN connection_exception OR object_not_in_prerequisite_state THEN
+								failed := failed + 1;
+								IF NOT %5$s OR unknown + failed = cardinality(nodes) THEN
+									RAISE;
+								END IF;
+								PERFORM queen_proxy.leave_out(n, SQLSTATE, SQLERRM);
 						END;
 					END LOOP;
 					RETURN QUERY SELECT * FROM unnest(results);
@@ -157,17 +173,22 @@ BEGIN
 				END;
 			END LOOP;
 		END
-		$$ $create$, proname, oidvectortypes(proargtypes), queen_proxy.install_parameters(1, pronargs, true), CASE WHEN changes THEN 'results' ELSE 'NULL' END)
+		$$ $create$, proname, oidvectortypes(proargtypes), queen_proxy.install_parameters(1, pronargs, true), CASE WHEN changes THEN 'results' ELSE 'NULL' END,
+		goes_on::text)
 	FROM pg_proc WHERE oid = routine);
 END
 $install$;
 
-SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, true) FROM unnest('{has_work, which_have_work, read_group, confirm_group, push_once}'::text[]) name;
-SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, false) FROM unnest('{
-	read_map, set_application, join_cluster, leave_cluster, change_peers, inherit_buckets, forget_tokens, summary, count_leftovers, admit,
-	begin_departure, read_departure, touch_departure, set_state, settle_segments, send_segments, count_leases, seal, send_state, end_departure,
-	withdraw_departure, touch_arrival, receive_segments, receive_state, undecided_arrivals, settle_arrival}'::text[]) name;
-SELECT queen_proxy.install_function('queen.change_rights', false);
-SELECT queen_proxy.install_broadcast('queen_node.read_group', false);
-SELECT queen_proxy.install_broadcast('queen_node.confirm_group', true), queen_proxy.install_broadcast('queen_node.forget_tokens', true);
+-- The calls of the outbox can be repeated, and their caller writes anyway.
+SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, of_tenant, changes) FROM (VALUES
+	(true, false, '{has_work, which_have_work, read_group, push_once, accept_outbox}'::text[]),
+	(true, true, '{confirm_group, settle_kind}'),
+	(false, false, '{read_map, read_standing, read_arrivals, set_application, forget_tokens, summary, count_leftovers, read_departure, undecided_arrivals}'),
+	(false, true, '{join_cluster, leave_cluster, change_peers, inherit_buckets, admit, note_epochs, advance_epoch, repair, delete_copies,
+		begin_departure, touch_departure, set_state, settle_segments, send_segments, count_leases, seal, send_state, end_departure,
+		withdraw_departure, touch_arrival, receive_segments, receive_state, settle_arrival}')
+) c (of_tenant, changes, names), unnest(names) name;
+SELECT queen_proxy.install_function('queen.change_rights', false, true), queen_proxy.install_function('queen.list_grants', false, false);
+SELECT queen_proxy.install_broadcast('queen_node.read_group', false, true), queen_proxy.install_broadcast('queen_node.confirm_group', true, true);
+SELECT queen_proxy.install_broadcast('queen_node.forget_tokens', true);
 

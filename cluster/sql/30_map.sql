@@ -1,24 +1,31 @@
 -- Which node has which bucket. Only the nodes know that; each session of a proxy remembers what they said last:
 --
 --   owner         by bucket: its node; null if that is away or unknown, or if two nodes claim it
---   epoch         by node; null if it was away
+--   epoch         by node; null if it was away or out of date
+--   least_epoch   by node: what the nodes know of its epoch
 --   away_until    by node: it is skipped until then, where another node will do
+--   silent_until  by node: it is not even tried until then; a proxy with a listener relies on that instead
+--   of_1_1_until  by node: when its version is asked for again; -1 if it has been updated
+--   skipped_in    by node: the time of the last statement that went on without it
+--   logged_at     at index 0: when the forwarder last logged a failure
 --   map_read_at   at index 0; at index 1 too if the map was complete
 --   next_node     by a queue's bucket: where its next pop begins, so that all nodes get their turn
 --   introduced    by node: a hash of the role and the application_name that it was told last
---   work_queue    by a queue's bucket: a hash of the work queue that was last seen to exist on that bucket's node
+--   work_queue    only in version 1.1
 
 CREATE TABLE queen_proxy.nodes (
 	number          integer     PRIMARY KEY CHECK (number BETWEEN 0 AND 255),
 	connection      text        NOT NULL
 );
+CREATE TRIGGER changed AFTER INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen_proxy.nodes EXECUTE FUNCTION queen_node.changed();
+ALTER TABLE queen_proxy.nodes ENABLE ALWAYS TRIGGER changed;
 
 CREATE FUNCTION queen_proxy.remember(topic text, index integer, value bigint) RETURNS void LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_remember';
 CREATE FUNCTION queen_proxy.recall(topic text, index integer) RETURNS bigint LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_recall';
 
 CREATE FUNCTION queen_proxy.milliseconds(at timestamptz) RETURNS bigint RETURN date_part('epoch', at) * 1000;
-CREATE FUNCTION queen_proxy.is_away(node integer) RETURNS boolean
-RETURN coalesce(queen_proxy.recall('away_until', node), 0) > queen_proxy.milliseconds(clock_timestamp());
+CREATE FUNCTION queen_proxy.is_away(node integer) RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_is_away';
+CREATE FUNCTION queen_proxy.least_epoch(node integer) RETURNS bigint LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_least_epoch';
 CREATE FUNCTION queen_proxy.map_age_ms() RETURNS bigint
 RETURN queen_proxy.milliseconds(clock_timestamp()) - coalesce(queen_proxy.recall('map_read_at', 0), 0);
 CREATE FUNCTION queen_proxy.map_is_complete() RETURNS boolean RETURN queen_proxy.recall('map_read_at', 1) IS NOT NULL;
@@ -39,11 +46,27 @@ BEGIN
 END
 $$;
 
+-- read_standing for a node of any version. One of 1.1 has null epochs.
+CREATE FUNCTION queen_proxy.standing_of(node integer)
+RETURNS queen_proxy.read_standing_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	standing queen_proxy.read_standing_row;
+BEGIN
+	IF queen_proxy.is_updated(node) THEN
+		SELECT * INTO standing FROM queen_proxy.read_standing(node);
+	ELSE
+		SELECT * INTO standing.node, standing.cluster, standing.epoch, standing.buckets, standing.frozen FROM queen_proxy.read_map(node);
+	END IF;
+	RETURN standing;
+END
+$$;
+
 -- Returns why the map is incomplete, for raise_failure, or null.
 CREATE FUNCTION queen_proxy.refresh_map(skip_away boolean)
 RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	maps queen_proxy.read_map_row[];
+	maps queen_proxy.read_standing_row[];
+	known record;
 	failure text[];
 	detail text;
 	hint text;
@@ -60,9 +83,25 @@ BEGIN
 				IF skip_away AND queen_proxy.is_away(n) THEN
 					failure := ARRAY['08001', format('node %s is away', n)];
 				ELSE
-					maps := maps || ARRAY(SELECT m FROM queen_proxy.read_map(n) m);
+					maps := maps || queen_proxy.standing_of(n);
 				END IF;
 			EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR insufficient_privilege THEN
+				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+				-- the caller's own call has not been sent
+				failure := CASE SQLSTATE WHEN '08006' THEN ARRAY['08001', format('could not connect to node %s', n), detail] ELSE ARRAY[SQLSTATE, SQLERRM, detail, hint] END;
+			END;
+		END LOOP;
+		FOR known IN
+			SELECT m.node, m.epoch, max((peer.epochs -> m.node::text)::bigint) AS least_epoch FROM unnest(maps) m JOIN unnest(maps) peer USING (cluster) GROUP BY 1, 2
+		LOOP
+			PERFORM queen_proxy.remember('least_epoch', known.node, known.least_epoch);
+			CONTINUE WHEN known.epoch >= greatest(known.least_epoch, queen_proxy.least_epoch(known.node));
+			-- the node refuses this, unless it has only advanced since its answer
+			maps := ARRAY(SELECT m FROM unnest(maps) m WHERE m.node <> known.node);
+			BEGIN
+				PERFORM queen_proxy.read_map(known.node);
+				maps := maps || queen_proxy.standing_of(known.node);
+			EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
 				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
 				failure := ARRAY[SQLSTATE, SQLERRM, detail, hint];
 			END;
@@ -77,7 +116,7 @@ BEGIN
 	END LOOP;
 	IF claimed > owned THEN
 		failure := ARRAY['55000', format('%s buckets belong to more than one node', claimed - owned), '',
-			'A node may have been restored from a backup that is older than the last rebalance.'];
+			'Call queen_cluster.repair_node() for the node that was restored from a backup from before the last rebalance.'];
 	ELSIF owned < 1024 AND failure IS NULL THEN
 		failure := ARRAY['55000', format('%s buckets belong to none of the nodes of this proxy', 1024 - owned), '',
 			'Call queen_cluster.add_node() for each node on each proxy.'];
@@ -98,6 +137,45 @@ BEGIN
 		PERFORM queen_proxy.raise_failure(f) FROM queen_proxy.refresh_map(false) f WHERE f IS NOT NULL;
 	END IF;
 	RETURN nodes;
+END
+$$;
+
+CREATE FUNCTION queen_proxy.statement_mark() RETURNS bigint RETURN extract(epoch FROM statement_timestamp()) * 1000000;
+
+-- Warns once for each statement.
+CREATE FUNCTION queen_proxy.leave_out(node integer, state text, message text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF queen_proxy.recall('skipped_in', node) IS DISTINCT FROM queen_proxy.statement_mark() THEN
+		RAISE WARNING USING ERRCODE = state, MESSAGE = message, DETAIL = format('The call goes on without node %s: its rows are missing, and nothing is changed there.', node),
+			HINT = 'queen_cluster.list_nodes() shows the state of all nodes. Repeat a change when they are up.';
+	END IF;
+	PERFORM queen_proxy.remember('skipped_in', node, queen_proxy.statement_mark());
+END
+$$;
+
+-- For an answer of "absent", which needs all nodes. Returns false.
+CREATE FUNCTION queen_proxy.check_none_left_out()
+RETURNS boolean LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_proxy.raise_failure(ARRAY['08001', format('could not connect to node %s', n), 'The other nodes do not have what the call looks for.'])
+	FROM unnest(queen_proxy.node_numbers()) n WHERE queen_proxy.recall('skipped_in', n) = queen_proxy.statement_mark();
+	SELECT false
+$$;
+
+-- The nodes, for a call that can go on without some of them.
+CREATE FUNCTION queen_proxy.reachable_nodes()
+RETURNS integer[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	missing integer[];
+BEGIN
+	RETURN queen_proxy.complete_nodes();
+EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
+	missing := ARRAY(SELECT n FROM unnest(queen_proxy.node_numbers()) n WHERE queen_proxy.recall('epoch', n) IS NULL);
+	IF missing IN ('{}', queen_proxy.node_numbers()) THEN
+		RAISE;
+	END IF;
+	PERFORM queen_proxy.leave_out(n, SQLSTATE, CASE cardinality(missing) WHEN 1 THEN SQLERRM ELSE format('node %s is not available', n) END) FROM unnest(missing) n;
+	RETURN ARRAY(SELECT n FROM unnest(queen_proxy.node_numbers()) n WHERE n <> ALL (missing));
 END
 $$;
 
@@ -144,6 +222,22 @@ RETURN CASE WHEN get_byte(uuid_send(token), 15) = ANY (nodes) THEN get_byte(uuid
 CREATE FUNCTION queen_cluster.node_of(queue text, partition text DEFAULT 'Default') RETURNS integer
 RETURN queen_proxy.owner_of(queen_cluster.bucket(queue, partition));
 COMMENT ON FUNCTION queen_cluster.node_of(text, text) IS 'Returns the node of a partition, as this session has learned it last.';
+
+CREATE FUNCTION queen_proxy.connection_of(node integer) RETURNS text SECURITY DEFINER
+RETURN (SELECT connection FROM queen_proxy.nodes WHERE number = node);
+
+CREATE FUNCTION queen_cluster.bucket_map()
+RETURNS TABLE (node integer, epoch bigint, buckets integer[], connection text, options jsonb) LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_proxy.refresh_map(false) WHERE queen_proxy.node_numbers(false) <> '{}';
+	SELECT n, queen_proxy.recall('epoch', n), coalesce(o.buckets, '{}'), c, (
+		SELECT jsonb_object_agg(m[1], regexp_replace(coalesce(m[2], m[3]), '\\(.)', '\1', 'g'))
+		FROM regexp_matches(c, '(\w+)\s*=\s*(?:''((?:[^''\\]|\\.)*)''|(?!'')((?:[^\s\\]|\\.)*))', 'g') m)
+	FROM unnest(queen_proxy.node_numbers(false)) n CROSS JOIN queen_proxy.connection_of(n) c
+	LEFT JOIN (SELECT queen_proxy.recall('owner', b) AS node, array_agg(b ORDER BY b) AS buckets FROM generate_series(0, 1023) b GROUP BY 1) o ON o.node = n
+	ORDER BY n
+$$;
+COMMENT ON FUNCTION queen_cluster.bucket_map() IS
+'Returns each node with its buckets, for clients that call the nodes directly; no rows unless this is a proxy. options has the keywords and values of connection. A node that is away or out of date has a null epoch and no buckets.';
 
 CREATE FUNCTION queen_cluster.server_of(queue text, partition text DEFAULT 'Default')
 RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$

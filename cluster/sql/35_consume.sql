@@ -1,6 +1,8 @@
 -- Calls for which any node will do: consuming, waiting, and adding to work queues.
 
 CREATE FUNCTION queen_proxy.hint_channel(queue text) RETURNS integer LANGUAGE C AS '$libdir/queen', 'queen_node_hint_channel';
+CREATE FUNCTION queen_proxy.is_quiet(node integer, queues text[], consumer_groups text[]) RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_is_quiet';
+CREATE FUNCTION queen_proxy.note_work(node integer, queue text) RETURNS void LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_note_work';
 CREATE FUNCTION queen_proxy.wait(queue text, consumer_group text, timeout interval, partition text)
 RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wait_in_transaction';
 
@@ -98,9 +100,10 @@ BEGIN
 	END IF;
 	nodes := queen_proxy.nodes_in_turn(queue, partition);
 	FOREACH n IN ARRAY nodes LOOP
+		CONTINUE WHEN n <> nodes[1] AND queen_proxy.is_quiet(n, ARRAY[queue], ARRAY[consumer_group]);
 		BEGIN
 			IF (SELECT result FROM queen_proxy.has_work(queen_proxy.introduced(n), queue, consumer_group, partition)) THEN
-				PERFORM queen_proxy.remember('next_node', queen_cluster.bucket(queue), n);
+				PERFORM queen_proxy.remember('next_node', queen_cluster.bucket(queue), n), queen_proxy.note_work(n, queue);
 				RETURN true;
 			END IF;
 		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
@@ -124,6 +127,7 @@ DECLARE
 	n integer;
 BEGIN
 	FOREACH n IN ARRAY nodes LOOP
+		CONTINUE WHEN n <> nodes[1] AND queen_proxy.is_quiet(n, queues, consumer_groups);
 		BEGIN
 			answers := answers || ARRAY(SELECT r FROM queen_proxy.which_have_work(queen_proxy.introduced(n), queues, consumer_groups) r WHERE r.ready_queues <> '{}');
 		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
@@ -133,6 +137,7 @@ BEGIN
 			END IF;
 		END;
 	END LOOP;
+	PERFORM queen_proxy.note_work(a.node, q) FROM unnest(answers) a, unnest(a.ready_queues) q;
 	SELECT coalesce(array_agg(q ORDER BY place), '{}'), coalesce(array_agg(coalesce(g, 'default') ORDER BY place), '{}') INTO ready_queues, ready_groups
 	FROM unnest(queues, consumer_groups) WITH ORDINALITY u (q, g, place)
 	WHERE answers <> '{}' AND (q, coalesce(g, 'default')) IN (SELECT unnest(a.ready_queues), unnest(a.ready_groups) FROM unnest(answers) a);
@@ -169,20 +174,8 @@ CREATE FUNCTION queen_proxy.random_node(queue text)
 RETURNS integer LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	first integer := floor(random() * 1024);
-	home integer := queen_cluster.bucket(queue);
-	-- changes each minute, because the queue may be dropped
-	mark bigint := hashtextextended(queen_proxy.tenant(true)::text || queue, queen_proxy.milliseconds(clock_timestamp()) / 60000);
 	node integer;
 BEGIN
-	-- The node of the queue's timers must know its kind, or they would create a log queue there. An empty batch creates it.
-	IF queen_proxy.recall('work_queue', home) IS DISTINCT FROM mark THEN
-		BEGIN
-			PERFORM queen_proxy.enqueue_batch(queen_proxy.owner_of(home), queue, '[]', 'medium', NULL, NULL, NULL, NULL, 'drop');
-		EXCEPTION WHEN connection_exception THEN
-			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM;
-		END;
-		PERFORM queen_proxy.remember('work_queue', home, mark);
-	END IF;
 	IF NOT queen_proxy.map_is_complete() AND queen_proxy.map_age_ms() > 1000 THEN
 		PERFORM queen_proxy.refresh_map(true);
 	END IF;

@@ -1,6 +1,6 @@
 -- push_many, the only push whose messages can belong to several nodes.
 
-SELECT queen_proxy.install_function('queen.push_many', true);
+SELECT queen_proxy.install_function('queen.push_many', true, true);
 
 CREATE FUNCTION queen_proxy.check_push_many(queue text, messages text[], partitions text[], headers text[], dedup_keys text[], payloads bytea[], partition text)
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_push_many';
@@ -14,6 +14,7 @@ DECLARE
 	places bigint[] := '{}'; -- of the messages that have been pushed
 	ids uuid[] := '{}';
 	part record;
+	was_refused boolean := false;
 BEGIN
 	-- No node may commit its part of an invalid batch, and an error must name the element by its place in the whole.
 	IF is_split THEN
@@ -44,11 +45,13 @@ BEGIN
 		EXCEPTION
 			WHEN SQLSTATE 'QN005' THEN
 				PERFORM queen_proxy.await_move(began);
-			WHEN sqlclient_unable_to_establish_sqlconnection THEN
-				-- nothing was sent to that node, and another one may be the right one
-				IF clock_timestamp() > began + interval '30 s' THEN
+			WHEN sqlclient_unable_to_establish_sqlconnection OR object_not_in_prerequisite_state THEN
+				-- that node has done nothing, and another one may be the right one
+				IF was_refused THEN
 					RAISE;
 				END IF;
+				was_refused := true;
+				PERFORM queen_proxy.refresh_map(true);
 		END;
 	END LOOP;
 END

@@ -14,15 +14,6 @@
 --   refuse   raises an error; how: its hint
 --   none     not generated
 
--- A first push creates a queue on one node only. Options must hold on all.
-CREATE FUNCTION queen_proxy.spread_queue(name text)
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-	PERFORM FROM (SELECT min(q.kind) AS kind FROM queen_proxy.all_list_queues() q WHERE q.queue = name HAVING count(*) > 0) k,
-		queen_proxy.all_create_queue(name, k.kind, '{}');
-END
-$$;
-
 -- A dead_id of the cluster is that of the node times 256, plus the node's number.
 CREATE FUNCTION queen_node.own_dead_ids(ids bigint[], node integer) RETURNS bigint[] IMMUTABLE STRICT
 RETURN ARRAY(SELECT id >> 8 FROM unnest(ids) id WHERE id & 255 = node OR id IS NULL);
@@ -59,7 +50,12 @@ DECLARE
 				FROM queen_cluster.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, NULL, max_rows, 2147483647) WHERE max_rows IS NOT NULL
 				GROUP BY 1) s,
 				queen_proxy.%3$s(s.node, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, s.share, $$;
-	verdict CONSTANT text := $$SELECT result FROM %2$s ORDER BY array_position('{too_late, cancelled}', result) LIMIT 1$$;
+	verdict CONSTANT text := $$
+		SELECT result FROM (SELECT result FROM %2$s ORDER BY array_position('{too_late, cancelled}', result) LIMIT 1) v
+		WHERE CASE result WHEN 'absent' THEN NOT queen_proxy.check_none_left_out() ELSE true END$$;
+	-- Without a node, these could only return a wrong number, or leave the nodes with different queues or positions.
+	need_all CONSTANT text[] := '{create_queue, configure, configure_key, drop_queue, purge_queue, unsubscribe, seek, seek_to_time, seek_to_end,
+		cancel_prefix, cancel_jobs, purge_dead, delete_dead, count_timers, count_jobs, count_messages, next_timer, verify}';
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
 	arguments text;
@@ -100,7 +96,7 @@ BEGIN
 					SELECT n, row_number() OVER (ORDER BY queen_proxy.issuer_of(receipt, nodes), n) AS place
 					FROM queen_proxy.node_numbers() nodes, unnest($2) WITH ORDINALITY u (receipt, n)) i ON i.place = r.ordinality
 				ORDER BY i.n$$),
-			('{create_queue, declare_queue}', 'change', 'SELECT FROM %2$s'),
+			('{create_queue, declare_queue}', 'change', $$SELECT queen_proxy.spread_kind($1, NULL, '%3$s'); SELECT FROM %2$s$$),
 			('{subscribe}', 'change', $$
 				-- a group that some nodes have keeps its start and expires on the others
 				SELECT FROM (SELECT * FROM queen_proxy.all_read_group($1, $2) ORDER BY confirmed DESC, created_at LIMIT 1) g,
@@ -117,7 +113,15 @@ BEGIN
 			('{cancel, unschedule_cron}', 'change', verdict),
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
-			('{lag, find, peek_timer}', 'read', all_rows),
+			('{lag}', 'read', all_rows),
+			('{find, peek_timer}', 'read', $$
+				WITH found AS (SELECT %s FROM %s)
+				SELECT f.* FROM (SELECT CASE WHEN EXISTS (TABLE found) THEN true ELSE queen_proxy.check_none_left_out() END OFFSET 0) c (is_found)
+				LEFT JOIN found f ON true WHERE c.is_found$$),
+			('{verify}', 'read', $$SELECT queen_proxy.check_writable('verify') WHERE repair; SELECT 'node ' || node || ': ' || item, object, problem, repaired FROM %2$s$$),
+			('{list_blocked}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT greatest(max_rows, 1)'),
+			('{list_limit_stats}', 'read', all_rows || ' ORDER BY r.key IS NOT NULL, r.at_limit IS NULL, node LIMIT greatest(max_rows, 1)'),
+			('{status, list_problems, list_queue_stats, sum_queue_stats}', 'read', 'SELECT * FROM queen_proxy.merge_%3$s(%4$s)'),
 			('{list_timers, list_crons, list_cron_rules}', 'list', 'timer_key COLLATE "C"'),
 			('{next_timer}', 'read', 'SELECT min(result) FROM %2$s'),
 			('{list_dead}', 'list', 'dead_id, node'),
@@ -164,7 +168,6 @@ BEGIN
 				SELECT start_at, sum(added)::bigint, sum(delivered)::bigint, sum(completed)::bigint, sum(failed)::bigint, sum(dead)::bigint,
 					sum(backlog)::bigint, max(oldest_age), min(minutes)
 				FROM queen_proxy.all_throughput($1, $2, $3, $4, coalesce(until, clock_timestamp()), $6) GROUP BY 1 ORDER BY 1$$),
-			('{status}', 'read', $$SELECT 'node ' || node || ': ' || item, state, detail, hint FROM %2$s$$),
 			('{list_queues}', 'read', $$
 				SELECT queue, kind, sum(partitions)::bigint, (array_agg(options ORDER BY created_at))[1], min(created_at)
 				FROM %2$s GROUP BY queue, kind ORDER BY queue COLLATE "C"$$),
@@ -175,14 +178,12 @@ BEGIN
 			('{count_messages}', 'read', $$
 				SELECT priority, sum(ready)::bigint, sum(in_flight)::bigint, sum(exhausted)::bigint, sum(expired)::bigint, min(oldest_at)
 				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
-			-- PL/Proxy cannot call a procedure that commits
-			('{erase}', 'refuse', 'Call queen.erase() on each node, once the outboxes are empty and while no buckets are moving.'),
 			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- the waits are in 35_consume.sql, push_many is in 36_push.sql, and idempotency_key is above
-			('{wait, wait_any, push_many, idempotency_key, list_rights}', 'none', NULL)
+			-- the waits are in 35_consume.sql, push_many is in 36_push.sql, erase is in 75_erase.sql, and idempotency_key is above
+			('{wait, wait_any, push_many, erase, idempotency_key, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
@@ -218,11 +219,12 @@ BEGIN
 				'Raises an error (0A000). ' || f.how);
 			CONTINUE;
 		END IF;
-		PERFORM queen_proxy.install_function(f.routine, true, f.source);
+		PERFORM queen_proxy.install_function(f.routine, f.name <> 'verify',
+			f.name ~ '^seek' OR f.route NOT IN ('read', 'list', 'page') AND f.name NOT IN ('peek', 'get_job'), f.source);
 		arguments := queen_proxy.install_parameters(1, f.pronargs);
 		columns := (SELECT string_agg(CASE c WHEN 'dead_id' THEN 'r.dead_id * 256 + r.node' ELSE format('r.%I', c) END, ', ') FROM unnest(f.names) c);
 		-- peek, skip and enqueue do not check a bucket, so the node checks that the whole map is current
-		respond := format('%s FROM queen_proxy.%s(%s, %s%s) r', columns, f.name, CASE f.route WHEN 'take' THEN 'queen_proxy.introduced(n)' ELSE 'n' END, arguments,
+		respond := format('%s FROM queen_proxy.%s(n, %s%s) r', columns, f.name, arguments,
 			CASE WHEN f.route = 'spread' OR f.name IN ('peek', 'skip') THEN $$, queen_proxy.recall('epoch', n)$$ END);
 		respond := CASE
 			WHEN f.route = 'take' THEN format('RETURN QUERY SELECT %s;', respond)
@@ -235,6 +237,7 @@ BEGIN
 			body := format($$
 				DECLARE
 					began timestamptz := clock_timestamp();
+					refusers integer[];
 					n integer;
 				BEGIN
 					LOOP
@@ -244,11 +247,13 @@ BEGIN
 						EXCEPTION
 							WHEN SQLSTATE 'QN005' THEN
 								PERFORM queen_proxy.await_move(began);
-							WHEN sqlclient_unable_to_establish_sqlconnection THEN
-								-- nothing was sent, and another node may be the right one
-								IF clock_timestamp() > began + interval '30 s' THEN
+							WHEN sqlclient_unable_to_establish_sqlconnection OR object_not_in_prerequisite_state THEN
+								-- the node has done nothing, and another one may be the right one
+								IF n = ANY (refusers) THEN
 									RAISE;
 								END IF;
+								refusers := refusers || n;
+								PERFORM queen_proxy.refresh_map(true);
 						END;
 					END LOOP;
 				END$$, coalesce(f.how, 'queen_cluster.node_of(queue, partition)'), respond);
@@ -278,6 +283,7 @@ BEGIN
 						nodes := queen_proxy.nodes_in_turn(queue, partition_name);
 						failed := 0;
 						FOREACH n IN ARRAY nodes LOOP
+							CONTINUE WHEN n <> nodes[1] AND queen_proxy.is_quiet(n, queues, ARRAY[group_name]);
 							BEGIN
 								%s
 								IF FOUND THEN
@@ -289,6 +295,7 @@ BEGIN
 									PERFORM queen_cluster.subscribe(queue, group_name);
 									CONTINUE rounds;
 								WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
+									PERFORM queen_proxy.check_writable(%L);
 									failed := failed + 1;
 									IF NOT queen_proxy.skip_node(failed, nodes, SQLSTATE, SQLERRM) THEN
 										RAISE;
@@ -300,7 +307,8 @@ BEGIN
 					END LOOP;
 				END$$,
 				-- a list takes its turns under the name of its first queue
-				CASE f.name WHEN 'dequeue_any' THEN $$queue text := coalesce(queues[1], 'Default');$$ END, f.how, CASE WHEN f.name IN ('pop', 'pop_many') THEN $$
+				CASE f.name WHEN 'dequeue_any' THEN $$queue text := coalesce(queues[1], 'Default');$$ ELSE 'queues text[] := ARRAY[queue];' END,
+				f.how, CASE WHEN f.name IN ('pop', 'pop_many') THEN $$
 					IF cardinality(ack) > 0 THEN
 						PERFORM queen_cluster.ack_all(ack);
 						wait := '0';
@@ -312,7 +320,7 @@ BEGIN
 						FROM ROWS FROM (unnest(message_ids), queen_cluster.complete_batch(message_ids, receipts, results)) r (id, completed) WHERE NOT r.completed;
 						wait := CASE WHEN cardinality(message_ids) > 0 THEN '0' ELSE wait END;
 						SELECT NULL, NULL, NULL INTO message_ids, receipts, results;
-					END IF;$$ END, respond,
+					END IF;$$ END, respond, f.name,
 				CASE f.name WHEN 'dequeue_any' THEN 'queen_proxy.wait_any(queues, NULL, wait)' ELSE 'queen_proxy.wait(queue, group_name, wait, partition_name)' END);
 		WHEN 'find' THEN
 			-- A job is on one node at a time, so the others need not answer if it is found. It is absent only if all of them say so,
@@ -364,14 +372,15 @@ BEGIN
 				END$$, CASE WHEN f.proretset THEN 'RETURN QUERY SELECT ' || columns ELSE 'SELECT r.result INTO verdict' END, f.name, arguments, f.how,
 				CASE WHEN NOT f.proretset THEN 'verdict' END, CASE WHEN NOT f.proretset THEN $$'absent'$$ END);
 		WHEN 'read', 'change' THEN
-			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change');
-			body := format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments), f.name, arguments);
+			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change', f.name <> ALL (need_all));
+			body := concat(CASE f.route WHEN 'change' THEN format('SELECT queen_proxy.check_writable(%L); ', f.name) END,
+				format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments), f.name, arguments));
 		WHEN 'list' THEN
-			PERFORM queen_proxy.install_broadcast(f.routine, false);
+			PERFORM queen_proxy.install_broadcast(f.routine, false, true);
 			body := format('SELECT %s FROM (SELECT *, row_number() OVER (ORDER BY %s) AS n FROM queen_proxy.all_%s(%s + (max_rows = 100)::integer)) r '
 				'WHERE queen_proxy.is_listed(n, max_rows) ORDER BY n', columns, f.how, f.name, arguments);
 		WHEN 'page' THEN
-			PERFORM queen_proxy.install_broadcast(f.routine, false);
+			PERFORM queen_proxy.install_broadcast(f.routine, false, true);
 			-- no row overtakes an earlier one of its node, whose position would skip it
 			body := format($$
 				WITH ranked AS (

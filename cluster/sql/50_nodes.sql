@@ -4,7 +4,8 @@
 -- What the connection says comes last, and wins.
 CREATE FUNCTION queen_proxy.with_defaults(connection text) RETURNS text IMMUTABLE
 RETURN 'application_name=queen_cluster tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=1 '
-	|| $$options='-c DateStyle=ISO -c IntervalStyle=postgres -c jit=off -c default_transaction_isolation=read\\ committed' $$ || connection;
+	|| $$options='-c DateStyle=ISO -c IntervalStyle=postgres -c jit=off -c client_connection_check_interval=500 $$
+	|| $$-c default_transaction_isolation=read\\ committed' $$ || connection;
 
 CREATE FUNCTION queen_proxy.update_server()
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -28,12 +29,8 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION queen_cluster.add_node(number integer, connection text)
+CREATE FUNCTION queen_proxy.set_connection(number integer, connection text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-	known integer[];
-	cluster_id uuid;
-	n integer;
 BEGIN
 	IF number IS NULL OR connection IS NULL THEN
 		RAISE EXCEPTION '% must not be null', CASE WHEN number IS NULL THEN 'number' ELSE 'connection' END USING ERRCODE = 'null_value_not_allowed';
@@ -47,30 +44,81 @@ BEGIN
 			DETAIL = 'All roles can read it, and each connects under its own name.',
 			HINT = 'Put passwords into the password file of the proxy''s server, or into user mappings for server queen_cluster.';
 	END IF;
-	LOCK TABLE queen_proxy.nodes IN SHARE ROW EXCLUSIVE MODE;
-	known := queen_proxy.node_numbers(false);
 	INSERT INTO queen_proxy.nodes VALUES (number, connection) ON CONFLICT ON CONSTRAINT nodes_pkey DO UPDATE SET connection = excluded.connection;
 	PERFORM queen_proxy.update_server();
+END
+$$;
+
+-- Sets a node's connection, and returns its standing.
+CREATE FUNCTION queen_proxy.connect_node(number integer, connection text)
+RETURNS queen_proxy.read_standing_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	detail text;
+BEGIN
+	PERFORM queen_proxy.set_connection(number, connection);
+	RETURN queen_proxy.standing_of(number);
+EXCEPTION WHEN sqlclient_unable_to_establish_sqlconnection THEN
+	GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+	IF detail !~ 'unsupported (options )?startup parameter' THEN
+		RAISE;
+	END IF;
+	RAISE NOTICE 'node % is behind a pooler that passes on no settings', number
+		USING HINT = 'Leave DateStyle, IntervalStyle and default_transaction_isolation at their defaults there, and set client_connection_check_interval.';
+	PERFORM queen_proxy.set_connection(number, connection || $options$ options=''$options$);
+	RETURN queen_proxy.standing_of(number);
+END
+$$;
+
+CREATE FUNCTION queen_cluster.add_node(number integer, connection text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	known integer[];
+	previous text;
+	standing queen_proxy.read_standing_row;
+	peer queen_proxy.read_standing_row;
+	standings queen_proxy.read_standing_row[];
+	cluster_id uuid;
+	n integer;
+BEGIN
+	LOCK TABLE queen_proxy.nodes IN SHARE ROW EXCLUSIVE MODE;
+	known := queen_proxy.node_numbers(false);
+	previous := queen_proxy.connection_of(number);
+	standing := queen_proxy.connect_node(number, connection);
+	-- from here on, a copy that is out of date refuses all calls
+	standings := queen_proxy.share_epochs(queen_proxy.node_numbers());
 
 	FOREACH n IN ARRAY array_remove(known, number) LOOP
 		BEGIN
-			cluster_id := (SELECT cluster FROM queen_proxy.read_map(n));
+			peer := queen_proxy.standing_of(n);
+			cluster_id := peer.cluster;
 			EXIT WHEN cluster_id IS NOT NULL;
-		EXCEPTION WHEN connection_exception THEN
+		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
 			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM;
 		END;
 	END LOOP;
-	IF known <> '{}' AND (number = ANY (known) OR cluster_id IS NULL) AND (SELECT cluster FROM queen_proxy.read_map(number)) IS NULL THEN
+	IF known <> '{}' AND (number = ANY (known) OR cluster_id IS NULL) AND standing.cluster IS NULL THEN
 		RAISE EXCEPTION 'the database of node % is not part of the cluster', number USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'A new database needs an unused number, and another node that can be reached.';
 	END IF;
 	PERFORM queen_proxy.join_cluster(number, cluster_id, getdatabaseencoding());
-	IF number <> ALL (known) AND cluster_id IS NOT NULL THEN
-		PERFORM queen_proxy.remember('away_until', number, NULL);
-		IF (SELECT buckets <> '{}' FROM queen_proxy.read_map(number)) AND (queen_proxy.refresh_map(true))[2] LIKE '% more than one node' THEN
-			RAISE EXCEPTION 'node % claims buckets that belong to other nodes', number USING ERRCODE = 'object_not_in_prerequisite_state',
-				DETAIL = 'It has been given up, or restored from an old backup.', HINT = 'The server can join again with a new database.';
+	IF standing.cluster IS NULL THEN
+		-- an earlier node has had this number
+		IF peer.epochs ? number::text AND queen_proxy.is_updated(number) THEN
+			PERFORM queen_proxy.repair(number, (peer.epochs -> number::text)::bigint, '{}', '{}', false);
 		END IF;
+	ELSIF (queen_proxy.refresh_map(true))[2] LIKE '% more than one node' AND standing.buckets <> '{}' THEN
+		RAISE EXCEPTION 'node % claims buckets that belong to other nodes', number USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'If it was restored from an old backup, call queen_cluster.repair_node(). If it was given up, it can join again with a new database.';
+	ELSIF standing.epochs IS NOT NULL AND (standing.is_promoted OR previous <> queen_proxy.connection_of(number)) THEN
+		IF queen_proxy.has_witness(number, standings) THEN
+			PERFORM queen_proxy.advance_epoch(number);
+			PERFORM queen_proxy.fence_other_copies(number, previous);
+		ELSE
+			RAISE WARNING 'no other node can confirm that node % is up to date', number
+				USING DETAIL = 'It is used, and is checked when the others are back.', HINT = 'Make sure that its previous server does not run as a primary.';
+		END IF;
+	END IF;
+	IF previous IS NULL AND cluster_id IS NOT NULL THEN
 		PERFORM queen_proxy.copy_rights(n, number);
 	END IF;
 EXCEPTION WHEN invalid_schema_name THEN
@@ -79,7 +127,7 @@ EXCEPTION WHEN invalid_schema_name THEN
 END
 $$;
 COMMENT ON FUNCTION queen_cluster.add_node(integer, text) IS
-'Adds a node to this proxy, or changes its connection. number is its setting queen.node. The first node of a cluster owns all buckets; the others get theirs from queen_cluster.rebalance.';
+'Adds a node to this proxy, or changes its connection; a server that it replaces then refuses all calls. number is its setting queen.node. The first node of a cluster owns all buckets; the others get theirs from queen_cluster.rebalance.';
 
 CREATE FUNCTION queen_proxy.check_known(number integer)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$

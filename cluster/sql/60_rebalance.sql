@@ -5,6 +5,8 @@ CREATE FUNCTION queen_proxy.settle_move(move uuid, source integer, target intege
 RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	SELECT FROM queen_proxy.withdraw_departure(source, move);
 	SELECT queen_proxy.check_known(target);
+	-- a copy that is out of date must not give the verdict, and must be recognized before the source deletes anything
+	SELECT queen_proxy.share_epochs(ARRAY[source, target]);
 	SELECT FROM queen_proxy.settle_arrival(target, move) a, queen_proxy.end_departure(source, move, a.result)
 $$;
 
@@ -14,13 +16,14 @@ RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	n integer;
 BEGIN
+	PERFORM queen_proxy.follow_failovers();
 	FOREACH n IN ARRAY queen_proxy.node_numbers(false) LOOP
 		CONTINUE WHEN queen_proxy.is_away(n);
 		BEGIN
 			PERFORM queen_proxy.settle_move(d.move, n, d.target) FROM queen_proxy.read_departure(n) d WHERE d.abandoned;
 		EXCEPTION
-			-- the listener has logged it
-			WHEN connection_exception THEN NULL;
+			-- list_nodes shows these
+			WHEN connection_exception OR object_not_in_prerequisite_state THEN NULL;
 			WHEN OTHERS THEN RAISE WARNING 'could not end abandoned moves of node %: %', n, SQLERRM USING ERRCODE = SQLSTATE;
 		END;
 	END LOOP;
@@ -98,9 +101,11 @@ BEGIN
 		END;
 	END LOOP;
 	PERFORM queen_proxy.copy_segments(move, source, target);
+	PERFORM queen_proxy.share_epochs(ARRAY[source, target]);
 	may_have_arrived := true;
 	PERFORM FROM queen_proxy.send_state(source, move) s, queen_proxy.receive_state(target, move, buckets, s.result);
 	PERFORM queen_proxy.settle_move(move, source, target);
+	PERFORM queen_proxy.share_epochs(queen_proxy.node_numbers());
 EXCEPTION WHEN OTHERS OR query_canceled THEN
 	BEGIN
 		-- the source need not wait for a target that is away
@@ -132,6 +137,9 @@ BEGIN
 	ELSIF staying = 0 THEN
 		RAISE EXCEPTION 'cannot remove the last node' USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'It becomes a single server again with DROP EXTENSION queen_cluster.';
+	ELSIF NOT (SELECT bool_and(queen_proxy.is_updated(n)) FROM unnest(nodes) n) THEN
+		RAISE EXCEPTION 'cannot move buckets while a node has an older version' USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'Update queen and queen_cluster on all nodes.';
 	END IF;
 	undecided := ARRAY(SELECT a FROM unnest(nodes) n, queen_proxy.undecided_arrivals(n) a);
 	-- another session's move either ends, or turns out to be abandoned

@@ -2,7 +2,7 @@
 --
 -- A node stores each message's token with the push, and so ignores a repetition, however late it comes.
 
--- Producers may insert only queue, partition, message and headers.
+-- Producers may insert only queue, partition, message, headers and job. The partition of a job only chooses its node.
 CREATE TABLE queen_cluster.outbox (
 	id              bigserial   PRIMARY KEY,
 	token           uuid        NOT NULL DEFAULT gen_random_uuid(),
@@ -15,24 +15,25 @@ CREATE TABLE queen_cluster.outbox (
 	created_at      timestamptz NOT NULL DEFAULT now(),
 	retry_at        timestamptz,
 	last_error      text,
+	job             jsonb,                  -- options for queen.enqueue_many; null for a log queue
+	holds_up        name,                   -- until retry_at, the later rows of its partition: of this role, or '' for all; null for none
 	-- raises for an invalid name, which might not fit into the index
 	CONSTRAINT outbox_names_check CHECK (queen_cluster.bucket(queue, partition) >= 0)
 ) WITH (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0.05);
-CREATE INDEX outbox_failed_idx ON queen_cluster.outbox (tenant, queue, partition) WHERE retry_at IS NOT NULL;
-COMMENT ON TABLE queen_cluster.outbox IS
-'Messages that have not been forwarded yet. One with a last_error holds up its partition until it succeeds or you delete it.';
+CREATE INDEX outbox_ready_idx ON queen_cluster.outbox (queen_cluster.bucket(queue, partition), id) WHERE retry_at IS NULL;
+CREATE INDEX outbox_failed_idx ON queen_cluster.outbox (tenant, queue, partition, holds_up, id) WHERE retry_at IS NOT NULL;
+CREATE INDEX outbox_retry_idx ON queen_cluster.outbox (retry_at DESC, id) WHERE retry_at IS NOT NULL;
+COMMENT ON TABLE queen_cluster.outbox IS 'Messages and jobs that have not been forwarded yet. queen_cluster.list_outbox says why each one waits.';
 
--- Tokens that the nodes may forget.
-CREATE TABLE queen_proxy.spent_tokens (
-	spent_at        timestamptz NOT NULL,
-	tokens          uuid[]      NOT NULL
-);
-ALTER TABLE queen_proxy.spent_tokens REPLICA IDENTITY FULL;
-
--- Locked by the one session that forwards. Any role could take an advisory lock.
-CREATE TABLE queen_proxy.forwarder_lock ();
-
+CREATE FUNCTION queen_proxy.check_job(queue text, message jsonb, priority text, ttl interval, headers jsonb, delay interval, deliver_at timestamptz,
+	key text, dedup_key text, on_duplicate text)
+RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_job';
 CREATE FUNCTION queen_proxy.wake_forwarder() RETURNS void LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wake_forwarder';
+
+CREATE FUNCTION queen_proxy.with_trace(headers jsonb) RETURNS jsonb STABLE
+RETURN CASE WHEN current_setting('queen.traceparent') = '' OR headers ? 'traceparent' THEN headers ELSE
+	jsonb_strip_nulls(jsonb_build_object('traceparent', current_setting('queen.traceparent'), 'tracestate', nullif(current_setting('queen.tracestate'), '')))
+	|| coalesce(headers, '{}') END;
 
 CREATE FUNCTION queen_cluster.push_outbox(queue text, message jsonb, partition text DEFAULT 'Default', headers jsonb DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -44,122 +45,101 @@ BEGIN
 	ELSIF jsonb_typeof(headers) <> 'object' THEN
 		RAISE EXCEPTION 'headers must be a JSON object, not %', jsonb_typeof(headers) USING ERRCODE = 'invalid_parameter_value',
 			HINT = 'Pass names with values, or null.';
-	ELSIF current_setting('queen.traceparent') <> '' AND headers -> 'traceparent' IS NULL THEN
-		headers := jsonb_strip_nulls(jsonb_build_object('traceparent', current_setting('queen.traceparent'),
-			'tracestate', nullif(current_setting('queen.tracestate'), ''))) || coalesce(headers, '{}');
 	END IF;
-	INSERT INTO queen_cluster.outbox (queue, partition, message, headers) VALUES (queue, partition, message, headers);
+	INSERT INTO queen_cluster.outbox (queue, partition, message, headers) VALUES (queue, partition, message, queen_proxy.with_trace(headers));
 	PERFORM queen_proxy.wake_forwarder();
 END
 $$;
 COMMENT ON FUNCTION queen_cluster.push_outbox(text, jsonb, text, jsonb) IS
 'Stores a message on the proxy, in the caller''s transaction. After the commit it is pushed to its node exactly once, with the caller''s role and tenant.';
 
--- Pushes messages of one partition and role. The SET clauses restore role and tenant.
-CREATE FUNCTION queen_proxy.forward_batch(role name, tenant uuid, queue text, partition text, tokens uuid[], messages jsonb[], headers jsonb[])
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET queen.tenant = '' SET queen.traceparent = '' AS $$
-DECLARE
-	node integer := queen_proxy.recall('owner', queen_cluster.bucket(queue, partition));
-BEGIN
-	IF node IS NULL OR queen_proxy.is_away(node) THEN
-		RAISE EXCEPTION 'the node of partition "%" cannot be reached', partition USING ERRCODE = 'sqlclient_unable_to_establish_sqlconnection';
-	END IF;
-	PERFORM set_config('queen.tenant', tenant::text, true);
-	PERFORM set_config('role', role, true);
-	PERFORM queen_proxy.push_once(node, queue, partition, tokens, messages, headers);
-END
-$$;
-
-CREATE FUNCTION queen_proxy.forget_spent_tokens()
+CREATE FUNCTION queen_cluster.enqueue_outbox(queue text, message jsonb, priority text DEFAULT 'medium', ttl interval DEFAULT NULL, headers jsonb DEFAULT NULL,
+	delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-	spent uuid[];
 BEGIN
-	-- by then no call that was cut off is still on its way
-	WITH gone AS (
-		DELETE FROM queen_proxy.spent_tokens WHERE ctid IN (SELECT ctid FROM queen_proxy.spent_tokens WHERE spent_at < now() - interval '2 min' LIMIT 100)
-		RETURNING tokens)
-	SELECT array_agg(token) INTO spent FROM gone, unnest(tokens) token;
-	IF spent IS NOT NULL THEN
-		PERFORM queen_proxy.all_forget_tokens(spent);
+	PERFORM queen_proxy.check_job(queue, message, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate);
+	IF delay > '0' THEN
+		deliver_at := clock_timestamp() + make_interval(secs => extract(epoch FROM delay));
 	END IF;
-EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR SQLSTATE 'QN005' THEN
-	RAISE DEBUG 'the nodes keep their tokens for now: %', SQLERRM;
+	INSERT INTO queen_cluster.outbox (queue, partition, message, headers, job) VALUES (queue,
+		CASE num_nonnulls(deliver_at, key, dedup_key, headers -> 'queen_key') WHEN 0 THEN to_hex(floor(random() * 65536)::integer) ELSE 'Default' END,
+		message, queen_proxy.with_trace(headers), jsonb_strip_nulls(jsonb_build_object('priority', priority, 'ttl', extract(epoch FROM ttl),
+			'deliver_at', deliver_at, 'key', key, 'dedup_key', dedup_key, 'on_duplicate', on_duplicate)));
+	PERFORM queen_proxy.wake_forwarder();
+END
+$$;
+COMMENT ON FUNCTION queen_cluster.enqueue_outbox IS
+'As push_outbox for a job, with the arguments of queen.enqueue. A delay counts from this call. The node applies dedup_key when the job arrives.';
+
+-- The role outside of all functions that run with their owner's rights.
+CREATE FUNCTION queen_proxy.caller() RETURNS name STABLE RETURN coalesce(nullif(current_setting('role'), 'none'), session_user);
+
+-- For functions with the owner's rights: the grants of admin that the caller has, according to the first node that answers.
+CREATE FUNCTION queen_proxy.admin_grants()
+RETURNS queen_proxy.list_grants_row[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF has_table_privilege(queen_proxy.caller(), 'queen_cluster.outbox', 'DELETE') AND has_table_privilege(queen_proxy.caller(), 'queen_cluster.outbox', 'SELECT') THEN
+		RETURN ARRAY[jsonb_populate_record(NULL::queen_proxy.list_grants_row, '{"right_of": "admin"}')];
+	END IF;
+	RETURN ARRAY(
+		SELECT g FROM queen_proxy.list_grants((queen_proxy.reachable_nodes())[1]) g JOIN pg_roles r ON r.rolname = g.role
+		WHERE g.right_of = 'admin' AND pg_has_role(queen_proxy.caller(), r.oid, 'USAGE'));
 END
 $$;
 
-CREATE FUNCTION queen_cluster.forward_outbox(max_rows integer DEFAULT 1000)
-RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-	spent uuid[] := '{}';
-	failed bigint[] := '{}';
-	batch record;
-	first integer;
-	last integer;
+CREATE FUNCTION queen_proxy.manages(name text, grants queen_proxy.list_grants_row[]) RETURNS boolean IMMUTABLE
+RETURN EXISTS (SELECT FROM unnest(grants) g WHERE coalesce(g.queue = name, starts_with(name, g.queue_prefix), true));
+
+CREATE FUNCTION queen_proxy.check_manages(queue text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	IF (max_rows BETWEEN 1 AND 100000) IS NOT TRUE THEN
-		RAISE EXCEPTION 'max_rows % is out of range', max_rows USING ERRCODE = 'invalid_parameter_value', HINT = 'It must be between 1 and 100000.';
+	-- checks the name
+	PERFORM queen_cluster.bucket(queue);
+	IF NOT queen_proxy.manages(queue, queen_proxy.admin_grants()) THEN
+		RAISE EXCEPTION 'permission denied for the outbox of queue "%"', queue USING ERRCODE = 'insufficient_privilege', HINT = 'That needs queen_cluster.grant_admin().';
 	END IF;
-	IF queen_proxy.node_numbers(false) = '{}' THEN
-		RETURN 0;
-	END IF;
-	BEGIN
-		LOCK TABLE queen_proxy.forwarder_lock IN EXCLUSIVE MODE NOWAIT;
-	EXCEPTION WHEN lock_not_available THEN
-		RETURN 0;
-	END;
-	FOR batch IN
-		WITH due AS (
-			SELECT o.*, sum(pg_column_size(o.message) + coalesce(pg_column_size(o.headers), 0))
-				OVER (ORDER BY o.id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS bytes_before
-			FROM queen_cluster.outbox o WHERE NOT EXISTS (
-				SELECT FROM queen_cluster.outbox f WHERE (f.tenant, f.queue, f.partition) = (o.tenant, o.queue, o.partition) AND f.retry_at > now())
-			ORDER BY o.id LIMIT max_rows),
-		-- a run is consecutive messages of one role in a partition
-		runs AS (
-			SELECT *, dense_rank() OVER (ORDER BY tenant, queue, partition) AS key, row_number() OVER (PARTITION BY tenant, queue, partition ORDER BY id)
-				- row_number() OVER (PARTITION BY tenant, queue, partition, role ORDER BY id) AS run
-			FROM due WHERE coalesce(bytes_before, 0) < 1024 * 1024)
-		SELECT key, role, tenant, queue, partition, array_agg(id ORDER BY id) AS ids, array_agg(token ORDER BY id) AS tokens,
-			array_agg(message ORDER BY id) AS messages, array_agg(headers ORDER BY id) AS headers
-		FROM runs GROUP BY key, role, tenant, queue, partition, run ORDER BY min(id)
-	LOOP
-		CONTINUE WHEN batch.key = ANY (failed);
-		-- an old snapshot must fail here: the nodes may have forgotten the tokens of the rows that it sees
-		IF current_setting('transaction_isolation') <> 'read committed' THEN
-			PERFORM FROM queen_cluster.outbox WHERE id = ANY (batch.ids) FOR UPDATE;
-		END IF;
-		first := 1;
-		last := cardinality(batch.ids);
-		WHILE first <= last LOOP
-			BEGIN
-				IF queen_proxy.map_age_ms() > 1000 THEN
-					PERFORM queen_proxy.refresh_map(true);
-				END IF;
-				PERFORM queen_proxy.forward_batch(batch.role, batch.tenant, batch.queue, batch.partition,
-					batch.tokens[first:last], batch.messages[first:last], batch.headers[first:last]);
-			EXCEPTION WHEN OTHERS THEN
-				-- bad data or a limit: find the message that is to blame
-				IF first < last AND left(SQLSTATE, 2) IN ('22', '54') THEN
-					last := (first + last) / 2;
-					CONTINUE;
-				END IF;
-				failed := failed || batch.key;
-				UPDATE queen_cluster.outbox SET retry_at = clock_timestamp() + least(interval '1 s' + (now() - created_at) / 10, '30 s'), last_error = SQLERRM
-				WHERE id = batch.ids[first];
-				EXIT;
-			END;
-			DELETE FROM queen_cluster.outbox WHERE id = ANY (batch.ids[first:last]);
-			spent := spent || batch.tokens[first:last];
-			first := last + 1;
-			last := cardinality(batch.ids);
-		END LOOP;
-	END LOOP;
-	INSERT INTO queen_proxy.spent_tokens SELECT clock_timestamp(), spent WHERE spent <> '{}';
-	PERFORM queen_proxy.forget_spent_tokens() WHERE NOT EXISTS (SELECT FROM queen_proxy.nodes WHERE queen_proxy.is_away(number));
-	RETURN cardinality(spent);
 END
 $$;
-COMMENT ON FUNCTION queen_cluster.forward_outbox(integer) IS
-'Forwards up to max_rows messages of the outbox, and returns their number. A background worker calls it if queen_cluster.databases names this database.';
+
+-- Of the rows for a node that is away, only the first of each bucket has a last_error.
+CREATE FUNCTION queen_proxy.bucket_errors()
+RETURNS text[] LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
+	SELECT array_agg((SELECT last_error FROM queen_cluster.outbox WHERE queen_cluster.bucket(queue, partition) = b AND retry_at IS NULL ORDER BY id LIMIT 1) ORDER BY b)
+	FROM generate_series(0, 1023) b
+$$;
+
+CREATE FUNCTION queen_cluster.count_outbox()
+RETURNS TABLE (tenant uuid, queue text, role name, messages bigint, failed bigint, oldest_at timestamptz, last_error text)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+	WITH sums AS MATERIALIZED (
+		SELECT tenant, queue, role, count(*), count(error), min(created_at), min(error) FROM (
+			SELECT *, coalesce(last_error, (SELECT queen_proxy.bucket_errors())[queen_cluster.bucket(queue, partition) + 1]) AS error FROM queen_cluster.outbox) o
+		GROUP BY 1, 2, 3)
+	SELECT * FROM sums WHERE CASE WHEN has_column_privilege(queen_proxy.caller(), 'queen_cluster.outbox', 'last_error', 'SELECT') THEN true
+		ELSE tenant = (SELECT queen_proxy.tenant(true)) AND queen_proxy.manages(queue, (SELECT queen_proxy.admin_grants())) END
+	ORDER BY 1, 2, 3
+$$;
+COMMENT ON FUNCTION queen_cluster.count_outbox() IS
+'Returns what waits in the outbox, by queue and role. failed counts the messages that wait because of an error. Members of pg_monitor see all tenants; admins see the queues that they manage.';
+
+CREATE FUNCTION queen_cluster.list_outbox(queue text, after_id bigint DEFAULT NULL, max_rows integer DEFAULT 100)
+RETURNS TABLE (id bigint, role name, partition text, message jsonb, headers jsonb, job jsonb, created_at timestamptz, retry_at timestamptz, last_error text)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+	SELECT queen_proxy.check_manages($1), queen_proxy.check_max_rows(max_rows);
+	SELECT id, role, CASE WHEN job IS NULL THEN partition END, message, headers, job, created_at, retry_at,
+		coalesce(last_error, (SELECT queen_proxy.bucket_errors())[queen_cluster.bucket(queue, partition) + 1])
+	FROM queen_cluster.outbox WHERE tenant = (SELECT queen_proxy.tenant(true)) AND queue = $1 AND id > coalesce(after_id, 0) ORDER BY id LIMIT max_rows
+$$;
+COMMENT ON FUNCTION queen_cluster.list_outbox(text, bigint, integer) IS
+'Returns the messages of a queue that wait in the outbox, the oldest first, with the reason in last_error. For admins of the queue.';
+
+CREATE FUNCTION queen_cluster.discard_outbox(queue text, ids bigint[])
+RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_proxy.check_manages($1);
+	SELECT queen_proxy.raise_failure('{22004, ids must not be null}') WHERE ids IS NULL;
+	WITH gone AS (DELETE FROM queen_cluster.outbox WHERE id = ANY (ids) AND tenant = (SELECT queen_proxy.tenant(true)) AND queue = $1 RETURNING 1)
+	SELECT count(*) FROM gone
+$$;
+COMMENT ON FUNCTION queen_cluster.discard_outbox(text, bigint[]) IS
+'Deletes these messages of a queue from the outbox, and returns their number. For admins of the queue. One whose node has failed during the call may have arrived all the same.';
 

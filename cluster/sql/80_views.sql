@@ -6,20 +6,17 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	detail text;
 BEGIN
+	-- so that a node that is out of date says so
+	PERFORM queen_proxy.refresh_map(false) WHERE queen_proxy.node_numbers(false) <> '{}';
 	FOR node, connection IN SELECT n.number, n.connection FROM queen_proxy.nodes n ORDER BY 1 LOOP
-		-- a connection from before a node's restart fails once
-		FOR attempt IN 1 .. 2 LOOP
-			BEGIN
-				SELECT 'up', s.buckets, s.moving, s.lag, s.dead, s.timers, NULL INTO state, buckets, moving, lag, dead, timers, error
-				FROM queen_proxy.summary(node) s;
-				EXIT;
-			EXCEPTION WHEN OTHERS THEN
-				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
-				SELECT CASE WHEN SQLSTATE LIKE '08%' THEN 'away' ELSE 'failing' END, NULL, NULL, NULL, NULL, NULL, concat_ws(': ', SQLERRM, nullif(detail, ''))
-				INTO state, buckets, moving, lag, dead, timers, error;
-				EXIT WHEN SQLSTATE <> '08006';
-			END;
-		END LOOP;
+		BEGIN
+			SELECT 'up', s.buckets, s.moving, s.lag, s.dead, s.timers, NULL INTO state, buckets, moving, lag, dead, timers, error
+			FROM queen_proxy.summary(node) s;
+		EXCEPTION WHEN OTHERS THEN
+			GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+			SELECT CASE WHEN SQLSTATE LIKE '08%' THEN 'away' ELSE 'failing' END, NULL, NULL, NULL, NULL, NULL, concat_ws(': ', SQLERRM, nullif(detail, ''))
+			INTO state, buckets, moving, lag, dead, timers, error;
+		END;
 		RETURN NEXT;
 	END LOOP;
 END
@@ -27,11 +24,19 @@ $$;
 COMMENT ON FUNCTION queen_cluster.list_nodes() IS
 'Returns each node with its state: up, or away or failing with an error. moving: buckets that are leaving it. lag (uncompleted messages, once for each group), dead and timers are those of all tenants at the last collection.';
 
+CREATE FUNCTION queen_cluster.list_moves()
+RETURNS TABLE (source integer, target integer, buckets integer[], step text, active_at timestamptz) LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+	SELECT node, s.target, leaving, CASE leaving_state WHEN 'open' THEN 'copying' ELSE leaving_state END, touched_at
+	FROM queen_proxy.standings(queen_proxy.node_numbers(false)) s WHERE s.target IS NOT NULL
+$$;
+COMMENT ON FUNCTION queen_cluster.list_moves() IS
+'Returns the moves of buckets that have not ended, from the nodes that can be reached. step is copying, draining (no deliveries) or frozen (no pushes either).';
+
 -- 90_rights.sql drops this generator.
 CREATE FUNCTION queen_proxy.install_view_call(name text, view text, names text[], types regtype[])
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
 BEGIN
-	PERFORM queen_proxy.install_call(name, '', 'queen.' || view, names, types, 'NULL');
+	PERFORM queen_proxy.install_call(name, '', 'queen.' || view, names, types, false, false);
 	EXECUTE format($create$
 		CREATE OR REPLACE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 		DECLARE
@@ -40,7 +45,7 @@ BEGIN
 			FOREACH n IN ARRAY queen_proxy.node_numbers(false) LOOP
 				BEGIN
 					RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
-				EXCEPTION WHEN connection_exception THEN
+				EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
 					RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = 'Its rows are missing.';
 				END;
 			END LOOP;

@@ -1,8 +1,6 @@
 -- Rights. A role connects to each node under its own name, and queen's rights there decide. On the way there it needs USAGE on the
 -- schemas, whose functions run with the caller's rights unless they say otherwise.
 
-SELECT queen_proxy.install_function('queen.list_grants', false);
-
 CREATE FUNCTION queen_proxy.change_rights_everywhere(role text, right_of text, give boolean, queue text, queue_prefix text, consumer_group text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -14,7 +12,7 @@ BEGIN
 		EXECUTE format('GRANT USAGE ON SCHEMA queen_cluster, queen_proxy TO %1$I; GRANT USAGE ON FOREIGN SERVER queen_cluster TO %1$I', role);
 	END IF;
 	IF EXISTS (SELECT FROM queen_proxy.list_grants(nodes[1]) g WHERE g.role = change_rights_everywhere.role AND g.right_of IN ('producer', 'admin')) THEN
-		EXECUTE format('GRANT INSERT (queue, partition, message, headers) ON queen_cluster.outbox TO %1$I; GRANT USAGE ON queen_cluster.outbox_id_seq TO %1$I', role);
+		EXECUTE format('GRANT INSERT (queue, partition, message, headers, job) ON queen_cluster.outbox TO %1$I; GRANT USAGE ON queen_cluster.outbox_id_seq TO %1$I', role);
 	ELSE
 		EXECUTE format('REVOKE INSERT ON queen_cluster.outbox FROM %1$I; REVOKE USAGE ON queen_cluster.outbox_id_seq FROM %1$I', role);
 	END IF;
@@ -90,9 +88,11 @@ BEGIN
 			SELECT p.oid, 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), CASE s.nspname
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
 					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids,
-					which_have_work, set_application, read_position, own_position, follower_position}')
+					which_have_work, set_application, read_position, own_position, follower_position, serve, settle_kind, check_identity, read_standing,
+					claim_tokens, accept_outbox, erase, delete_copies}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
-					'{add_node, remove_node, give_up_nodes, rebalance, forward_outbox, forward_batch, listener_connections, change_rights_everywhere, settle_rights}') END
+					'{add_node, remove_node, repair_node, give_up_nodes, rebalance, forward_outbox, forward_batch, send_batch,
+					listener_connections, change_rights_everywhere, settle_rights}') END
 			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace)
 		-- a sequence of a column can change its owner only with its table
 		SELECT * FROM objects WHERE oid <> ALL (known) ORDER BY kind = 'SEQUENCE', oid
@@ -131,4 +131,4 @@ SELECT queen_proxy.settle_rights('{}');
 
 GRANT USAGE ON SCHEMA queen_cluster, queen_proxy, queen_node TO pg_monitor;
 GRANT SELECT ON queen_proxy.nodes TO pg_monitor;
-GRANT SELECT (id, role, tenant, queue, partition, created_at, retry_at, last_error) ON queen_cluster.outbox TO pg_monitor;
+GRANT SELECT (id, role, tenant, queue, partition, created_at, retry_at, last_error, holds_up) ON queen_cluster.outbox TO pg_monitor;

@@ -24,47 +24,27 @@ struct Channel
 constexpr int channel_count = any_channel + 1;
 
 constinit Channel *channels = nullptr;
-constinit shmem_request_hook_type next_request_hook = nullptr;
-constinit shmem_startup_hook_type next_startup_hook = nullptr;
 
 } // namespace
 
-extern "C"
+Size
+hints_size()
 {
-static void
-request_memory()
-{
-	if (next_request_hook != nullptr)
-		next_request_hook();
-	RequestAddinShmemSpace(sizeof(Channel) * channel_count);
+	return sizeof(Channel) * channel_count;
 }
 
-static void
-attach_memory()
+void
+hints_attach()
 {
 	bool found;
 
-	if (next_startup_hook != nullptr)
-		next_startup_hook();
-	LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
-	channels = (Channel *) ShmemInitStruct("queen_cluster hints", sizeof(Channel) * channel_count, &found);
+	channels = (Channel *) ShmemInitStruct("queen_cluster hints", hints_size(), &found);
 	for (int i = 0; !found && i < channel_count; i++)
 	{
 		pg_atomic_init_u32(&channels[i].count, 0);
 		pg_atomic_init_u32(&channels[i].node, 0);
 		ConditionVariableInit(&channels[i].sleepers);
 	}
-	LWLockRelease(AddinShmemInitLock);
-}
-}
-
-void
-hints_init()
-{
-	next_request_hook = shmem_request_hook;
-	shmem_request_hook = request_memory;
-	next_startup_hook = shmem_startup_hook;
-	shmem_startup_hook = attach_memory;
 }
 
 void

@@ -19,8 +19,9 @@ inline constexpr int outbox_channel = core::hint_channels;
 /* And one that every hint of a node increments, for those who wait for several queues. */
 inline constexpr int any_channel = outbox_channel + 1;
 
-/* Called once by _PG_init, if the library is preloaded. */
-void hints_init();
+/* For the hooks of shared memory. */
+Size hints_size();
+void hints_attach();
 
 /* A node may have work for those who sleep on a channel; -1 only makes them look. Never raises. */
 void hints_send(int channel, int node);

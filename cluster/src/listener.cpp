@@ -1,11 +1,18 @@
 /*
  * listener.cpp: the background worker that listens to all nodes, on one connection each, for all consumers of a proxy.
  *
- * It never waits for a single node, and sends nothing but LISTEN. Raises. Locks: the list of nodes, while it reads it.
+ * It also pings them, and tells all sessions of a node that does not answer. It counts its own ticks, not the time, so
+ * that a stall of the proxy is not blamed on the nodes. It never waits for a single node.
+ *
+ * Raises. Locks: the list of nodes, while it reads it.
  */
 #include <libpq-fe.h>
 
 #include "hints.h"
+#include "node_list.h"
+#include "server/clock.h"
+#include "settings.h"
+#include "shared_news.h"
 #include "worker.h"
 
 namespace queen::cluster
@@ -14,8 +21,7 @@ namespace queen::cluster
 namespace
 {
 
-constexpr int most_nodes = PG_UINT8_MAX + 1;
-constexpr int refresh_interval_ms = 1000;
+constexpr int tick_ms = 500;
 constexpr int connect_timeout_ms = 10000;
 constexpr char channel_prefix[] = "queen_";
 
@@ -27,6 +33,11 @@ struct Link
 	uint32 awaited; /* events of the socket */
 	bool connecting;
 	bool reported; /* the log knows that the node is away */
+	bool is_listening;
+	int unanswered_ticks;
+	NodeNews news;
+	uint32 cluster;			  /* a hash, since a connection may lead into another one */
+	int64 epochs[most_nodes]; /* of all nodes, as this one has reported them last */
 };
 
 constinit Link links[most_nodes] = {};
@@ -36,6 +47,7 @@ disconnect(Link *link)
 {
 	PQfinish(link->connection);
 	link->connection = nullptr;
+	link->is_listening = link->news.is_updated = false;
 }
 
 void
@@ -84,18 +96,24 @@ void
 refresh_links()
 {
 	const char *conninfos[most_nodes] = {};
-	const uint64 count = worker_query("SELECT * FROM queen_proxy.listener_connections()");
+	uint32 hashes[most_nodes] = {};
+	const uint64 count = worker_query("SELECT l.*, n.connection FROM queen_proxy.listener_connections() l "
+									  "JOIN queen_proxy.nodes n USING (number)");
 
 	for (uint64 i = 0; i < count; i++)
 	{
 		HeapTuple row = SPI_tuptable->vals[i];
 		bool isnull;
+		const uint8 node = DatumGetUInt8(SPI_getbinval(row, SPI_tuptable->tupdesc, 1, &isnull));
 
-		conninfos[DatumGetUInt8(SPI_getbinval(row, SPI_tuptable->tupdesc, 1, &isnull))] =
-			SPI_getvalue(row, SPI_tuptable->tupdesc, 2);
+		conninfos[node] = SPI_getvalue(row, SPI_tuptable->tupdesc, 2);
+		hashes[node] = connection_hash(SPI_getvalue(row, SPI_tuptable->tupdesc, 3));
 	}
 	for (int node = 0; node < most_nodes; node++)
+	{
 		refresh_link(node, conninfos[node]);
+		links[node].news.connection = conninfos[node] != nullptr ? hashes[node] : 0;
+	}
 	worker_commit();
 }
 
@@ -108,14 +126,86 @@ flush(Link *link)
 	return unsent >= 0;
 }
 
+void
+note_answer(Link *link)
+{
+	link->unanswered_ticks = 0;
+	link->news.obstacle[0] = '\0';
+}
+
+/* The columns are those of queen_node.ping, or say whether the node has that function. */
+void
+read_ping(Link *link, const PGresult *result)
+{
+	if (PQnfields(result) < 3)
+	{
+		link->news.is_updated = PQgetvalue(result, 0, 0)[0] == 't';
+		note_answer(link);
+		return;
+	}
+	if (PQgetisnull(result, 0, 0) != 0)
+		note_answer(link);
+	else
+		strlcpy(link->news.obstacle, PQgetvalue(result, 0, 0), sizeof(link->news.obstacle));
+	link->cluster = hash_bytes((const unsigned char *) PQgetvalue(result, 0, 2), PQgetlength(result, 0, 2));
+	memset(link->epochs, 0, sizeof(link->epochs));
+	for (char *rest = PQgetvalue(result, 0, 1); *rest == ' ';)
+	{
+		const uint8 peer = (uint8) strtoul(rest + 1, &rest, 10);
+
+		link->epochs[peer] = strtoll(rest, &rest, 10);
+	}
+}
+
+bool
+send_ping(Link *link)
+{
+	const char *query = link->news.is_updated ? "SELECT * FROM queen_node.ping()"
+											  : "SELECT pg_catalog.to_regproc('queen_node.ping') IS NOT NULL";
+
+	return PQsendQuery(link->connection, query) != 0 && flush(link);
+}
+
+/* Tell the sessions how a node is, and ping it again. */
+void
+tick(int node)
+{
+	Link *link = &links[node];
+	NodeNews *news = &link->news;
+
+	if (link->conninfo != nullptr)
+	{
+		const bool is_silent = link->unanswered_ticks * tick_ms >= setting_node_timeout;
+
+		if (is_silent && !news->is_silent)
+			ereport(LOG, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("node %d is away", node),
+						  errdetail_internal("%s", silence_detail(news))));
+		else if (!is_silent && news->is_silent)
+			ereport(LOG, (errmsg("node %d is back", node)));
+		link->unanswered_ticks += is_silent ? 0 : 1;
+		news->is_silent = is_silent;
+		news->is_watched = link->is_listening;
+		news->least_epoch = 0;
+		for (const Link &peer : links)
+			news->least_epoch = Max(news->least_epoch, peer.cluster == link->cluster ? peer.epochs[node] : 0);
+	}
+	news_publish(node, news);
+	if (link->is_listening && PQtransactionStatus(link->connection) == PQTRANS_IDLE && !send_ping(link))
+		fail(node);
+}
+
 /* The next step of connecting; false if it fails. */
 bool
 continue_connecting(Link *link)
 {
+	const bool was_asked = PQstatus(link->connection) == CONNECTION_AWAITING_RESPONSE;
 	const PostgresPollingStatusType status = PQconnectPoll(link->connection);
 	StringInfoData query;
 	bool sent;
 
+	/* a server that refuses this login may admit other roles */
+	if (status == PGRES_POLLING_FAILED && was_asked && strstr(PQerrorMessage(link->connection), ":  ") != nullptr)
+		note_answer(link);
 	link->awaited = status == PGRES_POLLING_READING ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE;
 	if (status != PGRES_POLLING_OK)
 		return status != PGRES_POLLING_FAILED;
@@ -133,7 +223,6 @@ bool
 receive(int node)
 {
 	Link *link = &links[node];
-	const bool was_subscribing = PQtransactionStatus(link->connection) == PQTRANS_ACTIVE;
 
 	if (PQconsumeInput(link->connection) == 0 || !flush(link))
 		return false;
@@ -141,22 +230,30 @@ receive(int node)
 	{
 		const ExecStatusType status = PQresultStatus(result);
 
+		if (status == PGRES_TUPLES_OK && PQntuples(result) == 1)
+			read_ping(link, result);
+		else
+			note_answer(link);
 		PQclear(result);
-		if (status != PGRES_COMMAND_OK)
+		if (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK)
 			return false;
 	}
-	if (was_subscribing && PQtransactionStatus(link->connection) == PQTRANS_IDLE)
+	if (!link->is_listening && PQtransactionStatus(link->connection) == PQTRANS_IDLE)
 	{
 		/* any hint may have been missed until now */
 		link->reported = false;
+		link->is_listening = true;
+		news_note_change(node, all_channels);
 		for (int channel = 0; channel < core::hint_channels; channel++)
 			hints_send(channel, -1);
 	}
 	while (PGnotify *hint = PQnotifies(link->connection))
 	{
 		const char *number = hint->relname + strnlen(hint->relname, sizeof(channel_prefix) - 1);
+		const int channel = (int) (strtoull(number, nullptr, 16) % core::hint_channels);
 
-		hints_send((int) (strtoull(number, nullptr, 16) % core::hint_channels), node);
+		news_note_change(node, channel);
+		hints_send(channel, node);
 		PQfreemem(hint);
 	}
 	return true;
@@ -196,13 +293,17 @@ void
 queen_cluster_listener_main(Datum arg)
 {
 	worker_start();
-	for (;;)
+	news_claim(DatumGetInt32(arg));
+	for (uint64 ticks = 0;; ticks++)
 	{
-		TimestampTz next;
+		if (ticks % 2 == 0)
+			refresh_links();
+		for (int node = 0; node < most_nodes; node++)
+			tick(node);
 
-		refresh_links();
-		next = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), refresh_interval_ms);
-		while (const long left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), next))
+		const int64 next = monotonic_now() / 1000 + tick_ms;
+
+		for (int64 left = tick_ms; left > 0; left = next - monotonic_now() / 1000)
 			serve_links(left);
 	}
 }

@@ -4,6 +4,8 @@
  *
  * Raises for bad arguments. No locks. Runs in backends and workers.
  */
+#include "session_memory.h"
+
 #include "core/bucket.h"
 #include "server/errors.h"
 #include "version_check.h"
@@ -15,8 +17,10 @@ namespace
 {
 
 /* sql/30_map.sql says what they mean */
-constexpr const char *const topics[] = {"owner",	 "epoch",	   "away_until", "map_read_at",
-										"next_node", "introduced", "work_queue"};
+constexpr const char *const topics[] = {"owner",		"epoch",		"away_until", "map_read_at",
+										"next_node",	"introduced",	"work_queue", "least_epoch",
+										"silent_until", "of_1_1_until", "skipped_in", "logged_at"};
+static_assert(lengthof(topics) == (Size) Topic::count);
 
 struct Cell
 {
@@ -40,6 +44,28 @@ cell_argument(FunctionCallInfo fcinfo)
 }
 
 } // namespace
+
+int64
+recall(Topic topic, int index, int64 otherwise)
+{
+	const Cell &cell = cells[(int) topic][index];
+
+	Assert(index >= 0 && index < core::bucket_count);
+	return cell.is_set ? cell.value : otherwise;
+}
+
+void
+remember(Topic topic, int index, int64 value)
+{
+	Assert(index >= 0 && index < core::bucket_count);
+	cells[(int) topic][index] = {value, true};
+}
+
+int64
+milliseconds_now()
+{
+	return GetCurrentTimestamp() / 1000 + (int64) (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * SECS_PER_DAY * 1000;
+}
 
 QUEEN_FUNCTION(queen_cluster_remember)
 QUEEN_FUNCTION(queen_cluster_recall)

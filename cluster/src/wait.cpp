@@ -6,6 +6,7 @@
 #include "hints.h"
 #include "server/client.h"
 #include "server/errors.h"
+#include "settings.h"
 #include "version_check.h"
 
 namespace queen::cluster
@@ -83,14 +84,12 @@ template <typename Sleep>
 void
 rest(long left, bool commit, Sleep sleep)
 {
-	const long poll_interval = pg_strtoint32(GetConfigOption("queen.wait_poll_interval", false, false));
-
 	if (commit)
 	{
 		SPI_commit();
 		transaction_clock_stop();
 	}
-	sleep(Min(left, poll_interval));
+	sleep(Min(left, poll_interval_ms()));
 	if (commit)
 		transaction_clock_start();
 }

@@ -11,13 +11,14 @@ namespace queen::cluster
 {
 
 void
-worker_register(const char *type, const char *function, const char *database)
+worker_register(const char *type, const char *function, const char *database, int place)
 {
 	BackgroundWorker worker = {};
 
 	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
 	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
 	worker.bgw_restart_time = 5;
+	worker.bgw_main_arg = Int32GetDatum(place);
 	snprintf(worker.bgw_name, sizeof(worker.bgw_name), "%s %s", type, database);
 	strlcpy(worker.bgw_type, type, sizeof(worker.bgw_type));
 	strlcpy(worker.bgw_library_name, "queen_cluster", sizeof(worker.bgw_library_name));
@@ -35,6 +36,7 @@ worker_start()
 	BackgroundWorkerInitializeConnection(MyBgworkerEntry->bgw_extra, nullptr, 0);
 	SetConfigOption("search_path", "pg_catalog, pg_temp", PGC_SUSET, PGC_S_OVERRIDE);
 	SetConfigOption("default_transaction_isolation", "read committed", PGC_SUSET, PGC_S_OVERRIDE);
+	SetConfigOption("default_transaction_read_only", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	for (const char *name : timeout_settings)
 		SetConfigOption(name, "0", PGC_SUSET, PGC_S_OVERRIDE);
 }

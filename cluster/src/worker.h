@@ -9,8 +9,8 @@
 namespace queen::cluster
 {
 
-/* Register a worker for a database; function is the name of its entry point. */
-void worker_register(const char *type, const char *function, const char *database);
+/* Register a worker for a database; function is the name of its entry point, whose argument is place. */
+void worker_register(const char *type, const char *function, const char *database, int place);
 
 /* Set up signals, and connect to the database. */
 void worker_start();

@@ -17,20 +17,6 @@ def blocks(kind: str) -> list[str]:
         return re.findall(rf"^```{kind}\n(.*?)^```", page.read(), re.S | re.M)
 
 
-def connect(server: Server, user: str = "postgres") -> Session:
-    session = server.session(user)
-    session.rows("SET search_path = public, queen_cluster")
-    return session
-
-
-def drain(session: Session, queue: str) -> list[object]:
-    messages = []
-    while rows := session.rows("SELECT message, lease FROM pop(%s, 'g', 1000, max_partitions => 100)", queue):
-        session.rows("SELECT ack_all(%s::uuid[])", list({row[1] for row in rows}))
-        messages += [row[0] for row in rows]
-    return messages
-
-
 def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("buckets never change", p.rows("SELECT queen.bucket('q', 'a'), queen.bucket('abc')"), [(0x16f, 0x2b0)])
     check("the functions are queen's", p.column("""
@@ -48,12 +34,12 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("a push survives ROLLBACK, and the lease names its node", lease[-2:], "01")
     check("a pop subscribes on all nodes",
           [n.column("SELECT consumer_group FROM queen.list_groups('q')") for n in nodes], [["g"]] * 3)
-    backend = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%%queen_node.call\\_' || %s || '(%%'"
+    backend = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%queen\\_node.serve(%'"
     check("extend and release", p.rows("SELECT extend(%s, '1h') > now(), release(%s)", lease, lease), [(True, True)])
-    before = nodes[1].value(backend, "release")
+    before = nodes[1].value(backend)
     check("a lost lease", p.sqlstate("SELECT ack(%s)", lease), "QN001")
     check("nack", p.value("SELECT nack(lease, dead => true) FROM pop('q', 'g')"), "dead")
-    check("the lost lease has not cost the connection", nodes[1].value(backend, "nack"), before)
+    check("the lost lease has not cost the connection", nodes[1].value(backend), before)
 
     p.rows("SELECT push_bytes('q', 'x', %s); SELECT nack(lease, dead => true) FROM pop('q', 'g')", keys[2])
     dead = p.column("SELECT dead_id FROM list_dead('q')")
@@ -66,7 +52,7 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     leases = [p.value("SELECT lease FROM pop('q', 'g', 10, lease_time => '1h')") for _ in keys][::-1]
     check("extend_all keeps the order", p.value("SELECT extend_all(%s::uuid[])::text[]", leases), leases)
     check("release_all", p.rows("SELECT release_all(%s::uuid[]), ack_all('{}')", leases), [(3, 0)])
-    check("ack_all", len(drain(p, "q")), 7)
+    check("ack_all", len(p.drain("q")), 7)
     check("seek", p.rows("SELECT seek('q', 'g', 0, %s), seek_to_time('q', 'g', now()), seek_to_end('q', 'g')", keys[2]),
           [(1, 3, 3)])
     check("peek and find", p.column("SELECT place FROM peek('q', %s) m, find('q', m.message_id)", keys[0]), ["log"] * 2)
@@ -76,7 +62,8 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("administration", p.rows("""SELECT pause('one'), resume('one'), purge_queue('one'), drop_queue('one'),
         drop_queue('one'), hotlist_reseed('q', 'g') IS NULL, (SELECT count(*) FROM hotlist_candidates('q', 'g')) > 3,
         unsubscribe('q', 'nobody'), (SELECT partitions FROM list_queues() WHERE queue = 'q'),
-        (SELECT count(DISTINCT left(item, 6)) FROM status())"""), [(True,) * 4 + (False,) * 4 + (3, 3)])
+        (SELECT count(DISTINCT left(item, 6)) FROM status() WHERE item ~ '^node')"""),
+          [(True,) * 4 + (False,) * 4 + (3, 3)])
 
 
 def split_batches(p: Session, nodes: list[Session], keys: list[str]) -> None:
@@ -101,13 +88,13 @@ def partial_groups(p: Session, nodes: list[Session], keys: list[str]) -> None:
     p.rows("SELECT push('half', '1', k) FROM unnest(%s) k", keys)
     p.rows("SELECT queen_proxy.subscribe(0, 'half', 'g', 'latest', '1h')")
     check("a pop completes a subscription at latest",
-          (drain(p, "half"), [n.value(expires) for n in nodes]), ([], [3600] * 3))
+          (p.drain("half"), [n.value(expires) for n in nodes]), ([], [3600] * 3))
     for node, call in ((1, "wait('half', 'g', '0')"), (2, "subscribe('half', 'g', 'latest')")):
         nodes[node].rows("SELECT queen.unsubscribe('half', 'g')")
         p.rows("SELECT push('half', '2', %s)", keys[node])
         p.rows(("CALL " if node == 1 else "SELECT ") + call)
         check(f"a group that one node has lost keeps its start after {call}",
-              (drain(p, "half"), nodes[node].value(expires)), ([2], 3600))
+              (p.drain("half"), nodes[node].value(expires)), ([2], 3600))
 
 
 def timers_and_work(p: Session, keys: list[str]) -> None:
@@ -176,14 +163,14 @@ def waiting(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) ->
 
     for node in nodes:
         until("one listener", lambda: node.column(
-            "SELECT state FROM pg_stat_activity WHERE query LIKE 'LISTEN%'") == ["idle"])
-    waiter = connect(proxy)
+            "SELECT state FROM pg_stat_activity WHERE query LIKE '%node.ping()'") == ["idle"])
+    waiter = proxy.proxy()
     waiter.rows("SET queen.wait_poll_interval = '1h'; SELECT subscribe('mesh', 'g')")
     until("a wait times out", lambda: waiter.value("CALL wait('mesh', 'g', '10ms')") is False)
     for node, key in zip(nodes, keys):
         wait = asleep("CALL wait('mesh', 'g', '1h')", "backend_xmin IS NULL")
         node.rows("SELECT queen.push('mesh', '1', %s)", key)
-        check("a hint wakes a waiter, which holds no snapshot", (wait.result(), drain(p, "mesh")), (True, [1]))
+        check("a hint wakes a waiter, which holds no snapshot", (wait.result(), p.drain("mesh")), (True, [1]))
     wait = asleep("SELECT message FROM dequeue('jobs', wait => '1h')")
     nodes[2].rows("SELECT queen.enqueue('jobs', '7')")
     check("and a waiting dequeue", wait.result(), 7)
@@ -209,6 +196,7 @@ def hints(p: Session, servers: list[Server], keys: list[str]) -> None:
     def hear(number: int, queue: str) -> list[str]:
         """Pushes to the queue on a node; what that node has announced once it has announced this."""
         listener = listeners[number]
+        listener.rows("SELECT queen_node.has_work(%s, 'g', NULL)", queue)
         listener.rows("SELECT queen.push(%s, '1', %s) FROM generate_series(1, 1000)", queue, keys[number])
         until("a hint", lambda: listener.rows("SELECT 1") and channels[queue] in heard(listener))
         return heard(listener)
@@ -222,7 +210,8 @@ def hints(p: Session, servers: list[Server], keys: list[str]) -> None:
     for listener in listeners:
         listener.rows(";".join("LISTEN " + channel for channel in channels.values()))
     hear(1, "burst")
-    check("1,000 pushes in a transaction send one hint", hear(1, "marker"), [channels["burst"], channels["marker"]])
+    listeners[1].rows("SELECT queen.push('burst', '1', %s)", keys[1])
+    check("a node sends one hint until it is asked again", hear(1, "marker"), [channels["burst"], channels["marker"]])
     check("which the proxy does not send on", hear(0, "marker"), [channels["marker"]])
 
 
@@ -232,8 +221,8 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
             CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE ROLE api LOGIN;
             GRANT SET ON PARAMETER queen.tenant TO api""", TENANT)
     p.rows("SELECT grant_producer('shop', queue => 'mine'), grant_consumer('api', queue => 'mine')")
-    shop, api, watcher = (connect(proxy, role) for role in ("shop", "api", "watcher"))
-    check("no rights without a grant", connect(proxy, "nobody").sqlstate("SELECT queen_cluster.push('q','1')"), "42501")
+    shop, api, watcher = (proxy.proxy(role) for role in ("shop", "api", "watcher"))
+    check("no rights without a grant", proxy.proxy("nobody").sqlstate("SELECT queen_cluster.push('q','1')"), "42501")
     shop.rows("SELECT push('mine', '1', k) FROM unnest(%s) k", keys)
     for statement in ("SELECT push('q', '1')", "SELECT pop('mine')", "CALL wait('mine')", "SELECT drop_queue('mine')",
                       "CALL wait_any('{mine}')",
@@ -244,7 +233,7 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
     check("a consumer may not wait for other queues", api.sqlstate("CALL wait('q', 'g', '0')"), "42501")
     p.rows("SELECT grant_consumer('nobody')")
     check("unless its grant has no limit",
-          [connect(proxy, "nobody").sqlstate(s) for s in ("CALL wait('q', 'g', '0')", "SELECT pop('half', 'free')")],
+          [proxy.proxy("nobody").sqlstate(s) for s in ("CALL wait('q', 'g', '0')", "SELECT pop('half', 'free')")],
           ["00000"] * 2)
     for function in ("confirm_group", "confirmed_group", "read_group"):
         check(f"{function} holds a consumer to its queues",
@@ -252,15 +241,15 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
     shop.rows("SELECT push_outbox('other', '2'), push_outbox('mine', '1')")
     until("the outbox", lambda: p.rows("SELECT queue, last_error ~ 'permission' FROM outbox") == [("other", True)])
     p.rows("DELETE FROM outbox")
-    check("another tenant finds nothing", drain(api, "mine"), [])
+    check("another tenant finds nothing", api.drain("mine"), [])
     api.rows("SET queen.tenant = %s", TENANT)
-    check("the tenant travels", (api.value("CALL wait('mine', 'g')"), drain(api, "mine")), (True, [1] * 4))
+    check("the tenant travels", (api.value("CALL wait('mine', 'g')"), api.drain("mine")), (True, [1] * 4))
     p.rows("SELECT revoke_producer('shop')")
     check("revoke", [shop.sqlstate(f"SELECT {f}('mine', '1')") for f in ("push", "push_outbox")], ["42501"] * 2)
     check("a limit that a query leaves null", p.sqlstate("SELECT grant_admin('shop', (SELECT 'q' LIMIT 0))"), "22004")
     p.rows("SELECT grant_admin('nobody')")
     check("an admin does not see the sums of all tenants",
-          connect(proxy, "nobody").sqlstate("SELECT lag FROM queen_proxy.summary(0)"), "42501")
+          proxy.proxy("nobody").sqlstate("SELECT lag FROM queen_proxy.summary(0)"), "42501")
     p.rows("SELECT push('dies', '1', %s); SELECT nack(lease, dead => true) FROM pop('dies')", keys[2])
     for node in nodes:
         node.rows("SELECT queen.collect()")
@@ -276,27 +265,27 @@ def transactions(proxy: Server, p: Session, nodes: list[Session], keys: list[str
     p.rows(outbox)
     p.rows("BEGIN; SELECT push_outbox('mail', '0'); ROLLBACK")
     until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
-    check("the outbox forwards what was committed", drain(p, "mail"), [{"welcome": "ada"}])
-    forwarder = connect(proxy)
+    check("the outbox forwards what was committed", p.drain("mail"), [{"welcome": "ada"}])
+    forwarder = proxy.proxy()
     forwarder.rows("BEGIN; LOCK queen_proxy.forwarder_lock")
     p.rows("SELECT push_outbox('mail', '1')")
     forwarder.rows("SELECT forward_outbox()")
-    check("a forwarder fails after its push", (drain(p, "mail"), p.value("SELECT count(*) FROM outbox")), ([1], 1))
+    check("a forwarder fails after its push", (p.drain("mail"), p.value("SELECT count(*) FROM outbox")), ([1], 1))
     p.rows("SELECT push_outbox('mail', '2')")
     forwarder.rows("ROLLBACK")
     until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
-    check("the message is not pushed again", drain(p, "mail"), [2])
+    check("the message is not pushed again", p.drain("mail"), [2])
     p.rows("UPDATE queen_proxy.spent_tokens SET spent_at = '2000-01-01'; SELECT queen_proxy.wake_forwarder()")
     until("tokens are forgotten", lambda: not any(n.rows("SELECT FROM queen_node.forwarded") for n in nodes))
 
     for node in nodes:
         node.rows(on_nodes)
     p.rows(on_proxy)
-    fresh = connect(proxy)
+    fresh = proxy.proxy()
     check("a function on the nodes",
           [fresh.sqlstate("SELECT place_order(%s, %s)", keys[2], n) for n in (5, -5)], ["00000", "23514"])
     check("commits row and message together",
-          ([n.column("SELECT amount FROM shop.orders") for n in nodes], drain(p, "placed")), ([[], [], [5]], [5]))
+          ([n.column("SELECT amount FROM shop.orders") for n in nodes], p.drain("placed")), ([[], [], [5]], [5]))
 
 
 def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
@@ -315,13 +304,16 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     for function in ("get_job", "run_job", "cancel_job"):
         check(f"{function} finds jobs on the other nodes, and does not call a job of this one absent",
               [p.sqlstate(f"SELECT {function}('found', %s)", job)[:2] for job in ids], ["00", "08", "00"])
-    check("lists are not silently incomplete", p.sqlstate("SELECT list_jobs('found')"), "08001")
+    del p.connection.notices[:]
+    check("lists go on, with a warning", (p.sqlstate("SELECT list_jobs('w')"),
+                                          sum("without node 1" in n for n in p.connection.notices)), ("00000", 1))
+    check("counts do not", p.sqlstate("SELECT count_jobs('w')"), "08001")
     check("wait_any goes on", p.value("CALL wait_any('{w}', timeout => '0')"), ["w"])
     check("class 08", [p.sqlstate("SELECT push('away', '1', %s)", keys[1])[:2] for _ in range(2)], ["08"] * 2)
-    fresh = connect(servers[0])
-    check("pops go on", set(drain(fresh, "away")), {keys[0], keys[2]})
+    fresh = servers[0].proxy()
+    check("pops go on", set(fresh.drain("away")), {keys[0], keys[2]})
     check("and warn", any("WARNING" in n and "node 1" in n for n in fresh.connection.notices))
-    check("but not for a new group", fresh.sqlstate("SELECT pop('away', 'new')"), "08001")
+    check("also for a new group", set(fresh.drain("away", "new")), {keys[0], keys[2]})
     check("enqueues go on", p.sqlstate("SELECT enqueue('w', '1') FROM generate_series(1, 30)"), "00000")
     check("except those that only one node may take",
           [p.sqlstate(f"SELECT enqueue(%s, '1', {argument} => '1h')", keys[1])
@@ -332,7 +324,8 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     until("a failure", lambda: p.value("SELECT count(last_error) FROM outbox"))
     servers[1].start()
     until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
-    check("the rest arrives in order", drain(connect(servers[0]), "away"), [keys[1], 1, 2, 3])
+    check("the rest arrives in order", servers[0].proxy().drain("away"), [keys[1], 1, 2, 3])
+    check("the new group gets them too", servers[0].proxy().drain("away", "new"), [keys[1], 1, 2, 3])
 
 
 def test(site: Site) -> None:
@@ -346,8 +339,8 @@ def test(site: Site) -> None:
     # the page's restart has not kept the log file
     servers[0].stop()
     servers[0].start()
-    p, nodes = connect(servers[0]), [server.session() for server in servers]
-    check("the first server's messages are still there", set(drain(p, "old")), set(range(1, 51)))
+    p, nodes = servers[0].proxy(), [server.session() for server in servers]
+    check("the first server's messages are still there", set(p.drain("old")), set(range(1, 51)))
     keys = p.column("""SELECT min(k), node_of('q', k) FROM generate_series(1, 50) n, concat('key''"\\', n) k
         GROUP BY 2 ORDER BY 2""")
     log_queues(p, nodes, keys)
@@ -364,8 +357,8 @@ def test(site: Site) -> None:
     for node in nodes:
         node.rows("CREATE ROLE own LOGIN")
     p.rows("SELECT grant_producer('own', queue_prefix => 'own'), grant_consumer('own', queue_prefix => 'own')")
-    jobs(p, connect(servers[0]), connect(servers[0], "own"), nodes, keys)
-    steering(servers[0], p, connect(servers[0], "own"), connect(servers[0], "watcher"), nodes, keys)
+    jobs(p, servers[0].proxy(), servers[0].proxy("own"), nodes, keys)
+    steering(servers[0], p, servers[0].proxy("own"), servers[0].proxy("watcher"), nodes, keys)
     updated_cluster(servers)
     node_away(servers, p, keys)
 

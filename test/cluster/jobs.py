@@ -128,18 +128,18 @@ def pop_with_ack(p: Session, keys: list[str]) -> None:
           ([[1, None], '{NULL,"\\\\x78"}', None], [(2, [3])]))
 
 
-def erasing(p: Session, nodes: list[Session]) -> None:
+def erasing(p: Session) -> None:
     def erase(customer: int) -> int:
-        return sum(n.value("CALL queen.erase('people', containing => %s)", json.dumps([customer])) for n in nodes)
+        return int(p.value("CALL erase('people', containing => %s)", json.dumps([customer])))
 
     q = Queue(p, "people", "log")
     p.rows("""SELECT push_batch('people', '[[1], [2], [3]]');
         SELECT push('people', jsonb_build_array(n), delay => '1 day') FROM generate_series(1, 2) n""")
-    for statement in ("CALL erase('people', containing => '[1]')", "CALL maintain()", "SELECT notify_channel('q')"):
+    for statement in ("CALL maintain()", "SELECT notify_channel('q')"):
         check(f"a proxy refuses {statement}", p.sqlstate(statement), "0A000")
     before = erase(1)
     q.move()
-    check("erase on each node, before and after a move", (before, erase(2), erase(1)), (2, 2, 0))
+    check("erase, before and after a move", (before, erase(2), erase(1)), (2, 2, 0))
     check("leaves the other messages at their offsets",
           (p.rows("SELECT msg_offset, message FROM pop('people', 'g', 9)"), p.value("SELECT count_timers('people')")),
           ([(2, [3])], 0))
@@ -162,5 +162,5 @@ def jobs(p: Session, mover: Session, role: Session, nodes: list[Session], keys: 
     keys_and_limits(p)
     duplicates(p)
     pop_with_ack(p, keys)
-    erasing(p, nodes)
+    erasing(p)
     check("verify", [node.rows("SELECT * FROM queen.verify()") for node in nodes], [[]] * 3)

@@ -75,14 +75,14 @@ def outbox(c: Cluster) -> None:
     p, old = c.p, c.session(0)
     p.rows("""INSERT INTO outbox (queue, partition, message, headers)
         SELECT 'o', 'a', to_jsonb(n), CASE n WHEN 4 THEN jsonb '1' END FROM generate_series(1, 5) n""")
-    p.rows("SELECT forward_outbox()")
+    until("the rounds", lambda: p.value("SELECT forward_outbox(); SELECT count(*) = count(last_error) FROM outbox"))
     check("a refused message is the one with the error",
-          (c.drain("o"), p.column("DELETE FROM outbox WHERE last_error <> '' RETURNING message")), ([1, 2, 3], [4]))
-    p.rows("DELETE FROM outbox WHERE headers IS NOT NULL")
+          (c.drain("o"), p.column("DELETE FROM outbox WHERE last_error <> '' RETURNING message")), ([1, 2, 3, 5], [4]))
+    p.rows("SELECT push_outbox('o', '6', 'a')")
     old.rows("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
     p.rows("SELECT forward_outbox(); UPDATE queen_proxy.spent_tokens SET spent_at = '2000-01-01'")
     p.rows("SELECT forward_outbox()")
-    check("an old snapshot repeats nothing", (old.sqlstate("SELECT forward_outbox()"), c.drain("o")), ("40001", [5]))
+    check("an old snapshot repeats nothing", (old.sqlstate("SELECT forward_outbox()"), c.drain("o")), ("40001", [6]))
     old.rows("ROLLBACK")
     check("a forwarded message is committed durably", old.value("""SET LOCAL synchronous_commit = off;
         SELECT queen_node.push_once('o', %s, ARRAY[gen_random_uuid()], '{1}', '{NULL}');

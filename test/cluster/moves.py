@@ -110,7 +110,7 @@ def passwords(proxy: Server, node: Server) -> None:
         until(method, lambda: node.site.run("psql", "-wXc", "", node.dsn, check=False) == (method == "trust"))
 
     states = "SELECT state FROM queen_cluster.list_nodes()"
-    listener = "SELECT pid FROM pg_stat_activity WHERE query LIKE 'LISTEN%'"
+    listener = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%node.ping()'"
     n.rows("ALTER ROLE postgres PASSWORD %s", password)
     authenticate("scram-sha-256")
     old = set(n.column(listener))

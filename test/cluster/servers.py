@@ -15,7 +15,7 @@ import psycopg2
 
 PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))
 PROXY = "shared_preload_libraries = 'queen, queen_cluster'\nqueen_cluster.databases = 'app'\n"
-SETTINGS = """
+SETTINGS = f"""
 shared_preload_libraries = 'queen'
 listen_addresses = ''
 fsync = off
@@ -23,6 +23,7 @@ shared_buffers = 32MB
 max_worker_processes = 16
 queen.hotlist_size = 4MB
 queen.databases = 'app'
+queen_cluster.node_timeout = {PATIENCE}s
 """
 results: list[bool] = []
 
@@ -88,6 +89,27 @@ class Session:
             return str(error.pgcode)
         return "00000"
 
+    def error(self, query: str, *arguments: object) -> str:
+        """SQLSTATE, message, detail and hint."""
+        try:
+            self.rows(query, *arguments)
+        except psycopg2.Error as error:
+            return f"{error.pgcode} {error}"
+        return ""
+
+    def drain(self, queue: str, group: str = "g") -> list[Any]:
+        """Pops and acknowledges through a proxy."""
+        messages = []
+        while rows := self.rows("SELECT message, lease FROM queen_cluster.pop(%s, %s, 1000, NULL, 100)", queue, group):
+            self.rows("SELECT queen_cluster.ack_all(%s::uuid[])", list({row[1] for row in rows}))
+            messages += [row[0] for row in rows]
+        return messages
+
+    def keys(self) -> list[str]:
+        """A partition for each node of a proxy."""
+        return self.column("""SELECT min(k), queen_cluster.node_of('q', k)
+            FROM generate_series(1, 99) n, concat('k', n) k GROUP BY 2 ORDER BY 2""")
+
     def move(self, query: str, *arguments: object) -> str:
         """Runs a move that has no patience, again if a background worker's transaction was in its way."""
         states = []
@@ -103,6 +125,7 @@ class Session:
 class Server:
     def __init__(self, site: "Site", port: int) -> None:
         self.site = site
+        self.port = port
         self.data = f"{site.directory}/{port}"
         self.dsn = f"host={site.directory} port={port} dbname=app"
 
@@ -126,6 +149,61 @@ class Server:
 
     def session(self, user: str = "postgres", database: str = "app") -> Session:
         return Session(f"{self.dsn} user={user} dbname={database}")
+
+    def proxy(self, user: str = "postgres", database: str = "app") -> Session:
+        session = self.session(user, database)
+        session.rows("SET search_path = public, queen_cluster")
+        return session
+
+    def set(self, name: str, value: str) -> None:
+        """The value as SHOW writes it."""
+        self.session().rows(f"ALTER SYSTEM SET {name} = %s", value)
+        self.session().rows("SELECT pg_reload_conf()")
+        until("reload", lambda: self.session().value(f"SHOW {name}") == value)
+
+    def log(self) -> str:
+        with open(self.data + ".log", errors="replace") as file:
+            return file.read()
+
+    @contextlib.contextmanager
+    def hung(self) -> Iterator[None]:
+        """Stops its processes. The kernel goes on accepting connections."""
+        stopped = [self.pid()]
+        os.kill(stopped[0], signal.SIGSTOP)
+        try:
+            for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+                with contextlib.suppress(OSError), open(f"/proc/{pid}/stat") as stat:
+                    if int(stat.read().rpartition(")")[2].split()[1]) == stopped[0]:
+                        os.kill(pid, signal.SIGSTOP)
+                        stopped.append(pid)
+            yield
+        finally:
+            for pid in reversed(stopped):
+                os.kill(pid, signal.SIGCONT)
+
+    def backup(self, standby: bool = False) -> "Server":
+        """A copy on the next port, not started."""
+        copy = Server(self.site, 5432 + len(self.site.servers))
+        self.site.servers.append(copy)
+        self.site.run("pg_basebackup", "-d", self.dsn, "-D", copy.data, "-c", "fast", "-N", *["-R"] * standby)
+        self.site.run("touch", copy.data + ".log")
+        with open(copy.data + "/postgresql.conf", "a") as file:
+            file.write(f"port = {copy.port}\n")
+        return copy
+
+    def restore(self, backup: "Server") -> None:
+        """Starts again from the backup, at the same address."""
+        self.stop()
+        shutil.rmtree(self.data)
+        os.rename(backup.data, self.data)
+        with open(self.data + "/postgresql.conf", "a") as file:
+            file.write(f"port = {self.port}\n")
+        self.start()
+
+    def promote_after(self, primary: "Server") -> None:
+        lsn, session = primary.session().value("SELECT pg_current_wal_flush_lsn()"), self.session()
+        until("replay", lambda: session.value("SELECT pg_last_wal_replay_lsn() >= %s", lsn))
+        session.rows("SELECT pg_promote(true, %s)", PATIENCE)
 
 
 class Site:

@@ -164,8 +164,8 @@ def logs(p: Session, keys: list[str]) -> None:
     push(range(1))
     follow()
     push(range(1, 7))
-    check("a follower admits what it has missed where the queue is new",
-          follow(), [(3, None), (6, None), (None, True)])
+    check("a follower sees the first messages of each node",
+          follow(), [*((n, None) for n in range(1, 7)), (None, False)])
     check("list_messages", [found(p, f"list_messages('seen', 2, order_by => '{order}')")
                             for order in ("newest", "oldest", "partition")],
           [[6, 5, 4, 3, 2, 1, 0], [0, 1, 2, 3, 4, 5, 6], [0, 3, 6, 1, 4, 2, 5]])

@@ -1,0 +1,240 @@
+/*
+ * node_link.cpp: see node_link.h.
+ *
+ * Raises. Waits for the node, under the watchdog. Runs in backends and workers.
+ */
+#include "node_link.h"
+
+#include "invoke.h"
+#include "node_list.h"
+#include "settings.h"
+#include "shared_news.h"
+#include "version_check.h"
+
+namespace queen::cluster
+{
+
+namespace
+{
+
+constexpr int64 recheck_ms = 1000;
+constexpr int64 is_updated_mark = -1; /* for Topic::of_1_1_until */
+
+/* A node that works answers these at once. Only a listener can tell whether another call is slow or hangs. */
+constexpr const char *quick_calls[] = {"version", "read_map", "read_standing", "read_departure", "note_epochs"};
+
+/* This is also the first call after a failure, so it hides the notice with which PL/Proxy drops the old connection. */
+bool
+ask_version(int node)
+{
+	const int level = NewGUCNestLevel();
+
+	(void) set_config_option("client_min_messages", "error", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+							 false);
+
+	const bool is_updated = DatumGetBool(proxy_function_call("send_version", {given(Int32GetDatum(node))}).value);
+
+	AtEOXact_GUC(true, level);
+	return is_updated;
+}
+
+/*
+ * PL/Proxy closes an abandoned connection only in its next call. The node then rolls the abandoned one back, instead of
+ * committing it at some later time.
+ */
+void
+hang_up(int node)
+{
+	const Watched outcome = try_watched(node, 1, [&] { (void) ask_version(node); });
+
+	if (outcome.error != nullptr && !outcome.is_expired && outcome.error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		ReThrowError(outcome.error);
+}
+
+} // namespace
+
+int64
+node_time_limit(const char *name, int node)
+{
+	if (!news_of(node).is_watched)
+		for (const char *quick : quick_calls)
+			if (strcmp(name, quick) == 0)
+				return setting_node_timeout;
+	return node_list()->query_timeout_ms;
+}
+
+ErrorData *
+node_failure(const char *name, Watched outcome, int node, TimestampTz began)
+{
+	ErrorData *error = outcome.error;
+
+	if (outcome.is_expired)
+	{
+		const int64 until = milliseconds_now() + recheck_ms + 3 * setting_node_timeout;
+
+		hang_up(node);
+		if (news_of(node).connection == 0)
+			remember(Topic::silent_until, node, until);
+		return node_expiry(node);
+	}
+	/* the statement_timeout that one role has on a node must not end the forwarder's round */
+	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED && strstr(error->message, "] REMOTE ") != nullptr)
+		for (const char *forwarding : {"accept_outbox", "push_once", "settle_kind"})
+			if (strcmp(name, forwarding) == 0)
+				error->sqlerrcode = ERRCODE_LOCK_NOT_AVAILABLE;
+	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+	{
+		hang_up(node);
+		ReThrowError(error);
+	}
+	remember(Topic::of_1_1_until, node, 0);
+
+	ErrorData *better = try_in_subtransaction([&] {
+		(void) proxy_function_call("raise_if_away",
+								   {given(Int32GetDatum(node)),
+									given(CStringGetTextDatum(unpack_sql_state(error->sqlerrcode))),
+									given(CStringGetTextDatum(error->message)), given(TimestampTzGetDatum(began))});
+	});
+
+	if (better != nullptr && better->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		ReThrowError(better);
+	return better != nullptr ? better : error;
+}
+
+ErrorData *
+node_find_version(int node, bool *is_updated)
+{
+	ErrorData *error = nullptr;
+
+	*is_updated = recall(Topic::of_1_1_until, node, 0) == is_updated_mark || news_of(node).is_updated;
+	if (!*is_updated && recall(Topic::of_1_1_until, node, 0) <= milliseconds_now())
+	{
+		error = node_try_send("version", node, true, [&] { *is_updated = ask_version(node); });
+		if (error == nullptr)
+			remember(Topic::of_1_1_until, node, *is_updated ? is_updated_mark : milliseconds_now() + recheck_ms);
+		else if (error->sqlerrcode == ERRCODE_CONNECTION_FAILURE)
+			error = make_error(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
+							   psprintf("could not connect to node %d", node), error->detail, nullptr);
+	}
+	return error;
+}
+
+bool
+node_is_away(int node)
+{
+	const bool is_silent = news_of(node).is_silent;
+	const int64 until = Max(recall(Topic::away_until, node, 0), recall(Topic::silent_until, node, 0));
+
+	return is_silent || (until != 0 && until > milliseconds_now());
+}
+
+ErrorData *
+node_refusal(int node)
+{
+	/* this also forgets what was known of a connection that has changed */
+	if (node_list()->connections[node] == 0)
+		return make_error(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+						  psprintf("node %d does not exist on this proxy", node), nullptr,
+						  "Call queen_cluster.add_node() for each node on each proxy.");
+
+	const NodeNews news = news_of(node);
+	const int64 until = recall(Topic::silent_until, node, 0);
+
+	if (!news.is_silent && (until == 0 || until <= milliseconds_now()))
+		return nullptr;
+	return make_error(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
+					  psprintf("could not connect to node %d", node), silence_detail(&news),
+					  "queen_cluster.list_nodes() shows the state of all nodes.");
+}
+
+ErrorData *
+node_expiry(int node)
+{
+	const NodeNews news = news_of(node);
+
+	return make_error(ERRCODE_CONNECTION_FAILURE, psprintf("lost the connection to node %d", node),
+					  news.is_silent ? silence_detail(&news) : "It has not answered in time.",
+					  "The call may or may not have committed there.");
+}
+
+NullableDatum
+node_least_epoch(int node)
+{
+	const int64 shared = news_of(node).least_epoch;
+	const int64 least = Max(shared, recall(Topic::least_epoch, node, 0));
+
+	return {Int64GetDatum(-least), least == 0};
+}
+
+void
+guard_change(const char *name)
+{
+	if (XactReadOnly && !RecoveryInProgress())
+		PreventCommandIfReadOnly(psprintf("queen_cluster.%s()", name));
+}
+
+ErrorData *
+make_error(int code, const char *message, const char *detail, const char *hint)
+{
+	const auto copy = [](const char *part) { return part != nullptr && part[0] != '\0' ? pstrdup(part) : nullptr; };
+	ErrorData *error = (ErrorData *) palloc0(sizeof(ErrorData));
+
+	error->sqlerrcode = code;
+	error->message = copy(message);
+	error->detail = copy(detail);
+	error->hint = copy(hint);
+	return error;
+}
+
+void
+raise_error(ErrorData *error)
+{
+	ereport(ERROR, (errcode(error->sqlerrcode), errmsg_internal("%s", error->message != nullptr ? error->message : ""),
+					error->detail != nullptr ? errdetail_internal("%s", error->detail) : 0,
+					error->hint != nullptr ? errhint("%s", error->hint) : 0));
+	pg_unreachable();
+}
+
+QUEEN_FUNCTION(queen_cluster_check_writable)
+QUEEN_FUNCTION(queen_cluster_is_away)
+QUEEN_FUNCTION(queen_cluster_is_updated)
+QUEEN_FUNCTION(queen_cluster_least_epoch)
+
+/* queen_proxy.check_writable(routine) returns void; strict */
+Datum
+queen_cluster_check_writable(PG_FUNCTION_ARGS)
+{
+	guard_change(text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	PG_RETURN_VOID();
+}
+
+/* queen_proxy.is_away(node) returns boolean */
+Datum
+queen_cluster_is_away(PG_FUNCTION_ARGS)
+{
+	check_version();
+	PG_RETURN_BOOL(node_is_away(node_argument(fcinfo)));
+}
+
+/* queen_proxy.is_updated(node) returns boolean */
+Datum
+queen_cluster_is_updated(PG_FUNCTION_ARGS)
+{
+	bool is_updated;
+
+	check_version();
+	AcceptInvalidationMessages();
+	if (ErrorData *error = node_find_version(node_argument(fcinfo), &is_updated))
+		raise_error(error);
+	PG_RETURN_BOOL(is_updated);
+}
+
+/* queen_proxy.least_epoch(node) returns bigint: what the listener has heard. */
+Datum
+queen_cluster_least_epoch(PG_FUNCTION_ARGS)
+{
+	check_version();
+	PG_RETURN_INT64(news_of(node_argument(fcinfo)).least_epoch);
+}
+
+} // namespace queen::cluster

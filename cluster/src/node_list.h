@@ -1,0 +1,40 @@
+/*
+ * node_list.h: the nodes of this proxy, cached until they change.
+ */
+#ifndef QUEEN_CLUSTER_NODE_LIST_H
+#define QUEEN_CLUSTER_NODE_LIST_H
+
+#include "server/errors.h"
+
+namespace queen::cluster
+{
+
+inline constexpr int most_nodes = PG_UINT8_MAX + 1;
+
+struct NodeList
+{
+	int count;
+	uint8 numbers[most_nodes];		/* ascending */
+	uint32 connections[most_nodes]; /* by number: connection_hash, or 0 if there is no such node */
+	int64 query_timeout_ms;			/* of the foreign server; 0 for none */
+};
+
+/* Called once by _PG_init. */
+void node_list_init();
+
+/* The next call may change the result. Raises. */
+const NodeList *node_list();
+
+/* The first argument, checked. */
+inline int
+node_argument(FunctionCallInfo fcinfo)
+{
+	return (int) count_argument(fcinfo, 0, "node", 0, most_nodes - 1);
+}
+
+/* Never 0. Never raises. */
+uint32 connection_hash(const char *connection);
+
+} // namespace queen::cluster
+
+#endif

@@ -1,0 +1,189 @@
+/*
+ * shared_news.cpp: see shared_news.h.
+ *
+ * Raises where that says so. Locks: a spinlock for each node. Runs in backends and workers.
+ */
+#include "shared_news.h"
+
+#include "node_list.h"
+#include "server/clock.h"
+#include "settings.h"
+
+namespace queen::cluster
+{
+
+namespace
+{
+
+struct SharedNode
+{
+	slock_t mutex;
+	NodeNews news;
+	pg_atomic_uint32 silent_connection; /* repeats the news for signal handlers, which cannot lock */
+	pg_atomic_uint32 changes[all_channels + 1];
+};
+
+/* Groups that share a place evict each other, which only costs calls. */
+constexpr uint32 stamp_places = 32768;
+
+struct SharedProxy
+{
+	pg_atomic_uint32 database;
+	SharedNode nodes[most_nodes];
+	pg_atomic_uint64 stamps[stamp_places];
+};
+
+constinit std::span<SharedProxy> proxies = {};
+
+SharedProxy *
+own_proxy()
+{
+	for (SharedProxy &proxy : proxies)
+		if (pg_atomic_read_u32(&proxy.database) == MyDatabaseId)
+			return &proxy;
+	return nullptr;
+}
+
+void
+init_proxy(SharedProxy *proxy)
+{
+	pg_atomic_init_u32(&proxy->database, InvalidOid);
+	for (SharedNode &node : proxy->nodes)
+	{
+		SpinLockInit(&node.mutex);
+		node.news = {};
+		pg_atomic_init_u32(&node.silent_connection, 0);
+		for (pg_atomic_uint32 &count : node.changes)
+			pg_atomic_init_u32(&count, 0);
+	}
+	for (pg_atomic_uint64 &stamp : proxy->stamps)
+		pg_atomic_init_u64(&stamp, 0);
+}
+
+} // namespace
+
+extern "C"
+{
+static void
+queen_cluster_withdraw_news(int code, Datum place)
+{
+	const NodeNews none = {};
+
+	for (int node = 0; node < most_nodes; node++)
+		news_publish(node, &none);
+	pg_atomic_write_u32(&proxies[DatumGetUInt32(place)].database, InvalidOid);
+}
+}
+
+Size
+news_size(int count)
+{
+	return mul_size(sizeof(SharedProxy), (Size) count);
+}
+
+void
+news_attach(int count)
+{
+	bool found = true;
+
+	if (count > 0)
+		proxies = {(SharedProxy *) ShmemInitStruct("queen_cluster news", news_size(count), &found), (size_t) count};
+	if (!found)
+		for (SharedProxy &proxy : proxies)
+			init_proxy(&proxy);
+}
+
+void
+news_claim(int place)
+{
+	before_shmem_exit(queen_cluster_withdraw_news, Int32GetDatum(place));
+	pg_atomic_write_u32(&proxies[(size_t) place].database, MyDatabaseId);
+}
+
+void
+news_publish(int node, const NodeNews *news)
+{
+	SharedProxy *proxy = own_proxy();
+
+	if (proxy == nullptr)
+		return;
+
+	SharedNode *shared = &proxy->nodes[node];
+
+	SpinLockAcquire(&shared->mutex);
+	shared->news = *news;
+	SpinLockRelease(&shared->mutex);
+	pg_atomic_write_u32(&shared->silent_connection, news->is_silent ? news->connection : 0);
+}
+
+NodeNews
+news_of(int node)
+{
+	SharedProxy *proxy = own_proxy();
+	NodeNews news = {};
+
+	Assert(node >= 0 && node < most_nodes);
+	if (proxy == nullptr)
+		return news;
+	SpinLockAcquire(&proxy->nodes[node].mutex);
+	news = proxy->nodes[node].news;
+	SpinLockRelease(&proxy->nodes[node].mutex);
+	return news.connection == node_list()->connections[node] ? news : NodeNews{.least_epoch = news.least_epoch};
+}
+
+const char *
+silence_detail(const NodeNews *news)
+{
+	return news->obstacle[0] != '\0' ? news->obstacle : "It has not answered within queen_cluster.node_timeout.";
+}
+
+bool
+news_is_silent(int node, uint32 connection)
+{
+	SharedProxy *proxy = own_proxy();
+
+	return proxy != nullptr && connection != 0 &&
+		   pg_atomic_read_u32(&proxy->nodes[node].silent_connection) == connection;
+}
+
+void
+news_note_change(int node, int channel)
+{
+	Assert(channel >= 0 && channel <= all_channels);
+	if (SharedProxy *proxy = own_proxy())
+		(void) pg_atomic_fetch_add_u32(&proxy->nodes[node].changes[channel], 1);
+}
+
+QuietStamp
+quiet_stamp(int node, int channel, uint64 group)
+{
+	SharedProxy *proxy = own_proxy();
+
+	if (proxy == nullptr || !news_of(node).is_watched)
+		return {};
+
+	pg_atomic_uint32 *changes = proxy->nodes[node].changes;
+	const uint64 key = hash_bytes_uint32_extended((uint32) node, group);
+	/* the key spreads the ends of the intervals, so that no single call has to ask all nodes */
+	const uint64 state[] = {pg_atomic_read_u32(&changes[channel]), pg_atomic_read_u32(&changes[all_channels]),
+							((uint64) monotonic_now() / 1000 + (key >> 32)) / (uint64) poll_interval_ms()};
+
+	return {(uint32) (key % stamp_places), hash_bytes_extended((const unsigned char *) state, sizeof(state), key) | 1};
+}
+
+void
+quiet_note(QuietStamp stamp)
+{
+	if (SharedProxy *proxy = own_proxy(); proxy != nullptr && stamp.value != 0)
+		pg_atomic_write_u64(&proxy->stamps[stamp.place], stamp.value);
+}
+
+bool
+quiet_is_noted(QuietStamp stamp)
+{
+	SharedProxy *proxy = own_proxy();
+
+	return proxy != nullptr && stamp.value != 0 && pg_atomic_read_u64(&proxy->stamps[stamp.place]) == stamp.value;
+}
+
+} // namespace queen::cluster

@@ -1,0 +1,65 @@
+"""Updates a cluster of version 1.1 server by server, under load. Each version of proxy meets each version of node."""
+from servers import PROXY, Background, Server, Site, check, join, run_test, until
+from traffic import Load
+
+KEYS = 100
+OLD = "queen VERSION '1.1'; CREATE EXTENSION queen_cluster VERSION '1.1'"
+
+
+def fill_outbox(proxy: Server, load: Load, queue: str) -> int:
+    """Also adds a job for each message. Returns their number."""
+    shop, count = proxy.proxy("shop"), 0
+    while load.producing:
+        shop.rows("SELECT push_outbox(%s, %s, %s), pg_sleep(0.01)", queue, str(count), str(count % 10))
+        shop.rows("SELECT enqueue('jobs', '1')")
+        count += 1
+    return count
+
+
+def test(site: Site) -> None:
+    nodes = [site.server(f"queen.node = {n}\n{PROXY * (n == 0)}", OLD) for n in range(3)]
+    proxies = [nodes[0], site.server(PROXY, OLD)]
+    for server in site.servers:
+        server.session().rows("CREATE ROLE shop LOGIN")
+    for proxy in proxies:
+        join(proxy.session(), nodes)
+        proxy.proxy().rows("SELECT grant_producer('shop')")
+    p = proxies[0].proxy()
+    p.rows("CALL rebalance(1024)")
+    load = Load(proxies, "q", KEYS)
+    producers = [Background(load.produce, n) for n in (0, 1)]
+    consumers = [Background(load.consume, n) for n in (0, 1)]
+    outboxes = [Background(fill_outbox, proxies[n], load, f"outbox {n}") for n in (0, 1)]
+    for server in (nodes[1], nodes[0], nodes[2], proxies[1]):
+        load.progress()
+        if server is nodes[2]:
+            check("no buckets move between versions", p.sqlstate("CALL rebalance()"), "55000")
+            check("an updated proxy sees the old node", p.column("SELECT state FROM list_nodes()"), ["up"] * 3)
+        for extension in ("queen", "queen_cluster"):
+            server.session().rows(f"ALTER EXTENSION {extension} UPDATE")
+    load.progress()
+    proxies[0].proxy().rows("SELECT queen_proxy.move_buckets(2, 1, buckets, '1min') FROM bucket_map() WHERE node = 2")
+    load.progress()
+    load.producing = False
+    counts = [thread.result() for thread in outboxes + producers][:2]
+    until("consumers finish", lambda: p.value("SELECT lag FROM list_groups('q')") == 0)
+    load.consuming = False
+    for thread in consumers:
+        thread.result()
+    check("no call has failed, and nothing is out of order", (load.push_errors, load.faults), ({}, {}))
+    check("nothing is lost", (len(load.seen), load.sent - load.seen), (KEYS, {}))
+    for n, proxy in enumerate(proxies):
+        proxy.proxy("shop").rows("SELECT enqueue_outbox('jobs', '1')")
+        until("the outbox", lambda: not proxy.proxy().rows("SELECT FROM outbox"))
+        check(f"outbox {n} has forwarded each message once, in order",
+              *(sorted(numbers, key=lambda m: m % 10) for numbers in (p.drain(f"outbox {n}"), range(counts[n]))))
+    check("all jobs are there", p.value("SELECT sum(ready) FROM count_messages('jobs')"), sum(counts) + 2)
+    check("a role may call the nodes directly",
+          nodes[1].session("shop").value("SELECT queen_cluster.routed('q', 1, NULL)"), "q")
+    site.run("pg_dump", "-s", proxies[1].dsn)
+    check("a dump has the right that the update gave",
+          "GRANT INSERT(job) ON TABLE queen_cluster.outbox TO shop" in site.output)
+    check("verify", p.rows("SELECT * FROM verify()"), [])
+
+
+run_test(test)

@@ -1,0 +1,7 @@
+# Several servers: see test/cluster/product.py, which prints TAP.
+use strict;
+use warnings;
+
+use FindBin;
+
+exec '/usr/bin/python3', '-B', "$FindBin::RealBin/../cluster/product.py" or die "could not run python3: $!";
