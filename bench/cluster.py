@@ -1,45 +1,130 @@
-"""Processor time of all servers for a message, through a proxy and on a single server; and how soon a wait returns."""
+"""Processor time of the servers for a message: on a single server, through a proxy, and routed by the client.
+
+CLIENTS (4) sessions of pgbench run prepared statements, and all processes of a server count. NODES ("1 2 3 4 8") are
+the sizes of the cluster; 1 and 3 are measured through the proxy, and 3 also for how soon a wait returns.
+"""
+import collections
 import json
 import os
 import statistics
+import subprocess
 import time
 
-from servers import PROXY, Background, Server, Session, has_plproxy, join, open_site, until
+from servers import PROXY, Background, Server, Session, Site, has_plproxy, join, open_site, until
 
 SECONDS = float(os.environ.get("SECONDS_EACH", 5))
 REPS = int(os.environ.get("REPS", 3))
-KEYS = 30
+CLIENTS = int(os.environ.get("CLIENTS", 4))
+KEYS = 200
+CALLS = {1: round(6000 * SECONDS), 100: round(800 * SECONDS)}
+SCRIPTS = {
+    ("push", 1): "{key}SELECT @push({log}, :body, :key)",
+    ("pop and ack", 1): "SELECT lease, message FROM @pop({log}, 'g') \\gset\nSELECT @ack(:lease)",
+    ("enqueue", 1): "SELECT @enqueue({jobs}, :body)",
+    ("dequeue and acknowledge", 1):
+        "SELECT message_id, receipt, message FROM @dequeue({jobs}) \\gset\nSELECT @acknowledge(:message_id, :receipt)",
+    ("empty pop", 1): "SELECT lease, message FROM @pop({empty}, 'g')",
+    ("push", 100): "{key}SELECT @push_batch({log}, :body, :key)",
+    ("pop and ack", 100): "SELECT lease, message FROM @pop({log}, 'g', 100) \\aset\nSELECT @ack(:lease)",
+    ("enqueue", 100): "SELECT @enqueue_batch({jobs}, :body)",
+    ("dequeue and acknowledge", 100): """SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts,
+        json_agg(message) FROM @dequeue({jobs}, 100) \\gset\nSELECT @acknowledge_batch(:ids, :receipts)"""}
+Costs = dict[tuple[str, int], list[list[float]]]
 
 
-def processor_ns(servers: list[Server]) -> dict[str, int]:
-    """By process."""
-    parents, times = {server.pid() for server in servers}, {}
-    for pid in filter(str.isdigit, os.listdir("/proc")):
+def processor_us(servers: list[Server]) -> float:
+    """Including processes that have ended."""
+    postmasters, ticks = {server.pid() for server in servers}, 0
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         try:
             with open(f"/proc/{pid}/stat") as stat:
-                if int(stat.read().rpartition(")")[2].split()[1]) in parents:
-                    # the clock that clock_getcpuclockid() returns
-                    times[pid] = time.clock_gettime_ns(~int(pid) << 3 | 2)
+                fields = stat.read().rpartition(")")[2].split()
         except OSError:
             continue
-    return times
+        if postmasters & {pid, int(fields[1])}:
+            ticks += sum(map(int, fields[11:15]))
+    return ticks * 1e6 / os.sysconf("SC_CLK_TCK")
 
 
-def cost(servers: list[Server], session: Session, schema: str, batch: int) -> tuple[float, float]:
-    """Microseconds a message for pushing, and for pop with ack."""
-    messages = [{"order": n, "token": os.urandom(80).hex()} for n in range(batch)]
-    function, argument = ("push", json.dumps(messages[0])) if batch == 1 else ("push_batch", json.dumps(messages))
-    samples, calls, end = [processor_ns(servers)], 0, time.monotonic() + SECONDS / 2
-    while time.monotonic() < end:
-        session.rows(f"SELECT {schema}.{function}('q', %s, %s)", argument, str(calls % KEYS))
-        calls += 1
-    samples.append(processor_ns(servers))
-    while rows := session.rows(f"SELECT lease, message::text FROM {schema}.pop('q', 'g', %s)", batch):
-        session.rows(f"SELECT {schema}.ack(%s)", rows[0][0])
-    samples.append(processor_ns(servers))
-    push, pop = (sum(ns - before.get(pid, 0) for pid, ns in after.items()) / 1000 / calls / batch
-                 for before, after in zip(samples, samples[1:]))
-    return push, pop
+def choice(keys: list[int], first: int = 0) -> str:
+    """An expression of pgbench for the key at the index in its variable n."""
+    half = len(keys) // 2
+    if not half:
+        return str(keys[0])
+    lower, upper = choice(keys[:half], first), choice(keys[half:], first + half)
+    return f"CASE WHEN :n < {first + half} THEN {lower} ELSE {upper} END"
+
+
+class Client:
+    """Calls one server. queue is the expression for a queue's name."""
+
+    def __init__(self, server: Server, keys: list[int], schema: str = "queen", queue: str = "'{}'") -> None:
+        self.server, self.schema, self.session = server, schema, server.session()
+        self.words = {name: queue.format(name) for name in ("log", "jobs", "empty")}
+        self.words["key"] = f"\\set n random(0, {len(keys) - 1})\n\\set key {choice(keys)}\n"
+
+    def backlog(self) -> int:
+        return int(self.session.value(f"""SELECT (SELECT lag FROM {self.schema}.list_groups('log'))
+            + (SELECT sum(ready + in_flight) FROM {self.schema}.count_messages('jobs'))"""))
+
+    def cost(self, name: str, batch: int, groups: list[list[Server]]) -> list[float]:
+        """The microseconds a message of each group of servers."""
+        messages = [{"order": n, "token": os.urandom(50).hex()} for n in range(batch)]
+        takes = "ack" in name
+        # consumers stop before the last partitions, for which they would compete
+        calls = round(CALLS[batch] * (0.9 if takes else 1) / CLIENTS)
+        backlog, before = self.backlog(), [processor_us(servers) for servers in groups]
+        subprocess.run(["pgbench", "-nMprepared", f"-c{CLIENTS}", f"-t{calls}", "-f-", self.server.dsn,
+                        "-Dbody=" + json.dumps(messages if batch > 1 else messages[0])], check=True, text=True,
+                       input=SCRIPTS[name, batch].format(**self.words).replace("@", self.schema + "."),
+                       stdout=subprocess.DEVNULL)
+        time.sleep(0.2)     # for the backends to exit
+        spent = [processor_us(servers) - earlier for servers, earlier in zip(groups, before)]
+        count = calls * CLIENTS if name == "empty pop" else abs(self.backlog() - backlog)
+        assert count > 0.99 * calls * CLIENTS * batch, name
+        if takes:
+            self.session.rows(f"SELECT {self.schema}.seek_to_end('log', 'g')")
+            while self.session.rows(f"""
+                    SELECT {self.schema}.acknowledge_batch(array_agg(message_id), array_agg(receipt))
+                    FROM {self.schema}.dequeue('jobs', 1000) HAVING count(*) > 0"""):
+                pass
+        return [us / count for us in spent]
+
+
+def measure(sides: list[tuple[Client, list[list[Server]]]], costs: Costs) -> None:
+    """Adds a run to costs."""
+    for work in SCRIPTS:
+        costs.setdefault(work, []).append([us for client, groups in sides for us in client.cost(*work, groups)])
+
+
+def through_proxy(direct: Client, single: Server, proxy: Server, nodes: list[Server]) -> None:
+    costs: Costs = {}
+    client = Client(proxy, list(range(KEYS)), "queen_cluster")
+    for _ in range(REPS):
+        measure([(direct, [[single]]), (client, [nodes, [proxy]])], costs)
+    print(f"| through a proxy, {len(nodes)} nodes | batch | one server, µs | nodes | proxy and nodes |")
+    print("|---" * 5 + "|")
+    for (name, batch), runs in costs.items():
+        figures = [statistics.median(c) for c in zip(*((one, n / one, (n + p) / one) for one, n, p in runs))]
+        print(f"| {name} | {batch} | " + " | ".join(f"{figure:.2f}" for figure in figures) + " |")
+    print(flush=True)
+
+
+def routed(direct: Client, single: Server, proxy: Server, nodes: list[Server]) -> dict[str, float]:
+    """One node at a time is under load, since in a real cluster each has a machine of its own. The proxy counts too."""
+    p, clients = proxy.proxy(), []
+    owners = dict(p.rows("SELECT n, node_of('log', n::text) FROM generate_series(1, 100000) n"))
+    for number, epoch in p.rows("SELECT node, epoch FROM bucket_map()"):
+        keys = [key for key, owner in owners.items() if owner == number][:KEYS]
+        clients.append(Client(nodes[number], keys, queue=f"queen_cluster.routed('{{}}', {number}, {epoch})"))
+    costs: Costs = {}
+    for run in range(REPS):
+        number = run * len(nodes) // REPS
+        measure([(direct, [[single]]), (clients[number], [[nodes[number], proxy]])], costs)
+    fullest = max(collections.Counter(owners.values()).values()) * len(nodes) / len(owners)
+    return {**{f"{name} | {batch}": statistics.median(ours / one for one, ours in runs)
+               for (name, batch), runs in costs.items()},
+            "keys on the fullest node, against the mean |": fullest}
 
 
 def wake_ms(waiter: Session, node: Session, key: str) -> list[float]:
@@ -61,30 +146,42 @@ def wake_ms(waiter: Session, node: Session, key: str) -> list[float]:
     return delays
 
 
-def main() -> None:
-    with open_site() as site:
-        nodes, proxy, single = site.nodes(3), site.server(PROXY), site.server(extension="queen")
-        p, s = proxy.session(), single.session()
+def waking(p: Session, nodes: list[Server]) -> None:
+    print("| ms from a commit to the end of a wait | p50 | p90 |\n|---|---|---|")
+    for number, key in enumerate(p.keys()):
+        node = nodes[number].session()
+        until("the listener", lambda: node.rows("SELECT FROM pg_stat_activity WHERE query LIKE '%node.ping()'"))
+        deciles = statistics.quantiles(wake_ms(p, node, key), n=10)
+        print(f"| node {number} | {deciles[4]:.2f} | {deciles[8]:.2f} |")
+    print()
+
+
+def main(site: Site) -> None:
+    settings = "shared_buffers = 256MB\n"
+    proxy, single = site.server(PROXY + settings), site.server(settings, "queen")
+    p, direct, columns = proxy.proxy(), Client(single, list(range(KEYS))), {}
+    nodes: list[Server] = []
+    create = "SELECT subscribe('log', 'g'), subscribe('empty', 'g'), create_queue('jobs', 'work')"
+    single.session().rows("SET search_path = queen; " + create)
+    for count in map(int, os.environ.get("NODES", "1 2 3 4 8").split()):
+        nodes += [site.server(f"{settings}queen.node = {number}") for number in range(len(nodes), count)]
         join(p, nodes)
-        p.rows("CALL queen_cluster.rebalance(1024)")
-        p.rows("SELECT queen_cluster.subscribe('q', 'g'), queen_cluster.subscribe('wake', 'default')")
-        print("| µs a message | batch | one server | proxy and nodes | ratio |\n|---|---|---|---|---|")
-        for batch in (1, 100):
-            runs = [cost([single], s, "queen", batch) + cost([proxy, *nodes], p, "queen_cluster", batch)
-                    for _ in range(REPS)]
-            medians = [statistics.median(column) for column in zip(*runs)]
-            for what, direct, proxied in zip(("push", "pop and ack"), medians, medians[2:]):
-                print(f"| {what} | {batch} | {direct:.1f} | {proxied:.1f} | {proxied / direct:.1f} |")
-        print("\n| ms from a commit to the end of a wait | p50 | p90 |\n|---|---|---|")
-        for number, key in p.rows("""SELECT queen_cluster.node_of('wake', n::text), min(n::text)
-                FROM generate_series(1, 50) n GROUP BY 1 ORDER BY 1"""):
-            node = nodes[number].session()
-            until("the listener", lambda: node.rows("SELECT FROM pg_stat_activity WHERE query LIKE 'LISTEN%'"))
-            deciles = statistics.quantiles(wake_ms(p, node, key), n=10)
-            print(f"| node {number} | {deciles[4]:.2f} | {deciles[8]:.2f} |")
+        p.rows(create + ", subscribe('wake', 'default')")
+        p.rows("CALL rebalance(1024)")
+        if count in (1, 3):
+            through_proxy(direct, single, proxy, nodes)
+        if count == 3:
+            waking(p, nodes)
+        else:
+            columns[count] = routed(direct, single, proxy, nodes)
+    print("| routed by the client, nodes: | batch | " + "".join(f"{n} | " for n in columns))
+    print("|---" * (2 + len(columns)) + "|")
+    for row in next(iter(columns.values()), {}):
+        print(f"| {row} | " + "".join(f"{column[row]:.2f} | " for column in columns.values()))
 
 
 if has_plproxy():
-    main()
+    with open_site() as opened:
+        main(opened)
 else:
     print("Skipped: PL/Proxy is not installed for this version of PostgreSQL.")
