@@ -71,6 +71,7 @@ common_options()
 		{"username", 'U', "ROLE", "role to connect as"},
 		{"no-password", 'w', nullptr, "never ask for a password"},
 		{"password", 'W', nullptr, "ask for a password before connecting"},
+		{"local", 0, nullptr, "on a proxy: only this server, not its cluster"},
 		{"help", 0, nullptr, "show this help"},
 	};
 
@@ -239,7 +240,10 @@ Arguments::operand(size_t index) const
 ConnectionOptions
 Arguments::connection_options() const
 {
-	return {text("dbname"), text("host"), text("port"), text("username"), password_};
+	ConnectionOptions options{text("dbname"), text("host"), text("port"), text("username"), password_};
+
+	options.is_local = has("local");
+	return options;
 }
 
 std::unique_ptr<Connection>

@@ -8,6 +8,7 @@
 
 #include <cstdio>
 #include <cstring>
+#include <set>
 #include <utility>
 
 #include "base/signals.h"
@@ -135,12 +136,16 @@ Connection::Connection(const ConnectionOptions &options)
 		throw LoginRefused("the server did not ask for the password of this role");
 	PQsetNoticeReceiver(get(), receive_notice, this);
 
-	const Result found = run("SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen'");
+	const Result found = run("SELECT extversion FROM pg_catalog.pg_extension"
+							 " WHERE extname IN ('queen', 'queen_cluster') ORDER BY extname");
 
 	if (found.empty())
 		throw Error(std::string("extension queen is not installed in database \"") + PQdb(get()) + "\"",
 					"Choose another database with -d, or run CREATE EXTENSION queen in this one.");
 	version_ = found.value().text();
+	/* add_node creates the server. Unlike the list of nodes, every role can see it. */
+	is_proxy_ = !options.is_local && found.size() == 2 && found[1][0].view() != "1.1" &&
+				!run("SELECT FROM pg_catalog.pg_foreign_server WHERE srvname = 'queen_cluster'").empty();
 
 	/* Other styles abbreviate time zones ambiguously. Poolers keep this setting for each of their clients. */
 	const char *date_style = PQparameterStatus(get(), "DateStyle");
@@ -301,6 +306,51 @@ Connection::require_1_2(const std::string &what) const
 {
 	if (is_before_1_2())
 		throw Error(what + " needs version 1.2 of the extension, and the database has " + version_, update_hint);
+}
+
+bool
+Connection::is_proxy() const
+{
+	return is_proxy_;
+}
+
+ConnectionOptions
+Connection::options_for_node(std::map<std::string, std::string> keywords) const
+{
+	static const std::set<std::string_view> of_the_proxy = {"host",	  "hostaddr", "port",
+															"dbname", "service",  "target_session_attrs"};
+	const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption *)> own(PQconninfo(get()), PQconninfoFree);
+	std::string text;
+
+	if (!own)
+		throw std::bad_alloc();
+	for (const PQconninfoOption *option = own.get(); option->keyword != nullptr; option++)
+	{
+		if (option->val == nullptr || *option->val == '\0' || of_the_proxy.contains(option->keyword))
+			continue;
+		/* the node's settings must not displace the caller's tenant */
+		if (const auto [at, is_new] = keywords.emplace(option->keyword, option->val); !is_new && at->first == "options")
+			(at->second += ' ') += option->val;
+	}
+	/* A node without a host is on the proxy's machine. Empty values keep out PGHOSTADDR and PGPORT. */
+	if (!keywords.contains("service"))
+		keywords.insert({{"host", keywords.contains("hostaddr") ? "" : PQhost(get())},
+						 {"hostaddr", ""},
+						 {"port", ""},
+						 {"target_session_attrs", "any"}});
+	for (const auto &[keyword, value] : keywords)
+	{
+		text += keyword + "='";
+		for (const char byte : value)
+			(text += byte == '\'' || byte == '\\' ? "\\" : "") += byte;
+		text += "' ";
+	}
+
+	ConnectionOptions options;
+
+	options.dbname = text;
+	options.is_local = true;
+	return options;
 }
 
 bool

@@ -9,6 +9,7 @@
 
 #include <chrono>
 #include <functional>
+#include <map>
 
 #include "base/error.h"
 #include "db/result.h"
@@ -28,6 +29,9 @@ struct ConnectionOptions
 
 	/* user and password are a visitor's: they override dbname, and no credentials of this process are offered */
 	bool is_login = false;
+
+	/* a proxy counts as a single server */
+	bool is_local = false;
 };
 
 /* The server wants a password, and none was given. */
@@ -74,6 +78,15 @@ class Connection
 	/* Throws "WHAT needs version 1.2 …" with the statement that updates. */
 	void require_1_2(const std::string &what) const;
 
+	/* Had the database queen_cluster 1.2 or later, and nodes, when the connection was made? Never with is_local. */
+	bool is_proxy() const;
+
+	/*
+	 * How to reach a node of this proxy, as the same role and with the same settings. keywords: the column options of
+	 * queen_cluster.bucket_map(). The result has is_local, and outlives this connection.
+	 */
+	ConnectionOptions options_for_node(std::map<std::string, std::string> keywords) const;
+
 	bool is_alive() const;
 
 	PGconn *
@@ -101,6 +114,7 @@ class Connection
 
 	std::unique_ptr<PGconn, void (*)(PGconn *)> connection_;
 	std::string version_;
+	bool is_proxy_ = false;
 };
 
 /* Rolls back unless it is committed. */
