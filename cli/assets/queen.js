@@ -184,7 +184,7 @@ async function fetchRegions() {
   /* The page of a message that is gone has status 404, and says so in its region. */
   if (!response.ok && !one("[data-live]", page)) return `Refreshing failed: ${one("h1", page)?.textContent ?? response.status}.`;
   if (live.isPaused) return "";
-  for (const region of all("[data-live]")) {
+  for (const region of all("[data-live], #warnings")) {
     const fresh = page.getElementById(region.id);
     if (fresh) replaceRegion(region, document.adoptNode(fresh));
   }

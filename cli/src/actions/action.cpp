@@ -81,6 +81,37 @@ fill(Plan &plan, const Definition &definition)
 	definition.plan(plan);
 	if (!plan.obstacle.empty())
 		plan.statement = Statement();
+	/* so that it is shown as it runs */
+	if (plan.connection.spans_cluster())
+		plan.statement = plan.statement.for_cluster();
+}
+
+Outcome
+run_on_server(const Plan &plan)
+{
+	Transaction transaction(plan.connection);
+	Outcome outcome = plan.judge(plan.connection.run(plan.statement));
+
+	if (outcome.count > 0)
+		transaction.commit();
+	return outcome;
+}
+
+Outcome
+run_on_nodes(const Plan &plan)
+{
+	try
+	{
+		return plan.judge(plan.connection.run(plan.statement));
+	}
+	catch (Error &error)
+	{
+		/* the first node already refuses an invalid value, name or role */
+		if (!error.sqlstate.starts_with("22") && !error.sqlstate.starts_with("42"))
+			(error.detail += error.detail.empty() ? "" : "\n") +=
+				"Whatever a node has changed before this error stays.";
+		throw;
+	}
 }
 
 Outcome
@@ -96,16 +127,25 @@ carry_out(const Plan &plan)
 						 " must not be empty");
 	}
 
-	Transaction transaction(plan.connection);
-	Outcome outcome = plan.judge(plan.connection.run(plan.statement));
+	Outcome outcome = plan.connection.spans_cluster() ? run_on_nodes(plan) : run_on_server(plan);
 
-	if (outcome.count > 0)
-		transaction.commit();
 	outcome.sql = plan.statement.shown();
 	return outcome;
 }
 
 } // namespace
+
+Outcome
+minding_nodes(const Connection &connection, Outcome outcome)
+{
+	if (connection.has_left_out_node)
+	{
+		outcome.sentence += " A node was left out: repeat this when all nodes are up.";
+		outcome.succeeded = false;
+		outcome.is_partial = true;
+	}
+	return outcome;
+}
 
 Preview
 preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
@@ -129,7 +169,11 @@ run_action(Connection &connection, const std::string &name, const ActionParamete
 		fill(plan, definition);
 		outcome = carry_out(plan);
 	});
-	return outcome;
+
+	/* what was named and found is on no other node */
+	const bool is_named = parameters.contains("id") || parameters.contains("timer") || parameters.contains("offset");
+
+	return is_named && outcome.succeeded ? outcome : minding_nodes(connection, outcome);
 }
 
 } // namespace queen::cli

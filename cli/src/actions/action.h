@@ -58,9 +58,13 @@ struct Outcome
 {
 	bool succeeded = false; /* all that was asked for has happened */
 	std::string sentence;
-	std::int64_t count = 0; /* of the things that were changed */
-	std::string sql;		/* as it was run; empty if nothing was */
+	std::int64_t count = 0;	 /* of the things that were changed */
+	std::string sql;		 /* as it was run; empty if nothing was */
+	bool is_partial = false; /* a node that it may concern was left out */
 };
+
+/* Turns an outcome into a failure if the connection has left out a node. */
+Outcome minding_nodes(const Connection &connection, Outcome outcome);
 
 /* Only reads. It gives up counting after the time of patience. */
 Preview preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,

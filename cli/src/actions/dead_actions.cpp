@@ -302,6 +302,21 @@ refuse_for_log(const Plan &plan, const char *parameter)
 		throw UsageError(in_quotes(parameter) + " is only for the jobs of a work queue");
 }
 
+/* Through a proxy the two commit separately, and a push that fails must not cost the dead letter. */
+void
+push_then_purge(Plan &plan, const Statement &push, const Statement &purge)
+{
+	plan.connection.require_all_nodes("correcting a message of a log");
+	plan.statement = Statement("SELECT id, ").append(purge).sql(" FROM ").append(push).sql(" id");
+	plan.judge = [](const Result &result) {
+		const std::string sent = "The corrected message was sent with the id " + result.value().text() + ".";
+
+		if (result[0][1].integer() > 0)
+			return changed(1, sent);
+		return Outcome{false, sent + " Its dead letter was retried, discarded or moved meanwhile.", 1};
+	};
+}
+
 void
 correct_log_message(Plan &plan, const std::string &id)
 {
@@ -328,16 +343,20 @@ correct_log_message(Plan &plan, const std::string &id)
 	/* a message that failed in several groups has a letter for each */
 	for (const Row row : found)
 		dead_ids.push_back(row["dead_id"].text());
-	plan.statement = plan.call(content->is_bytes ? Sql("push_bytes") : Sql("push"))
-						 .sql(", ")
-						 .value(content->text)
-						 .named("partition", found[0]["partition"].optional())
-						 .named("headers", found[0]["headers"].optional())
-						 .sql(") WHERE queen.purge_dead(")
-						 .value(plan.queue)
-						 .sql(", dead_ids => ")
-						 .array(dead_ids)
-						 .sql(") > 0");
+
+	const Statement push = Statement(content->is_bytes ? Sql("queen.push_bytes(") : Sql("queen.push("))
+							   .value(plan.queue)
+							   .sql(", ")
+							   .value(content->text)
+							   .named("partition", found[0]["partition"].optional())
+							   .named("headers", found[0]["headers"].optional())
+							   .sql(")");
+	const Statement purge =
+		Statement("queen.purge_dead(").value(plan.queue).sql(", dead_ids => ").array(dead_ids).sql(")");
+
+	if (plan.connection.spans_cluster())
+		return push_then_purge(plan, push, purge);
+	plan.statement = Statement("SELECT ").append(push).sql(" WHERE ").append(purge).sql(" > 0");
 	plan.judge = [gone = no_such_letter(plan, id)](const Result &pushed) {
 		return pushed.empty() ? unchanged(gone)
 							  : changed(1, "The corrected message was sent with the id " + pushed.value().text() + ".");

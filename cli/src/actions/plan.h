@@ -48,7 +48,7 @@ struct Plan : Preview
 	const bool is_preview;
 	std::string queue;
 
-	/* Reads the result of the statement. An outcome that has changed nothing is rolled back. */
+	/* Reads the result of the statement. An outcome that has changed nothing is rolled back, except on a cluster. */
 	std::function<Outcome(const Result &)> judge;
 
   private:

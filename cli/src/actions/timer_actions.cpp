@@ -149,8 +149,11 @@ plan_run_timer(Plan &plan)
 			.sql(timer[0]["message"].is_null() ? Sql(", timer_key, payload") : Sql(", timer_key, message"))
 			.sql(", delay => '0', partition => partition, headers => headers)).verdict")
 			.append(from_timer(plan, key));
-	/* "scheduled" means that the timer has fired meanwhile, and this second one is rolled back */
-	plan.judge = [key](const Result &result) {
+	/* "scheduled" means that the timer has fired meanwhile, and this second one is rolled back if it can be */
+	plan.judge = [key, is_committed = plan.connection.spans_cluster()](const Result &result) {
+		if (is_committed && !result.empty() && result.value().view() == "scheduled")
+			return Outcome{false, "The timer has just fired or been cancelled, and its message is sent all the same.",
+						   1};
 		if (result.empty() || result.value().view() == "scheduled")
 			return unchanged(no_timer(key));
 		if (result.value().view() == "too_late")

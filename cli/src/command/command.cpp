@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <charconv>
 #include <cmath>
+#include <cstdio>
 
 #include "base/signals.h"
 
@@ -42,6 +43,16 @@ ask_password()
 
 	check_for_stop();
 	return typed != nullptr ? typed : "";
+}
+
+std::unique_ptr<Connection>
+connect_and_warn(const ConnectionOptions &options)
+{
+	auto connection = std::make_unique<Connection>(options);
+
+	if (const std::optional<Error> &warning = connection->only_a_node())
+		std::fprintf(stderr, "queen: warning: %s. %s\n", warning->what(), warning->hint.c_str());
+	return connection;
 }
 
 } // namespace
@@ -88,6 +99,7 @@ takes_next_word(const std::vector<Option> &options, const std::string &word)
 }
 
 Arguments::Arguments(const Command &command, std::vector<std::string> words)
+	: spans_cluster_(command.section == Section::look || command.section == Section::steer)
 {
 	const std::string see_help = std::string("Try \"queen ") + command.name + " --help\".";
 	std::vector<Option> options = command.options;
@@ -243,6 +255,7 @@ Arguments::connection_options() const
 	ConnectionOptions options{text("dbname"), text("host"), text("port"), text("username"), password_};
 
 	options.is_local = has("local");
+	options.spans_cluster = spans_cluster_;
 	return options;
 }
 
@@ -253,7 +266,7 @@ Arguments::connect() const
 		password_ = ask_password();
 	try
 	{
-		return std::make_unique<Connection>(connection_options());
+		return connect_and_warn(connection_options());
 	}
 	catch (const PasswordNeeded &)
 	{
@@ -262,7 +275,7 @@ Arguments::connect() const
 			throw;
 	}
 	password_ = ask_password();
-	return std::make_unique<Connection>(connection_options());
+	return connect_and_warn(connection_options());
 }
 
 } // namespace queen::cli

@@ -95,7 +95,7 @@ class Arguments
 
 	OptionalText operand(size_t index) const;
 
-	/* Includes the password that connect has asked for. */
+	/* Includes the password that connect has asked for, and spans_cluster for the commands that look or steer. */
 	ConnectionOptions connection_options() const;
 
 	/* Asks for a password on the terminal, as psql does. */
@@ -107,6 +107,7 @@ class Arguments
   private:
 	std::map<std::string, std::vector<std::string>> given_; /* has every option of the command */
 	mutable OptionalText password_;
+	bool spans_cluster_;
 };
 
 } // namespace queen::cli

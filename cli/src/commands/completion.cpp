@@ -57,12 +57,15 @@ complete -c queen -f -a '(__queen_complete)'
 std::vector<std::string>
 queues_beginning(const Arguments &typed, const std::string &prefix)
 {
+	ConnectionOptions options = typed.connection_options();
 	std::vector<std::string> names;
 
+	options.spans_cluster = true;
 	setenv("PGCONNECT_TIMEOUT", "2", 1);
 
-	Connection connection(typed.connection_options());
+	Connection connection(options);
 
+	connection.on_notice = [](bool, const Error &) {};
 	connection.time_limit = std::chrono::seconds(2);
 	for (const Row row : connection.run(Statement("SELECT queue FROM queen.describe_queues() WHERE starts_with(queue, ")
 											.value(prefix)

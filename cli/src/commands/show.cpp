@@ -328,6 +328,8 @@ show(const Arguments &arguments)
 	const std::optional<FoundMessage> found = find_message(*db, queue, *id, arguments.text("partition"));
 
 	if (!found)
+		db->require_all_nodes("finding this message");
+	if (!found)
 		throw Error(fmt::format("there is no message {} in {}", *id,
 								queue ? "queue \"" + *queue + "\"" : "any queue that this role may read"),
 					"Its transaction may not have committed, or it is gone: a finished job is kept only with the "

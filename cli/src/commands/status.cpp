@@ -9,6 +9,7 @@
 #include "output/shell.h"
 #include "output/terminal.h"
 #include "output/units.h"
+#include "queries/cluster_state.h"
 #include "queries/statistics.h"
 
 namespace queen::cli
@@ -53,6 +54,11 @@ find_problems(Connection &connection, const Statement &statement)
 		lacks_collector |= problem["code"].view() == "not_preloaded" || problem["code"].view() == "standby";
 	if (!lacks_collector)
 		return problems;
+	if (connection.spans_cluster())
+	{
+		note("the queues of a node that collects no state were not examined: run \"queen status --local\" there");
+		return problems;
+	}
 	if (!connection.run("SELECT has_function_privilege('queen.collect()', 'EXECUTE')").value().boolean())
 	{
 		note("the queues were not examined: nothing collects their state here, and this role may not call "
@@ -74,6 +80,8 @@ command_for(const Row &problem)
 	const std::string_view code = problem["code"].view();
 	const std::vector<std::string> queue = {problem["queue"].text()};
 
+	if (code.starts_with("outbox_"))
+		return "queen status --outbox";
 	/* in this session, the name would mean another queue */
 	if (problem["queue"].is_null() || problem["_is_foreign"].boolean())
 		return "";
@@ -94,7 +102,12 @@ paragraph(const Row &problem)
 	std::string severity = for_terminal(problem["severity"].view());
 	const std::string command = command_for(problem);
 	const auto line = [&](const char *column, Colour colour) {
-		return problem[column].is_null() ? "" : indent + coloured(for_terminal(problem[column].view()), colour) + "\n";
+		std::string text = problem[column].text();
+
+		/* as libpq continues its messages about a node */
+		for (size_t at = 0; (at = text.find("\n\t", at)) != std::string::npos;)
+			text.replace(at, 2, ". ");
+		return problem[column].is_null() ? "" : indent + coloured(for_terminal(text), colour) + "\n";
 	};
 
 	severity.resize(std::max(indent.size(), severity.size() + 1), ' ');
@@ -103,6 +116,90 @@ paragraph(const Row &problem)
 		   (problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")\n" : "\n") +
 		   line("detail", Colour::none) + line("hint", Colour::faint) +
 		   (command.empty() ? "" : indent + "See: " + for_terminal(command) + "\n");
+}
+
+struct ClusterList
+{
+	const char *option;
+	const char *title;
+	const char *if_empty;
+	Result (*read)(Connection &);
+	std::vector<Column> columns;
+};
+
+const std::vector<ClusterList> &
+cluster_lists()
+{
+	static const std::vector<ClusterList> lists = {
+		{"nodes",
+		 "Nodes",
+		 "This proxy has no nodes.",
+		 queries::cluster_nodes,
+		 {{"node", Show::whole},
+		  {"state", Show::state},
+		  {"buckets"},
+		  {"moving", Show::by_type, Keep::if_used},
+		  {"lag", Show::by_type, Keep::if_used},
+		  {"dead", Show::by_type, Keep::if_used},
+		  {"timers", Show::by_type, Keep::if_room},
+		  {"connection"},
+		  {"error", Show::by_type, Keep::if_used}}},
+		{"moves",
+		 "Moves",
+		 "No buckets are moving.",
+		 queries::cluster_moves,
+		 {{"source", Show::whole},
+		  {"target", Show::whole},
+		  {"_count", Show::by_type, Keep::always, "buckets"},
+		  {"step"},
+		  {"active_at", Show::age, Keep::always, "active"}}},
+		{"outbox",
+		 "Outbox",
+		 "Nothing waits in the outbox.",
+		 queries::cluster_outbox,
+		 {{"queue", Show::whole},
+		  {"_tenant", Show::whole, Keep::if_used, "tenant"},
+		  {"role"},
+		  {"messages"},
+		  {"failed"},
+		  {"oldest_at", Show::age, Keep::always, "oldest"},
+		  {"last_error", Show::by_type, Keep::if_used}}},
+	};
+
+	return lists;
+}
+
+void
+print_cluster_list(Connection &connection, const ClusterList &list, RowFormat format, std::int64_t limit)
+{
+	const Result rows = list.read(connection);
+	std::int64_t room = limit;
+
+	if (format == RowFormat::table)
+		write_output((rows.empty() ? list.if_empty : coloured(list.title, Colour::bold)) + "\n");
+	RowPrinter(format, list.columns).print(rows, [&](const Row &) { return room-- > 0; });
+	if (room < 0)
+		note("and " + counted(-room, "more row") + "; --all shows them");
+}
+
+void
+print_cluster(Connection &connection, std::int64_t limit)
+{
+	for (const ClusterList &list : cluster_lists())
+	{
+		try
+		{
+			print_cluster_list(connection, list, RowFormat::table, limit);
+		}
+		catch (const Error &error)
+		{
+			/* the problems matter more */
+			if (error.sqlstate.empty())
+				throw;
+			note(std::string(list.title) + ": " + error.what());
+		}
+		write_output("\n");
+	}
 }
 
 ExitStatus
@@ -116,10 +213,20 @@ run_status(const Arguments &arguments)
 	Result problems;
 
 	arguments.at_most_one_of({"limit", "all"});
+	arguments.at_most_one_of({"nodes", "moves", "outbox", "local"});
+
+	const auto list =
+		std::ranges::find_if(cluster_lists(), [&](const ClusterList &one) { return arguments.has(one.option); });
+	const bool wants_list = list != cluster_lists().end();
+
+	if (wants_list && !arguments.operands.empty())
+		throw UsageError(std::string("option --") + list->option + " cannot be used with a queue");
 
 	const auto connection = arguments.connect();
 
 	connection->require_1_2("queen status");
+	if (wants_list && !connection->is_proxy())
+		throw Error(std::string("option --") + list->option + " needs a proxy of a cluster, and this database is none");
 	try
 	{
 		problems = find_problems(*connection, problems_of({arguments.operands.begin(), arguments.operands.end()}));
@@ -138,14 +245,18 @@ run_status(const Arguments &arguments)
 
 	try
 	{
-		if (format != RowFormat::table)
+		if (connection->is_proxy() && !wants_list && format == RowFormat::table && arguments.operands.empty())
+			print_cluster(*connection, limit);
+		if (wants_list)
+			print_cluster_list(*connection, *list, format, limit);
+		else if (format != RowFormat::table)
 			RowPrinter(format).print(problems, shown);
 		else if (shown.empty())
 			write_output(coloured("Nothing needs attention.", Colour::green) + "\n");
 		else
 			for (const Row &problem : shown)
 				write_output((problem == shown.front() ? "" : "\n") + paragraph(problem));
-		if (problems.size() > limit)
+		if (!wants_list && problems.size() > limit)
 			note("and " + counted(problems.size() - limit, "more problem") + "; --all shows them");
 	}
 	catch (const OutputClosed &)
@@ -166,11 +277,16 @@ const CommandEntry status_entry({
 		"Lists the problems of the database and of all queues that you may see, or of the given ones, the worst first. "
 		"Each is critical, a warning or a notice. The exit status is 4 if there is a critical problem or a warning.\n\n"
 		"It reads no messages, and judges by the state that is collected every 15 seconds. It needs the admin right, or "
-		"membership in pg_monitor, which sees all tenants.",
+		"membership in pg_monitor, which sees all tenants.\n\n"
+		"On a proxy, it lists the problems of the cluster and of all nodes. A table begins with the nodes, the moves of "
+		"buckets and the outbox.",
 	.options = {{"fail-on", 0, "SEVERITY",
 				 "the least severity for exit status 4: critical, warning (the default), notice or never"},
 				{"limit", 'n', "N", "at most so many problems; by default 20 on a terminal, and all elsewhere"},
 				{"all", 'a', nullptr, "all problems, on a terminal too"},
+				{"nodes", 0, nullptr, "on a proxy: print its nodes in place of the problems"},
+				{"moves", 0, nullptr, "likewise, the moves of buckets"},
+				{"outbox", 0, nullptr, "likewise, what waits in its outbox"},
 				format_option},
 	.examples = {{"everything", "queen status"},
 				 {"a health check for two queues", "queen status mail orders --fail-on critical"},

@@ -260,14 +260,14 @@ Steering::perform(const std::string &action, bool may_be_idle)
 		return ExitStatus::ok;
 	}
 	if (!preview.obstacle.empty())
-		return report(action, {may_be_idle, preview.obstacle + " Nothing was changed."});
+		return report(action, minding_nodes(connection(), {may_be_idle, preview.obstacle + " Nothing was changed."}));
 	/* nobody has seen the ids that come through a pipe */
 	if ((preview.needs_consent || (preview.destroys && has_piped_ids_)) && !arguments_.has("yes"))
 		get_consent(preview);
 
 	Outcome outcome = run_action(connection(), action, preview.parameters);
 
-	outcome.succeeded |= may_be_idle;
+	outcome.succeeded |= may_be_idle && !outcome.is_partial;
 	return report(action, outcome);
 }
 

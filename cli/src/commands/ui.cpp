@@ -115,6 +115,7 @@ run_ui(const Arguments &arguments)
 	}
 	options.connection = arguments.connection_options();
 	options.connection.application_name = "queen ui";
+	options.connection.spans_cluster = true;
 
 	const auto server = listen_at(endpoint, !arguments.has("listen") && origin.empty());
 	const std::string local = ui::origin_of({endpoint.host, server->port()});

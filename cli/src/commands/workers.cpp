@@ -21,18 +21,15 @@ workers(const Arguments &arguments)
 
 	db->require_1_2("listing workers");
 
-	const Result rows = queries::run_with_right(*db, "admin",
-												Statement("SELECT * FROM queen.stat_consumers(")
-													.value_or_null(queue)
-													.sql(") WHERE tenant = ")
-													.sql(queries::own_tenant)
-													.sql(" ORDER BY queue, consumer_group, pid"));
+	const Result rows = queries::run_with_right(
+		*db, "admin", queries::select_workers(*db, queue).sql(" ORDER BY queue, consumer_group, pid"));
 
 	if (rows.empty() && queue && queries::queue_stats(*db, {queue}).empty())
 		throw queries::no_such_queue(*queue);
 	print_rows(format, rows,
 			   {{"queue"},
 				{"consumer_group", Show::by_type, Keep::if_used, "group"},
+				{"node", Show::whole},
 				{"pid", Show::whole},
 				{"application_name", Show::by_type, Keep::always, "application"},
 				{"state", Show::state},
@@ -42,7 +39,7 @@ workers(const Arguments &arguments)
 				{"taken", Show::by_type, Keep::if_room},
 				{"role", Show::by_type, Keep::if_room}});
 	if (rows.empty() && format == RowFormat::table)
-		note(db->run("SELECT pg_is_in_recovery()").value().boolean()
+		note(!db->spans_cluster() && db->run("SELECT pg_is_in_recovery()").value().boolean()
 				 ? "This server is a standby; the workers are on the primary."
 				 : "No workers are known. They are tracked only if queen is in shared_preload_libraries.");
 	return ExitStatus::ok;

@@ -53,18 +53,6 @@ last_error(const PGconn *connection)
 	return message.erase(message.find_last_not_of('\n') + 1);
 }
 
-void
-receive_notice(void *connection, const PGresult *result)
-{
-	const auto &on_notice = static_cast<Connection *>(connection)->on_notice;
-	const bool is_warning = field_of(result, PG_DIAG_SEVERITY_NONLOCALIZED) == "WARNING";
-
-	if (on_notice)
-		on_notice(is_warning, error_of(result));
-	else if (is_warning)
-		std::fprintf(stderr, "queen: warning: %s\n", for_terminal(error_of(result).what()).c_str());
-}
-
 /* Of two values for one keyword the later wins, and dbname may hold any keyword. */
 PGconn *
 connect(const ConnectionOptions &options)
@@ -143,15 +131,62 @@ Connection::Connection(const ConnectionOptions &options)
 		throw Error(std::string("extension queen is not installed in database \"") + PQdb(get()) + "\"",
 					"Choose another database with -d, or run CREATE EXTENSION queen in this one.");
 	version_ = found.value().text();
-	/* add_node creates the server. Unlike the list of nodes, every role can see it. */
-	is_proxy_ = !options.is_local && found.size() == 2 && found[1][0].view() != "1.1" &&
-				!run("SELECT FROM pg_catalog.pg_foreign_server WHERE srvname = 'queen_cluster'").empty();
+	if (found.size() == 2 && !options.is_local)
+		look_at_cluster(options, found[1][0].view());
 
 	/* Other styles abbreviate time zones ambiguously. Poolers keep this setting for each of their clients. */
 	const char *date_style = PQparameterStatus(get(), "DateStyle");
 
 	if (date_style != nullptr && !std::string_view(date_style).starts_with("ISO"))
 		run("SET DateStyle = ISO");
+}
+
+void
+Connection::look_at_cluster(const ConnectionOptions &options, std::string_view cluster_version)
+{
+	/* add_node creates the server. Unlike the list of nodes, every role can see it. */
+	const Result found =
+		run("SELECT EXISTS (SELECT FROM pg_catalog.pg_foreign_server WHERE srvname = 'queen_cluster'), "
+			"pg_catalog.current_setting('queen.node', true)");
+	const bool has_nodes = found[0][0].boolean();
+	const Cell node = found[0][1];
+
+	is_proxy_ = has_nodes && cluster_version != "1.1";
+	spans_cluster_ = is_proxy_ && options.spans_cluster;
+	if (options.spans_cluster && !is_proxy_ && (has_nodes || (!node.is_null() && node.integer() >= 0)))
+		only_a_node_.emplace("this server is part of a cluster, and only its own messages are shown and changed",
+							 has_nodes ? "Run ALTER EXTENSION queen_cluster UPDATE, or pass --local."
+									   : "Connect to a proxy, or pass --local.");
+}
+
+bool
+is_node_failure(const Error &error)
+{
+	return error.sqlstate.starts_with("08") || error.sqlstate == "55000";
+}
+
+void
+Connection::receive_notice(void *connection, const PGresult *result)
+{
+	Connection &self = *static_cast<Connection *>(connection);
+	const Error notice = error_of(result);
+	const bool is_warning = field_of(result, PG_DIAG_SEVERITY_NONLOCALIZED) == "WARNING";
+	const bool lacks_node = is_warning && self.is_proxy_ && is_node_failure(notice);
+	std::string text = notice.what();
+
+	self.has_left_out_node |= lacks_node;
+	if (self.on_notice)
+		return self.on_notice(is_warning, notice);
+	/* each statement of a command repeats it */
+	if (lacks_node)
+	{
+		if (Clock::now() < self.quiet_until_[text])
+			return;
+		self.quiet_until_[text] = Clock::now() + std::chrono::minutes(1);
+		text += ". " + notice.detail;
+	}
+	if (is_warning)
+		std::fprintf(stderr, "queen: warning: %s\n", for_terminal(text).c_str());
 }
 
 void
@@ -176,6 +211,8 @@ Connection::throw_error(const Result &result)
 		error.detail = "This needs version 1.2 of the extension, and the database has " + version_ + ".";
 		error.hint = update_hint;
 	}
+	if (spans_cluster_ && error.sqlstate == "42501" && error.detail.empty())
+		error.detail = "This is a proxy: give rights with the functions of queen_cluster, or pass --local.";
 	if (const char *encoding = PQparameterStatus(get(), "server_encoding");
 		error.sqlstate == "22021" && encoding != nullptr && std::strcmp(encoding, "SQL_ASCII") == 0)
 		error.hint =
@@ -189,6 +226,7 @@ Connection::send(const Statement &statement, Format format)
 	std::vector<const char *> values;
 	std::vector<int> lengths;
 	std::vector<int> formats;
+	const std::string text = spans_cluster_ ? statement.for_cluster().text() : statement.text();
 
 	for (const Statement::Parameter &parameter : statement.parameters())
 	{
@@ -196,8 +234,8 @@ Connection::send(const Statement &statement, Format format)
 		lengths.push_back(static_cast<int>(parameter.data.size()));
 		formats.push_back(parameter.binary ? 1 : 0);
 	}
-	if (PQsendQueryParams(get(), statement.text().c_str(), static_cast<int>(values.size()), nullptr, values.data(),
-						  lengths.data(), formats.data(), format == Format::binary ? 1 : 0) == 0)
+	if (PQsendQueryParams(get(), text.c_str(), static_cast<int>(values.size()), nullptr, values.data(), lengths.data(),
+						  formats.data(), format == Format::binary ? 1 : 0) == 0)
 		throw_lost();
 }
 
@@ -312,6 +350,25 @@ bool
 Connection::is_proxy() const
 {
 	return is_proxy_;
+}
+
+bool
+Connection::spans_cluster() const
+{
+	return spans_cluster_;
+}
+
+const std::optional<Error> &
+Connection::only_a_node() const
+{
+	return only_a_node_;
+}
+
+void
+Connection::require_all_nodes(const std::string &what) const
+{
+	if (has_left_out_node)
+		throw Error(what + " needs all nodes, and one is not available", "\"queen status\" shows which, and why.");
 }
 
 ConnectionOptions

@@ -32,6 +32,9 @@ struct ConnectionOptions
 
 	/* a proxy counts as a single server */
 	bool is_local = false;
+
+	/* on a proxy, every statement is sent as Statement::for_cluster */
+	bool spans_cluster = false;
 };
 
 /* The server wants a password, and none was given. */
@@ -45,6 +48,9 @@ class LoginRefused : public ConnectionError
 {
 	using ConnectionError::ConnectionError;
 };
+
+/* Is this how a proxy says that a node is away, or refuses all calls? */
+bool is_node_failure(const Error &error);
 
 enum class Format
 {
@@ -87,6 +93,15 @@ class Connection
 	 */
 	ConnectionOptions options_for_node(std::map<std::string, std::string> keywords) const;
 
+	/* A proxy, with the option of this name. Each call then commits on its node, whatever a Transaction does. */
+	bool spans_cluster() const;
+
+	/* A warning if that option is in vain, because this is only a node. */
+	const std::optional<Error> &only_a_node() const;
+
+	/* Throws "WHAT needs all nodes …" if has_left_out_node. */
+	void require_all_nodes(const std::string &what) const;
+
 	bool is_alive() const;
 
 	PGconn *
@@ -107,7 +122,12 @@ class Connection
 	/* Gets the server's notices and warnings. Without it, warnings go to standard error. */
 	std::function<void(bool is_warning, const Error &)> on_notice;
 
+	/* The proxy has warned that a statement went on without a node. Only the caller resets it. */
+	bool has_left_out_node = false;
+
   private:
+	static void receive_notice(void *connection, const PGresult *result);
+	void look_at_cluster(const ConnectionOptions &options, std::string_view cluster_version);
 	[[noreturn]] void throw_lost();
 	[[noreturn]] void throw_error(const Result &result);
 	bool await_result();
@@ -115,6 +135,9 @@ class Connection
 	std::unique_ptr<PGconn, void (*)(PGconn *)> connection_;
 	std::string version_;
 	bool is_proxy_ = false;
+	bool spans_cluster_ = false;
+	std::optional<Error> only_a_node_;
+	std::map<std::string, std::chrono::steady_clock::time_point> quiet_until_; /* by warning */
 };
 
 /* Rolls back unless it is committed. */

@@ -156,6 +156,29 @@ Statement::named(Sql name, std::int64_t number)
 	return sql(", ").sql(name).sql(" => ").value(number);
 }
 
+Statement
+Statement::for_cluster() const
+{
+	constexpr std::string_view schema = "queen";
+	constexpr std::string_view suffix = "_cluster";
+	Statement copy = *this;
+
+	for (size_t at = 0; (at = copy.text_.find("queen.", at)) != std::string::npos;)
+	{
+		at += schema.size();
+
+		const size_t end = copy.text_.find_first_not_of("abcdefghijklmnopqrstuvwxyz_", at + 1);
+
+		/* the name of a setting */
+		if (end == std::string::npos || copy.text_[end] != '(')
+			continue;
+		copy.text_.insert(at, suffix);
+		for (Parameter &parameter : copy.parameters_)
+			parameter.at += parameter.at > at ? suffix.size() : 0;
+	}
+	return copy;
+}
+
 template <typename Spell>
 std::string
 Statement::spelled(Spell spell) const

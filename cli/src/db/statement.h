@@ -61,6 +61,9 @@ class Statement
 	Statement &named(Sql name, const OptionalText &text);
 	Statement &named(Sql name, std::int64_t number);
 
+	/* With queen_cluster.NAME( for each queen.NAME( of the SQL. Values stay as they are. */
+	Statement for_cluster() const;
+
 	/* With $1, $2 and so on. */
 	std::string text() const;
 

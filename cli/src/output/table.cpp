@@ -31,7 +31,8 @@ colour_of(std::string_view state)
 		{"disconnected", Colour::red}, {"retrying", Colour::yellow}, {"warning", Colour::yellow},
 		{"paused", Colour::yellow},	   {"running", Colour::blue},	 {"working", Colour::blue},
 		{"completed", Colour::green},  {"ok", Colour::green},		 {"cancelled", Colour::faint},
-		{"idle", Colour::faint}};
+		{"idle", Colour::faint},	   {"up", Colour::green},		 {"away", Colour::red},
+		{"failing", Colour::red}};
 	const auto found = colours.find(state);
 
 	return found != colours.end() ? found->second : Colour::none;

@@ -255,7 +255,8 @@ find_message(Connection &db, const OptionalText &queue, const std::string &id, c
 	db.require_1_2("finding a message");
 	if (!is_uuid(id))
 		throw UsageError("invalid message id \"" + id + "\"", "An id is a UUID, as in the column message_id.");
-	if (queue && !may_call(db, "list_jobs") && may_call(db, "get_job"))
+	if (queue && !may_call(db, "list_jobs", Statement().value(*queue).sql(", max_rows => 1")) &&
+		(db.spans_cluster() || may_call(db, "get_job")))
 	{
 		const Result job = db.run(Statement("SELECT ")
 									  .append(columns_of(Source::jobs, Shape::native))
@@ -327,8 +328,9 @@ standings_of(Connection &db, const Row &message)
 				"CASE WHEN p.committed < m.at THEN m.at - p.committed - 1 END AS ahead, "
 				"coalesce(d.attempts, b.attempts) AS attempts, coalesce(d.error, b.error) AS error, "
 				"b.blocked_until AS retry_at, d.dead_id FROM m CROSS JOIN queen.describe_queues(m.queue) q CROSS JOIN ")
-			.sql(size.value().integer() > few_partitions ? Sql("queen.stat_group_states(m.queue)")
-														 : Sql("queen.list_groups(m.queue)"))
+			.sql(size.value().integer() > few_partitions && !db.spans_cluster()
+					 ? Sql("queen.stat_group_states(m.queue)")
+					 : Sql("queen.list_groups(m.queue)"))
 			.sql(" g CROSS JOIN queen.list_partitions(m.queue, 1, m.partition, g.consumer_group) p "
 				 "LEFT JOIN dead d ON d.consumer_group = g.consumer_group "
 				 "LEFT JOIN blocked b ON b.consumer_group = g.consumer_group AND p.committed < m.at ORDER BY 1"));

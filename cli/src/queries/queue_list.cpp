@@ -74,6 +74,25 @@ may_call(Connection &db, const char *function)
 		.boolean();
 }
 
+bool
+may_call(Connection &db, Sql function, const Statement &arguments)
+{
+	if (!db.spans_cluster())
+		return may_call(db, std::string(function.text).c_str());
+	try
+	{
+		db.run(Statement("SELECT FROM queen.").sql(function).sql("(").append(arguments).sql(")"));
+		return true;
+	}
+	catch (const Error &error)
+	{
+		/* also a queue that is unknown, or of the other kind */
+		if (!error.sqlstate.starts_with("42"))
+			throw;
+		return error.sqlstate != "42501";
+	}
+}
+
 Error
 no_such_queue(const std::string &queue)
 {
@@ -113,11 +132,12 @@ describe_queues(Connection &db, const OptionalText &queue)
 	if (db.is_before_1_2())
 		return describe_old_queues(db, queue);
 
-	const bool has_statistics = may_call(db, "list_queue_stats");
+	const Statement name = Statement().value_or_null(queue);
+	const bool has_statistics = may_call(db, "list_queue_stats", name);
 	const Statement statistics =
 		Statement("queen.list_queue_stats(").value_or_null(queue).named("max_rows", all_rows).sql(")");
 
-	if (has_statistics && !may_call(db, "describe_queues"))
+	if (has_statistics && !may_call(db, "describe_queues", name))
 		return db.run(Statement("SELECT queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, "
 								"messages, blocked, partitions, consumers, oldest_ready_age, added_rate, "
 								"completed_rate, failed_rate, NULL::jsonb AS options, "
@@ -150,6 +170,7 @@ describe_queues(Connection &db, const OptionalText &queue)
 				 "max(count) FILTER (WHERE state = 'retrying') AS retrying, "
 				 "max(count) FILTER (WHERE state = 'dead') AS dead "
 				 "FROM queen.count_jobs(d.queue, 'scheduled, ready, running, retrying, dead') WHERE d.kind = 'work'")
+			.sql(db.has_left_out_node ? Sql(" AND false") : Sql("")) /* counting needs all nodes */
 			.sql(queue ? Sql("") : Sql(" AND d.collected_at IS NULL"))
 			.sql(") c ORDER BY d.queue COLLATE \"C\""));
 }

@@ -16,6 +16,9 @@ Result run_with_right(Connection &db, const char *right, const Statement &statem
 /* Has the role been granted this function of the extension, for any queue? */
 bool may_call(Connection &db, const char *function);
 
+/* The same for a connection that may span a cluster. Only the nodes know the rights, so it tries these arguments. */
+bool may_call(Connection &db, Sql function, const Statement &arguments);
+
 Error no_such_queue(const std::string &queue);
 
 struct QueueName

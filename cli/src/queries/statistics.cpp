@@ -45,22 +45,60 @@ total_throughput(Connection &connection, const std::string &period, const std::s
 							  .sql(")"));
 }
 
+bool
+may_read_views(Connection &connection)
+{
+	return !connection.spans_cluster() ||
+		   connection.run("SELECT has_table_privilege('queen_cluster.pg_stat_queen_groups', 'SELECT')")
+			   .value()
+			   .boolean();
+}
+
 Result
 groups_of(Connection &connection, const std::string &queue, std::int64_t max_rows)
 {
-	return connection.run(Statement("SELECT * FROM queen.stat_group_states(")
-							  .value(queue)
-							  .sql(") ORDER BY ready + blocked DESC, consumer_group LIMIT ")
-							  .value(max_rows));
+	Statement groups("SELECT * FROM ");
+
+	/* a consumer attends every node, and counts once */
+	if (connection.spans_cluster())
+		groups
+			.sql("(SELECT consumer_group, bool_or(paused) AS paused, sum(ready) AS ready, "
+				 "sum(in_flight) AS in_flight, sum(blocked) AS blocked, sum(completed) AS completed, "
+				 "max(oldest_ready_age) AS oldest_ready_age, bool_and(unused) AS unused, max(consumers) AS consumers "
+				 "FROM queen_cluster.pg_stat_queen_groups WHERE tenant = ")
+			.sql(own_tenant)
+			.sql(" AND queue = ")
+			.value(queue)
+			.sql(" GROUP BY 1) g");
+	else
+		groups.sql("queen.stat_group_states(").value(queue).sql(")");
+	return connection.run(groups.sql(" ORDER BY ready + blocked DESC, consumer_group LIMIT ").value(max_rows));
+}
+
+Statement
+select_workers(Connection &connection, const OptionalText &queue)
+{
+	if (!connection.spans_cluster())
+		return Statement("SELECT * FROM queen.stat_consumers(")
+			.value_or_null(queue)
+			.sql(") WHERE tenant = ")
+			.sql(own_tenant);
+	if (!may_read_views(connection))
+		throw Error("this role may not see the workers of a cluster",
+					"Membership in pg_monitor, on the proxy and on the nodes, allows it.");
+
+	Statement workers("SELECT tenant, queue, consumer_group, pid, role, application_name, state, state_since, held, "
+					  "taken, last_take, last_call, first_call, node FROM queen_cluster.pg_stat_queen_consumers");
+
+	workers.sql(" WHERE tenant = ").sql(own_tenant);
+	return queue ? workers.sql(" AND queue = ").value(*queue) : workers;
 }
 
 Result
 workers_of(Connection &connection, const std::string &queue, std::int64_t max_rows)
 {
-	return connection.run(Statement("SELECT * FROM queen.stat_consumers(")
-							  .value(queue)
-							  .sql(") ORDER BY consumer_group, pid NULLS FIRST LIMIT ")
-							  .value(max_rows));
+	return connection.run(
+		select_workers(connection, queue).sql(" ORDER BY consumer_group, pid NULLS FIRST LIMIT ").value(max_rows));
 }
 
 Result

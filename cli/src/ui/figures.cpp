@@ -49,6 +49,9 @@ constexpr Remedy remedies[] = {
 	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},
 };
 
+constexpr std::string_view cluster_codes[] = {"node_away",	"node_refused",	  "map_incomplete",
+											  "move_stuck", "outbox_failing", "outbox_slow"};
+
 bool
 is_denied(const Error &error)
 {
@@ -311,7 +314,10 @@ add_findings(Data &part, Request &request, const OptionalText &queue)
 											  {"why", problem["detail"]},
 											  {"advice", problem["hint"]}});
 
-		if (!problem["queue"].is_null())
+		if (std::ranges::count(cluster_codes, problem["code"].view()) > 0)
+			finding["remedy"] =
+				request.url.path == "/cluster" ? Data() : Data{{"label", "Cluster"}, {"url", Url("/cluster")}};
+		else if (!problem["queue"].is_null())
 			add_remedy(finding, request, problem);
 	}
 	part["total"] = total > 0 ? human_count(total) : "";

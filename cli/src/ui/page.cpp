@@ -95,8 +95,17 @@ Request::integer(const char *name, std::int64_t otherwise, std::int64_t least, s
 Connection &
 Request::db()
 {
-	if (!connection_)
-		connection_ = session->pool->borrow();
+	if (connection_)
+		return *connection_;
+	connection_ = session->pool->borrow();
+	if (const std::optional<Error> &warning = connection_->only_a_node())
+		warnings.emplace(warning->what(), *warning);
+	/* the next borrower replaces it */
+	if (connection_->is_proxy())
+		connection_->on_notice = [this](bool is_warning, const Error &notice) {
+			if (is_warning)
+				warnings.emplace(notice.what(), notice);
+		};
 	return *connection_;
 }
 

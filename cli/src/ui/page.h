@@ -65,7 +65,8 @@ class Request
 	const Url url;
 	const bool is_read_only;
 	const std::shared_ptr<Session> session;
-	std::vector<Url::Parameter> form; /* of a POST */
+	std::vector<Url::Parameter> form;	   /* of a POST */
+	std::map<std::string, Error> warnings; /* by message: why the page lacks a part of the cluster */
 
   private:
 	std::shared_ptr<Connection> connection_;
@@ -78,7 +79,7 @@ struct Response
 
 	/*
 	 * cli/assets/pages/NAME.html as {{content}} of cli/assets/layout.html. Both see data, and behind it:
-	 *	title, here (the address), can_act, read_only, database, role, flash (for {{>flash}}),
+	 *	title, here (the address), can_act, read_only, database, role, flash (for {{>flash}}), warnings,
 	 *	navigation (label, url, path, current; none before a login), logout (where a form with the field csrf posts to;
 	 *	only after a login as a role), csrf, assets_version (for /assets/queen.css?v={{assets_version}}).
 	 */
@@ -106,6 +107,7 @@ struct Page
 	int position = 0;					   /* overview 10, queues 20, messages 30, dead letters 40, schedules 50 */
 	const char *under = nullptr;		   /* without a label: the path of the entry that is marked as current */
 	Response (*post)(Request &) = nullptr; /* called only with the right Origin and CSRF token, never if read-only */
+	bool is_for_proxy = false;			   /* in the navigation only there */
 };
 
 /* Each page's file has one of these as a constant. */

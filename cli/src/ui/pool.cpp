@@ -81,11 +81,12 @@ Pool::borrow()
 	connection.time_limit = time_limit_;
 	connection.is_read_only = read_only_;
 	connection.cancel_descriptor = stop_descriptor();
+	connection.has_left_out_node = false;
 	connection.on_notice = [](bool, const Error &) {};
 
 	const std::lock_guard names_lock(mutex_);
 
-	names_ = {PQdb(connection.get()), PQuser(connection.get())};
+	names_ = {PQdb(connection.get()), PQuser(connection.get()), connection.is_proxy()};
 	return {loan, &connection};
 }
 

@@ -33,6 +33,7 @@ class Pool
 	{
 		std::string database;
 		std::string role;
+		bool is_proxy = false;
 	};
 	Names names();
 

@@ -67,6 +67,8 @@ kind_of(const Error &error)
 		return {refusal->http_status, "Request refused"};
 	if (error.status == ExitStatus::no_connection)
 		return {503, "Waiting for the database"};
+	if (error.sqlstate == "08001" || error.sqlstate == "08006")
+		return {503, "Waiting for a node"};
 	if (error.status == ExitStatus::interrupted)
 		return {503, "queen ui is stopping"};
 	if (dynamic_cast<const NotFound *>(&error) != nullptr || error.sqlstate == "42704")
@@ -299,11 +301,15 @@ Site::dress(const Visit &visit, Response &response) const
 		const Flash flash = visit.http.header("x-queen-refresh").empty() ? visit.session->take_flash() : Flash();
 
 		for (const Page &entry : all_pages())
-			if (entry.label != nullptr)
+			if (entry.label != nullptr && (names.is_proxy || !entry.is_for_proxy))
 				common["navigation"].add({{"label", entry.label},
 										  {"url", Url(entry.path)},
 										  {"path", entry.path},
 										  {"current", current == entry.path}});
+		if (visit.request)
+			for (const auto &[message, warning] : visit.request->warnings)
+				common["warnings"].add(names.is_proxy && is_node_failure(warning) ? Data{{"absence", message}}
+																				  : Data{{"warning", warning}});
 		common["here"] = visit.url;
 		common["database"] = names.database;
 		common["role"] = names.role;

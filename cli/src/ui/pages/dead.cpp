@@ -260,6 +260,8 @@ download(Request &request)
 		throw UsageError("invalid format \"" + format + "\"", "Valid formats are ndjson and csv.");
 	/* now an error can still become a page */
 	needing_right("admin", [&] { request.db().run(Statement("SELECT ").append(selection.page(request.db(), {}, 1))); });
+	/* a file cannot carry a warning */
+	request.db().require_all_nodes("a download");
 	return Response::download(file_name_for(selection.queue, format),
 							  is_csv ? "text/csv; charset=utf-8" : "application/x-ndjson",
 							  [&request, selection, is_csv](const Response::Write &write) {
@@ -269,6 +271,7 @@ download(Request &request)
 								  if (is_csv)
 									  write("\xef\xbb\xbf");
 								  selection.read(request.db(), [&](const Result &page, const std::vector<Row> &rows) {
+									  request.db().require_all_nodes("a download");
 									  if (const std::string text = printer.text(page, rows); !text.empty())
 										  write(text);
 									  return true;

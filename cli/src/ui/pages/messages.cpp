@@ -123,7 +123,7 @@ Search::exact_counts()
 			}
 			catch (const Error &error)
 			{
-				if (error.sqlstate == "57014")
+				if (error.sqlstate == "57014" || (db_.spans_cluster() && is_node_failure(error)))
 					return {};
 				if (!is_out_of_reach(error))
 					throw;

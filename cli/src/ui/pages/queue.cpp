@@ -130,7 +130,7 @@ void
 QueuePage::add_groups(Data &part)
 {
 	const Result groups =
-		has_statistics_ && !queue_["collected_at"].is_null()
+		has_statistics_ && !queue_["collected_at"].is_null() && queries::may_read_views(db_)
 			? queries::groups_of(db_, name_, rows_of("groups") + 1)
 			: db_.run(
 				  Statement(
@@ -241,6 +241,7 @@ QueuePage::add_workers(Data &part)
 	add_rows(part, "workers", queries::workers_of(db_, name_, rows_of("workers") + 1), [&](Row row) -> Data {
 		return {{"application", row["application_name"]},
 				{"pid", row["pid"]},
+				{"node", db_.spans_cluster() ? row["node"] : Data()},
 				{"worker_role", row["role"]},
 				{"group", row["consumer_group"]},
 				{"state", row["state"]},

@@ -191,7 +191,9 @@ add_timers_of_all_queues(Data &part, Request &request)
 			.sql(all)
 			.sql(" WHERE EXISTS (SELECT FROM queen.list_timers(queue, max_rows => 1))")
 			.sql(request.db().is_before_1_2() ? Sql("") : or_has_postponed_jobs)
-			.sql(" ORDER BY queen.next_timer(queue), queue OFFSET ")
+			/* next_timer needs all nodes */
+			.sql(request.db().has_left_out_node ? Sql(" ORDER BY ") : Sql(" ORDER BY queen.next_timer(queue), "))
+			.sql("queue OFFSET ")
 			.value(first)
 			.sql(" LIMIT ")
 			.value(queues_per_page + 1);
