@@ -127,3 +127,68 @@ groups:
         annotations:
           summary: "The hot-list had lost partitions"
           description: "This is a defect of queen, and nothing was lost. Please report it with the server's log."
+
+  - name: queen_cluster
+    rules:
+      - alert: QueenNodeIsAway
+        expr: queen_cluster_node_up == 0 unless queen_cluster_node_refusing == 1
+        for: 1m
+        annotations:
+          summary: "Node {{ $labels.node_number }} of proxy {{ $labels.datname }} does not answer"
+          description: "It is down, hung or locked, or does not let the scraping role in. Its partitions and jobs are not available. queen status has the error."
+
+      - alert: QueenNodeRefuses
+        expr: queen_cluster_node_refusing == 1
+        for: 1m
+        annotations:
+          summary: "Node {{ $labels.node_number }} of proxy {{ $labels.datname }} refuses calls"
+          description: "It is a standby, out of date or set up wrongly. queen status has the error, and says what to do."
+
+      - alert: QueenMapIsIncomplete
+        expr: queen_cluster_problems{code="map_incomplete"} > 0
+        for: 1m
+        annotations:
+          summary: "Buckets have no owner among the nodes of proxy {{ $labels.datname }}, or two"
+          description: "The proxy lacks a node (queen_cluster.add_node), or one was restored from an old backup (queen_cluster.repair_node)."
+
+      - alert: QueenMoveIsStuck
+        expr: queen_cluster_problems{code="move_stuck"} > 0
+        for: 1m
+        annotations:
+          summary: "A move of buckets has stopped in the cluster of proxy {{ $labels.datname }}"
+          description: "Their deliveries and pushes may wait. Bring back both nodes, and run CALL queen_cluster.rebalance()."
+
+      - alert: QueenOutboxFails
+        expr: queen_cluster_outbox_failed_messages > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} messages in the outbox of proxy {{ $labels.datname }} cannot be forwarded"
+          description: "queen status --outbox has their queues and errors."
+
+      - alert: QueenOutboxIsSlow
+        expr: queen_cluster_outbox_oldest_age_seconds > 60 unless queen_cluster_outbox_failed_messages > 0
+        for: 5m
+        annotations:
+          summary: "Messages have waited for {{ $value }} seconds in the outbox of proxy {{ $labels.datname }}"
+          description: "The forwarder does not run, or does not keep up."
+
+      - alert: QueenProxyWorkerIsAbsent
+        expr: queen_cluster_problems{code=~"no_listener|no_forwarder"} > 0
+        for: 5m
+        annotations:
+          summary: "A background worker of proxy {{ $labels.datname }} does not run: {{ $labels.code }}"
+          description: "Preload queen_cluster, name the database in queen_cluster.databases, and check max_worker_processes."
+
+      - alert: QueenQueuesDiffer
+        expr: queen_cluster_problems{code="queue_differs"} > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} queues are not the same on all nodes of proxy {{ $labels.datname }}"
+          description: "One was paused or resumed while a node was away, or has two kinds. queen status names them."
+
+      - alert: QueenClusterIsNotExamined
+        expr: queen_cluster_outbox_messages unless ignoring (code) queen_cluster_problems
+        for: 5m
+        annotations:
+          summary: "The problems of the cluster of proxy {{ $labels.datname }} cannot be read"
+          description: "Other alerts for it may be silent. The scraping role needs pg_monitor on all nodes; the exporter's log has the error."

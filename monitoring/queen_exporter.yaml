@@ -238,3 +238,45 @@ queen_hotlist:
     - refused_candidates_total: { usage: "COUNTER", description: "Pending partitions for which there was no place" }
     - pops_by_tables_total: { usage: "COUNTER", description: "Pops that asked the tables because the hot-list was full" }
     - repairs_total: { usage: "COUNTER", description: "Pending partitions that the hot-list had lost; must stay 0" }
+
+# These have series only on a proxy of queen_cluster, and unlike the others they ask its nodes and read its outbox. query_to_xml keeps
+# other servers from parsing the names of functions that they lack.
+queen_cluster_node:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, n.node AS node_number, (n.state = 'up')::int AS up, (n.state = 'failing')::int AS refusing, n.buckets, n.moving AS moving_buckets
+    FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml('SELECT node, state, buckets, moving FROM queen_cluster.list_nodes()', false, false, '')
+      COLUMNS node text, state text, buckets bigint, moving bigint) n
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
+  metrics:
+    - datname: { usage: "LABEL", description: "Database of the proxy" }
+    - node_number: { usage: "LABEL", description: "Node" }
+    - up: { usage: "GAUGE", description: "1 if the proxy can use the node" }
+    - refusing: { usage: "GAUGE", description: "1 if the node answers with an error: it is a standby, out of date or set up wrongly" }
+    - buckets: { usage: "GAUGE", description: "Buckets that the node owns, if it is up" }
+    - moving_buckets: { usage: "GAUGE", description: "Buckets that are leaving the node, if it is up" }
+
+queen_cluster_outbox:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, o.messages, o.failed AS failed_messages, o.age AS oldest_age_seconds
+    FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml($$
+        SELECT sum(messages) AS messages, sum(failed) AS failed, EXTRACT(epoch FROM clock_timestamp() - min(oldest_at)) AS age FROM queen_cluster.count_outbox()$$, false, false, '')
+      COLUMNS messages bigint DEFAULT 0, failed bigint DEFAULT 0, age float8 DEFAULT 0) o
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
+  metrics:
+    - datname: { usage: "LABEL", description: "Database of the proxy" }
+    - messages: { usage: "GAUGE", description: "Messages and jobs in the outbox of this proxy" }
+    - failed_messages: { usage: "GAUGE", description: "Those of them that wait because of an error" }
+    - oldest_age_seconds: { usage: "GAUGE", description: "How long the oldest has waited; 0 without one" }
+
+queen_cluster:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, p.code, p.problems
+    FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml($$
+        SELECT code, count(severity) AS problems FROM unnest('{map_incomplete, move_stuck, queue_differs, no_listener, no_forwarder}'::text[]) code
+        LEFT JOIN queen_cluster.list_problems(max_rows => 2147483647) USING (code) GROUP BY code$$, false, false, '')
+      COLUMNS code text, problems bigint) p
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
+  metrics:
+    - datname: { usage: "LABEL", description: "Database of the proxy" }
+    - code: { usage: "LABEL", description: "map_incomplete, move_stuck, queue_differs, no_listener or no_forwarder" }
+    - problems: { usage: "GAUGE", description: "Rows of queen_cluster.list_problems() with this code" }

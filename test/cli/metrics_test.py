@@ -1,16 +1,13 @@
 """queen metrics. test/monitoring/live.py has a real Prometheus scrape it."""
 import contextlib
-import http.client
 import os
 import pty
 import re
-import socket
 import subprocess
-from pathlib import Path
 
 from harness import PATIENCE, Database, contains, equal, main, test, until
+from scrapes import get, running_exporter, series
 
-TOP = Path(__file__).parents[2]
 ODD = 'a "quoted" \\ né'
 
 
@@ -21,41 +18,10 @@ def fill(db):
     db.sql("DO $$ BEGIN CREATE ROLE watcher LOGIN IN ROLE pg_monitor; EXCEPTION WHEN duplicate_object THEN END $$")
 
 
-def series(text):
-    """By name and labels, without those that are empty, unknown, or the exporter's own."""
-    found = {}
-    for name, labels, value in re.findall(r"^(queen_\w+)(?:\{(.*)\})? (\S+)$", text, re.M):
-        pairs = re.findall(r'(\w+)="((?:[^"\\]|\\.)*)"', labels)
-        if value != "NaN":
-            found[name, frozenset(pair for pair in pairs if pair[1] and pair[0] != "server")] = float(value)
-    return found
-
-
-def get(port, path="/metrics", **headers):
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
-    try:
-        connection.request("GET", path, headers=headers)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-    except ConnectionRefusedError:
-        return 0, ""
-    finally:
-        connection.close()
-
-
 @test
 def as_exporter(db):
     """the series are those of the exporter, and so are the counts of the queues"""
     fill(db)
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    source = f"host={os.environ['PGHOST']} user=watcher dbname={db.name} sslmode=disable"
-    exporter = subprocess.Popen(
-        [TOP / "build/unpacked/usr/bin/prometheus-postgres-exporter",
-         f"--extend.query-path={TOP}/monitoring/queen_exporter.yaml",
-         "--disable-default-metrics", "--disable-settings-metrics", f"--web.listen-address=127.0.0.1:{port}"],
-        env={"DATA_SOURCE_NAME": source}, stderr=subprocess.DEVNULL)
 
     def agree():
         nonlocal ours
@@ -66,11 +32,9 @@ def as_exporter(db):
         return ours.keys() == theirs.keys() and all(ours[key] == theirs[key] for key in counts)
 
     ours = {}
-    try:
+    with running_exporter(f"host={os.environ['PGHOST']} user=watcher dbname={db.name} sslmode=disable") as port:
         assert until(agree)
-    finally:
-        exporter.kill()
-        exporter.wait()
+        contains(get(port)[1], "\npg_exporter_last_scrape_error 0\n")
     labels = {("datname", db.name), ("queue", "mail"), ("priority", "medium")}
     equal(ours["queen_queue_ready_messages", frozenset(labels)], 3)
     labels = {("datname", db.name), ("queue", r'a \"quoted\" \\ né'), ("consumer_group", "billing")}

@@ -266,3 +266,45 @@ tests:
           - {labels: '{alertname="QueenHotlistRepaired"}', value: 1}
           - {labels: '{alertname="QueenIsLeftOut"}', value: 1}
           - {labels: '{alertname="QueenTimersFail"}', value: 1}
+
+  - name: everything fails in a cluster after ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'queen_cluster_node_up{datname="app", node_number="0"}', values: '1x60'}
+      - {series: 'queen_cluster_node_up{datname="app", node_number="1"}', values: '1x9 0x50'}
+      - {series: 'queen_cluster_node_refusing{datname="app", node_number="1"}', values: '0x60'}
+      - {series: 'queen_cluster_node_up{datname="app", node_number="2"}', values: '1x9 0x50'}
+      - {series: 'queen_cluster_node_refusing{datname="app", node_number="2"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_problems{datname="app", code="map_incomplete"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_problems{datname="app", code="move_stuck"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_problems{datname="app", code="queue_differs"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_problems{datname="app", code="no_listener"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_problems{datname="app", code="no_forwarder"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_outbox_messages{datname="app"}', values: '1x60'}
+      - {series: 'queen_cluster_outbox_failed_messages{datname="app"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_outbox_oldest_age_seconds{datname="app"}', values: '60x9 61x50'}
+      - {series: 'queen_cluster_outbox_messages{datname="other"}', values: '1x60'}
+      - {series: 'queen_cluster_outbox_failed_messages{datname="other"}', values: '0x60'}
+      - {series: 'queen_cluster_outbox_oldest_age_seconds{datname="other"}', values: '60x9 61x50'}
+      - {series: 'queen_cluster_problems{datname="other", code="move_stuck"}', values: '0x9 stale'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="QueenNodeIsAway"}', value: 1}
+          - {labels: '{alertname="QueenNodeRefuses"}', value: 1}
+          - {labels: '{alertname="QueenMapIsIncomplete"}', value: 1}
+          - {labels: '{alertname="QueenMoveIsStuck"}', value: 1}
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="QueenNodeIsAway"}', value: 1}
+          - {labels: '{alertname="QueenNodeRefuses"}', value: 1}
+          - {labels: '{alertname="QueenMapIsIncomplete"}', value: 1}
+          - {labels: '{alertname="QueenMoveIsStuck"}', value: 1}
+          - {labels: '{alertname="QueenOutboxFails"}', value: 1}
+          - {labels: '{alertname="QueenOutboxIsSlow"}', value: 1}
+          - {labels: '{alertname="QueenProxyWorkerIsAbsent"}', value: 2}
+          - {labels: '{alertname="QueenQueuesDiffer"}', value: 1}
+          - {labels: '{alertname="QueenClusterIsNotExamined"}', value: 1}

@@ -98,6 +98,7 @@ const CommandEntry metrics_entry({
 	.summary = "print or serve the metrics for Prometheus",
 	.description =
 		"Prints the metrics of the database in Prometheus' text format. Connect as a member of pg_monitor.\n"
+		"A proxy adds the metrics of its cluster. Those of queues are each server's own, so scrape the nodes too.\n"
 		"With --listen, serves them at /metrics until it is stopped. Anyone who reaches the port sees the names "
 		"and figures of the queues, but no message. While the database is down, the answer is 503.",
 	.options = {{"listen", 0, "[ADDRESS:]PORT", "serve them here; a port alone is on 127.0.0.1"}},

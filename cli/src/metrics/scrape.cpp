@@ -84,9 +84,16 @@ Scrape
 scrape_metrics(Connection &connection)
 {
 	Scrape scrape;
+	size_t asked = 0;
 
+	/* a node that is away has its metric, and must not fill the log */
+	if (connection.is_proxy())
+		connection.on_notice = [](bool, const Error &) {};
 	for (const Family &family : families())
 	{
+		if (!connection.is_proxy() && std::string_view(family.name).starts_with("queen_cluster"))
+			continue;
+		asked++;
 		try
 		{
 			append_family(scrape.text, family, connection.run(family.query));
@@ -100,7 +107,7 @@ scrape_metrics(Connection &connection)
 				scrape.failures.push_back(error);
 		}
 	}
-	if (scrape.failures.size() == families().size())
+	if (scrape.failures.size() == asked)
 		throw Error(scrape.failures.front());
 	scrape.text += fmt::format(
 		"# HELP queen_scrape_failed_queries Queries of this scrape that failed, and whose metrics are missing\n"
