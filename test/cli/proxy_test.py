@@ -10,7 +10,7 @@ import uuid
 from pathlib import Path
 from unittest import mock
 
-from harness import Database, contains, equal, main, test, until
+from harness import PATIENCE, Database, contains, equal, main, test, until
 from scrapes import get, running_exporter, series
 from site_harness import Site, address
 
@@ -250,9 +250,10 @@ def trouble(single):
     with without_node_1(), Site(watcher) as site:
         proxy.sql("SELECT queen_cluster.push_outbox('late', '1', %s)", keys[1])
         move = str(uuid.uuid4())
+        # with timers it counts as sealed, and cannot end without its target
         Member(nodes[0]).sql("""SELECT queen_node.begin_departure(%s, 1, ARRAY[queen.bucket('q', %s)]);
             SELECT queen_node.set_state(%s, 'frozen');
-            UPDATE queen_node.departure SET sealed = true, touched_at = '2020-01-01'""", move, keys[0], move)
+            UPDATE queen_node.departure SET timers = '{}', touched_at = '2020-01-01'""", move, keys[0], move)
         assert until(lambda: watcher.column("failed", "status", "--outbox", status=4) == [1])
         contains(watcher.column("code", "status", status=4), "node_away", "move_stuck", "outbox_failing")
         equal([(m["target"], len(m["buckets"])) for m in watcher.rows("status", "--moves", status=4)], [(1, 1)])
@@ -290,6 +291,22 @@ def hung(_):
         equal(states(watcher), ["away", "away"])
         contains(site.visitor().get("/cluster").text, "Nodes up0of 2")
         equal(metrics()["node_up", "0"], 0)
+
+
+@test
+def hung_proxy(_):
+    """a command can be interrupted while the proxy itself hangs"""
+    holder = server.session()
+    holder.rows("BEGIN; LOCK queen_cluster.outbox")
+    with subprocess.Popen(["queen", "status"], env=proxy.environment, stderr=subprocess.DEVNULL) as status:
+        try:
+            assert until(lambda: proxy.sql(
+                "SELECT 1 FROM pg_stat_activity WHERE application_name = 'queen' AND wait_event_type = 'Lock'"))
+            with server.hung():
+                status.terminate()
+                equal(status.wait(PATIENCE), 130)
+        finally:
+            holder.rows("ROLLBACK")
 
 
 if not cluster.has_plproxy():

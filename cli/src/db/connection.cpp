@@ -8,7 +8,9 @@
 
 #include <cstdio>
 #include <cstring>
+#include <future>
 #include <set>
+#include <thread>
 #include <utility>
 
 #include "base/signals.h"
@@ -98,14 +100,22 @@ connect(const ConnectionOptions &options)
 	return PQconnectdbParams(keywords.data(), values.data(), 1);
 }
 
+/* PQcancel has no timeout, and a server that hangs never answers it. */
 void
 request_cancel(PGconn *connection)
 {
-	const std::unique_ptr<PGcancel, void (*)(PGcancel *)> cancel(PQgetCancel(connection), PQfreeCancel);
-	char ignored[256];
+	std::packaged_task<void()> request([cancel = std::shared_ptr<PGcancel>(PQgetCancel(connection), PQfreeCancel)] {
+		char ignored[256];
 
-	if (cancel)
-		PQcancel(cancel.get(), ignored, sizeof(ignored));
+		if (cancel)
+			PQcancel(cancel.get(), ignored, sizeof(ignored));
+	});
+	const std::future<void> done = request.get_future();
+
+	std::thread(std::move(request)).detach();
+	/* it could still arrive, and hit a later statement */
+	if (done.wait_for(cancel_patience) == std::future_status::timeout)
+		shutdown(PQsocket(connection), SHUT_RDWR);
 }
 
 } // namespace
