@@ -2,6 +2,8 @@
 
 CLIENTS (4) sessions of pgbench run prepared statements, and all processes of a server count. NODES ("1 2 3 4 8") are
 the sizes of the cluster; 1 and 3 are measured through the proxy, and 3 also for how soon a wait returns.
+
+The figures are those of open connections: a short run, which connects as often, is subtracted from each long one.
 """
 import collections
 import json
@@ -16,6 +18,7 @@ SECONDS = float(os.environ.get("SECONDS_EACH", 5))
 REPS = int(os.environ.get("REPS", 3))
 CLIENTS = int(os.environ.get("CLIENTS", 4))
 KEYS = 200
+SHORT_RUN = 20
 CALLS = {1: round(6000 * SECONDS), 100: round(800 * SECONDS)}
 SCRIPTS = {
     ("push", 1): "{key}SELECT @push({log}, :body, :key)",
@@ -67,28 +70,34 @@ class Client:
         return int(self.session.value(f"""SELECT (SELECT lag FROM {self.schema}.list_groups('log'))
             + (SELECT sum(ready + in_flight) FROM {self.schema}.count_messages('jobs'))"""))
 
-    def cost(self, name: str, batch: int, groups: list[list[Server]]) -> list[float]:
-        """The microseconds a message of each group of servers."""
+    def run(self, name: str, batch: int, calls: int, groups: list[list[Server]]) -> tuple[int, list[float]]:
+        """The number of messages, and the microseconds of each group of servers."""
         messages = [{"order": n, "token": os.urandom(50).hex()} for n in range(batch)]
-        takes = "ack" in name
-        # consumers stop before the last partitions, for which they would compete
-        calls = round(CALLS[batch] * (0.9 if takes else 1) / CLIENTS)
         backlog, before = self.backlog(), [processor_us(servers) for servers in groups]
         subprocess.run(["pgbench", "-nMprepared", f"-c{CLIENTS}", f"-t{calls}", "-f-", self.server.dsn,
                         "-Dbody=" + json.dumps(messages if batch > 1 else messages[0])], check=True, text=True,
                        input=SCRIPTS[name, batch].format(**self.words).replace("@", self.schema + "."),
                        stdout=subprocess.DEVNULL)
-        time.sleep(0.2)     # for the backends to exit
+        time.sleep(0.1)     # for the backends to exit
         spent = [processor_us(servers) - earlier for servers, earlier in zip(groups, before)]
         count = calls * CLIENTS if name == "empty pop" else abs(self.backlog() - backlog)
         assert count > 0.99 * calls * CLIENTS * batch, name
+        return count, spent
+
+    def cost(self, name: str, batch: int, groups: list[list[Server]]) -> list[float]:
+        """The microseconds a message of each group of servers."""
+        takes = "ack" in name
+        # consumers stop before the last partitions, for which they would compete
+        calls = round(CALLS[batch] * (0.9 if takes else 1) / CLIENTS)
+        few, for_few = self.run(name, batch, SHORT_RUN, groups)
+        many, for_many = self.run(name, batch, calls, groups)
         if takes:
             self.session.rows(f"SELECT {self.schema}.seek_to_end('log', 'g')")
             while self.session.rows(f"""
                     SELECT {self.schema}.acknowledge_batch(array_agg(message_id), array_agg(receipt))
                     FROM {self.schema}.dequeue('jobs', 1000) HAVING count(*) > 0"""):
                 pass
-        return [us / count for us in spent]
+        return [(long - short) / (many - few) for short, long in zip(for_few, for_many)]
 
 
 def measure(sides: list[tuple[Client, list[list[Server]]]], costs: Costs) -> None:

@@ -10,6 +10,8 @@
 --   logged_at     at index 0: when the forwarder last logged a failure
 --   map_read_at   at index 0; at index 1 too if the map was complete
 --   next_node     by a queue's bucket: where its next pop begins, so that all nodes get their turn
+--   streak        by a queue's bucket: how many pops in a row have returned messages
+--   taken_at      by a queue's bucket: the time of the last one
 --   introduced    by node: a hash of the role and the application_name that it was told last
 --   work_queue    only in version 1.1
 

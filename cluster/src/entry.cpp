@@ -124,6 +124,25 @@ nodes_in_turn(const NodeCall &call, int bucket, int *turns)
 	return count;
 }
 
+/*
+ * Whether the next call asks the same node again. A fast consumer with a backlog takes several turns in a row, because
+ * a backend that has just run needs a quarter less processor time than one that has left the caches.
+ */
+bool
+stays_on_node(int bucket, bool has_messages)
+{
+	constexpr int64 backlog_streak = 64;
+	constexpr int64 most_turns = 16;
+	constexpr int64 fast_ms = 10;
+	const int64 now = milliseconds_now();
+	const int64 streak = has_messages ? recall(Topic::streak, bucket, 0) + 1 : 0;
+	const bool is_fast = now - recall(Topic::taken_at, bucket, 0) <= fast_ms;
+
+	remember(Topic::streak, bucket, streak);
+	remember(Topic::taken_at, bucket, now);
+	return is_fast && streak > backlog_streak && streak % most_turns != 0;
+}
+
 /* A pop that acknowledges does not wait. The arguments then say what is left to do. */
 void
 acknowledge_first(NullableDatum *arguments, int wait)
@@ -175,7 +194,7 @@ try_taking(NodeCall call, NullableDatum *arguments, CallResult *result)
 			return false;
 		}
 		if (i == 0 || result->count > 0)
-			remember(Topic::next_node, bucket, call.node + 1);
+			remember(Topic::next_node, bucket, call.node + (stays_on_node(bucket, result->count > 0) ? 0 : 1));
 	}
 	return count > 0 && (result->count > 0 || !waits());
 }

@@ -1,12 +1,13 @@
 /*
  * serve.cpp: a node's side of a packed call (routines.h).
  *
- * PL/Proxy prepares no statements, so the node parses and plans each call. This one has one argument and one column,
+ * PL/Proxy prepares no statements, so the node parses each call. This one has one argument and one column,
  * and runs no further query. Errors are returned, because PL/Proxy would drop the connection.
  *
  * Raises when it is cancelled. Locks: those of the routine. Runs in backends.
  */
 #include "invoke.h"
+#include "kept_plan.h"
 #include "routines.h"
 #include "server/client.h"
 #include "server/subtransaction.h"
@@ -183,6 +184,7 @@ queen_cluster_serve(PG_FUNCTION_ARGS)
 
 	if (SRF_IS_FIRSTCALL())
 	{
+		keep_plan_of(fcinfo->flinfo->fn_oid);
 		calls = SRF_FIRSTCALL_INIT();
 		calls->user_fctx = serve(PG_GETARG_DATUM(0), calls->multi_call_memory_ctx);
 	}

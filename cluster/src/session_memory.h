@@ -23,6 +23,8 @@ enum class Topic
 	of_1_1_until,
 	skipped_in,
 	logged_at,
+	streak,
+	taken_at,
 	count,
 };
 
