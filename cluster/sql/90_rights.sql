@@ -109,6 +109,9 @@ BEGIN
 			PERFORM pg_extension_config_dump(made.oid, '');
 		END IF;
 	END LOOP;
+	-- for admins: the nodes check the right
+	GRANT SELECT ON queen_cluster.pg_stat_queen_queues, queen_cluster.pg_stat_queen_groups, queen_cluster.pg_stat_queen_blocked,
+		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers TO PUBLIC;
 END
 $$;
 

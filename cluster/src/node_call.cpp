@@ -234,10 +234,13 @@ call_from_sql(FunctionCallInfo fcinfo, bool changes, bool has_tenant)
 	check_version();
 
 	const char *name = get_func_name(fcinfo->flinfo->fn_oid);
+	/* the views show an admin its own tenant, and pg_monitor all */
+	const bool is_admins_view =
+		strstr(name, "pg_stat_queen_") == name && !has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_STATS);
 	const NodeCall call = {name,
 						   routine_find(name),
 						   changes,
-						   has_tenant,
+						   has_tenant || is_admins_view,
 						   {fcinfo->args + 1, (size_t) PG_NARGS() - 2},
 						   node_argument(fcinfo),
 						   fcinfo->args[PG_NARGS() - 1]};

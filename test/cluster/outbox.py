@@ -85,6 +85,27 @@ def refusals(proxy: Server, p: Session, nodes: list[Server]) -> None:
     check("and arrive once the cause has ended", ([n for n in got if n], len(got)), ([-1, -2, -3], 3003))
 
 
+def retries(proxy: Server, p: Session, nodes: list[Server]) -> None:
+    p.rows("SELECT push_outbox('jobs', '1', n::text) FROM generate_series(1, 400) n")
+    forward(p)
+    p.rows("SELECT push_outbox('orders', '1', 'earliest'), push_outbox('orders', '2', 'latest')")
+    p.rows("""UPDATE outbox SET last_error = 'passing',
+        retry_at = now() - interval '1 h' * CASE partition WHEN 'earliest' THEN 3 WHEN 'latest' THEN 1 ELSE 2 END""")
+    p.rows("SELECT forward_outbox(20)")
+    check("rows that keep failing starve neither earlier nor later retries", sorted(p.drain("orders")), [1, 2])
+    p.rows("DELETE FROM outbox")
+
+    for node in nodes:
+        node.session().rows("ALTER DATABASE app CONNECTION LIMIT 0")
+    proxy.proxy("shop").rows("SELECT push_outbox('orders', '1')")
+    p.rows("SELECT push_outbox('orders', '2')")
+    forward(proxy.proxy())
+    for node in nodes:
+        node.session().rows("ALTER DATABASE app CONNECTION LIMIT -1")
+    retry(proxy.proxy())
+    check("a login that fails for want of connections keeps the order between roles", p.drain("orders"), [1, 2])
+
+
 def locked_row(proxy: Server, p: Session) -> None:
     p.rows("SELECT push_outbox('orders', '1', 'a'), push_outbox('orders', '2', 'a'), push_outbox('orders', '3', 'b')")
     deleter = proxy.proxy()
@@ -171,6 +192,7 @@ def test(site: Site) -> None:
         grant_admin('admin', queue_prefix => 'job')""")
     jobs(proxy, p, nodes)
     refusals(proxy, p, nodes)
+    retries(proxy, p, nodes)
     locked_row(proxy, p)
     locked_key(proxy, nodes)
     dead_node(proxy, p, nodes)

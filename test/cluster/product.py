@@ -140,6 +140,9 @@ def erasure(proxy: Server, nodes: list[Session], keys: list[str]) -> None:
         check(f"erase({call}) erases nothing",
               (p.sqlstate(f"CALL erase({call})"), p.value("SELECT count(*) FROM outbox")), (state, 6))
     check("nor does a producer", proxy.proxy("shop").sqlstate("CALL erase('shop', partition => 'Default')"), "42501")
+    check("nor may it clear the outbox", (proxy.proxy("shop").sqlstate(
+        "SELECT push_outbox('shop', '1'); SELECT queen_proxy.erase_outbox('shop', 'Default', %s, %s, %s, %s, %s)",
+        *[None] * 5)), "42501")
     check("erase reaches all nodes and the outbox",
           p.value("""CALL erase('people', matching => '$.who == $w', vars => '{"w": "annabel"}')"""), 6)
     forwarder.rows("COMMIT")
@@ -168,6 +171,12 @@ def statistics(proxy: Server, nodes: list[Session]) -> None:
     check("list_queue_stats orders and pages the sums", pages, [("stat:b", 6), ("stat:a", 5), ("stat:c", 3)])
     check("and checks its arguments", {admin.sqlstate(f"SELECT list_queue_stats({a})")
                                        for a in ("after => 'x'", "order_by => 'x'", "max_rows => 0")}, {"22023"})
+    holders = "SELECT node FROM pg_stat_queen_queues WHERE queue = 'stat:b' GROUP BY 1 ORDER BY 1"
+    check("an admin reads the views, a producer does not",
+          (admin.column(holders), proxy.proxy("shop").sqlstate(holders)), ([0, 1, 2], "42501"))
+    for session in (proxy.session(), *nodes):
+        session.rows("GRANT SET ON PARAMETER queen.tenant TO admin")
+    check("but only those of its tenant", admin.rows("SET LOCAL queen.tenant = %s; " + holders, TENANT), [])
     check("sum_queue_stats", admin.rows("SELECT queues, messages FROM sum_queue_stats()"),
           admin.rows("SELECT count(*), sum(messages) FROM list_queue_stats()"))
     admin.rows("""SELECT configure('stat:b', '{"max_in_flight": 1}'); SELECT push('stuck', '1');
@@ -215,6 +224,14 @@ listen_port = 6432\nauth_type = any\npool_mode = transaction\n""")
             process.kill()
 
 
+def turns(p: Session, nodes: list[Session]) -> None:
+    p.rows("SELECT create_queue('turns', 'work')")
+    for node in nodes:
+        node.rows("SELECT queen.enqueue('turns', '1') FROM generate_series(1, 300)")
+    order = "".join(p.value("SELECT receipt FROM dequeue('turns', 1, '1h')")[-1] for _ in range(300))
+    check("under a backlog, no node has more than 16 turns in a row", [n for n in "012" if n * 17 in order], [])
+
+
 def test(site: Site) -> None:
     servers, proxy = site.nodes(3), site.server(PROXY)
     for server in (*servers, proxy):
@@ -228,6 +245,7 @@ def test(site: Site) -> None:
     malformed(nodes[0], keys[0])
     empty_pops(proxy, nodes, keys)
     kinds(proxy, p, nodes, keys)
+    turns(p, nodes)
     read_only(proxy, p)
     statistics(proxy, nodes)
     direct_calls(proxy, p, servers, keys)

@@ -119,6 +119,7 @@ my (%usage, %labels, %block_of, $block);
 foreach my $line (split /\n/, slurp_file($file))
 {
 	$block = $1 if $line =~ /^(\w+):$/;
+	next if ($block // '') =~ /^queen_cluster/;    # only on a proxy: test/cli/proxy_test.py
 	next unless $line =~ /^    - (\w+): \{ usage: "(\w+)", description: "(.+)" \}$/;
 	if ($2 eq 'LABEL') { $labels{$block}{$1} = 1; }
 	else { $usage{"${block}_$1"} = lc $2; $block_of{"${block}_$1"} = $block; }
