@@ -31,7 +31,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-cli=(make compiler pkg-config libpq-pc curl ssl archive zlib simdjson cpp-httplib fmt csv kainjow-mustache)
+cli=(make compiler pkg-config libpq-pc curl ssl archive zlib simdjson cpp-httplib fmt csv kainjow-mustache xxhash)
 test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)
@@ -45,8 +45,8 @@ for set in "$@"; do
 		test) parts+=("${build[@]}" "${test[@]}") ;;
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
-		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}") ;;
-		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy pgq3 npm psycopg3 celery redis railties) ;;
+		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}" network) ;;
+		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy network pgq3 npm psycopg3 celery redis railties) ;;
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
@@ -148,6 +148,7 @@ works() {
 		pgbouncer) runs "$unpacked/sbin/pgbouncer" ;;
 		exporter) runs "$unpacked/bin/prometheus-postgres-exporter" ;;
 		promtool) runs "$unpacked/bin/promtool" ;;
+		network) (PATH=$PATH:/usr/sbin && command -v ip && command -v nft) ;;
 		debootstrap) PATH=$PATH:/usr/sbin command -v debootstrap ;;
 	esac >"$log" 2>&1 </dev/null
 }
@@ -224,6 +225,7 @@ for part in "${missing[@]}"; do
 				say "need.sh: postgresql-$PG_MAJOR-$part cannot be installed; the tests that need it are skipped"
 			fi
 			;;
+		network) packages+=(iproute2 nftables) ;;
 		clang) packages+=(clang libclang-rt-dev) ;;
 		tap) packages+=(perl libipc-run-perl) ;;
 		psycopg2) packages+=(python3 python3-psycopg2) ;;

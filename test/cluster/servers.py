@@ -128,10 +128,12 @@ class Server:
         self.port = port
         self.data = f"{site.directory}/{port}"
         self.dsn = f"host={site.directory} port={port} dbname=app"
+        self.namespace: int | None = None       # a process whose network it runs in
 
     def start(self) -> None:
         # the children of a server that was killed take a moment to exit
-        until("start", lambda: self.site.run("pg_ctl", "start", "-D", self.data, "-l", self.data + ".log", check=False))
+        until("start", lambda: self.site.run("pg_ctl", "start", "-D", self.data, "-l", self.data + ".log", check=False,
+                                             namespace=self.namespace))
 
     def stop(self) -> None:
         self.site.run("pg_ctl", "stop", "-D", self.data, "-m", "immediate", check=False)
@@ -216,9 +218,12 @@ class Site:
             os.chown(self.directory, self.user, -1)
         os.environ.update(PGHOST=self.directory, PGPORT="5432", PGUSER="postgres", PGCTLTIMEOUT=str(PATIENCE))
 
-    def run(self, *command: str, check: bool = True) -> bool:
+    def run(self, *command: str, check: bool = True, namespace: int | None = None) -> bool:
+        user = self.user
+        if namespace is not None:
+            user, command = None, ("nsenter", "-n", f"-t{namespace}", *([f"-S{user}"] if user else []), *command)
         with tempfile.TemporaryFile("w+") as output:
-            status = subprocess.call(command, user=self.user, cwd=self.directory, stdout=output, stderr=output)
+            status = subprocess.call(command, user=user, cwd=self.directory, stdout=output, stderr=output)
             output.seek(0)
             self.output = output.read()
         if check and status != 0:

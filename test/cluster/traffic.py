@@ -24,6 +24,7 @@ class Load:
         self.acked: collections.Counter[str] = collections.Counter()
         self.faults: collections.Counter[str] = collections.Counter()
         self.push_errors: collections.Counter[str] = collections.Counter()
+        self.expected: tuple[str, ...] = ("08", "57P", "QN001", "QN005")
         self.deaths_wanted = 0
         self.producing = self.consuming = True
         proxies[0].session().rows("""SELECT queen_cluster.create_queue(%s,
@@ -31,7 +32,7 @@ class Load:
             queen_cluster.subscribe(%s, 'g')""", queue, queue)
 
     def expect(self, error: psycopg2.Error) -> None:
-        if error.pgcode and not error.pgcode.startswith(("08", "57P", "QN001", "QN005")):
+        if error.pgcode and not error.pgcode.startswith(self.expected):
             self.faults[str(error)] += 1
         time.sleep(0.05)
 

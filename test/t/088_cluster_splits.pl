@@ -1,0 +1,7 @@
+# Several servers: see test/cluster/splits.py, which prints TAP.
+use strict;
+use warnings;
+
+use FindBin;
+
+exec '/usr/bin/python3', '-B', "$FindBin::RealBin/../cluster/splits.py" or die "could not run python3: $!";
