@@ -10,7 +10,7 @@ cd "$TOP/build/npm"
 exec 9>lock && flock 9 # suites may run side by side
 
 packages=(pg@8 @types/pg@8 @types/node@18 typescript@5.9 eslint@9.39 @eslint/js@9.39 typescript-eslint@8.77
-	globals@15 knex@3 @opentelemetry/api@1 @opentelemetry/sdk-trace-node@2)
+	globals@15 hash-wasm@4 knex@3 @opentelemetry/api@1 @opentelemetry/sdk-trace-node@2)
 if printf '%s\n' v20.19 "$(node --version)" | sort -VC; then packages+=(prisma@7 @prisma/client@7 @prisma/adapter-pg@7); fi
 
 if [ "$(cat installed 2>/dev/null)" != "${packages[*]}" ]; then

@@ -48,7 +48,7 @@ run_tests() {
 	local name
 	declare -A pids
 	for name in ${TESTS:-$(names test/*.test.js | sed 's/\.test$//')}; do
-		timeout $((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180})) node --test-reporter=tap "test/$name.test.js" >"$name.tap" 2>&1 &
+		PYTHONPATH=$TOP/test/cluster timeout $((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180})) node --test-reporter=tap "test/$name.test.js" >"$name.tap" 2>&1 &
 		pids[$name]=$!
 	done
 	for name in $(printf '%s\n' "${!pids[@]}" | sort); do

@@ -16,6 +16,7 @@ Runs the Worker that is the default export of MODULE, until SIGTERM or SIGINT.
   -c, --concurrency N      handlers at once
       --stop-timeout TIME  how long they may go on after the signal: seconds, or a duration such as 2min
       --burst              stop when no message is ready
+      --cluster            the database is a proxy: work on all of its nodes
 
 Exits with 0 after a graceful stop, with 3 if it cannot connect when it starts, and with 1 after other errors.`;
 
@@ -34,10 +35,11 @@ function parse(args: string[]): { path?: string; options: RunOptions } {
       'concurrency': { type: 'string', short: 'c' },
       'stop-timeout': { type: 'string' },
       'burst': { type: 'boolean' },
+      'cluster': { type: 'boolean' },
       'help': { type: 'boolean', short: 'h' },
     },
   });
-  const { dbname, queue: queues, concurrency, 'stop-timeout': time, burst, help } = values;
+  const { dbname, queue: queues, concurrency, 'stop-timeout': time, burst, cluster, help } = values;
   if (help) return { options: {} };
   if (command !== 'work' || path === undefined || rest.length) throw new Error('expected "work" and one module');
   if (concurrency !== undefined && !/^[1-9]\d*$/.test(concurrency)) throw new Error('--concurrency needs a number');
@@ -45,7 +47,7 @@ function parse(args: string[]): { path?: string; options: RunOptions } {
   const connection = dbname === undefined || dbname.includes('://') ? dbname : { database: dbname };
   return {
     path,
-    options: { connection, queues, burst, stopTimeout, concurrency: concurrency ? +concurrency : undefined },
+    options: { connection, queues, burst, cluster, stopTimeout, concurrency: concurrency ? +concurrency : undefined },
   };
 }
 

@@ -30,12 +30,17 @@ export class Interruption extends Error {
   }
 }
 
-export function notInstalled(database?: string): string {
+export function notInstalled(database?: string, extension = 'queen'): string {
   const where = database === undefined ? 'this database' : `database "${database}"`;
-  return `the extension queen is not installed in ${where}; run CREATE EXTENSION queen`;
+  return `the extension ${extension} is not installed in ${where}; run CREATE EXTENSION ${extension}`;
 }
 
-export const OUTDATED = 'pg-queen needs version 1.2 of the extension queen; run ALTER EXTENSION queen UPDATE';
+export function outdated(extension = 'queen'): string {
+  return `pg-queen needs version 1.2 of the extension ${extension}; run ALTER EXTENSION ${extension} UPDATE`;
+}
+
+/** @internal */
+export const ignore = () => undefined;
 
 interface DriverError {
   code?: string;
@@ -46,7 +51,7 @@ interface DriverError {
 }
 
 /** @internal Turns an error of node-postgres, Knex or Prisma into one that says what to do. */
-export function translate(error: unknown, right: 'producer' | 'consumer' | 'admin'): QueenError {
+export function translate(error: unknown, right: 'producer' | 'consumer' | 'admin', extension = 'queen'): QueenError {
   if (error instanceof QueenError) return error;
   const driver = Object(error) as DriverError;
   const prisma = driver.meta?.driverAdapterError?.cause;
@@ -59,11 +64,11 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
     case 'ERR_INVALID_URL': // The cause would show the URL, with its password.
       return new QueenError('the connection string is not a valid URL', code);
     case '3F000':
-      return new QueenError(notInstalled(), code, error);
+      return new QueenError(notInstalled(undefined, extension), code, error);
     case '42883': // It may also come from the application's own trigger.
-      return new QueenError(message.includes('queen.') ? OUTDATED : message, code, error);
+      return new QueenError(message.includes(`${extension}.`) ? outdated(extension) : message, code, error);
     case '42501':
-      return new QueenError(`${message}; grant the right with SELECT queen.grant_${right}('ROLE')`, code, error);
+      return new QueenError(`${message}; grant the right with SELECT ${extension}.grant_${right}('ROLE')`, code, error);
     case '25000':
       return new QueenError(
         `${message}; behind a pooler, run ALTER ROLE … SET default_transaction_isolation = 'read committed'`,

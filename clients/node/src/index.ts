@@ -1,3 +1,4 @@
+export { Cluster } from './cluster/cluster';
 export type { Duration } from './duration';
 export { Interruption, QueenError } from './errors';
 export { Queen } from './queen';

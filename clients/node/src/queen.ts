@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Pool, type PoolConfig } from 'pg';
-import { checkOptions, QueenError } from './errors';
+import { nodeTransactions } from './cluster/transaction';
+import { checkOptions, ignore, QueenError } from './errors';
 import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
 import { ProducerCalls } from './sql/producer';
 import type {
@@ -15,8 +16,6 @@ const PUSH_MANY_OPTIONS = [...SHARED_PUSH_OPTIONS, 'dedupKey'];
 const PUSH_OPTIONS = [...PUSH_MANY_OPTIONS, 'delay', 'deliverAt'];
 const CRON_OPTIONS =
   ['kind', 'timezone', 'misfire', 'skipWhile', 'partition', 'priority', 'ttl', 'key', 'maxAttempts', 'headers'];
-
-const ignore = () => undefined;
 
 function checked<Options extends object>(options: Options, known: string[]): Options {
   checkOptions(options, known);
@@ -42,14 +41,22 @@ export class Queen<Queues = AnyQueues> {
    * @param database The application's pool, client, Knex or Prisma. With a URL or a configuration instead, or with
    * nothing (the `PG…` variables), the instance has a pool of its own.
    */
-  constructor(database?: Database | string | PoolConfig) {
+  constructor(database?: Database | string | PoolConfig);
+  /** @internal */
+  constructor(calls: ProducerCalls);
+  constructor(database?: Database | string | PoolConfig | ProducerCalls) {
+    if (database instanceof ProducerCalls) {
+      this.calls = database;
+      return;
+    }
     if (!isDatabase(database)) {
       this.ownPool = new Pool({ allowExitOnIdle: true, ...clientConfig(database) });
       // The pool drops a broken connection by itself, but an event without a listener would end the process.
       this.ownPool.on('error', ignore).on('connect', (client) => client.on('error', ignore));
       database = this.ownPool;
     }
-    this.calls = new ProducerCalls(executorOf(database));
+    // A node would accept a job whose key another node looks after, and create a queue that the others lack.
+    this.calls = nodeTransactions.get(database) ?? new ProducerCalls(executorOf(database));
   }
 
   /** Returns a client whose calls are part of this transaction. */

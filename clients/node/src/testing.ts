@@ -6,7 +6,7 @@ import { decode, toJson } from './encoding';
 import { AdminCalls } from './sql/admin';
 import { ConsumerCalls } from './sql/consumer';
 import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
-import type { JobInfo } from './types';
+import type { ClusterNode, JobInfo } from './types';
 import { JobHold } from './worker/hold';
 import { JobRun } from './worker/run';
 import type { Worker } from './worker/worker';
@@ -85,7 +85,8 @@ export async function runJobs<Queues>(
   const execute = executorOf(transaction);
   const calls = new ConsumerCalls(execute);
   const { middleware, log, sources: all } = worker.settingsFor({ queues });
-  const sources = all.filter(({ group }) => group === undefined);
+  const node = nodeWithin(transaction);
+  const sources = all.filter(({ group }) => group === undefined).map((source) => ({ ...source, node }));
 
   for (const { queue } of scheduled ? sources : []) {
     for (const job of await calls.waitingJobs(queue, undefined)) await new AdminCalls(execute).runJob(queue, job.id);
@@ -117,6 +118,25 @@ export async function runJobs<Queues>(
   }
   if (thrown) throw thrown.error;
   return reports;
+}
+
+/** Lets handlers that are written for a cluster run on the one server of a test. */
+function nodeWithin(transaction: Database): ClusterNode {
+  const execute = executorOf(transaction);
+  return {
+    number: 0,
+    async transaction(work) {
+      await execute('SAVEPOINT queen_node', []);
+      try {
+        const result = await work(transaction as ClientBase);
+        await execute('RELEASE queen_node', []);
+        return result;
+      } catch (error) {
+        await execute('ROLLBACK TO queen_node', []);
+        throw error;
+      }
+    },
+  };
 }
 
 function reportOf({ source, taken, outcome }: JobHold): JobReport {

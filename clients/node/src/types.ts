@@ -1,3 +1,4 @@
+import type { ClientBase } from 'pg';
 import type { Duration } from './duration';
 
 /** The default map of queue names to message types: any name, and any message. */
@@ -51,6 +52,21 @@ export interface CronOptions extends Pick<EnqueueOptions, 'priority' | 'ttl' | '
   /** Adds no job while the rule's last one is in this condition. */
   skipWhile?: 'waiting' | 'unfinished';
   partition?: string;
+}
+
+/** Messages that commit with a transaction on a proxy. They are JSON, and get their ids when they are forwarded. */
+export interface Outbox<Queues = AnyQueues> {
+  enqueue<Name extends QueueName<Queues>>(
+    queue: Name, message: Queues[Name], options?: Omit<EnqueueOptions, 'maxAttempts'>): Promise<void>;
+  push<Name extends QueueName<Queues>>(
+    queue: Name, message: Queues[Name], options?: Omit<PushManyOptions, 'dedupKey'>): Promise<void>;
+}
+
+/** The node of a cluster that has delivered a job or a message. */
+export interface ClusterNode {
+  readonly number: number;
+  /** Runs `work` in a transaction on this node, which commits unless it throws. */
+  transaction<T>(work: (transaction: ClientBase) => T | Promise<T>): Promise<T>;
 }
 
 export type CancelResult = 'cancelled' | 'cancelling' | 'finished' | 'absent';

@@ -2,7 +2,7 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Worker } = require('pg-queen');
 const { assertEnqueued, assertNotEnqueued, enqueuedJobs, runJobs, withRollback } = require('pg-queen/testing');
-const { pool, queen, unique } = require('./support');
+const { createWorker, pool, queen, unique, workQueue } = require('./support');
 
 test('the assertions see the jobs of the transaction, which then rolls back', async () => {
   const [queue, later] = [unique(), unique()];
@@ -53,3 +53,14 @@ test('runJobs rethrows the error of a handler, or reports it', async () => {
     assert.deepEqual([report.outcome, report.error.split('\n')[0]], ['failed', 'RangeError: no']);
   });
 });
+
+test("a handler's transaction on its node is a savepoint", (t) => withRollback(pool, async (tx) => {
+  const [queue, next] = [await workQueue(), await workQueue()];
+  await queen.using(tx).enqueueMany(queue, [0, 1]);
+  await runJobs(tx, createWorker(t).work(queue, (job) => job.node.transaction(async (inner) => {
+    await queen.using(inner).enqueue(next, job.message);
+    await inner.query('SELECT 1 / $1', [job.message]);
+  })), { throwErrors: false });
+  await assertEnqueued(tx, next, 1);
+  await assertNotEnqueued(tx, next, 0);
+}));

@@ -1,7 +1,7 @@
 // This is compiled, not run. The compiler reports each @ts-expect-error whose line has no error.
 import type { Knex } from 'knex';
 import type { Client, Pool, PoolClient } from 'pg';
-import { Queen, Worker, type Job } from 'pg-queen';
+import { Cluster, Queen, Worker, type Job } from 'pg-queen';
 import { runJobs, withRollback } from 'pg-queen/testing';
 
 interface Queues {
@@ -37,6 +37,17 @@ export async function produce(pool: Pool, transactions: (Client | PoolClient | K
   await queen.enqueueMany('mail', [], { dedupKey: 'k' });
   // @ts-expect-error not a transaction
   queen.using({});
+}
+
+export async function produceInCluster(client: Client) {
+  const cluster = new Cluster<Queues>();
+  await cluster.outbox(client).enqueue('mail', { to: 'ada' }, { dedupKey: 'ada' });
+  new Worker<Queues>({ cluster: true }).work('mail', (job) => job.node.transaction((tx) => job.complete(tx)));
+
+  // @ts-expect-error the message of another queue
+  await cluster.push('orders', { to: 'ada' });
+  // @ts-expect-error the same in the outbox
+  await cluster.outbox(client).push('orders', { to: 'ada' });
 }
 
 export async function work(pool: Pool) {

@@ -1,7 +1,8 @@
 import { interval } from '../duration';
 import { decode } from '../encoding';
 import type { JobInfo, MessageHeaders, Priority, QueueKind, QueueOptions } from '../types';
-import { Calls } from './calls';
+import { Calls, type Extension } from './calls';
+import { IS_PROXY, routed } from './cluster';
 import type { Execute } from './database';
 import { JOB, toJobInfo } from './job';
 import { array, binaryUuids, cast, ifAny, jsonTexts, named, sql, uuids, type Sql } from './statement';
@@ -123,19 +124,27 @@ function toLease(row: LeaseRow): TakenLease {
   };
 }
 
+interface Whereabouts {
+  /** A worker's own connection: it is of node-postgres, and each statement is a transaction. */
+  isOwn?: boolean;
+  /** The node of a cluster to which it must lead. */
+  node?: number;
+  extension?: Extension;
+}
+
 /** The statements that need the consumer right. */
 export class ConsumerCalls extends Calls {
   protected readonly right = 'consumer';
 
-  /** `isOwn` means a worker's own connection: it is of node-postgres, and each statement is a transaction. */
-  constructor(execute: Execute, private readonly isOwn = false) {
-    super(execute);
+  constructor(execute: Execute, private readonly at: Whereabouts = {}) {
+    super(execute, at.extension);
   }
 
   /** The version is null without the extension. */
-  async installation(): Promise<{ database?: string; version?: Text }> {
-    const [row] = await this.rows<{ database: string; version: Text }>(sql`SELECT current_database() AS database,
-      (SELECT extversion FROM pg_extension WHERE extname = 'queen') AS version`);
+  async installation(): Promise<{ database?: string; version?: Text; proxy?: string }> {
+    const [row] = await this.rows<{ database: string; version: Text; proxy: string }>(sql`
+      SELECT current_database() AS database, ${IS_PROXY}::text AS proxy,
+        (SELECT extversion FROM pg_extension WHERE extname = 'queen') AS version`);
     return row ?? {};
   }
 
@@ -148,17 +157,17 @@ export class ConsumerCalls extends Calls {
   async describeQueue(queue: string): Promise<QueueDescription | null> {
     return parse(await this.value(sql`
       SELECT json_build_object('kind', kind, 'options', options, 'declared', declared)::text AS value
-      FROM queen.describe_queues(${queue})`) || null) as QueueDescription | null;
+      FROM ${this.schema}.describe_queues(${queue})`) || null) as QueueDescription | null;
   }
 
   async subscribe(queue: string, group: string, start: string): Promise<void> {
-    await this.rows(sql`SELECT queen.subscribe(${queue}, ${group}, ${start})::text`);
+    await this.rows(sql`SELECT ${this.schema}.subscribe(${queue}, ${group}, ${start})::text`);
   }
 
   /** Sleeps until some of the sources may have messages, and returns those. */
   async wait<Source extends { queue: string; group?: string }>(sources: Source[], timeout: number): Promise<Source[]> {
     const [row] = await this.rows<{ ready_queues: string; ready_groups: string }>(sql`
-      CALL queen.wait_any(${array(sources.map((source) => source.queue))},
+      CALL ${this.schema}.wait_any(${array(sources.map((source) => source.queue))},
         ${array(sources.map((source) => source.group ?? 'default'))}, ${interval(timeout)}::interval)`);
     const groups = parseArray(row?.ready_groups ?? '');
     const queues = parseArray(row?.ready_queues ?? '');
@@ -175,7 +184,7 @@ export class ConsumerCalls extends Calls {
           (1000 * date_part('epoch', visible_until - statement_timestamp()))::bigint) AS head,
         message::text, encode(payload, 'base64') AS payload, headers::text,
         CASE WHEN headers IS NOT NULL THEN queen.idempotency_key(message_id, headers)::text END AS idempotency
-      FROM queen.dequeue_many(${queue}, ${count}::integer${named(completion)})`);
+      FROM queen.dequeue_many(${this.route(queue)}, ${count}::integer${named(completion)})`);
     const jobs = [];
     const late = [];
     let terms;
@@ -203,7 +212,7 @@ export class ConsumerCalls extends Calls {
         CASE WHEN headers IS NOT NULL THEN (SELECT string_agg(queen.idempotency_key(id, h::jsonb)::text, ',')
           FROM unnest(message_ids, headers) m (id, h)) END AS idempotency,
         (1000 * date_part('epoch', lease_until - statement_timestamp()))::bigint::text AS lease
-      FROM queen.pop_many(${queue}, ${group}, ${count}::integer${
+      FROM queen.pop_many(${this.route(queue)}, ${group}, ${count}::integer${
         named({ max_partitions: cast(partitions, 'integer'), ack })})`);
     return rows.map(toLease);
   }
@@ -279,8 +288,13 @@ export class ConsumerCalls extends Calls {
     return jobs.map(toJobInfo);
   }
 
+  /** A consumer takes whatever the node has, so the epoch does not matter. */
+  private route(queue: string): Sql | string {
+    return this.at.node === undefined ? queue : routed(queue, this.at.node, null);
+  }
+
   private completion(jobs: EndedJob[]) {
-    const encode = this.isOwn ? binaryUuids : uuids;
+    const encode = this.at.isOwn ? binaryUuids : uuids;
     return {
       message_ids: this.impatiently(encode(jobs.map(({ taken }) => taken.id))),
       receipts: encode(jobs.map(({ taken }) => taken.token)),
@@ -303,7 +317,7 @@ export class ConsumerCalls extends Calls {
    * needs no round trip, and works behind a pooler.
    */
   private impatiently(argument: Sql, timeout = sql`'250ms'`): Sql {
-    if (!this.isOwn) return argument;
+    if (!this.at.isOwn) return argument;
     return sql`CASE WHEN set_config('lock_timeout', ${timeout}, true) <> '' THEN ${argument} END`;
   }
 

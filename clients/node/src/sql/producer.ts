@@ -1,11 +1,14 @@
 import { interval } from '../duration';
 import { encode, toJson, type Encoded } from '../encoding';
+import { QueenError } from '../errors';
 import { withTrace } from '../tracing';
 import type {
   CancelResult, CronOptions, EnqueueOptions, JobInfo, MessageHeaders, PushManyOptions, PushOptions, QueueKind,
   QueueOptions,
 } from '../types';
 import { Calls } from './calls';
+import { IS_PROXY } from './cluster';
+import type { Execute } from './database';
 import { JOB, toJobInfo } from './job';
 import { array, cast, ifAny, jsonTexts, named, sql, type Sql } from './statement';
 
@@ -35,6 +38,10 @@ function timing({ delay, deliverAt }: EnqueueOptions | PushOptions): Record<stri
   return { delay: cast(interval(delay), 'interval'), deliver_at: cast(deliverAt?.toISOString(), 'timestamptz') };
 }
 
+function terms({ key, priority, ttl, onDuplicate }: EnqueueOptions): Record<string, Sql | string | undefined> {
+  return { key, priority, ttl: cast(interval(ttl), 'interval'), on_duplicate: onDuplicate };
+}
+
 /** An element of the argument of queen.enqueue_many. */
 function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
   headersJson(options.headers);
@@ -53,66 +60,122 @@ function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
   return json === undefined ? fields : `{"message":${json},${fields.slice(1)}`;
 }
 
+export const DEFAULT_PARTITION = 'Default';
+
+/** A call that adds messages and returns their ids, with what a cluster needs to know of it. */
+export interface Sending {
+  queue: string;
+  kind: QueueKind;
+  /** That of each message, or one for all, or none if any node will do. */
+  partitions: string[];
+  /** `only` selects messages, if each has its own partition. */
+  statement: (schema: Sql, queue: Sql | string, only?: number[]) => Sql;
+}
+
+/** One node keeps a queue's keys and timers: that of its default partition. */
+function partitionsOf(jobs: EnqueueOptions[]): string[] {
+  const isBound = jobs.some(
+    (job) => (job.key ?? job.dedupKey ?? job.delay ?? job.deliverAt ?? job.headers?.queen_key) !== undefined);
+  return isBound ? [DEFAULT_PARTITION] : [];
+}
+
+const joined = (ids: Sql) => sql`SELECT array_to_string(${ids}, ',') AS value`;
+
 /** The statements that need the producer right. */
 export class ProducerCalls extends Calls {
   protected readonly right = 'producer';
 
   async enqueue(queue: string, messages: readonly unknown[], options: EnqueueOptions): Promise<string[]> {
     const headers = headersJson(withTrace(options.headers));
-    return this.ids(sql`queen.enqueue_array(${queue}${named({
+    const rest = named({
       ...contents(messages.map(encode)),
       ...timing(options),
       headers: ifAny(messages.map(() => headers), jsonTexts),
       dedup_keys: ifAny([options.dedupKey], array),
-      key: options.key,
-      priority: options.priority,
-      ttl: cast(interval(options.ttl), 'interval'),
-      on_duplicate: options.onDuplicate,
+      ...terms(options),
       max_attempts: cast(options.maxAttempts, 'integer'),
-    })})`);
+    });
+    return this.send({
+      queue, kind: 'work', partitions: partitionsOf([options]),
+      statement: (schema, name) => joined(sql`${schema}.enqueue_array(${name}${rest})`),
+    });
   }
 
   async enqueueEach(queue: string, messages: readonly unknown[], options: EnqueueOptions[]): Promise<string[]> {
     const jobs = `[${options.map((own, i) => jobJson(encode(messages[i]), own)).join(',')}]`;
-    return this.values(sql`SELECT message_id::text AS value FROM queen.enqueue_many(${queue}, ${jobs}::jsonb)`);
+    return this.send({
+      queue, kind: 'work', partitions: partitionsOf(options),
+      statement: (schema, name) => sql`
+        SELECT message_id::text AS value FROM ${schema}.enqueue_many(${name}, ${jobs}::jsonb)`,
+    });
   }
 
   async push(queue: string, message: unknown, options: PushOptions): Promise<string> {
     const encoded = encode(message);
-    return this.value(sql`SELECT ${encoded.json === undefined ? sql`queen.push_bytes` : sql`queen.push`}(${queue}${
-      named({
-        ...content(encoded),
-        ...timing(options),
-        partition: options.partition,
-        headers: cast(headersJson(withTrace(options.headers)), 'jsonb'),
-        dedup_key: options.dedupKey,
-      })})::text AS value`);
+    const routine = encoded.json === undefined ? sql`push_bytes` : sql`push`;
+    const rest = named({
+      ...content(encoded),
+      ...timing(options),
+      partition: options.partition,
+      headers: cast(headersJson(withTrace(options.headers)), 'jsonb'),
+      dedup_key: options.dedupKey,
+    });
+    const [id = ''] = await this.send({
+      queue, kind: 'log', partitions: [options.partition ?? DEFAULT_PARTITION],
+      statement: (schema, name) => sql`SELECT ${schema}.${routine}(${name}${rest})::text AS value`,
+    });
+    return id;
   }
 
   async pushMany(queue: string, messages: readonly unknown[], options: PushManyOptions[]): Promise<string[]> {
-    return this.ids(sql`queen.push_many(${queue}${named({
-      ...contents(messages.map(encode)),
-      partitions: ifAny(options.map((own) => own.partition), array),
-      headers: ifAny(options.map((own) => headersJson(withTrace(own.headers))), jsonTexts),
-      dedup_keys: ifAny(options.map((own) => own.dedupKey), array),
-    })})`);
+    const encoded = messages.map(encode);
+    const partitions = options.map((own) => own.partition);
+    const headers = options.map((own) => headersJson(withTrace(own.headers)));
+    const keys = options.map((own) => own.dedupKey);
+    return this.send({
+      queue, kind: 'log', partitions: partitions.map((partition) => partition ?? DEFAULT_PARTITION),
+      statement(schema, name, only) {
+        const pick = <T>(all: T[]) => only?.map((i) => all[i] as T) ?? all;
+        return joined(sql`${schema}.push_many(${name}${named({
+          ...contents(pick(encoded)),
+          partitions: ifAny(pick(partitions), array),
+          headers: ifAny(pick(headers), jsonTexts),
+          dedup_keys: ifAny(pick(keys), array),
+        })})`);
+      },
+    });
+  }
+
+  async storeInOutbox(kind: QueueKind, queue: string, message: unknown, options: EnqueueOptions & PushOptions) {
+    const { json } = encode(message);
+    if (json === undefined) throw new TypeError('the outbox takes only JSON, and no Buffer');
+    const routine = kind === 'work' ? sql`enqueue_outbox` : sql`push_outbox`;
+    const rows = await this.rows(sql`SELECT queen_cluster.${routine}(${queue}, ${json}::jsonb${named({
+      ...timing(options),
+      ...terms(options),
+      partition: options.partition,
+      headers: cast(headersJson(withTrace(options.headers)), 'jsonb'),
+      dedup_key: options.dedupKey,
+    })})::text WHERE ${IS_PROXY}`);
+    if (!rows.length) throw new QueenError('the database is not a proxy, so nothing would forward its outbox', '55000');
   }
 
   async getJob(queue: string, id: string): Promise<JobInfo | null> {
     if (!MESSAGE_ID.test(id)) return null;
-    const job = await this.value(sql`SELECT ${JOB} AS value FROM queen.get_job(${queue}, ${id}::uuid) job`);
+    const job = await this.value(sql`SELECT ${JOB} AS value FROM ${this.schema}.get_job(${queue}, ${id}::uuid) job`);
     return job ? toJobInfo(job) : null;
   }
 
   async cancelJob(queue: string, id: string, force: boolean): Promise<CancelResult> {
     if (!MESSAGE_ID.test(id)) return 'absent';
-    return await this.value(sql`SELECT queen.cancel_job(${queue}, ${id}::uuid, ${force}::boolean) AS value`
-    ) as CancelResult;
+    return await this.value(sql`
+      SELECT ${this.schema}.cancel_job(${queue}, ${id}::uuid, ${force}::boolean) AS value`) as CancelResult;
   }
 
   async declareQueue(queue: string, kind: QueueKind, options: QueueOptions): Promise<void> {
     // Prisma cannot read a column of type void.
-    await this.rows(sql`SELECT queen.declare_queue(${queue}, ${kind}, ${toJson(options, 'the options')}::jsonb)::text`);
+    await this.rows(sql`
+      SELECT ${this.schema}.declare_queue(${queue}, ${kind}, ${toJson(options, 'the options')}::jsonb)::text`);
   }
 
   async declareCron(queue: string, name: string, cron: string, message: unknown, options: CronOptions) {
@@ -122,7 +185,7 @@ export class ProducerCalls extends Calls {
       max_attempts: options.maxAttempts,
       skip_while: options.skipWhile,
     });
-    const statement = sql`SELECT verdict AS value FROM queen.declare_cron(${queue}, ${name}, ${cron}${named({
+    const statement = sql`SELECT verdict AS value FROM ${this.schema}.declare_cron(${queue}, ${name}, ${cron}${named({
       ...content(encode(message)),
       timezone: options.timezone,
       misfire: options.misfire,
@@ -137,10 +200,16 @@ export class ProducerCalls extends Calls {
   }
 
   async unscheduleCron(queue: string, name: string): Promise<string> {
-    return this.value(sql`SELECT queen.unschedule_cron(${queue}, ${name}) AS value`);
+    return this.value(sql`SELECT ${this.schema}.unschedule_cron(${queue}, ${name}) AS value`);
   }
 
-  private async ids(call: Sql): Promise<string[]> {
-    return (await this.value(sql`SELECT array_to_string(${call}, ',') AS value`)).split(',');
+  protected send({ queue, statement }: Sending): Promise<string[]> {
+    return this.ids(statement(this.schema, queue));
+  }
+
+  /** They come in a row each, or all in one. */
+  protected async ids(statement: Sql, execute?: Execute): Promise<string[]> {
+    const values: (string | null)[] = await this.values(statement, execute);
+    return values.length === 1 ? (values[0] ?? '').split(',') : values as string[];
   }
 }

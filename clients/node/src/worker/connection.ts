@@ -18,7 +18,7 @@ export interface Patience {
 const OPEN_LIMIT = 120 * SECOND;
 
 /** What node-postgres has, but does not declare. */
-type Session = Client & { processID: number; connection: { stream: Socket } };
+export type Session = Client & { processID: number; connection: { stream: Socket } };
 
 /** Is the connection gone? After a failover, a new one may also find the primary. */
 export function breaksConnection(error: unknown): boolean {
@@ -32,6 +32,7 @@ export class Connection {
   answers = 0;
   isConnected = false;
   private session?: Session;
+  private stale?: Session;
   private closed?: Promise<void>;
   private isBusy = false;
   private statements = 0;
@@ -39,9 +40,10 @@ export class Connection {
   private progress = '';
   private silence = 0;
 
-  constructor(private readonly config: ClientConfig, private readonly log: Logger) {}
+  constructor(private config: ClientConfig, private readonly log: Logger) {}
 
   readonly executor = (patience: Patience): Execute => async (text, values) => {
+    if (this.stale && this.stale === this.session) this.drop();
     const session = this.session ?? await this.open();
     this.isBusy = true;
     this.statements++;
@@ -115,6 +117,17 @@ export class Connection {
     } finally {
       clearTimeout(limit);
     }
+  }
+
+  /** The next statement gets a new connection. */
+  renew(): void {
+    this.stale = this.session;
+  }
+
+  /** After a failover. */
+  moveTo(config: ClientConfig): void {
+    if (config !== this.config) this.drop();
+    this.config = config;
   }
 
   /** Makes the statement that runs fail. The next one connects again. */

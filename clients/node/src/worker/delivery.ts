@@ -3,7 +3,7 @@ import { toJson } from '../encoding';
 import { describe, Interruption, QueenError } from '../errors';
 import { ConsumerCalls, type Outcome, type TakenMessage } from '../sql/consumer';
 import { executorOf, type Database } from '../sql/database';
-import type { MessageHeaders, Priority } from '../types';
+import type { ClusterNode, MessageHeaders, Priority } from '../types';
 import type { Abort } from './abort';
 import type { JobHold, LeaseHold } from './hold';
 
@@ -24,6 +24,7 @@ export abstract class Delivery<T> {
   /** @internal What the handler has chosen. It takes effect when the handler ends. */
   declare verdict?: Outcome;
   readonly #abort: Abort;
+  readonly #node?: ClusterNode;
 
   /** @internal */
   constructor(hold: JobHold | LeaseHold, taken: Omit<TakenMessage, 'message'>, message: T) {
@@ -34,6 +35,13 @@ export abstract class Delivery<T> {
     this.attempt = hold.taken.attempt;
     this.idempotencyKey = taken.idempotencyKey;
     this.#abort = hold.abort;
+    this.#node = hold.source.node;
+  }
+
+  /** Where it is in a cluster. All of a batch are on the same node. */
+  get node(): ClusterNode {
+    if (!this.#node) throw new TypeError('only a worker with the option cluster has nodes');
+    return this.#node;
   }
 
   /** Fires when the work should end. Its `reason` is an `Interruption`. From then on, returning completes nothing. */
@@ -91,6 +99,7 @@ export class Job<T = unknown> extends Delivery<T> {
     const hold = this.#hold;
     const calls = new ConsumerCalls(executorOf(transaction));
     if (result !== undefined) this.setResult(result);
+    if (hold.source.node) await hold.source.node.check?.(transaction);
     hold.transaction = transaction;
     const outcome: Outcome = { kind: 'completed', result: this.result };
     const [done] = await hold.completing(() => calls.endJobs([{ taken: hold.taken, outcome }]));
@@ -126,6 +135,7 @@ export class Message<T = unknown> extends Delivery<T> {
     const { token, firstOffset, messages } = hold.taken;
     const calls = new ConsumerCalls(executorOf(transaction));
     const ack = () => calls.ack(token, this.offset);
+    if (hold.source.node) await hold.source.node.check?.(transaction);
     hold.transaction = transaction;
     await (this.offset === firstOffset + messages.length - 1 ? hold.completing(ack) : ack());
   }

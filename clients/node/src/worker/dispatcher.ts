@@ -1,17 +1,21 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ClientConfig } from 'pg';
+import type { Member } from '../cluster/member';
 import { MINUTE, SECOND } from '../duration';
-import { Interruption, messageOf, notInstalled, OUTDATED, QueenError } from '../errors';
+import { codeOf, Interruption, messageOf, notInstalled, outdated, QueenError } from '../errors';
 import { ConsumerCalls } from '../sql/consumer';
+import type { Execute } from '../sql/database';
 import { ProducerCalls } from '../sql/producer';
+import { Budget, fairest } from './budget';
 import { breaksConnection, Connection, type Patience } from './connection';
+import type { Fleet } from './fleet';
 import { JobHold, LeaseHold, nameOf, type Hold } from './hold';
 import { Ledger } from './ledger';
 import type { Logger, Middleware } from './options';
 import { describeQueue, prepare } from './retries';
 import { GRACE, JobRun, LeaseRun, type Run, type RunContext } from './run';
 import type { Source } from './source';
-import { Alarm, retryTime, type DEFAULT_TIMING } from './time';
+import { Alarm, retryTime, type Timing } from './time';
 import { Waiter } from './waiter';
 
 /** For one statement, unless a single batch is larger. More gain nothing, and delay heartbeats. */
@@ -30,12 +34,13 @@ const QUARANTINE = 10 * SECOND;
 
 export interface Settings {
   config: ClientConfig;
+  cluster: boolean;
   concurrency: number;
   stopTimeout: number;
   log: Logger;
   sources: Source[];
   middleware: Middleware[];
-  timing: typeof DEFAULT_TIMING;
+  timing: Timing;
   burst?: boolean;
 }
 
@@ -43,12 +48,16 @@ export interface Settings {
  * The worker's loop. It alone uses the main connection: for heartbeats, for outcomes, and to take what can start at
  * once. Whatever has ended during one statement is recorded with the next, so batches form by themselves under load.
  * With a large backlog of jobs, the waiting connection assists, so that the server works while handlers do.
+ * In a cluster, each node has such a loop.
  */
 export class Dispatcher implements RunContext {
   readonly log: Logger;
   readonly middleware: Middleware[];
   isStopping = false;
+  /** The dispatchers of the other nodes. */
+  peers: Dispatcher[] = [];
 
+  private readonly budget: Budget;
   private readonly main: Connection;
   private readonly waiting: Connection;
   private readonly calls: ConsumerCalls;
@@ -63,32 +72,38 @@ export class Dispatcher implements RunContext {
   private resume?: () => void;
   /** Ends with the take on the waiting connection. */
   private assistance?: Promise<void>;
-  /** The sum of all sources' `occupied`. */
-  private occupied = 0;
-  private isPrepared = false;
+  /** The places that the takes under way may fill. They lapse if a node is slow to answer. */
+  private readonly reservations = new Set<{ source: Source; places: number }>();
+  /** The connections on which a node is slow to answer. */
+  private readonly stalled = new Set<Connection>();
+  /** The node's epoch when it was last seen; null if it was away. */
+  private epoch: string | null = null;
+  private isPrepared: boolean;
+  private isUsingDatabase = false;
   private hasNews = false;
   private hasGivenUp = false;
   /** There is more to take at once. Sending that statement before the handlers start lets server and worker overlap. */
   private isAhead = false;
-  private hasWorked = false;
-  private turns = 0;
   private failures = 0;
   private retryAt = 0;
   private trouble = '';
   /** `until` is Infinity while the run has not started. */
   private quarantine?: { run: Run; until: number };
 
-  constructor(private readonly settings: Settings) {
+  constructor(private readonly settings: Settings, private readonly fleet?: Fleet, private readonly member?: Member) {
+    this.budget = fleet?.budget ?? new Budget(settings.concurrency);
+    this.isPrepared = fleet !== undefined;
     this.log = settings.log;
     this.middleware = settings.middleware;
     const patience: Patience = {
       interval: settings.timing.silence,
       isOver: (silence) => silence >= LONGEST_SILENCE || this.ledger.isInDanger,
     };
-    this.main = new Connection(settings.config, this.log);
-    this.waiting = new Connection(settings.config, this.log);
-    this.calls = new ConsumerCalls(this.main.executor(patience), true);
-    this.assistingCalls = new ConsumerCalls(this.waiting.executor(patience), true);
+    this.main = new Connection((member ?? settings).config, this.log);
+    this.waiting = new Connection((member ?? settings).config, this.log);
+    const at = { isOwn: true, node: member?.number };
+    this.calls = new ConsumerCalls(this.watched(this.main, patience), at);
+    this.assistingCalls = new ConsumerCalls(this.watched(this.waiting, patience), at);
     this.producer = new ProducerCalls(this.main.executor(patience));
     this.ledger = new Ledger(this.calls, this.log, settings.timing.heartbeat, (hold, kind) => {
       for (const run of this.runs) if (run.holds.includes(hold)) run.lose(hold, new Interruption(kind));
@@ -102,9 +117,12 @@ export class Dispatcher implements RunContext {
   /** Fails, and closes the connections, if the worker could not work. */
   async prepare(): Promise<void> {
     try {
-      const { version, database } = await this.calls.installation();
+      const { version, database, proxy } = await this.calls.installation();
+      if (proxy === 'true') {
+        this.log.warn('the database is a proxy, but without the option cluster the worker sees only this server');
+      }
       if (!version) throw new QueenError(notInstalled(database), '3F000');
-      if (/^(0|1\.[01])\b/.test(version)) throw new QueenError(OUTDATED, '42883');
+      if (/^(0|1\.[01])\b/.test(version)) throw new QueenError(outdated(), '42883');
       await this.waiter.check();
       for (const source of this.settings.sources) await prepare(source, this.calls, this.producer, this.log);
       this.isPrepared = true;
@@ -139,6 +157,49 @@ export class Dispatcher implements RunContext {
     this.wake();
   }
 
+  /** For when the node may have gone away, come back, failed over, or got other buckets. */
+  followNode(): void {
+    const { config, epoch, isUp } = this.member as Member;
+    this.main.moveTo(config);
+    this.waiting.moveTo(config);
+    if (this.epoch === (isUp ? epoch : null)) return;
+    this.epoch = isUp ? epoch : null;
+    this.retryAt = 0;
+    this.renewConnections();
+    for (const source of this.settings.sources) Object.assign(source, { isReady: true, resumeAt: 0 });
+    this.wake();
+    this.wakePeers();
+  }
+
+  /** A node's address may have moved to another server, while the open connections still lead to the old one. */
+  private renewConnections(): void {
+    this.main.renew();
+    this.waiter.renew();
+  }
+
+  private watched(connection: Connection, patience: Patience): Execute {
+    const { member } = this;
+    const execute = connection.executor(patience);
+    if (!member) return execute;
+    const onSlow = () => {
+      this.stalled.add(connection);
+      for (const { source, places } of this.reservations) this.budget.occupy(source, -places);
+      this.reservations.clear();
+      this.wakePeers();
+    };
+    return (text, values) => member.watch(execute(text, values), onSlow).finally(() => this.stalled.delete(connection));
+  }
+
+  /** Nothing is taken from such a node, but heartbeats and outcomes are still tried. */
+  private get isAway(): boolean {
+    return this.member?.isUp === false;
+  }
+
+  /** May the other nodes wait for this one? */
+  private get isResponsive(): boolean {
+    return !this.isAway && !this.isStopping && this.stalled.size === 0 && performance.now() >= this.retryAt;
+  }
+
   private get hasStopped(): boolean {
     return this.isStopping && this.ledger.size === 0 && !this.assistance;
   }
@@ -151,6 +212,7 @@ export class Dispatcher implements RunContext {
   }
 
   private async close(): Promise<void> {
+    this.hasGivenUp = true;
     await Promise.all([this.main.close(), this.waiting.close()]);
     for (const alarm of [this.alarm, this.interruption, this.deadline]) alarm.cancel();
     this.ledger.close();
@@ -160,6 +222,13 @@ export class Dispatcher implements RunContext {
     this.hasNews = true;
     this.resume?.();
     this.assistSoon();
+    if (this.isStopping && this.isAway && !this.hasGivenUp && this.runs.size === 0) {
+      this.deadline.ringBy(performance.now() + (this.ledger.size ? this.settings.timing.stopAllowance : 0));
+    }
+  }
+
+  private wakePeers(): void {
+    for (const peer of this.peers) peer.wake();
   }
 
   private async sleepUntil(time: number): Promise<void> {
@@ -174,18 +243,21 @@ export class Dispatcher implements RunContext {
   /** Returns when to go on, unless there is news before. */
   private async useDatabase(): Promise<number> {
     const { answers } = this.main;
+    this.isUsingDatabase = true;
     try {
       if (this.isStopping) this.ledger.hurry();
       await this.ledger.sendHeartbeats();
       this.assistSoon();
       const candidates = this.candidates();
-      const source = candidates.reduce<Source | undefined>(fairest, undefined);
-      const isAssisted = this.assistance !== undefined;
+      const source = fairest(candidates);
+      const isAssisted = this.assistance !== undefined
+        || (this.quarantine !== undefined && this.peers.some((peer) => peer.mayHoldSuspect));
       await this.ledger.record(source);
       // A second suspect, taken at the same time, has been given back by now.
       if (this.quarantine?.until === Infinity && !isAssisted) {
         this.quarantine.until = performance.now() + QUARANTINE;
         void this.start(this.quarantine.run, false);
+        this.wakePeers();
       }
       if (source) {
         this.waiter.look();
@@ -200,7 +272,13 @@ export class Dispatcher implements RunContext {
     } catch (error) {
       if (!this.hasGivenUp) this.report(error);
       this.retryAt = retryTime(++this.failures, this.ledger.size ? LONGEST_RETRY_WITH_LEASES : undefined);
+      if (!this.isAway) void this.member?.probe();
+      this.wakePeers();
       return this.retryAt;
+    } finally {
+      this.isUsingDatabase = false;
+      // A peer's suspect may have waited for this.
+      for (const peer of this.peers) if (peer.quarantine?.until === Infinity && !this.quarantine) peer.wake();
     }
   }
 
@@ -214,30 +292,68 @@ export class Dispatcher implements RunContext {
     if (this.quarantine && (!this.runs.has(this.quarantine.run) || performance.now() >= this.quarantine.until)) {
       this.quarantine = undefined;
     }
-    return this.isStopping || this.quarantine ? 0 : this.settings.concurrency - this.occupied;
+    return this.isStopping || this.isAway || this.quarantineEnd() !== undefined ? 0 : this.budget.room;
   }
 
-  private candidates(mayHaveMessages = (source: Source) => source.isReady): Source[] {
+  /** A suspect endangers the messages of all nodes. */
+  private quarantineEnd(): number | undefined {
+    return (this.quarantine ?? this.peers.find((peer) => peer.isIsolating)?.quarantine)?.until;
+  }
+
+  private get isIsolating(): boolean {
+    if (!this.quarantine || !this.runs.has(this.quarantine.run)) return false;
+    return this.quarantine.until === Infinity ? this.isResponsive : performance.now() < this.quarantine.until;
+  }
+
+  /** It is taking something, or has yet to give it back. */
+  private get mayHoldSuspect(): boolean {
+    return this.isResponsive && !this.quarantine
+      && (this.isUsingDatabase || this.assistance !== undefined || this.ledger.dueAt <= performance.now());
+  }
+
+  private wanting(mayHaveMessages = (source: Source) => source.isReady): Source[] {
     const now = performance.now();
-    return this.room() === 0 ? [] : this.settings.sources.filter(
-      (source) => mayHaveMessages(source) && source.occupied < source.concurrency && source.resumeAt <= now);
+    return this.settings.sources.filter(
+      (source) => mayHaveMessages(source) && source.load.occupied < source.concurrency && source.resumeAt <= now);
+  }
+
+  private rivals(): Source[] {
+    return this.peers.flatMap((peer) => (peer.isResponsive ? peer.wanting() : []));
+  }
+
+  private candidates(mayHaveMessages?: (source: Source) => boolean): Source[] {
+    const sources = this.room() === 0 ? [] : this.wanting(mayHaveMessages);
+    if (sources.length === 0 || this.peers.length === 0) return sources;
+    const rivals = this.rivals();
+    return sources.filter((source) => this.budget.freeFor(source, rivals) > 0);
   }
 
   private waitForMore(): number {
-    if (this.room() === 0) return this.quarantine?.until ?? Infinity;
-    const { burst, sources } = this.settings;
-    if (burst && this.occupied === 0 && !sources.some((source) => source.isReady)) {
-      // Handlers may have added messages, so a burst ends only after a round that finds nothing in any queue.
-      if (this.hasWorked) for (const source of sources) source.isReady = true;
-      else this.stop();
-      this.hasWorked = false;
-      return 0;
+    if (this.isStopping) return Infinity;
+    if (this.settings.burst && this.continueBurst()) return 0;
+    if (this.room() === 0) {
+      // Other nodes may fill each place as soon as it is free, and leave one only to a node that has messages.
+      return Math.min(this.quarantineEnd() ?? Infinity, this.member?.isUp ? this.waiter.wait() : Infinity);
     }
+    const now = performance.now();
     // A source may have become a candidate while outcomes were recorded.
-    return sources.reduce(
-      (time, { isReady, occupied, concurrency, resumeAt }) =>
-        (isReady && occupied < concurrency ? Math.min(time, resumeAt) : time),
+    return this.settings.sources.reduce(
+      (time, { isReady, resumeAt }) => (isReady && resumeAt > now ? Math.min(time, resumeAt) : time),
       this.candidates().length ? 0 : this.waiter.wait());
+  }
+
+  /** If all is done, begins another round or stops, and returns true. */
+  private continueBurst(): boolean {
+    const present = [this, ...this.peers].filter(({ isAway }) => !isAway);
+    const sources = present.flatMap(({ settings }) => settings.sources);
+    if (this.budget.occupied > 0 || present.length === 0) return false;
+    if (sources.some(({ isReady }) => isReady) || present.some(({ stalled }) => stalled.size > 0)) return false;
+    // Handlers may have added messages, so a burst ends only after a round that finds nothing in any queue.
+    if (this.budget.hasWorked) for (const source of sources) source.isReady = true;
+    else (this.fleet ?? this).stop();
+    this.budget.hasWorked = false;
+    this.wakePeers();
+    return true;
   }
 
   /** Takes and starts messages on the main connection. */
@@ -256,14 +372,14 @@ export class Dispatcher implements RunContext {
     this.assistance = nextTurn().then(async () => {
       const hasTried = await this.assist();
       this.assistance = undefined;
-      if (hasTried || this.isStopping || this.quarantine) this.wake();
+      if (hasTried || this.isStopping || this.quarantineEnd() !== undefined) this.wake();
     });
   }
 
   /** Takes and starts jobs on the waiting connection, if it is free and the turn is that of a backlog. */
   private async assist(): Promise<boolean> {
     const candidates = this.candidates((source) => source.isReady || source.hasBacklog);
-    const source = candidates.reduce<Source | undefined>(fairest, undefined);
+    const source = fairest(candidates);
     // A heartbeat locks jobs that may have ended since, and in another order than their completion would.
     if (!source?.hasBacklog || this.trouble || this.ledger.isExtending) return false;
     return this.waiter.lend(async () => {
@@ -279,15 +395,16 @@ export class Dispatcher implements RunContext {
 
   /** The source's share of the room, and how much of that one statement may fill. */
   private placesFor(source: Source, candidates: number): { free: number; places: number } {
+    const rivals = this.rivals();
     // After an error, one message at a time: the rollback costs each message of the statement an attempt.
-    const most = source.failures ? 1 : Math.ceil(this.room() / candidates);
-    const free = Math.min(most, this.room(), source.concurrency - source.occupied);
+    const most = source.failures ? 1 : Math.ceil(this.room() / (candidates + rivals.length));
+    const free = Math.min(most, this.room(), this.budget.freeFor(source, rivals));
     return { free, places: Math.min(free, Math.ceil(MAX_MESSAGES / (source.batchSize ?? 1))) };
   }
 
   private occupy(source: Source, places: number): void {
-    source.occupied += places;
-    this.occupied += places;
+    this.budget.occupy(source, places);
+    this.wakePeers();
   }
 
   /** Each of the runs occupies a place until it is passed to `finish`. */
@@ -296,7 +413,10 @@ export class Dispatcher implements RunContext {
       const sentAt = performance.now();
       const isTrial = source.failures > 0;
       let runs: Run[] = [];
-      source.lastTurn = ++this.turns;
+      let hasPlaces;
+      const reservation = { source, places };
+      source.lastTurn = ++this.budget.turns;
+      this.reservations.add(reservation);
       this.occupy(source, places);
       try {
         runs = source.group === undefined
@@ -310,23 +430,32 @@ export class Dispatcher implements RunContext {
         if (riders.length === 0) this.suspend(source, error);
         return [];
       } finally {
-        this.occupy(source, runs.length - places);
+        hasPlaces = this.reservations.delete(reservation);
+        if (hasPlaces) this.occupy(source, runs.length - places);
       }
       if (isTrial) {
-        this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
+        if (source.trouble) this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
+        source.trouble = undefined;
         source.failures = 0;
       }
       if (runs.length) this.waiter.tookMessages();
       for (const run of runs) for (const hold of run.holds) this.ledger.add(hold, sentAt);
-      return runs;
+      if (hasPlaces) return runs;
+      for (const run of runs) void this.startLate(run);
+      return [];
     });
   }
 
   private suspend(source: Source, error: unknown): void {
-    const trouble = `queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`;
-    if (source.failures === 0 || trouble !== source.trouble) this.log.warn(trouble);
-    source.trouble = trouble;
     source.resumeAt = retryTime(++source.failures);
+    if (this.member && codeOf(error) === 'QN005') this.renewConnections();
+    if (this.member && codeOf(error) === 'QN006') {
+      this.fleet?.inform(this.member);
+      return;
+    }
+    const trouble = `queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`;
+    if (trouble !== source.trouble) this.log.warn(trouble);
+    source.trouble = trouble;
   }
 
   private async takeJobs(calls: ConsumerCalls, source: Source, places: number, riders: JobHold[]): Promise<Run[]> {
@@ -360,8 +489,8 @@ export class Dispatcher implements RunContext {
   private async isolateIfSuspect(calls: ConsumerCalls, runs: Run[]): Promise<boolean> {
     const [run] = runs;
     if (runs.length > 1 || run?.holds.length !== 1 || !await this.isSuspect(calls, run.holds[0] as Hold)) return false;
-    if (this.quarantine) {
-      // Each connection has taken one. Giving this one back uses no attempt.
+    if (this.quarantineEnd() !== undefined) {
+      // Two connections have each taken one. Giving this one back uses no attempt.
       this.finish(run);
     } else {
       this.quarantine = { run, until: Infinity };
@@ -391,17 +520,21 @@ export class Dispatcher implements RunContext {
     this.finish(run);
   }
 
+  /** For a run whose place has gone to another node meanwhile. It has heartbeats while it waits for the next. */
+  private async startLate(run: Run): Promise<void> {
+    this.runs.add(run);
+    await this.budget.admit(run.source);
+    if (run.holds.some((hold) => !hold.abort.reason)) return this.start(run, false);
+    this.runs.delete(run);
+    this.finish(run);
+  }
+
   private finish({ source, holds }: Run): void {
     this.occupy(source, -1);
-    this.hasWorked = true;
+    this.budget.hasWorked = true;
     for (const hold of holds) this.ledger.end(hold);
     // The partition's next message is free once this one is recorded.
     if (source.group !== undefined) source.isReady = true;
     this.wake();
   }
-}
-
-/** A free place goes to the source with the fewest handlers running, and then to the one that has waited longest. */
-function fairest(best: Source | undefined, source: Source): Source {
-  return best && (best.occupied - source.occupied || best.lastTurn - source.lastTurn) <= 0 ? best : source;
 }

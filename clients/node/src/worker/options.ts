@@ -12,6 +12,8 @@ export interface Logger {
 export interface WorkerOptions {
   /** A URL or a configuration of node-postgres. The default is what the `PG…` variables say. */
   connection?: string | ClientConfig;
+  /** The connection is to the proxy of a cluster, and the worker takes messages on each of its nodes. */
+  cluster?: boolean;
   /** How many handlers run at once, of all queues together. The default is 10. */
   concurrency?: number;
   /** How long handlers may go on after a request to stop. The default is 25 seconds. */
@@ -21,7 +23,7 @@ export interface WorkerOptions {
 }
 
 /** For one run, in place of the worker's own options. */
-export interface RunOptions extends Pick<WorkerOptions, 'connection' | 'concurrency' | 'stopTimeout'> {
+export interface RunOptions extends Pick<WorkerOptions, 'connection' | 'cluster' | 'concurrency' | 'stopTimeout'> {
   /** Only these of the worker's queues. */
   queues?: string[];
   /** Stops when no message is ready. */

@@ -40,7 +40,12 @@ export async function prepare(source: Source, consumer: ConsumerCalls, producer:
     throw new QueenError(`queue "${queue}" is a ${found.kind} queue; use worker.${method}()`, '42809');
   }
   // What the application has declared elsewhere is not ours to replace.
-  const defaults = Object.entries(RETRY_OPTIONS[kind]).filter(([name]) => found?.declared?.[name] === undefined);
+  const defaults = Object.entries(RETRY_OPTIONS[kind]).flatMap(([name, value]) => {
+    const declared = found?.declared?.[name];
+    if (declared === undefined) return [[name, value] as const];
+    // A node that was away may still lack it.
+    return producer.extension === 'queen_cluster' ? [[name, declared] as const] : [];
+  });
   const options = { ...Object.fromEntries(defaults), ...queueOptions };
   try {
     await producer.declareQueue(queue, kind, options).catch(async (error: unknown) => {

@@ -1,7 +1,8 @@
-import type { QueueOptions } from '../types';
+import type { Database } from '../sql/database';
+import type { ClusterNode, QueueOptions } from '../types';
 import type { HandlerCall } from './options';
 
-/** A queue with its handler, and what the worker knows about it. */
+/** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
 export interface Source {
   readonly queue: string;
   /** Undefined for a work queue. */
@@ -14,13 +15,15 @@ export interface Source {
   readonly parse?: (message: unknown) => unknown;
   readonly queueOptions: QueueOptions;
   readonly handler: (call: HandlerCall) => unknown;
+  /** `check` fails if the transaction is on another server. */
+  readonly node?: ClusterNode & { check?(transaction: Database): Promise<void> };
 
   /** It may have messages. */
   isReady: boolean;
   /** The last statement asked for many jobs, and got them all. */
   hasBacklog: boolean;
-  /** The places of its handlers that run, and those that statements under way may fill. */
-  occupied: number;
+  /** The places of its handlers that run, and those that statements under way may fill, on all nodes. */
+  readonly load: { occupied: number };
   lastTurn: number;
   failures: number;
   resumeAt: number;

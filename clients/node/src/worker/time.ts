@@ -12,7 +12,17 @@ export const DEFAULT_TIMING = {
   shortWaits: 5 * SECOND,
   /** After the stop timeout and the handlers' grace: the time for recording the outcomes. */
   stopAllowance: 3 * SECOND,
+  /** How often a cluster's map is read, and a node that is away is tried. */
+  mapInterval: 2 * SECOND,
+  /** After this time without an answer, a node is probed, and the others no longer wait for it. */
+  slow: SECOND,
+  /** How long a probe may be without an answer. */
+  nodeTimeout: 3 * SECOND,
+  /** How long a call follows a bucket that moves. */
+  move: 30 * SECOND,
 };
+
+export type Timing = typeof DEFAULT_TIMING;
 
 /** A timer for the earliest of the times that it is given, on the clock of `performance.now`. */
 export class Alarm {

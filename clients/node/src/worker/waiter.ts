@@ -84,8 +84,17 @@ export class Waiter {
     this.vainWaits = 0;
   }
 
+  /** Goes on with a new connection. */
+  renew(): void {
+    if (this.isWaiting) this.interrupt();
+    else this.connection.renew();
+  }
+
   private interruptIfOutdated(): void {
-    if (this.leftOut.every((source) => source.isReady)) return;
+    if (!this.leftOut.every((source) => source.isReady)) this.interrupt();
+  }
+
+  private interrupt(): void {
     this.leftOut = [];
     this.quietTime = 0;
     this.isInterrupted = true;

@@ -6,6 +6,7 @@ import { clientConfig, isDatabase } from '../sql/database';
 import type { AnyQueues, QueueName } from '../types';
 import type { Job, Message } from './delivery';
 import { Dispatcher, type Settings } from './dispatcher';
+import { Fleet } from './fleet';
 import type {
   BatchOptions, ConsumeOptions, HandlerCall, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
 } from './options';
@@ -34,6 +35,11 @@ function count(value: number, name: string, most = Infinity): number {
   throw new RangeError(`${name} must be an integer ${most < Infinity ? `from 1 to ${most}` : 'of at least 1'}`);
 }
 
+function flag(value: unknown, name: string): boolean {
+  if (typeof value === 'boolean') return value;
+  throw new TypeError(`${name} must be true or false`);
+}
+
 function configOf(connection: WorkerOptions['connection']): ClientConfig {
   if (isDatabase(connection)) {
     throw new TypeError('a worker opens its own connections; pass a URL or a configuration, such as pool.options');
@@ -52,13 +58,14 @@ export class Worker<Queues = AnyQueues> {
   /** @internal */
   readonly settings: Settings;
   /** @internal */
-  private dispatcher?: Dispatcher;
+  private dispatcher?: Dispatcher | Fleet;
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
-    checkOptions(options, ['connection', 'concurrency', 'stopTimeout', 'logger']);
+    checkOptions(options, ['connection', 'cluster', 'concurrency', 'stopTimeout', 'logger']);
     this.settings = {
       config: configOf(options.connection),
+      cluster: flag(options.cluster ?? false, 'cluster'),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
       stopTimeout: milliseconds(options.stopTimeout ?? 25 * SECOND),
       log: safely(options.logger ?? { info: toStandardError, warn: toStandardError }),
@@ -118,7 +125,7 @@ export class Worker<Queues = AnyQueues> {
     if (this.dispatcher) throw new Error('the worker is running already');
     if (sources.length === 0) throw new Error('the worker has no handlers; call work() or consume() first');
     for (const source of sources) source.isReady = true;
-    const dispatcher = this.dispatcher = new Dispatcher(settings);
+    const dispatcher = this.dispatcher = settings.cluster ? new Fleet(settings) : new Dispatcher(settings);
     const prepared = dispatcher.prepare();
     this.unrecorded = prepared.then(() => dispatcher.work(), () => 0).finally(() => { this.dispatcher = undefined; });
     await prepared.catch(async (error: unknown) => {
@@ -158,7 +165,7 @@ export class Worker<Queues = AnyQueues> {
 
   /** @internal */
   settingsFor(options: RunOptions): Settings {
-    checkOptions(options, ['connection', 'concurrency', 'stopTimeout', 'queues', 'burst']);
+    checkOptions(options, ['connection', 'cluster', 'concurrency', 'stopTimeout', 'queues', 'burst']);
     const { settings } = this;
     const { concurrency = settings.concurrency, stopTimeout = settings.stopTimeout, queues, burst } = options;
     const sources = settings.sources.filter(({ queue }) => queues?.includes(queue) ?? true);
@@ -167,6 +174,7 @@ export class Worker<Queues = AnyQueues> {
     return {
       ...settings, sources, burst,
       config: options.connection === undefined ? settings.config : configOf(options.connection),
+      cluster: flag(options.cluster ?? settings.cluster, 'cluster'),
       concurrency: count(concurrency, 'concurrency'),
       stopTimeout: milliseconds(stopTimeout),
     };
@@ -202,7 +210,7 @@ export class Worker<Queues = AnyQueues> {
         : (call: HandlerCall) => handler(call.deliveries as never, call.signal),
       isReady: true,
       hasBacklog: false,
-      occupied: 0,
+      load: { occupied: 0 },
       lastTurn: 0,
       failures: 0,
       resumeAt: 0,

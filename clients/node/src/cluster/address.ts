@@ -1,0 +1,40 @@
+import type { ConnectionOptions } from 'node:tls';
+import { Client, type PoolConfig } from 'pg';
+
+/** The keywords of a node's connection, as libpq knows them. */
+export type Keywords = Partial<Record<string, string>>;
+
+/** node-postgres lets a URL prevail over all other fields, so the URL has to be taken apart. */
+function withoutUrl(config: PoolConfig): PoolConfig {
+  const { connectionParameters: parsed } = new Client(config) as Client & { connectionParameters: PoolConfig };
+  return { ...config, ...parsed, password: parsed.password, connectionString: undefined, stream: undefined };
+}
+
+/** Certificates are the client's own: the files that a node's connection names are on the proxy's machine. */
+function tlsOf(own: PoolConfig['ssl'], mode = '', servername?: string): ConnectionOptions | false {
+  // The key is not enumerable.
+  const tls = { ...typeof own === 'object' && { ...own, key: own.key }, servername };
+  if (mode === 'verify-full') return { ...tls, rejectUnauthorized: true };
+  if (mode === 'verify-ca') return { checkServerIdentity: () => undefined, ...tls, rejectUnauthorized: true };
+  if (own) return mode !== 'disable' && tls;
+  return mode === 'require' && { ...tls, rejectUnauthorized: false };
+}
+
+/** A configuration for each host of a node. What its keywords lack is as in the client's connection to the proxy. */
+export function configsOf(proxy: PoolConfig, keywords: Keywords): PoolConfig[] {
+  const own = withoutUrl(proxy);
+  const list = (name: string) => (keywords[name] ?? '').split(',');
+  const [hosts, addresses, ports] = [list('host'), list('hostaddr'), list('port')];
+  return Array.from({ length: Math.max(hosts.length, addresses.length) }, (_, i) => {
+    const host = addresses[i] || hosts[i] || own.host;
+    return {
+      ...own,
+      host,
+      port: Number(ports[i] ?? ports[0]) || own.port,
+      database: keywords.dbname ?? own.database,
+      // The client's options may name its tenant, which must never get lost.
+      options: [keywords.options, own.options].filter(Boolean).join(' '),
+      ssl: !host?.startsWith('/') && tlsOf(own.ssl, keywords.sslmode, addresses[i] ? hosts[i] : undefined),
+    };
+  });
+}

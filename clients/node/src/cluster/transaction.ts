@@ -1,0 +1,113 @@
+import type { ClientBase } from 'pg';
+import { codeOf, QueenError } from '../errors';
+import { QUEEN } from '../sql/calls';
+import { ClusterCalls, routed } from '../sql/cluster';
+import { executorOf, type Database, type Execute } from '../sql/database';
+import { ProducerCalls, type Sending } from '../sql/producer';
+import type { ClusterNode } from '../types';
+import type { BucketMap } from './map';
+import type { Member } from './member';
+import { locate } from './router';
+
+/** The transactions that handlers have begun on nodes. */
+export const nodeTransactions = new WeakMap<object, NodeProducer>();
+
+const refuse: Execute = () => Promise.reject(
+  new QueenError('a transaction on a node can only enqueue and push; make this call on a Cluster', '0A000'));
+
+/**
+ * Sends within a transaction on a node, and so only what belongs there. A node's refusal would abort the transaction,
+ * so what can be known is settled before the statement.
+ */
+class NodeProducer extends ProducerCalls {
+  isOpen = true;
+
+  constructor(private readonly map: BucketMap, readonly member: Member, private readonly client: ClientBase) {
+    super(refuse, 'queen_cluster');
+  }
+
+  private readonly inTransaction: Execute = (text, values) => {
+    if (!this.isOpen) throw new QueenError('the transaction has ended', '25P01');
+    return executorOf(this.client)(text, values);
+  };
+
+  protected override async send(sending: Sending): Promise<string[]> {
+    const { map, member } = this;
+    const { queue, kind, partitions, statement } = sending;
+    const buckets = await locate(sending, map, () => this.inTransaction);
+    if (!member.queues.has(queue)) await this.declare(sending);
+    const findForeign = () => partitions[buckets.findIndex((bucket) => map.owners[bucket] !== member)];
+    if (findForeign() !== undefined) await map.refresh();
+    const foreign = findForeign();
+    if (foreign !== undefined) {
+      const what = kind === 'work'
+        ? 'a job with a key, a dedupKey or a delay' : `partition ${JSON.stringify(foreign)}`;
+      throw new QueenError(`${what} of queue ${JSON.stringify(queue)} does not belong to ${member.name}, where this `
+        + 'transaction is; send it through a Cluster, outside of the transaction, or through an outbox', 'QN005');
+    }
+    // The node checks a partition's bucket by itself, but not a job's.
+    const epoch = kind === 'work' && buckets.length ? member.epoch : null;
+    try {
+      return await this.ids(statement(QUEEN, routed(queue, member.number, epoch)), this.inTransaction);
+    } catch (error) {
+      // For the handler's next attempt.
+      if (codeOf(error) === 'QN005') await map.refresh();
+      if (codeOf(error) === 'QN006') member.queues.delete(queue);
+      throw error;
+    }
+  }
+
+  private async declare({ queue, kind }: Sending): Promise<void> {
+    try {
+      const proxy = new ProducerCalls(this.map.proxy.execute, 'queen_cluster');
+      if (this.map.trouble === undefined) await proxy.declareQueue(queue, kind, {});
+    } catch (error) {
+      // Without the proxy, the call still works if the queue exists.
+      if (!codeOf(error).startsWith('08')) throw error;
+    }
+    this.member.queues.add(queue);
+  }
+}
+
+/** What a handler gets to see of a node. */
+export class HandlerNode implements ClusterNode {
+  readonly number: number;
+  // These have the password, which must not show where a handler logs its node.
+  readonly #map: BucketMap;
+  readonly #member: Member;
+
+  constructor(map: BucketMap, member: Member) {
+    this.number = member.number;
+    this.#map = map;
+    this.#member = member;
+  }
+
+  async transaction<T>(work: (transaction: ClientBase) => T | Promise<T>): Promise<T> {
+    const client = await this.#member.connect();
+    const producer = new NodeProducer(this.#map, this.#member, client);
+    nodeTransactions.set(client, producer);
+    let isBroken = false;
+    try {
+      await client.query('BEGIN ISOLATION LEVEL READ COMMITTED');
+      const result = await Promise.resolve(client).then(work).finally(() => { producer.isOpen = false; });
+      // Otherwise a handler that has caught an error would return, and its job would be completed without the work.
+      if ((await client.query('COMMIT')).command === 'COMMIT') return result;
+      throw new QueenError('the transaction has rolled back, because one of its statements has failed', '25P02');
+    } catch (error) {
+      await client.query('ROLLBACK').catch(() => { isBroken = true; });
+      throw error;
+    } finally {
+      client.release(isBroken);
+    }
+  }
+
+  /** Any other server would only say that it does not know the delivery. */
+  async check(transaction: Database): Promise<void> {
+    if (nodeTransactions.get(transaction)?.member === this.#member) return;
+    await new ClusterCalls(executorOf(transaction)).checkNode(this.number, null).catch((error: unknown) => {
+      if (!['QN005', '3F000'].includes(codeOf(error))) throw error;
+      throw new QueenError(
+        `the transaction is not on node ${this.number}, which has the message; use node.transaction()`, 'QN005', error);
+    });
+  }
+}
