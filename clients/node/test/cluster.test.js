@@ -276,6 +276,14 @@ test('partitions stay in order while a node joins and leaves', async (t) => {
   await admin('SELECT queen_cluster.add_node(2, $1)', dsn(ports[2]));
   await admin('CALL queen_cluster.rebalance(step => 128)');
   await until(() => nodes.has(2));
+  await t.test('three nodes take turns', async (t) => {
+    const [queue, turns] = [unique(), []];
+    await cluster.declareQueue(queue, 'work');
+    for (const node of range(3)) await addJobs(node, queue, 4);
+    await clusterWorker(t, { concurrency: 1, timing: { slow: HOUR } })
+      .work(queue, ({ node }) => turns.push(node.number)).run({ burst: true });
+    assert.deepEqual(turns, range(12).map((i) => turns[i % 3]));
+  });
   await admin('CALL queen_cluster.remove_node(2)');
   await until(() => worker.lines.includes('node 2: it has left the cluster'));
   isOver = true;
