@@ -11,7 +11,8 @@ BEGIN
 		RAISE invalid_text_representation;
 	END IF;
 	own := after::jsonb -> node::text ->> 1;
-	is_stale := after::jsonb -> node::text ->> 0 <> epoch::text;
+	-- a proxy passes no epoch while another node is away
+	is_stale := after::jsonb -> node::text ->> 0 <> coalesce(epoch, (queen_node.read_map()).epoch)::text;
 EXCEPTION WHEN invalid_text_representation THEN
 	RAISE EXCEPTION 'invalid value for after: %', to_json(left(after, 100)) USING ERRCODE = 'invalid_parameter_value',
 		HINT = 'Pass the column resume_after of a row that a proxy returned for the same other arguments.';

@@ -51,6 +51,8 @@ BEGIN
 		FROM queen_cluster.count_outbox() o WHERE o.failed > 0 OR o.oldest_at < now() - interval '1 min';
 	IF queen_proxy.has_usable_map() THEN
 		BEGIN
+			-- or each node would be left out with a warning
+			PERFORM queen_proxy.tenant(true);
 			RETURN QUERY
 				SELECT 'warning', 'queue_differs', queen_proxy.tenant(true), q.queue, NULL::timestamptz, format('queue "%s" is not the same on all nodes', q.queue),
 					string_agg(format('Node %s has a %s%s queue.', q.node, CASE WHEN q.paused THEN 'paused ' END, q.kind), ' ' ORDER BY q.node),

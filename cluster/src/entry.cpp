@@ -54,6 +54,21 @@ owner_of(int bucket)
 	return if_usable(recall(Topic::owner, bucket, no_node));
 }
 
+/*
+ * A node checks the bucket of a push, so a new session can try a guess instead of waiting for the map from all nodes.
+ * It relies on the listener to know whether that node is out of date.
+ */
+int
+likely_owner_of(int bucket)
+{
+	if (recall(Topic::map_read_at, 0, 0) != 0)
+		return owner_of(bucket);
+
+	const int node = if_usable(news_guess_owner(bucket));
+
+	return node != no_node && news_of(node).is_watched && news_of(node).is_updated ? node : no_node;
+}
+
 int
 issuer_of(std::span<const pg_uuid_t> tokens)
 {
@@ -72,7 +87,7 @@ try_adding(NodeCall call, CallResult *result)
 	const NullableDatum queue = call.arguments[0];
 
 	if (routine->action == Action::push)
-		call.node = owner_of(bucket_of(queue, call.arguments[(size_t) routine->by]));
+		call.node = likely_owner_of(bucket_of(queue, call.arguments[(size_t) routine->by]));
 	else if (has_any(call.arguments, routine->pinning))
 		call.node = owner_of(bucket_of(queue, queue));
 	else

@@ -22,10 +22,18 @@ struct Entry
 	NullableDatum values[lengthof(types)];
 };
 
+/* pg_monitor may call these without a tenant, so only the node can tell whether one is required. */
+bool
+spans_tenants(const char *name)
+{
+	return strcmp(name, "status") == 0 || strcmp(name, "list_problems") == 0 || strcmp(name, "throughput") == 0;
+}
+
 Entry
 entry_of(const NodeCall &call)
 {
-	const Datum tenant = queen_call(QueenFunction::tenant, {given(BoolGetDatum(call.has_tenant))});
+	const Datum tenant =
+		queen_call(QueenFunction::tenant, {given(BoolGetDatum(call.has_tenant && !spans_tenants(call.name)))});
 	const char *parent = GetConfigOption("queen.traceparent", false, false);
 	Entry entry = {{given(Int32GetDatum(call.node)),
 					call.epoch.isnull ? node_least_epoch(call.node) : call.epoch,

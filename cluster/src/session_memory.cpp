@@ -8,6 +8,7 @@
 
 #include "core/bucket.h"
 #include "server/errors.h"
+#include "shared_news.h"
 #include "version_check.h"
 
 namespace queen::cluster
@@ -75,7 +76,12 @@ Datum
 queen_cluster_remember(PG_FUNCTION_ARGS)
 {
 	check_version();
-	*cell_argument(fcinfo) = PG_ARGISNULL(2) ? Cell{} : Cell{PG_GETARG_INT64(2), true};
+
+	Cell *cell = cell_argument(fcinfo);
+
+	*cell = PG_ARGISNULL(2) ? Cell{} : Cell{PG_GETARG_INT64(2), true};
+	if (const int index = PG_GETARG_INT32(1); cell == &cells[(int) Topic::owner][index])
+		news_note_owner(index, cell->is_set ? (int) cell->value : -1);
 	PG_RETURN_VOID();
 }
 

@@ -30,6 +30,7 @@ struct SharedProxy
 {
 	pg_atomic_uint32 database;
 	SharedNode nodes[most_nodes];
+	pg_atomic_uint32 owners[core::bucket_count];
 	pg_atomic_uint64 stamps[stamp_places];
 };
 
@@ -56,6 +57,8 @@ init_proxy(SharedProxy *proxy)
 		for (pg_atomic_uint32 &count : node.changes)
 			pg_atomic_init_u32(&count, 0);
 	}
+	for (pg_atomic_uint32 &owner : proxy->owners)
+		pg_atomic_init_u32(&owner, (uint32) -1);
 	for (pg_atomic_uint64 &stamp : proxy->stamps)
 		pg_atomic_init_u64(&stamp, 0);
 }
@@ -144,6 +147,23 @@ news_is_silent(int node, uint32 connection)
 
 	return proxy != nullptr && connection != 0 &&
 		   pg_atomic_read_u32(&proxy->nodes[node].silent_connection) == connection;
+}
+
+void
+news_note_owner(int bucket, int node)
+{
+	Assert(bucket >= 0 && bucket < core::bucket_count);
+	if (SharedProxy *proxy = own_proxy())
+		pg_atomic_write_u32(&proxy->owners[bucket], (uint32) node);
+}
+
+int
+news_guess_owner(int bucket)
+{
+	SharedProxy *proxy = own_proxy();
+
+	Assert(bucket >= 0 && bucket < core::bucket_count);
+	return proxy != nullptr ? (int) pg_atomic_read_u32(&proxy->owners[bucket]) : -1;
 }
 
 void

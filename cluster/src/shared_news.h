@@ -41,6 +41,10 @@ const char *silence_detail(const NodeNews *news);
 /* Safe in a signal handler. */
 bool news_is_silent(int node, uint32 connection);
 
+/* The owner of a bucket in the map that any session has read last, or -1. Only a guess. These never raise. */
+void news_note_owner(int bucket, int node);
+int news_guess_owner(int bucket);
+
 /* Queues of this channel of hints, or of all_channels, may have work on the node now. Never raises. */
 void news_note_change(int node, int channel);
 

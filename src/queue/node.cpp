@@ -416,6 +416,8 @@ queen_node_routed(PG_FUNCTION_ARGS)
 	const Name queue = name_argument(fcinfo, 0, "queue");
 	const int32 number = node_argument(fcinfo, 1);
 
+	/* a client may try again within its transaction, and then takes no new lock */
+	AcceptInvalidationMessages();
 	if (!check_identity(number, errcode_wrong_node))
 		raise_no_member(number, errcode_wrong_node);
 	check_epoch(Max(node.least_epoch, PG_ARGISNULL(2) ? 0 : PG_GETARG_INT64(2)), errcode_wrong_node);

@@ -49,7 +49,14 @@ def is_waiting(p: Session, session: Session) -> bool:
 
 def hung(c: Cluster) -> None:
     small, large, impatient = (c.connected(c.proxy) for _ in range(3))
+
+    def needs_no_map() -> bool:
+        return c.connected(c.proxy).value("SELECT queen_proxy.recall('map_read_at', 0)") is None
+
+    until("the listener", needs_no_map)
     with c.nodes[1].hung():
+        check("a new session pushes to the other node before anyone knows",
+              Background(c.proxy.proxy().sqlstate, "SELECT push('warm', '1', %s)", c.good).result(), "00000")
         check("statement_timeout ends a call to a hung node", Background(
             impatient.sqlstate, "SET statement_timeout = '1s'; SELECT push('warm', '1', %s)", c.bad).result(), "57014")
         calls = [Background(small.sqlstate, "SELECT push('warm', '1', %s)", c.bad),

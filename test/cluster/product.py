@@ -232,6 +232,15 @@ def turns(p: Session, nodes: list[Session]) -> None:
     check("under a backlog, no node has more than 16 turns in a row", [n for n in "012" if n * 17 in order], [])
 
 
+def required_tenant(proxy: Server, nodes: list[Session]) -> None:
+    for session in (proxy.session(), *nodes):
+        session.rows("CREATE ROLE watcher LOGIN IN ROLE pg_monitor; ALTER ROLE watcher SET queen.require_tenant = on")
+    watcher = proxy.proxy("watcher")
+    check("pg_monitor needs no tenant", [watcher.error(f"SELECT * FROM {source}") for source in (
+        "list_problems()", "status()", "list_nodes()", "list_moves()", "count_outbox()", "pg_stat_queen_queues")]
+        + watcher.connection.notices, [""] * 6)
+
+
 def test(site: Site) -> None:
     servers, proxy = site.nodes(3), site.server(PROXY)
     for server in (*servers, proxy):
@@ -246,6 +255,7 @@ def test(site: Site) -> None:
     empty_pops(proxy, nodes, keys)
     kinds(proxy, p, nodes, keys)
     turns(p, nodes)
+    required_tenant(proxy, nodes)
     read_only(proxy, p)
     statistics(proxy, nodes)
     direct_calls(proxy, p, servers, keys)
