@@ -345,6 +345,7 @@ suite_clients() { clients test python; }
 suite_clients_more() {
 	local rc=0
 	clients test-current python || rc=1
+	clients cluster python || rc=1
 	# shellcheck disable=SC2086 # a list
 	clients test ${libraries#python } && return "$rc"
 }

@@ -134,7 +134,7 @@ works() {
 		tap) runs prove && /usr/bin/perl -MIPC::Run -MTest::More -MTime::HiRes -e 1 ;;
 		binutils) runs nm objdump ;;
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
-		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy' ;;
+		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy, xxhash' ;;
 		celery) /usr/bin/python3 -c 'import celery' ;;
 		redis) /usr/bin/python3 -c 'import hiredis, redis' && runs redis-cli ;;
 		python-packaging) /usr/bin/python3 -I -c 'import setuptools, build.env, ensurepip, pip, wheel' ;;
@@ -230,7 +230,7 @@ for part in "${missing[@]}"; do
 		tap) packages+=(perl libipc-run-perl) ;;
 		psycopg2) packages+=(python3 python3-psycopg2) ;;
 		psycopg3) packages+=(python3 python3-psycopg) ;;
-		python-tests) packages+=(python3-{asyncpg,django,greenlet,pytest,sqlalchemy}) ;;
+		python-tests) packages+=(python3-{asyncpg,django,greenlet,pytest,sqlalchemy,xxhash}) ;;
 		celery) packages+=(python3-celery) ;;
 		redis) packages+=(python3-redis python3-hiredis redis-tools) ;;
 		python-packaging) packages+=(python3-{build,pip,setuptools,venv,wheel}) ;;

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# python.sh [test|test-current|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
+# python.sh [test|test-current|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
 #
 #   test          its tests and docs/python.md, with Debian's Python and psycopg
 #   test-current  the same with conda-forge's, and the current SQLAlchemy, Django and OpenTelemetry
+#   cluster       its tests with several servers, which they start; further arguments are for pytest
 #   lint          ruff and mypy, also on the Celery transport and the Django backend
 #   package       installs the package into empty environments, from its file and from git, and runs the README's example
 . "$(dirname "$0")/../../tools/env.sh"
@@ -27,14 +28,19 @@ check() {
 	if output=$("$@" 2>&1); then verdict "$title" ""; else verdict "$title" "${output:-it failed and says nothing}"; fi
 }
 
+# run_pytest PYTHON LABEL ARGUMENT…
+run_pytest() {
+	OK_LINES_PREFIX="$2: " PYTHONPATH=tests:$TOP/test/cluster PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 \
+		"$1" -m pytest -p no:terminal -p no:cacheprovider -p ok_lines "${@:3}" || failed=1
+}
+
 # run_tests PYTHON LABEL: the manual's examples have a database of their own, so they run beside the tests
 run_tests() {
 	local manual examples
 	manual=$(mktemp)
 	DOCS_PYTHON=$1 "$TOP/test/docs/examples.py" --suite python >"$manual" 2>&1 &
 	examples=$!
-	OK_LINES_PREFIX="$2: " PYTHONPATH=tests PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 \
-		"$1" -m pytest -p no:terminal -p no:cacheprovider -p ok_lines tests/test_*.py || failed=1
+	run_pytest "$1" "$2" tests/test_*.py
 	wait "$examples" || failed=1
 	cat "$manual"
 	rm "$manual"
@@ -68,6 +74,10 @@ case ${1:-test} in
 		use_conda "python, current"
 		run_tests "$bin/python" "python, current"
 		;;
+	cluster)
+		has_modules psycopg psycopg2 pytest xxhash || "$TOP/tools/need.sh" python >&2
+		run_pytest /usr/bin/python3 "python, cluster" tests/cluster "${@:2}"
+		;;
 	lint)
 		use_conda "python: ruff and mypy"
 		check "python: ruff" "$bin/ruff" check --output-format concise .
@@ -87,6 +97,6 @@ case ${1:-test} in
 		check "python: installed from a git URL, the package runs the README's example" \
 			try_package git "git+file://$scratch/queen#subdirectory=clients/python"
 		;;
-	*) die "usage: test/clients/python.sh [test|test-current|lint|package]" ;;
+	*) die "usage: test/clients/python.sh [test|test-current|cluster|lint|package]" ;;
 esac
 exit "$failed"

@@ -1,22 +1,34 @@
 """Jobs and ordered logs in PostgreSQL, with the extension queen.
 
 The functions take the application's own connection first, and are part of its transaction. pg_queen.aio has them for
-asyncio. An App collects handlers, and a Worker runs them.
+asyncio. An App collects handlers, and a Worker runs them. A Cluster stands for a connection to several servers.
 """
 
 from . import _calls, aio
 from ._app import App
 from ._calls import JobInfo, NewJob, NewMessage
+from ._cluster import Cluster
 from ._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
 from ._drivers import blocking as _blocking
 from ._worker import Worker
-from .errors import CannotConnect, EncodeError, Error, Lost, NotAllowed, NotInstalled, Outdated
+from .errors import (
+    CannotConnect,
+    EncodeError,
+    Error,
+    Lost,
+    NotAllowed,
+    NotInstalled,
+    OutcomeUnknown,
+    Outdated,
+    WrongNode,
+)
 
 __version__ = "1.2.0"
 
 __all__ = [
     "App",
     "CannotConnect",
+    "Cluster",
     "Delivery",
     "EncodeError",
     "Error",
@@ -29,19 +41,23 @@ __all__ = [
     "NewMessage",
     "NotAllowed",
     "NotInstalled",
+    "OutcomeUnknown",
     "Outdated",
     "Postpone",
     "Retry",
     "Worker",
+    "WrongNode",
     "aio",
     "cancel_job",
     "declare_cron",
     "declare_queue",
     "enqueue",
     "enqueue_many",
+    "enqueue_outbox",
     "get_job",
     "push",
     "push_many",
+    "push_outbox",
     "unschedule_cron",
 ]
 
@@ -49,6 +65,8 @@ enqueue = _blocking(_calls.enqueue)
 enqueue_many = _blocking(_calls.enqueue_many)
 push = _blocking(_calls.push)
 push_many = _blocking(_calls.push_many)
+enqueue_outbox = _blocking(_calls.enqueue_outbox)
+push_outbox = _blocking(_calls.push_outbox)
 get_job = _blocking(_calls.get_job)
 cancel_job = _blocking(_calls.cancel_job)
 declare_queue = _blocking(_calls.declare_queue)

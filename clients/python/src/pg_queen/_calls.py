@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta, tzinfo
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 from uuid import UUID
@@ -28,6 +28,7 @@ from ._encoding import (
 )
 from ._retries import LOG_DEFAULTS, WORK_DEFAULTS
 from ._tracing import with_trace
+from .errors import EncodeError
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -35,6 +36,10 @@ Rows: TypeAlias = Sequence[Sequence[Any]]
 Priority: TypeAlias = Literal["high", "medium", "low"]
 OnDuplicate: TypeAlias = Literal["drop", "replace", "error"]
 Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent"]
+
+# Where a statement runs in a cluster. One that adds messages has the kind of its queue, and the partitions that choose
+# the node: none if any node will do, one for the whole statement, or one for each element of its arrays.
+Route: TypeAlias = tuple[Literal["work", "log", "proxy", "outbox", "lease"], Sequence[str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +53,16 @@ class Call(Generic[T_co]):
     params: Sequence[object]
     parse: Callable[[Rows], T_co] = list  # type: ignore[assignment]
     has_rows: bool = True
+    route: Route = ("proxy", ())
+
+    def on_proxy(self) -> Call[T_co]:
+        return replace(self, sql=self.sql.replace("queen.", "queen_cluster."))
+
+    def on_node(self, node: int, epoch: int | None = None) -> Call[T_co]:
+        """For a statement whose first parameter is the queue."""
+        routed = "queen_cluster.routed(%s::text, %s::text::integer, %s::text::bigint)"
+        params = [self.params[0], str(node), None if epoch is None else str(epoch), *self.params[1:]]
+        return Call(self.sql.replace("%s::text", routed, 1), params, self.parse)
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,6 +176,14 @@ def _merged(shared: Headers | None, own: Headers | None) -> Headers:
     return {**(shared or {}), **(own or {})}
 
 
+def _is_bound(headers: Headers | None, *options: object) -> bool:
+    """Keys, dedup keys and delays work only if all such jobs of a queue are on one node of a cluster."""
+    return options.count(None) < len(options) or bool(headers and "queen_key" in headers)
+
+
+_TO_ANY_NODE: Route = ("work", ())
+_TO_NODE_OF_QUEUE: Route = ("work", ("Default",))
+
 _NO_IDS = Call("", [], _ids)
 
 _JOB_OPTIONS = (
@@ -193,6 +216,7 @@ def enqueue(
             *(_on_duplicate(on_duplicate), _attempts(max_attempts)),
         ],
         _id,
+        route=_TO_NODE_OF_QUEUE if _is_bound(headers, key, dedup_key, delay, deliver_at) else _TO_ANY_NODE,
     )
 
 
@@ -216,7 +240,12 @@ def enqueue_many(
     plain = NewJob(None)
     own = [element if isinstance(element, NewJob) else plain for element in elements]
     contents = [to_content(element.message if isinstance(element, NewJob) else element) for element in elements]
-    if any(job is not plain and _needs_objects(job) for job in own):
+    special = [job for job in own if job is not plain]
+    is_bound = _is_bound(headers, key, delay, deliver_at) or any(
+        _is_bound(job.headers, job.key, job.dedup_key, job.delay, job.deliver_at) for job in special
+    )
+    route = _TO_NODE_OF_QUEUE if is_bound else _TO_ANY_NODE
+    if any(map(_needs_objects, special)):
         headers = with_trace(headers)
         shared = NewJob(None, priority, delay, deliver_at, key, None, on_duplicate, ttl, max_attempts, headers)
         objects = ",".join(_job_object(content, job, shared) for content, job in zip(contents, own, strict=True))
@@ -225,6 +254,7 @@ def enqueue_many(
             " FROM queen.enqueue_many(%s::text, %s::text::jsonb) WITH ORDINALITY",
             [to_name(queue), f"[{objects}]"],
             _ids,
+            route=route,
         )
     return Call(
         "SELECT array_to_string(queen.enqueue_array(%s::text, messages => %s::text[], payloads => %s::bytea[],"
@@ -240,6 +270,7 @@ def enqueue_many(
             *(_on_duplicate(on_duplicate), _attempts(max_attempts)),
         ],
         _ids,
+        route=route,
     )
 
 
@@ -284,15 +315,17 @@ def push(
 ) -> Call[UUID]:
     """Appends a message to a partition of a log when the connection's transaction commits, and returns its id."""
     text, payload = to_content(message)
+    partition = to_name(partition)
     function = "push(%s::text, %s::text::jsonb" if payload is None else "push_bytes(%s::text, %s::bytea"
     return Call(
         f"SELECT queen.{function}, partition => %s::text, headers => %s::text::jsonb, dedup_key => %s::text,"
         " delay => %s::text::interval, deliver_at => %s::text::timestamptz)::text",
         [
-            *(to_name(queue), text or payload, to_name(partition), to_headers(with_trace(headers))),
+            *(to_name(queue), text or payload, partition, to_headers(with_trace(headers))),
             *(to_name(dedup_key), interval(delay), timestamp(deliver_at)),
         ],
         _id,
+        route=("log", (partition,)),
     )
 
 
@@ -306,6 +339,7 @@ def push_many(
     plain = NewMessage(None)
     own = [element if isinstance(element, NewMessage) else plain for element in elements]
     contents = [to_content(element.message if isinstance(element, NewMessage) else element) for element in elements]
+    partition, partitions = to_name(partition), _array(to_name(message.partition) for message in own)
     return Call(
         "SELECT array_to_string(queen.push_many(%s::text, messages => %s::text[], payloads => %s::bytea[],"
         " headers => %s::text[], dedup_keys => %s::text[], partitions => %s::text[], partition => %s::text), ',')",
@@ -315,10 +349,58 @@ def push_many(
             _array(payload for _, payload in contents),
             _each_headers(headers, (message.headers for message in own)),
             _array(to_name(message.dedup_key) for message in own),
-            _array(to_name(message.partition) for message in own),
-            to_name(partition),
+            partitions,
+            partition,
         ],
         _ids,
+        route=("log", [name or partition for name in partitions or [None]]),
+    )
+
+
+def _outbox_message(message: object) -> str:
+    text, _ = to_content(message)
+    if text is None:
+        raise EncodeError("the outbox takes only JSON, not bytes")
+    return text
+
+
+def enqueue_outbox(
+    queue: str,
+    message: object,
+    *,
+    priority: Priority = "medium",
+    delay: Duration | None = None,
+    deliver_at: datetime | None = None,
+    key: str | None = None,
+    dedup_key: str | None = None,
+    on_duplicate: OnDuplicate = "drop",
+    ttl: Duration | None = None,
+    headers: Headers | None = None,
+) -> Call[None]:
+    """Stores a job in the connection's transaction on a cluster's proxy, which takes it to a node after the commit."""
+    return Call(
+        "SELECT queen_cluster.enqueue_outbox(%s::text, %s::text::jsonb, headers => %s::text::jsonb, key => %s::text,"
+        " dedup_key => %s::text, priority => %s::text, on_duplicate => %s::text, ttl => %s::text::interval,"
+        " delay => %s::text::interval, deliver_at => %s::text::timestamptz)::text",
+        [
+            *(to_name(queue), _outbox_message(message), to_headers(with_trace(headers)), to_name(key)),
+            *(to_name(dedup_key), _priority(priority), _on_duplicate(on_duplicate), interval(ttl)),
+            *(interval(delay), timestamp(deliver_at)),
+        ],
+        _nothing,
+        route=("outbox", ()),
+    )
+
+
+def push_outbox(
+    queue: str, message: object, *, partition: str = "Default", headers: Headers | None = None
+) -> Call[None]:
+    """Like enqueue_outbox, for a message of a log."""
+    return Call(
+        "SELECT queen_cluster.push_outbox(%s::text, %s::text::jsonb, %s::text, %s::text::jsonb)::text",
+        [to_name(queue), _outbox_message(message), to_name(partition), to_headers(with_trace(headers))],
+        _nothing,
+        route=("outbox", ()),
     )
 
 
@@ -461,6 +543,12 @@ def ack(lease: str, offset: int) -> Call[bool]:
         [str(offset), lease],
         lambda rows: bool(rows and rows[0][0]),
     )
+
+
+def only_on(node: int, queue: str, call: Call[T]) -> Call[T]:
+    """Makes complete or ack fail (QN005) on another server, where it would pass for a lost lease."""
+    sql = f"{call.sql} WHERE (SELECT queen_cluster.routed(%s::text, %s::text::integer, NULL)) <> ''"
+    return Call(sql, [*call.params, queue, str(node)], call.parse, route=("lease", ()))
 
 
 def list_jobs(queue: str, states: str) -> Call[list[JobInfo]]:

@@ -37,6 +37,7 @@ def _parser() -> argparse.ArgumentParser:
     add("-c", "--concurrency", metavar="N", type=int, default=10, help="handler calls in progress at once (10)")
     add("--stop-timeout", metavar="SECONDS", type=float, default=25, help="time to finish after SIGTERM (25)")
     add("--burst", action="store_true", help="stop when nothing is ready or in progress")
+    add("--cluster", action="store_true", help="connect to a proxy, and work on all of its nodes")
     add("--log-level", choices=["debug", "info", "warning", "error"], type=str.lower, help="(info)")
     return parser
 
@@ -85,6 +86,7 @@ def run(argv: Sequence[str]) -> int:
             concurrency=args.concurrency,
             stop_timeout=args.stop_timeout,
             burst=args.burst,
+            cluster=args.cluster,
         )
     except ValueError as error:
         parser.error(str(error))

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 from uuid import UUID
@@ -12,7 +12,7 @@ from uuid import UUID
 from . import _calls
 from ._drivers import Connection, execute, execute_async
 from ._encoding import Duration, seconds
-from .errors import Lost
+from .errors import Lost, WrongNode, sqlstate
 
 T = TypeVar("T")
 
@@ -63,6 +63,8 @@ class Delivery(Generic[T]):
     attempt: int
     cancelled: threading.Event = field(repr=False)
     """Set when the handler should stop. From then on, what it returns or raises does not count."""
+    node: int | None = None
+    """The number of its node, if the worker is that of a cluster."""
 
     # Parsing a UUID takes longer than all else that is done for a message, so it waits until somebody asks.
     _id: str = field(repr=False)
@@ -91,6 +93,19 @@ class Delivery(Generic[T]):
         value = self.headers.get(name)
         return value if isinstance(value, str) else None
 
+    @contextmanager
+    def _settling(self, call: _calls.Call[bool]) -> Iterator[_calls.Call[bool]]:
+        try:
+            with self._completing():
+                yield call if self.node is None else _calls.only_on(self.node, self.queue, call)
+        except Exception as error:
+            if self.node is None or sqlstate(error) != "QN005":
+                raise
+            raise WrongNode(
+                f"{self._id} of queue {self.queue!r} is on node {self.node}, and this connection leads to another"
+                " server: use that of Cluster.transaction"
+            ) from error
+
     def _check(self, is_held: bool) -> None:
         if not is_held:
             raise Lost(f"{self._id} of queue {self.queue!r} is no longer this worker's")
@@ -115,13 +130,13 @@ class Job(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        with self._completing():
-            self._check(not self._token or execute(conn, _calls.complete(self.id, self._token, result)))
+        with self._settling(_calls.complete(self.id, self._token, result)) as call:
+            self._check(not self._token or execute(conn, call))
 
     async def complete_async(self, conn: Connection, result: object = None) -> None:
         """Like complete, on an asynchronous connection."""
-        with self._completing():
-            self._check(not self._token or await execute_async(conn, _calls.complete(self.id, self._token, result)))
+        with self._settling(_calls.complete(self.id, self._token, result)) as call:
+            self._check(not self._token or await execute_async(conn, call))
 
 
 @dataclass(eq=False, kw_only=True)
@@ -137,10 +152,10 @@ class Message(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        with self._completing():
-            self._check(not self._token or execute(conn, _calls.ack(self._token, self.offset)))
+        with self._settling(_calls.ack(self._token, self.offset)) as call:
+            self._check(not self._token or execute(conn, call))
 
     async def ack_async(self, conn: Connection) -> None:
         """Like ack, on an asynchronous connection."""
-        with self._completing():
-            self._check(not self._token or await execute_async(conn, _calls.ack(self._token, self.offset)))
+        with self._settling(_calls.ack(self._token, self.offset)) as call:
+            self._check(not self._token or await execute_async(conn, call))

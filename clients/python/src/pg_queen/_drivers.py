@@ -18,6 +18,7 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg.rows import tuple_row
 
 from ._calls import Call, Rows
+from ._threads import run_now
 from .errors import CannotConnect, translate
 
 P = ParamSpec("P")
@@ -35,6 +36,14 @@ _CONNECTION_DEFAULTS = {
     "tcp_user_timeout": 30000,
     "client_encoding": "utf8",
 }
+
+
+class Router:
+    """Stands where a connection does, and decides where in a cluster a call runs."""
+
+    async def _route(self, call: Call[T], is_async: bool) -> T:
+        """Never suspends unless is_async."""
+        raise NotImplementedError
 
 
 def _is_instance(conn: object, module: str, *names: str) -> bool:
@@ -118,7 +127,9 @@ def _raise_translated(error: Exception, conn: Connection) -> NoReturn:
     raise error
 
 
-def execute(conn: Connection, call: Call[T]) -> T:
+def execute(conn: Connection, call: Call[T], *, may_route: bool = True) -> T:
+    if isinstance(conn, Router) and may_route and call.sql:
+        return run_now(conn._route(call, False))
     try:
         rows = _rows(conn, call) if call.sql else []
     except Exception as error:
@@ -126,7 +137,9 @@ def execute(conn: Connection, call: Call[T]) -> T:
     return call.parse(rows)
 
 
-async def execute_async(conn: Connection, call: Call[T]) -> T:
+async def execute_async(conn: Connection, call: Call[T], *, may_route: bool = True) -> T:
+    if isinstance(conn, Router) and may_route and call.sql:
+        return await conn._route(call, True)
     try:
         rows = await _rows_async(conn, call) if call.sql else []
     except Exception as error:
@@ -174,7 +187,7 @@ def process_name(program: str) -> str:
 def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs: Any) -> psycopg.Connection[Any]:
     """Opens a connection for a worker: with autocommit, and without state that a pooler could lose."""
     try:
-        conn = conninfo() if callable(conninfo) else psycopg.connect(**_parameters(conninfo, kwargs))
+        conn = conninfo() if callable(conninfo) else psycopg.connect(**parameters(conninfo, kwargs))
     except psycopg.OperationalError as error:
         raise CannotConnect(f"cannot connect to the database: {str(error).strip()}") from None
     try:
@@ -195,7 +208,7 @@ def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs
     return conn
 
 
-def _parameters(conninfo: str, kwargs: dict[str, Any]) -> dict[str, Any]:
+def parameters(conninfo: str, kwargs: dict[str, Any]) -> dict[str, Any]:
     defaults = {**_CONNECTION_DEFAULTS, "fallback_application_name": process_name("pg-queen")}
     if "PGCONNECT_TIMEOUT" in os.environ:
         del defaults["connect_timeout"]

@@ -9,9 +9,11 @@ __all__ = [
     "declare_queue",
     "enqueue",
     "enqueue_many",
+    "enqueue_outbox",
     "get_job",
     "push",
     "push_many",
+    "push_outbox",
     "unschedule_cron",
 ]
 
@@ -19,6 +21,8 @@ enqueue = awaitable(_calls.enqueue)
 enqueue_many = awaitable(_calls.enqueue_many)
 push = awaitable(_calls.push)
 push_many = awaitable(_calls.push_many)
+enqueue_outbox = awaitable(_calls.enqueue_outbox)
+push_outbox = awaitable(_calls.push_outbox)
 get_job = awaitable(_calls.get_job)
 cancel_job = awaitable(_calls.cancel_job)
 declare_queue = awaitable(_calls.declare_queue)

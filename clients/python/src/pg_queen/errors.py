@@ -28,6 +28,14 @@ class CannotConnect(Error):
     """No connection to the database could be made."""
 
 
+class OutcomeUnknown(Error):
+    """A server of a cluster has failed during the call, which may have committed, in whole or in part."""
+
+
+class WrongNode(Error):
+    """The call belongs to another node of the cluster than the one that it was made on."""
+
+
 class EncodeError(Error, TypeError, ValueError):
     """A value cannot be stored as JSON. Nothing was sent, so the transaction can go on."""
 
@@ -62,16 +70,21 @@ def translate(error: BaseException, database: str | None = None) -> Error | None
     summary = text.partition("\n")[0]
     if state == "3F000" and "queen" in summary:
         which = f'database "{database}"' if database else "this database"
+        if "queen_cluster" in summary:
+            return NotInstalled(f"{which} does not have the extension queen_cluster: connect to a proxy of the cluster")
         return NotInstalled(f"{which} does not have the extension queen: run CREATE EXTENSION queen")
+    if state == "42883" and "queen_cluster." in summary:
+        return Outdated(f"pg-queen needs queen_cluster 1.2: run ALTER EXTENSION queen_cluster UPDATE ({summary})")
     if (state == "42883" and "queen." in summary) or (state in ("42804", "55000") and "EXTENSION queen UPDATE" in text):
         return Outdated(
             "pg-queen needs version 1.2 of the extension queen: install it on the server and run "
             f"ALTER EXTENSION queen UPDATE, or CREATE EXTENSION queen if the database has none ({summary})"
         )
     if state == "42501":
+        schema = "queen_cluster" if "queen_cluster" in text or "queen_proxy" in text else "queen"
         return NotAllowed(
-            f"{summary}: the extension's owner can grant the right with SELECT queen.grant_producer('ROLE') "
-            "for sending, or SELECT queen.grant_consumer('ROLE') for working"
+            f"{summary}: the extension's owner can grant the right with SELECT {schema}.grant_producer('ROLE') "
+            f"for sending, or SELECT {schema}.grant_consumer('ROLE') for working"
         )
     return None
 

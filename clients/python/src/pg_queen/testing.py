@@ -19,8 +19,9 @@ from ._calls import Call, JobInfo, Priority
 from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Headers, to_name
+from ._threads import run_now
 from ._worker import calls
-from ._worker.handling import Resolve, awaited, handle, run_now
+from ._worker.handling import Resolve, awaited, handle
 from ._worker.leases import Lease, Task
 from .errors import sqlstate
 

@@ -14,10 +14,11 @@ from functools import partial
 
 from .._app import App, Conninfo
 from .._encoding import Duration, seconds
+from .._threads import start_thread
 from ..errors import Error
 from .bell import Bell
-from .crew import start_thread
-from .engine import Engine
+from .engine import UNRECORDED, Engine
+from .fleet import Fleet
 from .handling import log
 from .leases import Task
 
@@ -33,7 +34,8 @@ class Worker:
     """Runs the handlers of an app, or those of some of its queues. A worker can be run once.
 
     concurrency is the number of handler calls in progress at once. After a request to stop, they have stop_timeout
-    to finish. With burst, the worker stops by itself when nothing is ready or in progress.
+    to finish. With burst, the worker stops by itself when nothing is ready or in progress. With cluster, conninfo
+    leads to a proxy, and the worker takes from all of its nodes directly.
     """
 
     def __init__(
@@ -45,6 +47,7 @@ class Worker:
         concurrency: int = 10,
         stop_timeout: Duration = 25,
         burst: bool = False,
+        cluster: bool = False,
     ) -> None:
         self._handlers = app._handlers_of(queues)
         if not self._handlers:
@@ -55,10 +58,11 @@ class Worker:
         if self._stop_timeout < 0:
             raise ValueError("stop_timeout must not be negative")
         where = app.conninfo if conninfo is None else conninfo
-        self._make_engine = partial(Engine, where, self._handlers, app._cron_declarations(), concurrency, burst)
+        kind: Callable[..., Engine | Fleet] = Fleet if cluster else Engine
+        self._make_engine = partial(kind, where, self._handlers, app._cron_declarations(), concurrency, burst)
         self._bell = Bell()
         self._interrupt_at = math.inf
-        self._engine: Engine | None = None
+        self._engine: Engine | Fleet | None = None
         self._has_ended = False
         self._running: asyncio.Future[None] | None = None
 
@@ -101,7 +105,7 @@ class Worker:
         if self._running:
             await asyncio.shield(self._running)
 
-    def _prepare(self, loop: asyncio.AbstractEventLoop | None) -> Engine:
+    def _prepare(self, loop: asyncio.AbstractEventLoop | None) -> Engine | Fleet:
         if self._engine:
             raise RuntimeError("a Worker can be run only once")
         self._engine = self._make_engine(loop, self._bell.ring)
@@ -152,7 +156,7 @@ class Worker:
             for number, handler in previous.items():
                 signal.signal(number, handler or signal.SIG_DFL)
 
-    def _supervise(self, engine: Engine, on_started: Callable[[], None]) -> None:
+    def _supervise(self, engine: Engine | Fleet, on_started: Callable[[], None]) -> None:
         def run_engine() -> None:
             try:
                 engine.run()
@@ -180,12 +184,12 @@ class Worker:
             raise engine.error
         log.info("worker stopped")
 
-    def _begin_stop(self, engine: Engine) -> None:
+    def _begin_stop(self, engine: Engine | Fleet) -> None:
         self.stop()
         if busy := len(engine.tasks()):
             log.info("stopping; waiting up to %g s for the handlers in progress (%d)", self._stop_timeout, busy)
 
-    def _continue_stop(self, engine: Engine) -> float:
+    def _continue_stop(self, engine: Engine | Fleet) -> float:
         """Returns when to call it again."""
         late = time.monotonic() - self._interrupt_at
         if late < 0:
@@ -199,11 +203,9 @@ class Worker:
         if late < _GRACE + _RECORDING_TIME:
             return self._interrupt_at + _GRACE + _RECORDING_TIME
         engine.give_up()
-        raise engine.error or Error(
-            "could not record the outcome of all messages; they will be delivered again when their leases end"
-        )
+        raise engine.error or Error(UNRECORDED)
 
-    def _watch_leases(self, engine: Engine) -> float:
+    def _watch_leases(self, engine: Engine | Fleet) -> float:
         """Tells handlers to stop before another worker can get their messages. Returns when to call it again."""
         engine.is_unwatched = True
         tasks = engine.tasks()
@@ -223,7 +225,7 @@ class Worker:
                     task.interrupt(lease)
         return wake_at
 
-    def _watch_timeout(self, engine: Engine, task: Task, now: float) -> float:
+    def _watch_timeout(self, engine: Engine | Fleet, task: Task, now: float) -> float:
         """Returns when to call it again."""
         deadline = task.deadline
         if now < deadline:

@@ -13,6 +13,13 @@ from .leases import RETURNED, Content, Lease
 
 T = TypeVar("T")
 
+# Unlike bucket_map, this needs neither the extension nor a right, and waits for no node.
+IS_PROXY: Call[bool] = Call(
+    "SELECT EXISTS (SELECT FROM pg_foreign_server JOIN pg_extension ON extname = srvname WHERE srvname = %s::text)",
+    ["queen_cluster"],
+    first_value,
+)
+
 
 def _array(elements: Iterable[object]) -> str:
     """The literal of an array, which is quicker to write than a list is for the driver to convert."""

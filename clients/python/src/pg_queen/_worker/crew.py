@@ -13,19 +13,13 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
-from .handling import awaited, handle, log, run_now
+from .._threads import run_now, start_thread
+from .handling import awaited, handle, log
 from .leases import Task
 
 T = TypeVar("T")
 
 _task_of_thread: contextvars.ContextVar[Task | None] = contextvars.ContextVar("pg_queen_task", default=None)
-
-
-def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
-    """Threads are daemons, so that a handler that ignores the stop timeout cannot keep the process alive."""
-    thread = threading.Thread(target=target, name=f"pg-queen-{name}", daemon=True)
-    thread.start()
-    return thread
 
 
 async def interruptible(awaitable: Awaitable[T]) -> T:

@@ -40,7 +40,8 @@ class Database:
             return execute(self._conn, calls.impatient(call, lock_patience_ms) if lock_patience_ms else call)
         except psycopg.Error as error:
             # After a failover, a new connection may find the primary.
-            if self._conn.closed or error.sqlstate is None or error.sqlstate.startswith(("08", "25006", "57P")):
+            state = error.sqlstate
+            if self._conn.closed or state is None or state.startswith(("08", "25006", "57P", "QN005")):
                 self.close()
             raise
 

@@ -12,6 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
 import psycopg
@@ -25,9 +26,9 @@ from .bell import Bell
 from .crew import Crew
 from .database import Database, fatal
 from .handling import log, timed_out
-from .leases import Lease, Task, tasks_of
+from .leases import Lease, Task, partition_of, tasks_of
 from .ledger import Ledger
-from .preparation import declare_queues, update_cron_rules
+from .preparation import announce, declare_queues, update_cron_rules
 from .waiter import News, Waiter
 
 # While some queues keep the worker busy, it asks this often whether the others have messages.
@@ -50,13 +51,15 @@ _TAKE_LOCK_PATIENCE_MS = 300
 # Handlers that ignore their timeout keep their threads and connections. Only a restart gets rid of them.
 _MOST_OVERDUE = 100
 
+UNRECORDED = "could not record the outcome of all messages; they will be delivered again when their leases end"
+
 
 class _Overdue(NamedTuple):
     task: Task
 
 
 @dataclass(eq=False)
-class _Source:
+class Source:
     """The queues that one call takes from."""
 
     handlers: dict[str, Handler]
@@ -72,10 +75,9 @@ class _Source:
     per_lease: int = _MESSAGES_PER_LEASE
     """Fewer for a slow handler, which would give most of them back after its turn."""
 
-
-def _partition_of(task: Task) -> tuple[Handler, str] | None:
-    partition = task.leases[0].partition
-    return None if partition is None else (task.handler, partition)
+    @cached_property
+    def first(self) -> Handler:
+        return next(iter(self.handlers.values()))
 
 
 class Engine:
@@ -90,6 +92,7 @@ class Engine:
         burst: bool,
         loop: asyncio.AbstractEventLoop | None,
         on_change: Callable[[], None],
+        node: int | None = None,
     ) -> None:
         self.is_started = False
         self.is_stopping = False
@@ -100,6 +103,8 @@ class Engine:
         self._cron_rules = cron_rules
         self._concurrency = concurrency
         self._burst = burst
+        self._node = node
+        self._where = "" if node is None else f"node {node}: "
         self._on_change = on_change
         self._inbox: deque[Task | News | _Overdue] = deque()
         self._bell = Bell()
@@ -108,13 +113,13 @@ class Engine:
         self._crew = Crew(loop, self._post, lambda: self.is_stopping)
         self._waiter = Waiter(conninfo, handlers, self._post)
 
-        shared = _Source({h.queue: h for h in handlers if not (h.group or h.batch_size or h.concurrency)})
+        shared = Source({h.queue: h for h in handlers if not (h.group or h.batch_size or h.concurrency)})
         self._source_of = {
-            h: shared if h.queue in shared.handlers else _Source({h.queue: h}, h.concurrency or math.inf)
+            h: shared if h.queue in shared.handlers else Source({h.queue: h}, h.concurrency or math.inf)
             for h in handlers
         }
         self._sources = list(dict.fromkeys(self._source_of.values()))
-        self._tasks: dict[Task, _Source] = {}
+        self._tasks: dict[Task, Source] = {}
         self._partitions: dict[tuple[Handler, str], list[Task]] = {}  # only the first task of each has started
         self._overdue: set[Task] = set()  # written off, but still running
         self._suspect: Task | None = None
@@ -177,13 +182,16 @@ class Engine:
             self._waiter.join()
 
     def _set_up(self) -> None:
+        if self._database.run(calls.IS_PROXY):
+            log.warning(
+                "this database is a proxy of a cluster, but the worker takes only the messages that are stored in it;"
+                " pg-queen work --cluster and Worker(cluster=True) work on all nodes"
+            )
         # This refuses an old extension, a bad name, a missing right and a standby before anything is changed.
         self._database.run(calls.wait(self._handlers, 0))
         declare_queues(self._database, self._handlers)
         update_cron_rules(self._database, self._handlers, self._cron_rules, lambda: self.is_stopping)
-        queues = list(dict.fromkeys(handler.queue for handler in self._handlers))
-        names = ", ".join(map(repr, queues[:10])) + (f" and {len(queues) - 10} more" if len(queues) > 10 else "")
-        log.info("worker started with concurrency %d on %s", self._concurrency, names)
+        announce(self._handlers, self._concurrency)
 
     def _is_due(self, moment: float) -> bool:
         """Has the time come? If not, the loop wakes up for it."""
@@ -240,7 +248,7 @@ class Engine:
         self._ledger.decide(task)
         if task is self._suspect:
             self._suspect = None
-        if partition := _partition_of(task):
+        if partition := partition_of(task):
             lease = task.leases[0]
             managed = lease.done if lease.done < len(lease.contents) else source.per_lease
             source.per_lease = min(max(2 * managed, 2), _MESSAGES_PER_LEASE)
@@ -272,7 +280,7 @@ class Engine:
         elif self._burst and isinstance(error, NotAllowed):  # it could never tell that nothing is ready
             self._fail(error)
         elif str(error) != self._trouble:
-            log.warning("%s; trying again", str(error).strip() or repr(error))
+            log.warning("%s%s; trying again", self._where, str(error).strip() or repr(error))
         self._trouble = str(error)
 
     def _use_database(self) -> None:
@@ -282,10 +290,11 @@ class Engine:
             due = [source for source in self._sources if room and source.is_ready and self._is_due(source.resume_at)]
             ready = [source for source in due if self._may_take(source)]
             # A free place goes to the source with the fewest tasks, and of those to the one that has waited longest.
-            source = min(ready, key=lambda one: (one.running, one.last_turn), default=None)
+            ready.sort(key=lambda one: (one.running, one.last_turn))
+            source, places = self._choose(ready, room)
             completed = self._ledger.record(lambda handler: self._source_of[handler] is source)
             if source:
-                self._take(source, int(min(math.ceil(room / len(ready)), source.limit - source.running)), completed)
+                self._take(source, int(min(places, source.limit - source.running)), completed)
                 self._wake_at = 0
             if room:
                 self._look_out(is_idle=not due)
@@ -296,30 +305,43 @@ class Engine:
             self._report(error)
         else:
             if self._failures:
-                log.info("the database answers again")
+                log.info("%sthe database answers again", self._where)
                 self._trouble = ""
             self._failures = 0
+
+    def _choose(self, ready: list[Source], room: int) -> tuple[Source | None, int]:
+        return (ready[0], math.ceil(room / len(ready))) if ready else (None, 0)
 
     def _room(self) -> int:
         if self.is_stopping or (self._suspect and not self._is_due(self._quarantine_ends)):
             return 0
         return self._concurrency - len(self._tasks)
 
-    def _may_take(self, source: _Source) -> bool:
-        is_log = next(iter(source.handlers.values())).group is not None
+    def _may_take(self, source: Source) -> bool:
+        is_log = source.first.group is not None
         return source.running < source.limit and not (is_log and self._ledger.is_full)
 
     def _look_out(self, is_idle: bool) -> None:
         """Has the waiter find out when the sources that are not ready have messages."""
-        if is_idle and self._burst and not self._tasks and not self._ledger.is_behind:
-            if self._is_due(self._wait_at):
-                self._hear(News(self._database.run(calls.wait(self._handlers, 0))))
-                self._wake_at = 0
-                if not any(source.is_ready for source in self._sources):
-                    self.stop()
-        elif self._is_waiting or not self._is_due(self._wait_at):
-            pass
-        elif is_idle or (not all(one.is_ready for one in self._sources) and self._is_due(self._look_at)):
+        if not self._may_be_drained(is_idle):
+            self._ask_waiter(is_idle)
+        elif self._is_drained():
+            self.stop()
+
+    def _may_be_drained(self, is_idle: bool) -> bool:
+        return is_idle and self._burst and not self._tasks and not self._ledger.is_behind
+
+    def _is_drained(self) -> bool:
+        if not self._is_due(self._wait_at):
+            return False
+        self._hear(News(self._database.run(calls.wait(self._handlers, 0))))
+        self._wake_at = 0
+        return not any(source.is_ready for source in self._sources)
+
+    def _ask_waiter(self, is_idle: bool) -> None:
+        if self._is_waiting or not self._is_due(self._wait_at):
+            return
+        if is_idle or (not all(one.is_ready for one in self._sources) and self._is_due(self._look_at)):
             self._is_waiting = True
             self._look_at = time.monotonic() + _LOOK_INTERVAL
             for source in self._sources:
@@ -328,8 +350,8 @@ class Engine:
                     self._left_out.update(source.handlers.values())
             self._waiter.ask([h for h in self._handlers if h not in self._left_out] if self._left_out else ())
 
-    def _take(self, source: _Source, places: int, completed: list[Lease]) -> None:
-        handler = next(iter(source.handlers.values()))
+    def _take(self, source: Source, places: int, completed: list[Lease]) -> None:
+        handler = source.first
         self._turns += 1
         source.last_turn = self._turns
         # A rollback costs every message of the statement an attempt, so after an error there is only one.
@@ -339,6 +361,8 @@ class Engine:
         else:
             most = 1 if source.failures else min(places * (handler.batch_size or source.per_lease), LARGEST_BATCH)
             call = calls.take_messages(handler, min(places, _MOST_PARTITIONS), most, completed)
+            if self._node is not None:  # or it would create a missing group on this node alone
+                call = call.on_node(self._node)
         sent = time.monotonic()
         try:
             leases, late = self._database.run(call, _TAKE_LOCK_PATIENCE_MS if completed else None)
@@ -366,26 +390,26 @@ class Engine:
             if len(leases) == 1 and leases[0].attempt > 1:
                 self._isolate_if_suspect(tasks[0])
 
-    def _set_aside(self, source: _Source, error: Exception) -> None:
+    def _set_aside(self, source: Source, error: Exception) -> None:
         """Lets the other queues go on. This one may be closed to the role, of another kind, or unreadable."""
         if len(source.handlers) > 1:
             if sqlstate(error) != "42809" and source.failures < 3:
                 source.failures += 1
                 return
-            self._source_of.update({h: _Source({h.queue: h}) for h in source.handlers.values()})
+            self._source_of.update({h: Source({h.queue: h}) for h in source.handlers.values()})
             self._sources = list(dict.fromkeys(self._source_of.values()))
             return
-        log.warning("could not take from queue %r: %s; trying again", next(iter(source.handlers)), error)
+        log.warning("%scould not take from queue %r: %s; trying again", self._where, source.first.queue, error)
         source.failures += 1
         source.resume_at = time.monotonic() + backoff(source.failures)
 
-    def _start(self, source: _Source, tasks: list[Task], taken_at: float) -> None:
+    def _start(self, source: Source, tasks: list[Task], taken_at: float) -> None:
         startable = []
         for task in tasks:
             self._ledger.add(task, taken_at)
             self._tasks[task] = source
             # A thread cannot be killed, so a handler may still be at work on a partition whose lease was lost.
-            partition = _partition_of(task)
+            partition = partition_of(task)
             line = self._partitions.setdefault(partition, []) if partition else []
             line.append(task)
             if len(line) == 1:

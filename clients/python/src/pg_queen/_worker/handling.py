@@ -11,7 +11,7 @@ import logging
 import math
 import time
 import traceback
-from collections.abc import Awaitable, Callable, Coroutine, Generator
+from collections.abc import Awaitable, Callable, Generator
 from contextlib import ExitStack
 from typing import Any, TypeAlias, TypeVar
 
@@ -31,16 +31,6 @@ _LONGEST_TURN = 1.0
 
 # It begins like the server's error for a lease that has ended, by which suspects are known.
 RUN_OUT = Outcome("failed", "timed out: the lease could not be extended in time", delay=0)
-
-
-def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine that never suspends."""
-    try:
-        coroutine.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    raise RuntimeError("the coroutine has suspended")
 
 
 async def awaited(awaitable: Awaitable[T]) -> T:
@@ -63,6 +53,7 @@ def _delivery(lease: Lease, index: int) -> Delivery[Any]:
         "message": handler.decode(message) if handler.decode else message,
         "headers": json.loads(content.headers) if content.headers else {},
         "attempt": lease.attempt,
+        "node": lease.node,
         "cancelled": lease.cancelled,
         "_id": content.id,
         "_idempotency_key": content.idempotency_key or content.id,

@@ -51,6 +51,7 @@ class Lease:
     priority: Priority = "medium"
     partition: str | None = None
     first_offset: int = 0
+    node: int | None = None
 
     done: int = 0
     """How many messages of a log are done. The outcome is that of the next one."""
@@ -125,6 +126,11 @@ class Task:
             lease.cancelled.set()
             if (cancel := self.cancel) and self.is_interrupted:
                 cancel()
+
+
+def partition_of(task: Task) -> tuple[Handler, str] | None:
+    partition = task.leases[0].partition
+    return None if partition is None else (task.handler, partition)
 
 
 def tasks_of(leases: list[Lease]) -> list[Task]:

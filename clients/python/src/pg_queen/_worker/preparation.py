@@ -9,13 +9,20 @@ import psycopg
 
 from .._app import Handler
 from .._calls import Call, unschedule_cron
-from ..errors import Error, NotAllowed
+from .._cluster.links import Proxy
+from ..errors import CannotConnect, Error, NotAllowed
 from . import calls
 from .database import Database
 from .handling import log
 
 
-def declare_queues(database: Database, handlers: Sequence[Handler]) -> None:
+def announce(handlers: Sequence[Handler], concurrency: int) -> None:
+    queues = list(dict.fromkeys(handler.queue for handler in handlers))
+    names = ", ".join(map(repr, queues[:10])) + (f" and {len(queues) - 10} more" if len(queues) > 10 else "")
+    log.info("worker started with concurrency %d on %s", concurrency, names)
+
+
+def declare_queues(database: Database | Proxy, handlers: Sequence[Handler]) -> None:
     for handler in handlers:
         try:
             database.run(handler.declaration())
@@ -32,19 +39,25 @@ def declare_queues(database: Database, handlers: Sequence[Handler]) -> None:
 
 
 def update_cron_rules(
-    database: Database,
+    database: Database | Proxy,
     handlers: Sequence[Handler],
     declarations: Mapping[tuple[str, str], Call[str]],
     is_stopping: Callable[[], bool],
-) -> None:
-    """Declares the app's rules, and deletes those on the handlers' work queues that it no longer has."""
+) -> bool:
+    """Declares the app's rules, and deletes those on the handlers' work queues that it no longer has.
+
+    Returns false if the node of a rule was away.
+    """
+    missed = []
 
     def change(queue: str, name: str, call: Call[str]) -> str | None:
         try:
             while (verdict := database.run(call)) == "too_late" and not is_stopping():
                 time.sleep(0.1)
-        except (NotAllowed, psycopg.errors.UndefinedObject) as error:
+        except (CannotConnect, NotAllowed, psycopg.errors.UndefinedObject) as error:
             log.warning("could not update the cron rule %r of queue %r: %s", name, queue, error)
+            if isinstance(error, CannotConnect):
+                missed.append(name)
             return None
         except psycopg.DataError as error:
             raise Error(f"the cron rule {name!r} of queue {queue!r} is invalid: {error}") from error
@@ -63,3 +76,4 @@ def update_cron_rules(
         for name in names:
             if (queue, name) not in declarations and change(queue, name, unschedule_cron(queue, name)) == "cancelled":
                 log.info("deleted the cron rule %r of queue %r, which the app no longer has", name, queue)
+    return not missed

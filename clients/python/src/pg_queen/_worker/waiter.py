@@ -14,8 +14,8 @@ import psycopg
 from .._app import Conninfo, Handler
 from .._calls import Call
 from .._drivers import connect, execute
+from .._threads import start_thread
 from . import calls
-from .crew import start_thread
 
 # Behind a pooler, the wait of a worker that was killed keeps a server connection for up to this long.
 _LONGEST_WAIT = 30

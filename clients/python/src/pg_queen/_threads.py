@@ -1,0 +1,26 @@
+"""Threads, and how they run code that is written once for them and for asyncio."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
+    """Threads are daemons, so that a handler that ignores the stop timeout cannot keep the process alive."""
+    thread = threading.Thread(target=target, name=f"pg-queen-{name}", daemon=True)
+    thread.start()
+    return thread
+
+
+def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise RuntimeError("the coroutine has suspended")

@@ -1,0 +1,183 @@
+"""Producers in a cluster."""
+
+import asyncio
+import os
+from contextlib import suppress
+
+import psycopg
+import pytest
+from servers import PATIENCE, Background
+from support import until
+
+import pg_queen
+from pg_queen import CannotConnect, Cluster, NewJob, NewMessage, OutcomeUnknown
+from pg_queen._cluster.routing import bucket
+
+TENANT = "00000000-0000-0000-0000-000000000007"
+
+
+def succeeds(call, *args, **kwargs):
+    with suppress(CannotConnect):
+        return call(*args, **kwargs)
+
+
+@pytest.mark.parametrize("encoding, word", [("UTF8", "größe🐝"), ("LATIN1", "größe"), ("WIN1251", "пчела")])
+def test_buckets_are_those_of_the_server(db, name, encoding, word):
+    db.execute(f"CREATE DATABASE {name} TEMPLATE template0 ENCODING {encoding}")
+    with psycopg.connect(dbname=name) as conn:
+        conn.execute("CREATE EXTENSION queen")
+        for partition in ("Default", "a", "x" * 255, word * 9):
+            expected = conn.execute("SELECT queen.bucket(%s, %s)", [word, partition]).fetchone()
+            assert (bucket(word, partition, encoding),) == expected
+
+
+def test_a_batch_is_split_and_keeps_its_order(rig, cluster, name):
+    keys = [rig.name_on(0, "ü"), None]
+    batch = [NewMessage(n if n % 3 else b"x", keys[n % 2], headers={"n": n}) for n in range(8)]
+    ids = pg_queen.push_many(cluster, name, batch, partition=rig.name_on(1))
+    ids += asyncio.run(pg_queen.aio.push_many(cluster, name, batch, partition=rig.name_on(1)))
+    found = rig.on_nodes("SELECT message_id::text FROM queen.pop(%s, 'g', 100, auto_ack => true)", name)
+    assert found == [list(map(str, ids[node::2])) for node in (0, 1)]
+
+
+def test_only_plain_jobs_are_spread(rig, cluster, name):
+    queue = rig.name_on(1, name)
+    for n in range(10):
+        for option in ({"key": "k"}, {"dedup_key": n}, {"delay": 3600}, {"headers": {"queen_key": "k"}}):
+            job_id = pg_queen.enqueue(cluster, queue, n, **option)
+            pg_queen.enqueue_many(cluster, queue, [n, NewJob(n, **option)])
+    assert rig.jobs(queue)[0] == []
+    assert pg_queen.get_job(cluster, queue, job_id).message == 9
+    assert pg_queen.cancel_job(cluster, queue, job_id) == "cancelled"
+    for n in range(40):
+        pg_queen.enqueue(cluster, name, n, headers={"a": "b"})
+    assert all(rig.jobs(name))
+
+
+def test_a_refused_call_follows_the_move(rig, stale_map, cluster, name):
+    queue, moved, stays = rig.name_on(1, name + "w"), rig.name_on(1), rig.name_on(0)
+    pg_queen.declare_queue(cluster, queue)
+    pg_queen.declare_queue(cluster, name, "log")
+    rig.move(moved, 1, 0)
+    pg_queen.push_many(cluster, name, [NewMessage(1, stays), NewMessage(2, moved)])
+    assert sorted(rig.proxy.session().drain(name)) == [1, 2]
+    rig.move(moved, 0, 1)
+    rig.move(queue, 1, 0)
+    asyncio.run(pg_queen.aio.enqueue(cluster, queue, 3, key="k"))
+    assert rig.jobs(queue) == [[3], []]
+
+
+def test_the_outbox_commits_with_the_transaction(rig, db, cluster, name, other):
+    pg_queen.declare_queue(cluster, name)
+    for n in (1, 2):
+        with db.transaction(force_rollback=n == 1):
+            pg_queen.enqueue_outbox(db, name, n, key="k", delay=3600, priority="high")
+            pg_queen.push_outbox(db, other.name, n, partition="p")
+    assert until(lambda: sum(rig.jobs(name), [])) == until(lambda: rig.proxy.session().drain(other.name)) == [2]
+    with pytest.raises(pg_queen.EncodeError, match="only JSON"):
+        pg_queen.push_outbox(db, name, b"")
+
+
+def test_password_and_tenant_reach_the_nodes(rig, name, jobs, drain):
+    rig.everywhere("CREATE ROLE shop LOGIN PASSWORD 'a b'; GRANT SET ON PARAMETER queen.tenant TO shop")
+    for node in rig.nodes:
+        with open(f"{node.data}/pg_hba.conf", "w") as file:
+            file.write("local all shop scram-sha-256\nlocal all all trust\nlocal replication all trust\n")
+        node.set("work_mem", "5MB")  # waits for the reload
+
+    def connect():
+        conn = psycopg.connect("user=shop password='a b'")
+        conn.execute(f"SET queen.tenant = '{TENANT}'")
+        return conn
+
+    with Cluster(connect) as cluster:
+        with pytest.raises(pg_queen.NotAllowed, match=r"queen_cluster\.grant_producer"):
+            pg_queen.enqueue(cluster, name, 0)
+        rig.sql("CREATE USER MAPPING FOR shop SERVER queen_cluster OPTIONS (password 'a b')")
+        rig.sql("SELECT grant_producer('shop'), grant_consumer('shop')")
+        for node in (0, 1):
+            pg_queen.push(cluster, name, node, partition=rig.name_on(node))
+        seen = []
+
+        @jobs.consume(name)
+        def handler(message):
+            with cluster.transaction(message) as conn:
+                pg_queen.enqueue(conn, name + "next", 1)
+                message.ack(conn)
+                seen.extend(conn.execute("SELECT current_user::text, current_setting('queen.tenant')"))
+
+        drain(connect, cluster=True)
+    assert seen == [("shop", TENANT)] * 2
+
+
+def test_a_stopped_node_fails_only_its_own_calls(rig, stale_map, cluster, name):
+    keys, log = [rig.name_on(0), rig.name_on(1)], name + "log"
+    pg_queen.declare_queue(cluster, name)
+    pg_queen.push(cluster, log, 1, partition=keys[1])
+    rig.nodes[1].stop()
+    try:
+        for n in range(40):
+            pg_queen.enqueue(cluster, name, n)
+        with pytest.raises(CannotConnect, match="node 1"):
+            pg_queen.push_many(cluster, log, [NewMessage(2, key) for key in keys])
+    finally:
+        rig.nodes[1].start()
+        rig.await_nodes()
+    until(lambda: succeeds(pg_queen.push, cluster, log, 3, partition=keys[1]))
+    assert rig.proxy.session().drain(log) == [1, 3]
+    assert rig.jobs(name) == [list(range(40)), []]
+
+
+def test_a_call_to_a_hung_node_ends_when_the_proxy_notices(rig, cluster, name):
+    key = rig.name_on(1)
+    pg_queen.push(cluster, name, 1, partition=key)
+    try:
+        with rig.nodes[1].hung():
+            call = Background(asyncio.run, pg_queen.aio.push(cluster, name, 2, partition=key))
+            until(lambda: cluster._maps[os.getpid()].nodes[1]._deadlines)
+            rig.proxy.set("queen_cluster.node_timeout", "1s")
+            with pytest.raises(OutcomeUnknown, match="node 1"):
+                call.result()
+            with pytest.raises(CannotConnect):
+                pg_queen.push(cluster, name, 3, partition=key)
+    finally:
+        rig.proxy.set("queen_cluster.node_timeout", "1h")
+        rig.await_nodes()
+    until(lambda: succeeds(pg_queen.push, cluster, name, 4, partition=key))
+
+
+def test_without_the_proxy_a_hung_node_costs_one_timeout(rig, cluster, name):
+    queue = rig.name_on(1, name)
+    pg_queen.enqueue(cluster, queue, 0, key="k")
+    with rig.proxy.hung(), rig.nodes[1].hung():
+        cluster._maps[os.getpid()].nodes[1]._timeout = 0.01
+        with pytest.raises(OutcomeUnknown, match="has not answered"):
+            Background(lambda: pg_queen.enqueue(cluster, queue, 0, key="k")).result()
+        for n in range(20):
+            pg_queen.enqueue(cluster, queue, n)
+    assert rig.jobs(queue)[0] == list(range(20))
+
+
+def test_a_child_process_has_its_own_connections(rig, cluster, name):
+    pg_queen.push(cluster, name, 1)
+    if (child := os.fork()) == 0:
+        try:
+            asyncio.run(asyncio.wait_for(pg_queen.aio.push(cluster, name, 2), PATIENCE))
+            cluster.close()
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
+    pg_queen.push(cluster, name, 3)
+    assert rig.proxy.session().drain(name) == [1, 2, 3]
+
+
+def test_mistakes_are_explained(rig, name, jobs, drain):
+    jobs.work(name)(print)
+    cases = {rig.nodes[0].dsn: "is no proxy", "dbname=postgres": "extension queen_cluster", "dbname=none": "connect"}
+    for conninfo, text in cases.items():
+        with Cluster(conninfo) as cluster, pytest.raises(pg_queen.Error, match=text):
+            pg_queen.enqueue(cluster, name, 1)
+        with pytest.raises(pg_queen.Error, match=text):
+            drain(conninfo, cluster=True)
+    with pytest.raises(pg_queen.Error, match="is closed"):
+        pg_queen.enqueue(cluster, name, 1)

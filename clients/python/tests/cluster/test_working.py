@@ -1,0 +1,268 @@
+"""Workers in a cluster."""
+
+import threading
+from collections import defaultdict
+from contextlib import suppress
+
+import psycopg
+import pytest
+from servers import Background
+from support import PATIENCE, Reports, until
+
+import pg_queen
+from pg_queen import NewMessage, WrongNode
+from pg_queen._worker.node_engine import NodeEngine
+
+
+@pytest.fixture
+def taking(monkeypatch):
+    """The nodes from which a take is in progress. No heartbeat gets there first."""
+    nodes, take = set(), NodeEngine._take
+
+    def watched(engine, *args):
+        nodes.add(engine._node)
+        take(engine, *args)
+        nodes.remove(engine._node)
+
+    monkeypatch.setattr(NodeEngine, "_take", watched)
+    monkeypatch.setattr("pg_queen._worker.leases._LONGEST_HEARTBEAT_INTERVAL", 3600)
+    return nodes
+
+
+def test_a_worker_on_a_proxy_warns_without_the_option(rig, name, jobs, drain, caplog):
+    jobs.work(name)(print)
+    drain(cluster=True)
+    drain(rig.nodes[0].dsn)
+    assert not caplog.text
+    drain()
+    assert caplog.text.count("--cluster") == 1
+
+
+@pytest.mark.parametrize("of_worker, of_handler", [(1, None), (5, 1)])
+def test_nodes_with_endless_work_share_one_place(rig, name, jobs, start, of_worker, of_handler):
+    place, seen = threading.Lock(), []
+
+    @jobs.work(name, concurrency=of_handler)
+    def handler(job):
+        is_alone = place.acquire(blocking=False)
+        rig.put(job.node, name, 0)
+        seen.append(job.node if is_alone else "overlap")
+        place.release()
+
+    for node in (0, 1):
+        rig.put(node, name, 0, 0)
+    start(cluster=True, concurrency=of_worker)
+    until(lambda: "overlap" in seen or min(seen.count(0), seen.count(1)) >= 10)
+    assert "overlap" not in seen
+
+
+def test_a_burst_includes_what_handlers_send_to_other_nodes(rig, name, jobs, drain):
+    seen = []
+
+    @jobs.work(name)
+    def handler(job):
+        seen.append(job.node)
+        if job.message:
+            rig.put(1 - job.node, name, job.message - 1)
+
+    rig.put(0, name, 9)
+    drain(cluster=True)
+    assert seen == [0, 1] * 5
+
+
+def test_work_and_what_it_sends_commit_with_the_job(rig, cluster, name, jobs, drain):
+    follow_up = name + "next"
+
+    @jobs.work(name)
+    async def handler(job):
+        async with cluster.transaction_async(job) as conn:
+            await conn.execute("INSERT INTO effects VALUES (%s, %s)", [name, job.attempt])
+            await pg_queen.aio.enqueue(conn, follow_up, job.attempt)
+            await job.complete_async(conn)
+            if job.attempt == 1:
+                raise pg_queen.Retry(0)
+
+    rig.put(1, name, 0)
+    drain(cluster=True)
+    assert rig.on_nodes("SELECT n FROM effects WHERE queue = %s", name) == rig.jobs(follow_up) == [[], [2]]
+    assert rig.jobs(name) == [[], []]
+
+
+def test_a_transaction_refuses_what_belongs_elsewhere(rig, db, stale_map, cluster, name, jobs, start):
+    taken, done = Reports(), threading.Event()
+    jobs.work(name)(lambda job: taken.put(job) or done.wait(PATIENCE))
+    moved = rig.name_on(0, name + "moved")
+    pg_queen.declare_queue(cluster, moved)
+    rig.move(moved, 0, 1)
+    own, log = rig.name_on(0, name), name + "log"
+    rig.put(0, name, 0)
+    start(cluster=True)
+    job = taken.next()
+    try:
+        with pytest.raises(WrongNode, match="is on node 0"):
+            job.complete(db)
+        with pytest.raises(pg_queen.Error, match="cannot commit"), cluster.transaction(job) as conn:
+            with suppress(psycopg.Error):
+                conn.execute("SELECT 1 / 0")
+        with cluster.transaction(job) as conn:
+            with pytest.raises(WrongNode):
+                pg_queen.enqueue(conn, moved, 1, dedup_key="k")
+            with pytest.raises(WrongNode):
+                pg_queen.push_many(conn, log, [NewMessage(2, own), NewMessage(2, moved)])
+            with pytest.raises(WrongNode, match="no proxy"):
+                pg_queen.push_outbox(conn, log, 3)
+            pg_queen.push(conn, log, 4, partition=own)
+            pg_queen.enqueue(conn, own, 5, dedup_key="k")
+        with psycopg.connect(cluster.conninfo(job)) as conn:
+            job.complete(conn)
+    finally:
+        done.set()
+    assert (rig.proxy.session().drain(log), rig.jobs(own), rig.jobs(moved)) == ([4], [[5], []], [[], []])
+
+
+def test_order_holds_while_a_node_joins_and_leaves(rig, cluster, name, jobs, start):
+    seen, nodes, done = defaultdict(list), set(), threading.Event()
+
+    @jobs.consume(name)
+    def handler(message):
+        seen[message.partition].append(message.message)
+        nodes.add(message.node)
+
+    def produce():
+        count = 0
+        while not done.wait(0.02):
+            pg_queen.push_many(cluster, name, [NewMessage(count, f"p{n}") for n in range(20)])
+            count += 1
+        return count
+
+    worker = start(cluster=True)
+    producer = Background(produce)
+    added = rig.site.server("queen.node = 2")
+    added.session().rows("CREATE ROLE shop")
+    rig.sql("SELECT add_node(2, %s)", added.dsn)
+    rig.sql("CALL rebalance(512, '1 hour')")
+    until(lambda: 2 in nodes)
+    rig.sql("CALL remove_node(2, 512, '1 hour')")
+    done.set()
+    count = producer.result()
+    until(lambda: sum(map(len, list(seen.values()))) >= 20 * count)
+    until(lambda: "pg-queen-node-2" not in [thread.name for thread in threading.enumerate()])
+    worker.finish()
+    added.stop()
+    assert list(seen.values()) == [list(range(count))] * 20
+
+
+def test_a_moved_partition_waits_for_its_old_handler(rig, cluster, name, jobs, start):
+    events, done, key = Reports(), threading.Event(), rig.name_on(0)
+
+    @jobs.consume(name)
+    def handler(message):
+        events.put((message.node, done.is_set()))
+        done.wait(PATIENCE)
+
+    pg_queen.push(cluster, name, 1, partition=key)
+    worker = start(cluster=True)
+    assert events.next() == (0, False)
+    rig.move(key, 0, 1, patience="0")
+    until(lambda: len(worker._engine.tasks()) == 2)
+    done.set()
+    assert events.next() == (1, True)
+
+
+def test_a_missing_group_is_subscribed_on_all_nodes(rig, cluster, name, jobs, start):
+    seen = Reports()
+    jobs.consume(name, group="g")(seen.put)
+    worker = start(cluster=True)
+    until(lambda: worker._engine and worker._engine.is_started)
+    rig.sql("SELECT unsubscribe(%s, 'g')", name)
+    pg_queen.push(cluster, name, 1)
+    seen.next()
+    until(lambda: rig.on_nodes("SELECT consumer_group FROM queen.list_groups(%s)", name) == [["g"], ["g"]])
+
+
+def test_a_hung_node_keeps_no_place(rig, name, jobs, start, taking):
+    seen, go = Reports(), threading.Event()
+    jobs.work(name)(lambda job: seen.put(job.message) or go.wait(PATIENCE))
+    worker = start(cluster=True, concurrency=1)
+    engines = until(lambda: worker._engine and worker._engine._engines).values()
+    until(lambda: not any(engine._sources[0].is_ready for engine in engines))
+    rig.put(1, name, 1, 2)
+    first = seen.next()
+    with rig.nodes[1].hung():
+        go.set()
+        until(lambda: 1 in taking)
+        rig.put(0, name, 9)
+        assert seen.next() == 9
+    assert first + seen.next() == 3
+
+
+def test_a_hung_node_does_not_hold_up_the_stop(rig, name, jobs, start, taking, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.fleet._PARTING_TIME", 0.1)
+    jobs.work(name)(print)
+    is_hung, run = threading.Event(), NodeEngine.run
+    monkeypatch.setattr(NodeEngine, "run", lambda engine: is_hung.wait(PATIENCE) and run(engine))
+    worker = start(cluster=True, stop_timeout=3600)
+    until(lambda: worker._engine and worker._engine.is_started)
+    with rig.nodes[1].hung():
+        is_hung.set()
+        until(lambda: 1 in taking)
+        worker.finish()
+
+
+def test_a_node_that_was_away_at_the_start_gets_the_declarations(rig, name, jobs, start, drain, caplog):
+    seen, queue = Reports(), rig.name_on(1, name)
+    jobs.work(queue, options={"max_delivery_attempts": 7})(seen.put)
+    jobs.cron(queue, "rule", "0 0 29 2 *")
+    rig.nodes[1].stop()
+    try:
+        drain(cluster=True)
+        assert "node 1 is away, and may still have messages" in caplog.text
+        rig.put(0, queue, 1)
+        start(cluster=True)
+        assert seen.next().node == 0
+    finally:
+        rig.nodes[1].start()
+        rig.await_nodes()
+    query = "SELECT options -> 'max_delivery_attempts' FROM queen.describe_queues(%s)"
+    until(lambda: rig.on_nodes(query, queue) == [[7], [7]] and rig.sql("SELECT 1 FROM list_crons(%s)", queue))
+    rig.put(1, queue, 2)
+    assert seen.next().node == 1
+
+
+def test_messages_flow_without_the_proxy(rig, cluster, name, jobs, start, caplog):
+    seen, keys = Reports(), [rig.name_on(0), rig.name_on(1)]
+    jobs.consume_batch(name)(seen.put)
+    start(cluster=True)
+    pg_queen.push(cluster, name, 0)
+    seen.next()
+    rig.proxy.stop()
+    try:
+        until(lambda: caplog.text.count("going on with the last one") == 2)
+        for node, key in enumerate(keys):
+            pg_queen.push(cluster, name, 0, partition=key)
+            assert seen.next()[0].node == node
+    finally:
+        rig.proxy.start()
+        rig.await_nodes()
+
+
+def test_a_job_is_completed_on_the_standby_that_took_over(rig, cluster, name, jobs, start):
+    seen, go, queue, old = Reports(), threading.Event(), rig.name_on(1, name), rig.nodes[1]
+    jobs.work(queue)(lambda job: seen.put(job.message) or go.wait(PATIENCE))
+    pg_queen.enqueue(cluster, queue, 1, key="k")
+    start(cluster=True)
+    assert seen.next() == 1
+    rig.nodes[1] = new = old.backup(standby=True)
+    new.start()
+    new.promote_after(old)
+    old.stop()
+    go.set()
+    rig.sql("SELECT add_node(1, %s)", new.dsn)
+
+    def enqueue():
+        with suppress(pg_queen.CannotConnect):
+            return pg_queen.enqueue(cluster, queue, 2, key="k")
+
+    until(enqueue)
+    assert seen.next() == 2
+    until(lambda: rig.jobs(queue) == [[], []])
