@@ -5,7 +5,7 @@
 --   least_epoch   by node: what the nodes know of its epoch
 --   away_until    by node: it is skipped until then, where another node will do
 --   silent_until  by node: it is not even tried until then; a proxy with a listener relies on that instead
---   of_1_1_until  by node: when its version is asked for again; -1 if it has been updated
+--   of_1_1_until  by node: when its version is asked for again; -1 if it has been updated, -2 after a failure
 --   skipped_in    by node: the time of the last statement that went on without it
 --   logged_at     at index 0: when the forwarder last logged a failure
 --   map_read_at   at index 0; at index 1 too if the map was complete
@@ -232,7 +232,9 @@ CREATE FUNCTION queen_cluster.bucket_map()
 RETURNS TABLE (node integer, epoch bigint, buckets integer[], connection text, options jsonb) LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_proxy.refresh_map(false) WHERE queen_proxy.node_numbers(false) <> '{}';
 	SELECT n, queen_proxy.recall('epoch', n), coalesce(o.buckets, '{}'), c, (
-		SELECT jsonb_object_agg(m[1], regexp_replace(coalesce(m[2], m[3]), '\\(.)', '\1', 'g'))
+		-- or a client would take the port of its proxy
+		SELECT CASE WHEN bool_or(m[1] = 'service') THEN jsonb '{}' ELSE '{"port": "5432"}' END
+			|| jsonb_object_agg(m[1], regexp_replace(coalesce(m[2], m[3]), '\\(.)', '\1', 'g'))
 		FROM regexp_matches(c, '(\w+)\s*=\s*(?:''((?:[^''\\]|\\.)*)''|(?!'')((?:[^\s\\]|\\.)*))', 'g') m)
 	FROM unnest(queen_proxy.node_numbers(false)) n CROSS JOIN queen_proxy.connection_of(n) c
 	LEFT JOIN (SELECT queen_proxy.recall('owner', b) AS node, array_agg(b ORDER BY b) AS buckets FROM generate_series(0, 1023) b GROUP BY 1) o ON o.node = n

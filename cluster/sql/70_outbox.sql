@@ -45,6 +45,8 @@ BEGIN
 	ELSIF jsonb_typeof(headers) <> 'object' THEN
 		RAISE EXCEPTION 'headers must be a JSON object, not %', jsonb_typeof(headers) USING ERRCODE = 'invalid_parameter_value',
 			HINT = 'Pass names with values, or null.';
+	ELSIF queen_proxy.node_numbers(false) = '{}' THEN
+		RAISE WARNING 'this proxy has no nodes' USING DETAIL = 'The message stays in the outbox until it has one.';
 	END IF;
 	INSERT INTO queen_cluster.outbox (queue, partition, message, headers) VALUES (queue, partition, message, queen_proxy.with_trace(headers));
 	PERFORM queen_proxy.wake_forwarder();
@@ -57,7 +59,7 @@ CREATE FUNCTION queen_cluster.enqueue_outbox(queue text, message jsonb, priority
 	delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	PERFORM queen_proxy.check_job(queue, message, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate);
+	PERFORM queen_proxy.check_job(queue, message, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate), queen_proxy.node_numbers();
 	IF delay > '0' THEN
 		deliver_at := clock_timestamp() + make_interval(secs => extract(epoch FROM delay));
 	END IF;

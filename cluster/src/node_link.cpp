@@ -18,7 +18,10 @@ namespace
 {
 
 constexpr int64 recheck_ms = 1000;
-constexpr int64 is_updated_mark = -1; /* for Topic::of_1_1_until */
+
+/* For Topic::of_1_1_until. */
+constexpr int64 is_updated_mark = -1;
+constexpr int64 has_failed_mark = -2;
 
 /* A node that works answers these at once. Only a listener can tell whether another call is slow or hangs. */
 constexpr const char *quick_calls[] = {"version", "read_map", "read_standing", "read_departure", "note_epochs"};
@@ -87,7 +90,7 @@ node_failure(const char *name, Watched outcome, int node, TimestampTz began)
 		hang_up(node);
 		ReThrowError(error);
 	}
-	remember(Topic::of_1_1_until, node, 0);
+	remember(Topic::of_1_1_until, node, has_failed_mark);
 
 	ErrorData *better = try_in_subtransaction([&] {
 		(void) proxy_function_call("raise_if_away",
@@ -104,10 +107,11 @@ node_failure(const char *name, Watched outcome, int node, TimestampTz began)
 ErrorData *
 node_find_version(int node, bool *is_updated)
 {
+	const int64 known = recall(Topic::of_1_1_until, node, 0);
 	ErrorData *error = nullptr;
 
-	*is_updated = recall(Topic::of_1_1_until, node, 0) == is_updated_mark || news_of(node).is_updated;
-	if (!*is_updated && recall(Topic::of_1_1_until, node, 0) <= milliseconds_now())
+	*is_updated = known == is_updated_mark || (known != has_failed_mark && news_of(node).is_updated);
+	if (!*is_updated && known <= milliseconds_now())
 	{
 		error = node_try_send("version", node, true, [&] { *is_updated = ask_version(node); });
 		if (error == nullptr)

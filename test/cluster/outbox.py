@@ -19,6 +19,10 @@ def retry(p: Session) -> None:
 
 def jobs(proxy: Server, p: Session, nodes: list[Server]) -> None:
     shop = proxy.proxy("shop")
+    node = nodes[0].proxy()
+    check("the outbox of a database without nodes refuses jobs, and warns of messages",
+          (node.sqlstate("SELECT push_outbox('q', '1'); SELECT enqueue_outbox('jobs', '1')"),
+           len(node.connection.notices)), ("55000", 1))
     shop.rows("BEGIN; SELECT enqueue_outbox('jobs', '0'); ROLLBACK")
     shop.rows("""SELECT enqueue_outbox('jobs', 'null', 'high', '1 day', '{"a": 1}', key => 'k');
         SELECT enqueue_outbox('jobs', '2', delay => '1h');
