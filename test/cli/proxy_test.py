@@ -131,7 +131,8 @@ def looking(_):
     sessions = [node.session() for node in nodes]
     for session in sessions:
         session.rows("SELECT queen.pop('seen.log', 'g')")
-    equal(proxy.column("node", "workers", "seen.log"), [0, 1])
+    equal(Member(server, "boss").column("node", "workers", "seen.log"), [0, 1])
+    equal(Member(server, "other").rows("workers"), [])
     equal(proxy.rows("--local", "ls"), [])
     contains(Member(nodes[0]).error("ls", status=0), "only its own messages")
     equal(Member(nodes[0]).error("ls", "--local", status=0), "")

@@ -45,15 +45,6 @@ total_throughput(Connection &connection, const std::string &period, const std::s
 							  .sql(")"));
 }
 
-bool
-may_read_views(Connection &connection)
-{
-	return !connection.spans_cluster() ||
-		   connection.run("SELECT has_table_privilege('queen_cluster.pg_stat_queen_groups', 'SELECT')")
-			   .value()
-			   .boolean();
-}
-
 Result
 groups_of(Connection &connection, const std::string &queue, std::int64_t max_rows)
 {
@@ -83,9 +74,6 @@ select_workers(Connection &connection, const OptionalText &queue)
 			.value_or_null(queue)
 			.sql(") WHERE tenant = ")
 			.sql(own_tenant);
-	if (!may_read_views(connection))
-		throw Error("this role may not see the workers of a cluster",
-					"Membership in pg_monitor, on the proxy and on the nodes, allows it.");
 
 	Statement workers("SELECT tenant, queue, consumer_group, pid, role, application_name, state, state_since, held, "
 					  "taken, last_take, last_call, first_call, node FROM queen_cluster.pg_stat_queen_consumers");

@@ -38,9 +38,6 @@ Result queue_stats(Connection &connection, const QueueSelection &selection);
 Result total_throughput(Connection &connection, const std::string &period = "1 hour",
 						const std::string &step = "1 minute");
 
-/* On a cluster, groups_of and workers_of need the right to read its views. */
-bool may_read_views(Connection &connection);
-
 /* As pg_stat_queen_groups, the greatest backlog first. Of a cluster, only the columns that the pages show. */
 Result groups_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
 

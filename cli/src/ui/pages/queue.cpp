@@ -130,7 +130,7 @@ void
 QueuePage::add_groups(Data &part)
 {
 	const Result groups =
-		has_statistics_ && !queue_["collected_at"].is_null() && queries::may_read_views(db_)
+		has_statistics_ && !queue_["collected_at"].is_null()
 			? queries::groups_of(db_, name_, rows_of("groups") + 1)
 			: db_.run(
 				  Statement(
