@@ -31,7 +31,7 @@ all: $(BUILD)/queen $(BUILD)/queen.1 $(shells:%=$(BUILD)/completion.%)
 
 probe:
 	@$(PKG_CONFIG) --print-errors --exists $(packages)
-	@printf '#include <%s>\n' csv.h kainjow/mustache.hpp sys/prctl.h | $(compile) -M -x c++ - >/dev/null
+	@printf '#include <%s>\n' csv.h kainjow/mustache.hpp sys/prctl.h xxhash.h | $(compile) -M -x c++ - >/dev/null
 
 -include assets.mk
 

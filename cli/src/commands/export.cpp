@@ -41,6 +41,9 @@ run_export(const Arguments &arguments)
 
 	const auto connection = arguments.connect();
 
+	if (connection->is_proxy())
+		throw Error("cannot export from a proxy, because each node has only a part of the queue",
+					"Run \"queen export --local\" on each node, while no buckets are moving.");
 	if (path == "-")
 	{
 		export_queue(*connection, queue, output_is_terminal() ? write_to_terminal : write_output);

@@ -22,6 +22,11 @@ run_import(const Arguments &arguments)
 	Stream in(arguments.operand(0).value_or("-"));
 	const auto connection = arguments.connect();
 
+	if (connection->is_proxy())
+		throw Error(
+			"cannot import into a cluster",
+			"Import into the first node before it joins. If this proxy is not a node, --local imports into its own "
+			"database, where the cluster's consumers do not look.");
 	connection->on_notice = [](bool is_warning, const Error &notice) {
 		note((is_warning ? "warning: " : "") + std::string(notice.what()));
 		if (!notice.detail.empty())

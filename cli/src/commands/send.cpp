@@ -129,9 +129,8 @@ plan_of(const Arguments &arguments)
 
 /* Only once it is known what kind the queue is. */
 void
-fit_to_queue(const Arguments &arguments, Connection &connection, Destination &to)
+fit_to_queue(const Arguments &arguments, Connection &connection, const OptionalText &found, Destination &to)
 {
-	const OptionalText found = kind_for_sending(connection, to.queue);
 	const std::string wanted = arguments.choice("create", {"log", "work"});
 	const std::string kind = found.value_or(wanted);
 
@@ -195,10 +194,22 @@ run_send(const Arguments &arguments)
 		return ExitStatus::ok;
 	}
 
-	const auto connection = arguments.connect();
+	auto connection = arguments.connect();
+	Servers servers;
+	OptionalText kind;
 
-	fit_to_queue(arguments, *connection, plan.to);
-	send_messages(*connection, in, plan);
+	if (connection->is_proxy())
+	{
+		servers.router = std::make_unique<Router>(std::move(connection), arguments.connection_options());
+		std::tie(servers.connection, kind) = servers.router->find_queue(plan.to.queue);
+	}
+	else
+	{
+		kind = kind_for_sending(*connection, plan.to.queue);
+		servers.connection = std::move(connection);
+	}
+	fit_to_queue(arguments, *servers.connection, kind, plan.to);
+	send_messages(servers, in, plan);
 	return ExitStatus::ok;
 }
 
@@ -213,7 +224,9 @@ const CommandEntry send_entry({
 	"whether they are JSON objects, the rows of a table or lines of text, and unpacks gzip, bzip2, xz and zstd. A row "
 	"becomes a JSON object whose values are strings; a line of text is sent as bytes. Where the input can be read in "
 	"two ways, it stops and names the option that decides.\n\n"
-	"All messages are sent in one transaction. If a line is bad, the error names it, and nothing is sent.\n\n"
+	"All messages are sent in one transaction. If a line is bad, the error names it, and nothing is sent. On a proxy, "
+	"they go straight to the nodes: jobs to one node, and a log's messages in a transaction on each. These commit when "
+	"all nodes have accepted their part, so only a failure during the commits can leave some messages sent.\n\n"
 	"A FIELD is a path such as user.id in JSON, the name or number of a column in a table, or the number of a word in "
 	"a line of text.",
 	{

@@ -157,7 +157,8 @@ run_work(const Arguments &arguments)
 		if (seen.insert(queue).second)
 			options.queues.push_back(queue);
 	if (!is_json)
-		note(fmt::format("queen: taking messages from database \"{}\"", PQdb(connection->get())));
+		note(fmt::format("queen: taking messages from {}database \"{}\"", connection->is_proxy() ? "the nodes of " : "",
+						 PQdb(connection->get())));
 	run_worker(std::move(connection), options);
 	return ExitStatus::ok;
 }
@@ -182,6 +183,7 @@ const CommandEntry work_entry({
 		"retried; Retry-After says when. While the URL cannot be reached, or answers 429, 502, 503 or 504, the worker "
 		"pauses and uses up no attempts. With a secret from --secret-file or QUEEN_WEBHOOK_SECRET, requests are signed as "
 		"in Standard Webhooks.\n"
+		"On a proxy, the worker connects to every node, and shares its concurrency among them.\n"
 		"After SIGTERM or SIGINT, the worker takes no more messages, and lets those in progress finish.",
 	.options =
 		{

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "cluster/bucket_map.h"
 
 namespace queen::cli
 {
@@ -63,7 +64,7 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 	statement.sql(batch.size() == 1 ? Sql("(queen.") : Sql("count(queen."))
 		.sql(to.is_work ? Sql("enqueue") : Sql("push"))
 		.sql(is_json ? Sql("(") : Sql("_bytes("))
-		.value(to.queue)
+		.append(routed_queue(to.queue, to.node, to.epoch))
 		.sql(is_json ? Sql(", content::jsonb") : Sql(", content"))
 		.named("headers", to.headers)
 		.named("delay", to.delay)
@@ -100,7 +101,7 @@ array_call(const Destination &to, Batch batch, bool is_json)
 	Statement statement(has_keys ? Sql("SELECT NULL, ") : Sql("SELECT 0, "));
 
 	statement.sql(to.is_work ? Sql("(queen.enqueue_array(") : Sql("(queen.push_many("))
-		.value(to.queue)
+		.append(routed_queue(to.queue, to.node, to.epoch))
 		.sql(is_json ? Sql(", messages => ") : Sql(", payloads => "))
 		.binary(array_of(batch, &Outgoing::content, is_json ? text_oid : bytea_oid))
 		.named("delay", to.delay)
@@ -173,7 +174,11 @@ many_jobs(const Destination &to, Batch batch, bool is_json)
 	Statement statement(batch.size() == 1 ? Sql("SELECT duplicate::int, message_id")
 										  : Sql("SELECT count(*) FILTER (WHERE duplicate), NULL"));
 
-	statement.sql(" FROM queen.enqueue_many(").value(to.queue).sql(", ").value(std::move(jobs)).sql(")");
+	statement.sql(" FROM queen.enqueue_many(")
+		.append(routed_queue(to.queue, to.node, to.epoch))
+		.sql(", ")
+		.value(std::move(jobs))
+		.sql(")");
 	return statement;
 }
 
@@ -198,6 +203,19 @@ kind_for_sending(Connection &connection, const std::string &queue)
 			WHEN undefined_object THEN PERFORM set_config('queen_send.kind', '', true);
 		END $$)");
 	return connection.run("SELECT nullif(current_setting('queen_send.kind'), '')").value().optional();
+}
+
+Statement
+create_statement(const Connection &connection, const Destination &to, Sql schema)
+{
+	/* a producer may declare a queue, but not call create_queue */
+	const bool may_declare = !to.needs_creating && !connection.is_before_1_2();
+
+	return Statement("SELECT ")
+		.sql(schema)
+		.sql(may_declare ? Sql(".declare_queue(") : Sql(".create_queue("))
+		.value(to.queue)
+		.sql(to.is_work ? Sql(", 'work')") : Sql(", 'log')"));
 }
 
 Statement

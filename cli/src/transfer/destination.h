@@ -37,10 +37,14 @@ struct Destination
 	OptionalText ttl;
 	OptionalText on_duplicate;
 	std::int64_t max_attempts = 0;
+	std::optional<int> node; /* in a cluster */
+	OptionalText epoch;
 };
 
 /* "log", "work", or nothing if there is no such queue. Needs only the right to send to it. */
 OptionalText kind_for_sending(Connection &connection, const std::string &queue);
+
+Statement create_statement(const Connection &connection, const Destination &to, Sql schema);
 
 /* Its row has the number of duplicates, which is null if the server does not tell, and the id of a single message. */
 Statement send_statement(const Connection &connection, const Destination &to, std::span<const Outgoing> batch,

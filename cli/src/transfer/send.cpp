@@ -13,7 +13,6 @@
 #include "output/terminal.h"
 #include "output/units.h"
 #include "transfer/local_rows.h"
-#include "transfer/sender.h"
 
 namespace queen::cli
 {
@@ -187,9 +186,9 @@ all_were_bad(const Stream &in)
 } // namespace
 
 void
-send_messages(Connection &connection, Stream &in, const SendPlan &plan)
+send_messages(const Servers &servers, Stream &in, const SendPlan &plan)
 {
-	Sender sender(connection, plan.to, in);
+	Sender sender(servers, plan.to, in);
 	std::int64_t uncommitted = 0;
 	std::int64_t resume_after = plan.resume_after;
 	std::int64_t skipped = 0; /* up to there */
@@ -248,7 +247,16 @@ send_messages(Connection &connection, Stream &in, const SendPlan &plan)
 				/* a closed output must not hide the failure */
 			}
 		}
-		if (sender.is_committing && error.status == ExitStatus::no_connection)
+		if (!sender.split_outcome.empty())
+		{
+			outcome = fmt::format("Of messages {} to {} of the input, {}.", resume_after + 1, intake.seen,
+								  sender.split_outcome);
+			error.hint =
+				plan.has_dedup_field
+					? "Send them again: their dedup keys keep out those that have arrived."
+					: "Send only the missing ones again. queen_cluster.node_of(queue, partition) tells the node of each.";
+		}
+		else if (sender.is_committing && error.status == ExitStatus::no_connection)
 			outcome = fmt::format("The connection was lost during a commit, so messages {} to {} of the input were "
 								  "either all sent or none of them.",
 								  resume_after + 1, intake.seen);

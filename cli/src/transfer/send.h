@@ -6,7 +6,7 @@
 
 #include "input/messages.h"
 #include "output/rows.h"
-#include "transfer/destination.h"
+#include "transfer/sender.h"
 
 namespace queen::cli
 {
@@ -26,7 +26,7 @@ struct SendPlan
 };
 
 /* An error says in its detail what has been sent. */
-void send_messages(Connection &connection, Stream &in, const SendPlan &plan);
+void send_messages(const Servers &servers, Stream &in, const SendPlan &plan);
 
 void preview_messages(Stream &in, const SendPlan &plan);
 

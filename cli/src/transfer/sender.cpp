@@ -1,5 +1,8 @@
 /*
  * sender.cpp: sends messages in batches. See sender.h.
+ *
+ * A partition stays in order through a rebalance: no bucket leaves a node while a transaction that has added messages
+ * there is open, and what a node has refused is sent again before the next batch.
  */
 #include "transfer/sender.h"
 
@@ -19,35 +22,13 @@ namespace
 constexpr size_t batch_bytes = 1 << 19;
 constexpr size_t batch_messages = 5000;
 
-/* Bad data, a constraint, a limit, or a name that is too long. */
-bool
-may_concern_one_message(const Error &error)
-{
-	return error.sqlstate.starts_with("22") || error.sqlstate.starts_with("23") || error.sqlstate.starts_with("54") ||
-		   error.sqlstate == "42622";
-}
-
-/* The server names the message's place in the batch, such as "keys[3]", which means nothing to the user. */
-Error
-reworded(const std::string &place, const Error &error)
-{
-	std::string_view what = error.what();
-	const size_t name = what.find_first_not_of("abcdefghijklmnopqrstuvwxyz_");
-
-	if (name != std::string_view::npos && what[name] == '[')
-		what.remove_prefix(what.find(' ') + 1);
-
-	Error result(place + std::string(what), error.hint);
-
-	result.detail = error.detail;
-	result.sqlstate = error.sqlstate;
-	return result;
-}
+/* As long as a proxy waits for a hand-over. */
+constexpr std::chrono::seconds move_patience(30);
 
 } // namespace
 
-Sender::Sender(Connection &connection, Destination to, const Stream &in)
-	: connection_(connection), to_(std::move(to)), in_(in)
+Sender::Sender(const Servers &servers, Destination to, const Stream &in)
+	: connection_(servers.connection), router_(servers.router.get()), to_(std::move(to)), in_(in)
 {
 }
 
@@ -63,144 +44,144 @@ Sender::add(Outgoing message, bool is_json)
 }
 
 void
-Sender::begin()
-{
-	transaction_.emplace(connection_);
-	if (to_.needs_creating)
-		create_queue();
-}
-
-void
 Sender::create_queue()
 {
-	/* a producer may declare a queue, but not call create_queue */
-	const bool may_declare = !to_.needs_creating && !connection_.is_before_1_2();
-
-	connection_.run(Statement(may_declare ? Sql("SELECT queen.declare_queue(") : Sql("SELECT queen.create_queue("))
-						.value(to_.queue)
-						.sql(to_.is_work ? Sql(", 'work')") : Sql(", 'log')")));
+	if (router_ != nullptr)
+		router_->ask_proxy(create_statement(*connection_, to_, "queen_cluster"));
+	else
+		connection_->run(create_statement(*connection_, to_, "queen"));
 }
 
 void
 Sender::send_next()
 {
-	const Statement statement = send_statement(connection_, to_, next_, is_json_);
-
-	settle();
-	if (!transaction_)
-		begin();
-	/* only then, because thousands of subtransactions in one transaction slow down other sessions */
-	if (on_refused)
-		connection_.run("SAVEPOINT batch");
-	connection_.send(statement);
-	under_way_ = std::exchange(next_, {});
 	next_size_ = 0;
+	if (router_ == nullptr)
+		return shipments_.try_emplace(std::nullopt, connection_, in_, on_refused, is_json_)
+			.first->second.send(to_, std::exchange(next_, {}));
+	settle();
+	dispatch(std::exchange(next_, {}));
 }
 
 void
-Sender::count(const Result &result, size_t messages)
+Sender::dispatch(std::vector<Outgoing> batch)
 {
-	counts_.accepted += static_cast<std::int64_t>(messages);
-	if (result.value().is_null())
-		counts_.duplicates.reset();
-	else if (counts_.duplicates)
-		*counts_.duplicates += result.value().integer();
-	counts_.message_id = messages == 1 ? result[0][1].optional() : std::nullopt;
-}
+	std::map<int, std::vector<Outgoing>> parts;
 
-std::optional<Error>
-Sender::attempt(Batch batch)
-{
-	std::optional<Error> refusal;
-
-	connection_.run("SAVEPOINT part");
 	try
 	{
-		count(connection_.run(send_statement(connection_, to_, batch, is_json_)), batch.size());
+		parts = router_->split(to_, batch, shipments_.empty() ? std::nullopt : shipments_.begin()->first);
 	}
 	catch (const Error &error)
 	{
-		if (!may_concern_one_message(error))
-			throw;
-		refusal = error;
-		connection_.run("ROLLBACK TO part");
+		set_back(std::nullopt, error, std::move(batch));
 	}
-	connection_.run("RELEASE part");
-	return refusal;
+	for (auto &[node, part] : parts)
+		try
+		{
+			shipments_.try_emplace(node, router_->connection_to(node), in_, on_refused, is_json_);
+			shipments_.at(node).send(router_->aim(to_, node), std::exchange(part, {}));
+		}
+		catch (const Error &error)
+		{
+			set_back(node, error, part.empty() ? shipments_.at(node).take_rest() : std::move(part));
+		}
 }
 
-/* If even an empty message is refused, no line is to blame but an option. */
+/* Keeps messages for another try, or throws. After a lost connection they are not in doubt, as no COMMIT was sent. */
 void
-Sender::check_options()
+Sender::set_back(std::optional<int> node, const Error &error, std::vector<Outgoing> rest)
 {
-	if (std::exchange(has_good_options_, true))
-		return;
+	const bool is_lost = error.status == ExitStatus::no_connection;
+	const bool has_earlier = shipments_.contains(node) && shipments_.at(node).counts.accepted > 0;
 
-	const Outgoing empty = {trial_line, "{}", to_.route, ""};
-	const SendCounts before = counts_;
-
-	connection_.run("SAVEPOINT options");
-	if (const auto error = attempt({&empty, 1}); error && !error->sqlstate.starts_with("23"))
-	{
-		Error usage = reworded("", *error);
-
-		usage.status = ExitStatus::usage;
-		throw Error(std::move(usage));
-	}
-	connection_.run("ROLLBACK TO options");
-	connection_.run("RELEASE options");
-	counts_ = before;
+	if (router_ == nullptr || !(is_lost || is_misrouted(error)))
+		throw Error(error);
+	setback_ = on_node(node, error);
+	/* the first time, the connection or the map may just have been old */
+	if (is_lost && (has_earlier || ++losses_[node] > 1))
+		throw Error(*setback_);
+	if (!has_earlier)
+		shipments_.erase(node);
+	/* after a failover, the same address may lead to another server, so even a refusal can take a new connection */
+	if (node && !has_earlier && (is_lost || (error.sqlstate == wrong_node && ++refusals_ % 8 == 0)))
+		router_->give_up(*node);
+	std::move(rest.begin(), rest.end(), std::back_inserter(unsent_));
 }
 
-/* Sends the halves of a batch that has failed, in their order, down to the messages that are to blame. */
 void
-Sender::isolate(Batch batch, const Error &error)
+Sender::receive()
 {
-	if (batch.size() == 1)
+	for (auto next = shipments_.begin(); next != shipments_.end();)
 	{
-		const Error placed = reworded(in_.error_at(batch[0].line, "").what(), error);
+		auto &[node, shipment] = *next++;
 
-		if (!on_refused)
-			throw Error(placed);
-		return on_refused(placed);
+		try
+		{
+			shipment.settle();
+		}
+		catch (const Error &error)
+		{
+			set_back(node, error, shipment.take_rest());
+		}
 	}
-	for (const Batch half : {batch.first(batch.size() / 2), batch.subspan(batch.size() / 2)})
-		if (const auto refusal = attempt(half))
-			isolate(half, *refusal);
 }
 
 void
 Sender::settle()
 {
-	const std::vector<Outgoing> batch = std::exchange(under_way_, {});
+	receive();
 
-	if (batch.empty())
-		return;
-	try
+	const Moment deadline = Moment::clock::now() + move_patience;
+
+	for (int round = 0; !unsent_.empty(); round++)
 	{
-		count(connection_.receive(), batch.size());
-	}
-	catch (const Error &error)
-	{
-		if (!may_concern_one_message(error))
-			throw;
-		if (on_refused)
-			connection_.run("ROLLBACK TO batch");
+		if (Moment::clock::now() > deadline)
+			throw Error(*setback_);
+		if (!sleep_unless_stopped(std::chrono::milliseconds(std::min(20 * round, 250))))
+			throw Interrupted();
+		if (setback_->sqlstate == unknown_on_node)
+			create_queue();
 		else
-			begin();
-		check_options();
-		/* a key that an earlier batch has taken is free again after the rollback, but the error names it */
-		if (!on_refused && error.sqlstate == "23505" && !attempt(batch))
-			for (const Outgoing &one : batch)
-				if ((error.what() + error.detail).find('"' + one.dedup_key + '"') != std::string::npos)
-					isolate({&one, 1}, error);
-		isolate(batch, error);
-		if (!on_refused)
-			throw reworded(fmt::format("{}, lines {} to {}: ", in_.bytes.name, batch.front().line, batch.back().line),
-						   error);
+			router_->refresh();
+		dispatch(std::exchange(unsent_, {}));
+		receive();
 	}
-	if (on_refused)
-		connection_.run("RELEASE batch");
+	losses_.clear();
+	refusals_ = 0;
+}
+
+/* Once one node may have committed, the others do too, so that only those that fail lack their messages. */
+void
+Sender::commit_nodes()
+{
+	std::vector<std::string> outcomes;
+	std::optional<Error> failure;
+
+	for (auto &[node, shipment] : shipments_)
+	{
+		const char *outcome = "has committed";
+
+		try
+		{
+			shipment.commit();
+		}
+		catch (const Error &error)
+		{
+			const bool is_in_doubt = error.status == ExitStatus::no_connection;
+
+			if (shipments_.size() == 1 || (outcomes.empty() && !is_in_doubt))
+				throw on_node(node, error);
+			failure = failure.value_or(on_node(node, error));
+			outcome = is_in_doubt ? "has committed either all or none of" : "has not committed";
+		}
+		if (node)
+			outcomes.push_back(fmt::format("node {} {} its {}", *node, outcome, shipment.counts.accepted));
+	}
+	if (!failure)
+		return;
+	split_outcome = fmt::format("{}", fmt::join(outcomes, ", "));
+	throw Error(*failure);
 }
 
 void
@@ -209,14 +190,18 @@ Sender::commit()
 	if (!next_.empty())
 		send_next();
 	settle();
-	if (!transaction_)
+	if (shipments_.empty())
 		return;
+	if (router_ != nullptr)
+		for (auto &[node, shipment] : shipments_)
+			shipment.check_node();
 	check_for_stop();
 	is_committing = true;
-	transaction_->commit();
+	commit_nodes();
 	is_committing = false;
-	transaction_.reset();
-	committed = counts_;
+	for (const auto &[node, shipment] : shipments_)
+		committed.add(shipment.counts);
+	shipments_.clear();
 }
 
 } // namespace queen::cli

@@ -1,29 +1,29 @@
 /*
- * sender.h: sends messages in batches, and finds the line of one that the server refuses.
+ * sender.h: sends messages in batches, to one server or to the nodes of a cluster.
  *
- * The server works on one batch while the caller reads the next.
+ * The servers work on one batch while the caller reads the next. No node commits before all have accepted their messages.
  */
 #ifndef QUEEN_CLI_TRANSFER_SENDER_H
 #define QUEEN_CLI_TRANSFER_SENDER_H
 
-#include "input/stream.h"
-#include "transfer/destination.h"
+#include "transfer/router.h"
+#include "transfer/shipment.h"
 
 namespace queen::cli
 {
 
-struct SendCounts
+/* With a router, the connection is to any node. */
+struct Servers
 {
-	std::int64_t accepted = 0; /* duplicates too */
-	std::optional<std::int64_t> duplicates = 0;
-	OptionalText message_id; /* of the last batch, if that was one message */
+	std::unique_ptr<Router> router;
+	std::shared_ptr<Connection> connection;
 };
 
 class Sender
 {
   public:
 	/* in gives errors their place. */
-	Sender(Connection &connection, Destination to, const Stream &in);
+	Sender(const Servers &servers, Destination to, const Stream &in);
 
 	/* All messages are JSON, or none. */
 	void add(Outgoing message, bool is_json);
@@ -32,33 +32,34 @@ class Sender
 	/* For a new queue that no message has created. */
 	void create_queue();
 
-	/* If it is set, a message that the server refuses is passed over. Otherwise its error is thrown. */
-	std::function<void(const Error &)> on_refused;
+	OnRefused on_refused;
 
-	SendCounts committed;
+	SendCounts committed;		/* by the commits that have succeeded on all their servers */
 	bool is_committing = false; /* still true after a commit has failed */
+	std::string split_outcome;	/* what each node has done, if a commit may have succeeded on only some */
 
   private:
-	using Batch = std::span<const Outgoing>;
-
-	void begin();
 	void send_next();
+	void dispatch(std::vector<Outgoing> batch);
+	void set_back(std::optional<int> node, const Error &error, std::vector<Outgoing> rest);
+	void receive();
 	void settle();
-	void count(const Result &result, size_t messages);
-	std::optional<Error> attempt(Batch batch);
-	void check_options();
-	void isolate(Batch batch, const Error &error);
+	void commit_nodes();
 
-	Connection &connection_;
+	const std::shared_ptr<Connection> connection_;
+	Router *const router_;
 	const Destination to_;
 	const Stream &in_;
-	std::optional<Transaction> transaction_;
 	bool is_json_ = true;
-	bool has_good_options_ = false;
 	std::vector<Outgoing> next_;
 	size_t next_size_ = 0;
-	std::vector<Outgoing> under_way_;
-	SendCounts counts_;
+	std::map<std::optional<int>, Shipment> shipments_; /* by node */
+
+	/* About the batch that is under way in a cluster. */
+	std::vector<Outgoing> unsent_;
+	std::optional<Error> setback_;
+	std::map<std::optional<int>, int> losses_;
+	int refusals_ = 0;
 };
 
 } // namespace queen::cli

@@ -15,6 +15,14 @@ namespace
 
 using Tasks = std::vector<Task *>;
 
+constexpr std::chrono::minutes statement_limit(2);
+
+Sql
+schema_for(bool is_proxy)
+{
+	return is_proxy ? Sql("queen_cluster") : Sql("queen");
+}
+
 std::string
 interval_of(Milliseconds time)
 {
@@ -151,12 +159,37 @@ use_read_committed(Connection &connection)
 					   .value(PQbackendPID(connection.get())));
 }
 
+void
+prepare_for_work(Connection &connection)
+{
+	/* a request to stop must not cancel a verdict */
+	connection.cancel_descriptor = -1;
+	connection.time_limit = statement_limit;
+	use_read_committed(connection);
+}
+
+Statement
+subscribing(bool on_proxy, const std::string &queue, const std::string &group)
+{
+	return Statement("SELECT ")
+		.sql(schema_for(on_proxy))
+		.sql(".subscribe(")
+		.value(queue)
+		.sql(", ")
+		.value(group)
+		.sql(")");
+}
+
 QueueKind
 kind_of_queue(Connection &connection, const std::string &queue)
 {
 	try
 	{
-		const Result found = connection.run(Statement("SELECT kind FROM queen.describe_queues(").value(queue).sql(")"));
+		const Result found = connection.run(Statement("SELECT kind FROM ")
+												.sql(schema_for(connection.is_proxy()))
+												.sql(".describe_queues(")
+												.value(queue)
+												.sql(")"));
 
 		return found.empty() ? QueueKind::unknown : found.value().view() == "log" ? QueueKind::log : QueueKind::work;
 	}
@@ -173,7 +206,9 @@ std::vector<std::string>
 wait_for_messages(Connection &connection, const std::vector<std::string> &queues, const std::string &group,
 				  Milliseconds timeout)
 {
-	const Result result = connection.run(Statement("CALL queen.wait_any(")
+	const Result result = connection.run(Statement("CALL ")
+											 .sql(schema_for(connection.is_proxy()))
+											 .sql(".wait_any(")
 											 .array(queues)
 											 .sql(", ")
 											 .array(std::vector(queues.size(), group))
@@ -187,9 +222,9 @@ wait_for_messages(Connection &connection, const std::vector<std::string> &queues
 }
 
 std::vector<Delivery>
-take_messages(Connection &connection, QueueKind kind, const std::string &queue, const std::string &group, size_t most)
+take_messages(Connection &connection, QueueKind kind, const Statement &queue, const std::string &group, size_t most)
 {
-	const Statement source = Statement().value(queue).named("consumer_group", group);
+	const Statement source = Statement(queue).named("consumer_group", group);
 	Statement call;
 	std::vector<Delivery> deliveries;
 
@@ -209,7 +244,7 @@ take_messages(Connection &connection, QueueKind kind, const std::string &queue, 
 		call.sql("WITH taken AS (SELECT *, receipt AS token, visible_until AS until, NULL AS consumer_group,"
 				 " NULL AS partition, NULL AS msg_offset, left(headers ->> 'queen_key', 255) AS key"
 				 " FROM queen.dequeue(")
-			.value(queue)
+			.append(queue)
 			.named("max_messages", std::to_string(most))
 			.sql("))");
 	/* in the text format a payload would have twice its size, so the format is binary and all else is cast to text */
@@ -226,14 +261,14 @@ take_messages(Connection &connection, QueueKind kind, const std::string &queue, 
 }
 
 bool
-has_messages(Connection &connection, QueueKind kind, const std::string &queue, const std::string &group)
+has_messages(Connection &connection, QueueKind kind, const Statement &queue, const std::string &group)
 {
 	Statement call("SELECT EXISTS (SELECT FROM ");
 
 	if (kind == QueueKind::log)
-		call.sql("queen.lag(").value(queue).named("consumer_group", group).sql(") WHERE lag > 0)");
+		call.sql("queen.lag(").append(queue).named("consumer_group", group).sql(") WHERE lag > 0)");
 	else
-		call.sql("queen.count_messages(").value(queue).sql(") WHERE ready + in_flight > 0)");
+		call.sql("queen.count_messages(").append(queue).sql(") WHERE ready + in_flight > 0)");
 	try
 	{
 		return kind != QueueKind::unknown && connection.run(call).value().boolean();

@@ -20,18 +20,24 @@ enum class QueueKind
 /* Taking and waiting need it. Behind a pooler, where the setting would reach other clients, it does nothing. */
 void use_read_committed(Connection &connection);
 
+/* For the connection that takes messages and records verdicts. */
+void prepare_for_work(Connection &connection);
+
+/* This and wait_for_messages also work on a proxy. */
 QueueKind kind_of_queue(Connection &connection, const std::string &queue);
+
+Statement subscribing(bool on_proxy, const std::string &queue, const std::string &group);
 
 /* The queues that may have a message, as soon as there is one. */
 std::vector<std::string> wait_for_messages(Connection &connection, const std::vector<std::string> &queues,
 										   const std::string &group, Milliseconds timeout);
 
-/* Each message of a log comes from another partition. */
-std::vector<Delivery> take_messages(Connection &connection, QueueKind kind, const std::string &queue,
+/* Each message of a log comes from another partition. Here and below, queue is from routed_queue. */
+std::vector<Delivery> take_messages(Connection &connection, QueueKind kind, const Statement &queue,
 									const std::string &group, size_t most);
 
 /* Is anything ready, running or waiting for a retry? It reads the whole queue. */
-bool has_messages(Connection &connection, QueueKind kind, const std::string &queue, const std::string &group);
+bool has_messages(Connection &connection, QueueKind kind, const Statement &queue, const std::string &group);
 
 enum class Answer
 {

@@ -35,6 +35,12 @@ Crew::Crew(size_t size, const HandlerFactory &make_handler, const Bell &bell) : 
 
 Crew::~Crew()
 {
+	dismiss();
+}
+
+void
+Crew::dismiss()
+{
 	{
 		const std::lock_guard lock(mutex_);
 
@@ -50,6 +56,7 @@ Crew::~Crew()
 	for (Member &member : members_)
 		if (member.thread.joinable())
 			member.thread.join();
+	members_.clear();
 }
 
 size_t
@@ -94,6 +101,17 @@ Crew::notify(const Task &task) const
 	for (const Member &member : members_)
 		if (member.task == &task)
 			member.bell.ring();
+}
+
+void
+Crew::interrupt(const char *reason)
+{
+	for (Member &member : members_)
+		if (member.task != nullptr)
+		{
+			member.task->interrupt(reason);
+			member.bell.ring();
+		}
 }
 
 void

@@ -18,9 +18,10 @@ class Crew
   public:
 	/* The bell rings when a task has its verdict. */
 	Crew(size_t size, const HandlerFactory &make_handler, const Bell &bell);
-
-	/* Kills what still runs. */
 	~Crew();
+
+	/* Kills what still runs, as the destructor does. */
+	void dismiss();
 
 	/* Tasks count until they are collected. */
 	size_t busy() const;
@@ -29,6 +30,9 @@ class Crew
 
 	/* Call it after changing held_until or interruption. */
 	void notify(const Task &task) const;
+
+	/* Ask all work to end. */
+	void interrupt(const char *reason);
 
   private:
 	struct Member

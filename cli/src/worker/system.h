@@ -28,6 +28,22 @@ milliseconds_until(Clock::time_point deadline)
 		std::clamp<std::int64_t>(std::chrono::ceil<Milliseconds>(deadline - Clock::now()).count(), 0, INT32_MAX));
 }
 
+/* When a loop must wake up next. */
+struct Alarm
+{
+	/* Has the moment come? If not, the loop wakes up for it. */
+	bool
+	is_due(Clock::time_point moment)
+	{
+		if (moment <= Clock::now())
+			return true;
+		time = std::min(time, moment);
+		return false;
+	}
+
+	Clock::time_point time = never;
+};
+
 /* The pause after so many failures in a row: it doubles from first to most. */
 inline Milliseconds
 backoff(int failures, Milliseconds first, Milliseconds most)

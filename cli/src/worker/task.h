@@ -78,9 +78,21 @@ timed_out(Milliseconds timeout)
 	return {Verdict::failed, "timed out after " + std::to_string(timeout.count()) + " ms"};
 }
 
+class Account;
+
 struct Task
 {
+	/* The first reason stays. */
+	void
+	interrupt(const char *reason)
+	{
+		const char *none = nullptr;
+
+		interruption.compare_exchange_strong(none, reason);
+	}
+
 	Delivery delivery;
+	Account *account = nullptr; /* of its lane */
 
 	/* The work must be dead by then, because the message may go to another worker. Heartbeats move it. */
 	std::atomic<Clock::time_point> held_until;
@@ -92,7 +104,7 @@ struct Task
 	Verdict verdict;
 	Clock::duration duration{};
 
-	/* The rest belongs to the main thread. */
+	/* The rest belongs to its lane. */
 	size_t source = 0;
 	Clock::time_point taken_at;
 	Clock::time_point heartbeat_at;

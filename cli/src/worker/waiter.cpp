@@ -16,9 +16,9 @@ constexpr std::chrono::seconds longest_wait(30);
 
 } // namespace
 
-Waiter::Waiter(ConnectionOptions options, std::vector<std::string> queues, std::string group, const Bell &bell)
-	: options_(std::move(options)), queues_(std::move(queues)), group_(std::move(group)), bell_(bell),
-	  thread_([this] { serve(); })
+Waiter::Waiter(Connect connect, bool cancels, std::vector<std::string> queues, std::string group, const Bell &bell)
+	: connect_(std::move(connect)), cancels_(cancels), queues_(std::move(queues)), group_(std::move(group)),
+	  bell_(bell), thread_([this] { serve(); })
 {
 }
 
@@ -81,8 +81,8 @@ Waiter::wait()
 	{
 		if (!connection_)
 		{
-			connection_ = std::make_unique<Connection>(options_);
-			connection_->cancel_descriptor = cancel_.get();
+			connection_ = connect_();
+			connection_->cancel_descriptor = cancels_ ? cancel_.get() : -1;
 			connection_->time_limit = 2 * longest_wait;
 			use_read_committed(*connection_);
 		}

@@ -24,8 +24,10 @@ class Waiter
 		std::optional<Error> error;
 	};
 
-	/* The bell rings when there is news. */
-	Waiter(ConnectionOptions options, std::vector<std::string> queues, std::string group, const Bell &bell);
+	using Connect = std::function<std::shared_ptr<Connection>()>;
+
+	/* The bell rings when there is news. Without cancels, the caller breaks the connection to end the last wait. */
+	Waiter(Connect connect, bool cancels, std::vector<std::string> queues, std::string group, const Bell &bell);
 	~Waiter();
 
 	/* Begin a wait, unless one is under way or its news has not been taken. */
@@ -36,12 +38,13 @@ class Waiter
 	void serve();
 	News wait();
 
-	const ConnectionOptions options_;
+	const Connect connect_;
+	const bool cancels_;
 	const std::vector<std::string> queues_;
 	const std::string group_;
 	const Bell &bell_;
 	const Bell cancel_;
-	std::unique_ptr<Connection> connection_;
+	std::shared_ptr<Connection> connection_;
 	std::mutex mutex_;
 	std::condition_variable changed_;
 	bool is_asked_ = false;
