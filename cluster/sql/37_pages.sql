@@ -4,25 +4,24 @@
 -- last position: {"0": [7, "d:41"], "2": [9, "d:12"]}. Each node gets all of it, and picks its own.
 
 -- Null if the node has none. is_stale: it has gained or lost buckets since.
-CREATE FUNCTION queen_node.read_position(after text, node integer, epoch bigint, OUT own text, OUT is_stale boolean)
+CREATE FUNCTION queen_node.read_position(after text, node integer, OUT own text, OUT is_stale boolean)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	IF after !~ '^\{("\d+": \[\d+, ".*"\])?\}$' THEN
 		RAISE invalid_text_representation;
 	END IF;
 	own := after::jsonb -> node::text ->> 1;
-	-- a proxy passes no epoch while another node is away
-	is_stale := after::jsonb -> node::text ->> 0 <> coalesce(epoch, (queen_node.read_map()).epoch)::text;
+	is_stale := after::jsonb -> node::text ->> 0 <> (queen_node.read_map()).epoch::text;
 EXCEPTION WHEN invalid_text_representation THEN
 	RAISE EXCEPTION 'invalid value for after: %', to_json(left(after, 100)) USING ERRCODE = 'invalid_parameter_value',
 		HINT = 'Pass the column resume_after of a row that a proxy returned for the same other arguments.';
 END
 $$;
 
-CREATE FUNCTION queen_node.own_position(after text, node integer, epoch bigint)
+CREATE FUNCTION queen_node.own_position(after text, node integer)
 RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	place record := queen_node.read_position(after, node, epoch);
+	place record := queen_node.read_position(after, node);
 BEGIN
 	IF place.is_stale THEN
 		RAISE WARNING 'buckets have moved since the previous page' USING DETAIL = 'Their rows may be repeated or left out.';
@@ -78,8 +77,8 @@ END
 $$;
 
 -- Where a follower goes on. It begins again on a node that has gained buckets, whose old messages would all look new.
-CREATE FUNCTION queen_node.follower_position(after text, node integer, epoch bigint) RETURNS text
-RETURN coalesce((SELECT own FROM queen_node.read_position(nullif(after, 'now'), node, epoch) WHERE NOT is_stale), 'now');
+CREATE FUNCTION queen_node.follower_position(after text, node integer) RETURNS text
+RETURN coalesce((SELECT own FROM queen_node.read_position(nullif(after, 'now'), node) WHERE NOT is_stale), 'now');
 
 -- Without the argument after, a session keeps its position for each set of criteria in a setting of this name.
 CREATE FUNCTION queen_proxy.follower_name(criteria record)

@@ -193,12 +193,12 @@ BEGIN
 			('dequeue', 'queen.dequeue($1, $2, $3)'),
 			('dequeue_any', 'queen.dequeue_any($1, $2, $3, in_order => $5)'),
 			('dequeue_many', 'queen.dequeue_many($1, $2, $3)'),
-			('list_jobs', 'queen.list_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node, epoch), $14, $15)'),
-			('list_messages', 'queen.list_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node, epoch), $13)'),
-			('follow', 'queen.follow($1, $2, $3, $4, $5, $6, queen_node.follower_position($7, node, epoch), $8, $9)'),
-			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node, epoch), $14 + ($14 = 100)::integer, $15)'),
+			('list_jobs', 'queen.list_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14, $15)'),
+			('list_messages', 'queen.list_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node), $13)'),
+			('follow', 'queen.follow($1, $2, $3, $4, $5, $6, queen_node.follower_position($7, node), $8, $9)'),
+			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14 + ($14 = 100)::integer, $15)'),
 			-- all causes, since one that is rare here may be frequent elsewhere; a node without a position has finished counting
-			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($13, node, epoch) own,
+			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($13, node) own,
 				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, own, CASE WHEN $14 > 0 THEN 2147483647 ELSE $14 END, $15) c
 				WHERE $13 IS NULL OR own IS NOT NULL)'),
 			('list_dead', 'queen.list_dead($1, $2, nullif(($3 - node) >> 8, -1), $4)'),

@@ -82,7 +82,11 @@ RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	SELECT p.*, ((SELECT count(*) FROM own) + (SELECT coalesce(sum(total), 0) FROM (SELECT DISTINCT node, total FROM theirs) t))::bigint FROM (
 		SELECT severity, code, tenant, queue, NULL, since, message, detail, hint FROM own
 		UNION ALL
-		SELECT severity, code, tenant, queue, consumer_group, since, format('%s (node %s)', message, node), detail, hint FROM theirs) p
+		SELECT severity, code, tenant, queue, consumer_group, since, format('%s (node %s)', message, node), detail,
+			-- the proxy's functions instead of the node's, but not within a quoted name
+			regexp_replace(hint, $r$\mqueen\.(?=list_|configure|unsubscribe|resume|skip|extend_all|change_visibility|status|(?:retry|delete)_dead)(?=(?:[^']*'[^']*')*[^']*$)$r$,
+				'queen_cluster.', 'g')
+		FROM theirs) p
 	ORDER BY array_position('{critical, warning}', severity), queue COLLATE "C" NULLS FIRST, code, message COLLATE "C" LIMIT greatest(max_rows, 1)
 $$;
 

@@ -137,7 +137,10 @@ def without_listener(c: Cluster) -> None:
 def down(c: Cluster) -> None:
     p = c.p
     p.rows("SELECT schedule('q', k, '1', delay => '1 day', partition => k) FROM unnest(%s) k", [c.good, c.bad])
+    p.rows("SELECT follow('warm')")
     c.nodes[1].stop()
+    p.rows("SELECT push('warm', '7', %s)", c.good)
+    check("a follower goes on with the other node", p.column("SELECT message FROM follow('warm')"), [7])
     check("a timer of the other node is found and cancelled",
           p.rows("SELECT message, cancel('q', timer_key) FROM peek_timer('q', %s)", c.good), [(1, "cancelled")])
     check("one of this node is not called absent",

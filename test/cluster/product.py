@@ -181,6 +181,12 @@ def statistics(proxy: Server, nodes: list[Session]) -> None:
           admin.rows("SELECT count(*), sum(messages) FROM list_queue_stats()"))
     admin.rows("""SELECT configure('stat:b', '{"max_in_flight": 1}'); SELECT push('stuck', '1');
         SELECT nack(lease, delay => '1h') FROM pop('stuck')""")
+    admin.rows("SELECT enqueue('queen.skip', '1'); SELECT pause('queen.skip')")
+    for node in nodes:
+        node.rows("SELECT queen.collect()")
+    check("hints name the proxy's functions",
+          set(admin.column("SELECT hint FROM list_problems('queen.skip') WHERE hint ~ 'resume'")),
+          {"queen_cluster.resume('queen.skip') resumes it."})
     check("list_limit_stats and list_blocked",
           (len(admin.rows("SELECT list_limit_stats('stat:b')")),
            admin.column("SELECT partition FROM list_blocked('stuck')")), (3, ["Default"]))
