@@ -148,7 +148,7 @@ works() {
 		pgbouncer) runs "$unpacked/sbin/pgbouncer" ;;
 		exporter) runs "$unpacked/bin/prometheus-postgres-exporter" ;;
 		promtool) runs "$unpacked/bin/promtool" ;;
-		network) (PATH=$PATH:/usr/sbin && command -v ip && command -v nft) ;;
+		network) PATH=$PATH:/usr/sbin type ip nft ;;
 		debootstrap) PATH=$PATH:/usr/sbin command -v debootstrap ;;
 	esac >"$log" 2>&1 </dev/null
 }

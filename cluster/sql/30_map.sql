@@ -235,13 +235,14 @@ RETURNS TABLE (node integer, epoch bigint, buckets integer[], connection text, o
 		-- or a client would take the port of its proxy
 		SELECT CASE WHEN bool_or(m[1] = 'service') THEN jsonb '{}' ELSE '{"port": "5432"}' END
 			|| jsonb_object_agg(m[1], regexp_replace(coalesce(m[2], m[3]), '\\(.)', '\1', 'g'))
-		FROM regexp_matches(c, '(\w+)\s*=\s*(?:''((?:[^''\\]|\\.)*)''|(?!'')((?:[^\s\\]|\\.)*))', 'g') m)
+		FROM regexp_matches(c, '(\w+)\s*=\s*(?:''((?:[^''\\]|\\.)*)''|(?!'')((?:[^\s\\]|\\.)*))', 'g') m
+		WHERE m[1] !~ '^(ssl|gss|require|channel_binding|passfile)')
 	FROM unnest(queen_proxy.node_numbers(false)) n CROSS JOIN queen_proxy.connection_of(n) c
 	LEFT JOIN (SELECT queen_proxy.recall('owner', b) AS node, array_agg(b ORDER BY b) AS buckets FROM generate_series(0, 1023) b GROUP BY 1) o ON o.node = n
 	ORDER BY n
 $$;
 COMMENT ON FUNCTION queen_cluster.bucket_map() IS
-'Returns each node with its buckets, for clients that call the nodes directly; no rows unless this is a proxy. options has the keywords and values of connection. A node that is away or out of date has a null epoch and no buckets.';
+'Returns each node with its buckets, for clients that call the nodes directly; no rows unless this is a proxy. options has the keywords and values of connection, but for those of encryption and authentication, in which a client has its own. A node that is away or out of date has a null epoch and no buckets.';
 
 CREATE FUNCTION queen_cluster.server_of(queue text, partition text DEFAULT 'Default')
 RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$

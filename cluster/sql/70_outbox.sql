@@ -60,7 +60,10 @@ CREATE FUNCTION queen_cluster.enqueue_outbox(queue text, message jsonb, priority
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	PERFORM queen_proxy.check_job(queue, message, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate), queen_proxy.node_numbers();
-	IF delay > '0' THEN
+	IF on_duplicate = 'error' THEN
+		RAISE EXCEPTION 'on_duplicate "error" is not supported in the outbox' USING ERRCODE = 'feature_not_supported',
+			DETAIL = 'A duplicate is found only after the commit.', HINT = 'Use "drop" or "replace", or call queen_cluster.enqueue().';
+	ELSIF delay > '0' THEN
 		deliver_at := clock_timestamp() + make_interval(secs => extract(epoch FROM delay));
 	END IF;
 	INSERT INTO queen_cluster.outbox (queue, partition, message, headers, job) VALUES (queue,

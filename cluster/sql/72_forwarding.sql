@@ -75,7 +75,7 @@ $$;
 CREATE FUNCTION queen_proxy.park(ids bigint[], state text, error text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	is_invalid boolean := left(state, 2) IN ('22', '54') OR state = '42809';
+	is_invalid boolean := left(state, 2) IN ('22', '54') OR state IN ('23505', '42809');
 	first record;
 BEGIN
 	SELECT id, role, queue, created_at, last_error INTO first FROM queen_cluster.outbox WHERE id = ids[1];

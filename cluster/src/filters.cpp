@@ -32,6 +32,7 @@ constexpr Filter filters[] = {
 	{"purge_dead", "before", 3},
 	{"redrive", "consumer_group", 1, 2},
 	{"redrive", "dead_ids", 2},
+	{"run_job", "delay", 2},
 	{"seek", "partition", 3},
 	{"seek_to_end", "partition", 2},
 	{"seek_to_time", "partition", 3},

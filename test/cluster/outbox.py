@@ -41,6 +41,8 @@ def jobs(proxy: Server, p: Session, nodes: list[Server]) -> None:
           [(1, "1 day")])
     counts = [node.session().value("SELECT sum(ready) FROM queen.count_messages('plain')") for node in nodes]
     check("plain jobs are spread", (sum(counts), min(counts) > 0), (100, True))
+    check("a duplicate cannot be an error",
+          p.sqlstate("SELECT enqueue_outbox('jobs', '1', dedup_key => 'k', on_duplicate => 'error')"), "0A000")
     for arguments in ("NULL", "'1', 'urgent'", "'1', ttl => '-1s'", "'1', headers => '1'", "'1', key => ''",
                       "'1', delay => '1s', deliver_at => now()", "'1', dedup_key => 'k', on_duplicate => 'keep'"):
         errors = [p.error(f"SELECT {f}('jobs', {arguments})").split("\n")[0] for f in ("enqueue_outbox", "enqueue")]

@@ -219,12 +219,13 @@ def pooler(site: Site, p: Session, node: Server, key: str) -> None:
 listen_port = 6432\nauth_type = any\npool_mode = transaction\n""")
     with subprocess.Popen([os.environ["QUEEN_PGBOUNCER"], "-q", file.name], user=site.user) as process:
         try:
-            dsn = f"host='{site.directory}' port = 6432 dbname=app"
+            dsn = f"host='{site.directory}' port = 6432 dbname=app sslmode=disable passfile=none"
             until("pgbouncer", lambda: site.run("pg_isready", "-d", dsn, check=False))
             p.rows("SELECT add_node(2, %s)", dsn)
             p.rows("SELECT push('pooled', '1', %s)", key)
             check("a node behind pgbouncer", p.drain("pooled"), [1])
-            check("quoted values of a connection", p.value("SELECT options FROM bucket_map() WHERE node = 2"),
+            check("the map unquotes values, and omits the proxy's TLS and passwords",
+                  p.value("SELECT options FROM bucket_map() WHERE node = 2"),
                   {"host": site.directory, "port": "6432", "dbname": "app", "options": ""})
         finally:
             process.kill()

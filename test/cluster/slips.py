@@ -21,6 +21,7 @@ def slips(p: Session, keys: list[str]) -> None:
                        ("redrive('slips', dead_ids => {})", "bigint[]"), ("seek('slips', 'g', 3, {})", "text"),
                        ("seek_to_end('slips', 'g', {})", "text"), ("seek_to_time('slips', 'g', now(), {})", "text"),
                        ("skip('slips', 'g', 'p', {})", "bigint"), ("unsubscribe({}, 'g')", "text"),
+                       ("run_job('slips', %(lease)s, {})", "interval"),
                        ("ack(%(lease)s, {})", "bigint"), ("nack(%(lease)s, {})", "bigint")):
         query = "SELECT " + call.format(NOTHING.format(null)) % {"lease": f"'{lease}'"}
         check(f"a null from a query is refused in {call.format('...')}", p.sqlstate(query), "22004")
