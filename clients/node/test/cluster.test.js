@@ -297,7 +297,10 @@ test('a stopped node fails only its own calls, and gets the declarations when it
   const [queue, log, partitions, seen] = [unique(), unique(), await names(), []];
   const see = ({ message }) => seen.push(message);
   await cluster.enqueue(queue, 0);
+  const unaware = createCluster(t, { mapInterval: HOUR });
+  await unaware.map.load();
   await whileStopped('nodes[1]', async () => {
+    await assert.rejects(unaware.pushMany(unique(), partitions, (partition) => ({ partition })), { code: '08006' });
     await clusterWorker(t).work(queue, see).consume(log, see).start();
     for (const n of [1, 2, 3]) await cluster.enqueue(queue, n);
     await assert.rejects(cluster.push(log, 0, { partition: partitions[1] }), { code: '08001', message: /node 1/ });
@@ -329,6 +332,45 @@ test('a worker with only the consumer right starts before its queues exist', asy
   await worker.start();
   await admin("SELECT queen_cluster.enqueue($1, '1'), queen_cluster.push($2, '2')", queue, log);
   await until(() => seen.length === 2);
+});
+
+test('a tenant that the role has only on the proxy holds on the nodes', async (t) => {
+  const [queue, seen, connection] = [unique(), [], { ...at(PROXY), user: 'guest' }];
+  const tenant = '22222222-2222-2222-2222-222222222222';
+  for (const port of [...ports, PROXY]) {
+    await column(at(port), 'CREATE ROLE guest LOGIN; GRANT SET ON PARAMETER queen.tenant TO guest');
+  }
+  await admin(`ALTER ROLE guest SET queen.tenant = '${tenant}';
+    SELECT queen_cluster.grant_producer('guest'), queen_cluster.grant_consumer('guest')`);
+  await admin("SELECT queen_cluster.enqueue($1, '0')", queue);
+  await createCluster(t, {}, connection).enqueue(queue, 1);
+  await clusterWorker(t, { connection }).work(queue, (job) => job.node.transaction(async (tx) => {
+    seen.push([job.message, (await tx.query('SHOW queen.tenant')).rows[0]['queen.tenant']]);
+  })).run({ burst: true });
+  assert.deepEqual(seen, [[1, tenant]]);
+});
+
+test("complete and ack take one statement on the application's own connection to the node", async (t) => {
+  const [cluster, [queue, log], calls] = [createCluster(t), await names(), []];
+  const settle = (method) => async (delivery) => {
+    const on = (node) => connected(asShop(ports[node]),
+      (client) => delivery[method]({ query: (query) => calls.push(method) && client.query(query) }));
+    await assert.rejects(on(1 - delivery.node.number), /is not on node/);
+    calls.push(await on(delivery.node.number) ?? 'done');
+  };
+  await Promise.all([cluster.enqueue(queue, 1), cluster.push(log, 1)]);
+  await clusterWorker(t).work(queue, settle('complete')).consume(log, settle('ack')).run({ burst: true });
+  assert.deepEqual(calls.sort(), ['ack', 'ack', 'complete', 'complete', 'done', 'done']);
+});
+
+test('a hung proxy does not hold up the first message that a transaction sends', async (t) => {
+  const [[queue, next], sent] = [await names(), gate()];
+  const worker = clusterWorker(t, { connection: { ...asShop(), query_timeout: HOUR, connectionTimeoutMillis: HOUR } })
+    .work(queue, ({ node }) => node.transaction((tx) => new Queen(tx).enqueue(next, 1))).work(next, sent.open);
+  await worker.start();
+  const { map } = worker.dispatcher;
+  map.timing = { ...map.timing, nodeTimeout: 1 };
+  await whileHung('proxy', () => addJobs(0, queue).then(() => sent));
 });
 
 test('a call to a hung node ends, and is not repeated on another', async (t) => {

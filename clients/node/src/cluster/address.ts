@@ -1,11 +1,15 @@
 import type { ConnectionOptions } from 'node:tls';
 import { Client, type PoolConfig } from 'pg';
+import type { Identity } from '../sql/cluster';
+
+/** That of a node has the identity which each new connection takes on. */
+export type ServerConfig = PoolConfig & { identity?: Identity };
 
 /** The keywords of a node's connection, as libpq knows them. */
 export type Keywords = Partial<Record<string, string>>;
 
 /** node-postgres lets a URL prevail over all other fields, so the URL has to be taken apart. */
-function withoutUrl(config: PoolConfig): PoolConfig {
+function withoutUrl(config: ServerConfig): ServerConfig {
   const { connectionParameters: parsed } = new Client(config) as Client & { connectionParameters: PoolConfig };
   return { ...config, ...parsed, password: parsed.password, connectionString: undefined, stream: undefined };
 }
@@ -21,7 +25,7 @@ function tlsOf(own: PoolConfig['ssl'], mode = '', servername?: string): Connecti
 }
 
 /** A configuration for each host of a node. What its keywords lack is as in the client's connection to the proxy. */
-export function configsOf(proxy: PoolConfig, keywords: Keywords): PoolConfig[] {
+export function configsOf(proxy: ServerConfig, keywords: Keywords): ServerConfig[] {
   const own = withoutUrl(proxy);
   const list = (name: string) => (keywords[name] ?? '').split(',');
   const [hosts, addresses, ports] = [list('host'), list('hostaddr'), list('port')];

@@ -1,8 +1,10 @@
-import { Client, Pool, type PoolClient, type PoolConfig } from 'pg';
+import { Client, Pool, type PoolClient } from 'pg';
 import { MINUTE, SECOND } from '../duration';
 import { ignore, messageOf, QueenError, translate } from '../errors';
+import { ClusterCalls } from '../sql/cluster';
 import { executorOf, type Execute } from '../sql/database';
 import { breaksConnection, type Session } from '../worker/connection';
+import type { ServerConfig } from './address';
 
 /** For a slow statement on a server that otherwise answers. A proxy has the same limit. */
 const LONGEST_STATEMENT = MINUTE;
@@ -15,10 +17,11 @@ export class Link {
   private readonly pool: Pool;
   private readonly sessions = new Set<Client>();
   private readonly waiting = new Set<(error: Error) => void>();
+  private readonly greeted = new WeakSet();
   private stale = new WeakSet();
   private reason?: string;
 
-  constructor(private readonly name: string, private readonly config: PoolConfig) {
+  constructor(private readonly name: string, private readonly config: ServerConfig) {
     const { sessions } = this;
     // A pool does not tell of the connections that it is still opening.
     class Tracked extends Client {
@@ -37,6 +40,7 @@ export class Link {
         this.waiting.add(giveUp = reject);
         this.pool.connect().then(resolve, reject);
       });
+      if (!this.greeted.has(client)) await this.greet(client);
       if (!this.stale.has(client)) return client;
       client.release(true);
     } catch (error) {
@@ -48,6 +52,17 @@ export class Link {
       this.waiting.delete(giveUp);
     }
     return this.connect();
+  }
+
+  private async greet(client: Client | PoolClient): Promise<void> {
+    const { identity } = this.config;
+    try {
+      if (identity) await new ClusterCalls(executorOf(client)).assume(identity, (client as Session).processID);
+    } catch (error) {
+      (client as PoolClient).release(true);
+      throw error;
+    }
+    this.greeted.add(client);
   }
 
   /** Later calls get new connections. */

@@ -69,8 +69,9 @@ export class BucketMap {
     this.trouble = undefined;
     this.encoding = rows[0].encoding;
     this.owners = [];
+    const config = { ...this.config, identity: { role: rows[0].role, tenant: rows[0].tenant } };
     this.members = rows.map((row) => {
-      const member = former.get(row.node) ?? new Member(row.node, this.config, this.timing, () => { this.onChange(); });
+      const member = former.get(row.node) ?? new Member(row.node, config, this.timing, () => { this.onChange(); });
       former.delete(row.node);
       member.update(row);
       for (const bucket of row.buckets) this.owners[bucket] = member;

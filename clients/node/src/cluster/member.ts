@@ -1,9 +1,9 @@
-import type { PoolClient, PoolConfig } from 'pg';
+import type { PoolClient } from 'pg';
 import { codeOf, messageOf, type QueenError } from '../errors';
 import { ClusterCalls, type MapRow } from '../sql/cluster';
 import type { Execute } from '../sql/database';
 import type { Timing } from '../worker/time';
-import { configsOf } from './address';
+import { configsOf, type ServerConfig } from './address';
 import { Link, Unsent } from './link';
 
 /** A probe's time is counted in ticks, so that a blocked event loop does not pass for a silent node. */
@@ -15,12 +15,12 @@ export class Member {
   epoch: string | null = null;
   hasBuckets = false;
   /** Of the host that is in use. It is another object after a failover. */
-  config: PoolConfig = {};
+  config: ServerConfig = {};
   /** The queues that it is taken to have. */
   readonly queues = new Set<string>();
   readonly name: string;
   private connection?: string;
-  private hosts: PoolConfig[] = [];
+  private hosts: ServerConfig[] = [];
   private link?: Link;
   private renewAt = 0;
   /** Why this client cannot use it, whatever the proxy says. */
@@ -29,7 +29,7 @@ export class Member {
 
   constructor(
     readonly number: number,
-    private readonly proxy: PoolConfig,
+    private readonly proxy: ServerConfig,
     private readonly timing: Timing,
     private readonly onChange: () => void,
   ) {
@@ -137,7 +137,7 @@ export class Member {
     this.probing = undefined;
   }
 
-  private settle(config: PoolConfig, trouble: string | undefined): void {
+  private settle(config: ServerConfig, trouble: string | undefined): void {
     this.trouble = trouble;
     if (config !== this.config || !this.isUp) {
       this.link?.close(this.isUp ? 'it has another address now' : 'it is away');

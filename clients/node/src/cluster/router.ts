@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { codeOf, QueenError } from '../errors';
+import { codeOf, messageOf, QueenError } from '../errors';
 import { QUEEN } from '../sql/calls';
 import { ClusterCalls, routed } from '../sql/cluster';
 import type { Execute } from '../sql/database';
@@ -56,6 +56,17 @@ export class Router extends ProducerCalls {
     const missed = new Set<Member>();
     const buckets = await locate(sending, this.map, () => (this.anyMember(missed) ?? this.map.proxy).execute);
     const journey: Journey = { sending, buckets, ids: [], missed };
+    try {
+      return await this.deliver(journey);
+    } catch (error) {
+      // That code promises that nothing was sent.
+      if (codeOf(error) !== '08001' || journey.ids.length === 0) throw error;
+      throw new QueenError(`${messageOf(error)}; other nodes have committed their messages`, '08006', error);
+    }
+  }
+
+  private async deliver(journey: Journey): Promise<string[]> {
+    const { buckets, missed } = journey;
     const deadline = performance.now() + this.map.timing.move;
     let places = buckets.length ? [...buckets.keys()] : [0];
     for (let round = 0; ; round++) {
@@ -63,6 +74,8 @@ export class Router extends ProducerCalls {
       const calls = parts.map(([member, part]) => this.prepare(journey, member, part));
       // A part that is still under way when the caller learns of a failure could be overtaken by the next call.
       const results = await Promise.allSettled(calls.map((call) => call()));
+      const broken = results.find((result) => result.status === 'rejected' && codeOf(result.reason) === '08006');
+      if (broken?.status === 'rejected') throw broken.reason;
       places = parts.flatMap(([member, part], i) => {
         const result = results[i];
         if (result?.status !== 'rejected') return [];

@@ -1,7 +1,9 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClientBase } from 'pg';
-import { codeOf, QueenError } from '../errors';
+import { codeOf, QueenError, translate } from '../errors';
 import { QUEEN } from '../sql/calls';
-import { ClusterCalls, routed } from '../sql/cluster';
+import { routed } from '../sql/cluster';
+import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Database, type Execute } from '../sql/database';
 import { ProducerCalls, type Sending } from '../sql/producer';
 import type { ClusterNode } from '../types';
@@ -60,7 +62,10 @@ class NodeProducer extends ProducerCalls {
   private async declare({ queue, kind }: Sending): Promise<void> {
     try {
       const proxy = new ProducerCalls(this.map.proxy.execute, 'queen_cluster');
-      if (this.map.trouble === undefined) await proxy.declareQueue(queue, kind, {});
+      if (this.map.trouble === undefined) {
+        const limit = sleep(this.map.timing.nodeTimeout, undefined, { ref: false });
+        await Promise.race([proxy.declareQueue(queue, kind, {}), limit]);
+      }
     } catch (error) {
       // Without the proxy, the call still works if the queue exists.
       if (!codeOf(error).startsWith('08')) throw error;
@@ -101,13 +106,16 @@ export class HandlerNode implements ClusterNode {
     }
   }
 
-  /** Any other server would only say that it does not know the delivery. */
-  async check(transaction: Database): Promise<void> {
-    if (nodeTransactions.get(transaction)?.member === this.#member) return;
-    await new ClusterCalls(executorOf(transaction)).checkNode(this.number, null).catch((error: unknown) => {
-      if (!['QN005', '3F000'].includes(codeOf(error))) throw error;
-      throw new QueenError(
-        `the transaction is not on node ${this.number}, which has the message; use node.transaction()`, 'QN005', error);
-    });
+  /** For complete and ack, in a transaction that may be on the wrong server. */
+  callsIn(transaction: Database): ConsumerCalls {
+    const execute = executorOf(transaction);
+    if (nodeTransactions.get(transaction)?.member === this.#member) return new ConsumerCalls(execute);
+    return new ConsumerCalls((text, values) => execute(text, values).catch((error: unknown) => {
+      const code = codeOf(translate(error, 'consumer'));
+      // On a proxy that is no node, a consumer has no right to queen's own functions.
+      if (!['QN005', '3F000', '42501'].includes(code)) throw error;
+      throw new QueenError(`the transaction is not on node ${this.number}, which has the message${
+        code === '42501' ? ', or its role is no consumer' : ''}; use node.transaction()`, 'QN005', error);
+    }), { node: this.number });
   }
 }

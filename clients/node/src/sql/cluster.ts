@@ -1,9 +1,16 @@
 import type { Keywords } from '../cluster/address';
+import { QueenError } from '../errors';
 import { Calls } from './calls';
 import type { Execute } from './database';
 import { array, sql, type Sql } from './statement';
 
-export interface MapRow {
+/** Of a session on the proxy. Settings of the role or the database may have chosen them, which a node need not have. */
+export interface Identity {
+  role: string;
+  tenant: string;
+}
+
+export interface MapRow extends Identity {
   node: number;
   epoch: string | null;
   buckets: number[];
@@ -31,8 +38,20 @@ export class ClusterCalls extends Calls {
   async bucketMap(): Promise<MapRow[]> {
     const rows = await this.values(sql`
       SELECT json_build_object('node', node, 'epoch', epoch::text, 'buckets', buckets, 'connection', connection,
-        'options', options, 'encoding', getdatabaseencoding())::text AS value FROM queen_cluster.bucket_map()`);
+        'options', options, 'encoding', getdatabaseencoding(), 'role', current_setting('role'),
+        'tenant', current_setting('queen.tenant'))::text AS value FROM queen_cluster.bucket_map()`);
     return rows.map((row) => JSON.parse(row) as MapRow);
+  }
+
+  /** A pooler makes up the process id that it announces; behind one, settings would reach other clients. */
+  async assume({ role, tenant }: Identity, processId: number): Promise<void> {
+    const isSame = await this.value(sql`
+      SELECT bool_and(CASE WHEN wanted IN ('', current_setting(name, true)) THEN true
+        WHEN pg_backend_pid() = ${processId}::bigint THEN set_config(name, wanted, false) <> ''
+        ELSE false END)::text AS value
+      FROM (VALUES ('role', ${role}), ('queen.tenant', ${tenant})) given (name, wanted)`);
+    if (isSame === 'true') return;
+    throw new QueenError('behind a pooler, a login needs the same role and tenant as on the proxy', '28000');
   }
 
   /** Fails with QN005 unless this server is that node. */

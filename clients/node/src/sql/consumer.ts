@@ -124,6 +124,8 @@ function toLease(row: LeaseRow): TakenLease {
   };
 }
 
+const NOTHING = sql``;
+
 interface Whereabouts {
   /** A worker's own connection: it is of node-postgres, and each statement is a transaction. */
   isOwn?: boolean;
@@ -246,7 +248,8 @@ export class ConsumerCalls extends Calls {
     const { message_ids: ids, receipts, results } = this.completion(jobs);
     if (jobs.every(({ outcome }) => outcome.kind === 'completed')) {
       return this.answers(sql`
-        SELECT done::text AS value FROM queen.complete_batch(${ids}, ${receipts}${named({ results })}) done`);
+        SELECT done::text AS value FROM queen.complete_batch(${ids}, ${receipts}${named({ results })}) done
+        ${this.guard}`);
     }
     return this.answers(sql`
       SELECT CASE kind
@@ -274,7 +277,7 @@ export class ConsumerCalls extends Calls {
   }
 
   async ack(lease: string, upTo: number): Promise<void> {
-    await this.rows(sql`SELECT queen.ack(${lease}::uuid, ${upTo}::bigint)::text`);
+    await this.rows(sql`SELECT queen.ack(${lease}::uuid, ${upTo}::bigint)::text${this.guard}`);
   }
 
   /** The jobs that wait, which is none if the queue does not exist. An error would abort the transaction. */
@@ -286,6 +289,11 @@ export class ConsumerCalls extends Calls {
       SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying', max_rows => 10000${
         named({ containing: cast(containing, 'jsonb') })}) job WHERE message_id IS NOT NULL`);
     return jobs.map(toJobInfo);
+  }
+
+  /** Fails a handler's statement on any other server (QN005), which would only say that it lacks the delivery. */
+  private get guard(): Sql {
+    return this.at.node === undefined || this.at.isOwn ? NOTHING : sql` WHERE (SELECT ${this.route('pg-queen')}) <> ''`;
   }
 
   /** A consumer takes whatever the node has, so the epoch does not matter. */

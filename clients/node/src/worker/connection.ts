@@ -1,7 +1,9 @@
 import type { Socket } from 'node:net';
-import { Client, DatabaseError, type ClientConfig } from 'pg';
+import { Client, DatabaseError } from 'pg';
+import type { ServerConfig } from '../cluster/address';
 import { SECOND } from '../duration';
 import { QueenError } from '../errors';
+import { ClusterCalls } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Execute } from '../sql/database';
 import type { Logger } from './options';
@@ -40,7 +42,7 @@ export class Connection {
   private progress = '';
   private silence = 0;
 
-  constructor(private config: ClientConfig, private readonly log: Logger) {}
+  constructor(private config: ServerConfig, private readonly log: Logger) {}
 
   readonly executor = (patience: Patience): Execute => async (text, values) => {
     if (this.stale && this.stale === this.session) this.drop();
@@ -110,6 +112,8 @@ export class Connection {
       await session.connect();
       this.isConnected = true;
       await new ConsumerCalls(executorOf(session)).useReadCommitted(session.processID);
+      const { identity } = this.config;
+      if (identity) await new ClusterCalls(executorOf(session)).assume(identity, session.processID);
       return session;
     } catch (error) {
       this.drop();
@@ -125,7 +129,7 @@ export class Connection {
   }
 
   /** After a failover. */
-  moveTo(config: ClientConfig): void {
+  moveTo(config: ServerConfig): void {
     if (config !== this.config) this.drop();
     this.config = config;
   }

@@ -97,9 +97,8 @@ export class Job<T = unknown> extends Delivery<T> {
    */
   async complete(transaction: Database, result?: unknown): Promise<void> {
     const hold = this.#hold;
-    const calls = new ConsumerCalls(executorOf(transaction));
+    const calls = hold.source.node?.callsIn?.(transaction) ?? new ConsumerCalls(executorOf(transaction));
     if (result !== undefined) this.setResult(result);
-    if (hold.source.node) await hold.source.node.check?.(transaction);
     hold.transaction = transaction;
     const outcome: Outcome = { kind: 'completed', result: this.result };
     const [done] = await hold.completing(() => calls.endJobs([{ taken: hold.taken, outcome }]));
@@ -133,9 +132,8 @@ export class Message<T = unknown> extends Delivery<T> {
   async ack(transaction: Database): Promise<void> {
     const hold = this.#hold;
     const { token, firstOffset, messages } = hold.taken;
-    const calls = new ConsumerCalls(executorOf(transaction));
+    const calls = hold.source.node?.callsIn?.(transaction) ?? new ConsumerCalls(executorOf(transaction));
     const ack = () => calls.ack(token, this.offset);
-    if (hold.source.node) await hold.source.node.check?.(transaction);
     hold.transaction = transaction;
     await (this.offset === firstOffset + messages.length - 1 ? hold.completing(ack) : ack());
   }

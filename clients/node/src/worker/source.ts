@@ -1,3 +1,4 @@
+import type { ConsumerCalls } from '../sql/consumer';
 import type { Database } from '../sql/database';
 import type { ClusterNode, QueueOptions } from '../types';
 import type { HandlerCall } from './options';
@@ -16,7 +17,7 @@ export interface Source {
   readonly queueOptions: QueueOptions;
   readonly handler: (call: HandlerCall) => unknown;
   /** `check` fails if the transaction is on another server. */
-  readonly node?: ClusterNode & { check?(transaction: Database): Promise<void> };
+  readonly node?: ClusterNode & { callsIn?(transaction: Database): ConsumerCalls };
 
   /** It may have messages. */
   isReady: boolean;

@@ -12,7 +12,7 @@ from uuid import UUID
 from . import _calls
 from ._drivers import Connection, execute, execute_async
 from ._encoding import Duration, seconds
-from .errors import Lost, WrongNode, sqlstate
+from .errors import Lost, NotAllowed, NotInstalled, WrongNode, sqlstate
 
 T = TypeVar("T")
 
@@ -99,11 +99,13 @@ class Delivery(Generic[T]):
             with self._completing():
                 yield call if self.node is None else _calls.only_on(self.node, self.queue, call)
         except Exception as error:
-            if self.node is None or sqlstate(error) != "QN005":
+            # On a proxy that is no node, a consumer has no right to queen's own functions.
+            if self.node is None or not (sqlstate(error) == "QN005" or isinstance(error, (NotAllowed, NotInstalled))):
                 raise
+            right = ", or its role is no consumer" if isinstance(error, NotAllowed) else ""
             raise WrongNode(
                 f"{self._id} of queue {self.queue!r} is on node {self.node}, and this connection leads to another"
-                " server: use that of Cluster.transaction"
+                f" server{right}: use that of Cluster.transaction"
             ) from error
 
     def _check(self, is_held: bool) -> None:

@@ -11,6 +11,7 @@ from support import until
 
 import pg_queen
 from pg_queen import CannotConnect, Cluster, NewJob, NewMessage, OutcomeUnknown
+from pg_queen._cluster.links import Node
 from pg_queen._cluster.routing import bucket
 
 TENANT = "00000000-0000-0000-0000-000000000007"
@@ -101,6 +102,8 @@ def test_password_and_tenant_reach_the_nodes(rig, name, jobs, drain):
 
         @jobs.consume(name)
         def handler(message):
+            with connect() as on_proxy, pytest.raises(pg_queen.WrongNode):
+                message.ack(on_proxy)
             with cluster.transaction(message) as conn:
                 pg_queen.enqueue(conn, name + "next", 1)
                 message.ack(conn)
@@ -108,6 +111,29 @@ def test_password_and_tenant_reach_the_nodes(rig, name, jobs, drain):
 
         drain(connect, cluster=True)
     assert seen == [("shop", TENANT)] * 2
+
+
+def test_a_client_keeps_its_own_files_and_settings(rig, name, tmp_path, monkeypatch):
+    (tmp_path / "services").write_text("[one]\n" + rig.nodes[1].dsn.replace(" ", "\n"))
+    monkeypatch.setenv("PGSERVICEFILE", str(tmp_path / "services"))
+    with Cluster("options='-c search_path=shop' sslrootcert=own.crt") as cluster:
+        pg_queen.declare_queue(cluster, name)
+        node = Node(1, cluster._maps[os.getpid()].proxy, 1, PATIENCE)
+    node.follow({"service": "one", "options": "-c work_mem=7MB", "sslrootcert": "proxy.crt", "sslkey": "proxy.key"}, 1)
+    assert (node.keywords()["sslrootcert"], node.keywords().get("sslkey")) == ("own.crt", None)
+    with node.connect_for_worker() as conn:
+        query = "SELECT current_setting('search_path'), current_setting('work_mem')"
+        assert conn.execute(query).fetchone() == ("shop", "7MB")
+
+
+def test_idle_connections_are_closed(rig, name, monkeypatch):
+    query = "SELECT 1 FROM pg_stat_activity WHERE application_name = %s AND query LIKE '%%routed%%'"
+    monkeypatch.setattr("pg_queen._cluster.links._LONGEST_IDLE", 3600)
+    with Cluster(f"application_name={name}") as cluster:
+        pg_queen.enqueue(cluster, name, 1)
+        assert any(rig.on_nodes(query, name))
+        monkeypatch.setattr("pg_queen._cluster.links._LONGEST_IDLE", 0)
+        until(lambda: not any(rig.on_nodes(query, name)))
 
 
 def test_a_stopped_node_fails_only_its_own_calls(rig, stale_map, cluster, name):

@@ -1,5 +1,6 @@
 """Workers in a cluster."""
 
+import os
 import threading
 from collections import defaultdict
 from contextlib import suppress
@@ -118,6 +119,27 @@ def test_a_transaction_refuses_what_belongs_elsewhere(rig, db, stale_map, cluste
     finally:
         done.set()
     assert (rig.proxy.session().drain(log), rig.jobs(own), rig.jobs(moved)) == ([4], [[5], []], [[], []])
+
+
+def test_sending_in_a_transaction_takes_one_statement(rig, cluster, name, other, jobs, drain):
+    @jobs.consume(name)
+    def handler(message):
+        if (message.message, message.attempt) == (2, 1):
+            rig.sql("SELECT drop_queue(%s)", other.name)
+        with cluster.transaction(message) as conn:
+            if message.message == 1:
+                conn.execute("SET LOCAL log_statement = 'all'")
+            try:
+                pg_queen.enqueue(conn, other.name, message.message)
+            except WrongNode:
+                raise pg_queen.Retry(0) from None
+            pg_queen.push(conn, name + "next", 0, partition=message.partition)
+            message.ack(conn)
+
+    pg_queen.push_many(cluster, name, range(3), partition=rig.name_on(0))
+    drain(cluster=True)
+    assert "queen.push(" in rig.nodes[0].log() and "SAVEPOINT" not in rig.nodes[0].log()
+    assert rig.jobs(other.name) == [[2], []]
 
 
 def test_order_holds_while_a_node_joins_and_leaves(rig, cluster, name, jobs, start):
@@ -266,3 +288,30 @@ def test_a_job_is_completed_on_the_standby_that_took_over(rig, cluster, name, jo
     until(enqueue)
     assert seen.next() == 2
     until(lambda: rig.jobs(queue) == [[], []])
+
+
+def test_clients_follow_an_address_that_moves_while_the_old_primary_runs(rig, cluster, name, jobs, start):
+    ports, key, old = Reports(), rig.name_on(0), rig.nodes[0]
+
+    @jobs.consume(name)
+    def handler(message):
+        with cluster.transaction(message) as conn:
+            port = conn.execute("SHOW port").fetchone()[0]
+            message.ack(conn)
+        ports.put(int(port))
+
+    start(cluster=True)
+    pg_queen.push(cluster, name, 1, partition=key)
+    assert ports.next() == old.port
+    known = cluster._maps[os.getpid()]
+    epoch = known.owners[0].epoch
+    rig.nodes[0] = new = old.backup(standby=True)
+    new.start()
+    new.promote_after(old)
+    rig.proxy.stop()
+    os.symlink(f".s.PGSQL.{new.port}", f"{rig.site.directory}/moving")
+    os.rename(f"{rig.site.directory}/moving", f"{rig.site.directory}/.s.PGSQL.{old.port}")
+    rig.proxy.start()
+    until(lambda: any(owner.node.number == 0 and owner.epoch > epoch for owner in known.owners))
+    pg_queen.push(cluster, name, 2, partition=key)
+    assert ports.next() == new.port

@@ -109,7 +109,7 @@ class BucketMap:
         nodes, owners, owner_of = {}, [], dict(self.owner_of)
         for row in (json.loads(text) for text, in rows):
             node = nodes[row["node"]] = self.nodes.get(row["node"]) or Node(row["node"], self.proxy, *self._limits)
-            node.move_to(row["options"] or {})
+            node.follow(row["options"] or {}, row["epoch"])
             absence = "the proxy finds it away, out of date or closed to this role" if row["epoch"] is None else ""
             if absence and not node.absence:
                 log.warning("going on without %s: %s", node.name, absence)

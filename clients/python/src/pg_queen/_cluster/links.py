@@ -33,6 +33,15 @@ _IDENTITY: Call[Any] = Call(
 # These say how to find the proxy, and must not lead a connection to a node astray.
 _OF_PROXY_ALONE = {"service", "target_session_attrs", "load_balance_hosts"}
 
+# In a node's connection, these name files on the proxy's machine.
+_FILES = {"passfile", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir"}
+
+# While a node refuses calls, as it does during each hand-over.
+_RENEWAL_INTERVAL = 2.0
+
+# Otherwise each node would keep as many connections as were ever in use there at once.
+_LONGEST_IDLE = 60.0
+
 
 class Link:
     """A pool that keeps a server's failure from costing each caller a wait. Any thread may use it."""
@@ -48,8 +57,10 @@ class Link:
         self._threads = ThreadPoolExecutor(size, "pg-queen-call")
         self._lock = threading.RLock()
         self._sockets: dict[Connection, socket.socket] = {}
-        self._idle: defaultdict[type, list[Connection]] = defaultdict(list)
+        self._idle: defaultdict[type, list[tuple[Connection, float]]] = defaultdict(list)  # and since when
         self._deadlines: dict[Connection, float] = {}  # of those in use
+        self._stale: dict[Connection, float] = {}  # never used again, and since when
+        self._renewed_at = -math.inf
         self._closed = threading.Event()
 
     @property
@@ -84,6 +95,10 @@ class Link:
                     reason = self.absence or self._failure or str(error).strip()
                     raise OutcomeUnknown(f"a call to {self.name} has failed, but may commit: {reason}") from error
                 raise
+            except psycopg.Error as error:
+                if error.sqlstate == "QN005" and time.monotonic() > self._renewed_at + _RENEWAL_INTERVAL:
+                    self._renew()
+                raise
         self._failure = ""
         return result
 
@@ -91,7 +106,7 @@ class Link:
         """Returns an idle connection. One with something to read has been ended by its server."""
         with self._lock:
             while self._idle[kind]:
-                conn: T = self._idle[kind].pop()
+                conn: T = self._idle[kind].pop()[0]
                 try:
                     self._sockets[conn].recv(1, socket.MSG_PEEK)
                 except BlockingIOError:
@@ -110,14 +125,16 @@ class Link:
         finally:
             with self._lock:
                 was_cut = self._deadlines.pop(conn, None) is None or self._closed.is_set()
-                if was_cut or conn.closed or conn.pgconn.transaction_status != psycopg.pq.TransactionStatus.IDLE:
+                is_idle = not conn.closed and conn.pgconn.transaction_status == psycopg.pq.TransactionStatus.IDLE
+                if was_cut or conn in self._stale or not is_idle:
                     self.discard(conn)
                 else:
-                    self._idle[kind].append(conn)
+                    self._idle[kind].append((conn, time.monotonic()))
 
     def discard(self, conn: Connection) -> None:
         with self._lock:
             self._deadlines.pop(conn, None)
+            self._stale.pop(conn, None)
             if own := self._sockets.pop(conn, None):
                 own.close()
         conn.pgconn.finish()  # close() would need the loop of an asynchronous connection
@@ -125,18 +142,20 @@ class Link:
     def watch(self) -> None:
         """Ends the calls that have taken too long, and all calls and transactions if the server is away."""
         with self._lock:
+            self._discard_idle(time.monotonic() - _LONGEST_IDLE)
             for conn, deadline in list(self._deadlines.items()):
                 if self.absence:
                     self._cut(conn)
                 elif deadline < time.monotonic():
                     self._fail(f"it has not answered within {self._timeout:g} s")
                     self._cut(conn)
+            for conn, since in self._stale.items():  # a worker that has kept one for so long is stuck in a statement
+                if conn not in self._deadlines and since + self._timeout < time.monotonic():
+                    self._cut(conn)
 
     def disconnect(self) -> None:
         with self._lock:
-            for idle in self._idle.values():
-                while idle:
-                    self.discard(idle.pop())
+            self._renew()
             for conn in self._sockets:
                 self._cut(conn)
 
@@ -144,6 +163,18 @@ class Link:
         self.absence = reason
         self._closed.set()
         self.disconnect()
+
+    def _renew(self) -> None:
+        """The address may have moved to another server, while the open connections still lead to the old one."""
+        with self._lock:
+            self._discard_idle(math.inf)
+            self._renewed_at = time.monotonic()
+            self._stale = dict.fromkeys(self._sockets, self._renewed_at) | self._stale
+
+    def _discard_idle(self, before: float) -> None:
+        for idle in self._idle.values():
+            while idle and idle[0][1] < before:
+                self.discard(idle.pop(0)[0])
 
     def _cut(self, conn: Connection) -> None:
         self._deadlines.pop(conn, None)
@@ -209,8 +240,8 @@ class Proxy(Link):
                 self.role, self.tenant = execute(conn, _IDENTITY)[0]
         self.encoding = conn.info.parameter_status("server_encoding") or "UTF8"
         given = {option.keyword.decode(): option.val.decode() for option in conn.pgconn.info if option.val}
-        # The proxy finds a node without a host on its own machine, and one without a port at the default.
-        address = {"host": conn.info.host, "hostaddr": "", "port": "5432"}
+        # The proxy finds a node without a host on its own machine.
+        address = {"host": conn.info.host, "hostaddr": ""}
         self.keywords = {name: value for name, value in given.items() if name not in _OF_PROXY_ALONE} | address
         return conn
 
@@ -226,17 +257,35 @@ class Node(Link):
     def __init__(self, number: int, proxy: Proxy, size: int, timeout: float) -> None:
         super().__init__(f"node {number}", size, timeout)
         self.number = number
+        self.epoch: int | None = None
+        """The last one known. It changes with each move and failover."""
+        self.queues: set[str] = set()
+        """Those that it is known to have."""
         self.is_known_as_proxy = False
         self._proxy = proxy
         self._options: dict[str, str] = {}
 
-    def move_to(self, options: dict[str, str]) -> None:
+    def follow(self, options: dict[str, str], epoch: int | None) -> None:
+        options = {name: value for name, value in options.items() if name not in _FILES}
         if options != self._options:
             self._options, self._failure = options, ""
             self.disconnect()
+        elif epoch not in (None, self.epoch):
+            if self.absence:  # the server that was away may never answer
+                self.disconnect()
+            else:
+                self._renew()
+        if epoch is not None:
+            self.epoch = epoch
 
     def keywords(self) -> dict[str, Any]:
-        return parameters("", {}) | self._proxy.keywords | self._options | {"client_encoding": "utf8"}
+        inherited, own = dict(self._proxy.keywords), dict(self._options)
+        if "service" in own:
+            for name in ("host", "hostaddr", "port", "dbname"):
+                inherited.pop(name, None)
+        if "options" in own and "options" in inherited:  # the client's may name its tenant or its search_path
+            own["options"] += " " + inherited["options"]
+        return parameters("", {}) | inherited | own | {"client_encoding": "utf8"}
 
     def connect_for_worker(self) -> psycopg.Connection[Any]:
         """It is not cut while the node is away, since a late answer may bring leases that would otherwise be lost."""

@@ -37,9 +37,13 @@ class _OnNode(Router):
     async def _add(self, call: Call[T], kind: Literal["work", "log"], is_async: bool) -> T:
         """Does not wait for a move to end, because the move may be waiting for this transaction."""
         queue, remedied = str(call.params[0]), set()
+        if queue in self._node.queues and self._is_at_home(call):
+            return await self._add_unguarded(call, is_async)
         while True:
             try:
-                return await self._try(call.on_node(self._node.number, await self._epoch(call, is_async)), is_async)
+                result = await self._try(call.on_node(self._node.number, await self._epoch(call, is_async)), is_async)
+                self._node.queues.add(queue)
+                return result
             except psycopg.Error as error:
                 if error.sqlstate == "QN006" and "QN006" not in remedied:
                     await self._known.proxy.send(declare_queue(queue, kind), is_async)
@@ -50,6 +54,23 @@ class _OnNode(Router):
                 else:
                     raise _elsewhere(str(error.diag.message_primary)) from error
                 remedied.add(error.sqlstate)
+
+    def _is_at_home(self, call: Call[Any]) -> bool:
+        """Never so for a job with a key, which the node refuses after the move of any of its buckets."""
+        if call.route[0] == "work":
+            return not call.route[1]
+        owners = [self._known.owner_of.get(bucket) for bucket in buckets_of(self._known, call) or ()]
+        return bool(owners) and all(owner and owner.node is self._node for owner in owners)
+
+    async def _add_unguarded(self, call: Call[T], is_async: bool) -> T:
+        """A savepoint would cost two round trips. Only a hand-over or a dropped queue makes the node refuse this."""
+        try:
+            return await self._run(call.on_node(self._node.number), is_async)
+        except psycopg.Error as error:
+            if error.sqlstate not in ("QN005", "QN006"):
+                raise
+            self._node.queues.discard(str(call.params[0]))
+            raise WrongNode(f"{error.diag.message_primary}, so this transaction has failed: repeat it") from error
 
     async def _epoch(self, call: Call[Any], is_async: bool) -> int | None:
         """A node checks the bucket of a partition, but for a job with a key, only that the caller's map is current."""

@@ -31,6 +31,7 @@ class NodeEngine(Engine):
         self.drained_in: int | None = None
         """The worker's latest rest in which this node had nothing ready."""
         self._link = node
+        self._epoch = node.epoch
         self._places = places
         self._subscribe = subscribe
         self._has_reserved = False
@@ -56,6 +57,10 @@ class NodeEngine(Engine):
         """The fleet has done that, through the proxy."""
 
     def _use_database(self) -> None:
+        if self._epoch != self._link.epoch:  # after a failover, the connections may still lead to the old primary
+            self._epoch = self._link.epoch
+            self._database.close()
+            self._waiter.interrupt()
         super()._use_database()
         if self._has_reserved:
             self._has_reserved = False
