@@ -5,10 +5,11 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from unittest import mock
 
-from harness import PATIENCE, Database, contains, equal, main, test
+from harness import PATIENCE, Database, Pooler, contains, equal, main, test
 from workers import HELD, HOUR, Endpoint, Worker, is_running, lines, wait
 
 # the harness has another module of this name
@@ -17,8 +18,9 @@ servers = importlib.util.module_from_spec(spec)
 spec.loader.exec_module(servers)
 
 BATCH = 5000
+TENANT = "00000000-0000-0000-0000-000000000007"
 BY_K = "--input", "ndjson", "--partition-from", "k"
-OURS = "FROM pg_stat_activity WHERE application_name = 'queen' AND query NOT LIKE '%queen_node.%'"
+OURS = "FROM pg_stat_activity WHERE application_name = 'queen' AND (query !~ 'queen_node' OR query ~ 'routed')"
 
 
 class Client(Database):
@@ -90,6 +92,38 @@ def stalled(node, event):
         yield release
     finally:
         release()
+
+
+@contextlib.contextmanager
+def reached_at(number, address):
+    db.sql("SELECT add_node(%s, %s)", number, address + " dbname=app")
+    try:
+        yield
+    finally:
+        db.sql("SELECT add_node(%s, %s)", number, nodes[number].dsn)
+        await_nodes()
+
+
+@contextlib.contextmanager
+def pooled(server, *roles):
+    """Yields the address of a pooler in transaction mode."""
+    with tempfile.TemporaryDirectory() as directory:
+        with mock.patch.dict(os.environ, PGHOST=site.directory):
+            pooler = Pooler(directory, server, ["postgres", *roles])
+        try:
+            yield f"host=127.0.0.1 port={pooler.port}"
+        finally:
+            pooler.stop()
+
+
+def role_with_tenant(name):
+    """It has its tenant only on the proxy, and may set it on the nodes."""
+    for server in proxy, *nodes:
+        server.session().rows(f"CREATE ROLE {name} LOGIN; GRANT SET ON PARAMETER queen.tenant TO {name}")
+    db.sql(f"CREATE USER MAPPING FOR {name} SERVER queen_cluster OPTIONS (password 'unused')")
+    db.sql("SELECT grant_producer(%s), grant_consumer(%s)", name, name)
+    db.sql(f"ALTER ROLE {name} SET queen.tenant = %s", TENANT)
+    return Client(proxy, PGUSER=name)
 
 
 class Send(subprocess.Popen):
@@ -234,7 +268,6 @@ def transfer(_):
 @test
 def rights(_):
     """the role, its password and its tenant hold on the nodes"""
-    tenant = "00000000-0000-0000-0000-000000000007"
     for server in proxy, *nodes:
         rules = Path(server.data, "pg_hba.conf")
         rules.write_text("local all ann scram-sha-256\n" + rules.read_text())
@@ -244,7 +277,7 @@ def rights(_):
     db.sql("SELECT grant_producer('ann', queue => 'hers')")
     db.sql("SELECT grant_consumer('ann', queue => 'hers', consumer_group => 'g')")
     ann = Client(proxy, PGUSER="ann")
-    login = "-d", rf"password='it\'s a secret' options='-c queen.tenant={tenant}'"
+    login = "-d", rf"password='it\'s a secret' options='-c queen.tenant={TENANT}'"
     ann.queen("send", *login, "hers", "--create", "log", *BY_K, input=events(keys(), 6))
     equal(db.sql("SELECT FROM describe_queues('hers')"), [])
     contains(ann.error("send", *login, "his", "-m", "{}"), "permission denied")
@@ -254,6 +287,56 @@ def rights(_):
         db.sql("SELECT revoke_consumer('ann', queue => 'hers', consumer_group => 'g')")
         ann.queen("send", *login, "hers", *BY_K, input=events(keys(), 3))
         worker.end(1)
+
+
+@test
+def identity(_):
+    """a tenant and a role that only the proxy gives to a login hold on the nodes, or it fails"""
+    bea = role_with_tenant("bea")
+    create("whose", "log")
+    bea.queen("send", "whose", "--create", "log", *BY_K, input=events(keys(), 6))
+    equal(proxy.proxy().drain("whose"), [])
+    for server in proxy, *nodes:
+        server.session().rows("CREATE ROLE cy LOGIN NOINHERIT IN ROLE bea")
+    db.sql("ALTER ROLE cy SET role = bea; ALTER ROLE cy SET queen.tenant = %s", TENANT)
+    cy = Client(proxy, PGUSER="cy")
+    equal(len(cy.rows("work", "whose", "--until-empty", "--", "true")), 6)
+    nodes[1].session().rows("REVOKE bea FROM cy")
+    contains(cy.error("send", "whose", *BY_K, input=events(keys(), 6)), "node 1", "permission denied", "Nothing was")
+
+
+@test
+def poolers(_):
+    """both work through poolers before the proxy and a node, but set no tenant on a shared session"""
+    dan = role_with_tenant("dan")
+    arguments = "pooled", "--create", "log", *BY_K
+    with pooled(proxy, "dan") as front:
+        with pooled(nodes[1], "dan") as address, reached_at(1, address):
+            contains(dan.error("send", "-d", front, *arguments, input=events(keys(), 6)), "node 1", "pooler", TENANT)
+        nodes[1].session().rows("ALTER ROLE dan SET queen.tenant = %s", TENANT)
+        with pooled(nodes[1], "dan") as address, reached_at(1, address):
+            dan.queen("send", "-d", front, *arguments, input=events(keys(), 6))
+            with Worker(dan, "-d", front, "pooled", "--", "true") as worker:
+                worker.log(6)
+                dan.queen("send", "-d", front, *arguments, "--commit-every", "2", input=events(keys(), 6))
+                equal(worker.outcomes(12), [("pooled", 1, "completed")] * 12)
+                worker.stop()
+
+
+@test
+def same_keys(_):
+    """two runs that bring the same dedup keys to the nodes in opposite orders do not deadlock"""
+    create("twice", "log")
+    arguments = "twice", *BY_K, "--dedup-key-from", "n"
+    halves = [events([name], 3 * BATCH, 3 * BATCH * n) for n, name in enumerate(keys()[:2])]
+    with Send(*arguments) as one, Send(*arguments) as other:
+        for send, half, node in zip((one, other), halves, nodes[:2], strict=True):
+            send.write(half)
+            await_session(node, "query LIKE '%push_many%' AND state = 'idle in transaction'")
+        end = servers.Background(one.end, 0, halves[1])
+        other.end(0, halves[0])
+        end.result()
+    in_order(proxy.proxy().drain("twice"), 6 * BATCH)
 
 
 @test
@@ -408,13 +491,68 @@ def failover(_):
         worker.stop()
 
 
+@contextlib.contextmanager
+def moving_address():
+    """Yields a function that fails node 2 over behind its address. Nobody tells the old primary, which runs on."""
+    old, link = nodes[2], Path(site.directory, ".s.PGSQL.5000")
+
+    def point():
+        link.unlink(missing_ok=True)
+        link.symlink_to(f".s.PGSQL.{nodes[2].port}")
+
+    def fail_over():
+        nodes[2] = old.backup(standby=True)
+        nodes[2].start()
+        with stopped(proxy):
+            nodes[2].promote_after(old)
+            point()
+        db.sql("SELECT add_node(2, connection) FROM bucket_map() WHERE node = 2")
+
+    point()
+    with reached_at(2, f"host={site.directory} port=5000"):
+        yield fail_over
+    old.stop()
+
+
+@test
+def replaced_for_work(_):
+    """work leaves a replaced primary that runs on"""
+    create("left", "work")
+    old, waiting = nodes[2], "query LIKE 'CALL queen.wait_any%'"
+    with moving_address() as fail_over, Worker(db, "left", "--", "true") as worker:
+        await_session(old, waiting)
+        fail_over()
+        await_session(nodes[2], waiting)
+        for server in old, nodes[2]:
+            enqueue(server, "left", 1)
+        worker.log(1)
+        worker.stop()
+        equal([jobs_on(server, "left") for server in (old, nodes[2])], [1, 0])
+
+
+@test
+def replaced_for_send(_):
+    """send does not commit on a replaced primary that runs on"""
+    create("stale", "log")
+    with moving_address() as fail_over, Send("stale", *BY_K) as send:
+        send.write(events(keys(), 3) + events(keys()[:1], 6 * BATCH))
+        await_session(nodes[2], "query = 'RELEASE batch' AND state <> 'active'")
+        fail_over()
+        # once the second reading has begun, the first is in use
+        for _ in range(2):
+            now = db.value("SELECT now()")
+            await_session(proxy, f"query ~ 'bucket_map' AND state = 'idle' AND query_start > '{now}'")
+        contains(send.end(1), "node 2 is out of date", "Nothing was sent")
+    equal(proxy.proxy().drain("stale"), [])
+
+
 @test
 def rebalance(_):
     """partitions stay in order while a node joins and leaves"""
     create("moving", "log")
     names, count = [f"p{n}" for n in range(30)], 0
     extra = site.server("queen.node = 3")
-    extra.session().rows("CREATE ROLE ann")
+    extra.session().rows("CREATE ROLE ann; CREATE ROLE bea; CREATE ROLE dan")
     with (Endpoint() as endpoint, Worker(db, "moving", "-c", "4", "--url", endpoint.url) as worker,
           Send("moving", *BY_K, "--commit-every", "60") as send):
         for change in ("SELECT", f"SELECT add_node(3, '{extra.dsn}')", "CALL rebalance(128)", "SELECT",

@@ -46,6 +46,12 @@ BucketMap::is_up(int node) const
 	return nodes.contains(node) && nodes.at(node).epoch;
 }
 
+OptionalText
+BucketMap::last_epoch(int node) const
+{
+	return nodes.contains(node) ? nodes.at(node).last_epoch : std::nullopt;
+}
+
 Statement
 routed_queue(const std::string &queue, std::optional<int> node, const OptionalText &epoch)
 {
@@ -58,6 +64,28 @@ routed_queue(const std::string &queue, std::optional<int> node, const OptionalTe
 		.sql(", ")
 		.value_or_null(epoch)
 		.sql(")");
+}
+
+void
+check_server(Connection &connection, const std::string &queue, int node, const OptionalText &epoch)
+{
+	try
+	{
+		/* routed would also refuse a later epoch, which a node gets with new buckets; a negative one means "at least" */
+		connection.run(Statement("SELECT ")
+						   .append(routed_queue(queue, node))
+						   .sql(", queen_node.enter(")
+						   .value(node)
+						   .sql(", -nullif(")
+						   .value_or_null(epoch)
+						   .sql("::bigint, 0), NULL, NULL)"));
+	}
+	catch (Error &error)
+	{
+		if (error.sqlstate == "55000")
+			error.sqlstate = wrong_node;
+		throw;
+	}
 }
 
 Error

@@ -23,7 +23,7 @@ constexpr std::chrono::minutes proxy_limit(2);
 
 Cluster::Cluster(std::unique_ptr<Connection> proxy, ConnectionOptions options, std::function<void()> on_map)
 	: options_(std::move(options)), on_map_(std::move(on_map)), proxy_(links_.adopt(proxy_number, std::move(proxy))),
-	  map_(std::make_shared<BucketMap>(*proxy_)), thread_([this] { serve(); })
+	  identity_(*proxy_), map_(std::make_shared<BucketMap>(*proxy_)), thread_([this] { serve(); })
 {
 }
 
@@ -58,7 +58,17 @@ Cluster::connect(int node)
 
 	if (!known->nodes.contains(node))
 		throw ConnectionError("it has left the cluster");
-	return links_.connect(node, known->nodes.at(node).options);
+
+	std::shared_ptr<Connection> connection = links_.connect(node, known->nodes.at(node).options);
+
+	identity_.give_to(*connection);
+	return connection;
+}
+
+void
+Cluster::disconnect(int node)
+{
+	links_.cut(node);
 }
 
 std::future<Result>
@@ -126,13 +136,16 @@ Cluster::read_map()
 {
 	try
 	{
-		const auto fresh = std::make_shared<const BucketMap>(proxy());
+		const auto fresh = std::make_shared<BucketMap>(proxy());
 		const std::lock_guard lock(mutex_);
 
 		for (const auto &[number, node] : map_->nodes)
 			if ((node.epoch && !fresh->is_up(number)) || !fresh->nodes.contains(number) ||
 				fresh->nodes.at(number).address != node.address)
 				links_.cut(number);
+		for (auto &[number, node] : fresh->nodes)
+			if (!node.epoch)
+				node.last_epoch = map_->last_epoch(number);
 		map_ = fresh;
 		has_warned_ = false;
 	}

@@ -2,7 +2,7 @@
  * cluster.h: a client's view of a cluster: a current map, and connections straight to the nodes.
  *
  * Only a thread of its own talks to the proxy, so nothing waits for a proxy that is away: the last map stays in use.
- * When the map shows that a node has gone away or has been replaced, the connections to it are broken.
+ * When the map shows that a node has gone away or has another address, the connections to it are broken.
  */
 #ifndef QUEEN_CLI_CLUSTER_CLUSTER_H
 #define QUEEN_CLI_CLUSTER_CLUSTER_H
@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "cluster/bucket_map.h"
+#include "cluster/identity.h"
 #include "cluster/links.h"
 
 namespace queen::cli
@@ -27,7 +28,12 @@ class Cluster
 	~Cluster();
 
 	std::shared_ptr<const BucketMap> map() const;
+
+	/* With the role and tenant of the first session on the proxy. */
 	std::shared_ptr<Connection> connect(int node);
+
+	/* Breaks the connections to it. */
+	void disconnect(int node);
 
 	/* These two return at once. The second reads the map now, and its result is empty. */
 	std::future<Result> ask_proxy(const Statement &statement);
@@ -46,6 +52,7 @@ class Cluster
 	const std::function<void()> on_map_;
 	Links links_;
 	std::shared_ptr<Connection> proxy_;
+	const Identity identity_;
 	bool has_warned_ = false;
 
 	mutable std::mutex mutex_; /* for the rest */

@@ -96,8 +96,16 @@ Router::connection_to(int node)
 {
 	std::shared_ptr<Connection> &connection = connections_[node];
 
-	if (!connection)
-		connection = cluster_.connect(node);
+	try
+	{
+		if (!connection)
+			connection = cluster_.connect(node);
+	}
+	catch (const Error &error)
+	{
+		/* the callers name a node that is lost */
+		throw error.status == ExitStatus::no_connection ? error : on_node(node, error);
+	}
 	return connection;
 }
 
@@ -112,6 +120,12 @@ void
 Router::refresh()
 {
 	arrives_within(cluster_.refresh(), map_patience);
+}
+
+std::shared_ptr<const BucketMap>
+Router::newest_map() const
+{
+	return cluster_.map();
 }
 
 Result

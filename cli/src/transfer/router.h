@@ -39,6 +39,8 @@ class Router
 	/* Reads the map again, unless the proxy is away. */
 	void refresh();
 
+	std::shared_ptr<const BucketMap> newest_map() const;
+
 	Result ask_proxy(const Statement &statement);
 
   private:

@@ -194,7 +194,7 @@ Sender::commit()
 		return;
 	if (router_ != nullptr)
 		for (auto &[node, shipment] : shipments_)
-			shipment.check_node();
+			shipment.check_node(*router_->newest_map());
 	check_for_stop();
 	is_committing = true;
 	commit_nodes();

@@ -7,8 +7,6 @@
 
 #include <utility>
 
-#include "cluster/bucket_map.h"
-
 namespace queen::cli
 {
 
@@ -228,11 +226,11 @@ Shipment::settle()
 }
 
 void
-Shipment::check_node()
+Shipment::check_node(const BucketMap &map)
 {
 	try
 	{
-		connection_->run(Statement("SELECT ").append(routed_queue(to_.queue, to_.node)));
+		check_server(*connection_, to_.queue, to_.node.value(), map.last_epoch(to_.node.value()));
 	}
 	catch (const Error &error)
 	{

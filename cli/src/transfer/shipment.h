@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLI_TRANSFER_SHIPMENT_H
 #define QUEEN_CLI_TRANSFER_SHIPMENT_H
 
+#include "cluster/bucket_map.h"
 #include "input/stream.h"
 #include "transfer/destination.h"
 
@@ -39,7 +40,7 @@ class Shipment
 	std::vector<Outgoing> take_rest();
 
 	/* Throws if the node has been lost or replaced since its last batch. */
-	void check_node();
+	void check_node(const BucketMap &map);
 	void commit();
 
 	SendCounts counts;

@@ -89,11 +89,21 @@ Lane::Lane(const WorkerOptions &options, Pool &pool, std::unique_ptr<Connection>
 std::shared_ptr<Connection>
 Lane::connect() const
 {
+	if (node_)
+	{
+		std::shared_ptr<Connection> connection = cluster_->connect(*node_);
+
+		prepare_for_work(*connection);
+		/* no verdict may go to a server that has been replaced */
+		check_server(*connection, options_.queues[0], *node_, cluster_->map()->last_epoch(*node_));
+		return connection;
+	}
+
 	ConnectionOptions single = options_.connection;
 
 	/* even if it has become a proxy since the worker started */
 	single.is_local = true;
-	return node_ ? cluster_->connect(*node_) : std::make_shared<Connection>(single);
+	return std::make_shared<Connection>(single);
 }
 
 void
@@ -101,15 +111,23 @@ Lane::reconnect()
 {
 	const std::shared_ptr<Connection> connection = connect();
 
-	prepare_for_work(*connection);
-	/* no verdict may go to a server that has been replaced */
 	if (node_)
-	{
-		connection->run(Statement("SELECT ").append(routed_queue(options_.queues[0], node_)));
 		mark_ready(wait_for_messages(*connection, options_.queues, group_, 0ms));
-	}
+	else
+		prepare_for_work(*connection);
 	connection_ = connection;
 	was_connected_ = true;
+}
+
+/* After a failover behind the same address, the old primary may run on, unaware of it. */
+void
+Lane::follow_epoch()
+{
+	const OptionalText epoch = node_ ? cluster_->map()->last_epoch(*node_) : std::nullopt;
+
+	if (node_ && epoch != checked_epoch_)
+		check_server(*connection_, options_.queues[0], *node_, epoch);
+	checked_epoch_ = epoch;
 }
 
 bool
@@ -234,6 +252,7 @@ Lane::use_database()
 			throw ConnectionError("it is away or out of date");
 		if (!connection_)
 			reconnect();
+		follow_epoch();
 		send_heartbeats();
 		record_verdicts();
 		take();
@@ -248,8 +267,13 @@ Lane::use_database()
 			backoff(++failures_, first_retry, tasks_.empty() ? longest_retry : longest_retry_with_leases);
 
 		pool_.withdraw(account);
-		if (needs_new_connection(error))
+		if (connection_ && needs_new_connection(error))
+		{
 			connection_.reset();
+			/* or the waiter could stay behind on an old primary */
+			if (node_ && !is_fatal(error))
+				cluster_->disconnect(*node_);
+		}
 		for (Task *task : decided_)
 			task->is_in_doubt |= !connection_ && failures_ == 1;
 		while (node_ && !decided_.empty() && !cluster_->map()->nodes.contains(*node_))

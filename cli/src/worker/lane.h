@@ -51,6 +51,7 @@ class Lane
 
 	std::shared_ptr<Connection> connect() const;
 	void reconnect();
+	void follow_epoch();
 	bool is_away() const;
 	bool needs_new_connection(const Error &error) const;
 	void warn(const std::string &text) const;
@@ -75,6 +76,7 @@ class Lane
 	const std::optional<int> node_;
 	const std::string group_;
 	std::shared_ptr<Connection> connection_;
+	OptionalText checked_epoch_;
 	std::vector<Source> sources_; /* as options_.queues */
 	std::map<std::string, size_t> source_named_;
 	std::list<Task> tasks_;
