@@ -10,6 +10,7 @@
 
 #include "base/signals.h"
 #include "base/text.h"
+#include "cluster/links.h"
 #include "command/help.h"
 
 namespace queen::cli
@@ -125,5 +126,13 @@ run_and_report(int argc, char **argv)
 int
 main(int argc, char **argv)
 {
-	return static_cast<int>(queen::cli::run_and_report(argc, argv));
+	const int status = static_cast<int>(queen::cli::run_and_report(argc, argv));
+
+	/* OpenSSL's exit handler would free what that thread uses for TLS or a password */
+	if (queen::cli::Links::has_abandoned_thread())
+	{
+		std::fflush(nullptr);
+		std::_Exit(status);
+	}
+	return status;
 }

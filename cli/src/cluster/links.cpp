@@ -85,6 +85,7 @@ Links::connect(int server, const ConnectionOptions &options)
 	link->changed.wait(lock, [&] { return link->connection || link->error; });
 	if (link->error)
 	{
+		has_abandoned_ = true;
 		attempt.detach();
 		throw Error(*link->error);
 	}
@@ -99,6 +100,12 @@ Links::adopt(int server, std::unique_ptr<Connection> connection)
 
 	link->hold(std::move(connection));
 	return {link, link->connection.get()};
+}
+
+bool
+Links::has_abandoned_thread()
+{
+	return has_abandoned_;
 }
 
 void

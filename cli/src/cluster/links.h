@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLI_CLUSTER_LINKS_H
 #define QUEEN_CLI_CLUSTER_LINKS_H
 
+#include <atomic>
 #include <mutex>
 
 #include "db/connection.h"
@@ -24,10 +25,15 @@ class Links
 	/* The same for all servers, and for good. */
 	void close();
 
+	/* Has this process left an attempt to connect behind, which may still run? */
+	static bool has_abandoned_thread();
+
   private:
 	struct Link;
 
 	std::shared_ptr<Link> add(int server);
+
+	static inline std::atomic<bool> has_abandoned_ = false;
 
 	std::mutex mutex_;
 	std::multimap<int, std::weak_ptr<Link>> links_;
