@@ -73,7 +73,7 @@ $$;
 
 -- What the listener of each proxy asks twice a second. obstacle says why calls would wait; epochs are pairs of numbers, each after a space.
 CREATE FUNCTION queen_node.ping(OUT obstacle text, OUT epochs text, OUT cluster uuid)
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
 	SELECT format('Table %s is locked.', t) INTO obstacle FROM unnest('{queen.queues, queen.log_partitions, queen.log_starts, queen.log_segments,
 		queen.log_txns, queen.log_groups, queen.log_consumers, queen.log_cursors, queen.log_timers, queen.messages, queen.job_keys, queen.dead_letters,
@@ -82,7 +82,10 @@ BEGIN
 	IF NOT FOUND THEN
 		SELECT format('Commits wait for %s.', CASE wait_event WHEN 'SyncRep' THEN 'a synchronous standby' ELSE 'the disk' END) INTO obstacle
 		FROM pg_stat_get_activity(NULL)
-		WHERE lower(wait_event) IN ('syncrep', 'walwrite', 'walsync') AND query_start < now() - interval '1 s' AND query LIKE '% queen\_node.%' LIMIT 1;
+		WHERE lower(wait_event) IN ('syncrep', 'walwrite', 'walsync') AND query_start < now() - interval '1 s'
+			-- the calls of proxies, and those of clients that come directly
+			AND (query LIKE '% queen\_node.%' OR wait_event = 'SyncRep' AND query ~* '^commit|queen_cluster\.routed')
+		LIMIT 1;
 	END IF;
 	SELECT (SELECT string_agg(format(' %s %s', key, value), '') FROM jsonb_each(m.epochs)), m.cluster INTO epochs, cluster FROM queen_node.membership m;
 END

@@ -91,8 +91,9 @@ BEGIN
 	IF to_regtype(format('queen_proxy.%s_row', name)) IS NULL THEN
 		EXECUTE format('CREATE TYPE queen_proxy.%s_row AS (node integer, %s)', name, columns.named);
 	END IF;
+	-- a pooler drops the connection's jit=off, and the estimates for tables of one row are high enough to compile each call
 	EXECUTE format($create$
-		CREATE OR REPLACE FUNCTION queen_node.call_%s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+		CREATE OR REPLACE FUNCTION queen_node.call_%s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 		DECLARE
 			detail text;
 			hint text;

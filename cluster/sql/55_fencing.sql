@@ -137,6 +137,8 @@ BEGIN
 	PERFORM queen_proxy.note_epochs(number, own.cluster, jsonb_build_object(number, own.epoch + 1));
 	PERFORM queen_proxy.repair(number, queen_proxy.least_epoch(number), ceded.buckets, ceded.times, force);
 	PERFORM queen_proxy.fence_other_copies(number, previous);
+	-- the copy may remember nodes that have left since
+	PERFORM queen_proxy.change_peers(number, '{}', ARRAY(SELECT generate_series(0, 255) EXCEPT SELECT unnest(nodes))) WHERE current_nodes <> '{}';
 	ceded_buckets := cardinality(ceded.buckets);
 	lost_buckets := CASE WHEN cardinality(current_nodes) + 1 = cardinality(nodes) THEN queen_proxy.adopt_orphans(nodes) END;
 	PERFORM queen_proxy.refresh_map(false);

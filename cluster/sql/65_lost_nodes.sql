@@ -58,6 +58,7 @@ RETURNS integer LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	nodes integer[] := queen_proxy.node_numbers();
 	survivors integer[] := ARRAY(SELECT unnest(nodes) EXCEPT SELECT unnest(numbers));
+	outdated integer[];
 	inherited integer;
 	culprit integer;
 BEGIN
@@ -75,19 +76,26 @@ BEGIN
 				HINT = 'Use queen_cluster.remove_node(), which keeps its messages.';
 		END IF;
 	END LOOP;
-	PERFORM queen_proxy.check_known(n) FROM queen_proxy.check_peers(survivors, numbers) peers, unnest(numbers) n WHERE n <> ALL (peers);
+	-- a restored node refuses all calls until repair_node, which in turn cannot do without the lost ones
+	outdated := ARRAY(SELECT s.node FROM unnest(queen_proxy.share_epochs(survivors)) s WHERE NOT queen_proxy.is_current(s));
+	survivors := ARRAY(SELECT unnest(survivors) EXCEPT SELECT unnest(outdated));
+	PERFORM queen_proxy.check_known(n) FROM queen_proxy.check_peers(survivors, numbers || outdated) peers, unnest(numbers) n WHERE n <> ALL (peers);
 	-- should one come back, it is out of date
 	PERFORM FROM (SELECT s.* FROM unnest(survivors) n, queen_proxy.standing_of(n) s WHERE s.epochs IS NOT NULL OFFSET 0) s,
 		queen_proxy.note_epochs(s.node, s.cluster, (SELECT jsonb_object_agg(n, queen_node.far_beyond((s.epochs -> n::text)::bigint)) FROM unnest(numbers) n));
 
 	-- what was on its way to a lost node stays where it is, and nothing arrives from one any more
 	PERFORM queen_proxy.end_departure(n, d.move, false) FROM unnest(survivors) n, queen_proxy.read_departure(n) d WHERE d.target = ANY (numbers);
-	inherited := queen_proxy.adopt_orphans(survivors);
+	IF outdated = '{}' THEN
+		inherited := queen_proxy.adopt_orphans(survivors);
+	ELSE
+		RAISE NOTICE 'the buckets get a new owner when node % is repaired', outdated[1] USING HINT = 'Call queen_cluster.repair_node().';
+	END IF;
 	PERFORM FROM unnest(survivors) n, queen_proxy.change_peers(n, '{}', numbers);
 	PERFORM queen_proxy.forget_node(n, true) FROM unnest(numbers) n;
 	RETURN inherited;
 END
 $$;
 COMMENT ON FUNCTION queen_cluster.give_up_nodes(integer[]) IS
-'Removes nodes that are lost for good from this proxy, and gives their buckets to another node, empty. Returns the number of those buckets. ROLLBACK does not undo it.';
+'Removes nodes that are lost for good from this proxy, and gives their buckets to another node, empty. Returns the number of those buckets, or null if a node that is out of date must be repaired first. ROLLBACK does not undo it.';
 

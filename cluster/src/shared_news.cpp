@@ -137,7 +137,8 @@ news_of(int node)
 const char *
 silence_detail(const NodeNews *news)
 {
-	return news->obstacle[0] != '\0' ? news->obstacle : "It has not answered within queen_cluster.node_timeout.";
+	return news->obstacle[0] != '\0' ? news->obstacle
+									 : "It is down, or has not answered within queen_cluster.node_timeout.";
 }
 
 bool

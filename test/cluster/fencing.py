@@ -159,12 +159,32 @@ def number_used_again(b: Server, node: Server) -> None:
     check("a new node may have the number of a removed one", states(b), ["up"] * 3)
 
 
+def lost_and_restored(site: Site) -> None:
+    nodes = site.nodes(3)
+    p = nodes[0].proxy()
+    join(p, nodes[:2])
+    p.rows("CALL rebalance(1024)")
+    push_all(p, "q")
+    before, backup = homes(nodes[0]), nodes[1].backup()
+    join(p, nodes)
+    p.rows("CALL rebalance(1024)")
+    after = homes(nodes[0])
+    nodes[2].stop()
+    nodes[1].restore(backup)
+    check("a node is given up while another awaits its repair", p.value("SELECT give_up_nodes(2)"), None)
+    p.rows("SELECT repair_node(1)")
+    check("which keeps all that its backup has", sorted(p.drain("q")),
+          [n for n in before if before[n] == 1 or after[n] == 0])
+    check("and completes the map", p.value("SELECT sum(buckets) FROM list_nodes()"), 1024)
+
+
 def test(site: Site) -> None:
     nodes, a, b = site.nodes(3), site.server(), site.server(PROXY)
     old_backups(a, nodes)
     failovers(a, b, nodes)
     stranger(b, nodes[2])
     number_used_again(b, nodes[2])
+    lost_and_restored(site)
 
 
 run_test(test)

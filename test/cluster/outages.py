@@ -103,6 +103,18 @@ def cannot_commit(c: Cluster) -> None:
     c.nodes[1].set("synchronous_standby_names", "")
     c.recover()
 
+    c.nodes[1].set("synchronous_standby_names", "gone")
+    direct = c.nodes[1].session()
+    commits = Background(until, "a commit that hangs", lambda: direct.rows("COMMIT") or direct.value(
+        "BEGIN; SELECT queen.push('warm', '1', %s); SHOW synchronous_standby_names", c.bad) == "")
+    c.lose_patience()
+    until("a direct client's commit counts too",
+          lambda: c.p.rows("SELECT FROM list_nodes() WHERE error ~ 'synchronous standby'"))
+    c.nodes[1].set("synchronous_standby_names", "")
+    commits.result()
+    direct.rows("ROLLBACK")
+    c.recover()
+
 
 def slow(c: Cluster) -> None:
     """A key's trouble is not the node's."""

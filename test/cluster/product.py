@@ -224,6 +224,11 @@ listen_port = 6432\nauth_type = any\npool_mode = transaction\n""")
             p.rows("SELECT add_node(2, %s)", dsn)
             p.rows("SELECT push('pooled', '1', %s)", key)
             check("a node behind pgbouncer", p.drain("pooled"), [1])
+            p.rows("SELECT bucket_map()")
+            pids = node.session().column("SELECT pid FROM pg_stat_activity WHERE application_name ~ 'queen_cluster'")
+            check("which compiles no query", {node.session().value(
+                "SELECT pg_read_file(%s, 0, 9999999, true) ~ 'llvmjit' IS TRUE", f"/proc/{pid}/maps") for pid in pids},
+                {False})
             check("the map unquotes values, and omits the proxy's TLS and passwords",
                   p.value("SELECT options FROM bucket_map() WHERE node = 2"),
                   {"host": site.directory, "port": "6432", "dbname": "app", "options": ""})
