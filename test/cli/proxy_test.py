@@ -135,6 +135,7 @@ def looking(_):
     equal(Member(server, "other").rows("workers"), [])
     equal(proxy.rows("--local", "ls"), [])
     contains(Member(nodes[0]).error("ls", status=0), "only its own messages")
+    contains(Member(nodes[0]).error("work", "seen.none", "--until-empty", "--", "true", status=0), "only its own")
     equal(Member(nodes[0]).error("ls", "--local", status=0), "")
 
 

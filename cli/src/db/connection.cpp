@@ -163,7 +163,7 @@ Connection::look_at_cluster(const ConnectionOptions &options, std::string_view c
 
 	is_proxy_ = has_nodes && cluster_version != "1.1";
 	spans_cluster_ = is_proxy_ && options.spans_cluster;
-	if (options.spans_cluster && !is_proxy_ && (has_nodes || (!node.is_null() && node.integer() >= 0)))
+	if (!is_proxy_ && (has_nodes || (!node.is_null() && node.integer() >= 0)))
 		only_a_node_.emplace("this server is part of a cluster, and only its own messages are shown and changed",
 							 has_nodes ? "Run ALTER EXTENSION queen_cluster UPDATE, or pass --local."
 									   : "Connect to a proxy, or pass --local.");

@@ -96,7 +96,7 @@ class Connection
 	/* A proxy, with the option of this name. Each call then commits on its node, whatever a Transaction does. */
 	bool spans_cluster() const;
 
-	/* A warning if that option is in vain, because this is only a node. */
+	/* A warning if this is only a node of a cluster, unless is_local asked for that. */
 	const std::optional<Error> &only_a_node() const;
 
 	/* Throws "WHAT needs all nodes …" if has_left_out_node. */

@@ -147,7 +147,9 @@ Lane::needs_new_connection(const Error &error) const
 void
 Lane::warn(const std::string &text) const
 {
-	note(fmt::format("queen: warning: {}; trying again", on_node(node_, Error(text)).what()));
+	/* libpq appends its guesses on further lines */
+	note(fmt::format("queen: warning: {}; trying again",
+					 on_node(node_, Error(text.substr(0, text.find("\n\t")))).what()));
 }
 
 void

@@ -97,10 +97,10 @@ const isUp = (cluster, node) => cluster.map.members[node].isUp;
 
 runner.test("a node's connection is completed from that of the proxy", () => {
   const proxy = { connectionString: 'postgres://ada:pw@proxy:6432/front?options=-cqueen.tenant%3Dx' };
-  const [first, second] = configsOf(proxy, { host: 'a,b', port: '7', dbname: 'app', options: '', sslmode: 'require' });
+  const [first, second] = configsOf(proxy, { host: 'a,b', port: '7', dbname: 'app', options: '' });
   assert.deepEqual([first.host, second.host, second.port, first.database, first.user, first.password, first.options],
     ['a', 'b', 7, 'app', 'ada', 'pw', '-cqueen.tenant=x']);
-  assert.deepEqual([first.connectionString, first.ssl.rejectUnauthorized], [undefined, false]);
+  assert.deepEqual([first.connectionString, first.ssl], [undefined, false]);
   const [secure] = configsOf({ ssl: { key: 'k', servername: 'proxy' } }, { host: 'a', hostaddr: '127.0.0.1' });
   assert.deepEqual([secure.host, secure.ssl], ['127.0.0.1', { key: 'k', servername: 'a' }]);
 });

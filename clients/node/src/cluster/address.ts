@@ -14,14 +14,9 @@ function withoutUrl(config: ServerConfig): ServerConfig {
   return { ...config, ...parsed, password: parsed.password, connectionString: undefined, stream: undefined };
 }
 
-/** Certificates are the client's own: the files that a node's connection names are on the proxy's machine. */
-function tlsOf(own: PoolConfig['ssl'], mode = '', servername?: string): ConnectionOptions | false {
+function tlsOf(own: PoolConfig['ssl'], servername?: string): ConnectionOptions | false {
   // The key is not enumerable.
-  const tls = { ...typeof own === 'object' && { ...own, key: own.key }, servername };
-  if (mode === 'verify-full') return { ...tls, rejectUnauthorized: true };
-  if (mode === 'verify-ca') return { checkServerIdentity: () => undefined, ...tls, rejectUnauthorized: true };
-  if (own) return mode !== 'disable' && tls;
-  return mode === 'require' && { ...tls, rejectUnauthorized: false };
+  return own ? { ...typeof own === 'object' && { ...own, key: own.key }, servername } : false;
 }
 
 /** A configuration for each host of a node. What its keywords lack is as in the client's connection to the proxy. */
@@ -38,7 +33,7 @@ export function configsOf(proxy: ServerConfig, keywords: Keywords): ServerConfig
       database: keywords.dbname ?? own.database,
       // The client's options may name its tenant, which must never get lost.
       options: [keywords.options, own.options].filter(Boolean).join(' '),
-      ssl: !host?.startsWith('/') && tlsOf(own.ssl, keywords.sslmode, addresses[i] ? hosts[i] : undefined),
+      ssl: !host?.startsWith('/') && tlsOf(own.ssl, addresses[i] ? hosts[i] : undefined),
     };
   });
 }

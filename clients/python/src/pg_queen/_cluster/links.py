@@ -33,9 +33,6 @@ _IDENTITY: Call[Any] = Call(
 # These say how to find the proxy, and must not lead a connection to a node astray.
 _OF_PROXY_ALONE = {"service", "target_session_attrs", "load_balance_hosts"}
 
-# In a node's connection, these name files on the proxy's machine.
-_FILES = {"passfile", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir"}
-
 # While a node refuses calls, as it does during each hand-over.
 _RENEWAL_INTERVAL = 2.0
 
@@ -266,7 +263,6 @@ class Node(Link):
         self._options: dict[str, str] = {}
 
     def follow(self, options: dict[str, str], epoch: int | None) -> None:
-        options = {name: value for name, value in options.items() if name not in _FILES}
         if options != self._options:
             self._options, self._failure = options, ""
             self.disconnect()
