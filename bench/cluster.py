@@ -1,7 +1,8 @@
 """Processor time of the servers for a message: on a single server, through a proxy, and routed by the client.
 
 CLIENTS (4) sessions of pgbench run prepared statements, and all processes of a server count. NODES ("1 2 3 4 8") are
-the sizes of the cluster; 1 and 3 are measured through the proxy, and 3 also for how soon a wait returns.
+the sizes of the cluster; 1 and 3 are measured through the proxy, and 3 also for how soon a wait returns. ROWS=1
+measures only the first row.
 
 The figures are those of open connections: a short run, which connects as often, is subtracted from each long one.
 """
@@ -32,6 +33,7 @@ SCRIPTS = {
     ("enqueue", 100): "SELECT @enqueue_batch({jobs}, :body)",
     ("dequeue and acknowledge", 100): """SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts,
         json_agg(message) FROM @dequeue({jobs}, 100) \\gset\nSELECT @acknowledge_batch(:ids, :receipts)"""}
+ROWS = int(os.environ.get("ROWS", len(SCRIPTS)))
 Costs = dict[tuple[str, int], list[list[float]]]
 
 
@@ -102,7 +104,7 @@ class Client:
 
 def measure(sides: list[tuple[Client, list[list[Server]]]], costs: Costs) -> None:
     """Adds a run to costs."""
-    for work in SCRIPTS:
+    for work in list(SCRIPTS)[:ROWS]:
         costs.setdefault(work, []).append([us for client, groups in sides for us in client.cost(*work, groups)])
 
 
