@@ -41,6 +41,7 @@ CREATE FUNCTION queen_node.enter(node integer, epoch bigint, tenant uuid, tracep
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_node_enter';
 
 CREATE FUNCTION queen_node.serve(request text) RETURNS SETOF text LANGUAGE C STRICT ROWS 1 AS 'MODULE_PATHNAME', 'queen_cluster_serve';
+CREATE FUNCTION queen_node.serve_value(request text) RETURNS text LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_serve_value';
 CREATE FUNCTION queen_node.settle_kind(queue text, kind text, routine text)
 RETURNS text LANGUAGE C SET lock_timeout = '3s' AS '$libdir/queen', 'queen_node_settle_kind';
 

@@ -4,7 +4,7 @@
 --   queen_proxy.send_NAME     in PL/Proxy
 --   queen_proxy.NAME          (node, arguments [, epoch]): returns rows of queen_proxy.NAME_row, or raises the node's error
 --
--- The last is src/node_call.cpp. It sends the frequent calls through send_packed instead, if the node has version 1.2.
+-- The last is src/node_call.cpp. It sends the frequent calls through send_packed or send_for_value instead, if the node has version 1.2.
 --
 -- The generated functions of queen_proxy run under the search_path that their callers have pinned. 90_rights.sql drops the generators.
 
@@ -12,6 +12,9 @@ CREATE FUNCTION queen_proxy.tenant(required boolean) RETURNS uuid LANGUAGE C STR
 
 CREATE FUNCTION queen_proxy.send_packed(node integer, request text) RETURNS SETOF text LANGUAGE plproxy AS $$
 	CLUSTER 'queen_cluster'; RUN ON node; SELECT queen_node.serve(request);
+$$;
+CREATE FUNCTION queen_proxy.send_for_value(node integer, request text) RETURNS text LANGUAGE plproxy AS $$
+	CLUSTER 'queen_cluster'; RUN ON node; SELECT queen_node.serve_value(request);
 $$;
 CREATE FUNCTION queen_proxy.send_version(node integer) RETURNS boolean LANGUAGE plproxy AS $$
 	CLUSTER 'queen_cluster'; RUN ON node; SELECT pg_catalog.to_regproc('queen_node.serve') IS NOT NULL;

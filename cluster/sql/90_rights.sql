@@ -89,7 +89,7 @@ BEGIN
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
 					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids,
 					which_have_work, set_application, read_position, own_position, follower_position, serve, settle_kind, check_identity, read_standing,
-					claim_tokens, accept_outbox, erase, delete_copies}')
+					serve_value, claim_tokens, accept_outbox, erase, delete_copies}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
 					'{add_node, remove_node, repair_node, give_up_nodes, rebalance, forward_outbox, forward_batch, send_batch,
 					listener_connections, change_rights_everywhere, settle_rights}') END

@@ -12,14 +12,20 @@ namespace queen::cluster
 namespace
 {
 
+struct Kept
+{
+	Oid function;
+	int options;
+	const void *query;
+	const void *plan;
+};
+
 constinit planner_hook_type next_planner = nullptr;
-constinit Oid kept_function = InvalidOid;
-constinit const void *kept_query = nullptr;
-constinit const void *kept_plan = nullptr;
-constinit int kept_options = 0;
+constinit Kept of_set = {};
+constinit Kept of_value = {};
 
 bool
-is_bare_call(const Query *query)
+is_bare_call(const Query *query, Oid function)
 {
 	if (query->commandType != CMD_SELECT || query->rtable != NIL || query->cteList != NIL ||
 		query->jointree->quals != nullptr || query->havingQual != nullptr || query->limitCount != nullptr ||
@@ -28,7 +34,7 @@ is_bare_call(const Query *query)
 
 	const auto *call = (const FuncExpr *) linitial_node(TargetEntry, query->targetList)->expr;
 
-	return IsA(call, FuncExpr) && call->funcid == kept_function && IsA(linitial(call->args), Param);
+	return IsA(call, FuncExpr) && call->funcid == function && IsA(linitial(call->args), Param);
 }
 
 /* Newer servers pass further arguments. */
@@ -36,27 +42,29 @@ template <typename... Further>
 PlannedStmt *
 plan(Query *query, const char *text, int options, ParamListInfo parameters, Further... further)
 {
-	if (kept_query == nullptr && is_bare_call(query))
+	Kept &kept = query->hasTargetSRFs ? of_set : of_value;
+
+	if (kept.query == nullptr && is_bare_call(query, kept.function))
 	{
 		const PlannedStmt *generic = next_planner((Query *) copyObjectImpl(query), text, options, nullptr, further...);
 		MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 
-		kept_options = options;
-		kept_plan = copyObjectImpl(generic);
-		kept_query = copyObjectImpl(query);
+		kept.options = options;
+		kept.plan = copyObjectImpl(generic);
+		kept.query = copyObjectImpl(query);
 		MemoryContextSwitchTo(caller);
 	}
-	if (options == kept_options && equal(query, kept_query))
-		return (PlannedStmt *) copyObjectImpl(kept_plan);
+	if (options == kept.options && equal(query, kept.query))
+		return (PlannedStmt *) copyObjectImpl(kept.plan);
 	return next_planner(query, text, options, parameters, further...);
 }
 
 } // namespace
 
 void
-keep_plan_of(Oid function)
+keep_plan_of(const FmgrInfo *function)
 {
-	kept_function = function;
+	(function->fn_retset ? of_set : of_value).function = function->fn_oid;
 	if (next_planner == nullptr)
 	{
 		next_planner = planner_hook != nullptr ? planner_hook : standard_planner;

@@ -9,8 +9,8 @@
 namespace queen::cluster
 {
 
-/* From now on, this session keeps its plan for SELECT function($1). Never raises. */
-void keep_plan_of(Oid function);
+/* From now on, this session keeps its plan for SELECT function($1). It keeps two: one for a set, one for a value. */
+void keep_plan_of(const FmgrInfo *function);
 
 } // namespace queen::cluster
 

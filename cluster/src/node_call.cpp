@@ -203,11 +203,11 @@ unpack(const NodeCall &call, Datum reply, CallResult *result)
 	return nullptr;
 }
 
-/* Call queen_node.serve. */
+/* Call queen_node.serve, or the cheaper serve_value. */
 ErrorData *
 call_packed(const NodeCall &call, const Entry &entry, bool may_create, CallResult *result)
 {
-	const Function send = function_find("queen_proxy", "send_packed");
+	const Function send = function_find("queen_proxy", result->store != nullptr ? "send_packed" : "send_for_value");
 	const NullableDatum arguments[] = {given(Int32GetDatum(call.node)), given(pack(call, entry, may_create))};
 	ErrorData *refusal = nullptr;
 	ErrorData *error = node_try_send(call.name, call.node, false, [&] {

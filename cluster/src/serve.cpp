@@ -175,6 +175,19 @@ serve(Datum packed, MemoryContext context)
 } // namespace
 
 QUEEN_FUNCTION(queen_cluster_serve)
+QUEEN_FUNCTION(queen_cluster_serve_value)
+
+/* queen_node.serve_value(request text) returns text; strict. For a routine that returns no set. */
+Datum
+queen_cluster_serve_value(PG_FUNCTION_ARGS)
+{
+	const List *replies = serve(PG_GETARG_DATUM(0), CurrentMemoryContext);
+
+	keep_plan_of(fcinfo->flinfo);
+	if (list_length(replies) != 1)
+		ereport(ERROR, (errcode(ERRCODE_CARDINALITY_VIOLATION), errmsg("the reply does not fit into one value")));
+	PG_RETURN_POINTER(linitial(replies));
+}
 
 /* queen_node.serve(request text) returns setof text; strict */
 Datum
@@ -184,7 +197,7 @@ queen_cluster_serve(PG_FUNCTION_ARGS)
 
 	if (SRF_IS_FIRSTCALL())
 	{
-		keep_plan_of(fcinfo->flinfo->fn_oid);
+		keep_plan_of(fcinfo->flinfo);
 		calls = SRF_FIRSTCALL_INIT();
 		calls->user_fctx = serve(PG_GETARG_DATUM(0), calls->multi_call_memory_ctx);
 	}

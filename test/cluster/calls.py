@@ -34,7 +34,7 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("a push survives ROLLBACK, and the lease names its node", lease[-2:], "01")
     check("a pop subscribes on all nodes",
           [n.column("SELECT consumer_group FROM queen.list_groups('q')") for n in nodes], [["g"]] * 3)
-    backend = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%queen\\_node.serve(%'"
+    backend = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%queen\\_node.serve%'"
     check("extend and release", p.rows("SELECT extend(%s, '1h') > now(), release(%s)", lease, lease), [(True, True)])
     before = nodes[1].value(backend)
     check("a lost lease", p.sqlstate("SELECT ack(%s)", lease), "QN001")

@@ -82,7 +82,7 @@ def hung(c: Cluster) -> None:
 
 def locked(c: Cluster) -> None:
     locker, watcher, pusher = c.nodes[1].session(), c.nodes[1].session(), c.connected(c.proxy)
-    waiters = "SELECT FROM pg_stat_activity WHERE wait_event = 'relation' AND query LIKE '%node.serve(%'"
+    waiters = "SELECT FROM pg_stat_activity WHERE wait_event = 'relation' AND query LIKE '%node.serve%'"
     locker.rows("BEGIN; LOCK queen.log_segments")
     push = Background(pusher.sqlstate, "SELECT push('q', '4', %s)", c.bad)
     until("the push waits", lambda: watcher.rows(waiters))
