@@ -6,6 +6,7 @@
 #   make installcheck          pg_regress and isolation tests on a running server that has test/regress.conf's settings,
 #                              after "make install-for-tests" and "make -C test/modules/queen_test install"
 #   make demo check bench soak on a private copy of the server, as root or not; install what is missing with apt first
+#   make psql                  psql on such a server, in a database that has the extension
 #   make check-all             check, and what developers run besides: unit tests, linters, sanitizers, fuzzing, second passes, the soak
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
 #   make check-release         every suite on every version, fresh systems, packages and upgrades; root only, takes hours
@@ -23,7 +24,7 @@
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="push hotlist wake idle held_snapshot retention timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
-script_goals := cli install-cli demo check check-all check-assert check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
+script_goals := cli install-cli demo psql check check-all check-assert check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
 
 ifneq ($(filter $(script_goals),$(MAKECMDGOALS)),)
 
@@ -61,6 +62,9 @@ cli install-cli:
 demo:
 	@tools/need.sh demo
 	@tools/with_program.sh tools/with_server.sh demo/demo.sh
+
+psql:
+	@tools/with_server.sh psql
 
 bench:
 	@tools/need.sh bench

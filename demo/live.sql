@@ -42,23 +42,26 @@ BEGIN
 	END IF;
 END $$;
 
+/* What comes in within half a second. */
+CREATE FUNCTION shop.trade(minute float8) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM shop.place_order() FROM generate_series(1, round(random() * (4 + 1.6 * sin(minute / 5) + 0.8 * sin(minute / 1.3)))::int);
+	PERFORM queen.push_batch('page-views', (SELECT jsonb_agg(jsonb_build_object('path', shop.one_of('/', '/cart', '/search', '/help')))
+		FROM generate_series(1, round(14 + 6 * sin(minute / 7))::int)), 'visitor-' || floor(random() * 50));
+	IF random() < 0.004 THEN
+		PERFORM queen.enqueue_batch('thumbnails', (SELECT jsonb_agg(jsonb_build_object('image', left(md5(random()::text), 8) || '.jpg', 'width', 320))
+			FROM generate_series(1, 400)), 'low');
+	END IF;
+END $$;
+
 CREATE PROCEDURE shop.produce() LANGUAGE plpgsql AS $$
-DECLARE
-	minute float8;
 BEGIN
 	FOR i IN 1..300 LOOP
 		PERFORM shop.place_order();
 	END LOOP;
 	LOOP
 		COMMIT;
-		minute := extract(epoch FROM clock_timestamp()) / 60;
-		PERFORM shop.place_order() FROM generate_series(1, round(random() * (4 + 1.6 * sin(minute / 5) + 0.8 * sin(minute / 1.3)))::int);
-		PERFORM queen.push_batch('page-views', (SELECT jsonb_agg(jsonb_build_object('path', shop.one_of('/', '/cart', '/search', '/help')))
-			FROM generate_series(1, round(14 + 6 * sin(minute / 7))::int)), 'visitor-' || floor(random() * 50));
-		IF random() < 0.004 THEN
-			PERFORM queen.enqueue_batch('thumbnails', (SELECT jsonb_agg(jsonb_build_object('image', left(md5(random()::text), 8) || '.jpg', 'width', 320))
-				FROM generate_series(1, 400)), 'low');
-		END IF;
+		PERFORM shop.trade(extract(epoch FROM clock_timestamp()) / 60);
 		COMMIT;
 		PERFORM pg_sleep(0.5);
 	END LOOP;
@@ -73,32 +76,42 @@ RETURN CASE
 	WHEN queue = 'thumbnails' AND message ->> 'image' LIKE '00%' THEN 'not a JPEG file: starts with 0x89 0x50'
 END;
 
+CREATE FUNCTION shop.finish(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	error text := shop.error_of(job.queue, job.message);
+BEGIN
+	PERFORM CASE WHEN error IS NULL THEN queen.complete(job.message_id, job.receipt)
+		WHEN error LIKE 'invalid%' OR error LIKE 'not a%' THEN queen.fail(job.message_id, job.receipt, error)
+		ELSE queen.reject(job.message_id, job.receipt, error) END;
+END $$;
+
 /* A worker for jobs that take about so many seconds. */
 CREATE PROCEDURE shop.work(queues text[], seconds float8) LANGUAGE plpgsql AS $$
 DECLARE
 	job queen.delivery;
-	error text;
 BEGIN
 	LOOP
 		SELECT * INTO job FROM queen.dequeue_any(queues, wait => '5 seconds');
 		COMMIT;
 		CONTINUE WHEN job.receipt IS NULL;
 		PERFORM pg_sleep(seconds * (0.5 + random()));
-		error := shop.error_of(job.queue, job.message);
-		PERFORM CASE WHEN error IS NULL THEN queen.complete(job.message_id, job.receipt)
-			WHEN error LIKE 'invalid%' OR error LIKE 'not a%' THEN queen.fail(job.message_id, job.receipt, error)
-			ELSE queen.reject(job.message_id, job.receipt, error) END;
+		PERFORM shop.finish(job);
 		COMMIT;
 	END LOOP;
 END $$;
 
-/* A consumer of a log. Shipping cannot get past a discontinued product. */
+/* Handles a batch of a log. Shipping cannot get past a discontinued product. */
+CREATE FUNCTION shop.read(log text, reader text, wait interval) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM CASE WHEN reader = 'shipping' AND bool_or(m.message ->> 'product' = 'discontinued')
+		THEN queen.nack(m.lease, error => 'no such product: "discontinued"')::text ELSE queen.ack(m.lease)::text END
+	FROM queen.pop(log, reader, 5000, wait => wait, max_partitions => 200) m GROUP BY m.lease;
+END $$;
+
 CREATE PROCEDURE shop.consume(log text, reader text) LANGUAGE plpgsql AS $$
 BEGIN
 	LOOP
-		PERFORM CASE WHEN reader = 'shipping' AND bool_or(m.message ->> 'product' = 'discontinued')
-			THEN queen.nack(m.lease, error => 'no such product: "discontinued"')::text ELSE queen.ack(m.lease)::text END
-		FROM queen.pop(log, reader, 100, wait => '5 seconds', max_partitions => 50) m GROUP BY m.lease;
+		PERFORM shop.read(log, reader, '5 seconds');
 		COMMIT;
 		PERFORM pg_sleep(0.5);
 	END LOOP;

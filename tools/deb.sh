@@ -56,4 +56,4 @@ for v in "${versions[@]}"; do
 done
 say "and the program, on any machine:"
 for f in build/deb/queen-cli_*.deb; do say "  apt install ./$f"; done
-say "Then: docs/getting-started.md"
+say "Then: docs/installation.md"

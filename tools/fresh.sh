@@ -4,7 +4,7 @@
 #
 #   --suite=SUITE       bookworm (the default), trixie, sid, or experimental (sid with the next PostgreSQL)
 #   --user              as an ordinary user whose sudo asks no password
-#   --worktree          with the files as they are here, not the last commit;  --objects: and with what is compiled here
+#   --worktree          with the files as they are here, not the last commit;  --objects: and compiled here, to save time
 #   --srv=DIR           with no checkout, but a copy of DIR in /srv
 #   --carry=build/DIR   a directory that goes along, and comes back as the goal leaves it
 #   --online=COMMANDS   root runs these first; the goal then has no network but a loopback of its own
@@ -13,14 +13,14 @@
 #   --possible          only see that a system can be made. If not, this and any other call says SKIPPED and exits with 77.
 #
 # debootstrap makes the base once, in FRESH_DIR/fresh-SUITE (/var/tmp). A goal runs in a copy and in its own name spaces, so what
-# it mounts and starts ends with it. Only apt's proxy settings and the variables in "passed" go along.
+# it mounts and starts ends with it. Only apt's proxy settings, local certificate authorities and the variables in "passed" go along.
 major=${PG_MAJOR:-}
 . "$(dirname "$0")/env.sh"
 PG_MAJOR=$major # the caller's choice, not what this machine has
 cd "$TOP"
 
 passed=(CI PG_MAJOR SUITES WITHOUT TESTS FUZZ_SECONDS PROVE_JOBS SUITE_TIMEOUT LINT_SKIP WERROR CXX JOBS QUEEN_LOAD_SECONDS QUEEN_DUMPS
-	http_proxy https_proxy)
+	http_proxy https_proxy NODE_EXTRA_CA_CERTS)
 
 user=root home=/root suite=bookworm limit=0 worktree='' objects='' srv='' carry='' online='' keep='' base='' possible='' goals=()
 for arg in "$@"; do
@@ -92,6 +92,7 @@ make_system() {
 	say force-unsafe-io >"$work/etc/dpkg/dpkg.cfg.d/fresh"
 	{ grep -lE '^[[:space:]]*Acquire::(http|https|Check|Retries|Proxy)' /etc/apt/apt.conf /etc/apt/apt.conf.d/* 2>/dev/null || true; } |
 		xargs -r cp -t "$work/etc/apt/apt.conf.d/"
+	! cp -L /usr/local/share/ca-certificates/*.crt "$work/usr/local/share/ca-certificates/" 2>/dev/null || quietly update-ca-certificates
 	[ "$user" = root ] || quietly "apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -y -q install --no-install-recommends sudo &&
 		useradd -m -s /bin/bash $user && echo '$user ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/$user"
 }
@@ -105,9 +106,10 @@ add_checkout() {
 	else
 		git clone -q --no-hardlinks "$TOP" "$to"
 	fi
-	if [ -n "$objects" ] && [ -e build/flags ]; then
-		cp -a --parents build/obj build/flags "$to"
-		rm -f "$to/build/obj/module.o" # one is compiled, to see that the compiler and the headers are right
+	if [ -n "$objects" ]; then
+		(tools/need.sh demo && mk -s && tools/with_program.sh true) >&2
+		cp -a --parents build/obj build/flags build/cli-quick "$to"
+		rm -f "$to"/build/{obj/module.o,cli-quick/queen} # to see that the compiler, the headers and the libraries are right
 	fi
 	[ -z "$carry" ] || { mkdir -p "$carry" && cp -R --parents "$carry" "$to"; }
 	chroot "$work" chown -R "$user:" "$home/queen"

@@ -92,7 +92,7 @@ verdict "all files name the version of queen.control" "$(
 	has META.json "\"file\": \"queen--$version.sql\""
 	has debian/changelog "queen ($version."
 	has docs/reference.md "of queen, version $version."
-	has docs/getting-started.md "queen_$version."
+	has docs/installation.md "queen_$version."
 	for f in package.json clients/node/package.json clients/python/{pyproject.toml,src/pg_queen/__init__.py} clients/ruby/lib/queen/version.rb; do
 		has "$f" "\"$version."
 	done

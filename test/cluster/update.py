@@ -1,40 +1,68 @@
-"""Updates a cluster of version 1.1 server by server, under load. Each version of proxy meets each version of node."""
+"""Updates a cluster of version 1.1 server by server, under load. Each version of proxy meets each version of node.
+
+update.py [COMMAND…]    With a command, the servers begin with the old libraries, too. It installs the new ones, and
+                        each server is restarted before its update.
+"""
+import subprocess
+import sys
+
+import psycopg2
+
 from servers import PROXY, Background, Server, Site, check, join, run_test, until
 from traffic import Load
 
 KEYS = 100
 OLD = "queen VERSION '1.1'; CREATE EXTENSION queen_cluster VERSION '1.1'"
+INSTALL = sys.argv[1:]
 
 
 def fill_outbox(proxy: Server, load: Load, queue: str) -> int:
     """Also adds a job for each message. Returns their number."""
-    shop, count = proxy.proxy("shop"), 0
+    shop = None
     while load.producing:
-        shop.rows("SELECT push_outbox(%s, %s, %s), pg_sleep(0.01)", queue, str(count), str(count % 10))
-        shop.rows("SELECT enqueue('jobs', '1')")
-        count += 1
-    return count
+        try:
+            if shop is None or shop.connection.closed:
+                shop = proxy.proxy("shop")
+            n = shop.value("SELECT n FROM sent")
+            shop.rows("SELECT enqueue('jobs', '1', dedup_key => %s), pg_sleep(0.01)", f"{queue} {n}")
+            shop.rows("UPDATE sent SET n = n + 1 RETURNING push_outbox(%s, %s, %s)", queue, str(n), str(n % 10))
+        except psycopg2.Error as error:
+            load.push_errors[str(error.pgcode)] += 1
+            load.expect(error)
+    return int(proxy.session().value("SELECT n FROM sent"))
 
 
 def test(site: Site) -> None:
-    nodes = [site.server(f"queen.node = {n}\n{PROXY * (n == 0)}", OLD) for n in range(3)]
+    first = site.server(f"queen.node = 0\n{PROXY}", f"queen VERSION '{'1.1' if INSTALL else '1.0'}'")
+    first.session().rows("SELECT queen.push('early', to_jsonb(n), n::text) FROM generate_series(0, 99) n")
+    first.session().rows("ALTER EXTENSION queen UPDATE TO '1.1'")
+    first.session().rows("CREATE EXTENSION queen_cluster VERSION '1.1' CASCADE")
+    nodes = [first, *(site.server(f"queen.node = {n}", OLD) for n in (1, 2))]
     proxies = [nodes[0], site.server(PROXY, OLD)]
     for server in site.servers:
         server.session().rows("CREATE ROLE shop LOGIN")
     for proxy in proxies:
         join(proxy.session(), nodes)
         proxy.proxy().rows("SELECT grant_producer('shop')")
+        proxy.session().rows("CREATE TABLE sent AS SELECT 0 n; GRANT ALL ON sent TO shop")
     p = proxies[0].proxy()
     p.rows("CALL rebalance(1024)")
     load = Load(proxies, "q", KEYS)
     producers = [Background(load.produce, n) for n in (0, 1)]
     consumers = [Background(load.consume, n) for n in (0, 1)]
     outboxes = [Background(fill_outbox, proxies[n], load, f"outbox {n}") for n in (0, 1)]
+    if INSTALL:
+        load.progress()
+        subprocess.run(INSTALL, check=True, stdout=sys.stderr)
     for server in (nodes[1], nodes[0], nodes[2], proxies[1]):
         load.progress()
         if server is nodes[2]:
             check("no buckets move between versions", p.sqlstate("CALL rebalance()"), "55000")
             check("an updated proxy sees the old node", p.column("SELECT state FROM list_nodes()"), ["up"] * 3)
+        if INSTALL:
+            site.run("pg_ctl", "restart", "-D", server.data, "-l", server.data + ".log")
+            load.progress()
+            p = proxies[0].proxy()
         for extension in ("queen", "queen_cluster"):
             server.session().rows(f"ALTER EXTENSION {extension} UPDATE")
     load.progress()
@@ -46,13 +74,15 @@ def test(site: Site) -> None:
     load.consuming = False
     for thread in consumers:
         thread.result()
-    check("no call has failed, and nothing is out of order", (load.push_errors, load.faults), ({}, {}))
+    check("no call has failed but for a restart, and nothing is out of order",
+          ({} if INSTALL else load.push_errors, load.faults), ({}, {}))
     check("nothing is lost", (len(load.seen), load.sent - load.seen), (KEYS, {}))
     for n, proxy in enumerate(proxies):
         proxy.proxy("shop").rows("SELECT enqueue_outbox('jobs', '1')")
         until("the outbox", lambda: not proxy.proxy().rows("SELECT FROM outbox"))
         check(f"outbox {n} has forwarded each message once, in order",
               *(sorted(numbers, key=lambda m: m % 10) for numbers in (p.drain(f"outbox {n}"), range(counts[n]))))
+    check("the messages from before the cluster are there", sorted(p.drain("early")), list(range(100)))
     check("all jobs are there", p.value("SELECT sum(ready) FROM count_messages('jobs')"), sum(counts) + 2)
     check("a role may call the nodes directly",
           nodes[1].session("shop").value("SELECT queen_cluster.routed('q', 1, NULL)"), "q")

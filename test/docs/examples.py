@@ -360,7 +360,8 @@ def switch_role(role: str, server: dict[str, str]) -> None:
 def run(name, blocks, server, pooled, suite="docs"):
     """Prints a line for each block; how many failed."""
     fresh_database(server)
-    pooler, failed, uuids, project = None, 0, Uuids(), Project(suite)
+    pooler, failed, uuids, project = None, 0, Uuids(), Project()
+    project.install(suite)
     if any(block.name == "sh background" for block in blocks):
         blocks = [*blocks, Block("stop", blocks[-1].line, {})]
     how = "through a pooler in transaction mode" if pooled else "as it is written"

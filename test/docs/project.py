@@ -28,12 +28,15 @@ def search_path(name: str, *first: object) -> str:
 
 
 class Project:
-    def __init__(self, suite: str) -> None:
+    def __init__(self, directory: Path | None = None) -> None:
         self.scratch = Path(tempfile.mkdtemp(prefix="queen."))
-        self.dir, self.bin = self.scratch / "project", self.scratch / "bin"
-        self.dir.mkdir()
+        self.dir, self.bin = directory or self.scratch / "project", self.scratch / "bin"
+        self.dir.mkdir(exist_ok=True)
         self.bin.mkdir()
         self.background: list[tuple[subprocess.Popen[bytes], Path]] = []
+        self.variables: dict[str, str] = {}
+
+    def install(self, suite: str) -> None:
         chosen = [Path(os.environ[name]).parent for name in ("DOCS_PYTHON", "DOCS_NODE", "DOCS_RUBY")
                   if "/" in os.environ.get(name, "")]
         self.variables = {

@@ -1,34 +1,55 @@
 #!/usr/bin/env python3
-"""Types the blocks "sh" and "console" of a page in their order, as a new user would, on the machine that this runs on.
+"""Types README.md in order, as a new user would, on the machine that this runs on.
 
-typed.py FILE
+typed.py DIRECTORY      the user's own project, where files are written and workers run
 
 The page installs packages and restarts a server, so this is for fresh systems only: test/docs/typed.sh makes one.
 Prints a line for each block and stops at the first that fails, because the next ones build on it.
 """
+import re
 import subprocess
 import sys
+import time
+from pathlib import Path
 
-import examples
+from blocks import Block, Failure, blocks_of
+from project import BASH, TIMEOUT, Project
 
 
-def run_shell(block, uuids):
-    done = subprocess.run(["bash", "-euo", "pipefail"], input=block.text, text=True, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, check=False)
+def run(command: str, typed: str = "") -> None:
+    done = subprocess.run([*BASH, command], input=typed, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if done.returncode != 0:
-        raise examples.Failure(f"exit status {done.returncode}\n{done.stdout}")
+        raise Failure(f"exit status {done.returncode}\n{done.stdout}")
 
 
-def main():
-    name, = sys.argv[1:]
-    with open(name, encoding="utf-8") as source:
-        blocks = examples.blocks_of(source.read(), names=("sh", "console"))
-    runners, uuids = {"sh": run_shell, "console": examples.run_console}, examples.Uuids()
-    for block in blocks:
-        what = f"{name}:{block.line} {block.name}, typed on a fresh system"
+def run_until_it_answers(block: Block, project: Project) -> None:
+    project.start(block)
+    end = time.monotonic() + 3 * TIMEOUT
+    # Celery logs each argument of print() as a line of its own.
+    while not re.search(r"Hello,[\s\S]*Ann|http://\S*token=", project.logs()):
+        project.check_running()
+        if time.monotonic() > end:
+            raise Failure(f"neither a greeting nor an address\n{project.logs()}")
+        time.sleep(0.2)
+    project.stop()
+
+
+def main() -> None:
+    project = Project(Path(sys.argv[1]))
+    for block in blocks_of(Path("README.md").read_text("utf-8"), names=("sh", "sql", "file", "sh background")):
+        what = f"README.md:{block.line} {block.name}, typed on a fresh system"
         try:
-            runners[block.name](block, uuids)
-        except (examples.Failure, subprocess.TimeoutExpired) as error:
+            match block.name:
+                case "sh":
+                    run(block.text)
+                case "sql":
+                    run("make psql", "\\set ON_ERROR_STOP\n" + block.text)
+                case "file":
+                    project.write(block)
+                    continue
+                case _:
+                    run_until_it_answers(block, project)
+        except (Failure, subprocess.TimeoutExpired) as error:
             print(f"not ok {what}", *str(error).rstrip().split("\n")[-50:], sep="\n    ", flush=True)
             sys.exit(1)
         print(f"ok {what}", flush=True)

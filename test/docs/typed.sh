@@ -7,5 +7,4 @@ cd "$TOP"
 unset PG_MAJOR PG_CONFIG # this machine's
 
 tools/fresh.sh --possible
-server='apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -y -q install postgresql python3 && pg_ctlcluster 15 main start || pg_lsclusters'
-SUITES=build counted tools/fresh.sh --user --objects --limit=7200 "sudo sh -c '$server' && python3 test/docs/typed.py README.md"
+SUITES=build counted tools/fresh.sh --user --objects --limit=7200 '. test/docs/newcomer.sh; python3 test/docs/typed.py ~/shop'

@@ -4,6 +4,7 @@
 Each producer numbers the messages of its own partition and notes them in the transaction that pushes them; each
 consumer notes what it got in the transaction that acknowledges it. So a lost connection leaves no doubt about what was
 committed, and every message must have been taken once, in its order. Any other error is a failure and is printed.
+Each message also has a job, some of them delayed, which must be done once. All calls are those of version 1.0.
 No lease runs out, however slow the machine: a consumer that loses its connection acknowledges on the next one.
 """
 import os
@@ -16,8 +17,9 @@ import psycopg2
 from psycopg2.extras import Json
 
 PRODUCERS = 4
-GROUPS = {"leases": 2, "at once": 2}  # consumers of each
+GROUPS = {"leases": 2, "at once": 2, "jobs": 2}  # consumers of each
 DSN = f"dbname={sys.argv[1]} application_name=load"
+HAS_TIMERS = sys.argv[1] == "preloaded"
 PATIENCE = 600  # seconds until missing messages count as lost
 
 failures = []
@@ -67,6 +69,8 @@ def producer(partition):
         for n in range(n + 1, n + random.randint(2, 5)):
             cur.execute("INSERT INTO sent VALUES (%s, %s)", [partition, n])
             cur.execute("SELECT queen.push('load', %s::jsonb, partition => %s)", [Json(n), partition])
+            cur.execute("SELECT queen.enqueue('jobs', %s::jsonb, delay => %s)",
+                        [Json([partition, n]), "1 s" if n % 5 == 0 and HAS_TIMERS else None])
         time.sleep(0.005)
 
     worker(partition, lambda _: stopped(), work)
@@ -108,18 +112,25 @@ def consumer(group):
         rows, held = held, []
         return rows
 
+    def jobs(cur):
+        cur.execute("SELECT message, queen.acknowledge(message_id, receipt) FROM queen.dequeue('jobs', 20, '1 h')")
+        rows = [message for message, is_done in cur.fetchall() if is_done]
+        note(cur, group, rows)
+        return rows
+
     def ended(rows):
         if not rows:
             time.sleep(0.02)
         return done.is_set() and not rows
 
-    worker(group, ended, leases if group == "leases" else at_once)
+    worker(group, ended, {"leases": leases, "at once": at_once, "jobs": jobs}[group])
 
 
 def main():
     conn = psycopg2.connect(DSN)
     with conn, conn.cursor() as cur:
         cur.execute("""
+            SELECT queen.create_queue('jobs', 'work');
             CREATE TABLE sent (partition text, n int, PRIMARY KEY (partition, n));
             CREATE TABLE received (id bigserial PRIMARY KEY, consumer_group text, partition text, n int)""")
     conn.close()
@@ -146,9 +157,10 @@ def main():
             t.join()
         print(f"{sent} messages, {lost} connections lost, {len(failures)} transactions failed")
         for group in GROUPS:
-            cur.execute("""
+            order = "n" if group == "jobs" else "id"
+            cur.execute(f"""
                 SELECT count(*), count(*) FILTER (WHERE n <> expected)
-                FROM (SELECT n, row_number() OVER (PARTITION BY partition ORDER BY id) AS expected
+                FROM (SELECT n, row_number() OVER (PARTITION BY partition ORDER BY {order}) AS expected
                       FROM received WHERE consumer_group = %s) r""", [group])
             count, wrong = cur.fetchone()
             if count != sent or wrong:

@@ -2,7 +2,7 @@
 # run.sh [PART…]: installs queen on fresh systems (tools/fresh.sh) as its users do, each without a checkout.
 #
 #   package   the Debian package: install, configure, the main job, remove. This is the default.
-#   upgrade   the package of each earlier release is replaced by this one with queues in use, preloaded and not
+#   upgrade   the package of each earlier release is replaced by this one with queues in use, preloaded, not, and in a cluster
 #   archive   the PGXN archive, by pgxnclient
 #   git       git clone, make, sudo make install
 #   program   the program queen without a server: as a Debian package, and from a git URL
@@ -27,6 +27,7 @@ trap 'exit 130' INT TERM
 srv=$work/srv
 mkdir "$srv"
 cp -R test/package "$srv/test"
+cp -R test/cluster "$srv/"
 
 # on_fresh_system INSTALL COMMAND: "apt-get install INSTALL" with a network, then COMMAND without one, so its ports are its own
 install="LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive apt-get -y -q --no-install-recommends install"
@@ -59,8 +60,8 @@ test_upgrade() {
 	mkdir -p "$old/examples" && git archive "${commit_of[$1]}" | tar -x -C "$old" &&
 		{ [ "$1" != 1.0 ] || git archive "${commit_of[1.1]}" debian tools/deb.sh | tar -x -C "$old"; } &&
 		sed -i "/^queen ($1\./,\$!d" "$old/debian/changelog" &&
-		old_deb=$(make_deb "$old" "$1") && new_deb=$(make_deb . new) &&
-		on_fresh_system "--download-only $old_deb python3-psycopg2" "/srv/test/upgrade.sh $old_deb $new_deb"
+		old_deb=$(make_deb "$old" "$1") && new_deb=$(make_deb . new) && cp -R "$old/demo" "$srv/$1-demo" &&
+		on_fresh_system "--download-only $old_deb python3-psycopg2 $(basename "${old_deb%-queen_*}")-plproxy" "/srv/test/upgrade.sh $old_deb $new_deb"
 }
 
 # what the documents want for a build, and a server

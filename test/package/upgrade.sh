@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # upgrade.sh OLD.deb NEW.deb: the package is replaced while producers and consumers work; no transaction may fail for it,
-# and every message is delivered once, in its order. Once with queen preloaded, once without.
+# and every message is delivered once, in its order. Once with queen preloaded, once without, and once in a cluster.
+# The old version's demo, which lies beside its package, must work afterwards.
 . "$(dirname "$0")/check.sh"
 old=$1 new=$2
 version_of() { dpkg-deb -f "$1" Version | cut -d. -f1,2; }
@@ -15,14 +16,14 @@ await() {
 	done
 }
 
-# Until every session of the load is new, and so has the library of the moment, and then both groups have got new messages.
+# Until every session of the load is new, and so has the library of the moment, and then all consumers have got new messages.
 load_goes_on() {
 	local now last
 	now=$(sql "$database" 'SELECT now()') &&
 		await "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'load' AND backend_start < '$now'" &&
 		await "SELECT count(*) > 0 FROM sent WHERE partition = 'p0'" &&
 		last=$(sql "$database" "SELECT max(n) FROM sent WHERE partition = 'p0'") &&
-		await "SELECT count(DISTINCT consumer_group) = 2 FROM received WHERE partition = 'p0' AND n > $last + 100"
+		await "SELECT count(DISTINCT consumer_group) = 3 FROM received WHERE partition = 'p0' AND n > $last + 100"
 }
 
 # step NAME COMMAND…: under load
@@ -59,4 +60,10 @@ for way in preloaded "not preloaded"; do
 	wait "$load"
 	check "$from, $way: no transaction failed, every message came once and in order" [ "$?" = 0 ]
 	sed 's/^/# /' /tmp/load.log
+	[ "$way" != preloaded ] ||
+		check "$from: its demo runs on $to" as_postgres env PGHOST=/run/postgresql PGPORT="$(sql postgres 'SHOW port')" PGDATABASE="$database" "${old%/*}-demo/demo.sh"
 done
+
+[ "$from" != 1.0 ] || exit 0 # which has no queen_cluster
+check "$from installs again, with PL/Proxy" install_package --allow-downgrades "$old" "postgresql-$major-plproxy"
+PATH=/usr/lib/postgresql/$major/bin:$PATH QUEEN_SERVER_DATA=~postgres python3 -B "$here/../cluster/update.py" dpkg --install "$new"

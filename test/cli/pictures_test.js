@@ -1,0 +1,104 @@
+// Plays an hour of the demo's shop, and takes the pictures of the manual. They go to PICTURES, by default build/pictures.
+'use strict';
+
+const { execFileSync, spawn } = require('node:child_process');
+const fs = require('node:fs');
+const path = require('node:path');
+const readline = require('node:readline');
+const { assert, main, test, until } = require('./browser');
+const { rowsOf, textOf } = require('./looks');
+
+const work = (queues, most) => `DO $$ BEGIN FOR i IN 1..${most} LOOP
+  PERFORM shop.finish(job) FROM queen.dequeue_any('{${queues}}') job; EXIT WHEN NOT FOUND; COMMIT; END LOOP; END $$`;
+const read = (log, group) => `SELECT shop.read('${log}', '${group}', '0')`;
+
+// What each worker does in a minute. Nobody works on the invoices.
+const WORKERS = {
+  'mailer': work('mail', 500),
+  'webhooks': work('webhooks', 200),
+  'batch': work('thumbnails,reports', 300),
+  'billing': read('orders', 'billing'),
+  'shipping': read('orders', 'shipping'),
+  'search-index': read('orders', 'search-index'),
+  'analytics': read('page-views', 'analytics'),
+};
+
+// Restarts the server with the clocks of test/t/Clock.pm, stopped. Returns a function that advances them by so many seconds.
+function stopClocks() {
+  const { QUEEN_SERVER_DATA: data, QUEEN_SERVER_LOG: log } = process.env;
+  const [library, file] = ['clock.so', 'clocks'].map((name) => path.join(data, '..', name));
+  let offset = 0;
+
+  execFileSync('cc', ['-O2', '-shared', '-fPIC', '-o', library, 'test/t/clock.c', '-ldl']);
+  fs.writeFileSync(file, new BigInt64Array(6));
+  fs.chmodSync(file, 0o666);
+  if (/^timing_clock_source\t/m.test(execFileSync('postgres', ['--describe-config'])))
+    fs.appendFileSync(path.join(data, 'postgresql.conf'), 'timing_clock_source = system\n');
+  execFileSync(path.resolve('tools/as_user.sh'),
+    ['env', `CLOCK_FILE=${file}`, `LD_PRELOAD=${library}`, 'pg_ctl', 'restart', '-D', data, '-l', log], { cwd: '/', stdio: 'ignore' });
+
+  const clocks = fs.openSync(file, 'r+');
+
+  return (seconds) => {
+    offset += seconds;
+    for (const position of [0, 24]) fs.writeSync(clocks, BigInt64Array.of(BigInt(offset * 1e6), 1n), 0, 16, position);
+  };
+}
+
+// A worker counts only while its session lasts. Returns a function that runs a statement there.
+function connect(t, name) {
+  const psql = spawn('psql', ['-qX', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', `dbname=${t.database} application_name=${name}`],
+    { stdio: ['pipe', 'pipe', 'inherit'] });
+  const lines = readline.createInterface(psql.stdout)[Symbol.asyncIterator]();
+
+  t.servers.push({ log: '', stop: () => psql.kill() });
+  return async (statement) => {
+    psql.stdin.write(`${statement};\n\\echo done\n`);
+    assert.equal((await lines.next()).value, 'done', statement);
+  };
+}
+
+async function playAnHour(t) {
+  const advance = stopClocks();
+  const sessions = Object.fromEntries(['storefront', ...Object.keys(WORKERS)].map((name) => [name, connect(t, name)]));
+  // The keeper does not notice that a clock has moved until it is woken.
+  const isSampled = () => t.sql(`SELECT pg_reload_conf() AND last_run > date_trunc('minute', now())
+    FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = current_database()`) === 't';
+
+  await until(isSampled);
+  advance(0);
+  advance(Number(t.sql('SELECT 70 - extract(second FROM now())::int')));
+  t.sql(fs.readFileSync('demo/live.sql', 'utf8'));
+  for (const run of Object.values(sessions)) await run('SELECT setseed(0.5)');
+  for (let minute = 0; minute < 62; minute++) {
+    advance(60);
+    await until(isSampled);
+    await sessions.storefront(`SELECT shop.trade(${minute}) FROM generate_series(1, 120)`);
+    for (const [name, statement] of Object.entries(WORKERS)) await sessions[name](statement);
+    await sessions.storefront('SELECT queen.collect()');
+  }
+  await sessions.storefront('SELECT shop.place_order() FROM generate_series(1, 12)');
+  await sessions.mailer("SELECT queen.dequeue('mail', 4)");
+  await sessions.storefront('SELECT queen.collect()');
+}
+
+test("the pages show an hour of the demo's shop, and what is wrong with it", async (t) => {
+  const picture = async (name, target, colorScheme, height) => {
+    const page = await t.open(target, { colorScheme, viewport: { width: 1280, height }, deviceScaleFactor: 2 });
+
+    await page.screenshot({ path: path.join(process.env.PICTURES ?? 'build/pictures', `${name}.png`), caret: 'initial' });
+    return page;
+  };
+
+  await playAnHour(t);
+
+  const overview = await picture('overview', '/', 'light', 566);
+  const minutes = await rowsOf(overview, '.chart:has-text("Messages per minute")');
+
+  assert.match(await textOf(overview, '#attention'), /Queue "invoices" has no consumer/);
+  assert.equal(minutes.filter((cells) => /[1-9]/.test(cells[1])).length, 60);
+  assert.match(await textOf(await picture('queue', '/queue?name=orders', 'dark', 1000), 'main'), /no such product: "discontinued"/);
+  assert.match(await textOf(await picture('dead', '/dead?queue=mail', 'light', 1000), 'main'), /SMTP timeout after \? ms/);
+});
+
+main();
