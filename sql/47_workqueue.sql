@@ -77,7 +77,7 @@ All arrays that are given must have the same length (22023). If an element is in
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';
 COMMENT ON FUNCTION queen.dequeue(text, integer, interval, interval) IS
-'Takes messages from a work queue, highest priority first. Within a priority, retried messages come first, then the others in the order in which they were enqueued; keys take turns. Returns fewer messages when the queue''s limits require it. Never waits for a locked message, and never returns an expired message. Errors: 25000 outside READ COMMITTED, 42809 for a log queue, 55000 if the queue has limits and queen is not preloaded.
+'Takes messages from a work queue, highest priority first. Within a priority, keys take turns. Within a key, retried messages come first, then the others in the order in which they were enqueued. Returns fewer messages when the queue''s limits require it. Never waits for a locked message, and never returns an expired message. Errors: 25000 outside READ COMMITTED, 42809 for a log queue, 55000 if the queue has limits and queen is not preloaded.
 
 Arguments:
   queue: the work queue; an unknown queue returns no rows
@@ -92,7 +92,7 @@ After max_delivery_attempts deliveries a message becomes a dead letter. One call
 CREATE FUNCTION queen.acknowledge(message_id uuid, receipt uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_acknowledge';
 COMMENT ON FUNCTION queen.acknowledge(uuid, uuid) IS
-'Completes a message that was delivered with this receipt: returns true and deletes the message when the transaction commits. Returns false, and does nothing, if it was acknowledged before, its visibility has expired, or there is no such message or receipt. Call it in the transaction that does the work, so that the message takes effect exactly once.
+'Completes a message that was delivered with this receipt: returns true and deletes the message when the transaction commits. Returns false, and does nothing, if it was acknowledged before, its visibility has expired, or there is no such message or receipt. Call it in the transaction that does the work, and roll back if it returns false, so that the message takes effect exactly once.
 
 Waits for a transaction that is using the message, such as a queen.change_visibility of another session. So do the other functions that take a receipt.';
 
@@ -104,7 +104,7 @@ COMMENT ON FUNCTION queen.acknowledge_batch(uuid[], uuid[]) IS
 CREATE FUNCTION queen.change_visibility(message_id uuid, receipt uuid, visibility interval)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_visibility';
 COMMENT ON FUNCTION queen.change_visibility(uuid, uuid, interval) IS
-'Sets the deadline of a delivered message to now plus visibility (0 to 6 h), and returns the new deadline. It may be earlier than the old one. A visibility of 0 gives the message back at once. Unlike with queen.requeue, the attempt still counts. Returns null, and does nothing, where queen.acknowledge would return false.';
+'Sets the deadline of a delivered message to now plus visibility (0 to 6 h), and returns the new deadline. It may be earlier than the old one. A visibility of 0 gives the message back at once. Unlike with queen.requeue, the attempt still counts. Returns null, and does nothing, where queen.acknowledge would return false. Also returns null for a job that was cancelled, which then ends.';
 
 CREATE FUNCTION queen.reject(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reject';

@@ -122,7 +122,18 @@ class Function:
 class Functions:
     def __init__(self, named: set[str]) -> None:
         self.all: dict[str, Function] = {}
-        right_of = {name: right for name, right in rows("SELECT routine, right_of FROM queen.list_rights()")}
+        # list_rights() leaves out who may read statistics
+        right_of = {name: right for name, right in rows("""
+                BEGIN;
+                CREATE ROLE reference_admin;
+                DO $$ BEGIN PERFORM queen.grant_admin('reference_admin'); END $$;
+                SELECT routine, coalesce(nullif(concat_ws(' or ',
+                    CASE WHEN right_of <> 'owner' THEN right_of
+                         WHEN has_function_privilege('reference_admin', p.oid, 'EXECUTE') THEN 'admin' END,
+                    CASE WHEN has_function_privilege('pg_monitor', p.oid, 'EXECUTE') THEN '`pg_monitor`' END), ''),
+                  'owner')
+                FROM queen.list_rights() JOIN pg_proc p ON proname = routine AND pronamespace = 'queen'::regnamespace;
+                ROLLBACK""")}
         for name, signature, nulls, kind, result, comment, language in rows("""
                 SELECT proname, pg_get_function_arguments(p.oid),
                   (SELECT string_agg('NULL::' || format_type(t, NULL), ', ' ORDER BY i)
@@ -167,7 +178,7 @@ def table(head: list[str], lines: list[list[str]]) -> str:
 def duration(microseconds: int) -> str:
     for unit, seconds in (("years", 365 * 86400), ("days", 86400), ("h", 3600), ("s", 1)):
         if microseconds and microseconds % (seconds * 10**6) == 0:
-            return f"{microseconds // (seconds * 10**6)} {unit}"
+            return re.sub(r"^1 (year|day)s$", r"1 \1", f"{microseconds // (seconds * 10**6)} {unit}")
     return f"{microseconds / 1000:g} ms" if microseconds else "0"
 
 

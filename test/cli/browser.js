@@ -23,7 +23,7 @@ const { chromium } = require('playwright-core');
 const PATIENCE = 1000 * Number(process.env.PG_TEST_TIMEOUT_DEFAULT ?? 180);
 const tests = [];
 
-// options: version, of the extension
+// options: version, of the extension; database, its name
 function test(title, run, options = {}) {
   tests.push({ title, run, options });
 }
@@ -127,7 +127,7 @@ async function main() {
 
   for (const [number, { title, run, options }] of tests.entries()) {
     const name = `${path.basename(process.argv[1], '_test.js')}: ${title}`;
-    const trial = new Trial(browser, `test${number + 1}`);
+    const trial = new Trial(browser, options.database ?? `test${number + 1}`);
 
     if (!name.includes(process.env.ONLY ?? '')) continue;
     try {

@@ -1,4 +1,5 @@
 // Plays an hour of the demo's shop, and takes the pictures of the manual. They go to PICTURES, by default build/pictures.
+// Those in the manual have the font of the package fonts-inter.
 'use strict';
 
 const { execFileSync, spawn } = require('node:child_process');
@@ -69,13 +70,14 @@ async function playAnHour(t) {
   advance(0);
   advance(Number(t.sql('SELECT 70 - extract(second FROM now())::int')));
   t.sql(fs.readFileSync('demo/live.sql', 'utf8'));
+  t.sql(`SELECT queen.configure('orders', '{"retry_delay": "70 minutes"}')`);
   for (const run of Object.values(sessions)) await run('SELECT setseed(0.5)');
   for (let minute = 0; minute < 62; minute++) {
-    advance(60);
-    await until(isSampled);
     await sessions.storefront(`SELECT shop.trade(${minute}) FROM generate_series(1, 120)`);
     for (const [name, statement] of Object.entries(WORKERS)) await sessions[name](statement);
     await sessions.storefront('SELECT queen.collect()');
+    advance(60);
+    await until(isSampled);
   }
   await sessions.storefront('SELECT shop.place_order() FROM generate_series(1, 12)');
   await sessions.mailer("SELECT queen.dequeue('mail', 4)");
@@ -86,6 +88,8 @@ test("the pages show an hour of the demo's shop, and what is wrong with it", asy
   const picture = async (name, target, colorScheme, height) => {
     const page = await t.open(target, { colorScheme, viewport: { width: 1280, height }, deviceScaleFactor: 2 });
 
+    await page.clock.setFixedTime(1000 * Number(t.sql('SELECT extract(epoch FROM now())::bigint + 3')));
+    await page.reload();
     await page.screenshot({ path: path.join(process.env.PICTURES ?? 'build/pictures', `${name}.png`), caret: 'initial' });
     return page;
   };
@@ -96,9 +100,9 @@ test("the pages show an hour of the demo's shop, and what is wrong with it", asy
   const minutes = await rowsOf(overview, '.chart:has-text("Messages per minute")');
 
   assert.match(await textOf(overview, '#attention'), /Queue "invoices" has no consumer/);
-  assert.equal(minutes.filter((cells) => /[1-9]/.test(cells[1])).length, 60);
+  assert.equal(minutes.filter((cells) => /[1-9]/.test(cells[1])).length, 59, 'all minutes but the current one');
   assert.match(await textOf(await picture('queue', '/queue?name=orders', 'dark', 1000), 'main'), /no such product: "discontinued"/);
   assert.match(await textOf(await picture('dead', '/dead?queue=mail', 'light', 1000), 'main'), /SMTP timeout after \? ms/);
-});
+}, { database: 'shop' });
 
 main();
