@@ -332,7 +332,7 @@ collect_of_queue(Collector *collector, const TimerQueueKey *key, int quota)
 	Assert(quota > 0);
 	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_queue, collector->snapshot);
 	index_scan_set_keys(&marked.scan, {&key->tenant, name_from_cstring(key->name)});
-	marked_scan_start(&marked, &entry->mark);
+	marked_scan_start(&marked, is_below(&entry->mark, &known.low) ? &known.low : &entry->mark);
 	while (count < quota && !is_full(collector) && marked_scan_next(&marked))
 	{
 		const TimerMark mark = mark_of(marked.scan.slot);

@@ -30,7 +30,7 @@ function stopClocks() {
   const [library, file] = ['clock.so', 'clocks'].map((name) => path.join(data, '..', name));
   let offset = 0;
 
-  execFileSync('cc', ['-O2', '-shared', '-fPIC', '-o', library, 'test/t/clock.c', '-ldl']);
+  execFileSync('cc', ['-O2', '-shared', '-fPIC', '-o', library, 'test/clock.c', '-ldl']);
   fs.writeFileSync(file, new BigInt64Array(6));
   fs.chmodSync(file, 0o666);
   if (/^timing_clock_source\t/m.test(execFileSync('postgres', ['--describe-config'])))

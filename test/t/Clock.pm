@@ -25,7 +25,7 @@ sub build
 {
 	$dir = PostgreSQL::Test::Utils::tempdir;
 	append_to_file("$dir/clocks", pack('q6', (0) x 6));
-	system_or_bail('cc', '-O2', '-shared', '-fPIC', '-o', "$dir/clock.so", dirname(__FILE__) . '/clock.c', '-ldl');
+	system_or_bail('cc', '-O2', '-shared', '-fPIC', '-o', "$dir/clock.so", dirname(__FILE__) . '/../clock.c', '-ldl');
 }
 
 sub store

@@ -1,4 +1,4 @@
-/* clock.c: a library for LD_PRELOAD that lets a test move a server's clocks. See Clock.pm. */
+/* clock.c: a library for LD_PRELOAD that lets a test move a server's clocks. See t/Clock.pm. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
