@@ -117,6 +117,9 @@ sub check_worker_log
 {
 	my ($node, $allowed) = @_;
 	my $log = slurp_file($node->logfile);
+
+	# Only an idle worker exits silently; the server reports one that is starting or busy at a shutdown.
+	$log =~ s{received fast shutdown request.*?database system is shut down}{$& =~ s/FATAL:  terminating background worker//gr}gse;
 	my @bad = grep { /still waiting for backend with PID|could not find|is being accessed by other users|FATAL:  (?!terminating (?:connection|autovacuum process) due to administrator command)/ } split /\n/, $log;
 
 	@bad = grep { $_ !~ $allowed } @bad if defined $allowed;
