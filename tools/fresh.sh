@@ -63,6 +63,7 @@ unavailable() { say "SKIPPED, not available: a fresh Debian $suite ($*)" && exit
 [ "$(id -u)" = 0 ] || unavailable "chroot and mount need root"
 free=$(df --output=avail -BM "${base%/*}" | tail -n 1 | tr -dc 0-9)
 [ "$free" -ge 5000 ] || unavailable "${base%/*} has $free MB free, and 5000 may be needed"
+exec {lock}<"${base%/*}" && flock "$lock" # another run may be making the base
 if [ ! -e "$base/etc/debian_version" ]; then
 	command -v debootstrap >/dev/null || unavailable "debootstrap is not installed"
 	say "fresh.sh: making $base"
@@ -71,6 +72,7 @@ if [ ! -e "$base/etc/debian_version" ]; then
 		unavailable "debootstrap failed: $(tail -n 1 "$base.log")"
 	mv "$base.new" "$base"
 fi
+exec {lock}<&-
 reason=$(inside "$base" root true 2>&1) || unavailable "nothing runs in $base: ${reason##*$'\n'}"
 [ -z "$possible" ] || exit 0
 
