@@ -31,7 +31,8 @@ amend_errors(Fn fn, Amend amend)
 
 	PG_TRY();
 	{
-		fn();
+		/* in a frame of its own, or gcc warns that longjmp may clobber fn's variables */
+		[&]() pg_noinline { fn(); }();
 	}
 	PG_CATCH();
 	{

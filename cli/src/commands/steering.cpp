@@ -4,6 +4,7 @@
 #include "commands/steering.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <unistd.h>
 
 #include <cstdio>

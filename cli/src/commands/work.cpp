@@ -2,6 +2,7 @@
  * work.cpp: the command "work", and its log.
  */
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <ctime>
 #include <set>

@@ -4,6 +4,7 @@
 #include "queries/messages.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 

@@ -2,6 +2,7 @@
  * selection.cpp: from what people type to the criteria of a search. See messages.h.
  */
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 

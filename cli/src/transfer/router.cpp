@@ -4,6 +4,7 @@
 #include "transfer/router.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <set>

@@ -7,6 +7,7 @@
 #include "transfer/sender.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <utility>
 
