@@ -5,10 +5,11 @@
 #   make probe     fails unless the libraries are there
 #
 # Variables: CXX, CXXFLAGS, CPPFLAGS, LDFLAGS, PREFIX, BUILD (where the objects go), WERROR=1 (warnings are errors),
-# UNITY=1 (compile each folder as one file, which is faster from scratch).
+# UNITY= (compile file by file, which is slower but needs less memory; by default each folder is compiled as one file).
 
 PREFIX = /usr/local
 BUILD = ../build/cli
+UNITY = 1
 PKG_CONFIG ?= pkg-config
 CLI_CXXFLAGS ?= -O2
 CXXFLAGS ?= $(CLI_CXXFLAGS)
