@@ -253,7 +253,10 @@ for part in "${missing[@]}"; do
 			downloads+=(pgbouncer)
 			;;
 		exporter) downloads+=(prometheus-postgres-exporter) ;;
-		promtool) downloads+=(prometheus) ;;
+		promtool)
+			downloads+=(prometheus)
+			! apt-cache "${own[@]}" depends prometheus 2>/dev/null | grep -w promtool >/dev/null || downloads+=(promtool) # since Debian 13
+			;;
 		*) packages+=("$part") ;;
 	esac
 done
