@@ -151,7 +151,8 @@ $fail->();
 # fewer messages are counted in flight than have lapsed
 $sql->(q{SELECT queen.enqueue_batch('near', '[2, 3]')});
 $sql->(q{SELECT queen.dequeue('near', 2, '1 s')});
-$sql->(q{UPDATE queen.queue_priority_state_shard s SET in_flight_count = 1 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name = 'near' AND in_flight_count > 0});
+# the three are in one shard or in two, and one is left either way
+$sql->(q{UPDATE queen.queue_priority_state_shard s SET in_flight_count = in_flight_count - 2 FROM queen.queues q WHERE q.log_id = s.log_id AND q.name = 'near' AND in_flight_count >= 2});
 wait_for_sql($node, q{SELECT count(*) = 2 FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'near' AND visible_at < now()}, 'two leases to end');
 set('queen.collect_interval = 1');
 $wait_mended->(1, 'what a collection has met to be mended');
