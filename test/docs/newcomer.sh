@@ -5,6 +5,8 @@
 export USER=${HOME##*/} LANG=C.UTF-8 GEM_HOME=~/gems PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
 (
 	set -e
+	# npm installs from a commit
+	[ -e .git ] || { git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -qm "Add the sources"; }
 	sudo apt-get -q update
 	sudo DEBIAN_FRONTEND=noninteractive apt-get -y -q install --no-install-recommends postgresql npm bundler tzdata \
 		python3-{celery,psycopg,venv,wheel} ruby-{railties,activerecord,activejob,pg}
