@@ -67,8 +67,11 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
       return new QueenError(notInstalled(undefined, extension), code, error);
     case '42883': // It may also come from the application's own trigger.
       return new QueenError(message.includes(`${extension}.`) ? outdated(extension) : message, code, error);
-    case '42501':
-      return new QueenError(`${message}; grant the right with SELECT ${extension}.grant_${right}('ROLE')`, code, error);
+    case '42501': {
+      const needed = message.includes('to declare options') ? 'consumer' : right;
+      return new QueenError(`${message}; grant the right with SELECT ${extension}.grant_${needed}('ROLE')`,
+        code, error);
+    }
     case '25000':
       return new QueenError(
         `${message}; behind a pooler, run ALTER ROLE … SET default_transaction_isolation = 'read committed'`,

@@ -33,7 +33,7 @@ export async function withRollback<T>(
 /** The jobs that are ready, scheduled or waiting for a retry, and whose messages contain `containing` (like `@>`). */
 export async function enqueuedJobs(transaction: Database, queue: string, containing?: unknown): Promise<JobInfo[]> {
   const json = containing === undefined ? undefined : toJson(containing, 'the expected message');
-  return new ConsumerCalls(executorOf(transaction)).waitingJobs(queue, json);
+  return new AdminCalls(executorOf(transaction)).waitingJobs(queue, json);
 }
 
 function expectation(queue: string, containing: unknown): string {
@@ -84,12 +84,13 @@ export async function runJobs<Queues>(
 ): Promise<JobReport[]> {
   const execute = executorOf(transaction);
   const calls = new ConsumerCalls(execute);
+  const admin = new AdminCalls(execute);
   const { middleware, log, sources: all } = worker.settingsFor({ queues });
   const node = nodeWithin(transaction);
   const sources = all.filter(({ group }) => group === undefined).map((source) => ({ ...source, node }));
 
   for (const { queue } of scheduled ? sources : []) {
-    for (const job of await calls.waitingJobs(queue, undefined)) await new AdminCalls(execute).runJob(queue, job.id);
+    for (const job of await admin.waitingJobs(queue, undefined)) await admin.runJob(queue, job.id);
   }
 
   const reports: JobReport[] = [];

@@ -4,6 +4,7 @@ const { test } = require('node:test');
 const { inspect } = require('node:util');
 const pg = require('pg');
 const { Queen, QueenError, Worker } = require('pg-queen');
+const { assertNotEnqueued } = require('pg-queen/testing');
 const {
   column, createRole, inTransaction, logQueue, queen, range, rows, unique, until, value, workQueue,
 } = require('./support');
@@ -170,6 +171,11 @@ test('a producer needs no other right, and a role without it is told how to get 
   assert.equal((await producer.getJob(queue, id)).state, 'ready');
   assert.equal(await producer.cancelJob(queue, id), 'cancelled');
   await assert.rejects(consumer.enqueue(queue, 1), { code: '42501', message: /queen\.grant_producer/ });
+  await assert.rejects(producer.declareQueue(queue, 'work', { visibility_timeout: 30 }), /queen\.grant_consumer/);
+
+  const pool = new pg.Pool({ user: await createRole('consumer') });
+  t.after(() => pool.end());
+  await assert.rejects(assertNotEnqueued(pool, unique('missing')), /queen\.grant_admin/);
 });
 
 test('a database without the extension, or with an old one, gets an error that says what to do', async (t) => {

@@ -1,9 +1,22 @@
+import type { JobInfo } from '../types';
 import { Calls } from './calls';
-import { sql } from './statement';
+import { JOB, toJobInfo } from './job';
+import { cast, named, sql } from './statement';
 
 /** The statements that need the admin right. Only the helpers for tests use them. */
 export class AdminCalls extends Calls {
   protected readonly right = 'admin';
+
+  /** The jobs that wait, which is none if the queue does not exist. An error would abort the transaction. */
+  async waitingJobs(queue: string, containing: string | undefined): Promise<JobInfo[]> {
+    const exists = await this.value(sql`SELECT kind AS value FROM queen.describe_queues(${queue})`)
+      || await this.value(sql`SELECT 'timers' AS value FROM queen.list_timers(${queue}) LIMIT 1`);
+    if (!exists) return [];
+    const jobs = await this.values(sql`
+      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying', max_rows => 10000${
+        named({ containing: cast(containing, 'jsonb') })}) job WHERE message_id IS NOT NULL`);
+    return jobs.map(toJobInfo);
+  }
 
   async runJob(queue: string, id: string): Promise<void> {
     await this.rows(sql`SELECT queen.run_job(${queue}, ${id}::uuid)`);

@@ -1,10 +1,9 @@
 import { interval } from '../duration';
 import { decode } from '../encoding';
-import type { JobInfo, MessageHeaders, Priority, QueueKind, QueueOptions } from '../types';
+import type { MessageHeaders, Priority, QueueKind, QueueOptions } from '../types';
 import { Calls, type Extension } from './calls';
 import { IS_PROXY, routed } from './cluster';
 import type { Execute } from './database';
-import { JOB, toJobInfo } from './job';
 import { array, binaryUuids, cast, ifAny, jsonTexts, named, sql, uuids, type Sql } from './statement';
 
 export type Outcome =
@@ -278,17 +277,6 @@ export class ConsumerCalls extends Calls {
 
   async ack(lease: string, upTo: number): Promise<void> {
     await this.rows(sql`SELECT queen.ack(${lease}::uuid, ${upTo}::bigint)::text${this.guard}`);
-  }
-
-  /** The jobs that wait, which is none if the queue does not exist. An error would abort the transaction. */
-  async waitingJobs(queue: string, containing: string | undefined): Promise<JobInfo[]> {
-    const exists = await this.describeQueue(queue)
-      ?? await this.value(sql`SELECT 'timers' AS value FROM queen.list_timers(${queue}) LIMIT 1`);
-    if (!exists) return [];
-    const jobs = await this.values(sql`
-      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying', max_rows => 10000${
-        named({ containing: cast(containing, 'jsonb') })}) job WHERE message_id IS NOT NULL`);
-    return jobs.map(toJobInfo);
   }
 
   /** Fails a handler's statement on any other server (QN005), which would only say that it lacks the delivery. */

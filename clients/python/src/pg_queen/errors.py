@@ -84,7 +84,7 @@ def translate(error: BaseException, database: str | None = None) -> Error | None
         schema = "queen_cluster" if "queen_cluster" in text or "queen_proxy" in text else "queen"
         return NotAllowed(
             f"{summary}: the extension's owner can grant the right with SELECT {schema}.grant_producer('ROLE') "
-            f"for sending, or SELECT {schema}.grant_consumer('ROLE') for working"
+            f"for sending, or SELECT {schema}.grant_consumer('ROLE') for working; pg_queen.testing needs grant_admin"
         )
     return None
 

@@ -56,7 +56,7 @@ module Queen
         advice = case error
                  when PG::InsufficientPrivilege
                    "As the extension's owner, run SELECT queen.grant_producer('ROLE') to let a role enqueue, and " \
-                   "SELECT queen.grant_consumer('ROLE') to let it work"
+                   "SELECT queen.grant_consumer('ROLE') to let it work. To run scheduled jobs in tests, use grant_admin"
                  when PG::UndefinedFunction, PG::InvalidSchemaName
                    "Run CREATE EXTENSION queen, or ALTER EXTENSION queen UPDATE"
                  when PG::WrongObjectType
