@@ -170,8 +170,8 @@ BEGIN
 	END;
 END
 $$;
-SELECT function, names[i] AS is_null, rolled_back(with_null(c, i)) AS answer FROM calls c, generate_subscripts(arguments, 1) i ORDER BY n, i;
-SELECT function, rolled_back(format('SELECT queen.%s(%s)', function, array_to_string(array_fill('NULL'::text, ARRAY[cardinality(arguments)]), ', '))) AS all_null FROM calls ORDER BY n;
+SELECT function, names[i] AS is_null, rolled_back(with_null(c, i)) AS answer FROM calls c, generate_subscripts(arguments, 1) i ORDER BY n, i, function;
+SELECT function, rolled_back(format('SELECT queen.%s(%s)', function, array_to_string(array_fill('NULL'::text, ARRAY[cardinality(arguments)]), ', '))) AS all_null FROM calls ORDER BY n, function;
 SELECT attempts(
 	'SELECT queen.ack_all(ARRAY[NULL]::uuid[])',
 	'SELECT queen.ack_all(ARRAY[lease(), NULL])',
@@ -207,7 +207,7 @@ SELECT c.function, c.names[i], left(literal, 30), answer
 FROM (SELECT c.*, i, literal FROM calls c JOIN pg_proc p ON p.proname = c.function AND p.pronamespace = 'queen'::regnamespace,
 		generate_subscripts(c.arguments, 1) i, extremes e, unnest(e.literals) literal WHERE c.n >= 200 AND e.type = p.proargtypes[i - 1] OFFSET 0) c,
 	rolled_back(format('SELECT queen.%s(%s)', c.function, array_to_string(c.arguments[:i - 1] || quote_literal(literal) || c.arguments[i + 1:], ', '))) answer
-WHERE answer !~ '^(ok|22|42622|42704|42809|54000)' ORDER BY c.n, i, literal;
+WHERE answer !~ '^(ok|22|42622|42704|42809|54000)' ORDER BY c.n, i, literal, function;
 RESET client_min_messages;
 
 -- Roles: the name as it is, of a role that is there.
