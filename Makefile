@@ -9,7 +9,7 @@
 #   make psql                  psql on such a server, in a database that has the extension
 #   make check-all             check, and what developers run besides: unit tests, linters, sanitizers, fuzzing, second passes, the soak
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
-#   make check-release         every suite on every version, fresh systems, packages and upgrades; root only, takes hours
+#   make check-release         all versions of PostgreSQL, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
 #   make deb dist              Debian packages for each PostgreSQL that is here, and for the program; an archive for PGXN
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
