@@ -100,6 +100,30 @@ test('an empty page says what to do, and fills by itself', async (t) => {
   await page.getByText('"fresh"').waitFor();
 });
 
+test('a failed job is found from the overview, retried with its error in one line, and seen to end', async (t) => {
+  const traceback = 'Traceback (most recent call last):\n  File "a.py", line 1\n    run()\n';
+
+  t.sql(`
+    SELECT queen.enqueue('rails', '1'), queen.enqueue('celery', '2');
+    SELECT queen.retry(message_id, receipt, '1 hour', E'no file\\n/app/job.rb:7') FROM queen.dequeue('rails');
+    SELECT queen.fail(message_id, receipt, ${literal(`${traceback}KeyError: 1\n\n${traceback}OSError: no order 4711\n`)})
+    FROM queen.dequeue('celery');
+    SELECT queen.collect();`);
+  const id = t.sql("SELECT message_id FROM queen.list_jobs('rails')");
+  const page = await t.open('/dead?queue=celery');
+
+  await page.getByText('OSError: no order 4711', { exact: true }).waitFor();
+  await page.goto('/');
+  await page.locator('.stat.retrying').click();
+  await page.getByRole('link', { name: id.slice(-8) }).click();
+  await page.locator('#why').waitFor();
+  await follow(page, 'Run now');
+  await shows(page, '#facts', /Last error\s+no file$/);
+  await succeed(page);
+  t.sql("SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('rails')");
+  await page.getByRole('heading', { name: 'It was completed or removed' }).waitFor();
+});
+
 test('a job says why it waits, and can be run and cancelled, alone or with all that match', async (t) => {
   shop(t);
   const page = await t.open(`/message?id=${idOf(t, 4715)}`);
@@ -123,7 +147,7 @@ test('a job says why it waits, and can be run and cancelled, alone or with all t
   await page.goto(`/message?queue=mail&id=${idOf(t, 4715)}`);
   await follow(page, 'Cancel');
   await succeed(page);
-  await shows(page, '.empty', /It is gone/);
+  await shows(page, '.empty', /It was completed or removed/);
 });
 
 test('Run all now runs the matching jobs of every page, and no others', async (t) => {

@@ -36,7 +36,7 @@ tell_letter(Plan &plan, const Row &row)
 	plan.tell("Message id", row["message_id"]);
 	plan.tell("Group", row["consumer_group"]);
 	plan.tell("Partition", row["partition"]);
-	plan.tell("Error", row["error"]);
+	plan.tell_error("Error", row["error"]);
 }
 
 std::string

@@ -88,7 +88,7 @@ look_at_job(Plan &plan, const std::string &id)
 	plan.tell("State", job[0]["state"]);
 	plan.tell("Message", job[0]["message"]);
 	plan.tell("Payload", job[0]["payload"]);
-	plan.tell("Last error", job[0]["last_error"]);
+	plan.tell_error("Last error", job[0]["last_error"]);
 	if (job[0]["has_ended"].boolean())
 	{
 		plan.obstacle = left_alone(id, "finished");

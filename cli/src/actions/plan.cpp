@@ -20,6 +20,16 @@ namespace
 
 constexpr size_t longest_fact = 2000;
 
+std::string
+as_fact(std::string_view text)
+{
+	std::string_view rest = text;
+
+	while (!rest.empty() && text.size() - rest.size() < longest_fact)
+		take_character(rest);
+	return std::string(text.substr(0, text.size() - rest.size())) + (rest.empty() ? "" : "…");
+}
+
 } // namespace
 
 Plan::Plan(Connection &to, ActionParameters given, std::optional<std::chrono::milliseconds> time_to_look)
@@ -125,13 +135,15 @@ Plan::look(const Statement &query) const
 void
 Plan::tell(const char *label, const Cell &value)
 {
-	const std::string_view text = value.view();
-	std::string_view rest = text;
-
-	while (!rest.empty() && text.size() - rest.size() < longest_fact)
-		take_character(rest);
 	if (!value.is_null())
-		facts.push_back({label, std::string(text.substr(0, text.size() - rest.size())) + (rest.empty() ? "" : "…")});
+		facts.push_back({label, as_fact(value.view())});
+}
+
+void
+Plan::tell_error(const char *label, const Cell &error)
+{
+	if (!error.is_null())
+		facts.push_back({label, as_fact(error_headline(error.view()))});
 }
 
 void

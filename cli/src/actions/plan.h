@@ -34,6 +34,8 @@ struct Plan : Preview
 
 	/* Adds a fact, unless the value is null. */
 	void tell(const char *label, const Cell &value);
+	/* The same without its stack trace, which would push the question off the screen. */
+	void tell_error(const char *label, const Cell &error);
 	void tell_filter(std::string name, const std::string &value);
 
 	void touch(std::int64_t number, const char *noun);

@@ -14,6 +14,9 @@ namespace queen::cli
 char32_t take_character(std::string_view &text);
 inline constexpr char32_t invalid_character = 0xffffffff;
 
+/* The line of an error that says what went wrong: the first, or in Python the one after the last traceback. */
+std::string_view error_headline(std::string_view error);
+
 /* Would a terminal obey the character, or reorder the line for it? */
 bool is_control(char32_t character);
 

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "actions/action.h"
+#include "base/text.h"
 #include "output/rows.h"
 #include "output/units.h"
 #include "queries/dead_letters.h"
@@ -158,8 +159,7 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 			 {"partition", letter["partition"]},
 			 {"timer", letter["timer_key"]},
 			 {"error", letter["error"]},
-			 /* the first line of a traceback says nothing */
-			 {"summary", letter[letter["error"].view().find('\n') == std::string_view::npos ? "error" : "cause"]},
+			 {"summary", std::string(error_headline(letter["error"].view()))},
 			 {"message", excerpt_of(letter)},
 			 {"retry", request.action("retry-dead", {{"queue", selection.queue}, {"id", id}})},
 			 {"correct", can_correct || !letter["consumer_group"].is_null()

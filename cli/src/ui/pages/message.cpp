@@ -288,7 +288,11 @@ message_page(Request &request)
 
 	if (!found)
 	{
-		Response gone = Response::page("message", "No such message", data);
+		const bool existed = request.text("existed").has_value();
+
+		data["existed"] = existed;
+
+		Response gone = Response::page("message", existed ? "No longer in the queue" : "No such message", data);
 
 		gone.status = 404;
 		return gone;
