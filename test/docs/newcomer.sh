@@ -16,6 +16,7 @@ export USER=${HOME##*/} LANG=C.UTF-8 GEM_HOME=~/gems PIP_NO_INDEX=1 PIP_NO_BUILD
 	cd ~/shop
 	printf 'gem "%s"\n' railties activerecord activejob pg >Gemfile
 	echo '{}' >package.json
+	sudo -u postgres createdb shop_development
 	python3 -m venv --system-site-packages venv
 ) >~/newcomer.log 2>&1
 # shellcheck disable=SC2181 # in a condition, set -e would not apply

@@ -25,8 +25,7 @@ def run(command: str, typed: str = "") -> None:
 def run_until_it_answers(block: Block, project: Project) -> None:
     project.start(block)
     end = time.monotonic() + 3 * TIMEOUT
-    # Celery logs each argument of print() as a line of its own.
-    while not re.search(r"Hello,[\s\S]*Ann|http://\S*token=", project.logs()):
+    while not re.search(r"Hello, Ann|http://\S*token=", project.logs()):
         project.check_running()
         if time.monotonic() > end:
             raise Failure(f"neither a greeting nor an address\n{project.logs()}")
