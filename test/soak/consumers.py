@@ -79,9 +79,12 @@ class Steady(AutoConsumer):
         if self.steps % self.warm_up == 0:
             # the caches of the server itself follow the catalogs
             used = int(self.rows("""
-                SELECT sum(used_bytes) FROM pg_backend_memory_contexts
+                WITH contexts AS (SELECT name, used_bytes, to_jsonb(c) AS more FROM pg_backend_memory_contexts c)
+                SELECT sum(used_bytes) FROM contexts c
                 WHERE name !~ '^(CacheMemoryContext|index info|relation rules)'
-                    AND coalesce(parent, '') <> 'CacheMemoryContext'""")[0][0])
+                    -- PostgreSQL 18 has replaced the parent's name with a path of ids
+                    AND NOT EXISTS (SELECT FROM contexts p WHERE p.name = 'CacheMemoryContext'
+                        AND (c.more ->> 'parent' = p.name OR c.more -> 'path' -> -2 = p.more -> 'path' -> -1))""")[0][0])
             if self.steps == self.warm_up:
                 self.least = used
             elif used > self.least + self.most_growth:
