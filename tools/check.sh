@@ -165,6 +165,7 @@ case $suites in *docs* | *clients* | *conformance*) sets+=" docs" ;; esac
 case $suites in *pages*) sets+=" browser" ;; *javascript*) sets+=" npm" ;; esac
 case ${CI:+$suites} in *docs*) sets+=" examples" ;; esac # a user's machine tests the languages that it has
 case $suites in *clients*) sets+=" python" ;; esac
+case $suites in *tap_long*) sets+=" network" ;; esac
 case $suites in *clients_* | *conformance_*) sets+=" celery gem npm" ;; esac
 case $suites in *conformance_*) sets+=" examples" ;; esac
 # shellcheck disable=SC2086 # a list
@@ -420,7 +421,10 @@ broken() {
 # skipped LOG SUITE: the reason of each skip, after the test's name
 skipped() {
 	case $2 in
-		tap*) (cd "$run/out/$2/tmp_check/log" && grep -aHiE '(ok [0-9]+|1\.\.0) # skip' regress_log_*) 2>/dev/null ;;
+		tap*)
+			sed -nE 's|^.* t/([^ ]*)\.pl \.* skipped: |\1: |p' "$1" # a file that is skipped whole may have no log
+			(cd "$run/out/$2/tmp_check/log" && grep -aHiE 'ok [0-9]+ # skip' regress_log_*) 2>/dev/null
+			;;
 		*) grep -aE '^ok .* # SKIP|^\[  SKIPPED \] [A-Za-z]' "$1" ;;
 	esac | sed -E 's/^regress_log_([^:]*):.*# skip */\1: /I; s/^ok (.*) # SKIP */\1: /' | sort -u || true
 }

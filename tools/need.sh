@@ -18,6 +18,7 @@
 #   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
 #   lintian      Debian's checker of packages
+#   network      ip and nft, to split a cluster
 #
 # Everything is tried the way it is used: a header is compiled, a library linked, a module imported. That a file or a package is
 # there proves little. Some packages are only unpacked, into build/unpacked: those of pgbouncer, Prometheus and its exporter would start a service for
@@ -27,7 +28,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|celery|gem|bench-core|server-sources|versions|lintian …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|celery|gem|bench-core|server-sources|versions|lintian|network …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -57,7 +58,7 @@ for set in "$@"; do
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
-		lintian) parts+=(lintian) ;;
+		lintian | network) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
 done
@@ -135,7 +136,7 @@ works() {
 		binutils) runs nm objdump ;;
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy, xxhash' ;;
-		celery) /usr/bin/python3 -c 'import celery' ;;
+		celery) /usr/bin/python3 -c 'import celery' && [ -x /usr/bin/celery ] ;;
 		redis) /usr/bin/python3 -c 'import hiredis, redis' && runs redis-cli ;;
 		python-packaging) /usr/bin/python3 -I -c 'import setuptools, build.env, ensurepip, pip, wheel' ;;
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
@@ -231,7 +232,7 @@ for part in "${missing[@]}"; do
 		psycopg2) packages+=(python3 python3-psycopg2) ;;
 		psycopg3) packages+=(python3 python3-psycopg) ;;
 		python-tests) packages+=(python3-{asyncpg,django,greenlet,pytest,sqlalchemy,xxhash}) ;;
-		celery) packages+=(python3-celery) ;;
+		celery) packages+=(celery python3-celery) ;;
 		redis) packages+=(python3-redis python3-hiredis redis-tools) ;;
 		python-packaging) packages+=(python3-{build,pip,setuptools,venv,wheel}) ;;
 		flake8) packages+=(python3-flake8) ;;
