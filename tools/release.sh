@@ -26,12 +26,12 @@ dumps=build/versions/dumps
 rm -rf "$dumps"
 [ "$(id -u)" != 0 ] || tools/need.sh versions || true # the parts report what is missing
 
-# These hardly depend on the server. CI runs them on the oldest version, and this script on the newest.
+# These hardly depend on the server. CI runs them on Debian 12, and this script on Debian 13, which has PostgreSQL 17.
 once="unit cli_more pages clients_more conformance_more conformance_pooled monitoring"
 
 on_version() {
 	local scope=(CI= "WITHOUT=$once")
-	[ "$1" != "${versions##* }" ] || scope=(CI=true) # installs the languages of all examples
+	[ "$1" != 17 ] || scope=(CI=true) # installs the languages of all examples
 	env "${scope[@]}" QUEEN_DUMPS="$dumps" tools/versions.sh "$1"
 }
 
