@@ -92,7 +92,7 @@ for command in "make demo" "$variables make check"; do
 done
 [ ! -e /root/cluster ] || check "$state: the cluster is as it was" diff /root/cluster <(describe_cluster)
 if [ "$state" = no-sudo ]; then
-	told=$(sed -n "s/^  su - -c '\(apt-get .*\)'\$/\1/p" /root/said)
+	told=$(run "make demo" 2>&1 | sed -n "s/^  su - -c '\(apt-get .*\)'\$/\1/p")
 	check "$state: root runs what the user was told" bash -c "${told/get install/get -y install}"
 	check "$state: then make demo works" run "make demo"
 fi
