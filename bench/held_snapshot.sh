@@ -5,8 +5,8 @@
 # while another session holds a snapshot (an ANALYZE of queen's tables in the middle), then the snapshot goes and it is
 # MINUTE s clean again. Prints the script's runs a second in each part, and the fifth minute against the mean of the two clean ones
 # (before and after: the machine drifts). For comparison the same with the cursor as one plain row, updated by SQL. DESIGNS=timers: each
-# run schedules a timer that is due, and the pulse fires it, ten partitions of another queue; those that still wait when a part ends
-# are subtracted from it.
+# run schedules a timer that is due, and the pulse fires it, ten partitions of another queue; what has not been fired when a part ends fails the
+# benchmark, but for as much as a hundredth of it.
 # Run it by "make bench". MINUTE=60, HELD_CLIENTS=4 and DESIGNS="queen timers plain" by default; SYNC=on for durable commits (off shows
 # more: nothing is hidden behind the disk).
 # shellcheck disable=SC2154 # common.sh sets them
@@ -52,9 +52,11 @@ SQL
 
 # load SCRIPT SECONDS: prints transactions a second
 load() {
+	local runs
 	run "$1" "$clients" "$sync" -T "$2"
-	note waiting "$(answer "SELECT queen.count_timers('held timers')")"
-	answer "SELECT $(reported tps) - $(last waiting) / $2"
+	runs=$(reported "number of transactions actually processed")
+	[ "$(answer "SELECT queen.count_timers('held timers') * 100 > $runs")" = f ] || die "timers are left behind"
+	reported tps
 }
 
 hold() {
@@ -96,4 +98,3 @@ for design in ${DESIGNS:-queen timers plain}; do
 	ratio=$(awk -v f="$fifth" -v b="$before" -v a="$after" 'BEGIN { printf "%.2f", f / ((a + b) / 2) }')
 	row "$design" "$(quotient "$before" 1 0)" "${held[@]}" "$(quotient "$after" 1 0)" "$ratio"
 done
-[ "$(sorted waiting | tail -n 1)" = 0 ] || printf '\nTimers that were waiting when a part ended: %s\n' "$(range waiting)"
