@@ -155,3 +155,20 @@ def test_a_missing_or_old_extension_is_explained(db, q, jobs, drain):
 def test_a_job_beyond_the_years_of_python_can_be_read(db, q):
     job_id = pg_queen.enqueue(db, q.name, 1, delay=1.8e12)
     assert pg_queen.get_job(db, q.name, job_id).run_at.year == 9999
+
+
+def test_a_shortened_stack_keeps_the_cause_of_a_dead_letter(q, db):
+    def descend(depth):
+        return step(depth) if depth else 1 / 0
+
+    def step(depth):  # Python would abridge a frame that repeats directly
+        return descend(depth - 1)
+
+    with pytest.raises(ZeroDivisionError) as caught:
+        descend(200)
+    error = pg_queen.errors.describe(caught.value)
+    assert "..." in error
+    pg_queen.enqueue(db, q.name, 1)
+    db.execute("SELECT queen.fail(message_id, receipt, %s) FROM queen.dequeue(%s)", [error, q.name])
+    causes = db.execute("SELECT cause FROM queen.search_dead(%s)", [q.name]).fetchall()
+    assert causes == [("ZeroDivisionError: division by zero",)]

@@ -104,5 +104,6 @@ def describe(error: BaseException) -> str:
         message = "<str() failed>"
     stack = "".join(traceback.format_exception(error)).rstrip()
     if len(stack) > _LONGEST_STACK:
-        stack = f"{stack[: _LONGEST_STACK // 2]}\n...\n{stack[-_LONGEST_STACK // 2:]}"
+        # The gap gets no line of its own: one that is not indented would be taken for the exception.
+        stack = f"{stack[: _LONGEST_STACK // 2]}     ...     {stack[-_LONGEST_STACK // 2:]}"
     return storable(f"{name}: {message}\n{stack}" if message else f"{name}\n{stack}")
