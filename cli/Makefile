@@ -1,4 +1,4 @@
-# Makefile: builds the program queen. It needs no server, and nothing of the extension but its version.
+# Makefile: builds the program queen. It needs no server, and of the extension only its version and one header.
 #
 #   make           ../build/cli/queen, its manual page and its completion
 #   make install   into PREFIX, which is /usr/local (DESTDIR works); also uninstall

@@ -6,6 +6,8 @@
 #include <algorithm>
 #include <initializer_list>
 
+#include "core/error_headlines.h"
+
 namespace queen::core
 {
 
@@ -81,42 +83,6 @@ Text
 up_to(Text text, std::size_t end)
 {
 	return {text.data(), std::min(end, text.size())};
-}
-
-/* The lines of an error that are not part of its stack trace. */
-struct Headlines
-{
-	Text main;
-	Text root; /* Java's last "Caused by", or empty */
-};
-
-/* The first line, except in Python, which names the exception after the frames of the last traceback. */
-Headlines
-headlines_of(Text error)
-{
-	Headlines found;
-	std::size_t traceback = none; /* the indentation of the one that is being passed */
-
-	while (!error.empty())
-	{
-		const Text whole = up_to(error, error.find('\n'));
-		const std::size_t indent = whole.find_first_not_of(" \t\r|+");
-		const Text line = from(up_to(whole, whole.find_last_not_of(" \t\r") + 1), indent);
-
-		error = from(error, whole.size() + 1);
-		if (line.empty())
-			continue;
-		if (found.main.empty() || (traceback != none && indent <= traceback))
-		{
-			found = {line, {}};
-			traceback = none;
-		}
-		else if (indent == 0 && line.starts_with("Caused by: "))
-			found.root = line;
-		if (line.ends_with("Traceback (most recent call last):"))
-			traceback = indent;
-	}
-	return found;
 }
 
 /* Does the quoted text after this word name a part of the program, or hold the error's own words? */
@@ -340,7 +306,7 @@ ErrorCause
 error_cause(std::string_view error)
 {
 	constexpr std::size_t half = ErrorCause::capacity / 2;
-	const Headlines lines = headlines_of(up_to(error, error_bytes_read));
+	const ErrorHeadlines lines = error_headlines(up_to(error, error_bytes_read));
 	Writer writer;
 
 	writer.put_line(lines.main);

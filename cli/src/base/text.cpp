@@ -8,6 +8,8 @@
 #include <cassert>
 #include <cstdio>
 
+#include "../../../src/core/error_headlines.h"
+
 namespace queen::cli
 {
 
@@ -130,22 +132,7 @@ append_json_value(std::string &out, std::string_view json)
 std::string_view
 error_headline(std::string_view error)
 {
-	std::string_view headline;
-	bool in_traceback = false;
-
-	while (!error.empty())
-	{
-		const std::string_view line = error.substr(0, error.find_first_of("\r\n"));
-
-		error.remove_prefix(std::min(error.size(), line.size() + 1));
-		if (headline.empty() || (in_traceback && !line.empty() && line[0] != ' '))
-		{
-			headline = line;
-			in_traceback = false;
-		}
-		in_traceback |= line == "Traceback (most recent call last):";
-	}
-	return headline;
+	return core::error_headlines(error).main;
 }
 
 } // namespace queen::cli

@@ -135,8 +135,10 @@ Request::part(Data &data, const std::function<void(Data &)> &fill)
 Data
 Request::action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters) const
 {
-	Url link = Url("/action", parameters).with("back", url.target());
+	Url link("/action", parameters);
 
+	if (!link.find("back"))
+		link = link.with("back", url.target());
 	link.parameters.emplace(link.parameters.begin(), "do", name);
 	return is_read_only ? Data() : Data(link);
 }

@@ -59,7 +59,7 @@ class Request
 	 */
 	bool part(Data &data, const std::function<void(Data &)> &fill);
 
-	/* The link to /action?do=NAME&…, which returns to this page; false with --read-only, so that no button shows. */
+	/* The link to /action?do=NAME&…, which returns to "back" or this page; false with --read-only, so no button shows. */
 	Data action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters = {}) const;
 
 	const Url url;

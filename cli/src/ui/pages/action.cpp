@@ -181,11 +181,7 @@ act(Request &request)
 			request.session->last_change =
 				std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count();
 		request.session->set_flash({outcome.sentence, !outcome.succeeded});
-
-		const Url back = way_back(request.url);
-
-		/* a worker may finish the job before its page is shown again, which must not look like a loss */
-		return Response::redirect(back.path == "/message" ? back.with("existed", "yes") : back);
+		return Response::redirect(way_back(request.url));
 	}
 	catch (const Error &error)
 	{

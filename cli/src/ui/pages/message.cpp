@@ -169,11 +169,14 @@ fill_job(Request &request, Data &data, const Row &job)
 	const bool is_dead = state == "dead";
 	const bool can_run = state == "scheduled" || state == "retrying" || is_dead;
 	const bool can_change = can_run || state == "ready";
+	/* a worker may finish the job before its page is shown again, which must not look like a loss */
+	const std::string back = request.url.with("existed", "yes").target();
 	const auto action = [&](bool applies, const char *name, const OptionalText &delay = {}) {
-		return !applies
-				   ? Data()
-				   : request.action(
-						 name, {{"queue", job["queue"].text()}, {"id", job["message_id"].text()}, {"delay", delay}});
+		return !applies ? Data()
+						: request.action(name, {{"queue", job["queue"].text()},
+												{"id", job["message_id"].text()},
+												{"delay", delay},
+												{"back", back}});
 	};
 
 	data["why"] = {{"question", can_change},
