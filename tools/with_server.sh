@@ -61,6 +61,7 @@ export QUEEN_SERVER_PID
 export PATH="$bin:/usr/bin:$PATH" # apt's packages are for /usr/bin/python3, whatever other there is
 psql -qX -d postgres -c 'CREATE DATABASE queen' && psql -qX -c 'CREATE EXTENSION queen'
 
+[ "$*" != psql ] || trap : INT # there, Ctrl-C only cancels a query
 rc=0
 "$@" || rc=$?
 if grep -E 'PANIC:|was terminated by signal (6|11)|TRAP:' "$run/server/log"; then
