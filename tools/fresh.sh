@@ -4,7 +4,8 @@
 #
 #   --suite=SUITE       bookworm (the default), trixie, sid, or experimental (sid with the next PostgreSQL)
 #   --user              as an ordinary user whose sudo asks no password
-#   --worktree          with the files as they are here, not the last commit;  --objects: and compiled here, to save time
+#   --worktree          with the files as they are here, not the last commit
+#   --objects           the same, with what has been compiled here, to save time
 #   --srv=DIR           with no checkout, but a copy of DIR in /srv
 #   --carry=build/DIR   a directory that goes along, and comes back as the goal leaves it
 #   --online=COMMANDS   root runs these first; the goal then has no network but a loopback of its own

@@ -24,7 +24,8 @@ chosen=${PARTS:-$known}
 unset PARTS SUITES TESTS WITHOUT MAKEFLAGS MFLAGS MAKELEVEL PG_CONFIG PG_MAJOR
 dumps=build/versions/dumps
 rm -rf "$dumps"
-[ "$(id -u)" != 0 ] || tools/need.sh versions || true # the parts report what is missing
+mkdir -p build
+[ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian || true # now, so that the parts do not compete for apt
 
 # These hardly depend on the server. CI runs them on Debian 12, and this script on Debian 13, which has PostgreSQL 17.
 once="unit cli_more pages clients_more conformance_more conformance_pooled monitoring"
@@ -49,12 +50,12 @@ run_chosen() {
 		esac
 	done
 }
-run_others() { run_chosen "$others" && parts_report; }
+run_others() { { run_chosen "$others" && parts_report; } | tee build/release.log; }
 
 if [ "$chosen" = "$known" ]; then
 	beside others run_others
 	run_chosen "$versions"
-	join others "the other parts (beside)"
+	join others "the others (build/release.log)"
 else
 	run_chosen "$known"
 fi

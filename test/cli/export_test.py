@@ -227,7 +227,9 @@ def settings(database):
     plain = database.queen("export", "größe").stdout
     odd = {"PGTZ": "Asia/Kathmandu", "PGDATESTYLE": "SQL, DMY", "PGCLIENTENCODING": "SJIS",
            "PGOPTIONS": "-c IntervalStyle=sql_standard -c bytea_output=escape -c search_path= -c statement_timeout=1h "
-                        "-c default_transaction_isolation=serializable -c standard_conforming_strings=off"}
+                        "-c default_transaction_isolation=serializable"}
+    if int(database.value("SHOW server_version_num")) < 190000:
+        odd["PGOPTIONS"] += " -c standard_conforming_strings=off"
     equal(lasting(database.queen("export", "größe", **odd).stdout), lasting(plain))
     for encoding in "LATIN1", "SQL_ASCII":
         with another(encoding) as copy:

@@ -74,8 +74,9 @@ def test(site: Site) -> None:
     load.consuming = False
     for thread in consumers:
         thread.result()
-    check("no call has failed but for a restart, and nothing is out of order",
-          ({} if INSTALL else load.push_errors, load.faults), ({}, {}))
+    check("nothing is out of order, and there is no error that a restart cannot cause", load.faults, {})
+    if not INSTALL:
+        check("no push has failed", load.push_errors, {})
     check("nothing is lost", (len(load.seen), load.sent - load.seen), (KEYS, {}))
     for n, proxy in enumerate(proxies):
         proxy.proxy("shop").rows("SELECT enqueue_outbox('jobs', '1')")

@@ -10,7 +10,9 @@ export USER=${HOME##*/} LANG=C.UTF-8 GEM_HOME=~/gems PIP_NO_INDEX=1 PIP_NO_BUILD
 	sudo apt-get -q update
 	sudo DEBIAN_FRONTEND=noninteractive apt-get -y -q install --no-install-recommends postgresql npm bundler tzdata \
 		python3-{celery,psycopg,venv,wheel} ruby-{railties,activerecord,activejob,pg}
-	pg_isready -q || sudo pg_ctlcluster 15 main start
+	sudo pg_conftool 15 main set port 5432 # it got another one if the machine around this system has a server
+	sudo pg_conftool 15 main set listen_addresses ''
+	sudo pg_ctlcluster 15 main restart
 
 	rails new ~/shop --quiet --api --database=postgresql --skip-{bundle,bootsnap,spring,listen,test,action-mailer,action-cable,active-storage}
 	cd ~/shop

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# run.sh [PART…]: installs queen on fresh systems (tools/fresh.sh) as its users do, without a checkout.
+# run.sh [PART…]: installs queen on fresh systems (tools/fresh.sh) as its users do.
 #
 #   package   the Debian package: install, configure, the main job, remove. This is the default.
 #   upgrade   the package of each earlier release is replaced by this one with queues in use, preloaded, not, and in a cluster
 #   archive   the PGXN archive, by pgxnclient
 #   git       git clone, make, sudo make install
 #   program   the program queen without a server: as a Debian package, and from a git URL
-#   libraries the packages for Python, Node and Rails, each in an empty project. A checkout builds them there
+#   libraries the packages for Python, Node and Rails, each in an empty project
 #   all       these six
 #
 # SUITE=trixie and the like: another Debian than this machine's, for archive and git. The output is that of tools/parts.sh.
@@ -93,7 +93,7 @@ for name; do
 	if [ "$name" = upgrade ]; then
 		for from in $(printf '%s\n' "${!commit_of[@]}" | sort -V); do part "upgrade from $from" counted test_upgrade "$from"; done
 	elif [ "$name" = libraries ]; then
-		part libraries env SUITES=clients_package tools/fresh.sh --objects --limit=7200 check
+		part libraries env CI=true SUITES=clients_package tools/fresh.sh --objects --limit=7200 check
 	else
 		part "$name" counted "test_$name"
 	fi

@@ -125,14 +125,14 @@ foreach my $call ("queen.cancel_prefix('prefix', 'k')", "queen.drop_queue('dropp
 }
 is($sql->('SELECT count(*) FROM queen.log_timers t FULL JOIN queen.log_timer_rules r ON false WHERE coalesce(t.queue, r.queue) IN (\'prefix\', \'dropped\', \'rules\')'), '0', 'all are gone');
 
-# ---- a backlog does not pass again what was fired before it ----
+# ---- a backlog does not rescan what was fired before it ----
 
 my $entries = q{SELECT pg_stat_get_xact_tuples_returned('queen.log_timers_queue_visible_at_idx'::regclass)};
 my $add = q{SELECT count(queen.schedule('passed', 'k' || n, '1', deliver_at => now() - interval '%d h')) FROM generate_series(1, %d) n};
 $user->query_safe(sprintf("BEGIN; $add; SELECT queen.fire_timers(5000); $add", 2, 2000, 1, 20));
 my $entries_before = $user->query_safe($entries);
 is($user->query_safe('SELECT queen.fire_timers(5)'), '5', 'a part of a backlog is fired');
-cmp_ok($user->query_safe($entries) - $entries_before, '<', 1000, 'without passing the fired timers of its queue');
+cmp_ok($user->query_safe($entries) - $entries_before, '<', 1000, 'without scanning the fired timers of its queue');
 $user->query_safe('ROLLBACK');
 
 is($sql->('SELECT count(*) FROM queen.verify()'), '0', 'the tables agree');
