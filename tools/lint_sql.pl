@@ -95,7 +95,7 @@ foreach my $file (@ARGV)
 	}
 
 	# a procedure that commits cannot have a SET clause
-	my %commits = map { $_ => 1 } $text =~ /^CREATE PROCEDURE ([\w.]+)[^;\$]*\$\$[^\$]*\bCOMMIT;/mg;
+	my %commits = map { $_ => 1 } $text =~ /^CREATE (?:OR REPLACE )?PROCEDURE ([\w.]+)[^;\$]*\$\$[^\$]*\bCOMMIT;/mg;
 
 	# Comments and bodies in quotes become blanks of the same number of lines; so a semicolon ends a statement.
 	$text =~ s{(--[^\n]*)|(/\*.*?\*/)|('(?:[^']|'')*')|(\$([A-Za-z_]\w*)?\$.*?\$(?(5)\5)\$)}
