@@ -27,12 +27,16 @@ rm -rf "$dumps"
 mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian || true # now, so that the parts do not compete for apt
 
-# These hardly depend on the server. CI runs them on Debian 12, and this script on Debian 13, which has PostgreSQL 17.
-once="unit cli_more pages clients_more conformance_more conformance_pooled monitoring"
+# These take long and hardly depend on the server. CI runs them on Debian 12, and this script on Debian 13, which has PostgreSQL 17.
+once="unit pages clients_more conformance_more conformance_pooled monitoring"
 
 on_version() {
-	local scope=(CI= "WITHOUT=$once")
-	[ "$1" != 17 ] || scope=(CI=true) # installs the languages of all examples
+	local scope
+	case $1 in
+		17) scope=(CI=true) ;; # installs the languages of all examples
+		"${versions##* }") scope=(CI= "WITHOUT=$once") ;;
+		*) scope=(CI= "WITHOUT=$once cli_more") ;;
+	esac
 	env "${scope[@]}" QUEEN_DUMPS="$dumps" tools/versions.sh "$1"
 }
 

@@ -84,7 +84,8 @@ class Steady(AutoConsumer):
                 WHERE name !~ '^(CacheMemoryContext|index info|relation rules)'
                     -- PostgreSQL 18 has replaced the parent's name with a path of ids
                     AND NOT EXISTS (SELECT FROM contexts p WHERE p.name = 'CacheMemoryContext'
-                        AND (c.more ->> 'parent' = p.name OR c.more -> 'path' -> -2 = p.more -> 'path' -> -1))""")[0][0])
+                        AND (c.more ->> 'parent' = p.name
+                             OR c.more -> 'path' -> -2 = p.more -> 'path' -> -1))""")[0][0])
             if self.steps == self.warm_up:
                 self.least = used
             elif used > self.least + self.most_growth:
