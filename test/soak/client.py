@@ -124,6 +124,8 @@ class Actor:
     def run(self):
         try:
             while not self.settings.stop.is_set():
+                if self.settings.checker_lags:
+                    self.pause(2)
                 if self.conn is None:
                     self.connect()
                 try:

@@ -1,6 +1,7 @@
 """The soak: see README.md. Runs in tools/with_server.sh, through tools/soak.sh."""
 
 import json
+import math
 import multiprocessing
 import os
 import random
@@ -91,6 +92,12 @@ class Settings:
     only_jobs: bool
     client_logs: str
     stop: Stop
+    pass_began = ACTORS.RawValue("d", math.inf)  # shared by all processes; infinite between the checker's passes
+
+    @property
+    def checker_lags(self) -> bool:
+        """A pass checks what happened during the one before, so on a busy machine they could grow without end."""
+        return time.monotonic() - self.pass_began.value > self.seconds
 
     @property
     def least_crashes(self) -> int:
@@ -184,6 +191,7 @@ def check_until_stopped(settings: Settings, enough: Stop):
     checker = Checker(settings)
     demand = Demand(settings)
     while not settings.stop.wait(settings.check_every):
+        settings.pass_began.value = time.monotonic()
         try:
             checker.run()
             tell(checker)
@@ -198,6 +206,7 @@ def check_until_stopped(settings: Settings, enough: Stop):
         except Violation as violation:
             report(violation)
             sys.exit(1)
+        settings.pass_began.value = math.inf
 
 
 def tell(checker: Checker):
