@@ -118,7 +118,8 @@ browse_segment(Browse *browse, const LogReader *segment, const PartitionRow *par
 	for (int i = 0; i < Min(selected.count, room); i++)
 		put(browse, &selected.items[backward ? selected.count - 1 - i : i]);
 	if (backward && selected.count > room)
-		first = selected.items[selected.count - room].offset;
+		first =
+			selected.items[selected.count - room].offset; /* NOLINT(clang-analyzer-core.NullDereference): room > 0 */
 	segment_frames_close(&frames);
 	return backward ? first : last;
 }
