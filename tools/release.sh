@@ -28,7 +28,7 @@ mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian || true # now, so that the parts do not compete for apt
 
 # These take long and hardly depend on the server. CI runs them on Debian 12, and this script on Debian 13, which has PostgreSQL 17.
-once="unit pages clients_more conformance_more conformance_pooled monitoring"
+once="unit pages clients_more clients_package conformance_more conformance_pooled monitoring"
 
 on_version() {
 	local scope

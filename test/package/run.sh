@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
-# run.sh [PART…]: installs queen on fresh systems (tools/fresh.sh) as its users do.
+# run.sh [PART…]: installs queen on fresh systems (tools/fresh.sh) as its users do, each without a checkout.
 #
 #   package   the Debian package: install, configure, the main job, remove. This is the default.
 #   upgrade   the package of each earlier release is replaced by this one with queues in use, preloaded, not, and in a cluster
 #   archive   the PGXN archive, by pgxnclient
 #   git       git clone, make, sudo make install
 #   program   the program queen without a server: as a Debian package, and from a git URL
-#   libraries the packages for Python, Node and Rails, each in an empty project
-#   all       these six
+#   all       these five
 #
 # SUITE=trixie and the like: another Debian than this machine's, for archive and git. The output is that of tools/parts.sh.
 . "$(dirname "$0")/../../tools/env.sh"
@@ -17,8 +16,8 @@ unset PG_MAJOR PG_CONFIG # this machine's
 
 declare -A commit_of=([1.0]=154046b [1.1]=3cf8575)
 
-case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git program libraries ;; esac
-for name; do [[ $name =~ ^(package|upgrade|archive|git|program|libraries)$ ]] || die "no such part: $name"; done
+case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git program ;; esac
+for name; do [[ $name =~ ^(package|upgrade|archive|git|program)$ ]] || die "no such part: $name"; done
 suite=${SUITE:-$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")}
 tools/fresh.sh --possible --suite="$suite"
 
@@ -92,8 +91,6 @@ test_git() {
 for name; do
 	if [ "$name" = upgrade ]; then
 		for from in $(printf '%s\n' "${!commit_of[@]}" | sort -V); do part "upgrade from $from" counted test_upgrade "$from"; done
-	elif [ "$name" = libraries ]; then
-		part libraries env CI=true SUITES=clients_package tools/fresh.sh --objects --limit=7200 check
 	else
 		part "$name" counted "test_$name"
 	fi
