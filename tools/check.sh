@@ -8,7 +8,8 @@
 #   SUITES="regress tap"   only these of: lint python javascript clients_lint clang build symbols tidy unit model asan tsan fuzz regress isolation
 #                          regress_hotlist isolation_hotlist tap tap_more tap_long cli cli_more pages docs clients conformance clients_more
 #                          conformance_more docs_pooled conformance_pooled clients_package monitoring soak
-#   WITHOUT="tidy soak"    all that the option selects, except these; without asan, cli_more and pages use no sanitizers either
+#   WITHOUT="tidy soak"    all that the option selects, except these
+#   CLI_SANITIZE=no        cli_more and pages use the program without sanitizers, which is faster
 #   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t, where the number is enough; alone, it picks
 #                          the suites too. A name that selects no test is an error.
 #   VALGRIND=1             the servers of the regression, isolation and TAP tests run under valgrind (tools/check_assert.sh);
@@ -319,7 +320,7 @@ suite_tap_long() { tap tap_long $(tap_files tap_long); }
 cli() { timeout --kill-after=30 "${SUITE_TIMEOUT:-2400}" test/cli/run.sh "$@"; }
 # sanitized ENDING: all test files of that language. A finding ends the program with a status that no test expects.
 sanitized() {
-	[[ " ${WITHOUT:-} " == *" asan "* ]] || export CLI_CXX=clang++ CLI_CXXFLAGS='-O0 -gline-tables-only -fsanitize=address,undefined -fno-sanitize-recover=all'
+	[ "${CLI_SANITIZE:-}" = no ] || export CLI_CXX=clang++ CLI_CXXFLAGS='-O0 -gline-tables-only -fsanitize=address,undefined -fno-sanitize-recover=all'
 	export ASAN_OPTIONS=exitcode=99 UBSAN_OPTIONS=exitcode=99
 	# shellcheck disable=SC2046 # a list
 	cli $(names test/cli/*_test."$1" | sed 's/_test$//')

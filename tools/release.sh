@@ -37,7 +37,7 @@ on_version() {
 		"${versions##* }") scope=(CI= "WITHOUT=$once") ;;
 		*) scope=(CI= "WITHOUT=$once cli_more") ;;
 	esac
-	env "${scope[@]}" QUEEN_DUMPS="$dumps" tools/versions.sh "$1"
+	env "${scope[@]}" CLI_SANITIZE=no QUEEN_DUMPS="$dumps" tools/versions.sh "$1"
 }
 
 # run_chosen NAMES
