@@ -68,9 +68,9 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
     case '42883': // It may also come from the application's own trigger.
       return new QueenError(message.includes(`${extension}.`) ? outdated(extension) : message, code, error);
     case '42501': {
-      const needed = message.includes('to declare options') ? 'consumer' : right;
-      return new QueenError(`${message}; grant the right with SELECT ${extension}.grant_${needed}('ROLE')`,
-        code, error);
+      const needed = message.includes('to declare options') ? ['producer', 'consumer'] : [right];
+      const grants = needed.map((name) => `${extension}.grant_${name}('ROLE')`).join(', ');
+      return new QueenError(`${message}; grant the right with SELECT ${grants}`, code, error);
     }
     case '25000':
       return new QueenError(
