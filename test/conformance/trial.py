@@ -156,11 +156,13 @@ class Trial:
             WHERE until > now()""", EVENTS)
 
     def end_leases(self) -> None:
-        """As if an hour had passed without a heartbeat."""
+        """As if an hour had passed without a heartbeat. A lease that a worker takes meanwhile stays."""
+        [(leases,)] = self.sql("""SELECT array(SELECT lease::text FROM queen.log_cursors WHERE lease_until > now()
+            UNION SELECT receipt::text FROM queen.messages WHERE receipt IS NOT NULL AND visible_at > now())""")
         self.leases_ended.update(self.leased())
-        self.sql("""UPDATE queen.log_cursors SET lease_until = now() WHERE lease_until > now();
+        self.sql("""UPDATE queen.log_cursors SET lease_until = now() WHERE lease::text = ANY (%s);
             SELECT queen.change_visibility(message_id, receipt, '1 ms') FROM queen.messages
-                WHERE receipt IS NOT NULL AND visible_at > now()""")
+                WHERE receipt::text = ANY (%s) AND visible_at > now()""", leases, leases)
         self.sql("SELECT queen.hotlist_reseed(%s, %s)", EVENTS, GROUP)
 
     def end_sessions(self) -> None:
