@@ -101,7 +101,7 @@ test('an empty page says what to do, and fills by itself', async (t) => {
 });
 
 test('a failed job is found from the overview, retried with its error in one line, and seen to end', async (t) => {
-  const traceback = 'Traceback (most recent call last):\n  File "a.py", line 1\n    run()\n';
+  const traceback = `Traceback (most recent call last):\n${'  File "a.py", line 1\n    run()\n'.repeat(20)}`;
 
   t.sql(`
     SELECT queen.enqueue('rails', '1'), queen.enqueue('celery', '2');

@@ -20,16 +20,6 @@ namespace
 
 constexpr size_t longest_fact = 2000;
 
-std::string
-as_fact(std::string_view text)
-{
-	std::string_view rest = text;
-
-	while (!rest.empty() && text.size() - rest.size() < longest_fact)
-		take_character(rest);
-	return std::string(text.substr(0, text.size() - rest.size())) + (rest.empty() ? "" : "…");
-}
-
 } // namespace
 
 Plan::Plan(Connection &to, ActionParameters given, std::optional<std::chrono::milliseconds> time_to_look)
@@ -136,14 +126,14 @@ void
 Plan::tell(const char *label, const Cell &value)
 {
 	if (!value.is_null())
-		facts.push_back({label, as_fact(value.view())});
+		facts.push_back({label, abridged(value.view(), longest_fact)});
 }
 
 void
 Plan::tell_error(const char *label, const Cell &error)
 {
 	if (!error.is_null())
-		facts.push_back({label, as_fact(error_headline(error.view()))});
+		facts.push_back({label, abridged(error_headline(error.view()), longest_fact)});
 }
 
 void

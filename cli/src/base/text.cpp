@@ -129,6 +129,16 @@ append_json_value(std::string &out, std::string_view json)
 	});
 }
 
+std::string
+abridged(std::string_view text, std::size_t bytes)
+{
+	std::string_view rest = text;
+
+	while (!rest.empty() && text.size() - rest.size() < bytes)
+		take_character(rest);
+	return std::string(text.substr(0, text.size() - rest.size())) + (rest.empty() ? "" : "…");
+}
+
 std::string_view
 error_headline(std::string_view error)
 {

@@ -14,6 +14,9 @@ namespace queen::cli
 char32_t take_character(std::string_view &text);
 inline constexpr char32_t invalid_character = 0xffffffff;
 
+/* Cut a text after the character that reaches so many bytes, and mark the cut. */
+std::string abridged(std::string_view text, std::size_t bytes);
+
 /* The line of an error that says what went wrong: the first, or in Python the one after the last traceback. */
 std::string_view error_headline(std::string_view error);
 

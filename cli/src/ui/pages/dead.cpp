@@ -24,6 +24,7 @@ constexpr int causes_per_queue = 5;
 constexpr int causes_of_one_queue = 20;
 constexpr int most_causes = 1000;
 constexpr int letters_per_page = 50;
+constexpr size_t longest_error = 1000;
 
 /* Finding a letter's cause takes a few microseconds, and a page must not wait for millions. */
 constexpr int most_examined = 100000;
@@ -132,9 +133,10 @@ add_causes(Data &part, Request &request, const DeadSelection &selection, int max
 void
 add_letters(Data &part, Request &request, const DeadSelection &selection)
 {
+	/* Python names its exception last, so read as much of an error as the server does for its cause */
 	const Result letters = request.db().run(
 		Statement("SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
-				  "left(error, 1000) AS error, cause, " TASK_NAME_SQL
+				  "left(error, 65536) AS error, " TASK_NAME_SQL
 				  " || left(message::text, 300) AS message, octet_length(payload) AS bytes ")
 			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
 	const bool can_correct = !request.db().is_before_1_2();
@@ -158,8 +160,8 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 			 {"group", letter["consumer_group"]},
 			 {"partition", letter["partition"]},
 			 {"timer", letter["timer_key"]},
-			 {"error", letter["error"]},
-			 {"summary", std::string(error_headline(letter["error"].view()))},
+			 {"error", abridged(letter["error"].view(), longest_error)},
+			 {"summary", abridged(error_headline(letter["error"].view()), longest_error)},
 			 {"message", excerpt_of(letter)},
 			 {"retry", request.action("retry-dead", {{"queue", selection.queue}, {"id", id}})},
 			 {"correct", can_correct || !letter["consumer_group"].is_null()
