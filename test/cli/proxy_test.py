@@ -94,7 +94,10 @@ def pages(single):
         for link, page in visitor.crawl("/").items():
             assert page.status == 400 or not failed_parts(page), (link, page.text)
         contains(visitor.get("/cluster").text, "Nodes up2of 2", "Buckets served1,024")
+        [(job,)] = Member(nodes[1]).sql("SELECT message_id::text FROM queen.list_jobs('paged', 'ready')")
         with without_node_1():
+            text = visitor.get(address("/message", queue="paged", id=job, existed="yes")).text
+            assert "This page lacks what is on that node" in text and "It was completed" not in text, text
             for link in own:
                 page = visitor.get(link)
                 contains(page.text, "This page lacks what is on that node", "paged" if "=" in link else "")

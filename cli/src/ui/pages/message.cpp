@@ -291,7 +291,8 @@ message_page(Request &request)
 
 	if (!found)
 	{
-		const bool existed = request.text("existed").has_value();
+		/* with a warning, the job may be on a node that was left out */
+		const bool existed = request.text("existed") && request.warnings.empty();
 
 		data["existed"] = existed;
 
