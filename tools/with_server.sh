@@ -61,7 +61,10 @@ export QUEEN_SERVER_PID
 export PATH="$bin:/usr/bin:$PATH" # apt's packages are for /usr/bin/python3, whatever other there is
 psql -qX -d postgres -c 'CREATE DATABASE queen' && psql -qX -c 'CREATE EXTENSION queen'
 
-[ "$*" != psql ] || trap : INT # there, Ctrl-C only cancels a query
+if [ "$*" = psql ]; then
+	trap : INT            # Ctrl-C only cancels a query
+	export LC_ALL=C.UTF-8 # on a terminal, psql takes its encoding from the locale
+fi
 rc=0
 "$@" || rc=$?
 if grep -E 'PANIC:|was terminated by signal (6|11)|TRAP:' "$run/server/log"; then
