@@ -85,7 +85,7 @@ Arguments:
   visibility: how long you have to acknowledge a message before it is redelivered, 1 s to 6 h; null means the queue''s visibility_timeout
   wait: how long to sleep if there is no message, up to 1 day; the call keeps its snapshot meanwhile
 
-A message is delivered alone if its previous delivery was rolled back, or if this is its last attempt. A call that has already taken other messages skips such a message. After ten such calls, the next returns the oldest skipped message, whatever its priority.
+A message is delivered alone if its previous delivery was rolled back, or if this is its last retry. A call that has already taken other messages skips such a message. After ten such calls, the next returns the oldest skipped message, whatever its priority.
 
 After max_delivery_attempts deliveries a message becomes a dead letter. One call moves up to 100 such messages, or max_messages if that is more. If one of them had a delivery that rolled back, the call returns no rows, even if other messages are ready. Call it again.';
 

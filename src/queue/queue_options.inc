@@ -60,7 +60,7 @@ OPTION(retention, log, age, option_off, 0, retention_most, 8,
 OPTION(completed_retention, log, age, USECS_PER_DAY, 0, retention_most, 9,
 	   "deletes messages this long after every group has completed them")
 OPTION(group_expiry, log, age, option_off, 0, retention_most, 10,
-	   "a group that has not popped for that long no longer keeps messages from being deleted")
+	   "a group that has not popped or waited for that long no longer keeps messages from being deleted")
 OPTION(dead_retention, both, age, 14 * USECS_PER_DAY, 0, retention_most, 11,
 	   "deletes dead letters of that age")
 OPTION(record_producer, both, boolean, false, 0, 1, in_jsonb,
